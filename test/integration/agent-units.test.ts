@@ -21,6 +21,7 @@ import { isApiError } from '../../lib/api-error.ts'
 import { type ApiClient, connect } from '../../lib/client.ts'
 import { findCondition } from '../../lib/conditions.ts'
 import { runAgent } from '../../node-agent/main.ts'
+import packageFile from '../../package.json' with { type: 'json' }
 import { type FakeUnitDriver, openFakeDriver } from '../support/fake-driver.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { until } from '../support/until.ts'
@@ -159,7 +160,7 @@ test('a Machine that somebody else changed is put right', () =>
     await until(async () => condition(await admin.get(Machine, name), 'Ready')?.status === 'True', {
       what: 'Ready again',
     })
-    assert.is((await admin.get(Machine, name)).status?.agentVersion, '0.1.0')
+    assert.is((await admin.get(Machine, name)).status?.agentVersion, packageFile.version)
   }))
 
 test('a placed unit is claimed, started and reported in two writes', () =>
