@@ -1,6 +1,6 @@
 /** Where the way through a Service ends: at its selector, at who is behind it, at a port, a policy or a machine. Pure. */
 import { backendOfPod, backendOfUnit } from '../../controllers/endpoint-slices/backends.ts'
-import { isOver, isReady } from '../../controllers/pods-of.ts'
+import { isReady, isTerminal } from '../../controllers/pod-state.ts'
 import type { EndpointSlice, Pod, Service } from '../../crds/core/index.ts'
 import { meant } from '../../crds/ignored-settings.ts'
 import { selects, unmet } from '../../crds/label-selector.ts'
@@ -103,7 +103,7 @@ function ofNobody({ service, pods, units }: ServiceSight): Explanation {
   const { name, namespace = 'default' } = metadata
   const selector = spec.selector ?? {}
   const wanted = Object.entries(selector).map((label) => label.join('='))
-  const candidates = [...pods.filter((pod) => !isOver(pod)).map(podMember), ...units.map(unitMember)]
+  const candidates = [...pods.filter((pod) => !isTerminal(pod)).map(podMember), ...units.map(unitMember)]
   const nearest = nearestOf(selector, candidates)
   const because = [`nothing in the namespace ${namespace} has the labels ${wanted.join(',')}`]
   if (nearest === undefined)
@@ -158,7 +158,7 @@ function membersOf({ service, pods, units, machines }: ServiceSight): Member[] {
   const named = (ports: readonly { readonly name?: string | undefined }[]) => ports.map(({ name = '' }) => name)
   return [
     ...pods
-      .filter((pod) => isBehind(pod) && !isOver(pod))
+      .filter((pod) => isBehind(pod) && !isTerminal(pod))
       .map((pod) => ({
         ...podMember(pod),
         isUnit: false,

@@ -4,7 +4,8 @@
  */
 import type { Pod } from '../../crds/core/index.ts'
 import { isMirror } from '../../crds/mirror.ts'
-import { isActive, isOver, makerOf } from '../pods-of.ts'
+import { controllerKind } from '../owner-references.ts'
+import { isActive, isTerminal } from '../pod-state.ts'
 
 export interface PodsOn {
   /** Still to be evicted. */
@@ -24,15 +25,17 @@ export function podsOn(
   pods: readonly Readonly<Pod>[],
   refused: ReadonlyMap<string, string> = new Map(),
 ): PodsOn {
-  const all = pods.filter((pod) => pod.spec.nodeName === machine && !isOver(pod) && makerOf(pod) !== 'DaemonSet')
+  const all = pods.filter(
+    (pod) => pod.spec.nodeName === machine && !isTerminal(pod) && controllerKind(pod) !== 'DaemonSet',
+  )
   const here = all.filter((pod) => !isMirror(pod))
   const active = here.filter(isActive).toSorted((one, other) => (podName(one) < podName(other) ? -1 : 1))
-  const leaving = active.filter((pod) => makerOf(pod) !== undefined)
+  const leaving = active.filter((pod) => controllerKind(pod) !== undefined)
   return {
     leaving,
     held: leaving.map(podName).flatMap((name) => (refused.has(name) ? `${name} (${refused.get(name)})` : [])),
     ending: here.filter((pod) => !isActive(pod)),
-    staying: active.filter((pod) => makerOf(pod) === undefined).map(podName),
+    staying: active.filter((pod) => controllerKind(pod) === undefined).map(podName),
     mirrors: all.length - here.length,
   }
 }

@@ -2,7 +2,7 @@
 import type { EndpointSlice, Pod, Service } from '../../crds/core/index.ts'
 import type { Unit } from '../../crds/unit.ts'
 import { isServing } from '../../lib/unit-state.ts'
-import { isOver, isReady } from '../pods-of.ts'
+import { isReady, isTerminal } from '../pod-state.ts'
 
 export type Endpoint = EndpointSlice['endpoints'][number]
 export type Ports = NonNullable<EndpointSlice['ports']>
@@ -17,7 +17,7 @@ export interface Backend {
 /** Undefined where nobody can be sent to it: it has no address yet, or has ended. */
 export function backendOfPod(service: Readonly<Service>, pod: Readonly<Pod>): Backend | undefined {
   const { metadata, spec, status } = pod
-  if (!status?.podIP || isOver(pod)) return undefined
+  if (!status?.podIP || isTerminal(pod)) return undefined
   const isNamed = spec.hostname && spec.subdomain === service.metadata.name
   const named = spec.containers.flatMap(({ ports = [] }) =>
     ports.map(({ name, containerPort, protocol }) => ({ name, port: containerPort, protocol })),

@@ -12,7 +12,7 @@ import { aborted, type Clock, systemClock } from '../../lib/clock.ts'
 import { createController } from '../../lib/controller.ts'
 import { createInformer, type Informer, keyOf } from '../../lib/informer.ts'
 import { group, type Runnable } from '../../lib/runnable.ts'
-import { createNewest } from '../newest.ts'
+import { createMutationCache } from '../mutation-cache.ts'
 import { type Backend, backendOfPod, backendOfUnit } from './backends.ts'
 import { createMachineAddresses } from './machine-addresses.ts'
 import { createMembers } from './members.ts'
@@ -50,8 +50,8 @@ export function createEndpointSlices(options: EndpointSliceOptions): Runnable {
     return pod && backendOfPod(service, pod)
   }
   const newest = {
-    slices: createNewest(slices, serviceOf, clock),
-    classics: createNewest(classics, () => undefined, clock),
+    slices: createMutationCache(slices, serviceOf, clock),
+    classics: createMutationCache(classics, () => undefined, clock),
   }
   const reconcile = createRound({
     ...newest,

@@ -2,8 +2,8 @@
 import type { EndpointSlice, Endpoints, Service } from '../../crds/core/index.ts'
 import type { ApiObject } from '../../crds/kind.ts'
 import { DONE, forEachConcurrently, type Reconcile } from '../../lib/controller.ts'
-import type { Newest } from '../newest.ts'
-import { controllerUid } from '../pods-of.ts'
+import type { MutationCache } from '../mutation-cache.ts'
+import { controllerUid } from '../owner-references.ts'
 import type { Backend } from './backends.ts'
 import { classicOf, isMirrored, mirrorOf, saysClassic } from './classic.ts'
 import { type Group, groupsOf, plan } from './plan.ts'
@@ -13,8 +13,8 @@ export interface RoundOptions {
   readonly client: WriterOptions['client']
   readonly serviceAt: (key: string) => Readonly<Service> | undefined
   readonly backendsOf: (service: Readonly<Service>) => readonly Backend[]
-  readonly slices: Newest<EndpointSlice>
-  readonly classics: Newest<Endpoints>
+  readonly slices: MutationCache<EndpointSlice>
+  readonly classics: MutationCache<Endpoints>
 }
 
 const AT_ONCE = 8

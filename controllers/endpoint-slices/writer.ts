@@ -3,15 +3,15 @@ import { EndpointSlice, Endpoints } from '../../crds/core/index.ts'
 import type { ApiObject } from '../../crds/kind.ts'
 import { unlessChanged } from '../../lib/api-error.ts'
 import type { ApiWriter } from '../../lib/client.ts'
-import type { Newest } from '../newest.ts'
-import { ownerReference } from '../pods-of.ts'
+import type { MutationCache } from '../mutation-cache.ts'
+import { ownerReference } from '../owner-references.ts'
 import type { ClassicContent } from './classic.ts'
 import type { Action, Content } from './plan.ts'
 
 export interface WriterOptions {
   readonly client: Pick<ApiWriter, 'create' | 'delete' | 'update'>
   /** Learns of every write. */
-  readonly newest: Newest<EndpointSlice>
+  readonly newest: MutationCache<EndpointSlice>
   readonly signal: AbortSignal
 }
 

@@ -7,7 +7,7 @@ import { Machine, PersistentVolume, PersistentVolumeClaim, Pod, Unit } from '../
 import type { ApiObject, Kind } from '../../crds/kind.ts'
 import { isBoundByOwner } from '../../crds/unit-set.ts'
 import type { Stock, Stored } from '../../lib/foresight.ts'
-import { controllerUid } from '../pods-of.ts'
+import { controllerUid } from '../owner-references.ts'
 import { type ClusterCache, createCluster } from '../scheduler/cache/cluster.ts'
 import { isWanted } from '../scheduler/cache/index.ts'
 import { notToStay } from '../scheduler/choose.ts'

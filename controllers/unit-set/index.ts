@@ -26,7 +26,7 @@ import {
 import type { EventRecorder } from '../../lib/events.ts'
 import type { Informer } from '../../lib/informer.ts'
 import { group, type Runnable } from '../../lib/runnable.ts'
-import { BELIEVED_MS, createNewest, type Newest } from '../newest.ts'
+import { createMutationCache, MUTATION_TTL_MS, type MutationCache } from '../mutation-cache.ts'
 import { asUnits } from '../scheduler/pods.ts'
 import { type GlobalAnswer, keepsOthersAway, machinesForGlobal } from '../scheduler/simulate.ts'
 import { createSteady, type Steady } from './memory.ts'
@@ -51,7 +51,7 @@ const MAX_WRITES = 256
 /** To be started by the leader, after its informers are ready. */
 export function createUnitSet(options: UnitSetOptions): Runnable {
   const { log, clock = systemClock } = options
-  const newest = createNewest(options.units, parentUid, clock)
+  const newest = createMutationCache(options.units, parentUid, clock)
   const waiting = createWaiting()
   const steady = createSteady(clock)
   const restUntilMs = new Map<string, number>()
@@ -73,7 +73,7 @@ export function createUnitSet(options: UnitSetOptions): Runnable {
     const pauseMs = Math.max(PAUSE_MS, PAUSE_PER_LOOK * (clock.monotonicMs() - begunMs))
     restUntilMs.set(name, clock.monotonicMs() + pauseMs)
     const { uid = '' } = parent.metadata
-    if (actions.length === 0) return again(newest.isBehind(uid) ? BELIEVED_MS : undefined, untilSteadyMs(observed))
+    if (actions.length === 0) return again(newest.isBehind(uid) ? MUTATION_TTL_MS : undefined, untilSteadyMs(observed))
     const now = [...actions.slice(0, MAX_WRITES), ...actions.slice(MAX_WRITES).filter((each) => each.do === 'report')]
     await applyAll(deps, parent, now, context.signal)
     for (const action of now) context.log.info({ unit: name, ...inWords(action) }, 'action applied')
@@ -90,7 +90,7 @@ function again(...afterMs: readonly (number | undefined)[]): Result {
 }
 
 interface Memory {
-  readonly newest: Newest<Unit>
+  readonly newest: MutationCache<Unit>
   readonly steady: Steady
 }
 
@@ -157,7 +157,7 @@ function createWaiting(): Waiting {
 /** Enqueues parents; everything that is a parent or has one, at the start. */
 function follow(
   { units, pods, machines }: UnitSetOptions,
-  newest: Newest<Unit>,
+  newest: MutationCache<Unit>,
   waiting: Waiting,
   controller: Pick<Controller, 'enqueue'>,
 ): Runnable {

@@ -1,0 +1,22 @@
+/** Predicates on a pod's phase and readiness. */
+import type { Pod } from '../crds/core/index.ts'
+
+/** The pod has succeeded or failed, and its containers will not restart. */
+export function isTerminal({ status }: Readonly<Pod>): boolean {
+  return status?.phase === 'Succeeded' || status?.phase === 'Failed'
+}
+
+/** The pod is neither terminal nor being deleted. */
+export function isActive(pod: Readonly<Pod>): boolean {
+  return !pod.metadata.deletionTimestamp && !isTerminal(pod)
+}
+
+export function isReady({ status }: Readonly<Pod>): boolean {
+  return status?.conditions?.some(({ type, status: value }) => type === 'Ready' && value === 'True') ?? false
+}
+
+/** Returns how long the pod has been ready, or -1 if it is not ready. */
+export function readyForMs({ status }: Readonly<Pod>, nowMs: number): number {
+  const ready = status?.conditions?.find(({ type, status: value }) => type === 'Ready' && value === 'True')
+  return ready === undefined ? -1 : Math.max(0, nowMs - Date.parse(ready.lastTransitionTime ?? ''))
+}

@@ -1,0 +1,42 @@
+/** The pod that a Job makes; one of an Indexed Job knows its index by label, annotation, variable and host name. */
+import type { Job, Pod } from '../../../crds/core/index.ts'
+import type { Draft } from '../../../lib/client.ts'
+import { type PodTemplate, podFrom } from '../shared/pods.ts'
+import { TRACKING } from './counts.ts'
+import { INDEX } from './indexes.ts'
+
+const VARIABLE = 'JOB_COMPLETION_INDEX'
+
+export function podFor(job: Readonly<Job>, index: number | undefined): Draft<typeof Pod> {
+  const draft = podFrom(job, job.spec.template as PodTemplate)
+  const metadata = { ...draft.metadata, finalizers: [...(draft.metadata.finalizers ?? []), TRACKING] }
+  if (index === undefined) return { ...draft, metadata }
+  const own = { [INDEX]: String(index) }
+  const name = job.metadata.name
+  return {
+    metadata: {
+      ...metadata,
+      generateName: `${name.slice(0, 56 - String(index).length)}-${index}-`,
+      labels: { ...metadata.labels, ...own },
+      annotations: { ...metadata.annotations, ...own },
+    },
+    spec: withIndex({ hostname: `${name}-${index}`.slice(0, 63), ...draft.spec } as Pod['spec']),
+  }
+}
+
+function withIndex(spec: Pod['spec']): Pod['spec'] {
+  const variable = {
+    name: VARIABLE,
+    valueFrom: { fieldRef: { apiVersion: 'v1', fieldPath: `metadata.labels['${INDEX}']` } },
+  }
+  const told = <C extends Pod['spec']['containers'][number]>(container: C): C =>
+    container.env?.some(({ name }) => name === VARIABLE)
+      ? container
+      : { ...container, env: [...(container.env ?? []), variable] }
+  const { initContainers } = spec
+  return {
+    ...spec,
+    ...(initContainers && { initContainers: initContainers.map(told) }),
+    containers: spec.containers.map(told),
+  }
+}

@@ -1,0 +1,133 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { plan, SCHEDULED } from '../../../../../controllers/workloads/cron-job/plan.ts'
+import type { CronJob, Job } from '../../../../../crds/core/index.ts'
+
+const test = suite('what a CronJob does next')
+const DAY = '2026-01-01'
+const at = (time: string) => `${DAY}T${time}Z`
+
+interface Facts {
+  readonly end?: 'Complete' | 'Failed'
+  readonly byHand?: boolean
+}
+
+/** Made for that start, over a minute later. */
+function job(time: string, { end, byHand = false }: Facts = {}): Job {
+  const startTime = at(`${time}:00`)
+  return {
+    apiVersion: 'batch/v1',
+    kind: 'Job',
+    metadata: { name: `j${time}`, uid: `j${time}`, annotations: byHand ? {} : { [SCHEDULED]: startTime } },
+    spec: {},
+    status: {
+      startTime,
+      ...(end && { conditions: [{ type: end, status: 'True' }] }),
+      ...(end === 'Complete' && { completionTime: at(`${time}:30`) }),
+    },
+  } as unknown as Job
+}
+
+interface Row {
+  readonly title: string
+  /** Made at midnight. */
+  readonly now: string
+  readonly spec?: object
+  readonly last?: string
+  readonly jobs?: readonly Job[]
+  readonly starts?: string
+  readonly removes?: readonly string[]
+  readonly says?: readonly string[]
+  readonly againAfterS?: number
+}
+
+const rows: readonly Row[] = [
+  { title: 'waits for the first start', now: '00:04:00', againAfterS: 360 },
+  { title: 'starts on time', now: '00:10:00', starts: '00:10', againAfterS: 600 },
+  { title: 'starts once', now: '00:10:01', last: '00:10:00', againAfterS: 599 },
+  { title: 'knows by its Job what nobody wrote down', now: '00:10:01', jobs: [job('00:10')], againAfterS: 599 },
+  { title: 'makes up for the latest missed start only', now: '00:45:00', starts: '00:40', againAfterS: 300 },
+  {
+    title: 'of hundreds that were missed too, and warns',
+    ...{ now: '23:55:30', spec: { schedule: '* * * * *' }, starts: '23:55', againAfterS: 30 },
+    says: ['TooManyMissedTimes'],
+  },
+  {
+    title: 'nothing that is too late',
+    ...{ now: '00:15:00', spec: { startingDeadlineSeconds: 200 }, againAfterS: 300 },
+  },
+  {
+    title: 'but what is late and may be',
+    ...{ now: '00:13:00', spec: { startingDeadlineSeconds: 200 }, starts: '00:10', againAfterS: 420 },
+  },
+  { title: 'suspended it starts nothing and needs no timer', now: '00:10:00', spec: { suspend: true } },
+  { title: 'lets Jobs run side by side', now: '00:20:00', jobs: [job('00:10')], starts: '00:20', againAfterS: 600 },
+  {
+    title: 'or waits for the one that runs',
+    ...{ now: '00:20:00', spec: { concurrencyPolicy: 'Forbid' }, jobs: [job('00:10')], againAfterS: 600 },
+    says: ['JobAlreadyActive'],
+  },
+  {
+    title: 'and starts when that has ended',
+    ...{ now: '00:22:00', spec: { concurrencyPolicy: 'Forbid' }, jobs: [job('00:10', { end: 'Complete' })] },
+    ...{ starts: '00:20', againAfterS: 480 },
+  },
+  {
+    title: 'or replaces it',
+    ...{ now: '00:20:00', spec: { concurrencyPolicy: 'Replace' }, jobs: [job('00:10')], starts: '00:20' },
+    ...{ removes: ['j00:10'], againAfterS: 600 },
+  },
+  {
+    title: 'what people started by hand is in nobody’s way',
+    ...{ now: '00:10:00', spec: { concurrencyPolicy: 'Forbid' }, jobs: [job('00:05', { byHand: true })] },
+    ...{ starts: '00:10', againAfterS: 600 },
+  },
+  {
+    title: 'keeps so many that ended well, and so many that did not',
+    now: '00:41:00',
+    spec: { successfulJobsHistoryLimit: 1, failedJobsHistoryLimit: 0 },
+    jobs: [job('00:40', { end: 'Complete' }), job('00:10', { end: 'Complete' }), job('00:20', { end: 'Failed' })],
+    removes: ['j00:10', 'j00:20'],
+    againAfterS: 540,
+  },
+  {
+    title: 'every so often, counted from the last',
+    ...{ now: '00:07:30', spec: { schedule: '@every 3m' }, last: '00:01:00', starts: '00:07', againAfterS: 150 },
+  },
+  {
+    title: 'a time zone that was stored and is none',
+    ...{ now: '00:10:00', spec: { timeZone: 'Mars/Base' }, says: ['UnknownTimeZone'] },
+  },
+]
+
+for (const row of rows)
+  test(row.title, () => {
+    const cronJob = {
+      metadata: { name: 'c', creationTimestamp: at('00:00:00') },
+      spec: { schedule: '*/10 * * * *', ...row.spec },
+      status: { ...(row.last && { lastScheduleTime: at(row.last) }) },
+    } as unknown as CronJob
+    const planned = plan({ cronJob, jobs: row.jobs ?? [], nowMs: Date.parse(at(row.now)) })
+    assert.equal(
+      {
+        starts: planned.createAtMs && new Date(planned.createAtMs).toISOString().slice(11, 16),
+        removes: planned.remove.map(({ metadata }) => metadata.name),
+        says: planned.say.map(({ reason }) => reason),
+        againAfterS: planned.againAfterMs && planned.againAfterMs / 1_000,
+      },
+      { starts: row.starts, removes: row.removes ?? [], says: row.says ?? [], againAfterS: row.againAfterS },
+    )
+  })
+
+test('says what runs, when it started last, and when one last ended well', () => {
+  const jobs = [job('00:10', { end: 'Complete' }), job('00:20', { end: 'Failed' }), job('00:30')]
+  const cronJob = { metadata: {}, spec: { schedule: '@hourly' } } as unknown as CronJob
+  const { active, ...times } = plan({ cronJob, jobs, nowMs: Date.parse(at('00:31:00')) }).status
+  assert.equal(
+    active?.map(({ name }) => name),
+    ['j00:30'],
+  )
+  assert.equal(times, { lastScheduleTime: at('00:30:00'), lastSuccessfulTime: at('00:10:30') })
+})
+
+test.run()

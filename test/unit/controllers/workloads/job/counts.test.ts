@@ -1,0 +1,68 @@
+/** Whatever is lost on the way, each pod counts once: writes fail, objects go, and controllers stop half-way. */
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { isTracked, TRACKING } from '../../../../../controllers/workloads/job/counts.ts'
+import { INDEX } from '../../../../../controllers/workloads/job/indexes.ts'
+import { conditionOf } from '../../../../../controllers/workloads/job/observed.ts'
+import { type Action, plan } from '../../../../../controllers/workloads/job/plan.ts'
+import type { Job, Pod } from '../../../../../crds/core/index.ts'
+import { seeded } from '../../../../support/random.ts'
+
+const test = suite('pods of a Job that are counted')
+
+interface World {
+  job: Job
+  pods: Pod[]
+  made: number
+  readonly ended: { Succeeded: number; Failed: number }
+}
+
+function apply(world: World, action: Action): void {
+  if (action.do === 'report') world.job = { ...world.job, status: JSON.parse(JSON.stringify(action.status)) }
+  if (action.do === 'create') world.pods.push(podOf(++world.made, action.index))
+  if (action.do === 'release' || action.do === 'delete')
+    world.pods = world.pods.flatMap((pod) => {
+      if (pod !== action.pod) return pod
+      return action.do === 'delete' ? [] : { ...pod, metadata: { ...pod.metadata, finalizers: [] } }
+    })
+}
+
+function podOf(number: number, index: number | undefined): Pod {
+  const annotations = index === undefined ? {} : { [INDEX]: String(index) }
+  const metadata = { name: `p${number}`, uid: `u${number}`, finalizers: [TRACKING], annotations }
+  return { metadata, spec: { containers: [] }, status: { phase: 'Running' } } as unknown as Pod
+}
+
+const MAKING = { template: {}, backoffLimit: 1_000 }
+
+for (const [title, spec] of Object.entries({
+  'a Job that needs 20': { completions: 20, parallelism: 6 },
+  'one by index': { completions: 20, parallelism: 6, completionMode: 'Indexed' },
+}))
+  test(title, () => {
+    for (let seed = 1; seed <= 40; seed++) {
+      const random = seeded(seed).next
+      const job = { metadata: { name: 'j', uid: 'j' }, spec: { ...MAKING, ...spec }, status: {} } as unknown as Job
+      const world: World = { job, pods: [], made: 0, ended: { Succeeded: 0, Failed: 0 } }
+      for (let round = 0; round < 2_000 && !conditionOf(world.job, 'Complete'); round++) {
+        const { actions } = plan({ job: world.job, pods: world.pods, nowMs: round * 1_000_000 })
+        // Cut off anywhere: a report goes first, as the controller writes it.
+        for (const action of actions.slice(0, Math.ceil(random() * (actions.length + 1)))) apply(world, action)
+        for (const pod of world.pods) if (pod.status?.phase === 'Running' && random() < 0.3) end(world, pod, random)
+        // What nothing keeps may go at any time.
+        world.pods = world.pods.filter((pod) => isTracked(pod) || pod.status?.phase === 'Running' || random() < 0.7)
+      }
+      const { succeeded, failed, uncountedTerminatedPods } = world.job.status ?? {}
+      assert.equal({ succeeded, failed }, { succeeded: 20, failed: world.ended.Failed }, `seed ${seed}`)
+      assert.is(world.ended.Succeeded, 20, `seed ${seed}`)
+      assert.equal(uncountedTerminatedPods, {})
+    }
+  })
+
+function end(world: World, pod: Pod, random: () => number): void {
+  const phase = random() < 0.7 ? 'Succeeded' : 'Failed'
+  world.ended[phase]++
+  pod.status = { ...pod.status, phase }
+}
+
+test.run()

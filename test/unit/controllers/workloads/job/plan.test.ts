@@ -1,0 +1,223 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { TRACKING } from '../../../../../controllers/workloads/job/counts.ts'
+import { formatIndexes, INDEX, parseIndexes } from '../../../../../controllers/workloads/job/indexes.ts'
+import { type Action, plan } from '../../../../../controllers/workloads/job/plan.ts'
+import type { Job, Pod } from '../../../../../crds/core/index.ts'
+
+const test = suite('what a Job does next')
+const NOW_MS = Date.parse('2026-01-01T01:00:00Z')
+const before = (seconds: number) => new Date(NOW_MS - seconds * 1_000).toISOString()
+
+let made = 0
+interface Facts {
+  readonly index?: number
+  readonly exitCode?: number
+  readonly endedAgo?: number
+  readonly restarts?: number
+  readonly metadata?: object
+}
+
+function pod(phase: string, { index, exitCode, endedAgo = 3_600, restarts = 0, metadata }: Facts = {}): Pod {
+  const name = `p${++made}`
+  const terminated = { exitCode: exitCode ?? (phase === 'Failed' ? 1 : 0), finishedAt: before(endedAgo) }
+  const state = phase === 'Running' ? {} : { state: { terminated } }
+  return {
+    metadata: {
+      ...{ name, namespace: 'default', uid: name, finalizers: [TRACKING] },
+      ...(index !== undefined && { annotations: { [INDEX]: String(index) } }),
+      ...metadata,
+    },
+    spec: { containers: [] },
+    status: { phase, containerStatuses: [{ name: 'main', restartCount: restarts, ...state }] },
+  } as unknown as Pod
+}
+
+const said = (type: string, reason: string, ago = 0) => ({
+  ...{ type, status: 'True', reason, message: 'said', lastTransitionTime: before(ago) },
+})
+const GOING = { metadata: { deletionTimestamp: before(5), deletionGracePeriodSeconds: 30 } }
+
+function brief(action: Action): string {
+  if (action.do === 'create') return action.index === undefined ? 'create' : `create ${action.index}`
+  if (action.do !== 'report') return action.do
+  const conditions = (action.status.conditions ?? []).filter(({ lastTransitionTime }) => lastTransitionTime === NOW)
+  return ['report', ...conditions.map(({ type, reason }) => `${type}=${reason}`)].join(' ')
+}
+const NOW = '2026-01-01T01:00:00Z'
+
+interface Row {
+  readonly title: string
+  readonly spec?: object
+  readonly status?: object
+  readonly pods?: readonly Pod[]
+  readonly expect: readonly string[]
+  readonly againAfterMs?: number
+}
+
+const rows: readonly Row[] = [
+  {
+    title: 'begins with as many as may run at once',
+    spec: { completions: 5, parallelism: 2 },
+    expect: ['report', 'create', 'create'],
+  },
+  {
+    title: 'by index: the first that are missing',
+    spec: { completions: 5, parallelism: 2, completionMode: 'Indexed' },
+    pods: [pod('Running', { index: 0 })],
+    expect: ['report', 'create 1'],
+  },
+  {
+    title: 'needs no more than are left',
+    spec: { completions: 5, parallelism: 4 },
+    status: { succeeded: 4 },
+    expect: ['report', 'create'],
+  },
+  {
+    title: 'has fewer when fewer may run',
+    spec: { completions: 5, parallelism: 1 },
+    pods: [pod('Running'), pod('Running')],
+    expect: ['report', 'delete'],
+  },
+  { title: 'waits after a failure', pods: [pod('Failed', { endedAgo: 4 })], expect: ['report'], againAfterMs: 6_000 },
+  {
+    title: 'and longer after the next',
+    pods: [pod('Failed', { endedAgo: 4 }), pod('Failed', { endedAgo: 30 })],
+    expect: ['report'],
+    againAfterMs: 16_000,
+  },
+  { title: 'replaces at once what somebody deleted', pods: [pod('Running', GOING)], expect: ['report', 'create'] },
+  {
+    title: 'waits for it where it says so',
+    spec: { podReplacementPolicy: 'Failed' },
+    pods: [pod('Running', GOING)],
+    expect: ['report'],
+  },
+  {
+    title: 'gives up after so many failures',
+    spec: { backoffLimit: 1 },
+    status: { failed: 1 },
+    pods: [pod('Failed'), pod('Running')],
+    expect: ['report FailureTarget=BackoffLimitExceeded', 'delete'],
+  },
+  {
+    title: 'also of containers that are started again in their pod',
+    spec: { backoffLimit: 2, template: { spec: { restartPolicy: 'OnFailure' } } },
+    pods: [pod('Running', { restarts: 2 })],
+    expect: ['report FailureTarget=BackoffLimitExceeded', 'delete'],
+  },
+  {
+    title: 'gives up when its time has passed',
+    spec: { activeDeadlineSeconds: 60 },
+    status: { startTime: before(60) },
+    pods: [pod('Running')],
+    expect: ['report FailureTarget=DeadlineExceeded', 'delete'],
+  },
+  {
+    title: 'looks again when it will have',
+    spec: { activeDeadlineSeconds: 60 },
+    status: { startTime: before(59) },
+    pods: [pod('Running')],
+    expect: ['report'],
+    againAfterMs: 1_000,
+  },
+  {
+    title: 'says that it failed when nothing runs any more',
+    status: { conditions: [said('FailureTarget', 'Why', 9)] },
+    expect: ['report Failed=Why'],
+  },
+  {
+    title: 'not while a pod still ends',
+    status: { conditions: [said('FailureTarget', 'Why', 9)], failed: 1 },
+    pods: [pod('Running', { metadata: { ...GOING.metadata, finalizers: [] } })],
+    expect: ['report'],
+  },
+  {
+    title: 'is complete when all have succeeded, once they are counted',
+    status: { succeeded: 1 },
+    expect: ['report SuccessCriteriaMet=CompletionsReached Complete=CompletionsReached'],
+  },
+  {
+    title: 'writes down first who has succeeded',
+    pods: [pod('Succeeded')],
+    expect: ['report SuccessCriteriaMet=CompletionsReached'],
+  },
+  {
+    title: 'without a number: when the first has succeeded and none runs',
+    spec: { completions: undefined, parallelism: 3 },
+    pods: [pod('Succeeded'), pod('Running')],
+    expect: ['report'],
+  },
+  {
+    title: 'suspended, it has no pods',
+    spec: { suspend: true },
+    pods: [pod('Running')],
+    expect: ['report Suspended=JobSuspended', 'delete'],
+  },
+  {
+    title: 'goes when its time after the end has passed',
+    spec: { ttlSecondsAfterFinished: 10 },
+    status: { conditions: [said('Complete', 'Done', 10)] },
+    expect: ['remove'],
+  },
+  {
+    title: 'not before',
+    spec: { ttlSecondsAfterFinished: 10 },
+    status: { conditions: [said('Complete', 'Done', 8)] },
+    expect: [],
+    againAfterMs: 2_000,
+  },
+  {
+    title: 'fails by an exit code that says so',
+    spec: { podFailurePolicy: { rules: [{ action: 'FailJob', onExitCodes: { operator: 'In', values: [42] } }] } },
+    pods: [pod('Failed', { exitCode: 42 })],
+    expect: ['report FailureTarget=PodFailurePolicy'],
+  },
+  {
+    title: 'does not count what it is told to ignore',
+    spec: {
+      backoffLimit: 0,
+      podFailurePolicy: { rules: [{ action: 'Ignore', onExitCodes: { operator: 'In', values: [42] } }] },
+    },
+    pods: [pod('Failed', { exitCode: 42 })],
+    expect: ['report', 'release', 'create'],
+  },
+  {
+    title: 'gives up an index by itself, and fails in the end',
+    spec: { completions: 2, parallelism: 2, completionMode: 'Indexed', backoffLimitPerIndex: 0 },
+    status: { completedIndexes: '0' },
+    pods: [pod('Failed', { index: 1 })],
+    expect: ['report FailureTarget=FailedIndexes'],
+  },
+  {
+    title: 'succeeds by some of its indexes',
+    spec: {
+      completions: 3,
+      parallelism: 3,
+      completionMode: 'Indexed',
+      successPolicy: { rules: [{ succeededIndexes: '0' }] },
+    },
+    status: { completedIndexes: '0' },
+    pods: [pod('Running', { index: 1 })],
+    expect: ['report SuccessCriteriaMet=SuccessPolicy', 'delete'],
+  },
+]
+
+for (const { title, spec, status, pods = [], expect, againAfterMs } of rows)
+  test(`it ${title}`, () => {
+    const whole = { completions: 1, parallelism: 1, template: {}, ...spec }
+    const job = { metadata: { name: 'j', uid: 'j' }, spec: whole, status: { ...status } } as unknown as Job
+    const next = plan({ job, pods, nowMs: NOW_MS })
+    assert.equal(next.actions.map(brief), expect)
+    assert.is(next.againAfterMs, againAfterMs)
+  })
+
+for (const [text, indexes] of Object.entries({ '': [], '3': [3], '0,1': [0, 1], '0-2,5,7-9': [0, 1, 2, 5, 7, 8, 9] }))
+  test(`indexes are written as "${text}"`, () => {
+    assert.is(formatIndexes(new Set(indexes.toReversed())), text)
+    assert.equal([...parseIndexes(text, 10)], indexes)
+  })
+
+test('indexes beyond the last are none', () => assert.equal([...parseIndexes('1-4000000000', 3)], [1, 2]))
+
+test.run()
