@@ -4,6 +4,7 @@
  */
 import type { Kind } from '../../crds/kind.ts'
 import { isTrue } from '../../lib/query.ts'
+import { trimEnd } from '../../lib/trim.ts'
 import type { Identity } from '../auth/identity.ts'
 import { badRequest, methodNotAllowed } from '../registry/errors.ts'
 import { checkPathSegment } from '../registry/names.ts'
@@ -29,7 +30,7 @@ export function splitUrl(url: string): { path: string; query: URLSearchParams } 
 
 /** Kubernetes answers the same with and without it; other APIs judge for themselves. */
 export function withoutLastSlash(path: string): string {
-  return path.endsWith('/') ? path.replace(/\/+$/, '') || '/' : path
+  return trimEnd(path, '/') || '/'
 }
 
 const NO_QUERY = new URLSearchParams()

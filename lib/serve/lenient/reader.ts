@@ -3,6 +3,8 @@
  * not understood here, so both always agree where a message ends.
  */
 
+import { trim } from '../../trim.ts'
+
 /** As in Go's servers. */
 const MAX_HEAD_BYTES = 1024 * 1024 + 4096
 /** Heads up to this size are everybody's right; what larger ones hold is bounded for all connections together. */
@@ -161,7 +163,7 @@ interface Head {
 }
 
 const LINE = /^([!#$%&'*+.^_`|~\w-]+) ([!-~\x80-\xff]+) HTTP\/1\.(\d)$/
-const HEADER = /^([!#$%&'*+.^_`|~\w-]*):[\t ]*([\t -~\x80-\xff]*)$/
+const HEADER = /^([!#$%&'*+.^_`|~\w-]*):([\t -~\x80-\xff]*)$/
 const METHODS: ReadonlySet<string> = new Set(['GET', 'HEAD', 'PUT', 'POST', 'DELETE', 'OPTIONS', 'PATCH'])
 /** They say where the message ends and whom it is for. A proxy that does not unfold lines would miss them. */
 const NEVER_FOLDED = /^(?:content-length|transfer-encoding|host):/i
@@ -194,15 +196,17 @@ function linesOf(block: string): string[] | undefined {
 type Header = readonly [name: string, value: string]
 
 function readHeaders(lines: readonly string[]): Header[] | undefined {
-  const unfolded: string[] = []
+  // Continuation lines are joined once: matching a growing string would copy it for every line.
+  const folded: string[][] = []
   for (const line of lines) {
-    if (!/^[\t ]/.test(line)) unfolded.push(line)
-    else if (unfolded.length === 0 || NEVER_FOLDED.test(unfolded.at(-1) ?? '')) return undefined
-    else unfolded.push(`${unfolded.pop()} ${trimmed(line)}`)
+    const last = folded.at(-1)
+    if (!/^[\t ]/.test(line)) folded.push([line])
+    else if (last === undefined || NEVER_FOLDED.test(last[0] ?? '')) return undefined
+    else last.push(trimmed(line))
   }
   const headers: Header[] = []
-  for (const line of unfolded) {
-    const [, name, value = ''] = HEADER.exec(line) ?? []
+  for (const parts of folded) {
+    const [, name, value = ''] = HEADER.exec(parts.join(' ')) ?? []
     if (name === undefined) return undefined
     if (name !== '') headers.push([name, trimmed(value)])
   }
@@ -210,7 +214,7 @@ function readHeaders(lines: readonly string[]): Header[] | undefined {
 }
 
 /** `trim` would take a byte of UTF-8 for a space. */
-const trimmed = (text: string) => text.replace(/^[\t ]+|[\t ]+$/g, '')
+const trimmed = (text: string) => trim(text, '\t ')
 
 function bodyOf(headers: readonly Header[], minor: string | undefined): Head['body'] | undefined {
   const all = (wanted: string) => headers.filter(([name]) => name.toLowerCase() === wanted).map(([, value]) => value)

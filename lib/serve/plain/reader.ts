@@ -5,6 +5,7 @@
  */
 
 import type { IncomingHttpHeaders } from 'node:http'
+import { trim } from '../../trim.ts'
 
 export type Method = 'GET' | 'PUT' | 'POST' | 'PATCH' | 'DELETE'
 
@@ -26,7 +27,7 @@ export interface PlainRequest {
 export type ReadRequest = (bytes: Buffer, text: string, at: number) => PlainRequest | number | undefined
 
 const LINE = /(GET|PUT|POST|PATCH|DELETE) (\/[!"$-~]*) HTTP\/1\.1\r\n/y
-const HEADER = /^([!#$%&'*+.^_`|~\w-]+):[ \t]*([\t -~\x80-\xff]*)$/
+const HEADER = /^([!#$%&'*+.^_`|~\w-]+):([\t -~\x80-\xff]*)$/
 const LENGTH = /^\d{1,6}$/
 const MAX_HEAD_BYTES = 64 * 1024
 
@@ -94,7 +95,7 @@ function readHeaders(block: string): IncomingHttpHeaders | undefined {
     const [, name, spaced = ''] = HEADER.exec(line) ?? []
     if (name === undefined) return undefined
     const key = name.toLowerCase()
-    const value = spaced.replace(/[ \t]+$/, '')
+    const value = trim(spaced, ' \t')
     // What several of one name mean is different for each name.
     if (NOT_PLAIN.has(key) || headers[key] !== undefined) return undefined
     if (key === 'connection' && value.toLowerCase() !== 'keep-alive') return undefined

@@ -1,0 +1,15 @@
+/** Trims given characters in linear time. A regular expression such as `/x+$/` is quadratic in a run of `x`. */
+
+/** Removes the trailing characters that occur in `characters`. */
+export function trimEnd(text: string, characters: string): string {
+  let end = text.length
+  while (end > 0 && characters.includes(text.charAt(end - 1))) end--
+  return text.slice(0, end)
+}
+
+/** Removes the leading and trailing characters that occur in `characters`. */
+export function trim(text: string, characters: string): string {
+  let start = 0
+  while (start < text.length && characters.includes(text.charAt(start))) start++
+  return trimEnd(text.slice(start), characters)
+}
