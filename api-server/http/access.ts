@@ -3,6 +3,7 @@
  * role or a binding must hold what it gives, unless they were given `escalate` on roles, or `bind` on the role that is
  * bound.
  */
+import type { IncomingMessage } from 'node:http'
 import { TLSSocket } from 'node:tls'
 import { isDeepStrictEqual } from 'node:util'
 import { Machine, Unit } from '../../crds/index.ts'
@@ -35,7 +36,6 @@ import { type Entry, objectOf } from '../registry/entry.ts'
 import { badRequest, forbidden, notFound, type StatusError, unauthorized } from '../registry/errors.ts'
 import type { Registry } from '../registry/registry.ts'
 import { type Bearers, createBearers, type Issuers } from './bearers.ts'
-import type { RequestHead } from './exchange.ts'
 import { Grounds } from './grounds.ts'
 import type { Caller, ResourceRequest, Verb } from './request.ts'
 
@@ -50,17 +50,17 @@ export interface Access {
   /** To be asked first about each request, and awaited where it returns a promise. */
   readonly prepare: Bearers['prepare']
   /** Throws 401, and 403 where the request would be somebody else and may not. */
-  caller(request: RequestHead): Caller
+  caller(request: IncomingMessage): Caller
   /** Calls `end`, once, when who sent the request counts no more: see grounds.ts. The result has it forgotten. */
-  whenGone(request: RequestHead, end: (why: unknown) => void): () => void
+  whenGone(request: IncomingMessage, end: (why: unknown) => void): () => void
   /** Whose a bearer token is. Rejects with 401 where it does not count. */
   readonly ownerOfToken: Bearers['ownerOf']
   /** Throws 401 or 403; the result, if any, must be asked before anything is written. */
-  authorize(request: RequestHead, verb: Verb, target: ResourceRequest, query?: URLSearchParams): Guard | undefined
+  authorize(request: IncomingMessage, verb: Verb, target: ResourceRequest, query?: URLSearchParams): Guard | undefined
   /** The same for paths that are no resource, and for resources that have no kind. Throws 401 or 403. */
-  authorizePath(request: RequestHead, method: string, path: string): Identity
+  authorizePath(request: IncomingMessage, method: string, path: string): Identity
   /** For resources that no kind stands behind. Throws 401 or 403. */
-  authorizeVirtual(request: RequestHead, attributes: ResourceAttributes): Caller
+  authorizeVirtual(request: IncomingMessage, attributes: ResourceAttributes): Caller
 }
 
 /** Of a certificate that is ours and has not ended: its machine's key stands nowhere any more. */
@@ -73,7 +73,7 @@ export function createAccess(registry: Registry, authorizer: Authorizer, issuers
   const grounds = new Grounds(registry)
   const bearers = createBearers(grounds, issuers)
   const senderOf = senders(grounds, bearers)
-  const caller = (request: RequestHead): Caller => actingAs(authorizer, senderOf(request).identity, request)
+  const caller = (request: IncomingMessage): Caller => actingAs(authorizer, senderOf(request).identity, request)
   return {
     authorizer,
     prepare: bearers.prepare,
@@ -114,7 +114,7 @@ export function createAccess(registry: Registry, authorizer: Authorizer, issuers
 }
 
 /** Who sent a request, whomever they act as. What it returns throws 401. */
-function senders(grounds: Grounds, bearers: Bearers): (request: RequestHead) => Credential {
+function senders(grounds: Grounds, bearers: Bearers): (request: IncomingMessage) => Credential {
   const keyHashes = machineKeyHashes(grounds)
   return (request) => {
     const { socket } = request
@@ -130,7 +130,7 @@ function senders(grounds: Grounds, bearers: Bearers): (request: RequestHead) => 
 const lasting = (identity: Identity): Credential => ({ identity, endMs: Number.POSITIVE_INFINITY })
 
 /** Who the request would be, if it may; itself where it does not say. */
-function actingAs(authorizer: Authorizer, identity: Identity, request: RequestHead): Caller {
+function actingAs(authorizer: Authorizer, identity: Identity, request: IncomingMessage): Caller {
   const impersonation = impersonationOf(request)
   if (impersonation === undefined) return { identity }
   for (const need of impersonation.needs) requireAllowed(authorizer, { identity }, need)
@@ -201,7 +201,7 @@ const AUTHENTICATION = 'authentication.k8s.io'
 const MAX_VALUES = 500
 
 /** Undefined for almost every request, after a look at the names of its headers. Throws 400. */
-function impersonationOf({ headers, rawHeaders }: RequestHead): Impersonation | undefined {
+function impersonationOf({ headers, rawHeaders }: IncomingMessage): Impersonation | undefined {
   for (const name in headers) if (name.startsWith(PREFIX)) return parse(rawHeaders)
   return undefined
 }

@@ -26,12 +26,10 @@ import { type ControlPlane, planControlPlane } from './control-plane.ts'
 import { createDiscovery } from './discovery.ts'
 import { type Documents, type HealthCheck, serveDocument } from './documents.ts'
 import { Endings, InFlight, identifyWrite } from './endings.ts'
-import type { Answer, ApiReply, ApiRequest, RequestHead, Run } from './exchange.ts'
 import { createForetelling } from './foretelling.ts'
 import { createLoad } from './load.ts'
 import type { Metrics } from './metrics.ts'
 import { createOpenApi } from './openapi.ts'
-import { takePlainRequests } from './plain-requests.ts'
 import type { Priority } from './priority.ts'
 import { PROTOBUF, refuseProtobuf } from './protobuf/index.ts'
 import { errorLine } from './read.ts'
@@ -70,8 +68,11 @@ interface Routes extends ResourceDeps, Documents {
   readonly backups: Backups
 }
 
+type Run = (reply: FastifyReply) => Promise<void> | void
+
 declare module 'fastify' {
   interface FastifyRequest {
+    /** The handler, chosen and authorized before the body is read. */
     run: Run | undefined
     record: RequestRecord | undefined
   }
@@ -93,7 +94,6 @@ export function createApp(options: AppOptions): FastifyInstance {
   app.setErrorHandler((error, request, reply) => fail(log, error, request, reply.sent ? reply : reply.hijack()))
   app.setNotFoundHandler((request, reply) => serve(log, request, reply.hijack()))
   app.all('/*', (request, reply) => serve(log, request, reply.hijack()))
-  const plain = takePlainRequests(app.server as Server, limits, (request, reply) => take(routes, request, reply))
   cutAtCertificateEnd(app.server as Server)
   app.server.on(
     'upgrade',
@@ -105,7 +105,6 @@ export function createApp(options: AppOptions): FastifyInstance {
     for (const legacy of options.legacyApis ?? []) legacy.letGo()
     await routes.backups.end()
     await routes.inFlight.settle(limits.closingMs)
-    plain.destroy()
     endings.close()
   })
   return app
@@ -132,10 +131,14 @@ function routesOf(options: AppOptions, endings: Endings): Routes {
 
 type Done = (error?: Error) => void
 
-/** Decides what the request will do, and queues it: before its body is read. */
+/** Authenticates, plans and queues the request before its body is read. */
 function receive(routes: Routes, request: FastifyRequest, reply: FastifyReply, done: Done): void {
   const { path, query } = splitUrl(request.raw.url ?? '/')
-  whenKnown(routes, query, request, reply, done, (record) => {
+  const record = new RequestRecord(query, request.raw.socket.remoteAddress)
+  request.record = record
+  routes.inFlight.add(reply.raw)
+  routes.endings.follow(record, request.raw, reply.raw)
+  const dispatch = () => {
     const legacy = routes.options.legacyApis?.find((each) => each.owns(path, request.raw.headers))
     if (legacy) {
       serveLegacy(legacy, routes, record, request, reply)
@@ -145,63 +148,18 @@ function receive(routes: Routes, request: FastifyRequest, reply: FastifyReply, d
       admit(routes, record, request, reply, done, () =>
         plan(routes, withoutLastSlash(path), record, request, reply.raw),
       )
-  })
-}
-
-/** The same of a plain request, where it is about a resource and will not last. */
-function take(routes: Routes, request: ApiRequest, reply: ApiReply): boolean {
-  const { path, query } = splitUrl(request.raw.url ?? '/')
-  const target = shortTarget(routes, path, query, request.method)
-  if (target === undefined) return false
-  const done: Done = (error) => {
-    if (error) fail(routes.options.log, error, request, reply)
-    else void serve(routes.options.log, request, reply)
   }
-  whenKnown(routes, query, request, reply, done, (record) =>
-    admit(routes, record, request, reply, done, () => planTarget(routes, target, record, request)),
-  )
-  return true
-}
-
-function shortTarget(
-  { registry, options: { proxy } }: Routes,
-  path: string,
-  query: URLSearchParams,
-  method: string,
-): ResourceRequest | undefined {
-  if (!path.startsWith('/api')) return undefined
-  try {
-    const target = parseResourcePath(path, registry.feed.kinds)
-    return target && !proxy.handles(target) && verbOf(method, target, query) !== 'watch' ? target : undefined
-  } catch {
-    return undefined // for the other way to refuse
-  }
-}
-
-/** Calls `then` once it can be told who is calling. */
-function whenKnown(
-  routes: Routes,
-  query: URLSearchParams,
-  request: ApiRequest,
-  { raw }: ApiReply,
-  done: Done,
-  then: (record: RequestRecord) => void,
-): void {
-  const record = new RequestRecord(query, request.raw.socket.remoteAddress)
-  request.record = record
-  routes.inFlight.add(raw)
-  routes.endings.follow(record, request.raw, raw)
   const preparing = routes.access.prepare(request.raw)
-  if (preparing === undefined) then(record)
-  // Who left meanwhile must not take a seat: nobody would give it back.
-  else preparing.then(() => raw.destroyed || then(record), done)
+  if (preparing === undefined) dispatch()
+  // A client that disconnected meanwhile must not take a seat: it would never be released.
+  else preparing.then(() => reply.raw.destroyed || dispatch(), done)
 }
 
 function admit(
   routes: Routes,
   record: RequestRecord,
-  request: ApiRequest,
-  { raw }: ApiReply,
+  request: FastifyRequest,
+  { raw }: FastifyReply,
   done: Done,
   decide: () => Run,
 ): void {
@@ -221,8 +179,8 @@ function admit(
 function endWithCaller(
   { access }: Routes,
   { isLongRunning, verb, caller }: RequestRecord,
-  request: RequestHead,
-  response: Answer,
+  request: IncomingMessage,
+  response: ServerResponse,
 ): void {
   if (!isLongRunning || caller === undefined) return
   const forget = access.whenGone(request, (why) => {
@@ -292,7 +250,7 @@ function plan(
   return () => serveDocument(routes, path, query, request, response)
 }
 
-function planTarget(routes: Routes, target: ResourceRequest, record: RequestRecord, request: ApiRequest): Run {
+function planTarget(routes: Routes, target: ResourceRequest, record: RequestRecord, request: FastifyRequest): Run {
   aboutResource(routes, record, target, request)
   const resource = planResource(routes, target, record.query, request)
   return resource ? (reply) => serveResource(routes, resource, request, reply) : refuseUnserved(request)
@@ -314,7 +272,7 @@ async function forward(
 /** A collection below a group and version: it could be that of a kind. */
 const RESOURCE_PATH = /^\/(api|apis\/[^/]+)\/[^/]+\/./
 
-function aboutResource(routes: Routes, record: RequestRecord, target: ResourceRequest, request: ApiRequest): void {
+function aboutResource(routes: Routes, record: RequestRecord, target: ResourceRequest, request: FastifyRequest): void {
   record.target = target
   record.verb = verbOf(request.method, target, record.query)
   record.isLongRunning = record.verb === 'watch'
@@ -327,14 +285,14 @@ function refuseWrite(path: string, request: FastifyRequest): Run {
 }
 
 /** Whoever sends an object of a kind that is not served is told its name, where only the body says it. */
-function refuseUnserved(request: ApiRequest): Run {
+function refuseUnserved(request: FastifyRequest): Run {
   if (mediaTypeOf(request.headers['content-type']) !== PROTOBUF) throw noSuchPath()
   return () => {
     throw refuseProtobuf(Buffer.isBuffer(request.body) ? request.body : Buffer.alloc(0))
   }
 }
 
-async function serve(log: Logger, request: ApiRequest, reply: ApiReply): Promise<void> {
+async function serve(log: Logger, request: FastifyRequest, reply: FastifyReply): Promise<void> {
   try {
     await request.run?.(reply)
   } catch (error) {
@@ -344,7 +302,12 @@ async function serve(log: Logger, request: ApiRequest, reply: ApiReply): Promise
   }
 }
 
-function fail(log: Logger, error: unknown, { method, raw: { url = '' }, record }: ApiRequest, reply: ApiReply): void {
+function fail(
+  log: Logger,
+  error: unknown,
+  { method, raw: { url = '' }, record }: FastifyRequest,
+  reply: FastifyReply,
+): void {
   const { message } = sendFailure(reply.raw, error, log, { method, url })
   if (record) record.refusal = message
 }

@@ -6,10 +6,10 @@
  */
 
 import { type FileHandle, open, rename, rm } from 'node:fs/promises'
+import type { IncomingMessage } from 'node:http'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Logger } from 'pino'
 import type { Claim } from '../auth/claim.ts'
-import type { RequestHead } from './exchange.ts'
 import type { RequestRecord } from './request.ts'
 
 const WRITES: ReadonlySet<string> = new Set(['create', 'update', 'patch', 'delete', 'deletecollection'])
@@ -33,7 +33,7 @@ export function nextRequestId(): string {
 
 export function auditRecordOf(
   { caller, verb, target, wrote, deleted, query, id, startedMs, refusal, cutOff, source }: RequestRecord,
-  request: RequestHead,
+  request: IncomingMessage,
   code: number,
 ): AuditRecord {
   return {

@@ -1,4 +1,5 @@
 /** Whose the token in an `Authorization` header is: a host's that joins, a person's or a program's. */
+import type { IncomingMessage } from 'node:http'
 import { Pod, Secret, ServiceAccount } from '../../crds/index.ts'
 import type { Kind } from '../../crds/kind.ts'
 import {
@@ -15,7 +16,6 @@ import type { IdTokens } from '../auth/oidc/id-tokens.ts'
 import { type Entry, objectOf } from '../registry/entry.ts'
 import { unauthorized } from '../registry/errors.ts'
 import type { Registry } from '../registry/registry.ts'
-import type { RequestHead } from './exchange.ts'
 
 export interface TokenOwner extends Credential {
   /** Which of those asked about the token is for; undefined for tokens that are for this API alone. */
@@ -24,9 +24,9 @@ export interface TokenOwner extends Credential {
 
 export interface Bearers {
   /** Checks the signature of a token that has one. Where it returns a promise, that comes before `ownerIn`. */
-  prepare(request: RequestHead): Promise<void> | undefined
+  prepare(request: IncomingMessage): Promise<void> | undefined
   /** Undefined where the request shows no token. Throws 401. */
-  ownerIn(request: RequestHead): TokenOwner | undefined
+  ownerIn(request: IncomingMessage): TokenOwner | undefined
   /** Rejects with 401. */
   ownerOf(token: string, audiences?: readonly string[]): Promise<TokenOwner>
 }
@@ -44,7 +44,7 @@ type FindOwner = (audiences?: readonly string[]) => TokenOwner
 /** `registry` is asked for nothing but what identities rest on. */
 export function createBearers(registry: Pick<Registry, 'find'>, { accounts, people }: Issuers): Bearers {
   const find = finder(registry)
-  const prepared = new WeakMap<RequestHead, FindOwner | TokenRefusal>()
+  const prepared = new WeakMap<IncomingMessage, FindOwner | TokenRefusal>()
   const ofSecret = (token: string): TokenOwner => {
     const secret = (namespace: string, name: string) => {
       const entry = registry.find({ kind: Secret as Kind, namespace, name })

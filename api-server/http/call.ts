@@ -1,11 +1,11 @@
 /** One request as a verb's handler has it. */
+import type { FastifyReply, FastifyRequest } from 'fastify'
 import type { Author } from '../../crds/kind.ts'
 import type { AccountTokens } from '../auth/account-tokens.ts'
 import { type Format, JSON_FORMAT } from '../registry/changes.ts'
 import type { Place, Registry } from '../registry/registry.ts'
 import { PARTIAL_FORMAT, tableFormat } from '../registry/table.ts'
 import type { Access, Guard } from './access.ts'
-import type { ApiReply, ApiRequest } from './exchange.ts'
 import type { Foretell } from './foretelling.ts'
 import type { Load } from './load.ts'
 import { negotiate, parseInclude } from './reply.ts'
@@ -22,8 +22,8 @@ export interface ResourceDeps {
 }
 
 export interface Call extends ResourceDeps {
-  readonly request: ApiRequest
-  readonly reply: ApiReply
+  readonly request: FastifyRequest
+  readonly reply: FastifyReply
   readonly target: ResourceRequest
   readonly query: URLSearchParams
   readonly guard: Guard | undefined

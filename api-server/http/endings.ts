@@ -2,12 +2,13 @@
  * What is counted and put on record when a request has ended: each write, and each caller who was refused or cut off,
  * with what they said of themselves.
  */
+
 import { EventEmitter, once } from 'node:events'
+import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Duplex } from 'node:stream'
 import { setTimeout as delay } from 'node:timers/promises'
 import { claimOf } from '../auth/claim.ts'
 import { type AuditLog, type AuditRecord, auditRecordOf, isWrite, nextRequestId } from './audit.ts'
-import type { Answer, RequestHead } from './exchange.ts'
 import type { Metrics } from './metrics.ts'
 import { Repeats } from './repeats.ts'
 import type { RequestRecord } from './request.ts'
@@ -37,7 +38,7 @@ export class Endings {
     this.#audit = audit
   }
 
-  follow(record: RequestRecord, request: RequestHead, response: Answer): void {
+  follow(record: RequestRecord, request: IncomingMessage, response: ServerResponse): void {
     const { socket } = request
     this.#open.set(socket, record)
     response.on('close', () => {
@@ -47,7 +48,7 @@ export class Endings {
     })
   }
 
-  ended(record: RequestRecord, request: RequestHead, code: number): void {
+  ended(record: RequestRecord, request: IncomingMessage, code: number): void {
     this.#metrics.requestEnded(record, code)
     if (this.#audit === undefined) return
     const isKnown = code !== 401
@@ -70,7 +71,7 @@ export class Endings {
 }
 
 /** To be called when it is known what the request is, before it is answered. */
-export function identifyWrite(record: RequestRecord, response: Answer): void {
+export function identifyWrite(record: RequestRecord, response: ServerResponse): void {
   if (!isWrite(record)) return
   record.id = nextRequestId()
   response.setHeader('audit-id', record.id)
@@ -81,7 +82,7 @@ export class InFlight {
   readonly #settled = new EventEmitter()
   #count = 0
 
-  add(response: Answer): void {
+  add(response: ServerResponse): void {
     this.#count++
     response.once('close', () => {
       this.#count--

@@ -4,7 +4,6 @@
  * taking one in such a version.
  */
 
-import { ServerResponse } from 'node:http'
 import { type Kind, qualifiedResource } from '../../crds/kind.ts'
 import type { Rendered } from '../registry/entry.ts'
 import { notFound, StatusError } from '../registry/errors.ts'
@@ -90,7 +89,6 @@ export async function list(call: Call): Promise<void> {
 
 export function watch(call: Call): Promise<void> {
   const { raw } = call.reply
-  if (!(raw instanceof ServerResponse)) throw new TypeError('what lasts does not come as a plain request')
   return watchInto(call, call.request.headers.accept, () => {
     // At once: clients wait for the head before anything else.
     raw.writeHead(200, { 'content-type': JSON_TYPE, 'cache-control': CACHE_CONTROL })

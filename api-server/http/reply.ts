@@ -2,13 +2,13 @@
  * How answers leave: in the form that the client asked for (the object, a Table, its metadata; JSON or YAML), head and
  * body in one write where they are small, in back-pressured pieces where they are not.
  */
+import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Writable } from 'node:stream'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { createGzip } from 'node:zlib'
 import { parseJson, toJson } from '../../lib/json.ts'
 import { badRequest, type Status, StatusError, shown } from '../registry/errors.ts'
 import type { IncludeObject } from '../registry/table.ts'
-import type { Answer, RequestHead } from './exchange.ts'
 
 /** kubectl keeps an HTTP cache on disk; without this it would serve stale discovery from it. */
 export const CACHE_CONTROL = 'no-cache, private'
@@ -17,7 +17,7 @@ export const JSON_TYPE = 'application/json'
 type Headers = Record<string, string | string[]>
 
 /** `body` is JSON unless `headers` say otherwise; it leaves as YAML, or packed, where the client asked for that. */
-export function sendBytes(response: Answer, code: number, body: Buffer | string, headers: Headers = {}): void {
+export function sendBytes(response: ServerResponse, code: number, body: Buffer | string, headers: Headers = {}): void {
   if ((headers['content-type'] ?? JSON_TYPE) !== JSON_TYPE || !wantsYaml(response.req.headers.accept)) {
     sendAsIs(response, code, body, headers)
     return
@@ -28,7 +28,7 @@ export function sendBytes(response: Answer, code: number, body: Buffer | string,
   )
 }
 
-function sendAsIs(response: Answer, code: number, bytes: Buffer | string, headers: Headers): void {
+function sendAsIs(response: ServerResponse, code: number, bytes: Buffer | string, headers: Headers): void {
   const isJson = (headers['content-type'] ?? JSON_TYPE) === JSON_TYPE
   const body = isJson && wantsIndent(response.req) ? indented(bytes) : bytes
   const length = Buffer.byteLength(body)
@@ -46,7 +46,7 @@ function sendAsIs(response: Answer, code: number, bytes: Buffer | string, header
 /** As kube-apiserver: below it, packing costs more than it saves. */
 const PACKED_BYTES = 128 * 1024
 
-function takesGzip({ req }: Answer): boolean {
+function takesGzip({ req }: ServerResponse): boolean {
   const codings = String(req.headers['accept-encoding'] ?? '').split(',')
   return (
     req.method !== 'HEAD' && codings.some((coding) => /^gzip(;q=(?!0(\.0*)?$).*)?$/.test(coding.replace(/\s/g, '')))
@@ -57,7 +57,7 @@ function packedHeaders(vary: string | string[] = []): Headers {
   return { 'content-encoding': 'gzip', vary: [vary, 'Accept-Encoding'].flat().join(', ') }
 }
 
-function packing(response: Answer): Writable {
+function packing(response: ServerResponse): Writable {
   const gzip = createGzip({ level: 1 })
   gzip.pipe(response)
   response.once('close', () => gzip.destroy())
@@ -75,7 +75,7 @@ async function asYaml(json: string): Promise<string> {
 }
 
 /** As Kubernetes: for `?pretty=true`, and for who reads it with their own eyes unless they say `?pretty=false`. */
-function wantsIndent({ url = '', headers }: RequestHead): boolean {
+function wantsIndent({ url = '', headers }: IncomingMessage): boolean {
   const said = url.includes('pretty=') ? new URLSearchParams(url.slice(url.indexOf('?'))).get('pretty') : ''
   return said ? /^(1|t|true)$/i.test(said) : /^(curl|Wget|Mozilla\/5\.0)/.test(headers['user-agent'] ?? '')
 }
@@ -87,7 +87,7 @@ function indented(json: Buffer | string): Buffer | string {
   return json.length > MAX_INDENTED_BYTES ? json : `${toJson(parseJson(json.toString()), 2)}\n`
 }
 
-export function sendStatus(response: Answer, status: Status): void {
+export function sendStatus(response: ServerResponse, status: Status): void {
   const code = status.code ?? 200
   const retry = status.details?.retryAfterSeconds
   sendBytes(response, code, JSON.stringify(status), retry === undefined ? {} : { 'retry-after': String(retry) })
@@ -123,7 +123,7 @@ const STALLED_MS = 60_000
  * much more than one piece of output.
  */
 export async function sendPieces(
-  response: Answer,
+  response: ServerResponse,
   head: string,
   pieces: Iterable<Buffer | string>,
   tail: string,
@@ -149,7 +149,7 @@ export async function sendPieces(
   else sendAsIs(response, 200, last, { 'content-type': type })
 }
 
-function begin(response: Answer, type: string): NodeJS.WritableStream {
+function begin(response: ServerResponse, type: string): NodeJS.WritableStream {
   const isPacked = takesGzip(response)
   const headers = { 'content-type': type, 'cache-control': CACHE_CONTROL, ...(isPacked && packedHeaders()) }
   response.writeHead(200, headers)

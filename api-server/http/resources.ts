@@ -1,10 +1,10 @@
 /** One handler for every verb on every kind: a new kind adds no route. */
+import type { FastifyReply, FastifyRequest } from 'fastify'
 import { HISTORY } from '../../crds/load.ts'
 import { methodNotAllowed, notWhileEnding } from '../registry/errors.ts'
 import { bind } from './binding.ts'
 import type { Call, ResourceDeps } from './call.ts'
 import { evict } from './eviction.ts'
-import type { ApiReply, ApiRequest } from './exchange.ts'
 import { getHistory } from './load-history.ts'
 import { patch } from './patch.ts'
 import { get, list, watch, withoutConversion } from './read.ts'
@@ -50,7 +50,7 @@ export function planResource(
   { access }: ResourceDeps,
   target: ResourceRequest,
   query: URLSearchParams,
-  request: ApiRequest,
+  request: FastifyRequest,
 ): Plan | undefined {
   const verb = verbOf(request.method, target, query)
   const guard = access.authorize(request.raw, verb, target, query)
@@ -64,8 +64,8 @@ export function planResource(
 export async function serveResource(
   deps: ResourceDeps,
   { verb, ...plan }: Plan,
-  request: ApiRequest,
-  reply: ApiReply,
+  request: FastifyRequest,
+  reply: FastifyReply,
 ): Promise<void> {
   const { kind, subresource } = plan.target
   if (kind.deprecation) reply.raw.setHeader('warning', warningHeaders([kind.deprecation]).warning ?? [])

@@ -20,7 +20,6 @@ import {
 } from '../registry/errors.ts'
 import { ACCEPTED, MAX_BODY_BYTES } from './body.ts'
 import type { Endings } from './endings.ts'
-import type { Answer } from './exchange.ts'
 import { CACHE_CONTROL, JSON_TYPE, sendStatus } from './reply.ts'
 
 export interface TlsServerOptions {
@@ -108,7 +107,7 @@ export function createTlsServer(
 
 /** Answers with the failure; where an answer has begun, cutting it off is the only way left to say that it is not whole. */
 export function sendFailure(
-  response: Answer,
+  response: ServerResponse,
   error: unknown,
   log: Logger,
   about: { readonly method: string; readonly url: string },

@@ -132,8 +132,7 @@ async function allAtOnce(): Promise<string> {
   socket.setEncoding('latin1').on('data', (text: string) => {
     heard += text
   })
-  // With that header they all begin at once; other requests of one connection wait for each other.
-  const ask = `GET ${CONFIG_MAPS}?labelSelector=none%3Dx HTTP/1.1\r\nhost: x\r\nte: trailers\r\n`
+  const ask = `GET ${CONFIG_MAPS}?labelSelector=none%3Dx HTTP/1.1\r\nhost: x\r\n`
   socket.write(`${`${ask}\r\n`.repeat(AT_ONCE - 1)}${ask}connection: close\r\n\r\n`)
   await within(20_000, new Promise((resolve) => socket.on('close', resolve)), 'all answers')
   return heard
