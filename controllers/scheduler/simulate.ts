@@ -2,6 +2,7 @@
  * What the scheduler would do, for others: why a unit waits, where a Global one belongs, whether a drain would find another
  * machine. Its own rules, asked of a cluster that is made for the question. Pure.
  */
+import { isDeepStrictEqual } from 'node:util'
 import type { Machine } from '../../crds/machine.ts'
 import type { Unit } from '../../crds/unit.ts'
 import { isBoundByOwner, isParent, parentUid } from '../../crds/unit-set.ts'
@@ -125,14 +126,40 @@ export function machinesForGlobal(question: GlobalQuestion): GlobalAnswer {
   // An ordinary unit that it cannot be with is the scheduler's to move; of two Global ones the lesser name stays (fleet).
   const lesser = others.filter((unit) => isLesserGlobal(unit, parent))
   const staying = refuserIn({ machines, units: lesser }, parent, STAYING)
+  const changing = changingInstances(question, others)
   let dependsOnUnits = false
   const names = machines.map(({ metadata }) => metadata.name).toSorted()
   const found = names.filter((name) => {
-    const rule = (present.has(name) ? staying : coming)(name)
+    const rule = present.has(name) ? (staying(name) ?? changing(name)) : coming(name)
     if (rule !== undefined && !FIXED.has(rule)) dependsOnUnits = true
     return rule === undefined
   })
   return { machines: found, dependsOnUnits }
+}
+
+/**
+ * Returns the rule, if any, that an existing instance would break by changing. An inactive instance holds no place, so it
+ * yields to everything on its machine. An instance that is about to get new constraints yields to older units.
+ */
+function changingInstances(
+  { parent, machines, units }: GlobalQuestion,
+  others: readonly Readonly<Unit>[],
+): (machine: string) => string | undefined {
+  const instances = units.filter((unit) => parentUid(unit) === parent.metadata.uid)
+  const isOutdated = ({ spec }: Readonly<Unit>): boolean =>
+    spec.content !== parent.spec.content || !isDeepStrictEqual(spec.placement, parent.spec.placement)
+  const isOlder = ({ metadata }: Readonly<Unit>): boolean =>
+    (metadata.creationTimestamp ?? '') <= (parent.metadata.creationTimestamp ?? '')
+  const refuser = (changing: readonly Readonly<Unit>[], rivals: readonly Readonly<Unit>[], rules: readonly Rule[]) => {
+    const names = new Set(changing.map(({ spec }) => spec.machineName))
+    const refuse = names.size > 0 ? refuserIn({ machines, units: rivals }, parent, rules) : undefined
+    return (machine: string) => (names.has(machine) ? refuse?.(machine) : undefined)
+  }
+  const inactive = instances.filter((unit) => !isWanted(unit))
+  const older = others.filter((unit) => !isBoundByOwner(unit) && isOlder(unit))
+  const starting = refuser(inactive, others, ABOUT_OTHERS)
+  const updating = refuser(instances.filter(isOutdated), older, STAYING)
+  return (machine) => starting(machine) ?? updating(machine)
 }
 
 /** As `machinesForGlobal`, in a cluster that has everything but its own instances; units that it drives out are let be. */

@@ -33,6 +33,11 @@ const podOn = (nodeName: string, cpu: string) =>
     metadata: { name: `on-${nodeName}`, namespace: 'default' },
     spec: { nodeName, containers: [{ name: 'main', resources: { requests: { cpu } } }] },
   }) as unknown as Pod
+const inactive = (one: Unit): Unit => ({ ...one, spec: { ...one.spec, desiredState: 'inactive' } })
+const createdIn = (year: number, one: Unit): Unit => ({
+  ...one,
+  metadata: { ...one.metadata, creationTimestamp: `${year}-01-01T00:00:00Z` },
+})
 const asking = { resources: { requests: { cpu: '2' } } }
 
 interface Row {
@@ -122,6 +127,53 @@ const rows: readonly Row[] = [
     title: 'where it is already, an ordinary unit gives way',
     parent: parent('g', 'Conflicts=x*'),
     units: [plain('x.service', 'm1')],
+    present: ['m1'],
+    expect: ['m1'],
+  },
+  {
+    title: 'an inactive instance does not evict a running unit when it is launched',
+    parent: parent('g', 'Conflicts=x*'),
+    units: [plain('x.service', 'm1'), inactive(instance('g', 'm1', 'Conflicts=x*'))],
+    present: ['m1'],
+    expect: [],
+    dependsOnUnits: true,
+  },
+  {
+    title: 'an inactive instance does not evict a running Global unit',
+    parent: parent('g', 'Conflicts=h*'),
+    units: [instance('h', 'm1'), inactive(instance('g', 'm1', 'Conflicts=h*'))],
+    present: ['m1'],
+    expect: [],
+    dependsOnUnits: true,
+  },
+  {
+    title: 'an inactive instance does not overcommit its machine when it is launched',
+    parent: parent('g', '', { resources: { requests: { cpu: '500m' } } }),
+    machines: [small('m1')],
+    units: [...asUnits([podOn('m1', '700m')]), inactive(instance('g', 'm1'))],
+    present: ['m1'],
+    expect: [],
+    dependsOnUnits: true,
+  },
+  {
+    title: 'an inactive instance stays on a cordoned machine',
+    machines: [machine('m1', { spec: { unschedulable: true } })],
+    units: [inactive(instance('g', 'm1'))],
+    present: ['m1'],
+    expect: ['m1'],
+  },
+  {
+    title: 'a new conflict does not evict an older unit',
+    parent: createdIn(2026, parent('g', 'Conflicts=x*')),
+    units: [createdIn(2025, plain('x.service', 'm1')), instance('g', 'm1')],
+    present: ['m1'],
+    expect: [],
+    dependsOnUnits: true,
+  },
+  {
+    title: 'a new conflict moves a younger unit',
+    parent: createdIn(2025, parent('g', 'Conflicts=x*')),
+    units: [createdIn(2026, plain('x.service', 'm1')), instance('g', 'm1')],
     present: ['m1'],
     expect: ['m1'],
   },
