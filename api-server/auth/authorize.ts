@@ -300,6 +300,7 @@ function machineRole(name: string): Role {
       { verbs: READ, groups: [''], resources: ['namespaces', 'services'], subresources: OBJECT },
       { verbs: READ, groups: ['discovery.k8s.io'], resources: ['endpointslices'], subresources: OBJECT },
       { verbs: READ, groups: ['networking.k8s.io'], resources: ['networkpolicies'], subresources: OBJECT },
+      { verbs: READ, groups: ['node.k8s.io'], resources: ['runtimeclasses'], subresources: OBJECT },
       { verbs: change, groups: [FLOTILLA], resources: ['machines'], subresources: ['', 'status'], names: [name] },
       { verbs: change, groups: [FLOTILLA], resources: ['units'], subresources: ['status'], condition: 'holds-unit' },
       { verbs: READ, groups: [''], resources: ['pods', 'services'], subresources: OBJECT },
