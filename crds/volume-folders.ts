@@ -1,21 +1,54 @@
-/** Volumes that are folders on the machine where their first pod runs. */
+/** Volumes that Flotilla provisions: directories on the machine where their first pod runs. */
+import { isDeepStrictEqual } from 'node:util'
 import type { PersistentVolume } from './core/index.ts'
 
-/** Who makes them, as StorageClasses, claims and volumes name it. */
+/** The provisioner's name in StorageClasses, claims and volumes. */
 export const FOLDERS = 'flotilla.dev/folders'
-/** On a claim: who is to make its volume, or has. */
+/** Claim annotation: the provisioner that is responsible for it. */
 export const PROVISIONER = 'volume.kubernetes.io/storage-provisioner'
-/** On a volume: the machine that has the folder. */
+/** Volume annotation: the machine that stores the directory. */
 export const FOLDER_ON = 'flotilla.dev/folder-on'
+/** Volume annotation: a `DirectoryState`. The controller sets `Pending`, the agent all others. Release 0.1.0 sets none. */
+export const DIRECTORY_STATE = 'flotilla.dev/directory'
+
+export type DirectoryState = 'Pending' | 'Created' | 'Missing' | 'Removed'
 
 type Volume = Pick<PersistentVolume, 'metadata' | 'spec'>
 
-/** Undefined where it is no such folder. */
+/** Undefined for a volume that Flotilla did not provision. */
 export function folderMachine({ metadata, spec }: Volume): string | undefined {
   return spec.csi?.driver === FOLDERS ? metadata.annotations?.[FOLDER_ON] : undefined
 }
 
-/** Its claim is gone, and nobody wants to keep what is in it. */
+export function directoryState({ metadata }: Volume): DirectoryState | undefined {
+  return metadata.annotations?.[DIRECTORY_STATE] as DirectoryState | undefined
+}
+
+/** Whether the agent has reported a directory and has not removed it since. */
+export function hasHeldData(volume: Volume): boolean {
+  const state = directoryState(volume)
+  return state === 'Created' || state === 'Missing'
+}
+
+/** Its claim is gone and its reclaim policy is Delete. */
 export function isToBeRemoved({ spec, status }: Readonly<PersistentVolume>): boolean {
   return status?.phase === 'Released' && spec.persistentVolumeReclaimPolicy === 'Delete'
+}
+
+interface Annotated {
+  readonly metadata?: { readonly annotations?: Record<string, string> } | undefined
+}
+
+/** Whether a write changes nothing but the directory state, which is all that a machine may change in a volume. */
+export function changesOnlyDirectoryState(current: Annotated, next: Annotated): boolean {
+  const rest = ({ metadata, ...object }: Annotated) => ({
+    ...object,
+    metadata: {
+      ...metadata,
+      annotations: { ...metadata?.annotations, [DIRECTORY_STATE]: '' },
+      managedFields: undefined,
+      resourceVersion: undefined,
+    },
+  })
+  return isDeepStrictEqual(rest(current), rest(next))
 }
