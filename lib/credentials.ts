@@ -6,6 +6,7 @@ import { createSecureContext, type SecureContextOptions } from 'node:tls'
 import { type DispatcherOptions, HttpMethod, KubeConfig, RequestContext } from '@kubernetes/client-node'
 import { Agent, buildConnector, type Dispatcher } from 'undici'
 import { failOver, type ServerList } from './server-list.ts'
+import { trimEnd } from './trim.ts'
 
 export interface Access {
   readonly dispatcher: Dispatcher
@@ -46,7 +47,7 @@ export function createCredentials(source: CredentialsSource): Credentials {
   const kubeconfig = 'kubeconfig' in source ? source.kubeconfig : load(source.kubeconfigPath)
   const cluster = kubeconfig.getCurrentCluster()
   if (!cluster) throw new Error('the kubeconfig names no current cluster')
-  const server = cluster.server.replace(/\/+$/, '')
+  const server = trimEnd(cluster.server, '/')
   const { servers, maxConnections = 16, maxAgeMs = MAX_AGE_MS } = source
   const calls = pooled(kubeconfig, { connections: maxConnections, maxResponseSize: MAX_RESPONSE_BYTES }, servers)
   const watches = pooled(kubeconfig, { bodyTimeout: 0 }, servers)

@@ -1,5 +1,5 @@
 /** Why a pod does or does not run: on no machine, on one that is silent, or what its containers say. Pure. */
-import { makerOf } from '../../controllers/pods-of.ts'
+import { controllerKind } from '../../controllers/owner-references.ts'
 import type { Diagnosis } from '../../controllers/scheduler/simulate.ts'
 import type { Pod } from '../../crds/core/index.ts'
 import type { Machine } from '../../crds/machine.ts'
@@ -28,7 +28,7 @@ export function whyPod({ pod, machine, diagnosis }: PodSight): Explanation {
   }
   if (!spec.nodeName) return notPlaced(pod, diagnosis, describe)
   if (!isWell) {
-    const isMember = makerOf(pod) === 'StatefulSet'
+    const isMember = controllerKind(pod) === 'StatefulSet'
     return {
       verdict: `nobody knows whether it runs: its machine ${spec.nodeName} is ${machine ? 'not ready' : 'gone'}`,
       tone: 'bad',

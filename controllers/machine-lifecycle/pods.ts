@@ -11,7 +11,8 @@ import { unlessChanged } from '../../lib/api-error.ts'
 import type { ApiWriter } from '../../lib/client.ts'
 import { findCondition } from '../../lib/conditions.ts'
 import type { EventRecorder } from '../../lib/events.ts'
-import { isActive, isReady, makerOf } from '../pods-of.ts'
+import { controllerKind } from '../owner-references.ts'
+import { isActive, isReady } from '../pod-state.ts'
 import { type Tolerations, toleratedSeconds } from '../scheduler/rules/taints.ts'
 import { isMarked, READY, type Verdict } from './plan.ts'
 
@@ -59,7 +60,7 @@ function lose(pod: Readonly<Pod>, machine: Readonly<Machine>, nowMs: number): Po
   const lostAtMs = Date.parse(findCondition(machine.status?.conditions, READY)?.lastTransitionTime ?? '')
   const staysMs = toleratedSeconds(pod.spec.tolerations as Tolerations, UNREACHABLE) * 1_000
   const reason = `machine ${machine.metadata.name} is lost: its lease ran out`
-  const isReplaceable = ![undefined, 'StatefulSet'].includes(makerOf(pod)) && !isMirror(pod)
+  const isReplaceable = ![undefined, 'StatefulSet'].includes(controllerKind(pod)) && !isMirror(pod)
   if (isReplaceable && nowMs >= lostAtMs + staysMs) return [{ do: 'replace', pod, reason }]
   return pod.status?.reason === LOST && !isReady(pod) ? [] : [{ do: 'doubt', pod, reason }]
 }

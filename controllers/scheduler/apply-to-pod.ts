@@ -5,7 +5,7 @@ import { SCHEDULED } from '../../crds/unit-conditions.ts'
 import { unlessChanged } from '../../lib/api-error.ts'
 import type { ApiWriter } from '../../lib/client.ts'
 import type { EventRecorder } from '../../lib/events.ts'
-import { controllerUid } from '../pods-of.ts'
+import { controllerUid } from '../owner-references.ts'
 import type { Action } from './plan.ts'
 
 interface Deps {
