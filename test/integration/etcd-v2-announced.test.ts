@@ -8,7 +8,7 @@ import pino from 'pino'
 import * as assert from 'uvu/assert'
 import { parseAllDocuments } from 'yaml'
 import { type ApiServer, startApiServer } from '../../api-server/main.ts'
-import { Event, Pod } from '../../crds/core/index.ts'
+import { Event, Namespace, Pod } from '../../crds/core/index.ts'
 import { Machine } from '../../crds/machine.ts'
 import { Unit } from '../../crds/unit.ts'
 import { type ApiClient, connect } from '../../lib/client.ts'
@@ -122,6 +122,44 @@ test('what cannot be announced is told so', async () => {
   }
   const message = await until(told, { what: 'an Event' })
   assert.match(message ?? '', /it names no port/)
+})
+
+async function announceFrom(namespace: string, name: string, service: string): Promise<void> {
+  const spec = { containers: [{ name: 'main', image: 'web:1', ports: [{ containerPort: 80 }] }] } as Pod['spec']
+  await admin.create(
+    Pod,
+    { metadata: { name, annotations: { 'flotilla.dev/announce': service } }, spec },
+    { namespace },
+  )
+  const status = { phase: 'Running', podIP: '10.244.2.2', conditions: [{ type: 'Ready', status: 'True' }] }
+  await admin.patch(Pod, name, { namespace, type: 'merge', subresource: 'status', body: { status } })
+}
+
+async function refusalOf(namespace: string, name: string): Promise<string> {
+  const find = async () =>
+    (await admin.list(Event, { namespace })).items.find(
+      ({ type, involvedObject }) => type === 'Warning' && involvedObject.name === name,
+    )?.message
+  return (await until(find, { what: `a Warning about ${name}` })) ?? ''
+}
+
+test('a namespace announces only the names that an administrator lists for it', async () => {
+  const allow = (names: string | null) =>
+    admin.patch(Namespace, 'guests', {
+      type: 'merge',
+      body: { metadata: { annotations: { 'flotilla.dev/announce-names': names } } },
+    })
+  await admin.create(Namespace, { metadata: { name: 'guests' } })
+  await announceFrom('guests', 'guest', 'shop')
+  assert.match(await refusalOf('guests', 'guest'), 'the namespace "guests" may not announce "shop"')
+  assert.is((await keys().get('/services/shop/guest')).node, undefined)
+  await allow('blog, shop')
+  await says('/services/shop/guest', '10.244.2.2:80')
+  await announceFrom('default', 'intruder', 'shop')
+  assert.match(await refusalOf('default', 'intruder'), 'the namespace "default" may not announce "shop"')
+  assert.is((await keys().get('/services/shop/intruder')).node, undefined)
+  await allow(null)
+  await says('/services/shop/guest', undefined)
 })
 
 test('the example runs a proxy from the keys', async () => {

@@ -4,7 +4,7 @@
  * was there before, is somebody else's and stays as it is. Key and record change in one transaction.
  */
 
-import { Pod } from '../../../../crds/core/index.ts'
+import { Namespace, Pod } from '../../../../crds/core/index.ts'
 import type { ApiObject, Kind } from '../../../../crds/kind.ts'
 import { Machine } from '../../../../crds/machine.ts'
 import { Unit } from '../../../../crds/unit.ts'
@@ -15,6 +15,7 @@ import { type Failure, isFailure } from '../failure.ts'
 import { type Draft, decide, type Write } from '../operations.ts'
 import type { ReportFault } from '../projection/shown.ts'
 import type { Node, NodeLookup, Tree } from '../tree.ts'
+import { AnnounceNames } from './names.ts'
 import { ANNOUNCE, type Said, saidOf } from './said.ts'
 
 export interface Announced {
@@ -38,12 +39,20 @@ export function createAnnounced(registry: Registry, tree: () => Tree, reportFaul
   const tell = (keys: ReadonlySet<string>): void => {
     if (keys.size > 0) for (const told of listeners) told(keys)
   }
+  const names = new AnnounceNames()
+  const put = (kind: Pick<Kind, 'kind'>, key: string, entry: Entry | undefined) =>
+    sayings.put(`${kind.kind} ${key}`, entry && read(entry, names, reportFault))
+  const namespaces = registry.feed.cache(Namespace as Kind)
+  for (const entry of namespaces.entries.from('')) names.put(entry.name, objectOf(entry))
+  const onNamespace = (key: string, entry: Entry | undefined): void => {
+    if (!names.put(key.slice(key.indexOf('/') + 1), entry && objectOf(entry))) return
+    for (const pod of registry.feed.cache(Pod as Kind).entries.from('')) tell(put(Pod, pod.key, pod))
+  }
+  namespaces.watchers.add({ deliver: ({ key, entry }) => onNamespace(key, entry) }, undefined)
   for (const kind of [Pod, Unit] as Kind[]) {
     const cache = registry.feed.cache(kind)
-    const put = (key: string, entry: Entry | undefined) =>
-      sayings.put(`${kind.kind} ${key}`, entry && read(entry, reportFault))
-    for (const entry of cache.entries.from('')) put(entry.key, entry)
-    cache.watchers.add({ deliver: ({ key, entry }) => tell(put(key, entry)) }, undefined)
+    for (const entry of cache.entries.from('')) put(kind, entry.key, entry)
+    cache.watchers.add({ deliver: ({ key, entry }) => tell(put(kind, key, entry)) }, undefined)
   }
   const machines = registry.feed.cache(Machine as Kind)
   machines.watchers.add({ deliver: ({ key }) => tell(sayings.onMachine(key.slice(key.indexOf('/') + 1))) }, undefined)
@@ -77,9 +86,9 @@ function createSayings() {
   return {
     keys: () => idsAt.keys(),
     has: (key: string) => idsAt.has(key),
-    /** Where several would have one key the oldest has it: all servers must say the same. */
+    /** Of several objects with one key a Unit wins, then the oldest pod. All servers must choose the same one. */
     at: (key: string): Said | undefined => {
-      const age = (id: string) => `${said.get(id)?.createdAt} ${id}`
+      const age = (id: string) => `${id.startsWith(Unit.kind) ? 0 : 1} ${said.get(id)?.createdAt} ${id}`
       const [oldest = ''] = [...(idsAt.get(key) ?? [])].toSorted((one, other) => (age(one) < age(other) ? -1 : 1))
       return said.get(oldest)
     },
@@ -98,11 +107,11 @@ function createSayings() {
   }
 }
 
-function read(entry: Entry, reportFault: ReportFault): Said | undefined {
+function read(entry: Entry, names: AnnounceNames, reportFault: ReportFault): Said | undefined {
   // Most say nothing, and are not parsed for it.
   if (!entry.bytes.includes(ANNOUNCE)) return undefined
   const object: ApiObject = objectOf(entry)
-  const found = saidOf(object)
+  const found = saidOf(object, names)
   if (found === undefined || !('fault' in found)) return found && { ...found, key: bytesOfText(found.key) }
   reportFault({ entry, object }, found.fault)
   return undefined

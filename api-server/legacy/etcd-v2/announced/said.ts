@@ -4,6 +4,7 @@ import type { ApiObject } from '../../../../crds/kind.ts'
 import type { Unit } from '../../../../crds/unit.ts'
 import { isServing } from '../../../../lib/unit-state.ts'
 import type { Fault } from '../projection/projection.ts'
+import { ANNOUNCE_NAMES, type AnnounceNames } from './names.ts'
 
 export const ANNOUNCE = 'flotilla.dev/announce'
 const ROOT = '/services'
@@ -19,12 +20,16 @@ export interface Said {
 }
 
 /** Undefined: nothing now. */
-export function saidOf(object: ApiObject): Said | Fault | undefined {
-  const { annotations, deletionTimestamp, creationTimestamp, name } = object.metadata
+export function saidOf(object: ApiObject, names: Pick<AnnounceNames, 'allows'>): Said | Fault | undefined {
+  const { annotations, deletionTimestamp, creationTimestamp, name, namespace } = object.metadata
   const service = annotations?.[ANNOUNCE]
   if (service === undefined) return undefined
   if (!NAME.test(service))
     return { fault: `${ANNOUNCE}: "${service}" is not a name of letters, digits, "-", "_" and "."` }
+  if (namespace !== undefined && !names.allows(namespace, service))
+    return {
+      fault: `${ANNOUNCE}: the namespace "${namespace}" may not announce "${service}"; an administrator can add the name to its annotation ${ANNOUNCE_NAMES}`,
+    }
   const isUnit = object.kind === 'Unit'
   const port = isUnit ? (object as unknown as Unit).spec.ports?.[0]?.port : firstPort(object as unknown as Pod)
   if (port === undefined) return { fault: `${ANNOUNCE}: it names no port` }
