@@ -4,6 +4,7 @@
  *
  *     user or group ──► namespace ('' = everywhere) ──► role ──► the bindings that give it
  */
+import { trimEnd } from '../../../lib/trim.ts'
 import type { Attributes } from '../authorize.ts'
 import type { Identity } from '../identity.ts'
 import {
@@ -249,7 +250,7 @@ function compileRule(rule: PolicyRule): CompiledRule {
     anyResource: resources.includes('*'),
     names: resourceNames.length > 0 ? new Set(resourceNames) : undefined,
     paths: new Set(nonResourceURLs),
-    pathBeginnings: nonResourceURLs.filter((path) => path.endsWith('*')).map((path) => path.replace(/\*+$/, '')),
+    pathBeginnings: nonResourceURLs.filter((path) => path.endsWith('*')).map((path) => trimEnd(path, '*')),
   }
 }
 

@@ -6,6 +6,7 @@
 
 import type { Metadata } from '../../../crds/kind.ts'
 import { type Selector, selects } from '../../../crds/label-selector.ts'
+import { trimEnd } from '../../../lib/trim.ts'
 
 export interface PolicyRule {
   readonly verbs: readonly string[]
@@ -128,7 +129,7 @@ function coversResource(held: readonly string[], resource: string): boolean {
 }
 
 function coversPath(held: string, path: string): boolean {
-  return held === path || (held.endsWith('*') && path.startsWith(held.replace(/\*+$/, '')))
+  return held === path || (held.endsWith('*') && path.startsWith(trimEnd(held, '*')))
 }
 
 /** Joins the verbs of rules that are otherwise the same, where those have one group and one resource. */
