@@ -7,7 +7,7 @@
  * action, which would let one machine command another.
  */
 import { BOOTSTRAPPERS_GROUP } from '../../crds/bootstrap-token.ts'
-import { FOLDER_ON } from '../../crds/volume-folders.ts'
+import { changesOnlyDirectoryState, FOLDER_ON } from '../../crds/volume-folders.ts'
 import { API_SERVER_USER, CONTROLLERS_USER, type Identity, MASTERS_GROUP, machineOf } from './identity.ts'
 import { isMirrorOn, mayMirror } from './own-mirrors.ts'
 
@@ -103,6 +103,7 @@ export function meetsCondition(identity: Identity, condition: Condition, object:
   // Somebody wanted its end: the machine says that it has come.
   if (condition === 'ends-pod')
     return spec?.nodeName === machine && (metadata?.deletionTimestamp !== undefined || isMirrorOn(machine, object))
+  if (condition === 'holds-volume') return metadata?.annotations?.[FOLDER_ON] === machine
   // Nobody wants what is in it: the machine says that the folder is gone.
   if (condition === 'ends-volume')
     return (
@@ -123,6 +124,7 @@ export function mayBecome(
   current: ConditionSubject,
   next: ConditionSubject,
 ): boolean {
+  if (condition === 'holds-volume') return changesOnlyDirectoryState(current, next)
   if (condition === 'own-mirror') return mayMirror(machineOf(identity) ?? '', next)
   if (condition !== 'own-subnet') return true
   const isCalledRight = next !== current || next.metadata?.name === next.spec?.cidr?.replace('/', '-')
@@ -183,7 +185,15 @@ function matches(allowed: readonly string[] | undefined, value: string): boolean
 }
 
 /** What cannot be told from the request alone; see `meetsCondition`. */
-type Condition = 'holds-unit' | 'holds-pod' | 'ends-pod' | 'ends-volume' | 'own-mirror' | 'own-name' | 'own-subnet'
+type Condition =
+  | 'holds-unit'
+  | 'holds-pod'
+  | 'ends-pod'
+  | 'holds-volume'
+  | 'ends-volume'
+  | 'own-mirror'
+  | 'own-name'
+  | 'own-subnet'
 
 /** Every listed field must match; '*' in a list matches anything (not in `names`); a field left out is not looked at. */
 export interface ResourceRule {
@@ -308,6 +318,13 @@ function machineRole(name: string): Role {
       { verbs: ['delete'], groups: [''], resources: ['pods'], subresources: OBJECT, condition: 'ends-pod' },
       { verbs: ['create'], groups: [''], resources: ['pods'], subresources: OBJECT, condition: 'own-mirror' },
       { verbs: READ, groups: [''], resources: ['persistentvolumes'], subresources: OBJECT },
+      {
+        verbs: ['patch'],
+        groups: [''],
+        resources: ['persistentvolumes'],
+        subresources: OBJECT,
+        condition: 'holds-volume',
+      },
       {
         verbs: ['delete'],
         groups: [''],
