@@ -102,7 +102,7 @@ export class Places {
 
   /** On which machines a Global unit would be. */
   findGlobal(parent: Readonly<Unit>, children: readonly Readonly<Unit>[]): readonly string[] {
-    const present = new Set(children.flatMap(({ spec }) => spec.machineName ?? []))
+    const present = new Set(children.filter(isWanted).flatMap(({ spec }) => spec.machineName ?? []))
     const names = children.map(({ metadata }) => metadata.name)
     return this.#without([...names, parent.metadata.name], [parent], () =>
       machinesIn(this.#cluster, askOf(parent), present),
