@@ -18,7 +18,7 @@ export interface PodWithSources {
   readonly spec?: { readonly nodeName?: string; readonly serviceAccountName?: string }
 }
 
-type Holders = Pick<UnitWithSources, 'spec' | 'status'>
+type Holders = Pick<UnitWithSources, 'spec' | 'status'> & { readonly isUnit?: true }
 
 export class MachineSources {
   /** `NAMESPACE/RESOURCE/NAME` to where those are that name it, by their keys. */
@@ -27,7 +27,8 @@ export class MachineSources {
 
   put(key: string, unit: UnitWithSources): void {
     const { metadata = {}, spec, status } = unit
-    const where = {
+    const where: Holders = {
+      isUnit: true,
       spec: spec?.machineName === undefined ? {} : { machineName: spec.machineName },
       status: status?.machineName === undefined ? {} : { machineName: status.machineName },
     }
@@ -66,6 +67,13 @@ export class MachineSources {
     if (group !== '' || !name || !(isToken || (READ.has(verb) && !subresource))) return false
     const takers = this.#takers.get(`${namespace}/${resource}/${isToken ? 'token/' : ''}${name}`)
     return takers !== undefined && [...takers.values()].some((holders) => ownsUnit(identity, holders))
+  }
+
+  /** Whether any Unit, placed or not, references this ConfigMap or Secret. */
+  isUsedByUnit(resource: 'configmaps' | 'secrets', name: string): boolean {
+    for (const { isUnit } of this.#takers.get(`${SOURCES_NAMESPACE}/${resource}/${name}`)?.values() ?? [])
+      if (isUnit) return true
+    return false
   }
 
   #note(key: string, named: readonly string[], where: Holders): void {

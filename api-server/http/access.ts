@@ -1,41 +1,30 @@
 /**
- * Who is calling, on whose behalf (`kubectl --as`), and may they: the one place where http asks auth. Whoever writes a
- * role or a binding must hold what it gives, unless they were given `escalate` on roles, or `bind` on the role that is
- * bound.
+ * Who is calling, on whose behalf (`kubectl --as`), and may they: the one place where http asks auth.
  */
 import type { IncomingMessage } from 'node:http'
 import { TLSSocket } from 'node:tls'
-import { isDeepStrictEqual } from 'node:util'
 import { Machine, Unit } from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind.ts'
 import { hasEnded } from '../../lib/serve.ts'
 import { identify } from '../auth/authenticate.ts'
 import {
+  type Allowed,
   type Attributes,
   forbiddenMessage,
   mayBecome,
   meetsCondition,
   type ResourceAttributes,
 } from '../auth/authorize.ts'
+import { fleetObjectGuard } from '../auth/fleet-objects.ts'
 import { ANONYMOUS, AUTHENTICATED_GROUP, type Credential, type Identity } from '../auth/identity.ts'
-import { type Authorizer, mayEverything } from '../auth/rbac/authorizer.ts'
-import {
-  type BindingObject,
-  isAggregated,
-  missingRules,
-  type PolicyRule,
-  quotedList,
-  RBAC_GROUP,
-  type RoleObject,
-  ruleText,
-  serviceAccountGroups,
-  serviceAccountOf,
-} from '../auth/rbac/policy.ts'
+import type { Authorizer } from '../auth/rbac/authorizer.ts'
+import { serviceAccountGroups, serviceAccountOf } from '../auth/rbac/policy.ts'
 import { secretRefusal } from '../auth/unit-sources.ts'
 import { type Entry, objectOf } from '../registry/entry.ts'
-import { badRequest, forbidden, notFound, type StatusError, unauthorized } from '../registry/errors.ts'
+import { badRequest, forbidden, unauthorized } from '../registry/errors.ts'
 import type { Registry } from '../registry/registry.ts'
 import { type Bearers, createBearers, type Issuers } from './bearers.ts'
+import { escalationGuard } from './escalation.ts'
 import { Grounds } from './grounds.ts'
 import type { Caller, ResourceRequest, Verb } from './request.ts'
 
@@ -86,21 +75,15 @@ export function createAccess(registry: Registry, authorizer: Authorizer, issuers
       const decision = authorizer.decide(identity, attributes)
       const refuse = (message: string) => refusal(identity, message, target.kind, attributes.name)
       if (!decision.allowed) throw refuse(decision.reason)
-      const { condition } = decision
-      const escalates = escalationGuard(authorizer, identity, target)
-      const namesSecrets = target.kind === Unit && target.subresource === undefined
-      if (condition === undefined && escalates === undefined && !namesSecrets) return undefined
+      const guards = [
+        conditionGuard(identity, decision, () => refuse(forbiddenMessage(identity, attributes))),
+        fleetObjectGuard(authorizer, identity, attributes, refuse),
+        escalationGuard(authorizer, identity, target),
+        unitSecretGuard(authorizer, identity, target, refuse),
+      ].filter((guard) => guard !== undefined)
+      if (guards.length === 0) return undefined
       return (object, next) => {
-        if (condition !== undefined && !meetsCondition(identity, condition, object))
-          throw refuse(forbiddenMessage(identity, attributes))
-        if (next === undefined) return
-        if (condition !== undefined && !mayBecome(identity, condition, object, next))
-          throw refuse(forbiddenMessage(identity, attributes))
-        const previous = next === object ? undefined : object
-        escalates?.(next, previous)
-        const secret = namesSecrets ? secretRefusal(authorizer, identity, next, previous) : undefined
-        if (secret !== undefined)
-          throw refuse(`units.flotilla.dev ${JSON.stringify(next.metadata.name)} is forbidden: ${secret}`)
+        for (const guard of guards) guard(object, next)
       }
     },
     authorizePath: (request, method, path) => {
@@ -110,6 +93,29 @@ export function createAccess(registry: Registry, authorizer: Authorizer, issuers
       return requireAllowed(authorizer, caller(request), { verb, path }).identity
     },
     authorizeVirtual: (request, attributes) => requireAllowed(authorizer, caller(request), attributes),
+  }
+}
+
+function conditionGuard(identity: Identity, { condition }: Allowed, refuse: () => Error): Guard | undefined {
+  if (condition === undefined) return undefined
+  return (object, next) => {
+    if (!meetsCondition(identity, condition, object)) throw refuse()
+    if (next !== undefined && !mayBecome(identity, condition, object, next)) throw refuse()
+  }
+}
+
+function unitSecretGuard(
+  authorizer: Authorizer,
+  identity: Identity,
+  { kind, subresource }: ResourceRequest,
+  refuse: (message: string) => Error,
+): Guard | undefined {
+  if (kind !== Unit || subresource !== undefined) return undefined
+  return (object, next) => {
+    if (next === undefined) return
+    const reason = secretRefusal(authorizer, identity, next, next === object ? undefined : object)
+    if (reason !== undefined)
+      throw refuse(`units.flotilla.dev ${JSON.stringify(next.metadata.name)} is forbidden: ${reason}`)
   }
 }
 
@@ -269,83 +275,4 @@ function needsOf(
       values.map((name) => ({ ...impersonate, group: AUTHENTICATION, resource: 'userextras', subresource, name })),
     ),
   ]
-}
-
-/** Throws 403, or 404 for a binding to no role. `previous` is absent on create. */
-type EscalationGuard = (next: ApiObject, previous: ApiObject | undefined) => void
-
-interface Asker {
-  readonly authorizer: Authorizer
-  readonly identity: Identity
-  readonly target: ResourceRequest
-}
-
-const FULL_AUTHORITY: readonly PolicyRule[] = [
-  { verbs: ['*'], apiGroups: ['*'], resources: ['*'] },
-  { verbs: ['*'], nonResourceURLs: ['*'] },
-]
-
-/** Undefined where there is nothing to guard. */
-function escalationGuard(
-  authorizer: Authorizer,
-  identity: Identity,
-  target: ResourceRequest,
-): EscalationGuard | undefined {
-  if (target.kind.group !== RBAC_GROUP || mayEverything(identity)) return undefined
-  const asker = { authorizer, identity, target }
-  const check = target.kind.plural.endsWith('bindings') ? checkBinding : checkRole
-  return (next, previous) => {
-    if (previous === undefined || !differsInLifeOnly(next, previous)) check(asker, next, previous)
-  }
-}
-
-function checkRole(asker: Asker, next: ApiObject, previous: ApiObject | undefined): void {
-  const { authorizer, identity, target } = asker
-  const { kind, namespace, name } = target
-  const escalate = { verb: 'escalate', group: RBAC_GROUP, resource: kind.plural, namespace, name }
-  if (authorizer.decide(identity, escalate).allowed) return
-  const role = next as unknown as RoleObject
-  requireHeld(asker, role.metadata.name, role.rules ?? [])
-  const gathers = isAggregated(role) || (previous !== undefined && isAggregated(previous as unknown as RoleObject))
-  if (gathers && missing(asker, FULL_AUTHORITY).length > 0)
-    throw refuse(asker, role.metadata.name, 'must have cluster-admin privileges to use the aggregationRule')
-}
-
-function checkBinding(asker: Asker, next: ApiObject): void {
-  const { authorizer, identity, target } = asker
-  const { namespace } = target
-  const { metadata, roleRef } = next as unknown as BindingObject
-  const plural = roleRef.kind === 'Role' ? 'roles' : 'clusterroles'
-  const bind = { verb: 'bind', group: RBAC_GROUP, resource: plural, namespace, name: roleRef.name }
-  if (authorizer.decide(identity, bind).allowed) return
-  const rules = authorizer.rulesOf(namespace, roleRef)
-  // Kubernetes, too, names the binding's kind here.
-  if (rules === undefined) throw notFound(target.kind, roleRef.name)
-  requireHeld(asker, metadata.name, rules)
-}
-
-function requireHeld(asker: Asker, name: string, rules: readonly PolicyRule[]): void {
-  const lacking = missing(asker, rules)
-  if (lacking.length === 0) return
-  const { user, groups } = asker.identity
-  const list = [...new Set(lacking.map(ruleText))].sort().join('\n')
-  const who = `user ${JSON.stringify(user)} (groups=${quotedList(groups)})`
-  throw refuse(asker, name, `${who} is attempting to grant RBAC permissions not currently held:\n${list}`)
-}
-
-function missing({ authorizer, identity, target }: Asker, wanted: readonly PolicyRule[]): readonly PolicyRule[] {
-  return missingRules(authorizer.rulesFor(identity, target.namespace).rules, wanted)
-}
-
-function refuse({ target: { kind } }: Asker, name: string, why: string): StatusError {
-  return forbidden(`${kind.plural}.${kind.group} ${JSON.stringify(name)} is forbidden: ${why}`, kind, name)
-}
-
-/** Finalizers and owners alone: whoever cleans up need not hold what the role gives. */
-function differsInLifeOnly(next: ApiObject, previous: ApiObject): boolean {
-  const rest = ({ metadata, ...object }: ApiObject) => {
-    const { ownerReferences: _o, finalizers: _f, managedFields: _m, resourceVersion: _r, ...meta } = metadata
-    return { ...object, metadata: { ...meta, generation: 0 } }
-  }
-  return isDeepStrictEqual(rest(next), rest(previous))
 }

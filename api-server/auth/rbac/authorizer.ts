@@ -26,10 +26,11 @@ export interface Authorizer {
   rulesFor(identity: Identity, namespace: string | undefined): UserRules
   /** Rules of the role that a binding in `namespace` names; undefined when there is none. */
   rulesOf(namespace: string | undefined, ref: RoleRef): readonly PolicyRule[] | undefined
+  readonly isUsedByUnit: MachineSources['isUsedByUnit']
 }
 
 /** `sources`: what machines may have because of what runs on them. */
-export function createAuthorizer(grants: Grants, sources: Pick<MachineSources, 'allows'>): Authorizer {
+export function createAuthorizer(grants: Grants, sources: Pick<MachineSources, 'allows' | 'isUsedByUnit'>): Authorizer {
   return {
     decide: (identity, attributes) => {
       const fixed = decideByRole(identity, attributes)
@@ -49,6 +50,7 @@ export function createAuthorizer(grants: Grants, sources: Pick<MachineSources, '
       }
     },
     rulesOf: (namespace, ref) => grants.rulesOf(namespace, ref),
+    isUsedByUnit: (resource, name) => sources.isUsedByUnit(resource, name),
   }
 }
 

@@ -31,7 +31,7 @@ function grants(): Grants {
   return given
 }
 
-const authorizer = createAuthorizer(grants(), { allows: () => false })
+const authorizer = createAuthorizer(grants(), { allows: () => false, isUsedByUnit: () => false })
 
 interface Answer {
   readonly kind: string
