@@ -353,7 +353,7 @@ async function pull(
   login: RegistryLogin | undefined,
   signal: AbortSignal,
 ): Promise<void> {
-  const tagged = /[:@][^/]*$/.test(reference) ? reference : `${reference}:latest`
+  const tagged = /[:@][^/:@]*$/.test(reference) ? reference : `${reference}:latest`
   const options = { abortSignal: signal, ...(login && { authconfig: login as Dockerode.AuthConfig }) }
   await lastWord(docker, await docker.pull(tagged, options))
 }

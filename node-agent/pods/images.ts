@@ -44,7 +44,7 @@ export async function imageFor(
 
 /** Docker cannot even look for one whose name is none. */
 function refuseName(image: string, error: Error): never {
-  const [why] = /invalid reference format.*$/.exec(error.message) ?? []
+  const [why] = /invalid reference format.*/.exec(error.message) ?? []
   if (why === undefined) throw error
   const parsing = `couldn't parse image name "${image}": ${why}`
   throw new ContainerError('InvalidImageName', `Failed to apply default image tag "${image}": ${parsing}`)

@@ -1,5 +1,6 @@
 /** Who a pod is to a registry, by its imagePullSecrets. Pure. */
 import type { Secret } from '../../crds/core/index.ts'
+import { trimEnd } from '../../lib/trim.ts'
 import type { RegistryLogin } from './engine.ts'
 
 interface Entry {
@@ -49,17 +50,14 @@ function parsed(base64: string | undefined): unknown {
 
 /** The registry's host, then the path. */
 function placeOf(image: string): string[] {
-  const [first = '', ...rest] = image.replace(/@.*$/, '').split('/')
+  const [first = '', ...rest] = image.replace(/@.*/s, '').split('/')
   const isHost = rest.length > 0 && (/[.:]/.test(first) || first === 'localhost')
   return isHost ? [canonical(first), ...rest] : [HUB, ...(rest.length > 0 ? [first, ...rest] : ['library', first])]
 }
 
 /** `https://index.docker.io/v1/` names the host alone. */
 function partsOf(server: string): string[] {
-  const [host = '', ...path] = server
-    .replace(/^https?:\/\//, '')
-    .replace(/\/+$/, '')
-    .split('/')
+  const [host = '', ...path] = trimEnd(server.replace(/^https?:\/\//, ''), '/').split('/')
   return [canonical(host), ...(/^v[12]$/.test(path[0] ?? '') ? path.slice(1) : path)]
 }
 
