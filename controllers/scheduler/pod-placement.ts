@@ -1,6 +1,7 @@
 /** What a Pod asks of its place, in the words of the rules. Pure. */
 import type { Pod } from '../../crds/core/index.ts'
 import type { Selector } from '../../crds/label-selector.ts'
+import { PRESSURES, toleratesPressure } from '../../crds/machine-pressure.ts'
 import { isMeant } from './rules/placed-pods.ts'
 import type {
   HostPort,
@@ -38,7 +39,9 @@ export function wishesOf(pod: Readonly<Pod>, name: string): PodWishes {
       ...{ isHard: term.whenUnsatisfiable !== 'ScheduleAnyway', isSelf: isItself(pod, name, meant) },
     }
   })
+  const toleratedPressures = PRESSURES.filter((type) => toleratesPressure(pod, type))
   return {
+    ...(toleratedPressures.length > 0 && { toleratedPressures }),
     ...(machines && { machines }),
     ...(ports.length > 0 && { ports }),
     ...(neighbours && { neighbours }),

@@ -31,6 +31,7 @@ import { createLastWords } from './last-words.ts'
 import { ensureNetwork } from './network.ts'
 import { nothingOf, type ObservedPod, observedPods } from './observed-pod.ts'
 import { type PodView, planOrphan, planPod } from './plan.ts'
+import type { PressureMonitor } from './pressure/monitor.ts'
 import { createProbes, type Probes } from './probes/index.ts'
 import { refusal, withoutRoom } from './room.ts'
 import { newPauses, statusOf } from './status.ts'
@@ -48,6 +49,8 @@ export interface ReconcilerOptions {
   readonly services: Pick<MachineServices, 'inNamespace'>
   /** Without them nobody keeps callers away. */
   readonly policies?: Pick<Policies, 'guard'>
+  /** Without it, pods are evicted only for exceeding their own limits. */
+  readonly pressure?: PressureMonitor
   readonly events: Pick<EventRecorder, 'record'>
   readonly pods: KnownPods
   readonly writer: PodStatusWriter

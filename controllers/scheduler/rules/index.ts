@@ -11,6 +11,7 @@ import { nodeAffinity } from './node-affinity.ts'
 import { podAffinity } from './pod-affinity.ts'
 import { podSpread } from './pod-spread.ts'
 import { preferred } from './preferred.ts'
+import { pressure } from './pressure.ts'
 import { ready } from './ready.ts'
 import { replaces } from './replaces.ts'
 import { fewestUnits, resources } from './resources.ts'
@@ -25,6 +26,7 @@ export const FILTERS: readonly Rule[] = [
   ready,
   schedulable,
   runsPods,
+  pressure,
   machineId,
   machineMetadata,
   machineSelector,

@@ -1,5 +1,6 @@
 /** What only a Pod can ask of its place, as `../pods.ts` reads it. Rules about it are kept for its coming, not for its staying. */
 import type { Selector } from '../../../crds/label-selector.ts'
+import type { Pressure } from '../../../crds/machine-pressure.ts'
 
 export interface PodWishes {
   /** `spec.nodeSelector`, and the node affinity beside it. */
@@ -10,6 +11,8 @@ export interface PodWishes {
   readonly claims?: readonly ClaimWish[]
   /** Cordoned machines take it too, as those of a DaemonSet. */
   readonly ignoresCordon?: true
+  /** Machines with these conditions accept the pod too. */
+  readonly toleratedPressures?: readonly Pressure[]
   /** The higher go first. */
   readonly priority?: number
 }

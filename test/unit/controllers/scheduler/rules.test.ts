@@ -295,8 +295,8 @@ for (const [rule, rows] of Object.entries(TABLES))
   for (const [title, units, machines, expect] of rows)
     test(`${rule}: ${title}`, () => assert.equal(plan({ units, machines, assumed: new Map() }).map(brief), expect))
 
-/** What only pods ask for: pod-rules.test.ts. */
-const OF_PODS = ['claims', 'hostPorts', 'nodeAffinity', 'podAffinity', 'podSpread', 'runsPods']
+/** What only pods ask for: pod-rules.test.ts and pressure.test.ts. */
+const OF_PODS = ['claims', 'hostPorts', 'nodeAffinity', 'podAffinity', 'podSpread', 'pressure', 'runsPods']
 
 test('every rule has a table', () => {
   assert.equal([...Object.keys(TABLES), ...OF_PODS].toSorted(), RULES.map(({ name }) => name).toSorted())

@@ -1,0 +1,25 @@
+import type { Machine } from '../../../crds/machine.ts'
+import { PRESSURES, type Pressure } from '../../../crds/machine-pressure.ts'
+import { findCondition } from '../../../lib/conditions.ts'
+import { createRule } from './rule.ts'
+
+/** A machine that is short of memory or disk gets no new pods, except those that tolerate it. Units are not affected. */
+export const pressure = createRule<readonly Pressure[]>({
+  name: 'pressure',
+  fixed: true,
+  keeps: false,
+  wanted: ({ placement: { pod } }) => pod && PRESSURES.filter((type) => !pod.toleratedPressures?.includes(type)),
+  reads: (machine) => pressuresOn(machine, PRESSURES),
+  filter: (avoided) =>
+    avoided && {
+      refuses: ({ machine }) => pressuresOn(machine, avoided).length > 0,
+      tell: ({ name, machine }) => ({
+        reason: `under ${pressuresOn(machine, avoided).join(' and ')}`,
+        fix: `free memory or disk space on ${name}: flotilla why machine/${name}`,
+      }),
+    },
+})
+
+function pressuresOn({ status }: Readonly<Machine>, types: readonly Pressure[]): Pressure[] {
+  return types.filter((type) => findCondition(status?.conditions, type)?.status === 'True')
+}

@@ -1,0 +1,109 @@
+/** Measures the machine's free memory and disk, and derives the MemoryPressure and DiskPressure conditions. */
+import { statfs } from 'node:fs/promises'
+import { isDeepStrictEqual } from 'node:util'
+import { PRESSURES, type Pressure } from '../../../crds/machine-pressure.ts'
+import { type Clock, sleep, systemClock } from '../../../lib/clock.ts'
+import type { NewCondition } from '../../../lib/conditions.ts'
+import { withDeadline } from '../../../lib/deadline.ts'
+import type { Runnable } from '../../../lib/runnable.ts'
+import { openCgroups, readText } from '../../load/cgroups.ts'
+import { formatAmount, parseThresholds, type Readings, type Shortage, SIGNALS, shortagesOf } from './thresholds.ts'
+
+interface MonitorOptions {
+  readonly dataDir: string
+  /** See `parseThresholds`. */
+  readonly evictionHard?: string | undefined
+  readonly clock?: Clock
+}
+
+export interface PressureMonitor extends Runnable {
+  /** Measures now, and updates the conditions. */
+  measure(): Promise<readonly Shortage[]>
+  /** The conditions that are True. */
+  active(): readonly Pressure[]
+  conditions(): readonly NewCondition[]
+  /** Calls `onChange` whenever a condition changes, until the returned function is called. */
+  subscribe(onChange: () => void): () => void
+  /** Docker is not queried before the first pod; until then its default directory is measured. */
+  setImageDirectory(path: string): void
+}
+
+/** The kubelet's housekeeping interval. */
+export const MONITOR_INTERVAL_MS = 10_000
+/** A condition stays True for this long after the shortage, so that it does not flap. */
+const TRANSITION_MS = 60_000
+const STATFS_MS = 5_000
+
+const REASONS = {
+  MemoryPressure: { True: 'InsufficientMemory', False: 'SufficientMemory', healthy: 'enough memory is available' },
+  DiskPressure: { True: 'InsufficientDisk', False: 'SufficientDisk', healthy: 'enough disk space is available' },
+} as const
+
+/** Resolves after the first measurement. Rejects if `evictionHard` is invalid. */
+export async function openPressureMonitor(options: MonitorOptions): Promise<PressureMonitor> {
+  const { dataDir, evictionHard, clock = systemClock } = options
+  const thresholds = parseThresholds(evictionHard)
+  const listeners = new Set<() => void>()
+  const latest = new Map<Pressure, { readonly shortage: Shortage; readonly atMs: number }>()
+  let imageDirectory = '/var/lib/docker'
+  const conditions = () => PRESSURES.map((type) => conditionOf(type, latest.get(type)?.shortage))
+  const measure = async () => {
+    const [nodefs, imagefs] = await Promise.all([readDisk('nodefs', dataDir), readDisk('imagefs', imageDirectory)])
+    const shortages = shortagesOf(thresholds, { ...readMemory(), ...nodefs, ...imagefs })
+    const before = conditions()
+    const atMs = clock.monotonicMs()
+    for (const type of PRESSURES) {
+      const shortage = shortages.find(({ signal }) => SIGNALS[signal].pressure === type)
+      if (shortage) latest.set(type, { shortage, atMs })
+      else if (atMs - (latest.get(type)?.atMs ?? atMs) >= TRANSITION_MS) latest.delete(type)
+    }
+    if (!isDeepStrictEqual(before, conditions())) for (const listener of listeners) listener()
+    return shortages
+  }
+  await measure()
+  return {
+    name: 'pressure',
+    start: async (signal) => {
+      while (await sleep(clock, MONITOR_INTERVAL_MS, signal)) await measure()
+    },
+    measure,
+    conditions,
+    active: () => [...latest.keys()],
+    subscribe: (onChange) => {
+      listeners.add(onChange)
+      return () => void listeners.delete(onChange)
+    },
+    setImageDirectory: (path) => {
+      imageDirectory = path
+    },
+  }
+}
+
+/** The message leaves out the available amount, which would cause a write with every measurement. */
+function conditionOf(type: Pressure, shortage: Shortage | undefined): NewCondition {
+  if (shortage === undefined)
+    return { type, status: 'False', reason: REASONS[type].False, message: REASONS[type].healthy }
+  const message = `${shortage.signal} fell below the eviction threshold of ${formatAmount(shortage.signal, shortage.threshold)}`
+  return { type, status: 'True', reason: REASONS[type].True, message }
+}
+
+/** No readings if the directory does not exist or its file system does not respond. */
+async function readDisk(name: 'nodefs' | 'imagefs', path: string): Promise<Readings> {
+  const disk = await withDeadline(undefined, STATFS_MS, () => statfs(path)).catch(() => undefined)
+  if (disk === undefined) return {}
+  return {
+    [`${name}.available`]: { available: disk.bavail * disk.bsize, capacity: disk.blocks * disk.bsize },
+    [`${name}.inodesFree`]: { available: disk.ffree, capacity: disk.files },
+  }
+}
+
+/** A machine that is itself a container is also bound by the limit of its root cgroup. */
+function readMemory(): Readings {
+  const meminfo = readText('/proc/meminfo')
+  const bytes = (name: string) => Number(new RegExp(`^${name}: +(\\d+) kB$`, 'm').exec(meminfo)?.[1] ?? 0) * 1_024
+  const [available, capacity] = [bytes('MemAvailable'), bytes('MemTotal')]
+  const limit = Number(readText('/sys/fs/cgroup/memory.max') || readText('/sys/fs/cgroup/memory/memory.limit_in_bytes'))
+  if (!(limit > 0 && limit < capacity)) return { 'memory.available': { available, capacity } }
+  const used = openCgroups().usageOf(() => '/').memory?.workingSetBytes ?? 0
+  return { 'memory.available': { available: Math.max(0, Math.min(available, limit - used)), capacity: limit } }
+}
