@@ -11,6 +11,7 @@ import { isWanted } from './cache/index.ts'
 import { best, filtersOf, refusal, refusals } from './choose.ts'
 import { askOf } from './rules/ask.ts'
 import { FILTERS } from './rules/index.ts'
+import { nodeAffinity } from './rules/node-affinity.ts'
 import { ready } from './rules/ready.ts'
 import type { Ask, Host, Refusal, Rule } from './rules/rule.ts'
 import { noExecute } from './rules/taints.ts'
@@ -179,7 +180,7 @@ export function placesFor(unit: Readonly<Unit>, machines: readonly Readonly<Mach
     const filters = filtersOf(ask, cluster, rules)
     return new Set(cluster.hosts.filter((host) => !refusal(filters, host)).map(({ name }) => name))
   }
-  return { wanted: taking(LASTING), bearing: taking([noExecute]) }
+  return { wanted: taking(LASTING), bearing: taking([nodeAffinity, noExecute]) }
 }
 
 const LASTING = FILTERS.filter((rule) => rule.fixed && rule !== ready)
