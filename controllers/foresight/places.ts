@@ -199,6 +199,7 @@ export function storageIn(stock: Stock): Storage {
       const stored = stock.find(kind as Kind, namespace, name)
       return stored && (stock.read(stored) as ApiObject as T)
     },
+    list: (): T[] => [...stock.list(kind as Kind)].map((stored) => stock.read(stored) as ApiObject as T),
   })
   return {
     claims: reader<PersistentVolumeClaim>(PersistentVolumeClaim),
