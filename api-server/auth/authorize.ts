@@ -346,7 +346,9 @@ function machineRole(name: string): Role {
         subresources: ['', 'status'],
         condition: 'own-subnet',
       },
-      { verbs: ['get', ...change], ...ownLease, names: [name] },
+      // The network probe reads a silent peer's Lease to tell a dead machine from a blocked route.
+      { verbs: ['get'], ...ownLease },
+      { verbs: change, ...ownLease, names: [name] },
       { verbs: ['create'], ...ownLease, condition: 'own-name' }, // a create's name is in its body, not in its URL
       { verbs: ['create', 'get'], ...CERTIFICATES },
       { verbs: ['create', 'patch'], groups: ['', 'events.k8s.io'], resources: ['events'], subresources: OBJECT },
