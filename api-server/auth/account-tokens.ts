@@ -166,7 +166,8 @@ export function identifyAccount(
   audiences: readonly string[] = [API_AUDIENCE],
 ): Credential & { readonly audiences: readonly string[] } {
   const { aud, jti, 'kubernetes.io': holder } = claims
-  const shared = audiences.filter((one) => aud.includes(one))
+  const granted = new Set(aud)
+  const shared = audiences.filter((one) => granted.has(one))
   if (shared.length === 0) throw refuse(`the token is for ${aud.join(', ')}, not for ${audiences.join(', ')}`)
   const { namespace, serviceaccount, pod, secret } = holder
   const endMsWith = (kind: Parameters<FindHeld>[0], { name, uid }: ObjectId): number => {

@@ -215,11 +215,12 @@ function impersonationOf({ headers, rawHeaders }: IncomingMessage): Impersonatio
 /** The raw list, because values may hold commas, by which the parsed form joins several headers. */
 function parse(rawHeaders: readonly string[]): Impersonation {
   const values = new Map<string, string[]>()
-  for (let at = 0; at + 1 < rawHeaders.length; at += 2) {
+  for (let at = 0, count = 0; at + 1 < rawHeaders.length; at += 2) {
     const name = (rawHeaders[at] ?? '').toLowerCase()
-    if (name.startsWith(PREFIX)) values.set(name, [...(values.get(name) ?? []), rawHeaders[at + 1] ?? ''])
+    if (!name.startsWith(PREFIX)) continue
+    if (++count > MAX_VALUES) throw badRequest('too many impersonation headers')
+    values.set(name, [...(values.get(name) ?? []), rawHeaders[at + 1] ?? ''])
   }
-  if ([...values.values()].flat().length > MAX_VALUES) throw badRequest('too many impersonation headers')
   const user = values.get('impersonate-user')?.[0]
   if (!user) throw badRequest('cannot impersonate groups, a uid or extra values without impersonating a user')
   const groups = values.get('impersonate-group') ?? []

@@ -55,7 +55,7 @@ function checkRole(asker: Asker, next: ApiObject, previous: ApiObject | undefine
   const role = next as unknown as RoleObject
   requireHeld(asker, role.metadata.name, role.rules ?? [])
   const gathers = isAggregated(role) || (previous !== undefined && isAggregated(previous as unknown as RoleObject))
-  if (gathers && missing(asker, FULL_AUTHORITY).length > 0)
+  if (gathers && missingRules(heldRules(asker), FULL_AUTHORITY).length > 0)
     throw refuse(asker, role.metadata.name, 'must have cluster-admin privileges to use the aggregationRule')
 }
 
@@ -73,7 +73,14 @@ function checkBinding(asker: Asker, next: ApiObject): void {
 }
 
 function requireHeld(asker: Asker, name: string, rules: readonly PolicyRule[]): void {
-  const lacking = missing(asker, rules)
+  const held = heldRules(asker)
+  if (comparisonCost(held, rules) > MAX_COMPARISON_COST)
+    throw refuse(
+      asker,
+      name,
+      'the role has too many combinations of verb, group, resource and name to compare with your permissions; split it, or ask for the escalate permission',
+    )
+  const lacking = missingRules(held, rules)
   if (lacking.length === 0) return
   const { user, groups } = asker.identity
   const list = [...new Set(lacking.map(ruleText))].sort().join('\n')
@@ -81,8 +88,22 @@ function requireHeld(asker: Asker, name: string, rules: readonly PolicyRule[]): 
   throw refuse(asker, name, `${who} is attempting to grant RBAC permissions not currently held:\n${list}`)
 }
 
-function missing({ authorizer, identity, target }: Asker, wanted: readonly PolicyRule[]): readonly PolicyRule[] {
-  return missingRules(authorizer.rulesFor(identity, target.namespace).rules, wanted)
+function heldRules({ authorizer, identity, target }: Asker): readonly PolicyRule[] {
+  return authorizer.rulesFor(identity, target.namespace).rules
+}
+
+/** Allows 50,000 combinations for a caller with an ordinary number of permissions. */
+const MAX_COMPARISON_COST = 100_000_000
+const MIN_COST_PER_COMBINATION = 2_000
+
+/** A rule expands to the product of its lists, and each combination is compared with every entry of the held rules. */
+function comparisonCost(held: readonly PolicyRule[], wanted: readonly PolicyRule[]): number {
+  let combinations = 0
+  for (const { verbs, apiGroups = [], resources = [], resourceNames = [], nonResourceURLs = [] } of wanted) {
+    const targets = apiGroups.length * resources.length * Math.max(1, resourceNames.length) + nonResourceURLs.length
+    combinations += Math.max(1, verbs.length) * targets
+  }
+  return combinations * Math.max(MIN_COST_PER_COMBINATION, held.flatMap(Object.values).flat().length)
 }
 
 function refuse({ target: { kind } }: Asker, name: string, why: string): StatusError {

@@ -95,4 +95,18 @@ test('an ordinary EndpointSlice cannot be relabeled as a list of API servers', a
   assert.is((await api.ask('PATCH', `${SLICES}/flotilla-later`, patch)).code, 403)
 })
 
+test('a Role with millions of combinations is refused instead of expanded', async () => {
+  const many = Array.from({ length: 150 }, (_, at) => `x${at}`)
+  await create('/api/v1/namespaces', named('team'))
+  const admin = binding('tenant')
+  await create(`${RBAC}/namespaces/team/rolebindings`, { ...admin, roleRef: { ...admin.roleRef, name: 'admin' } })
+  const rules = [{ verbs: many, apiGroups: many, resources: many, resourceNames: many }]
+  const answer = await api.ask('POST', `${RBAC}/namespaces/team/roles`, {
+    body: named('huge', { rules }),
+    headers: tenant,
+  })
+  assert.is(answer.code, 403)
+  assert.match(answer.body.message, 'too many combinations')
+})
+
 test.run()

@@ -135,13 +135,17 @@ function coversPath(held: string, path: string): boolean {
 /** Joins the verbs of rules that are otherwise the same, where those have one group and one resource. */
 export function compactRules(rules: readonly PolicyRule[]): PolicyRule[] {
   const kept: PolicyRule[] = []
-  const simple = new Map<string, PolicyRule>()
+  const simple = new Map<string, { rule: PolicyRule; verbs: Set<string> }>()
   for (const rule of rules) {
     const key = simpleKey(rule)
     if (key === undefined) kept.push(rule)
-    else simple.set(key, { ...rule, verbs: [...new Set([...(simple.get(key)?.verbs ?? []), ...rule.verbs])] })
+    else {
+      const verbs = simple.get(key)?.verbs ?? new Set<string>()
+      for (const verb of rule.verbs) verbs.add(verb)
+      simple.set(key, { rule, verbs })
+    }
   }
-  return [...kept, ...simple.values()]
+  return [...kept, ...[...simple.values()].map(({ rule, verbs }) => ({ ...rule, verbs: [...verbs] }))]
 }
 
 function simpleKey({ apiGroups = [], resources = [], resourceNames = [], nonResourceURLs = [] }: PolicyRule) {
