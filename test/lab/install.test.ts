@@ -72,9 +72,9 @@ test('from a neighbour only the documented ports answer', async () => {
 test('an upgrade restarts the parts and leaves a unit its process', async () => {
   const web = await holder()
   const [unit, server] = [await pidsOf(web, 'web'), await pidsOf('server', 'flotilla-server')]
-  await hosts.repack('0.2.0')
+  await hosts.repack('0.2.1')
   await follow('install.md', 'Upgrade')
-  assert.is(await on(web, 'dpkg --status flotilla | grep ^Version'), 'Version: 0.2.0')
+  assert.is(await on(web, 'dpkg --status flotilla | grep ^Version'), 'Version: 0.2.1')
   assert.is.not(await pidsOf('server', 'flotilla-server'), server)
   assert.is(await pidsOf(web, 'web'), unit)
 })
