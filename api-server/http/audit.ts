@@ -32,7 +32,7 @@ export function nextRequestId(): string {
 }
 
 export function auditRecordOf(
-  { caller, verb, target, wrote, deleted, query, id, startedMs, refusal, cutOff, source }: RequestRecord,
+  { caller, verb, target, wrote, deleted, query, id, startedMs, refusal, cutOff, source, annotations }: RequestRecord,
   request: IncomingMessage,
   code: number,
 ): AuditRecord {
@@ -54,6 +54,7 @@ export function auditRecordOf(
     dryRun: query.getAll('dryRun').includes('All') ? true : undefined,
     code,
     why: cutOff?.why ?? refusal,
+    annotations,
     resourceVersion: wrote?.resourceVersion,
     latencyMs: Math.round((performance.now() - startedMs) * 100) / 100,
     source,
@@ -100,6 +101,8 @@ export interface AuditRecord {
   /** Of who was refused: the reason, and what they said of themselves, of which nothing was proved. */
   readonly why?: string | undefined
   readonly claimed?: Claim | undefined
+  /** Set by admission plugins, for example `pod-security.kubernetes.io/audit-violations`. */
+  readonly annotations?: Readonly<Record<string, string>> | undefined
   /** The line stands for so many refusals of one address, of which this is the last. */
   readonly repeated?: number
   readonly resourceVersion?: string | undefined

@@ -149,6 +149,8 @@ export class RequestRecord {
   refusal: string | undefined
   /** Set where the server did not wait for the rest of it. */
   cutOff: { readonly code: number | undefined; readonly why: string } | undefined
+  /** Set by admission plugins, for the audit log. */
+  annotations?: Record<string, string>
   /** Set for writes: the answer's `audit-id`. */
   id: string | undefined
 
