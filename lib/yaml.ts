@@ -1,5 +1,6 @@
 /** YAML as Kubernetes' own parser reads it, turned into JSON text first as there, with bombs refused; and YAML that it can read. */
 import { Document, isAlias, isMap, isScalar, isSeq, type Scalar, type ScalarTag, type YAMLMap } from 'yaml'
+import { trimEnd } from './trim.ts'
 import { type Budget, parseDocuments } from './yaml-documents.ts'
 
 /** Some 3 000 lines: a tenth of a second, in which nobody else is served. A long text in one block is a few tokens. */
@@ -26,8 +27,8 @@ export function documentToJson({ contents }: Document.Parsed, { characters }: Bu
 }
 
 /** The one document that a request body may hold, as JSON text. */
-export function bodyToJson(text: string): string {
-  const documents = yamlToJson(text, BODY_BUDGET)
+export function bodyToJson(text: string, tokens = BODY_BUDGET.tokens): string {
+  const documents = yamlToJson(text, { ...BODY_BUDGET, tokens })
   if (documents.length > 1) throw new Error(`expected one document, found ${documents.length}`)
   return documents[0] ?? 'null'
 }
@@ -63,6 +64,12 @@ class Writer {
       throw new Error(`with its aliases written out it has more than ${this.#maxCharacters} characters`)
   }
 
+  /** Checks the length first: joining copies every expanded alias. */
+  #join(parts: readonly string[]): string {
+    this.#bound(parts.reduce((sum, part) => sum + part.length, 0))
+    return parts.join(',')
+  }
+
   #named(anchor: string): Written {
     const written = this.#anchors.get(anchor)
     if (written) return written
@@ -71,7 +78,7 @@ class Writer {
 
   #value(node: unknown): Written {
     if (isMap(node)) return this.#mapping(node)
-    if (isSeq(node)) return { json: `[${node.items.map((item) => this.write(item).json).join(',')}]` }
+    if (isSeq(node)) return { json: `[${this.#join(node.items.map((item) => this.write(item).json))}]` }
     return { json: isScalar(node) ? scalarToJson(node) : 'null' }
   }
 
@@ -90,7 +97,7 @@ class Writer {
       fields.set(name, this.write(value).json)
     }
     const pairs = Array.from(fields, ([name, json]) => pair(name, json))
-    return { json: `{${[...repeated, ...pairs].join(',')}}`, fields }
+    return { json: `{${this.#join([...repeated, ...pairs])}}`, fields }
   }
 
   /** Of several mappings the first one that has a field counts. */
@@ -179,7 +186,7 @@ const SPECIAL = /^[\s,[\]{}#&*!|>'"%@`]|^[-?:](\s|$)|^(---|\.\.\.)|:(\s|$)|\s#|\
 const UNPRINTABLE = /[\0-\x08\x0b-\x1f\x7f-\x9f\u2028\u2029\ufeff\ufffe\uffff]|\p{Surrogate}/u
 
 function block(text: string, indent: string): string {
-  const end = /\n*$/.exec(text)?.[0].length ?? 0
+  const end = text.length - trimEnd(text, '\n').length
   const header = end === 0 ? '|-' : end === 1 ? '|' : '|+'
   return `${header}\n${text.replace(/\n$/, '').replace(/^(?=.)/gm, indent)}`
 }
@@ -264,7 +271,7 @@ function finite(digits: string, text: string): number | string {
 /** Numbers of any size, times of day, dates and the words of other YAML parsers: text that looks so is written in quotes. */
 const AMBIGUOUS = [
   /^[-+]?(0[xX][\da-fA-F_]+|0[oO]?[0-7_]+|0[bB][01_]+)$/,
-  /^[-+]?(\d[\d_]*)?\.?[\d_]*([eE][-+]?\d+)?$/,
+  /^[-+]?(\d[\d_]*(\.[\d_]*)?|[._][\d_]*)?([eE][-+]?\d+)?$/,
   /^[-+]?\d[\d_]*(:[0-5]?\d)+(\.[\d_]*)?$/,
   DATE,
   /^(<<|=)$/,

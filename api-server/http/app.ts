@@ -20,7 +20,8 @@ import type { AgentProxy } from './agent-proxy.ts'
 import type { AuditLog } from './audit.ts'
 import { Backups } from './backup.ts'
 import type { Issuers } from './bearers.ts'
-import { mediaTypeOf } from './body.ts'
+import { mediaTypeOf, readBody } from './body.ts'
+import { type BodyLimits, DEFAULT_LIMITS, limitsFor } from './body-limits.ts'
 import { authorOf, type ResourceDeps } from './call.ts'
 import { type ControlPlane, planControlPlane } from './control-plane.ts'
 import { createDiscovery } from './discovery.ts'
@@ -75,6 +76,8 @@ declare module 'fastify' {
     /** The handler, chosen and authorized before the body is read. */
     run: Run | undefined
     record: RequestRecord | undefined
+    /** Undefined: the defaults. */
+    limits: BodyLimits | undefined
   }
 }
 
@@ -87,7 +90,8 @@ export function createApp(options: AppOptions): FastifyInstance {
   services.metrics.addStreams(routes.streams)
   // Bodies are decoded by whoever knows what they must be: here they are only collected, up to the limit.
   app.removeAllContentTypeParsers()
-  app.addContentTypeParser('*', { parseAs: 'buffer' }, (_request, body, done) => done(null, body))
+  app.addContentTypeParser('*', ({ limits = DEFAULT_LIMITS }, body, done) => readBody(body, limits.bytes, done))
+  app.decorateRequest('limits', undefined)
   app.decorateRequest('run', undefined)
   app.decorateRequest('record', undefined)
   app.addHook('onRequest', (request, reply, done) => receive(routes, request, reply, done))
@@ -253,6 +257,9 @@ function plan(
 function planTarget(routes: Routes, target: ResourceRequest, record: RequestRecord, request: FastifyRequest): Run {
   aboutResource(routes, record, target, request)
   const resource = planResource(routes, target, record.query, request)
+  const { kind, namespace, name } = target
+  if (resource && name !== undefined && (record.verb === 'update' || record.verb === 'patch'))
+    request.limits = limitsFor(routes.registry.find({ kind, namespace, name })?.bytes)
   return resource ? (reply) => serveResource(routes, resource, request, reply) : refuseUnserved(request)
 }
 

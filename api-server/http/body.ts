@@ -1,11 +1,11 @@
 /** Request bodies: JSON, YAML or protobuf to a value, with its duplicate fields. */
+import type { IncomingMessage } from 'node:http'
 import { parseJson } from '../../lib/json.ts'
 import { decodeText } from '../../lib/text-encoding.ts'
 import { badRequest, type StatusError, tooLarge, unsupportedMediaType } from '../registry/errors.ts'
-import { MAX_DEPTH, MAX_VALUES, scanJson } from '../registry/json-scan.ts'
+import { MANAGED_FIELDS_DEPTH, MAX_DEPTH, scanJson } from '../registry/json-scan.ts'
+import { type BodyLimits, DEFAULT_LIMITS } from './body-limits.ts'
 import { decodeProtobuf, PROTOBUF } from './protobuf/index.ts'
-
-export const MAX_BODY_BYTES = 3 * 1024 * 1024
 
 export interface Body {
   readonly value: unknown
@@ -21,38 +21,71 @@ export function mediaTypeOf(contentType: string | undefined): string {
   return type === '' || type === '*/*' ? 'application/json' : type
 }
 
+/** Collects a request body. Fails with 413 above `maxBytes`, and with 400 when the client disconnects first. */
+export function readBody(
+  request: IncomingMessage,
+  maxBytes: number,
+  done: (error: StatusError | null, body?: Buffer) => void,
+): void {
+  if (Number(request.headers['content-length']) > maxBytes) {
+    done(tooLarge(maxBytes))
+    return
+  }
+  const chunks: Buffer[] = []
+  let bytes = 0
+  const finish = (error: StatusError | null) => {
+    request.off('data', onData).off('end', onEnd).off('error', onError)
+    done(error, error ? undefined : Buffer.concat(chunks, bytes))
+  }
+  const onData = (chunk: Buffer) => {
+    chunks.push(chunk)
+    bytes += chunk.length
+    if (bytes > maxBytes) finish(tooLarge(maxBytes))
+  }
+  const onEnd = () => finish(null)
+  const onError = (error: Error) => finish(badRequest(`the request body is incomplete: ${error.message}`))
+  request.on('data', onData).on('end', onEnd).on('error', onError).resume()
+}
+
+/** A JSON patch wraps each value in a list and an operation. The depth of its result is checked separately. */
+const JSON_PATCH_DEPTH = MAX_DEPTH + MANAGED_FIELDS_DEPTH + 2
+
 /** `type` is the kind that the body should hold, for the error message. Throws 400, 413, 415. */
-export async function decodeBody(bytes: unknown, mediaType: string, type: string): Promise<Body> {
+export async function decodeBody(
+  bytes: unknown,
+  mediaType: string,
+  type: string,
+  limits = DEFAULT_LIMITS,
+): Promise<Body> {
   const body = Buffer.isBuffer(bytes) ? bytes : Buffer.alloc(0)
   if (mediaType === PROTOBUF) return { value: decodeProtobuf(body), duplicates: [] }
+  if (mediaType === 'application/json-patch+json') return decodeJson(body.toString(), type, limits, JSON_PATCH_DEPTH)
   if (mediaType === 'application/json' || (mediaType.endsWith('+json') && mediaType.startsWith('application/')))
-    return decodeJson(body.toString(), type)
-  if (mediaType === 'application/yaml' || mediaType === 'application/apply-patch+yaml') return decodeYaml(body, type)
+    return decodeJson(body.toString(), type, limits)
+  if (mediaType === 'application/yaml' || mediaType === 'application/apply-patch+yaml')
+    return decodeYaml(body, type, limits)
   throw unsupportedMediaType(ACCEPTED)
 }
 
-function decodeJson(text: string, type: string): Body {
+function decodeJson(text: string, type: string, limits: BodyLimits, maxDepth = MAX_DEPTH): Body {
   try {
     // First the scan: JSON.parse takes a third of a second for three megabytes of brackets.
-    const { duplicates, tooDeep, tooMany } = scanJson(text)
+    const { duplicates, tooDeep, tooMany } = scanJson(text, limits.values, maxDepth)
     if (tooDeep) throw new Error(`nested deeper than ${MAX_DEPTH} levels`)
-    if (tooMany) throw new Error(`more than ${MAX_VALUES} values`)
+    if (tooMany) throw new Error(`more than ${limits.values} values`)
     return { value: parseJson(text), duplicates: duplicates.map((path) => `duplicate field "${path}"`) }
   } catch (error) {
     throw unrecognized(type, 'json parse error', error)
   }
 }
 
-/** Reading YAML takes some fifty times as long as JSON, and nobody else is served meanwhile. */
-const MAX_YAML_BYTES = 256 * 1024
-
-async function decodeYaml(bytes: Buffer, type: string): Promise<Body> {
+async function decodeYaml(bytes: Buffer, type: string, limits: BodyLimits): Promise<Body> {
   const text = reading(type, () => decodeText(bytes))
-  if (text.startsWith('{') && isJson(text)) return decodeJson(text, type)
-  if (text.length > MAX_YAML_BYTES) throw tooLarge(MAX_YAML_BYTES)
+  if (text.startsWith('{') && isJson(text, limits)) return decodeJson(text, type, limits)
+  if (text.length > limits.yamlBytes) throw tooLarge(limits.yamlBytes)
   const { bodyToJson } = await import('../../lib/yaml.ts')
-  const json = reading(type, () => bodyToJson(text))
-  return decodeJson(json, type)
+  const json = reading(type, () => bodyToJson(text, limits.yamlTokens))
+  return decodeJson(json, type, limits)
 }
 
 function reading(type: string, read: () => string): string {
@@ -64,9 +97,9 @@ function reading(type: string, read: () => string): string {
 }
 
 /** kubectl applies in JSON, which is YAML, too, but read a hundred times as fast. */
-function isJson(text: string): boolean {
+function isJson(text: string, limits: BodyLimits): boolean {
   try {
-    const { tooDeep, tooMany } = scanJson(text)
+    const { tooDeep, tooMany } = scanJson(text, limits.values)
     if (!tooDeep && !tooMany) JSON.parse(text)
     return true
   } catch {

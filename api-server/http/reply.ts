@@ -9,6 +9,7 @@ import { createGzip } from 'node:zlib'
 import { parseJson, toJson } from '../../lib/json.ts'
 import { badRequest, type Status, StatusError, shown } from '../registry/errors.ts'
 import type { IncludeObject } from '../registry/table.ts'
+import { rendersAsYaml } from './body-limits.ts'
 
 /** kubectl keeps an HTTP cache on disk; without this it would serve stale discovery from it. */
 export const CACHE_CONTROL = 'no-cache, private'
@@ -64,12 +65,8 @@ function packing(response: ServerResponse): Writable {
   return gzip
 }
 
-/** Writing YAML takes some fifty times as long as JSON, and nobody else is served meanwhile. */
-const MAX_YAML_BYTES = 256 * 1024
-
-/** What is large stays JSON, which is YAML, too. */
 async function asYaml(json: string): Promise<string> {
-  if (json.length > MAX_YAML_BYTES) return json
+  if (!rendersAsYaml(json)) return json
   const { toYaml } = await import('../../lib/yaml.ts')
   return toYaml(parseJson(json))
 }
@@ -177,8 +174,8 @@ async function* yamlParts(head: string, pieces: Iterable<Buffer | string>, tail:
   for (const piece of pieces) {
     if (isEmpty) yield Buffer.from(whole.replace(/ \[\]\n$/, '\n'))
     isEmpty = false
-    // What is large stays JSON here, too.
-    yield Buffer.from(piece.length > MAX_YAML_BYTES ? `- ${piece}\n` : await asYaml(`[${piece}]`))
+    const json = `[${piece}]`
+    yield Buffer.from(rendersAsYaml(json) ? await asYaml(json) : `- ${piece}\n`)
     await nextTurn()
   }
   if (isEmpty) yield Buffer.from(whole)
@@ -256,7 +253,9 @@ interface MediaRange {
 /** What an Accept header lists, in lower case, what is liked best first. */
 export function mediaRanges(accept: string): MediaRange[] {
   const ranges = accept.toLowerCase().split(',').map(mediaRange)
-  return accept.includes('q=') ? ranges.toSorted((a, b) => qualityOf(b) - qualityOf(a)) : ranges
+  if (!accept.includes('q=')) return ranges
+  const rated = ranges.map((range) => ({ range, quality: qualityOf(range) }))
+  return rated.sort((a, b) => b.quality - a.quality).map(({ range }) => range)
 }
 
 function mediaRange(text: string): MediaRange {

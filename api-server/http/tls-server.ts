@@ -15,10 +15,9 @@ import {
   type Status,
   StatusError,
   storeRefusal,
-  tooLarge,
   unsupportedMediaType,
 } from '../registry/errors.ts'
-import { ACCEPTED, MAX_BODY_BYTES } from './body.ts'
+import { ACCEPTED } from './body.ts'
 import type { Endings } from './endings.ts'
 import { CACHE_CONTROL, JSON_TYPE, sendStatus } from './reply.ts'
 
@@ -78,7 +77,6 @@ export function createTlsServer(
   }
   const app = fastify({
     https,
-    bodyLimit: MAX_BODY_BYTES,
     forceCloseConnections: true,
     return503OnClosing: false,
     requestTimeout: limits.requestMs,
@@ -123,7 +121,6 @@ function statusOf(log: Logger, error: unknown, about?: { readonly method: string
   const refusal = storeRefusal(error)
   if (refusal) return refusal.status
   const { code, statusCode } = (error ?? {}) as { code?: string; statusCode?: number }
-  if (code === 'FST_ERR_CTP_BODY_TOO_LARGE') return tooLarge(MAX_BODY_BYTES).status
   if (code === 'FST_ERR_CTP_INVALID_MEDIA_TYPE') return unsupportedMediaType(ACCEPTED).status
   if (code === 'ERR_HTTP_REQUEST_TIMEOUT' || code === 'HPE_HEADER_OVERFLOW' || code?.startsWith('HPE_'))
     return brokenRequest(code)

@@ -5,6 +5,8 @@
 import { endOfString } from '../../lib/json.ts'
 
 export const MAX_DEPTH = 128
+/** managedFields mirror an object's structure five levels further down. */
+export const MANAGED_FIELDS_DEPTH = 8
 /** Each could be a mistake that is told by name; no object that means something has so many. */
 export const MAX_VALUES = 50_000
 
@@ -12,7 +14,7 @@ export interface Scan {
   /** Paths such as `spec.ports[0].name`, in the order met. */
   readonly duplicates: readonly string[]
   readonly tooDeep: boolean
-  /** More values than `MAX_VALUES`. */
+  /** More values than `maxValues`. */
   readonly tooMany: boolean
 }
 
@@ -30,8 +32,8 @@ const OPEN_LIST = 0x5b
 const CLOSE_LIST = 0x5d
 
 /** Of what is no JSON it says something, or throws a SyntaxError; JSON.parse is still to be asked. */
-export function scanJson(text: string): Scan {
-  const scanner = new Scanner(text)
+export function scanJson(text: string, maxValues = MAX_VALUES, maxDepth = MAX_DEPTH): Scan {
+  const scanner = new Scanner(text, maxValues, maxDepth)
   for (let at = 0; at < text.length && !scanner.tooDeep && !scanner.tooMany; at++) {
     const character = text.charCodeAt(at)
     if (character === QUOTE) at = scanner.string(at)
@@ -42,18 +44,33 @@ export function scanJson(text: string): Scan {
   return scanner
 }
 
+/** The number of values in JSON text. An empty object or array counts twice. */
+export function countValues(text: string): number {
+  let count = 1
+  for (let at = 0; at < text.length; at++) {
+    const character = text.charCodeAt(at)
+    if (character === QUOTE) at = endOfString(text, at)
+    else if (character === COMMA || character === OPEN_OBJECT || character === OPEN_LIST) count++
+  }
+  return count
+}
+
 class Scanner implements Scan {
   readonly duplicates: string[] = []
   tooDeep = false
   tooMany = false
   readonly #text: string
+  readonly #maxValues: number
+  readonly #maxDepth: number
   readonly #stack: Level[] = []
   #top: Level | undefined
   #expectsKey = false
   #commas = 0
 
-  constructor(text: string) {
+  constructor(text: string, maxValues: number, maxDepth: number) {
     this.#text = text
+    this.#maxValues = maxValues
+    this.#maxDepth = maxDepth
   }
 
   /** Where the string that begins at `start` ends. */
@@ -65,14 +82,15 @@ class Scanner implements Scan {
   }
 
   comma(): void {
-    this.tooMany = ++this.#commas >= MAX_VALUES
+    this.tooMany = ++this.#commas >= this.#maxValues
     if (this.#top) this.#top.index++
     this.#expectsKey = this.#top?.keys !== undefined
   }
 
   open(isObject: boolean): void {
     this.#top = { keys: isObject ? new Set() : undefined, index: 0, key: '' }
-    this.tooDeep = this.#stack.push(this.#top) > MAX_DEPTH
+    const excess = this.#stack.push(this.#top) - this.#maxDepth
+    this.tooDeep = excess > 0 && (excess > MANAGED_FIELDS_DEPTH || !isInManagedFields(this.#stack))
     this.#expectsKey = isObject
   }
 
@@ -81,6 +99,10 @@ class Scanner implements Scan {
     this.#top = this.#stack.at(-1)
     this.#expectsKey = false
   }
+}
+
+function isInManagedFields([first, second]: readonly Level[]): boolean {
+  return first?.key === 'metadata' && second?.key === 'managedFields'
 }
 
 function keyOf(text: string, start: number, end: number): string {
