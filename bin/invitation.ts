@@ -72,7 +72,7 @@ export const secretOf = ({ token }: Pick<Invitation, 'token'>): string => token.
 function unpacked(text: string): string {
   return text
     .replaceAll(/[\s\u200b\ufeff]+/g, '')
-    .replaceAll(/^["'`<“”‘’]+|["'`>“”‘’]+$/g, '')
+    .replaceAll(/^["'`<“”‘’]+|(?<!["'`>“”‘’])["'`>“”‘’]+$/g, '')
     .replaceAll(/%(?:23|3A)/gi, (code) => (code === '%23' ? '#' : ':'))
 }
 

@@ -2,6 +2,7 @@
 import { hostname } from 'node:os'
 import type { KubeConfig } from '@kubernetes/client-node'
 import { MACHINES_GROUP, machineOf } from '../api-server/auth/identity.ts'
+import { trim } from '../lib/trim.ts'
 
 /** A machine that joined is called as it joined, others as their host. */
 export function machineNameFor(kubeconfig: KubeConfig): string {
@@ -14,6 +15,6 @@ export function machineNameOfHost(name: string = hostname()): string {
     .toLowerCase()
     .replaceAll(/[^a-z0-9.]+/g, '-')
     .split('.')
-    .map((label) => label.replaceAll(/^-+|-+$/g, ''))
+    .map((label) => trim(label, '-'))
   return labels.filter(Boolean).join('.') || 'localhost'
 }

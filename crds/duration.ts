@@ -5,7 +5,7 @@ const UNITS_MS: Readonly<Record<string, number>> = { ms: 1, s: 1_000, m: 60_000,
 /** `90`, `60s`, `1m30s`, `2h` to milliseconds; a bare number is seconds. Throws a sentence that shows the form. */
 export function parseDurationMs(text: string): number {
   if (/^\d+(\.\d+)?$/.test(text)) return Number(text) * 1_000
-  const parts = [...text.matchAll(/(\d+(?:\.\d+)?)(ms|[smhd])/g)]
+  const parts = [...text.matchAll(/(\d+(?:\.\d+)?)(ms|[smhd])/gy)]
   if (parts.length === 0 || parts.map(([part]) => part).join('') !== text)
     throw new Error(`"${text}" is no duration: give for example 90s, 5m or 1h30m`)
   return parts.reduce((sum, [, count, unit]) => sum + Number(count) * (UNITS_MS[unit ?? ''] ?? 0), 0)

@@ -33,13 +33,21 @@ function ignoredLines(type: string, content: string): readonly string[] {
 }
 
 function bySection(entries: readonly UnitEntry[]): (readonly [section: string, entries: readonly UnitEntry[]])[] {
-  const names = [...new Set(entries.map(({ section }) => section))]
-  return names.map((name) => [name, entries.filter(({ section }) => section === name)])
+  const sections = new Map<string, UnitEntry[]>()
+  for (const entry of entries) {
+    const list = sections.get(entry.section) ?? []
+    list.push(entry)
+    sections.set(entry.section, list)
+  }
+  return [...sections]
 }
 
 function judge(type: string, section: string, entries: readonly UnitEntry[]): readonly UnitFileWarning[] {
   const own = ['Unit', 'Install', `${type.charAt(0).toUpperCase()}${type.slice(1)}`]
-  if (section === 'X-Fleet') return entries.flatMap(judgeForFleet)
+  // Spelling suggestions are expensive, so only the entries that can be reported get one.
+  const first = (isIgnored: (entry: UnitEntry) => boolean) => entries.filter(isIgnored).slice(0, MAX_TOLD)
+  if (section === 'X-Fleet')
+    return first(({ key, value }) => ignoredInXFleet(key, value).why !== undefined).flatMap(judgeForFleet)
   if (section.startsWith('X-')) return []
   const known = own.includes(section) ? SYSTEMD_OPTIONS[section] : undefined
   if (known === undefined) {
@@ -47,8 +55,7 @@ function judge(type: string, section: string, entries: readonly UnitEntry[]): re
     const message = `systemd ignores all of [${section}] in a ${type} unit${hint === undefined ? '' : `: did you mean [${hint}]?`}`
     return entries.slice(0, 1).map(({ line }) => ({ line, message }))
   }
-  return entries.flatMap(({ key, line }) => {
-    if (known.has(key) || key.startsWith('X-')) return []
+  return first(({ key }) => !known.has(key) && !key.startsWith('X-')).flatMap(({ key, line }) => {
     const place = own.find((other) => SYSTEMD_OPTIONS[other]?.has(key))
     const hint = place === undefined ? meant(key, [...known]) : undefined
     const told = place
@@ -74,7 +81,8 @@ function cut(text: string): string {
 /** The closest of the words, if so few letters are wrong that it must have been meant. */
 export function meant(word: string, words: readonly string[]): string | undefined {
   const most = word.length < 5 ? 1 : 2
-  const close = words.map((other) => [distance(word.toLowerCase(), other.toLowerCase(), most), other] as const)
+  const lower = word.toLowerCase()
+  const close = words.map((other) => [distance(lower, other.toLowerCase(), most), other] as const)
   return close.filter(([far]) => far <= most).toSorted(([a], [b]) => a - b)[0]?.[1]
 }
 

@@ -24,6 +24,8 @@ export function wrongAmount(resource: string, quantity: unknown): string | undef
 }
 
 const QUANTITY = /^([+-]?)(\d*)(?:\.(\d*))?(?:[eE]([+-]?\d{1,3})|([KMGTPE]i)|([numkMGTPE]))?$/
+/** Longer numbers are left as written: the arithmetic is quadratic in their length. */
+const MAX_DIGITS = 100
 const BINARY = ['', 'Ki', 'Mi', 'Gi', 'Ti', 'Pi', 'Ei']
 /** By thousands, from a billionth on. */
 const DECIMAL = ['n', 'u', 'm', '', 'k', 'M', 'G', 'T', 'P', 'E']
@@ -34,7 +36,7 @@ const DECIMAL = ['n', 'u', 'm', '', 'k', 'M', 'G', 'T', 'P', 'E']
 export function canonicalQuantity(quantity: unknown): unknown {
   if (!['string', 'number', 'bigint'].includes(typeof quantity)) return quantity
   const [, sign, whole = '', part = '', exponent, binary, decimal = ''] = QUANTITY.exec(String(quantity).trim()) ?? []
-  if (sign === undefined || whole + part === '') return quantity
+  if (sign === undefined || whole + part === '' || whole.length + part.length > MAX_DIGITS) return quantity
   const factor = binary === undefined ? 1n : 1024n ** BigInt(BINARY.indexOf(binary))
   const power =
     binary === undefined && exponent === undefined ? 3 * (DECIMAL.indexOf(decimal) - 3) : Number(exponent ?? 0)

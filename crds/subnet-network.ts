@@ -121,7 +121,7 @@ function readBounds({ min, max }: Subnet['spec'], range: Ipv4Range, leaseLength:
   const size = 2 ** (32 - leaseLength)
   const last = range.first + sizeOf(range) - size
   const read = (text: string | undefined, otherwise: number): number =>
-    text === undefined ? otherwise : (parseAddress(text.replace(/\/.*$/, '')) ?? Number.NaN)
+    text === undefined ? otherwise : (parseAddress(text.replace(/\/.*/s, '')) ?? Number.NaN)
   const bounds = { min: read(min, range.first + size), max: read(max, last) }
   for (const [field, address] of Object.entries(bounds))
     if (!(address >= range.first && address <= last && (address - range.first) % size === 0))

@@ -124,10 +124,13 @@ function* logicalLines(
     if (joined === undefined) start = line
     const message = endsEarly(raw, joined !== undefined, lines[index + 1])
     if (message !== undefined) warnings.push({ line, message })
-    const whole: string = (joined ?? '') + (joined === undefined ? raw.trimStart() : raw)
+    const before: string = joined ?? ''
+    const part: string = joined === undefined ? raw.trimStart() : raw
+    const whole = before + part
     if (whole.length > MAX_LINE_CHARS)
       throw new UnitFileError(start, `line is longer than ${MAX_LINE_CHARS} characters`)
-    joined = continues(whole) ? `${whole.slice(0, -1)} ` : undefined
+    // Only `part` is inspected: reading `whole` would copy it for every continuation line.
+    joined = continues(part) ? `${before}${part.slice(0, -1)} ` : undefined
     if (joined === undefined && whole.trim() !== '') yield { line: start, text: whole.trim() }
   }
   if (joined?.trim()) yield { line: start, text: joined.trim() }
@@ -143,7 +146,8 @@ function endsEarly(line: string, isContinued: boolean, next = ''): string | unde
 
 /** An odd number of backslashes at the end: an even one is escaped backslashes. */
 function continues(line: string): boolean {
-  const slashes = line.length - line.replace(/\\+$/, '').length
+  let slashes = 0
+  while (line[line.length - 1 - slashes] === '\\') slashes++
   return slashes % 2 === 1
 }
 

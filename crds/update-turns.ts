@@ -28,8 +28,8 @@ export function strategyOf({ spec }: Pick<Readonly<UpdatePolicy>, 'spec'>): 'coo
 }
 
 export function turnsOf({ status }: Policy): Turns {
-  const holders = [...new Set(status?.holders)].toSorted()
-  return { holders, grants: (status?.grants ?? []).filter(({ holder }) => holders.includes(holder)) }
+  const holders = new Set(status?.holders)
+  return { holders: [...holders].sort(), grants: (status?.grants ?? []).filter(({ holder }) => holders.has(holder)) }
 }
 
 /** `machines`: how many the policy is about, of which a percentage is taken. */

@@ -118,7 +118,9 @@ function addOption(options: Map<string, string[]>, line: string): void {
   const equals = line.indexOf('=')
   if (equals < 0) return
   const name = line.slice(0, equals).trim()
-  options.set(name, [...(options.get(name) ?? []), ...unquote(line.slice(equals + 1).trim())])
+  const values = options.get(name) ?? []
+  for (const value of unquote(line.slice(equals + 1).trim())) values.push(value)
+  options.set(name, values)
 }
 
 /** `"a=b" "c=d"` is two values; what does not begin and end with a quote is one. */

@@ -12,6 +12,7 @@ import type { ApiWriter } from './client.ts'
 import { type Clock, systemClock } from './clock.ts'
 import { createQueue } from './queue.ts'
 import type { Runnable } from './runnable.ts'
+import { trimEnd } from './trim.ts'
 
 export interface Subject {
   readonly apiVersion: string
@@ -154,8 +155,8 @@ function eventName(name: string): string {
   const legal = name
     .toLowerCase()
     .replace(/[^a-z0-9.-]+/g, '-')
-    .replace(/^[.-]+|[.-]+(?=\.)|[.-]+$/g, '')
-  return `${legal.slice(0, 200).replace(/[.-]+$/, '') || 'object'}.${randomBytes(8).toString('hex')}`
+    .replace(/^[.-]+|(?<![.-])[.-]+(?=\.)/g, '')
+  return `${trimEnd(legal.slice(0, 200), '.-') || 'object'}.${randomBytes(8).toString('hex')}`
 }
 
 function namespaceOf({ metadata }: Subject): string {

@@ -33,7 +33,7 @@ function documentsOf(text: string): string[] {
   try {
     return jsonStream(text) ?? yamlToJson(text)
   } catch (error) {
-    throw /^["'\s{-]*(apiVersion|kind)\b/m.test(text) ? error : new Error(NEITHER)
+    throw /^["' \t{-]*(apiVersion|kind)\b/m.test(text) ? error : new Error(NEITHER)
   }
 }
 
@@ -46,7 +46,7 @@ function jsonStream(text: string): string[] | undefined {
   const objects: string[] = []
   let depth = 0
   let start = 0
-  for (const { 0: token, index } of text.matchAll(/"[^"\\]*(?:\\.[^"\\]*)*"|[{}]/g)) {
+  for (const { 0: token, index } of text.matchAll(/"[^"\\]*(?:\\.[^"\\]*)*"?|[{}]/gs)) {
     if (token === '{') depth++
     if (token !== '}' || --depth > 0) continue
     objects.push(text.slice(start, index + 1))

@@ -20,7 +20,7 @@ while [ $# -gt 0 ]; do
   shift 2
 done
 wait`
-const LINE = /^(\S+) (\d+) (\d+)(.*)$/
+const LINE = /^(\S+) (\d+) (\d+)(.*)/
 const TIMED_OUT = 124
 
 /** Undefined where the caller may not run commands on machines. Those that do not answer have tried nothing. */

@@ -38,7 +38,7 @@ export function parseSinceMs(text: string, nowMs: number): number {
 function spanMs(words: string, nowMs: number): number | undefined {
   const [, sign = '', span = '', ago] = /^([+-]?)((?:\d+(?:\.\d+)? ?[A-Za-z]+ ?)+?)( ?ago)?$/.exec(words) ?? []
   let sumMs = 0
-  for (const [, count, unit = ''] of span.matchAll(/(\d+(?:\.\d+)?) ?([A-Za-z]+)/g)) {
+  for (const [, count, unit = ''] of span.matchAll(/(\d+(?:\.\d+)?) ?([A-Za-z]+) ?/gy)) {
     const known = SPANS_MS.find(([name]) => name.test(unit))
     if (known === undefined) return undefined
     sumMs += Number(count) * known[1]

@@ -102,7 +102,7 @@ function notPlaced(sight: UnitSight): Explanation | undefined {
 
 function nextForPlacement({ reason, message }: Condition): string[] {
   if (reason === 'NoMachines') return ['start an agent: "flotilla up", or "flotilla agent" on a machine']
-  const [machine] = /[a-z0-9][-a-z0-9.]*(?=: not ready)/.exec(message) ?? []
+  const [machine] = /[a-z0-9][-a-z0-9.]{0,252}(?=: not ready)/.exec(message) ?? []
   return machine === undefined ? ['flotilla get machines -o wide'] : [`flotilla why machine/${machine}`]
 }
 

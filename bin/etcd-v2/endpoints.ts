@@ -1,5 +1,6 @@
 /** Where etcd's v2 API is reached by commands: any server of it will do, Flotilla's or etcd itself. */
 import { Option } from 'commander'
+import { trimEnd } from '../../lib/trim.ts'
 
 export interface Endpoint {
   /** Scheme, host, port and path prefix, without a slash at the end and without credentials. */
@@ -45,7 +46,7 @@ function parseEndpoint(text: string): Endpoint {
   const { username, password } = url
   const user = `${decodeURIComponent(username)}:${decodeURIComponent(password)}`
   return {
-    url: `${url.protocol}//${url.host}${url.pathname.replace(/\/+$/, '')}`,
+    url: `${url.protocol}//${url.host}${trimEnd(url.pathname, '/')}`,
     authorization: username === '' ? undefined : `Basic ${Buffer.from(user).toString('base64')}`,
   }
 }

@@ -106,7 +106,7 @@ function conditionText(object: ApiObject): string {
 function checkSpec({ request, signerName, usages, expirationSeconds }: Record<string, unknown>): Violation[] {
   const text = Buffer.from(String(request), 'base64').toString('latin1')
   const isRequest = /-----BEGIN (?:NEW )?CERTIFICATE REQUEST-----/.test(text)
-  const isSigner = /^[a-z0-9.-]+\.[a-z0-9.-]+\/[\w.:-]+$/.test(String(signerName))
+  const isSigner = /^[a-z0-9.-][a-z0-9-]*\.[a-z0-9.-]+\/[\w.:-]+$/.test(String(signerName))
   return [
     ...(isRequest
       ? []

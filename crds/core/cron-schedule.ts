@@ -77,7 +77,7 @@ export function isTimeZone(name: string): boolean {
 /** Whole seconds, at least one. */
 function parseEvery(text: string): number | undefined {
   if (!/^@every (\d+(\.\d+)?(h|m|s|ms|us|µs|ns))+$/.test(text)) return undefined
-  const parts = [...text.matchAll(/([\d.]+)([a-zµ]+)/g)]
+  const parts = [...text.slice('@every '.length).matchAll(/([\d.]+)([a-zµ]+)/gy)]
   const sumMs = parts.reduce((sum, [, count, unit = '']) => sum + Number(count) * (UNITS_MS.get(unit) ?? 0), 0)
   return Math.max(1_000, Math.floor(sumMs / 1_000) * 1_000)
 }

@@ -130,7 +130,7 @@ type PlaceOf = Checking['placeOf']
 function checkUnit({ name, content, command, enable, mask, drop_ins }: Unit, place: PlaceOf, checking: Checking): void {
   const { findings, host } = checking
   if (content) checkUnitText(name, content, checking)
-  if (content && enable && !isNetworkFile(name) && !/^\s*\[Install\]/m.test(content.text))
+  if (content && enable && !isNetworkFile(name) && !/^[ \t]*\[Install\]/m.test(content.text))
     findings.warn(place('enable'), 'nothing starts this unit at boot: add [Install] with WantedBy=multi-user.target')
   checkDropIns(name, drop_ins, place, checking)
   const isKnown = content || mask || isNetworkFile(name) || UNITS_OF_PARTS.includes(name) || host?.hasUnit(name)

@@ -52,7 +52,7 @@ export function hostAt(root: string): KnownHost {
     hasFolder: (path) => statSync(join(root, path), { throwIfNoEntry: false })?.isDirectory() ?? false,
     hasInterface: (name) => root !== '/' || existsSync(join('/sys/class/net', name)),
     hasUnit: (name) =>
-      [name, name.replace(/@.*(?=\.)/, '@')].some((file) =>
+      [name, name.replace(/^([^@]*@).*(?=\.)/, '$1')].some((file) =>
         UNIT_FOLDERS.some((folder) => existsSync(join(root, folder, file))),
       ),
   }
@@ -61,7 +61,9 @@ export function hostAt(root: string): KnownHost {
 /** What the file says goes before what the machine finds: the address of the interface that leads out. */
 export function addressesOf(environment: string, outside: string | undefined): Addresses {
   const found = PLACEHOLDERS.flatMap((name) => {
-    const said = new RegExp(`^\\s*(?:export\\s+)?${variableOf(name)}=["']?([^"'\\s]+)`, 'm').exec(environment)?.[1]
+    const said = new RegExp(`^[ \\t]*(?:export[ \\t]+)?${variableOf(name)}=["']?([^"'\\s]+)`, 'm').exec(
+      environment,
+    )?.[1]
     const isFit = outside !== undefined && name.endsWith(outside.includes(':') ? 'ipv6' : 'ipv4')
     const address = said ?? (isFit ? outside : undefined)
     return address === undefined ? [] : [[name, address] as const]

@@ -1,4 +1,6 @@
 /** From the text of a cloud-config to what it says, and all that is wrong with it, each with its place. */
+
+import { LineCounter } from 'yaml'
 import type * as z from 'zod'
 import { CONTROL, type Composed, composeDocuments } from '../../lib/yaml-documents.ts'
 import { type Checking, checkWhole } from './check.ts'
@@ -55,12 +57,19 @@ function controlCharacter(text: string, { index, 0: character }: RegExpExecArray
   return { severity: 'error', line: before.length, column: (before.at(-1)?.length ?? 0) + 1, message }
 }
 
-function readScript(written: string, addresses: Addresses): UserDataRead {
-  const findings = new Findings((at) => {
-    const before = text.slice(0, at).split('\n')
-    return { line: before.length, column: (before.at(-1)?.length ?? 0) + 1 }
+function findingsIn(lines: LineCounter): Findings {
+  return new Findings((at) => {
+    const { line, col } = lines.linePos(at)
+    return { line, column: col }
   })
+}
+
+function readScript(written: string, addresses: Addresses): UserDataRead {
   const text = protectEscaped(written)
+  const lines = new LineCounter()
+  lines.addNewLine(0)
+  for (const { index } of text.matchAll(/\n/g)) lines.addNewLine(index + 1)
+  const findings = findingsIn(lines)
   const script = fillIn(text, addresses, (name, at) => findings.error(at, unknownAddress(name)))
   return { is: 'script', script, findings: findings.all() }
 }
@@ -69,10 +78,7 @@ const unknownAddress = (name: string): string =>
   `the address for $${name} is not known: write COREOS_${name.toUpperCase()}=ADDRESS into /etc/environment`
 
 function readConfig(composed: Composed, addresses: Addresses, surroundings: Surroundings): UserDataRead {
-  const findings = new Findings((at) => {
-    const { line, col } = composed.lines.linePos(at)
-    return { line, column: col }
-  })
+  const findings = findingsIn(composed.lines)
   const nothing = (): UserDataRead => ({ is: 'nothing', findings: findings.all() })
   const syntaxError = firstSyntaxError(composed)
   if (syntaxError) {

@@ -42,7 +42,7 @@ const indentOf = (line: string): number => line.search(/[^ ]|$/)
 
 function explain(before: readonly string[], line: string, after: string): string | undefined {
   const above = before.findLast((each) => each.trim() !== '') ?? ''
-  const key = /([\w-]+): *[|>][-+\d]*\s*$/.exec(above)?.[1]
+  const key = /(?<![\w-])([\w-]+): *[|>][-+\d]*\s*$/.exec(above)?.[1]
   if (/^ *\t/.test(line)) return 'a tab stands where the line is indented: use spaces'
   if (key !== undefined) return `the text of ${key} is not indented: begin its lines further right than ${key}`
   const mistaken = /^\s*(?:- +)?([\w-]+):(?=[^\s/])(\S*)/.exec(line)

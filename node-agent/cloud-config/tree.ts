@@ -155,9 +155,8 @@ export class TreeReader {
     if (value === undefined) return
     const before = mapping[name]
     if (Array.isArray(before) && Array.isArray(value)) {
-      const joined = [...before, ...value]
-      this.#places.set(joined, { at: first ?? at, keys: new Map() })
-      mapping[name] = joined
+      for (const item of value) before.push(item)
+      this.#places.set(before, { at: first ?? at, keys: new Map() })
     } else if (isMapping(before) && isMapping(value)) this.#mergeInto(before, value)
     else mapping[name] = value
   }

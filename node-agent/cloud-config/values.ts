@@ -42,7 +42,7 @@ const number = (wanted: string, pattern: RegExp) =>
     return isPlain ? { value: Number(given) } : { why: `${wanted} is wanted here: drop the quotes around ${given}` }
   })
 export const integer = number('an integer', /^[-+]?\d+$/)
-export const float = number('a number', /^[-+]?(\d+\.?\d*|\.\d+)$/)
+export const float = number('a number', /^[-+]?(\d+(\.\d*)?|\.\d+)$/)
 
 /** `hints`: what people write, and what they mean. */
 export function oneOf<const T extends string>(values: readonly T[], hints: Readonly<Record<string, string>> = {}) {

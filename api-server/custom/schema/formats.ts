@@ -155,7 +155,7 @@ const GO_UNITS: Readonly<Record<string, bigint>> = {
   m: 60_000_000_000n,
   h: 3_600_000_000_000n,
 }
-const GO_PART = /(\d+\.?\d*|\.\d+)(ns|us|µs|μs|ms|s|m|h)/y
+const GO_PART = /(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|μs|ms|s|m|h)/y
 
 /** Scala's units: the short forms, which are whole words, and the beginning of the long ones. */
 const WORDS: readonly (readonly [unit: RegExp, nanos: bigint])[] = [
@@ -197,7 +197,7 @@ export function goDuration(text: string): bigint | undefined {
 /** A unit that is not known counts for nothing beside one that is. */
 function scalaDuration(text: string): bigint | undefined {
   if (!/^\s*(?:\d+\s*[A-Za-zµ]+\s*)+$/.test(text)) return undefined
-  const parts = [...text.matchAll(/(\d+)\s*([A-Za-zµ]+)/g)].flatMap(([, count = '', word = '']) => {
+  const parts = [...text.trim().matchAll(/(\d+)\s*([A-Za-zµ]+)\s*/gy)].flatMap(([, count = '', word = '']) => {
     const nanos = WORDS.find(([unit]) => unit.test(word))?.[1]
     return nanos === undefined ? [] : [BigInt(count) * nanos]
   })

@@ -100,16 +100,17 @@ export function policyAfter(
 
 /** Whether somebody has a turn that had none. */
 export function givesTurns(before: Readonly<UpdatePolicy>, after: Readonly<UpdatePolicy>): boolean {
-  const { holders } = turnsOf(before)
-  return turnsOf(after).holders.some((holder) => !holders.includes(holder))
+  const holders = new Set(turnsOf(before).holders)
+  return turnsOf(after).holders.some((holder) => !holders.has(holder))
 }
 
 function withHolders(policy: Readonly<UpdatePolicy>, wanted: readonly string[], now: Date): Readonly<UpdatePolicy> {
   const before = turnsOf(policy)
   const holders = [...new Set(wanted)].toSorted()
   if (isDeepStrictEqual(holders, before.holders)) return policy
-  const known = before.grants.filter(({ holder }) => holders.includes(holder))
-  const added = holders.filter((holder) => !before.holders.includes(holder))
+  const [current, previous] = [new Set(holders), new Set(before.holders)]
+  const known = before.grants.filter(({ holder }) => current.has(holder))
+  const added = holders.filter((holder) => !previous.has(holder))
   const grants = [...known, ...added.map((holder) => ({ holder, grantedAt: now.toISOString() }))]
   return { ...policy, status: { ...policy.status, holders, grants } }
 }

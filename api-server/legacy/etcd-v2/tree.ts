@@ -82,7 +82,7 @@ function renderExpiry(expires: number, nowMs: number): string {
 
 /** RFC 3339 without trailing zeros in the fraction, as Go writes times. */
 function goTime(ms: number): string {
-  return new Date(ms).toISOString().replace(/\.?0*Z$/, 'Z')
+  return new Date(ms).toISOString().replace(/\.?0{0,3}Z$/, 'Z')
 }
 
 /** The committed tree: what every get answers from. Changed only by `replica.ts`, in the order of the indices. */
@@ -140,7 +140,7 @@ export class Tree implements NodeLookup {
 
   #forget(top: TreeNode, gone: string[]): void {
     const order: TreeNode[] = [top]
-    for (const node of order) if (node.children) order.push(...node.children.values())
+    for (const node of order) for (const child of node.children?.values() ?? []) order.push(child)
     for (const { key } of order.reverse()) {
       this.#nodes.delete(key)
       gone.push(key)

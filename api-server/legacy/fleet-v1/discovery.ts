@@ -51,7 +51,7 @@ function list(id: string, path: string, response: string, filters: Readonly<Reco
 }
 
 function one(id: string, verb: string, httpMethod: string, path: string, description: string) {
-  const [, name = ''] = /\{(.+)\}/.exec(path) ?? []
+  const [, name = ''] = /\{(\w+)\}/.exec(path) ?? []
   return {
     id: `fleet.${id}.${verb}`,
     description,

@@ -196,6 +196,7 @@ function inDoubt(error: Error, doubt: boolean | undefined): Error {
 
 /** grpc-js' "No connection established. Last error: connect ECONNREFUSED … Resolution note: " without its frame. */
 function shortened(details: string): string {
+  // bounded input: a message of grpc-js
   return /Last error: (?:Error: )?(.*?)\.? Resolution note/s.exec(details)?.[1] ?? details
 }
 

@@ -5,7 +5,8 @@ import { label, uncordon } from './machine-actions.ts'
 export function cureOf(fix: string): Action | undefined {
   const [, cordoned] = /^kubectl uncordon (\S+)$/.exec(fix) ?? []
   if (cordoned !== undefined) return uncordon(cordoned)
-  const [, name, pairs = ''] = /^kubectl label --overwrite machine (\S+) ((?:[^\s=]+=\S+ ?)+)$/.exec(fix) ?? []
+  const [, name, pairs = ''] =
+    /^kubectl label --overwrite machine (\S+) ([^\s=]+=\S+(?: [^\s=]+=\S+)*)$/.exec(fix) ?? []
   if (name === undefined) return undefined
   return label(name, Object.fromEntries(pairs.split(' ').map((pair) => pair.split('='))))
 }

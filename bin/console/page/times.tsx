@@ -60,7 +60,7 @@ const PARTS_MS: Readonly<Record<string, number>> = {
 
 /** When it was, of a Table's age such as `3d4h`, which was true when it arrived. Undefined of what is no age. */
 export function timeOfAge(age: unknown, arrivedMs: number): number | undefined {
-  const parts = [...String(age ?? '').matchAll(/(\d+)([smhdy])/g)]
+  const parts = [...String(age ?? '').matchAll(/(\d+)([smhdy])/gy)]
   if (parts.length === 0) return undefined
   return arrivedMs - parts.reduce((sum, [, count, unit = '']) => sum + Number(count) * (PARTS_MS[unit] ?? 0), 0)
 }

@@ -265,9 +265,10 @@ const UNIT_MS: Readonly<Record<string, number>> = {
 export function parseTimeSpanMs(text: string): number | undefined {
   const trimmed = text.trim()
   if (trimmed === 'infinity') return Number.POSITIVE_INFINITY
-  if (!/^(?:\d+(?:\.\d+)?\s*[a-zµ]*\s*)+$/.test(trimmed)) return undefined
+  const parts = [...trimmed.matchAll(/(\d+(?:\.\d+)?)\s*([a-zµ]*)\s*/gy)]
+  if (trimmed === '' || parts.map(([part]) => part).join('') !== trimmed) return undefined
   let totalMs = 0
-  for (const [, amount, unit] of trimmed.matchAll(/(\d+(?:\.\d+)?)\s*([a-zµ]*)/g)) {
+  for (const [, amount, unit] of parts) {
     const unitMs = UNIT_MS[unit ?? '']
     if (unitMs === undefined) return undefined
     totalMs += Number(amount) * unitMs

@@ -20,6 +20,7 @@ export async function listeningSockets(
   }
 }
 
+// bounded input: short lines that ss writes
 const LINE = /^(tcp|udp)\s+\S+\s+\d+\s+\d+\s+(\S+):(\d+)\s.*?(?:\bcgroup:(\S+)|$)/gm
 /** Docker's containers have groups of that name, wherever these lie. */
 const CONTAINER = /(?:^|[/-])([0-9a-f]{64})(?:\.scope)?(?:\/|$)/

@@ -7,7 +7,7 @@ const REASONS: readonly (readonly [RegExp, RefusalReason])[] = [
   [/bundle identifier|Signature size|exceeds bundle size|not a multiple|truncated|payload is corrupted/i, 'Damaged'],
   [/digest failure|content verify error|verification failure|signature (verification )?fail|CMS/i, 'BadSignature'],
   [/too small for|larger than|No space left on device/i, 'TooBig'],
-  [/format '.*' not allowed|\/dev\/mapper\/control|unsupported bundle|No handler|not supported/i, 'Unsupported'],
+  [/format '[^']*' not allowed|\/dev\/mapper\/control|unsupported bundle|No handler|not supported/i, 'Unsupported'],
 ]
 
 /** The release does not lie where RAUC trusts nobody to change it meanwhile. */

@@ -180,8 +180,11 @@ function granting(old: Permissions, more: Permissions): Permissions {
 }
 
 function revoking(old: Permissions, gone: Permissions): Permissions {
-  const left = (verb: 'read' | 'write') =>
-    sorted(new Set(old[verb]?.filter((pattern) => !gone[verb]?.includes(pattern))))
+  const left = (verb: 'read' | 'write') => {
+    const patterns = new Set(old[verb])
+    for (const pattern of gone[verb] ?? []) patterns.delete(pattern)
+    return sorted(patterns)
+  }
   return { read: left('read'), write: left('write') }
 }
 

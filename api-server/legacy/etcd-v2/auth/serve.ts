@@ -244,7 +244,7 @@ function isEmpty(permissions: Permissions | undefined): boolean {
 function parseFirst(body: string): unknown {
   const json = Buffer.from(body, 'latin1').toString('utf8')
   let depth = 0
-  for (const { 0: token, index } of json.matchAll(/"(?:[^"\\]|\\.)*"|[{}[\]]/gs)) {
+  for (const { 0: token, index } of json.matchAll(/"(?:[^"\\]|\\.)*"?|[{}[\]]/gs)) {
     if (token === '{' || token === '[') depth += 1
     else if (token === '}' || token === ']') depth -= 1
     if (depth === 0) return JSON.parse(json.slice(0, index + token.length))

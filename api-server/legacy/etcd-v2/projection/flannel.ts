@@ -187,7 +187,7 @@ function readType(fields: JsonFields, name: string): Backend['type'] | undefined
 
 /** Bounds in objects may be written as ranges: flannel wants their first address. */
 function addressOf(text: string | undefined): string | undefined {
-  return text?.replace(/\/.*$/, '')
+  return text?.split('/', 1)[0]
 }
 
 function readAddress(fields: JsonFields, name: string, before: string | undefined): string | undefined {

@@ -218,7 +218,7 @@ function hex(value: unknown): string {
 
 function written(value: unknown): string {
   if (value instanceof Uint8Array) return Buffer.from(value).toString()
-  if (value instanceof Date) return value.toISOString().replace(/\.?0*Z$/, 'Z')
+  if (value instanceof Date) return value.toISOString().replace(/\.?0{0,3}Z$/, 'Z')
   if (value instanceof Duration) return `${Number(value.seconds) + value.nanos / 1e9}s`
   if (Array.isArray(value)) return `[${value.map(literal).join(', ')}]`
   if (value === null || typeof value !== 'object') return String(value)
