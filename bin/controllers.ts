@@ -10,6 +10,7 @@ import type { ApiServer } from '../api-server/main.ts'
 import { CONTROLLER_CONNECTIONS, runControllers } from '../controllers/main.ts'
 import { connect } from '../lib/client.ts'
 import { knownServers, serverOf } from '../lib/known-servers.ts'
+import { scaledTimeout } from '../lib/timeouts.ts'
 import { loadKubeconfig, whyOutdated } from './client/kubeconfig.ts'
 import { createLog, stopSignal } from './daemon.ts'
 import type { LeaseDurationFlag } from './flags.ts'
@@ -43,7 +44,7 @@ function endWithStarter(): void {
   const end = () => process.kill(process.pid, 'SIGTERM')
   const endSoon = () => {
     end()
-    setTimeout(end, SECOND_SIGNAL_MS).unref()
+    setTimeout(end, scaledTimeout(SECOND_SIGNAL_MS)).unref()
   }
   process.channel?.unref()
   process.once('disconnect', endSoon)

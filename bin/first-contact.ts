@@ -8,9 +8,9 @@ import { request } from 'node:https'
 import type { TLSSocket } from 'node:tls'
 import { trustedBy } from '../lib/certificates.ts'
 import { DeadlineError, withDeadline } from '../lib/deadline.ts'
+import { COMMAND_TIMEOUT_MS, scaledTimeout } from '../lib/timeouts.ts'
 import type { Invitation } from './invitation.ts'
 
-const TIMEOUT_MS = 5_000
 /** Certificates count from so long before they were signed. */
 const CLOCK_TOLERANCE_MS = 5 * 60_000
 
@@ -23,7 +23,7 @@ export async function meetServer(
   const onReached = () => {
     isReached = true
   }
-  const asking = withDeadline(signal, TIMEOUT_MS, (deadline) => ask(server, onReached, deadline))
+  const asking = withDeadline(signal, scaledTimeout(COMMAND_TIMEOUT_MS), (deadline) => ask(server, onReached, deadline))
   const { chain, date } = await asking.catch((cause) => {
     if (signal.aborted) throw cause
     throw new Error(`no server answers at ${server.host}: ${whySilent(server, cause, isReached)}`, { cause })
@@ -87,6 +87,8 @@ const ITSELF =
   'nobody listens there (ECONNREFUSED), and the address means this host itself. Start the server with --listen 0.0.0.0:6443, and make a new line there'
 
 function whySilent({ hostname }: URL, cause: unknown, isReached: boolean): string {
+  if (isReached && cause instanceof DeadlineError)
+    return `it accepted the connection but sent ${cause.message}. Check the port; if the server is overloaded, raise --lease-duration`
   if (isReached) return 'something else than a Flotilla server listens there. Check the port'
   if (cause instanceof DeadlineError) return `${cause.message}. Is a firewall between, or has the server moved?`
   const { code = '', message = '' } = (cause ?? {}) as { code?: string; message?: string }

@@ -8,6 +8,7 @@ import { join } from 'node:path'
 import { createSecureContext } from 'node:tls'
 import { InvalidArgumentError, Option } from 'commander'
 import { parseDurationMs } from '../crds/duration.ts'
+import { DEFAULT_LEASE_DURATION_MS } from '../lib/timeouts.ts'
 import { whyUnreadable } from './failure.ts'
 
 // `--lease-duration`: how long a machine counts as alive after it was last heard.
@@ -23,7 +24,7 @@ export const leaseDurationOption = (what: string) =>
   new Option('--lease-duration <duration>', what)
     .env('FLOTILLA_LEASE_DURATION')
     .argParser(parseLeaseDuration)
-    .default(8_000, '8s')
+    .default(DEFAULT_LEASE_DURATION_MS, '8s')
 
 /** In milliseconds, but whole seconds: a Lease object can say nothing else. */
 export function parseLeaseDuration(text: string): number {
@@ -31,6 +32,19 @@ export function parseLeaseDuration(text: string): number {
   if (durationMs % 1_000 !== 0 || durationMs < SHORTEST_MS || durationMs > LONGEST_MS)
     throw new InvalidArgumentError('Whole seconds, from 2s to 5m.')
   return durationMs
+}
+
+/** The lease that a command scales its timeouts by: its flag if it has one, else the environment, else the default. */
+export function configuredLeaseMs(
+  { leaseDuration }: Partial<LeaseDurationFlag>,
+  env: Readonly<Record<string, string | undefined>>,
+): number {
+  const text = env.FLOTILLA_LEASE_DURATION
+  try {
+    return leaseDuration ?? (text ? parseLeaseDuration(text) : DEFAULT_LEASE_DURATION_MS)
+  } catch (cause) {
+    throw new Error(`FLOTILLA_LEASE_DURATION=${text} is invalid: ${(cause as Error).message}`, { cause })
+  }
 }
 
 function parsed(text: string): number {

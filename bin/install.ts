@@ -12,6 +12,7 @@ import { Machine } from '../crds/machine.ts'
 import { objectPath } from '../lib/client.ts'
 import { findCondition } from '../lib/conditions.ts'
 import { writeDurable } from '../lib/durable-file.ts'
+import { scaledTimeout } from '../lib/timeouts.ts'
 import { openApi } from './client/api.ts'
 import { loadKubeconfig } from './client/kubeconfig.ts'
 import { createLog } from './daemon.ts'
@@ -231,7 +232,7 @@ const fragmentOf = (part: Part) => property(part, 'FragmentPath')
 /** Rejects with what the service itself said where it does not stay up; it is stopped then, and not tried for ever. */
 async function untilReady(part: Part, signal: AbortSignal, isReady: () => Promise<boolean>): Promise<void> {
   const restarts = await property(part, 'NRestarts')
-  const endMs = performance.now() + READY_TIMEOUT_MS
+  const endMs = performance.now() + scaledTimeout(READY_TIMEOUT_MS)
   let askAtMs = performance.now() + ASK_SYSTEMD_EVERY_MS
   const hasEnded = async () => {
     if (performance.now() < askAtMs) return false

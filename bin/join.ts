@@ -14,7 +14,8 @@ import { MACHINE_SIGNER, SERVER_SIGNER } from '../crds/bootstrap-token.ts'
 import { Machine } from '../crds/machine.ts'
 import { isApiError } from '../lib/api-error.ts'
 import { certificatesIn, newKey, readKey, readPair, writeCertificate, writeKey } from '../lib/certificates.ts'
-import { connect } from '../lib/client.ts'
+import { type ApiClient, connect } from '../lib/client.ts'
+import { COMMAND_TIMEOUT_MS, scaledTimeout } from '../lib/timeouts.ts'
 import { requestCertificate } from '../node-agent/machine/certificate.ts'
 import { whyUnreadable } from './failure.ts'
 import { meetServer } from './first-contact.ts'
@@ -130,7 +131,7 @@ async function standingOf(host: Host, signal: AbortSignal): Promise<'member' | '
   // The fleet's authority was replaced while this host was away.
   const authorities = certificatesIn(context.caCertificate).map((one) => new X509Certificate(one))
   if (!authorities.some(({ publicKey }) => certificate.verify(publicKey))) return 'unfinished'
-  const client = connect({ kubeconfig: configOf({ ...context, certificateFile, keyFile }), userAgent: USER_AGENT })
+  const client = connectAs({ ...context, certificateFile, keyFile })
   try {
     await client.get(Machine, name, { signal })
     return 'member'
@@ -148,7 +149,7 @@ async function certify(
   say: (text: string) => Promise<void>,
   signal: AbortSignal,
 ): Promise<string> {
-  const client = connect({ kubeconfig: configOf({ ...context, token }), userAgent: USER_AGENT })
+  const client = connectAs({ ...context, token })
   try {
     return await requestCertificate({
       client,
@@ -167,10 +168,11 @@ async function certify(
   }
 }
 
-function configOf(content: KubeconfigContent): KubeConfig {
+function connectAs(content: KubeconfigContent): ApiClient {
   const config = new KubeConfig()
   config.loadFromString(renderKubeconfig(content))
-  return config
+  const timeoutMs = scaledTimeout(COMMAND_TIMEOUT_MS)
+  return connect({ kubeconfig: config, userAgent: USER_AGENT, timeoutMs, connectTimeoutMs: timeoutMs })
 }
 
 /** Many hosts are called localhost; a name of the fleet is for one machine. */

@@ -1,5 +1,6 @@
 /** The command line as a whole: every family of commands, in the order of the help. What a command needs is loaded when it runs. */
 import { Command } from 'commander'
+import { configureTimeouts } from '../lib/timeouts.ts'
 import packageFile from '../package.json' with { type: 'json' }
 import { type Io, processIo } from './client/io.ts'
 import { acceptBeforeVerb } from './client/session.ts'
@@ -17,12 +18,14 @@ import { addObjectCommands } from './commands/objects.ts'
 import { addStoreCommands } from './commands/stores.ts'
 import { addUnitCommands } from './commands/units.ts'
 import { addUpdateCommands } from './commands/updates.ts'
+import { configuredLeaseMs } from './flags.ts'
 
 export function createProgram(io: Io = processIo): Command {
   const program = acceptBeforeVerb(new Command('flotilla'))
     .description('Runs a fleet of Linux machines like one: apply units, and real systemd on real machines runs them.')
     .version(packageFile.version)
     .enablePositionalOptions()
+    .hook('preAction', (_, command) => configureTimeouts(configuredLeaseMs(command.opts(), process.env)))
     .showHelpAfterError('(add --help for what there is)')
     .addHelpText(
       'after',

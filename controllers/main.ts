@@ -26,7 +26,8 @@ import { aborted, sleep, systemClock } from '../lib/clock.ts'
 import { createRecorder, type EventRecorder } from '../lib/events.ts'
 import { createInformer, type Informer } from '../lib/informer.ts'
 import type { KnownServers } from '../lib/known-servers.ts'
-import { createElection, type Election } from '../lib/leader.ts'
+import { createElection, type Election, leaderTiming } from '../lib/leader.ts'
+import { gatedClient } from '../lib/leader-gate.ts'
 import { createBackoff } from '../lib/queue.ts'
 import { group, type Runnable } from '../lib/runnable.ts'
 import { createDisruption } from './disruption/index.ts'
@@ -55,7 +56,7 @@ export interface ControllersOptions {
   readonly log: Logger
   /** Kept current meanwhile; `client` has their list. Without them it has one server. */
   readonly servers?: KnownServers
-  /** Silence after which a machine counts as lost; 8 000 unless given. */
+  /** Silence after which a machine counts as lost; the leader lease scales with it. Default 8 000. */
   readonly leaseDurationMs?: number
 }
 
@@ -92,16 +93,17 @@ export function createControllers(options: ControllersOptions): Runnable & Pick<
     services: informer(Service),
   }
   const events = createRecorder({ client, component: 'flotilla-controllers', host: identity, log })
-  const shared = { ...options, machines, units, leases, events }
-  const lifecycle = createMachineLifecycle({ ...shared, pods: workloads.pods })
-  const election = createElection({
+  const election: Election = createElection({
     client,
     identity,
     log,
     name: LEADER_LEASE,
     namespace: EVENT_NAMESPACE,
+    timing: leaderTiming(options.leaseDurationMs),
     lead: () => actingParts(shared, workloads, lifecycle),
   })
+  const shared = { ...options, client: gatedClient(client, election.whileLeading), machines, units, leases, events }
+  const lifecycle = createMachineLifecycle({ ...shared, pods: workloads.pods })
   const all = group('controllers of this process', [
     ...[...following, machines, units, leases, ...Object.values(workloads)],
     ...[events, election],

@@ -10,11 +10,12 @@ import * as z from 'zod'
 import { ServiceAccount } from '../crds/core/index.ts'
 import type { ApiObject, Kind, Metadata, ObjectOf } from '../crds/kind.ts'
 import { type Credentials, type CredentialsSource, createCredentials } from './credentials.ts'
+import { scaledTimeout } from './timeouts.ts'
 import { createTransport, type Query, type Transport } from './transport.ts'
 import { type WatchOptions, watchOnce } from './watch.ts'
 
 export interface CallOptions {
-  /** 5 000 (lists: 30 000) unless given. */
+  /** Default 5 000 (lists: 30 000), scaled by the lease. */
   readonly timeoutMs?: number
   readonly signal?: AbortSignal
 }
@@ -127,6 +128,8 @@ export interface ApiClient extends ApiReader, ApiWriter {
 
 export type ConnectOptions = CredentialsSource & {
   readonly userAgent?: string
+  /** Replaces the default timeout of a call. */
+  readonly timeoutMs?: number
   /** After so long without any answer the next one has open watches made anew; 4 000 unless given. */
   readonly silenceMs?: number
 }
@@ -142,7 +145,7 @@ export function connect(options: ConnectOptions): ApiClient {
     metadata: createMetadataClient(request, credentials),
     get: (kind, name, o) => request('GET', objectPath(kind, name, o), { ...o }),
     list: (kind, o) =>
-      request('GET', collectionPath(kind, o), { timeoutMs: LIST_TIMEOUT_MS, ...o, query: selectors(o) }),
+      request('GET', collectionPath(kind, o), { timeoutMs: scaledTimeout(LIST_TIMEOUT_MS), ...o, query: selectors(o) }),
     watch: (kind, o) => watchOnce(credentials, collectionPath(kind, o), { ...o, query: selectors(o) }),
     create: (kind, object, o) =>
       request('POST', collectionPath(kind, { ...object.metadata, ...o }), {
@@ -222,7 +225,7 @@ async function listAll(
   for (let next: string | undefined; ; ) {
     const page = await request<List<ApiObject>>('GET', path, {
       ...MANY,
-      timeoutMs: LIST_TIMEOUT_MS,
+      timeoutMs: scaledTimeout(LIST_TIMEOUT_MS),
       query: { ...query, continue: next },
       ...(signal && { signal }),
     })

@@ -1,6 +1,7 @@
 /** Runs the machine's own tools (ip, nsenter, systemctl): always with a deadline, an output bound and a way to stop. */
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
 import { setTimeout as delay } from 'node:timers/promises'
+import { scaledTimeout } from './timeouts.ts'
 
 export interface CommandResult {
   /** Exit status; 128 + n where signal n ended it, as a shell would say. */
@@ -10,6 +11,7 @@ export interface CommandResult {
 }
 
 export interface CommandOptions {
+  /** For a host of normal speed; it is scaled by the lease. */
   readonly timeoutMs?: number
   /** Written to standard input, which is then closed. */
   readonly input?: string
@@ -34,7 +36,8 @@ export const toolEnv: NodeJS.ProcessEnv = { PATH: SYSTEM_PATH, LANG: 'C.UTF-8' }
  * deadline, says more than the bound, or `signal` aborts; its whole process group is then killed.
  */
 export function run(file: string, args: readonly string[], options: CommandOptions = {}): Promise<CommandResult> {
-  const { timeoutMs = DEFAULT_TIMEOUT_MS, signal, input = '', cwd = '/', env = toolEnv, what = file } = options
+  const timeoutMs = scaledTimeout(options.timeoutMs ?? DEFAULT_TIMEOUT_MS)
+  const { signal, input = '', cwd = '/', env = toolEnv, what = file } = options
   return new Promise((resolve, reject) => {
     if (signal?.aborted) return reject(signal.reason)
     // Its own process group, so that what it forked (nsenter does) is killed with it.

@@ -6,6 +6,7 @@ import { createSecureContext, type SecureContextOptions } from 'node:tls'
 import { type DispatcherOptions, HttpMethod, KubeConfig, RequestContext } from '@kubernetes/client-node'
 import { Agent, buildConnector, type Dispatcher } from 'undici'
 import { failOver, type ServerList } from './server-list.ts'
+import { scaledTimeout } from './timeouts.ts'
 import { trimEnd } from './trim.ts'
 
 export interface Access {
@@ -36,6 +37,8 @@ export type CredentialsSource = ({ readonly kubeconfigPath: string } | { readonl
   readonly maxAgeMs?: number
   /** Where else the API is; only the kubeconfig's server unless given. */
   readonly servers?: ServerList
+  /** For the TCP and TLS handshakes together. Default 3 000, scaled by the lease. */
+  readonly connectTimeoutMs?: number
 }
 
 const MAX_AGE_MS = 60_000
@@ -49,8 +52,9 @@ export function createCredentials(source: CredentialsSource): Credentials {
   if (!cluster) throw new Error('the kubeconfig names no current cluster')
   const server = trimEnd(cluster.server, '/')
   const { servers, maxConnections = 16, maxAgeMs = MAX_AGE_MS } = source
-  const calls = pooled(kubeconfig, { connections: maxConnections, maxResponseSize: MAX_RESPONSE_BYTES }, servers)
-  const watches = pooled(kubeconfig, { bodyTimeout: 0 }, servers)
+  const dialing = { servers, timeoutMs: source.connectTimeoutMs ?? scaledTimeout(CONNECT_TIMEOUT_MS) }
+  const calls = pooled(kubeconfig, { connections: maxConnections, maxResponseSize: MAX_RESPONSE_BYTES }, dialing)
+  const watches = pooled(kubeconfig, { bodyTimeout: 0 }, dialing)
   let known: { readonly access: Promise<Access>; readonly readAtMs: number } | undefined
   return {
     server,
@@ -112,8 +116,13 @@ interface Factory {
   createDispatcher(cluster: unknown, tls: object): Dispatcher | undefined
 }
 
+interface Dialing {
+  readonly servers: ServerList | undefined
+  readonly timeoutMs: number
+}
+
 /** A view of `kubeconfig`, which stays untouched, that keeps one pool until certificates or proxy change. */
-function pooled(kubeconfig: KubeConfig, limits: Agent.Options, servers: ServerList | undefined) {
+function pooled(kubeconfig: KubeConfig, limits: Agent.Options, dialing: Dialing) {
   const original = kubeconfig as unknown as Factory
   let pool: { readonly key: string; readonly dispatcher: Dispatcher } | undefined
   const createDispatcher: Factory['createDispatcher'] = (cluster, tls) => {
@@ -124,7 +133,7 @@ function pooled(kubeconfig: KubeConfig, limits: Agent.Options, servers: ServerLi
     pool?.dispatcher.close().catch(() => {})
     pool = {
       key,
-      dispatcher: open(options, limits, servers) ?? original.createDispatcher(cluster, tls) ?? new Agent(limits),
+      dispatcher: open(options, limits, dialing) ?? original.createDispatcher(cluster, tls) ?? new Agent(limits),
     }
     return pool.dispatcher
   }
@@ -145,13 +154,13 @@ function pooled(kubeconfig: KubeConfig, limits: Agent.Options, servers: ServerLi
 function open(
   options: DispatcherOptions,
   limits: Agent.Options,
-  servers: ServerList | undefined,
+  { servers, timeoutMs }: Dialing,
 ): Dispatcher | undefined {
   if (options.type !== 'agent' && options.type !== 'none') return undefined
   const tls = options.type === 'agent' ? options.connect : {}
   // Made anew for each connection it is most of a handshake's work, and memory that two dozen watches keep.
   const secureContext = createSecureContext(tls as SecureContextOptions)
-  const connect = { ...tls, secureContext, timeout: CONNECT_TIMEOUT_MS } as buildConnector.BuildOptions
+  const connect = { ...tls, secureContext, timeout: timeoutMs } as buildConnector.BuildOptions
   if (servers === undefined) return new Agent({ ...limits, keepAliveTimeout: 30_000, connect })
   // A watch says nothing by itself: only TCP finds out that its server lost power.
   const dial = buildConnector({ ...connect, keepAliveInitialDelay: KEEP_ALIVE_MS })

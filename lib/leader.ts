@@ -1,34 +1,45 @@
 /**
- * Leader election on a Lease object. A candidate judges the holder by its own monotonic clock since it last saw the
- * lease change, never by the times written in it: the clocks of two hosts need not agree. The leader counts its term from
- * the moment it *sent* the last renewal that was answered, and stops before anyone else can take over. Losing the lease,
- * or a failure of what it leads, ends that group only; the process goes on as a candidate.
+ * Leader election on a Lease object. A candidate judges the holder by its own monotonic clock since it last saw the lease
+ * change, never by the timestamps in it, so the clocks of two hosts need not agree.
+ *
+ * The leader may write until `renewDeadlineMs` after it *sent* its last successful renewal, which is before any candidate
+ * can take over. Past that it is paused: its controllers keep their state, and their requests wait (`leader-gate.ts`).
+ * A renewal is a compare-and-swap, so one that succeeds proves that there was no other leader, and the term resumes.
+ * Only another holder, or a failure of the controllers, ends the term; the process then continues as a candidate.
  */
 import type { Logger } from 'pino'
 import { Lease } from '../crds/core/index.ts'
 import { isApiError } from './api-error.ts'
 import type { ApiReader, ApiWriter } from './client.ts'
 import { type Clock, sleep, systemClock } from './clock.ts'
+import { createLeaderGate, type LeaderGate } from './leader-gate.ts'
 import type { Runnable } from './runnable.ts'
+import { DEFAULT_LEASE_DURATION_MS, scaledTimeout } from './timeouts.ts'
 
 export interface LeaderTiming {
-  /** Silence after which a holder counts as dead; whole seconds, written into the lease for the others. */
+  /** Silence after which a candidate may take over. Written into the lease, rounded up to seconds. */
   readonly leaseDurationMs: number
   readonly renewEveryMs: number
-  /** The leader steps down when its last answered renewal was sent so long ago. */
-  readonly giveUpAfterMs: number
-  /** How often a candidate looks. */
+  /** The leader pauses when its last successful renewal was sent this long ago. */
+  readonly renewDeadlineMs: number
+  /** How often a candidate polls, and a failed renewal is retried. */
   readonly retryEveryMs: number
-}
-/** Clean hand-over within retryEveryMs + one write; after kill -9 within leaseDurationMs + 2 × retryEveryMs: 4 s. */
-export const LEADER_TIMING: LeaderTiming = {
-  leaseDurationMs: 3_000,
-  renewEveryMs: 1_000,
-  giveUpAfterMs: 2_000,
-  retryEveryMs: 500,
+  readonly callTimeoutMs: number
 }
 
-const CALL_TIMEOUT_MS = 1_000
+const MAX_RETRY_MS = 2_000
+
+/** With the default machine lease, a clean handover takes 0.5 s plus one write, and a takeover after kill -9 at most 4 s. */
+export function leaderTiming(machineLeaseMs = DEFAULT_LEASE_DURATION_MS): LeaderTiming {
+  const scaled = (baseMs: number) => scaledTimeout(baseMs, machineLeaseMs)
+  return {
+    leaseDurationMs: scaled(3_000),
+    renewEveryMs: scaled(1_000),
+    renewDeadlineMs: scaled(2_000),
+    retryEveryMs: Math.min(scaled(500), MAX_RETRY_MS),
+    callTimeoutMs: scaled(1_000),
+  }
+}
 
 export interface LeaderOptions {
   readonly client: Pick<ApiReader, 'get'> & Pick<ApiWriter, 'create' | 'update'>
@@ -37,40 +48,45 @@ export interface LeaderOptions {
   readonly namespace: string
   /** Unique among the processes that contend; one that has it takes its own lease back at once. */
   readonly identity: string
-  /** Makes what only the leader runs; called anew for every term. */
+  /** Creates the controllers; called once for each term. */
   readonly lead: () => Runnable
   readonly log: Logger
-  /** The API answered: heard about every second, as leader and as candidate. */
-  readonly onContact?: () => void
   readonly timing?: LeaderTiming
   readonly clock?: Clock
 }
 
 export interface Election extends Runnable {
+  /** False while paused. */
   isLeader(): boolean
+  /** Every request of the controllers must go through this; see `gatedClient`. */
+  readonly whileLeading: LeaderGate['run']
 }
 
 export function createElection(options: LeaderOptions): Election {
-  const { name, lead, log, timing = LEADER_TIMING, clock = systemClock } = options
+  const { name, lead, timing = leaderTiming(), clock = systemClock } = options
+  const log = options.log.child({ lease: name })
   const lease = createLeaderLease({ ...options, timing, clock })
-  let leading = false
+  const gate = createLeaderGate(clock, () =>
+    log.warn('leader lease renewal is overdue; controllers are paused. If this host is slow, raise --lease-duration'),
+  )
 
   const serve = async (signal: AbortSignal): Promise<void> => {
-    log.info({ lease: name, identity: options.identity }, 'became leader')
-    leading = true
+    log.info({ identity: options.identity }, 'became leader')
+    gate.openUntil(lease.renewedAtMs() + timing.renewDeadlineMs)
     try {
-      await leadUntilLost(lead(), { lease, timing, clock, signal, log })
+      await leadUntilLost(lead(), { lease, gate, timing, clock, signal, log })
     } catch (error) {
-      log.error({ lease: name, err: error }, 'what the leader runs failed')
+      log.error({ err: error }, 'the controllers failed')
     } finally {
-      leading = false
+      gate.close()
       await lease.release()
-      log.info({ lease: name }, 'stopped leading')
+      log.info('stopped leading')
     }
   }
   return {
     name: `election ${name}`,
-    isLeader: () => leading,
+    isLeader: gate.isOpen,
+    whileLeading: gate.run,
     start: async (signal) => {
       do {
         if (await lease.acquire(signal)) await serve(signal)
@@ -81,53 +97,63 @@ export function createElection(options: LeaderOptions): Election {
 
 interface Term {
   readonly lease: LeaderLease
+  readonly gate: LeaderGate
   readonly timing: LeaderTiming
   readonly clock: Clock
   readonly signal: AbortSignal
   readonly log: Logger
 }
 
-/** Runs `led` and renews beside it; whichever ends first ends the other. */
-async function leadUntilLost(led: Runnable, { lease, timing, clock, signal, log }: Term): Promise<void> {
-  const term = new AbortController()
-  const end = () => term.abort()
-  signal.addEventListener('abort', end, { once: true })
-  if (signal.aborted) end()
-  const running = led.start(term.signal).finally(end)
-  const renewing = renewUntilLost({ lease, timing, clock, signal: term.signal, log }).finally(end)
+/** Runs `controllers` and the renewals side by side; whichever ends first stops the other. */
+async function leadUntilLost(controllers: Runnable, term: Term): Promise<void> {
+  const { signal, gate } = term
+  const stopping = new AbortController()
+  const stop = () => stopping.abort()
+  signal.addEventListener('abort', stop, { once: true })
+  if (signal.aborted) stop()
+  const running = controllers.start(stopping.signal).finally(stop)
+  const renewing = renewUntilLost({ ...term, signal: stopping.signal }).finally(() => {
+    // A group stops its members one by one; after a takeover, none of them may write meanwhile.
+    if (!stopping.signal.aborted) gate.close()
+    stop()
+  })
   try {
     await Promise.all([running, renewing])
   } finally {
-    signal.removeEventListener('abort', end)
-    // A failed group rejects first; its renewals must be over too before the lease is given back.
+    signal.removeEventListener('abort', stop)
+    // A failed group rejects first; the renewals must have stopped too before the lease is released.
     await Promise.allSettled([running, renewing])
   }
 }
 
-async function renewUntilLost({ lease, timing, clock, signal, log }: Term): Promise<void> {
-  const leftMs = () => lease.renewedAtMs() + timing.giveUpAfterMs - clock.monotonicMs()
-  while (await sleep(clock, Math.max(0, Math.min(timing.renewEveryMs, leftMs())), signal)) {
-    const outcome = await lease.renew(signal, Math.max(1, leftMs()))
-    if (outcome === 'renewed' || signal.aborted) continue
-    if (outcome === 'taken' || leftMs() <= 0) {
-      log.warn({ outcome }, 'lost the leader lease')
-      return
+async function renewUntilLost({ lease, gate, timing, clock, signal, log }: Term): Promise<void> {
+  const untilDueMs = () => Math.max(0, lease.renewedAtMs() + timing.renewEveryMs - clock.monotonicMs())
+  let delayMs = untilDueMs()
+  while (await sleep(clock, delayMs, signal)) {
+    // A paused leader has nothing left to lose by waiting for any answer that is still of use.
+    const outcome = await lease.renew(signal, gate.isOpen() ? timing.callTimeoutMs : timing.renewDeadlineMs)
+    if (signal.aborted) return
+    if (outcome === 'taken') return log.warn('lost the leader lease to another process')
+    if (outcome === 'renewed') {
+      const wasPaused = !gate.isOpen()
+      gate.openUntil(lease.renewedAtMs() + timing.renewDeadlineMs)
+      if (wasPaused && gate.isOpen()) log.info('leader lease renewed; controllers resume')
     }
-    if (!(await sleep(clock, Math.min(timing.retryEveryMs, Math.max(0, leftMs())), signal))) return
+    delayMs = outcome === 'unanswered' ? timing.retryEveryMs : untilDueMs()
   }
 }
 
-type LeaseSettings = Pick<LeaderOptions, 'client' | 'name' | 'namespace' | 'identity' | 'onContact' | 'log'> & {
+type LeaseSettings = Pick<LeaderOptions, 'client' | 'name' | 'namespace' | 'identity' | 'log'> & {
   readonly timing: LeaderTiming
   readonly clock: Clock
 }
 
 /** The Lease object behind an election. */
 interface LeaderLease {
-  /** One look, and one attempt if nobody alive holds it. Never rejects. */
+  /** Reads the lease, and tries once to take it if it is free. Never rejects. */
   acquire(signal: AbortSignal): Promise<boolean>
-  /** `unanswered`: no news, the term goes on until it is over. Never rejects. */
-  renew(signal: AbortSignal, timeoutMs: number): Promise<'renewed' | 'unanswered' | 'taken'>
+  /** `outdated`: the lease is still ours, at a newer version; renew again. Never rejects. */
+  renew(signal: AbortSignal, timeoutMs: number): Promise<'renewed' | 'unanswered' | 'outdated' | 'taken'>
   /** Gives it back so that the next leader need not wait; a failure only costs that wait. */
   release(): Promise<void>
   /** Monotonic time at which the last answered write was sent: the term counts from there. */
@@ -146,18 +172,18 @@ function createLeaderLease(settings: LeaseSettings): LeaderLease {
   const state: LeaseState = { settings, held: undefined, sentAtMs: Number.NEGATIVE_INFINITY, seen: undefined }
   return {
     acquire: (signal) => acquire(state, signal),
-    renew: (signal, timeoutMs) => renew(state, signal, Math.min(CALL_TIMEOUT_MS, timeoutMs)),
+    renew: (signal, timeoutMs) => renew(state, signal, timeoutMs),
     release: () => release(state),
     renewedAtMs: () => state.sentAtMs,
   }
 }
 
 async function acquire(state: LeaseState, signal: AbortSignal): Promise<boolean> {
-  const { name, log } = state.settings
+  const { name, log, timing } = state.settings
   try {
-    const current = await read(state, signal, CALL_TIMEOUT_MS)
+    const current = await read(state, signal, timing.callTimeoutMs)
     if (current && !isFree(state, current)) return false
-    await write(state, current, signal, CALL_TIMEOUT_MS)
+    await write(state, current, signal, timing.callTimeoutMs)
     return true
   } catch (error) {
     if (!signal.aborted) log.debug({ lease: name, err: error }, 'could not take the leader lease')
@@ -174,23 +200,23 @@ async function renew(state: LeaseState, signal: AbortSignal, timeoutMs: number) 
     if (!signal.aborted) log.debug({ lease: name, err: error }, 'could not renew the leader lease')
     if (!isApiError(error, 404, 409)) return 'unanswered'
   }
-  // A conflict may be a write of our own whose answer was lost; only a look tells whether it was somebody else.
+  // The conflict may come from a write of our own whose response was lost.
   try {
     const current = await read(state, signal, timeoutMs)
     if (current?.spec?.holderIdentity !== identity) return 'taken'
     state.held = current
+    return 'outdated'
   } catch {
-    // No answer either: the next renewal, or the end of the term, decides.
+    return 'unanswered'
   }
-  return 'unanswered'
 }
 
 async function release(state: LeaseState): Promise<void> {
-  const { client, name, log, clock } = state.settings
+  const { client, name, log, clock, timing } = state.settings
   if (!state.held) return
   const spec = { ...state.held.spec, holderIdentity: '', renewTime: microTime(clock) }
   try {
-    await client.update(Lease, { ...state.held, spec }, { timeoutMs: CALL_TIMEOUT_MS })
+    await client.update(Lease, { ...state.held, spec }, { timeoutMs: timing.callTimeoutMs })
   } catch (error) {
     log.debug({ lease: name, err: error }, 'could not give the leader lease back')
   }
@@ -198,11 +224,9 @@ async function release(state: LeaseState): Promise<void> {
 }
 
 async function read(state: LeaseState, signal: AbortSignal, timeoutMs: number): Promise<Lease | undefined> {
-  const { client, name, namespace, onContact } = state.settings
+  const { client, name, namespace } = state.settings
   try {
-    const current = await client.get(Lease, name, { namespace, timeoutMs, signal })
-    onContact?.()
-    return current
+    return await client.get(Lease, name, { namespace, timeoutMs, signal })
   } catch (error) {
     if (isApiError(error, 404)) return undefined
     throw error
@@ -215,14 +239,13 @@ async function write(
   signal: AbortSignal,
   timeoutMs: number,
 ): Promise<void> {
-  const { client, name, namespace, clock, onContact } = state.settings
+  const { client, name, namespace, clock } = state.settings
   const startedMs = clock.monotonicMs()
   const spec = claim(current, state.settings)
   state.held = current
     ? await client.update(Lease, { ...current, spec }, { timeoutMs, signal })
     : await client.create(Lease, { metadata: { name, namespace }, spec }, { timeoutMs, signal })
   state.sentAtMs = startedMs
-  onContact?.()
 }
 
 /** True when its holder gave it back, is us, or made no change for its whole duration while we looked. */

@@ -5,6 +5,9 @@
 
 export const DEFAULT_LEASE_DURATION_MS = 8_000
 
+/** How long a command waits for a server that neither answers nor refuses. It has no retry loop, and a user can cancel it. */
+export const COMMAND_TIMEOUT_MS = 30_000
+
 /** Scaling stops here, so that a hung call is still retried. */
 const MAX_SCALED_MS = 300_000
 

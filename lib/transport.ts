@@ -3,6 +3,7 @@ import { type Dispatcher, request as send } from 'undici'
 import { ApiError, isStranger } from './api-error.ts'
 import type { Access, Credentials } from './credentials.ts'
 import { withDeadline } from './deadline.ts'
+import { scaledTimeout } from './timeouts.ts'
 
 export type Query = Readonly<Record<string, string | undefined>>
 
@@ -19,6 +20,11 @@ export interface Transport {
   request<T>(method: Dispatcher.HttpMethod, path: string, options?: RequestOptions): Promise<T>
 }
 
+interface TransportOptions {
+  readonly silenceMs?: number | undefined
+  readonly timeoutMs?: number | undefined
+}
+
 const TIMEOUT_MS = 5_000
 /** Two heartbeats of an agent and more: a server that stalls for a second must not be met by all its clients' handshakes. */
 const SILENCE_MS = 4_000
@@ -30,7 +36,7 @@ const SILENCE_MS = 4_000
 export function createTransport(
   credentials: Credentials,
   userAgent: string,
-  { silenceMs = SILENCE_MS }: { readonly silenceMs?: number | undefined } = {},
+  { silenceMs = scaledTimeout(SILENCE_MS), timeoutMs = scaledTimeout(TIMEOUT_MS) }: TransportOptions = {},
 ): Transport {
   const silence = createSilence(silenceMs, credentials.reconnect)
   const attempt = withNewest(credentials, async ({ dispatcher, headers }, method, path, options, signal) => {
@@ -62,7 +68,7 @@ export function createTransport(
   })
   return {
     request: <T>(method: Dispatcher.HttpMethod, path: string, options: RequestOptions = {}) =>
-      withDeadline(options.signal, options.timeoutMs ?? TIMEOUT_MS, async (signal) => {
+      withDeadline(options.signal, options.timeoutMs ?? timeoutMs, async (signal) => {
         try {
           return (await attempt(method, path, options, signal)) as T
         } catch (error) {

@@ -8,6 +8,7 @@ import type { ApiObject } from '../crds/kind.ts'
 import { ApiError } from './api-error.ts'
 import type { Credentials } from './credentials.ts'
 import { DeadlineError, withDeadline } from './deadline.ts'
+import { DEFAULT_LEASE_DURATION_MS, scaledTimeout } from './timeouts.ts'
 import { parseAnswer, type Query, queryString } from './transport.ts'
 
 export interface WatchEvent {
@@ -23,7 +24,7 @@ export interface WatchOptions {
   readonly onEvent: (event: WatchEvent) => void
   /** The server accepted the watch. */
   readonly onOpen?: () => void
-  /** Ends the watch when nothing, not even a bookmark, came for so long; 25 000 unless given. */
+  /** Ends the watch when nothing, not even a bookmark, came for so long; 25 000 or one lease unless given. */
   readonly silenceMs?: number
   readonly signal?: AbortSignal
 }
@@ -44,14 +45,14 @@ const MAX_LINE_LENGTH = 16 * 1024 * 1024
  * event), DeadlineError (silence), or the network's error. Nothing is delivered after its end.
  */
 export async function watchOnce(credentials: Credentials, path: string, options: WatchRequest): Promise<void> {
-  const { signal, silenceMs = SILENCE_MS } = options
+  const { signal, silenceMs = Math.max(SILENCE_MS, scaledTimeout(DEFAULT_LEASE_DURATION_MS)) } = options
   if (signal?.aborted) return
   const end = new AbortController()
   const stop = () => end.abort()
   signal?.addEventListener('abort', stop, { once: true })
   let silence: NodeJS.Timeout | undefined
   try {
-    const response = await withDeadline(end.signal, CONNECT_TIMEOUT_MS, () =>
+    const response = await withDeadline(end.signal, scaledTimeout(CONNECT_TIMEOUT_MS), () =>
       open(credentials, path, options, end.signal),
     )
     silence = setTimeout(() => end.abort(new DeadlineError(silenceMs)), silenceMs)

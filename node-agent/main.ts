@@ -11,6 +11,7 @@ import { monotonicUs } from '../lib/clock.ts'
 import { createRecorder, type EventRecorder } from '../lib/events.ts'
 import type { KnownServers } from '../lib/known-servers.ts'
 import { group, type Runnable } from '../lib/runnable.ts'
+import { DEFAULT_LEASE_DURATION_MS } from '../lib/timeouts.ts'
 import packageFile from '../package.json' with { type: 'json' }
 import { cloudConfigWatch } from './cloud-config/record.ts'
 import { type EtcdV2Settings, etcdV2Forwards } from './etcd-v2-forward/forward.ts'
@@ -68,8 +69,6 @@ interface AgentOptions {
   readonly isTemporary?: boolean
 }
 
-const LEASE_DURATION_MS = 8_000
-
 /**
  * Runs until `signal` fires, then lets go without stopping a single unit. Rejects when it cannot start (the endpoint's
  * address is taken, the data directory cannot be read); a server or manager that is away is waited for.
@@ -93,7 +92,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   renewal?.follow(register.wake)
   const network = await networkOf(options, manager, register)
   const own = await staticObjectsOf(options, manager, register)
-  const leaseDurationMs = options.leaseDurationMs ?? LEASE_DURATION_MS
+  const leaseDurationMs = options.leaseDurationMs ?? DEFAULT_LEASE_DURATION_MS
   const exclusive = createExclusive({ driver, leaseDurationMs, nowUs: monotonicUs, log })
   const units = await unitsOf(options, manager, register, { events, exclusive, own: own.units })
   const services = servicesOf(options, network, manager, register)
@@ -220,7 +219,7 @@ async function registered(
 
 async function guardName(options: AgentOptions): Promise<void> {
   const { machineID = '' } = await readFacts({ hasSystemd: false })
-  const { name: machineName, leaseDurationMs = LEASE_DURATION_MS } = options
+  const { name: machineName, leaseDurationMs = DEFAULT_LEASE_DURATION_MS } = options
   await nameIsOurs({ ...options, machineName, machineID, leaseDurationMs }, options.signal)
 }
 
@@ -270,7 +269,9 @@ async function networkOf(
     troubles.network = state
     register.wake()
   }
-  return machineNetwork({ ...options, machineName: options.name, machineID, onState })
+  const isPodAddress = (address: string) => troubles.pods.some(({ sandbox }) => sandbox?.address === address)
+  const shared = { ...options, isPodAddress }
+  return machineNetwork({ ...shared, machineName: options.name, machineID, onState })
 }
 
 function noteTrouble(manager: ManagerNews, trouble: string | undefined, register: Registration): void {

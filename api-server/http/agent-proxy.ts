@@ -13,6 +13,7 @@ import { isParent } from '../../crds/unit-set.ts'
 import type { KeyPair } from '../../lib/certificates.ts'
 import { withDeadline } from '../../lib/deadline.ts'
 import { STATS_SUMMARY } from '../../lib/stats-summary.ts'
+import { scaledTimeout } from '../../lib/timeouts.ts'
 import { objectOf } from '../registry/entry.ts'
 import { badRequest, methodNotAllowed, type Status, StatusError, unavailable } from '../registry/errors.ts'
 import type { Registry } from '../registry/registry.ts'
@@ -93,7 +94,7 @@ function dialler(registry: Registry, credentials: Credentials): (route: Route, q
       ca,
       cert: certificate,
       key,
-      timeout: CONNECT_TIMEOUT_MS,
+      timeout: scaledTimeout(CONNECT_TIMEOUT_MS),
     })
   }
 }
@@ -181,7 +182,9 @@ type Outgoing = ReturnType<typeof httpsRequest>
 
 /** Until the agent answers, a failure is a 503 that names it; afterwards the stream just ends. */
 function whileDialling(outgoing: Outgoing, reject: (error: Error) => void): void {
-  outgoing.once('timeout', () => outgoing.destroy(new Error(`no answer within ${CONNECT_TIMEOUT_MS} ms`)))
+  outgoing.once('timeout', () =>
+    outgoing.destroy(new Error(`no answer within ${scaledTimeout(CONNECT_TIMEOUT_MS)} ms`)),
+  )
   outgoing.on('error', (error) => reject(unavailable(`the agent cannot be reached: ${error.message}`)))
 }
 

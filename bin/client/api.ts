@@ -10,6 +10,7 @@ import { ApiError, whyUnreachable } from '../../lib/api-error.ts'
 import { type Credentials, createCredentials } from '../../lib/credentials.ts'
 import { withDeadline } from '../../lib/deadline.ts'
 import { parseJson, toJson } from '../../lib/json.ts'
+import { COMMAND_TIMEOUT_MS, scaledTimeout } from '../../lib/timeouts.ts'
 import { type KubeconfigChoice, kubeconfigPaths } from './kubeconfig.ts'
 
 export type Query = Readonly<Record<string, string | undefined>>
@@ -54,13 +55,12 @@ export interface Api extends Requests {
   close(): Promise<void>
 }
 
-const TIMEOUT_MS = 30_000
 const MAX_ERROR_BYTES = 64 * 1024
 
 /** Reads the kubeconfig (throws a sentence when there is none); connects with the first call. */
 export function openApi(choice: KubeconfigChoice, env: Readonly<Record<string, string | undefined>>): Api {
   const kubeconfig = readKubeconfigs(kubeconfigPaths(choice, env))
-  const credentials = createCredentials({ kubeconfig })
+  const credentials = createCredentials({ kubeconfig, connectTimeoutMs: scaledTimeout(COMMAND_TIMEOUT_MS) })
   const { namespace } = kubeconfig.getContextObject(kubeconfig.getCurrentContext()) ?? {}
   return {
     server: credentials.server,
@@ -112,7 +112,7 @@ async function requestOnce(
     if (response.statusCode >= 300) throw new ApiError(response.statusCode, value)
     return { code: response.statusCode, value, warnings: warningsOf(response.headers.warning) }
   }
-  return await withDeadline(options.signal, options.timeoutMs ?? TIMEOUT_MS, async (signal) => {
+  return await withDeadline(options.signal, options.timeoutMs ?? scaledTimeout(COMMAND_TIMEOUT_MS), async (signal) => {
     try {
       return await attempt(signal)
     } catch (error) {
@@ -167,7 +167,7 @@ async function dispatch(
     dispatcher,
     method,
     ...(signal && { signal }),
-    ...(silenceMs !== undefined && { bodyTimeout: silenceMs, headersTimeout: TIMEOUT_MS }),
+    ...(silenceMs !== undefined && { bodyTimeout: silenceMs, headersTimeout: scaledTimeout(COMMAND_TIMEOUT_MS) }),
     headers: {
       ...headers,
       accept: accept ?? 'application/json',

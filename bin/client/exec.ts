@@ -4,6 +4,7 @@ import type { IncomingMessage } from 'node:http'
 import type { Readable } from 'node:stream'
 import type WebSocket from 'ws'
 import { ApiError } from '../../lib/api-error.ts'
+import { scaledTimeout } from '../../lib/timeouts.ts'
 import { UnreachableError } from './api.ts'
 import { MACHINES, objectPath, UNITS } from './resources.ts'
 import type { Session } from './session.ts'
@@ -100,7 +101,7 @@ export async function openSocket({ api, signal }: Session, path: string): Promis
   const socket = new WebSocket(url, PROTOCOL, {
     ...(await api.upgradeOptions()),
     perMessageDeflate: false,
-    handshakeTimeout: HANDSHAKE_TIMEOUT_MS,
+    handshakeTimeout: scaledTimeout(HANDSHAKE_TIMEOUT_MS),
     maxPayload: MAX_MESSAGE_BYTES,
   })
   const onAbort = (): void => socket.terminate()

@@ -31,7 +31,11 @@ function addUp(program: Command): void {
     .option('--here', 'make this host itself a machine too')
     .addOption(controllersOption())
     .addOption(dataDirOption())
-    .addOption(leaseDurationOption('how long a machine may be silent before its units are moved (2s to 5m)'))
+    .addOption(
+      leaseDurationOption(
+        'how long a machine may be silent before its units are moved; timeouts scale with it (2s to 5m)',
+      ),
+    )
     .addOption(logLevelOption())
   for (const option of [...listenOptions(), ...oidcOptions(), ...auditOptions()]) command.addOption(option)
   command
@@ -90,6 +94,7 @@ export const serverOptions = () => [
     .env('FLOTILLA_STORE')
     .choices(['embedded', 'etcd', 'memory'])
     .default('embedded'),
+  leaseDurationOption("the fleet's machine lease; timeouts scale with it (2s to 5m)"),
   logLevelOption(),
   ...etcdOptions(),
   ...listenOptions(),
@@ -123,7 +128,7 @@ function addControllers(program: Command): void {
     .description('Runs the scheduler and the other controllers against an API server. Several may run; one leads.')
     .addOption(kubeconfigOption().makeOptionMandatory())
     .addOption(dataDirOption())
-    .addOption(leaseDurationOption('for machines whose own lease was not seen yet (2s to 5m)'))
+    .addOption(leaseDurationOption("the fleet's machine lease; the leader lease and timeouts scale with it (2s to 5m)"))
     .addOption(logLevelOption())
     .addHelpText('after', '\nExample:\n  $ flotilla controllers --kubeconfig /etc/flotilla/controllers.kubeconfig')
     .action(async (flags: ControllersFlags) => {
@@ -155,7 +160,9 @@ export const agentOptions = () => [
   new Option('--manifests <dir>', 'Pods and Units in files that this machine runs without any server')
     .env('FLOTILLA_MANIFESTS')
     .default(`${CONFIG_DIR}/manifests`),
-  leaseDurationOption('how long this machine may be silent before its units are moved (2s to 5m)'),
+  leaseDurationOption(
+    'how long this machine may be silent before its units are moved; timeouts scale with it (2s to 5m)',
+  ),
   logLevelOption(),
 ]
 

@@ -1,8 +1,9 @@
 /** Who belongs to the fleet: how hosts join it, and how machines leave it. */
 import type { Command } from 'commander'
+import { DEFAULT_LEASE_DURATION_MS } from '../../lib/timeouts.ts'
 import { type Io, processIo } from '../client/io.ts'
 import { runClient, runWork, type Surroundings, withExamples, withKubeconfig } from '../client/session.ts'
-import { CONFIG_DIR, configDirOption, dataDirOption } from '../flags.ts'
+import { CONFIG_DIR, configDirOption, dataDirOption, type LeaseDurationFlag, leaseDurationOption } from '../flags.ts'
 import { hideInProcessList } from '../process-list.ts'
 
 export function addMemberCommands(program: Command, io: Io = processIo): void {
@@ -103,6 +104,9 @@ function addJoin(program: Command, io: Io): void {
     .option('--server', 'become one more server; the line of a token made with --server says so')
     .option('--name <name>', "the machine's name (default: the host name)")
     .addOption(configDirOption())
+    .addOption(
+      leaseDurationOption('for this command and the service that it starts; timeouts scale with it (2s to 5m)'),
+    )
     .option('--no-start', 'fetch the credentials alone; else root also starts the service, where systemd runs the host')
     .allowExcessArguments()
     .action((server, options, { args }) =>
@@ -116,7 +120,7 @@ function addJoin(program: Command, io: Io): void {
   ])
 }
 
-interface JoinFlags {
+interface JoinFlags extends LeaseDurationFlag {
   readonly token?: string
   readonly caHash?: string
   readonly server?: true
@@ -127,7 +131,7 @@ interface JoinFlags {
 
 async function joinFleet(
   [server, stray]: readonly (string | undefined)[],
-  { token, caHash, server: asServer, name, configDir, start }: JoinFlags,
+  { token, caHash, server: asServer, name, configDir, start, leaseDuration }: JoinFlags,
   session: Surroundings,
 ): Promise<void> {
   const { readInvitation, secretOf } = await import('../invitation.ts')
@@ -137,11 +141,13 @@ async function joinFleet(
   const { join, nextForServer } = await import('../join.ts')
   const { say, signal } = session
   const starts = start && configDir === CONFIG_DIR && isHost()
-  if (starts && !invitation.asServer) return installAgent(new Map(), session, { invitation, name })
+  const settings = new Map<string, string>()
+  if (leaseDuration !== DEFAULT_LEASE_DURATION_MS) settings.set('FLOTILLA_LEASE_DURATION', `${leaseDuration / 1_000}s`)
+  if (starts && !invitation.asServer) return installAgent(settings, session, { invitation, name })
   const joined = await join(invitation, { name, configDir }, say, signal)
   const { kubeconfig } = joined
   if (!invitation.asServer) return say(`joined as ${joined.name}: ${kubeconfig}`)
   await say(`admitted as a server for an hour: ${kubeconfig}`)
   if (!starts) return say(nextForServer(kubeconfig))
-  await installServer(new Map(Object.entries({ FLOTILLA_STORE: 'etcd', FLOTILLA_JOIN: kubeconfig })), session)
+  await installServer(settings.set('FLOTILLA_STORE', 'etcd').set('FLOTILLA_JOIN', kubeconfig), session)
 }

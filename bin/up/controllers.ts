@@ -12,6 +12,7 @@ import type { ApiServer } from '../../api-server/main.ts'
 import { sleep, systemClock } from '../../lib/clock.ts'
 import { writeDurable } from '../../lib/durable-file.ts'
 import { createBackoff } from '../../lib/queue.ts'
+import { scaledTimeout } from '../../lib/timeouts.ts'
 import { startControllers } from '../controllers.ts'
 import type { LeaseDurationFlag } from '../flags.ts'
 
@@ -79,7 +80,7 @@ async function runOnce(argv: readonly string[], signal: AbortSignal): Promise<st
   let timer: NodeJS.Timeout | undefined
   const end = () => {
     if (child.connected) child.disconnect()
-    timer = setTimeout(() => child.kill('SIGKILL'), STOP_MS)
+    timer = setTimeout(() => child.kill('SIGKILL'), scaledTimeout(STOP_MS))
   }
   signal.addEventListener('abort', end, { once: true })
   try {

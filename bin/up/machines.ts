@@ -20,6 +20,7 @@ import type { ApiObject, Kind } from '../../crds/kind.ts'
 import type { Condition } from '../../crds/metadata.ts'
 import { connect } from '../../lib/client.ts'
 import { sleep, systemClock } from '../../lib/clock.ts'
+import { scaledTimeout } from '../../lib/timeouts.ts'
 import { certificateRenewal } from '../../node-agent/machine/certificate.ts'
 import { runAgent } from '../../node-agent/main.ts'
 import { openUnitDriver } from '../../node-agent/units/open.ts'
@@ -142,7 +143,7 @@ export async function startLabMachine(lab: Lab, server: ApiServer, options: LabM
     ],
     signal,
   })
-  await machine.waitRunning(BOOT_TIMEOUT_MS, signal)
+  await machine.waitRunning(scaledTimeout(BOOT_TIMEOUT_MS), signal)
   return machine
 }
 
@@ -312,7 +313,7 @@ function withKeyHash(machine: ApiObject, keyHash: string): ApiObject {
 
 const READY_TIMEOUT_MS = 60_000
 
-/** Rejects, naming the machines that are not Ready, after a minute or when `signal` aborts. */
+/** Rejects, naming the machines that are not Ready, after a minute (scaled by the lease) or when `signal` aborts. */
 export function machinesReady(registry: Registry, names: readonly string[], signal: AbortSignal): Promise<void> {
   return new Promise((resolve, reject) => {
     const look = () => {
@@ -325,7 +326,7 @@ export function machinesReady(registry: Registry, names: readonly string[], sign
       reject(new Error(`not Ready: ${missing(registry, names).join(', ')}; look with: kubectl describe machines`))
     }
     const cancel = registry.feed.cache(Machine).watchers.add({ deliver: () => void setImmediate(look) }, undefined)
-    const timer = setTimeout(giveUp, READY_TIMEOUT_MS)
+    const timer = setTimeout(giveUp, scaledTimeout(READY_TIMEOUT_MS))
     signal.addEventListener('abort', giveUp, { once: true })
     const release = () => {
       cancel()

@@ -26,6 +26,7 @@ import {
 import type { EventRecorder } from '../../lib/events.ts'
 import type { Informer } from '../../lib/informer.ts'
 import { group, type Runnable } from '../../lib/runnable.ts'
+import { DEFAULT_LEASE_DURATION_MS } from '../../lib/timeouts.ts'
 import { type Action, guard, LEASE_EXPIRED, placesOf, plan, READY, UNIQUE, type Verdict } from './plan.ts'
 import { applyToPod, type PodAction, planPods } from './pods.ts'
 
@@ -43,14 +44,13 @@ export interface LifecycleOptions {
   readonly clock?: Clock
 }
 
-export const LEASE_DURATION_MS = 8_000
 const ROUND = 'all machines'
 const WRITES_AT_ONCE = 16
 const LOOKS_PER_LEASE = 32
 
 /** Call it before the informers start; the returned part is the leader's to run. */
 export function createMachineLifecycle(options: LifecycleOptions): Runnable {
-  const { machines, units, pods, log, clock = systemClock, leaseDurationMs = LEASE_DURATION_MS } = options
+  const { machines, units, pods, log, clock = systemClock, leaseDurationMs = DEFAULT_LEASE_DURATION_MS } = options
   const { judge, deleted } = observe(options, clock, leaseDurationMs)
   const look = (): { readonly actions: Action[]; readonly ofPods: PodAction[] } => {
     const [all, allPods, nowMs] = [units.list(), pods.list(), clock.monotonicMs()]
@@ -118,7 +118,7 @@ function observe({ machines, leases }: LifecycleOptions, clock: Clock, leaseDura
 }
 
 async function confirm({ client }: LifecycleOptions, judge: Judge, clock: Clock, signal: AbortSignal): Promise<void> {
-  const { items } = await client.list(Lease, { namespace: MACHINE_LEASES, timeoutMs: 2_000, signal })
+  const { items } = await client.list(Lease, { namespace: MACHINE_LEASES, signal })
   const nowMs = clock.monotonicMs()
   for (const lease of items) hear(judge, lease, nowMs)
 }

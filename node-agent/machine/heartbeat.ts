@@ -9,6 +9,7 @@ import { isApiError } from '../../lib/api-error.ts'
 import type { ApiClient } from '../../lib/client.ts'
 import { monotonicUs, sleep, systemClock } from '../../lib/clock.ts'
 import type { Runnable } from '../../lib/runnable.ts'
+import { scaledTimeout } from '../../lib/timeouts.ts'
 
 interface HeartbeatOptions {
   readonly client: Pick<ApiClient, 'create' | 'get' | 'patch'>
@@ -20,8 +21,10 @@ interface HeartbeatOptions {
 }
 
 const RENEWALS_PER_LEASE = 4
-/** A server that takes longer is asked again. */
-const MAX_DEADLINE_MS = 1_000
+/** An eighth of the lease, which leaves time to try another server before exclusive units are stopped. */
+const TIMEOUT_MS = 1_000
+/** With a long lease, a failed renewal is retried before the next one is due. */
+const RETRY_MS = 2_000
 
 export function heartbeat(options: HeartbeatOptions): Runnable {
   return { name: 'heartbeat', start: (signal) => beat(options, signal) }
@@ -47,7 +50,8 @@ async function beat(options: HeartbeatOptions, signal: AbortSignal): Promise<voi
         options.log[failures === 1 ? 'warn' : 'debug']({ failures, err: error }, 'heartbeat not answered')
     }
     // From beat to beat, however long the answer took.
-    if (!(await sleep(systemClock, Math.max(0, everyMs - (performance.now() - beganMs)), signal))) return
+    const intervalMs = failures > 0 ? Math.min(everyMs, RETRY_MS) : everyMs
+    if (!(await sleep(systemClock, Math.max(0, intervalMs - (performance.now() - beganMs)), signal))) return
   } while (!signal.aborted)
 }
 
@@ -59,7 +63,7 @@ async function ask(options: HeartbeatOptions, signal: AbortSignal): Promise<void
 }
 
 function callOf({ leaseDurationMs }: HeartbeatOptions, signal: AbortSignal) {
-  const timeoutMs = Math.min(MAX_DEADLINE_MS, leaseDurationMs / RENEWALS_PER_LEASE)
+  const timeoutMs = Math.min(scaledTimeout(TIMEOUT_MS, leaseDurationMs), leaseDurationMs / RENEWALS_PER_LEASE)
   return { namespace: MACHINE_LEASES, timeoutMs, signal }
 }
 

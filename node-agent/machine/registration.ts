@@ -12,6 +12,7 @@ import { type Clock, sleep, systemClock } from '../../lib/clock.ts'
 import { createInformer } from '../../lib/informer.ts'
 import { fieldEquals } from '../../lib/query.ts'
 import type { Runnable } from '../../lib/runnable.ts'
+import { scaledTimeout } from '../../lib/timeouts.ts'
 import { createWaker, type Waker } from '../waker.ts'
 import { type MachineFacts, statusChange } from './status.ts'
 
@@ -56,7 +57,7 @@ export async function nameIsOurs(options: NameGuardOptions, signal: AbortSignal)
 }
 
 async function otherOwner({ client, machineName, machineID }: NameGuardOptions, signal: AbortSignal) {
-  const call = { timeoutMs: DEADLINE_MS, signal }
+  const call = { timeoutMs: scaledTimeout(DEADLINE_MS), signal }
   const machine = await client.get(Machine, machineName, call).catch(() => undefined) // see above
   const owner = machine?.status?.machineID
   return !owner || !machineID || owner === machineID ? undefined : owner
@@ -68,7 +69,11 @@ async function leaseVersion(
   signal: AbortSignal,
 ): Promise<string | undefined> {
   try {
-    const lease = await client.get(Lease, machineName, { namespace: MACHINE_LEASES, timeoutMs: DEADLINE_MS, signal })
+    const lease = await client.get(Lease, machineName, {
+      namespace: MACHINE_LEASES,
+      timeoutMs: scaledTimeout(DEADLINE_MS),
+      signal,
+    })
     return lease.metadata.resourceVersion
   } catch (error) {
     return isApiError(error, 404) ? 'none' : undefined

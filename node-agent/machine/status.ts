@@ -31,7 +31,9 @@ export interface MachineFacts {
   /** Why the unit manager cannot be reached; undefined when it can. */
   readonly trouble: string | undefined
   /** Whether the machine is in the fleet's network; undefined where there is none. */
-  readonly network?: { readonly isReady: boolean; readonly message: string } | undefined
+  readonly network?:
+    | { readonly isReady: boolean; readonly reason?: string | undefined; readonly message: string }
+    | undefined
   readonly names?: NamesState | undefined
   readonly manifests?: ManifestState | undefined
   /** Undefined until it is known. */
@@ -129,10 +131,10 @@ function conditionsOf(
   ]
 }
 
-function networkReady({ isReady, message }: NonNullable<MachineFacts['network']>) {
+function networkReady({ isReady, reason, message }: NonNullable<MachineFacts['network']>) {
   return isReady
-    ? { status: 'True' as const, reason: 'InNetwork', message }
-    : { status: 'False' as const, reason: 'NotInNetwork', message }
+    ? { status: 'True' as const, reason: reason ?? 'InNetwork', message }
+    : { status: 'False' as const, reason: reason ?? 'NotInNetwork', message }
 }
 
 function namesReady({ isReady, message }: NamesState) {

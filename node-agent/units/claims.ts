@@ -38,7 +38,6 @@ export interface Claims {
 }
 
 const AT_ONCE = 16
-const CALL_DEADLINE_MS = 5_000
 const RETRY = { firstMs: 100, maxMs: 5_000 }
 
 export function createClaims(deps: ClaimsDeps): Claims {
@@ -112,7 +111,7 @@ async function release(action: Action, deps: ClaimsDeps): Promise<void> {
 
 async function read(client: ClaimsDeps['client'], name: string, signal: AbortSignal): Promise<Unit | undefined> {
   try {
-    return await client.get(Unit, name, { timeoutMs: CALL_DEADLINE_MS, signal })
+    return await client.get(Unit, name, { signal })
   } catch (error) {
     if (isApiError(error, 404)) return undefined
     throw error
@@ -120,7 +119,7 @@ async function read(client: ClaimsDeps['client'], name: string, signal: AbortSig
 }
 
 function patchStatus(client: ClaimsDeps['client'], name: string, body: unknown, signal: AbortSignal): Promise<Unit> {
-  return client.patch(Unit, name, { type: 'json', subresource: 'status', body, timeoutMs: CALL_DEADLINE_MS, signal })
+  return client.patch(Unit, name, { type: 'json', subresource: 'status', body, signal })
 }
 
 /**

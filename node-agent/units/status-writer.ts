@@ -46,7 +46,6 @@ const RETRY_MS = 1_000
 /** Claims let units start, so for so long they go first; whether any are left is looked at so often. */
 const CLAIMS_FIRST_MS = 300
 const CLAIMS_POLL_MS = 25
-const CALL_DEADLINE_MS = 5_000
 
 export function createStatusWriter(deps: StatusWriterDeps): StatusWriter {
   const limit = limiter(AT_ONCE)
@@ -80,7 +79,8 @@ export function createStatusWriter(deps: StatusWriterDeps): StatusWriter {
       else if (deps.units.get(uid) === undefined) lastWriteMs.delete(uid)
     } catch (error) {
       // A failed test means that the unit is no longer ours to report on; the informer will say so.
-      if (isApiError(error, 403, 404, 409, 422)) deps.log.debug({ uid, err: error }, 'status not ours to write')
+      // Rejected credentials are reported once, by the heartbeat.
+      if (isApiError(error, 401, 403, 404, 409, 422)) deps.log.debug({ uid, err: error }, 'status not ours to write')
       else if (!deps.signal.aborted) deps.log.warn({ uid, err: error }, 'status not written')
       schedule(uid, RETRY_MS)
     }
@@ -171,7 +171,7 @@ async function writeStatus(
   if (report === undefined || found === undefined) return false
   const { name } = found.metadata
   const send = async (body: PatchOperation[]): Promise<Readonly<Unit>> => {
-    const call = { timeoutMs: CALL_DEADLINE_MS, signal: deps.signal }
+    const call = { signal: deps.signal }
     const written = await deps.client.patch(Unit, name, { type: 'json', subresource: 'status', body, ...call })
     deps.units.learn(written)
     return written

@@ -4,6 +4,7 @@ import { randomUUID } from 'node:crypto'
 import { mkdir, open, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { toolEnv } from '../../../lib/command.ts'
+import { scaledTimeout } from '../../../lib/timeouts.ts'
 import { type Hierarchy, machineFolder, makeFolders, removeFolders } from './cgroups.ts'
 import { type LabNames, machineNetns } from './names.ts'
 
@@ -111,7 +112,7 @@ function endingOf(child: ChildProcess): Promise<Ending> {
 async function firstWord(child: ChildProcess, ended: Promise<Ending>, spec: BootSpec): Promise<number> {
   let timer: NodeJS.Timeout | undefined
   const late = new Promise<void>((resolve) => {
-    timer = setTimeout(resolve, START_TIMEOUT_MS)
+    timer = setTimeout(resolve, scaledTimeout(START_TIMEOUT_MS))
   })
   const pid = await Promise.race([readPid(child), ended, late])
   clearTimeout(timer)

@@ -3,6 +3,7 @@ import { existsSync } from 'node:fs'
 import { mkdir, readdir, readFile, rmdir, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { waitFor } from '../../../lib/command.ts'
+import { scaledTimeout } from '../../../lib/timeouts.ts'
 import type { LabNames } from './names.ts'
 
 /**
@@ -129,7 +130,11 @@ export async function setFrozen(all: readonly Hierarchy[], names: LabNames, mach
   const folder = machineFolder(hierarchy, names, machine)
   await writeFile(join(folder, file), value)
   const look = async () => ((await readFile(join(folder, done.file), 'utf8')).includes(done.text) ? true : undefined)
-  await waitFor(look, { timeoutMs: FREEZE_TIMEOUT_MS, what: `${machine} ${frozen ? 'frozen' : 'thawed'}`, everyMs: 2 })
+  await waitFor(look, {
+    timeoutMs: scaledTimeout(FREEZE_TIMEOUT_MS),
+    what: `${machine} ${frozen ? 'frozen' : 'thawed'}`,
+    everyMs: 2,
+  })
 }
 
 /** Removes a machine's folders after killing what is still in them; does nothing where there are none. */
@@ -187,7 +192,7 @@ async function emptyAndRemove(folder: string): Promise<void> {
     await killAll(folder)
     return (await removeTree(folder)) ? true : undefined
   }
-  await waitFor(look, { timeoutMs: GONE_TIMEOUT_MS, what: `${folder} removed` })
+  await waitFor(look, { timeoutMs: scaledTimeout(GONE_TIMEOUT_MS), what: `${folder} removed` })
 }
 
 /** Thaws (v1 processes cannot die while frozen) and kills whatever is in a folder and those below. */

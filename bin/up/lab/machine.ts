@@ -3,6 +3,7 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { type CommandOptions, type CommandResult, run, waitFor } from '../../../lib/command.ts'
+import { scaledTimeout } from '../../../lib/timeouts.ts'
 import { type BootSpec, consoleTail, type Ending } from './boot.ts'
 import { type Hierarchy, machineFolder } from './cgroups.ts'
 import type { LabNames } from './names.ts'
@@ -108,8 +109,8 @@ async function shutDown(parts: MachineParts, how: 'reboot' | 'poweroff'): Promis
   const what = `${how} of ${spec.machine}`
   // A machine that has only begun to boot refuses at first. Its own end may cut the answer short: the ending decides.
   const ask = async () => ending ?? (await accepted(parts, how))
-  await waitFor(ask, { timeoutMs: REQUEST_TIMEOUT_MS, what: `${what} accepted` })
-  const seen = await waitFor(() => ending, { timeoutMs: SHUTDOWN_TIMEOUT_MS, what, everyMs: 5 })
+  await waitFor(ask, { timeoutMs: scaledTimeout(REQUEST_TIMEOUT_MS), what: `${what} accepted` })
+  const seen = await waitFor(() => ending, { timeoutMs: scaledTimeout(SHUTDOWN_TIMEOUT_MS), what, everyMs: 5 })
   if (seen !== how) throw new Error(`${what} ended as ${seen}`)
   await settled()
 }

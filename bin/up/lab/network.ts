@@ -5,6 +5,7 @@
 import { readdir } from 'node:fs/promises'
 import { type InOrder, must, run } from '../../../lib/command.ts'
 import { takeLock } from '../../../lib/socket-lock.ts'
+import { scaledTimeout } from '../../../lib/timeouts.ts'
 import { belongsTo, type LabNames, machineMac, machineNetns, machinePort } from './names.ts'
 
 /** Faults in the lab's network: one machine's cable pulled, or two machines that cannot reach each other. */
@@ -74,7 +75,7 @@ const NOWHERE_MAC = '02:00:00:00:00:00'
 /** Makes the bridge and the way from the root namespace to it. Resolves with k of the 10.77.k.0/24 it took. */
 export async function createUnderlay(names: LabNames, signal?: AbortSignal): Promise<number> {
   // Choosing and taking a network is two steps; two labs that start at once must not choose the same.
-  const lock = await takeLock('underlay', LOCK_TIMEOUT_MS, signal)
+  const lock = await takeLock('underlay', scaledTimeout(LOCK_TIMEOUT_MS), signal)
   try {
     const network = firstFreeNetwork(await usedAddresses())
     await batch([], underlayLines(names, network))

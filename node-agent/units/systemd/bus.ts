@@ -4,6 +4,7 @@
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Logger } from 'pino'
+import { scaledTimeout } from '../../../lib/timeouts.ts'
 import { DriverUnavailableError } from '../driver.ts'
 import {
   type BusCall,
@@ -76,7 +77,7 @@ interface SystemdBusOptions {
 
 /** Rejects with DriverUnavailableError when systemd is not there in time. */
 export async function openSystemdBus(options: SystemdBusOptions): Promise<SystemdBus> {
-  const { connectTimeoutMs = 5000, callTimeoutMs = 10_000 } = options
+  const { connectTimeoutMs = scaledTimeout(5_000), callTimeoutMs = scaledTimeout(10_000) } = options
   const listeners = new Set<HintListener>()
   const hint = (name: string, isAfterJob = false) => {
     for (const listener of listeners) listener(name, isAfterJob)

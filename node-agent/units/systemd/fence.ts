@@ -8,6 +8,7 @@ import { mkdir, readFile, rename, writeFile } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { Variant } from 'dbus-next'
 import { monotonicUs } from '../../../lib/clock.ts'
+import { scaledTimeout } from '../../../lib/timeouts.ts'
 import type { Fence, FenceTimes } from '../driver.ts'
 import { refusal, type SystemdBus } from './bus.ts'
 import { BusRefusedError } from './dbus-connection.ts'
@@ -45,7 +46,7 @@ export function systemdFence(bus: SystemdBus, times: FenceTimes): Fence {
     // Known before it is there: one that was started though the answer was lost must not outlive the next.
     armed = [...before, name]
     const [job] = await bus.manager('StartTransientUnit', 'ssa(sv)a(sa(sv))', [name, 'replace', properties, NO_UNITS])
-    const result = await bus.jobResult(String(job), JOB_TIMEOUT_MS)
+    const result = await bus.jobResult(String(job), scaledTimeout(JOB_TIMEOUT_MS))
     if (result !== 'done') {
       // The target must not be up without a timer.
       await stop(bus, [LEASE_TARGET])
@@ -135,7 +136,7 @@ async function open(bus: SystemdBus, uid: string): Promise<string | undefined> {
     }),
   )
   if (refused !== undefined) return refused
-  const result = await bus.jobResult(String(job), JOB_TIMEOUT_MS)
+  const result = await bus.jobResult(String(job), scaledTimeout(JOB_TIMEOUT_MS))
   return result === 'done' ? undefined : `the lease of this machine ran out before it could start (${result})`
 }
 
