@@ -27,6 +27,7 @@ export interface AgentFlags extends LeaseDurationFlag {
   readonly allowedHosts?: readonly string[]
   readonly address?: string
   readonly manifests: string
+  readonly evictionHard?: string
   readonly logLevel: string
 }
 
@@ -62,6 +63,7 @@ export async function agent(flags: AgentFlags): Promise<void> {
       signal,
       servers,
       leaseDurationMs: flags.leaseDuration,
+      evictionHard: flags.evictionHard,
       ...(serve && { serve }),
       ...(etcdV2 && { etcdV2 }),
       ...(renewal && { renewal }),

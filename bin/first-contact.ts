@@ -83,13 +83,14 @@ const REASONS: readonly (readonly [code: RegExp, reason: string])[] = [
   [/^(?:ENOTFOUND|EAI_AGAIN)$/, 'this host does not know the name. Give an address, or mend its DNS'],
   [/^E(?:HOST|NET)UNREACH$/, 'no way leads there. Give an address in a network that both hosts share'],
 ]
+const WRONG_PORT = 'something else than a Flotilla server listens there. Check the port'
 const ITSELF =
   'nobody listens there (ECONNREFUSED), and the address means this host itself. Start the server with --listen 0.0.0.0:6443, and make a new line there'
 
 function whySilent({ hostname }: URL, cause: unknown, isReached: boolean): string {
   if (isReached && cause instanceof DeadlineError)
-    return `it accepted the connection but sent ${cause.message}. Check the port; if the server is overloaded, raise --lease-duration`
-  if (isReached) return 'something else than a Flotilla server listens there. Check the port'
+    return `${WRONG_PORT}. If the server is only overloaded (${cause.message}), pass a longer --lease-duration`
+  if (isReached) return WRONG_PORT
   if (cause instanceof DeadlineError) return `${cause.message}. Is a firewall between, or has the server moved?`
   const { code = '', message = '' } = (cause ?? {}) as { code?: string; message?: string }
   if (code === 'ECONNREFUSED' && LOOPBACK.test(hostname)) return ITSELF

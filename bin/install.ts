@@ -63,7 +63,8 @@ export async function installServer(settings: Settings, { say, signal }: Surroun
     await api.request('GET', '/version', { signal }).finally(() => api.close())
     return existsSync(forControllers)
   })
-  await install('controllers', {}, say)
+  const lease = new Map([...settings].filter(([name]) => name === 'FLOTILLA_LEASE_DURATION'))
+  await install('controllers', { settings: lease }, say)
   await say(`ready: kubeconfig ${kubeconfig}`)
   await say('next: "flotilla token create" prints the line that makes a host a machine of this fleet')
 }

@@ -26,6 +26,7 @@ import { type MachineNetwork, machineNetwork, type NetworkState } from './networ
 import { type EngineState, unusedEngine } from './pods/engine.ts'
 import { type PodsOptions, podsRunnable } from './pods/index.ts'
 import { hasContainer, type ObservedPod } from './pods/observed-pod.ts'
+import { openPressureMonitor, type PressureMonitor } from './pods/pressure/monitor.ts'
 import { createPolicies } from './policies/index.ts'
 import type { ActionNews } from './serve/action.ts'
 import { type AgentEndpoint, type ServeSettings, serveAgent } from './serve/server.ts'
@@ -65,6 +66,8 @@ interface AgentOptions {
   readonly address?: string
   /** Docker's socket; its usual place unless given. */
   readonly dockerSocket?: string
+  /** Hard eviction thresholds, such as `memory.available<500Mi`. */
+  readonly evictionHard?: string | undefined
   /** The fleet's network is taken down when the agent stops. */
   readonly isTemporary?: boolean
 }
@@ -75,6 +78,7 @@ interface AgentOptions {
  */
 export async function runAgent(options: AgentOptions): Promise<void> {
   const { client, name, driver, dataDir, renewal, log, signal } = options
+  const pressure = await openPressureMonitor(options)
   await guardName(options)
   const stopping = new AbortController()
   const manager = nothingKnown()
@@ -87,9 +91,10 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     ...(renewal && { followTls: renewal.follow }),
   }
   const endpoint = options.serve && (await serveAgent({ ...options.serve, ...serving }))
-  const look = lookAt(options, endpoint, manager)
+  const look = lookAt(options, endpoint, manager, pressure)
   const { register, updates } = await registered(options, manager, look)
   renewal?.follow(register.wake)
+  pressure.subscribe(register.wake)
   const network = await networkOf(options, manager, register)
   const own = await staticObjectsOf(options, manager, register)
   const leaseDurationMs = options.leaseDurationMs ?? DEFAULT_LEASE_DURATION_MS
@@ -97,9 +102,9 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const units = await unitsOf(options, manager, register, { events, exclusive, own: own.units })
   const services = servicesOf(options, network, manager, register)
   const policies = createPolicies({ ...options, machineName: name, network })
-  const pods = podsOf(options, manager, register, { events, network, services, policies, own: own.pods })
+  const pods = podsOf(options, manager, register, { events, network, services, policies, pressure, own: own.pods })
   const beat = heartbeat({ client, machineName: name, leaseDurationMs, onRenewed: exclusive.renewed, log })
-  const work = [network, services, policies, own, units, pods, updates]
+  const work = [network, services, policies, pressure, own, units, pods, updates]
   const parts = [...companionsOf(options), events, beat, register, ...(endpoint ? [load.remember] : []), ...work]
   try {
     await group('agent', parts).start(signal)
@@ -137,7 +142,7 @@ function podsOf(
   { client, name: machineName, dataDir, dockerSocket: socketPath, servers, serverWaitMs, log }: AgentOptions,
   manager: ManagerNews,
   register: Registration,
-  others: Pick<PodsOptions, 'events' | 'network' | 'services' | 'policies' | 'own'>,
+  others: Pick<PodsOptions, 'events' | 'network' | 'services' | 'policies' | 'pressure' | 'own'>,
 ): Runnable {
   return podsRunnable({
     ...{ client, machineName, dataDir, serverWaitMs, log, ...others },
@@ -269,7 +274,8 @@ async function networkOf(
     troubles.network = state
     register.wake()
   }
-  const isPodAddress = (address: string) => troubles.pods.some(({ sandbox }) => sandbox?.address === address)
+  const isPodAddress = (address: string) =>
+    troubles.pods.some(({ sandboxes }) => sandboxes.some((sandbox) => sandbox.address === address))
   const shared = { ...options, isPodAddress }
   return machineNetwork({ ...shared, machineName: options.name, machineID, onState })
 }
@@ -284,6 +290,7 @@ function lookAt(
   { driver, address, renewal, dockerSocket, dataDir }: AgentOptions,
   endpoint: AgentEndpoint | undefined,
   manager: ManagerNews,
+  pressure: PressureMonitor,
 ): () => Promise<MachineFacts> {
   const cloudConfig = cloudConfigWatch(dataDir)
   return async () => {
@@ -297,6 +304,7 @@ function lookAt(
       trouble: manager.trouble,
       network: manager.network,
       names: manager.names,
+      pressure: pressure.conditions(),
       manifests: manager.manifests,
       update: manager.update,
       listens: manager.listens,

@@ -3,6 +3,7 @@ import { TURN } from '../../controllers/update/turn.ts'
 import type { Pod } from '../../crds/core/index.ts'
 import { DRAINED, isDraining } from '../../crds/drain.ts'
 import type { Machine } from '../../crds/machine.ts'
+import { isPressure } from '../../crds/machine-pressure.ts'
 import type { Unit } from '../../crds/unit.ts'
 import type { UpdatePolicy } from '../../crds/update-policy.ts'
 import { findCondition } from '../../lib/conditions.ts'
@@ -78,7 +79,10 @@ function obstacles({ spec }: Readonly<Machine>): string[] {
 
 function otherConditions({ status }: Readonly<Machine>): string[] {
   return (status?.conditions ?? [])
-    .filter(({ type, status }) => type !== 'Ready' && (status !== 'True' || type === DRAINED))
+    .filter(
+      ({ type, status }) =>
+        type !== 'Ready' && (isPressure(type) ? status === 'True' : status !== 'True' || type === DRAINED),
+    )
     .map(({ type, reason, message }) => `${type}: ${reason}: ${message}`)
 }
 

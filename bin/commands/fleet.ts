@@ -160,6 +160,10 @@ export const agentOptions = () => [
   new Option('--manifests <dir>', 'Pods and Units in files that this machine runs without any server')
     .env('FLOTILLA_MANIFESTS')
     .default(`${CONFIG_DIR}/manifests`),
+  new Option(
+    '--eviction-hard <thresholds>',
+    'when pods are evicted, such as memory.available<500Mi,nodefs.available<10%',
+  ).env('FLOTILLA_EVICTION_HARD'),
   leaseDurationOption(
     'how long this machine may be silent before its units are moved; timeouts scale with it (2s to 5m)',
   ),

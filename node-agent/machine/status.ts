@@ -3,7 +3,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { AUTHORITIES_ANNOTATION } from '../../crds/authority.ts'
 import type { Machine } from '../../crds/machine.ts'
 import type { Condition } from '../../crds/metadata.ts'
-import { setCondition } from '../../lib/conditions.ts'
+import { type NewCondition, setCondition } from '../../lib/conditions.ts'
 import type { NamesState } from '../names/name-servers.ts'
 import type { EngineState } from '../pods/engine.ts'
 import { MAX_PODS } from '../pods/room.ts'
@@ -35,6 +35,8 @@ export interface MachineFacts {
     | { readonly isReady: boolean; readonly reason?: string | undefined; readonly message: string }
     | undefined
   readonly names?: NamesState | undefined
+  /** MemoryPressure and DiskPressure; healthy when False. */
+  readonly pressure?: readonly NewCondition[]
   readonly manifests?: ManifestState | undefined
   /** Undefined until it is known. */
   readonly update?: UpdateState | undefined
@@ -101,17 +103,20 @@ function allocatable(before: Status, { allocatable = {} }: Facts, { trouble }: E
 
 function conditionsOf(
   before: readonly Condition[] | undefined,
-  { driver, trouble, network, names, docker, manifests }: MachineFacts,
+  { driver, trouble, network, names, docker, manifests, pressure = [] }: MachineFacts,
   generation: number | undefined,
   now: Date,
 ): Condition[] {
   const about = generation === undefined ? {} : { observedGeneration: generation }
-  const systemd = { type: 'SystemdReady', ...about, ...systemdReady(driver, trouble) }
+  const systemd = { type: 'SystemdReady', ...systemdReady(driver, trouble) }
   const ready =
     trouble === undefined
       ? { status: 'True' as const, reason: 'AgentReady', message: 'the agent answers and can run units' }
       : { status: 'False' as const, reason: 'DriverUnavailable', message: `cannot run units: ${trouble}` }
-  const said = setCondition(setCondition(before, { type: 'Ready', ...about, ...ready }, now), systemd, now)
+  const said = [systemd, ...pressure].reduce(
+    (all, one) => setCondition(all, { ...one, ...about }, now),
+    setCondition(before, { type: 'Ready', ...about, ...ready }, now),
+  )
   const others = said.filter(({ type }) => !SOMETIMES.includes(type) && (type !== DOCKER_READY || docker === undefined))
   const sometimes = [
     ...(network === undefined ? [] : [{ type: NETWORK_READY, ...about, ...networkReady(network) }]),

@@ -194,7 +194,7 @@ const REFUSED: readonly (readonly [why: string, words: () => Promise<string[]>, 
   ],
   [
     'a port without TLS',
-    async () => ['join', server.endpoints.etcdV2?.replace('http:', 'https:') ?? '', ...(await line()).slice(2)],
+    async () => ['join', server.endpoints.fleetV1?.replace('http:', 'https:') ?? '', ...(await line()).slice(2)],
     'x8',
     /no server answers at \S+: something else than a Flotilla server listens there\. Check the port/,
   ],
