@@ -13,34 +13,32 @@ import { uidOf } from '../bound-objects.ts'
 import type { MachineServices } from '../services/index.ts'
 import { type AccountTokens, createAccountTokens } from './account-tokens.ts'
 import type { Contents } from './container-options.ts'
-import type { Engine, RegistryLogin, Sandbox } from './engine.ts'
+import type { RegistryLogin, Sandbox } from './engine.ts'
 import { environmentOf } from './environment.ts'
 import type { PodFacts } from './own-facts.ts'
 import type { PodContainer } from './plan.ts'
 import { loginFor } from './registry-logins.ts'
+import { createSandboxes, type Sandboxes, type SandboxesOptions } from './sandbox/index.ts'
 import { followPodObjects, type PodObjects } from './sources.ts'
 import { ContainerError } from './trouble.ts'
 import { followClaimedVolumes } from './volumes/claimed.ts'
 import type { FileSources } from './volumes/files.ts'
 import { createVolumes } from './volumes/index.ts'
 
-interface ContentsOptions {
+interface ContentsOptions extends SandboxesOptions {
   readonly client: ApiClient
-  readonly engine: Engine
   readonly machineName: string
-  readonly dataDir: string
   readonly services: Pick<MachineServices, 'inNamespace'>
   /** The machine's. */
   readonly address: () => string
   /** Something that pods name has become another. */
   readonly onChange: () => void
-  readonly log: Logger
-  readonly signal: AbortSignal
 }
 
 const SERVICES_MS = 10_000
 
 export interface PodContents {
+  readonly sandboxes: Sandboxes
   /** Follows what these pods name, and nothing else, and brings their volumes up to date. */
   keep(pods: readonly Readonly<Pod>[]): void
   /** Rejects with a ContainerError, which is worth another try once something that the pod names has changed. */
@@ -63,10 +61,13 @@ export function createPodContents(options: ContentsOptions): PodContents {
     token: (projection) => tokens.of(pod, projection),
   })
   const refresher = createRefresher(objects, tokens, async (pod) => volumes.refresh(await sourcesOf(pod)), log)
+  const sandboxes = createSandboxes(options)
   return {
+    sandboxes,
     keep(pods) {
       const lasting = pods.filter(({ status }) => status?.phase !== 'Succeeded' && status?.phase !== 'Failed')
       objects.keepTo(lasting)
+      sandboxes.dns.migrate(lasting)
       for (const pod of lasting) if (!pod.metadata.deletionTimestamp) void refresher.look(pod)
     },
     async of(pod, container, sandbox) {
@@ -93,6 +94,7 @@ export function createPodContents(options: ContentsOptions): PodContents {
     async forget(uid) {
       refresher.forget(uid)
       tokens.forget(uid)
+      sandboxes.dns.forget(uid)
       await volumes.forget(uid)
     },
   }

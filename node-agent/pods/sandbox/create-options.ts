@@ -1,0 +1,209 @@
+/** The Docker create options of a pod's sandbox and containers. Pure. */
+import { posix } from 'node:path'
+import type { ContainerCreateOptions, HostConfig, MountSettings } from 'dockerode'
+import type { Pod } from '../../../crds/core/index.ts'
+import { NAMES_ADDRESS } from '../../../crds/service-range.ts'
+import { LABEL } from '../engine.ts'
+import { hashOf, type PodContainer } from '../plan.ts'
+import { SANDBOX_IMAGE } from '../sandbox-image.ts'
+import { ContainerError } from '../trouble.ts'
+import { heldBySandbox } from '../volumes/in-memory.ts'
+import { kernelHostname } from './dns-config.ts'
+import { cgroupSettings, containerOomScoreAdj, type MachineMemory, sandboxOomScoreAdj } from './resources.ts'
+import { securityOptions } from './security.ts'
+import { sysctlsOf } from './sysctls.ts'
+
+/** The machine's network for pods: a Docker network of ours. */
+export const POD_NETWORK = 'flotilla'
+/** Docker's own, for what runs on a machine that is in no fleet yet. */
+export const LONE_NETWORK = 'bridge'
+
+/** Absent on sandboxes from agents before 0.2.0, which neither checked security fields nor wrote the DNS files. */
+export const SANDBOX_VERSION_LABEL = 'flotilla.dev/sandbox-version'
+
+/** The settings that depend on the machine. */
+export interface HostSettings {
+  readonly memory: MachineMemory
+  /** Undefined selects Docker's default runtime. */
+  readonly runtime: string | undefined
+}
+
+/** What a container gets besides its own description. */
+export interface Contents {
+  /** `NAME=value` */
+  readonly environment: readonly string[]
+  readonly mounts: readonly MountSettings[]
+}
+
+/** Threads count too. One container that forks without end must not take the machine's last. */
+const MAX_PROCESSES = 16_384
+/** The kernel's limit for one argument or environment variable. */
+const MAX_ARGUMENT_LENGTH = 128 * 1_024
+/** As a kubelet keeps them: 10 MiB each. */
+const LOG_FILES = { 'max-size': String(10 * 2 ** 20), 'max-file': '5' }
+
+/** `network` is the Docker network to join, unless the pod uses the host network. */
+export function sandboxOptions(
+  pod: Readonly<Pod>,
+  attempt: number,
+  network: string,
+  { memory, runtime }: HostSettings,
+): ContainerCreateOptions {
+  const { spec } = pod
+  const onHost = spec.hostNetwork === true
+  const bindings: Record<string, { HostPort: string; HostIp?: string }[]> = {}
+  const exposed: Record<string, Record<string, never>> = {}
+  for (const { containerPort, hostPort, hostIP, protocol } of spec.containers.flatMap(({ ports = [] }) => ports)) {
+    if (!hostPort || onHost) continue
+    const port = `${containerPort}/${protocol.toLowerCase()}`
+    exposed[port] = {}
+    bindings[port] = [...(bindings[port] ?? []), { HostPort: String(hostPort), ...(hostIP && { HostIp: hostIP }) }]
+  }
+  return {
+    name: nameOf(pod, 'sandbox', attempt),
+    Image: SANDBOX_IMAGE,
+    Labels: { ...labelsOf(pod, attempt), [SANDBOX_VERSION_LABEL]: '2' },
+    ...(!onHost && { Hostname: kernelHostname(pod) }),
+    ExposedPorts: exposed,
+    HostConfig: {
+      NetworkMode: onHost ? 'host' : network,
+      IpcMode: spec.hostIPC ? 'host' : 'shareable',
+      PortBindings: bindings,
+      CapDrop: ['ALL'],
+      ReadonlyRootfs: true,
+      Mounts: heldBySandbox(pod),
+      // Docker's resolver still listens in the pod. Left to its defaults it would forward from the host, past NetworkPolicies.
+      ...(network === POD_NETWORK && { Dns: [NAMES_ADDRESS] }),
+      Sysctls: sysctlsOf(pod),
+      OomScoreAdj: sandboxOomScoreAdj(memory),
+      ...(runtime && { Runtime: runtime }),
+    },
+  }
+}
+
+export interface ContainerRequest {
+  readonly pod: Readonly<Pod>
+  readonly container: PodContainer
+  readonly attempt: number
+  readonly sandboxId: string
+  /** Another container, whose processes this one sees. */
+  readonly targetId?: string | undefined
+  readonly contents: Contents
+  /** Empty for root. */
+  readonly imageUser: string
+}
+
+export function containerOptions(
+  { pod, container, attempt, sandboxId, targetId, contents, imageUser }: ContainerRequest,
+  { memory, runtime }: HostSettings,
+): ContainerCreateOptions {
+  const { image = '', command, args, workingDir, tty, stdin, stdinOnce } = container
+  const environment = new Map(contents.environment.map((line) => [line.split('=', 1)[0] ?? '', line]))
+  const value = (name: string) => environment.get(name)?.slice(name.length + 1)
+  const expand = (words: readonly string[]) => words.map((word) => expandVariables(word, value))
+  return {
+    name: nameOf(pod, container.name, attempt),
+    Image: image,
+    Labels: {
+      ...labelsOf(pod, attempt),
+      [LABEL.container]: container.name,
+      [LABEL.sandbox]: sandboxId,
+      [LABEL.hash]: hashOf(container),
+    },
+    Env: [...contents.environment],
+    ...(command && command.length > 0 && { Entrypoint: expand(command) }),
+    // An image's own arguments belong to its own entry point.
+    ...(args && args.length > 0 ? { Cmd: expand(args) } : command && command.length > 0 && { Cmd: [] }),
+    ...(workingDir && { WorkingDir: workingDir }),
+    ...userOf(pod, container, imageUser),
+    ...(container.lifecycle?.stopSignal && { StopSignal: container.lifecycle.stopSignal }),
+    // Probes replace the image's HEALTHCHECK.
+    Healthcheck: { Test: ['NONE'] },
+    Tty: tty === true,
+    OpenStdin: stdin === true,
+    StdinOnce: stdinOnce === true,
+    HostConfig: {
+      ...hostConfigOf(pod, container, sandboxId, contents),
+      OomScoreAdj: containerOomScoreAdj(pod, container, memory),
+      ...(runtime && { Runtime: runtime }),
+      ...(targetId && { PidMode: `container:${targetId}` }),
+    },
+  }
+}
+
+/**
+ * Replaces `$(NAME)` with the variable's value and `$$` with `$`; unknown references stay as they are. Throws a ContainerError once
+ * the inserted values exceed what the kernel accepts, since variables that refer to each other can grow exponentially.
+ */
+export function expandVariables(text: string, value: (name: string) => string | undefined): string {
+  let inserted = 0
+  return text.replace(/\$\$|\$\(([^)\s]*)(\)?)/g, (found, name?: string, close?: string) => {
+    if (name === undefined) return '$'
+    if (close === '') return found.replaceAll('$$', '$')
+    const replacement = name === '' ? undefined : value(name)
+    inserted += replacement?.length ?? 0
+    if (inserted <= MAX_ARGUMENT_LENGTH) return replacement ?? found
+    const message = `expanding $(${name}) exceeds the limit of 128 KiB for one argument or variable; use a volume instead`
+    throw new ContainerError('CreateContainerConfigError', message)
+  })
+}
+
+/** Another group alone leaves the user of the image. */
+function userOf(
+  { spec }: Readonly<Pod>,
+  { securityContext: own }: PodContainer,
+  imageUser: string,
+): Pick<ContainerCreateOptions, 'User'> {
+  const user = own?.runAsUser ?? spec.securityContext?.runAsUser
+  const group = own?.runAsGroup ?? spec.securityContext?.runAsGroup
+  if (user === undefined && group === undefined) return {}
+  return { User: group === undefined ? `${user}` : `${user ?? (imageUser.split(':')[0] || 0)}:${group}` }
+}
+
+function hostConfigOf(pod: Readonly<Pod>, container: PodContainer, sandboxId: string, contents: Contents): HostConfig {
+  const { spec } = pod
+  const { securityContext: own = {} } = container
+  const sandbox = `container:${sandboxId}`
+  const groups = [spec.securityContext?.fsGroup, ...(spec.securityContext?.supplementalGroups ?? [])]
+  return {
+    NetworkMode: sandbox,
+    IpcMode: spec.hostIPC ? 'host' : sandbox,
+    ...(spec.hostPID ? { PidMode: 'host' } : spec.shareProcessNamespace ? { PidMode: sandbox } : {}),
+    RestartPolicy: { Name: 'no' },
+    LogConfig: { Type: 'json-file', Config: LOG_FILES },
+    Mounts: withRecursiveReadOnly(contents.mounts, container),
+    Privileged: own.privileged === true,
+    ReadonlyRootfs: own.readOnlyRootFilesystem === true,
+    CapAdd: own.capabilities?.add ?? [],
+    CapDrop: own.capabilities?.drop ?? [],
+    GroupAdd: groups.filter((group) => group !== undefined).map(String),
+    SecurityOpt: securityOptions(pod, container),
+    PidsLimit: MAX_PROCESSES,
+    ...cgroupSettings(container),
+  }
+}
+
+/** Makes Docker fail, instead of falling back to a plain read-only mount, where `recursiveReadOnly` is `Enabled`. */
+function withRecursiveReadOnly(mounts: readonly MountSettings[], { volumeMounts = [] }: PodContainer): MountSettings[] {
+  const enabled = volumeMounts.filter(({ recursiveReadOnly }) => recursiveReadOnly === 'Enabled')
+  const targets = new Set(enabled.map(({ mountPath }) => posix.resolve('/', mountPath)))
+  return mounts.map((mount) => {
+    if (mount.Type !== 'bind' || !mount.ReadOnly || !targets.has(posix.resolve('/', mount.Target))) return mount
+    const options = { ...mount.BindOptions, ReadOnlyForceRecursive: true }
+    return { ...mount, BindOptions: options as NonNullable<MountSettings['BindOptions']> }
+  })
+}
+
+function labelsOf({ metadata }: Readonly<Pod>, attempt: number): Record<string, string> {
+  return {
+    [LABEL.uid]: metadata.uid ?? '',
+    [LABEL.name]: metadata.name,
+    [LABEL.namespace]: metadata.namespace ?? '',
+    [LABEL.attempt]: String(attempt),
+  }
+}
+
+/** One name for one start: made twice, it is the same container. */
+function nameOf({ metadata }: Readonly<Pod>, part: string, attempt: number): string {
+  return ['flotilla', part, metadata.name, metadata.namespace, metadata.uid, attempt].join('_')
+}

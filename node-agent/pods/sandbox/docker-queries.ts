@@ -1,0 +1,33 @@
+/** Read-only queries about the Docker daemon and pod sandboxes, each with a timeout. */
+import type { ContainerInspectInfo } from 'dockerode'
+import { withDeadline } from '../../../lib/deadline.ts'
+import { type Engine, LABEL } from '../engine.ts'
+import { SANDBOX_VERSION_LABEL } from './create-options.ts'
+import { type DockerFeatures, type DockerInfo, featuresOf } from './security.ts'
+
+export interface DockerQueries {
+  /** Not cached: an administrator can add a runtime while the agent runs. */
+  features(): Promise<DockerFeatures>
+  inspect(id: string): Promise<ContainerInspectInfo>
+  /** The IDs of running sandboxes that an agent before 0.2.0 created, by pod UID. */
+  legacySandboxes(): Promise<Map<string, string>>
+}
+
+const TIMEOUT_MS = 60_000
+
+export function isLegacySandbox(labels: Readonly<Record<string, string>>): boolean {
+  return labels[LABEL.container] === undefined && labels[SANDBOX_VERSION_LABEL] === undefined
+}
+
+export function dockerQueries({ docker }: Pick<Engine, 'docker'>, signal: AbortSignal): DockerQueries {
+  const call = <T>(query: () => Promise<T>) => withDeadline(signal, TIMEOUT_MS, query)
+  return {
+    features: async () => featuresOf(await call<DockerInfo>(() => docker.info())),
+    inspect: (id) => call(() => docker.getContainer(id).inspect()),
+    legacySandboxes: async () => {
+      const running = await call(() => docker.listContainers({ filters: JSON.stringify({ label: [LABEL.uid] }) }))
+      const legacy = running.filter(({ Labels }) => isLegacySandbox(Labels))
+      return new Map(legacy.map(({ Id, Labels }) => [Labels[LABEL.uid] ?? '', Id]))
+    },
+  }
+}

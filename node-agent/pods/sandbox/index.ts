@@ -1,0 +1,117 @@
+/**
+ * Prepares pod sandboxes and their containers for Docker. A security field is either enforced or keeps the pod from starting:
+ * every method that returns Docker options rejects with a ContainerError that names the field.
+ */
+import type { ContainerCreateOptions } from 'dockerode'
+import type { Logger } from 'pino'
+import type { Pod } from '../../../crds/core/index.ts'
+import { RuntimeClass } from '../../../crds/core/quota.ts'
+import { isApiError } from '../../../lib/api-error.ts'
+import type { ApiClient } from '../../../lib/client.ts'
+import { withDeadline } from '../../../lib/deadline.ts'
+import type { EventRecorder } from '../../../lib/events.ts'
+import type { MachineNetwork } from '../../network/index.ts'
+import type { Engine } from '../engine.ts'
+import { ContainerError } from '../trouble.ts'
+import { type ContainerRequest, containerOptions, sandboxOptions } from './create-options.ts'
+import { createDnsFiles, type DnsFiles } from './dns-files.ts'
+import { type DockerQueries, dockerQueries, isLegacySandbox } from './docker-queries.ts'
+import { readMachineMemory } from './resources.ts'
+import { containerRefusal, podRefusal, type Refusal, sysctlRefusal } from './security.ts'
+
+export interface SandboxesOptions {
+  readonly client: Pick<ApiClient, 'get'>
+  readonly engine: Engine
+  readonly dataDir: string
+  readonly network: Pick<MachineNetwork, 'own' | 'isAwaited'>
+  readonly events: Pick<EventRecorder, 'record'>
+  /** Names and `prefix*` patterns that pods may set in addition to the safe sysctls. */
+  readonly allowedUnsafeSysctls?: readonly string[] | undefined
+  readonly log: Logger
+  readonly signal: AbortSignal
+}
+
+export interface Sandboxes {
+  /** The final status of a new pod that the machine rejects outright; undefined for every other pod. */
+  rejection(pod: Readonly<Pod>): Pod['status']
+  /** `network` is the Docker network to join, unless the pod uses the host network. */
+  sandboxOptions(pod: Readonly<Pod>, attempt: number, network: string): Promise<ContainerCreateOptions>
+  containerOptions(request: ContainerRequest): Promise<ContainerCreateOptions>
+  readonly dns: DnsFiles
+}
+
+const API_TIMEOUT_MS = 30_000
+
+export function createSandboxes(options: SandboxesOptions): Sandboxes {
+  const { engine, events, allowedUnsafeSysctls = [], signal } = options
+  const docker = dockerQueries(engine, signal)
+  const memory = readMachineMemory()
+  return {
+    rejection: (pod) => rejectionOf(pod, allowedUnsafeSysctls),
+    async sandboxOptions(pod, attempt, network) {
+      refuse(await podRefusal(pod, allowedUnsafeSysctls, docker.features))
+      return sandboxOptions(pod, attempt, network, { memory, runtime: await runtimeOf(pod, docker, options) })
+    },
+    async containerOptions(request) {
+      const { pod, container, attempt, imageUser, sandboxId } = request
+      const refusal = await containerRefusal(pod, container, imageUser, docker.features)
+      // A container that an older agent ran keeps restarting for as long as its sandbox lasts.
+      if (refusal && !(attempt > 0 && isLegacySandbox((await docker.inspect(sandboxId)).Config.Labels))) refuse(refusal)
+      const runtime = pod.spec.runtimeClassName ? (await docker.inspect(sandboxId)).HostConfig.Runtime : undefined
+      // An older agent may have created the sandbox, without these checks, for a pod that has not started yet.
+      if (pod.status?.phase === 'Pending' && attempt === 0) {
+        refuse(await podRefusal(pod, allowedUnsafeSysctls, docker.features))
+        if (runtime !== undefined && runtime !== (await runtimeOf(pod, docker, options)))
+          throw runtimeError(
+            `the pod sandbox uses the runtime "${runtime}", not that of its RuntimeClass; recreate the pod`,
+          )
+      }
+      return containerOptions(request, { memory, runtime })
+    },
+    dns: createDnsFiles({
+      ...options,
+      docker,
+      onWarning: ({ metadata }, warning) =>
+        events.record({ apiVersion: 'v1', kind: 'Pod', metadata }, { type: 'Warning', ...warning }),
+    }),
+  }
+}
+
+function refuse(refusal: Refusal | undefined): void {
+  if (refusal) throw new ContainerError(refusal.reason, refusal.message)
+}
+
+/**
+ * As in Kubernetes, a forbidden sysctl fails the pod. The pod of a ReplicaSet, StatefulSet or DaemonSet stays Pending with the same
+ * reason instead, because its controller would replace failed pods without end.
+ */
+function rejectionOf(pod: Readonly<Pod>, allowedUnsafeSysctls: readonly string[]): Pod['status'] {
+  const { metadata, spec, status } = pod
+  const isNew = status?.startTime === undefined && status?.phase !== 'Failed' && !metadata.deletionTimestamp
+  const refusal = isNew ? sysctlRefusal(pod, allowedUnsafeSysctls) : undefined
+  if (refusal === undefined) return undefined
+  if (spec.restartPolicy === 'Always' && metadata.ownerReferences?.some(({ controller }) => controller))
+    return undefined
+  return { ...status, phase: 'Failed', reason: refusal.reason, message: `Pod was rejected: ${refusal.message}` }
+}
+
+const runtimeError = (message: string) => new ContainerError('RuntimeClassUnavailable', message)
+
+/** The Docker runtime that has the name of the RuntimeClass's handler; undefined selects Docker's default. */
+async function runtimeOf(
+  { spec: { runtimeClassName: name } }: Readonly<Pod>,
+  docker: DockerQueries,
+  { client, signal }: SandboxesOptions,
+): Promise<string | undefined> {
+  if (!name) return undefined
+  const get = (stop: AbortSignal) => client.get(RuntimeClass, name, { signal: stop })
+  const { handler } = await withDeadline(signal, API_TIMEOUT_MS, get).catch((error: Error) => {
+    if (isApiError(error, 404)) throw runtimeError(`RuntimeClass "${name}" not found`)
+    throw runtimeError(`cannot read RuntimeClass "${name}": ${error.message}`)
+  })
+  const { runtimes } = await docker.features()
+  if (runtimes.includes(handler)) return handler
+  throw runtimeError(
+    `the machine's Docker has no runtime "${handler}", the handler of RuntimeClass "${name}"; add it to "runtimes" in /etc/docker/daemon.json`,
+  )
+}

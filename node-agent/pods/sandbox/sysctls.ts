@@ -1,0 +1,67 @@
+/** Which sysctls a pod may set. Pure. */
+import type { Pod } from '../../../crds/core/index.ts'
+
+/** The Kubernetes safe set: these are namespaced and cannot affect other pods or the machine. */
+const SAFE = [
+  'kernel.shm_rmid_forced',
+  'net.ipv4.ip_local_port_range',
+  'net.ipv4.ip_local_reserved_ports',
+  'net.ipv4.ip_unprivileged_port_start',
+  'net.ipv4.ping_group_range',
+  'net.ipv4.tcp_fin_timeout',
+  'net.ipv4.tcp_keepalive_intvl',
+  'net.ipv4.tcp_keepalive_probes',
+  'net.ipv4.tcp_keepalive_time',
+  'net.ipv4.tcp_rmem',
+  'net.ipv4.tcp_syncookies',
+  'net.ipv4.tcp_wmem',
+]
+
+const IPC_PATTERNS = ['kernel.shm*', 'kernel.msg*', 'kernel.sem', 'fs.mqueue.*']
+
+function matches(pattern: string, name: string): boolean {
+  return pattern.endsWith('*') ? name.startsWith(pattern.slice(0, -1)) : name === pattern
+}
+
+function namespaceOf(name: string): 'net' | 'ipc' | undefined {
+  if (name.startsWith('net.')) return 'net'
+  return IPC_PATTERNS.some((pattern) => matches(pattern, name)) ? 'ipc' : undefined
+}
+
+/** As in sysctl.d(5): if the first separator is a slash, slashes and dots swap roles. */
+function withDots(name: string): string {
+  if (/[./]/.exec(name)?.[0] !== '/') return name
+  return name.replace(/[./]/g, (separator) => (separator === '/' ? '.' : '/'))
+}
+
+/** Parses the value of `--allowed-unsafe-sysctls`. Throws for an entry that would reach beyond the pod. */
+export function parseAllowedSysctls(list: string): string[] {
+  const patterns = list
+    .split(',')
+    .map((entry) => withDots(entry.trim()))
+    .filter((entry) => entry !== '')
+  for (const pattern of patterns)
+    if (namespaceOf(pattern) === undefined || pattern.slice(0, -1).includes('*'))
+      throw new Error(
+        `"${pattern}" is not a namespaced sysctl; use names or prefixes within net.*, ${IPC_PATTERNS.join(', ')}`,
+      )
+  return patterns
+}
+
+export function sysctlsOf({ spec }: Readonly<Pod>): Record<string, string> {
+  return Object.fromEntries((spec.securityContext?.sysctls ?? []).map(({ name, value }) => [withDots(name), value]))
+}
+
+/** Why the pod may not set one of its sysctls, or undefined if it may set them all. */
+export function forbiddenSysctl(pod: Readonly<Pod>, allowedUnsafe: readonly string[]): string | undefined {
+  for (const name of Object.keys(sysctlsOf(pod))) {
+    const namespace = namespaceOf(name)
+    const forbidden = `forbidden sysctl: "${name}"`
+    if (namespace === undefined) return `${forbidden} is not namespaced; set it on the machine instead`
+    if (namespace === 'net' && pod.spec.hostNetwork) return `${forbidden} not allowed with host net enabled`
+    if (namespace === 'ipc' && pod.spec.hostIPC) return `${forbidden} not allowed with host ipc enabled`
+    if (![...SAFE, ...allowedUnsafe].some((pattern) => matches(pattern, name)))
+      return `${forbidden} not allowlisted; add it to --allowed-unsafe-sysctls of the machine's agent`
+  }
+  return undefined
+}
