@@ -1,9 +1,8 @@
-/** Asks the name servers of this machine what it does not know itself, and remembers the answers for a moment. */
+/** Forwards queries for names outside the fleet to the machine's name servers, and caches the responses briefly. */
 import * as dnsPacket from 'dns-packet'
-import { exchange } from './exchange.ts'
-import { RCODE } from './look-up.ts'
 import type { Transport } from './message.ts'
 import { createNameServers, type NameServersOptions } from './name-servers.ts'
+import { isServerFailure, queryUpstreams } from './upstream-query.ts'
 
 export interface Forwarder {
   /** Resolves with the answer as it came, under the question's id; with undefined where nobody has one. */
@@ -29,16 +28,12 @@ export function createForwarder(options: NameServersOptions): Forwarder {
   const pending = new Map<string, Promise<Buffer | undefined>>()
   const servers = createNameServers(options)
   const begin = async (packet: Buffer, transport: Transport, key: string): Promise<Buffer | undefined> => {
-    let last: Buffer | undefined
-    for (const server of await servers.list()) {
-      const answer = await exchange(server, packet, transport).catch(() => undefined)
-      last = answer ?? last
-      if (answer === undefined || hasFailed(answer)) continue
-      servers.prefer(server)
-      keep(cache, key, answer)
-      return answer
+    const response = await queryUpstreams(await servers.list(), packet, transport)
+    if (response && !isServerFailure(response.answer)) {
+      servers.prefer(response.server)
+      keep(cache, key, response.answer)
     }
-    return last
+    return response?.answer
   }
   return {
     isProbe: servers.isProbe,
@@ -57,12 +52,6 @@ export function createForwarder(options: NameServersOptions): Forwarder {
       return answer && withId(answer, packet)
     },
   }
-}
-
-/** Others may still know. */
-function hasFailed(answer: Buffer): boolean {
-  const rcode = answer.readUInt8(3) & 0xf
-  return rcode === RCODE.SERVFAIL || rcode === RCODE.REFUSED
 }
 
 function withId(answer: Buffer, question: Buffer): Buffer {

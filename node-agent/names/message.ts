@@ -24,6 +24,7 @@ export const HEADER_BYTES = 12
 const MAX_UDP_BYTES = 1_232
 const PLAIN_UDP_BYTES = 512
 const MAX_TCP_BYTES = 65_535
+const MAX_QUERY_RECORDS = 8
 const RESPONSE = 0x8000
 const OPCODE = 0x7800
 /** Whole zones are not given away. */
@@ -46,6 +47,9 @@ export function readQuery(packet: Buffer, transport: Transport): Query | undefin
   const maxBytes = transport === 'tcp' ? MAX_TCP_BYTES : PLAIN_UDP_BYTES
   const none = { id, flags, name: '', type: '', question: Buffer.alloc(0), maxBytes, hasEdns: false }
   if (flags & OPCODE) return { ...none, rcode: RCODE.NOTIMP }
+  // Decoding follows compression pointers for every record; a real query has one question and few records.
+  const records = [4, 6, 8, 10].reduce((sum, at) => sum + packet.readUInt16BE(at), 0)
+  if (records > MAX_QUERY_RECORDS) return { ...none, rcode: RCODE.FORMERR }
   try {
     const { questions = [], additionals = [] } = dnsPacket.decode(packet)
     const [asked] = questions

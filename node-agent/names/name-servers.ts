@@ -1,12 +1,13 @@
 /** The name servers of this machine, as its resolv.conf has them. */
 import { randomBytes } from 'node:crypto'
 import { readFile, stat } from 'node:fs/promises'
-import { isIP } from 'node:net'
 import { networkInterfaces } from 'node:os'
 import * as dnsPacket from 'dns-packet'
 import type { Logger } from 'pino'
 import { NAMES_ADDRESS } from '../../crds/service-range.ts'
 import { exchange } from './exchange.ts'
+import { parseResolvConf, type ResolvConf } from './resolv-conf.ts'
+import type { Upstreams } from './upstream-query.ts'
 
 /** What users of the machine are to know of its name servers. */
 export interface NamesState {
@@ -24,7 +25,7 @@ export interface NameServersOptions {
 
 export interface NameServers {
   /** At most three, the one that answered last first, and none that would ask this machine again. */
-  list(): Promise<readonly string[]>
+  list(): Promise<Upstreams>
   prefer(server: string): void
   isProbe(name: string): boolean
 }
@@ -33,12 +34,14 @@ const MAX_SERVERS = 3
 const LOOK_EVERY_MS = 1_000
 /** Somebody may have mended a server that asked back. */
 const PROBE_EVERY_MS = 60_000
+const PROBE_TIMEOUT_MS = 1_500
 const PROBE_DOMAIN = 'loop.flotilla'
 
 export function createNameServers({ resolvConf, onState, log }: NameServersOptions): NameServers {
   const prober = createProber()
   let listed: readonly string[] = []
   let [changedMs, readMs, lookedMs] = [Number.NaN, 0, Number.NEGATIVE_INFINITY]
+  let retries = retriesOf(new Map())
   let isLooping = false
   let preferred: string | undefined
   const look = async (): Promise<void> => {
@@ -48,7 +51,8 @@ export function createNameServers({ resolvConf, onState, log }: NameServersOptio
     )
     if (mtimeMs === changedMs && !(isLooping && performance.now() - readMs > PROBE_EVERY_MS)) return
     ;[changedMs, readMs] = [mtimeMs, performance.now()]
-    const found = nameServersIn(await readFile(resolvConf, 'utf8').catch(() => ''))
+    const { nameservers: found, options } = parseResolvConf(await readFile(resolvConf, 'utf8').catch(() => ''))
+    retries = retriesOf(options)
     const looping = await prober.loopingOf(found)
     isLooping = looping.length > 0
     listed = found.filter((server) => !looping.includes(server)).slice(0, MAX_SERVERS)
@@ -64,12 +68,15 @@ export function createNameServers({ resolvConf, onState, log }: NameServersOptio
       preferred = server
     },
     list: async () => {
-      if (performance.now() - lookedMs > LOOK_EVERY_MS) {
+      if (looking === undefined && performance.now() - lookedMs > LOOK_EVERY_MS) {
         lookedMs = performance.now()
-        looking = look()
+        looking = look().finally(() => {
+          looking = undefined
+        })
       }
       await looking
-      return listed.toSorted((one, other) => Number(other === preferred) - Number(one === preferred))
+      const servers = listed.toSorted((one, other) => Number(other === preferred) - Number(one === preferred))
+      return { servers, ...retries }
     },
   }
 }
@@ -86,9 +93,13 @@ function stateOf(resolvConf: string, asked: readonly string[], looping: readonly
   return { isReady, message }
 }
 
-export function nameServersIn(text: string): string[] {
-  const named = [...text.matchAll(/^\s*nameserver\s+(\S+)/gm)].map(([, server = '']) => server)
-  return [...new Set(named.filter((server) => isIP(server) > 0))]
+/** The defaults and upper limits are those of resolv.conf(5). */
+function retriesOf(options: ResolvConf['options']): Omit<Upstreams, 'servers'> {
+  const read = (name: string, fallback: number, max: number) => {
+    const value = Number.parseInt(options.get(name) ?? '', 10)
+    return Number.isNaN(value) ? fallback : Math.min(max, Math.max(1, value))
+  }
+  return { timeoutMs: 1_000 * read('timeout', 5, 30), attempts: read('attempts', 2, 5) }
 }
 
 /** Finds out who asks this machine: sends a name that nobody else has, and listens whether it comes back. */
@@ -101,7 +112,7 @@ function createProber() {
     probes.set(name, server)
     const flags = dnsPacket.RECURSION_DESIRED
     const question = dnsPacket.encode({ type: 'query', flags, questions: [{ name, type: 'A' }] })
-    await exchange(server, question, 'udp').catch(() => undefined) // it is away: nothing comes back
+    await exchange(server, question, 'udp', AbortSignal.timeout(PROBE_TIMEOUT_MS)).catch(() => undefined) // it is away: nothing comes back
     probes.delete(name)
   }
   return {

@@ -61,7 +61,7 @@ function addService(add: Add, { spec }: Readonly<Service>, name: string, slices:
   }
 }
 
-/** Only a port with a name has one here. */
+/** The Service's own name lists all of its ports, as in CoreDNS. A named port also has a name of its own. */
 function addPort(
   add: Add,
   service: string,
@@ -72,9 +72,11 @@ function addPort(
   }: { readonly name?: string | undefined; readonly protocol?: string; readonly port?: number | undefined },
   target: string,
 ): void {
-  if (!name || !port) return
-  const data = { priority: 0, weight: 100, port, target }
-  add(`_${name}._${(protocol ?? 'TCP').toLowerCase()}.${service}`, { type: 'SRV', data })
+  if (!port) return
+  const record = { type: 'SRV' as const, data: { priority: 0, weight: 100, port, target } }
+  add(service, record)
+  if (target !== service) add(target, record)
+  if (name) add(`_${name}._${(protocol ?? 'TCP').toLowerCase()}.${service}`, record)
 }
 
 /** Clients of a Service without an address of its own are told those of its endpoints. */

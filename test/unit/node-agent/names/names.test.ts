@@ -5,8 +5,8 @@ import * as assert from 'uvu/assert'
 import type { EndpointSlice, Service } from '../../../../crds/core/index.ts'
 import { lookUp, namesIn } from '../../../../node-agent/names/look-up.ts'
 import { readQuery, type Transport, writeReply } from '../../../../node-agent/names/message.ts'
-import { nameServersIn } from '../../../../node-agent/names/name-servers.ts'
 import { recordsOf } from '../../../../node-agent/names/records.ts'
+import { parseResolvConf } from '../../../../node-agent/names/resolv-conf.ts'
 
 const test = suite('names')
 
@@ -82,6 +82,8 @@ const QUESTIONS: readonly (readonly [name: string, type: string, expected: strin
   [`db-0.${DB}`, 'A', 'NOERROR 10.244.1.2'],
   ['2.1.244.10.in-addr.arpa', 'PTR', `NOERROR db-0.${DB}`],
   [`_sql._tcp.${DB}`, 'SRV', `NOERROR 5432 db-0.${DB} 5432 10-244-2-2.${DB} | 10.244.1.2 10.244.2.2`],
+  [DB, 'SRV', `NOERROR 5432 db-0.${DB} 5432 10-244-2-2.${DB} | 10.244.1.2 10.244.2.2`],
+  [`db-0.${DB}`, 'SRV', `NOERROR 5432 db-0.${DB} | 10.244.1.2`],
   ['nobody.default.svc.cluster.local', 'A', 'NXDOMAIN'],
   ['alias.default.svc.cluster.local', 'A', `NOERROR ${WEB} 10.96.1.1`],
   ['alias.default.svc.cluster.local', 'CNAME', `NOERROR ${WEB}`],
@@ -180,7 +182,10 @@ test('what is no good question gets a short answer, and what is none gets none',
 test('name servers are read as resolv.conf has them', () => {
   const text =
     '# nameserver 192.0.2.9\nnameserver 192.0.2.1\n nameserver\t2001:db8::1 \nnameserver 192.0.2.1\nnameserver host\n'
-  assert.equal(nameServersIn(text), ['192.0.2.1', '2001:db8::1'])
+  assert.equal(parseResolvConf(text).nameservers, ['192.0.2.1', '2001:db8::1'])
+  const { searches, options } = parseResolvConf('domain a\nsearch b. . c # d\noptions ndots:2 rotate\noptions ndots:3')
+  assert.equal(searches, ['b', 'c'])
+  assert.equal(Object.fromEntries(options), { ndots: '3', rotate: '' })
 })
 
 test.run()
