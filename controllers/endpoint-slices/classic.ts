@@ -2,6 +2,7 @@
 import { isIPv6 } from 'node:net'
 import { isDeepStrictEqual } from 'node:util'
 import type { Endpoints, Service } from '../../crds/core/index.ts'
+import { whySpecial } from '../../crds/endpoint-address.ts'
 import type { Backend } from './backends.ts'
 import type { Group } from './plan.ts'
 
@@ -78,7 +79,7 @@ export function mirrorOf({ subsets = [] }: Readonly<Endpoints>): Group[] {
     const endpoints = [
       ...addresses.map((address) => ({ address, ready: true })),
       ...notReadyAddresses.map((address) => ({ address, ready: false })),
-    ]
+    ].filter(({ address }) => whySpecial(address.ip) === undefined)
     return ['IPv4', 'IPv6'].flatMap((addressType) => {
       const own = endpoints.filter(({ address }) => isIPv6(address.ip) === (addressType === 'IPv6'))
       if (own.length === 0) return []

@@ -1,7 +1,9 @@
 import { isIPv4, isIPv6 } from 'node:net'
 import * as z from 'zod'
+import { type AddressField, checkSpecialAddresses } from '../endpoint-address.ts'
 import type { ApiObject, ObjectOf, Violation } from '../kind.ts'
 import { StringMap } from '../metadata.ts'
+import { namesServers } from '../server-slices.ts'
 import { defineBuiltIn, recordsAt } from './built-in.ts'
 import { AGE } from './columns.ts'
 import { atomicList } from './lists.ts'
@@ -57,6 +59,7 @@ export const EndpointSlice = defineBuiltIn({
       ? []
       : because(['addressType'], 'field is immutable')),
     ...checkSlice(object),
+    ...(listsApiServers(object) ? [] : checkSpecialAddresses(addressesOf, object, previous)),
   ],
 })
 export type EndpointSlice = ObjectOf<typeof EndpointSlice>
@@ -68,6 +71,20 @@ const RULES: Readonly<Record<string, readonly [holds: (address: string) => boole
     (name) => name.includes('.') && name.split('.').every((label) => dnsLabel(label) === undefined),
     'should be a domain with at least two segments separated by dots',
   ],
+}
+
+/** An API server may listen on loopback. Agents never route a Service to such an address. */
+function listsApiServers({ metadata }: ApiObject): boolean {
+  return namesServers(metadata) || (metadata.namespace === 'default' && metadata.name === 'kubernetes')
+}
+
+function addressesOf(slice: ApiObject): AddressField[] {
+  return recordsAt(slice, 'endpoints').flatMap(({ addresses }, at) =>
+    (Array.isArray(addresses) ? addresses : []).map((address, index) => ({
+      path: ['endpoints', at, 'addresses', index],
+      value: String(address),
+    })),
+  )
 }
 
 function checkSlice(slice: ApiObject): Violation[] {

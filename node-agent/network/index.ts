@@ -5,6 +5,7 @@
  */
 import { randomInt } from 'node:crypto'
 import type { Logger } from 'pino'
+import type { Ipv4Range } from '../../crds/ipv4-range.ts'
 import { Subnet } from '../../crds/subnet.ts'
 import type { ApiClient } from '../../lib/client.ts'
 import { sleep, systemClock } from '../../lib/clock.ts'
@@ -38,6 +39,8 @@ export interface NetworkOptions {
 export interface MachineNetwork extends Runnable {
   /** Undefined until the machine has a range, and where the fleet has no network. */
   own(): OwnRange | undefined
+  /** The ranges of the whole pod network. */
+  ranges(): readonly Ipv4Range[]
   /** Where others reach the machines of the network, by name. */
   machines(): ReadonlyMap<string, string>
   /** The agent has only just begun: a range may still come. */
@@ -101,7 +104,8 @@ export function machineNetwork(options: NetworkOptions): MachineNetwork {
     await reconciler.stop()
   }
   const machines = () => machinesIn(subnets())
-  return { name: 'network', start, own: reconciler.own, table, subnets, machines, hearRules: ears.add, ...listeners }
+  const { own, ranges } = reconciler
+  return { name: 'network', start, own, ranges, table, subnets, machines, hearRules: ears.add, ...listeners }
 }
 
 /** All who keep tables hear the same. */
@@ -175,5 +179,6 @@ function createRound(
 function reasonOf(error: unknown): string {
   if (!(error instanceof Error)) return String(error)
   const isMissing = (error.cause as NodeJS.ErrnoException | undefined)?.code === 'ENOENT'
-  return `${error.message.replaceAll(/\s*\n\s*/g, '; ')}${isMissing ? ': install iproute2 and nftables' : ''}`
+  const lines = error.message.split('\n').flatMap((line) => line.trim() || [])
+  return `${lines.join('; ')}${isMissing ? ': install iproute2 and nftables' : ''}`
 }

@@ -22,7 +22,9 @@ export interface Listing {
   readonly stamp: string | undefined
 }
 
+// bounded input: nft closes every block that it opens
 const BLOCK = /^\t(set|map|chain) (\S+) \{\n([\s\S]*?)^\t\}$/gm
+// bounded input: nft closes every block that it opens
 const ELEMENTS = /^\t\telements = \{ ([\s\S]*?) \}\n/m
 const REMEMBERED = 'aff'
 const STAMP = 'stamp'

@@ -1,7 +1,7 @@
 /** One round of the machine's network: observe the kernel, plan, apply. Running it twice changes nothing. */
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
-import { rangeText } from '../../crds/ipv4-range.ts'
+import { type Ipv4Range, rangeText } from '../../crds/ipv4-range.ts'
 import { Subnet } from '../../crds/subnet.ts'
 import { gatewayOf, type Lease, type Network, readSubnets, type SubnetsRead } from '../../crds/subnet-network.ts'
 import { type Lock, tryLock } from '../../lib/socket-lock.ts'
@@ -46,6 +46,8 @@ export interface Reconciler {
   /** Undefined where the fleet has no network. Rejects with the reason where it cannot be had here. */
   round(signal: AbortSignal): Promise<NetworkState | undefined>
   own(): OwnRange | undefined
+  /** The ranges of the whole pod network. */
+  ranges(): readonly Ipv4Range[]
   stop(): Promise<void>
 }
 
@@ -54,6 +56,7 @@ export function createReconciler(deps: ReconcilerDeps): Reconciler {
   const membership = createMembership(deps.onKernelChange, table.hear)
   let own: OwnRange | undefined
   let state: NetworkState | undefined
+  let ranges: readonly Ipv4Range[] = []
   /** The last range that was its own: containers have addresses in it. */
   let before: string | undefined
   const setOwn = (next: OwnRange | undefined): void => {
@@ -74,6 +77,7 @@ export function createReconciler(deps: ReconcilerDeps): Reconciler {
   }
   return {
     own: () => own,
+    ranges: () => ranges,
     round: async (signal) => {
       const read = readSubnets(deps.subnets())
       if (read.root === undefined) {
@@ -81,6 +85,7 @@ export function createReconciler(deps: ReconcilerDeps): Reconciler {
         return undefined
       }
       const network = networkOf(read)
+      ranges = network.ranges
       await membership.begin()
       const joined = await keep({ deps, read, network, before }, signal)
       if (joined === undefined) return state

@@ -161,7 +161,7 @@ async function show(): Promise<string> {
 
 async function showStamp(): Promise<string | undefined> {
   const { stdout } = await run('nft', ['list', 'set', ...TABLE.split(' '), 'stamp'])
-  return /elements = \{ (.*) \}/.exec(stdout)?.[1]
+  return /elements = \{ ([^{}\n]*) \}/.exec(stdout)?.[1]
 }
 
 function commentOf(own: Ranges, { digest }: Pick<Listing, 'digest'>): string {

@@ -69,6 +69,7 @@ export function strays(tracked: readonly Connection[], fronts: ReadonlyMap<strin
   return [...new Map(found.map((each) => [`${each.front} ${each.endpoint}`, each])).values()]
 }
 
+// bounded input: one line of conntrack output
 const TRACKED = /^udp .*?dst=(\S+) sport=\d+ dport=(\d+) .*?src=(\S+) dst=\S+ sport=(\d+) /
 
 /** What `conntrack` shows of UDP. */

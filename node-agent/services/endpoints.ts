@@ -1,6 +1,7 @@
 /** Who stands behind a Service, as EndpointSlices say it and as this machine reaches them: pure. */
 import type { EndpointSlice } from '../../crds/core/index.ts'
 import { contains, type Ipv4Range, parseAddress } from '../../crds/ipv4-range.ts'
+import { SERVICE_RANGE } from '../../crds/service-range.ts'
 
 export type Protocol = 'tcp' | 'udp'
 
@@ -38,6 +39,8 @@ export interface Place {
   readonly gateway: string
   /** Where it is reached from outside, the usual one first. */
   readonly addresses: readonly string[]
+  /** The pod network, the addresses of the other machines, and this machine's internal addresses. */
+  readonly fleet: { readonly ranges: readonly Ipv4Range[]; readonly addresses: ReadonlySet<string> }
   readonly units: readonly OwnUnit[]
 }
 
@@ -47,6 +50,21 @@ type SlicePort = NonNullable<EndpointSlice['ports']>[number]
 const SERVICE_LABEL = 'kubernetes.io/service-name'
 const MAX_PORT = 65_535
 export const ANY_ADDRESS = '0.0.0.0'
+
+/** Unspecified, loopback, link-local, multicast and reserved addresses, and those of Services themselves. */
+const UNROUTABLE: readonly Ipv4Range[] = [
+  { first: 0, length: 8 },
+  { first: 127 * 2 ** 24, length: 8 },
+  { first: (169 * 256 + 254) * 2 ** 16, length: 16 },
+  { first: 224 * 2 ** 24, length: 3 },
+  SERVICE_RANGE,
+]
+
+/** Whether a Service may lead to this address, or have it as an external IP. */
+export function isRoutable(address: string): boolean {
+  const first = parseAddress(address)
+  return first !== undefined && !UNROUTABLE.some((range) => contains(range, { first, length: 32 }))
+}
 
 export function endpointAt(address: string, port: number): Endpoint {
   return `${address} . ${port}`
@@ -104,7 +122,7 @@ function backendAt(
   place: Place,
 ): Backend | undefined {
   const first = parseAddress(address ?? '')
-  if (address === undefined || first === undefined) return undefined
+  if (address === undefined || first === undefined || !isRoutable(address)) return undefined
   if (address === place.gateway) {
     const unit = place.units.find((each) => each.port === port.port && each.protocol === port.protocol)
     return unit && { endpoint: unit.endpoint, isLocal: true, container: undefined }
@@ -114,21 +132,29 @@ function backendAt(
   return { endpoint: endpointAt(address, port.port), isLocal, container }
 }
 
-/** One that does not listen yet is sought where most do, and refuses. */
+/**
+ * The ports of this machine that Services lead to. Only ports that its Units declare qualify, whatever a slice lists: the
+ * rest of the machine's loopback stays private. A port without a listener is mapped to the machine's address, which refuses.
+ */
 export function unitsOf(
   slices: readonly Slice[],
+  declared: readonly Port[],
   { gateway, addresses }: Pick<Place, 'gateway' | 'addresses'>,
   listensAt: ListensAt,
 ): OwnUnit[] {
-  return portsAt(slices, [gateway]).map((port) => {
+  const listed = new Set(portsAt(slices, gateway).map(portKey))
+  const exposed = declared.filter((port) => listed.has(portKey(port)))
+  return exposed.map((port) => {
     const found = listensAt(port.protocol, port.port) ?? ANY_ADDRESS
     const address = found === ANY_ADDRESS ? (addresses[0] ?? gateway) : found
     return { ...port, endpoint: endpointAt(address, port.port) }
   })
 }
 
-/** What slices name at these addresses. */
-export function portsAt(slices: readonly Slice[], at: readonly string[]): Port[] {
-  const named = slices.filter(({ endpoints }) => endpoints.some(({ addresses: [first = ''] }) => at.includes(first)))
+export const portKey = ({ protocol, port }: Port): string => `${protocol} ${port}`
+
+/** The ports that slices list at an address. */
+function portsAt(slices: readonly Slice[], at: string): Port[] {
+  const named = slices.filter(({ endpoints }) => endpoints.some(({ addresses: [first] }) => first === at))
   return named.flatMap(({ ports = [] }) => ports.flatMap(({ protocol, port }) => portOf(protocol, port) ?? []))
 }

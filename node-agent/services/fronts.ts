@@ -1,6 +1,6 @@
 /** Where this machine answers for Services, and who takes the connections: pure. */
 import type { EndpointSlice, Service } from '../../crds/core/index.ts'
-import { contains, type Ipv4Range, parseAddress } from '../../crds/ipv4-range.ts'
+import { contains, parseAddress } from '../../crds/ipv4-range.ts'
 import { namesServers } from '../../crds/server-slices.ts'
 import { RESERVED, SERVICE_RANGE } from '../../crds/service-range.ts'
 import {
@@ -10,11 +10,12 @@ import {
   type Endpoint,
   endpointAt,
   isLoopback,
+  isRoutable,
   type ListensAt,
   type Place,
   type Port,
+  portKey,
   portOf,
-  portsAt,
   slicesByService,
 } from './endpoints.ts'
 
@@ -36,14 +37,6 @@ type Slice = Readonly<EndpointSlice>
 type Spec = Readonly<Service['spec']>
 type ServicePort = NonNullable<Spec['ports']>[number]
 
-/** Nobody outside is at these. */
-const NO_OUTSIDE: readonly Ipv4Range[] = [
-  { first: 0, length: 8 },
-  { first: 127 * 2 ** 24, length: 8 },
-  { first: 224 * 2 ** 24, length: 3 },
-  SERVICE_RANGE,
-]
-
 /** No two for one address, protocol and port: the older Service has it. */
 export function frontsOf(
   services: readonly Readonly<Service>[],
@@ -61,11 +54,11 @@ export function frontsOf(
     // No Service comes between a machine and its API servers.
     if (!fronts.has(key) && !servers.includes(endpoint)) fronts.set(key, front)
   }
-  const isFree = freePorts(portsAt(slices, [place.gateway, ...place.addresses]), place, listensAt)
   for (const front of ownFronts(place)) add(front)
   for (const service of services.toSorted(byAge)) {
     const own = slicesOf.get(`${service.metadata.namespace}/${service.metadata.name}`) ?? []
-    for (const front of serviceFronts(service, own, place)) if (isFree(front)) add(front)
+    for (const front of serviceFronts(service, own, place))
+      if (!capturesPort(front, service.metadata.namespace, place, listensAt)) add(front)
   }
   return [...fronts.values()]
 }
@@ -118,14 +111,17 @@ function unitFronts({ units, gateway }: Place): Front[] {
     }))
 }
 
-/** A port on which the machine itself waits for connections stays its own, unless that is for the Service's sake. */
-function freePorts(named: readonly Port[], { addresses }: Place, listensAt: ListensAt) {
-  const known = new Set(named.map(({ protocol, port }) => `${protocol} ${port}`))
-  return ({ address, protocol, port }: Front): boolean => {
-    if (!addresses.includes(address) || known.has(`${protocol} ${port}`)) return true
-    const found = listensAt(protocol, port)
-    return found !== ANY_ADDRESS && found !== address
-  }
+/**
+ * A port on which a process of the machine listens stays with that process. The exception is the declared port of a Unit, for
+ * a Service that leads to this Unit and is in the Units' namespace.
+ */
+function capturesPort(front: Front, namespace: string | undefined, place: Place, listensAt: ListensAt): boolean {
+  const { address, protocol, port, endpoints } = front
+  if (!place.addresses.includes(address)) return false
+  const found = listensAt(protocol, port)
+  if (found !== ANY_ADDRESS && found !== address) return false
+  const unit = place.units.find((each) => portKey(each) === portKey(front))
+  return !(namespace === 'default' && unit !== undefined && endpoints.includes(unit.endpoint))
 }
 
 function clusterFront(spec: Spec, port: Port, backends: readonly Backend[]): Front[] {
@@ -155,7 +151,9 @@ function outerFronts(
     ...(isBalanced(spec) ? [port] : []),
   ].filter((each) => each !== undefined)
   return [
-    ...(spec.externalIPs ?? []).filter(isOutside).map((address) => ({ ...front, ...port, address })),
+    ...(spec.externalIPs ?? [])
+      .filter((address) => mayCapture(address, place))
+      .map((address) => ({ ...front, ...port, address })),
     ...opened.flatMap((each) => place.addresses.map((address) => ({ ...front, ...each, address }))),
   ]
 }
@@ -167,9 +165,13 @@ function isBalanced({ type, loadBalancerClass, loadBalancerSourceRanges = [] }: 
   return type === 'LoadBalancer' && loadBalancerClass === undefined && loadBalancerSourceRanges.length === 0
 }
 
-function isOutside(address: string): boolean {
-  const first = parseAddress(address)
-  return first !== undefined && !NO_OUTSIDE.some((range) => contains(range, { first, length: 32 }))
+/**
+ * An external IP must not divert traffic that is meant for a pod or a machine. The address of another machine is left to that
+ * machine, which knows which of its ports are free.
+ */
+function mayCapture(address: string, { fleet }: Place): boolean {
+  const host = { first: parseAddress(address) ?? 0, length: 32 }
+  return isRoutable(address) && !fleet.addresses.has(address) && !fleet.ranges.some((range) => contains(range, host))
 }
 
 function endpointsOf(backends: readonly Backend[], policy: string | undefined): Endpoint[] {

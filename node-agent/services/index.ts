@@ -36,7 +36,7 @@ export interface ServicesOptions {
   readonly client: ApiReader
   readonly machineName: string
   readonly dataDir: string
-  readonly network: Pick<MachineNetwork, 'own' | 'subscribe' | 'table' | 'machines'>
+  readonly network: Pick<MachineNetwork, 'own' | 'subscribe' | 'table' | 'machines' | 'ranges'>
   /** Whether systemd may have a service that resolves the names of Services. */
   readonly hasNamesService: boolean
   /** What is to be said of the machine's name servers; undefined: nothing. */
@@ -134,10 +134,11 @@ function createKeeper({ client, machineName, network }: ServicesOptions, complai
   let place: Place | undefined
   let [listensAt, lookedAtMs, isAwaited] = [createListeners(), systemClock.monotonicMs(), false]
   /** Resolves with how long to wait before the next look. */
-  const apply = async ({ services, slices }: Objects, own: OwnRange): Promise<number> => {
+  const apply = async (objects: Objects, own: OwnRange): Promise<number> => {
+    const { services, slices } = objects
     const nowMs = systemClock.monotonicMs()
     if (isAwaited || nowMs - lookedAtMs > LISTENERS_MS) [listensAt, lookedAtMs] = [createListeners(), nowMs]
-    const next = placeOf(machineName, own, slices, listensAt)
+    const next = placeOf(machineName, own, network, objects, listensAt)
     if (place === undefined || !isDeepStrictEqual(place, next)) place = next
     const fronts = frontsOf(services, slices, place, listensAt)
     let before: Elements = new Map()
@@ -161,23 +162,36 @@ function createKeeper({ client, machineName, network }: ServicesOptions, complai
   return { apply, idle: connections.idle }
 }
 
-function placeOf(machineName: string, own: OwnRange, slices: Objects['slices'], listensAt: ListensAt): Place {
+function placeOf(
+  machineName: string,
+  own: OwnRange,
+  network: ServicesOptions['network'],
+  { slices, unitPorts = [] }: Objects,
+  listensAt: ListensAt,
+): Place {
   const range = parseRange(own.range)
-  if (range === undefined) throw new Error(`${own.range} is no range`)
-  const machine = { machineName, range, gateway: own.gateway, addresses: outsideAddresses() }
-  return { ...machine, units: unitsOf(slices, machine, listensAt) }
+  if (range === undefined) throw new Error(`${own.range} is not an address range`)
+  const { outside: addresses, all } = localAddresses()
+  const fleet = {
+    ranges: network.ranges(),
+    addresses: new Set([...network.machines().values(), ...all].filter((address) => !addresses.includes(address))),
+  }
+  const machine = { machineName, range, gateway: own.gateway, addresses, fleet }
+  return { ...machine, units: unitsOf(slices, unitPorts, machine, listensAt) }
 }
 
 /** Docker's own bridges: what is behind them reaches the machine's other addresses as well. */
 const DOCKERS = /^(?:docker0|br-[0-9a-f]{12})$/
 
-/** Of all links that lead out. */
-function outsideAddresses(): string[] {
-  return Object.entries(networkInterfaces()).flatMap(([name, all = []]) =>
-    isOfFleet(name) || DOCKERS.test(name)
-      ? []
-      : all.filter(({ family, internal }) => family === 'IPv4' && !internal).map((each) => each.address),
+/** `outside`: those of the links that lead out of the machine. */
+function localAddresses(): { readonly outside: string[]; readonly all: string[] } {
+  const found = Object.entries(networkInterfaces()).flatMap(([link, entries = []]) =>
+    entries.filter(({ family }) => family === 'IPv4').map((entry) => ({ ...entry, link })),
   )
+  const outside = found.filter(({ link, internal }) => !internal && !isOfFleet(link) && !DOCKERS.test(link))
+  // An external IP on `lo` is the usual way to accept traffic that is routed to the machine, so it may be captured.
+  const all = found.filter(({ internal }) => !internal)
+  return { outside: outside.map(({ address }) => address), all: all.map(({ address }) => address) }
 }
 
 function machineOf(slices: Objects['slices'], address: string): string | undefined {

@@ -1,14 +1,20 @@
 /** All Services and EndpointSlices as far as anybody has told: the server's word, or before its first one the copy on disk. */
+import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import { EndpointSlice, Service } from '../../crds/core/index.ts'
+import { Unit } from '../../crds/unit.ts'
 import type { ApiReader } from '../../lib/client.ts'
 import { sleep, systemClock } from '../../lib/clock.ts'
-import { createInformer } from '../../lib/informer.ts'
+import { createInformer, type Informer } from '../../lib/informer.ts'
+import { fieldEquals } from '../../lib/query.ts'
 import { lastKnown } from '../last-known.ts'
+import { type Port, portKey, portOf } from './endpoints.ts'
 
 export interface Objects {
   readonly services: readonly Readonly<Service>[]
   readonly slices: readonly Readonly<EndpointSlice>[]
+  /** The ports that the Units of this machine declare. Absent from a copy that version 0.1 wrote. */
+  readonly unitPorts?: readonly Port[]
 }
 
 export interface KnownServices {
@@ -25,6 +31,7 @@ export interface KnownServices {
 
 export interface KnownServicesOptions {
   readonly client: ApiReader
+  readonly machineName: string
   readonly dataDir: string
   /** How long to wait for a server before the copy is taken for true. Default 5 000. */
   readonly serverWaitMs?: number | undefined
@@ -44,8 +51,10 @@ export function followServices(options: KnownServicesOptions, signal: AbortSigna
   }
   const services = createInformer({ client, kind: Service, onChange, log })
   const slices = createInformer({ client, kind: EndpointSlice, onChange, log })
-  const ended = Promise.all([services.start(signal), slices.start(signal)])
-  const heard = Promise.all([services.ready, slices.ready]).then(() => {
+  const units = followUnitPorts(options, onChange)
+  const informers = [services, slices, units.informer]
+  const ended = Promise.all(informers.map((informer) => informer.start(signal)))
+  const heard = Promise.all(informers.map(({ ready }) => ready)).then(() => {
     isHeard = true
     options.onChange()
   })
@@ -54,7 +63,8 @@ export function followServices(options: KnownServicesOptions, signal: AbortSigna
     if (found) copied = found
     await Promise.race([heard, found ? sleep(systemClock, serverWaitMs, signal) : ended])
   }
-  const objects = () => (isHeard ? { services: services.list(), slices: slices.list() } : copied)
+  const objects = () =>
+    isHeard ? { services: services.list(), slices: slices.list(), unitPorts: units.ports() } : copied
   return {
     ready: start(),
     ended,
@@ -65,4 +75,20 @@ export function followServices(options: KnownServicesOptions, signal: AbortSigna
     },
     forget: copy.remove,
   }
+}
+
+/** Calls `onChange` only when the set of declared ports changes, not on every status update of a Unit. */
+function followUnitPorts({ client, machineName, log }: KnownServicesOptions, onChange: () => void) {
+  let ports: readonly Port[] = []
+  const update = (): void => {
+    const declared = informer.list().flatMap(({ spec }) => spec.ports ?? [])
+    const valid = declared.flatMap(({ protocol, port }) => portOf(protocol, port) ?? [])
+    const next = [...new Map(valid.map((port) => [portKey(port), port])).values()]
+    if (isDeepStrictEqual(next, ports)) return
+    ports = next
+    onChange()
+  }
+  const fieldSelector = fieldEquals('spec.machineName', machineName)
+  const informer: Informer<Unit> = createInformer({ client, kind: Unit, fieldSelector, onChange: update, log })
+  return { informer, ports: () => ports }
 }

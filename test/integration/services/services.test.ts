@@ -3,6 +3,7 @@
 import * as assert from 'uvu/assert'
 import { EndpointSlice, Service } from '../../../crds/core/index.ts'
 import { Subnet } from '../../../crds/subnet.ts'
+import { Unit } from '../../../crds/unit.ts'
 import type { Draft } from '../../../lib/client.ts'
 import { moveToOwnNetwork, NAMESPACES_NEED } from '../../support/own-namespaces.ts'
 import type { RunningProcess } from '../../support/process.ts'
@@ -127,6 +128,12 @@ const SERVICES: readonly (readonly [name: string, spec: Spec, endpoints: Endpoin
     at('10.77.0.12'),
     [{ name: '', protocol: 'TCP', port: 7004 }],
   ],
+  [
+    'undeclared',
+    { clusterIP: '10.96.1.17', type: 'NodePort', ports: [{ port: 80, nodePort: 30_017 }] },
+    at(UNITS),
+    [{ name: '', protocol: 'TCP', port: 7005 }],
+  ],
   ['unready', { clusterIP: '10.96.1.11', ports: [{ port: 80 }] }, [{ addresses: [FAR], conditions: { ready: false } }]],
 ]
 
@@ -151,12 +158,16 @@ test.before(async () => {
     fleet.addProgram(m1, 'address', '10.77.0.11', 7_002),
     fleet.addProgram(m1, 'anywhere', '0.0.0.0', 7_003),
     fleet.addProgram(m2, 'host', '0.0.0.0', 7_004),
+    fleet.addProgram(m1, 'private', '127.0.0.1', 7_005),
     fleet.addProgram(m1, 'api', '10.96.0.1', 443),
   ])
   spots = { one, two, far, m1, m2, outside: undefined }
   await fleet.route(EXTERNAL, m1)
   await fleet.route('192.0.2.9', m1)
   await fleet.route('10.96.0.0/16', m1)
+  const ports = [7_001, 7_002, 7_003].map((port) => ({ name: `p${port}`, port }))
+  const unit = { content: '[Service]\nExecStart=/bin/true\n', machineName: 'm1', ports }
+  await fleet.admin.create(Unit, { metadata: { name: 'listeners.service' }, spec: unit })
   for (const service of SERVICES) await serve(...service)
   await isTaken()
   await until(() => call(far, 'udp', ONE, 8080).then((said) => said.startsWith(ONE)), {
@@ -228,6 +239,12 @@ const CALLS: Readonly<Record<string, readonly (readonly [Caller, string, number,
     ['outside', M1, 30_013, /^refused$/],
     ['outside', '10.96.1.13', 80, /^refused$/],
     ['one', M1, 30_013, /^loopback /],
+  ],
+  'a loopback port that no unit declares is not reached': [
+    ...(['one', 'far', 'm2'] as const).map((caller) => [caller, '10.96.1.17', 80, /^refused$/] as const),
+    ['far', UNITS, 7_005, /^refused$/],
+    ['outside', M1, 30_017, /^refused$/],
+    ['outside', M2, 30_017, /^refused$/],
   ],
   'the API is answered by the machine itself': [
     ['one', '10.96.0.1', 443, /^api 10\.244\.1\.2$/],

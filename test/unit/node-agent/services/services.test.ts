@@ -17,13 +17,16 @@ type Endpoint = EndpointSlice['endpoints'][number]
 
 const LISTENS: Readonly<Record<string, string>> = {
   'tcp 7001': '127.0.0.1',
+  'tcp 4001': '127.0.0.1',
   'tcp 22': '0.0.0.0',
   'tcp 7003': '0.0.0.0',
 }
 const MACHINE = {
   ...{ machineName: 'm1', gateway: '10.244.1.1', addresses: ['192.0.2.1'] },
   range: parseRange('10.244.1.0/24') ?? { first: 0, length: 0 },
+  fleet: { ranges: [parseRange('10.244.0.0/16') ?? { first: 0, length: 0 }], addresses: new Set(['192.0.2.2']) },
 }
+const DECLARED = [7001, 7003].map((port) => ({ protocol: 'tcp' as const, port }))
 const listensAt: ListensAt = (protocol, port) => LISTENS[`${protocol} ${port}`]
 const [NEAR, FAR] = ['10.244.1.2', '10.244.2.2']
 
@@ -53,7 +56,7 @@ function shown(services: readonly Service[], slices: readonly EndpointSlice[]): 
     const others = inside ? ` | ${inside.join(' ')}` : ''
     return `${at} ${isMasqueraded ? '~>' : '->'} ${endpoints.join(' ')}${others}`.replaceAll(' . ', ':')
   }
-  const place = { ...MACHINE, units: unitsOf(slices, MACHINE, listensAt) }
+  const place = { ...MACHINE, units: unitsOf(slices, DECLARED, MACHINE, listensAt) }
   const fronts = frontsOf(services, slices, place, listensAt)
   return fronts.map(text)
 }
@@ -136,6 +139,48 @@ const FRONTS: readonly (readonly [
     { clusterIP: CLUSTER, ports },
     [slice('web', ['10.244.2.1'], { port: 7001 })],
     [`${CLUSTER}:80 -> 10.244.2.1:7001`],
+  ],
+  [
+    'a loopback port that no unit declares',
+    { clusterIP: CLUSTER, ports },
+    [slice('web', ['10.244.1.1'], { port: 4001 })],
+    [`${CLUSTER}:80 -> `],
+  ],
+  [
+    'a declared port with another protocol',
+    { clusterIP: CLUSTER, ports: [{ port: 80, protocol: 'UDP' }] },
+    [slice('web', ['10.244.1.1'], { port: 7001, protocol: 'UDP' })],
+    [`${CLUSTER}:80/udp -> `],
+  ],
+  [
+    'loopback, link-local, unspecified and Service addresses as endpoints',
+    { clusterIP: CLUSTER, ports },
+    [slice('web', ['127.0.0.1', '127.8.8.8', '169.254.7.7', '0.0.0.0', '10.96.0.53', '224.0.0.1'])],
+    [`${CLUSTER}:80 -> `],
+  ],
+  [
+    'external IPs of pods, of other machines and of the link',
+    { externalIPs: [FAR, '10.244.1.1', '192.0.2.2', '169.254.7.7'], ports },
+    [slice('web', [NEAR])],
+    [],
+  ],
+  [
+    'a port of the machine, although a slice lists it',
+    { type: 'LoadBalancer', externalIPs: ['192.0.2.1'], ports: [{ port: 22, protocol: 'TCP' }] },
+    [slice('web', [FAR, '192.0.2.1', '10.244.1.1'], { port: 22 })],
+    [],
+  ],
+  [
+    'the port of a unit, for a Service that leads to it',
+    { type: 'LoadBalancer', ports: [{ port: 7003, protocol: 'TCP' }] },
+    [slice('web', ['10.244.1.1'], { port: 7003 })],
+    ['10.244.1.1:7003 -> 192.0.2.1:7003', '192.0.2.1:7003 ~> 192.0.2.1:7003'],
+  ],
+  [
+    'the port of a unit, for a Service that leads elsewhere',
+    { type: 'LoadBalancer', ports: [{ port: 7003, protocol: 'TCP' }] },
+    [slice('web', [FAR]), slice('other', ['10.244.1.1'], { port: 7003 })],
+    ['10.244.1.1:7003 -> 192.0.2.1:7003'],
   ],
   [
     'SCTP',
