@@ -10,9 +10,11 @@ import { type Readable, Writable } from 'node:stream'
 import type Dockerode from 'dockerode'
 import { type InOrder, inOrder } from '../../lib/command.ts'
 import { withDeadline } from '../../lib/deadline.ts'
+import { scaledTimeout } from '../../lib/timeouts.ts'
+import { changesOf, inspectContainer, listContainers, type Seen } from './engine-listing.ts'
 import { SANDBOX_IMAGE, sandboxImage } from './sandbox-image.ts'
 
-/** Every container of ours has these; they are all that is known of it after the agent has started anew. */
+/** The labels that tie a container to its pod. */
 export const LABEL = {
   uid: 'flotilla.dev/pod-uid',
   name: 'flotilla.dev/pod-name',
@@ -44,6 +46,8 @@ export interface EngineContainer {
   readonly pid: number
   readonly address: string | undefined
   readonly hasTerminal: boolean
+  /** Docker no longer has it; it is known from the agent's record (history.ts). */
+  readonly isRemoved?: true
 }
 
 /** What the containers in it need to know; of one that does not run yet only the id. */
@@ -70,8 +74,11 @@ export interface RegistryLogin {
 export interface Engine {
   /** All of ours, ended ones too. */
   containers(): Promise<readonly EngineContainer[]>
+  /** Its current state; undefined if Docker does not have it. */
+  inspect(id: string): Promise<EngineContainer | undefined>
   /** Resolves with its id; one that has the name already is the same one, made before a crash. */
   create(options: Dockerode.ContainerCreateOptions): Promise<string>
+  /** Not idempotent: Docker runs an exited container again. */
   start(id: string): Promise<void>
   /** Its stop signal, and after the grace SIGKILL; resolves when it has ended. */
   stop(id: string, graceSeconds: number): Promise<void>
@@ -105,12 +112,12 @@ export interface EngineState {
 export const DOCKER_SOCKET = '/run/docker.sock'
 
 const CALL_MS = 30_000
+/** A create or start that is abandoned still takes effect, so waiting for a slow Docker is better than retrying. */
+const START_MS = 240_000
 /** What Docker needs itself when a container has used up its grace. */
 const STOP_MARGIN_MS = 20_000
 const MAX_OUTPUT_BYTES = 10_240
-/** Containers looked at side by side. */
-const AT_ONCE = 16
-/** Docker tells of much more: each command that a probe runs, say. */
+/** Docker reports much more, such as every command that a probe runs. */
 const CHANGES = JSON.stringify({
   type: ['container'],
   label: [LABEL.uid],
@@ -131,15 +138,19 @@ export async function openEngine(socketPath: string = DOCKER_SOCKET): Promise<En
   const inTurn = inOrder()
   return {
     docker,
-    containers: () => call(() => lookAtAll(docker, seen)),
+    containers: () => call(() => listContainers(docker, seen, LABEL.uid)),
+    inspect: (id) => call(() => inspectContainer(docker, id)),
     create: async (options) => {
-      const id = await call(() => createOnce(docker, options, inTurn))
+      const id = await call(() => createOnce(docker, options, inTurn), START_MS)
       seen.unstarted.add(id)
       return id
     },
-    start: (id) => call(() => settled(container(id).start(), 304)).finally(() => seen.unstarted.delete(id)),
+    start: (id) => call(() => settled(container(id).start(), 304), START_MS).finally(() => seen.unstarted.delete(id)),
     stop: (id, graceSeconds) =>
-      call(() => settled(container(id).stop({ t: graceSeconds }), 304, 404), graceSeconds * 1_000 + STOP_MARGIN_MS),
+      call(
+        () => settled(container(id).stop({ t: graceSeconds }), 304, 404),
+        graceSeconds * 1_000 + scaledTimeout(STOP_MARGIN_MS),
+      ),
     remove: async (id) => {
       await call(() => settled(container(id).remove({ force: true, v: true }), 404, 409))
       seen.unstarted.delete(id)
@@ -150,11 +161,12 @@ export async function openEngine(socketPath: string = DOCKER_SOCKET): Promise<En
     image: (reference) => call(() => imageOf(docker, reference)),
     pull: (reference, login, signal) => reachable(() => pull(docker, reference, login, signal)),
     load: (archive, signal) => reachable(() => load(docker, archive, signal)),
-    changes: (signal) => changesOf(docker, seen, signal),
+    changes: (signal) =>
+      changesOf(() => reachable(() => docker.getEvents({ filters: CHANGES, abortSignal: signal })), seen),
   }
 }
 
-function call<T>(fn: () => Promise<T>, timeoutMs = CALL_MS): Promise<T> {
+function call<T>(fn: () => Promise<T>, timeoutMs = scaledTimeout(CALL_MS)): Promise<T> {
   return reachable(() => withDeadline(undefined, timeoutMs, fn))
 }
 
@@ -171,6 +183,11 @@ async function reachable<T>(fn: () => Promise<T>): Promise<T> {
   }
 }
 
+/** Docker rejected the request because the container is gone or being removed, so the request had no effect. */
+export function isRefusal(error: unknown): boolean {
+  return error instanceof Error && isStatus(error.cause ?? error, 404, 409)
+}
+
 function isStatus(error: unknown, ...codes: readonly number[]): boolean {
   return codes.includes((error as { statusCode?: number }).statusCode ?? 0)
 }
@@ -182,77 +199,6 @@ async function settled(work: Promise<unknown>, ...codes: readonly number[]): Pro
   } catch (error) {
     if (!isStatus(error, ...codes)) throw error
   }
-}
-
-interface Seen {
-  readonly known: Map<string, EngineContainer>
-  /** Made here and not started yet. Docker answers no question about a container that it is starting. */
-  readonly unstarted: Set<string>
-  /** Of which something was told since the last look. Docker tells of an end before its list shows it. */
-  readonly told: Set<string>
-}
-
-/** The list tells neither how a container ended nor when: each is asked when it shows another state, or was told of. */
-async function lookAtAll(docker: Dockerode, { known, unstarted, told }: Seen): Promise<EngineContainer[]> {
-  const changed = new Set(told)
-  told.clear()
-  const listed = await docker.listContainers({ all: true, filters: JSON.stringify({ label: [LABEL.uid] }) })
-  const ids = new Set(listed.map(({ Id }) => Id))
-  for (const id of known.keys()) if (!ids.has(id)) known.delete(id)
-  const found: EngineContainer[] = []
-  for (let from = 0; from < listed.length; from += AT_ONCE) {
-    const some = listed.slice(from, from + AT_ONCE).map(async (one) => {
-      if (one.State === 'created' && unstarted.has(one.Id)) return asListed(one)
-      const before = changed.has(one.Id) ? undefined : known.get(one.Id)
-      const now = before?.state === one.State && one.State !== 'created' ? before : await lookAt(docker, one.Id)
-      if (now) known.set(one.Id, now)
-      return now
-    })
-    found.push(...(await Promise.all(some)).filter((one) => one !== undefined))
-  }
-  return found
-}
-
-/** One that has not run yet. */
-function asListed({ Id, Labels, Image, ImageID }: Dockerode.ContainerInfo): EngineContainer {
-  return {
-    ...{ id: Id, labels: Labels, state: 'created', image: Image, imageId: ImageID },
-    ...{ startedAt: undefined, finishedAt: undefined, exitCode: 0, isOutOfMemory: false, error: '' },
-    ...{ pid: 0, address: undefined, hasTerminal: false },
-  }
-}
-
-async function lookAt(docker: Dockerode, id: string): Promise<EngineContainer | undefined> {
-  try {
-    return containerOf(await docker.getContainer(id).inspect())
-  } catch (error) {
-    if (isStatus(error, 404)) return undefined
-    throw error
-  }
-}
-
-function containerOf({ Id, Config, State, Image, NetworkSettings }: Dockerode.ContainerInspectInfo): EngineContainer {
-  const networks = Object.values(NetworkSettings.Networks ?? {})
-  return {
-    id: Id,
-    labels: Config.Labels ?? {},
-    state: State.Status as EngineContainer['state'],
-    image: Config.Image,
-    imageId: Image,
-    startedAt: timeOf(State.StartedAt),
-    finishedAt: timeOf(State.FinishedAt),
-    exitCode: State.ExitCode,
-    isOutOfMemory: State.OOMKilled,
-    error: State.Error,
-    pid: State.Pid,
-    address: networks.map(({ IPAddress }) => IPAddress).find(Boolean),
-    hasTerminal: Config.Tty === true,
-  }
-}
-
-/** Docker says the year 1 for never. */
-function timeOf(text: string): string | undefined {
-  return text.startsWith('0001-') ? undefined : text
 }
 
 async function createOnce(
@@ -383,17 +329,4 @@ function lastWord(docker: Dockerode, stream: NodeJS.ReadableStream): Promise<rea
       else reject(new Error(failure, { cause: error ?? undefined }))
     })
   })
-}
-
-/** Events are hints: what they tell is asked for anew. Whoever starts a container hears of it by the call itself. */
-async function* changesOf(docker: Dockerode, { unstarted, told }: Seen, signal: AbortSignal): AsyncIterable<void> {
-  const stream = await reachable(() => docker.getEvents({ filters: CHANGES, abortSignal: signal }))
-  let rest = ''
-  for await (const chunk of stream as Readable) {
-    const lines = `${rest}${chunk}`.split('\n')
-    rest = lines.pop() ?? ''
-    const ids = lines.map((line) => /"id":"(\w+)"/.exec(line)?.[1] ?? '')
-    for (const id of ids) told.add(id)
-    if (ids.some((id) => !unstarted.has(id))) yield
-  }
 }

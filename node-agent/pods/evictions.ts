@@ -1,33 +1,192 @@
-/** Looks again and again at who takes more of the machine's disk than it may: the kernel holds nobody to the size of a folder. */
+/** Evicts pods that exceed their storage limits, and relieves a machine that is short of memory or disk. */
 import type { Logger } from 'pino'
 import type { Pod } from '../../crds/core/index.ts'
+import { toleratesPressure } from '../../crds/machine-pressure.ts'
 import { sleep, systemClock } from '../../lib/clock.ts'
+import { DeadlineError, withDeadline } from '../../lib/deadline.ts'
+import { scaledTimeout } from '../../lib/timeouts.ts'
+import { uidOf } from '../bound-objects.ts'
+import type { Engine } from './engine.ts'
+import type { ImageCleaner } from './image-cleaner.ts'
+import { hasEnded, isRunning, nothingOf, type ObservedPod } from './observed-pod.ts'
+import { MONITOR_INTERVAL_MS, type PressureMonitor } from './pressure/monitor.ts'
+import {
+  type Candidate,
+  exceededLimit,
+  hasStorageLimit,
+  isCritical,
+  pressureMessage,
+  rankForEviction,
+  totalBytes,
+} from './pressure/policy.ts'
+import { type Shortage, SIGNALS } from './pressure/thresholds.ts'
+import { containerUsage, emptyDirUsage, memoryUsage } from './pressure/usage.ts'
+import { ContainerError } from './trouble.ts'
 
-interface EvictionsOptions {
-  readonly pods: () => readonly Readonly<Pod>[]
-  /** Resolves with a sentence about what is too much. */
-  readonly excess: (pod: Readonly<Pod>) => Promise<string | undefined>
-  readonly onExcess: (pod: Readonly<Pod>, why: string) => void
-  readonly log: Logger
+export interface Eviction {
+  readonly pod: Readonly<Pod>
+  readonly message: string
+  /** False if the pod exceeded a limit of its own. */
+  readonly isPressureVictim: boolean
 }
 
-/** As often as a kubelet. */
-const EVERY_MS = 10_000
+interface EvictionOptions {
+  readonly engine: Engine
+  readonly dataDir: string
+  readonly pressure?: PressureMonitor
+  readonly images: Pick<ImageCleaner, 'clean'>
+  readonly pods: () => readonly Readonly<Pod>[]
+  readonly observed: () => ReadonlyMap<string, ObservedPod>
+  readonly evict: (eviction: Eviction) => void
+  /** Deletes a pod's emptyDir and projected volumes. */
+  readonly releaseVolumes: (uid: string) => Promise<void>
+  readonly log: Logger
+  readonly signal: AbortSignal
+}
 
-const isActive = ({ metadata, status }: Readonly<Pod>) =>
-  !metadata.deletionTimestamp && status?.phase !== 'Succeeded' && status?.phase !== 'Failed'
+interface EvictionState {
+  isImageDirectoryKnown: boolean
+  /** The uids of evicted pods. Their status shows it only once the API server has been reached. */
+  evicted: Set<string>
+  /** The last pod that was evicted under pressure. */
+  victim?: string
+  /** Finished pods whose volumes have been deleted. */
+  released: Set<string>
+}
 
-/** Until `signal` fires. */
-export async function watchDisk({ pods, excess, onExcess, log }: EvictionsOptions, signal: AbortSignal): Promise<void> {
-  do {
-    for (const pod of pods().filter(isActive)) {
-      if (signal.aborted) return
-      try {
-        const why = await excess(pod)
-        if (why !== undefined) onExcess(pod, why)
-      } catch (error) {
-        log.warn({ err: error, pod: pod.metadata.name }, 'volumes not measured')
-      }
+const INFO_MS = 30_000
+const RECLAIM_MS = 120_000
+
+/**
+ * A pod that bypassed the scheduler waits until the pressure ends. The kubelet would fail it, and its controller would
+ * create the next one at once.
+ */
+export function admission(pressure: PressureMonitor | undefined): (pod: Readonly<Pod>) => void {
+  return (pod) => {
+    const blocking = () =>
+      (isCritical(pod) ? [] : (pressure?.active() ?? [])).filter((one) => !toleratesPressure(pod, one))
+    if (blocking().length === 0) return
+    const message = `the machine has the condition ${blocking().join(' and ')}; the pod starts when it ends`
+    throw new ContainerError('CreatePodSandboxError', message, () => blocking().length === 0)
+  }
+}
+
+/** Runs until `signal` fires. */
+export async function runEvictions(options: EvictionOptions): Promise<void> {
+  const { pressure, log, signal } = options
+  const state: EvictionState = { isImageDirectoryKnown: false, evicted: new Set(), released: new Set() }
+  while (await sleep(systemClock, MONITOR_INTERVAL_MS, signal)) {
+    const uids = options.pods().map(uidOf)
+    state.evicted = new Set(uids.filter((uid) => state.evicted.has(uid)))
+    try {
+      // An eviction for a limit may already end the shortage.
+      if (!(await enforceLimits(state, options)) && pressure) await relieve(pressure, state, options)
+    } catch (error) {
+      if (!signal.aborted) log.warn({ err: error }, 'eviction check failed')
     }
-  } while (await sleep(systemClock, EVERY_MS, signal))
+  }
+}
+
+const isFinished = ({ status }: Readonly<Pod>) => status?.phase === 'Succeeded' || status?.phase === 'Failed'
+
+function isUp({ containers }: ObservedPod): boolean {
+  return [...containers.values()].flat().some(isRunning)
+}
+
+function observedOf(uid: string, { observed }: EvictionOptions): ObservedPod {
+  return observed().get(uid) ?? nothingOf(uid)
+}
+
+/** Pods that have containers and are not being stopped already. */
+function evictablePods({ evicted }: EvictionState, options: EvictionOptions): Readonly<Pod>[] {
+  return options.pods().filter((pod) => {
+    const isStopping = pod.metadata.deletionTimestamp !== undefined || isFinished(pod) || evicted.has(uidOf(pod))
+    return !isStopping && !isCritical(pod) && observedOf(uidOf(pod), options).containers.size > 0
+  })
+}
+
+/** Resolves with whether a pod was newly evicted. Only what has a limit is measured. */
+async function enforceLimits(state: EvictionState, options: EvictionOptions): Promise<boolean> {
+  const { evict, log, signal } = options
+  let hasEvicted = false
+  for (const pod of evictablePods(state, options)) {
+    const isLimited = hasStorageLimit(pod)
+    const observed = observedOf(uidOf(pod), options)
+    const volumes = (pod.spec.volumes ?? []).filter(({ emptyDir }) => isLimited || emptyDir?.sizeLimit)
+    try {
+      const containers = isLimited ? await containerUsage(observed, options) : new Map<string, number>()
+      const message = exceededLimit(pod, { containers, emptyDirs: await emptyDirUsage(pod, volumes, options) })
+      if (message === undefined) continue
+      evict({ pod, message, isPressureVictim: false })
+      state.evicted.add(uidOf(pod))
+      hasEvicted = true
+    } catch (error) {
+      signal.throwIfAborted()
+      log.warn({ err: error, pod: pod.metadata.name }, 'storage usage not measured')
+    }
+  }
+  return hasEvicted
+}
+
+/** Evicts at most one pod, and none before the previous victim has stopped. */
+async function relieve(pressure: PressureMonitor, state: EvictionState, options: EvictionOptions): Promise<void> {
+  const { engine, evict, signal } = options
+  if (!state.isImageDirectoryKnown) {
+    const { DockerRootDir } = await withDeadline(signal, scaledTimeout(INFO_MS), () => engine.docker.info())
+    pressure.setImageDirectory(DockerRootDir)
+    state.isImageDirectoryKnown = true
+  }
+  if (state.victim !== undefined && isUp(observedOf(state.victim, options))) return
+  const isOfDisk = (shortage: Shortage) => SIGNALS[shortage.signal].pressure === 'DiskPressure'
+  let [shortage] = await pressure.measure()
+  if (shortage && isOfDisk(shortage)) {
+    await withDeadline(signal, scaledTimeout(RECLAIM_MS), () => reclaimDisk(state, options)).catch((error: unknown) => {
+      signal.throwIfAborted()
+      options.log.warn({ err: error }, 'disk space not reclaimed')
+    })
+    shortage = (await pressure.measure())[0]
+  }
+  if (shortage === undefined) return
+  const candidates: Candidate[] = []
+  for (const pod of evictablePods(state, options)) {
+    const observed = observedOf(uidOf(pod), options)
+    if (isOfDisk(shortage)) candidates.push({ pod, usedBytes: await diskBytes(pod, observed, options) })
+    else if (isUp(observed)) candidates.push({ pod, usedBytes: memoryUsage(observed) })
+  }
+  const [victim] = rankForEviction(candidates, shortage)
+  if (victim === undefined) return
+  state.victim = uidOf(victim.pod)
+  state.evicted.add(state.victim)
+  evict({ pod: victim.pod, message: pressureMessage(shortage), isPressureVictim: true })
+}
+
+/** A pod that is too large to measure counts as the largest. */
+async function diskBytes(pod: Readonly<Pod>, observed: ObservedPod, options: EvictionOptions): Promise<number> {
+  try {
+    const containers = await containerUsage(observed, options)
+    return totalBytes({ containers, emptyDirs: await emptyDirUsage(pod, pod.spec.volumes ?? [], options) })
+  } catch (error) {
+    options.signal.throwIfAborted()
+    options.log.warn({ err: error, pod: pod.metadata.name }, 'storage usage not measured')
+    return error instanceof DeadlineError ? Number.MAX_SAFE_INTEGER : 0
+  }
+}
+
+/** Removes what no running pod needs: exited containers, the volumes of finished pods, and unused images. */
+async function reclaimDisk(state: EvictionState, options: EvictionOptions): Promise<void> {
+  const { engine, images, releaseVolumes } = options
+  const released = new Set<string>()
+  for (const pod of options.pods()) {
+    const uid = uidOf(pod)
+    const observed = observedOf(uid, options)
+    const isDone = (isFinished(pod) || state.evicted.has(uid)) && !isUp(observed)
+    const old = [...observed.containers.values()].flatMap((runs) => runs.slice(isDone ? 0 : 1))
+    for (const one of old) if (hasEnded(one) && !one.isRemoved) await engine.remove(one.id)
+    if (!isDone || observed.sandboxes.some(isRunning)) continue
+    for (const { id } of observed.sandboxes) await engine.remove(id)
+    if (!state.released.has(uid)) await releaseVolumes(uid)
+    released.add(uid)
+  }
+  state.released = released
+  await images.clean(0, 0)
 }

@@ -12,9 +12,11 @@ import { keepMirrors } from '../static/mirrors.ts'
 import { createWaker } from '../waker.ts'
 import { openKnownPods } from './known-pods.ts'
 import { type ReconcilerOptions, reconcile } from './reconciler.ts'
+import { openRecords } from './records.ts'
 import { createPodStatusWriter } from './status-writer.ts'
+import { followClaimedVolumes } from './volumes/claimed.ts'
 
-export interface PodsOptions extends Omit<ReconcilerOptions, 'pods' | 'writer' | 'waker'> {
+export interface PodsOptions extends Omit<ReconcilerOptions, 'pods' | 'claimed' | 'records' | 'writer' | 'waker'> {
   /** Run whatever servers say. */
   readonly own: FromFiles<Pod>
   /** How long to wait for a server before starting from the copies. Default 5 000. */
@@ -51,11 +53,17 @@ async function run(options: PodsOptions, signal: AbortSignal): Promise<void> {
     waker.wake()
   })
   const pods = await openKnownPods({ bound, ready: informer.ready, isLate: () => isLate, own, copies, log })
+  const records = await openRecords(dataDir, log)
   void informer.ready.then(waker.wake)
   const unsubscribe = own.subscribe(waker.wake)
   const writer = createPodStatusWriter({ client, pods: bound, wake: waker.wake, log, signal })
+  const claimed = followClaimedVolumes({ ...options, onChange: waker.wake, signal })
   const mirrors = keepMirrors({ client, kind: Pod, machineName, informer, own, log }, signal)
-  await Promise.all([informer.start(signal), reconcile({ ...options, pods, writer, waker }, signal), mirrors])
+  await Promise.all([
+    informer.start(signal),
+    reconcile({ ...options, pods, claimed, records, writer, waker }, signal),
+    mirrors,
+  ])
   unsubscribe()
   await writer.idle()
 }

@@ -29,7 +29,7 @@ export function createLastWords(engine: Pick<Engine, 'output'>, dataDir: string)
   const read = async (uid: string, container: PodContainer, ended: EngineContainer): Promise<string> => {
     const written = await beginningOf(fileOf(uid, container.name, attemptOf(ended)))
     const isEnough = written !== '' || container.terminationMessagePolicy !== 'FallbackToLogsOnError'
-    if (isEnough || ended.exitCode === 0 || ended.error) return written
+    if (isEnough || ended.exitCode === 0 || ended.error || ended.isRemoved) return written
     const output = await engine.output(ended.id, MAX_OUTPUT_LINES).catch(() => '') // removed meanwhile
     return output.slice(-MAX_OUTPUT_CHARACTERS)
   }

@@ -1,4 +1,4 @@
-/** What Docker has of each pod, by the labels that its containers carry. */
+/** The containers of each pod, grouped by their labels. */
 import type { EngineContainer } from './engine.ts'
 import { LABEL } from './engine.ts'
 
@@ -50,7 +50,24 @@ export function isRunning(container: EngineContainer | undefined): boolean {
   return container?.state === 'running' || container?.state === 'paused'
 }
 
-/** It ran, or was not even able to. One that was made and not yet started has neither. */
+/** It ran, or Docker failed to start it. A container that was only created has not, even while it is being removed. */
+export function hasStarted(container: EngineContainer | undefined): boolean {
+  if (container === undefined) return false
+  return (
+    isRunning(container) || container.startedAt !== undefined || container.error !== '' || container.isRemoved === true
+  )
+}
+
 export function hasEnded(container: EngineContainer | undefined): boolean {
-  return container !== undefined && !isRunning(container) && (container.state !== 'created' || container.error !== '')
+  return hasStarted(container) && !isRunning(container)
+}
+
+/** It is no longer running, and its exit was never observed. Its `exitCode` means nothing. */
+export function isExitUnknown(container: EngineContainer): boolean {
+  return hasEnded(container) && container.error === '' && container.finishedAt === undefined
+}
+
+/** It was observed to exit with code 0. */
+export function hasSucceeded(container: EngineContainer | undefined): boolean {
+  return container?.exitCode === 0 && container.error === '' && hasEnded(container) && !isExitUnknown(container)
 }

@@ -1,15 +1,15 @@
 /**
- * What is to be done next for a pod, from what it asks for and what Docker shows of it. Pure: the same view gives the same
- * steps, whatever was done before, so an agent that starts anew goes on where the last one was.
+ * The next steps for a pod, from its spec and its observed containers, removed ones included (history.ts). Pure: the same
+ * view gives the same steps, so a restarted agent continues where the last one stopped.
  *
- * The order is the kubelet's: sandbox, init containers one after the other (those that restart always stay beside the
- * rest), then all others at once. On the way out first the others, then what stayed beside them, at last the sandbox.
+ * The order is the kubelet's: the sandbox, init containers one at a time (sidecars keep running), then all app containers.
+ * Stopping goes in reverse.
  */
 import type { Pod } from '../../crds/core/index.ts'
 import type { PodStatus } from '../../crds/core/pod/status.ts'
 import type { EngineContainer } from './engine.ts'
 import { LABEL } from './engine.ts'
-import { attemptOf, hasEnded, isRunning, type ObservedPod } from './observed-pod.ts'
+import { attemptOf, hasEnded, hasStarted, hasSucceeded, isRunning, type ObservedPod } from './observed-pod.ts'
 import { nextLookAt, type Trouble } from './trouble.ts'
 
 /** Only ephemeral ones have a `targetContainerName`. */
@@ -46,8 +46,10 @@ export interface PodView {
   readonly health: (container: EngineContainer) => Health
   /** What containers said of their end, by their ids. */
   readonly lastWords?: ReadonlyMap<string, string>
-  /** What it takes too much of: it is ended for that. */
+  /** Why the pod is being evicted. */
   readonly excess?: string | undefined
+  /** The eviction is for the machine's sake, not for a limit of the pod: it does not get its grace period. */
+  readonly isPressureVictim?: boolean | undefined
   /** When the machine heard that the pod is to go. */
   readonly deletedAtMs?: number | undefined
   readonly nowMs: number
@@ -87,6 +89,7 @@ export const STEADY_MS = 600_000
 export const LEAST_GRACE_SECONDS = 2
 /** Of each container the newest ended one is kept, for its log. */
 const KEPT_ENDED = 1
+const REMOVAL_POLL_MS = 1_000
 
 export function planPod(view: PodView): Plan {
   const { pod, observed } = view
@@ -109,6 +112,8 @@ export function cutShort({ pod, excess, nowMs }: PodView): Pick<PodStatus, 'reas
   const { phase } = pod.status ?? {}
   if (phase === 'Succeeded' || phase === 'Failed') return undefined
   if (excess !== undefined) return { reason: 'Evicted', message: excess }
+  // An eviction that an earlier agent began.
+  if (pod.status?.reason === 'Evicted') return { reason: 'Evicted', message: pod.status.message }
   if (nowMs < (deadlineOf(pod) ?? Number.POSITIVE_INFINITY)) return undefined
   return { reason: 'DeadlineExceeded', message: 'Pod was active on the node longer than the specified deadline' }
 }
@@ -118,24 +123,27 @@ function deadlineOf({ spec, status }: Readonly<Pod>): number | undefined {
   return Date.parse(status.startTime) + spec.activeDeadlineSeconds * 1_000
 }
 
-/** All containers have ended and none is to be started again, or an init container has failed for good. */
-export function hasFinished({ pod, observed }: PodView): boolean {
-  const { restartPolicy } = pod.spec
+/** All app containers have exited for good, or the pod can no longer run them. */
+export function hasFinished(view: PodView): boolean {
+  const { pod, observed } = view
+  const { restartPolicy, initContainers = [], containers } = pod.spec
   if (restartPolicy === 'Always') return false
-  const newest = (name: string) => observed.containers.get(name)?.[0]
-  const isDone = (name: string) => {
-    const container = newest(name)
-    return hasEnded(container) && (restartPolicy === 'Never' || endedWell(container))
-  }
-  const initFailed = (pod.spec.initContainers ?? []).some(({ name, restartPolicy: own }) => {
-    const container = newest(name)
-    return restartPolicy === 'Never' && own !== 'Always' && hasEnded(container) && !endedWell(container)
-  })
-  return initFailed || pod.spec.containers.every(({ name }) => isDone(name))
+  const newest = ({ name }: PodContainer) => observed.containers.get(name)?.[0]
+  if (restartPolicy !== 'Never') return containers.map(newest).every(hasSucceeded)
+  const initFailed = initContainers
+    .filter((one) => !isSidecar(one))
+    .map(newest)
+    .some((one) => hasEnded(one) && !hasSucceeded(one))
+  return initFailed || containers.map(newest).every(hasEnded) || hasLostSandbox(view)
 }
 
-export function endedWell(container: EngineContainer | undefined): boolean {
-  return container?.exitCode === 0 && container.error === ''
+/** A new sandbox would run the containers that have started a second time, which `restartPolicy: Never` forbids. */
+function hasLostSandbox({ observed }: PodView): boolean {
+  return !isRunning(observed.sandboxes[0]) && [...observed.containers.values()].flat().some(hasStarted)
+}
+
+export function isSidecar({ restartPolicy }: PodContainer): boolean {
+  return restartPolicy === 'Always'
 }
 
 function running(view: PodView): Plan {
@@ -143,18 +151,20 @@ function running(view: PodView): Plan {
   const [sandbox] = observed.sandboxes
   if (!isRunning(sandbox)) return newSandbox(view, sandbox)
   const againAt: (number | undefined)[] = []
-  for (const container of pod.spec.initContainers ?? []) {
+  const { initContainers = [], containers } = pod.spec
+  const hasStartedHere = ({ name }: PodContainer) =>
+    observed.containers.get(name)?.some((one) => hasStarted(one) && isInSandbox(one, observed))
+  for (const [at, container] of initContainers.entries()) {
     const newest = observed.containers.get(container.name)?.[0]
-    const staysBeside = container.restartPolicy === 'Always'
-    if (!staysBeside && isInSandbox(newest, observed) && hasEnded(newest) && endedWell(newest)) continue
-    const { steps, againAtMs } = next(view, container, staysBeside ? 'Always' : 'OnFailure')
+    // Once a later container has started, this one is known to have completed, even if no record of it is left.
+    const isPassed = [...initContainers.slice(at + 1), ...containers].some(hasStartedHere)
+    if (!isSidecar(container) && (isPassed || (isInSandbox(newest, observed) && hasSucceeded(newest)))) continue
+    const { steps, againAtMs } = next(view, container, isSidecar(container) ? 'Always' : 'OnFailure')
     if (steps.length > 0) return { steps, ...(againAtMs !== undefined && { againAtMs }) }
     againAt.push(againAtMs)
-    const isUp = staysBeside && newest !== undefined && isRunning(newest) && view.health(newest).isStarted
-    // One that fell over later is started again without holding up the others.
-    const wasUp =
-      staysBeside && pod.spec.containers.some(({ name }) => isInSandbox(observed.containers.get(name)?.[0], observed))
-    if (!isUp && !wasUp) return withTime([], againAt)
+    const isUp = isSidecar(container) && newest !== undefined && isRunning(newest) && view.health(newest).isStarted
+    // A sidecar that fails later is restarted without holding up the app containers.
+    if (!isUp && !containers.some(hasStartedHere)) return withTime([], againAt)
   }
   const plans = pod.spec.containers.map((container) => next(view, container, pod.spec.restartPolicy ?? 'Always'))
   return withTime(
@@ -175,14 +185,12 @@ function newSandbox({ pod, observed, troubles, nowMs }: PodView, last: EngineCon
     return { steps: strays.map((one) => stop(one, 0, 'Pod sandbox changed, it will be killed and re-created.')) }
   const trouble = troubles.get('')
   if (trouble && trouble.retryAtMs > nowMs) return { steps: [], againAtMs: nextLookAt(trouble, nowMs) }
-  const isUnused = last?.state === 'created' && last.error === ''
+  const isUnused = last?.state === 'created' && !hasStarted(last)
   const attempt = last === undefined ? 0 : attemptOf(last) + (isUnused ? 0 : 1)
   const { initContainers = [], containers } = pod.spec
   const isNew = observed.containers.size === 0 && troubles.size === 0 && !needsSandbox(pod)
   const first = isNew ? (initContainers.length > 0 ? initContainers.slice(0, 1) : containers) : []
-  const starts = first.map((container) => ({
-    ...{ do: 'start' as const, container, attempt: restartsBefore(pod, container) },
-  }))
+  const starts = first.map((container): Start => ({ do: 'start', container, attempt: 0 }))
   return { steps: [{ do: 'make sandbox', attempt, first: starts }] }
 }
 
@@ -190,7 +198,7 @@ export function isInMemory({ emptyDir }: PodVolume): boolean {
   return emptyDir?.medium === 'Memory'
 }
 
-/** Only a sandbox that runs has an address, and shows volumes that are in memory. */
+/** Only a running sandbox has an address, and a pid through which in-memory volumes and subPaths are reached. */
 function needsSandbox({ spec }: Readonly<Pod>): boolean {
   const { volumes = [] } = spec
   const isOfAddress = ({ fieldRef }: { readonly fieldRef?: { readonly fieldPath: string } | undefined }) =>
@@ -200,46 +208,42 @@ function needsSandbox({ spec }: Readonly<Pod>): boolean {
     ...(projected?.sources ?? []).flatMap((source) => source.downwardAPI?.items ?? []),
   ])
   const variables = containersOf(spec).flatMap(({ env = [] }) => env.flatMap(({ valueFrom }) => valueFrom ?? []))
-  return volumes.some(isInMemory) || [...files, ...variables].some(isOfAddress)
+  const hasSubPath = containersOf(spec).some(({ volumeMounts = [] }) =>
+    volumeMounts.some((one) => one.subPath || one.subPathExpr),
+  )
+  return hasSubPath || volumes.some(isInMemory) || [...files, ...variables].some(isOfAddress)
 }
 
 /** They join whatever runs, each once and never again. */
 function ephemeral(view: PodView): Plan[] {
   const { pod, observed } = view
   if (!isRunning(observed.sandboxes[0])) return []
-  const isNew = (container: PodContainer) => {
-    const [newest] = observed.containers.get(container.name) ?? []
-    return newest ? !isRunning(newest) && !hasEnded(newest) : restartsBefore(pod, container) === 0
-  }
+  const isNew = ({ name }: PodContainer) => !hasStarted(observed.containers.get(name)?.[0])
   return (pod.spec.ephemeralContainers ?? []).filter(isNew).map((container) => next(view, container, 'Never'))
 }
 
 /** One container on its way to running. */
 function next(view: PodView, container: PodContainer, policy: string): Plan {
-  const { pod, observed, nowMs } = view
+  const { observed, nowMs } = view
   const [newest] = observed.containers.get(container.name) ?? []
   if (newest !== undefined && isRunning(newest)) return keepUp(view, container, newest)
   const trouble = view.troubles.get(container.name)
   if (trouble && trouble.retryAtMs > nowMs) return { steps: [], againAtMs: nextLookAt(trouble, nowMs) }
-  if (newest === undefined) return { steps: [{ do: 'start', container, attempt: restartsBefore(pod, container) }] }
+  if (newest === undefined) return { steps: [{ do: 'start', container, attempt: 0 }] }
+  if (!hasEnded(newest)) {
+    if (newest.state === 'removing') return { steps: [], againAtMs: nowMs + REMOVAL_POLL_MS }
+    const isUsable = newest.state === 'created' && isInSandbox(newest, observed)
+    return { steps: [isUsable ? { do: 'start', container, attempt: attemptOf(newest) } : remove(newest)] }
+  }
+  const isOutdated = newest.labels[LABEL.hash] !== hashOf(container)
+  const isDone = policy === 'Never' || (policy === 'OnFailure' && hasSucceeded(newest))
+  // Init containers run again in a new sandbox.
+  const isInit = view.pod.spec.initContainers?.includes(container) === true
+  if (isDone && !isOutdated && !isInit) return { steps: [] }
   if (!isInSandbox(newest, observed)) return { steps: [{ do: 'start', container, attempt: attemptOf(newest) + 1 }] }
-  if (!hasEnded(newest)) return { steps: [{ do: 'start', container, attempt: attemptOf(newest) }] }
-  const isOther = newest.labels[LABEL.hash] !== hashOf(container)
-  if (!isOther && (policy === 'Never' || (policy === 'OnFailure' && endedWell(newest)))) return { steps: [] }
   const startAtMs = startAt(view, container.name, newest)
   if (startAtMs > nowMs) return { steps: [], againAtMs: startAtMs }
   return { steps: [{ do: 'start', container, attempt: attemptOf(newest) + 1 }] }
-}
-
-/** Where Docker has lost its containers, how often they were started is still on record. */
-function restartsBefore({ status }: Readonly<Pod>, { name }: PodContainer): number {
-  const all = [
-    ...(status?.initContainerStatuses ?? []),
-    ...(status?.containerStatuses ?? []),
-    ...(status?.ephemeralContainerStatuses ?? []),
-  ]
-  const before = all.find((one) => one.name === name)
-  return before?.containerID ? before.restartCount + 1 : 0
 }
 
 export function startAt({ pausesMs }: PodView, name: string, ended: EngineContainer): number {
@@ -259,34 +263,40 @@ export function hashOf({ image = '' }: PodContainer): string {
   return image
 }
 
-function ending({ pod, observed, deletedAtMs, nowMs }: PodView, isDeleted: boolean): Step[] {
-  const beside = (pod.spec.initContainers ?? []).filter((one) => one.restartPolicy === 'Always').map(({ name }) => name)
-  const grace = pod.metadata.deletionGracePeriodSeconds ?? pod.spec.terminationGracePeriodSeconds ?? 30
-  const leftSeconds = grace - Math.floor((nowMs - (deletedAtMs ?? nowMs)) / 1_000)
-  const up = [...observed.containers].flatMap(([name, all]) => all.filter(isRunning).map((one) => ({ name, one })))
-  const first = up.filter(({ name }) => !beside.includes(name))
-  const last = beside.toReversed().flatMap((name) => up.filter((each) => each.name === name))
-  const now = first.length > 0 ? first : last.slice(0, 1)
-  if (now.length > 0)
-    return now.map(({ one }) => stop(one, Math.max(Math.min(grace, LEAST_GRACE_SECONDS), leftSeconds)))
-  const sandboxes = observed.sandboxes.filter(isRunning)
-  if (sandboxes.length > 0) return sandboxes.map((one) => stop(one, 0))
-  if (!isDeleted) return leftovers(observed)
-  const rest = [...observed.sandboxes, ...[...observed.containers.values()].flat()]
+/** The running containers in the groups in which they are stopped: app containers, each sidecar, the sandbox. */
+export function stopOrder(pod: Readonly<Pod> | undefined, { containers, sandboxes }: ObservedPod): EngineContainer[][] {
+  const sidecars = (pod?.spec.initContainers ?? []).filter(isSidecar).map(({ name }) => name)
+  const others = [...containers].flatMap(([name, all]) => (sidecars.includes(name) ? [] : all))
+  return [others, ...sidecars.toReversed().map((name) => containers.get(name) ?? []), sandboxes]
+    .map((group) => group.filter(isRunning))
+    .filter((group) => group.length > 0)
+}
+
+function ending({ pod, observed, isPressureVictim, deletedAtMs, nowMs }: PodView, isDeleted: boolean): Step[] {
+  const wanted = pod.metadata.deletionGracePeriodSeconds ?? pod.spec.terminationGracePeriodSeconds ?? 30
+  const least = Math.min(wanted, LEAST_GRACE_SECONDS)
+  const grace = isPressureVictim
+    ? least
+    : Math.max(least, wanted - Math.floor((nowMs - (deletedAtMs ?? nowMs)) / 1_000))
+  const [group] = stopOrder(pod, observed)
+  if (group) return group.map((one) => stop(one, observed.sandboxes.includes(one) ? 0 : grace))
+  return isDeleted ? removeAll(observed) : leftovers(observed)
+}
+
+/** For a pod that the API no longer has. */
+export function planOrphan(observed: ObservedPod, graceSeconds: number): Step[] {
+  const up = stopOrder(undefined, observed).flat()
+  return up.length > 0 ? up.map((one) => stop(one, graceSeconds)) : removeAll(observed)
+}
+
+function removeAll({ sandboxes, containers }: ObservedPod): Step[] {
+  const rest = [...sandboxes, ...[...containers.values()].flat()].filter(({ isRemoved }) => !isRemoved)
   return rest.length > 0 ? rest.map(remove) : [{ do: 'forget' }]
 }
 
-/** What Docker holds of a pod that the API has no more. */
-export function planOrphan(observed: ObservedPod, graceSeconds: number): Step[] {
-  const all = [...[...observed.containers.values()].flat(), ...observed.sandboxes]
-  const up = all.filter(isRunning)
-  if (up.length > 0) return up.map((one) => stop(one, graceSeconds))
-  return all.length > 0 ? all.map(remove) : [{ do: 'forget' }]
-}
-
 function leftovers({ containers, sandboxes }: ObservedPod): Step[] {
-  const old = [...containers.values()].flatMap((all) => all.filter((one, at) => at > KEPT_ENDED && hasEnded(one)))
-  return [...old, ...sandboxes.slice(1).filter(hasEnded)].map(remove)
+  const old = [...containers.values()].flatMap((all) => all.slice(KEPT_ENDED + 1))
+  return [...old, ...sandboxes.slice(1)].filter((one) => hasEnded(one) && !one.isRemoved).map(remove)
 }
 
 function stop(container: EngineContainer, graceSeconds: number, why?: string): Step {

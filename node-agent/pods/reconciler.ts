@@ -23,7 +23,7 @@ import { relayApi } from './api-relay.ts'
 import { LONE_NETWORK, POD_NETWORK } from './container-options.ts'
 import { createPodContents, type PodContents } from './contents.ts'
 import { type Engine, type EngineState, EngineUnavailableError, openEngine, unusedEngine } from './engine.ts'
-import { watchDisk } from './evictions.ts'
+import { admission, type Eviction, runEvictions } from './evictions.ts'
 import { createHooks } from './hooks.ts'
 import { createImageCleaner, type ImageCleaner } from './image-cleaner.ts'
 import type { KnownPods } from './known-pods.ts'
@@ -33,11 +33,14 @@ import { nothingOf, type ObservedPod, observedPods } from './observed-pod.ts'
 import { type PodView, planOrphan, planPod } from './plan.ts'
 import type { PressureMonitor } from './pressure/monitor.ts'
 import { createProbes, type Probes } from './probes/index.ts'
+import type { Records } from './records.ts'
 import { refusal, withoutRoom } from './room.ts'
+import { orderShutdown, stopPodsAtShutdown } from './shutdown.ts'
 import { newPauses, statusOf } from './status.ts'
 import type { PodStatusWriter } from './status-writer.ts'
-import { begin, createMemory, isStarting, type PodMemory, type StepTools } from './steps.ts'
+import { begin, createMemory, isStarting, type PodMemory, type StepTools, subjectOf } from './steps.ts'
 import { noteChanges } from './trouble.ts'
+import type { ClaimedVolumes } from './volumes/claimed.ts'
 
 export interface ReconcilerOptions {
   readonly client: ApiClient
@@ -53,6 +56,8 @@ export interface ReconcilerOptions {
   readonly pressure?: PressureMonitor
   readonly events: Pick<EventRecorder, 'record'>
   readonly pods: KnownPods
+  readonly claimed: ClaimedVolumes
+  readonly records: Records
   readonly writer: PodStatusWriter
   readonly waker: Waker
   readonly log: Logger
@@ -68,8 +73,10 @@ export interface ReconcilerOptions {
 interface Tools extends StepTools {
   readonly probes: Probes
   readonly keepContents: PodContents['keep']
-  readonly excess: PodContents['excess']
-  readonly onExcess: (pod: Readonly<Pod>, why: string) => void
+  readonly releaseVolumes: PodContents['forget']
+  readonly evict: (eviction: Eviction) => void
+  /** As of the last round, by uid. */
+  observed: ReadonlyMap<string, ObservedPod>
 }
 
 /** Nothing has changed as far as is known; it is looked all the same. */
@@ -85,7 +92,7 @@ const SANDBOXES_AT_ONCE = 2 * availableParallelism()
 const ORPHAN_GRACE_SECONDS = 1
 
 export async function reconcile(options: ReconcilerOptions, signal: AbortSignal): Promise<void> {
-  const { pods, waker, log, socketPath, onEngine, onPods } = options
+  const { pods, waker, socketPath, onEngine, onPods } = options
   while (!signal.aborted) {
     if (!pods.areAny()) {
       onEngine?.(unusedEngine(socketPath))
@@ -97,13 +104,17 @@ export async function reconcile(options: ReconcilerOptions, signal: AbortSignal)
       await withEngine(await openEngine(socketPath), options, signal)
     } catch (error) {
       if (signal.aborted) return
-      if (error instanceof EngineUnavailableError || error instanceof DeadlineError) {
-        log.warn({ err: error }, 'pods are left as they are')
-        onEngine?.({ isUsed: true, trouble: error.message })
-      } else log.error({ err: error }, 'round failed')
+      reportFailure(error, options)
       await sleep(systemClock, ENGINE_RETRY_MS, signal)
     }
   }
+}
+
+function reportFailure(error: unknown, { log, onEngine }: ReconcilerOptions): void {
+  if (error instanceof EngineUnavailableError || error instanceof DeadlineError) {
+    log.warn({ err: error }, 'pods are left as they are')
+    onEngine?.({ isUsed: true, trouble: error.message })
+  } else log.error({ err: error }, 'round failed')
 }
 
 /** Until the last pod has gone, or Docker. */
@@ -116,19 +127,24 @@ async function withEngine(engine: Engine, options: ReconcilerOptions, signal: Ab
   const memories = new Map<string, PodMemory>()
   const images = createImageCleaner(engine, options.dataDir, options.log)
   const tools = toolsOf(engine, images, options, memories, leaving.signal)
-  const unsubscribe = options.network.subscribe(waker.wake)
+  const unsubscribes = [options.network.subscribe(waker.wake), options.pressure?.subscribe(waker.wake)]
   const following = Promise.all([
     follow(engine, waker.wake, leaving.signal),
     images.run(leaving.signal),
-    watchDisk({ ...tools, pods: pods.list }, leaving.signal),
+    runEvictions({ ...options, ...tools, images, pods: pods.list, observed: () => tools.observed }),
+    orderShutdown(options.log, leaving.signal),
   ])
   const relaying = options.servers && relayApi({ servers: options.servers, log: options.log }, leaving.signal)
   try {
     while (pods.areAny() && !signal.aborted) {
       const begunMs = performance.now()
-      const againAtMs = await round(options, memories, tools)
+      const againAtMs = await round(options, memories, tools).catch((error: unknown) => {
+        if (error instanceof EngineUnavailableError || signal.aborted) throw error
+        // A slow Docker is still working on the steps in flight: forgetting them would run them twice.
+        reportFailure(error, options)
+        return Date.now() + ENGINE_RETRY_MS
+      })
       const tookMs = performance.now() - begunMs
-      options.onEngine?.({ isUsed: true, trouble: undefined })
       await sleep(systemClock, Math.min(tookMs, LONGEST_REST_MS), signal)
       await waker.wait(Math.max(0, Math.min(LOOK_ANYWAY_MS, againAtMs - Date.now())), signal)
     }
@@ -136,8 +152,8 @@ async function withEngine(engine: Engine, options: ReconcilerOptions, signal: Ab
     signal.removeEventListener('abort', leave)
     leave()
     tools.probes.keepTo(new Set())
-    unsubscribe()
-    await Promise.all([following, relaying])
+    for (const unsubscribe of unsubscribes) unsubscribe?.()
+    await Promise.all([following, relaying, signal.aborted && stopPodsAtShutdown(pods.list(), tools)])
   }
 }
 
@@ -163,7 +179,9 @@ async function round(options: ReconcilerOptions, memories: Map<string, PodMemory
   await pods.keep(listed)
   tools.keepContents(listed)
   tools.observation.number += 1
-  const observed = observedPods(await tools.engine.containers())
+  const observed = observedPods(await tools.records.observe(tools.engine, listed))
+  tools.observed = observed
+  options.onEngine?.({ isUsed: true, trouble: undefined })
   options.onPods?.([...observed.values()])
   let againAtMs = Number.POSITIVE_INFINITY
   const refused = new Set(withoutRoom(listed))
@@ -201,13 +219,24 @@ function look(
   { pods, writer, waker, address, network }: ReconcilerOptions,
   tools: Tools,
 ): number {
-  const { troubles, pausesMs, lastWords, excess } = memory
+  const { troubles, pausesMs, lastWords, excess, isPressureVictim } = memory
   const nowMs = Date.now()
   if (pod.metadata.deletionTimestamp) memory.deletedAtMs ??= nowMs
   noteChanges(troubles)
   const health = tools.probes.follow(pod, observed, (name) => isStarting(pod, memory, name))
   const { deletedAtMs } = memory
-  const view: PodView = { pod, observed, troubles, pausesMs, health, lastWords, excess, deletedAtMs, nowMs }
+  const view: PodView = {
+    pod,
+    observed,
+    troubles,
+    pausesMs,
+    health,
+    lastWords,
+    excess,
+    isPressureVictim,
+    deletedAtMs,
+    nowMs,
+  }
   const { steps, againAtMs } = planPod(view)
   // What is being taken away has said its last word.
   if (!steps.some((step) => step.do === 'forget' || (step.do === 'remove' && pod.metadata.deletionTimestamp)))
@@ -232,10 +261,6 @@ function tell(
   for (const message of newPauses(pod.status, status)) onEvent(pod, 'Warning', 'BackOff', message)
 }
 
-function subjectOf(pod: Readonly<Pod> | undefined, { uid, sandboxes, containers }: ObservedPod) {
-  return { uid, pod, sandbox: sandboxes[0], last: (name: string) => containers.get(name)?.[0] }
-}
-
 function toolsOf(
   engine: Engine,
   images: ImageCleaner,
@@ -249,6 +274,9 @@ function toolsOf(
   const contents = createPodContents({ ...options, engine, onChange: waker.wake, signal })
   return {
     engine,
+    records: options.records,
+    admit: admission(options.pressure),
+    observed: new Map(),
     observation: { number: 0 },
     mustBeKept: pods.mustBeKept,
     network: networkKeeper(engine, options.network),
@@ -258,11 +286,12 @@ function toolsOf(
     login: contents.loginFor,
     onPulled: images.pulled,
     keepContents: contents.keep,
-    excess: contents.excess,
-    onExcess: (pod, why) => {
-      const memory = memoryOf(uidOf(pod), memories)
-      if (memory.excess === undefined) onEvent(pod, 'Warning', 'Evicted', why)
-      memory.excess = why
+    releaseVolumes: contents.forget,
+    evict: ({ pod, message, isPressureVictim }) => {
+      const memory = memories.get(uidOf(pod))
+      if (memory === undefined || memory.excess !== undefined) return
+      onEvent(pod, 'Warning', 'Evicted', message)
+      Object.assign(memory, { excess: message, isPressureVictim })
       waker.wake()
     },
     probes: createProbes({ engine, address, onEvent, onChange: waker.wake, signal }),
@@ -276,6 +305,7 @@ function toolsOf(
       // Others keep its object for a while: those who count its end, say.
       if (pod?.metadata.finalizers?.length) await sleep(systemClock, HELD_MS, signal)
       await pods.forget(uid)
+      await options.records.forget(uid)
       memories.delete(uid)
     },
     onEvent,

@@ -5,6 +5,7 @@ import { ConfigMap, PersistentVolumeClaim, type Pod, Secret } from '../../crds/c
 import { podSources } from '../../crds/core/pod/sources.ts'
 import type { ApiReader } from '../../lib/client.ts'
 import { withDeadline } from '../../lib/deadline.ts'
+import { scaledTimeout } from '../../lib/timeouts.ts'
 import { type Following, followObjects, type Known } from '../following.ts'
 import type { NamedObjects } from './environment.ts'
 import { ContainerError } from './trouble.ts'
@@ -67,7 +68,7 @@ export function followPodObjects(options: SourcesOptions): PodObjects {
       const allTold = async (signal: AbortSignal) => {
         while (untold(pod)) await once(news, 'change', { signal })
       }
-      await withDeadline(options.signal, WAIT_MS, allTold).catch(() => {
+      await withDeadline(options.signal, scaledTimeout(WAIT_MS), allTold).catch(() => {
         throw new ContainerError('CreateContainerConfigError', whyUntold(untold(pod)))
       })
       const { configMaps, secrets, claims } = followingsIn(pod.metadata.namespace ?? '')

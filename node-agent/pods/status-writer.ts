@@ -4,6 +4,7 @@ import { Pod } from '../../crds/core/index.ts'
 import type { PodStatus } from '../../crds/core/pod/status.ts'
 import { isApiError } from '../../lib/api-error.ts'
 import type { ApiClient } from '../../lib/client.ts'
+import { sleep, systemClock } from '../../lib/clock.ts'
 import { isSameStored } from '../../lib/json.ts'
 import { type BoundObjects, isFromFile, uidOf } from '../bound-objects.ts'
 
@@ -36,9 +37,11 @@ export function createPodStatusWriter({ client, pods, wake, log, signal }: Statu
       pods.learn(await client.patch(Pod, name, { namespace, type: 'json', subresource: 'status', body, signal }))
     } catch (error) {
       if (signal.aborted) return
-      // Somebody else wrote meanwhile: the informer brings it, and the next round says what is left to say.
-      if (!isApiError(error, 404, 409, 422)) log.warn({ err: error, pod: name, namespace }, 'status not written')
-      setTimeout(wake, RETRY_MS).unref()
+      // After a conflict the informer delivers the newer object, and the next round reports what is left.
+      if (isApiError(error, 404, 409, 422)) return void setTimeout(wake, RETRY_MS).unref()
+      // The heartbeat reports rejected credentials.
+      log[isApiError(error, 401) ? 'debug' : 'warn']({ err: error, pod: name, namespace }, 'status not written')
+      await sleep(systemClock, RETRY_MS, signal)
     }
   }
   return {

@@ -1,8 +1,8 @@
 /** What a pod's status says, in Kubernetes' words, from what Docker shows of it. Pure. */
 import type { PodStatus } from '../../crds/core/pod/status.ts'
-import { type EngineContainer, LABEL } from './engine.ts'
-import { hasEnded, isRunning } from './observed-pod.ts'
-import { cutShort, endedWell, hasFinished, isOver, type PodContainer, type PodView, startAt } from './plan.ts'
+import type { EngineContainer } from './engine.ts'
+import { attemptOf, hasEnded, hasStarted, hasSucceeded, isExitUnknown, isRunning } from './observed-pod.ts'
+import { cutShort, hasFinished, isOver, isSidecar, type PodContainer, type PodView, startAt } from './plan.ts'
 import { shownAt } from './trouble.ts'
 
 type ContainerStatus = NonNullable<PodStatus['containerStatuses']>[number]
@@ -10,8 +10,17 @@ type ContainerState = NonNullable<ContainerStatus['state']>
 type Phase = NonNullable<PodStatus['phase']>
 /** Of a container that could not be started. */
 const START_ERROR = 128
+/** What the kubelet reports for a container that vanished. */
+const UNKNOWN_EXIT = {
+  exitCode: 137,
+  reason: 'ContainerStatusUnknown',
+  message: 'The container was removed from Docker before its exit was observed',
+}
 
 type Condition = NonNullable<PodStatus['conditions']>[number]
+
+/** A Job's podFailurePolicy recognizes by this that the pod did not fail by itself. */
+const DISRUPTED: Condition = { type: 'DisruptionTarget', status: 'True', reason: 'TerminationByKubelet' }
 
 export interface Host {
   readonly address: string
@@ -33,8 +42,11 @@ export function newPauses(before: PodStatus | undefined, now: PodStatus): string
 export function statusOf(view: PodView, { address }: Host): PodStatus {
   const { pod, observed, nowMs } = view
   const { phase: before } = pod.status ?? {}
-  // Nothing is left here of what has ended, or never began: its record stays.
-  if (pod.status && (before === 'Succeeded' || before === 'Failed') && observed.containers.size === 0) return pod.status
+  const reported = withoutNodeLost(pod.status)
+  const isGone = [...observed.containers.values()].flat().every(({ isRemoved }) => isRemoved)
+  const isSettled = observed.containers.size === 0 || !reported.containerStatuses?.some(({ state }) => state?.running)
+  // The final status stays when nothing is left to observe.
+  if ((before === 'Succeeded' || before === 'Failed') && isGone && isSettled) return reported
   const init = (pod.spec.initContainers ?? []).map((container) => containerStatus(view, container, true))
   const main = pod.spec.containers.map((container) => containerStatus(view, container, false))
   // Nothing waits for them to be ready, and Kubernetes never calls them so.
@@ -47,7 +59,7 @@ export function statusOf(view: PodView, { address }: Host): PodStatus {
   const podIP = pod.spec.hostNetwork ? address : (sandbox?.address ?? pod.status?.podIP)
   const now = new Date(nowMs)
   const status: PodStatus = {
-    ...pod.status,
+    ...reported,
     phase,
     conditions: conditionsOf(view, phase, main, now),
     hostIP: address,
@@ -62,6 +74,12 @@ export function statusOf(view: PodView, { address }: Host): PodStatus {
   return { ...status, ...cutShort(view) }
 }
 
+/** The control plane sets this reason while the machine is unreachable; any report from the machine disproves it. */
+function withoutNodeLost(status: PodStatus = {}): PodStatus {
+  const { reason, message: _message, ...rest } = status
+  return reason === 'NodeLost' ? rest : status
+}
+
 /** Ended pods stay ended; a pod that is taken down ends as its containers did. */
 function phaseOf(view: PodView, main: readonly ContainerStatus[]): Phase {
   const { pod, observed } = view
@@ -71,10 +89,8 @@ function phaseOf(view: PodView, main: readonly ContainerStatus[]): Phase {
   if (cutShort(view)) return isDown ? 'Failed' : 'Running'
   const newest = pod.spec.containers.map(({ name }) => observed.containers.get(name)?.[0])
   // What stays beside the others is ended after them, and belongs to the pod until then.
-  if (hasFinished(view) && isDown)
-    return newest.every((one) => hasEnded(one) && endedWell(one)) ? 'Succeeded' : 'Failed'
-  if (pod.metadata.deletionTimestamp && isDown && newest.some((one) => one !== undefined))
-    return newest.every((one) => one === undefined || endedWell(one)) ? 'Succeeded' : 'Failed'
+  const isTakenDown = pod.metadata.deletionTimestamp !== undefined && newest.some((one) => one !== undefined)
+  if (isDown && (hasFinished(view) || isTakenDown)) return newest.every(hasSucceeded) ? 'Succeeded' : 'Failed'
   const hasBegun = pod.spec.containers.every(({ name }) =>
     observed.containers.get(name)?.some(({ startedAt }) => startedAt),
   )
@@ -90,14 +106,14 @@ function containerStatus(view: PodView, container: PodContainer, isInit: boolean
   const health = isUp ? view.health(newest) : undefined
   // A container that waits for its next start shows its last end as the one before.
   const last = state.waiting && newest && hasEnded(newest) ? newest : previous
-  const isDone = isInit && container.restartPolicy !== 'Always' && endedWell(newest) && hasEnded(newest)
+  const isDone = isInit && container.restartPolicy !== 'Always' && hasSucceeded(newest)
   return {
     name,
     state,
     lastState: last && hasEnded(last) ? { terminated: terminated(view, last) } : {},
     ready: isDone || (health?.isReady ?? false),
     started: health?.isStarted ?? false,
-    restartCount: newest === undefined ? 0 : Number(newest.labels[LABEL.attempt] ?? 0),
+    restartCount: newest === undefined ? 0 : Math.max(0, attemptOf(newest) - (hasStarted(newest) ? 0 : 1)),
     image: newest?.image ?? container.image ?? '',
     imageID: isShown ? newest.imageId : '',
     ...(isShown && { containerID: `docker://${newest.id}` }),
@@ -123,19 +139,18 @@ function startsAgain({ pod }: PodView, container: PodContainer, ended: EngineCon
   const isInit = pod.spec.initContainers?.some(({ name }) => name === container.name)
   const policy =
     container.restartPolicy ?? (isInit && pod.spec.restartPolicy !== 'Never' ? 'OnFailure' : pod.spec.restartPolicy)
-  return policy === 'Always' || (policy === 'OnFailure' && !endedWell(ended))
+  return policy === 'Always' || (policy === 'OnFailure' && !hasSucceeded(ended))
 }
 
-/** Kubernetes tells apart who waits for init containers and who for the machine. */
-function waitsFor({ pod, observed }: PodView, { name }: PodContainer): string {
-  const init = pod.spec.initContainers ?? []
-  const before = init.findIndex((one) => one.name === name)
-  const earlier = before === -1 ? init : init.slice(0, before)
-  const isHeldUp = earlier.some((one) => {
-    const [newest] = observed.containers.get(one.name) ?? []
-    return one.restartPolicy === 'Always' ? !isRunning(newest) : !(hasEnded(newest) && endedWell(newest))
-  })
-  return isHeldUp ? 'PodInitializing' : 'ContainerCreating'
+function waitsFor(view: PodView, container: PodContainer): string {
+  const isInit = view.pod.spec.initContainers?.includes(container)
+  return isInit || !isInitialized(view) ? 'PodInitializing' : 'ContainerCreating'
+}
+
+function isInitialized({ pod: { spec }, observed }: PodView): boolean {
+  const runsOf = ({ name }: PodContainer) => observed.containers.get(name) ?? []
+  const isDone = (one: PodContainer) => (isSidecar(one) ? isRunning : hasSucceeded)(runsOf(one)[0])
+  return (spec.initContainers ?? []).every(isDone) || spec.containers.flatMap(runsOf).some(hasStarted)
 }
 
 function terminated({ lastWords }: PodView, ended: EngineContainer): NonNullable<ContainerState['terminated']> {
@@ -146,6 +161,7 @@ function terminated({ lastWords }: PodView, ended: EngineContainer): NonNullable
     exitCode: error ? START_ERROR : exitCode,
     reason,
     ...(message && { message }),
+    ...(isExitUnknown(ended) && UNKNOWN_EXIT),
     startedAt: seconds(ended.startedAt) ?? null,
     finishedAt: seconds(ended.finishedAt) ?? null,
     containerID: `docker://${id}`,
@@ -153,14 +169,14 @@ function terminated({ lastWords }: PodView, ended: EngineContainer): NonNullable
 }
 
 function conditionsOf(
-  { pod }: PodView,
+  view: PodView,
   phase: Phase,
   main: readonly ContainerStatus[],
   now: Date,
 ): PodStatus['conditions'] {
+  const { pod } = view
   const isOver = phase === 'Succeeded' || phase === 'Failed'
   const unready = main.filter(({ ready }) => !ready).map(({ name }) => name)
-  const isInitialized = main.some(({ state }) => state?.waiting?.reason !== 'PodInitializing')
   const why = isOver
     ? { reason: phase === 'Succeeded' ? 'PodCompleted' : 'PodFailed', message: '' }
     : { reason: 'ContainersNotReady', message: `containers with unready status: [${unready.join(' ')}]` }
@@ -174,12 +190,13 @@ function conditionsOf(
     holds ? { type, status: 'True' } : { type, status: 'False', ...otherwise }
   const all = [
     say('PodScheduled', true, why),
-    say('Initialized', isInitialized, {
+    say('Initialized', isInitialized(view), {
       reason: 'ContainersNotInitialized',
       message: 'containers with incomplete status',
     }),
     say('ContainersReady', areReady, why),
     say('Ready', isReady, areReady ? { reason: 'ReadinessGatesNotReady', message: '' } : why),
+    ...(view.isPressureVictim ? [{ ...DISRUPTED, message: view.excess ?? '' }] : []),
   ]
   const before = pod.status?.conditions ?? []
   const others = before.filter(({ type }) => !all.some((one) => one.type === type))

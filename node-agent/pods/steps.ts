@@ -1,6 +1,8 @@
 /** Carries out what plan.ts found: each step once at a time, none holding up another pod. */
 import type { Logger } from 'pino'
 import type { Pod } from '../../crds/core/index.ts'
+import { sleep, systemClock } from '../../lib/clock.ts'
+import { scaledTimeout } from '../../lib/timeouts.ts'
 import { uidOf } from '../bound-objects.ts'
 import { type Contents, containerOptions, sandboxOptions } from './container-options.ts'
 import {
@@ -10,11 +12,13 @@ import {
   type RegistryLogin,
   type Sandbox,
 } from './engine.ts'
+import { requestedRun } from './history.ts'
 import type { Hooks } from './hooks.ts'
 import { imageFor } from './images.ts'
 import type { LastWords } from './last-words.ts'
-import { hasEnded, isRunning } from './observed-pod.ts'
+import { hasEnded, hasStarted, isRunning, type ObservedPod } from './observed-pod.ts'
 import { containersOf, LEAST_GRACE_SECONDS, type PodContainer, STEADY_MS, type Start, type Step } from './plan.ts'
+import type { Records } from './records.ts'
 import { ContainerError, longer, type Trouble, troubleOf } from './trouble.ts'
 
 /** What the agent remembers of a pod. Lost with the agent: then all is tried anew, at once. */
@@ -27,8 +31,9 @@ export interface PodMemory {
   readonly making: Map<string, Making>
   /** What ended containers said of their end, by their ids. */
   lastWords: ReadonlyMap<string, string>
-  /** What the pod takes too much of. */
+  /** Why the pod is being evicted. */
   excess?: string
+  isPressureVictim?: boolean
   /** When the machine heard that the pod is to go: its grace counts from then. */
   deletedAtMs?: number
   /** The first observation that shows what has been done last; earlier ones would have it done again. */
@@ -55,6 +60,9 @@ export interface Observation {
 export interface StepTools {
   readonly observation: Observation
   readonly engine: Engine
+  readonly records: Records
+  /** Throws a ContainerError while the machine accepts no new pod like this one. */
+  readonly admit: (pod: Readonly<Pod>) => void
   /** Throws where the machine would not know of the pod after a boot. */
   readonly mustBeKept: (uid: string) => void
   /** Makes sure that the machine's network for pods is there, and says which it is. */
@@ -84,6 +92,10 @@ export interface Subject {
   readonly pod: Readonly<Pod> | undefined
   readonly sandbox: EngineContainer | undefined
   readonly last: (name: string) => EngineContainer | undefined
+}
+
+export function subjectOf(pod: Readonly<Pod> | undefined, { uid, sandboxes, containers }: ObservedPod): Subject {
+  return { uid, pod, sandbox: sandboxes[0], last: (name) => containers.get(name)?.[0] }
 }
 
 export function createMemory(): PodMemory {
@@ -159,7 +171,7 @@ async function carryOut(
   log.debug({ uid, step: step.do, name: nameOf(step) }, 'step')
   if (step.do === 'remove') return engine.remove(step.id)
   if (step.do === 'forget') return forget(uid)
-  if (step.do === 'stop') return stop(step, subject, tools, isToldToEnd)
+  if (step.do === 'stop') return stopContainer(step, subject, tools, isToldToEnd)
   if (pod === undefined) return
   if (step.do === 'make sandbox') return makeSandbox(pod, step, subject, memory, tools)
   await start(pod, step, subject, memory, tools)
@@ -173,6 +185,7 @@ async function makeSandbox(
   tools: StepTools,
 ): Promise<void> {
   tools.mustBeKept(uidOf(pod))
+  if (!containersOf(pod.spec).some(({ name }) => hasStarted(subject.last(name)))) tools.admit(pod)
   const { engine, sandboxInTurn } = tools
   await sandboxInTurn(async () => {
     const network = pod.spec.hostNetwork ? '' : await tools.network()
@@ -199,7 +212,7 @@ async function start(
   memory: PodMemory,
   tools: StepTools,
 ): Promise<void> {
-  const { engine, onEvent } = tools
+  const { onEvent } = tools
   const { sandbox } = subject
   if (sandbox === undefined) return
   const { container, attempt } = step
@@ -209,7 +222,8 @@ async function start(
   const isBegun = begun?.sandboxId === sandbox.id && begun.attempt === attempt
   const id = await (isBegun ? begun.id : makeContainer(pod, step, sandbox, subject, tools))
   if (sandbox.address) await tools.guard(pod, sandbox.address)
-  await engine.start(id).catch((cause: unknown) => {
+  const run = requestedRun(pod, { id, name, image: container.image ?? '', attempt, sandboxId: sandbox.id })
+  await startOnce(run, !isAlwaysRestarted(pod, container), tools).catch((cause: unknown) => {
     if (cause instanceof EngineUnavailableError) throw cause
     throw new ContainerError('RunContainerError', cause instanceof Error ? cause.message : String(cause))
   })
@@ -217,6 +231,28 @@ async function start(
   onEvent(pod, 'Normal', 'Started', `Started container ${name}`)
   await tools.hooks.started(pod, { id, container, address: addressOf(pod, sandbox, tools) })
   memory.troubles.delete(name)
+}
+
+/** How long a start request whose outcome is unknown gets to take effect. */
+const SETTLE_MS = 3_000
+
+/** Docker runs an exited container again when asked to start it, so a repeated request first checks on the earlier one. */
+async function startOnce(run: EngineContainer, mustPersist: boolean, tools: StepTools): Promise<void> {
+  const { engine, records, signal } = tools
+  signal.throwIfAborted()
+  await records.start(run, mustPersist, async (isRepeat) => {
+    if (isRepeat) {
+      await sleep(systemClock, scaledTimeout(SETTLE_MS), signal)
+      signal.throwIfAborted()
+      if (hasStarted(await engine.inspect(run.id))) return
+    }
+    await engine.start(run.id)
+  })
+}
+
+/** Such a container may run twice, so it does not wait for the agent's disk. */
+function isAlwaysRestarted({ spec }: Readonly<Pod>, { name }: PodContainer): boolean {
+  return spec.restartPolicy === 'Always' && spec.containers.some((one) => one.name === name)
 }
 
 /** Everything but its start. Resolves with its id. */
@@ -274,7 +310,7 @@ function addressOf({ spec }: Readonly<Pod>, sandbox: EngineContainer | undefined
   return spec.hostNetwork ? address() : (sandbox?.address ?? '')
 }
 
-async function stop(
+export async function stopContainer(
   { id, name, graceSeconds, why }: Extract<Step, { do: 'stop' }>,
   { pod, sandbox }: Subject,
   tools: StepTools,

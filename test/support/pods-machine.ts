@@ -8,6 +8,7 @@ import { createRecorder } from '../../lib/events.ts'
 import { group } from '../../lib/runnable.ts'
 import type { EngineState } from '../../node-agent/pods/engine.ts'
 import { podsRunnable } from '../../node-agent/pods/index.ts'
+import type { PressureMonitor } from '../../node-agent/pods/pressure/monitor.ts'
 import { BUSYBOX, type Dockerd, type DockerdOptions, startDockerd } from './dockerd.ts'
 import { SURROUNDINGS } from './pod-surroundings.ts'
 import { tempDir } from './temp-dir.ts'
@@ -49,6 +50,9 @@ export function isReady({ status }: Pod): boolean {
 interface PodsMachineOptions extends DockerdOptions {
   /** Where the agent keeps what it knows. */
   readonly agentDir?: string
+  /** The socket that the agent uses instead of Docker's own. */
+  readonly socketFor?: (dockerSocket: string) => Promise<string>
+  readonly pressure?: PressureMonitor
 }
 
 export async function startPodsMachine(options: PodsMachineOptions = {}): Promise<PodsMachine> {
@@ -63,6 +67,7 @@ export async function startPodsMachine(options: PodsMachineOptions = {}): Promis
   const admin = connect({ kubeconfigPath: server.kubeconfigPath })
   const dockerd = await begun
   const { agentDir: dataDir = tempDir() } = options
+  const socketPath = (await options.socketFor?.(dockerd.socket)) ?? dockerd.socket
   const engineStates: EngineState[] = []
   let stopping = new AbortController()
   let agent: Promise<void> | undefined
@@ -70,7 +75,8 @@ export async function startPodsMachine(options: PodsMachineOptions = {}): Promis
     stopping = new AbortController()
     const events = createRecorder({ client: admin, component: 'flotilla-agent', host: 'm1', log })
     const pods = podsRunnable({
-      ...{ client: admin, machineName: 'm1', dataDir, socketPath: dockerd.socket, events, log },
+      ...{ client: admin, machineName: 'm1', dataDir, socketPath, events, log },
+      ...(options.pressure && { pressure: options.pressure }),
       onEngine: (state) => engineStates.push(state),
       address: () => '127.0.0.1',
       ...SURROUNDINGS,

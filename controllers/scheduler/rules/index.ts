@@ -46,7 +46,15 @@ export const FILTERS: readonly Rule[] = [
 ]
 
 /** Those that make one machine better than another, whatever its load. Those about the machine alone (`fixed`) come first. */
-export const PREFERENCES: readonly Rule[] = [preferNoSchedule, preferred, nodeAffinity, podAffinity, spread, podSpread]
+export const PREFERENCES: readonly Rule[] = [
+  preferNoSchedule,
+  preferred,
+  nodeAffinity,
+  claims,
+  podAffinity,
+  spread,
+  podSpread,
+]
 
 /** The first decides; the next only among equals, then the name. Load comes last: `cache/eligible.ts` keeps machines in its order. */
 export const SCORES: readonly Rule[] = [...PREFERENCES, resources, fewestUnits]

@@ -38,6 +38,12 @@ export interface ClaimWish {
   readonly trouble?: string
   /** Absent: it is made where the first Pod comes. */
   readonly volume?: Pick<MachineWishes, 'anyOf'>
+  /** The claim is ReadWriteOncePod. */
+  readonly isExclusive?: true
+  /** For a claim that binds once its first Pod is placed: the available volumes that match it, smallest first. */
+  readonly candidates?: readonly ({ readonly name: string } & Pick<MachineWishes, 'anyOf'>)[]
+  /** No volume can be provisioned for it, so it needs one of the candidates. */
+  readonly needsCandidate?: true
 }
 
 export interface HostPort {

@@ -1,0 +1,115 @@
+/** Lists Docker's containers, inspecting only those that changed. */
+import type Dockerode from 'dockerode'
+import type { EngineContainer } from './engine.ts'
+
+/** Containers inspected concurrently. */
+const AT_ONCE = 16
+
+export interface Seen {
+  readonly known: Map<string, EngineContainer>
+  /** Created here and not started yet. Docker blocks an inspection of a container while it starts it. */
+  readonly unstarted: Set<string>
+  /** Named in an event since the last listing. Docker reports an exit before its list shows it. */
+  readonly told: Set<string>
+}
+
+/** The list has no exit codes or times, so a container is inspected when its state changes or an event names it. */
+export async function listContainers(
+  docker: Dockerode,
+  { known, unstarted, told }: Seen,
+  label: string,
+): Promise<EngineContainer[]> {
+  // Dropped before the request, so that a listing that fails does not lose the events.
+  for (const id of told) known.delete(id)
+  told.clear()
+  const listed = await docker.listContainers({ all: true, filters: JSON.stringify({ label: [label] }) })
+  const ids = new Set(listed.map(({ Id }) => Id))
+  for (const id of known.keys()) if (!ids.has(id)) known.delete(id)
+  const found: EngineContainer[] = []
+  for (let from = 0; from < listed.length; from += AT_ONCE) {
+    const some = listed.slice(from, from + AT_ONCE).map(async (one) => {
+      if (one.State === 'created' && unstarted.has(one.Id)) return asListed(one)
+      const before = known.get(one.Id)
+      const now =
+        before?.state === one.State && one.State !== 'created' ? before : await inspectContainer(docker, one.Id)
+      if (now) known.set(one.Id, now)
+      return now
+    })
+    found.push(...(await Promise.all(some)).filter((one) => one !== undefined))
+  }
+  return found
+}
+
+/** One that has not run yet. */
+function asListed({ Id, Labels, Image, ImageID }: Dockerode.ContainerInfo): EngineContainer {
+  return {
+    id: Id,
+    labels: Labels,
+    state: 'created',
+    image: Image,
+    imageId: ImageID,
+    startedAt: undefined,
+    finishedAt: undefined,
+    exitCode: 0,
+    isOutOfMemory: false,
+    error: '',
+    pid: 0,
+    address: undefined,
+    hasTerminal: false,
+  }
+}
+
+export async function inspectContainer(docker: Dockerode, id: string): Promise<EngineContainer | undefined> {
+  try {
+    return containerOf(await docker.getContainer(id).inspect())
+  } catch (error) {
+    if ((error as { statusCode?: number }).statusCode === 404) return undefined
+    throw error
+  }
+}
+
+function containerOf({ Id, Config, State, Image, NetworkSettings }: Dockerode.ContainerInspectInfo): EngineContainer {
+  const networks = Object.values(NetworkSettings.Networks ?? {})
+  return {
+    id: Id,
+    labels: Config.Labels ?? {},
+    state: State.Status as EngineContainer['state'],
+    image: Config.Image,
+    imageId: Image,
+    startedAt: timeOf(State.StartedAt),
+    finishedAt: timeOf(State.FinishedAt),
+    exitCode: State.ExitCode,
+    isOutOfMemory: State.OOMKilled,
+    error: State.Error,
+    pid: State.Pid,
+    address: networks.map(({ IPAddress }) => IPAddress).find(Boolean),
+    hasTerminal: Config.Tty === true,
+  }
+}
+
+/** Docker reports "never" as the year 1. */
+function timeOf(text: string): string | undefined {
+  return text.startsWith('0001-') ? undefined : text
+}
+
+/** API 1.52 dropped the top-level `id`. */
+interface DockerEvent {
+  readonly id?: string
+  readonly Actor?: { readonly ID?: string }
+}
+
+/** Events are only hints to list again. The caller that starts a container learns the outcome from its own request. */
+export async function* changesOf(
+  subscribe: () => Promise<NodeJS.ReadableStream>,
+  { unstarted, told }: Seen,
+): AsyncIterable<void> {
+  let rest = ''
+  for await (const chunk of await subscribe()) {
+    const lines = `${rest}${chunk}`.split('\n')
+    rest = lines.pop() ?? ''
+    const events = lines.filter((line) => line.trim() !== '').map((line) => JSON.parse(line) as DockerEvent)
+    const ids = events.map(({ Actor, id }) => Actor?.ID ?? id ?? '')
+    for (const id of ids) told.add(id)
+    if (ids.some((id) => !unstarted.has(id))) yield
+  }
+}

@@ -1,0 +1,72 @@
+/** Which pods are evicted, and in which order, by the kubelet's rules. Pure. */
+import type { Pod } from '../../../crds/core/index.ts'
+import { quantityNumber } from '../../../crds/quantity.ts'
+import { isFromFile, uidOf } from '../../bound-objects.ts'
+import { isSidecar, type PodContainer } from '../plan.ts'
+import { formatAmount, type Shortage, SIGNALS } from './thresholds.ts'
+import type { DiskUsage } from './usage.ts'
+
+export interface Candidate {
+  readonly pod: Readonly<Pod>
+  /** Of the resource that is short; disk space stands in for inodes. */
+  readonly usedBytes: number
+}
+
+const STORAGE = 'ephemeral-storage'
+/** That of `system-cluster-critical`. */
+const CRITICAL_PRIORITY = 2_000_000_000
+
+/** Never evicted, and admitted under any pressure. */
+export function isCritical(pod: Readonly<Pod>): boolean {
+  return isFromFile(uidOf(pod)) || (pod.spec.priority ?? 0) >= CRITICAL_PRIORITY
+}
+
+export function hasStorageLimit({ spec }: Readonly<Pod>): boolean {
+  return amountOf(spec, 'limits', STORAGE) > 0
+}
+
+export function totalBytes({ containers, emptyDirs }: DiskUsage): number {
+  return [...containers.values(), ...emptyDirs.values()].reduce((sum, bytes) => sum + bytes, 0)
+}
+
+/** The eviction message for the first storage limit that the pod exceeds. */
+export function exceededLimit({ spec }: Readonly<Pod>, usage: DiskUsage): string | undefined {
+  const exceeds = (bytes = 0, limit: unknown = 0) => quantityNumber(limit) > 0 && bytes > quantityNumber(limit)
+  for (const { name, emptyDir } of spec.volumes ?? [])
+    if (exceeds(usage.emptyDirs.get(name), emptyDir?.sizeLimit))
+      return `Usage of EmptyDir volume "${name}" exceeds the limit "${emptyDir?.sizeLimit}".`
+  for (const { name, resources } of [...(spec.initContainers ?? []), ...spec.containers])
+    if (exceeds(usage.containers.get(name), resources?.limits?.[STORAGE]))
+      return `Container ${name} exceeded its local ephemeral storage limit "${resources?.limits?.[STORAGE]}".`
+  const limit = amountOf(spec, 'limits', STORAGE)
+  if (!exceeds(totalBytes(usage), limit)) return undefined
+  return `Pod ephemeral local storage usage exceeds the total limit of containers ${formatAmount('nodefs.available', limit)}.`
+}
+
+/**
+ * The first is evicted first: pods that use more than they request, then the lowest priority, then the largest excess.
+ * QoS follows from this: a BestEffort pod always exceeds its request, and a Guaranteed pod cannot exceed it in memory.
+ */
+export function rankForEviction(candidates: readonly Candidate[], { signal }: Shortage): Candidate[] {
+  const { resource } = SIGNALS[signal]
+  const excess = ({ pod, usedBytes }: Candidate) => usedBytes - amountOf(pod.spec, 'requests', resource)
+  const exceeds = (one: Candidate) => Number(resource === 'inodes' || excess(one) > 0)
+  const priority = ({ pod }: Candidate) => pod.spec.priority ?? 0
+  return candidates.toSorted((a, b) => exceeds(b) - exceeds(a) || priority(a) - priority(b) || excess(b) - excess(a))
+}
+
+export function pressureMessage({ signal, threshold, available }: Shortage): string {
+  const amounts = `Threshold quantity: ${formatAmount(signal, threshold)}, available: ${formatAmount(signal, available)}.`
+  return `The node was low on resource: ${SIGNALS[signal].resource}. ${amounts}`
+}
+
+/** The sum over the containers that run together, or the largest init container if that is more. */
+function amountOf(
+  { containers, initContainers = [] }: Pod['spec'],
+  list: 'requests' | 'limits',
+  resource: string,
+): number {
+  const amount = ({ resources }: PodContainer) => quantityNumber(resources?.[list]?.[resource] ?? 0)
+  const together = [...containers, ...initContainers.filter(isSidecar)].reduce((sum, one) => sum + amount(one), 0)
+  return Math.max(together, ...initContainers.map(amount))
+}

@@ -1,0 +1,91 @@
+/** Measures what a pod uses of the machine's memory and disk. */
+import { access, readdir, stat } from 'node:fs/promises'
+import { basename, dirname, join } from 'node:path'
+import type { ContainerInspectInfo, ContainerInspectOptions } from 'dockerode'
+import type { Pod } from '../../../crds/core/index.ts'
+import { run } from '../../../lib/command.ts'
+import { withDeadline } from '../../../lib/deadline.ts'
+import { scaledTimeout } from '../../../lib/timeouts.ts'
+import { uidOf } from '../../bound-objects.ts'
+import { groupIn, openCgroups, readText } from '../../load/cgroups.ts'
+import type { Engine } from '../engine.ts'
+import { isRunning, type ObservedPod } from '../observed-pod.ts'
+import type { PodVolume } from '../plan.ts'
+
+/** Bytes by name. */
+export interface DiskUsage {
+  /** The writable layer and the logs of each container's latest run. */
+  readonly containers: ReadonlyMap<string, number>
+  readonly emptyDirs: ReadonlyMap<string, number>
+}
+
+interface Sources {
+  readonly engine: Pick<Engine, 'docker'>
+  readonly dataDir: string
+  readonly signal: AbortSignal
+}
+
+/** Both Docker and `du` walk the whole tree. */
+const WALK_MS = 60_000
+
+/** The working set of the running containers, in bytes. */
+export function memoryUsage({ containers }: ObservedPod): number {
+  const cgroups = openCgroups()
+  const running = [...containers.values()].flat().filter(isRunning)
+  const usages = running.map(({ pid }) => cgroups.usageOf(groupIn(readText(`/proc/${pid}/cgroup`))))
+  return usages.reduce((sum, { memory }) => sum + (memory?.workingSetBytes ?? 0), 0)
+}
+
+/** The size of each container's latest run. */
+export async function containerUsage({ containers }: ObservedPod, sources: Sources): Promise<DiskUsage['containers']> {
+  const sizes = new Map<string, number>()
+  for (const [name, [newest]] of containers)
+    if (newest && !newest.isRemoved) sizes.set(name, await containerBytes(newest.id, sources))
+  return sizes
+}
+
+/** The size of each of `volumes` that is an emptyDir on disk. */
+export async function emptyDirUsage(
+  pod: Readonly<Pod>,
+  volumes: readonly PodVolume[],
+  { dataDir, signal }: Sources,
+): Promise<DiskUsage['emptyDirs']> {
+  const sizes = new Map<string, number>()
+  for (const { name, emptyDir } of volumes)
+    if (emptyDir && !emptyDir.medium)
+      sizes.set(name, await directoryBytes(join(dataDir, 'agent', 'pods', uidOf(pod), 'volumes', name), signal))
+  return sizes
+}
+
+async function containerBytes(id: string, { engine, signal }: Sources): Promise<number> {
+  const inspect = (abortSignal: AbortSignal): Promise<ContainerInspectInfo & { SizeRw?: number }> =>
+    engine.docker.getContainer(id).inspect({ size: true, abortSignal } as ContainerInspectOptions)
+  try {
+    const { SizeRw = 0, LogPath } = await withDeadline(signal, scaledTimeout(WALK_MS), inspect)
+    return Math.max(0, SizeRw) + (LogPath ? await logBytes(LogPath) : 0)
+  } catch (error) {
+    if ((error as { statusCode?: number }).statusCode === 404) return 0
+    throw error
+  }
+}
+
+/** Rotated files included. They may vanish at any time. */
+async function logBytes(path: string): Promise<number> {
+  const names = await readdir(dirname(path)).catch(() => [])
+  const logs = names.filter((name) => name.startsWith(basename(path)))
+  const files = await Promise.all(logs.map((name) => stat(join(dirname(path), name)).catch(() => undefined)))
+  return files.reduce((sum, file) => sum + (file?.size ?? 0), 0)
+}
+
+async function directoryBytes(path: string, signal: AbortSignal): Promise<number> {
+  if (await access(path).catch(() => true)) return 0
+  const args = ['--summarize', '--one-file-system', '--block-size=1', path]
+  const timeoutMs = scaledTimeout(WALK_MS)
+  // `du` exits with 1 when a file vanishes during the walk, and still prints the total.
+  const { stdout, stderr } = await withDeadline(signal, timeoutMs, (stop) =>
+    run('du', args, { timeoutMs, signal: stop }),
+  )
+  const bytes = Number.parseInt(stdout, 10)
+  if (Number.isNaN(bytes)) throw new Error(`measuring ${path}: ${stderr.trim()}`)
+  return bytes
+}

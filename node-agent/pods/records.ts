@@ -1,0 +1,131 @@
+/** The agent's durable record of each container's start and exit: one file per pod. history.ts interprets it. */
+import { isDeepStrictEqual } from 'node:util'
+import type { Logger } from 'pino'
+import type { Pod } from '../../crds/core/index.ts'
+import type { ApiObject } from '../../crds/kind.ts'
+import { type InOrder, inOrder } from '../../lib/command.ts'
+import { uidOf } from '../bound-objects.ts'
+import { type Copies, openCopies } from '../copies.ts'
+import { type Engine, type EngineContainer, isRefusal, LABEL } from './engine.ts'
+import { mergeHistory } from './history.ts'
+import { hasEnded } from './observed-pod.ts'
+
+export interface Records {
+  /** Docker's containers and the removed ones. New exits are on disk when this resolves, unless the disk fails. */
+  observe(engine: Pick<Engine, 'containers'>, pods: readonly Readonly<Pod>[]): Promise<EngineContainer[]>
+  /**
+   * Records the start of `run`, then calls `start`. `isRepeat` means that an earlier request may have taken effect.
+   * With `mustPersist`, rejects without calling `start` if the record cannot be written.
+   */
+  start(run: EngineContainer, mustPersist: boolean, start: (isRepeat: boolean) => Promise<void>): Promise<void>
+  forget(uid: string): Promise<void>
+}
+
+interface RecordFile extends ApiObject {
+  readonly containers: readonly EngineContainer[]
+}
+
+interface PodRecord {
+  runs: readonly EngineContainer[]
+  /** What the file holds. */
+  written: readonly EngineContainer[]
+  readonly inOrder: InOrder
+}
+
+const KIND = 'ContainerRecord'
+
+export async function openRecords(dataDir: string, log: Logger): Promise<Records> {
+  const store = await openStore(openCopies<RecordFile>(dataDir, KIND), log)
+  /** By container id: the number of the first listing that began after the start request ended. */
+  const settledFrom = new Map<string, number>()
+  let listings = 0
+  return {
+    async observe(engine, pods) {
+      const listing = ++listings
+      const live = byPod(await engine.containers())
+      for (const [id, from] of settledFrom) if (from <= listing) settledFrom.delete(id)
+      const isInFlight = (id: string) => settledFrom.has(id)
+      const byUid = new Map(pods.map((pod) => [uidOf(pod), pod]))
+      const exits: Promise<void>[] = []
+      const all = [...new Set([...live.keys(), ...store.uids(), ...byUid.keys()])].flatMap((uid) => {
+        const recorded = store.get(uid)
+        const merged = mergeHistory({ pod: byUid.get(uid), live: live.get(uid) ?? [], recorded, isInFlight })
+        const saved = store.set(uid, merged.record).catch(() => undefined) // logged, and retried by the next call
+        const isNew = ({ id }: EngineContainer) => !recorded.some((one) => one.id === id && hasEnded(one))
+        if (merged.record.some((run) => hasEnded(run) && isNew(run))) exits.push(saved)
+        return merged.containers
+      })
+      await Promise.all(exits)
+      return all
+    },
+    async start(run, mustPersist, start) {
+      const uid = run.labels[LABEL.uid] ?? ''
+      const isRepeat = store.get(uid).some(({ id }) => id === run.id)
+      let isRequested = false
+      settledFrom.set(run.id, Number.POSITIVE_INFINITY)
+      try {
+        const saved = store.set(uid, isRepeat ? store.get(uid) : [run, ...store.get(uid)])
+        if (mustPersist) await saved
+        else saved.catch(() => undefined) // logged
+        isRequested = true
+        await start(isRepeat)
+      } catch (error) {
+        const others = store.get(uid).filter((one) => one.id !== run.id || one.state !== 'created')
+        if (!isRepeat && (!isRequested || isRefusal(error))) await store.set(uid, others).catch(() => undefined)
+        throw error
+      } finally {
+        settledFrom.set(run.id, listings + 1)
+      }
+    },
+    forget: store.forget,
+  }
+}
+
+function byPod(containers: readonly EngineContainer[]): Map<string, EngineContainer[]> {
+  const pods = new Map<string, EngineContainer[]>()
+  for (const one of containers) {
+    const uid = one.labels[LABEL.uid] ?? ''
+    pods.set(uid, [...(pods.get(uid) ?? []), one])
+  }
+  return pods
+}
+
+/** Records change in memory at once. Writes of one pod's file are serialized, and each writes the latest state. */
+async function openStore(files: Copies<RecordFile>, log: Logger) {
+  const records = new Map<string, PodRecord>()
+  const damaged = (file: string, err: unknown) =>
+    log.error({ file, err }, 'container record is unreadable; rebuilding it from Docker and the Pod status')
+  for (const [uid, { containers }] of await files.load(damaged))
+    if (Array.isArray(containers)) records.set(uid, { runs: containers, written: containers, inOrder: inOrder() })
+  let isFailing = false
+  const write = async (uid: string, record: PodRecord): Promise<void> => {
+    const containers = record.runs
+    if (containers === record.written || records.get(uid) !== record) return
+    try {
+      await files.keep([{ apiVersion: 'v1', kind: KIND, metadata: { name: uid, uid }, containers }])
+      record.written = containers
+      isFailing = false
+    } catch (cause) {
+      if (!isFailing) log.error({ err: cause, uid }, 'container record not written')
+      isFailing = true
+      throw new Error(`the agent cannot record the container's start: ${(cause as Error).message}`, { cause })
+    }
+  }
+  return {
+    uids: () => records.keys(),
+    get: (uid: string) => records.get(uid)?.runs ?? [],
+    /** Resolves when the record is on disk. */
+    async set(uid: string, runs: readonly EngineContainer[]): Promise<void> {
+      if (runs.length === 0 && !records.has(uid)) return
+      const record = records.get(uid) ?? { runs: [], written: [], inOrder: inOrder() }
+      records.set(uid, record)
+      if (!isDeepStrictEqual(record.runs, runs)) record.runs = runs
+      if (record.runs !== record.written) await record.inOrder(() => write(uid, record))
+    },
+    async forget(uid: string): Promise<void> {
+      const record = records.get(uid)
+      records.delete(uid)
+      await (record?.inOrder ?? inOrder())(() => files.forget([uid]))
+    },
+  }
+}
