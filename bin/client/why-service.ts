@@ -244,11 +244,17 @@ const NOT_WRITTEN: Trouble = {
   next: 'see whether "flotilla up" or "flotilla controllers" runs, and whether there is a network: flotilla get subnets',
 }
 
-/** A port is asked for by a name that this one does not have. */
-function lostPort({ service }: ServiceSight, { name, ports, reached }: Member): Trouble | undefined {
+/** The Service targets a port name that the member lacks, or a port number that a unit does not declare. */
+function lostPort({ service }: ServiceSight, { name, ports, reached, isUnit }: Member): Trouble | undefined {
   const lost = (service.spec.ports ?? []).find((port) => !reached.includes(port.name ?? ''))
-  if (lost === undefined || typeof lost.targetPort !== 'string') return undefined
+  if (lost === undefined) return undefined
   const own = ports.map((port) => (port.name ? `${port.name} (${port.port})` : String(port.port)))
+  if (typeof lost.targetPort !== 'string') {
+    const target = lost.targetPort ?? lost.port
+    const fact = `does not declare ${lost.protocol} port ${target}; it declares ${own.join(', ') || 'none'}`
+    const next = `set targetPort of port ${lost.port} to a declared port, or add ${target} to spec.ports of ${name}`
+    return isUnit ? { fact, next } : undefined
+  }
   return {
     fact: `has no ${lost.protocol} port of the name ${lost.targetPort}; it has ${own.join(', ') || 'none'}`,
     next: `set targetPort of port ${lost.port} to one that ${name} has, or name its port ${lost.targetPort}`,

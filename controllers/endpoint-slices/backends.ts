@@ -52,7 +52,10 @@ export function backendOfUnit(
       nodeName: machine,
       targetRef: { apiVersion, kind: 'Unit', name, uid },
     },
-    ports: portsOf(service, spec.ports),
+    // A unit shares its machine's ports with every other process, so only the declared ones are exposed.
+    ports: portsOf(service, spec.ports).filter(({ port, protocol }) =>
+      spec.ports?.some((declared) => declared.port === port && declared.protocol === protocol),
+    ),
   }
 }
 
