@@ -1,20 +1,21 @@
 /**
- * persistent-volumes: gives PersistentVolumeClaims their volumes, and owns the status of both. Reads Pods, StorageClasses and
- * Machines. A volume that it makes is a folder on the machine of the first pod with the claim; the agent there makes the
- * folder, and removes it when the claim is gone.
+ * Binds PersistentVolumeClaims to volumes, and owns the status and the protection finalizers of both. A volume that it
+ * provisions is a directory on the machine of the claim's first pod; the agent there creates and removes the directory.
  */
 import type { Logger } from 'pino'
 import { PersistentVolume, PersistentVolumeClaim, type Pod, StorageClass } from '../../crds/core/index.ts'
 import type { Machine } from '../../crds/machine.ts'
-import { FOLDERS } from '../../crds/volume-folders.ts'
+import { FOLDERS, folderMachine } from '../../crds/volume-folders.ts'
 import { isApiError, unlessChanged } from '../../lib/api-error.ts'
 import type { ApiReader, ApiWriter } from '../../lib/client.ts'
 import { aborted } from '../../lib/clock.ts'
 import { createController, createTrigger, DONE, type Reconcile } from '../../lib/controller.ts'
+import type { EventRecorder } from '../../lib/events.ts'
 import { createInformer, type Informer, keyOf } from '../../lib/informer.ts'
 import { group, type Runnable } from '../../lib/runnable.ts'
 import { claimNames } from '../scheduler/claimed.ts'
-import { claimReference, DEFAULT_CLASS, planClaim, planVolume } from './plan.ts'
+import { claimKeyOf, isDelayed, isUnclaimed } from './matching.ts'
+import { type Consumer, claimReference, DEFAULT_CLASS, firstMachine, planClaim, planVolume } from './plan.ts'
 
 export interface PersistentVolumesOptions {
   readonly client: ApiReader & Pick<ApiWriter, 'create' | 'delete' | 'patch'>
@@ -22,6 +23,7 @@ export interface PersistentVolumesOptions {
   readonly volumes: Informer<PersistentVolume>
   readonly pods: Informer<Pod>
   readonly machines: Pick<Informer<Machine>, 'get' | 'list' | 'subscribe'>
+  readonly events: Pick<EventRecorder, 'record'>
   readonly log: Logger
 }
 
@@ -30,6 +32,11 @@ const OWN_CLASS = {
   metadata: { name: 'local-path' },
   ...{ provisioner: FOLDERS, reclaimPolicy: 'Delete', volumeBindingMode: 'WaitForFirstConsumer' },
 }
+
+/** Events expire after an hour, so a claim that waits repeats its reason. */
+const REPEAT_MS = 1_800_000
+
+const bindingOf = ({ spec }: Readonly<PersistentVolumeClaim>) => spec.volumeName ?? ''
 
 /** To be started by the leader. */
 export function createPersistentVolumes(options: PersistentVolumesOptions): Runnable {
@@ -43,29 +50,48 @@ export function createPersistentVolumes(options: PersistentVolumesOptions): Runn
     workers: 4,
   })
   const ofVolumes = createController({ name: 'volumes', reconcile: volumeRounds(options), log, workers: 4 })
-  const pending = () => {
-    for (const claim of claims.list()) if (claim.status?.phase !== 'Bound') ofClaims.enqueue(keyOf(claim))
+  const enqueueBoundTo = (volume: string) => {
+    for (const claim of claims.inGroup(bindingOf, volume)) ofClaims.enqueue(keyOf(claim))
   }
+  const pending = () => enqueueBoundTo('')
+  const available = new Set<string>()
   const onVolume = (name: string): void => {
     ofVolumes.enqueue(name)
-    const { claimRef } = volumes.get(name)?.spec ?? {}
-    if (claimRef) ofClaims.enqueue(`${claimRef.namespace}/${claimRef.name}`)
-    else pending()
+    enqueueBoundTo(name)
+    const volume = volumes.get(name)
+    const claim = volume && claimKeyOf(volume)
+    if (claim) ofClaims.enqueue(claim)
+    const wasAvailable = available.delete(name)
+    if (volume && isUnclaimed(volume)) available.add(name)
+    if (wasAvailable || available.has(name)) pending()
   }
   const onClaim = (key: string): void => {
     ofClaims.enqueue(key)
-    for (const { metadata, spec } of volumes.list())
-      if (`${spec.claimRef?.namespace}/${spec.claimRef?.name}` === key) ofVolumes.enqueue(metadata.name)
+    for (const { metadata } of volumes.inGroup(claimKeyOf, key)) ofVolumes.enqueue(metadata.name)
   }
   const onPod = (key: string): void => users.changed(key).forEach(ofClaims.enqueue)
-  const everyVolume = () => {
-    for (const { metadata } of volumes.list()) ofVolumes.enqueue(metadata.name)
+  const machineLabels = new Map<string, string>()
+  const onMachine = (name: string): void => {
+    const machine = machines.get(name)
+    const [before, now] = [machineLabels.get(name), machine && JSON.stringify(machine.metadata.labels ?? {})]
+    if (before === now) return
+    if (now === undefined) machineLabels.delete(name)
+    else machineLabels.set(name, now)
+    if (available.size > 0) pending()
+    for (const { metadata } of volumes.inGroup(folderMachine, name)) ofVolumes.enqueue(metadata.name)
   }
   const following: Runnable = {
-    name: 'claims, volumes and pods',
+    name: 'claims, volumes, pods and machines',
     start: async (signal) => {
-      const unsubscribes = [claims.subscribe(onClaim), volumes.subscribe(onVolume), pods.subscribe(onPod)]
+      const unsubscribes = [
+        claims.subscribe(onClaim),
+        volumes.subscribe(onVolume),
+        pods.subscribe(onPod),
+        machines.subscribe(onMachine),
+      ]
       for (const pod of pods.list()) onPod(keyOf(pod))
+      for (const machine of machines.list()) onMachine(machine.metadata.name)
+      for (const volume of volumes.list()) onVolume(volume.metadata.name)
       for (const claim of claims.list()) ofClaims.enqueue(keyOf(claim))
       await aborted(signal)
       for (const unsubscribe of unsubscribes) unsubscribe()
@@ -73,8 +99,11 @@ export function createPersistentVolumes(options: PersistentVolumesOptions): Runn
   }
   const ofClasses = createController({ name: 'storage class', reconcile: keepOwnClass(client), log })
   return group('persistent-volumes', [
-    ...[classes, ofClaims, ofVolumes, ofClasses, following],
-    createTrigger('machines of volumes', [machines], everyVolume),
+    classes,
+    ofClaims,
+    ofVolumes,
+    ofClasses,
+    following,
     createTrigger('own storage class', [], () => ofClasses.enqueue(OWN_CLASS.metadata.name)),
   ])
 }
@@ -119,15 +148,31 @@ const keepOwnClass =
   }
 
 function claimRounds(
-  { client, claims, volumes }: PersistentVolumesOptions,
+  { client, claims, volumes, machines, events }: PersistentVolumesOptions,
   classes: Pick<Informer<StorageClass>, 'list'>,
   users: Users,
 ): Reconcile {
+  const consumers = (): Consumer[] =>
+    claims
+      .inGroup(bindingOf, '')
+      .filter((claim) => isDelayed(claim) && !claim.metadata.deletionTimestamp)
+      .filter(
+        ({ metadata }) =>
+          !volumes.inGroup(claimKeyOf, keyOf({ metadata })).some(({ spec }) => spec.claimRef?.uid === metadata.uid),
+      )
+      .toSorted((one, other) => (keyOf(one) < keyOf(other) ? -1 : 1))
+      .flatMap((claim) => {
+        const machine = machines.get(firstMachine(users.of(keyOf(claim))) ?? '')
+        return machine ? { claim, machine } : []
+      })
   return async ({ name: key }, { signal }) => {
     const claim = claims.get(key)
     if (claim === undefined) return DONE
     const { name, namespace = '', resourceVersion } = claim.metadata
-    const step = planClaim({ claim, volumes: volumes.list(), classes: classes.list(), pods: users.of(key) })
+    const step = planClaim({ claim, volumes: volumes.list(), classes: classes.list(), pods: users.of(key), consumers })
+    if ((step?.do === 'wait' || step?.do === 'report') && step.event)
+      events.record({ apiVersion: 'v1', kind: 'PersistentVolumeClaim', metadata: claim.metadata }, step.event)
+    if (step?.do === 'wait') return { requeueAfterMs: REPEAT_MS }
     const call = { namespace, type: 'merge', signal } as const
     await unlessChanged(async () => {
       if (step?.do === 'change') {
@@ -140,11 +185,11 @@ function claimRounds(
         const body = { metadata: { resourceVersion }, status: step.status }
         await client.patch(PersistentVolumeClaim, name, { ...call, subresource: 'status', body })
       } else if (step?.do === 'make') await client.create(PersistentVolume, step.draft, { signal })
-      else if (step?.do === 'take') {
+      else if (step?.do === 'take' || step?.do === 'expand') {
         const { metadata } = step.volume
         const body = {
           metadata: { resourceVersion: metadata.resourceVersion },
-          spec: { claimRef: claimReference(claim) },
+          spec: step.do === 'take' ? { claimRef: claimReference(claim) } : { capacity: claim.spec.resources?.requests },
         }
         await client.patch(PersistentVolume, metadata.name, { type: 'merge', body, signal })
       }
@@ -153,21 +198,27 @@ function claimRounds(
   }
 }
 
-function volumeRounds({ client, volumes, machines }: PersistentVolumesOptions): Reconcile {
+function volumeRounds({ client, claims, volumes, machines }: PersistentVolumesOptions): Reconcile {
   return async ({ name }, { signal }) => {
     const volume = volumes.get(name)
     if (volume === undefined) return DONE
     const { name: claimName = '', namespace = '', uid } = volume.spec.claimRef ?? {}
-    // The informer of claims may be behind that of volumes, and data would be removed for it: the server is asked.
-    const claim = uid === undefined ? undefined : await findClaim(client, claimName, namespace, signal)
-    const known = new Set(machines.list().map(({ metadata }) => metadata.name))
-    const step = planVolume({ volume, claim, machines: known })
+    const cached = claims.get(`${namespace}/${claimName}`)
+    // The claim informer may lag, and releasing a volume deletes its data, so the server confirms that the claim is gone.
+    const isReleasing = uid && cached?.metadata.uid !== uid && volume.status?.phase !== 'Released'
+    const claim = isReleasing ? await findClaim(client, claimName, namespace, signal) : cached
+    const step = planVolume({ volume, claim, hasMachine: (machine) => machines.get(machine) !== undefined })
     const { uid: ownUid = '', resourceVersion } = volume.metadata
     await unlessChanged(async () => {
       if (step?.do === 'delete') await client.delete(PersistentVolume, name, { uid: ownUid, signal })
-      if (step?.do !== 'report') return
-      const body = { metadata: { resourceVersion }, status: { phase: step.phase } }
-      await client.patch(PersistentVolume, name, { type: 'merge', subresource: 'status', body, signal })
+      else if (step?.do === 'finalize') {
+        const body = { metadata: { resourceVersion, finalizers: step.finalizers } }
+        await client.patch(PersistentVolume, name, { type: 'merge', body, signal })
+      } else if (step?.do === 'report') {
+        const { phase, reason = null, message = null } = step
+        const body = { metadata: { resourceVersion }, status: { phase, reason, message } }
+        await client.patch(PersistentVolume, name, { type: 'merge', subresource: 'status', body, signal })
+      }
     })
     return DONE
   }

@@ -1,131 +1,207 @@
-/** How a PersistentVolumeClaim comes to its volume, and what becomes of a volume without one. Pure. */
+/** Decides how a PersistentVolumeClaim gets its volume, and what happens to a volume without a claim. Pure. */
 import type { PersistentVolume, PersistentVolumeClaim, Pod, StorageClass } from '../../crds/core/index.ts'
-import { selects } from '../../crds/label-selector.ts'
-import { quantityNumber } from '../../crds/quantity.ts'
-import { FOLDER_ON, FOLDERS, folderMachine, isToBeRemoved, PROVISIONER } from '../../crds/volume-folders.ts'
+import type { Machine } from '../../crds/machine.ts'
+import { isReachableFrom } from '../../crds/volume-affinity.ts'
+import {
+  DIRECTORY_STATE,
+  directoryState,
+  FOLDER_ON,
+  FOLDERS,
+  folderMachine,
+  hasHeldData,
+  isToBeRemoved,
+  PROVISIONER,
+} from '../../crds/volume-folders.ts'
 import type { Draft } from '../../lib/client.ts'
-import { isOver } from '../pods-of.ts'
+import type { Saying } from '../../lib/events.ts'
+import { keyOf } from '../../lib/informer.ts'
+import { isTerminal } from '../pod-state.ts'
+import {
+  assignVolumes,
+  BINDING_MODE,
+  candidatesFor,
+  claimKeyOf,
+  DELAYED,
+  isDelayed,
+  isProvisionable,
+  isReservedFor,
+  mismatch,
+  requestOf,
+  sizeOf,
+  whyNotProvisionable,
+} from './matching.ts'
 
 type Claim = Readonly<PersistentVolumeClaim>
 type Volume = Readonly<PersistentVolume>
+
+/** An unbound claim whose first pod has been placed. */
+export interface Consumer {
+  readonly claim: Claim
+  readonly machine: Readonly<Machine>
+}
 
 export interface ObservedClaim {
   readonly claim: Claim
   readonly volumes: readonly Volume[]
   readonly classes: readonly Readonly<StorageClass>[]
-  /** Those that name it. */
+  /** The pods that use the claim. */
   readonly pods: readonly Readonly<Pod>[]
+  /** All claims that compete for volumes with delayed binding, this one included, in a stable order. */
+  readonly consumers: () => readonly Consumer[]
 }
 
-/** One at a time: the next follows from what this one changes. */
+/** One step at a time: its write triggers the next. */
 export type ClaimStep =
   | { readonly do: 'change'; readonly body: { readonly metadata: object; readonly spec?: object } }
-  | { readonly do: 'report'; readonly status: NonNullable<PersistentVolumeClaim['status']> }
+  | { readonly do: 'report'; readonly status: NonNullable<PersistentVolumeClaim['status']>; readonly event?: Saying }
   | { readonly do: 'make'; readonly draft: Draft<typeof PersistentVolume> }
-  /** Gives it a volume that there is. */
+  /** Binds an existing volume. */
   | { readonly do: 'take'; readonly volume: Volume }
+  /** Raises the volume's capacity to the claim's request. */
+  | { readonly do: 'expand'; readonly volume: Volume }
+  | { readonly do: 'wait'; readonly event: Saying }
 
 /** Keeps a claim while pods use it. */
 export const PROTECTION = 'kubernetes.io/pvc-protection'
+/** Keeps a volume while it is bound. */
+export const VOLUME_PROTECTION = 'kubernetes.io/pv-protection'
 export const DEFAULT_CLASS = 'storageclass.kubernetes.io/is-default-class'
+const BETA_CLASS = 'volume.beta.kubernetes.io/storage-class'
+
+const warning = (reason: string, message: string): Saying => ({ type: 'Warning', reason, message })
+const wait = (event: Saying): ClaimStep => ({ do: 'wait', event })
+const without = (finalizers: readonly string[], one: string) => finalizers.filter((each) => each !== one)
 
 export function planClaim(observed: ObservedClaim): ClaimStep | undefined {
   const { claim, volumes, pods } = observed
   const { metadata, spec, status } = claim
   const { finalizers = [] } = metadata
   if (metadata.deletionTimestamp) {
-    const isFree = finalizers.includes(PROTECTION) && pods.every((pod) => isOver(pod) || !pod.spec.nodeName)
-    return isFree ? { do: 'change', body: { metadata: { finalizers: without(finalizers) } } } : undefined
+    const isFree = finalizers.includes(PROTECTION) && pods.every((pod) => isTerminal(pod) || !pod.spec.nodeName)
+    return isFree ? { do: 'change', body: { metadata: { finalizers: without(finalizers, PROTECTION) } } } : undefined
   }
   const accepted = accept(observed)
   if (accepted) return accepted
-  const given = volumes.find(({ metadata: { name } }) => name === spec.volumeName)
-  if (given === undefined)
-    return spec.volumeName
-      ? status?.phase === 'Bound'
-        ? { do: 'report', status: { ...status, phase: 'Lost' } }
-        : undefined
-      : find(observed)
-  const holder = given.spec.claimRef
-  if (holder?.uid === undefined && isFor(given, claim)) return { do: 'take', volume: given }
-  if (holder?.uid !== metadata.uid || status?.phase === 'Bound') return undefined
-  const { capacity, accessModes } = given.spec
-  return {
-    do: 'report',
-    status: { phase: 'Bound', ...(capacity && { capacity }), ...(accessModes && { accessModes }) },
-  }
+  if (!spec.volumeName) return find(observed)
+  const volume = volumes.find(({ metadata: { name } }) => name === spec.volumeName)
+  if (volume && volume.spec.claimRef?.uid === metadata.uid) return keepBound(claim, volume)
+  const refusal = volume ? whyNotBindable(volume, claim) : 'it does not exist'
+  if (volume && refusal === undefined) return { do: 'take', volume }
+  const message = `cannot bind volume ${spec.volumeName}: ${refusal}. Create a matching volume of that name, or delete the claim`
+  if (status?.phase !== 'Bound') return wait(warning('FailedBinding', message))
+  return { do: 'report', status: { ...status, phase: 'Lost' }, event: warning('ClaimLost', message) }
 }
 
-const without = (finalizers: readonly string[]) => finalizers.filter((each) => each !== PROTECTION)
-
-/** Its finalizer, the class where it names none, and who is to make its volume. */
+/** Adds the finalizer, the default class, and the annotations that describe the class to the scheduler. */
 function accept({ claim, classes }: ObservedClaim): ClaimStep | undefined {
   const { metadata, spec } = claim
   const { finalizers = [], annotations = {} } = metadata
   const fallback = classes.find((each) => each.metadata.annotations?.[DEFAULT_CLASS] === 'true')?.metadata.name
-  const className = spec.storageClassName ?? (spec.volumeName ? undefined : fallback)
-  const provisioner = spec.volumeName
-    ? undefined
-    : classes.find((each) => each.metadata.name === className)?.provisioner
-  const isAsked = provisioner === undefined || annotations[PROVISIONER] === provisioner
-  if (finalizers.includes(PROTECTION) && spec.storageClassName === className && isAsked) return undefined
+  const className = spec.storageClassName ?? (spec.volumeName ? undefined : (annotations[BETA_CLASS] ?? fallback))
+  const { provisioner, volumeBindingMode } = classes.find((each) => each.metadata.name === className) ?? {}
+  const wanted = { [PROVISIONER]: provisioner, [BINDING_MODE]: volumeBindingMode === DELAYED ? DELAYED : undefined }
+  const changed = spec.volumeName ? [] : Object.entries(wanted).filter(([key, value]) => annotations[key] !== value)
+  if (finalizers.includes(PROTECTION) && spec.storageClassName === className && changed.length === 0) return undefined
   return {
     do: 'change',
     body: {
       metadata: {
-        finalizers: [...without(finalizers), PROTECTION],
-        ...(!isAsked && { annotations: { [PROVISIONER]: provisioner } }),
+        finalizers: [...without(finalizers, PROTECTION), PROTECTION],
+        ...(changed.length > 0 && {
+          annotations: Object.fromEntries(changed.map(([key, value]) => [key, value ?? null])),
+        }),
       },
       ...(className !== undefined && { spec: { storageClassName: className } }),
     },
   }
 }
 
-/** The smallest that there is and fits; else a folder on the machine of its first pod. */
-function find({ claim, volumes, classes, pods }: ObservedClaim): ClaimStep | undefined {
-  const taken = volumes.find(({ spec }) => spec.claimRef?.uid === claim.metadata.uid)
+/** For a volume that the claim names. */
+function whyNotBindable(volume: Volume, claim: Claim): string | undefined {
+  const { claimRef, storageClassName = '' } = volume.spec
+  if (volume.metadata.deletionTimestamp) return 'it is being deleted'
+  if (claimRef && (claimRef.uid || claimKeyOf(volume) !== keyOf(claim))) return 'it belongs to another claim'
+  if (!claimRef && storageClassName !== (claim.spec.storageClassName ?? storageClassName))
+    return `its storageClassName is "${storageClassName}"`
+  return mismatch(volume, claim)
+}
+
+function keepBound(claim: Claim, volume: Volume): ClaimStep | undefined {
+  const { capacity, accessModes } = volume.spec
+  const { phase, capacity: reported } = claim.status ?? {}
+  if (phase !== 'Bound' || reported?.storage !== capacity?.storage)
+    return {
+      do: 'report',
+      status: { phase: 'Bound', ...(capacity && { capacity }), ...(accessModes && { accessModes }) },
+    }
+  if (directoryState(volume) === 'Missing') return wait(warning('DirectoryMissing', missingMessage(volume)))
+  if (requestOf(claim) <= sizeOf(volume)) return undefined
+  // The size of a directory is not enforced, so only the number changes.
+  if (folderMachine(volume) !== undefined) return { do: 'expand', volume }
+  const message = `volume ${volume.metadata.name} cannot be expanded automatically; enlarge its disk and raise its spec.capacity`
+  return wait(warning('VolumeResizeFailed', message))
+}
+
+function missingMessage(volume: Volume): string {
+  const { name } = volume.metadata
+  return `the directory of volume ${name} is missing on machine ${folderMachine(volume)}; for the next steps, run: kubectl describe pv ${name}`
+}
+
+/** A volume that is reserved for the claim, else the smallest that matches, else a new directory. */
+function find(observed: ObservedClaim): ClaimStep | undefined {
+  const { claim, volumes, pods } = observed
+  const own = volumes.filter((volume) => claimKeyOf(volume) === keyOf(claim))
+  const taken = own.find(({ spec }) => spec.claimRef?.uid === claim.metadata.uid)
   if (taken) return { do: 'change', body: { metadata: {}, spec: { volumeName: taken.metadata.name } } }
-  const fitting = volumes.filter((volume) => !volume.spec.claimRef?.uid && isFor(volume, claim) && fits(volume, claim))
-  const [volume] = fitting.toSorted((one, other) => sizeOf(one) - sizeOf(other))
+  const volume = own.find((each) => isReservedFor(each, claim)) ?? choose(observed)
   if (volume) return { do: 'take', volume }
-  const own = classes.find(
-    ({ metadata, provisioner }) => metadata.name === claim.spec.storageClassName && provisioner === FOLDERS,
-  )
-  const machine = pods.find((pod) => pod.spec.nodeName && !isOver(pod))?.spec.nodeName
-  return own && machine && claim.spec.volumeMode !== 'Block'
-    ? { do: 'make', draft: folderFor(claim, own, machine) }
-    : undefined
+  const machine = firstMachine(pods)
+  const { storageClassName = '' } = claim.spec
+  const storageClass = observed.classes.find(({ metadata }) => metadata.name === storageClassName)
+  const isOurs = storageClass?.provisioner === FOLDERS
+  const obstacle = whyNotProvisionable(claim)
+  const hasCandidates = candidatesFor(claim, volumes).length > 0
+  if (obstacle && !hasCandidates)
+    return wait(
+      warning('ProvisioningFailed', `the claim ${obstacle}; recreate it without that field, or create a volume for it`),
+    )
+  if (machine === undefined && (isOurs || hasCandidates))
+    return wait({ type: 'Normal', reason: DELAYED, message: 'waiting for first consumer to be created before binding' })
+  if (isOurs && machine && !obstacle) return { do: 'make', draft: directoryFor(claim, storageClass, machine) }
+  const where = machine && isDelayed(claim) ? ` on machine ${machine}` : ''
+  const message = `no available volume of class "${storageClassName}" matches${where}, and Flotilla provisions none for that class; create a PersistentVolume`
+  return wait(warning('FailedBinding', message))
 }
 
-/** Nobody's, or kept for this one by its name. */
-function isFor({ metadata, spec: { claimRef } }: Volume, { metadata: { name, namespace } }: Claim): boolean {
-  return !metadata.deletionTimestamp && (!claimRef || (claimRef.name === name && claimRef.namespace === namespace))
+export function firstMachine(pods: readonly Readonly<Pod>[]): string | undefined {
+  return pods.find((pod) => pod.spec.nodeName && !isTerminal(pod))?.spec.nodeName
 }
 
-function fits(volume: Volume, { spec }: Claim): boolean {
-  const { storageClassName = '', accessModes = [], volumeMode } = volume.spec
-  return (
-    storageClassName === (spec.storageClassName ?? '') &&
-    volumeMode === spec.volumeMode &&
-    (spec.accessModes ?? []).every((mode) => accessModes.includes(mode)) &&
-    sizeOf(volume) >= quantityNumber(spec.resources?.requests?.storage ?? 0) &&
-    (spec.selector === undefined || selects(spec.selector, volume.metadata.labels ?? {}))
-  )
-}
-
-function sizeOf({ spec }: Volume): number {
-  return quantityNumber(spec.capacity?.storage ?? 0)
+/** With delayed binding, leaves a volume for every other claim that the scheduler has placed. */
+function choose({ claim, volumes, consumers }: ObservedClaim): Volume | undefined {
+  const candidates = candidatesFor(claim, volumes)
+  if (!isDelayed(claim) || candidates.length === 0) return candidates[0]
+  const usable = ({ claim: one, machine }: Consumer) =>
+    candidatesFor(one, volumes)
+      .filter((volume) => isReachableFrom(volume, machine))
+      .map(({ metadata }) => metadata.name)
+  // Claims that can fall back to a new directory choose last.
+  const canFallBack = ({ claim: one }: Consumer) => Number(isProvisionable(one))
+  const ordered = consumers().toSorted((one, other) => canFallBack(one) - canFallBack(other))
+  const name = assignVolumes(new Map(ordered.map((one) => [keyOf(one.claim), usable(one)]))).get(keyOf(claim))
+  return candidates.find(({ metadata }) => metadata.name === name)
 }
 
 export function claimReference({ metadata: { name, namespace, uid } }: Claim) {
   return { apiVersion: 'v1', kind: 'PersistentVolumeClaim', name, namespace, uid }
 }
 
-function folderFor(claim: Claim, { metadata, reclaimPolicy }: Readonly<StorageClass>, machine: string) {
+function directoryFor(claim: Claim, { metadata, reclaimPolicy }: Readonly<StorageClass>, machine: string) {
   const name = `pvc-${claim.metadata.uid}`
   const matchFields = [{ key: 'metadata.name', operator: 'In', values: [machine] }]
+  const annotations = { [FOLDER_ON]: machine, [DIRECTORY_STATE]: 'Pending', 'pv.kubernetes.io/provisioned-by': FOLDERS }
   return {
-    metadata: { name, annotations: { [FOLDER_ON]: machine, 'pv.kubernetes.io/provisioned-by': FOLDERS } },
+    metadata: { name, annotations, finalizers: [VOLUME_PROTECTION] },
     spec: {
       csi: { driver: FOLDERS, volumeHandle: name },
       capacity: claim.spec.resources?.requests,
@@ -141,19 +217,41 @@ function folderFor(claim: Claim, { metadata, reclaimPolicy }: Readonly<StorageCl
 
 export interface ObservedVolume {
   readonly volume: Volume
-  /** The one that it is kept for, as the server has it now. */
+  /** The claim that `claimRef` names. */
   readonly claim: Claim | undefined
-  readonly machines: ReadonlySet<string>
+  readonly hasMachine: (name: string) => boolean
 }
 
-/** `delete`: the machine that would remove the folder is no more. */
-export type VolumeStep = { readonly do: 'report'; readonly phase: string } | { readonly do: 'delete' }
+export type VolumeStep =
+  | { readonly do: 'report'; readonly phase: string; readonly reason?: string; readonly message?: string }
+  | { readonly do: 'finalize'; readonly finalizers: readonly string[] }
+  /** The machine that would remove the directory no longer exists. */
+  | { readonly do: 'delete' }
 
-export function planVolume({ volume, claim, machines }: ObservedVolume): VolumeStep | undefined {
-  const { spec, status } = volume
-  const machine = folderMachine(volume)
-  if (isToBeRemoved(volume) && machine !== undefined && !machines.has(machine)) return { do: 'delete' }
+export function planVolume({ volume, claim, hasMachine }: ObservedVolume): VolumeStep | undefined {
+  const { metadata, spec, status } = volume
+  const { finalizers = [], deletionTimestamp } = metadata
+  const isProtected = finalizers.includes(VOLUME_PROTECTION)
+  if (!deletionTimestamp && !isProtected) return { do: 'finalize', finalizers: [...finalizers, VOLUME_PROTECTION] }
   const { uid } = spec.claimRef ?? {}
-  const phase = uid === undefined ? 'Available' : claim?.metadata.uid === uid ? 'Bound' : 'Released'
-  return phase === status?.phase ? undefined : { do: 'report', phase }
+  const phase = !uid ? 'Available' : claim?.metadata.uid === uid ? 'Bound' : 'Released'
+  const machine = folderMachine(volume)
+  const isStranded = machine !== undefined && !hasMachine(machine)
+  const problem = problemOf(volume, isStranded)
+  if (phase !== status?.phase || problem?.reason !== status.reason) return { do: 'report', phase, ...problem }
+  if (!deletionTimestamp) return isToBeRemoved(volume) && isStranded ? { do: 'delete' } : undefined
+  // The agent removes a directory only while its volume exists.
+  const awaitsAgent = isToBeRemoved(volume) && hasHeldData(volume) && !isStranded
+  if (!isProtected || phase === 'Bound' || awaitsAgent) return undefined
+  return { do: 'finalize', finalizers: without(finalizers, VOLUME_PROTECTION) }
+}
+
+function problemOf(volume: Volume, isStranded: boolean): { reason: string; message: string } | undefined {
+  if (isStranded) {
+    const message = `machine ${folderMachine(volume)} stored the only copy and was removed; join it again under that name, or delete the claim`
+    return { reason: 'MachineRemoved', message }
+  }
+  return directoryState(volume) === 'Missing'
+    ? { reason: 'DirectoryMissing', message: missingMessage(volume) }
+    : undefined
 }

@@ -1,13 +1,19 @@
-/** What pods claim, as the scheduler asks about it. */
+/** Translates a pod's PersistentVolumeClaims into placement constraints. */
 import type { PersistentVolume, PersistentVolumeClaim, Pod } from '../../crds/core/index.ts'
-import { FOLDERS, PROVISIONER } from '../../crds/volume-folders.ts'
 import type { Informer } from '../../lib/informer.ts'
+import {
+  candidatesFor,
+  isDelayed,
+  isProvisionable,
+  isReservedFor,
+  whyNotProvisionable,
+} from '../persistent-volumes/matching.ts'
 import { termOf } from './pod-placement.ts'
 import type { ClaimWish } from './rules/pod-wishes.ts'
 
 export interface Storage {
   readonly claims: Pick<Informer<PersistentVolumeClaim>, 'get'>
-  readonly volumes: Pick<Informer<PersistentVolume>, 'get'>
+  readonly volumes: Pick<Informer<PersistentVolume>, 'get' | 'list'>
 }
 
 export function claimNames({ spec }: Readonly<Pod>): string[] {
@@ -20,12 +26,33 @@ export function claimWishes(pod: Readonly<Pod>, { claims, volumes }: Storage): C
     const claim = claims.get(name)
     if (claim === undefined) return { name, trouble: 'does not exist' }
     if (claim.metadata.deletionTimestamp) return { name, trouble: 'is being deleted' }
-    const { volumeName } = claim.spec
-    if (!volumeName)
-      return claim.metadata.annotations?.[PROVISIONER] === FOLDERS ? { name } : { name, trouble: 'has no volume' }
-    const volume = volumes.get(volumeName)
-    if (volume === undefined) return { name, trouble: `has lost its volume ${volumeName}` }
-    const anyOf = volume.spec.nodeAffinity?.required?.nodeSelectorTerms.map(termOf)
-    return { name, volume: anyOf ? { anyOf } : {} }
+    const isExclusive = claim.spec.accessModes?.includes('ReadWriteOncePod') === true
+    return { name, ...(isExclusive && { isExclusive }), ...volumeWish(claim, volumes) }
   })
+}
+
+function volumeWish(claim: Readonly<PersistentVolumeClaim>, volumes: Storage['volumes']): Omit<ClaimWish, 'name'> {
+  const { volumeName } = claim.spec
+  if (volumeName) {
+    const volume = volumes.get(volumeName)
+    if (volume === undefined) return { trouble: `has lost its volume ${volumeName}` }
+    if (volume.spec.claimRef?.uid !== claim.metadata.uid) return { trouble: `is not bound to its volume ${volumeName}` }
+    if (volume.spec.volumeMode === 'Block') return { trouble: 'has volumeMode Block, which is not supported' }
+    return { volume: affinityOf(volume) }
+  }
+  const all = volumes.list()
+  // The binder writes the volume first and the claim second.
+  const taken = all.find(({ spec }) => spec.claimRef && spec.claimRef.uid === claim.metadata.uid)
+  if (taken) return { volume: affinityOf(taken) }
+  const candidates = candidatesFor(claim, all).map((one) => ({ name: one.metadata.name, ...affinityOf(one) }))
+  const isReserved = all.some((one) => isReservedFor(one, claim))
+  if (isReserved || (candidates.length > 0 && !isDelayed(claim))) return { trouble: 'is not bound yet' }
+  if (isProvisionable(claim)) return candidates.length > 0 ? { candidates } : {}
+  if (candidates.length > 0) return { candidates, needsCandidate: true }
+  return { trouble: whyNotProvisionable(claim) ?? 'has no volume' }
+}
+
+function affinityOf({ spec }: Readonly<PersistentVolume>): NonNullable<ClaimWish['volume']> {
+  const anyOf = spec.nodeAffinity?.required?.nodeSelectorTerms.map(termOf)
+  return anyOf ? { anyOf } : {}
 }

@@ -10,7 +10,8 @@ import type { Condition } from '../../crds/metadata.ts'
 import type { Unit } from '../../crds/unit.ts'
 import { SCHEDULED, type ScheduledReason } from '../../crds/unit-conditions.ts'
 import { type Informer, keyOf } from '../../lib/informer.ts'
-import { isActive } from '../pods-of.ts'
+import { claimKeyOf, isUnclaimed } from '../persistent-volumes/matching.ts'
+import { isActive } from '../pod-state.ts'
 import { claimNames, claimWishes, type Storage } from './claimed.ts'
 import { wishesOf } from './pod-placement.ts'
 import type { ClaimWish } from './rules/pod-wishes.ts'
@@ -34,20 +35,29 @@ interface Sources extends Storage {
 /** Units and pods in one. A pod changes with what it claims. */
 export function placeable({ units, pods, claims, volumes }: Sources): Source<Unit> {
   const storage = { claims, volumes }
-  const claimants = (claim: string): string[] =>
+  const claimants = (isMeant: (claim: string) => boolean): string[] =>
     pods
       .list()
-      .filter((pod) => claimNames(pod).some((name) => `${pod.metadata.namespace}/${name}` === claim))
+      .filter((pod) => claimNames(pod).some((name) => isMeant(`${pod.metadata.namespace}/${name}`)))
       .map((pod) => POD_PREFIX + keyOf(pod))
+  const isUnbound = (claim: string) => !claims.get(claim)?.spec.volumeName
   return {
     get: (key) =>
       key.startsWith(POD_PREFIX) ? asUnit(pods.get(key.slice(POD_PREFIX.length)), storage) : units.get(key),
     list: () => [...units.list(), ...asUnits(pods.list(), storage)],
     subscribe: (onChange) => {
-      const onClaim = (key: string): void => claimants(key).forEach(onChange)
+      const onClaim = (key: string): void => claimants((claim) => claim === key).forEach(onChange)
+      const available = new Set(volumes.list().filter(isUnclaimed).map(keyOf))
       const onVolume = (name: string): void => {
-        const { claimRef } = volumes.get(name)?.spec ?? {}
-        if (claimRef) onClaim(`${claimRef.namespace}/${claimRef.name}`)
+        const volume = volumes.get(name)
+        const wasAvailable = available.delete(name)
+        if (volume && isUnclaimed(volume)) available.add(name)
+        // Any unbound claim may have gained or lost a candidate.
+        const concernsUnbound = wasAvailable || available.has(name) || volume === undefined
+        const isMeant = (claim: string) =>
+          claim === (volume && claimKeyOf(volume)) ||
+          (isUnbound(claim) ? concernsUnbound : claims.get(claim)?.spec.volumeName === name)
+        claimants(isMeant).forEach(onChange)
       }
       const unsubscribes = [
         units.subscribe(onChange),

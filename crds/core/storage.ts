@@ -4,6 +4,7 @@ import * as z from 'zod'
 import type { ApiObject, Column, Kind, ObjectOf, Violation } from '../kind.ts'
 import { LabelSelector, ObjectMeta, Quantity, StringMap } from '../metadata.ts'
 import { quantityNumber } from '../quantity.ts'
+import { FOLDERS } from '../volume-folders.ts'
 import { defineBuiltIn, fill, recordAt } from './built-in.ts'
 import { AGE } from './columns.ts'
 import { atomic, atomicList } from './lists.ts'
@@ -65,6 +66,7 @@ const MODES: ReadonlyMap<string, string> = new Map([
   ['ReadWriteOncePod', 'RWOP'],
 ])
 const VOLUME_MODES = ['Block', 'Filesystem']
+const NO_BLOCK = 'spec.volumeMode Block is not supported: no pod can use the volume'
 
 export const PersistentVolume = defineBuiltIn({
   group: '',
@@ -129,12 +131,32 @@ export const PersistentVolume = defineBuiltIn({
     object.status ??= { phase: 'Pending' }
   },
   check: checkVolume,
+  warn: (object, previous) => (previous ? [] : volumeWarnings(recordAt(object, 'spec') ?? {})),
 })
+
+function volumeWarnings(spec: Record<string, unknown>): string[] {
+  if (recordAt(spec, 'csi')?.driver === FOLDERS) return []
+  const { hostPath, local, volumeMode, mountOptions, persistentVolumeReclaimPolicy: policy } = spec
+  if (!hostPath && !local) {
+    const source = SOURCES.find((each) => each in spec)
+    return [`spec.${source} is stored, but pods cannot mount it: only hostPath and local volumes are supported`]
+  }
+  return [
+    ...(volumeMode === 'Block' ? [NO_BLOCK] : []),
+    ...(Array.isArray(mountOptions) && mountOptions.length > 0
+      ? ['spec.mountOptions is ignored: the directory is used as the machine has mounted it']
+      : []),
+    ...(policy === 'Retain'
+      ? []
+      : [`spec.persistentVolumeReclaimPolicy ${policy} is ignored: the volume and its files are retained`]),
+  ]
+}
 
 function checkVolume(object: ApiObject, previous: ApiObject | undefined): Violation[] {
   const spec = recordAt(object, 'spec') ?? {}
   const given = SOURCES.filter((source) => source in spec)
   const violations = [...checkModes(spec, ['spec']), ...checkAmount(recordAt(spec, 'capacity'), ['spec', 'capacity'])]
+  violations.push(...checkExclusive(object, previous))
   if (recordAt(spec, 'capacity') === undefined) violations.push(required('spec', 'capacity'))
   if (given.length === 0) violations.push({ ...required('spec'), message: 'must specify a volume type' })
   for (const source of given.slice(1))
@@ -227,8 +249,34 @@ export const PersistentVolumeClaim = defineBuiltIn({
   check: (object, previous) => [
     ...checkClaimSpec(recordAt(object, 'spec') ?? {}),
     ...checkClaimChange(object, previous),
+    ...checkExclusive(object, previous),
   ],
+  warn: (object, previous) => (previous ? [] : claimWarnings(recordAt(object, 'spec') ?? {})),
 })
+
+function claimWarnings(spec: Record<string, unknown>): string[] {
+  const source = ['dataSource', 'dataSourceRef'].find((field) => spec[field])
+  const outcome = spec.volumeName ? 'nothing is copied into the volume' : 'the claim stays Pending'
+  return [
+    ...(source ? [`spec.${source} is not supported, because volumes cannot be cloned or restored: ${outcome}`] : []),
+    ...(spec.volumeMode === 'Block' ? [NO_BLOCK] : []),
+    ...(spec.volumeAttributesClassName
+      ? ['spec.volumeAttributesClassName is not supported: no volume is provisioned for the claim']
+      : []),
+    ...(recordAt(recordAt(spec, 'resources'), 'limits')?.storage
+      ? ['spec.resources.limits is ignored: the size of a volume is not enforced']
+      : []),
+  ]
+}
+
+/** Objects that were stored with such modes stay updatable. */
+function checkExclusive(object: ApiObject, previous: ApiObject | undefined): Violation[] {
+  const modes = recordAt(object, 'spec')?.accessModes
+  if (!Array.isArray(modes) || isDeepStrictEqual(modes, recordAt(previous, 'spec')?.accessModes)) return []
+  if (!modes.includes('ReadWriteOncePod') || new Set(modes).size === 1) return []
+  const message = 'may not use ReadWriteOncePod with other access modes'
+  return [{ path: ['spec', 'accessModes'], message, reason: 'FieldValueForbidden' }]
+}
 
 function checkClaimSpec(spec: Record<string, unknown>): Violation[] {
   const requests = recordAt(recordAt(spec, 'resources'), 'requests')

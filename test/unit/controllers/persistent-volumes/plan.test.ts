@@ -1,8 +1,16 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type ClaimStep, PROTECTION, planClaim, planVolume } from '../../../../controllers/persistent-volumes/plan.ts'
+import { BINDING_MODE, DELAYED } from '../../../../controllers/persistent-volumes/matching.ts'
+import {
+  type ClaimStep,
+  PROTECTION,
+  planClaim,
+  planVolume,
+  VOLUME_PROTECTION,
+} from '../../../../controllers/persistent-volumes/plan.ts'
 import type { PersistentVolume, PersistentVolumeClaim, Pod, StorageClass } from '../../../../crds/core/index.ts'
-import { FOLDER_ON, FOLDERS, PROVISIONER } from '../../../../crds/volume-folders.ts'
+import { DIRECTORY_STATE, FOLDER_ON, FOLDERS, PROVISIONER } from '../../../../crds/volume-folders.ts'
+import { machine } from '../../../support/objects.ts'
 
 const test = suite('how a claim comes to its volume')
 
@@ -11,6 +19,12 @@ const own = {
   ...{ provisioner: FOLDERS, reclaimPolicy: 'Delete' },
 } as unknown as StorageClass
 const foreign = { metadata: { name: 'cloud' }, provisioner: 'cloud.example' } as unknown as StorageClass
+
+const local = {
+  metadata: { name: 'local' },
+  provisioner: 'none',
+  volumeBindingMode: DELAYED,
+} as unknown as StorageClass
 
 const asks = (spec: object = {}, metadata: object = {}, status: object = { phase: 'Pending' }) =>
   ({
@@ -42,6 +56,8 @@ interface Row {
   readonly claim?: PersistentVolumeClaim
   readonly volumes?: readonly PersistentVolume[]
   readonly pods?: readonly Pod[]
+  /** Another unbound claim with a pod on m2. */
+  readonly rival?: PersistentVolumeClaim
   readonly expect: string
 }
 
@@ -49,17 +65,99 @@ const brief = (step: ClaimStep | undefined): string => {
   if (step?.do === 'take') return `take ${step.volume.metadata.name}`
   if (step?.do === 'make') return `make on ${step.draft.metadata.annotations?.[FOLDER_ON]}`
   if (step?.do === 'report') return `is ${step.status.phase}`
+  if (step?.do === 'expand') return `expand ${step.volume.metadata.name}`
+  if (step?.do === 'wait') return step.event.reason
   return step ? JSON.stringify(step.body) : ''
 }
 
+const late = (spec: object = {}, name = 'data') =>
+  asks(
+    { storageClassName: 'local', ...spec },
+    { name, annotations: { [PROVISIONER]: 'none', [BINDING_MODE]: DELAYED } },
+  )
+const disk = (name: string, on: string, storage = '1Gi') => {
+  const matchExpressions = [{ key: 'kubernetes.io/hostname', operator: 'In', values: [on] }]
+  const nodeAffinity = { required: { nodeSelectorTerms: [{ matchExpressions }] } }
+  const { spec } = volume(name, storage, { storageClassName: 'local', nodeAffinity })
+  return { metadata: { name, labels: { disk: name } }, spec } as unknown as PersistentVolume
+}
+const folder = (phase: string, policy = 'Delete', metadata: object = {}, state = 'Created') =>
+  ({
+    metadata: {
+      name: 'v',
+      annotations: { [FOLDER_ON]: 'm1', [DIRECTORY_STATE]: state },
+      finalizers: [VOLUME_PROTECTION],
+      ...metadata,
+    },
+    spec: { csi: { driver: FOLDERS }, capacity: { storage: '1Gi' }, persistentVolumeReclaimPolicy: policy, ...mine },
+    status: { phase },
+  }) as unknown as PersistentVolume
+const BOUND = { phase: 'Bound', capacity: { storage: '1Gi' } }
+const LARGER = { volumeName: 'v', resources: { requests: { storage: '2Gi' } } }
+const SOURCE = { kind: 'PersistentVolumeClaim', name: 'original' }
+
 const rows: readonly Row[] = [
+  { title: 'delayed binding waits for a pod', claim: late(), volumes: [disk('a', 'm1')], expect: DELAYED },
+  {
+    title: "delayed binding takes a volume on the pod's machine",
+    claim: late(),
+    volumes: [disk('a', 'm1'), disk('b', 'm2')],
+    pods: [pod('m2')],
+    expect: 'take b',
+  },
+  {
+    title: 'delayed binding never takes a volume elsewhere',
+    claim: late(),
+    volumes: [disk('a', 'm1')],
+    pods: [pod('m2')],
+    expect: 'FailedBinding',
+  },
+  {
+    title: 'delayed binding leaves another claim the only volume that it can use',
+    claim: late(),
+    rival: late({ selector: { matchLabels: { disk: 'a' } } }, 'rival'),
+    volumes: [disk('a', 'm2'), disk('b', 'm2', '2Gi')],
+    pods: [pod('m2')],
+    expect: 'take b',
+  },
+  {
+    title: 'a reserved volume is bound without a pod',
+    claim: late(),
+    volumes: [volume('v', '1Gi', { claimRef: { name: 'data', namespace: 'default' } })],
+    expect: 'take v',
+  },
+  ...Object.entries({
+    dataSource: SOURCE,
+    dataSourceRef: SOURCE,
+    volumeMode: 'Block',
+    selector: { matchLabels: { a: 'b' } },
+  }).map(([field, value]) => ({
+    title: `a claim with ${field} gets neither a new directory nor an unrelated volume`,
+    claim: asks({ [field]: value }),
+    volumes: [volume('v', '1Gi')],
+    pods: [pod('m1')],
+    expect: 'ProvisioningFailed',
+  })),
+  {
+    title: 'a named volume that is too small is refused',
+    claim: asks({ volumeName: 'v' }),
+    volumes: [volume('v', '1Mi')],
+    expect: 'FailedBinding',
+  },
+  { title: 'a directory is expanded', claim: asks(LARGER, {}, BOUND), volumes: [folder('Bound')], expect: 'expand v' },
+  {
+    title: 'another volume is not expanded',
+    claim: asks(LARGER, {}, BOUND),
+    volumes: [volume('v', '1Gi', mine)],
+    expect: 'VolumeResizeFailed',
+  },
   {
     title: 'one that is new gets the default class, and is kept while pods use it',
     claim: asks({ storageClassName: undefined }, { finalizers: [], annotations: {} }),
     expect: `{"metadata":{"finalizers":["${PROTECTION}"],"annotations":{"${PROVISIONER}":"${FOLDERS}"}},"spec":{"storageClassName":"own"}}`,
   },
-  { title: 'nothing is made before there is a pod', expect: '' },
-  { title: 'nor while the pod is on no machine', pods: [pod()], expect: '' },
+  { title: 'nothing is made before there is a pod', expect: DELAYED },
+  { title: 'nor while the pod is on no machine', pods: [pod()], expect: DELAYED },
   { title: 'it is made on the machine of the first', pods: [pod(), pod('m2')], expect: 'make on m2' },
   {
     title: 'then it is bound',
@@ -85,13 +183,13 @@ const rows: readonly Row[] = [
   {
     title: 'not one that is kept for another',
     volumes: [volume('v', '1Gi', { claimRef: { name: 'other', namespace: 'default' } })],
-    expect: '',
+    expect: DELAYED,
   },
   {
     title: 'of a class that others make it waits for them',
     claim: asks({ storageClassName: 'cloud' }, { annotations: { [PROVISIONER]: 'cloud.example' } }),
     pods: [pod('m1')],
-    expect: '',
+    expect: 'FailedBinding',
   },
   {
     title: 'a volume that is gone is lost',
@@ -107,15 +205,15 @@ const rows: readonly Row[] = [
   },
 ]
 
-for (const { title, claim = asks(), volumes = [], pods = [], expect } of rows)
-  test(title, () => assert.is(brief(planClaim({ claim, volumes, classes: [own, foreign], pods })), expect))
+for (const { title, claim = asks(), volumes = [], pods = [], rival, expect } of rows)
+  test(title, () => {
+    const placed = pods.some(({ spec }) => spec.nodeName) ? [claim, ...(rival ? [rival] : [])] : []
+    const consumers = () => placed.map((one) => ({ claim: one, machine: machine('m2') }))
+    assert.is(brief(planClaim({ claim, volumes, classes: [own, foreign, local], pods, consumers })), expect)
+  })
 
-const folder = (phase: string, policy = 'Delete') =>
-  ({
-    metadata: { name: 'v', annotations: { [FOLDER_ON]: 'm1' } },
-    spec: { csi: { driver: FOLDERS }, persistentVolumeReclaimPolicy: policy, ...mine },
-    status: { phase },
-  }) as unknown as PersistentVolume
+const FREED = { do: 'finalize', finalizers: [] }
+const removed = (given: PersistentVolume) => ({ ...given, status: { ...given.status, reason: 'MachineRemoved' } })
 
 for (const [title, given, claim, machines, expect] of [
   ['is Bound with its claim', folder('Pending'), asks(), ['m1'], { do: 'report', phase: 'Bound' }],
@@ -128,10 +226,43 @@ for (const [title, given, claim, machines, expect] of [
     { do: 'report', phase: 'Released' },
   ],
   ['is left to its machine then', folder('Released'), undefined, ['m1'], undefined],
-  ['goes where that is no more', folder('Released'), undefined, [], { do: 'delete' }],
-  ['but not where it is to be kept', folder('Released', 'Retain'), undefined, [], undefined],
+  ['goes where that is no more', removed(folder('Released')), undefined, [], { do: 'delete' }],
+  ['but not where it is to be kept', removed(folder('Released', 'Retain')), undefined, [], undefined],
+  [
+    'that was stored earlier gets the finalizer',
+    folder('Bound', 'Delete', { finalizers: [] }),
+    asks(),
+    ['m1'],
+    { do: 'finalize', finalizers: [VOLUME_PROTECTION] },
+  ],
+  ['that is deleted stays while it is bound', folder('Bound', 'Delete', GOING), asks(), ['m1'], undefined],
+  [
+    'that is deleted waits for the agent to remove its directory',
+    folder('Released', 'Delete', GOING),
+    undefined,
+    ['m1'],
+    undefined,
+  ],
+  [
+    'that is deleted goes after its directory',
+    folder('Released', 'Delete', GOING, 'Removed'),
+    undefined,
+    ['m1'],
+    FREED,
+  ],
+  [
+    'that is deleted does not wait for an agent that reports no state',
+    folder('Released', 'Delete', GOING, 'Pending'),
+    undefined,
+    ['m1'],
+    FREED,
+  ],
+  ['that is deleted and retained goes at once', folder('Released', 'Retain', GOING), undefined, ['m1'], FREED],
 ] as const)
   test(`a volume ${title}`, () =>
-    assert.equal(planVolume({ volume: given, claim, machines: new Set(machines) }), expect))
+    assert.equal(
+      planVolume({ volume: given, claim, hasMachine: (name) => machines.some((one: string) => one === name) }),
+      expect,
+    ))
 
 test.run()

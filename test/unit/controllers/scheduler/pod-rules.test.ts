@@ -194,7 +194,7 @@ const claims = new Map(
 )
 const onSecond = { matchFields: [has('metadata.name', 'In', 'm2')] }
 const volumes = new Map([['v2', { spec: { nodeAffinity: { required: { nodeSelectorTerms: [onSecond] } } } }]])
-const storage = { claims, volumes } as unknown as Storage
+const storage = { claims, volumes: { get: (name: string) => volumes.get(name), list: () => [] } } as unknown as Storage
 
 for (const [title, pods, expect] of [
   ['where its volume is', [pod('p', claiming('bound'))], ['p bind m2']],

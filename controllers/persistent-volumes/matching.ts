@@ -1,0 +1,94 @@
+/** Which existing volumes can serve a claim. The scheduler and the binder share this, so that they agree. Pure. */
+import type { PersistentVolume, PersistentVolumeClaim } from '../../crds/core/index.ts'
+import { selects } from '../../crds/label-selector.ts'
+import { quantityNumber } from '../../crds/quantity.ts'
+import { FOLDERS, PROVISIONER } from '../../crds/volume-folders.ts'
+
+type Claim = Readonly<PersistentVolumeClaim>
+type Volume = Readonly<PersistentVolume>
+
+/** Claim annotation: the volumeBindingMode of its class, if that is WaitForFirstConsumer. The binder sets it for the scheduler. */
+export const BINDING_MODE = 'flotilla.dev/volume-binding-mode'
+export const DELAYED = 'WaitForFirstConsumer'
+
+export function isDelayed({ metadata }: Claim): boolean {
+  return metadata.annotations?.[BINDING_MODE] === DELAYED
+}
+
+export function isUnclaimed({ metadata, spec }: Volume): boolean {
+  return !metadata.deletionTimestamp && !spec.claimRef
+}
+
+/** The key of the claim that a volume is bound to or reserved for. */
+export function claimKeyOf({ spec: { claimRef } }: Volume): string | undefined {
+  return claimRef && `${claimRef.namespace}/${claimRef.name}`
+}
+
+export function sizeOf({ spec }: Volume): number {
+  return quantityNumber(spec.capacity?.storage ?? 0)
+}
+
+export function requestOf({ spec }: Claim): number {
+  return quantityNumber(spec.resources?.requests?.storage ?? 0)
+}
+
+/** Why the volume does not satisfy the claim's size and modes; undefined if it does. */
+export function mismatch(volume: Volume, claim: Claim): string | undefined {
+  const { accessModes = [], volumeMode } = volume.spec
+  if (volumeMode !== claim.spec.volumeMode) return `its volumeMode is ${volumeMode}`
+  const lacking = claim.spec.accessModes?.find((mode) => !accessModes.includes(mode))
+  if (lacking) return `it lacks the access mode ${lacking}`
+  return sizeOf(volume) < requestOf(claim) ? 'it is too small' : undefined
+}
+
+/** The volume names the claim in its `claimRef` and can be bound to it, whatever its class and binding mode. */
+export function isReservedFor(volume: Volume, claim: Claim): boolean {
+  const { name, namespace, uid } = volume.spec.claimRef ?? {}
+  const isNamed = !uid && name === claim.metadata.name && namespace === claim.metadata.namespace
+  return isNamed && !volume.metadata.deletionTimestamp && mismatch(volume, claim) === undefined
+}
+
+/** The unclaimed volumes that match, smallest first. None for a claim with a data source: they do not hold its data. */
+export function candidatesFor(claim: Claim, volumes: readonly Volume[]): Volume[] {
+  const { storageClassName = '', selector, dataSource, dataSourceRef } = claim.spec
+  if (dataSource ?? dataSourceRef) return []
+  const matches = (volume: Volume) =>
+    isUnclaimed(volume) &&
+    (volume.spec.storageClassName ?? '') === storageClassName &&
+    mismatch(volume, claim) === undefined &&
+    (selector === undefined || selects(selector, volume.metadata.labels ?? {}))
+  return volumes
+    .filter(matches)
+    .toSorted((one, other) => sizeOf(one) - sizeOf(other) || (one.metadata.name < other.metadata.name ? -1 : 1))
+}
+
+/** The part of a claim that a new directory cannot serve, as the end of a sentence about the claim. */
+export function whyNotProvisionable({ spec }: Claim): string | undefined {
+  if (spec.dataSource ?? spec.dataSourceRef) return 'has a dataSource, and volumes cannot be cloned or restored'
+  if (spec.volumeMode === 'Block') return 'has volumeMode Block, which is not supported'
+  if (spec.selector) return 'has a selector that no available volume matches'
+  if (spec.volumeAttributesClassName) return 'has a volumeAttributesClassName, which is not supported'
+  return undefined
+}
+
+/** Whether Flotilla creates a directory for the claim if no existing volume matches. */
+export function isProvisionable(claim: Claim): boolean {
+  return claim.metadata.annotations?.[PROVISIONER] === FOLDERS && whyNotProvisionable(claim) === undefined
+}
+
+/**
+ * Gives as many claims as possible a volume of their own (bipartite matching). `wanted` lists the volumes that each claim
+ * can use, best first. An earlier claim never loses out to a later one. Returns the volume by claim.
+ */
+export function assignVolumes(wanted: ReadonlyMap<string, readonly string[]>): Map<string, string> {
+  const owners = new Map<string, string>()
+  const place = (claim: string, tried: Set<string>): boolean => {
+    const volumes = wanted.get(claim) ?? []
+    const canFree = (volume: string) => !tried.has(volume) && place(owners.get(volume) ?? '', tried.add(volume))
+    const found = volumes.find((volume) => !owners.has(volume)) ?? volumes.find(canFree)
+    if (found !== undefined) owners.set(found, claim)
+    return found !== undefined
+  }
+  for (const claim of wanted.keys()) place(claim, new Set())
+  return new Map([...owners].map(([volume, claim]) => [claim, volume]))
+}

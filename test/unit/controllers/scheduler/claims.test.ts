@@ -1,0 +1,67 @@
+/** Placing pods whose claims are unbound or exclusive. */
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { BINDING_MODE, DELAYED } from '../../../../controllers/persistent-volumes/matching.ts'
+import type { Storage } from '../../../../controllers/scheduler/claimed.ts'
+import { plan } from '../../../../controllers/scheduler/plan.ts'
+import { asUnits } from '../../../../controllers/scheduler/pods.ts'
+import type { Pod } from '../../../../crds/core/index.ts'
+import { FOLDERS, PROVISIONER } from '../../../../crds/volume-folders.ts'
+import { machine } from '../../../support/objects.ts'
+
+const test = suite('scheduler: claims')
+
+const machines = ['m1', 'm2', 'm3'].map((name) => {
+  const object = machine(name)
+  return { ...object, status: { ...object.status, allocatable: { cpu: '2', pods: '9' } } }
+})
+
+const pod = (name: string, claimNames: readonly string[], nodeName?: string) =>
+  ({
+    metadata: { name, namespace: 'default', resourceVersion: '1' },
+    spec: {
+      nodeName,
+      containers: [{ name: 'c' }],
+      volumes: claimNames.map((claimName) => ({ persistentVolumeClaim: { claimName } })),
+    },
+  }) as unknown as Pod
+
+/** Returns the machine of each pod that gets one. There is one volume on each machine in `disks`. */
+function place(pods: readonly Pod[], disks: readonly string[], provisioner = 'none', spec: object = {}): string[] {
+  const annotations = { [PROVISIONER]: provisioner, [BINDING_MODE]: DELAYED }
+  const volumes = disks.map((on, at) => {
+    const matchFields = [{ key: 'metadata.name', operator: 'In', values: [on] }]
+    return {
+      metadata: { name: `v${at}` },
+      spec: { nodeAffinity: { required: { nodeSelectorTerms: [{ matchFields }] } } },
+    }
+  })
+  const storage = {
+    claims: { get: (uid: string) => ({ metadata: { name: uid, uid, annotations }, spec }) },
+    volumes: { get: () => undefined, list: () => volumes },
+  } as unknown as Storage
+  const actions = plan({ units: asUnits(pods, storage), machines, assumed: new Map() })
+  return actions.flatMap((action) => (action.do === 'bind' ? action.machine : [])).toSorted()
+}
+
+test('pods never count on the same volume', () => {
+  const pods = ['a', 'b', 'c', 'd'].map((name) => pod(name, [name]))
+  assert.equal(place(pods, ['m2', 'm2', 'm3']), ['m2', 'm2', 'm3'])
+})
+
+test('a pod that is placed already keeps its volume', () =>
+  assert.equal(place([pod('a', ['a'], 'm2'), pod('b', ['b'])], ['m2']), []))
+
+test('a pod with two claims needs two volumes on one machine', () =>
+  assert.equal(place([pod('a', ['x', 'y'])], ['m1', 'm3', 'm3']), ['m3']))
+
+test('an existing volume is preferred to a new directory', () =>
+  assert.equal(place([pod('a', ['a'])], ['m3'], FOLDERS), ['m3']))
+
+test('a ReadWriteOncePod claim admits one pod', () =>
+  assert.equal(place([pod('a', ['x']), pod('b', ['x'])], [], FOLDERS, { accessModes: ['ReadWriteOncePod'] }), ['m1']))
+
+test('a claim with a dataSource keeps its pod unscheduled', () =>
+  assert.equal(place([pod('a', ['x'])], ['m1'], FOLDERS, { dataSource: { kind: 'VolumeSnapshot', name: 's' } }), []))
+
+test.run()
