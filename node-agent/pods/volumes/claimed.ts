@@ -1,79 +1,147 @@
-/**
- * Volumes that pods claim, as far as they are on this machine: folders of ours, and places that people gave a
- * PersistentVolume. A folder is removed when the server says that its claim is gone; what the server does not name stays.
- */
-import { chmod, mkdir, realpath, rm } from 'node:fs/promises'
-import { join } from 'node:path'
-import type { Logger } from 'pino'
-import { PersistentVolume, type PersistentVolumeClaim } from '../../../crds/core/index.ts'
-import { folderMachine, isToBeRemoved } from '../../../crds/volume-folders.ts'
-import { unlessChanged } from '../../../lib/api-error.ts'
-import type { ApiClient } from '../../../lib/client.ts'
-import { createController, DONE, type Reconcile } from '../../../lib/controller.ts'
+/** Resolves a pod's PersistentVolumeClaim to a path on this machine, and enforces ReadWriteOncePod. */
+import { realpath } from 'node:fs/promises'
+import { PersistentVolume, type PersistentVolumeClaim, type Pod } from '../../../crds/core/index.ts'
+import { Machine } from '../../../crds/machine.ts'
+import { isReachableFrom } from '../../../crds/volume-affinity.ts'
+import { directoryState, folderMachine } from '../../../crds/volume-folders.ts'
+import { withDeadline } from '../../../lib/deadline.ts'
 import { createInformer } from '../../../lib/informer.ts'
 import { group } from '../../../lib/runnable.ts'
-import { keepHostPath } from './places.ts'
+import { uidOf } from '../../bound-objects.ts'
+import { ContainerError } from '../trouble.ts'
+import { createDirectories, type Directories, type DirectoriesOptions } from './directories.ts'
+import { statOf } from './host-path.ts'
+import { hasMounted } from './mount-paths.ts'
 
-interface Options {
-  readonly client: ApiClient
-  readonly machineName: string
-  readonly dataDir: string
-  /** Something is known of a volume that was not before. */
+type Claim = Readonly<PersistentVolumeClaim>
+type Volume = Readonly<PersistentVolume>
+
+interface Options extends DirectoriesOptions {
+  /** Called when a volume has changed. */
   readonly onChange: () => void
-  readonly log: Logger
   readonly signal: AbortSignal
 }
 
+interface Acquired {
+  readonly path: string
+  /** False for hostPath volumes, as in Kubernetes. */
+  readonly takesFsGroup: boolean
+}
+
 export interface ClaimedVolumes {
-  /** Where the machine finds it. Rejects with a sentence while it has no volume, or one that is not here. */
-  placeOf(name: string, claim: Readonly<PersistentVolumeClaim> | undefined): Promise<string>
+  /** Reports the pods on this machine that have not finished. */
+  keep(pods: readonly Readonly<Pod>[]): void
+  /** Rejects while the claim is unbound, its volume is elsewhere or missing, or another pod has exclusive use of it. */
+  acquire(pod: Readonly<Pod>, claimName: string, claim: Claim | undefined): Promise<Acquired>
+  /** The pod's containers have stopped for good. */
+  release(uid: string): void
 }
 
+const SERVER_MS = 10_000
+
+/** Watches PersistentVolumes only once the machine has a pod or a volume directory. */
 export function followClaimedVolumes(options: Options): ClaimedVolumes {
-  const { client, machineName, dataDir, log, signal } = options
-  const folders = join(dataDir, 'agent', 'volumes')
-  const reconcile: Reconcile = async ({ name }) => {
-    const volume = volumes.get(name)
-    if (volume === undefined || folderMachine(volume) !== machineName || !isToBeRemoved(volume)) return DONE
-    await rm(join(folders, name), { recursive: true, force: true })
-    const { uid = '' } = volume.metadata
-    await unlessChanged(() => client.delete(PersistentVolume, name, { uid, signal }))
-    log.info({ volume: name }, 'folder removed: its claim is gone')
-    return DONE
+  const { client, log, signal } = options
+  const volumes = createInformer({ client, kind: PersistentVolume, log, onChange: options.onChange })
+  const directories = createDirectories(volumes, options)
+  const exclusive = createExclusiveUse()
+  let isFollowing = false
+  const follow = () => {
+    if (!isFollowing) void group('persistent volumes', [volumes, directories]).start(signal)
+    isFollowing = true
   }
-  const removals = createController({ name: 'folders of volumes', reconcile, log })
-  const volumes = createInformer({
-    ...{ client, kind: PersistentVolume, log },
-    onChange: (name) => {
-      removals.enqueue(name)
-      options.onChange()
-    },
-  })
-  void group('volumes of claims', [volumes, removals]).start(signal)
+  if (directories.exist()) follow()
   return {
-    placeOf: async (name, claim) => {
-      if (claim === undefined) throw new Error(`persistentvolumeclaim "${name}" not found`)
-      const { volumeName = '' } = claim.spec
-      const volume = volumes.get(volumeName)
-      if (volume === undefined || volume.spec.claimRef?.uid !== claim.metadata.uid)
-        throw new Error(`persistentvolumeclaim "${name}" is not bound to a volume yet`)
-      const { hostPath, local } = volume.spec
-      if (hostPath) await keepHostPath(hostPath)
-      const place = hostPath?.path ?? local?.path
-      if (place !== undefined) return realpath(place)
-      const machine = folderMachine(volume)
-      if (machine === undefined) throw new Error(`volume ${volumeName} is of a type that is not supported`)
-      if (machine !== machineName) throw new Error(`volume ${volumeName} is on machine ${machine}`)
-      return keepFolder(folders, volumeName)
+    keep: (pods) => {
+      exclusive.keep(pods)
+      if (pods.length > 0) follow()
     },
+    acquire: async (pod, name, claim) => {
+      if (claim === undefined) throw new Error(`persistentvolumeclaim "${name}" not found`)
+      follow()
+      await withDeadline(signal, SERVER_MS, () => volumes.ready).catch(() => undefined) // reported as unbound
+      const { volumeName = '', accessModes = [] } = claim.spec
+      const volume = volumes.get(volumeName)
+      if (volume === undefined || volume.spec.claimRef?.uid !== claim.metadata.uid) {
+        const message =
+          claim.status?.phase === 'Lost'
+            ? `persistentvolumeclaim "${name}" has lost its volume ${volumeName}; recreate the volume or delete the claim`
+            : `persistentvolumeclaim "${name}" is not bound to a volume yet`
+        throw new ContainerError('FailedMount', message, () => volumes.get(volumeName) !== volume)
+      }
+      if (accessModes.includes('ReadWriteOncePod')) exclusive.take(pod, claim)
+      const path = await pathOf(volume, isFirstUse(volume, pod, name), directories, options)
+      return { path, takesFsGroup: volume.spec.hostPath === undefined }
+    },
+    release: exclusive.release,
   }
 }
 
-/** Open to whatever user a container has; the folder around it is root's alone. */
-async function keepFolder(folders: string, name: string): Promise<string> {
-  await mkdir(folders, { recursive: true, mode: 0o700 })
-  const folder = join(folders, name)
-  const isNew = (await mkdir(folder, { recursive: true })) !== undefined
-  if (isNew) await chmod(folder, 0o777)
-  return folder
+async function pathOf(volume: Volume, isNew: boolean, directories: Directories, options: Options): Promise<string> {
+  const { name } = volume.metadata
+  const { hostPath, local, volumeMode } = volume.spec
+  if (volumeMode === 'Block') throw new Error(`volume ${name} has volumeMode Block, which is not supported`)
+  if (hostPath || local) await checkAffinity(volume, options)
+  if (hostPath) return directories.hostPathOf(volume, hostPath)
+  if (local) {
+    if ((await statOf(local.path))?.isDirectory()) return realpath(local.path)
+    throw new Error(`${local.path} of volume ${name} is not a directory on this machine; mount the disk or restore it`)
+  }
+  const machine = folderMachine(volume)
+  if (machine === undefined) throw new Error(`volume ${name} is of a type that is not supported`)
+  if (machine !== options.machineName) throw new Error(`volume ${name} is on machine ${machine}`)
+  return directories.pathOf(volume, isNew)
+}
+
+/** A pod with `spec.nodeName` bypasses the scheduler, and the same path on another machine is other data. */
+async function checkAffinity(volume: Volume, { client, machineName, signal }: Options): Promise<void> {
+  if (volume.spec.nodeAffinity?.required === undefined) return
+  const get = (stop: AbortSignal) => client.get(Machine, machineName, { signal: stop })
+  // Containers must still restart while the server is unreachable.
+  const machine = await withDeadline(signal, SERVER_MS, get).catch(() => undefined)
+  if (machine && !isReachableFrom(volume, machine))
+    throw new Error(`the nodeAffinity of volume ${volume.metadata.name} excludes machine ${machineName}`)
+}
+
+function hasUsed(pod: Readonly<Pod>, claimName: string): boolean {
+  return (pod.spec.volumes ?? []).some(
+    ({ name, persistentVolumeClaim }) => persistentVolumeClaim?.claimName === claimName && hasMounted(pod, name),
+  )
+}
+
+/**
+ * Whether a missing directory is one that was never created. A volume of release 0.1.0 has no state; it is new only for
+ * the pod that it was provisioned for, which is older than the volume.
+ */
+export function isFirstUse(volume: Volume, pod: Readonly<Pod>, claimName: string): boolean {
+  if (hasUsed(pod, claimName)) return false
+  const state = directoryState(volume)
+  if (state !== undefined) return state === 'Pending'
+  return Date.parse(pod.metadata.creationTimestamp ?? '') <= Date.parse(volume.metadata.creationTimestamp ?? '')
+}
+
+/** The scheduler does not count terminating pods, and never sees a pod with `spec.nodeName`. */
+function createExclusiveUse() {
+  /** Keyed by the claim's uid. After an agent restart, the pods' statuses show the holder. */
+  const holders = new Map<string, Readonly<Pod>>()
+  let unfinished: readonly Readonly<Pod>[] = []
+  const holderOf = ({ metadata: { uid = '', name, namespace } }: Claim) =>
+    holders.get(uid) ?? unfinished.find((pod) => pod.metadata.namespace === namespace && hasUsed(pod, name))
+  return {
+    keep: (pods: readonly Readonly<Pod>[]): void => {
+      unfinished = pods
+    },
+    take: (pod: Readonly<Pod>, claim: Claim): void => {
+      const { name, uid = '' } = claim.metadata
+      const holder = holderOf(claim) ?? pod
+      if (uidOf(holder) !== uidOf(pod) && !hasUsed(pod, name)) {
+        const message = `persistentvolumeclaim "${name}" is ReadWriteOncePod and in use by pod ${holder.metadata.name}`
+        throw new ContainerError('FailedMount', message, () => holderOf(claim) === undefined)
+      }
+      holders.set(uid, pod)
+    },
+    release: (uid: string): void => {
+      for (const [claim, holder] of holders) if (uidOf(holder) === uid) holders.delete(claim)
+    },
+  }
 }

@@ -63,8 +63,19 @@ async function project(
     addItems({ ...secret, what: 'secret' }, object && bytesOf(object.data, 'base64'), mode, files)
   }
   if (downwardAPI) addFacts(downwardAPI.items, facts, mode, files)
-  if (serviceAccountToken)
-    files.set(serviceAccountToken.path, { content: Buffer.from(await token(serviceAccountToken)), mode })
+  if (serviceAccountToken) {
+    const content = Buffer.from(await token(serviceAccountToken))
+    files.set(serviceAccountToken.path, { content, ...tokenAccess(facts.pod.spec, mode) })
+  }
+}
+
+/** As in Kubernetes, a token is private to the pod's user or fsGroup if the pod has either. */
+function tokenAccess(spec: PodFacts['pod']['spec'], mode: number): Omit<ProjectedFile, 'content'> {
+  const { securityContext: { runAsUser, fsGroup } = {}, initContainers = [], containers } = spec
+  const users = new Set([...initContainers, ...containers].map((one) => one.securityContext?.runAsUser ?? runAsUser))
+  const [user] = users.size === 1 ? users : []
+  if (user !== undefined) return { mode: 0o600, user }
+  return { mode: fsGroup === undefined ? mode : 0o600 }
 }
 
 function bytesOf(data: Readonly<Record<string, string>> | undefined, encoding: BufferEncoding): Record<string, Buffer> {

@@ -5,7 +5,8 @@
 import type { MountSettings } from 'dockerode'
 import type { Pod } from '../../../crds/core/index.ts'
 import { quantityNumber } from '../../../crds/quantity.ts'
-import { type Engine, LABEL, type Sandbox } from '../engine.ts'
+import { withDeadline } from '../../../lib/deadline.ts'
+import { type Engine, LABEL } from '../engine.ts'
 import { isInMemory, type PodVolume } from '../plan.ts'
 
 export function memoryMount(pod: Readonly<Pod>, volume: PodVolume, target: string): MountSettings {
@@ -34,22 +35,13 @@ export function heldBySandbox(pod: Readonly<Pod>): MountSettings[] {
 
 const heldAt = ({ name }: PodVolume) => `/volumes/${name}`
 
-/** Where the machine finds it: the sandbox shows it, wherever Docker has mounted it. */
-export function shownBy({ pid }: Sandbox, volume: PodVolume): string {
-  return `/proc/${pid}/root${heldAt(volume)}`
+/** The volume's path in Docker's mount namespace. */
+export async function memoryPath({ docker }: Engine, pod: Readonly<Pod>, volume: PodVolume): Promise<string> {
+  const inspect = () => docker.getVolume(memoryName(pod, volume)).inspect()
+  return (await withDeadline(undefined, INSPECT_MS, inspect)).Mountpoint
 }
 
-/** A place in it, as Docker can mount it into another container. */
-export async function asDockerSees(
-  { docker }: Engine,
-  pod: Readonly<Pod>,
-  volume: PodVolume,
-  place: string,
-): Promise<string> {
-  const { Mountpoint } = await docker.getVolume(memoryName(pod, volume)).inspect()
-  const at = place.indexOf(heldAt(volume)) + heldAt(volume).length
-  return Mountpoint + place.slice(at)
-}
+const INSPECT_MS = 30_000
 
 const memoryName = ({ metadata }: Readonly<Pod>, { name }: PodVolume) => `flotilla_${metadata.uid ?? ''}_${name}`
 

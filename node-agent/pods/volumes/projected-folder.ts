@@ -1,6 +1,7 @@
 /**
- * A folder whose files change all at once, as a kubelet keeps it: `..data` is a link to the folder that counts, and each name
- * a link through it. A reader finds the old files or the new ones, never some of both.
+ * A directory whose files are updated atomically, in the kubelet's layout: `..data` links to the current version, and each
+ * visible name links through `..data`. Mount points of nested volumes, and the directories above them, are real entries
+ * outside the versions, because removing a mount point would detach the mount in the container.
  */
 import {
   chmod,
@@ -17,60 +18,133 @@ import {
   symlink,
   writeFile,
 } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { dirname, join, relative } from 'node:path'
 
 export interface ProjectedFile {
   readonly content: Buffer
   readonly mode: number
+  /** Default: root. */
+  readonly user?: number
 }
 
-/** By path below the folder. */
+/** Keyed by relative path. */
 export type ProjectedFiles = ReadonlyMap<string, ProjectedFile>
+
+interface FolderOptions {
+  /** May read every file, whatever its mode. */
+  readonly group?: number | undefined
+  /** Relative paths at which containers mount other volumes. */
+  readonly mountPoints?: readonly string[]
+}
 
 const DATA = '..data'
 const GROUP_MAY_READ = 0o440
 
-/** Writes nothing where the folder has these files already. `group` may read them, whatever their mode. */
-export async function keepFolder(folder: string, files: ProjectedFiles, group?: number): Promise<void> {
-  for (const path of files.keys()) refuseOutside(path)
-  const readable = group === undefined ? 0 : GROUP_MAY_READ
-  const wanted = new Map([...files].map(([path, { content, mode }]) => [path, { content, mode: mode | readable }]))
+/** Writes no new version if the current one has these files. */
+export async function keepFolder(folder: string, files: ProjectedFiles, options: FolderOptions = {}): Promise<void> {
+  const { group, mountPoints = [] } = options
+  const wanted = normalized(files, group)
   await mkdir(folder, { recursive: true, mode: 0o755 })
   const current = await readlink(join(folder, DATA)).catch(() => undefined)
   if (current === undefined || !(await holds(join(folder, current), wanted))) await replace(folder, wanted, group)
-  await keepNames(folder, files)
+  await keepNames({ folder, files: wanted, group, mountPoints }, '')
 }
 
-function refuseOutside(path: string): void {
+/**
+ * Replaces `folder` with a copy of the files at or below `subPath`, which later updates do not touch. Returns the path
+ * of `subPath` in it: an empty directory if the volume has no such file.
+ */
+export async function copySubPath(
+  folder: string,
+  files: ProjectedFiles,
+  subPath: string,
+  group?: number,
+): Promise<string> {
+  await rm(folder, { recursive: true, force: true })
+  const inside = [...normalized(files, group)].filter(([path]) => isWithin(path, subPath))
+  if (inside.length === 0) await mkdir(join(folder, subPath), { recursive: true, mode: 0o755 })
+  for (const [path, file] of inside) await write(join(folder, path), file, group)
+  return join(folder, subPath)
+}
+
+/** Docker cannot create a mount point inside a read-only mount. Call `keepFolder` afterward to restore the links around it. */
+export async function createMountPoint(folder: string, path: string, isDirectory: boolean): Promise<void> {
+  if (path.startsWith('..')) throw new Error(`${JSON.stringify(path)} is reserved`)
   const parts = path.split('/')
-  if (path === '' || path.startsWith('..') || parts.includes('..') || parts[0] === '')
-    throw new Error(`a file cannot lie at ${JSON.stringify(path)}`)
+  for (let depth = 1; depth <= parts.length; depth++) {
+    const entry = join(folder, ...parts.slice(0, depth))
+    const needsDirectory = isDirectory || depth < parts.length
+    const found = await lstat(entry).catch(() => undefined)
+    if (needsDirectory ? found?.isDirectory() : found?.isFile()) continue
+    await rm(entry, { recursive: true, force: true })
+    if (needsDirectory) await mkdir(entry, { mode: 0o755 })
+    else await writeFile(entry, '')
+  }
+}
+
+function isWithin(path: string, directory: string): boolean {
+  return directory === '' || path === directory || path.startsWith(`${directory}/`)
+}
+
+function normalized(files: ProjectedFiles, group: number | undefined): ProjectedFiles {
+  const readable = group === undefined ? 0 : GROUP_MAY_READ
+  const entries = [...files].map(([path, file]) => {
+    const clean = join(path)
+    if (path.split('/').includes('..') || clean === '.' || clean.startsWith('..') || clean.startsWith('/'))
+      throw new Error(`invalid file path ${JSON.stringify(path)}: it must be relative and must not contain '..'`)
+    return [clean, { ...file, mode: file.mode | readable }] as const
+  })
+  return new Map(entries)
+}
+
+async function write(path: string, { content, mode, user }: ProjectedFile, group: number | undefined): Promise<void> {
+  await mkdir(dirname(path), { recursive: true, mode: 0o755 })
+  await writeFile(path, content, { mode: 0o600 })
+  if (user !== undefined || group !== undefined) await chown(path, user ?? -1, group ?? -1)
+  await chmod(path, mode)
 }
 
 async function replace(folder: string, files: ProjectedFiles, group: number | undefined): Promise<void> {
   const time = new Date().toISOString().replace(/[-T:]/g, '_').slice(0, 19)
   const fresh = await mkdtemp(join(folder, `..${time}.`))
   await chmod(fresh, 0o755)
-  for (const [path, { content, mode }] of files) {
-    const file = join(fresh, path)
-    await mkdir(dirname(file), { recursive: true, mode: 0o755 })
-    await writeFile(file, content, { mode: 0o600 })
-    if (group !== undefined) await chown(file, 0, group)
-    await chmod(file, mode)
-  }
+  for (const [path, file] of files) await write(join(fresh, path), file, group)
   const link = join(folder, `${DATA}_tmp`)
   await rm(link, { force: true })
   await symlink(fresh.slice(folder.length + 1), link)
   await rename(link, join(folder, DATA))
 }
 
-/** Links for what is there, and nothing else: neither those of before nor what a crash left. */
-async function keepNames(folder: string, files: ProjectedFiles): Promise<void> {
-  const names = new Set([...files.keys()].map((path) => path.split('/')[0] ?? ''))
-  const kept = new Set([DATA, await readlink(join(folder, DATA)), ...names])
-  const there = await readdir(folder)
-  for (const name of there) if (!kept.has(name)) await rm(join(folder, name), { recursive: true, force: true })
-  for (const name of names) if (!there.includes(name)) await symlink(join(DATA, name), join(folder, name))
+interface Layout {
+  readonly folder: string
+  readonly files: ProjectedFiles
+  readonly group: number | undefined
+  readonly mountPoints: readonly string[]
+}
+
+/** Links the files below the relative path `directory`, and removes stale links and whatever a crash left behind. */
+async function keepNames(layout: Layout, directory: string): Promise<void> {
+  const { folder, files, group, mountPoints } = layout
+  const here = join(folder, directory)
+  const below = [...files.keys()].filter((path) => path !== directory && isWithin(path, directory))
+  const unlinked = new Set(below.map((path) => relative(`/${directory}`, `/${path}`).split('/')[0] ?? ''))
+  const versions = directory === '' ? [DATA, await readlink(join(folder, DATA))] : []
+  for (const entry of await readdir(here, { withFileTypes: true })) {
+    if (versions.includes(entry.name)) continue
+    const path = join(directory, entry.name)
+    const isWanted = unlinked.delete(entry.name)
+    if (entry.isSymbolicLink() && isWanted) continue
+    if (!entry.isSymbolicLink() && mountPoints.some((point) => isWithin(point, path))) {
+      const hidden = files.get(path)
+      if (entry.isDirectory()) await keepNames(layout, path)
+      // Containers without the nested mount read the mount point itself.
+      else if (hidden && !(await hasFile(join(folder, path), hidden))) await write(join(folder, path), hidden, group)
+      continue
+    }
+    await rm(join(folder, path), { recursive: true, force: true })
+    if (isWanted) unlinked.add(entry.name)
+  }
+  for (const name of unlinked) await symlink(relative(here, join(folder, DATA, directory, name)), join(here, name))
 }
 
 async function holds(folder: string, files: ProjectedFiles): Promise<boolean> {
@@ -79,10 +153,12 @@ async function holds(folder: string, files: ProjectedFiles): Promise<boolean> {
   let count = 0
   for (const path of there) if (await isFile(path)) count += 1
   if (count !== files.size) return false
-  for (const [path, { content, mode }] of files) {
-    const file = join(folder, path)
-    const found = await stat(file).catch(() => undefined)
-    if (found === undefined || (found.mode & 0o7777) !== mode || !(await readFile(file)).equals(content)) return false
-  }
+  for (const [path, file] of files) if (!(await hasFile(join(folder, path), file))) return false
   return true
+}
+
+async function hasFile(path: string, { content, mode, user }: ProjectedFile): Promise<boolean> {
+  const found = await stat(path).catch(() => undefined)
+  if (found === undefined || (found.mode & 0o7777) !== mode || (user !== undefined && found.uid !== user)) return false
+  return (await readFile(path)).equals(content)
 }

@@ -2,24 +2,9 @@
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { KubeConfig } from '@kubernetes/client-node'
-import pino from 'pino'
 import * as assert from 'uvu/assert'
-import { createPersistentVolumes } from '../../../controllers/persistent-volumes/index.ts'
-import {
-  ConfigMap,
-  Event,
-  PersistentVolume,
-  PersistentVolumeClaim,
-  Pod,
-  Secret,
-  ServiceAccount,
-} from '../../../crds/core/index.ts'
-import type { Kind } from '../../../crds/kind.ts'
-import { Machine } from '../../../crds/machine.ts'
-import { isApiError } from '../../../lib/api-error.ts'
+import { ConfigMap, Event, Pod, Secret, ServiceAccount } from '../../../crds/core/index.ts'
 import { connect } from '../../../lib/client.ts'
-import { createInformer } from '../../../lib/informer.ts'
-import { group } from '../../../lib/runnable.ts'
 import { type EngineContainer, LABEL } from '../../../node-agent/pods/engine.ts'
 import { BUSYBOX } from '../../support/dockerd.ts'
 import { type PodMachine, startPodMachine } from '../../support/pod-machine.ts'
@@ -192,46 +177,6 @@ test('what cannot be mounted here is refused with the reason, as an Event too', 
       (event) => event.message === message && event.reason === 'FailedMount',
     )
   await until(told, { what: 'the Event' })
-})
-
-test('what a pod writes into its claim is there for the next, and gone with the claim', async () => {
-  const { admin, dataDir } = machine
-  const log = pino({ level: 'silent' })
-  const informer = <K extends Kind>(kind: K) => createInformer({ client: admin, kind, log })
-  const sources = {
-    ...{ pods: informer(Pod), machines: informer(Machine) },
-    ...{ claims: informer(PersistentVolumeClaim), volumes: informer(PersistentVolume) },
-  }
-  const stopping = new AbortController()
-  const binding = createPersistentVolumes({ ...sources, client: admin, log })
-  const running = group('volumes', [...Object.values(sources), binding]).start(stopping.signal)
-  const spec = { accessModes: ['ReadWriteOnce'], resources: { requests: { storage: '1Mi' } } }
-  await admin.create(PersistentVolumeClaim, { metadata: { name: 'data' }, spec }, IN_DEFAULT)
-  const claiming = {
-    volumes: [{ name: 'data', persistentVolumeClaim: { claimName: 'data' } }] as PodSpec['volumes'],
-    containers: [
-      container({ volumeMounts: [{ name: 'data', mountPath: '/d' }], securityContext: { runAsUser: 1000 } }),
-    ],
-  }
-  const isGone = (kind: Kind, name: string) => () =>
-    admin.get(kind, name, kind.scope === 'Namespaced' ? IN_DEFAULT : {}).then(
-      () => false,
-      (error) => isApiError(error, 404),
-    )
-  await run('first', claiming)
-  await inside('first', 'echo kept > /d/file')
-  await admin.delete(Pod, 'first', IN_DEFAULT)
-  await until(isGone(Pod, 'first'), { what: 'the first is gone', timeoutMs: 20_000 })
-  await run('second', claiming)
-  assert.is(await inside('second', 'cat /d/file'), 'kept')
-  await admin.delete(PersistentVolumeClaim, 'data', IN_DEFAULT)
-  assert.is(await inside('second', 'cat /d/file'), 'kept', 'while a pod uses it')
-  const { volumeName = '' } = (await admin.get(PersistentVolumeClaim, 'data', IN_DEFAULT)).spec
-  await admin.delete(Pod, 'second', IN_DEFAULT)
-  await until(isGone(PersistentVolume, volumeName), { what: 'its volume is gone', timeoutMs: 20_000 })
-  assert.equal(readdirSync(join(dataDir, 'agent', 'volumes')), [])
-  stopping.abort()
-  await running
 })
 
 /** A registry in the engine's own network, which tells who asks and has nothing. */

@@ -82,6 +82,20 @@ const FROM_OBJECTS: Readonly<Record<string, Case>> = {
     script: 'cd /v; cat both self/cpu; stat -L -c " %a" both self/name',
     says: 'second0 640\n 600\n',
   },
+  'a missing subPath is an empty directory': {
+    ...mounted(configMap({ name: 'nobody', optional: true }), { subPath: 'x' }),
+    script: 'stat -c %F /v',
+    says: 'directory\n',
+  },
+  'a token belongs to the user of the pod, at a relative mountPath': {
+    ...mounted(
+      { projected: { defaultMode: 0o400, sources: [{ serviceAccountToken: { path: 'token' } }] } } as Partial<Volume>,
+      { mountPath: 'v' },
+      somebody,
+    ),
+    script: 'test -r /v/token && stat -L -c "%a %u" /v/token',
+    says: '600 1000\n',
+  },
   'one file of a volume lies among those of the image': {
     ...mounted(configMap(), { mountPath: '/etc/both', subPath: 'both' }),
     script: 'cat /etc/both; ls /etc | wc -l',

@@ -1,10 +1,9 @@
 /** Files that change all at once, in a real folder. */
-import { mkdirSync, readdirSync, readFileSync, readlinkSync, statSync, symlinkSync, writeFileSync } from 'node:fs'
+import { lstatSync, mkdirSync, readdirSync, readFileSync, readlinkSync, statSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { placeIn } from '../../../../node-agent/pods/volumes/places.ts'
-import { keepFolder } from '../../../../node-agent/pods/volumes/projected-folder.ts'
+import { copySubPath, createMountPoint, keepFolder } from '../../../../node-agent/pods/volumes/projected-folder.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 
 const test = suite('pods: the files of a volume')
@@ -45,28 +44,31 @@ test('what a crash left is mended', async () => {
 for (const path of ['../x', '/x', 'a/../../x', '..data', ''])
   test(`no file lies at ${JSON.stringify(path)}`, async () => {
     const refusal = await keepFolder(join(tempDir(), 'v'), files({ [path]: '' })).catch((error) => error)
-    assert.match(refusal.message, /^a file cannot lie at/)
+    assert.match(refusal.message, /^invalid file path/)
   })
 
-test('a part of a volume lies in it, whatever links say', async () => {
-  const folder = tempDir()
-  mkdirSync(join(folder, 'v/in'), { recursive: true })
-  writeFileSync(join(folder, 'secret'), '')
-  symlinkSync('in', join(folder, 'v/near'))
-  symlinkSync('../secret', join(folder, 'v/far'))
-  symlinkSync('/', join(folder, 'v/root'))
-  assert.is(await placeIn(join(folder, 'v'), 'near/new', true), join(folder, 'v/in/new'))
-  assert.ok(statSync(join(folder, 'v/in/new')).isDirectory())
-  for (const [part, why] of [
-    ['far', /leads out/],
-    ['root/etc', /leads out/],
-    ['in/../..', /must not contain/],
-  ] as const)
-    assert.match((await placeIn(join(folder, 'v'), part, true).catch((error) => error)).message, why)
-  assert.match(
-    (await placeIn(join(folder, 'v'), 'none', false).catch((error) => error)).message,
-    /is not in the volume/,
-  )
+test('a subPath is a copy, and an empty directory if the volume lacks it', async () => {
+  const copy = join(tempDir(), 'copy')
+  const all = files({ 'a/color': 'red', 'a/size': '1', ab: 'other' })
+  assert.equal(readdirSync(await copySubPath(copy, all, 'a')), ['color', 'size'])
+  assert.is(readFileSync(await copySubPath(copy, all, 'a/color'), 'utf8'), 'red')
+  assert.equal(readdirSync(await copySubPath(copy, all, 'none')), [])
+})
+
+test('mount points keep their inodes over updates, and the files around them are updated', async () => {
+  const folder = join(tempDir(), 'v')
+  const options = { mountPoints: ['tls', 'deep/certs', 'hidden'] }
+  const update = (texts: Record<string, string>) => keepFolder(folder, files(texts), options)
+  await update({ 'deep/a': '1', 'deep/gone': '1', hidden: '1' })
+  for (const point of options.mountPoints) await createMountPoint(folder, point, point !== 'hidden')
+  const inodes = () => options.mountPoints.map((point) => lstatSync(join(folder, point)).ino)
+  const before = inodes()
+  await update({ 'deep/a': '2', 'deep/more/b': '3', hidden: '4' })
+  assert.equal(inodes(), before)
+  assert.equal(readdirSync(join(folder, 'deep')), ['a', 'certs', 'more'])
+  assert.is(['deep/a', 'deep/more/b', 'hidden'].map((path) => readFileSync(join(folder, path), 'utf8')).join(), '2,3,4')
+  await update({})
+  assert.equal(inodes(), before)
 })
 
 test.run()

@@ -1,0 +1,200 @@
+/**
+ * The directories of persistent volumes on this machine. A directory is created once, and that is recorded on the
+ * PersistentVolume before any container uses it, so that a lost directory is never replaced by an empty one. It is
+ * removed only when the server reports its volume as released; a directory without a volume is reported and kept.
+ */
+import { existsSync } from 'node:fs'
+import { chmod, mkdir, readdir, readFile, realpath, rename, rm, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import type { Logger } from 'pino'
+import { PersistentVolume } from '../../../crds/core/index.ts'
+import { Machine } from '../../../crds/machine.ts'
+import {
+  DIRECTORY_STATE,
+  type DirectoryState,
+  directoryState,
+  folderMachine,
+  hasHeldData,
+  isToBeRemoved,
+} from '../../../crds/volume-folders.ts'
+import { isApiError, unlessChanged } from '../../../lib/api-error.ts'
+import type { ApiClient } from '../../../lib/client.ts'
+import { aborted } from '../../../lib/clock.ts'
+import { inOrder } from '../../../lib/command.ts'
+import { createController, DONE, type Reconcile } from '../../../lib/controller.ts'
+import { withDeadline } from '../../../lib/deadline.ts'
+import { syncFolder } from '../../../lib/durable-file.ts'
+import type { EventRecorder, Saying } from '../../../lib/events.ts'
+import type { Informer } from '../../../lib/informer.ts'
+import { group, type Runnable } from '../../../lib/runnable.ts'
+import { ContainerError } from '../trouble.ts'
+import { keepHostPath, statOf } from './host-path.ts'
+
+type Volume = Readonly<PersistentVolume>
+
+export interface DirectoriesOptions {
+  readonly client: ApiClient
+  readonly machineName: string
+  readonly dataDir: string
+  readonly events?: Pick<EventRecorder, 'record'>
+  readonly log: Logger
+  readonly signal: AbortSignal
+}
+
+export interface Directories extends Runnable {
+  /** Whether this machine has ever stored a volume. */
+  exist(): boolean
+  /** The directory of a provisioned volume. Creates it only if `isNew`, and rejects if it is missing otherwise. */
+  pathOf(volume: Volume, isNew: boolean): Promise<string>
+  /** The path of a hostPath volume. Without a `type`, it is created only on its first use on this machine. */
+  hostPathOf(volume: Volume, hostPath: NonNullable<Volume['spec']['hostPath']>): Promise<string>
+}
+
+const CHECK_MS = 60_000
+/** Events expire after an hour. */
+const REPORT_MS = 1_800_000
+const WRITE_MS = 30_000
+const MAX_NAMES = 10
+
+const rootOf = ({ dataDir }: DirectoriesOptions) => join(dataDir, 'agent', 'volumes')
+/** One empty file per hostPath volume that was mounted here, named after its uid. */
+const usedOf = ({ dataDir }: DirectoriesOptions) => join(dataDir, 'agent', 'host-path-volumes')
+/** One file per directory with the name of its claim, for `apt purge`, which runs without the server. */
+const claimsOf = ({ dataDir }: DirectoriesOptions) => join(dataDir, 'agent', 'volume-claims')
+
+export function createDirectories(volumes: Informer<PersistentVolume>, options: DirectoriesOptions): Directories {
+  const { log, machineName } = options
+  const root = rootOf(options)
+  const checks = createController({ name: 'volume directories', reconcile: checkVolume(volumes, options), log })
+  const sweeps = createController({ name: 'orphaned directories', reconcile: sweep(volumes, options), log })
+  const following: Runnable = {
+    name: 'volume changes',
+    start: async (signal) => {
+      const onChange = (name: string) => {
+        const volume = volumes.get(name)
+        if (volume === undefined && existsSync(join(root, name))) sweeps.enqueue('all')
+        else if (volume && folderMachine(volume) === machineName) checks.enqueue(name)
+      }
+      const unsubscribe = volumes.subscribe(onChange)
+      for (const { metadata } of volumes.list()) onChange(metadata.name)
+      sweeps.enqueue('all')
+      await aborted(signal)
+      unsubscribe()
+    },
+  }
+  const inTurn = inOrder()
+  return {
+    ...group('volume directories', [checks, sweeps, following]),
+    exist: () => existsSync(root),
+    pathOf: async (volume, isNew) => {
+      const { name } = volume.metadata
+      const path = join(root, name)
+      if (isNew) await inTurn(() => create(root, name))
+      if (await statOf(path)) {
+        // An existing directory is usable while the server is unreachable; `checkVolume` records it later.
+        if (isNew) await record(volume, 'Created', options)
+        return path
+      }
+      await record(volume, 'Missing', options).catch((err: unknown) => log.warn({ err, name }, 'state not recorded'))
+      throw new ContainerError('FailedMount', missing(volume, path, machineName), () => existsSync(path))
+    },
+    hostPathOf: async (volume, hostPath) => {
+      const { path, type } = hostPath
+      const used = join(usedOf(options), volume.metadata.uid ?? '')
+      if (type === '' && (await statOf(used)) && !(await statOf(path)))
+        throw new ContainerError('FailedMount', missing(volume, path, machineName), () => existsSync(path))
+      await keepHostPath(hostPath)
+      await mkdir(usedOf(options), { recursive: true })
+      await writeFile(used, '')
+      return realpath(path)
+    },
+  }
+}
+
+function missing({ metadata }: Volume, path: string, machine: string): string {
+  return (
+    `the directory of volume ${metadata.name} is missing on machine ${machine}. Restore ${path} from a backup, ` +
+    `or, to continue with an empty volume, run there: mkdir -p -m 777 ${path}`
+  )
+}
+
+/** Writable for any container user; only root can enter the parent. It appears with its final mode or not at all. */
+async function create(root: string, name: string): Promise<void> {
+  if (await statOf(join(root, name))) return
+  await mkdir(root, { recursive: true, mode: 0o700 })
+  const draft = join(root, '.new')
+  await mkdir(draft, { recursive: true })
+  await chmod(draft, 0o777)
+  await rename(draft, join(root, name))
+  await syncFolder(root)
+}
+
+async function record(volume: Volume, state: DirectoryState, { client, signal }: DirectoriesOptions): Promise<void> {
+  if (directoryState(volume) === state) return
+  const { name, uid } = volume.metadata
+  const body = { metadata: { uid, annotations: { [DIRECTORY_STATE]: state } } }
+  const patch = (stop: AbortSignal) => client.patch(PersistentVolume, name, { type: 'merge', body, signal: stop })
+  await withDeadline(signal, WRITE_MS, patch).catch((error: unknown) => {
+    // A server of release 0.1.0 does not allow the write.
+    if (!isApiError(error, 403, 404)) throw error
+  })
+}
+
+async function noteClaim({ metadata, spec: { claimRef } }: Volume, options: DirectoriesOptions): Promise<void> {
+  const file = join(claimsOf(options), metadata.name)
+  const claim = claimRef ? `${claimRef.namespace}/${claimRef.name}` : ''
+  if ((await readFile(file, 'utf8').catch(() => undefined)) === claim) return
+  await mkdir(claimsOf(options), { recursive: true })
+  await writeFile(file, claim)
+}
+
+function checkVolume(volumes: Informer<PersistentVolume>, options: DirectoriesOptions): Reconcile {
+  const { client, machineName, events, log } = options
+  return async ({ name }, { signal }) => {
+    const volume = volumes.get(name)
+    if (volume === undefined || folderMachine(volume) !== machineName) return DONE
+    const path = join(rootOf(options), name)
+    if (isToBeRemoved(volume)) {
+      await rm(path, { recursive: true, force: true })
+      await rm(join(claimsOf(options), name), { force: true })
+      await record(volume, 'Removed', options)
+      const { uid = '' } = volume.metadata
+      await unlessChanged(() => client.delete(PersistentVolume, name, { uid, signal }))
+      log.info({ volume: name }, 'removed the directory of a released volume')
+      return DONE
+    }
+    if (await statOf(path)) {
+      await record(volume, 'Created', options)
+      await noteClaim(volume, options)
+    } else if (hasHeldData(volume)) {
+      await record(volume, 'Missing', options)
+      const event: Saying = { type: 'Warning', reason: 'DirectoryMissing', message: missing(volume, path, machineName) }
+      events?.record({ apiVersion: 'v1', kind: 'PersistentVolume', metadata: volume.metadata }, event)
+    }
+    return { requeueAfterMs: CHECK_MS }
+  }
+}
+
+/** Reports directories that no volume refers to, and forgets hostPath volumes that were deleted. */
+function sweep(volumes: Informer<PersistentVolume>, options: DirectoriesOptions): Reconcile {
+  const { client, machineName, events, log } = options
+  const root = rootOf(options)
+  const namesIn = async (path: string) => ((await statOf(path)) ? readdir(path) : [])
+  return async (_, { signal }) => {
+    const [used, stored] = [await namesIn(usedOf(options)), await namesIn(root)]
+    const uids = new Set(volumes.list().map(({ metadata }) => metadata.uid))
+    for (const uid of used) if (!uids.has(uid)) await rm(join(usedOf(options), uid), { force: true })
+    const orphans = stored.filter((name) => !name.startsWith('.') && name !== 'lost+found' && !volumes.get(name))
+    if (orphans.length > 0) {
+      const more = orphans.length > MAX_NAMES ? ` and ${orphans.length - MAX_NAMES} more` : ''
+      const message =
+        `no PersistentVolume refers to these directories in ${root}: ${orphans.slice(0, MAX_NAMES).join(', ')}${more}. ` +
+        'Create a local PersistentVolume to use one again, or delete it to free the space'
+      log.warn({ orphans }, message)
+      const { metadata } = await client.get(Machine, machineName, { signal })
+      const machine = { apiVersion: `${Machine.group}/${Machine.version}`, kind: 'Machine', metadata }
+      events?.record(machine, { type: 'Warning', reason: 'OrphanedVolumeDirectories', message })
+    }
+    return { requeueAfterMs: REPORT_MS }
+  }
+}

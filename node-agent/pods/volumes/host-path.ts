@@ -1,0 +1,42 @@
+/** Checks the type of a hostPath, and creates it where the type allows that. */
+import type { Stats } from 'node:fs'
+import { mkdir, open, stat } from 'node:fs/promises'
+
+type Test = 'isDirectory' | 'isFile' | 'isSocket' | 'isCharacterDevice' | 'isBlockDevice'
+
+interface PlaceType {
+  readonly holds: Test
+  readonly what: string
+  readonly makes?: 'folder' | 'file'
+}
+
+const TYPES: Readonly<Record<string, PlaceType>> = {
+  DirectoryOrCreate: { holds: 'isDirectory', what: 'directory', makes: 'folder' },
+  Directory: { holds: 'isDirectory', what: 'directory' },
+  FileOrCreate: { holds: 'isFile', what: 'file', makes: 'file' },
+  File: { holds: 'isFile', what: 'file' },
+  Socket: { holds: 'isSocket', what: 'socket file' },
+  CharDevice: { holds: 'isCharacterDevice', what: 'character device' },
+  BlockDevice: { holds: 'isBlockDevice', what: 'block device' },
+}
+
+/** Rejects if the path has another type, or is missing and may not be created. */
+export async function keepHostPath({ path, type }: { readonly path: string; readonly type: string }): Promise<void> {
+  if (path.split('/').includes('..')) throw new Error(`hostPath ${path} must not contain '..'`)
+  const wanted = type === '' ? undefined : TYPES[type]
+  if (wanted === undefined && type !== '') throw new Error(`hostPath type ${type} is not supported`)
+  const found = await statOf(path)
+  if (found === undefined && (wanted === undefined || wanted.makes === 'folder'))
+    await mkdir(path, { recursive: true, mode: 0o755 })
+  else if (found === undefined && wanted?.makes === 'file') await (await open(path, 'a', 0o644)).close()
+  else if (wanted !== undefined && !found?.[wanted.holds]())
+    throw new Error(`hostPath type check failed: ${path} is not a ${wanted.what}`)
+}
+
+/** Undefined if the path does not exist. */
+export async function statOf(path: string): Promise<Stats | undefined> {
+  return stat(path).catch((error: NodeJS.ErrnoException) => {
+    if (error.code === 'ENOENT') return undefined
+    throw error
+  })
+}
