@@ -12,6 +12,7 @@ import { isApiError } from '../../lib/api-error.ts'
 import { sleep, systemClock } from '../../lib/clock.ts'
 import { findCondition } from '../../lib/conditions.ts'
 import { fieldEquals } from '../../lib/query.ts'
+import { type LocalVolume, volumesOnlyOn } from './claimed-storage.ts'
 import { listObjects, readObject } from './objects.ts'
 import { printable } from './output.ts'
 import { MACHINES, objectPath, UNITS } from './resources.ts'
@@ -39,10 +40,13 @@ export async function drain(session: Session, word: string, options: DrainOption
   if (options.output !== undefined && options.output !== 'json') throw new Error('-o takes json')
   const endMs = timeoutMs === 0 ? Number.POSITIVE_INFINITY : performance.now() + timeoutMs
   const progress = createDrainProgress(session, name, options.output !== 'json')
+  const volumes = await volumesOnlyOn(session, name)
   try {
+    warnOfVolumes(session, name, volumes)
     await progress.begin(() => change(session, name, wish(parallel)))
     const isDone = await follow(session, progress, endMs)
-    if (options.output === 'json') await out.line(JSON.stringify(progress.result(), null, 4))
+    if (options.output === 'json')
+      await out.line(JSON.stringify({ ...progress.result(), ...(volumes?.length && { volumes }) }, null, 4))
     if (isDone) return 0
     out.note(`error: ${name} is not drained after ${options.timeout}: ${progress.result().message}`)
     out.note(goesOn(name))
@@ -51,6 +55,18 @@ export async function drain(session: Session, word: string, options: DrainOption
     if (signal.aborted && !out.isBroken) out.note(goesOn(name))
     throw error
   }
+}
+
+function warnOfVolumes({ out }: Session, machine: string, volumes: readonly LocalVolume[] | undefined): void {
+  if (volumes === undefined)
+    out.note(`warning: you may not list PersistentVolumes; ${machine} may store the only copy of some`)
+  if (!volumes?.length) return
+  out.note(
+    `warning: ${machine} stores the only copy of these volumes. They do not move, and their pods cannot run elsewhere:`,
+  )
+  for (const { name, claim } of volumes)
+    out.note(printable(`  persistentvolume/${name}${claim ? ` (claim ${claim})` : ''}`))
+  out.note(`copy their data before you erase ${machine} or run "apt purge flotilla" on it`)
 }
 
 function goesOn(name: string): string {
@@ -110,6 +126,7 @@ export async function removeMachine(
     out.note(`to remove it all the same, with what runs on it: flotilla machine remove ${name} --force`)
     return 1
   }
+  if (force) warnOfVolumes(session, name, await volumesOnlyOn(session, name))
   await api.request('DELETE', objectPath(MACHINES, name), { signal })
   const lease = `/apis/coordination.k8s.io/v1/namespaces/${MACHINE_LEASES}/leases/${name}`
   await api.request('DELETE', lease, { signal }).catch((error: unknown) => {
