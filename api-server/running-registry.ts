@@ -1,11 +1,13 @@
 /** A running registry: its caches follow the store, users' own kinds their definitions, and Events expire. */
 import type { Logger } from 'pino'
 import { KINDS } from '../crds/index.ts'
+import { startAdmission } from './admission/index.ts'
 import type { Authorizer } from './auth/rbac/authorizer.ts'
 import { createCustomKinds, withDefinitions } from './custom/index.ts'
 import { expireForever } from './event-expiry.ts'
 import type { HealthCheck } from './http/documents.ts'
-import { pauseStoredPolicies } from './paused-policies.ts'
+import { startMigration } from './migration.ts'
+import { PAUSE_STORED_POLICIES } from './paused-policies.ts'
 import { createPeople, type People } from './people/index.ts'
 import { Feed } from './registry/feed.ts'
 import { ensureNamespaces, keepNamespaces } from './registry/namespaces.ts'
@@ -54,7 +56,8 @@ export async function startRegistry(store: Store, log: Logger, cleanups: Cleanup
   })
   await ensureNamespaces(registry)
   await addressStoredServices(registry, log)
-  loops.push((await pauseStoredPolicies(registry, log, stop.signal)).ended)
+  loops.push((await startMigration(registry, PAUSE_STORED_POLICIES, log, stop.signal)).ended)
+  loops.push((await startAdmission(registry, log, stop.signal)).ended)
   const rbac = await startRbac(registry, log, stop.signal)
   loops.push(rbac.ended, custom.run(stop.signal), expireForever(registry, log, stop.signal))
   loops.push(keepNamespaces(registry, log, stop.signal))

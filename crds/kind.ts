@@ -202,6 +202,11 @@ export interface KindOptions {
   readonly checkName?: (name: string) => string | undefined
   /** Rules across fields. `previous` is absent on create; `by` is the subresource through which the spec is written, if any. */
   readonly check?: (object: ApiObject, previous: ApiObject | undefined, by?: string) => readonly Violation[]
+  /**
+   * Rules that stored objects may violate, because an earlier release accepted them. An update is rejected only for
+   * violations that the stored object does not have.
+   */
+  readonly ratcheted?: (object: ApiObject) => readonly Violation[]
   /** What its author should know of an object that is taken all the same: `Warning:` headers, at every write but of its status. */
   readonly warn?: (object: ApiObject, previous: ApiObject | undefined) => readonly string[]
   /** Fills what a zod default cannot know, before validation. `previous` is absent on create. */

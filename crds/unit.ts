@@ -50,7 +50,7 @@ export const Unit = defineKind({
         'How many instances a rollout may have down at once; 1 unless given, 0 holds it.',
       ),
       minReadySeconds: z
-        .int()
+        .number()
         .min(0)
         .max(3_600)
         .optional()

@@ -17,9 +17,9 @@ import { alignWithPath, timestamp } from '../registry/prepare.ts'
 import { fromScale, replicaFields, toScale } from '../registry/scale.ts'
 import type { WriteOptions, Written } from '../registry/writes.ts'
 import { type Body, mediaTypeOf } from './body.ts'
-import { authorOf, type Call, placeOf } from './call.ts'
+import { type Call, placeOf } from './call.ts'
 import { applierOf, isForced, ownershipOf, parseWrite } from './parameters.ts'
-import { bodyOf, partWriter, sendWritten, subresourceOf } from './write.ts'
+import { bodyOf, partWriter, requesterOf, sendWritten, subresourceOf } from './write.ts'
 
 export async function patch(call: Call): Promise<void> {
   const { registry, target, query, guard } = call
@@ -36,8 +36,11 @@ export async function patch(call: Call): Promise<void> {
   const { value, duplicates } = body
   const apply = patchOf(kind, mediaType, value)
   const change = (current: ApiObject): ApiObject => {
-    if (target.subresource === 'scale')
-      return fromScale(kind, current, apply(JSON.parse(toScale(kind, Buffer.from(toJson(current))))))
+    if (target.subresource === 'scale') {
+      // Ansible sends the workload's kind in a patch of its scale.
+      const scale = apply(JSON.parse(toScale(kind, Buffer.from(toJson(current)))))
+      return fromScale(kind, current, isRecord(scale) && scale.kind === kind.kind ? { ...scale, kind: 'Scale' } : scale)
+    }
     const given = current.metadata.resourceVersion
     const next = alignWithPath(kind, apply(current), namespace, name)
     // A patch that leaves the version alone means "whatever it is now": it is worked out again if somebody is faster.
@@ -46,7 +49,7 @@ export async function patch(call: Call): Promise<void> {
   }
   const options = {
     by: target.subresource,
-    author: authorOf(call),
+    ...requesterOf(call),
     strayFields: duplicates,
     guard,
     ownership: ownershipOf(call, 'PatchOptions'),
@@ -126,7 +129,7 @@ function applying(call: Call, body: Body): Applying {
   return {
     call,
     options: {
-      author: authorOf(call),
+      ...requesterOf(call),
       strayFields: body.duplicates,
       ownership: AS_APPLIED,
       ...parseWrite(call.query, 'PatchOptions'),

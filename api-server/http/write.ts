@@ -1,12 +1,14 @@
 /** create, update, delete and deletecollection; what every write reads and answers. */
+import { recordAt } from '../../crds/core/built-in.ts'
 import { type ApiObject, type Kind, qualifiedResource } from '../../crds/kind.ts'
+import { CONTROLLERS_USER } from '../auth/identity.ts'
 import { type Entry, objectOf } from '../registry/entry.ts'
 import { ignoreStatus, methodNotAllowed, type Status, StatusError, unsupportedMediaType } from '../registry/errors.ts'
 import { list as listEntries } from '../registry/list.ts'
 import { refuseProtected, requireNamespace } from '../registry/namespaces.ts'
 import { alignWithPath, type Subresource } from '../registry/prepare.ts'
 import { fromScale, toScale } from '../registry/scale.ts'
-import type { Written } from '../registry/writes.ts'
+import type { WriteOptions, Written } from '../registry/writes.ts'
 import { ACCEPTED, type Body, decodeBody, mediaTypeOf } from './body.ts'
 import { authorOf, type Call, formatOf, map, placeOf } from './call.ts'
 import { evictMirror } from './mirrors.ts'
@@ -21,15 +23,32 @@ export async function bodyOf({ request, target }: Call, type = target.kind.kind)
   return decodeBody(request.body, mediaType, type)
 }
 
+/** The write options that depend on the caller and on the request's audit record. */
+export function requesterOf(call: Call): Pick<WriteOptions, 'author' | 'annotate' | 'isFromTemplate'> {
+  const author = authorOf(call)
+  const { record } = call.request
+  return {
+    author,
+    isFromTemplate: author?.user === CONTROLLERS_USER,
+    annotate: (key, value) => {
+      if (record) record.annotations = { ...record.annotations, [key]: value }
+    },
+  }
+}
+
 export async function create(call: Call): Promise<void> {
-  const { registry, target, query, guard } = call
-  const { kind, namespace } = target
+  const { kind, namespace } = call.target
   if (kind.scope === 'Namespaced' && namespace === undefined) throw methodNotAllowed()
-  const { value, duplicates } = await bodyOf(call)
-  const object = alignWithPath(kind, value, namespace, undefined)
+  await createFrom(call, await bodyOf(call))
+}
+
+async function createFrom(call: Call, { value, duplicates }: Body): Promise<void> {
+  const { registry, target, query, guard } = call
+  const { kind, namespace, name } = target
+  const object = alignWithPath(kind, value, namespace, name)
   if (namespace !== undefined) requireNamespace(registry, kind, namespace, object.metadata.name)
   const written = await registry.create(kind, namespace, object, {
-    author: authorOf(call),
+    ...requesterOf(call),
     strayFields: duplicates,
     guard,
     ownership: ownershipOf(call, 'CreateOptions'),
@@ -38,10 +57,37 @@ export async function create(call: Call): Promise<void> {
   await sendWritten(call, 201, written)
 }
 
+/** The resources that a PUT creates if they do not exist, as in Kubernetes. */
+const CREATED_BY_PUT: ReadonlySet<string> = new Set([
+  'endpoints',
+  'events',
+  'limitranges',
+  'services',
+  'events.events.k8s.io',
+  'leases.coordination.k8s.io',
+  'runtimeclasses.node.k8s.io',
+  ...['clusterrolebindings', 'clusterroles', 'rolebindings', 'roles'].map(
+    (plural) => `${plural}.rbac.authorization.k8s.io`,
+  ),
+])
+
+/** A body with a UID or a resourceVersion refers to an object that existed, and must not bring it back. */
+async function isCreatedByPut(call: Call, { value }: Body): Promise<boolean> {
+  const { registry, target } = call
+  if (target.subresource !== undefined || !CREATED_BY_PUT.has(qualifiedResource(target.kind))) return false
+  const metadata = recordAt(value, 'metadata')
+  if (metadata?.uid || metadata?.resourceVersion || registry.find(placeOf(call))) return false
+  await registry.fresh.ensure()
+  return registry.find(placeOf(call)) === undefined
+}
+
 export async function update(call: Call): Promise<void> {
   const { registry, target, query, guard } = call
   const { kind, namespace, name } = target
-  const { value, duplicates } = await bodyOf(call)
+  const body = await bodyOf(call)
+  if (await isCreatedByPut(call, body))
+    return await createFrom({ ...call, guard: call.access.authorize(call.request.raw, 'create', target) }, body)
+  const { value, duplicates } = body
   const change = (current: ApiObject): ApiObject => {
     if (target.subresource === 'scale') return fromScale(kind, current, value)
     const next = alignWithPath(kind, structuredClone(value), namespace, name)
@@ -51,7 +97,7 @@ export async function update(call: Call): Promise<void> {
   }
   const written = await registry.update(placeOf(call), change, subresourceOf(target), {
     by: target.subresource,
-    author: authorOf(call),
+    ...requesterOf(call),
     strayFields: duplicates,
     guard,
     ownership: ownershipOf(call, 'UpdateOptions'),
@@ -97,12 +143,13 @@ export async function remove(call: Call): Promise<void> {
   if (await evictMirror(call, options.dryRun === true)) return sendStatus(call.reply.raw, SUCCESS)
   const entry = registry.get(place)
   refuseProtected(target.kind, place.name)
-  const { bytes, gone } = await registry.delete(place, { ...options, guard, author: authorOf(call) })
+  const { bytes, gone, warnings } = await registry.delete(place, { ...options, guard, author: authorOf(call) })
   noteWritten(call, { bytes, name: place.name })
-  if (options.dryRun && options.propagation !== 'Orphan') {
-    const told = await call.foretell({ kind: target.kind, before: objectOf(entry), after: undefined })
-    for (const warning of warningHeaders(told).warning ?? []) call.reply.raw.appendHeader('warning', warning)
-  }
+  const isForetold = options.dryRun && options.propagation !== 'Orphan'
+  const effects = isForetold
+    ? await call.foretell({ kind: target.kind, before: objectOf(entry), after: undefined })
+    : []
+  appendWarnings(call, [...warnings, ...effects])
   if (!gone || target.kind.answersDeleted) {
     sendBytes(call.reply.raw, 200, shown(call, bytes))
     return
@@ -117,6 +164,10 @@ export async function remove(call: Call): Promise<void> {
   sendStatus(call.reply.raw, { ...SUCCESS, details })
 }
 
+function appendWarnings({ reply }: Call, warnings: readonly string[]): void {
+  for (const warning of warningHeaders(warnings).warning ?? []) reply.raw.appendHeader('warning', warning)
+}
+
 export const SUCCESS: Status = { kind: 'Status', apiVersion: 'v1', metadata: {}, status: 'Success' }
 
 /** How many deletions of a collection wait for the disk together. */
@@ -129,13 +180,16 @@ export async function removeAll(call: Call): Promise<void> {
   const { entries, version, continueToken } = await listEntries(registry, kind, parseListOptions(query, target))
   const author = authorOf(call)
   const deleted: string[] = []
+  const warnings: string[] = []
   if (call.request.record) call.request.record.deleted = deleted
   const remove = ({ namespace, name }: Entry) =>
-    registry
-      .delete({ kind, namespace, name }, { ...options, guard, author })
-      .then(() => deleted.push(namespace === undefined ? name : `${namespace}/${name}`), ignoreStatus(404))
+    registry.delete({ kind, namespace, name }, { ...options, guard, author }).then((written) => {
+      deleted.push(namespace === undefined ? name : `${namespace}/${name}`)
+      warnings.push(...written.warnings)
+    }, ignoreStatus(404))
   for (let at = 0; at < entries.length; at += DELETE_TOGETHER)
     await Promise.all(entries.slice(at, at + DELETE_TOGETHER).map(remove))
+  appendWarnings(call, warnings)
   const metadata = { resourceVersion: String(version), ...(continueToken && { continue: continueToken }) }
   const head = `{"kind":"${kind.kind}List","apiVersion":"${kind.apiVersion}","metadata":${JSON.stringify(metadata)},"items":[`
   await sendPieces(

@@ -1,17 +1,12 @@
 /** Rules for names, labels and annotations that hold for every kind (Kubernetes' own wording where users know it). */
+import { checkLabelValue, checkQualifiedName, checkSubdomain } from '../../crds/core/names.ts'
 import type { Kind, Metadata, OwnerReference } from '../../crds/kind.ts'
 import { type Cause, invalidValue } from './errors.ts'
 
-const SUBDOMAIN = /^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$/
-const SUBDOMAIN_RULE =
-  "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')"
+export { checkLabelValue, checkQualifiedName, checkSubdomain }
+
 const MAX_NAME_LENGTH = 253
 const MAX_ANNOTATIONS_BYTES = 256 * 1024
-
-export function checkSubdomain(name: string): string | undefined {
-  if (name.length > MAX_NAME_LENGTH) return 'must be no more than 253 characters'
-  return SUBDOMAIN.test(name) ? undefined : SUBDOMAIN_RULE
-}
 
 /** Whether a decoded path segment may name anything at all; keeps `..`, `%00` and double encoding out of the keys. */
 export function checkPathSegment(name: string): string | undefined {
@@ -60,14 +55,6 @@ function checkLabels(labels: Readonly<Record<string, string>>): Cause[] {
     const told = (text: string) => (why: string) => invalidValue('metadata.labels', text, why)
     return [...checkQualifiedName(key).map(told(key)), ...checkLabelValue(value).map(told(value))]
   })
-}
-
-const LABEL_VALUE_RULE =
-  "a valid label must be an empty string or consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character (e.g. 'MyValue',  or 'my_value',  or '12345', regex used for validation is '(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])?')"
-
-export function checkLabelValue(value: string): string[] {
-  if (value === '') return []
-  return rules(value.length > MAX_PART && TOO_LONG, !LABEL_PART.test(value) && LABEL_VALUE_RULE)
 }
 
 function checkAnnotations(annotations: Readonly<Record<string, string>>): Cause[] {
@@ -152,32 +139,6 @@ export function adviceOnFinalizers(kind: Kind, metadata: Metadata, previous: Met
     ([name]) =>
       `metadata.finalizers: "${name}": prefer a domain-qualified finalizer name including a path (/) to avoid accidental conflicts with other finalizer writers`,
   )
-}
-
-/** What is wrong with the key of a label, an annotation or a finalizer; nothing: no sentence. */
-export function checkQualifiedName(key: string): string[] {
-  const parts = key.split('/')
-  if (parts.length > 2) return [QUALIFIED_NAME_RULE]
-  const [prefix, name = ''] = parts.length === 2 ? parts : [undefined, key]
-  return rules(
-    prefix === ''
-      ? 'prefix part must be non-empty'
-      : prefix && checkSubdomain(prefix) && `prefix part ${SUBDOMAIN_RULE}`,
-    name === '' ? 'name part must be non-empty' : name.length > MAX_PART && `name part ${TOO_LONG}`,
-    !LABEL_PART.test(name) && `name part ${NAME_RULE}`,
-  )
-}
-
-const MAX_PART = 63
-const TOO_LONG = `must be no more than ${MAX_PART} characters`
-const LABEL_PART = /^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$/
-const NAME_RULE =
-  "must consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character (e.g. 'MyName',  or 'my.name',  or '123-abc', regex used for validation is '([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]')"
-const QUALIFIED_NAME_RULE = `a qualified name ${NAME_RULE} with an optional DNS subdomain prefix and '/' (e.g. 'example.com/MyName')`
-
-/** Those that are broken. */
-function rules(...all: readonly (string | false | undefined)[]): string[] {
-  return all.filter((one): one is string => typeof one === 'string' && one !== '')
 }
 
 const SUFFIX_ALPHABET = 'bcdfghjklmnpqrstvwxz2456789'

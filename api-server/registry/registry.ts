@@ -9,9 +9,10 @@
 import { randomUUID } from 'node:crypto'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { CustomResourceDefinition } from '../../crds/index.ts'
-import { type ApiObject, type Change, type Kind, qualifiedResource, type View } from '../../crds/kind.ts'
+import type { ApiObject, Change, Kind } from '../../crds/kind.ts'
 import { snapshotBytes } from '../store/snapshot/file.ts'
 import { type Compare, MAX_OPERATIONS, type Operation, type Store, type Transaction } from '../store/store.ts'
+import { type AdmissionPlugin, type AdmittedWrite, admissionOf, rejection } from './admission.ts'
 import { allot, freed } from './allotment.ts'
 import { join } from './beside.ts'
 import {
@@ -32,23 +33,13 @@ import {
   type Place,
   storeKey,
 } from './entry.ts'
-import {
-  alreadyExists,
-  conflict,
-  forbidden,
-  methodNotAllowed,
-  noSuchPath,
-  notFound,
-  notWhileEnding,
-  StatusError,
-  unavailable,
-} from './errors.ts'
+import { alreadyExists, conflict, noSuchPath, notFound, notWhileEnding, unavailable } from './errors.ts'
 import { type Feed, Freshness } from './feed.ts'
 import { KeyedQueue } from './keyed-queue.ts'
-import { projectBytes } from './kind-cache.ts'
-import { recordOwnership, takeManagedFields } from './managed-fields/ownership.ts'
+import { AS_APPLIED, recordOwnership, takeManagedFields } from './managed-fields/ownership.ts'
 import { isNoOp, prepareCreate, prepareUpdate, type Subresource, updateGeneration } from './prepare.ts'
-import { admit } from './validate.ts'
+import { type Admitted, admit } from './validate.ts'
+import { createThroughView, deleteThroughView, hasView, isView, updateThroughView } from './view-writes.ts'
 import type { DeleteOptions, Witness, WriteOptions, Written } from './writes.ts'
 
 export type { Place }
@@ -61,6 +52,7 @@ export class Registry {
   readonly store: Store
   readonly fresh: Freshness
   witness: Witness | undefined
+  plugins: readonly AdmissionPlugin[] = []
   readonly #queue = new KeyedQueue()
 
   constructor(store: Store, feed: Feed) {
@@ -90,16 +82,9 @@ export class Registry {
     const given = takeManagedFields(input.metadata)
     prepareCreate(kind, input, { uid: randomUUID(), now })
     const refusal = kind.join && (await join(this, kind, namespace, input))
-    if (refusal !== undefined)
-      throw forbidden(
-        `${qualifiedResource(kind)} "${input.metadata.name}" is forbidden: ${refusal}`,
-        kind,
-        input.metadata.name,
-      )
+    if (refusal !== undefined) throw rejection(kind, input, refusal)
     if (options.author) kind.authored?.(input, options.author)
-    const { object, warnings: strays } = admit(kind, input, undefined, options)
-    const warnings = [...strays, ...(kind.warn?.(object, undefined) ?? [])]
-    options.guard?.(object, object)
+    const { object, warnings } = await this.#admit({ kind, namespace, previous: undefined }, input, options)
     const place = { kind, namespace, name: object.metadata.name }
     if (this.find(place)) await this.#refuseExisting(place)
     recordOwnership(
@@ -121,6 +106,17 @@ export class Registry {
       this.#tell(options, { kind, before: undefined, after: object })
       return { warnings, ...this.#written(place, stored, version) }
     })
+  }
+
+  /** Validates a create or an update of the spec, between the mutating and the validating admission plugins. */
+  async #admit(write: AdmittedWrite, input: ApiObject, options: WriteOptions): Promise<Admitted> {
+    const { kind, previous } = write
+    const admission = admissionOf(this.plugins, write, options)
+    if (admission) await admission.run('mutate', input)
+    const { object, warnings } = admit(kind, input, options.asNew ? undefined : previous, options)
+    if (previous === undefined) options.guard?.(object, object)
+    if (admission) await admission.run('validate', object)
+    return { object, warnings: [...(admission?.warnings ?? []), ...warnings, ...(kind.warn?.(object, previous) ?? [])] }
   }
 
   /** Throws 409, unless another server has just removed it. */
@@ -160,7 +156,7 @@ export class Registry {
     subresource: Subresource,
     options: WriteOptions,
   ): Promise<Written | undefined> {
-    const { kind, name } = place
+    const { kind, namespace, name } = place
     const entry = this.get(place)
     const current = objectOf(entry)
     options.guard?.(current)
@@ -169,10 +165,14 @@ export class Registry {
     if (expected && expected !== String(entry.version)) throw conflict(kind, name)
     const given = takeManagedFields(changed.metadata)
     const prepared = prepareUpdate(kind, current, changed, subresource)
-    const { object, warnings: strays } = admit(kind, prepared, options.asNew ? undefined : current, options)
-    const warnings = subresource === undefined ? [...strays, ...(kind.warn?.(object, current) ?? [])] : strays
+    const held = () => managedFieldsOf(entry)
+    const managedFields = { stored: held, applied: options.ownership === AS_APPLIED ? given : undefined }
+    const { object, warnings } =
+      subresource === undefined
+        ? await this.#admit({ kind, namespace, previous: current, managedFields }, prepared, options)
+        : admit(kind, prepared, options.asNew ? undefined : current, options)
     if (subresource === undefined) updateGeneration(kind, current, object)
-    const write = { kind, before: current, after: object, held: () => managedFieldsOf(entry), given, now: new Date() }
+    const write = { kind, before: current, after: object, held, given, now: new Date() }
     const isSame = recordOwnership(options.ownership, write, isNoOp(current, object))
     const allotted = await allot(this, place, isSame ? managedAsIn(entry, object) : object, current)
     if (isSame && allotted.isWhole) return { bytes: entry.bytes, name, warnings }
@@ -201,6 +201,8 @@ export class Registry {
       const object = objectOf(entry)
       options.guard?.(object)
       checkPreconditions(place.kind, object, options.preconditions)
+      const admission = admissionOf(this.plugins, { ...place, previous: object }, options)
+      if (admission) await admission.run('validateDelete', object)
       const graceSeconds = graceOf(place.kind, object, options.graceSeconds)
       const finalizers = finalizersFor(place.kind, object, options.propagation)
       const marked = deleting(place.kind, object, { graceSeconds, finalizers, now: new Date() })
@@ -208,7 +210,7 @@ export class Registry {
         ? this.#markDeleted(place, entry, marked, options)
         : this.#remove(place, entry, options))
       if (written) this.#tell(options, { kind: place.kind, before: object, after: undefined })
-      return written
+      return written && admission ? { ...written, warnings: admission.warnings } : written
     })
   }
 
@@ -303,74 +305,4 @@ export function definitionGuard(feed: Feed, { structure, group, plural }: Kind):
   if (entry === undefined) throw noSuchPath()
   if (isDeleting(entry)) throw notWhileEnding()
   return [{ key: storeKey(DEFINITION, undefined, entry.name), modified: entry.version }]
-}
-
-type KindView = Kind & { readonly view: View }
-
-/** As `Registry.create`: the object is checked as it is sent, and made as the kind behind the view has it. */
-async function createThroughView(
-  registry: Registry,
-  kind: KindView,
-  namespace: string | undefined,
-  input: ApiObject,
-  options: WriteOptions,
-): Promise<Written> {
-  if (!kind.view.creates) throw methodNotAllowed(`no ${kind.kind} can be created here`)
-  prepareCreate(kind, input, { uid: randomUUID(), now: new Date() })
-  const { object, warnings } = admit(kind, input, undefined, options)
-  const { of } = kind.view
-  const nothing = { apiVersion: of.apiVersion, kind: of.kind, metadata: object.metadata }
-  const source = kind.view.absorb(nothing, object)
-  const written = await registry.create(of, namespace, source, { ...options, strayFields: [] })
-  const told = [...warnings, ...written.warnings]
-  return { ...written, bytes: projectBytes(kind.view, written.bytes), warnings: told }
-}
-
-/** As `Registry.update`: `change` gets the object as the view shows it. */
-async function updateThroughView(
-  registry: Registry,
-  { kind, ...place }: Place & { readonly kind: KindView },
-  change: (current: ApiObject) => ApiObject,
-  options: WriteOptions,
-): Promise<Written> {
-  registry.get({ kind, ...place })
-  let warnings: readonly string[] = []
-  const changeSource = (source: ApiObject): ApiObject => {
-    const current = kind.view.project(source)
-    const changed = change(kind.view.project(source))
-    takeManagedFields(changed.metadata)
-    const admitted = admit(kind, prepareUpdate(kind, current, changed, undefined), current, options)
-    warnings = admitted.warnings
-    return kind.view.absorb(source, admitted.object)
-  }
-  const written = await registry
-    .update({ kind: kind.view.of, ...place }, changeSource, undefined, options)
-    .catch((error: unknown) => rename(kind, place.name, error))
-  return { ...written, bytes: projectBytes(kind.view, written.bytes), warnings }
-}
-
-/** As `Registry.delete`: what is deleted is the object behind. */
-async function deleteThroughView(
-  registry: Registry,
-  { kind, ...place }: Place & { readonly kind: KindView },
-  options: DeleteOptions,
-): Promise<Written> {
-  registry.get({ kind, ...place })
-  const written = await registry
-    .delete({ kind: kind.view.of, ...place }, options)
-    .catch((error: unknown) => rename(kind, place.name, error))
-  return { ...written, bytes: projectBytes(kind.view, written.bytes) }
-}
-
-/** Whoever wrote a node is told of a node. */
-function rename(kind: Kind, name: string, error: unknown): never {
-  throw error instanceof StatusError && error.status.reason === 'Conflict' ? conflict(kind, name) : error
-}
-
-function isView(place: Place): place is Place & { readonly kind: KindView } {
-  return hasView(place.kind)
-}
-
-function hasView(kind: Kind): kind is KindView {
-  return kind.view !== undefined
 }

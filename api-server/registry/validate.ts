@@ -20,6 +20,8 @@ export interface Strictness {
   readonly fieldValidation?: FieldValidation
   /** Fields that the decoder met twice; settled together with unknown ones. */
   readonly strayFields?: readonly string[]
+  /** A controller derived the object from a stored one, whose violations of ratcheted rules it may inherit. */
+  readonly isFromTemplate?: boolean
 }
 
 interface Admission extends Strictness {
@@ -41,7 +43,7 @@ export function admit(
   kind: Kind,
   input: ApiObject,
   stored: ApiObject | undefined,
-  { fieldValidation = 'Warn', strayFields = [], by }: Admission,
+  { fieldValidation = 'Warn', strayFields = [], by, isFromTemplate = false }: Admission,
 ): Admitted {
   // Older releases have stored other spellings of the same.
   const previous = stored && kind.builtIn ? asWritten(kind, stored) : stored
@@ -57,6 +59,7 @@ export function admit(
   // Our kinds' rules rely on the name; where it is wrong they could only say so again.
   if (kind.builtIn || !causes.some(({ field }) => field === 'metadata.name'))
     causes.push(...(kind.structure?.check(object, previous) ?? checkRules(kind, object, previous, by)))
+  if (!isFromTemplate) causes.push(...newViolations(kind, object, previous))
   causes.push(...duplicatesIn(kind, object, previous))
   if (causes.length > 0) throw invalid(kind, nameOf(object), causes)
   return {
@@ -115,6 +118,16 @@ function requiredValue(field: string): Cause {
 
 function checkRules(kind: Kind, object: ApiObject, previous: ApiObject | undefined, by?: string): Cause[] {
   return causesIn(kind, object, kind.check?.(object, previous, by) ?? [])
+}
+
+/** Violations of ratcheted rules that `previous` does not have. List indexes are ignored, so entries may move. */
+function newViolations(kind: Kind, object: ApiObject, previous: ApiObject | undefined): Cause[] {
+  const check = (one: ApiObject) => causesIn(kind, one, kind.ratcheted?.(one) ?? [])
+  const causes = check(object)
+  if (causes.length === 0) return causes
+  const identity = ({ field, message }: Cause) => `${field.replace(/\[\d+\]/g, '[]')} ${message}`
+  const tolerated = new Set(previous && check(previous).map(identity))
+  return causes.filter((cause) => !tolerated.has(identity(cause))).slice(0, MAX_CAUSES)
 }
 
 export function causesIn(kind: Kind, object: ApiObject, violations: readonly Violation[]): Cause[] {

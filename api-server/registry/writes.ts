@@ -16,6 +16,8 @@ export interface WriteOptions extends Strictness {
   readonly guard?: ((current: ApiObject, next?: ApiObject) => void) | undefined
   /** Who asks, where that is not the server itself. */
   readonly author?: Author | undefined
+  /** Receives the audit annotations of admission plugins. */
+  readonly annotate?: ((key: string, value: string) => void) | undefined
 }
 
 export interface Written {

@@ -5,6 +5,8 @@ import { isParent } from '../../crds/unit-set.ts'
 import { findCondition } from '../../lib/conditions.ts'
 import { renderLine } from '../../node-agent/serve/log-text.ts'
 import type { Api } from './api.ts'
+import { controllerProblems } from './controller-status.ts'
+import { type InactivePolicy, inactivePolicies } from './inactive.ts'
 import { newestOf } from './journal-source.ts'
 import { listObjects, readObject } from './objects.ts'
 import { type Output, printable } from './output.ts'
@@ -37,24 +39,30 @@ export async function status(session: Session, words: readonly string[], options
 }
 
 async function fleetStatus({ api, out, signal }: Session, { output }: StatusOptions): Promise<void> {
-  const [version, machines, units, policies] = await Promise.all([
+  const [version, machines, units, policies, controllers, inactive] = await Promise.all([
     api.request('GET', '/version', { signal }),
     listObjects(api, MACHINES, { signal }),
     listObjects(api, UNITS, { signal }),
     visiblePolicies({ api, signal }),
+    controllerProblems({ api, signal }),
+    inactivePolicies({ api, signal }),
   ])
   const { gitVersion = 'unknown' } = version.value as { gitVersion?: string }
-  const summary = summarize(
+  const fleet = summarize(
     api.server,
     gitVersion,
     machines.items as unknown as readonly Readonly<Machine>[],
     units.items as unknown as readonly Readonly<Unit>[],
     policies,
   )
+  const summary = { ...fleet, trouble: [...controllers, ...fleet.trouble], ...(inactive.length > 0 && { inactive }) }
   await out.write(output === 'json' ? `${JSON.stringify(summary, null, 2)}\n` : renderSummary(summary, out))
 }
 
-function renderSummary({ server, version, machines, units, trouble }: FleetSummary, { paint }: Output): string {
+function renderSummary(
+  { server, version, machines, units, trouble, inactive = [] }: FleetSummary,
+  { paint }: Output,
+): string {
   const notReady = machines.total - machines.ready
   const lines = [
     `Server    ${server} (${version})`,
@@ -64,8 +72,9 @@ function renderSummary({ server, version, machines, units, trouble }: FleetSumma
   const shown = trouble.slice(0, SHOWN_TROUBLE)
   for (const { object, text, look } of shown) lines.push('', paint('bad', `${object}: ${printable(text)}`), `  ${look}`)
   if (trouble.length > shown.length) lines.push('', `and ${trouble.length - shown.length} more: flotilla get units`)
+  for (const { object, text, activate } of inactive) lines.push('', `${object}: ${text}`, `  ${activate}`)
   if (machines.total === 0) lines.push('', 'no machine has joined: "flotilla agent" makes a host one')
-  else if (trouble.length === 0) lines.push('', paint('good', 'nothing is wrong'))
+  else if (trouble.length + inactive.length === 0) lines.push('', paint('good', 'nothing is wrong'))
   return `${lines.join('\n')}\n`
 }
 
@@ -152,6 +161,8 @@ interface FleetSummary {
   /** `byState` counts systemd's active states, `not placed` and `inactive by wish`. */
   readonly units: { readonly total: number; readonly byState: Readonly<Record<string, number>> }
   readonly trouble: readonly Trouble[]
+  /** Absent if there are none. */
+  readonly inactive?: readonly InactivePolicy[]
 }
 
 export function summarize(

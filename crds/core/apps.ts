@@ -10,12 +10,20 @@ import { PodTemplate, PodTemplateSpec, SELECTOR_COLUMN, TEMPLATE_COLUMNS } from 
 import { CoreConditions } from './references.ts'
 import { PersistentVolumeClaimTemplate } from './storage.ts'
 import { oneOf } from './violations.ts'
-import { beginWorkload, checkStrategy, checkWorkload, fillRolling, number, READY } from './workload.ts'
+import {
+  beginWorkload,
+  checkStrategy,
+  checkWorkload,
+  checkWorkloadFields,
+  fillRolling,
+  number,
+  READY,
+} from './workload.ts'
 
 const count = z.int().optional()
 const Amount = CountOrPercent.optional()
 const Selector = atomic(LabelSelector)
-const shared = { scope: 'Namespaced', status: true, generation: true } as const
+const shared = { scope: 'Namespaced', status: true, generation: true, ratcheted: checkWorkloadFields } as const
 const apps = { ...shared, group: 'apps', version: 'v1', categories: ['all'] } as const
 const scale = {
   specReplicasPath: '.spec.replicas',
@@ -128,18 +136,17 @@ export const StatefulSet = defineBuiltIn({
       .optional(),
   },
   columns: [READY, AGE, ...TEMPLATE_COLUMNS],
-  complete: (object) => {
-    const spec = beginWorkload(object, {
+  complete: (object, previous) => {
+    const defaults = {
       replicas: 1,
       podManagementPolicy: 'OrderedReady',
       updateStrategy: {},
       revisionHistoryLimit: 10,
       persistentVolumeClaimRetentionPolicy: {},
-    })
+    }
+    const spec = beginWorkload(object, defaults, { replicas: 0, availableReplicas: 0 })
     fill(recordAt(spec, 'persistentVolumeClaimRetentionPolicy'), { whenDeleted: 'Retain', whenScaled: 'Retain' })
-    const strategy = recordAt(spec, 'updateStrategy')
-    fill(strategy, { type: 'RollingUpdate' })
-    if (strategy?.type === 'RollingUpdate') fillRolling(strategy, { partition: 0 })
+    completeOrderedStrategy(recordAt(spec, 'updateStrategy') ?? {}, recordAt(previous?.spec, 'updateStrategy'))
     for (const claim of recordsAt(spec, 'volumeClaimTemplates')) {
       fill(claim, { apiVersion: 'v1', kind: 'PersistentVolumeClaim', status: { phase: 'Pending' } })
       fill(recordAt(claim, 'spec'), { volumeMode: 'Filesystem' })
@@ -208,7 +215,8 @@ export const DaemonSet = defineBuiltIn({
     SELECTOR_COLUMN,
   ],
   complete: (object) => {
-    const spec = beginWorkload(object, { updateStrategy: {}, revisionHistoryLimit: 10 })
+    const status = { currentNumberScheduled: 0, numberMisscheduled: 0, desiredNumberScheduled: 0, numberReady: 0 }
+    const spec = beginWorkload(object, { updateStrategy: {}, revisionHistoryLimit: 10 }, status)
     const strategy = recordAt(spec, 'updateStrategy')
     fill(strategy, { type: 'RollingUpdate' })
     if (strategy?.type === 'RollingUpdate') fillRolling(strategy, { maxSurge: 0, maxUnavailable: 1 })
@@ -241,8 +249,7 @@ export const ReplicaSet = defineBuiltIn({
   },
   columns: replicaColumns,
   complete: (object) => {
-    beginWorkload(object, { replicas: 1 })
-    object.status ??= { replicas: 0 }
+    beginWorkload(object, { replicas: 1 }, { replicas: 0 })
   },
   check: checkWorkload,
 })
@@ -269,10 +276,9 @@ export const ReplicationController = defineBuiltIn({
   },
   columns: replicaColumns,
   complete: (object) => {
-    const spec = beginWorkload(object, { replicas: 1 })
+    const spec = beginWorkload(object, { replicas: 1 }, { replicas: 0 })
     const labels = recordAt(recordAt(recordAt(spec, 'template'), 'metadata'), 'labels')
     if (labels) fill(spec, { selector: labels })
-    object.status ??= { replicas: 0 }
   },
   check: (object) => checkWorkload(object, undefined),
 })
@@ -300,6 +306,14 @@ export const ControllerRevision = defineBuiltIn({
     AGE,
   ],
 })
+
+/** A StatefulSet gets `rollingUpdate` only with the default type. A stored default does not block a change to OnDelete. */
+function completeOrderedStrategy(strategy: Record<string, unknown>, stored: Record<string, unknown> | undefined): void {
+  if (strategy.type === undefined) fill(strategy, { type: 'RollingUpdate', rollingUpdate: {} })
+  const isDefault = (one: typeof stored) => isDeepStrictEqual(one?.rollingUpdate, { partition: 0 })
+  if (strategy.type === 'RollingUpdate') fill(recordAt(strategy, 'rollingUpdate'), { partition: 0 })
+  else if (isDefault(strategy) && isDefault(stored)) delete strategy.rollingUpdate
+}
 
 const CHANGEABLE = [
   'replicas',

@@ -11,6 +11,7 @@ import { atomic, atomicList } from './lists.ts'
 import { checkTemplate, completeTemplate, PodTemplateSpec, SELECTOR_COLUMN, TEMPLATE_COLUMNS } from './pod/template.ts'
 import { CoreConditions, ObjectReference } from './references.ts'
 import { oneOf, required } from './violations.ts'
+import { checkWorkloadFields } from './workload.ts'
 
 type Json = Record<string, unknown>
 
@@ -100,6 +101,7 @@ export const Job = defineBuiltIn({
   ],
   complete: completeJob,
   check: checkJob,
+  ratcheted: checkWorkloadFields,
 })
 
 export const CronJob = defineBuiltIn({
@@ -166,6 +168,7 @@ export const CronJob = defineBuiltIn({
     if (template) template.metadata = { creationTimestamp: null, ...recordAt(template, 'metadata') }
     completeTemplate(recordAt(template, 'spec'))
   },
+  ratcheted: checkWorkloadFields,
   check: (object, previous) => {
     const spec = recordAt(object, 'spec') ?? {}
     const template = recordAt(recordAt(recordAt(spec, 'jobTemplate'), 'spec'), 'template')

@@ -4,6 +4,7 @@ import type { ApiObject, Column, ObjectOf, Violation } from '../kind.ts'
 import { LabelSelector, StringMap } from '../metadata.ts'
 import { defineBuiltIn, recordAt } from './built-in.ts'
 import { AGE } from './columns.ts'
+import { checkLabelSelector } from './label-rules.ts'
 import { atomic } from './lists.ts'
 import { CoreConditions } from './references.ts'
 import { oneOf } from './violations.ts'
@@ -62,6 +63,7 @@ export const PodDisruptionBudget = defineBuiltIn({
     object.status ??= { currentHealthy: 0, desiredHealthy: 0, disruptionsAllowed: 0, expectedPods: 0 }
   },
   check: checkBudget,
+  ratcheted: ({ spec }) => checkLabelSelector(['spec', 'selector'], recordAt(spec, 'selector')),
 })
 export type PodDisruptionBudget = ObjectOf<typeof PodDisruptionBudget>
 

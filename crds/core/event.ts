@@ -3,6 +3,7 @@ import { age } from '../age.ts'
 import type { ApiObject, Kind, ObjectOf, Violation } from '../kind.ts'
 import { defineBuiltIn, recordAt } from './built-in.ts'
 import { textOr } from './columns.ts'
+import { pathSegment } from './names.ts'
 import { ObjectReference } from './references.ts'
 import { oneOf, required } from './violations.ts'
 
@@ -93,6 +94,8 @@ export const Event = defineBuiltIn({
     },
     { name: 'Name', type: 'string', jsonPath: '.metadata.name', description: 'Name of the event.', priority: 1 },
   ],
+  // Recorders derive an Event's name from its subject, whose name need not be a subdomain.
+  checkName: pathSegment,
   check: checkNamespace,
 })
 export type Event = ObjectOf<typeof Event>

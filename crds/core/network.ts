@@ -4,8 +4,9 @@ import type { ApiObject, Kind, ObjectOf, Violation } from '../kind.ts'
 import { LabelSelector } from '../metadata.ts'
 import { defineBuiltIn, fill, recordAt, recordsAt } from './built-in.ts'
 import { AGE, NONE, selectorText } from './columns.ts'
+import { checkLabelSelector } from './label-rules.ts'
 import { atomic, atomicList } from './lists.ts'
-import { portName } from './names.ts'
+import { checkSubdomain, portName } from './names.ts'
 import { ObjectReference, PortNumberOrName } from './references.ts'
 import { because, checkPortNumber, oneOf, required } from './violations.ts'
 
@@ -64,6 +65,7 @@ export const NetworkPolicy = defineBuiltIn({
     for (const rule of [...recordsAt(spec, 'ingress'), ...recordsAt(spec, 'egress')])
       for (const port of recordsAt(rule, 'ports')) fill(port, { protocol: 'TCP' })
   },
+  ratcheted: checkPolicySelectors,
   check: (object) => {
     const spec = recordAt(object, 'spec') ?? {}
     const types = Array.isArray(spec.policyTypes) ? spec.policyTypes : []
@@ -76,6 +78,17 @@ export const NetworkPolicy = defineBuiltIn({
 })
 
 export type NetworkPolicy = ObjectOf<typeof NetworkPolicy>
+
+function checkPolicySelectors({ spec }: ApiObject): Violation[] {
+  const ofPeer = (peer: Json, path: Path) =>
+    ['podSelector', 'namespaceSelector'].flatMap((field) => checkLabelSelector([...path, field], recordAt(peer, field)))
+  const ofRules = (direction: string, peers: string) =>
+    recordsAt(spec, direction).flatMap((rule, at) =>
+      recordsAt(rule, peers).flatMap((peer, index) => ofPeer(peer, ['spec', direction, at, peers, index])),
+    )
+  const own = checkLabelSelector(['spec', 'podSelector'], recordAt(spec, 'podSelector'))
+  return [...own, ...ofRules('ingress', 'from'), ...ofRules('egress', 'to')]
+}
 
 function checkPolicyRules(spec: Json, direction: string, peers: string): Violation[] {
   return recordsAt(spec, direction).flatMap((rule, at) => {
@@ -96,7 +109,7 @@ function checkPolicyPort({ protocol, port, endPort }: Json, path: Path): Violati
   return violations
 }
 
-const CIDR = /^(\d{1,3}(\.\d{1,3}){3}\/([12]?\d|3[0-2])|[0-9a-fA-F:.]*:[0-9a-fA-F:.]*\/(\d{1,2}|1[01]\d|12[0-8]))$/
+const CIDR = /^(\d{1,3}(\.\d{1,3}){3}\/([12]?\d|3[0-2])|[0-9a-fA-F.]*:[0-9a-fA-F:.]*\/(\d{1,2}|1[01]\d|12[0-8]))$/
 
 function checkPeer(peer: Json, path: Path): Violation[] {
   const block = recordAt(peer, 'ipBlock')
@@ -196,6 +209,10 @@ export const Ingress = defineBuiltIn({
     object.status ??= { loadBalancer: {} }
   },
   check: checkIngress,
+  ratcheted: ({ spec }) =>
+    recordsAt(spec, 'rules').flatMap(({ host }, at) =>
+      host ? because(['spec', 'rules', at, 'host'], checkSubdomain(String(host).replace(/^\*\./, ''))) : [],
+    ),
 })
 
 function hostsText({ spec }: ApiObject): string {

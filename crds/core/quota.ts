@@ -6,6 +6,7 @@ import { Quantity, StringMap } from '../metadata.ts'
 import { quantityNumber } from '../quantity.ts'
 import { defineBuiltIn, fill, recordAt, recordsAt } from './built-in.ts'
 import { AGE, CREATED_AT } from './columns.ts'
+import { checkLabels } from './label-rules.ts'
 import { atomic, atomicList } from './lists.ts'
 import { dnsLabel } from './names.ts'
 import { PodToleration } from './pod/placement.ts'
@@ -187,7 +188,6 @@ export const RuntimeClass = defineBuiltIn({
   plural: 'runtimeclasses',
   scope: 'Cluster',
   description: 'A way to run containers.',
-  storedOnly: 'is stored, but no containers are run by it yet',
   fields: {
     handler: z.string(),
     overhead: z.strictObject({ podFixed: Quantities.optional() }).optional(),
@@ -196,6 +196,7 @@ export const RuntimeClass = defineBuiltIn({
       .optional(),
   },
   columns: [{ name: 'Handler', type: 'string', jsonPath: '.handler', description: 'Its name on the machines.' }, AGE],
+  ratcheted: ({ scheduling }) => checkLabels(['scheduling', 'nodeSelector'], recordAt(scheduling, 'nodeSelector')),
   check: (object, previous) => [
     ...(object.handler === '' ? [required('handler')] : because(['handler'], dnsLabel(String(object.handler)))),
     ...(previous && !isDeepStrictEqual(previous.handler, object.handler)

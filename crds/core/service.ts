@@ -4,6 +4,7 @@ import type { ApiObject, ObjectOf, Violation } from '../kind.ts'
 import { StringMap } from '../metadata.ts'
 import { defineBuiltIn, fill, isRecord, recordAt, recordsAt } from './built-in.ts'
 import { AGE, labelsText, NONE } from './columns.ts'
+import { checkLabels } from './label-rules.ts'
 import { atomic, atomicList, keyedList } from './lists.ts'
 import { dnsLabel, portName, serviceName } from './names.ts'
 import { CoreConditions, PortNumberOrName } from './references.ts'
@@ -109,6 +110,7 @@ export const Service = defineBuiltIn({
   ],
   complete: completeService,
   check: checkService,
+  ratcheted: ({ spec }) => checkLabels(['spec', 'selector'], recordAt(spec, 'selector')),
   allotment: SERVICE_ALLOTMENT,
 })
 export type Service = ObjectOf<typeof Service>
@@ -292,7 +294,7 @@ function checkUnique(ports: readonly Record<string, unknown>[]): Violation[] {
   })
 }
 
-const ADDRESS = /^(\d{1,3}(\.\d{1,3}){3}|[0-9a-fA-F:.]*:[0-9a-fA-F:.]*)$/
+const ADDRESS = /^(\d{1,3}(\.\d{1,3}){3}|[0-9a-fA-F.]*:[0-9a-fA-F:.]*)$/
 
 function checkAddress(spec: Record<string, unknown>, previous: Record<string, unknown> | undefined): Violation[] {
   const path = ['spec', 'clusterIPs', 0]

@@ -17,6 +17,15 @@ export function required(...path: (string | number)[]): Violation {
   return { path, message: '', reason: 'FieldValueRequired' }
 }
 
+export function forbidden(path: Path, message: string): Violation {
+  return { path, message, reason: 'FieldValueForbidden' }
+}
+
+/** As `oneOf`, for a field that may be absent. */
+export function optionalOneOf(path: Path, value: unknown, allowed: readonly string[]): Violation[] {
+  return value === undefined ? [] : oneOf(path, value, allowed)
+}
+
 export function because(path: Path, message: string | undefined): Violation[] {
   return message === undefined ? [] : [{ path, message }]
 }

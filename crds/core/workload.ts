@@ -2,7 +2,8 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { ApiObject, Column, Violation } from '../kind.ts'
 import { fill, recordAt, recordsAt } from './built-in.ts'
-import { checkSelector, checkTemplate, completeTemplate } from './pod/template.ts'
+import { checkLabelSelector, checkLabels } from './label-rules.ts'
+import { checkSelector, checkTemplate, checkTemplateFields, completeTemplate } from './pod/template.ts'
 import { oneOf, required } from './violations.ts'
 
 type Json = Record<string, unknown>
@@ -21,10 +22,10 @@ export function number(name: string, part: 'spec' | 'status', field: string, des
   return { name, type: 'integer', jsonPath: `.${part}.${field}`, description, cell }
 }
 
-/** Fills what every workload has, and gives its spec. */
-export function beginWorkload(object: ApiObject, defaults: Json): Json | undefined {
+/** Applies the defaults of a workload and returns its spec. `status` holds the counters that generated clients require. */
+export function beginWorkload(object: ApiObject, defaults: Json, status: Json = {}): Json | undefined {
   const spec = recordAt(object, 'spec')
-  object.status ??= {}
+  object.status ??= status
   fill(spec, defaults)
   completeTemplate(spec)
   return spec
@@ -49,6 +50,12 @@ export function checkWorkload(object: ApiObject, previous: ApiObject | undefined
   if (template === undefined) return [...violations, required('spec', 'template')]
   const made = withClaims(template, recordsAt(spec, 'volumeClaimTemplates'))
   return [...violations, ...checkTemplate(made, ['spec', 'template'], ['Always'])]
+}
+
+/** The ratcheted rules of a workload: its selector and its pod template. */
+export function checkWorkloadFields(object: ApiObject): Violation[] {
+  const check = object.kind === 'ReplicationController' ? checkLabels : checkLabelSelector
+  return [...check(['spec', 'selector'], recordAt(object.spec, 'selector')), ...checkTemplateFields(object)]
 }
 
 /** Each pod of a StatefulSet gets its claims as volumes, which the template need not list. */

@@ -315,10 +315,9 @@ spec:
                   x-kubernetes-int-or-string: true
                 minReadySeconds:
                   description: How long an instance must be well before a rollout goes on; half a second unless given.
-                  type: integer
+                  type: number
                   minimum: 0
                   maximum: 3600
-                  format: int32
                 template:
                   description: Metadata of the instances.
                   type: object

@@ -266,22 +266,16 @@ function checkHandler(owner: Json | undefined, path: Path, handlers: readonly st
   }))
 }
 
-export function completeContainer(container: Json, hostNetwork: boolean): void {
+export function completeContainer(container: Json): void {
   fill(container, {
     imagePullPolicy: isLatest(container.image) ? 'Always' : 'IfNotPresent',
     terminationMessagePath: '/dev/termination-log',
     terminationMessagePolicy: 'File',
     resources: {},
   })
-  for (const port of recordsAt(container, 'ports')) {
-    fill(port, { protocol: 'TCP' })
-    if (hostNetwork) fill(port, { hostPort: port.containerPort })
-  }
+  for (const port of recordsAt(container, 'ports')) fill(port, { protocol: 'TCP' })
   for (const probe of ['livenessProbe', 'readinessProbe', 'startupProbe']) completeProbe(recordAt(container, probe))
   for (const hook of ['postStart', 'preStop']) completeHttp(recordAt(recordAt(container, 'lifecycle'), hook))
-  const resources = recordAt(container, 'resources')
-  const limits = recordAt(resources, 'limits')
-  if (resources && limits) resources.requests = { ...limits, ...recordAt(resources, 'requests') }
 }
 
 /** No tag, or the tag `latest`: whatever is newest. A digest is always the same image. */

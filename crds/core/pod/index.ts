@@ -3,8 +3,11 @@ import type { ApiObject, ObjectOf, Subresource, Verb, Violation } from '../../ki
 import { UNIT_PODS } from '../../unit-pod.ts'
 import { defineBuiltIn, isRecord, recordAt, recordsAt } from '../built-in.ts'
 import { joinAccount, keepAccount } from './account.ts'
+import { applyAppArmorAnnotations, checkAppArmorUpdate } from './apparmor.ts'
 import { warnOfContainer } from './container.ts'
 import { checkEphemeral, EPHEMERAL, keepEphemeral, refuseEphemeral } from './ephemeral.ts'
+import { checkPodFields } from './field-rules.ts'
+import { applyPodDefaults } from './pod-defaults.ts'
 import { joinPriority, keepPriority } from './priority.ts'
 import {
   CONTAINER_LISTS,
@@ -69,6 +72,7 @@ export const Pod = defineBuiltIn({
   complete: completePod,
   join: (pod, beside) => joinPriority(pod, beside) ?? joinAccount(pod, beside),
   check: checkPod,
+  ratcheted: checkPodFields,
   warn: warnOfPod,
 })
 export type Pod = ObjectOf<typeof Pod>
@@ -80,8 +84,12 @@ function completePod(object: ApiObject, previous: ApiObject | undefined): void {
     keepAccount(spec, before)
     keepPriority(spec, before)
   }
-  if (isRecord(spec)) completePodSpec(spec)
-  if (isRecord(spec)) keepEphemeral(spec, before)
+  if (isRecord(spec)) {
+    completePodSpec(spec)
+    applyPodDefaults(spec)
+    keepEphemeral(spec, before)
+    applyAppArmorAnnotations(object, previous)
+  }
   object.status ??= { phase: 'Pending', qosClass: isRecord(spec) ? qosClass(spec) : 'BestEffort' }
 }
 
@@ -94,7 +102,8 @@ function checkChange(object: ApiObject, previous: ApiObject | undefined, by: str
   const spec = recordAt(object, 'spec') ?? {}
   if (previous === undefined) return [...checkQuantities(spec), ...refuseEphemeral(spec, 'cannot be set on create')]
   if (by === 'binding') return []
-  return by === EPHEMERAL.name ? checkEphemeral(spec, recordAt(previous, 'spec')) : checkUpdate(object, previous)
+  if (by === EPHEMERAL.name) return checkEphemeral(spec, recordAt(previous, 'spec'))
+  return [...checkAppArmorUpdate(object, previous), ...checkUpdate(object, previous)]
 }
 
 function warnOfPod({ spec }: ApiObject): string[] {
@@ -148,8 +157,9 @@ function checkDeadline({ activeDeadlineSeconds: next }: Json, { activeDeadlineSe
 }
 
 function checkTolerations(next: Json, before: Json): Violation[] {
-  const now = recordsAt(next, 'tolerations')
-  const lost = recordsAt(before, 'tolerations').some((one) => !now.some((other) => isDeepStrictEqual(one, other)))
+  const identity = ({ key, operator, value, effect }: Json) => JSON.stringify([key, operator, value, effect])
+  const now = new Set(recordsAt(next, 'tolerations').map(identity))
+  const lost = recordsAt(before, 'tolerations').some((one) => !now.has(identity(one)))
   return lost
     ? [
         {

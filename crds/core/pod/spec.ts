@@ -158,7 +158,7 @@ type Json = Record<string, unknown>
 export const CONTAINER_LISTS = ['initContainers', 'containers', 'ephemeralContainers']
 export const GRACE_SECONDS = 30
 
-/** Fills in what a kube-apiserver does, and users therefore see in a Pod. */
+/** Applies the defaults that pods and pod templates share. */
 export function completePodSpec(spec: Json): void {
   fill(spec, {
     restartPolicy: 'Always',
@@ -166,11 +166,9 @@ export function completePodSpec(spec: Json): void {
     dnsPolicy: 'ClusterFirst',
     schedulerName: 'default-scheduler',
     securityContext: {},
-    enableServiceLinks: true,
   })
   completeAccount(spec)
-  for (const list of CONTAINER_LISTS)
-    for (const container of recordsAt(spec, list)) completeContainer(container, spec.hostNetwork === true)
+  for (const list of CONTAINER_LISTS) for (const container of recordsAt(spec, list)) completeContainer(container)
   for (const volume of recordsAt(spec, 'volumes'))
     if (!VOLUME_SOURCES.some((source) => source in volume)) volume.emptyDir = {}
 }

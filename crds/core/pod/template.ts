@@ -1,12 +1,14 @@
 /** The pod that workloads make copies of: the Pod's own shape, defaults and rules, one level further down. */
 import * as z from 'zod'
-import type { ApiObject, Column, Violation } from '../../kind.ts'
+import type { ApiObject, Column, Kind, Violation } from '../../kind.ts'
 import { type Selector, selects } from '../../label-selector.ts'
 import { ObjectMeta } from '../../metadata.ts'
 import { defineBuiltIn, isRecord, recordAt, recordsAt } from '../built-in.ts'
 import { labelsText, selectorText } from '../columns.ts'
+import { checkLabels } from '../label-rules.ts'
 import { unsupported } from '../violations.ts'
 import { refuseEphemeral } from './ephemeral.ts'
+import { checkPodFields } from './field-rules.ts'
 import { checkPodSpec, checkQuantities, completePodSpec, PodSpec } from './spec.ts'
 
 type Json = Record<string, unknown>
@@ -52,6 +54,40 @@ export function checkTemplate(template: Json | undefined, path: Path, restarts: 
   if (isKnown && !restarts.includes(String(spec.restartPolicy)))
     violations.push(unsupported([...at, 'restartPolicy'], restarts))
   return violations
+}
+
+/** The path of the pod template in each kind that has one. */
+const TEMPLATE_PATHS: ReadonlyMap<string, readonly string[]> = new Map([
+  ['PodTemplate', ['template']],
+  ['CronJob', ['spec', 'jobTemplate', 'spec', 'template']],
+  ...['DaemonSet', 'Deployment', 'Job', 'ReplicaSet', 'ReplicationController', 'StatefulSet'].map(
+    (kind): [string, string[]] => [kind, ['spec', 'template']],
+  ),
+])
+
+/** The path of the pod template in objects of a built-in kind; undefined if the kind has none. */
+export function templatePath(kind: string): readonly string[] | undefined {
+  return TEMPLATE_PATHS.get(kind)
+}
+
+export function hasTemplate({ builtIn, kind }: Kind): boolean {
+  return builtIn === true && TEMPLATE_PATHS.has(kind)
+}
+
+/** The pod template of a workload or PodTemplate. */
+export function templateOf(object: ApiObject): Json | undefined {
+  return templatePath(object.kind)?.reduce<Json | undefined>(recordAt, object)
+}
+
+/** The ratcheted rules of every kind with a pod template. */
+export function checkTemplateFields(object: ApiObject): Violation[] {
+  const template = templateOf(object)
+  const at = templatePath(object.kind) ?? []
+  const labels = checkLabels(['metadata', 'labels'], recordAt(recordAt(template, 'metadata'), 'labels'))
+  return [...labels, ...checkPodFields(template ?? {})].map((violation) => ({
+    ...violation,
+    path: [...at, ...violation.path],
+  }))
 }
 
 export const TEMPLATE_COLUMNS: readonly Column[] = [
@@ -102,5 +138,6 @@ export const PodTemplate = defineBuiltIn({
     },
   ],
   complete: completeTemplate,
+  ratcheted: checkTemplateFields,
   check: (object) => checkTemplate(recordAt(object, 'template'), ['template'], ['Always', 'Never', 'OnFailure']),
 })

@@ -1,7 +1,8 @@
 import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { pauseStoredPolicies } from '../../../api-server/paused-policies.ts'
+import { startMigration } from '../../../api-server/migration.ts'
+import { PAUSE_STORED_POLICIES } from '../../../api-server/paused-policies.ts'
 import type { Registry } from '../../../api-server/registry/registry.ts'
 import { openMemoryStore } from '../../../api-server/store/memory.ts'
 import { type Store, UnavailableError } from '../../../api-server/store/store.ts'
@@ -19,7 +20,7 @@ const create = (registry: Registry, name: string, spec: object = {}) =>
 
 const atStart = async (registry: Registry) => {
   const stop = new AbortController()
-  const { ended } = await pauseStoredPolicies(registry, log, stop.signal)
+  const { ended } = await startMigration(registry, PAUSE_STORED_POLICIES, log, stop.signal)
   await ended
 }
 

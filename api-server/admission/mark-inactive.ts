@@ -1,0 +1,17 @@
+/** The migration that keeps a newly enforced kind of policy from taking effect on upgrade. */
+import { INACTIVE, isInactive } from '../../crds/inactive.ts'
+import type { ApiObject, Kind } from '../../crds/kind.ts'
+import type { Migration } from '../migration.ts'
+
+/** Annotates the stored objects of `kind` that `hasPolicy` selects as inactive, once. */
+export function markInactive(name: string, kind: Kind, hasPolicy: (object: ApiObject) => boolean): Migration {
+  return {
+    name,
+    kind,
+    migrate: (object) => {
+      const { metadata } = object
+      if (isInactive(metadata) || !hasPolicy(object)) return undefined
+      return { ...object, metadata: { ...metadata, annotations: { ...metadata.annotations, [INACTIVE]: 'true' } } }
+    },
+  }
+}

@@ -1,0 +1,109 @@
+/**
+ * Pod Security Admission. A namespace's labels select a standard for each mode: `enforce` rejects pods, `warn` adds a
+ * Warning header, and `audit` annotates the audit log. Workload templates are only warned about and audited.
+ */
+import { isDeepStrictEqual } from 'node:util'
+import { Namespace } from '../../../crds/core/namespace.ts'
+import { Pod } from '../../../crds/core/pod/index.ts'
+import { hasTemplate, templateOf } from '../../../crds/core/pod/template.ts'
+import { ENFORCE_LABEL, POD_SECURITY } from '../../../crds/core/pod-security.ts'
+import { activationCommand, INACTIVE, isInactive } from '../../../crds/inactive.ts'
+import type { ApiObject, Kind } from '../../../crds/kind.ts'
+import type { RunningMigration } from '../../migration.ts'
+import { type AdmissionPlugin, type AdmissionRequest, rejection } from '../../registry/admission.ts'
+import { objectOf } from '../../registry/entry.ts'
+import { invalid } from '../../registry/errors.ts'
+import type { Registry } from '../../registry/registry.ts'
+import { markInactive } from '../mark-inactive.ts'
+import { containersOf, evaluate, type PodLike } from './evaluate.ts'
+import { existingPodWarnings } from './existing-pods.ts'
+import { isStricter, policyOf, type Standard, standardText } from './policy.ts'
+
+const NAMESPACE = Namespace as Kind
+/** A message names every container, and an audit log entry must stay small. */
+const MAX_ANNOTATION_LENGTH = 4_096
+
+export const MARK_LABELED_NAMESPACES = markInactive(
+  'pod-security-namespaces-inactive',
+  NAMESPACE,
+  ({ metadata }) => metadata.labels?.[ENFORCE_LABEL] !== undefined,
+)
+
+/** `marking` must be complete before a label is enforced or set, or it could not tell old labels from new ones. */
+export function podSecurity(registry: Registry, marking: RunningMigration): AdmissionPlugin {
+  return {
+    handles: (kind) => kind.key === Pod.key || kind.key === Namespace.key || hasTemplate(kind),
+    validate: async (object, request) => {
+      const isNamespace = request.kind.key === Namespace.key
+      const pod = isNamespace ? undefined : podToEvaluate(object, request)
+      if (!isNamespace && pod === undefined) return
+      await marking.complete()
+      if (pod === undefined) return await validateNamespace(registry, object, request)
+      // The label may have been set through another server a moment ago.
+      await registry.fresh.ensure()
+      const entry = registry.find({ kind: NAMESPACE, namespace: undefined, name: request.namespace ?? '' })
+      if (entry === undefined) return
+      const isLabeled = Object.keys(entry.labels ?? {}).some((key) => key.startsWith(POD_SECURITY))
+      const violation = isLabeled ? applyPolicy(objectOf(entry), pod, request) : undefined
+      if (violation !== undefined) throw rejection(request.kind, object, `violates ${violation}`)
+    },
+  }
+}
+
+/** Undefined for writes that cannot start new code, so that a running pod can always be labeled, bound and finalized. */
+function podToEvaluate(object: ApiObject, { kind, previous, subresource }: AdmissionRequest): PodLike | undefined {
+  if (kind.key !== Pod.key) {
+    const template = subresource === undefined ? templateOf(object) : undefined
+    return template?.spec === undefined ? undefined : (template as unknown as PodLike)
+  }
+  const images = (pod: ApiObject) => containersOf((pod as Pod).spec).map(({ name, image }) => [name, image])
+  return previous && isDeepStrictEqual(images(previous), images(object)) ? undefined : (object as Pod)
+}
+
+/** Warns and audits. Returns the violation for which the pod must be rejected, if any. */
+function applyPolicy({ metadata }: ApiObject, pod: PodLike, request: AdmissionRequest): string | undefined {
+  const policy = policyOf(metadata.labels)
+  const isPod = request.kind.key === Pod.key
+  const annotate = (key: string, value: string) =>
+    request.annotate(`${POD_SECURITY}${key}`, value.slice(0, MAX_ANNOTATION_LENGTH))
+  const errors = policy.errors.map(({ field, message }) => `${field}: ${message}`)
+  if (errors.length > 0) annotate('error', `Failed to parse policy: ${errors.join(', ')}`)
+  const audited = violationOf(policy.audit, pod)
+  if (audited !== undefined) annotate('audit-violations', `would violate ${audited}`)
+  const isActive = !isInactive(metadata)
+  if (isPod && isActive) annotate('enforce-policy', standardText(policy.enforce))
+  const enforced = isPod || !isActive ? violationOf(policy.enforce, pod) : undefined
+  if (isActive && enforced !== undefined) return enforced
+  for (const violation of new Set([enforced, violationOf(policy.warn, pod)]))
+    if (violation !== undefined) request.warn(`would violate ${violation}`)
+  if (enforced !== undefined) request.warn(inactiveWarning(metadata.name))
+  return undefined
+}
+
+function violationOf(standard: Standard, pod: PodLike): string | undefined {
+  const failures = evaluate(standard, pod).map(({ reason, detail }) => `${reason} (${detail})`)
+  return failures.length === 0 ? undefined : `PodSecurity "${standardText(standard)}": ${failures.join(', ')}`
+}
+
+function inactiveWarning(namespace: string): string {
+  return `PodSecurity is not enforced in namespace "${namespace}" because of its ${INACTIVE} annotation; to enforce it, run: ${activationCommand(`namespace/${namespace}`)}`
+}
+
+async function validateNamespace(
+  registry: Registry,
+  { metadata }: ApiObject,
+  request: AdmissionRequest,
+): Promise<void> {
+  const stored = request.previous?.metadata
+  const [policy, before] = [policyOf(metadata.labels), policyOf(stored?.labels)]
+  const errors = policy.errors.filter((error) => !before.errors.some((known) => isDeepStrictEqual(known, error)))
+  if (errors.length > 0) throw invalid(NAMESPACE, metadata.name, errors)
+  const { enforce } = policy
+  if (enforce.level === 'privileged') return
+  const isChanged = !isDeepStrictEqual(enforce, before.enforce)
+  const wasInactive = stored !== undefined && isInactive(stored)
+  if (isInactive(metadata) && (isChanged || !wasInactive)) request.warn(inactiveWarning(metadata.name))
+  const isTightened = isStricter(enforce, before.enforce) || enforce.minor !== before.enforce.minor
+  if (stored && (isTightened || (wasInactive && !isInactive(metadata))))
+    for (const warning of await existingPodWarnings(registry, metadata.name, enforce)) request.warn(warning)
+}

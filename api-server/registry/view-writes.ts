@@ -1,0 +1,93 @@
+/** Writes to a kind that is a view of another kind, such as a Node, which is stored as a Machine. */
+import { randomUUID } from 'node:crypto'
+import type { ApiObject, Kind, View } from '../../crds/kind.ts'
+import type { Entry, Place } from './entry.ts'
+import { conflict, methodNotAllowed, StatusError } from './errors.ts'
+import { projectBytes } from './kind-cache.ts'
+import { takeManagedFields } from './managed-fields/ownership.ts'
+import { prepareCreate, prepareUpdate } from './prepare.ts'
+import { admit } from './validate.ts'
+import type { DeleteOptions, WriteOptions, Written } from './writes.ts'
+
+/** The registry's methods that a view writes through. */
+interface Writer {
+  get(place: Place): Entry
+  create(kind: Kind, namespace: string | undefined, input: ApiObject, options: WriteOptions): Promise<Written>
+  update(
+    place: Place,
+    change: (current: ApiObject) => ApiObject,
+    subresource: undefined,
+    options: WriteOptions,
+  ): Promise<Written>
+  delete(place: Place, options: DeleteOptions): Promise<Written>
+}
+
+type KindView = Kind & { readonly view: View }
+
+/** As `Registry.create`: the object is checked as it is sent, and made as the kind behind the view has it. */
+export async function createThroughView(
+  registry: Writer,
+  kind: KindView,
+  namespace: string | undefined,
+  input: ApiObject,
+  options: WriteOptions,
+): Promise<Written> {
+  if (!kind.view.creates) throw methodNotAllowed(`no ${kind.kind} can be created here`)
+  prepareCreate(kind, input, { uid: randomUUID(), now: new Date() })
+  const { object, warnings } = admit(kind, input, undefined, options)
+  const { of } = kind.view
+  const nothing = { apiVersion: of.apiVersion, kind: of.kind, metadata: object.metadata }
+  const source = kind.view.absorb(nothing, object)
+  const written = await registry.create(of, namespace, source, { ...options, strayFields: [] })
+  const told = [...warnings, ...written.warnings]
+  return { ...written, bytes: projectBytes(kind.view, written.bytes), warnings: told }
+}
+
+/** As `Registry.update`: `change` gets the object as the view shows it. */
+export async function updateThroughView(
+  registry: Writer,
+  { kind, ...place }: Place & { readonly kind: KindView },
+  change: (current: ApiObject) => ApiObject,
+  options: WriteOptions,
+): Promise<Written> {
+  registry.get({ kind, ...place })
+  let warnings: readonly string[] = []
+  const changeSource = (source: ApiObject): ApiObject => {
+    const current = kind.view.project(source)
+    const changed = change(kind.view.project(source))
+    takeManagedFields(changed.metadata)
+    const admitted = admit(kind, prepareUpdate(kind, current, changed, undefined), current, options)
+    warnings = admitted.warnings
+    return kind.view.absorb(source, admitted.object)
+  }
+  const written = await registry
+    .update({ kind: kind.view.of, ...place }, changeSource, undefined, options)
+    .catch((error: unknown) => rename(kind, place.name, error))
+  return { ...written, bytes: projectBytes(kind.view, written.bytes), warnings }
+}
+
+/** As `Registry.delete`: what is deleted is the object behind. */
+export async function deleteThroughView(
+  registry: Writer,
+  { kind, ...place }: Place & { readonly kind: KindView },
+  options: DeleteOptions,
+): Promise<Written> {
+  registry.get({ kind, ...place })
+  const written = await registry
+    .delete({ kind: kind.view.of, ...place }, options)
+    .catch((error: unknown) => rename(kind, place.name, error))
+  return { ...written, bytes: projectBytes(kind.view, written.bytes) }
+}
+
+/** Whoever wrote a node is told of a node. */
+function rename(kind: Kind, name: string, error: unknown): never {
+  throw error instanceof StatusError && error.status.reason === 'Conflict' ? conflict(kind, name) : error
+}
+
+export function isView(place: Place): place is Place & { readonly kind: KindView } {
+  return hasView(place.kind)
+}
+
+export function hasView(kind: Kind): kind is KindView {
+  return kind.view !== undefined
+}

@@ -1,0 +1,13 @@
+/** Policies that an earlier release stored but ignored are marked inactive by the upgrade that starts to enforce them. */
+import type { Metadata } from './kind.ts'
+
+export const INACTIVE = 'flotilla.dev/inactive'
+
+export function isInactive({ annotations }: Pick<Metadata, 'annotations'>): boolean {
+  return annotations?.[INACTIVE] === 'true'
+}
+
+/** The command that activates an object; `object` is written as kubectl takes it, such as `namespace/shop`. */
+export function activationCommand(object: string): string {
+  return `kubectl annotate ${object} ${INACTIVE}-`
+}
