@@ -20,7 +20,7 @@ export async function bodyOf({ request, target }: Call, type = target.kind.kind)
   const mediaType = mediaTypeOf(request.headers['content-type'])
   // A patch is an object only where one is asked for.
   if (request.method !== 'PATCH' && !ACCEPTED.includes(mediaType)) throw unsupportedMediaType(ACCEPTED)
-  return decodeBody(request.body, mediaType, type)
+  return decodeBody(request.body, mediaType, type, request.limits)
 }
 
 /** The write options that depend on the caller and on the request's audit record. */

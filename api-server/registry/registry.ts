@@ -37,6 +37,7 @@ import { alreadyExists, conflict, noSuchPath, notFound, notWhileEnding, unavaila
 import { type Feed, Freshness } from './feed.ts'
 import { KeyedQueue } from './keyed-queue.ts'
 import { AS_APPLIED, recordOwnership, takeManagedFields } from './managed-fields/ownership.ts'
+import { checkObjectSize } from './object-size.ts'
 import { isNoOp, prepareCreate, prepareUpdate, type Subresource, updateGeneration } from './prepare.ts'
 import { type Admitted, admit } from './validate.ts'
 import { createThroughView, deleteThroughView, hasView, isView, updateThroughView } from './view-writes.ts'
@@ -100,6 +101,7 @@ export class Registry {
       if (this.find(place)) throw alreadyExists(kind, place.name)
       const given = await allot(this, place, object)
       const stored = this.#encode(kind, given.object)
+      checkObjectSize(stored)
       const compare = [...definitionGuard(this.feed, kind), ...given.compare]
       const version = await this.#commit(place, stored, 0n, { ...given, compare })
       if (version === null) return undefined
@@ -183,6 +185,8 @@ export class Registry {
       if (gone) this.#tell(options, write)
       return gone ? { warnings, gone, ...this.#shown(place, stored, entry.version) } : undefined
     }
+    const removesFinalizer = (object.metadata.finalizers?.length ?? 0) < (current.metadata.finalizers?.length ?? 0)
+    checkObjectSize(stored, { before: entry.bytes, isStatus: subresource === 'status', removesFinalizer })
     if (options.dryRun) return { warnings, ...this.#shown(place, stored, entry.version) }
     const version = await this.#commit(place, stored, entry.version, allotted)
     if (version === null) {

@@ -63,7 +63,8 @@ function withClaims(template: Json, claims: readonly Json[]): Json {
   const spec = recordAt(template, 'spec')
   const listed = recordsAt(spec, 'volumes')
   const names = claims.map((claim) => recordAt(claim, 'metadata')?.name)
-  const others = names.filter((name) => !listed.some((volume) => volume.name === name))
+  const listedNames = new Set(listed.map(({ name }) => name))
+  const others = names.filter((name) => !listedNames.has(name))
   return others.length === 0
     ? template
     : { ...template, spec: { ...spec, volumes: [...listed, ...others.map((name) => ({ name, emptyDir: {} }))] } }

@@ -77,12 +77,12 @@ interface Envelope {
 }
 
 /** The object in a body, apiVersion and kind included. Throws 400 for what is no such body, 415 naming what cannot be read. */
-export function decodeProtobuf(body: Uint8Array): Json {
+export function decodeProtobuf(body: Uint8Array, maxValues?: number): Json {
   const { apiVersion, kind, content } = openEnvelope(body)
   const message = MESSAGES.get(`${apiVersion} ${kind}`)
   if (message === undefined)
     throw refuse(`${nameOf({ apiVersion, kind })} cannot be read as protobuf here: ${WAY_ROUND}`)
-  return { apiVersion, kind, ...decodeMessage(message, content, newBudget()) }
+  return { apiVersion, kind, ...decodeMessage(message, content, newBudget(maxValues)) }
 }
 
 /** The refusal of a body for a path at which nothing is served: it names what was sent. */

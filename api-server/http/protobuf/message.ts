@@ -184,10 +184,12 @@ type Raw = bigint | Uint8Array
 interface Budget {
   fields: number
   depth: number
+  readonly maxFields: number
 }
 
-export function newBudget(): Budget {
-  return { fields: 0, depth: 0 }
+/** A map entry takes three fields, so `maxValues` JSON values need up to three times as many. */
+export function newBudget(maxValues = 0): Budget {
+  return { fields: 0, depth: 0, maxFields: Math.max(MAX_FIELDS, 3 * maxValues) }
 }
 
 export function malformed(why: string): Error {
@@ -199,7 +201,7 @@ export function readFields(bytes: Uint8Array, budget: Budget, take: (field: numb
   if (++budget.depth > MAX_DEPTH) throw malformed(`nested deeper than ${MAX_DEPTH} levels`)
   const cursor: Cursor = { bytes, at: 0 }
   while (cursor.at < bytes.length) {
-    if (++budget.fields > MAX_FIELDS) throw malformed(`more than ${MAX_FIELDS} fields`)
+    if (++budget.fields > budget.maxFields) throw malformed(`more than ${budget.maxFields} fields`)
     const tag = varint(cursor)
     const field = Number(tag >> 3n)
     if (field === 0 || field > MAX_FIELD_NUMBER) throw malformed(`a field with the number ${field}`)
