@@ -168,7 +168,7 @@ export class Registry {
     const given = takeManagedFields(changed.metadata)
     const prepared = prepareUpdate(kind, current, changed, subresource)
     const held = () => managedFieldsOf(entry)
-    const managedFields = { stored: held, applied: options.ownership === AS_APPLIED ? given : undefined }
+    const managedFields = { stored: held, applied: appliedFields(options, given) }
     const { object, warnings } =
       subresource === undefined
         ? await this.#admit({ kind, namespace, previous: current, managedFields }, prepared, options)
@@ -296,6 +296,10 @@ export class Registry {
     if (revisions.length < compare.length) await nextTurn()
     return null
   }
+}
+
+function appliedFields({ ownership }: WriteOptions, given: unknown): unknown {
+  return ownership === AS_APPLIED ? given : undefined
 }
 
 const DEFINITION = CustomResourceDefinition as Kind

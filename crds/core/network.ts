@@ -1,14 +1,15 @@
 /** Who may talk to whom, and how traffic comes in: NetworkPolicy, Ingress, IngressClass, Endpoints. */
 import * as z from 'zod'
+import { type AddressField, checkSpecialAddresses } from '../endpoint-address.ts'
 import type { ApiObject, Kind, ObjectOf, Violation } from '../kind.ts'
 import { LabelSelector } from '../metadata.ts'
 import { defineBuiltIn, fill, recordAt, recordsAt } from './built-in.ts'
 import { AGE, NONE, selectorText } from './columns.ts'
 import { checkLabelSelector } from './label-rules.ts'
 import { atomic, atomicList } from './lists.ts'
-import { checkSubdomain, portName } from './names.ts'
+import { checkSubdomain, dnsLabel, portName } from './names.ts'
 import { ObjectReference, PortNumberOrName } from './references.ts'
-import { because, checkPortNumber, oneOf, required } from './violations.ts'
+import { because, checkOptional, checkPortNumber, oneOf, required } from './violations.ts'
 
 type Json = Record<string, unknown>
 type Path = Violation['path']
@@ -330,18 +331,51 @@ export const Endpoints = defineBuiltIn({
     { name: 'Endpoints', type: 'string', jsonPath: '.subsets', description: 'The addresses.', cell: endpointsText },
     AGE,
   ],
-  check: (object) =>
-    recordsAt(object, 'subsets').flatMap((subset, at) => {
-      const path = ['subsets', at]
-      const isEmpty = recordsAt(subset, 'addresses').length + recordsAt(subset, 'notReadyAddresses').length === 0
-      return [
-        ...(isEmpty ? [{ ...required(...path), message: 'must specify `addresses` or `notReadyAddresses`' }] : []),
-        ...recordsAt(subset, 'ports').flatMap(({ port }, index) =>
-          checkPortNumber([...path, 'ports', index, 'port'], port),
-        ),
-      ]
-    }),
+  check: (object, previous) => [...checkSubsets(object), ...checkEndpointIPs(object, previous)],
+  ratcheted: checkSubsetNames,
 })
+
+function checkSubsets(object: ApiObject): Violation[] {
+  return recordsAt(object, 'subsets').flatMap((subset, at) => {
+    const path = ['subsets', at]
+    const isEmpty = recordsAt(subset, 'addresses').length + recordsAt(subset, 'notReadyAddresses').length === 0
+    return [
+      ...(isEmpty ? [{ ...required(...path), message: 'must specify `addresses` or `notReadyAddresses`' }] : []),
+      ...recordsAt(subset, 'ports').flatMap(({ port }, index) =>
+        checkPortNumber([...path, 'ports', index, 'port'], port),
+      ),
+    ]
+  })
+}
+
+function addressesOf(endpoints: ApiObject): { readonly path: Path; readonly address: Json }[] {
+  return recordsAt(endpoints, 'subsets').flatMap((subset, at) =>
+    ['addresses', 'notReadyAddresses'].flatMap((field) =>
+      recordsAt(subset, field).map((address, index) => ({ path: ['subsets', at, field, index], address })),
+    ),
+  )
+}
+
+function checkEndpointIPs(object: ApiObject, previous: ApiObject | undefined): readonly Violation[] {
+  // An API server may listen on loopback.
+  if (object.metadata.namespace === 'default' && object.metadata.name === 'kubernetes') return []
+  const ipsOf = (endpoints: ApiObject): AddressField[] =>
+    addressesOf(endpoints).map(({ path, address }) => ({ path: [...path, 'ip'], value: String(address.ip) }))
+  return checkSpecialAddresses(ipsOf, object, previous)
+}
+
+function checkSubsetNames(endpoints: ApiObject): Violation[] {
+  return [
+    ...addressesOf(endpoints).flatMap(({ path, address }) =>
+      checkOptional([...path, 'hostname'], address.hostname, dnsLabel),
+    ),
+    ...recordsAt(endpoints, 'subsets').flatMap((subset, at) =>
+      recordsAt(subset, 'ports').flatMap(({ name }, index) =>
+        checkOptional(['subsets', at, 'ports', index, 'name'], name, dnsLabel),
+      ),
+    ),
+  ]
+}
 
 export type Endpoints = ObjectOf<typeof Endpoints>
 

@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
+import { type AddressField, checkSpecialAddresses } from '../endpoint-address.ts'
 import type { ApiObject, ObjectOf, Violation } from '../kind.ts'
 import { StringMap } from '../metadata.ts'
 import { defineBuiltIn, fill, isRecord, recordAt, recordsAt } from './built-in.ts'
@@ -228,9 +229,18 @@ function checkService(object: ApiObject, previous: ApiObject | undefined): Viola
     ...oneOf(['spec', 'type'], spec.type, TYPES),
     ...oneOf(['spec', 'sessionAffinity'], spec.sessionAffinity, ['ClientIP', 'None']),
     ...checkPorts(spec),
+    ...checkSpecialAddresses(externalIPsOf, object, previous),
     ...checkAddress(spec, recordAt(previous, 'spec')),
     ...(spec.type === 'ExternalName' ? checkExternalName(spec) : []),
   ]
+}
+
+function externalIPsOf(service: ApiObject): AddressField[] {
+  const { externalIPs } = recordAt(service, 'spec') ?? {}
+  return (Array.isArray(externalIPs) ? externalIPs : []).map((ip, at) => ({
+    path: ['spec', 'externalIPs', at],
+    value: String(ip),
+  }))
 }
 
 function checkPorts(spec: Record<string, unknown>): Violation[] {

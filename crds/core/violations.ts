@@ -30,6 +30,11 @@ export function because(path: Path, message: string | undefined): Violation[] {
   return message === undefined ? [] : [{ path, message }]
 }
 
+/** Applies a rule for names to a field that may be absent or empty. */
+export function checkOptional(path: Path, name: unknown, rule: (name: string) => string | undefined): Violation[] {
+  return name ? because(path, rule(String(name))) : []
+}
+
 export function checkPortNumber(path: Path, port: unknown): Violation[] {
   return typeof port === 'number' && port >= 1 && port <= MAX_PORT
     ? []
