@@ -21,9 +21,9 @@ export async function controllerProblems({ api, signal }: Pick<Session, 'api' | 
   const read = async (): Promise<NonNullable<Lease['spec']>> =>
     ((await api.request('GET', LEASE_PATH, { signal })).value as Lease).spec ?? {}
   try {
-    const { holderIdentity, renewTime, leaseDurationSeconds = 0 } = await read()
+    const { holderIdentity, renewTime, leaseDurationSeconds } = await read()
     if (!holderIdentity) return [noLeader('the last leader stopped')]
-    const durationMs = Math.min(leaseDurationSeconds * 1000, MAX_RENEWAL_GAP_MS)
+    const durationMs = Math.min((leaseDurationSeconds ?? 0) * 1000, MAX_RENEWAL_GAP_MS)
     if (Math.abs(Date.now() - Date.parse(renewTime ?? '')) <= durationMs) return []
     // This host's clock may differ from the leader's, so confirm that the Lease is not being renewed.
     await delay(Math.min(durationMs / 2, MAX_RECHECK_MS), undefined, { signal })
