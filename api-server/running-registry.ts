@@ -6,6 +6,7 @@ import type { Authorizer } from './auth/rbac/authorizer.ts'
 import { createCustomKinds, withDefinitions } from './custom/index.ts'
 import { expireForever } from './event-expiry.ts'
 import type { HealthCheck } from './http/documents.ts'
+import { grantAnnouncedNames } from './legacy/etcd-v2/announced/migration.ts'
 import { startMigration } from './migration.ts'
 import { PAUSE_STORED_POLICIES } from './paused-policies.ts'
 import { createPeople, type People } from './people/index.ts'
@@ -57,6 +58,7 @@ export async function startRegistry(store: Store, log: Logger, cleanups: Cleanup
   await ensureNamespaces(registry)
   await addressStoredServices(registry, log)
   loops.push((await startMigration(registry, PAUSE_STORED_POLICIES, log, stop.signal)).ended)
+  loops.push((await startMigration(registry, grantAnnouncedNames(registry), log, stop.signal)).ended)
   loops.push((await startAdmission(registry, log, stop.signal)).ended)
   const rbac = await startRbac(registry, log, stop.signal)
   loops.push(rbac.ended, custom.run(stop.signal), expireForever(registry, log, stop.signal))

@@ -4,9 +4,9 @@ import type { ApiObject } from '../../../../crds/kind.ts'
 /** On a Namespace: the comma-separated service names that its pods may announce, or `*` for all. */
 export const ANNOUNCE_NAMES = 'flotilla.dev/announce-names'
 
-const ANY = '*'
+export const ANY = '*'
 /** Its Services select Units too, so it shares their names unless it has a list of its own. */
-const DEFAULT_NAMESPACE = 'default'
+export const DEFAULT_NAMESPACE = 'default'
 
 export function listedNames(namespace: Pick<ApiObject, 'metadata'> | undefined): string[] | undefined {
   const names = namespace?.metadata.annotations?.[ANNOUNCE_NAMES]?.split(',')

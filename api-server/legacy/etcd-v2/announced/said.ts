@@ -9,7 +9,7 @@ import { ANNOUNCE_NAMES, type AnnounceNames } from './names.ts'
 export const ANNOUNCE = 'flotilla.dev/announce'
 const ROOT = '/services'
 /** One component of a key, and none that etcd hides. */
-const NAME = /^[A-Za-z0-9][\w.-]*$/
+export const SERVICE_NAME = /^[A-Za-z0-9][\w.-]*$/
 
 export interface Said {
   readonly key: string
@@ -24,7 +24,7 @@ export function saidOf(object: ApiObject, names: Pick<AnnounceNames, 'allows'>):
   const { annotations, deletionTimestamp, creationTimestamp, name, namespace } = object.metadata
   const service = annotations?.[ANNOUNCE]
   if (service === undefined) return undefined
-  if (!NAME.test(service))
+  if (!SERVICE_NAME.test(service))
     return { fault: `${ANNOUNCE}: "${service}" is not a name of letters, digits, "-", "_" and "."` }
   if (namespace !== undefined && !names.allows(namespace, service))
     return {
