@@ -5,6 +5,7 @@ import { writeDurable } from '../lib/durable-file.ts'
 import { createLog, openDataDir, stopped, stopSignal } from './daemon.ts'
 import { advertiseOf, type EtcdFlags, etcdOf, type OwnEtcdFlags, ownEtcdOf } from './etcd-flags.ts'
 import { foresight } from './foresight.ts'
+import { explainStartFailure } from './full-disk.ts'
 import { type OidcFlags, oidcOf } from './oidc-flags.ts'
 import { certificateNamesOf, openServedConsole } from './served-console.ts'
 import {
@@ -22,7 +23,11 @@ export interface ServerFlags extends ListenFlags, EtcdFlags, OwnEtcdFlags, OidcF
   readonly store: 'embedded' | 'etcd' | 'memory'
 }
 
-export async function server(flags: ServerFlags): Promise<void> {
+export function server(flags: ServerFlags): Promise<void> {
+  return serve(flags).catch((error: unknown) => explainStartFailure(error, flags.dataDir))
+}
+
+async function serve(flags: ServerFlags): Promise<void> {
   await openDataDir(flags.dataDir)
   const signal = stopSignal()
   const log = createLog(flags.logLevel, 'server')
@@ -46,7 +51,11 @@ export async function server(flags: ServerFlags): Promise<void> {
       log,
     })
     // For the controllers beside it, which are to have no more rights than they need.
-    await writeDurable(join(flags.dataDir, 'controllers.kubeconfig'), await running.controllersKubeconfig(), 0o600)
+    const kubeconfig = await running.controllersKubeconfig()
+    await writeDurable(join(flags.dataDir, 'controllers.kubeconfig'), kubeconfig, 0o600).catch(async (error) => {
+      await running.close()
+      throw error
+    })
     for (const sentence of running.notices) console.log(sentence)
     console.log(`ready: kubeconfig ${running.kubeconfigPath}`)
     const closeConsole = await openServedConsole(flags, running, log, console.log)

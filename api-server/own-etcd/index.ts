@@ -111,14 +111,15 @@ export async function startOwnEtcd(options: OwnEtcdOptions, signal: AbortSignal)
 export async function startMemberCopy(
   options: Pick<OwnEtcdOptions, 'dataDir' | 'patienceMs' | 'log'>,
   signal: AbortSignal,
+  copyPath?: string,
 ): Promise<Pick<OwnEtcd, 'etcd' | 'stop'>> {
   const listen = { client: '127.0.0.1:0', peer: '127.0.0.1:0', advertise: '127.0.0.1' }
   const place = await placeOf({ ...options, listen })
   const { dataDir, log } = place.options
   const stored = await readMemberFile(dataDir)
   if (stored?.phase !== 'member' || !(await place.data.hasData())) throw new Error(notAMember(stored))
-  const copy = `${place.data.path}.copy`
-  const pidFile = join(dataDir, 'etcd-copy.pid')
+  const copy = copyPath ?? `${place.data.path}.copy`
+  const pidFile = copyPath === undefined ? join(dataDir, 'etcd-copy.pid') : `${copyPath}.pid`
   await endLeftover(pidFile, copy, log)
   const remove = () => rm(copy, { recursive: true, force: true })
   await remove()

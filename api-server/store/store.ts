@@ -81,6 +81,9 @@ export interface Reads {
   list(range: Range, options?: CallOptions & { readonly at?: Revision; readonly limit?: number }): Promise<ListResult>
 }
 
+/** The part of a store that a backup needs. */
+export type SnapshotSource = Reads & Pick<Store, 'everything'> & AsyncDisposable
+
 export interface Writes {
   /**
    * Throws `InvalidTransactionError` before anything is written, `UnknownOutcomeError` when nobody knows whether it was

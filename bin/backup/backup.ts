@@ -18,18 +18,20 @@ import {
   NODES,
 } from '../../api-server/legacy/etcd-v2/records.ts'
 import { parentOf } from '../../api-server/legacy/etcd-v2/tree.ts'
-import { openEmbeddedStore, storeFolder } from '../../api-server/store/embedded/embedded.ts'
+import { readEmbeddedStore, storeFolder } from '../../api-server/store/embedded/embedded.ts'
 import { openExistingEtcdStore } from '../../api-server/store/etcd/etcd.ts'
 import { RECORD } from '../../api-server/store/sealed/record.ts'
 import { receiveSnapshot, writeSnapshot } from '../../api-server/store/snapshot/file.ts'
-import type { KeyValue, SnapshotContent, Store } from '../../api-server/store/store.ts'
+import type { KeyValue, SnapshotContent, SnapshotSource } from '../../api-server/store/store.ts'
 import { isApiError } from '../../lib/api-error.ts'
 import { openApi, UnreachableError } from '../client/api.ts'
 import type { KubeconfigChoice } from '../client/kubeconfig.ts'
 import type { Surroundings } from '../client/session.ts'
 import { type EtcdFlags, etcdOf } from '../etcd-flags.ts'
 import { DEFAULT_DATA_DIR } from '../flags.ts'
+import { isDiskFull } from '../full-disk.ts'
 import { hasOwnEtcd, startedMemberCopy } from './own-etcd.ts'
+import { checkingKeys } from './own-keys.ts'
 import { everythingOf, readPki, secretOf } from './secrets.ts'
 
 export interface BackupFlags extends SourceFlags {
@@ -60,11 +62,16 @@ export async function backup(
   const secret = await secretOf(flags.encryptWith, env)
   const dataDir = flags.dataDir || env.FLOTILLA_DATA_DIR || DEFAULT_DATA_DIR
   const files = flags.withPki ? await readPki(dataDir) : []
-  const source = await openSource(flags, env, signal)
+  const source = await openSource(flags, { env, signal, note, spare: `${resolve(file)}.etcd-copy` })
   try {
-    const { items, tally } = tallying(source.content.items)
+    const origin = { files, dataDir, from: source.from, isSameDirectory: source.isInDataDir === true }
+    const checked = flags.withPki ? checkingKeys(source.content.items, origin) : source.content.items
+    const { items, tally } = tallying(checked)
     const content = { ...source.content, items, files }
-    await writeSnapshot(file, content, { signal, ...(secret && { secret }) })
+    await writeSnapshot(file, content, { signal, ...(secret && { secret }) }).catch((cause: unknown) => {
+      if (!isDiskFull(cause)) throw cause
+      throw new Error(`cannot write ${resolve(file)} because its disk is full: name a file on another disk`, { cause })
+    })
     const { size } = await stat(file)
     const facts = { file: resolve(file), from: source.from, revision: String(content.revision), bytes: size }
     const { store } = source.content
@@ -100,6 +107,8 @@ interface Source {
   readonly content: SnapshotContent
   /** "the server at https://…", for people. */
   readonly from: string
+  /** Read from the files in `--data-dir`. */
+  readonly isInDataDir?: boolean
   close(): Promise<void>
 }
 
@@ -108,24 +117,30 @@ const SILENCE_MS = 60_000
 
 type Environment = Readonly<Record<string, string | undefined>>
 
+interface Context extends Pick<Surroundings, 'env' | 'signal' | 'note'> {
+  /** A path beside the backup, for a temporary copy that does not fit into the data directory. */
+  readonly spare: string
+}
+
 /** A server that answers knows best what is current; what lies on the disk is taken only where it does not. */
-async function openSource(flags: SourceFlags, env: Environment, signal: AbortSignal): Promise<Source> {
+async function openSource(flags: SourceFlags, context: Context): Promise<Source> {
+  const { env, signal } = context
   if (flags.etcdEndpoints) return fromEtcd(flags, signal)
   const { dataDir } = flags
   if (!dataDir || flags.kubeconfig) return fromServer(flags, env, signal)
-  if (!existsSync(join(dataDir, 'kubeconfig'))) return fromDisk(dataDir, flags, signal)
+  if (!existsSync(join(dataDir, 'kubeconfig'))) return fromDisk(dataDir, flags, context)
   try {
     return await fromServer(flags, env, signal)
   } catch (error) {
     if (isApiError(error, 503, 504))
       throw new Error(`${error.message}. Stop that server and run this again: then its files in ${dataDir} are read`)
     if (!(error instanceof UnreachableError)) throw error
-    return fromDisk(dataDir, flags, signal)
+    return fromDisk(dataDir, flags, context)
   }
 }
 
 /** Throws a sentence where both kinds of store lie there: one of them is a stage that was left behind. */
-async function fromDisk(dataDir: string, flags: SourceFlags, signal: AbortSignal): Promise<Source> {
+async function fromDisk(dataDir: string, flags: SourceFlags, context: Context): Promise<Source> {
   const { store } = flags
   const found = { embedded: existsSync(storeFolder(dataDir)), etcd: hasOwnEtcd(dataDir) }
   if (found.embedded && found.etcd && store === undefined)
@@ -135,12 +150,20 @@ async function fromDisk(dataDir: string, flags: SourceFlags, signal: AbortSignal
     throw new Error(
       `no server answers for ${dataDir} and there is no store in it; is it in an etcd elsewhere? Then say --etcd-endpoints`,
     )
-  if (chosen === 'etcd') return fromOwnEtcd(dataDir, flags, signal)
-  return contentOf(await openEmbeddedStore({ dataDir }), `the files in ${dataDir}`, flags, signal)
+  const source =
+    chosen === 'etcd'
+      ? await fromOwnEtcd(dataDir, flags, context)
+      : await contentOf(
+          await readEmbeddedStore(dataDir, context.note),
+          `the files in ${dataDir}`,
+          flags,
+          context.signal,
+        )
+  return { ...source, isInDataDir: true }
 }
 
-async function fromOwnEtcd(dataDir: string, flags: SourceFlags, signal: AbortSignal): Promise<Source> {
-  const own = await startedMemberCopy(dataDir, signal)
+async function fromOwnEtcd(dataDir: string, flags: SourceFlags, { spare, signal }: Context): Promise<Source> {
+  const own = await startedMemberCopy(dataDir, spare, signal)
   try {
     const source = await contentOf(await openExistingEtcdStore(own.etcd), `the etcd in ${dataDir}`, flags, signal)
     return { ...source, close: () => source.close().finally(() => own.stop()) }
@@ -156,7 +179,12 @@ async function fromEtcd(flags: SourceFlags, signal: AbortSignal): Promise<Source
   return contentOf(await openExistingEtcdStore(etcd), `the etcd at ${etcd.endpoints.join(', ')}`, flags, signal)
 }
 
-async function contentOf(store: Store, from: string, flags: SourceFlags, signal: AbortSignal): Promise<Source> {
+async function contentOf(
+  store: SnapshotSource,
+  from: string,
+  flags: SourceFlags,
+  signal: AbortSignal,
+): Promise<Source> {
   const close = async () => store[Symbol.asyncDispose]()
   try {
     return { content: await everythingOf(store, flags, signal), from, close }

@@ -1,5 +1,6 @@
 /** The etcd that a server runs by itself, started for as long as a backup or a restore takes: its server is stopped. */
 import { existsSync } from 'node:fs'
+import { readdir, stat, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { OpenOptions } from '../../api-server/store/open.ts'
 
@@ -27,10 +28,26 @@ export function hasOwnEtcd(dataDir: string): boolean {
   return existsSync(join(dataDir, 'etcd-member.json'))
 }
 
-/** What the member of a stopped server has, whether or not the others are there. Rejects with a sentence where one runs. */
-export async function startedMemberCopy(dataDir: string, signal: AbortSignal): Promise<OwnEtcd> {
+/** etcd preallocates two write-ahead log files of 64 MB. */
+const ETCD_HEADROOM_BYTES = 192 * 1024 * 1024
+
+/**
+ * Starts a copy of a stopped server's member, whether or not the other members are reachable. The copy is made in the
+ * data directory if it fits there, otherwise at `spare`. Rejects if a server is running.
+ */
+export async function startedMemberCopy(dataDir: string, spare: string, signal: AbortSignal): Promise<OwnEtcd> {
   const [{ startMemberCopy }, { createLog }] = await modules()
-  return startMemberCopy({ dataDir, patienceMs: PATIENCE_MS, log: createLog('error', 'etcd') }, signal)
+  const { bavail, bsize } = await statfs(dataDir)
+  const fits = bavail * bsize > (await sizeOf(join(dataDir, 'etcd'))) + ETCD_HEADROOM_BYTES
+  const options = { dataDir, patienceMs: PATIENCE_MS, log: createLog('error', 'etcd') }
+  return startMemberCopy(options, signal, fits ? undefined : spare)
+}
+
+async function sizeOf(folder: string): Promise<number> {
+  const names = existsSync(folder) ? await readdir(folder, { recursive: true }) : []
+  // A running etcd may delete files meanwhile; it is refused afterwards.
+  const files = await Promise.all(names.map((name) => stat(join(folder, name)).catch(() => undefined)))
+  return files.reduce((sum, file) => sum + (file?.size ?? 0), 0)
 }
 
 const modules = () => Promise.all([import('../../api-server/own-etcd/index.ts'), import('../daemon.ts')])

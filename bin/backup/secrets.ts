@@ -18,7 +18,7 @@ import {
   succeeded,
 } from '../../api-server/store/sealed/record.ts'
 import { withSecretKeys } from '../../api-server/store/sealed/sealed.ts'
-import type { KeyValue, SnapshotContent, Store, StoredFile } from '../../api-server/store/store.ts'
+import type { KeyValue, SnapshotContent, SnapshotSource, StoredFile } from '../../api-server/store/store.ts'
 import { writeDurable } from '../../lib/durable-file.ts'
 
 const FOLDER = 'pki'
@@ -42,6 +42,12 @@ export async function readPki(dataDir: string): Promise<StoredFile[]> {
       { cause: error },
     )
   }
+}
+
+/** The CA keys among the files, PEM, the newest first. */
+export function authorityKeysIn(files: readonly StoredFile[]): string[] {
+  const found = AUTHORITIES.flatMap((name) => files.find(({ path }) => path === `${FOLDER}/${name}`) ?? [])
+  return found.map(({ content }) => Buffer.from(content).toString())
 }
 
 /** Throws where other keys are there already, which agents and kubeconfigs may rely on, unless they may be replaced. */
@@ -77,7 +83,7 @@ export async function writePki(files: readonly StoredFile[], dataDir: string): P
  * directory unless given. Throws a sentence where it is needed and is not the right one.
  */
 export async function everythingOf(
-  store: Store,
+  store: SnapshotSource,
   { keys: keysFile, dataDir }: { readonly keys?: string; readonly dataDir?: string },
   signal: AbortSignal,
 ): Promise<SnapshotContent> {
@@ -104,11 +110,8 @@ function isPrivateKey(pem = ''): boolean {
 
 /** Locks the keys in a backup for the authority that the data directory has, or will have by the backup's own files. */
 export async function relocking(dataDir: string, files: readonly StoredFile[]): Promise<(item: KeyValue) => KeyValue> {
-  const restored = AUTHORITIES.flatMap((name) => files.find(({ path }) => path === `${FOLDER}/${name}`) ?? [])
-  const authorityKeys =
-    restored.length > 0
-      ? restored.map(({ content }) => Buffer.from(content).toString())
-      : (await openPki(dataDir)).authorityKeys()
+  const restored = authorityKeysIn(files)
+  const authorityKeys = restored.length > 0 ? restored : (await openPki(dataDir)).authorityKeys()
   return (item) => {
     if (item.key !== RECORD) return item
     return { ...item, value: lockedRecord(succeeded(readRecord(item.value, authorityKeys)), authorityKeys) }

@@ -1,12 +1,16 @@
 /** The API server on disks that are full or read-only. What a failing disk does to the store itself: test/faults. */
+
+import { readdirSync, statSync } from 'node:fs'
+import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { ConfigMap } from '../../crds/index.ts'
 import { isApiError } from '../../lib/api-error.ts'
 import type { ApiClient } from '../../lib/client.ts'
 import { runProcess } from '../support/process.ts'
-import { BUNDLE, startProduct } from '../support/product.ts'
+import { BUNDLE, flotilla, startProduct } from '../support/product.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { smallTmpfs } from '../support/small-disk.ts'
+import { tempDir } from '../support/temp-dir.ts'
 
 const IN = { namespace: 'default' }
 const test = suiteOf('API server: full and read-only disks', { needs: ['root'] })
@@ -42,6 +46,31 @@ test('on a full disk writes are refused with a Status that says so; reads, watch
   const { items } = await again.admin.list(ConfigMap, IN)
   assert.is(items.filter(({ metadata }) => metadata.name.startsWith('fill-')).length, acknowledged)
   await create(again.admin, 'after', 10)
+})
+
+test('on a full disk a start names the directory, and an offline backup works without changing the store', async () => {
+  await using disk = await smallTmpfs(32)
+  {
+    await using server = await startProduct(['server'], { dataDir: disk.folder })
+    await create(server.admin, 'last', 10)
+    await server.process.crash()
+  }
+  disk.fill()
+  const run = (...args: string[]) => flotilla([...args, '--data-dir', disk.folder], { kubeconfig: '/nowhere' })
+  const folder = join(disk.folder, 'store')
+  const names = () => readdirSync(folder).filter((name) => name !== 'lock.mdb')
+  const files = () => names().map((name) => [name, statSync(join(folder, name)).mtimeMs])
+  const before = files()
+  const ports = ['--listen', '--legacy-listen', '--fleet-listen'].flatMap((flag) => [flag, '127.0.0.1:0'])
+  assert.match((await run('server', ...ports)).stderr, `the disk that holds ${disk.folder} is full`)
+  assert.match((await run('backup', join(disk.folder, 'backup'))).stderr, 'name a file on another disk')
+  const [file, dataDir] = [join(tempDir(), 'backup'), tempDir()]
+  const { code, stderr } = await run('backup', file, '--with-pki')
+  assert.is(code, 0, stderr)
+  assert.equal(files(), before)
+  await flotilla(['restore', file, '--data-dir', dataDir], { kubeconfig: '/nowhere' })
+  await using restored = await startProduct(['server'], { dataDir })
+  assert.is((await restored.admin.get(ConfigMap, 'last', IN)).metadata.name, 'last')
 })
 
 test('on a read-only disk the server says so in a sentence and ends', async () => {

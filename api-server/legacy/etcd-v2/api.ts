@@ -16,6 +16,7 @@ import { serveDiscovery } from './discovery.ts'
 import type { Answer, PlainRequest } from './fast-path.ts'
 import { type FleetLockDeps, isFleetLockPath, serveFleetLock } from './fleet-lock.ts'
 import { askKeys, isKeysPath, type KeysDeps, serveKeys } from './keys.ts'
+import { skipLostIndexes } from './lost-indexes.ts'
 import { LOG_BOUNDS, type LogBounds, startMaintenance } from './maintenance.ts'
 import { clusterIdOf, memberFor, memberOf, serveMachines, serveMembers } from './members.ts'
 import { createProjecting, type ObjectsAbove } from './projection/index.ts'
@@ -56,6 +57,7 @@ export async function createEtcdV2Api(options: EtcdV2Options): Promise<EtcdV2Api
   const { store, log, strict = false } = options
   const stop = new AbortController()
   const replica = new Replica(store, log)
+  await skipLostIndexes(store, log)
   const clusterId = await clusterIdOf(store)
   await replica.load(stop.signal)
   const following = replica.follow(stop.signal).catch((error: unknown) => {

@@ -49,7 +49,8 @@ export async function loadReplica(store: Store, signal: AbortSignal): Promise<Lo
   for await (const { value } of everyIn(store, recent, revision, signal)) read.push(decodeLog(value))
   const records = read.filter(({ entries }) => (entries.at(-1)?.index ?? 0) > index)
   const checkpoint = { index, logged: records[0]?.offset ?? head.logged, revision: upTo.kv?.modified ?? 0n }
-  const entries = await newest(store, read)
+  // Events from before a skip of the index (lost-indexes.ts) do not continue up to the head.
+  const entries = (await newest(store, read)).filter((entry) => entry.index > head.index - MAX_KEPT)
   return { revision, head, indexRevision: kv?.modified ?? 0n, checkpoint, records, entries, ...living(found) }
 }
 

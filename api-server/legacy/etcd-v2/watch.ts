@@ -130,13 +130,20 @@ async function searchStore(store: Store, replica: Replica, search: Search): Prom
   while (!isInMemory(replica, from)) {
     const { items } = await store.list({ start: logKey(from), end: LOG.end }, { limit: PAGE })
     const entries = items.flatMap(({ value }) => decodeLog(value).entries)
+    const gap = firstAfterGap(entries, from)
     const found = entries.find((entry) => entry.index >= from && matchesPast(entry, search.key, search.recursive))
+    if (gap !== undefined && (found === undefined || found.index >= gap)) return cleared(gap, search.index)
     if (found) return (await wholeFromLog(store, found)) ?? cleared(found.index + 1, search.index)
     const last = entries.at(-1)
-    if (last === undefined) break
+    if (last === undefined) return cleared(replica.head.index + 1, search.index)
     from = last.index + 1
   }
   return replica.ring.find(search.key, search.recursive, from)
+}
+
+/** Where the events resume after skipped indexes (lost-indexes.ts). A watcher must not cross such a gap unaware. */
+function firstAfterGap(entries: readonly Entry<unknown>[], from: number): number | undefined {
+  return entries.find(({ index }, at) => index > Math.max(from, (entries[at - 1]?.index ?? FIRST_INDEX) + 1))?.index
 }
 
 async function oldestKept(store: Store): Promise<number> {

@@ -14,17 +14,17 @@ import { syncFolder } from '../../../lib/durable-file.ts'
 import { follow } from '../follow.ts'
 import { historyPolicy } from '../history-policy.ts'
 import { writeSnapshot } from '../snapshot/file.ts'
-import { type Store, UnavailableError } from '../store.ts'
+import { type Reads, type SnapshotSource, type Store, UnavailableError } from '../store.ts'
 import { checkTransaction } from '../transaction.ts'
 import { type Bounds, DEFAULT_BOUNDS, type WatchHub, watchHub } from '../watch-hub.ts'
 import { Checkpoint } from './checkpoint.ts'
 import { Compaction } from './compaction.ts'
-import { bringUpToFormat } from './format.ts'
+import { bringUpToFormat, checkReadable } from './format.ts'
 import { type GroupCommit, groupCommit } from './group-commit.ts'
 import { LmdbWriter } from './lmdb-writer.ts'
 import { openLogFile } from './log-file.ts'
-import { recoverLog } from './log-recovery.ts'
-import { takeOwnership } from './owner-lock.ts'
+import { recoverLog, replayLog } from './log-recovery.ts'
+import { refuseLiveOwner, takeOwnership } from './owner-lock.ts'
 import { Pending } from './pending.ts'
 import { LmdbReader } from './reader.ts'
 import { openTables, type Tables } from './tables.ts'
@@ -119,6 +119,55 @@ export async function openEmbeddedStore(options: EmbeddedOptions): Promise<Embed
   }
 }
 
+/**
+ * Opens the store of a stopped server without writing to its disk, which may be full or read-only. It takes no lock,
+ * so it checks for an owner again once the snapshot is pinned. `warn` reports writes that the log has lost.
+ */
+export async function readEmbeddedStore(dataDir: string, warn: (message: string) => void): Promise<SnapshotSource> {
+  const folder = storeFolder(dataDir)
+  const lock = join(folder, 'owner')
+  refuseHalfRestored(dataDir)
+  refuseLiveOwner(lock)
+  if (!existsSync(join(folder, 'data.mdb'))) throw new Error(`there is no store in ${folder}: data.mdb is missing`)
+  const tables = openTables(folder, undefined, { readOnly: true })
+  try {
+    const pending = new Pending()
+    const reader = new LmdbReader(tables, pending)
+    checkReadable(reader)
+    const loss = tables.meta.get('log') && (await replayLog({ tables, reader, pending }))
+    if (loss) warn(loss.message)
+    const everything = async () => {
+      const content = reader.everything()
+      try {
+        refuseLiveOwner(lock)
+      } catch (error) {
+        content.release()
+        throw error
+      }
+      return { ...content, store: nameOf(tables) }
+    }
+    return { ...readsOf(reader), everything, [Symbol.asyncDispose]: () => tables.root.close() }
+  } catch (error) {
+    await tables.root.close()
+    throw error
+  }
+}
+
+const nameOf = (tables: Tables) => tables.meta.get('cluster')?.toString() ?? ''
+
+function readsOf(reader: LmdbReader): Reads {
+  return {
+    async get(key, { at, signal } = {}) {
+      signal?.throwIfAborted()
+      return at === undefined ? reader.get(key) : reader.getAt(key, at)
+    },
+    async list(range, { at, limit = Number.POSITIVE_INFINITY, signal } = {}) {
+      signal?.throwIfAborted()
+      return at === undefined ? reader.list(range, limit) : reader.listAt(range, at, limit)
+    },
+  }
+}
+
 async function openParts(options: EmbeddedOptions, folder: string, release: () => void): Promise<Parts> {
   const tables = openTables(folder, options.mapSizeBytes)
   try {
@@ -156,20 +205,13 @@ async function closeParts({ tables, hub, group, checkpoint, compaction, lmdb, wa
 
 function storeOf(parts: Parts): EmbeddedStore {
   const { tables, reader, hub, group, compaction } = parts
-  const name = tables.meta.get('cluster')?.toString() ?? ''
+  const name = nameOf(tables)
   let closing: Promise<void> | undefined
   return {
     get revision() {
       return reader.revision
     },
-    async get(key, { at, signal } = {}) {
-      signal?.throwIfAborted()
-      return at === undefined ? reader.get(key) : reader.getAt(key, at)
-    },
-    async list(range, { at, limit = Number.POSITIVE_INFINITY, signal } = {}) {
-      signal?.throwIfAborted()
-      return at === undefined ? reader.list(range, limit) : reader.listAt(range, at, limit)
-    },
+    ...readsOf(reader),
     async readRevision({ signal } = {}) {
       signal?.throwIfAborted()
       return reader.revision

@@ -52,6 +52,12 @@ export async function bringUpToFormat(deps: FormatDeps, migrations = MIGRATIONS)
   }
 }
 
+/** For readers, which do not migrate: all formats have the same tables. Throws for one that is too new. */
+export function checkReadable(reader: LmdbReader): void {
+  const format = reader.number('format')
+  if (format > FORMAT) throw new Error(refusal(format))
+}
+
 /** What a new store knows about itself. */
 export async function beginning(tables: Tables): Promise<readonly Put[]> {
   return [formatIs(tables, FORMAT), nameOf(tables), await beginLog(tables)]

@@ -5,7 +5,7 @@
  *     record  length u32 · place u8 · a change, as lmdb's table `log` keeps it        place 0 begins the next revision
  *
  * Which batches count is told by their revisions alone, wherever they lie: those beyond lmdb's newest follow each other
- * without a gap. What is broken behind the last of them was never acknowledged; a gap is damage.
+ * without a gap. A gap is damage. For a broken batch after the last intact one, see log-damage.ts.
  */
 import { crc32 } from 'node:zlib'
 import type { Revision } from '../store.ts'
@@ -18,8 +18,10 @@ export const SECTOR_BYTES = 512
 /** Known to the store alone, so that no value that somebody puts into it can pass for a batch. */
 export const MARKER_BYTES = 8
 const CHECKED_FROM = MARKER_BYTES + 4
-const HEAD_BYTES = CHECKED_FROM + 4 + 8
+export const FIRST_REVISION_AT = CHECKED_FROM + 4
+const HEAD_BYTES = FIRST_REVISION_AT + 8
 const RECORD_HEAD_BYTES = 4 + 1
+export const FIRST_RECORD_AT = HEAD_BYTES + RECORD_HEAD_BYTES
 
 export const roundUp = (bytes: number, to: number) => Math.ceil(bytes / to) * to
 
@@ -30,7 +32,7 @@ export function encodeBatch(marker: Buffer, first: Revision, transactions: reado
   const bytes = Buffer.allocUnsafe(roundUp(length, SECTOR_BYTES)).fill(0, length)
   bytes.set(marker)
   bytes.writeUInt32BE(length, CHECKED_FROM)
-  bytes.writeBigUInt64BE(first, CHECKED_FROM + 4)
+  bytes.writeBigUInt64BE(first, FIRST_REVISION_AT)
   let at = HEAD_BYTES
   for (const records of transactions) {
     for (const [place, record] of records.entries()) {
@@ -68,10 +70,11 @@ function decodeBatch(log: Buffer, at: number): Omit<Batch, 'precedingEnd'> | und
     transactions.at(-1)?.push(bytes.subarray(record, end))
     from = end
   }
-  return { first: bytes.readBigUInt64BE(CHECKED_FROM + 4), transactions, at, end: at + roundUp(length, SECTOR_BYTES) }
+  return { first: bytes.readBigUInt64BE(FIRST_REVISION_AT), transactions, at, end: at + roundUp(length, SECTOR_BYTES) }
 }
 
-function batchesIn(log: Buffer, marker: Buffer): Batch[] {
+/** The intact batches, in file order. */
+export function batchesIn(log: Buffer, marker: Buffer): Batch[] {
   const batches: Batch[] = []
   let precedingEnd = 0
   for (let at = log.indexOf(marker); at >= 0; ) {

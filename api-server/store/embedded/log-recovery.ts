@@ -1,52 +1,85 @@
 /**
- * What the last process has left in the log. After a clean end that is nothing; after a crash it becomes pending again.
+ * Recovers what the previous process left in the log: nothing after a clean stop, the newest writes after a crash.
  *
- * A damaged log is refused. Who wants to go on without what it held last moves it aside, to the name that the refusal gives:
- * all up to the damage is kept then, and revisions go on far above the lost ones, so that nobody is told anything false.
+ * - Damage before an intact batch is refused. To continue without the later writes, the operator moves the log aside.
+ * - A broken last batch is dropped with a warning, and a copy of the log is kept.
+ *
+ * Whenever writes are dropped, the revision jumps by `RESTORE_GAP` and the history is compacted: clients may have seen
+ * the lost revisions, so those are never reused and watchers have to list again.
  */
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import type { Logger } from 'pino'
+import { writeDurable } from '../../../lib/durable-file.ts'
 import { RESTORE_GAP } from '../snapshot/file.ts'
 import { putChanges } from './checkpoint.ts'
 import { removePage } from './compaction.ts'
 import { beginLog } from './format.ts'
 import type { LmdbWriter } from './lmdb-writer.ts'
 import { type Records, readLog } from './log-batch.ts'
+import { findBrokenBatch } from './log-damage.ts'
 import type { Pending, PendingChange } from './pending.ts'
 import type { LmdbReader } from './reader.ts'
-import { decodeRecord, encodeNumber, type Tables } from './tables.ts'
+import { decodeRecord, encodeNumber, isRecordHead, type Tables } from './tables.ts'
 import { logPath } from './write-ahead-log.ts'
 
-interface RecoveryDeps {
+interface ReplayDeps {
   readonly tables: Tables
   readonly reader: LmdbReader
-  readonly lmdb: LmdbWriter
   readonly pending: Pending
+}
+
+interface RecoveryDeps extends ReplayDeps {
+  readonly lmdb: LmdbWriter
   readonly log: Pick<Logger, 'warn'> | undefined
 }
 
-/** Makes pending what only the log holds. Throws, with what to do about it, where a part of that cannot be read. */
-export async function recoverLog(deps: RecoveryDeps): Promise<void> {
+/** Writes that could not be recovered. */
+interface Loss {
+  readonly message: string
+  /** The damaged log, unless the operator has moved it aside already. */
+  readonly content?: Buffer
+}
+
+/** Adds the log's intact transactions to `pending`, and writes nothing. Throws if the damage is not at the end. */
+export async function replayLog(deps: ReplayDeps): Promise<Loss | undefined> {
   const { tables, reader, pending } = deps
   const path = logPath(tables.folder)
-  if (!existsSync(path)) await goOnWithout(deps, `${path}.damaged`)
-  const { transactions, damagedAt } = await read(path, deps)
-  if (damagedAt !== undefined) throw new Error(refusal(path, damagedAt))
-  pending.add(transactions)
+  const marker = tables.meta.get('log')
+  if (marker === undefined) throw new Error(`the store in ${tables.folder} does not know its log: restore a backup`)
+  const source = [path, `${path}.damaged`].find((each) => existsSync(each))
+  const content = source === undefined ? Buffer.alloc(0) : await readFile(source)
+  const { transactions, damagedAt } = readLog(content, Buffer.from(marker), reader.revision)
+  const first = reader.revision + 1n
+  pending.add(transactions.map((records, i) => changesOf(records, first + BigInt(i))))
   reader.revision += BigInt(transactions.length)
+  if (source !== path) return { message: `the store's log ${path} was missing: the last writes may be lost` }
+  if (damagedAt !== undefined) throw new Error(refusal(path, damagedAt))
+  const at = findBrokenBatch(content, {
+    marker: Buffer.from(marker),
+    revision: reader.revision + 1n,
+    isNextRecord: (bytes) => isNextRecord(bytes, reader),
+  })
+  if (at === undefined) return undefined
+  const message = `the store's log ${path} is damaged at byte ${at}: the last batch of writes may be lost. A power cut during an unacknowledged write causes this; otherwise check the disk`
+  return { message, content }
+}
+
+/** Prepares the store for writing. Throws, with the next step, if the log is damaged before its end. */
+export async function recoverLog(deps: RecoveryDeps): Promise<void> {
+  const { tables, reader, log } = deps
+  const loss = await replayLog(deps)
+  if (loss === undefined) return
+  const kept = reader.revision
+  const copy = loss.content && `${logPath(tables.folder)}.damaged-after-${kept}`
+  if (copy && loss.content) await writeDurable(copy, loss.content, 0o600)
+  // Logged first: the report must not depend on the recovery finishing.
+  log?.warn({ kept, revision: kept + RESTORE_GAP, copy }, loss.message)
+  await skipLostRevisions(deps)
 }
 
 function refusal(path: string, at: number): string {
   return `the store's log ${path} is damaged at byte ${at}, and what was written after that cannot be trusted: restore a backup with --force, or go on without the last writes: mv ${path} ${path}.damaged, and start again`
-}
-
-async function read(path: string, { tables, reader }: RecoveryDeps) {
-  const marker = tables.meta.get('log')
-  if (marker === undefined) throw new Error(`the store in ${tables.folder} does not know its log: restore a backup`)
-  const { transactions, damagedAt } = readLog(await readFile(path), Buffer.from(marker), reader.revision)
-  const first = reader.revision + 1n
-  return { transactions: transactions.map((records, i) => changesOf(records, first + BigInt(i))), damagedAt }
 }
 
 function changesOf(records: Records, modified: bigint): PendingChange[] {
@@ -56,20 +89,23 @@ function changesOf(records: Records, modified: bigint): PendingChange[] {
   })
 }
 
-async function goOnWithout(deps: RecoveryDeps, damaged: string): Promise<void> {
-  const { tables, reader, lmdb, log } = deps
-  const transactions = existsSync(damaged) ? (await read(damaged, deps)).transactions : []
-  await lmdb.write([() => putChanges(tables, transactions)])
-  const kept = reader.revision + BigInt(transactions.length)
+/** An old record never matches: the version that it replaced is no longer the current one. */
+function isNextRecord(bytes: Buffer, reader: LmdbReader): boolean {
+  if (!isRecordHead(bytes)) return false
+  const { key, created, before } = decodeRecord(bytes)
+  return before === undefined ? created === reader.revision + 1n : before.modified === reader.pointer(key)?.modified
+}
+
+/** The log is emptied last, so a crash at any step repeats the recovery. */
+async function skipLostRevisions(deps: RecoveryDeps): Promise<void> {
+  const { tables, reader, lmdb, pending } = deps
+  await lmdb.write([() => putChanges(tables, pending.oldest(Number.POSITIVE_INFINITY))])
+  pending.drop(pending.length)
+  const kept = reader.revision
   while (!(await removePage(deps, kept)));
   const raised = encodeNumber(kept + RESTORE_GAP)
   await lmdb.write([() => void tables.meta.put('revision', raised), () => void tables.meta.put('compacted', raised)])
   reader.revision = kept + RESTORE_GAP
   reader.compacted = reader.revision
-  const put = await beginLog(tables)
-  await lmdb.write([put])
-  log?.warn(
-    { kept, revision: reader.revision },
-    'the log of the store was missing: the last writes may be lost, and clients list anew',
-  )
+  await lmdb.write([await beginLog(tables)])
 }

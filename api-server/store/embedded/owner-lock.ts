@@ -37,15 +37,15 @@ function readOwner(path: string): string | undefined {
 /** Creates `path` with its content in one step; false when it exists. */
 function create(path: string, content: string): boolean {
   const draft = `${path}.${randomUUID()}`
-  writeFileSync(draft, content, { mode: 0o600 })
   try {
+    writeFileSync(draft, content, { mode: 0o600 })
     linkSync(draft, path)
     return true
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'EEXIST') return false
     throw error
   } finally {
-    rmSync(draft)
+    removeIfPossible(draft)
   }
 }
 
@@ -64,17 +64,22 @@ function removeStale(path: string, owner: string): void {
 /** Locks that this process holds; one of ours that is not among them could not be removed when it was given back. */
 const held = new Set<string>()
 
+const self = () => `${process.pid} ${startTick(String(process.pid))} ${bootId()}`
+
+/** Throws an error that names the process if one holds the lock at `path`. Writes nothing. */
+export function refuseLiveOwner(path: string, owner = readOwner(path)): void {
+  if (owner !== undefined && holds(owner) && (owner !== self() || held.has(path)))
+    throw new Error(`the store is in use by process ${owner.split(' ')[0]} (lock file ${path})`)
+}
+
 /**
  * Takes the lock at `path` or throws an error that names the process which holds it. Returns its release, which never
  * throws: a disk that has turned read-only keeps the file, and the next owner sees that it is stale.
  */
 export function takeOwnership(path: string): () => void {
-  const self = `${process.pid} ${startTick(String(process.pid))} ${bootId()}`
-  while (!create(path, self)) {
+  while (!create(path, self())) {
     const owner = readOwner(path)
-    if (owner !== undefined && holds(owner) && (owner !== self || held.has(path))) {
-      throw new Error(`the store is in use by process ${owner.split(' ')[0]} (lock file ${path})`)
-    }
+    refuseLiveOwner(path, owner)
     if (owner !== undefined) removeStale(path, owner)
   }
   held.add(path)

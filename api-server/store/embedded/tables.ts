@@ -82,10 +82,10 @@ const utf8Keys = {
   readKey: (source: Buffer, start: number, end: number) => source.toString('utf8', start, end),
 }
 
-/** Opens or creates the files in `folder`. */
-export function openTables(folder: string, mapSizeBytes = DEFAULT_MAP_BYTES): Tables {
-  mkdirSync(folder, { recursive: true, mode: 0o700 })
-  let opened = openFiles(folder, mapSizeBytes)
+/** Opens the files in `folder`, and creates them unless `readOnly`. */
+export function openTables(folder: string, mapSizeBytes = DEFAULT_MAP_BYTES, { readOnly = false } = {}): Tables {
+  if (!readOnly) mkdirSync(folder, { recursive: true, mode: 0o700 })
+  let opened = openFiles(folder, mapSizeBytes, readOnly)
   return {
     folder,
     get root() {
@@ -105,7 +105,7 @@ export function openTables(folder: string, mapSizeBytes = DEFAULT_MAP_BYTES): Ta
     },
     async reopen() {
       await opened.root.close()
-      opened = openFiles(folder, mapSizeBytes)
+      opened = openFiles(folder, mapSizeBytes, readOnly)
     },
     cutUncommitted: () => cutUncommitted(join(folder, 'data.mdb'), opened.root),
   }
@@ -127,11 +127,12 @@ async function cutUncommitted(path: string, root: RootDatabase<Buffer, Uint8Arra
  * `overlappingSync: false` makes a commit visible and answered only once it is synced, so a failed sync leaves the state
  * before it.
  */
-function openFiles(folder: string, mapSize: number): Opened {
+function openFiles(folder: string, mapSize: number, readOnly: boolean): Opened {
   const root = open<Buffer, Uint8Array>(folder, {
     encoding: 'binary',
     keyEncoding: 'binary',
     mapSize,
+    readOnly,
     overlappingSync: false,
     eventTurnBatching: false,
     noSubdir: false,
@@ -211,6 +212,11 @@ export function encodeRecord({ type, key, value, created, before }: Change<Point
 
 function valueStart(bytes: Buffer): number {
   return RECORD_HEAD_BYTES + bytes.readUInt16BE(RECORD_HEAD_BYTES - 2)
+}
+
+/** Whether arbitrary bytes could be the start of a record, so that `decodeRecord` is safe. */
+export function isRecordHead(bytes: Buffer): boolean {
+  return bytes.length >= RECORD_HEAD_BYTES && (bytes[0] === PUT || bytes[0] === DELETE)
 }
 
 /** The value is a view of `bytes`. */

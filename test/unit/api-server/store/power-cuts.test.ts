@@ -16,6 +16,7 @@ import { LmdbReader } from '../../../../api-server/store/embedded/reader.ts'
 import { openTables } from '../../../../api-server/store/embedded/tables.ts'
 import { logPath, WriteAheadLog } from '../../../../api-server/store/embedded/write-ahead-log.ts'
 import { Writer } from '../../../../api-server/store/embedded/writer.ts'
+import { RESTORE_GAP } from '../../../../api-server/store/snapshot/file.ts'
 import { CompactedError, type Store, UnavailableError } from '../../../../api-server/store/store.ts'
 import { watchHub } from '../../../../api-server/store/watch-hub.ts'
 import { ALL, failure, put, remove, text, watched, write } from '../../../suites/store-backend.ts'
@@ -112,8 +113,10 @@ test('whenever the power goes, all that was acknowledged is there, and each tran
   assert.ok(cuts.length >= 30)
   for (const left of cuts) {
     await using store = await openEmbeddedStore({ dataDir: diskWith(left) })
-    assert.ok(store.revision >= left.acknowledged, `${left.acknowledged} was acknowledged, ${store.revision} is there`)
-    assert.equal(await store.list(ALL), await reader.listAt(ALL, store.revision, Number.POSITIVE_INFINITY))
+    // A torn batch makes the store skip revisions.
+    const kept = store.revision % RESTORE_GAP
+    assert.ok(kept >= left.acknowledged, `${left.acknowledged} was acknowledged, ${kept} is there`)
+    assert.equal((await store.list(ALL)).items, (await reader.listAt(ALL, kept, Number.POSITIVE_INFINITY)).items)
     await write(store, put('/goes', 'on'))
   }
   await checkpoint.close()
@@ -194,6 +197,56 @@ test('a log that is damaged before its end is refused with the place and both wa
   await store[Symbol.asyncDispose]()
   await using again = await openEmbeddedStore({ dataDir })
   assert.equal([again.revision, await keysOf(again)], [next, ['/after', '/n/1', '/n/2']])
+})
+
+const LAST = 2 * SECTOR_BYTES
+const flip = (at: number) => (log: Buffer) => log.fill((log[LAST + at] ?? 0) ^ 1, LAST + at, LAST + at + 1)
+const DAMAGE: Readonly<Record<string, (log: Buffer) => Buffer>> = {
+  'a bit of the marker': flip(0),
+  'a bit of the checksum': flip(9),
+  'a bit of the length': flip(12),
+  'a bit of the revision': flip(23),
+  'a bit of a record': flip(58),
+  'a zeroed header': (log) => log.fill(0, LAST, LAST + 24),
+  'an overwritten header': (log) => log.fill('X', LAST, LAST + 28),
+  'a truncated file': (log) => log.subarray(0, LAST + 10),
+}
+
+for (const [name, damage] of Object.entries(DAMAGE))
+  test(`a damaged last batch is reported and kept, and its revision is not reused: ${name}`, async () => {
+    const dataDir = await killedAfter(3)
+    const path = filesOf(dataDir).log
+    const content = damage(readFileSync(path))
+    writeFileSync(path, content)
+    const warnings: unknown[] = []
+    const log = { info: () => undefined, warn: (_: unknown, message?: string) => void warnings.push(message) }
+    {
+      await using store = await openEmbeddedStore({ dataDir, log })
+      assert.equal(await keysOf(store), ['/n/1', '/n/2'])
+      assert.instance(await failure(watched(store, { after: 3n, until: 9n })), CompactedError)
+    }
+    await using again = await openEmbeddedStore({ dataDir, log })
+    assert.ok((await write(again, put('/after'))) > RESTORE_GAP)
+    assert.is(warnings.length, 1)
+    assert.match(String(warnings[0]), `${path} is damaged at byte ${LAST}`)
+    assert.ok(readFileSync(`${path}.damaged-after-2`).equals(content))
+  })
+
+test('in a reused log, the remains of old batches are not damage, but a zeroed sector is', async () => {
+  const dataDir = tempDir()
+  await using store = await openEmbeddedStore({ dataDir })
+  for (let n = 0; n < 6; n++) await write(store, put(`/old/${n}`, 'x'.repeat(1_200)))
+  await store.compact(store.revision) // moves everything to lmdb, so the log starts over
+  for (const key of ['/new/1', '/new/2']) await write(store, put(key))
+  const paths = filesOf(dataDir)
+  const revisionAfterZeroing = async (from: number, to: number) => {
+    const files = { lmdb: readFileSync(paths.lmdb), log: readFileSync(paths.log).fill(0, from, to) }
+    await using crashed = await openEmbeddedStore({ dataDir: diskWith(files) })
+    return crashed.revision
+  }
+  assert.is(await revisionAfterZeroing(0, 0), 8n)
+  assert.is(await revisionAfterZeroing(SECTOR_BYTES, 2 * SECTOR_BYTES), 7n + RESTORE_GAP)
+  assert.is(await revisionAfterZeroing(0, 2 * SECTOR_BYTES), 6n + RESTORE_GAP)
 })
 
 test('a backup taken while the newest writes are in the log alone has them, and only them', async () => {
