@@ -5,6 +5,7 @@
  */
 import type { ApiObject, Kind, Metadata } from '../../../crds/kind.ts'
 import { badRequest, invalidRequest, type StatusError } from '../errors.ts'
+import { countValues } from '../json-scan.ts'
 import { timestamp } from '../prepare.ts'
 import { type Comparison, compare, isNothing, sameJson } from './compare.ts'
 import {
@@ -187,7 +188,8 @@ export function givenEntries(given: unknown, stored: readonly Entry[]): readonly
   if (!Array.isArray(given)) throw badRequest('metadata.managedFields must be a list')
   if (isReset(given)) return []
   if (given.length > MAX_ENTRIES) throw oversized(`must not have more than ${MAX_ENTRIES} entries`)
-  const budget: Budget = { fields: MAX_FIELDS }
+  // The stored entries may exceed the limit, and a client may send them back edited or outdated.
+  const budget: Budget = { fields: Math.max(MAX_FIELDS, 2 * countValues(JSON.stringify(stored))) }
   try {
     return unique(given.map((entry) => parseEntry(entry, budget)))
   } catch (error) {

@@ -10,7 +10,7 @@ import jsonpatch from 'jsonpatch'
 import { isRecord } from '../../../crds/core/built-in.ts'
 import { toJson } from '../../../lib/json.ts'
 import { entityTooLarge, invalidRequest } from '../errors.ts'
-import { MAX_DEPTH } from '../json-scan.ts'
+import { MANAGED_FIELDS_DEPTH, MAX_DEPTH } from '../json-scan.ts'
 import { define, noPatch } from './merge.ts'
 
 const MAX_OPERATIONS = 10_000
@@ -185,5 +185,7 @@ function change({ parent, key }: Place, how: keyof Pointer, value?: unknown): vo
 
 function isDeeperThan(value: unknown, levels: number): boolean {
   if (value === null || typeof value !== 'object') return false
-  return levels === 0 || Object.values(value).some((inner) => isDeeperThan(inner, levels - 1))
+  const left = (key: string) =>
+    levels - 1 + (key === 'managedFields' && levels === MAX_DEPTH - 1 ? MANAGED_FIELDS_DEPTH : 0)
+  return levels === 0 || Object.entries(value).some(([key, inner]) => isDeeperThan(inner, left(key)))
 }

@@ -42,7 +42,8 @@ function mergeObjects(target: Json, patch: Json, type: MergeType): Json {
 function retained(target: Json, patch: Json): Json {
   const keep = patch.$retainKeys
   if (!Array.isArray(keep)) return { ...target }
-  return Object.fromEntries(Object.entries(target).filter(([field]) => keep.includes(field)))
+  const kept = new Set<unknown>(keep)
+  return Object.fromEntries(Object.entries(target).filter(([field]) => kept.has(field)))
 }
 
 function mergeField(current: unknown, value: unknown, type: MergeType): unknown {
