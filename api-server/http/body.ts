@@ -58,7 +58,7 @@ export async function decodeBody(
   limits = DEFAULT_LIMITS,
 ): Promise<Body> {
   const body = Buffer.isBuffer(bytes) ? bytes : Buffer.alloc(0)
-  if (mediaType === PROTOBUF) return { value: decodeProtobuf(body), duplicates: [] }
+  if (mediaType === PROTOBUF) return { value: decodeProtobuf(body, limits.values), duplicates: [] }
   if (mediaType === 'application/json-patch+json') return decodeJson(body.toString(), type, limits, JSON_PATCH_DEPTH)
   if (mediaType === 'application/json' || (mediaType.endsWith('+json') && mediaType.startsWith('application/')))
     return decodeJson(body.toString(), type, limits)
