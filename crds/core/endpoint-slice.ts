@@ -78,12 +78,13 @@ function listsApiServers({ metadata }: ApiObject): boolean {
   return namesServers(metadata) || (metadata.namespace === 'default' && metadata.name === 'kubernetes')
 }
 
+/** Without those of the wrong type, which `checkSlice` reports. */
 function addressesOf(slice: ApiObject): AddressField[] {
+  const [isOfType] = RULES[String(slice.addressType)] ?? []
   return recordsAt(slice, 'endpoints').flatMap(({ addresses }, at) =>
-    (Array.isArray(addresses) ? addresses : []).map((address, index) => ({
-      path: ['endpoints', at, 'addresses', index],
-      value: String(address),
-    })),
+    (Array.isArray(addresses) ? addresses : [])
+      .map((address, index) => ({ path: ['endpoints', at, 'addresses', index], value: String(address) }))
+      .filter(({ value }) => isOfType?.(value)),
   )
 }
 

@@ -27,6 +27,10 @@ test('an EndpointSlice cannot gain a special address, and a stored one stays upd
   assert.equal(rejected(slice('web', '127.0.0.1', '127.0.0.2'), slice('web', '127.0.0.1')), ['127.0.0.2'])
 })
 
+test('an address of the wrong type is reported once', () => {
+  assert.is(rejected(slice('web', '::1'))?.length, 1)
+})
+
 test('API servers may list a loopback address', () => {
   for (const name of ['kubernetes', 'flotilla']) assert.equal(rejected(slice(name, '127.0.0.1')), [])
 })
