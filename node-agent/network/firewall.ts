@@ -1,50 +1,145 @@
 /**
- * Where Docker or somebody else filters what is forwarded: rules that let the network's packets pass, because an accept in one
- * table does not overrule the drop of another.
+ * Lets pod traffic through the iptables rules of Docker, ufw and the administrator. The rules must go into their tables,
+ * because an accept in one table does not override a drop in another.
  */
+import { isDeepStrictEqual } from 'node:util'
 import { must, run } from '../../lib/command.ts'
+import type { Mesh } from './mesh.ts'
+import { addressesIn, BRIDGE, PROBE_LINK } from './names.ts'
 import { MASQUERADE_MARK, type Ranges } from './rules.ts'
 
-const MARK = '--comment flotilla'
-/** Docker never touches this chain of its own: it is there for others. */
-const DOCKER_CHAIN = 'DOCKER-USER'
+const COMMENT = '-m comment --comment flotilla'
+/** Docker reserves this chain for the rules of others. */
+const DOCKER_USER = 'DOCKER-USER'
+const OPTIONS = { timeoutMs: 30_000, maxOutputBytes: 64 * 1024 * 1024 }
 
-/** Makes them as they must be, undefined: none. Resolves with the changes that it took. */
-export async function keepAccepts(ranges: Ranges | undefined): Promise<readonly string[]> {
-  const { code, stdout } = await run('iptables', ['-w', '5', '-S']).catch(() => ({ code: 1, stdout: '' })) // not installed
-  if (code !== 0) return []
-  const rules = stdout.split('\n')
-  const chain = rules.includes(`-N ${DOCKER_CHAIN}`) ? DOCKER_CHAIN : 'FORWARD'
-  const wanted = new Set(
-    ranges?.isMasqueraded && !isOpen(rules) ? acceptRules(ranges).map((rule) => `-A ${chain} ${rule}`) : [],
+type Network = Pick<Mesh, 'ranges' | 'routes'>
+
+interface Chain {
+  /** `-` for a chain that is not built in. */
+  readonly policy: string
+  readonly rules: string[]
+}
+type Chains = ReadonlyMap<string, Chain>
+
+/** The output of iptables-save; empty if iptables is not installed. */
+export async function readIptables(): Promise<string> {
+  const { code, stdout } = await run('iptables-save', [], OPTIONS).catch((error: Error) => {
+    if ((error.cause as NodeJS.ErrnoException | undefined)?.code !== 'ENOENT') throw error
+    return { code: 1, stdout: '' }
+  })
+  return code === 0 ? stdout : ''
+}
+
+/** Adds and removes our rules in one transaction for each table. Resolves with the changes. */
+export function keepAccepts(network: Network): Promise<readonly string[]> {
+  const attempt = async (): Promise<readonly string[]> => {
+    const lines = planAccepts(network, await readIptables())
+    if (lines.length > 0)
+      await must('iptables-restore', ['-w', '5', '--noflush'], { ...OPTIONS, input: `${lines.join('\n')}\n` })
+    return lines.filter((line) => line.startsWith('-'))
+  }
+  return attempt().catch(attempt) // a firewall that is reloading changes the chains between the read and the write
+}
+
+/** The input for `iptables-restore --noflush`, given the output of iptables-save. Pure. */
+export function planAccepts({ ranges, routes }: Network, saved: string): string[] {
+  const [filter, raw] = [chainsIn(saved, 'filter'), chainsIn(saved, 'raw')]
+  const routed = ranges?.isMasqueraded ? ranges : undefined
+  // Without a tunnel, a peer's own connections and those that it masquerades come from its machine address.
+  const peers = [...routes.values()].filter(({ onlink }) => !onlink).map(({ via }) => via)
+  const fromPeers = routed ? peers.map((peer) => `-s ${peer} -d ${routed.own}`) : []
+  const forward = routed && isFiltered(filter.get('FORWARD')) ? [...forwardRules(routed), ...fromPeers] : []
+  const direct = routed && dropsDirectAccess(filter, raw) ? [...fromNetwork(routed), ...fromPeers] : []
+  const hasDocker = filter.has(DOCKER_USER)
+  const changes = {
+    filter: [
+      ...keepFirst(filter, 'FORWARD', hasDocker ? [] : forward),
+      ...keepFirst(filter, DOCKER_USER, hasDocker ? forward : []),
+      ...keepLast(filter, 'INPUT', ranges ? inputRules(ranges, peers) : []),
+      ...keepLast(filter, 'OUTPUT', ranges?.all.map((range) => `-d ${range}`) ?? []),
+    ],
+    raw: keepFirst(raw, 'PREROUTING', direct),
+  }
+  return Object.entries(changes).flatMap(([table, lines]) =>
+    lines.length > 0 ? [`*${table}`, ...lines, 'COMMIT'] : [],
   )
-  const seen = new Set(rules.filter((rule) => rule.includes(MARK)))
-  const changes = [
-    ...[...seen].filter((rule) => !wanted.has(rule)).map((rule) => rule.replace('-A', '-D')),
-    ...[...wanted].filter((rule) => !seen.has(rule)).map((rule) => rule.replace('-A', '-I')),
+}
+
+function chainsIn(saved: string, table: string): Chains {
+  const chains = new Map<string, Chain>()
+  let current = ''
+  for (const line of saved.split('\n')) {
+    if (line.startsWith('*')) current = line.slice(1)
+    if (current !== table) continue
+    const [first = '', second = '', ...rest] = line.split(' ')
+    if (first.startsWith(':')) chains.set(first.slice(1), { policy: second, rules: [] })
+    if (first === '-A') chains.get(second)?.rules.push(rest.join(' ').replaceAll('/32 ', ' '))
+  }
+  return chains
+}
+
+const isOurs = (rule: string): boolean => rule.includes(`${COMMENT} `)
+const accepting = (match: string): string => `${match} ${COMMENT} -j ACCEPT`
+
+function isFiltered(chain: Chain | undefined): boolean {
+  return chain !== undefined && (chain.policy !== 'ACCEPT' || !chain.rules.every(isOurs))
+}
+
+/** Docker 28 and later drop packets that are routed to a container in the raw table, before DOCKER-USER. */
+function dropsDirectAccess(filter: Chains, raw: Chains): boolean {
+  const rules = raw.get('PREROUTING')?.rules ?? []
+  return filter.has('DOCKER-FORWARD') || rules.some((rule) => rule.includes(`! -i ${BRIDGE} `))
+}
+
+/** Missing rules go to the top. Existing ones stay where they are, so an administrator can put a rule above them. */
+function keepFirst(chains: Chains, name: string, matches: readonly string[]): string[] {
+  const wanted = new Set(matches.map(accepting))
+  const present = new Set(chains.get(name)?.rules.filter(isOurs))
+  return [
+    ...[...present].filter((rule) => !wanted.has(rule)).map((rule) => `-D ${name} ${rule}`),
+    ...[...wanted].filter((rule) => !present.has(rule)).map((rule) => `-I ${name} ${rule}`),
   ]
-  for (const change of changes) await must('iptables', ['-w', '5', ...change.split(' ')])
-  return changes
 }
 
-/** Nobody filters what is forwarded. */
-function isOpen(rules: readonly string[]): boolean {
-  return rules.includes('-P FORWARD ACCEPT') && !rules.some((rule) => rule.startsWith('-A FORWARD '))
+/** These override only the chain's default: they follow the administrator's rules, which may close a port to pods. */
+function keepLast(chains: Chains, name: string, matches: readonly string[]): string[] {
+  const chain = chains.get(name)
+  if (chain === undefined) return []
+  const others = chain.rules.filter((rule) => !isOurs(rule))
+  const last = others.findIndex((rule) => /^-j (?:DROP|REJECT|ufw-after-(?:input|output))\b/.test(rule))
+  const at = last === -1 ? others.length : last
+  const wanted = chain.policy !== 'ACCEPT' || last !== -1 ? matches.map(accepting) : []
+  if (isDeepStrictEqual(chain.rules, others.toSpliced(at, 0, ...wanted))) return []
+  return [
+    ...chain.rules.filter(isOurs).map((rule) => `-D ${name} ${rule}`),
+    ...wanted.map((rule, index) => `-I ${name} ${at + index + 1} ${rule}`),
+  ]
 }
 
-function acceptRules({ own, all }: Ranges): string[] {
+/** Local pods reach their machine. Other machines and their pods reach its gateway address, where its units are. */
+function inputRules({ own, all }: Ranges, peers: readonly string[]): string[] {
+  const toGateway = `-m conntrack --ctorigdst ${addressesIn(own).gateway}`
+  const sources = [...all, ...peers.toSorted()]
+  return [`-i ${BRIDGE}`, `-i ${PROBE_LINK}`, ...sources.map((source) => `-s ${source} ${toGateway}`)]
+}
+
+function fromNetwork({ own, all }: Ranges): string[] {
+  return all.map((range) => `-s ${range} -d ${own}`)
+}
+
+function forwardRules(ranges: Ranges): string[] {
   const mark = `0x${MASQUERADE_MARK.toString(16)}`
-  const rules = [
-    // By the port of a Service to whoever serves: the first packet, and all others both ways.
+  return [
+    // From a node port to an endpoint: the first packet, then all others in both directions.
     `-m mark --mark ${mark}/${mark}`,
     '-m conntrack --ctstate DNAT -m conntrack --ctstate SNAT',
-    ...all.flatMap((range) => [
-      `-s ${range} -d ${own}`,
-      `-s ${own} -d ${range}`,
-      // From outside by a Service that shows the client.
+    ...fromNetwork(ranges),
+    ...ranges.all.flatMap((range) => [
+      `-s ${ranges.own} -d ${range}`,
+      // From outside, through a Service that preserves the client's address.
       `-d ${range} -m conntrack --ctstate DNAT`,
       `-s ${range} -m conntrack --ctstate DNAT`,
     ]),
   ]
-  return rules.map((rule) => `${rule} -m comment ${MARK} -j ACCEPT`)
 }

@@ -4,6 +4,7 @@
  * its mark, and /run/flannel/subnet.env. Reads all Subnets.
  */
 import { randomInt } from 'node:crypto'
+import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import type { Ipv4Range } from '../../crds/ipv4-range.ts'
 import { Subnet } from '../../crds/subnet.ts'
@@ -12,15 +13,17 @@ import { sleep, systemClock } from '../../lib/clock.ts'
 import { createInformer } from '../../lib/informer.ts'
 import { createBackoff } from '../../lib/queue.ts'
 import type { Runnable } from '../../lib/runnable.ts'
+import { complaints } from '../complaints.ts'
 import { lastKnown } from '../last-known.ts'
 import { createWaker } from '../waker.ts'
+import { createProbe, type ProbeOptions } from './probe/index.ts'
 import { createReconciler, type NetworkState, type OwnRange } from './reconciler.ts'
 import { createTable, type Table } from './table.ts'
 import { SUBNETS_FILE } from './take-down.ts'
 
 export type { NetworkState, OwnRange } from './reconciler.ts'
 
-export interface NetworkOptions {
+export interface NetworkOptions extends Pick<ProbeOptions, 'leaseDurationMs' | 'isPodAddress'> {
   readonly client: ApiClient
   readonly machineName: string
   readonly machineID: string
@@ -53,6 +56,8 @@ export interface MachineNetwork extends Runnable {
   subnets(): readonly Readonly<Subnet>[]
   /** Passes on what is heard of nftables, until the result is called; see `Table`. */
   hearRules(hear: Table['hear']): () => void
+  /** Why NetworkPolicies cannot be enforced, for the condition NetworkReady; undefined once they can. */
+  reportPolicyError(error: unknown): void
 }
 
 /** Events tell of nearly everything; this is for what they do not. */
@@ -82,12 +87,24 @@ export function machineNetwork(options: NetworkOptions): MachineNetwork {
     table: { ...table, hear: ears.hear },
     now: systemClock.now,
     below: (count) => randomInt(count),
-    onOwn: tell,
+    complain: complaints(log),
+    onOwn: () => {
+      tell()
+      probe.wake()
+    },
     onKernelChange: waker.wake,
   })
-  const round = createRound(options, reconciler.round)
+  const status = createStatus(options)
+  const probe = createProbe({
+    ...options,
+    target: reconciler.probeTarget,
+    onVerdict: status.setProbe,
+    onMiss: waker.wake,
+  })
+  const round = createRound(status.setSetup, reconciler.round)
   const start = async (signal: AbortSignal): Promise<void> => {
     const following = informer.start(signal)
+    const probing = probe.start(signal)
     void sleep(systemClock, 2 * serverWaitMs, signal).then(settle)
     copied = await copies.read()
     // Without a copy nothing is known of any network.
@@ -100,12 +117,24 @@ export function machineNetwork(options: NetworkOptions): MachineNetwork {
       await waker.wait(afterMs, signal)
       await sleep(systemClock, Math.max(COALESCE_MS, tookMs), signal)
     }
-    await following
+    await Promise.all([following, probing])
     await reconciler.stop()
   }
   const machines = () => machinesIn(subnets())
   const { own, ranges } = reconciler
-  return { name: 'network', start, own, ranges, table, subnets, machines, hearRules: ears.add, ...listeners }
+  const { reportPolicyError } = status
+  return {
+    name: 'network',
+    start,
+    own,
+    ranges,
+    reportPolicyError,
+    table,
+    subnets,
+    machines,
+    hearRules: ears.add,
+    ...listeners,
+  }
 }
 
 /** All who keep tables hear the same. */
@@ -149,27 +178,40 @@ function createListeners() {
   }
 }
 
-/** Tells of each new state once; resolves with how long to wait for the next round. */
+/** Combines what the setup, the NetworkPolicies and the probe report, and passes on each change once. */
+function createStatus({ log, onState }: NetworkOptions) {
+  const parts: Partial<Record<'setup' | 'policies' | 'probe', NetworkState | undefined>> = {}
+  let reported: NetworkState | undefined
+  const set = (part: keyof typeof parts) => (value: NetworkState | undefined) => {
+    parts[part] = value
+    const { setup, policies, probe } = parts
+    // A complete setup is not enough: the machine is ready only once the probe has succeeded.
+    const state = setup?.isReady ? (policies ?? probe ?? reported) : setup
+    if (isDeepStrictEqual(state, reported)) return
+    reported = state
+    if (state) log[state.isReady ? 'info' : 'warn']({ reason: state.reason, state: state.message }, 'network')
+    onState(state)
+  }
+  const reportPolicyError = (error: unknown): void => {
+    const message = `cannot enforce NetworkPolicies: ${reasonOf(error)}`
+    set('policies')(error === undefined ? undefined : { isReady: false, reason: 'PoliciesNotEnforced', message })
+  }
+  return { setSetup: set('setup'), setProbe: set('probe'), reportPolicyError }
+}
+
+/** The returned function runs one round, and resolves with how long to wait for the next. */
 function createRound(
-  { log, onState }: NetworkOptions,
+  report: (state: NetworkState | undefined) => void,
   reconcile: (signal: AbortSignal) => Promise<NetworkState | undefined>,
 ) {
   const backoff = createBackoff(RETRY)
-  let said: string | undefined
-  const say = (state: NetworkState | undefined): void => {
-    const text = state && `${state.isReady} ${state.message}`
-    if (text === said) return
-    said = text
-    if (state) log[state.isReady ? 'info' : 'warn']({ state: state.message }, 'network')
-    onState(state)
-  }
   return async (signal: AbortSignal): Promise<number> => {
     try {
-      say(await reconcile(signal))
+      report(await reconcile(signal))
       backoff.reset()
       return LOOK_EVERY_MS
     } catch (error) {
-      if (!signal.aborted) say({ isReady: false, message: reasonOf(error) })
+      if (!signal.aborted) report({ isReady: false, message: reasonOf(error) })
       return backoff.nextMs()
     }
   }

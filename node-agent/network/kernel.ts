@@ -173,7 +173,7 @@ const MONITORS = [
     argv: ['ip', 'monitor', 'link', 'address', 'route', 'neigh'],
     matters: /flannel\.|proto 44|^(?:Deleted )?\d+: (?!veth)/,
   },
-  { argv: ['nft', 'monitor'], matters: /\bFORWARD\b|DOCKER-USER/ },
+  { argv: ['nft', 'monitor'], matters: /\b(?:FORWARD|INPUT|DOCKER-USER|firewalld)\b|^delete \w+ ip raw\b/ },
 ] as const
 const RESTART_MS = 5_000
 

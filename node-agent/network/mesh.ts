@@ -76,7 +76,9 @@ export interface MeshInput {
 export function meshOf(input: MeshInput): Mesh {
   const { network, own, leases, uplink } = input
   const all = network.ranges.map((range) => rangeText(range))
-  const ranges = { own: rangeText(own.range), all, isMasqueraded: network.backend.type !== 'alloc' }
+  const { type, directRouting } = network.backend
+  const isTunneled = type === 'vxlan' && !directRouting
+  const ranges = { own: rangeText(own.range), all, isMasqueraded: type !== 'alloc', isTunneled }
   if (!ranges.isMasqueraded) return { ...NO_MESH, ranges }
   const peers = leases.filter(({ subnet }) => subnet !== own.subnet && subnet.spec.publicIP !== uplink.address)
   const mesh = { routes: new Map<string, Route>(), neighbours: new Map(), forwarding: new Map(), unreachable: [] }

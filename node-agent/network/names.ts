@@ -1,10 +1,24 @@
 /** What makes up a machine's part of the network, by the names that the kernel has for it. */
+import { addressText, parseRange, sizeOf } from '../../crds/ipv4-range.ts'
+import { gatewayOf } from '../../crds/subnet-network.ts'
 
 /** The nftables table of NetworkPolicies; that of the network itself is in rules.ts. */
 export const POLICIES_TABLE = 'ip flotilla-policies'
 
 /** Of the machine's own containers: whatever address is on it belongs to the network. */
 export const BRIDGE = 'flotilla-pods'
+
+/** The machine's end of the link to the probe's namespace. Network managers leave links named veth* alone. */
+export const PROBE_LINK = 'vethflotilla'
+/** The UDP port on which the probe answers inside its namespace, and of its Service address. */
+export const PROBE_PORT = 4_240
+
+/** The addresses in a machine's range that are not for pods: the first and the last. */
+export function addressesIn(cidr: string): { readonly gateway: string; readonly probe: string } {
+  const range = parseRange(cidr)
+  if (range === undefined) throw new Error(`${cidr} is not an address range`)
+  return { gateway: gatewayOf(range), probe: addressText(range.first + sizeOf(range) - 2) }
+}
 
 /** flannel's name for the end of a tunnel. */
 export function deviceName(vni: number): string {

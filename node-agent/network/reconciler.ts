@@ -5,12 +5,16 @@ import { type Ipv4Range, rangeText } from '../../crds/ipv4-range.ts'
 import { Subnet } from '../../crds/subnet.ts'
 import { gatewayOf, type Lease, type Network, readSubnets, type SubnetsRead } from '../../crds/subnet-network.ts'
 import { type Lock, tryLock } from '../../lib/socket-lock.ts'
+import type { Complain } from '../complaints.ts'
 import type { LastKnown } from '../last-known.ts'
 import { keepAccepts } from './firewall.ts'
+import { keepTrusted } from './firewalld.ts'
 import { allowForwarding, apply, followKernel, type Kernel, observe } from './kernel.ts'
 import { giveBack, type LeaseDeps, leaseOf, specChange, statusChange, takeLease } from './lease.ts'
 import { conflict, type Mesh, meshOf, mtuOf, tunnelOf, type Uplink, vtepMac } from './mesh.ts'
+import { addressesIn } from './names.ts'
 import { obstacle, plan } from './plan.ts'
+import type { ProbeTarget } from './probe/index.ts'
 import { keepSubnetEnv, rangeIn, readSubnetEnv, subnetEnvText } from './subnet-env.ts'
 import type { Table } from './table.ts'
 import { takeDown } from './take-down.ts'
@@ -26,6 +30,8 @@ export interface OwnRange {
 
 export interface NetworkState {
   readonly isReady: boolean
+  /** Of the condition NetworkReady; InNetwork or NotInNetwork unless given. */
+  readonly reason?: string
   readonly message: string
 }
 
@@ -34,6 +40,7 @@ export interface ReconcilerDeps extends LeaseDeps {
   readonly address?: string | undefined
   readonly isTemporary?: boolean | undefined
   readonly log: Logger
+  readonly complain: Complain
   readonly copies: LastKnown<readonly Readonly<Subnet>[]>
   readonly table: Table
   readonly subnets: () => readonly Readonly<Subnet>[]
@@ -48,6 +55,7 @@ export interface Reconciler {
   own(): OwnRange | undefined
   /** The ranges of the whole pod network. */
   ranges(): readonly Ipv4Range[]
+  probeTarget(): ProbeTarget | undefined
   stop(): Promise<void>
 }
 
@@ -56,6 +64,7 @@ export function createReconciler(deps: ReconcilerDeps): Reconciler {
   const membership = createMembership(deps.onKernelChange, table.hear)
   let own: OwnRange | undefined
   let state: NetworkState | undefined
+  let probeTarget: ProbeTarget | undefined
   let ranges: readonly Ipv4Range[] = []
   /** The last range that was its own: containers have addresses in it. */
   let before: string | undefined
@@ -68,6 +77,7 @@ export function createReconciler(deps: ReconcilerDeps): Reconciler {
   const leave = async (signal: AbortSignal): Promise<void> => {
     // The copies outlive an agent that did not see the end of the network.
     if (!membership.isHeld() && (await deps.copies.read()) === undefined) return
+    probeTarget = undefined
     setOwn(undefined)
     state = undefined
     await membership.end()
@@ -78,6 +88,7 @@ export function createReconciler(deps: ReconcilerDeps): Reconciler {
   return {
     own: () => own,
     ranges: () => ranges,
+    probeTarget: () => probeTarget,
     round: async (signal) => {
       const read = readSubnets(deps.subnets())
       if (read.root === undefined) {
@@ -90,6 +101,7 @@ export function createReconciler(deps: ReconcilerDeps): Reconciler {
       const joined = await keep({ deps, read, network, before }, signal)
       if (joined === undefined) return state
       state = joined.state
+      probeTarget = joined.probeTarget
       setOwn(joined.own)
       await attempt(deps, joined.report(signal))
       await attempt(deps, deps.copies.keep(deps.subnets()))
@@ -148,6 +160,7 @@ interface Round {
 interface Joined {
   readonly own: OwnRange
   readonly state: NetworkState
+  readonly probeTarget: ProbeTarget
   /** Tells the others, and renews the lease, where that is due. */
   report(signal: AbortSignal): Promise<void>
 }
@@ -174,8 +187,28 @@ async function keep({ deps, read, network, ...round }: Round, signal: AbortSigna
   return {
     own: { range, gateway: gatewayOf(lease.range), mtu },
     state: stateOf(range, mesh),
+    probeTarget: { range, mtu, isRouted: isMasqueraded, ...peersOf(network, lease, read.leases, mesh) },
     report: (signal) => report(deps, lease, specChange(lease, network, ends), signal),
   }
+}
+
+/** The machines that there is a route to, in the order of their ranges, beginning after this one. */
+function peersOf(
+  network: Network,
+  own: Lease,
+  leases: readonly Lease[],
+  { routes }: Mesh,
+): Pick<ProbeTarget, 'peers' | 'transport'> {
+  const distance = ({ range }: Lease) => (range.first - own.range.first) >>> 0
+  const peers = leases
+    .toSorted((one, other) => distance(one) - distance(other))
+    .flatMap(({ subnet: { spec }, range }) => {
+      const cidr = rangeText(range)
+      return spec.machineName && routes.has(cidr) ? [{ name: spec.machineName, address: addressesIn(cidr).probe }] : []
+    })
+  const isTunneled = [...routes.values()].some(({ onlink }) => onlink)
+  const forwarded = `forwarded traffic of ${rangeText(network.range)}`
+  return { peers, transport: isTunneled ? `UDP port ${tunnelOf(network).port} and ${forwarded}` : forwarded }
 }
 
 function uplinkOf(network: Network, kernel: Kernel): Uplink {
@@ -187,11 +220,16 @@ function uplinkOf(network: Network, kernel: Kernel): Uplink {
   return uplink
 }
 
-async function program({ log, table }: ReconcilerDeps, mesh: Mesh, kernel: Kernel): Promise<void> {
+async function program({ log, complain, table }: ReconcilerDeps, mesh: Mesh, kernel: Kernel): Promise<void> {
   const steps = plan(mesh, kernel)
   if (mesh.ranges?.isMasqueraded) await allowForwarding()
   const count = await apply(steps)
-  const rules = [...(await table.keepRules(mesh.ranges)), ...(await keepAccepts(mesh.ranges))]
+  const rules = [...(await table.keepRules(mesh.ranges)), ...(await keepAccepts(mesh))]
+  // firewalld may be starting or reloading. If it keeps blocking pods, the probe reports that and asks for another round.
+  await keepTrusted(mesh.ranges?.all ?? []).then(
+    (changes) => rules.push(...changes),
+    (error: unknown) => complain("cannot add the pod network to firewalld's trusted zone", error),
+  )
   if (count + rules.length === 0) return
   const [first] = [...steps.prepare, ...steps.forward, ...steps.finish, ...rules]
   log.info({ changes: count + rules.length, first }, 'network set up')

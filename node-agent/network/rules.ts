@@ -6,8 +6,8 @@
  * is two elements, however many Services there are. Who may hand in elements: `node-agent/services`.
  */
 import { rangeText } from '../../crds/ipv4-range.ts'
-import { SERVICE_RANGE } from '../../crds/service-range.ts'
-import { BRIDGE } from './names.ts'
+import { NAMES_ADDRESS, SERVICE_RANGE } from '../../crds/service-range.ts'
+import { addressesIn, BRIDGE, PROBE_LINK, PROBE_PORT } from './names.ts'
 
 /** What holds for the machine as a part of the network. */
 export interface Ranges {
@@ -17,6 +17,8 @@ export interface Ranges {
   readonly all: readonly string[]
   /** Whether packets that leave the network get the machine's address. */
   readonly isMasqueraded: boolean
+  /** Pod traffic from other machines arrives only through the tunnel. */
+  readonly isTunneled: boolean
 }
 
 export const TABLE = 'ip flotilla'
@@ -83,6 +85,7 @@ const REMEMBERING = ['a1t1', 'm1t1']
 
 /** The table without what changes with Services, for fronts with up to `most` endpoints. */
 export function tableText(ranges: Ranges, most: number): string {
+  const { probe } = addressesIn(ranges.own)
   return `table ${TABLE} {
   set stamp { type mark; }
   set self { type ipv4_addr . ipv4_addr; }
@@ -99,6 +102,8 @@ ${chain('pre', [
   'type nat hook prerouting priority -101; policy accept;',
   `ip saddr ${setOf(ranges.all)} ${FRONT} vmap @inside`,
   `${FRONT} vmap @vip`,
+  // The probe's Service, of which it is the only endpoint and the only client.
+  `ip saddr ${probe} ip daddr ${NAMES_ADDRESS} udp dport ${PROBE_PORT} dnat to ${probe}`,
 ])}
 ${chain('out', ['type nat hook output priority -101; policy accept;', `${FRONT} vmap @inside`, `${FRONT} vmap @vip`])}
 ${chain('post', ['type nat hook postrouting priority 99; policy accept;', ...postrouting(ranges)])}
@@ -106,6 +111,7 @@ ${chain('guard', [
   // Containers may be sent on to what listens on the machine's loopback; nobody gets there by its address.
   'type filter hook prerouting priority -300; policy accept;',
   'iifname != "lo" ip daddr 127.0.0.0/8 drop',
+  ...(ranges.isTunneled ? [antiSpoofing(ranges)] : []),
 ])}
 ${chain('inward', [
   // Only the network's own links lead to the loopback; the kernel would let all others wait.
@@ -122,6 +128,12 @@ ${chain('hostout', ['type filter hook output priority 0; policy accept;', 'oifna
 `
 }
 
+/** Host firewalls are told to trust pod addresses, so the machine's neighbors must not be able to use them. */
+function antiSpoofing({ all }: Ranges): string {
+  const others = ['lo', BRIDGE, PROBE_LINK, 'flannel.*'].map((link) => `iifname != "${link}"`)
+  return `ip saddr ${setOf(all)} ${others.join(' ')} drop`
+}
+
 /** What is still sent to a Service has met no endpoint. */
 const REFUSE = [`ip daddr ${rangeText(SERVICE_RANGE)} goto no`, `${FRONT} @refuse goto no`]
 
@@ -132,7 +144,9 @@ const REFUSE = [`ip daddr ${rangeText(SERVICE_RANGE)} goto no`, `${FRONT} @refus
 function postrouting({ own, all, isMasqueraded }: Ranges): string[] {
   const network = setOf(all)
   const mark = `meta mark and ${MASQUERADE_MARK} != 0 meta mark set meta mark xor ${MASQUERADE_MARK}`
+  const { gateway, probe } = addressesIn(own)
   return [
+    `ip saddr ${probe} ip daddr ${probe} snat to ${gateway}`,
     'ip saddr . ip daddr @self masquerade fully-random', // else a container that calls itself by a Service answers itself
     `${mark} masquerade fully-random`,
     `ip daddr ${own} return`,

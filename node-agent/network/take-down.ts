@@ -2,6 +2,7 @@
 import { lastKnown } from '../last-known.ts'
 import { removeAddress } from '../names/address.ts'
 import { keepAccepts } from './firewall.ts'
+import { keepTrusted } from './firewalld.ts'
 import { allowLoopback, apply, observe } from './kernel.ts'
 import { NO_MESH } from './mesh.ts'
 import { POLICIES_TABLE } from './names.ts'
@@ -17,7 +18,8 @@ export async function takeDown(table: Table): Promise<void> {
   await apply(plan(NO_MESH, await observe('lo')))
   await table.keepRules(undefined)
   await removeTable(POLICIES_TABLE)
-  await keepAccepts(undefined)
+  await keepAccepts(NO_MESH)
+  await keepTrusted([]).catch(() => undefined) // firewalld forgets the sources at its next reload anyway
   await removeSubnetEnv()
   await removeAddress()
 }

@@ -6,22 +6,24 @@ import type { Logger } from 'pino'
 import type { Pod } from '../../crds/core/index.ts'
 import type { ApiReader } from '../../lib/client.ts'
 import { sleep, systemClock } from '../../lib/clock.ts'
+import { withDeadline } from '../../lib/deadline.ts'
 import { createBackoff } from '../../lib/queue.ts'
 import type { Runnable } from '../../lib/runnable.ts'
 import { complaints } from '../complaints.ts'
+import { ensureBridgeFilter, hasBridgeFilter } from '../network/bridge-filter.ts'
 import type { MachineNetwork } from '../network/index.ts'
-import { passRules } from '../services/bridge.ts'
+import { ContainerError } from '../pods/trouble.ts'
 import { createWaker, type Waker } from '../waker.ts'
-import { followPolicies, type KnownPolicies } from './known-policies.ts'
+import { fetchPolicies, followPolicies, type KnownPolicies } from './known-policies.ts'
 import { type Party, partyOfPod } from './parties.ts'
-import { plan, type Rules, type Scene } from './plan.ts'
+import { plan, type Rules, type Scene, selecting } from './plan.ts'
 import { createPolicyTable, type PolicyTable } from './table.ts'
 
 export interface PoliciesOptions {
   readonly client: ApiReader
   readonly machineName: string
   readonly dataDir: string
-  readonly network: Pick<MachineNetwork, 'own' | 'subscribe' | 'subnets' | 'hearRules'>
+  readonly network: Pick<MachineNetwork, 'own' | 'subscribe' | 'subnets' | 'hearRules' | 'reportPolicyError'>
   /** Nothing of them is left when it stops. */
   readonly isTemporary?: boolean | undefined
   readonly serverWaitMs?: number | undefined
@@ -29,7 +31,10 @@ export interface PoliciesOptions {
 }
 
 export interface Policies extends Runnable {
-  /** Resolves when what they say of a pod holds at its address, before any program of it runs. */
+  /**
+   * Call before starting a container. Resolves when the pod's policies are in force at its address. Rejects if a policy
+   * selects the pod and this machine cannot enforce it.
+   */
   guard(pod: Readonly<Pod>, address: string): Promise<void>
 }
 
@@ -39,8 +44,8 @@ const RETRY = { firstMs: 250, maxMs: LOOK_EVERY_MS }
 /** Changes that come within this, or within a few times what the last round took, belong to one round. */
 const COALESCE_MS = 20
 const REST = 4
-
-const BESIDE = 'NetworkPolicies do not hold between pods of this machine'
+/** For the first list of the fleet's pods, after which the container's start is retried. */
+const CATCH_UP_MS = 30_000
 
 /** What it has made stays when it ends: connections are filtered without an agent, too. */
 export function createPolicies(options: PoliciesOptions): Policies {
@@ -59,18 +64,42 @@ export function createPolicies(options: PoliciesOptions): Policies {
       for (const end of ends) end()
     },
     guard: async (pod, address) => {
-      if (pod.spec.hostNetwork || !network.own()) return
-      keeper.starting.add(pod, address)
-      await keeper.begun
-      await keeper.settle()
+      if (!pod.spec.hostNetwork) await guard(options, keeper, pod, address)
     },
+  }
+}
+
+async function guard(options: PoliciesOptions, keeper: Keeper, pod: Readonly<Pod>, address: string): Promise<void> {
+  const { network } = options
+  const hasNetwork = network.own() !== undefined
+  if (hasNetwork) {
+    keeper.starting.add(pod, address)
+    await keeper.begun
+    await keeper.known()?.ready
+  }
+  const policies = keeper.known()?.policies() ?? (await fetchPolicies(options, pod.metadata.namespace ?? ''))
+  const [policy] = selecting(policies, pod.metadata)
+  // The table must also forget a previous pod with this address. A failure is reported by the next round.
+  if (policy === undefined) return hasNetwork ? keeper.settle().catch(() => undefined) : undefined
+  const observe = () => [network.own(), hasBridgeFilter(), keeper.known()?.policies()?.length].join()
+  const before = observe()
+  try {
+    if (!hasNetwork) throw new Error('it is not in the pod network; see the condition NetworkReady of the Machine')
+    await ensureBridgeFilter()
+    await withDeadline(undefined, CATCH_UP_MS, async () => keeper.known()?.caughtUp())
+    await keeper.settle()
+    if (selecting(keeper.known()?.scene()?.policies ?? [], pod.metadata).length === 0)
+      throw new Error('the agent has not received it yet')
+  } catch (error) {
+    const message = `this machine cannot enforce NetworkPolicy ${policy.metadata.name}: ${(error as Error).message}`
+    throw new ContainerError('NetworkPolicyNotEnforced', message, () => observe() !== before)
   }
 }
 
 type Keeper = ReturnType<typeof createKeeper>
 
 /** Makes the table what is known, whoever asks for it. */
-function createKeeper({ log }: PoliciesOptions) {
+function createKeeper({ log, network }: PoliciesOptions) {
   const table = createPolicyTable()
   const starting = createStarting()
   const complain = complaints(log)
@@ -82,7 +111,15 @@ function createKeeper({ log }: PoliciesOptions) {
     markBegun = resolve
   })
   return {
-    ...{ table, starting, complain },
+    table,
+    starting,
+    complain,
+    known: () => known,
+    /** Takes the outcome of a round; undefined: it succeeded. */
+    report: (error: unknown): void => {
+      if (error !== undefined) complain('cannot apply NetworkPolicies', error)
+      network.reportPolicyError(error)
+    },
     /** Resolves when policies have been followed for the first time. */
     begun,
     /** Undefined: nobody is to be asked any more. */
@@ -98,8 +135,7 @@ function createKeeper({ log }: PoliciesOptions) {
       if (last?.scene !== joined) last = { scene: joined, rules: plan(joined) }
       const { rules } = last
       await table.keep(rules)
-      // Else packets between pods of one machine pass by.
-      if (rules) await passRules().catch((error: unknown) => complain(BESIDE, error))
+      if (rules) await ensureBridgeFilter().catch(() => undefined) // the network probe reports this
     },
   }
 }
@@ -124,6 +160,7 @@ async function serve(options: PoliciesOptions, keeper: Keeper, waker: Waker, sig
   signal.removeEventListener('abort', leave)
   leave()
   await known.ended
+  if (!signal.aborted) keeper.report(undefined)
   keeper.follow(undefined)
   if (!signal.aborted || isTemporary) await keeper.table.keep(undefined).catch(() => undefined) // went with the network
   await (signal.aborted ? known.keep(true) : known.forget()).catch(() => undefined) // the next server tells
@@ -133,11 +170,12 @@ async function serve(options: PoliciesOptions, keeper: Keeper, waker: Waker, sig
 async function round(keeper: Keeper, known: KnownPolicies, pause: ReturnType<typeof createBackoff>): Promise<number> {
   try {
     await keeper.settle()
-    await known.keep()
+    keeper.report(undefined)
+    await known.keep().catch((error: unknown) => keeper.complain('cannot save NetworkPolicies to disk', error))
     pause.reset()
     return LOOK_EVERY_MS
   } catch (error) {
-    keeper.complain('NetworkPolicies are as they were', error)
+    keeper.report(error)
     return pause.nextMs()
   }
 }

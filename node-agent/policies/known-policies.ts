@@ -19,6 +19,10 @@ export interface KnownPolicies {
   readonly ready: Promise<void>
   /** Undefined: nothing is known, and what is there stays. */
   scene(): Scene | undefined
+  /** The latest policies. The scene lacks the first ones until the fleet's pods have been listed. */
+  policies(): Scene['policies'] | undefined
+  /** Resolves when the scene includes the latest policies. */
+  caughtUp(): Promise<unknown>
   /** Keeps a copy for a boot without any server: of other policies at once, of other pods now and then. */
   keep(isLast?: boolean): Promise<void>
   /** There is no network any more. */
@@ -38,11 +42,26 @@ export interface KnownPoliciesOptions {
   readonly log: Logger
 }
 
+const FETCH_TIMEOUT_MS = 10_000
 const NOTHING: Scene = { policies: [], parties: [], own: [], namespaces: {} }
+
+const copyIn = (dataDir: string) => lastKnown<Scene>(dataDir, 'policies', systemClock.monotonicMs)
+
+/** For a machine that does not follow policies: those of one namespace from the server, or else the copy on disk. */
+export async function fetchPolicies(
+  { client, dataDir }: Pick<KnownPoliciesOptions, 'client' | 'dataDir'>,
+  namespace: string,
+): Promise<Scene['policies']> {
+  try {
+    return (await client.list(NetworkPolicy, { namespace, timeoutMs: FETCH_TIMEOUT_MS })).items
+  } catch {
+    return (await copyIn(dataDir).read())?.policies ?? [] // pods must also start while no server is reachable
+  }
+}
 
 export function followPolicies(options: KnownPoliciesOptions, signal: AbortSignal): KnownPolicies {
   const { client, dataDir, serverWaitMs = 5_000, onChange, log } = options
-  const copy = lastKnown<Scene>(dataDir, 'policies', systemClock.monotonicMs)
+  const copy = copyIn(dataDir)
   let last: Scene | undefined
   let kept: Scene | undefined
   let [isHeard, isUrgent] = [false, false]
@@ -56,9 +75,10 @@ export function followPolicies(options: KnownPoliciesOptions, signal: AbortSigna
   })
   const fleet = createFleet(options)
   const ended = policies.start(signal).then(fleet.stop)
+  const caughtUp = async () => (isHeard && policies.list().length > 0 && !signal.aborted ? fleet.isReady() : undefined)
   const heard = policies.ready.then(() => {
     isHeard = true
-    return policies.list().length > 0 && !signal.aborted ? fleet.isReady() : undefined
+    return caughtUp()
   })
   const start = async (): Promise<void> => {
     last = await copy.read()
@@ -67,6 +87,8 @@ export function followPolicies(options: KnownPoliciesOptions, signal: AbortSigna
   return {
     ready: start(),
     ended,
+    caughtUp,
+    policies: () => (isHeard ? policies.list() : undefined),
     scene: () => {
       if (!isHeard || signal.aborted) return last
       const all = policies.list()

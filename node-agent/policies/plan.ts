@@ -49,9 +49,7 @@ const MAX_PORT = 65_535
 export function plan(scene: Scene): Rules | undefined {
   const draft = createDraft(scene)
   for (const pod of scene.own) {
-    const near = scene.policies.filter(
-      ({ metadata, spec }) => metadata.namespace === pod.namespace && selects(spec?.podSelector ?? {}, pod.labels),
-    )
+    const near = selecting(scene.policies, pod)
     for (const direction of ['ingress', 'egress'] as const) {
       const policies = near.filter(({ spec }) => typesOf(spec).includes(direction))
       if (policies.length === 0) continue
@@ -62,6 +60,16 @@ export function plan(scene: Scene): Rules | undefined {
     }
   }
   return draft.rules.chains.size === 0 ? undefined : draft.rules
+}
+
+/** The policies that select a pod. */
+export function selecting(
+  policies: Scene['policies'],
+  { namespace, labels }: { readonly namespace?: string | undefined; readonly labels?: Labels | undefined },
+): Scene['policies'] {
+  return policies.filter(
+    ({ metadata, spec }) => metadata.namespace === namespace && selects(spec?.podSelector ?? {}, labels ?? {}),
+  )
 }
 
 function typesOf({ policyTypes, egress = [] }: Partial<Spec> = {}): string[] {

@@ -1,10 +1,8 @@
 /** What the bridge of the machine's containers must do so that they reach each other, and themselves, by a Service. */
-import { readFile, writeFile } from 'node:fs/promises'
 import { must, run } from '../../lib/command.ts'
+import { ensureBridgeFilter } from '../network/bridge-filter.ts'
 import { type Elements, SELF } from '../network/listing.ts'
 import { BRIDGE } from '../network/names.ts'
-
-const PASSES_RULES = '/proc/sys/net/bridge/bridge-nf-call-iptables'
 
 /** A container that was started anew may have another port of the bridge and the same address. */
 const LOOK_EVERY_MS = 10_000
@@ -24,21 +22,9 @@ export function createBridge(nowMs: () => number): Bridge {
       if (!isNew && nowMs() - lookedAtMs < LOOK_EVERY_MS) return
       lookedAtMs = nowMs()
       await returnToSender()
-      await passRules()
+      await ensureBridgeFilter()
     },
   }
-}
-
-/** Else the answer of a neighbour passes by the table, and its caller does not know the sender. */
-export async function passRules(): Promise<void> {
-  const read = () => readFile(PASSES_RULES, 'utf8').catch(() => undefined)
-  let now = await read()
-  if (now === undefined) {
-    await run('modprobe', ['br_netfilter']).catch(() => undefined)
-    now = await read()
-  }
-  if (now === undefined) throw new Error('the kernel has no br_netfilter')
-  if (now.trim() !== '1') await writeFile(PASSES_RULES, '1')
 }
 
 interface Port {

@@ -2,12 +2,15 @@
  * Machines as far as network and Services go: each a network namespace with the agent's own parts for these, on one wire with
  * this process, which is the API server and everybody outside. Containers are namespaces behind a machine's bridge.
  */
+import { createConnection } from 'node:net'
 import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
 import pino from 'pino'
 import { startApiServer } from '../../../api-server/main.ts'
 import { Subnet } from '../../../crds/subnet.ts'
 import { type ApiClient, connect } from '../../../lib/client.ts'
 import { must } from '../../../lib/command.ts'
+import type { NetworkState } from '../../../node-agent/network/index.ts'
 import { BRIDGE } from '../../../node-agent/network/names.ts'
 import { builtProgram } from '../built-program.ts'
 import { type RunningProcess, runProcess, startProcess } from '../process.ts'
@@ -35,6 +38,10 @@ export interface PlayedMachine extends Spot {
   readonly gateway: string
   startAgent(): Promise<void>
   agentPid(): number
+  /** `admitted`, or why NetworkPolicies keep a pod with this label `app` from starting. */
+  admit(app: string): Promise<string>
+  /** What the agent last reported for the condition NetworkReady. */
+  networkState(): Promise<Partial<NetworkState>>
   stopAgent(signal?: NodeJS.Signals): Promise<void>
   /** What a shell line prints there; rejects when it fails. */
   run(script: string): Promise<string>
@@ -137,6 +144,12 @@ async function addMachine(at: number, admin: ApiClient, kubeconfig: string, star
       agent = await startProcess([...enter, process.execPath, await builtProgram(MACHINE), name, kubeconfig, dataDir])
       if (process.env.TEST_LOG) void agent.exited.then(() => console.log(name, agent?.lines.join('\n')))
       await until(() => run('nft list set ip flotilla stamp'), { what: `${name} has its table`, timeoutMs: 20_000 })
+    },
+    networkState: async () => JSON.parse(await run('cat /run/network-state.json')),
+    admit: (app) => {
+      const socket = createConnection(`/proc/${pid}/root/run/admission.sock`)
+      socket.write(app)
+      return text(socket)
     },
     agentPid: () => agent?.pid ?? 0,
     stopAgent: async (signal) => {

@@ -1,18 +1,37 @@
 /** What an agent does for network, Services and NetworkPolicies, in the namespaces that it is started in. Arguments: name, kubeconfig, data. */
+import { once } from 'node:events'
+import { rmSync, writeFileSync } from 'node:fs'
+import { createServer } from 'node:net'
 import pino from 'pino'
+import type { Pod } from '../../../crds/core/index.ts'
 import { connect } from '../../../lib/client.ts'
 import { group } from '../../../lib/runnable.ts'
-import { machineNetwork } from '../../../node-agent/network/index.ts'
+import { machineNetwork, type NetworkState } from '../../../node-agent/network/index.ts'
 import { createPolicies } from '../../../node-agent/policies/index.ts'
 import { servicesRunnable } from '../../../node-agent/services/index.ts'
 
 const [name = '', kubeconfigPath = '', dataDir = ''] = process.argv.slice(2)
+/** In the machine's own /run. */
+const NETWORK_STATE_FILE = '/run/network-state.json'
+const ADMISSION_SOCKET = '/run/admission.sock'
 const log = pino({ level: 'info' })
 const client = connect({ kubeconfigPath })
 const shared = { client, machineName: name, dataDir, serverWaitMs: 500, log }
-const network = machineNetwork({ ...shared, machineID: name, onState: () => undefined })
+const onState = (state: NetworkState | undefined) => writeFileSync(NETWORK_STATE_FILE, JSON.stringify(state ?? {}))
+const network = machineNetwork({ ...shared, machineID: name, onState })
 const stopping = new AbortController()
 process.once('SIGTERM', () => stopping.abort())
 const services = servicesRunnable({ ...shared, network, hasNamesService: false })
-await group('machine', [network, services, createPolicies({ ...shared, network })]).start(stopping.signal)
+const policies = createPolicies({ ...shared, network })
+// The request is the value of a pod's label `app`; the answer is whether its containers may start.
+const admission = createServer({ allowHalfOpen: true }, async (socket) => {
+  const app = String((await once(socket, 'data'))[0])
+  const metadata = { name: app, namespace: 'default', uid: app, labels: { app } }
+  const pod = { metadata, spec: { containers: [] } } as unknown as Pod
+  const admitting = policies.guard(pod, network.own()?.gateway.replace(/1$/, '200') ?? '')
+  socket.end(await admitting.then(() => 'admitted', String))
+})
+rmSync(ADMISSION_SOCKET, { force: true })
+admission.listen(ADMISSION_SOCKET).unref()
+await group('machine', [network, services, policies]).start(stopping.signal)
 await client.close()

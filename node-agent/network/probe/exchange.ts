@@ -1,0 +1,68 @@
+/** The probe's packets: what it sends from its namespace, and how it answers the probes of other machines. */
+import { randomBytes } from 'node:crypto'
+import type { RemoteInfo } from 'node:dgram'
+import { encode } from 'dns-packet'
+import { NAMES_ADDRESS } from '../../../crds/service-range.ts'
+import { PROBE_PORT } from '../names.ts'
+import { openNamespace, type Wiring } from './namespace.ts'
+
+/**
+ * A peer answers twice: with a reply, and with a callback to this port. To a stateful firewall the callback is a new inbound
+ * connection, so a machine that lets only replies in finds that out itself.
+ */
+const CALLBACK_PORT = PROBE_PORT + 1
+/** Used in turn, so that conntrack has forgotten a port's last flow and the firewall judges each probe as a new connection. */
+const CLIENT_PORTS = Array.from({ length: 24 }, (_, at) => CALLBACK_PORT + 1 + at)
+
+/** A packet is one of these bytes and the sender's token. */
+const [REQUEST, REPLY, CALLBACK] = [1, 2, 3]
+const TOKEN_BYTES = 8
+const DNS_PORT = 53
+export const PROBED_NAME = 'kubernetes.default.svc.cluster.local'
+
+/** What has arrived: `dns`, `service`, `reply ADDRESS` or `callback ADDRESS`. */
+export type Answer = string
+
+export interface Exchange {
+  /** Sends one query to DNS, one request to the probe's Service address, and one to each peer's probe address. */
+  send(peers: readonly string[]): void
+  close(): void
+}
+
+export async function openExchange(
+  wiring: Wiring,
+  onAnswer: (answer: Answer) => void,
+  signal: AbortSignal,
+): Promise<Exchange> {
+  const sockets = await openNamespace(wiring, [PROBE_PORT, CALLBACK_PORT, ...CLIENT_PORTS], signal)
+  const token = randomBytes(TOKEN_BYTES)
+  const server = sockets.get(PROBE_PORT)
+  const answer = (packet: Buffer, { address, port }: RemoteInfo): void => {
+    if (packet.length !== 1 + TOKEN_BYTES || packet[0] !== REQUEST || !CLIENT_PORTS.includes(port)) return
+    server?.send(packetOf(REPLY, packet.subarray(1)), port, address)
+    if (address !== wiring.gateway) server?.send(packetOf(CALLBACK, packet.subarray(1)), CALLBACK_PORT, address)
+  }
+  const receive = (packet: Buffer, { address, port }: RemoteInfo): void => {
+    if (address === NAMES_ADDRESS && port === DNS_PORT) onAnswer('dns')
+    else if (!token.equals(packet.subarray(1))) return
+    else if (address === NAMES_ADDRESS) onAnswer('service')
+    else onAnswer(`${packet[0] === CALLBACK ? 'callback' : 'reply'} ${address}`)
+  }
+  for (const socket of sockets.values()) socket.on('message', socket === server ? answer : receive)
+  const query = encode({ type: 'query', id: 1, questions: [{ type: 'A', name: PROBED_NAME }] })
+  let sent = 0
+  return {
+    send: (peers) => {
+      const client = sockets.get(CLIENT_PORTS[sent++ % CLIENT_PORTS.length] ?? 0)
+      client?.send(query, DNS_PORT, NAMES_ADDRESS)
+      for (const address of [NAMES_ADDRESS, ...peers]) client?.send(packetOf(REQUEST, token), PROBE_PORT, address)
+    },
+    close: () => {
+      for (const socket of sockets.values()) socket.close()
+    },
+  }
+}
+
+function packetOf(kind: number, token: Buffer): Buffer {
+  return Buffer.concat([Buffer.of(kind), token])
+}

@@ -1,0 +1,93 @@
+/** Chooses the machines to probe, and tells a blocked path from a peer that is down or does not answer probes. */
+import { Lease } from '../../../crds/core/index.ts'
+import { MACHINE_LEASES } from '../../../crds/group.ts'
+import { Machine } from '../../../crds/machine.ts'
+import type { ApiReader } from '../../../lib/client.ts'
+import { systemClock } from '../../../lib/clock.ts'
+import { findCondition } from '../../../lib/conditions.ts'
+import type { Answer } from './exchange.ts'
+import { FAILURE_THRESHOLD, PEERS_UNREACHABLE, type PeerRecord } from './verdict.ts'
+
+export interface Peer {
+  readonly name: string
+  /** Of its probe. */
+  readonly address: string
+}
+
+interface Tracked extends PeerRecord {
+  /** Consecutive probes without any answer, whether or not its agent runs. */
+  readonly misses: number
+  readonly renewTime?: string | undefined
+  readonly renewedAtMs?: number
+}
+
+/** The cost of probing does not grow with the fleet. */
+const SAMPLE_SIZE = 3
+/** A machine that has answered is given one lost packet. */
+const MISSES_BEFORE_LOOKUP = 2
+
+export function createPeers(client: ApiReader) {
+  let tracked: ReadonlyMap<string, Tracked> = new Map()
+  let offset = 0
+  return {
+    /** `peers` begins with this machine's successor, so that each machine is probed by a few others. */
+    sample: (peers: readonly Peer[]): Peer[] => {
+      const from = offset % Math.max(1, peers.length)
+      return [...peers.slice(from, from + SAMPLE_SIZE), ...peers.slice(0, Math.min(from, SAMPLE_SIZE))].slice(
+        0,
+        SAMPLE_SIZE,
+      )
+    },
+    /** Takes in the answers to one probe. */
+    record: async (sample: readonly Peer[], answers: ReadonlySet<Answer>, signal: AbortSignal) => {
+      const records = await Promise.all(
+        sample.map((peer) => update(client, tracked.get(peer.name) ?? unknown(peer.name), peer, answers, signal)),
+      )
+      tracked = new Map(records.map((record) => [record.name, record]))
+      const isUseless = ({ misses, renewals }: Tracked) => misses >= 2 * FAILURE_THRESHOLD && renewals === 0
+      if (records.every(isUseless)) offset += 1
+      return records
+    },
+  }
+}
+
+function unknown(name: string): Tracked {
+  return { name, isReached: false, oneWay: 0, silent: 0, renewals: 0, misses: 0 }
+}
+
+async function update(
+  client: ApiReader,
+  before: Tracked,
+  { name, address }: Peer,
+  answers: ReadonlySet<Answer>,
+  signal: AbortSignal,
+): Promise<Tracked> {
+  if (answers.has(`callback ${address}`)) return { ...unknown(name), isReached: true }
+  if (answers.has(`reply ${address}`)) return { ...unknown(name), oneWay: before.oneWay + 1 }
+  const misses = before.misses + 1
+  if (misses < MISSES_BEFORE_LOOKUP) return { ...before, misses }
+  const silent = { ...before, misses, isReached: before.isReached && misses < FAILURE_THRESHOLD, oneWay: 0 }
+  // Without a server nothing is known about the peer, and the counts stay as they are.
+  return checkAgent(client, silent, signal).catch(() => silent)
+}
+
+/** The Machine's Ready condition is no evidence: it stays True for a whole lease duration after the machine has died. */
+async function checkAgent(client: ApiReader, peer: Tracked, signal: AbortSignal): Promise<Tracked> {
+  const { spec } = await client.get(Lease, peer.name, { namespace: MACHINE_LEASES, signal })
+  const nowMs = systemClock.monotonicMs()
+  const renewTime = spec?.renewTime ?? undefined
+  const excused = { ...peer, renewTime, silent: 0, renewals: 0 }
+  if (peer.renewTime === undefined) return excused
+  if (renewTime !== peer.renewTime) {
+    if (!answersProbes(await client.get(Machine, peer.name, { signal }))) return excused
+    return { ...peer, renewTime, renewedAtMs: nowMs, silent: peer.silent + 1, renewals: peer.renewals + 1 }
+  }
+  const hasExpired = nowMs - (peer.renewedAtMs ?? 0) > (spec?.leaseDurationSeconds ?? 0) * 1_000
+  return hasExpired || peer.renewals === 0 ? excused : { ...peer, silent: peer.silent + 1 }
+}
+
+/** Not an agent of version 0.1, which has no probe, and not one that is starting or reports a fault of its own. */
+function answersProbes({ status }: Readonly<Machine>): boolean {
+  const reason = findCondition(status?.conditions, 'NetworkReady')?.reason
+  return (reason === 'InNetwork' || reason === PEERS_UNREACHABLE) && !status?.agentVersion?.startsWith('0.1.')
+}

@@ -1,0 +1,72 @@
+/** What the results of consecutive probes mean for the condition NetworkReady. Pure. */
+import { NAMES_ADDRESS } from '../../../crds/service-range.ts'
+import { BRIDGE } from '../names.ts'
+import type { NetworkState } from '../reconciler.ts'
+
+/** A check fails after this many consecutive probes without an answer. */
+export const FAILURE_THRESHOLD = 6
+/** The reason of a machine that answers probes itself, although it gets no answer to its own. */
+export const PEERS_UNREACHABLE = 'PeersUnreachable'
+
+/** What is known of one other machine. Each count is of consecutive probes. */
+export interface PeerRecord {
+  readonly name: string
+  /** Its last answer included the callback, and it has not reached the threshold of misses since. */
+  readonly isReached: boolean
+  /** Probes with a reply but no callback. */
+  readonly oneWay: number
+  /** Probes without any answer since its agent was first seen to renew its Lease. */
+  readonly silent: number
+  /** Renewals of its Lease that were seen during the silence. */
+  readonly renewals: number
+}
+
+export interface Results {
+  readonly range: string
+  /** What must be open between machines, such as `UDP port 8472`. */
+  readonly transport: string
+  /** Consecutive probes without an answer. */
+  readonly dnsMisses: number
+  readonly serviceMisses: number
+  /** DNS answers the machine itself. */
+  readonly isDnsUp: boolean
+  readonly peers: readonly PeerRecord[]
+}
+
+/** Undefined while a local check has neither succeeded nor reached the threshold: the previous verdict stands. */
+export function verdictOf(results: Results): NetworkState | undefined {
+  const { range, transport, dnsMisses, serviceMisses, peers } = results
+  if (dnsMisses >= FAILURE_THRESHOLD) return failed('DNSUnreachable', dnsMessage(results))
+  if (serviceMisses >= FAILURE_THRESHOLD)
+    return failed('ServiceUnreachable', `pods cannot reach Service addresses; ${allowForwarding(range)}`)
+  if (dnsMisses > 0 || serviceMisses > 0) return undefined
+  const blocked = peers.filter(isBlocked).map(({ name }) => name)
+  const silence = `no reply from the pod network of ${blocked.toSorted().join(', ')}`
+  // One working peer shows that this machine is not the cause.
+  if (peers.some(({ isReached }) => isReached))
+    return { isReady: true, message: blocked.length > 0 ? `has ${range}; ${silence}` : `has ${range}` }
+  if (peers.some(({ oneWay }) => oneWay >= FAILURE_THRESHOLD))
+    return failed('InboundBlocked', `pods of other machines cannot connect to pods here; ${allowForwarding(range)}`)
+  if (blocked.length > 0)
+    return failed(PEERS_UNREACHABLE, `${silence}; allow ${transport} between the machines, in both directions`)
+  return { isReady: true, message: `has ${range}` }
+}
+
+/** Two renewals show that its agent ran throughout, and did not merely stop after the first. */
+function isBlocked({ silent, renewals }: PeerRecord): boolean {
+  return silent >= FAILURE_THRESHOLD && renewals >= 2
+}
+
+function dnsMessage({ isDnsUp }: Results): string {
+  return isDnsUp
+    ? `pods cannot reach DNS at ${NAMES_ADDRESS} on their machine; allow incoming traffic on ${BRIDGE} in the host firewall`
+    : `DNS at ${NAMES_ADDRESS} does not answer; run "journalctl -u flotilla-names -u flotilla-agent" on the machine`
+}
+
+function allowForwarding(range: string): string {
+  return `allow forwarding to and from ${range} in the host firewall ("nft list ruleset" shows its rules)`
+}
+
+export function failed(reason: string, message: string): NetworkState {
+  return { isReady: false, reason, message }
+}

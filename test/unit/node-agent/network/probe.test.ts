@@ -1,0 +1,63 @@
+/** Whom the network probe blames for a silent peer. */
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { Lease } from '../../../../crds/core/index.ts'
+import type { ApiReader } from '../../../../lib/client.ts'
+import { createPeers } from '../../../../node-agent/network/probe/peers.ts'
+import { FAILURE_THRESHOLD, verdictOf } from '../../../../node-agent/network/probe/verdict.ts'
+
+const test = suite('the verdict of the network probe')
+
+const LOCAL = { range: '10.244.1.0/24', transport: 'UDP port 8472', dnsMisses: 0, serviceMisses: 0, isDnsUp: true }
+const READY = { isReady: true, message: 'has 10.244.1.0/24' }
+
+interface Behavior {
+  /** How often it renews its Lease before it dies. */
+  readonly renewals?: number
+  readonly agentVersion?: string
+  readonly reason?: string
+  readonly answers?: readonly string[]
+}
+
+/** The verdict after many probes of peers that behave as given. */
+async function verdictFor(behaviors: Readonly<Record<string, Behavior>>) {
+  let round = 0
+  const get = async (kind: unknown, name: string) => {
+    const { renewals = Number.POSITIVE_INFINITY, agentVersion = '0.2.0', reason = 'InNetwork' } = behaviors[name] ?? {}
+    return kind === Lease
+      ? { spec: { renewTime: String(Math.min(round, renewals)), leaseDurationSeconds: 120 } }
+      : { status: { agentVersion, conditions: [{ type: 'NetworkReady', reason }] } }
+  }
+  const peers = createPeers({ get } as unknown as ApiReader)
+  const all = Object.keys(behaviors).map((name) => ({ name, address: name }))
+  const answers = new Set(all.flatMap(({ name }) => behaviors[name]?.answers?.map((kind) => `${kind} ${name}`) ?? []))
+  const probe = () => peers.record(peers.sample(all), answers, new AbortController().signal)
+  for (; round < 5 * FAILURE_THRESHOLD; round++) await probe()
+  return verdictOf({ ...LOCAL, peers: await probe() })
+}
+
+test('a silent peer is no fault if it is dead, has just died, is older, or reports a fault of its own', async () => {
+  for (const m2 of [{ renewals: 0 }, { renewals: 2 }, { agentVersion: '0.1.0' }, { reason: 'InboundBlocked' }])
+    assert.equal(await verdictFor({ m2 }), READY, JSON.stringify(m2))
+})
+
+test('a running peer that stays silent is a fault, also when it reports the same', async () => {
+  for (const m2 of [{}, { reason: 'PeersUnreachable' }])
+    assert.is((await verdictFor({ m2 }))?.reason, 'PeersUnreachable')
+})
+
+test('a machine that reaches one peer is ready, and names the other', async () => {
+  const verdict = await verdictFor({ m2: { answers: ['reply', 'callback'] }, m3: {} })
+  assert.equal(verdict, { isReady: true, message: `${READY.message}; no reply from the pod network of m3` })
+})
+
+test('dead peers in the sample are replaced by others', async () => {
+  const dead = { renewals: 0 }
+  assert.match((await verdictFor({ m2: dead, m3: dead, m4: dead, m5: {} }))?.message ?? '', /^no reply .* of m5;/)
+})
+
+test('a few lost packets change nothing', () => {
+  assert.is(verdictOf({ ...LOCAL, dnsMisses: FAILURE_THRESHOLD - 1, peers: [] }), undefined)
+})
+
+test.run()
