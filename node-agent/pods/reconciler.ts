@@ -62,6 +62,8 @@ export interface ReconcilerOptions {
   readonly waker: Waker
   readonly log: Logger
   readonly socketPath?: string
+  /** Names and `prefix*` patterns that pods may set in addition to the safe sysctls. */
+  readonly allowedUnsafeSysctls?: readonly string[] | undefined
   /** Who answers programs in pods that ask the API; without them nobody does. */
   readonly servers?: ServerList
   /** Told after each round, and before the first pod. */
@@ -188,6 +190,11 @@ async function round(options: ReconcilerOptions, memories: Map<string, PodMemory
   for (const pod of refused) tell(pod, refusal(pod), pods, options.writer, tools)
   for (const pod of listed) {
     if (refused.has(pod)) continue
+    const rejection = observed.has(uidOf(pod)) ? undefined : tools.sandboxes.rejection(pod)
+    if (rejection) {
+      tell(pod, rejection, pods, options.writer, tools)
+      continue
+    }
     const uid = uidOf(pod)
     const seen = observed.get(uid) ?? nothingOf(uid)
     const memory = memoryOf(uid, memories)
@@ -257,7 +264,8 @@ function tell(
 ): void {
   pods.note(uidOf(pod), status)
   if (!writer.write(pod, status)) return
-  if (status.reason === 'OutOfpods') onEvent(pod, 'Warning', status.reason, status.message ?? '')
+  if (status.reason === 'OutOfpods' || status.reason === 'SysctlForbidden')
+    onEvent(pod, 'Warning', status.reason, status.message ?? '')
   for (const message of newPauses(pod.status, status)) onEvent(pod, 'Warning', 'BackOff', message)
 }
 
@@ -282,6 +290,7 @@ function toolsOf(
     network: networkKeeper(engine, options.network),
     guard: options.policies?.guard ?? (async () => undefined),
     sandboxInTurn: limiter(SANDBOXES_AT_ONCE),
+    sandboxes: contents.sandboxes,
     contents: contents.of,
     login: contents.loginFor,
     onPulled: images.pulled,

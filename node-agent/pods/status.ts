@@ -121,7 +121,10 @@ function containerStatus(view: PodView, container: PodContainer, isInit: boolean
 }
 
 function stateOf(view: PodView, container: PodContainer, newest: EngineContainer | undefined): ContainerState {
-  const trouble = view.troubles.get(container.name)
+  const sandboxTrouble = view.troubles.get('')
+  // Only a refusal has a reason of its own; other sandbox errors are reported as Events.
+  const refusal = sandboxTrouble?.reason === 'CreateContainerError' ? undefined : sandboxTrouble
+  const trouble = refusal ?? view.troubles.get(container.name)
   if (newest !== undefined && isRunning(newest)) return { running: { startedAt: seconds(newest.startedAt) } }
   const isDone = newest !== undefined && hasEnded(newest) && isOver(view)
   if (trouble && !isDone) return { waiting: shownAt(trouble, view.nowMs) }

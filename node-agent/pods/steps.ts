@@ -4,7 +4,7 @@ import type { Pod } from '../../crds/core/index.ts'
 import { sleep, systemClock } from '../../lib/clock.ts'
 import { scaledTimeout } from '../../lib/timeouts.ts'
 import { uidOf } from '../bound-objects.ts'
-import { type Contents, containerOptions, sandboxOptions } from './container-options.ts'
+import type { Contents } from './container-options.ts'
 import {
   type Engine,
   type EngineContainer,
@@ -19,6 +19,7 @@ import type { LastWords } from './last-words.ts'
 import { hasEnded, hasStarted, isRunning, type ObservedPod } from './observed-pod.ts'
 import { containersOf, LEAST_GRACE_SECONDS, type PodContainer, STEADY_MS, type Start, type Step } from './plan.ts'
 import type { Records } from './records.ts'
+import type { Sandboxes } from './sandbox/index.ts'
 import { ContainerError, longer, type Trouble, troubleOf } from './trouble.ts'
 
 /** What the agent remembers of a pod. Lost with the agent: then all is tried anew, at once. */
@@ -75,6 +76,7 @@ export interface StepTools {
   readonly login: (pod: Readonly<Pod>, image: string) => Promise<RegistryLogin | undefined>
   /** An image has come to the machine. */
   readonly onPulled: (id: string) => void
+  readonly sandboxes: Sandboxes
   readonly hooks: Hooks
   readonly lastWords: LastWords
   /** Of the machine, where pods on its own network are reached. */
@@ -189,7 +191,7 @@ async function makeSandbox(
   const { engine, sandboxInTurn } = tools
   await sandboxInTurn(async () => {
     const network = pod.spec.hostNetwork ? '' : await tools.network()
-    const sandboxId = await engine.create(sandboxOptions(pod, attempt, network))
+    const sandboxId = await engine.create(await tools.sandboxes.sandboxOptions(pod, attempt, network))
     for (const step of first) {
       const id = makeContainer(pod, step, { id: sandboxId, address: undefined, pid: 0 }, subject, tools)
       id.catch(() => undefined) // its start tells
@@ -221,6 +223,7 @@ async function start(
   memory.making.delete(name)
   const isBegun = begun?.sandboxId === sandbox.id && begun.attempt === attempt
   const id = await (isBegun ? begun.id : makeContainer(pod, step, sandbox, subject, tools))
+  await tools.sandboxes.dns.write(pod, sandbox)
   if (sandbox.address) await tools.guard(pod, sandbox.address)
   const run = requestedRun(pod, { id, name, image: container.image ?? '', attempt, sandboxId: sandbox.id })
   await startOnce(run, !isAlwaysRestarted(pod, container), tools).catch((cause: unknown) => {
@@ -275,7 +278,7 @@ async function makeContainer(
   refuseRoot(pod, container, user)
   const targetId = targetOf(container, subject)
   const request = { pod, container, attempt, sandboxId: sandbox.id, targetId, contents, imageUser: user }
-  const id = await engine.create(containerOptions(request))
+  const id = await engine.create(await tools.sandboxes.containerOptions(request))
   onEvent(pod, 'Normal', 'Created', `Created container: ${name}`)
   return id
 }
@@ -300,8 +303,7 @@ function refuseRoot(pod: Readonly<Pod>, { securityContext: own }: PodContainer, 
   if (mustNotBeRoot !== true) return
   const user = own?.runAsUser ?? pod.spec.securityContext?.runAsUser ?? imageUser.split(':')[0]
   const why = (text: string) => new ContainerError('CreateContainerConfigError', text)
-  if (user === 0 || user === '' || user === '0' || user === 'root')
-    throw why('container has runAsNonRoot and image will run as root')
+  if (Number(user) === 0 || user === 'root') throw why('container has runAsNonRoot and image will run as root')
   if (typeof user === 'string' && !/^\d+$/.test(user))
     throw why(`container has runAsNonRoot and image has non-numeric user (${user}), cannot verify user is non-root`)
 }
