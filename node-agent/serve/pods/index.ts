@@ -3,7 +3,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Duplex } from 'node:stream'
 import type Dockerode from 'dockerode'
 import { isTrue } from '../../../lib/query.ts'
-import { LABEL, openEngine } from '../../pods/engine.ts'
+import { isRefusal, LABEL, openEngine } from '../../pods/engine.ts'
 import { failureStatus } from '../channels.ts'
 import { refuseUpgrade, sendStatus } from '../reply.ts'
 import { acceptClient, type Wanted } from './client.ts'
@@ -37,8 +37,13 @@ export function containersOf(socketPath: string | undefined): Containers {
         const request = parseLog(url.searchParams, Date.now())
         if (typeof request === 'string') return sendStatus(response, 400, request)
         const found = await find(id)
-        if (found === undefined) return sendStatus(response, 404, notFound(url))
-        await sendLog(found.container, found.config.Tty, request, response, signal)
+        const sendGone = () =>
+          sendStatus(response, 404, `${notFound(url)}: it was removed from the machine with its log`)
+        if (found === undefined) return sendGone()
+        await sendLog(found.container, found.config.Tty, request, response, signal).catch((error: unknown) => {
+          if (response.headersSent || !isRefusal(error)) throw error
+          sendGone()
+        })
       }
     },
     sessionIn: (url) => {

@@ -84,7 +84,7 @@ function openLog(
       method: 'GET',
       isStream: true,
       abortSignal: signal,
-      statusCodes: { 200: true, 404: 'no such container', 500: 'server error' },
+      statusCodes: { 200: true, 404: 'no such container', 409: 'container is being removed', 500: 'server error' },
     }
     modem.dial(options, (error: unknown, stream: unknown) => (error ? reject(error) : resolve(stream as Readable)))
   })

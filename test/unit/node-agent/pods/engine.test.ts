@@ -29,7 +29,7 @@ async function dockerWithOldList() {
     async end() {
       await until(() => events, { what: 'somebody listens' })
       status = 'exited'
-      const line = '{"status":"die","id":"c1"}\n'
+      const line = '{"Action":"die","Actor":{"ID":"c1"}}\n'
       events?.write(line.slice(0, 10))
       events?.write(line.slice(10))
     },

@@ -82,6 +82,9 @@ const KNOWS_ADDRESS = {
 } as Pod['spec']['containers'][number]
 const IN_MEMORY = { name: 'v', emptyDir: { medium: 'Memory' } }
 
+const NEVER = { restartPolicy: 'Never' } as const
+const UNSTARTED: Seen = { name: 'web', state: 'removing', startedAt: undefined }
+const VANISHED = ended('web', 0, { isRemoved: true, finishedAt: undefined })
 const DEBUGGED = { ephemeralContainers: init('look') }
 
 const CASES: readonly (readonly [string, Given, readonly string[]])[] = [
@@ -165,6 +168,31 @@ const CASES: readonly (readonly [string, Given, readonly string[]])[] = [
     { spec: { initContainers: beside('log') }, seen: [SANDBOX, ended('log', 1), { name: 'web' }] },
     ['start log #1'],
   ],
+  [
+    'an init container does not run beside app containers',
+    { spec: { initContainers: init('a') }, seen: [SANDBOX, { name: 'web' }] },
+    [],
+  ],
+  ['Never: a lost sandbox is not replaced', { spec: { ...NEVER, initContainers: init('a') }, seen: [ended('a')] }, []],
+  [
+    'OnFailure: a new sandbox reruns nothing that succeeded',
+    {
+      spec: { restartPolicy: 'OnFailure', containers: init('a', 'b') },
+      seen: [{ attempt: 1 }, ended('a'), ended('b', 1)],
+    },
+    ['start b #1'],
+  ],
+  [
+    'a container created for an earlier sandbox is removed',
+    { seen: [{ attempt: 1 }, { name: 'web', state: 'created' }] },
+    ['remove web0'],
+  ],
+  ['a removed container does not hold up a deletion', { deleted: true, seen: [VANISHED] }, ['forget']],
+  [
+    'an eviction survives an agent restart',
+    { status: { reason: 'Evicted' }, seen: [SANDBOX, { name: 'web' }] },
+    ['stop web0'],
+  ],
   ['deleted: containers first', { deleted: true, seen: [SANDBOX, { name: 'web' }] }, ['stop web0']],
   [
     'those beside them next',
@@ -195,6 +223,9 @@ const STATES: readonly (readonly [string, Given, Record<string, unknown>])[] = [
     { spec: { initContainers: init('a') }, seen: [SANDBOX, { name: 'a' }] },
     { phase: 'Pending', waiting: 'PodInitializing' },
   ],
+  ['removed before its start', { spec: NEVER, seen: [UNSTARTED] }, { phase: 'Pending', waiting: 'ContainerCreating' }],
+  ['deleted before its start', { deleted: true, seen: [{ ...UNSTARTED, state: 'created' }] }, { phase: 'Failed' }],
+  ['vanished', { spec: NEVER, seen: [SANDBOX, VANISHED] }, { phase: 'Failed', ended: 'ContainerStatusUnknown' }],
   ['it runs', { seen: [SANDBOX, { name: 'web' }] }, { phase: 'Running', ready: true }],
   ['not ready', { seen: [SANDBOX, { name: 'web' }], health: { isReady: false } }, { phase: 'Running', ready: false }],
   [
@@ -245,6 +276,18 @@ for (const [name, given, expected] of STATES)
     const shown = { phase: status.phase, ready, waiting: state?.waiting?.reason, ended: state?.terminated?.reason }
     for (const [field, value] of Object.entries(expected)) assert.is(shown[field as keyof typeof shown], value, field)
   })
+
+test('init containers wait with PodInitializing', () => {
+  const status = statusOf(view({ spec: { initContainers: init('a') } }), { address: '10.0.0.1' })
+  assert.is(status.initContainerStatuses?.[0]?.state?.waiting?.reason, 'PodInitializing')
+})
+
+test('restartCount rises when the new container starts, not when it is created', () => {
+  const countOf = (state: EngineContainer['state']) =>
+    statusOf(view({ seen: [SANDBOX, ended('web', 1), { name: 'web', attempt: 1, state }] }), { address: '10.0.0.1' })
+      .containerStatuses?.[0]?.restartCount
+  assert.equal([countOf('created'), countOf('running')], [0, 1])
+})
 
 const graceOf = (given: Given, deletedAtMs: number) => {
   const [step] = planPod({ ...view({ ...given, deleted: true }), deletedAtMs }).steps
