@@ -35,7 +35,7 @@ import { createDrain } from './drain/index.ts'
 import { createEndpointSlices } from './endpoint-slices/index.ts'
 import { createGarbageCollector } from './garbage-collector/index.ts'
 import { createLoadBalancers } from './load-balancer/index.ts'
-import { createMachineLifecycle } from './machine-lifecycle/index.ts'
+import { createMachineLifecycle, type MachineLifecycle } from './machine-lifecycle/index.ts'
 import { createPersistentVolumes } from './persistent-volumes/index.ts'
 import { createScheduler } from './scheduler/index.ts'
 import { placeable } from './scheduler/pods.ts'
@@ -118,13 +118,13 @@ interface Shared extends ControllersOptions {
   readonly events: EventRecorder
 }
 
-function actingParts(shared: Shared, workloads: Workloads, lifecycle: Runnable): Runnable {
+function actingParts(shared: Shared, workloads: Workloads, lifecycle: MachineLifecycle): Runnable {
   const { client, log, units } = shared
   const { pods } = workloads
   const ofOurs = [
     leaseNamespace(client, log),
-    createScheduler({ ...shared, units: placeable({ ...workloads, units }) }),
     lifecycle,
+    createScheduler({ ...shared, machines: lifecycle.schedulable, units: placeable({ ...workloads, units }) }),
     createUnitSet({ ...shared, pods }),
   ]
   const all = { ...shared, ...workloads }

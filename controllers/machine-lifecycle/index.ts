@@ -27,8 +27,11 @@ import type { EventRecorder } from '../../lib/events.ts'
 import type { Informer } from '../../lib/informer.ts'
 import { group, type Runnable } from '../../lib/runnable.ts'
 import { DEFAULT_LEASE_DURATION_MS } from '../../lib/timeouts.ts'
-import { type Action, guard, LEASE_EXPIRED, placesOf, plan, READY, UNIQUE, type Verdict } from './plan.ts'
+import { createEvictionLimiter } from './eviction-limiter.ts'
+import { createJudge, type Judge } from './judge.ts'
+import { type Action, guard, LEASE_EXPIRED, placesOf, plan, READY, UNIQUE } from './plan.ts'
 import { applyToPod, type PodAction, planPods } from './pods.ts'
+import { type SchedulableMachines, schedulableMachines } from './schedulable.ts'
 
 export interface LifecycleOptions {
   readonly client: Pick<ApiReader, 'list'> & Pick<ApiWriter, 'patch' | 'delete'>
@@ -47,11 +50,20 @@ export interface LifecycleOptions {
 const ROUND = 'all machines'
 const WRITES_AT_ONCE = 16
 const LOOKS_PER_LEASE = 32
+/** Machines may have shorter leases than this process was configured with. */
+const MAX_INTERVAL_MS = 1_000
 
-/** Call it before the informers start; the returned part is the leader's to run. */
-export function createMachineLifecycle(options: LifecycleOptions): Runnable {
+export interface MachineLifecycle extends Runnable {
+  /** The machines as the scheduler must see them; kept current while this runs. */
+  readonly schedulable: SchedulableMachines
+}
+
+/** Call it before the informers start; only the leader runs the result. */
+export function createMachineLifecycle(options: LifecycleOptions): MachineLifecycle {
   const { machines, units, pods, log, clock = systemClock, leaseDurationMs = DEFAULT_LEASE_DURATION_MS } = options
   const { judge, deleted } = observe(options, clock, leaseDurationMs)
+  const intervalMs = Math.min(leaseDurationMs / LOOKS_PER_LEASE, MAX_INTERVAL_MS)
+  const limiter = createEvictionLimiter(options.events)
   const look = (): { readonly actions: Action[]; readonly ofPods: PodAction[] } => {
     const [all, allPods, nowMs] = [units.list(), pods.list(), clock.monotonicMs()]
     const inUse = new Set([...all.flatMap(placesOf), ...allPods.flatMap(({ spec }) => spec.nodeName || [])])
@@ -59,9 +71,18 @@ export function createMachineLifecycle(options: LifecycleOptions): Runnable {
     for (const machine of inUse) judge.expect(machine, nowMs)
     for (const machine of deleted) if (!inUse.has(machine) && deleted.delete(machine)) judge.forget(machine)
     const known = { machines: machines.list(), verdict: judge.verdict(nowMs) }
+    const observed = { ...known, pods: allPods, nowMs: clock.now().getTime() }
+    const unlimited = planPods(observed)
+    const held = limiter.hold({
+      machines: known.machines,
+      due: new Set(unlimited.flatMap((action) => (action.do === 'replace' && action.pod.spec.nodeName) || [])),
+      isSilent: (machine) => judge.isSilent(machine, nowMs),
+      leaseMs: judge.longestLeaseMs(),
+      nowMs,
+    })
     return {
       actions: plan({ ...known, units: all }),
-      ofPods: planPods({ ...known, pods: allPods, nowMs: clock.now().getTime() }),
+      ofPods: held.size === 0 ? unlimited : planPods({ ...observed, held }),
     }
   }
   const reconcile: Reconcile = async (_, context) => {
@@ -81,13 +102,14 @@ export function createMachineLifecycle(options: LifecycleOptions): Runnable {
       if (done)
         context.log.info({ do: action.do, pod: `${namespace}/${name}`, reason: action.reason }, 'action applied')
     })
-    return { requeueAfterMs: leaseDurationMs / LOOKS_PER_LEASE }
+    return { requeueAfterMs: intervalMs }
   }
   const controller = createController({ name: 'machine-lifecycle', reconcile, log, clock, backoff: RETRY })
   const trigger = createTrigger('machine-lifecycle trigger', [machines, guarded(units)], () =>
     controller.enqueue(ROUND),
   )
-  return group('machine-lifecycle', [controller, trigger])
+  const schedulable = schedulableMachines({ machines, leases: options.leases, judge, clock, intervalMs })
+  return { ...group('machine-lifecycle', [schedulable, controller, trigger]), schedulable }
 }
 
 const RETRY = { firstMs: 50, maxMs: 1_000 }
@@ -112,86 +134,26 @@ function observe({ machines, leases }: LifecycleOptions, clock: Clock, leaseDura
   })
   leases.subscribe((key) => {
     const lease = leases.get(key)
-    if (lease) hear(judge, lease, clock.monotonicMs())
+    if (lease) hear(judge, lease, clock)
   })
   return { judge, deleted }
 }
 
 async function confirm({ client }: LifecycleOptions, judge: Judge, clock: Clock, signal: AbortSignal): Promise<void> {
   const { items } = await client.list(Lease, { namespace: MACHINE_LEASES, signal })
-  const nowMs = clock.monotonicMs()
-  for (const lease of items) hear(judge, lease, nowMs)
+  for (const lease of items) hear(judge, lease, clock)
 }
 
-function hear(judge: Judge, { metadata, spec }: Readonly<Lease>, nowMs: number): void {
+function hear(judge: Judge, { metadata, spec }: Readonly<Lease>, clock: Clock): void {
   const seconds = spec?.leaseDurationSeconds
-  judge.heard(metadata.name, metadata.resourceVersion, nowMs, seconds ? seconds * 1_000 : undefined)
-}
-
-/**
- * Which machines have stopped renewing their lease, judged by this observer's monotonic clock since it last saw a change;
- * the times written in leases are by other clocks, and never looked at. How long a lease lasts is its machine's word: that is what the
- * machine stops its exclusive units by.
- *
- * Others must be heard for anybody to count as lost: when no machine at all was heard for a while, it is the control
- * plane (or this observer) that was cut off, frozen or disconnected. Nobody is lost then, and when the first machine is
- * heard again every one gets a full lease, because none had a chance to renew.
- */
-interface Judge {
-  /** A machine that is known; its lease starts now when nothing was heard of it yet. */
-  expect(machine: string, nowMs: number): void
-  /** Its lease was seen at this version; only a new version counts. `durationMs`: what it says of itself. */
-  heard(machine: string, version: string | undefined, nowMs: number, durationMs?: number): void
-  forget(machine: string): void
-  verdict(nowMs: number): Verdict
-}
-
-interface Heard {
-  version: string | undefined
-  atMs: number
-  durationMs: number
-}
-
-/** More than two renewals (every quarter of a lease), less than what an outage of everybody leaves: see `verdict`. */
-const WITNESS_SHARE = 0.55
-
-/** `leaseDurationMs` is that of a machine whose lease was not seen yet. */
-export function createJudge(leaseDurationMs: number): Judge {
-  const machines = new Map<string, Heard>()
-  let lastHeardMs = Number.NEGATIVE_INFINITY
-  const witnessMs = (): number => WITNESS_SHARE * longest(machines, leaseDurationMs)
-
-  return {
-    expect: (machine, nowMs) => {
-      if (!machines.has(machine))
-        machines.set(machine, { version: undefined, atMs: nowMs, durationMs: leaseDurationMs })
-    },
-    heard: (machine, version, nowMs, durationMs = leaseDurationMs) => {
-      const before = machines.get(machine)
-      if (before && before.version === version) return
-      if (nowMs - lastHeardMs > witnessMs()) for (const other of machines.values()) other.atMs = nowMs
-      lastHeardMs = nowMs
-      machines.set(machine, { version, atMs: nowMs, durationMs })
-    },
-    forget: (machine) => void machines.delete(machine),
-    /** Machines renew within a quarter lease of each other, so after an outage of all the first goes stale when the last
-     * was heard at least half a lease ago: beyond `witnessMs` with the slack of one late renewal. */
-    verdict: (nowMs) => {
-      const isStale = ({ atMs, durationMs }: Heard) => nowMs - atMs >= durationMs
-      return {
-        stale: new Set([...machines].filter(([, heard]) => isStale(heard)).map(([name]) => name)),
-        trusted: nowMs - lastHeardMs <= witnessMs(),
-      }
-    },
-  }
-}
-
-/** With leases of different lengths the longest: whoever renews seldom is not heard oftener. */
-function longest(machines: ReadonlyMap<string, Heard>, leaseDurationMs: number): number {
-  if (machines.size === 0) return leaseDurationMs
-  let durationMs = 0
-  for (const heard of machines.values()) durationMs = Math.max(durationMs, heard.durationMs)
-  return durationMs
+  const ageMs = spec?.renewTime ? clock.now().getTime() - Date.parse(spec.renewTime) : 0
+  judge.heard(
+    metadata.name,
+    metadata.resourceVersion,
+    clock.monotonicMs(),
+    seconds ? seconds * 1_000 : undefined,
+    ageMs,
+  )
 }
 
 function described(action: Action) {

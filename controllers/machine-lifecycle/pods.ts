@@ -20,6 +20,8 @@ export interface ObservedPods {
   readonly machines: readonly Readonly<Machine>[]
   readonly pods: readonly Readonly<Pod>[]
   readonly verdict: Verdict
+  /** Lost machines whose pods may not be evicted yet; see `eviction-limiter.ts`. */
+  readonly held?: ReadonlySet<string>
   readonly nowMs: number
 }
 
@@ -37,7 +39,7 @@ export interface PodAction {
 const UNREACHABLE = { key: 'node.kubernetes.io/unreachable', effect: 'NoExecute' } as const
 const LOST = 'NodeLost'
 
-export function planPods({ machines, pods, verdict, nowMs }: ObservedPods): PodAction[] {
+export function planPods({ machines, pods, verdict, held, nowMs }: ObservedPods): PodAction[] {
   const known = new Map(machines.map((machine) => [machine.metadata.name, machine]))
   return pods.flatMap((pod): PodAction[] => {
     const name = pod.spec.nodeName
@@ -45,7 +47,7 @@ export function planPods({ machines, pods, verdict, nowMs }: ObservedPods): PodA
     const machine = known.get(name)
     if (machine === undefined) return remove(pod, `machine ${name} does not exist`)
     // Only where everybody can see the mark already: what replaces it is not placed there again.
-    return verdict.trusted && isMarked(machine) ? lose(pod, machine, nowMs) : []
+    return verdict.trusted && isMarked(machine) ? lose(pod, machine, !held?.has(name), nowMs) : []
   })
 }
 
@@ -55,13 +57,13 @@ function remove(pod: Readonly<Pod>, reason: string): PodAction[] {
   return isAsked ? [] : [{ do: 'remove', pod, reason }]
 }
 
-function lose(pod: Readonly<Pod>, machine: Readonly<Machine>, nowMs: number): PodAction[] {
+function lose(pod: Readonly<Pod>, machine: Readonly<Machine>, mayEvict: boolean, nowMs: number): PodAction[] {
   if (!isActive(pod)) return []
   const lostAtMs = Date.parse(findCondition(machine.status?.conditions, READY)?.lastTransitionTime ?? '')
   const staysMs = toleratedSeconds(pod.spec.tolerations as Tolerations, UNREACHABLE) * 1_000
   const reason = `machine ${machine.metadata.name} is lost: its lease ran out`
   const isReplaceable = ![undefined, 'StatefulSet'].includes(controllerKind(pod)) && !isMirror(pod)
-  if (isReplaceable && nowMs >= lostAtMs + staysMs) return [{ do: 'replace', pod, reason }]
+  if (mayEvict && isReplaceable && nowMs >= lostAtMs + staysMs) return [{ do: 'replace', pod, reason }]
   return pod.status?.reason === LOST && !isReady(pod) ? [] : [{ do: 'doubt', pod, reason }]
 }
 

@@ -1,12 +1,15 @@
 /** How a decision of the scheduler about a pod is written. */
 import { Pod } from '../../crds/core/index.ts'
 import type { ApiObject } from '../../crds/kind.ts'
+import type { Machine } from '../../crds/machine.ts'
 import { SCHEDULED } from '../../crds/unit-conditions.ts'
 import { unlessChanged } from '../../lib/api-error.ts'
 import type { ApiWriter } from '../../lib/client.ts'
 import type { EventRecorder } from '../../lib/events.ts'
 import { controllerUid } from '../owner-references.ts'
 import type { Action } from './plan.ts'
+import { podOf } from './pods.ts'
+import { noExecute, type Tolerations, toleratedSeconds } from './rules/taints.ts'
 
 interface Deps {
   readonly client: Pick<ApiWriter, 'post' | 'patch' | 'delete'>
@@ -47,12 +50,34 @@ export async function applyToPod(
     events.record(pod, { type: 'Normal', reason: 'Scheduled', message })
     return
   }
-  // A pod never moves. What makes pods makes another one; one that nobody made stays where it is.
-  if (controllerUid(pod as ApiObject) === undefined) return
-  await unlessChanged(() => client.delete(Pod, name, { ...call, uid }))
+  // A pod never moves: its controller replaces it. A pod without one is only deleted for a NoExecute taint.
+  if (controllerUid(pod as ApiObject) === undefined && !isTaintEviction(action)) return
+  if (!(await unlessChanged(() => client.delete(Pod, name, { ...call, uid })))) return
   events.record(pod, {
     type: 'Warning',
     reason: 'TaintManagerEviction',
-    message: `taken off ${pod.spec.nodeName}: ${action.reason}`,
+    message: `taken off ${pod.spec.nodeName}: ${action.moved?.because ?? action.reason}`,
   })
+}
+
+function isTaintEviction(action: Action): boolean {
+  return action.do !== 'explain' && action.moved?.rule === noExecute.name
+}
+
+/**
+ * How much longer a pod that is due for a taint eviction may stay. The rule counts `tolerationSeconds` from when the taint
+ * appeared; a pod that was created on the machine after that gets them from its creation, as in Kubernetes.
+ */
+export function toleratedForMs(
+  action: Action,
+  machineNamed: (name: string) => Readonly<Machine> | undefined,
+  now: Date,
+): number {
+  const pod = podOf(action.unit)
+  if (!pod?.spec.nodeName || !isTaintEviction(action)) return 0
+  const taints = machineNamed(pod.spec.nodeName)?.spec?.taints?.filter(({ effect }) => effect === 'NoExecute') ?? []
+  const seconds = Math.min(...taints.map((taint) => toleratedSeconds(pod.spec.tolerations as Tolerations, taint)))
+  if (seconds <= 0) return 0
+  const leftMs = Date.parse(pod.metadata.creationTimestamp ?? '') + seconds * 1_000 - now.getTime()
+  return leftMs > 0 ? leftMs : 0
 }

@@ -10,7 +10,7 @@ import { createController, createTrigger, DONE, type Reconcile, type Source } fr
 import type { EventRecorder, Saying } from '../../lib/events.ts'
 import type { Informer } from '../../lib/informer.ts'
 import { group, type Runnable } from '../../lib/runnable.ts'
-import { applyToPod } from './apply-to-pod.ts'
+import { applyToPod, toleratedForMs } from './apply-to-pod.ts'
 import { type Cache, createCache } from './cache/index.ts'
 import { type Action, planRound } from './plan.ts'
 import { podOf } from './pods.ts'
@@ -210,6 +210,7 @@ function observedGeneration({ unit }: Action): { readonly observedGeneration?: n
 /** The workers that write decisions, one a unit at a time; a decision that cannot be written is planned anew. */
 interface WriterOptions extends ApplyDeps {
   readonly units: Pick<Informer<Unit>, 'get'>
+  readonly machines: Pick<Informer<Machine>, 'get'>
   /** The decision about the unit of this name was not carried out. */
   readonly forget: (name: string) => void
   readonly planAgain: () => void
@@ -221,15 +222,28 @@ interface WriterOptions extends ApplyDeps {
  * time 200 units were bound after 495 to 798 ms (p50), with 32 after 170 to 330 ms; 64 was no better.
  */
 const WRITERS = 32
+/** A deferred eviction is decided again this often, because the taints may change. */
+const MAX_DEFERRAL_MS = 2_000
 
 function createWriter(options: WriterOptions): Runnable & { write(action: Action): void } {
   const decisions = new Map<string, Action>()
+  const deferred = new Set<string>()
   const reconcile: Reconcile = async ({ name }, { signal, log }) => {
     const action = decisions.get(name)
     decisions.delete(name)
-    // Nothing decided: this is the retry after a failed write, and the world may have moved on since.
-    if (!action) options.planAgain()
-    else await writeOne(options, action, signal, log)
+    const wasDeferred = deferred.delete(name)
+    if (!action) {
+      // The retry after a failed or deferred write: the decision may be outdated, so it is made again.
+      if (wasDeferred) options.forget(name)
+      options.planAgain()
+      return DONE
+    }
+    const delayMs = toleratedForMs(action, options.machines.get, options.clock.now())
+    if (delayMs > 0) {
+      deferred.add(name)
+      return { requeueAfterMs: Math.min(delayMs, MAX_DEFERRAL_MS) }
+    }
+    await writeOne(options, action, signal, log)
     return DONE
   }
   const controller = createController({ ...options, name: 'scheduler-writer', reconcile, workers: WRITERS })

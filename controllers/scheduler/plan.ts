@@ -31,7 +31,7 @@ interface Move extends About {
   readonly do: 'bind' | 'unbind'
   readonly machine: string
   /** The machine it is taken off and why, where that was not asked for. */
-  readonly moved?: { readonly from: string; readonly because: string }
+  readonly moved?: { readonly from: string; readonly because: string; readonly rule: string }
 }
 
 export type Action = Move | (About & { readonly do: 'explain'; readonly conditions: readonly NewCondition[] })
@@ -174,8 +174,8 @@ function takeOff(off: Evicted): Decision {
   return { do: 'unbind', unit, machine: from.name, reason: refusal.reason, moved: cause(off) }
 }
 
-function cause({ from, refusal }: Evicted): { from: string; because: string } {
-  return { from: from.name, because: refusal.reason }
+function cause({ from, refusal }: Evicted): NonNullable<Move['moved']> {
+  return { from: from.name, because: refusal.reason, rule: refusal.rule }
 }
 
 /** Who is more urgent takes the room first; nobody is taken off for it. */

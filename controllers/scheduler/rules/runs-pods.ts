@@ -1,4 +1,5 @@
 import type { Machine } from '../../../crds/machine.ts'
+import { findCondition } from '../../../lib/conditions.ts'
 import { createRule } from './rule.ts'
 
 /** Pods need Docker: a machine that has it says how many pods it bears. */
@@ -8,13 +9,21 @@ export const runsPods = createRule<true>({
   keeps: false,
   isHardToMend: true,
   wanted: ({ placement }) => (placement.pod ? true : undefined),
-  reads: bearsNone,
+  reads: (machine) => [bearsNone(machine), predatesPods(machine)],
   filter: (isPod) =>
     isPod && {
       refuses: ({ machine }) => bearsNone(machine),
-      tell: ({ name }) => ({ reason: 'has no Docker that runs pods', fix: `install Docker on ${name}` }),
+      tell: ({ name, machine }) =>
+        predatesPods(machine)
+          ? { reason: 'has an agent that is too old to run pods', fix: `upgrade the agent on ${name}` }
+          : { reason: 'has no Docker that runs pods', fix: `install Docker on ${name}` },
     },
 })
+
+/** Two releases report version 0.1.0. Only the one that can run pods reports a missing Docker in a condition. */
+function predatesPods({ status }: Readonly<Machine>): boolean {
+  return status?.agentVersion === '0.1.0' && findCondition(status.conditions, 'DockerReady') === undefined
+}
 
 function bearsNone({ status }: Readonly<Machine>): boolean {
   return status?.allocatable !== undefined && status.allocatable.pods === undefined

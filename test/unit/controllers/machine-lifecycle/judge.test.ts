@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { createJudge } from '../../../../controllers/machine-lifecycle/index.ts'
+import { createJudge } from '../../../../controllers/machine-lifecycle/judge.ts'
 
 const test = suite('judge of leases')
 const LEASE_MS = 8_000
@@ -91,6 +91,22 @@ test('a forgotten machine is never stale', () => {
   judge.heard('m1', '1', 0)
   judge.forget('m1')
   assert.is(judge.verdict(99_000).stale.size, 0)
+})
+
+test('the allowance after an outage does not make an expired lease valid', () => {
+  const judge = createJudge(LEASE_MS)
+  renew(judge, ['m1', 'm2'], 0, 0)
+  judge.heard('m1', 'back', 60_000)
+  assert.is(judge.verdict(60_000).stale.size, 0)
+  assert.equal([judge.isExpired('m1', 60_000), judge.isExpired('m2', 60_000)], [false, true])
+})
+
+test('a lease that is old when first seen is expired until a renewal is observed, whatever the clocks say then', () => {
+  const judge = createJudge(LEASE_MS)
+  judge.heard('m1', '1', 0, LEASE_MS, 3_600_000)
+  assert.equal([judge.isExpired('m1', 0), judge.verdict(0).stale.size], [true, 0])
+  judge.heard('m1', '2', 2_000, LEASE_MS, 3_600_000)
+  assert.not.ok(judge.isExpired('m1', 2_000))
 })
 
 test.run()

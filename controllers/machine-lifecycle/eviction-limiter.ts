@@ -1,0 +1,117 @@
+/**
+ * Limits pod eviction when most machines of a zone are silent. The likely cause is then the network: the pods still run,
+ * and the remaining machines have no room for them. The thresholds and rates are those of Kubernetes' node controller.
+ * Machines without a zone label form one zone. Units are not affected.
+ */
+import type { Machine } from '../../crds/machine.ts'
+import type { EventRecorder, Saying } from '../../lib/events.ts'
+import { isMarked } from './plan.ts'
+
+export interface Situation {
+  readonly machines: readonly Readonly<Machine>[]
+  /** Lost machines with pods that are due for eviction. */
+  readonly due: ReadonlySet<string>
+  readonly isSilent: (machine: string) => boolean
+  readonly leaseMs: number
+  /** Monotonic. */
+  readonly nowMs: number
+}
+
+export interface EvictionLimiter {
+  /** Returns the machines of `due` whose pods must stay for now, and records an Event on each. Call it in every round. */
+  hold(situation: Situation): ReadonlySet<string>
+}
+
+const MIN_UNHEALTHY = 3
+const UNHEALTHY_SHARE = 0.55
+/** Up to this size, eviction stops altogether. */
+const SMALL_ZONE = 50
+const LARGE_ZONE_INTERVAL_MS = 100_000
+/** A whole zone is down and others are not: its pods should move there. */
+const LOST_ZONE_INTERVAL_MS = 10_000
+
+interface Zone {
+  size: number
+  unhealthy: number
+  readonly due: Readonly<Machine>[]
+}
+
+interface Limit {
+  /** Between two machines; Infinity suspends eviction. */
+  readonly intervalMs: number
+  readonly saying: Saying
+  /** A limit outlasts its cause by a lease: machines return one by one, and the last must not be evicted for that. */
+  readonly untilMs: number
+  lastEvictionMs: number
+}
+
+export function createEvictionLimiter(events: Pick<EventRecorder, 'record'>): EvictionLimiter {
+  const limits = new Map<string, Limit>()
+  /** Machines whose turn has come; all their pods go. */
+  const admitted = new Set<string>()
+  let held: ReadonlySet<string> = new Set()
+  const admit = (name: string, limit: Limit, nowMs: number): boolean => {
+    if (admitted.has(name)) return true
+    if (!Number.isFinite(limit.intervalMs) || nowMs - limit.lastEvictionMs < limit.intervalMs) return false
+    limit.lastEvictionMs = nowMs
+    admitted.add(name)
+    return true
+  }
+  const hold = (situation: Situation): ReadonlySet<string> => {
+    const zones = zonesOf(situation)
+    updateLimits(limits, zones, situation)
+    for (const name of admitted) if (!situation.due.has(name)) admitted.delete(name)
+    const waiting = [...limits].flatMap(([zone, limit]) =>
+      (zones.get(zone)?.due ?? [])
+        .filter(({ metadata }) => !admit(metadata.name, limit, situation.nowMs))
+        .map((machine) => ({ machine, limit })),
+    )
+    for (const { machine, limit } of waiting) if (!held.has(machine.metadata.name)) events.record(machine, limit.saying)
+    held = new Set(waiting.map(({ machine }) => machine.metadata.name))
+    return held
+  }
+  return { hold }
+}
+
+function zonesOf({ machines, due, isSilent }: Situation): ReadonlyMap<string, Zone> {
+  const zones = new Map<string, Zone>()
+  for (const machine of machines) {
+    const { name, labels } = machine.metadata
+    const key = labels?.zone ?? labels?.['topology.kubernetes.io/zone'] ?? ''
+    const zone = zones.get(key) ?? { size: 0, unhealthy: 0, due: [] }
+    zones.set(key, zone)
+    zone.size++
+    if (isMarked(machine) || isSilent(name)) zone.unhealthy++
+    if (due.has(name)) zone.due.push(machine)
+  }
+  return zones
+}
+
+function updateLimits(
+  limits: Map<string, Limit>,
+  zones: ReadonlyMap<string, Zone>,
+  { leaseMs, nowMs }: Situation,
+): void {
+  const isAnyHealthy = [...zones.values()].some(({ size, unhealthy }) => unhealthy < size)
+  for (const [name, zone] of zones) {
+    if (zone.unhealthy < MIN_UNHEALTHY || zone.unhealthy / zone.size < UNHEALTHY_SHARE) continue
+    const intervalMs = intervalOf(zone, isAnyHealthy)
+    const lastEvictionMs = limits.get(name)?.lastEvictionMs ?? Number.NEGATIVE_INFINITY
+    limits.set(name, { intervalMs, lastEvictionMs, saying: describe(name, zone, intervalMs), untilMs: nowMs + leaseMs })
+  }
+  for (const [name, { untilMs }] of limits) if (nowMs >= untilMs) limits.delete(name)
+}
+
+function intervalOf({ size, unhealthy }: Zone, isAnyHealthy: boolean): number {
+  if (unhealthy === size) return isAnyHealthy ? LOST_ZONE_INTERVAL_MS : Number.POSITIVE_INFINITY
+  return size > SMALL_ZONE ? LARGE_ZONE_INTERVAL_MS : Number.POSITIVE_INFINITY
+}
+
+function describe(name: string, { size, unhealthy }: Zone, intervalMs: number): Saying {
+  const cause = `${unhealthy} of ${size} machines${name ? ` in zone ${name}` : ''} are unreachable`
+  const next = 'Check the network; if a machine is gone for good, run: flotilla machine remove NAME --force'
+  const [reason, effect] = Number.isFinite(intervalMs)
+    ? ['PodEvictionRateLimited', `limited to one machine every ${intervalMs / 1_000} s`]
+    : ['PodEvictionSuspended', 'suspended']
+  return { type: 'Warning', reason, message: `${cause}, so pod eviction is ${effect}. ${next}` }
+}

@@ -1,0 +1,91 @@
+/**
+ * Which machines have stopped renewing their lease, judged by this observer's monotonic clock since it last saw a change.
+ * A machine states the duration of its own lease, because it stops its exclusive units by that duration.
+ *
+ * A machine only counts as lost while others are heard. When no machine was heard for a while, it is the control plane (or
+ * this observer) that was cut off or frozen. Then, when the first machine is heard again, all get a full lease, because
+ * none had a chance to renew.
+ */
+import type { Verdict } from './plan.ts'
+
+export interface Judge {
+  /** Registers a machine; its lease starts now if none was seen yet. */
+  expect(machine: string, nowMs: number): void
+  /**
+   * Its lease was seen at this version; only a new version is a renewal. `ageMs` is the age of its `renewTime` by the wall
+   * clock. Clocks may disagree, so it only affects `isExpired`, and only until the first renewal is observed.
+   */
+  heard(machine: string, version: string | undefined, nowMs: number, durationMs?: number, ageMs?: number): void
+  forget(machine: string): void
+  verdict(nowMs: number): Verdict
+  /** No renewal for a whole lease. Unlike the verdict, this makes no allowance for an outage or a restart of the observer. */
+  isExpired(machine: string, nowMs: number): boolean
+  /** It has missed two renewals. Machines that are cut off together are all silent when the first one's lease expires. */
+  isSilent(machine: string, nowMs: number): boolean
+  /** The longest lease of any machine. */
+  longestLeaseMs(): number
+}
+
+interface Heard {
+  readonly version: string | undefined
+  readonly renewedAtMs: number
+  readonly durationMs: number
+  /** Where the verdict counts from: the last renewal, or the end of an outage. */
+  countsFromMs: number
+}
+
+/**
+ * More than two renewal intervals. Machines renew within a quarter lease of each other, so when all are cut off, the first
+ * goes stale after the last has been silent for three quarters of a lease.
+ */
+const SILENT_SHARE = 0.55
+
+/** `leaseDurationMs` applies to a machine whose lease was not seen yet. */
+export function createJudge(leaseDurationMs: number): Judge {
+  const machines = new Map<string, Heard>()
+  let lastHeardMs = Number.NEGATIVE_INFINITY
+  const longestLeaseMs = (): number => longest(machines, leaseDurationMs)
+  const isAnyHeard = (nowMs: number): boolean => nowMs - lastHeardMs <= SILENT_SHARE * longestLeaseMs()
+  const silentShare = (machine: string, nowMs: number): number => {
+    const heard = machines.get(machine)
+    return heard ? (nowMs - heard.renewedAtMs) / heard.durationMs : 0
+  }
+
+  return {
+    expect: (machine, nowMs) => {
+      if (machines.has(machine)) return
+      machines.set(machine, {
+        version: undefined,
+        renewedAtMs: nowMs,
+        countsFromMs: nowMs,
+        durationMs: leaseDurationMs,
+      })
+    },
+    heard: (machine, version, nowMs, durationMs = leaseDurationMs, ageMs = 0) => {
+      const before = machines.get(machine)
+      if (before && before.version === version) return
+      if (!isAnyHeard(nowMs)) for (const other of machines.values()) other.countsFromMs = nowMs
+      lastHeardMs = nowMs
+      const renewedAtMs = before?.version === undefined && ageMs > 0 ? nowMs - ageMs : nowMs
+      machines.set(machine, { version, renewedAtMs, countsFromMs: nowMs, durationMs })
+    },
+    forget: (machine) => void machines.delete(machine),
+    verdict: (nowMs) => {
+      const isStale = ({ countsFromMs, durationMs }: Heard) => nowMs - countsFromMs >= durationMs
+      return {
+        stale: new Set([...machines].filter(([, heard]) => isStale(heard)).map(([name]) => name)),
+        trusted: isAnyHeard(nowMs),
+      }
+    },
+    isExpired: (machine, nowMs) => silentShare(machine, nowMs) >= 1,
+    isSilent: (machine, nowMs) => silentShare(machine, nowMs) > SILENT_SHARE,
+    longestLeaseMs,
+  }
+}
+
+function longest(machines: ReadonlyMap<string, Heard>, leaseDurationMs: number): number {
+  if (machines.size === 0) return leaseDurationMs
+  let durationMs = 0
+  for (const heard of machines.values()) durationMs = Math.max(durationMs, heard.durationMs)
+  return durationMs
+}

@@ -1,0 +1,71 @@
+/**
+ * The machines as the scheduler sees them: one whose lease has expired is not Ready, whatever its status says. The status
+ * lags when writes are slow, for a whole lease after the controllers start, and while an agent reports without renewing.
+ */
+import type { Lease } from '../../crds/core/index.ts'
+import type { Machine } from '../../crds/machine.ts'
+import { type Clock, sleep } from '../../lib/clock.ts'
+import { findCondition, setCondition } from '../../lib/conditions.ts'
+import type { Informer } from '../../lib/informer.ts'
+import type { Runnable } from '../../lib/runnable.ts'
+import type { Judge } from './judge.ts'
+import { LEASE_EXPIRED, READY } from './plan.ts'
+
+type Machines = Pick<Informer<Machine>, 'get' | 'list' | 'subscribe'>
+
+export interface SchedulableMachines extends Machines, Runnable {}
+
+interface Options {
+  readonly machines: Machines
+  /** The judge must have subscribed first. */
+  readonly leases: Pick<Informer<Lease>, 'get' | 'subscribe'>
+  readonly judge: Pick<Judge, 'isExpired'>
+  readonly clock: Clock
+  readonly intervalMs: number
+}
+
+const EXPIRED = { type: READY, status: 'Unknown', reason: LEASE_EXPIRED, message: 'its lease has expired' } as const
+
+export function schedulableMachines({ machines, leases, judge, clock, intervalMs }: Options): SchedulableMachines {
+  const expired = new Set<string>()
+  const listeners = new Set<(name: string) => void>()
+  // The scheduler's cache compares machines by identity.
+  const copies = new WeakMap<Readonly<Machine>, Readonly<Machine>>()
+  const view = (machine: Readonly<Machine>): Readonly<Machine> => {
+    const { metadata, status } = machine
+    if (!expired.has(metadata.name) || findCondition(status?.conditions, READY)?.status !== 'True') return machine
+    const conditions = setCondition(status?.conditions, EXPIRED, clock.now())
+    const copy = copies.get(machine) ?? { ...machine, status: { ...status, conditions } }
+    copies.set(machine, copy)
+    return copy
+  }
+  const refresh = (name: string): void => {
+    const isExpired = machines.get(name) !== undefined && judge.isExpired(name, clock.monotonicMs())
+    if (isExpired === expired.has(name)) return
+    if (isExpired) expired.add(name)
+    else expired.delete(name)
+    for (const listener of listeners) listener(name)
+  }
+  machines.subscribe(refresh)
+  leases.subscribe((key) => refresh(leases.get(key)?.metadata.name ?? ''))
+  return {
+    name: 'expired leases',
+    start: async (signal) => {
+      do for (const { metadata } of machines.list()) refresh(metadata.name)
+      while (await sleep(clock, intervalMs, signal))
+    },
+    get: (name) => {
+      const machine = machines.get(name)
+      return machine && view(machine)
+    },
+    list: () => machines.list().map(view),
+    subscribe: (onChange) => {
+      const unsubscribe = machines.subscribe(onChange)
+      listeners.add(onChange)
+      return () => {
+        unsubscribe()
+        listeners.delete(onChange)
+      }
+    },
+  }
+}
