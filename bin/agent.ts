@@ -10,6 +10,7 @@ import type { ServerList } from '../lib/server-list.ts'
 import type { EtcdV2Settings } from '../node-agent/etcd-v2-forward/forward.ts'
 import { certificateRenewal, type Renewal } from '../node-agent/machine/certificate.ts'
 import { runAgent } from '../node-agent/main.ts'
+import { parseAllowedSysctls } from '../node-agent/pods/sandbox/sysctls.ts'
 import type { ServeSettings } from '../node-agent/serve/server.ts'
 import { openUnitDriver } from '../node-agent/units/open.ts'
 import { keepTrust, loadKubeconfig, whyOutdated } from './client/kubeconfig.ts'
@@ -27,12 +28,14 @@ export interface AgentFlags extends LeaseDurationFlag {
   readonly allowedHosts?: readonly string[]
   readonly address?: string
   readonly manifests: string
+  readonly allowedUnsafeSysctls?: string
   readonly evictionHard?: string
   readonly logLevel: string
 }
 
 export async function agent(flags: AgentFlags): Promise<void> {
   const { dataDir, address, manifests } = flags
+  const allowedUnsafeSysctls = parseAllowedSysctls(flags.allowedUnsafeSysctls ?? '')
   const signal = stopSignal()
   const log = createLog(flags.logLevel, 'agent')
   const kubeconfig = loadKubeconfig(flags.kubeconfig)
@@ -63,6 +66,7 @@ export async function agent(flags: AgentFlags): Promise<void> {
       signal,
       servers,
       leaseDurationMs: flags.leaseDuration,
+      allowedUnsafeSysctls,
       evictionHard: flags.evictionHard,
       ...(serve && { serve }),
       ...(etcdV2 && { etcdV2 }),

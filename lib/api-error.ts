@@ -43,8 +43,9 @@ export async function unlessChanged(write: () => Promise<void>): Promise<boolean
 
 /** Why no API server answers, or does not accept us, in a sentence with the next step. `server`: its URL or address. */
 export function whyRefused(server: string, error: unknown): string {
-  if (error instanceof ApiError && error.code === 401)
-    return `The API server at ${server} does not accept the certificate of this kubeconfig (${error.message}). Take a new kubeconfig from the server's data directory.`
+  // The server tells a machine what to do; the kubeconfig in its data directory is the administrator's.
+  if (error instanceof ApiError && error.code === 401 && !error.message.includes('flotilla token create'))
+    return `The API server at ${server} does not accept the certificate of this kubeconfig (${error.message}). Take a new kubeconfig from the server's data directory; a machine joins again with "flotilla token create" instead.`
   if (error instanceof ApiError) return `The API server at ${server} refuses: ${error.message}`
   if (error instanceof DeadlineError)
     return `The API server at ${server} does not answer: ${error.message}. Does it run?`

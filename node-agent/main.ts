@@ -19,6 +19,7 @@ import { machineLoad } from './load/index.ts'
 import type { Renewal } from './machine/certificate.ts'
 import { type Facts, readEpoch, readFacts } from './machine/facts.ts'
 import { heartbeat } from './machine/heartbeat.ts'
+import { createMembership } from './machine/membership.ts'
 import { nameIsOurs, type Registration, registration } from './machine/registration.ts'
 import { type MachineFacts, statusChange } from './machine/status.ts'
 import type { NamesState } from './names/name-servers.ts'
@@ -68,6 +69,8 @@ interface AgentOptions {
   readonly dockerSocket?: string
   /** Hard eviction thresholds, such as `memory.available<500Mi`. */
   readonly evictionHard?: string | undefined
+  /** Names and `prefix*` patterns that pods may set in addition to the safe sysctls. */
+  readonly allowedUnsafeSysctls?: readonly string[]
   /** The fleet's network is taken down when the agent stops. */
   readonly isTemporary?: boolean
 }
@@ -99,11 +102,20 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const own = await staticObjectsOf(options, manager, register)
   const leaseDurationMs = options.leaseDurationMs ?? DEFAULT_LEASE_DURATION_MS
   const exclusive = createExclusive({ driver, leaseDurationMs, nowUs: monotonicUs, log })
-  const units = await unitsOf(options, manager, register, { events, exclusive, own: own.units })
+  const membership = createMembership(client, log)
+  const asMember = { ...options, client: membership.client }
+  const units = await unitsOf(asMember, manager, register, { events, exclusive, own: own.units })
   const services = servicesOf(options, network, manager, register)
   const policies = createPolicies({ ...options, machineName: name, network })
-  const pods = podsOf(options, manager, register, { events, network, services, policies, pressure, own: own.pods })
-  const beat = heartbeat({ client, machineName: name, leaseDurationMs, onRenewed: exclusive.renewed, log })
+  const pods = podsOf(asMember, manager, register, { events, network, services, policies, pressure, own: own.pods })
+  const beat = heartbeat({
+    client,
+    machineName: name,
+    leaseDurationMs,
+    onRenewed: exclusive.renewed,
+    onOutcome: membership.observe,
+    log,
+  })
   const work = [network, services, policies, pressure, own, units, pods, updates]
   const parts = [...companionsOf(options), events, beat, register, ...(endpoint ? [load.remember] : []), ...work]
   try {
@@ -139,7 +151,16 @@ async function unitsOf(
 }
 
 function podsOf(
-  { client, name: machineName, dataDir, dockerSocket: socketPath, servers, serverWaitMs, log }: AgentOptions,
+  {
+    client,
+    name: machineName,
+    dataDir,
+    dockerSocket: socketPath,
+    servers,
+    serverWaitMs,
+    allowedUnsafeSysctls,
+    log,
+  }: AgentOptions,
   manager: ManagerNews,
   register: Registration,
   others: Pick<PodsOptions, 'events' | 'network' | 'services' | 'policies' | 'pressure' | 'own'>,
@@ -157,6 +178,7 @@ function podsOf(
     },
     ...(socketPath !== undefined && { socketPath }),
     ...(servers && { servers: servers.list }),
+    ...(allowedUnsafeSysctls && { allowedUnsafeSysctls }),
   })
 }
 

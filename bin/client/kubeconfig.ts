@@ -4,6 +4,8 @@ import { existsSync, readFileSync } from 'node:fs'
 import { readFile, stat } from 'node:fs/promises'
 import { delimiter, join } from 'node:path'
 import { KubeConfig } from '@kubernetes/client-node'
+import { machineUser } from '../../api-server/auth/identity.ts'
+import { JOIN_AGAIN } from '../../crds/machine-removal.ts'
 import { writeDurable } from '../../lib/durable-file.ts'
 import { whyUnreadable } from '../failure.ts'
 import { DEFAULT_DATA_DIR } from '../flags.ts'
@@ -82,9 +84,11 @@ export function whyOutdated(config: KubeConfig, path: string): string | undefine
   const { certData, certFile } = config.getCurrentUser() ?? {}
   const pem = certData ? Buffer.from(certData, 'base64') : certFile && readFileSync(certFile)
   if (!pem) return undefined
-  const { validFrom, validTo } = new X509Certificate(pem)
-  if (Date.parse(validTo) <= Date.now()) return `the certificate in ${path} ended on ${validTo}: ${NEXT}`
+  const { validFrom, validTo, subject } = new X509Certificate(pem)
+  // A server's data directory holds the administrator's kubeconfig, which a machine must not be given.
+  const next = subject.split('\n').some((part) => part.startsWith(`CN=${machineUser('')}`)) ? JOIN_AGAIN : NEXT
+  if (Date.parse(validTo) <= Date.now()) return `the certificate in ${path} ended on ${validTo}: ${next}`
   if (Date.parse(validFrom) > Date.now())
-    return `the certificate in ${path} counts from ${validFrom} on: set the clock of this machine, or ${NEXT}`
+    return `the certificate in ${path} counts from ${validFrom} on: set the clock of this machine, or ${next}`
   return undefined
 }

@@ -4,6 +4,8 @@ import type { Pod } from '../../crds/core/index.ts'
 import { DRAINED, isDraining } from '../../crds/drain.ts'
 import type { Machine } from '../../crds/machine.ts'
 import { isPressure } from '../../crds/machine-pressure.ts'
+import { CERTIFICATE_EXPIRED, JOIN_AGAIN } from '../../crds/machine-removal.ts'
+import type { Condition } from '../../crds/metadata.ts'
 import type { Unit } from '../../crds/unit.ts'
 import type { UpdatePolicy } from '../../crds/update-policy.ts'
 import { findCondition } from '../../lib/conditions.ts'
@@ -46,7 +48,7 @@ export function whyMachine({ machine, units, pods = [], policy }: MachineSight):
     return { ...rest, because, next: [...next, ...nextOfUpdate(machine, policy)] }
   }
   const verdict = isSilent ? 'is not heard of any more' : 'is not ready'
-  return { verdict, tone: 'bad', because, next: nextFor(name, ready.status) }
+  return { verdict, tone: 'bad', because, next: nextFor(name, ready) }
 }
 
 function availability({ metadata, spec, status }: Readonly<Machine>): Omit<Explanation, 'because'> {
@@ -64,7 +66,8 @@ function availability({ metadata, spec, status }: Readonly<Machine>): Omit<Expla
   return { verdict: 'is ready', tone: 'good', next: [] }
 }
 
-function nextFor(name: string, status: string): string[] {
+function nextFor(name: string, { status, reason }: Condition): string[] {
+  if (reason === CERTIFICATE_EXPIRED) return [`on ${name}, ${JOIN_AGAIN}`]
   if (status === 'Unknown')
     return [`see whether ${name} is up, whether its agent runs there, and whether it reaches this server`]
   return [`flotilla exec ${name} -- systemctl --failed`, `flotilla get machine ${name} -o yaml`]

@@ -161,6 +161,10 @@ export const agentOptions = () => [
     .env('FLOTILLA_MANIFESTS')
     .default(`${CONFIG_DIR}/manifests`),
   new Option(
+    '--allowed-unsafe-sysctls <list>',
+    'sysctls that pods may set in addition to the safe ones, separated by commas; a trailing * matches a prefix',
+  ).env('FLOTILLA_ALLOWED_UNSAFE_SYSCTLS'),
+  new Option(
     '--eviction-hard <thresholds>',
     'when pods are evicted, such as memory.available<500Mi,nodefs.available<10%',
   ).env('FLOTILLA_EVICTION_HARD'),

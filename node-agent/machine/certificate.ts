@@ -94,6 +94,7 @@ export interface Renewal extends Runnable {
 }
 
 const RETRIES_PER_LIFE = 100
+const EXPIRED_RETRY_MS = 10_000
 const MAX_SLEEP_MS = 86_400_000
 /** While the fleet waits for this machine. */
 const WANTED_RETRIES = { firstMs: 1_000, maxMs: 300_000 }
@@ -138,7 +139,10 @@ export function certificateRenewal(options: RenewalOptions): Renewal {
           () => true,
           (error: unknown) => {
             const { validTo: until } = current
-            if (!signal.aborted) log.warn({ err: error, until }, "the machine's certificate is not renewed, will retry")
+            // An expired certificate cannot renew itself, which the heartbeat reports. Retries pick up a new join.
+            const level = Date.parse(until) <= Date.now() ? 'debug' : 'warn'
+            if (!signal.aborted)
+              log[level]({ err: error, until }, "the machine's certificate is not renewed, will retry")
           },
         )
         // The server that signed may not have heard of all authorities yet.
@@ -149,6 +153,7 @@ export function certificateRenewal(options: RenewalOptions): Renewal {
 }
 
 function retryMs({ validFrom, validTo }: X509Certificate): number {
+  if (Date.parse(validTo) <= Date.now()) return EXPIRED_RETRY_MS
   return Math.min((Date.parse(validTo) - Date.parse(validFrom)) / RETRIES_PER_LIFE, MAX_SLEEP_MS)
 }
 

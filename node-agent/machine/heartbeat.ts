@@ -17,6 +17,8 @@ interface HeartbeatOptions {
   readonly leaseDurationMs: number
   /** A renewal was answered; when it was sent, in µs of the machine's monotonic clock. Must not reject. */
   readonly onRenewed?: (sentAtUs: number) => Promise<void>
+  /** Called after every attempt, with its error or undefined. */
+  readonly onOutcome?: (error: unknown) => void
   readonly log: Logger
 }
 
@@ -33,6 +35,7 @@ export function heartbeat(options: HeartbeatOptions): Runnable {
 async function beat(options: HeartbeatOptions, signal: AbortSignal): Promise<void> {
   const everyMs = options.leaseDurationMs / RENEWALS_PER_LEASE
   let failures = 0
+  const logFailure = failureLogger(options.log)
   do {
     const beganMs = performance.now()
     try {
@@ -44,15 +47,29 @@ async function beat(options: HeartbeatOptions, signal: AbortSignal): Promise<voi
       void options.onRenewed?.(sentAtUs)
       if (failures > 0) options.log.info({ failures }, 'heartbeat answered again')
       failures = 0
+      options.onOutcome?.(undefined)
     } catch (error) {
       failures += 1
-      if (!signal.aborted)
-        options.log[failures === 1 ? 'warn' : 'debug']({ failures, err: error }, 'heartbeat not answered')
+      if (signal.aborted) return
+      logFailure(error, failures)
+      options.onOutcome?.(error)
     }
     // From beat to beat, however long the answer took.
     const intervalMs = failures > 0 ? Math.min(everyMs, RETRY_MS) : everyMs
     if (!(await sleep(systemClock, Math.max(0, intervalMs - (performance.now() - beganMs)), signal))) return
   } while (!signal.aborted)
+}
+
+/** Logs a run of failures once, and each new reason for a 401: other parts of the agent do not report those. */
+function failureLogger(log: Logger): (error: unknown, failures: number) => void {
+  let rejection: string | undefined
+  return (error, failures) => {
+    if (failures === 1) rejection = undefined
+    if (isApiError(error, 401) && error.message !== rejection) {
+      rejection = error.message
+      log.error(`the API server rejects this machine: ${rejection}`)
+    } else log[failures === 1 ? 'warn' : 'debug']({ failures, err: error }, 'heartbeat not answered')
+  }
 }
 
 /** Resolves when the server answers at all. */

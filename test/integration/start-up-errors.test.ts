@@ -43,14 +43,14 @@ test('controllers with a certificate that has ended do not start', async () => {
   const kubeconfig = await kubeconfigOf(-1)
   const { code, stderr } = await flotilla(['controllers', '--kubeconfig', kubeconfig], { kubeconfig })
   assert.is(code, 1)
-  assert.match(stderr, /^flotilla: the certificate in .* ended on .*: copy one .*\n$/)
+  assert.match(stderr, /^flotilla: the certificate in .* ended on .*: join again .*\n$/)
 })
 
 test('an agent with such a certificate runs on for its units, and says once why nobody hears it', async () => {
   const kubeconfig = await kubeconfigOf(-1)
   const argv = ['agent', '--kubeconfig', kubeconfig, ...place, '--listen', '127.0.0.1:0', '--data-dir', tempDir()]
   await using agent = await startFlotilla(argv, kubeconfig)
-  await agent.waitForLine(/the certificate in .* ended on .*: copy one/)
+  await agent.waitForLine(/the certificate in .* ended on .*: join again/)
   await agent.waitForLine(/API server at .* does not answer: nobody listens there/)
 })
 

@@ -93,7 +93,7 @@ test('a certificate that has ended, or is of tomorrow, is told with its time', a
     const path = file('dated', kubeconfig(URL, file('crt', certificate)))
     return whyOutdated(loadKubeconfig(path), path)
   }
-  assert.match((await ofDays(-1)) ?? '', /^the certificate in .* ended on .* GMT: copy one/)
+  assert.match((await ofDays(-1)) ?? '', /^the certificate in .* ended on .* GMT: join again .*flotilla token create/)
   assert.match((await ofDays(9, Date.now() + 86_400_000)) ?? '', /counts from .* GMT on: set the clock/)
   assert.is(await ofDays(1), undefined)
 })

@@ -1,0 +1,47 @@
+/**
+ * What follows when this machine's Machine is deleted. The server then rejects every request, so the informers would never
+ * see the units and pods go. Once the server confirms the deletion they are given empty lists, and the reconcilers stop
+ * everything in their usual way. No other failure has that effect: not an outage, and not any other 401.
+ */
+import type { Logger } from 'pino'
+import { MACHINE_DELETED } from '../../crds/machine-removal.ts'
+import { ApiError, isApiError } from '../../lib/api-error.ts'
+import type { ApiClient } from '../../lib/client.ts'
+
+export interface Membership {
+  /** Takes the outcome of each heartbeat: its error, or undefined if it succeeded. */
+  observe(error: unknown): void
+  /** For the informers of units and pods. */
+  readonly client: ApiClient
+}
+
+/** The resourceVersion of an empty list. Entering or leaving the deleted state invalidates an informer's version. */
+const EMPTY = 'deleted'
+
+export function createMembership(client: ApiClient, log: Logger): Membership {
+  let isDeleted = false
+  return {
+    observe: (error) => {
+      if (error === undefined) isDeleted = false
+      if (isDeleted || !confirmsDeletion(error)) return
+      isDeleted = true
+      log.error('this Machine was deleted: stopping its units and pods; those from static manifests keep running')
+    },
+    client: {
+      ...client,
+      list: async (kind, options) =>
+        isDeleted ? { metadata: { resourceVersion: EMPTY }, items: [] } : client.list(kind, options),
+      watch: async (kind, options) => {
+        if (isDeleted !== (options.resourceVersion === EMPTY)) throw new ApiError(410, { reason: 'Expired' })
+        // A watch that ends at once is polled with the informer's backoff.
+        if (!isDeleted) await client.watch(kind, options)
+      },
+    },
+  }
+}
+
+function confirmsDeletion(error: unknown): boolean {
+  if (!isApiError(error, 401)) return false
+  const { details } = (error.status ?? {}) as { details?: { causes?: unknown } }
+  return Array.isArray(details?.causes) && details.causes.some((cause) => cause?.reason === MACHINE_DELETED)
+}
