@@ -12,7 +12,7 @@ export interface Situation {
   /** Lost machines with pods that are due for eviction. */
   readonly due: ReadonlySet<string>
   readonly isSilent: (machine: string) => boolean
-  readonly leaseMs: number
+  readonly leaseMsOf: (machine: string) => number
   /** Monotonic. */
   readonly nowMs: number
 }
@@ -33,6 +33,8 @@ const LOST_ZONE_INTERVAL_MS = 10_000
 interface Zone {
   size: number
   unhealthy: number
+  /** The longest lease among the unhealthy machines. */
+  leaseMs: number
   readonly due: Readonly<Machine>[]
 }
 
@@ -59,7 +61,7 @@ export function createEvictionLimiter(events: Pick<EventRecorder, 'record'>): Ev
   }
   const hold = (situation: Situation): ReadonlySet<string> => {
     const zones = zonesOf(situation)
-    updateLimits(limits, zones, situation)
+    updateLimits(limits, zones, situation.nowMs)
     for (const name of admitted) if (!situation.due.has(name)) admitted.delete(name)
     const waiting = [...limits].flatMap(([zone, limit]) =>
       (zones.get(zone)?.due ?? [])
@@ -73,31 +75,34 @@ export function createEvictionLimiter(events: Pick<EventRecorder, 'record'>): Ev
   return { hold }
 }
 
-function zonesOf({ machines, due, isSilent }: Situation): ReadonlyMap<string, Zone> {
+function zonesOf({ machines, due, isSilent, leaseMsOf }: Situation): ReadonlyMap<string, Zone> {
   const zones = new Map<string, Zone>()
   for (const machine of machines) {
     const { name, labels } = machine.metadata
     const key = labels?.zone ?? labels?.['topology.kubernetes.io/zone'] ?? ''
-    const zone = zones.get(key) ?? { size: 0, unhealthy: 0, due: [] }
+    const zone = zones.get(key) ?? { size: 0, unhealthy: 0, leaseMs: 0, due: [] }
     zones.set(key, zone)
     zone.size++
-    if (isMarked(machine) || isSilent(name)) zone.unhealthy++
     if (due.has(name)) zone.due.push(machine)
+    if (!isMarked(machine) && !isSilent(name)) continue
+    zone.unhealthy++
+    zone.leaseMs = Math.max(zone.leaseMs, leaseMsOf(name))
   }
   return zones
 }
 
-function updateLimits(
-  limits: Map<string, Limit>,
-  zones: ReadonlyMap<string, Zone>,
-  { leaseMs, nowMs }: Situation,
-): void {
+function updateLimits(limits: Map<string, Limit>, zones: ReadonlyMap<string, Zone>, nowMs: number): void {
   const isAnyHealthy = [...zones.values()].some(({ size, unhealthy }) => unhealthy < size)
   for (const [name, zone] of zones) {
     if (zone.unhealthy < MIN_UNHEALTHY || zone.unhealthy / zone.size < UNHEALTHY_SHARE) continue
     const intervalMs = intervalOf(zone, isAnyHealthy)
     const lastEvictionMs = limits.get(name)?.lastEvictionMs ?? Number.NEGATIVE_INFINITY
-    limits.set(name, { intervalMs, lastEvictionMs, saying: describe(name, zone, intervalMs), untilMs: nowMs + leaseMs })
+    limits.set(name, {
+      intervalMs,
+      lastEvictionMs,
+      saying: describe(name, zone, intervalMs),
+      untilMs: nowMs + zone.leaseMs,
+    })
   }
   for (const [name, { untilMs }] of limits) if (nowMs >= untilMs) limits.delete(name)
 }

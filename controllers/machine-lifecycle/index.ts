@@ -77,7 +77,7 @@ export function createMachineLifecycle(options: LifecycleOptions): MachineLifecy
       machines: known.machines,
       due: new Set(unlimited.flatMap((action) => (action.do === 'replace' && action.pod.spec.nodeName) || [])),
       isSilent: (machine) => judge.isSilent(machine, nowMs),
-      leaseMs: judge.longestLeaseMs(),
+      leaseMsOf: judge.leaseMsOf,
       nowMs,
     })
     return {

@@ -22,8 +22,7 @@ export interface Judge {
   isExpired(machine: string, nowMs: number): boolean
   /** It has missed two renewals. Machines that are cut off together are all silent when the first one's lease expires. */
   isSilent(machine: string, nowMs: number): boolean
-  /** The longest lease of any machine. */
-  longestLeaseMs(): number
+  leaseMsOf(machine: string): number
 }
 
 interface Heard {
@@ -44,8 +43,8 @@ const SILENT_SHARE = 0.55
 export function createJudge(leaseDurationMs: number): Judge {
   const machines = new Map<string, Heard>()
   let lastHeardMs = Number.NEGATIVE_INFINITY
-  const longestLeaseMs = (): number => longest(machines, leaseDurationMs)
-  const isAnyHeard = (nowMs: number): boolean => nowMs - lastHeardMs <= SILENT_SHARE * longestLeaseMs()
+  const isAnyHeard = (nowMs: number): boolean =>
+    nowMs - lastHeardMs <= SILENT_SHARE * longest(machines, leaseDurationMs)
   const silentShare = (machine: string, nowMs: number): number => {
     const heard = machines.get(machine)
     return heard ? (nowMs - heard.renewedAtMs) / heard.durationMs : 0
@@ -79,7 +78,7 @@ export function createJudge(leaseDurationMs: number): Judge {
     },
     isExpired: (machine, nowMs) => silentShare(machine, nowMs) >= 1,
     isSilent: (machine, nowMs) => silentShare(machine, nowMs) > SILENT_SHARE,
-    longestLeaseMs,
+    leaseMsOf: (machine) => machines.get(machine)?.durationMs ?? leaseDurationMs,
   }
 }
 

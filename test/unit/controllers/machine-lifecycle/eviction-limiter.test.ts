@@ -19,7 +19,7 @@ function fleetOf(size: number, inZone = 0) {
   const evicted = (lost: number, nowMs = 0, silent = lost): number => {
     const due = new Set(names.slice(0, lost))
     const isSilent = (name: string) => names.indexOf(name) < silent
-    return lost - limiter.hold({ machines, due, isSilent, leaseMs: LEASE_MS, nowMs }).size
+    return lost - limiter.hold({ machines, due, isSilent, leaseMsOf: () => LEASE_MS, nowMs }).size
   }
   return { evicted, events }
 }
