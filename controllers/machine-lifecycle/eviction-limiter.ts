@@ -33,7 +33,7 @@ const LOST_ZONE_INTERVAL_MS = 10_000
 interface Zone {
   size: number
   unhealthy: number
-  /** The longest lease among the unhealthy machines. */
+  /** The longest lease among the silent machines. */
   leaseMs: number
   readonly due: Readonly<Machine>[]
 }
@@ -84,9 +84,8 @@ function zonesOf({ machines, due, isSilent, leaseMsOf }: Situation): ReadonlyMap
     zones.set(key, zone)
     zone.size++
     if (due.has(name)) zone.due.push(machine)
-    if (!isMarked(machine) && !isSilent(name)) continue
-    zone.unhealthy++
-    zone.leaseMs = Math.max(zone.leaseMs, leaseMsOf(name))
+    if (isMarked(machine) || isSilent(name)) zone.unhealthy++
+    if (isSilent(name)) zone.leaseMs = Math.max(zone.leaseMs, leaseMsOf(name))
   }
   return zones
 }

@@ -84,7 +84,7 @@ const exitCodeOf = (index: number) => (index % 3 === 2 ? index : 0)
 async function runJobs(): Promise<readonly Job[]> {
   for (let index = 0; index < JOBS; index++) {
     const code = exitCodeOf(index)
-    const command = ['sh', '-c', `echo ${code} >>/markers/$(hostname); exit ${code}`]
+    const command = ['sh', '-c', `echo ${code} >>/markers/$(hostname) && exit ${code}; exit 99`]
     const spec = {
       restartPolicy: 'Never' as const,
       containers: [

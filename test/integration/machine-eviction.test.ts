@@ -4,7 +4,6 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MACHINE_LEASES } from '../../crds/group.ts'
 import { Deployment, Event, Lease, Machine, Pod } from '../../crds/index.ts'
-import { findCondition } from '../../lib/conditions.ts'
 import { bringUp, renewLeases } from '../support/played-machine.ts'
 import { type Product, startProduct } from '../support/product.ts'
 import { until } from '../support/until.ts'
@@ -26,6 +25,21 @@ const podsOf = async (app: string) => (await product.admin.list(Pod, { ...DEFAUL
 const isEvicted = ({ metadata }: Pod) => metadata.deletionTimestamp !== undefined
 const patchLease = (name: string, spec: object) =>
   product.admin.patch(Lease, name, { namespace: MACHINE_LEASES, type: 'merge', body: { spec } })
+
+async function reportReady(name: string): Promise<void> {
+  const ready = {
+    type: 'Ready',
+    status: 'True',
+    reason: 'AgentReady',
+    message: '',
+    lastTransitionTime: '2020-01-01T00:00:00Z',
+  }
+  await product.admin.patch(Machine, name, {
+    type: 'merge',
+    subresource: 'status',
+    body: { status: { conditions: [ready] } },
+  })
+}
 
 test('NoExecute evicts pods without an owner, each after its tolerationSeconds', async () => {
   const { admin } = product
@@ -60,14 +74,7 @@ test('no pod is bound to a Ready machine whose lease has expired, until it renew
   const spec = { leaseDurationSeconds: 120, renewTime: '2020-01-01T00:00:00.000000Z' }
   await admin.create(Lease, { metadata: { name: 'old', namespace: MACHINE_LEASES }, spec })
   await admin.create(Machine, { metadata: { name: 'old', labels: { zone: 'old' } } })
-  const ready = {
-    type: 'Ready',
-    status: 'True',
-    reason: 'AgentReady',
-    message: '',
-    lastTransitionTime: '2020-01-01T00:00:00Z',
-  }
-  await admin.patch(Machine, 'old', { type: 'merge', subresource: 'status', body: { status: { conditions: [ready] } } })
+  await reportReady('old')
   const pod = { containers, nodeSelector: { zone: 'old' } } as Pod['spec']
   await admin.create(Pod, { metadata: { name: 'waiting' }, spec: pod }, DEFAULT)
   const current = () => admin.get(Pod, 'waiting', DEFAULT)
@@ -89,7 +96,7 @@ test('eviction is suspended while five of six machines are silent, and resumes f
   const hosts = async () => new Set((await podsOf('wide')).flatMap((pod) => pod.spec.nodeName ?? []))
   await until(async () => (await hosts()).size === 6, { what: 'a pod on each machine' })
 
-  await using heartbeats = renewLeases(admin, LEASE_MS, 'n1')
+  await using _heartbeats = renewLeases(admin, LEASE_MS, 'n1')
   await Promise.all(names.map((name) => patchLease(name, { leaseDurationSeconds: LEASE_MS / 1_000 })))
   const suspensions = async () =>
     (await admin.list(Event, DEFAULT)).items.filter(({ reason }) => reason === 'PodEvictionSuspended')
@@ -97,14 +104,8 @@ test('eviction is suspended while five of six machines are silent, and resumes f
   assert.match((await suspensions())[0]?.message ?? '', /of 6 machines are unreachable, so pod eviction is suspended/)
   assert.equal((await podsOf('wide')).filter(isEvicted), [])
 
-  heartbeats.hear(...names.slice(0, 5))
-  const ready = { ...findCondition((await admin.get(Machine, 'n2')).status?.conditions, 'Ready'), status: 'True' }
-  for (const name of names.slice(1, 5))
-    await admin.patch(Machine, name, {
-      type: 'merge',
-      subresource: 'status',
-      body: { status: { conditions: [ready] } },
-    })
+  for (const name of names.slice(1, 5)) await patchLease(name, { leaseDurationSeconds: 120 })
+  for (const name of names.slice(0, 5)) await reportReady(name)
   const evictedFrom = async () => (await podsOf('wide')).filter(isEvicted).map((pod) => pod.spec.nodeName)
   await until(async () => (await evictedFrom()).length > 0, { what: 'an eviction', timeoutMs: 10_000 })
   assert.equal(await evictedFrom(), ['n6'])

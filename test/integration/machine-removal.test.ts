@@ -102,7 +102,7 @@ test('an expired certificate stops nothing, and the log and "why" say to join ag
 test('a restore that lacks the Machine stops nothing', async () => {
   await using host = await joinHost('forgotten')
   const { dataDir } = server
-  const listen = new URL(/server: (\S+)/.exec(readFileSync(server.kubeconfig, 'utf8'))?.[1] ?? '').host
+  const listen = new URL(server.endpoints.api ?? '').host
   await server.stop()
   await run('restore', backup, '--force', '--data-dir', dataDir)
   server = await startProduct(['server', '--listen', listen], { dataDir })
