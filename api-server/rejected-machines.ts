@@ -16,6 +16,7 @@ import { MACHINES_GROUP, machineOf } from './auth/identity.ts'
 import { objectOf } from './registry/entry.ts'
 import { ignoreStatus, StatusError, unauthorized } from './registry/errors.ts'
 import type { Place, Registry } from './registry/registry.ts'
+import type { Written } from './registry/writes.ts'
 
 const TOMBSTONE_PREFIX = 'deleted-key-'
 /** The oldest go first. A machine that returns after that keeps running its work, as after a restore. */
@@ -26,27 +27,25 @@ function tombstoneOf(hash: string): Place & { readonly namespace: string } {
   return { kind: ConfigMap as Kind, namespace: MACHINE_LEASES, name: TOMBSTONE_PREFIX + hash.replace('sha256:', '') }
 }
 
-/**
- * Call before a DELETE of any object, and the result once the DELETE has succeeded. That resolves with warnings for the
- * client and never rejects.
- */
-export function prepareMachineDeletion(
+/** `registry.delete` for a client's request. For a Machine or Node it adds the tombstone, and a warning if it is Ready. */
+export async function deleteWithTombstone(
   registry: Registry,
-  { kind, name }: Place,
-  isDryRun: boolean,
-): () => Promise<string[]> {
+  place: Place,
+  options: Parameters<Registry['delete']>[1] = {},
+): Promise<Written> {
+  const { kind, name } = place
   const entry =
     (kind.view?.of ?? kind) === Machine && registry.find({ kind: Machine as Kind, namespace: undefined, name })
-  return async () => {
-    if (!entry) return []
-    const machine = objectOf(entry) as Machine
-    try {
-      if (!isDryRun) await writeTombstones(registry, machine)
-      return deletionWarnings(machine)
-    } catch (error) {
-      const cause = error instanceof Error ? error.message : String(error)
-      return [`the deletion cannot be reported to ${name} (${cause}): stop its units and pods on the host`]
-    }
+  const written = await registry.delete(place, options)
+  if (!entry) return written
+  const machine = objectOf(entry) as Machine
+  try {
+    if (!options.dryRun) await writeTombstones(registry, machine)
+    return { ...written, warnings: [...written.warnings, ...deletionWarnings(machine)] }
+  } catch (error) {
+    const cause = error instanceof Error ? error.message : String(error)
+    const warning = `the deletion cannot be reported to ${name} (${cause}): stop its units and pods on the host`
+    return { ...written, warnings: [...written.warnings, warning] }
   }
 }
 

@@ -7,6 +7,7 @@ import type { Logger } from 'pino'
 import { type ApiServer, startApiServer } from '../../api-server/main.ts'
 import { createLog, openDataDir, stopped, stopSignal } from '../daemon.ts'
 import { foresight } from '../foresight.ts'
+import { explainStartFailure } from '../full-disk.ts'
 import { machineNameOfHost } from '../machine-name.ts'
 import { type OidcFlags, oidcOf } from '../oidc-flags.ts'
 import { certificateNamesOf, openServedConsole } from '../served-console.ts'
@@ -55,7 +56,7 @@ export async function up(flags: UpFlags): Promise<void> {
     if (!signal.aborted) await sayReady(running, server, performance.now() - begun)
     await stopped(signal)
   } catch (error) {
-    if (!signal.aborted) throw error
+    if (!signal.aborted) explainStartFailure(error, flags.dataDir)
   } finally {
     progress.say('stopping')
     await teardown.run()
