@@ -1,20 +1,22 @@
 /**
- * What controllers are made of: workers over a queue of names, the one place where a reconcile's outcome is counted, logged
- * and retried; and a trigger that turns changes into rounds.
+ * The building blocks of a controller: workers that reconcile the keys of a queue and count, log, report and retry each
+ * failure, and a trigger that coalesces changes.
  */
 import { randomBytes } from 'node:crypto'
 import type { Logger } from 'pino'
 import { isApiError } from './api-error.ts'
-import { aborted } from './clock.ts'
+import { aborted, systemClock } from './clock.ts'
 import { withDeadline } from './deadline.ts'
+import type { EventRecorder, Subject } from './events.ts'
 import { createQueue, type QueueOptions, type WorkQueue } from './queue.ts'
 import type { Runnable } from './runnable.ts'
+import { scaledTimeout } from './timeouts.ts'
 
 /** Nothing more to do until something changes. */
 export const DONE = { requeueAfterMs: undefined } as const
 export type Result = typeof DONE | { readonly requeueAfterMs: number }
 
-/** Trying again cannot help: the key rests until it changes. */
+/** A failure that a retry cannot fix. The key is not reconciled again until its object changes. */
 export class TerminalError extends Error {
   constructor(message: string, options?: ErrorOptions) {
     super(message, options)
@@ -27,8 +29,8 @@ export interface ReconcileContext {
   readonly log: Logger
 }
 /**
- * Makes the world match the object of this name, from whatever state it is in; running it twice is harmless. Throwing
- * means retry with backoff. A gone object is DONE.
+ * Drives the actual state toward the named object's spec. Must be idempotent. A thrown error is retried with backoff; a
+ * deleted object is DONE.
  */
 export type Reconcile = (request: { readonly name: string }, context: ReconcileContext) => Promise<Result>
 
@@ -36,24 +38,31 @@ export interface ControllerOptions extends QueueOptions {
   readonly name: string
   readonly reconcile: Reconcile
   readonly log: Logger
-  /** Keys worked at the same time; 1 unless given. */
+  /** Number of keys reconciled concurrently. Defaults to 1. */
   readonly workers?: number
-  /** One run may take so long; 30 000 unless given. */
+  /** Deadline of one reconcile. Defaults to 30 000. */
   readonly timeoutMs?: number
+  /** Records a Warning Event on the object of a key that keeps failing. Omit it if keys do not name objects. */
+  readonly warnings?: {
+    readonly events: Pick<EventRecorder, 'record'>
+    readonly objectOf: (key: string) => Subject | undefined
+  }
 }
 
-/** Clocks are set meanwhile, and timers reach no further than 24 days. */
-const LOOK_AGAIN_MS = 3_600_000
+/** The wall clock can be adjusted during a long delay, and timers overflow after 24 days. */
+const MAX_REQUEUE_MS = 3_600_000
+/** A failure is persistent after this many consecutive attempts that span at least this long. */
+const PERSISTENT = { attempts: 5, ms: 5_000 }
 
 export interface ControllerStats {
   runs: number
-  /** Lost compare-and-sets: normal, tried again. */
+  /** Writes based on a stale cache. They are expected, and count as failures only once they persist. */
   conflicts: number
   failures: number
 }
 
 export interface Controller extends Runnable {
-  /** Wants the object of this name reconciled. */
+  /** Schedules a reconcile of the named object. */
   enqueue(name: string): void
   readonly stats: Readonly<ControllerStats>
 }
@@ -61,9 +70,10 @@ export interface Controller extends Runnable {
 export function createController(options: ControllerOptions): Controller {
   const queue = createQueue(options)
   const stats: ControllerStats = { runs: 0, conflicts: 0, failures: 0 }
+  const failing: Run['failing'] = new Map()
   const work = async (signal: AbortSignal): Promise<void> => {
     for (let key = await queue.take(signal); key !== undefined; key = await queue.take(signal)) {
-      await runOnce(key, { options, queue, stats, signal })
+      await runOnce(key, { options, queue, stats, failing, signal })
       queue.done(key)
     }
   }
@@ -73,8 +83,9 @@ export function createController(options: ControllerOptions): Controller {
     stats,
     start: async (signal) => {
       await Promise.all(Array.from({ length: options.workers ?? 1 }, () => work(signal)))
-      // Its timers would hold the process; a later start is told anew what there is to do.
+      // Pending timers would keep the process alive. A restarted controller enqueues its keys again.
       queue.clear()
+      failing.clear()
     },
   }
 }
@@ -83,48 +94,66 @@ interface Run {
   readonly options: ControllerOptions
   readonly queue: WorkQueue
   readonly stats: ControllerStats
+  /** Consecutive failures by key. */
+  readonly failing: Map<string, { readonly attempts: number; readonly sinceMs: number }>
   readonly signal: AbortSignal
 }
 
-async function runOnce(name: string, { options, queue, stats, signal }: Run): Promise<void> {
+async function runOnce(name: string, run: Run): Promise<void> {
+  const { options, queue, stats, failing, signal } = run
   const log = options.log.child({ controller: options.name, reconcileId: randomBytes(4).toString('hex') })
   stats.runs++
   try {
-    const { requeueAfterMs } = await withDeadline(signal, options.timeoutMs ?? 30_000, (s) =>
+    const { requeueAfterMs } = await withDeadline(signal, scaledTimeout(options.timeoutMs ?? 30_000), (s) =>
       options.reconcile({ name }, { signal: s, log }),
     )
     queue.forget(name)
-    if (requeueAfterMs !== undefined) queue.add(name, { afterMs: Math.min(requeueAfterMs, LOOK_AGAIN_MS) })
+    failing.delete(name)
+    if (requeueAfterMs !== undefined) queue.add(name, { afterMs: Math.min(requeueAfterMs, MAX_REQUEUE_MS) })
   } catch (error) {
-    if (!signal.aborted) retryLater(name, error, { queue, stats, log })
+    if (!signal.aborted) handleFailure(name, error, run, log)
   }
 }
 
-function retryLater(
-  name: string,
-  error: unknown,
-  { queue, stats, log }: { queue: WorkQueue; stats: ControllerStats; log: Logger },
-): void {
+function handleFailure(name: string, error: unknown, { options, queue, stats, failing }: Run, log: Logger): void {
+  const warn = (outcome: string): void => {
+    const object = options.warnings?.objectOf(name)
+    const message = `The ${options.name} controller ${outcome}: ${error instanceof Error ? error.message : error}`
+    if (object) options.warnings?.events.record(object, { type: 'Warning', reason: 'ReconcileFailed', message })
+  }
   if (error instanceof TerminalError) {
     stats.failures++
     queue.forget(name)
+    failing.delete(name)
     log.error({ name, err: error }, 'reconcile gave up')
+    warn('will not retry until this object changes')
     return
   }
+  const nowMs = (options.clock ?? systemClock).monotonicMs()
+  const { attempts: earlier = 0, sinceMs = nowMs } = failing.get(name) ?? {}
+  const attempts = earlier + 1
+  failing.set(name, { attempts, sinceMs })
+  const isPersistent = attempts >= PERSISTENT.attempts && nowMs - sinceMs >= scaledTimeout(PERSISTENT.ms)
   const afterMs = queue.retry(name)
-  if (isApiError(error, 409)) {
+  if (isStaleWrite(error) && !isPersistent) {
     stats.conflicts++
-    log.debug({ name, afterMs }, 'object changed meanwhile')
+    log.debug({ name, afterMs }, 'object changed concurrently')
     return
   }
   stats.failures++
-  log.warn({ name, afterMs, err: error }, 'reconcile failed')
+  log.warn({ name, attempts, afterMs, err: error }, 'reconcile failed')
+  if (isPersistent) warn('keeps failing and will retry')
 }
 
-/** Something that tells of changes, as informers do. */
+/** The target of a write was created, modified or deleted after the cache last saw it. */
+export function isStaleWrite(error: unknown): boolean {
+  return isApiError(error, 404, 409)
+}
+
+/** A source of change notifications, such as an informer. */
 export interface Source {
   readonly subscribe: (onChange: (key: string) => void) => () => void
-  /** Whether the change of this object asks for a round; always when absent. */
+  /** Filters the changes that fire the trigger. By default, all do. */
   readonly matters?: (key: string) => boolean
 }
 

@@ -10,6 +10,7 @@ import type { ApiReader, ApiWriter } from '../../lib/client.ts'
 import { aborted, type Clock, systemClock } from '../../lib/clock.ts'
 import { createController, DONE, type Reconcile } from '../../lib/controller.ts'
 import { UNITS_NAMESPACE } from '../../lib/disruption.ts'
+import type { EventRecorder } from '../../lib/events.ts'
 import { createInformer, type Informer, keyOf } from '../../lib/informer.ts'
 import { group, type Runnable } from '../../lib/runnable.ts'
 import { aroundIn, type Counted } from './around.ts'
@@ -21,6 +22,7 @@ export interface DisruptionOptions extends Counted {
   readonly client: Pick<ApiReader, 'get' | 'list' | 'watch'> & Pick<ApiWriter, 'update'>
   readonly pods: Counted['pods'] & Subscribable
   readonly units: Counted['units'] & Subscribable
+  readonly events: Pick<EventRecorder, 'record'>
   readonly log: Logger
   readonly clock?: Clock
 }
@@ -48,7 +50,8 @@ export function createDisruption(options: DisruptionOptions): Runnable {
     }
     return againAtMs === undefined ? DONE : { requeueAfterMs: Math.max(1, againAtMs - clock.now().getTime()) }
   }
-  const controller = createController({ name: 'disruption', reconcile, log, clock, workers: WORKERS })
+  const warnings = { events: options.events, objectOf: budgets.get }
+  const controller = createController({ name: 'disruption', reconcile, log, clock, workers: WORKERS, warnings })
   const enqueueIn = (namespace: string): void => {
     for (const budget of budgets.list()) if (budget.metadata.namespace === namespace) controller.enqueue(keyOf(budget))
   }

@@ -10,6 +10,7 @@ import type { Unit } from '../../crds/unit.ts'
 import type { ApiReader } from '../../lib/client.ts'
 import { aborted, type Clock, systemClock } from '../../lib/clock.ts'
 import { createController } from '../../lib/controller.ts'
+import type { EventRecorder } from '../../lib/events.ts'
 import { createInformer, type Informer, keyOf } from '../../lib/informer.ts'
 import { group, type Runnable } from '../../lib/runnable.ts'
 import { createMutationCache } from '../mutation-cache.ts'
@@ -24,6 +25,7 @@ export interface EndpointSliceOptions {
   readonly services: Observed<Service>
   readonly pods: Observed<Pod>
   readonly units: Observed<Unit>
+  readonly events: Pick<EventRecorder, 'record'>
   readonly log: Logger
   readonly clock?: Clock
 }
@@ -59,7 +61,8 @@ export function createEndpointSlices(options: EndpointSliceOptions): Runnable {
     serviceAt: services.get,
     backendsOf: (service) => members.of(keyOf(service)).flatMap((key) => backendAt(service, key) ?? []),
   })
-  const controller = createController({ name: 'endpoint-slices', reconcile, log, clock, workers: WORKERS })
+  const warnings = { events: options.events, objectOf: services.get }
+  const controller = createController({ name: 'endpoint-slices', reconcile, log, clock, workers: WORKERS, warnings })
   const onUnit = (name: string): void => onTarget(UNIT + name, units.get(name))
   const onTarget = (key: string, target: Readonly<Pod | Unit> | undefined): void => {
     const { namespace = UNITS_NAMESPACE, labels = {} } = target?.metadata ?? {}

@@ -11,7 +11,7 @@ import { isApiError } from '../../lib/api-error.ts'
 import type { MetadataClient, Resource } from '../../lib/client.ts'
 import { type Clock, systemClock } from '../../lib/clock.ts'
 import { type Controller, createController, DONE, forEachConcurrently, type Reconcile } from '../../lib/controller.ts'
-import type { EventRecorder } from '../../lib/events.ts'
+import type { EventRecorder, Subject } from '../../lib/events.ts'
 import { group, type Runnable } from '../../lib/runnable.ts'
 import { createGraph, FOREGROUND, type Graph, groupOf, type Item, isHeld, ORPHAN } from './graph.ts'
 import { createKinds, type Kinds } from './kinds.ts'
@@ -39,19 +39,27 @@ export function createGarbageCollector(options: GarbageCollectorOptions): Runnab
   const misplaced = (item: Item, reference: OwnerReference) => tellMisplaced(options, item, reference)
   const owners = createOwners({ client, resolve: kinds.resolve, misplaced })
   const reconcile = createReconcile({ client, graph, owners, kinds, clock })
-  const limits = { workers: WORKERS, backoff: RETRY }
-  const collector: Controller = createController({ name: 'garbage-collector', reconcile, log, clock, ...limits })
+  const objectOf = (id: string): Subject | undefined => {
+    const item = graph.get(id)
+    // An Event about an Event could fail in the same way, without end.
+    return item && item.resource.kind !== 'Event' ? subjectOf(item) : undefined
+  }
+  const settings = { workers: WORKERS, backoff: RETRY, warnings: { events: options.events, objectOf } }
+  const collector: Controller = createController({ name: 'garbage-collector', reconcile, log, clock, ...settings })
   return group('garbage-collector', [collector, kinds])
+}
+
+function subjectOf({ resource, name, namespace, uid }: Item): Subject {
+  const apiVersion = resource.group === '' ? resource.version : `${resource.group}/${resource.version}`
+  return { apiVersion, kind: resource.kind, metadata: { name, uid, ...(namespace && { namespace }) } }
 }
 
 /** In Kubernetes' words. */
 function tellMisplaced({ events }: GarbageCollectorOptions, item: Item, reference: OwnerReference): void {
-  const { resource, name, namespace = '', uid } = item
-  const apiVersion = resource.group === '' ? resource.version : `${resource.group}/${resource.version}`
-  const subject = { apiVersion, kind: resource.kind, metadata: { name, uid, ...(namespace && { namespace }) } }
+  const { namespace = '' } = item
   const owner = `[${reference.apiVersion}/${reference.kind}, namespace: ${namespace}, name: ${reference.name}, uid: ${reference.uid}]`
   const message = `ownerRef ${owner} does not exist in namespace ${JSON.stringify(namespace)}`
-  events.record(subject, { type: 'Warning', reason: 'OwnerRefInvalidNamespace', message })
+  events.record(subjectOf(item), { type: 'Warning', reason: 'OwnerRefInvalidNamespace', message })
 }
 
 /** One object: look at its owners and dependents, decide, do it. */

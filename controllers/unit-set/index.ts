@@ -79,7 +79,8 @@ export function createUnitSet(options: UnitSetOptions): Runnable {
     for (const action of now) context.log.info({ unit: name, ...inWords(action) }, 'action applied')
     return { requeueAfterMs: pauseMs }
   }
-  const controller = createController({ name: 'unit-set', reconcile, log, clock, workers: WORKERS })
+  const warnings = { events: options.events, objectOf: options.units.get }
+  const controller = createController({ name: 'unit-set', reconcile, log, clock, workers: WORKERS, warnings })
   return group('unit-set', [controller, follow(options, newest, waiting, controller)])
 }
 

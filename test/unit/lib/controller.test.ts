@@ -3,6 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { ApiError } from '../../../lib/api-error.ts'
 import { createController, DONE, type Reconcile, TerminalError } from '../../../lib/controller.ts'
+import { createFakeClock } from '../../support/fake-clock.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('controller')
@@ -46,6 +47,46 @@ test('a lost compare-and-set is tried again and is no failure', async () => {
     assert.equal({ ...stats }, { runs: 2, conflicts: 1, failures: 0 })
   })
 })
+
+for (const error of [new ApiError(409, { message: 'it is taken' }), new Error('it is taken')])
+  test(`a persistent ${error.name} is logged as a warning and raises an Event until the key recovers`, async () => {
+    const clock = createFakeClock()
+    const [events, levels]: [string[], string[]] = [[], []]
+    let isBroken = true
+    const controller = createController({
+      name: 'test',
+      reconcile: () => (isBroken ? Promise.reject(error) : Promise.resolve(DONE)),
+      clock,
+      backoff: { firstMs: 500, maxMs: 500, jitter: 0 },
+      log: pino({ level: 'warn' }, { write: (line) => levels.push(JSON.parse(line).level) }),
+      warnings: {
+        objectOf: (name) => ({ apiVersion: 'v1', kind: 'Pod', metadata: { name } }),
+        events: { record: ({ metadata }, event) => events.push(`${metadata.name} ${Object.values(event).join(' ')}`) },
+      },
+    })
+    const stop = new AbortController()
+    const running = controller.start(stop.signal)
+    try {
+      controller.enqueue('a')
+      await clock.advance(0)
+      await clock.advance(4_000)
+      assert.equal([events, levels.length > 0], [[], !(error instanceof ApiError)])
+      await clock.advance(2_000)
+      assert.is(events[0], 'a Warning ReconcileFailed The test controller keeps failing and will retry: it is taken')
+      assert.is(levels.at(-1), pino.levels.values.warn)
+      isBroken = false
+      await clock.advance(1_000)
+      events.length = 0
+      isBroken = true
+      controller.enqueue('a')
+      await clock.advance(0)
+      await clock.advance(2_000)
+      assert.equal(events, [], 'a success restarts the count')
+    } finally {
+      stop.abort()
+      await running
+    }
+  })
 
 test('a terminal error rests until the object changes', async () => {
   let runs = 0
