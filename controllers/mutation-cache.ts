@@ -1,10 +1,11 @@
 /**
- * Objects as new as this process can know them: what the informer has, or the answer to our own write while its event is
- * on the way. Without the second half a controller could make a second child before it sees that it has made one.
+ * An informer's cache, overlaid with the controller's own writes until their watch events arrive. It serves the purpose of
+ * Kubernetes' expectations: a controller does not create or delete a second object because its cache lags behind the first.
  */
 import type { ApiObject } from '../crds/kind.ts'
 import type { Clock } from '../lib/clock.ts'
 import { keyOf, versionOf } from '../lib/informer.ts'
+import { scaledTimeout } from '../lib/timeouts.ts'
 
 interface Cache<T> {
   get(key: string): Readonly<T> | undefined
@@ -15,65 +16,82 @@ interface Cache<T> {
 export interface MutationCache<T extends ApiObject> {
   get(key: string): Readonly<T> | undefined
   childrenOf(uid: string): Readonly<T>[]
-  /** Whether the informer is behind what was written, for so long as that is worth believing. */
+  /** Whether the informer has yet to report a write to one of these children. */
   isBehind(uid: string): boolean
+  /** Records the server's response to a write. */
   learn(object: Readonly<T>): void
-  /** The informer has news of this key. */
+  /** Records a deletion. The object has a deletionTimestamp until the informer confirms it. */
+  markDeleted(object: Readonly<T>): void
+  /** Must be called for every key that the informer reports. */
   changed(key: string): void
-  /** Begins anew with what the informer has. */
+  /** Discards the recorded writes and rebuilds the index from the informer. */
   reset(): void
 }
 
-/** An event that did not come by then has passed before the answer did: the object is gone again. */
+/** How long a write is remembered by default if its watch event never arrives. */
 export const MUTATION_TTL_MS = 5_000
 
-/** `parentOf` gives the uid of the object whose child it is. */
+/** `parentOf` returns the index key for `childrenOf`, usually the owner's uid. */
 export function createMutationCache<T extends ApiObject>(
   cache: Cache<T>,
   parentOf: (object: Readonly<T>) => string | undefined,
   clock: Clock,
+  ttlMs = MUTATION_TTL_MS,
 ): MutationCache<T> {
-  const learned = new Map<string, { readonly object: Readonly<T>; readonly untilMs: number }>()
-  const families = createFamilies(parentOf)
-  const get = (key: string): Readonly<T> | undefined => {
+  const written = new Map<string, { readonly object: Readonly<T>; readonly untilMs: number }>()
+  /** The uid of each deleted object, by key. */
+  const deleted = new Map<string, string | undefined>()
+  const index = createParentIndex(parentOf)
+  /** Watch events are ordered, so an object up to this version that the informer lacks has been deleted. */
+  let observedVersion = -1n
+  const latest = (key: string): Readonly<T> | undefined => {
     const cached = cache.get(key)
-    const own = learned.get(key)
+    const own = written.get(key)
     if (own === undefined) return cached
-    const isNewer = cached === undefined || versionOf(own.object) > versionOf(cached)
+    const isNewer = versionOf(own.object) > (cached ? versionOf(cached) : observedVersion)
     if (isNewer && clock.monotonicMs() < own.untilMs) return own.object
-    learned.delete(key)
-    families.put(key, cached)
+    written.delete(key)
+    index.put(key, cached)
     return cached
+  }
+  const get = (key: string): Readonly<T> | undefined => {
+    const object = latest(key)
+    if (!deleted.has(key)) return object
+    if (object && object.metadata.uid === deleted.get(key) && !object.metadata.deletionTimestamp)
+      return { ...object, metadata: { ...object.metadata, deletionTimestamp: clock.now().toISOString() } }
+    deleted.delete(key)
+    return object
   }
   return {
     get,
     childrenOf: (uid) => {
-      const objects = families.of(uid).flatMap((key) => get(key) ?? [])
+      const objects = index.keys(uid).flatMap((key) => get(key) ?? [])
       return objects.filter((object) => parentOf(object) === uid)
     },
-    isBehind: (uid) => families.of(uid).some((key) => learned.has(key)),
+    isBehind: (uid) => index.keys(uid).some((key) => written.has(key)),
     learn: (object) => {
       const key = keyOf(object)
-      const cached = cache.get(key)
-      if (cached !== undefined && versionOf(cached) >= versionOf(object)) return
-      learned.set(key, { object, untilMs: clock.monotonicMs() + MUTATION_TTL_MS })
-      families.put(key, object)
+      written.set(key, { object, untilMs: clock.monotonicMs() + scaledTimeout(ttlMs) })
+      index.put(key, get(key))
+    },
+    markDeleted: (object) => {
+      if (latest(keyOf(object))) deleted.set(keyOf(object), object.metadata.uid)
     },
     changed: (key) => {
-      // Gone from the informer is gone: it would not have shown it otherwise.
-      if (cache.get(key) === undefined) learned.delete(key)
-      families.put(key, get(key))
+      const cached = cache.get(key)
+      if (cached === undefined) written.delete(key)
+      else observedVersion = versionOf(cached)
+      index.put(key, get(key))
     },
     reset: () => {
-      learned.clear()
-      families.clear()
-      for (const object of cache.list()) families.put(keyOf(object), object)
+      for (const each of [written, deleted, index]) each.clear()
+      for (const object of cache.list()) index.put(keyOf(object), object)
     },
   }
 }
 
-/** Keys of children by their parent's uid. */
-function createFamilies<T extends ApiObject>(parentOf: (object: Readonly<T>) => string | undefined) {
+/** Indexes the keys of children by their parent. */
+function createParentIndex<T extends ApiObject>(parentOf: (object: Readonly<T>) => string | undefined) {
   const parents = new Map<string, string>()
   const children = new Map<string, Set<string>>()
   const remove = (key: string): void => {
@@ -85,7 +103,7 @@ function createFamilies<T extends ApiObject>(parentOf: (object: Readonly<T>) => 
     parents.delete(key)
   }
   return {
-    of: (uid: string): string[] => [...(children.get(uid) ?? [])],
+    keys: (uid: string): string[] => [...(children.get(uid) ?? [])],
     put: (key: string, object: Readonly<T> | undefined): void => {
       const parent = object && parentOf(object)
       if (parents.get(key) === parent) return

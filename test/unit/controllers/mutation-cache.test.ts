@@ -6,7 +6,7 @@ import { parentUid } from '../../../crds/unit-set.ts'
 import { createFakeClock } from '../../support/fake-clock.ts'
 import { unit } from '../../support/objects.ts'
 
-const test = suite('the newest that is known of a set')
+const test = suite('mutation cache')
 
 const child = (name: string, resourceVersion: string, uid = 'p') => {
   const owner = { apiVersion: 'flotilla.dev/v1', kind: 'Unit', name: 'parent', uid, controller: true }
@@ -16,61 +16,79 @@ const child = (name: string, resourceVersion: string, uid = 'p') => {
 function begin(...units: readonly Unit[]) {
   const cache = new Map(units.map((each) => [each.metadata.name, each]))
   const clock = createFakeClock()
-  const newest = createMutationCache(
+  const mutations = createMutationCache(
     { get: (name) => cache.get(name), list: () => [...cache.values()] },
     parentUid,
     clock,
   )
-  newest.reset()
+  mutations.reset()
   return {
-    newest,
+    mutations,
     clock,
     show: (each: Unit) => {
       cache.set(each.metadata.name, each)
-      newest.changed(each.metadata.name)
+      mutations.changed(each.metadata.name)
     },
     hide: (name: string) => {
       cache.delete(name)
-      newest.changed(name)
+      mutations.changed(name)
     },
-    seen: () => newest.childrenOf('p').map(({ metadata }) => `${metadata.name} ${metadata.resourceVersion}`),
+    seen: () => mutations.childrenOf('p').map(({ metadata }) => `${metadata.name} ${metadata.resourceVersion}`),
   }
 }
 
-test('what was written counts before the informer shows it', () => {
-  const { newest, seen } = begin(child('a', '9'))
-  newest.learn(child('a', '10'))
-  newest.learn(child('b', '11'))
-  assert.equal([seen(), newest.isBehind('p')], [['a 10', 'b 11'], true])
+test('a write is visible before the informer reports it', () => {
+  const { mutations, seen } = begin(child('a', '9'))
+  mutations.learn(child('a', '10'))
+  mutations.learn(child('b', '11'))
+  assert.equal([seen(), mutations.isBehind('p')], [['a 10', 'b 11'], true])
 })
 
-test('what the informer shows later counts for more', () => {
-  const { newest, seen, show, hide } = begin(child('a', '9'))
-  newest.learn(child('a', '10'))
+test('a later version from the informer replaces a write', () => {
+  const { mutations, seen, show, hide } = begin(child('a', '9'))
+  mutations.learn(child('a', '10'))
   show(child('a', '12'))
   assert.equal(seen(), ['a 12'])
   hide('a')
-  assert.equal([seen(), newest.isBehind('p')], [[], false])
+  assert.equal([seen(), mutations.isBehind('p')], [[], false])
 })
 
-test('an answer older than the informer is no news', () => {
-  const { newest, seen } = begin(child('a', '12'))
-  newest.learn(child('a', '10'))
+test('a response older than the informer is ignored', () => {
+  const { mutations, seen } = begin(child('a', '12'))
+  mutations.learn(child('a', '10'))
   assert.equal(seen(), ['a 12'])
 })
 
-test('what the informer never shows is not believed for ever', async () => {
-  const { newest, seen, clock } = begin()
-  newest.learn(child('a', '10'))
+test('a write that the informer never reports expires', async () => {
+  const { mutations, seen, clock } = begin()
+  mutations.learn(child('a', '10'))
   assert.equal(seen(), ['a 10'])
   await clock.advance(MUTATION_TTL_MS)
   assert.equal(seen(), [])
 })
 
-test('one that gets another parent is not ours any more', () => {
-  const { seen, show, newest } = begin(child('a', '9'))
+test('an object moves to its new parent', () => {
+  const { seen, show, mutations } = begin(child('a', '9'))
   show(child('a', '10', 'q'))
-  assert.equal([seen(), newest.childrenOf('q').length], [[], 1])
+  assert.equal([seen(), mutations.childrenOf('q').length], [[], 1])
+})
+
+test('an object that was created and deleted before the response arrived is not resurrected', () => {
+  const { mutations, seen, show, hide } = begin()
+  show(child('a', '10'))
+  hide('a')
+  mutations.learn(child('a', '10'))
+  assert.equal(seen(), [])
+})
+
+test('a deleted object stays terminating across older updates, but its successor does not', () => {
+  const { mutations, show } = begin(child('a', '9'))
+  mutations.markDeleted(child('a', '9'))
+  show(child('a', '10'))
+  assert.ok(mutations.get('a')?.metadata.deletionTimestamp)
+  const successor = child('a', '12')
+  show({ ...successor, metadata: { ...successor.metadata, uid: 'another' } })
+  assert.not(mutations.get('a')?.metadata.deletionTimestamp)
 })
 
 test.run()
