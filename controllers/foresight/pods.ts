@@ -6,7 +6,7 @@ import { podName } from '../drain/pods.ts'
 import { controllerUid, ownerReference } from '../owner-references.ts'
 import { isActive } from '../pod-state.ts'
 import { asUnits } from '../scheduler/pods.ts'
-import { newestOf } from '../workloads/deployment/plan.ts'
+import { findNewReplicaSet } from '../workloads/deployment/plan.ts'
 import { limitsOf } from '../workloads/deployment/sizes.ts'
 import { type Effect, effectOf, listed, sentencesOf, whyNowhere } from './effects.ts'
 import { type Places, storageIn } from './places.ts'
@@ -28,11 +28,11 @@ export function foreseeEnd(owner: Readonly<ApiObject>, places: Places, stock: St
 export function foreseeDeployment({ after }: Change, places: Places, stock: Stock): readonly string[] {
   const deployment = after as unknown as Readonly<Deployment>
   const sets = setsOf(deployment as unknown as ApiObject, stock) as unknown as Readonly<ReplicaSet>[]
-  const newest = newestOf(deployment, sets)
+  const newest = findNewReplicaSet(deployment, sets)
   const pods = (set: Readonly<ReplicaSet>) => podsOf(set as unknown as ApiObject, places, stock)
   const old = sets.filter((set) => set !== newest).flatMap(pods)
-  const { wanted, unavailable } = limitsOf(deployment)
-  const missing = wanted - old.length - (newest ? pods(newest).length : 0)
+  const { desired, unavailable } = limitsOf(deployment)
+  const missing = desired - old.length - (newest ? pods(newest).length : 0)
   // Those that may be down meanwhile make room.
   const going = old.slice(0, unavailable)
   const coming = comingOf(podsFor(deployment, old.length > 0 && missing <= 0 ? 1 : missing), places, stock, going)

@@ -1,117 +1,75 @@
 /**
- * cron-job: owns the Jobs that CronJobs make by the clock. Reads Jobs. A Job is named after the minute of its start, so that no
- * start happens twice, whoever crashes in between.
+ * The CronJob controller: creates Jobs on a schedule and prunes their history. A Job is named after its scheduled minute,
+ * so a controller that crashes cannot start the same run twice.
  */
-import type { Logger } from 'pino'
 import { CronJob, Job } from '../../../crds/core/index.ts'
-import { isApiError, unlessChanged } from '../../../lib/api-error.ts'
-import type { ApiWriter, Draft } from '../../../lib/client.ts'
-import { type Clock, systemClock } from '../../../lib/clock.ts'
-import { createController, DONE, type Reconcile } from '../../../lib/controller.ts'
-import type { EventRecorder } from '../../../lib/events.ts'
-import type { Informer } from '../../../lib/informer.ts'
-import { group, type Runnable } from '../../../lib/runnable.ts'
-import { createMutationCache, type MutationCache } from '../../mutation-cache.ts'
-import { controllerUid, ownerReference } from '../../owner-references.ts'
-import { followOwned } from '../shared/follow-owned.ts'
-import { endOf, isSame, type Plan, plan, reference, SCHEDULED, timestamp } from './plan.ts'
+import type { Draft } from '../../../lib/client.ts'
+import type { Saying } from '../../../lib/events.ts'
+import type { Runnable } from '../../../lib/runnable.ts'
+import { ownerReference } from '../../owner-references.ts'
+import { createWorkloadController, type Owners, type WorkloadOptions } from '../shared/controller.ts'
+import type { Source } from '../shared/dependents.ts'
+import { timestamp } from '../shared/values.ts'
+import { finishedCondition, plan, SCHEDULED } from './plan.ts'
 
-export interface CronJobOptions {
-  readonly client: Pick<ApiWriter, 'create' | 'delete' | 'update'>
-  readonly cronJobs: Pick<Informer<CronJob>, 'get' | 'list' | 'subscribe'>
-  readonly jobs: Pick<Informer<Job>, 'get' | 'list' | 'subscribe'>
-  readonly events: Pick<EventRecorder, 'record'>
-  readonly log: Logger
-  readonly clock?: Clock
+export interface CronJobOptions extends WorkloadOptions {
+  readonly cronJobs: Owners<CronJob>
+  readonly jobs: Source<Job>
 }
-
-const WORKERS = 4
 
 export function createCronJobs(options: CronJobOptions): Runnable {
-  const { cronJobs, jobs, client, events, log, clock = systemClock } = options
-  const newestJobs = createMutationCache(jobs, controllerUid, clock)
-  const newest = createMutationCache(cronJobs, () => undefined, clock)
-  const reconcile: Reconcile = async ({ name }, { signal }) => {
-    const cronJob = cronJobs.get(name) && newest.get(name)
-    if (cronJob === undefined) return DONE
-    const own = newestJobs.childrenOf(cronJob.metadata.uid ?? '')
-    const planned = plan({ cronJob, jobs: own, nowMs: clock.now().getTime() })
-    tellEnds(options, cronJob, own)
-    for (const saying of planned.say) events.record(cronJob, saying)
-    for (const job of planned.remove) await remove(options, cronJob, job, signal)
-    const status = await start(options, { cronJob, planned, newestJobs, signal })
-    if (!isSame(status, cronJob.status))
-      newest.learn(await client.update(CronJob, { ...cronJob, status }, { subresource: 'status', signal }))
-    return planned.againAfterMs === undefined ? DONE : { requeueAfterMs: planned.againAfterMs }
-  }
-  const controller = createController({ name: 'cron-job', reconcile, log, clock, workers: WORKERS })
-  const { enqueue } = controller
-  return group('cron-job', [controller, followOwned({ owners: cronJobs, owned: jobs, newest: newestJobs, enqueue })])
+  return createWorkloadController<CronJob, { jobs: Job }>(options, {
+    name: 'cron-job',
+    kind: CronJob,
+    owners: options.cronJobs,
+    owns: { jobs: { kind: Job, source: options.jobs, adopts: isScheduledBy, keeps: () => true, eventNoun: 'job' } },
+    plan: (cronJob, { jobs, nowMs, record }) => {
+      const { remove, replace = [], createAtMs, events, ...rest } = plan({ cronJob, jobs: jobs.items, nowMs })
+      events.forEach(record)
+      const start = async (atMs: number): Promise<void> => {
+        for (const job of replace) await jobs.delete(job)
+        await jobs.create(newJob(cronJob, atMs))
+      }
+      // A schedule such as `@every 10s` is due again within the minute that names the Job.
+      const isDue =
+        createAtMs !== undefined && !jobs.items.some(({ metadata }) => metadata.name === jobName(cronJob, createAtMs))
+      const writes = [...remove.map((job) => () => jobs.delete(job)), ...(isDue ? [() => start(createAtMs)] : [])]
+      return { writes, statusFirst: true, statusEvents: finishedJobEvents(cronJob, jobs.items), ...rest }
+    },
+  })
 }
 
-/** Of those that the status still calls active. */
-function tellEnds({ events }: CronJobOptions, cronJob: Readonly<CronJob>, own: readonly Readonly<Job>[]): void {
-  for (const { name, uid } of cronJob.status?.active ?? []) {
-    const job = own.find(({ metadata }) => metadata.uid === uid)
-    const end = job && endOf(job)
-    const message = `Saw completed job: ${name}, condition: ${end}`
-    if (end !== undefined) events.record(cronJob, { type: 'Normal', reason: 'SawCompletedJob', message })
-    else if (job === undefined)
-      events.record(cronJob, { type: 'Normal', reason: 'MissingJob', message: `Active job went missing: ${name}` })
-  }
+/** A CronJob has no selector. It adopts the Jobs that a CronJob of the same name scheduled. */
+function isScheduledBy(cronJob: Readonly<CronJob>, { metadata }: Readonly<Job>): boolean {
+  const scheduled = metadata.annotations?.[SCHEDULED]
+  return scheduled !== undefined && metadata.name === jobName(cronJob, Date.parse(scheduled))
 }
 
-async function remove(
-  { client, events }: CronJobOptions,
-  cronJob: Readonly<CronJob>,
-  { metadata: { name, namespace = '', uid = '' } }: Readonly<Job>,
-  signal: AbortSignal,
-): Promise<void> {
-  const isDone = await unlessChanged(() => client.delete(Job, name, { namespace, uid, signal }))
-  if (isDone) events.record(cronJob, { type: 'Normal', reason: 'SuccessfulDelete', message: `Deleted job ${name}` })
+function jobName({ metadata }: Readonly<CronJob>, scheduledMs: number): string {
+  return `${metadata.name}-${Math.floor(scheduledMs / 60_000)}`
 }
 
-interface Start {
-  readonly cronJob: Readonly<CronJob>
-  readonly planned: Plan
-  readonly newestJobs: MutationCache<Job>
-  readonly signal: AbortSignal
-}
-
-/** Makes the Job that is due, if one is; the status that is then true. */
-async function start(
-  { client, events }: CronJobOptions,
-  { cronJob, planned: { createAtMs, remove: removed, status }, newestJobs, signal }: Start,
-): Promise<Plan['status']> {
-  if (createAtMs === undefined) return status
-  const draft = jobFor(cronJob, createAtMs)
-  const { name } = draft.metadata
-  const left = (status.active ?? []).filter(({ uid }) => !removed.some(({ metadata }) => metadata.uid === uid))
-  try {
-    const job = await client.create(Job, draft, { namespace: cronJob.metadata.namespace ?? '', signal })
-    newestJobs.learn(job)
-    events.record(cronJob, { type: 'Normal', reason: 'SuccessfulCreate', message: `Created job ${name}` })
-    return { ...status, active: [...left, reference(job)] }
-  } catch (error) {
-    // It is there: made before a crash and not seen yet, or somebody else's, which a second try would not change.
-    const isThere = isApiError(error, 409)
-    const isOwn = newestJobs.childrenOf(cronJob.metadata.uid ?? '').some((job) => job.metadata.name === name)
-    const message = `Error creating job: ${error instanceof Error ? error.message : error}`
-    if (!isThere || !isOwn) events.record(cronJob, { type: 'Warning', reason: 'FailedCreate', message })
-    if (!isThere) throw error
-    return status
-  }
-}
-
-function jobFor(cronJob: Readonly<CronJob>, startMs: number): Draft<typeof Job> {
+function newJob(cronJob: Readonly<CronJob>, scheduledMs: number): Draft<typeof Job> {
   const { metadata, spec } = cronJob.spec.jobTemplate
   return {
     metadata: {
-      name: `${cronJob.metadata.name}-${Math.floor(startMs / 60_000)}`,
+      name: jobName(cronJob, scheduledMs),
       ...(metadata?.labels && { labels: metadata.labels }),
-      annotations: { ...metadata?.annotations, [SCHEDULED]: timestamp(startMs) },
+      annotations: { ...metadata?.annotations, [SCHEDULED]: timestamp(scheduledMs) },
       ownerReferences: [ownerReference(cronJob)],
     },
     spec,
   }
+}
+
+/** Reports the Jobs in `status.active` that have finished or disappeared. */
+function finishedJobEvents({ status }: Readonly<CronJob>, jobs: readonly Readonly<Job>[]): Saying[] {
+  return (status?.active ?? []).flatMap(({ name, uid }): Saying[] => {
+    const job = jobs.find(({ metadata }) => metadata.uid === uid)
+    if (job === undefined)
+      return [{ type: 'Normal', reason: 'MissingJob', message: `Active job went missing: ${name}` }]
+    const condition = finishedCondition(job)
+    const message = `Saw completed job: ${name}, condition: ${condition}`
+    return condition ? [{ type: 'Normal', reason: 'SawCompletedJob', message }] : []
+  })
 }

@@ -1,74 +1,66 @@
-/** Which Jobs a CronJob makes and gives up, and what it says of itself. Pure. */
+/** Decides which Jobs a CronJob creates and deletes, and its status. Pure. */
 import { parseSchedule } from '../../../crds/core/cron-schedule.ts'
 import type { CronJob, Job } from '../../../crds/core/index.ts'
 import type { Saying } from '../../../lib/events.ts'
-import { isSameStored } from '../../../lib/json.ts'
+import { timestamp } from '../shared/values.ts'
 import { dueStart } from './schedule.ts'
 
-/** On a Job that the clock made: for which start. */
+/** The annotation that holds a Job's scheduled time. Manually created Jobs lack it. */
 export const SCHEDULED = 'batch.kubernetes.io/cronjob-scheduled-timestamp'
 
 type Status = NonNullable<CronJob['status']>
 
 export interface Observed {
   readonly cronJob: Readonly<CronJob>
-  /** All that it owns: made by the clock or by hand. */
+  /** The Jobs that it controls, scheduled or manually created. */
   readonly jobs: readonly Readonly<Job>[]
   readonly nowMs: number
 }
 
 export interface Plan {
-  /** In this order: what is replaced goes, then the new one comes, then it is written down. */
+  /** Finished Jobs beyond the history limits. */
   readonly remove: readonly Readonly<Job>[]
+  /** Running Jobs to delete before the new one is created. */
+  readonly replace?: readonly Readonly<Job>[]
   readonly createAtMs?: number
-  /** What is wrong, or why nothing starts. */
-  readonly say: readonly Saying[]
+  /** Explain a missed run or an invalid schedule. */
+  readonly events: readonly Saying[]
   readonly status: Status
-  readonly againAfterMs?: number
+  readonly requeueAfterMs?: number
 }
 
 export function plan(observed: Observed): Plan {
   const { cronJob, jobs, nowMs } = observed
-  const running = jobs.filter((job) => endOf(job) === undefined && !job.metadata.deletionTimestamp)
-  const status = statusOf(observed, running)
-  const idle = { remove: surplusOf(observed), say: [], status }
+  const running = jobs.filter((job) => finishedCondition(job) === undefined && !job.metadata.deletionTimestamp)
+  const status = computeStatus(observed, running)
+  const idle = { remove: expiredJobs(observed), events: [], status }
   if (cronJob.metadata.deletionTimestamp) return { ...idle, remove: [] }
   if (cronJob.spec.suspend) return idle
-  const schedule = scheduleOf(cronJob)
-  if ('reason' in schedule) return { ...idle, say: [schedule] }
+  const schedule = readSchedule(cronJob)
+  if ('reason' in schedule) return { ...idle, events: [schedule] }
   const lastMs = Date.parse(status.lastScheduleTime ?? '') || 0
   const { atMs, isFarBehind } = dueStart(cronJob, schedule, lastMs, nowMs)
   const nextMs = schedule.everyMs === undefined ? schedule.next(nowMs) : schedule.next(atMs ?? (lastMs || nowMs))
-  const again = nextMs === undefined ? {} : { againAfterMs: Math.max(1, nextMs - nowMs) }
+  const again = nextMs === undefined ? {} : { requeueAfterMs: Math.max(1, nextMs - nowMs) }
   if (atMs === undefined) return { ...idle, ...again }
-  const byClock = running.filter(isByClock)
+  const scheduled = running.filter(isScheduled)
   const { concurrencyPolicy } = cronJob.spec
-  if (concurrencyPolicy === 'Forbid' && byClock.length > 0) return { ...idle, ...again, say: [STILL_RUNNING] }
-  const replaced = concurrencyPolicy === 'Replace' ? byClock : []
-  return {
-    ...again,
-    remove: [...idle.remove, ...replaced],
-    createAtMs: atMs,
-    say: isFarBehind ? [FAR_BEHIND] : [],
-    status: { ...status, lastScheduleTime: timestamp(atMs) },
-  }
+  if (concurrencyPolicy === 'Forbid' && scheduled.length > 0) return { ...idle, ...again, events: [STILL_RUNNING] }
+  const replace = concurrencyPolicy === 'Replace' ? scheduled : []
+  return { ...idle, ...again, replace, createAtMs: atMs, events: isFarBehind ? [FAR_BEHIND] : [] }
 }
 
-/** `Complete`, `Failed`, or none while it runs. */
-export function endOf({ status }: Readonly<Job>): string | undefined {
+/** Returns `Complete` or `Failed`, or undefined while the Job runs. */
+export function finishedCondition({ status }: Readonly<Job>): string | undefined {
   const end = status?.conditions?.find(
-    ({ type, status: holds }) => (type === 'Complete' || type === 'Failed') && holds === 'True',
+    ({ type, status: value }) => (type === 'Complete' || type === 'Failed') && value === 'True',
   )
   return end?.type
 }
 
-export function reference({ apiVersion, kind, metadata }: Readonly<Job>): NonNullable<Status['active']>[number] {
+function reference({ apiVersion, kind, metadata }: Readonly<Job>): NonNullable<Status['active']>[number] {
   const { name, namespace, uid, resourceVersion } = metadata
   return { apiVersion, kind, name, namespace, uid, resourceVersion } as NonNullable<Status['active']>[number]
-}
-
-export function timestamp(ms: number): string {
-  return new Date(ms).toISOString().replace(/\.\d+Z$/, 'Z')
 }
 
 const STILL_RUNNING: Saying = {
@@ -80,32 +72,32 @@ const FAR_BEHIND: Saying = {
   type: 'Warning',
   reason: 'TooManyMissedTimes',
   message:
-    'too many missed start times: only the latest is made up for. Set or decrease .spec.startingDeadlineSeconds or check clock skew',
+    'too many missed start times: only the latest one is run. Set or decrease .spec.startingDeadlineSeconds or check clock skew',
 }
 
-function scheduleOf({ spec }: Readonly<CronJob>) {
+function readSchedule({ spec }: Readonly<CronJob>) {
   try {
     const schedule = parseSchedule(spec.schedule, spec.timeZone)
     if (typeof schedule !== 'string') return schedule
     return { type: 'Warning', reason: 'UnparseableSchedule', message: `unparseable schedule: ${schedule}` } as const
   } catch {
-    // One that was stored before anybody checked it.
+    // A stored CronJob may name a time zone that was never validated.
     const message = `invalid timeZone: ${JSON.stringify(spec.timeZone)}`
     return { type: 'Warning', reason: 'UnknownTimeZone', message } as const
   }
 }
 
-function isByClock({ metadata }: Readonly<Job>): boolean {
+function isScheduled({ metadata }: Readonly<Job>): boolean {
   return metadata.annotations?.[SCHEDULED] !== undefined
 }
 
-/** What was made counts, whether or not its maker lived to write it down. */
-function statusOf({ cronJob, jobs }: Observed, running: readonly Readonly<Job>[]): Status {
+/** Derived from the Jobs, so that a run is recorded even if the controller crashed after creating it. */
+function computeStatus({ cronJob, jobs }: Observed, running: readonly Readonly<Job>[]): Status {
   const { lastScheduleTime, lastSuccessfulTime, active = [] } = cronJob.status ?? {}
   const scheduled = latestOf([lastScheduleTime, ...jobs.map(({ metadata }) => metadata.annotations?.[SCHEDULED])])
-  const ends = jobs.filter((job) => endOf(job) === 'Complete').map(({ status }) => status?.completionTime)
+  const ends = jobs.filter((job) => finishedCondition(job) === 'Complete').map(({ status }) => status?.completionTime)
   const succeeded = latestOf([lastSuccessfulTime, ...ends])
-  // A Job's version moves all the time; it is written with the first sight of the Job.
+  // A Job's resourceVersion changes often, so the first reference is kept.
   const known = new Map(active.map((one) => [one.uid, one]))
   const now = running.map((job) => known.get(job.metadata.uid) ?? reference(job))
   return {
@@ -120,11 +112,11 @@ function latestOf(times: readonly (string | undefined)[]): string | undefined {
   return known.length === 0 ? undefined : timestamp(Math.max(...known))
 }
 
-/** Those that have ended and are more than the history may hold, the oldest first. */
-function surplusOf({ cronJob: { spec }, jobs }: Observed): Readonly<Job>[] {
+/** Returns the finished Jobs beyond the history limits, oldest first. */
+function expiredJobs({ cronJob: { spec }, jobs }: Observed): Readonly<Job>[] {
   const { successfulJobsHistoryLimit, failedJobsHistoryLimit } = spec
   const over = (end: string, limit: number | undefined) => {
-    const ended = jobs.filter((job) => endOf(job) === end && !job.metadata.deletionTimestamp)
+    const ended = jobs.filter((job) => finishedCondition(job) === end && !job.metadata.deletionTimestamp)
     return limit === undefined ? [] : ended.toSorted(byStart).slice(0, Math.max(0, ended.length - limit))
   }
   return [...over('Complete', successfulJobsHistoryLimit), ...over('Failed', failedJobsHistoryLimit)]
@@ -133,8 +125,4 @@ function surplusOf({ cronJob: { spec }, jobs }: Observed): Readonly<Job>[] {
 function byStart(one: Readonly<Job>, other: Readonly<Job>): number {
   const at = ({ metadata, status }: Readonly<Job>) => Date.parse(status?.startTime ?? metadata.creationTimestamp ?? '')
   return at(one) - at(other) || one.metadata.name.localeCompare(other.metadata.name)
-}
-
-export function isSame(one: Status, other: Status | undefined): boolean {
-  return isSameStored(one, other ?? {})
 }

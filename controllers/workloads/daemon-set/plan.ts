@@ -1,18 +1,20 @@
-/** On which machines a DaemonSet makes and ends pods, and what it says of itself. Pure. */
+/** Decides on which machines a DaemonSet creates and deletes pods, and its status. Pure. */
 import type { DaemonSet, Pod } from '../../../crds/core/index.ts'
-import { isActive, isReady, isTerminal, readyForMs } from '../../pod-state.ts'
-import { HASH } from '../shared/revisions.ts'
-import { machineFor } from './pod.ts'
+import { isActive, isReady, isTerminal } from '../../pod-state.ts'
+import { isAvailable as isPodAvailable, untilNextAvailableMs } from '../shared/pods.ts'
+import { REVISION_HASH } from '../shared/revisions.ts'
+import { scaleIntOrPercent, soonest } from '../shared/values.ts'
+import { targetMachine } from './pod.ts'
 
 type Status = NonNullable<DaemonSet['status']>
 
 export interface Observed {
   readonly set: Readonly<DaemonSet>
   readonly pods: readonly Readonly<Pod>[]
-  /** Machines that shall have one, and those that may keep theirs. */
-  readonly wanted: ReadonlySet<string>
-  readonly bearing: ReadonlySet<string>
-  /** Of the present template. */
+  /** Machines that should run a pod, and machines that may keep an existing one. */
+  readonly shouldRun: ReadonlySet<string>
+  readonly mayKeep: ReadonlySet<string>
+  /** The hash of the current template. */
   readonly hash: string
   readonly nowMs: number
 }
@@ -22,54 +24,58 @@ export interface Plan {
   readonly create: readonly string[]
   readonly remove: readonly Readonly<Pod>[]
   readonly status: Status
-  readonly againAfterMs?: number
+  readonly requeueAfterMs: number | undefined
 }
 
-/** What is on one machine. */
-interface Place {
+/** The DaemonSet's pods on one machine. */
+interface Slot {
   readonly machine: string
-  readonly fresh: Readonly<Pod> | undefined
-  readonly stale: Readonly<Pod> | undefined
-  /** More than it needs. */
+  readonly updated: Readonly<Pod> | undefined
+  readonly outdated: Readonly<Pod> | undefined
+  /** Duplicates. */
   readonly extra: readonly Readonly<Pod>[]
-  /** One is going, or has failed and is not taken away yet: the next one waits for that. */
+  /** A terminating or failed pod remains, and its replacement waits for it. */
   readonly isBusy: boolean
 }
 
-/** One that has failed is left for so long, so that it does not fail without a pause. */
-const PAUSE_MS = 10_000
+/** A failed pod is kept this long, so that a pod that always fails is not recreated in a tight loop. */
+const FAILED_POD_BACKOFF_MS = 10_000
 
 export function plan(observed: Observed): Plan {
-  const { set, pods, wanted, bearing, nowMs } = observed
+  const { set, pods, shouldRun, mayKeep, nowMs } = observed
   const byMachine = new Map<string, Readonly<Pod>[]>()
-  for (const pod of pods) byMachine.set(machineFor(pod) ?? '', [...(byMachine.get(machineFor(pod) ?? '') ?? []), pod])
-  const places = [...wanted].toSorted().map((machine) => placeOf(machine, byMachine.get(machine) ?? [], observed.hash))
-  const strays = pods.filter((pod) => isActive(pod) && !wanted.has(machineFor(pod) ?? ''))
+  for (const pod of pods)
+    byMachine.set(targetMachine(pod) ?? '', [...(byMachine.get(targetMachine(pod) ?? '') ?? []), pod])
+  const slots = [...shouldRun]
+    .toSorted()
+    .map((machine) => groupPods(machine, byMachine.get(machine) ?? [], observed.hash))
+  const misscheduled = pods.filter((pod) => isActive(pod) && !shouldRun.has(targetMachine(pod) ?? ''))
   const failed = pods.filter((pod) => isTerminal(pod) && !pod.metadata.deletionTimestamp)
-  const pauses = failed.map((pod) => endedAt(pod) + PAUSE_MS - nowMs)
-  const isAvailable = availability(set, nowMs)
+  const backoffs = failed.map((pod) => finishedAt(pod) + FAILED_POD_BACKOFF_MS - nowMs)
+  const isAvailable: IsAvailable = (pod) => isPodAvailable(pod, set.spec, nowMs)
   const rolled =
-    set.spec.updateStrategy?.type === 'OnDelete' ? NOTHING : roll(places, limitsOf(set, wanted.size), isAvailable)
-  const empty = places.filter(({ fresh, stale, isBusy }) => !fresh && !stale && !isBusy)
-  const soon = [...pauses, ...pods.map((pod) => settlesInMs(set, pod, nowMs))].filter((ms) => ms > 0)
+    set.spec.updateStrategy?.type === 'OnDelete'
+      ? NOTHING
+      : planRollout(slots, limitsOf(set, shouldRun.size), isAvailable)
+  const empty = slots.filter(({ updated, outdated, isBusy }) => !updated && !outdated && !isBusy)
   return {
-    create: set.metadata.deletionTimestamp ? [] : [...empty, ...rolled.create].map(({ machine }) => machine),
+    create: [...empty, ...rolled.create].map(({ machine }) => machine),
     remove: [
-      ...failed.filter((_, at) => (pauses[at] ?? 0) <= 0),
-      ...strays.filter((pod) => !bearing.has(machineFor(pod) ?? '')),
-      ...places.flatMap(({ extra }) => extra),
+      ...failed.filter((_, at) => (backoffs[at] ?? 0) <= 0),
+      ...misscheduled.filter((pod) => !mayKeep.has(targetMachine(pod) ?? '')),
+      ...slots.flatMap(({ extra }) => extra),
       ...rolled.remove,
     ],
-    status: statusOf(observed, places, strays, isAvailable),
-    ...(soon.length > 0 && { againAfterMs: Math.min(...soon) }),
+    status: computeStatus(observed, slots, misscheduled, isAvailable),
+    requeueAfterMs: soonest([...backoffs, untilNextAvailableMs(pods, set.spec, nowMs)]),
   }
 }
 
-function placeOf(machine: string, pods: readonly Readonly<Pod>[], hash: string): Place {
-  const active = pods.filter(isActive).toSorted((one, other) => bornAt(one) - bornAt(other))
-  const [fresh, ...newer] = active.filter(({ metadata }) => metadata.labels?.[HASH] === hash)
-  const [stale, ...others] = active.filter(({ metadata }) => metadata.labels?.[HASH] !== hash)
-  return { machine, fresh, stale, extra: [...newer, ...others], isBusy: active.length < pods.length }
+function groupPods(machine: string, pods: readonly Readonly<Pod>[], hash: string): Slot {
+  const active = pods.filter(isActive).toSorted((one, other) => createdAt(one) - createdAt(other))
+  const [updated, ...newer] = active.filter(({ metadata }) => metadata.labels?.[REVISION_HASH] === hash)
+  const [outdated, ...others] = active.filter(({ metadata }) => metadata.labels?.[REVISION_HASH] !== hash)
+  return { machine, updated, outdated, extra: [...newer, ...others], isBusy: active.length < pods.length }
 }
 
 type IsAvailable = (pod: Readonly<Pod> | undefined) => boolean
@@ -79,75 +85,60 @@ interface Limits {
   readonly unavailable: number
 }
 
-interface Roll {
-  readonly create: readonly Place[]
+interface Rollout {
+  readonly create: readonly Slot[]
   readonly remove: readonly Readonly<Pod>[]
 }
 
-const NOTHING: Roll = { create: [], remove: [] }
+const NOTHING: Rollout = { create: [], remove: [] }
 
-/** What cannot be used anyway is exchanged at once; of the rest so many as may be missing, or too many. */
-function roll(places: readonly Place[], { surge, unavailable }: Limits, isAvailable: IsAvailable): Roll {
-  const old = places.filter(({ stale }) => stale !== undefined)
-  const useless = old.filter(({ stale, fresh }) => !isAvailable(stale) || isAvailable(fresh))
-  const useful = old.filter((place) => !useless.includes(place))
-  const gone = (from: readonly Place[]) => from.flatMap(({ stale }) => stale ?? [])
+/** Replaces unavailable old pods at once, and available ones within `maxUnavailable` or `maxSurge`. */
+function planRollout(slots: readonly Slot[], { surge, unavailable }: Limits, isAvailable: IsAvailable): Rollout {
+  const old = slots.filter(({ outdated }) => outdated !== undefined)
+  const replaceable = old.filter(({ outdated, updated }) => !isAvailable(outdated) || isAvailable(updated))
+  const serving = old.filter((slot) => !replaceable.includes(slot))
+  const gone = (from: readonly Slot[]) => from.flatMap(({ outdated }) => outdated ?? [])
   if (surge > 0) {
-    const doubled = useful.filter(({ fresh }) => fresh !== undefined).length
-    const next = useful.filter(({ fresh, isBusy }) => fresh === undefined && !isBusy)
-    return { create: next.slice(0, Math.max(0, surge - doubled)), remove: gone(useless) }
+    const surging = serving.filter(({ updated }) => updated !== undefined).length
+    const next = serving.filter(({ updated, isBusy }) => updated === undefined && !isBusy)
+    return { create: next.slice(0, Math.max(0, surge - surging)), remove: gone(replaceable) }
   }
-  const missing = places.filter(({ fresh, stale }) => !isAvailable(fresh) && !isAvailable(stale)).length
-  return { create: [], remove: gone([...useless, ...useful.slice(0, Math.max(0, unavailable - missing))]) }
+  const missing = slots.filter(({ updated, outdated }) => !isAvailable(updated) && !isAvailable(outdated)).length
+  return { create: [], remove: gone([...replaceable, ...serving.slice(0, Math.max(0, unavailable - missing))]) }
 }
 
 function limitsOf({ spec }: Readonly<DaemonSet>, count: number): Limits {
   const { maxSurge = 0, maxUnavailable = 1 } = spec.updateStrategy?.rollingUpdate ?? {}
-  const amount = (value: string | number): number =>
-    typeof value === 'string' && value.endsWith('%')
-      ? Math.ceil((count * Number.parseInt(value, 10)) / 100)
-      : Number(value)
-  const surge = amount(maxSurge)
-  return { surge, unavailable: surge > 0 ? 0 : Math.max(1, amount(maxUnavailable)) }
+  const surge = scaleIntOrPercent(maxSurge, count, Math.ceil)
+  return { surge, unavailable: surge > 0 ? 0 : Math.max(1, scaleIntOrPercent(maxUnavailable, count, Math.ceil)) }
 }
 
-function availability({ spec }: Readonly<DaemonSet>, nowMs: number): IsAvailable {
-  const leastMs = (spec.minReadySeconds ?? 0) * 1_000
-  return (pod) => pod !== undefined && isReady(pod) && readyForMs(pod, nowMs) >= leastMs
-}
-
-/** 0: it counts as available already, or is not ready. */
-function settlesInMs({ spec }: Readonly<DaemonSet>, pod: Readonly<Pod>, nowMs: number): number {
-  const ready = readyForMs(pod, nowMs)
-  return ready < 0 ? 0 : Math.max(0, (spec.minReadySeconds ?? 0) * 1_000 - ready)
-}
-
-function statusOf(
-  { set, wanted }: Observed,
-  places: readonly Place[],
-  strays: readonly Readonly<Pod>[],
+function computeStatus(
+  { set, shouldRun }: Observed,
+  slots: readonly Slot[],
+  misscheduled: readonly Readonly<Pod>[],
   isAvailable: IsAvailable,
 ): Status {
-  const count = (holds: (place: Place) => boolean) => places.filter(holds).length
-  const numberAvailable = count(({ fresh, stale }) => isAvailable(fresh) || isAvailable(stale))
+  const count = (matches: (slot: Slot) => boolean) => slots.filter(matches).length
+  const numberAvailable = count(({ updated, outdated }) => isAvailable(updated) || isAvailable(outdated))
   return {
     ...set.status,
     observedGeneration: set.metadata.generation ?? 0,
-    desiredNumberScheduled: wanted.size,
-    currentNumberScheduled: count(({ fresh, stale }) => (fresh ?? stale) !== undefined),
-    numberMisscheduled: new Set(strays.map(machineFor)).size,
-    numberReady: count(({ fresh, stale }) => [fresh, stale].some((pod) => pod && isReady(pod))),
-    updatedNumberScheduled: count(({ fresh }) => fresh !== undefined),
+    desiredNumberScheduled: shouldRun.size,
+    currentNumberScheduled: count(({ updated, outdated }) => (updated ?? outdated) !== undefined),
+    numberMisscheduled: new Set(misscheduled.map(targetMachine)).size,
+    numberReady: count(({ updated, outdated }) => [updated, outdated].some((pod) => pod && isReady(pod))),
+    updatedNumberScheduled: count(({ updated }) => updated !== undefined),
     numberAvailable,
-    numberUnavailable: wanted.size - numberAvailable,
+    numberUnavailable: shouldRun.size - numberAvailable,
   }
 }
 
-function bornAt({ metadata }: Readonly<Pod>): number {
+function createdAt({ metadata }: Readonly<Pod>): number {
   return Date.parse(metadata.creationTimestamp ?? '') || 0
 }
 
-function endedAt({ metadata, status }: Readonly<Pod>): number {
+function finishedAt({ metadata, status }: Readonly<Pod>): number {
   const changed = status?.conditions?.find(({ type }) => type === 'Ready')?.lastTransitionTime
   return Date.parse(changed ?? metadata.creationTimestamp ?? '') || 0
 }

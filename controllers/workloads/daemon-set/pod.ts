@@ -1,43 +1,54 @@
-/** The pod that a DaemonSet makes for a machine: the scheduler can put it nowhere else. Pure. */
+/** Builds a DaemonSet's pod, pinned to one machine by node affinity, and finds the machines that need one. Pure. */
 import type { DaemonSet, Pod } from '../../../crds/core/index.ts'
+import type { Machine } from '../../../crds/machine.ts'
 import type { Draft } from '../../../lib/client.ts'
-import { type PodTemplate, podFrom } from '../shared/pods.ts'
-import { HASH } from '../shared/revisions.ts'
+import { machinesForDaemon } from '../../scheduler/pods.ts'
+import { type PodTemplate, podFromTemplate } from '../shared/pods.ts'
+import { REVISION_HASH } from '../shared/revisions.ts'
 
 type Spec = Pod['spec']
 type NodeAffinity = NonNullable<NonNullable<Spec['affinity']>['nodeAffinity']>
 
 const exists = (name: string, effect: string) => ({ key: `node.kubernetes.io/${name}`, operator: 'Exists', effect })
-/** It stays where others leave, and comes where others are kept away. */
-const BORNE = [
+/** Daemon pods run on machines that are unreachable, cordoned or under pressure. */
+const DAEMON_TOLERATIONS = [
   ...[exists('not-ready', 'NoExecute'), exists('unreachable', 'NoExecute')],
   ...['disk-pressure', 'memory-pressure', 'pid-pressure', 'unschedulable'].map((name) => exists(name, 'NoSchedule')),
 ]
 
-export function podFor(set: Readonly<DaemonSet>, hash: string, machine: string): Draft<typeof Pod> {
-  const draft = podFrom(set, set.spec.template as PodTemplate)
-  const spec = specFor(set)
+export function newPod(set: Readonly<DaemonSet>, hash: string, machine: string): Draft<typeof Pod> {
+  const draft = podFromTemplate(set, set.spec.template as PodTemplate)
+  const spec = podSpec(set)
   const { affinity } = spec
   return {
-    metadata: { ...draft.metadata, labels: { ...draft.metadata.labels, [HASH]: hash } },
-    spec: { ...spec, affinity: { ...affinity, nodeAffinity: onlyOn(machine, affinity?.nodeAffinity) } },
+    metadata: { ...draft.metadata, labels: { ...draft.metadata.labels, [REVISION_HASH]: hash } },
+    spec: { ...spec, affinity: { ...affinity, nodeAffinity: pinToMachine(machine, affinity?.nodeAffinity) } },
   }
 }
 
-/** What its pods ask of any machine. */
-export function specFor({ spec: { template } }: Readonly<DaemonSet>): Spec {
-  const { tolerations = [], hostNetwork } = template.spec ?? {}
-  const own = [...BORNE, ...(hostNetwork ? [exists('network-unavailable', 'NoSchedule')] : [])]
-  return { ...(template.spec as Spec), tolerations: [...tolerations, ...own] }
+/** Returns the machines that should run a pod, and those that may keep one despite a NoSchedule taint. */
+export function eligibleMachines(set: Readonly<DaemonSet>, machines: readonly Readonly<Machine>[]) {
+  const { nodeName, ...spec } = podSpec(set)
+  const candidates = nodeName ? machines.filter(({ metadata }) => metadata.name === nodeName) : machines
+  const { wanted, bearing } = machinesForDaemon({ metadata: set.metadata, spec }, candidates)
+  return { shouldRun: wanted, mayKeep: bearing }
 }
 
-function onlyOn(machine: string, affinity: NodeAffinity | undefined): NodeAffinity {
+/** The automatic tolerations replace the template's own for the same taints, which might be limited in time. */
+function podSpec({ spec: { template } }: Readonly<DaemonSet>): Spec {
+  const { tolerations = [], hostNetwork } = template.spec ?? {}
+  const added = [...DAEMON_TOLERATIONS, ...(hostNetwork ? [exists('network-unavailable', 'NoSchedule')] : [])]
+  const kept = tolerations.filter((own) => !added.some(({ key, effect }) => key === own.key && effect === own.effect))
+  return { ...(template.spec as Spec), tolerations: [...kept, ...added] }
+}
+
+function pinToMachine(machine: string, affinity: NodeAffinity | undefined): NodeAffinity {
   const matchFields = [{ key: 'metadata.name', operator: 'In' as const, values: [machine] }]
   return { ...affinity, requiredDuringSchedulingIgnoredDuringExecution: { nodeSelectorTerms: [{ matchFields }] } }
 }
 
-/** The machine that it is on, or is made for. */
-export function machineFor({ spec }: Readonly<Pod>): string | undefined {
+/** Returns the machine that the pod is bound or pinned to. */
+export function targetMachine({ spec }: Readonly<Pod>): string | undefined {
   if (spec.nodeName) return spec.nodeName
   const terms = spec.affinity?.nodeAffinity?.requiredDuringSchedulingIgnoredDuringExecution?.nodeSelectorTerms ?? []
   return terms[0]?.matchFields?.find(({ key }) => key === 'metadata.name')?.values?.[0]

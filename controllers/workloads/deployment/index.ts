@@ -1,97 +1,79 @@
-/** deployment: owns the ReplicaSets of Deployments. Reads ReplicaSets and Pods; the pods themselves are the sets' affair. */
-import type { Logger } from 'pino'
+/** The Deployment controller: keeps one ReplicaSet per template and scales them to carry out a rollout. */
 import { Deployment, type Pod, ReplicaSet } from '../../../crds/core/index.ts'
-import { unlessChanged } from '../../../lib/api-error.ts'
-import type { ApiWriter } from '../../../lib/client.ts'
-import { type Clock, systemClock } from '../../../lib/clock.ts'
-import { createController, DONE, type Reconcile } from '../../../lib/controller.ts'
-import type { EventRecorder } from '../../../lib/events.ts'
-import type { Informer } from '../../../lib/informer.ts'
-import { group, type Runnable } from '../../../lib/runnable.ts'
-import { createMutationCache, type MutationCache } from '../../mutation-cache.ts'
-import { controllerUid, ownerReference } from '../../owner-references.ts'
+import type { Selector } from '../../../crds/label-selector.ts'
+import { type Informer, keyOf } from '../../../lib/informer.ts'
+import type { Runnable } from '../../../lib/runnable.ts'
+import { controllerUid } from '../../owner-references.ts'
 import { isTerminal } from '../../pod-state.ts'
-import { followOwned } from '../shared/follow-owned.ts'
-import { familyOf } from '../shared/pods.ts'
-import { type Action, hashFor, plan, REVISION } from './plan.ts'
+import { type Context, createWorkloadController, type Owners, type WorkloadOptions } from '../shared/controller.ts'
+import { bySelector, type Source } from '../shared/dependents.ts'
+import { isSameTemplate, POD_TEMPLATE_HASH } from '../shared/template-hash.ts'
+import { type Action, plan, REVISION } from './plan.ts'
 import { replicasOf } from './sizes.ts'
 
-export interface DeploymentOptions {
-  readonly client: Pick<ApiWriter, 'create' | 'delete' | 'patch'>
-  readonly deployments: Pick<Informer<Deployment>, 'get' | 'list' | 'subscribe'>
-  readonly sets: Pick<Informer<ReplicaSet>, 'get' | 'list' | 'subscribe'>
-  readonly pods: Pick<Informer<Pod>, 'inGroup'>
-  readonly events: Pick<EventRecorder, 'record'>
-  readonly log: Logger
-  readonly clock?: Clock
+export interface DeploymentOptions extends WorkloadOptions {
+  readonly deployments: Owners<Deployment>
+  readonly sets: Source<ReplicaSet>
+  readonly pods: Pick<Informer<Pod>, 'get' | 'inGroup' | 'subscribe'>
 }
 
-const WORKERS = 4
-
 export function createDeployments(options: DeploymentOptions): Runnable {
-  const { deployments, sets, pods, log, clock = systemClock } = options
-  const newest = createMutationCache(sets, controllerUid, clock)
+  const { deployments, pods } = options
   const podsLeft = (set: Readonly<ReplicaSet>): number =>
-    pods.inGroup(familyOf, set.metadata.uid ?? '').filter((pod) => !isTerminal(pod)).length
-  const reconcile: Reconcile = async ({ name }, { signal }) => {
-    const deployment = deployments.get(name)
-    if (deployment === undefined) return DONE
-    const own = newest.childrenOf(deployment.metadata.uid ?? '')
-    const { actions, againAfterMs } = plan({ deployment, sets: own, podsLeft, nowMs: clock.now().getTime() })
-    for (const action of actions) await apply(options, deployment, action, newest, signal)
-    return againAfterMs === undefined ? DONE : { requeueAfterMs: againAfterMs }
+    pods.inGroup(controllerUid, set.metadata.uid ?? '').filter((pod) => !isTerminal(pod)).length
+  /** Recreate waits for terminating pods, which a ReplicaSet's status does not count. */
+  const waitingForPod = (key: string): string[] => {
+    const pod = pods.get(key)
+    if (pod && !isTerminal(pod)) return []
+    return deployments.inGroup(namespaceIfRecreate, key.slice(0, key.indexOf('/'))).map(keyOf)
   }
-  const controller = createController({ name: 'deployment', reconcile, log, clock, workers: WORKERS })
-  const { enqueue } = controller
-  return group('deployment', [controller, followOwned({ owners: deployments, owned: sets, newest, enqueue })])
+  return createWorkloadController<Deployment, { sets: ReplicaSet }>(options, {
+    name: 'deployment',
+    kind: Deployment,
+    owners: deployments,
+    owns: { sets: { kind: ReplicaSet, source: options.sets, ...bySelector(selectorOf) } },
+    watches: [{ source: pods, ownerKeys: waitingForPod }],
+    plan: (deployment, context) => {
+      const { actions, ...rest } = plan({ deployment, sets: context.sets.items, podsLeft, nowMs: context.nowMs })
+      return { writes: actions.map((action) => () => apply(deployment, action, context)), ...rest }
+    },
+  })
+}
+
+/** A selector copied from a ReplicaSet may name the hash label, whose value the controller replaces. */
+function selectorOf({ spec: { selector } }: Readonly<Deployment>): Selector {
+  const { [POD_TEMPLATE_HASH]: _hash, ...matchLabels } = selector.matchLabels ?? {}
+  return { ...selector, matchLabels }
+}
+
+function namespaceIfRecreate({ metadata, spec }: Readonly<Deployment>): string | undefined {
+  return spec.strategy?.type === 'Recreate' ? metadata.namespace : undefined
 }
 
 async function apply(
-  { client, events }: DeploymentOptions,
   deployment: Readonly<Deployment>,
   action: Action,
-  newest: MutationCache<ReplicaSet>,
-  signal: AbortSignal,
+  { sets, record, patchOwner }: Context<Deployment, { sets: ReplicaSet }>,
 ): Promise<void> {
-  const { name, namespace = '', resourceVersion } = deployment.metadata
-  const say = (message: string) => events.record(deployment, { type: 'Normal', reason: 'ScalingReplicaSet', message })
-  if (action.do === 'create') {
-    newest.learn(await client.create(ReplicaSet, setFor(deployment, action), { namespace, signal }))
-    return say(`Scaled up replica set ${action.name} from 0 to ${action.replicas}`)
+  const recordScaling = (name: string | undefined, from: number, to: number): void => {
+    const message = `Scaled ${from < to ? 'up' : 'down'} replica set ${name} from ${from} to ${to}`
+    if (from !== to) record({ type: 'Normal', reason: 'ScalingReplicaSet', message })
   }
-  if (action.do === 'report') {
-    const { status, revision } = action
-    if (revision !== undefined && deployment.metadata.annotations?.[REVISION] !== revision) {
-      const body = { metadata: { resourceVersion, annotations: { [REVISION]: revision } } }
-      await client.patch(Deployment, name, { namespace, type: 'merge', body, signal })
+  switch (action.do) {
+    case 'create': {
+      const { draft } = action
+      const outcome = await sets.createHashed(draft, ({ spec }) => isSameTemplate(spec.template, draft.spec.template))
+      if (outcome === 'created') recordScaling(draft.metadata.name, 0, draft.spec.replicas)
+      if (outcome === 'collision')
+        await patchOwner({ status: { collisionCount: (deployment.status?.collisionCount ?? 0) + 1 } })
+      return
     }
-    await client.patch(Deployment, name, { namespace, type: 'merge', subresource: 'status', body: { status }, signal })
-    return
-  }
-  const { set } = action
-  const { uid = '' } = set.metadata
-  if (action.do === 'delete')
-    return void (await unlessChanged(() => client.delete(ReplicaSet, set.metadata.name, { namespace, uid, signal })))
-  const { replicas, annotations } = action
-  const body = { metadata: { resourceVersion: set.metadata.resourceVersion, annotations }, spec: { replicas } }
-  newest.learn(await client.patch(ReplicaSet, set.metadata.name, { namespace, type: 'merge', body, signal }))
-  const before = replicasOf(set)
-  if (before !== replicas)
-    say(`Scaled ${before < replicas ? 'up' : 'down'} replica set ${set.metadata.name} from ${before} to ${replicas}`)
-}
-
-/** The hash in names and labels keeps the pods of one template apart from those of the next. */
-function setFor(deployment: Readonly<Deployment>, { name, replicas, annotations }: Extract<Action, { do: 'create' }>) {
-  const { template, selector, minReadySeconds } = deployment.spec
-  const hash = { 'pod-template-hash': hashFor(deployment) }
-  const labels = { ...template.metadata?.labels, ...hash }
-  return {
-    metadata: { name, labels, annotations: { ...annotations }, ownerReferences: [ownerReference(deployment)] },
-    spec: {
-      replicas,
-      ...(minReadySeconds !== undefined && { minReadySeconds }),
-      selector: { ...selector, matchLabels: { ...selector.matchLabels, ...hash } },
-      template: { ...template, metadata: { ...template.metadata, labels } },
-    },
+    case 'update':
+      await sets.patch(action.set, { metadata: { annotations: action.annotations }, spec: action.spec })
+      return recordScaling(action.set.metadata.name, replicasOf(action.set), action.spec.replicas)
+    case 'delete':
+      return sets.delete(action.set)
+    case 'annotate':
+      return patchOwner({ metadata: { annotations: { [REVISION]: action.revision } } })
   }
 }

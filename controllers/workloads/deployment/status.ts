@@ -1,88 +1,87 @@
-/** What a Deployment says of itself; `kubectl rollout status` reads nothing else. Pure. */
+/** Computes a Deployment's status, which is all that `kubectl rollout status` reads. Pure. */
 import type { Deployment, ReplicaSet } from '../../../crds/core/index.ts'
+import { REPLICA_FAILURE } from '../replica-set/plan.ts'
+import { timestamp } from '../shared/values.ts'
 import { limitsOf, type Observed, replicasOf } from './sizes.ts'
 
 type Status = NonNullable<Deployment['status']>
 type Condition = NonNullable<Status['conditions']>[number]
-
-export function statusOf(
-  { deployment, sets, nowMs }: Observed,
-  newest: Readonly<ReplicaSet> | undefined,
-): { readonly status: Status; readonly againAfterMs?: number } {
-  const sum = (count: (set: Readonly<ReplicaSet>) => number | undefined) =>
-    sets.reduce((total, set) => total + (count(set) ?? 0), 0)
-  const replicas = sum(({ status }) => status?.replicas)
-  const availableReplicas = sum(({ status }) => status?.availableReplicas)
-  const wanted = sum(replicasOf)
-  const counts = {
-    observedGeneration: deployment.metadata.generation ?? 0,
-    replicas,
-    updatedReplicas: newest?.status?.replicas ?? 0,
-    readyReplicas: sum(({ status }) => status?.readyReplicas),
-    availableReplicas,
-    unavailableReplicas: Math.max(0, wanted - availableReplicas),
-  }
-  const now = new Date(nowMs).toISOString().replace(/\.\d+Z$/, 'Z')
-  const progress = progressing(deployment, newest, counts, nowMs)
-  const before = deployment.status?.conditions ?? []
-  const hasMoved = isProgress(deployment.status ?? {}, counts)
-  const conditions = [available(deployment, availableReplicas), progress.condition].map((condition) =>
-    dated(condition, before, now, condition.type === 'Progressing' && hasMoved),
-  )
-  const others = before.filter(({ type }) => !conditions.some((condition) => condition.type === type))
-  const { againAfterMs } = progress
-  const status = { ...deployment.status, ...counts, conditions: [...conditions, ...others] }
-  return againAfterMs === undefined ? { status } : { status, againAfterMs }
-}
-
-function available(deployment: Readonly<Deployment>, count: number): Condition {
-  const { wanted, unavailable } = limitsOf(deployment)
-  return count >= wanted - unavailable
-    ? {
-        ...{ type: 'Available', status: 'True', reason: 'MinimumReplicasAvailable' },
-        message: 'Deployment has minimum availability.',
-      }
-    : {
-        ...{ type: 'Available', status: 'False', reason: 'MinimumReplicasUnavailable' },
-        message: 'Deployment does not have minimum availability.',
-      }
-}
-
 type Counts = Pick<Status, 'replicas' | 'updatedReplicas' | 'readyReplicas' | 'availableReplicas'>
 
+const COMPLETE = 'NewReplicaSetAvailable'
+const PROGRESSING = 'ReplicaSetUpdated'
+const TIMED_OUT = 'ProgressDeadlineExceeded'
+
+export function computeStatus(
+  { deployment, sets, nowMs }: Observed,
+  newSet: Readonly<ReplicaSet> | undefined,
+): { readonly status: Status; readonly requeueAfterMs?: number } {
+  const sum = (count: (set: Readonly<ReplicaSet>) => number | undefined) =>
+    sets.reduce((total, set) => total + (count(set) ?? 0), 0)
+  const availableReplicas = sum(({ status }) => status?.availableReplicas)
+  const counts = {
+    observedGeneration: deployment.metadata.generation ?? 0,
+    replicas: sum(({ status }) => status?.replicas),
+    updatedReplicas: newSet?.status?.replicas ?? 0,
+    readyReplicas: sum(({ status }) => status?.readyReplicas),
+    availableReplicas,
+    unavailableReplicas: Math.max(0, sum(replicasOf) - availableReplicas),
+  }
+  const before = deployment.status?.conditions ?? []
+  const hasProgressed = isProgress(deployment.status ?? {}, counts)
+  const progress = withTimes(progressing(deployment, newSet, counts, nowMs), before, nowMs, hasProgressed)
+  const failure = [...(newSet ? [newSet] : []), ...sets]
+    .flatMap(({ status }) => status?.conditions ?? [])
+    .find(({ type }) => type === REPLICA_FAILURE)
+  const conditions = [
+    withTimes(availability(deployment, availableReplicas), before, nowMs),
+    progress,
+    ...(failure ? [withTimes(failure, before, nowMs)] : []),
+    ...before.filter(({ type }) => !['Available', 'Progressing', REPLICA_FAILURE].includes(type)),
+  ]
+  const status = { ...deployment.status, ...counts, conditions }
+  if (progress.reason !== PROGRESSING) return { status }
+  return { status, requeueAfterMs: Math.max(1_000, deadlineMs(deployment, progress) - nowMs) }
+}
+
+function condition(type: string, status: string, reason: string, message: string): Condition {
+  return { type, status, reason, message }
+}
+
+function availability(deployment: Readonly<Deployment>, available: number): Condition {
+  const { desired, unavailable } = limitsOf(deployment)
+  return available >= desired - unavailable
+    ? condition('Available', 'True', 'MinimumReplicasAvailable', 'Deployment has minimum availability.')
+    : condition('Available', 'False', 'MinimumReplicasUnavailable', 'Deployment does not have minimum availability.')
+}
+
 function progressing(
-  { spec, status, metadata }: Readonly<Deployment>,
-  newest: Readonly<ReplicaSet> | undefined,
+  deployment: Readonly<Deployment>,
+  newSet: Readonly<ReplicaSet> | undefined,
   counts: Counts,
   nowMs: number,
-): { readonly condition: Condition; readonly againAfterMs?: number } {
-  const say = (holds: string, reason: string, message: string): Condition => ({
-    ...{ type: 'Progressing', status: holds, reason, message },
-  })
-  const name = newest?.metadata.name
-  const wanted = spec.replicas ?? 1
-  const before = status?.conditions?.find(({ type }) => type === 'Progressing')
-  if (spec.paused) return { condition: say('Unknown', 'DeploymentPaused', 'Deployment is paused') }
-  const isComplete =
-    newest !== undefined &&
-    [counts.updatedReplicas, counts.replicas, counts.availableReplicas].every((count) => count === wanted)
-  if (isComplete)
-    return { condition: say('True', 'NewReplicaSetAvailable', `ReplicaSet "${name}" has successfully progressed.`) }
-  if (newest === undefined)
-    return { condition: say('True', 'NewReplicaSetCreated', `Created new replica set for "${metadata.name}"`) }
-  const deadlineMs = (spec.progressDeadlineSeconds ?? 600) * 1_000
-  const sinceMs = nowMs - Date.parse(before?.lastUpdateTime ?? new Date(nowMs).toISOString())
-  // What was complete and is no more (a machine was lost, say) is no rollout that stands still.
-  const wasRolling = before !== undefined && before.reason !== 'NewReplicaSetAvailable'
-  if (wasRolling && !isProgress(status ?? {}, counts) && sinceMs >= deadlineMs)
-    return { condition: say('False', 'ProgressDeadlineExceeded', `ReplicaSet "${name}" has timed out progressing.`) }
-  return {
-    condition:
-      wasRolling || isProgress(status ?? {}, counts) || before === undefined
-        ? say('True', 'ReplicaSetUpdated', `ReplicaSet "${name}" is progressing.`)
-        : before,
-    ...(wasRolling && { againAfterMs: Math.max(1_000, deadlineMs - sinceMs) }),
+): Condition {
+  const { spec, status = {} } = deployment
+  if (spec.paused) return condition('Progressing', 'Unknown', 'DeploymentPaused', 'Deployment is paused')
+  // The status is stored after the plan's writes, so a missing ReplicaSet could not be created.
+  if (newSet === undefined)
+    return condition('Progressing', 'False', 'ReplicaSetCreateError', 'Failed to create the new replica set.')
+  const subject = `ReplicaSet "${newSet.metadata.name}"`
+  const desired = spec.replicas ?? 1
+  if ([counts.updatedReplicas, counts.replicas, counts.availableReplicas].every((count) => count === desired))
+    return condition('Progressing', 'True', COMPLETE, `${subject} has successfully progressed.`)
+  const before = status.conditions?.find(({ type }) => type === 'Progressing')
+  if (before?.message?.startsWith(subject) && !isProgress(status, counts)) {
+    // Pods that are lost after a completed rollout do not start the progress deadline.
+    if (before.reason === COMPLETE || before.reason === TIMED_OUT) return before
+    if (nowMs >= deadlineMs(deployment, before))
+      return condition('Progressing', 'False', TIMED_OUT, `${subject} has timed out progressing.`)
   }
+  return condition('Progressing', 'True', PROGRESSING, `${subject} is progressing.`)
+}
+
+function deadlineMs({ spec }: Readonly<Deployment>, { lastUpdateTime }: Condition): number {
+  return Date.parse(lastUpdateTime ?? '') + (spec.progressDeadlineSeconds ?? 600) * 1_000
 }
 
 function isProgress(before: Counts, now: Counts): boolean {
@@ -95,12 +94,12 @@ function isProgress(before: Counts, now: Counts): boolean {
   )
 }
 
-function dated(condition: Condition, before: readonly Condition[], now: string, hasMoved: boolean): Condition {
-  const last = before.find(({ type }) => type === condition.type)
-  const isSame = last?.status === condition.status && last?.reason === condition.reason
+function withTimes(next: Condition, before: readonly Condition[], nowMs: number, isUpdated = false): Condition {
+  const last = before.find(({ type, status }) => type === next.type && status === next.status)
+  const isSame = !isUpdated && last?.reason === next.reason && last?.message === next.message
   return {
-    ...condition,
-    lastUpdateTime: isSame && !hasMoved ? (last?.lastUpdateTime ?? now) : now,
-    lastTransitionTime: last?.status === condition.status ? (last?.lastTransitionTime ?? now) : now,
+    ...next,
+    lastUpdateTime: (isSame ? last?.lastUpdateTime : undefined) ?? timestamp(nowMs),
+    lastTransitionTime: last?.lastTransitionTime ?? timestamp(nowMs),
   }
 }

@@ -1,30 +1,30 @@
-/** `spec.podFailurePolicy`: what the failure of a pod means for its Job. Pure. */
+/** Matches a failed pod against `spec.podFailurePolicy`. Pure. */
 import type { Job, Pod } from '../../../crds/core/index.ts'
 
 type Policy = NonNullable<Job['spec']['podFailurePolicy']>
 type Rule = Policy['rules'][number]
 
-export interface Judgement {
-  /** `Count` where no rule says anything else. */
+export interface PolicyMatch {
+  /** `Count` if no rule matches. */
   readonly action: 'FailJob' | 'FailIndex' | 'Ignore' | 'Count'
   readonly message: string
 }
 
-const COUNTED: Judgement = { action: 'Count', message: '' }
+const COUNTED: PolicyMatch = { action: 'Count', message: '' }
 
-export function judge(policy: Policy | undefined, pod: Readonly<Pod>): Judgement {
+export function matchFailurePolicy(policy: Policy | undefined, pod: Readonly<Pod>): PolicyMatch {
   for (const [at, rule] of (policy?.rules ?? []).entries()) {
-    const why = exitOf(rule, pod) ?? conditionOf(rule, pod)
+    const why = matchExitCode(rule, pod) ?? conditionOf(rule, pod)
     if (why !== undefined)
       return {
-        action: rule.action as Judgement['action'],
+        action: rule.action as PolicyMatch['action'],
         message: `${why} matching ${rule.action} rule at index ${at}`,
       }
   }
   return COUNTED
 }
 
-function exitOf({ onExitCodes }: Rule, { metadata, status }: Readonly<Pod>): string | undefined {
+function matchExitCode({ onExitCodes }: Rule, { metadata, status }: Readonly<Pod>): string | undefined {
   if (onExitCodes === undefined) return undefined
   const { containerName, operator, values } = onExitCodes
   for (const { name, state } of [...(status?.initContainerStatuses ?? []), ...(status?.containerStatuses ?? [])]) {
@@ -38,7 +38,7 @@ function exitOf({ onExitCodes }: Rule, { metadata, status }: Readonly<Pod>): str
 
 function conditionOf({ onPodConditions = [] }: Rule, { metadata, status }: Readonly<Pod>): string | undefined {
   const found = onPodConditions.find((wanted) =>
-    status?.conditions?.some(({ type, status: holds }) => type === wanted.type && holds === wanted.status),
+    status?.conditions?.some(({ type, status: value }) => type === wanted.type && value === wanted.status),
   )
   return found && `Pod ${metadata.namespace}/${metadata.name} has condition ${found.type}`
 }

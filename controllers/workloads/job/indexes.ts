@@ -1,4 +1,4 @@
-/** Completion indexes of an Indexed Job, and the text in which its status keeps many of them: `0-4,7`. */
+/** Completion indexes of an Indexed Job, and their compact form in its status: `0-4,7`. */
 import type { Pod } from '../../../crds/core/index.ts'
 
 export const INDEX = 'batch.kubernetes.io/job-completion-index'
@@ -8,7 +8,7 @@ export function indexOf({ metadata }: Readonly<Pod>): number | undefined {
   return /^\d+$/.test(text) ? Number(text) : undefined
 }
 
-/** What is no index, or beyond the last, is left out: a Job may have become smaller. */
+/** Skips malformed parts, and indexes beyond `completions`, which may have been lowered. */
 export function parseIndexes(text: string | undefined, completions: number): Set<number> {
   const found = new Set<number>()
   for (const part of (text ?? '').split(',')) {

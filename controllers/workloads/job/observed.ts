@@ -1,11 +1,11 @@
-/** What a Job's next step depends on. */
+/** The inputs of a Job's plan. */
 import type { Job, Pod } from '../../../crds/core/index.ts'
 
 export type Condition = NonNullable<NonNullable<Job['status']>['conditions']>[number]
 
 export interface Observed {
   readonly job: Readonly<Job>
-  /** Its own, those that have ended included. */
+  /** The pods that it controls, including terminal ones. */
   readonly pods: readonly Readonly<Pod>[]
   readonly nowMs: number
 }

@@ -1,117 +1,114 @@
-/** What a Job does about its pods, and what it says of itself. Pure. */
+/** Decides which pods a Job creates and deletes, and its status. Pure. */
 import { isDeepStrictEqual } from 'node:util'
 import type { Job, Pod } from '../../../crds/core/index.ts'
-import { isSameStored } from '../../../lib/json.ts'
 import { isActive, isReady, isTerminal } from '../../pod-state.ts'
-import { leastUsefulFirst } from '../shared/pods.ts'
-import { nextTryMs } from './backoff.ts'
-import { type Ending, endingOf } from './completion.ts'
-import { isTracked, type Tally, tally } from './counts.ts'
+import { sortForDeletion } from '../shared/pods.ts'
+import { soonest, timestamp } from '../shared/values.ts'
+import { remainingBackoffMs } from './backoff.ts'
+import { decideOutcome, type Outcome } from './completion.ts'
+import { type Tally, tally } from './counts.ts'
 import { indexOf } from './indexes.ts'
 import { type Condition, conditionOf, type Observed } from './observed.ts'
+import { isTracked } from './tracking-finalizer.ts'
 
 type Status = NonNullable<Job['status']>
 export type Action =
-  | { readonly do: 'report'; readonly status: Status }
   | { readonly do: 'create'; readonly index?: number }
-  /** `release`: its end is counted, so its object may go. `delete`: it is not needed, and does not count. */
-  | { readonly do: 'release' | 'delete'; readonly pod: Readonly<Pod> }
-  /** The Job itself: its time after its end has passed. */
-  | { readonly do: 'remove' }
+  /** `untrack` removes the finalizer of a counted pod. `delete` removes a surplus pod without counting it. */
+  | { readonly do: 'untrack' | 'delete'; readonly pod: Readonly<Pod> }
+  /** Deletes the Job, whose TTL has expired. */
+  | { readonly do: 'expire' }
 
 export interface Plan {
   readonly actions: readonly Action[]
-  readonly againAfterMs?: number
+  /** Must be stored before the actions are performed. */
+  readonly status?: Status
+  readonly requeueAfterMs?: number | undefined
 }
 
 export function plan(observed: Observed): Plan {
   const { job, pods, nowMs } = observed
-  const counted = tally(job, pods)
-  const release = counted.known.map((pod): Action => ({ do: 'release', pod }))
   const end = conditionOf(job, 'Complete') ?? conditionOf(job, 'Failed')
-  if (end !== undefined || job.metadata.deletionTimestamp) return after(observed, end, release)
+  if (end !== undefined || job.metadata.deletionTimestamp) return cleanUp(observed, end)
+  const counted = tally(job, pods)
   const active = pods.filter(isActive)
-  const ending = endingOf(observed, counted)
-  const { surplus, missing, againAfterMs } =
-    ending.kind === undefined ? manage(observed, active, counted) : { surplus: active, missing: [] }
+  const outcome = decideOutcome(observed, counted)
+  const { surplus, missing, requeueAfterMs } =
+    outcome.kind === undefined ? planPods(observed, active, counted) : { surplus: active, missing: [] }
   const left = active.filter((pod) => !surplus.includes(pod))
   const terminating = pods.filter((pod) => pod.metadata.deletionTimestamp && !isTerminal(pod))
   const status = {
     ...job.status,
     ...counted.counts,
     ...timesOf(observed),
-    active: left.length + missing.length,
+    active: left.length,
     ready: left.filter(isReady).length,
     terminating: terminating.length + surplus.length,
-    conditions: conditionsOf(observed, ending),
+    conditions: conditionsOf(observed, outcome),
   }
-  const isSettled = surplus.length + terminating.filter((pod) => !isOutOfReach(pod)).length === 0
-  const hasEnded = ending.kind !== undefined && isSettled && isDeepStrictEqual(status.uncountedTerminatedPods, {})
-  const next = hasEnded ? ended(status, ending, nowMs) : status
-  const soon = [ending.againAfterMs, againAfterMs].filter((ms) => ms !== undefined)
+  const isSettled = surplus.length + terminating.filter((pod) => !isOnLostMachine(pod)).length === 0
+  const isFinished = outcome.kind !== undefined && isSettled && isDeepStrictEqual(status.uncountedTerminatedPods, {})
   return {
     actions: [
-      ...(isSameStored(next, job.status ?? {}) ? [] : [{ do: 'report', status: next } as const]),
-      ...release,
+      ...counted.recorded.map((pod) => ({ do: 'untrack', pod }) as const),
       ...surplus.map((pod) => ({ do: 'delete', pod }) as const),
       ...missing.map((index) => ({ do: 'create', ...(index !== undefined && { index }) }) as const),
     ],
-    ...(soon.length > 0 && { againAfterMs: Math.min(...soon) }),
+    status: isFinished ? withFinalCondition(status, outcome, nowMs) : status,
+    requeueAfterMs: soonest([outcome.requeueAfterMs, requeueAfterMs]),
   }
 }
 
-/** Nothing is made any more; what ends is let go, and in the end the Job itself. */
-function after({ job, pods, nowMs }: Observed, end: Condition | undefined, known: readonly Action[]): Plan {
+/** For a finished or terminating Job: untracks its inactive pods and applies `ttlSecondsAfterFinished`. */
+function cleanUp({ job, pods, nowMs }: Observed, end: Condition | undefined): Plan {
   const seconds = job.spec.ttlSecondsAfterFinished
-  const over = pods.filter((pod) => isTracked(pod) && !isActive(pod))
-  const release = new Set([...known.flatMap((action) => ('pod' in action ? action.pod : [])), ...over])
-  const actions = [...release].map((pod): Action => ({ do: 'release', pod }))
+  const actions = pods.filter((pod) => isTracked(pod) && !isActive(pod)).map((pod): Action => ({ do: 'untrack', pod }))
   if (end === undefined || seconds === undefined || job.metadata.deletionTimestamp) return { actions }
   const leftMs = Date.parse(end.lastTransitionTime ?? '') + seconds * 1_000 - nowMs
-  return leftMs > 0 ? { actions, againAfterMs: leftMs } : { actions: [...actions, { do: 'remove' }] }
+  return leftMs > 0 ? { actions, requeueAfterMs: leftMs } : { actions: [...actions, { do: 'expire' }] }
 }
 
-interface Management {
+interface PodChanges {
   readonly surplus: readonly Readonly<Pod>[]
-  /** By index, of an Indexed Job. */
+  /** One entry per pod to create: its index in an Indexed Job, otherwise undefined. */
   readonly missing: readonly (number | undefined)[]
-  readonly againAfterMs?: number
+  readonly requeueAfterMs?: number
 }
 
-function manage({ job, pods, nowMs }: Observed, active: readonly Readonly<Pod>[], counted: Tally): Management {
+function planPods({ job, pods, nowMs }: Observed, active: readonly Readonly<Pod>[], counted: Tally): PodChanges {
   const { suspend, parallelism = 1, completions, completionMode, podReplacementPolicy } = job.spec
   if (suspend) return { surplus: active, missing: [] }
   const left = completions === undefined ? (counted.succeeded > 0 ? 0 : parallelism) : completions - counted.succeeded
   const isFinishing = completions === undefined && counted.succeeded > 0
   const wanted = isFinishing ? Math.min(active.length, parallelism) : Math.min(parallelism, left)
-  const doubles = completionMode === 'Indexed' ? doublesOf(active, counted, completions ?? 0) : []
-  const rest = active.filter((pod) => !doubles.includes(pod))
-  const surplus = [...doubles, ...leastUsefulFirst(rest).slice(0, Math.max(0, rest.length - wanted))]
-  const goingStill =
+  const redundant = completionMode === 'Indexed' ? findRedundantPods(active, counted, completions ?? 0) : []
+  const rest = active.filter((pod) => !redundant.includes(pod))
+  const surplus = [...redundant, ...sortForDeletion(rest).slice(0, Math.max(0, rest.length - wanted))]
+  const terminating =
     podReplacementPolicy === 'Failed' ? pods.filter((pod) => !isActive(pod) && isTracked(pod) && !isTerminal(pod)) : []
-  const room = Math.max(0, wanted - rest.length - goingStill.length)
+  const room = Math.max(0, wanted - rest.length - terminating.length)
   if (completionMode !== 'Indexed') {
-    const pauseMs = nextTryMs(pods, nowMs)
-    if (room > 0 && pauseMs > 0) return { surplus, missing: [], againAfterMs: pauseMs }
+    const backoffMs = remainingBackoffMs(pods, nowMs)
+    if (room > 0 && backoffMs > 0) return { surplus, missing: [], requeueAfterMs: backoffMs }
     return { surplus, missing: Array.from({ length: room }, () => undefined) }
   }
-  return { surplus, ...missingIndexes(job, pods, [...rest, ...goingStill], counted, room, nowMs) }
+  return { surplus, ...missingIndexes(job, pods, [...rest, ...terminating], counted, room, nowMs) }
 }
 
-/** Pods of one index, or of one that the Job has no more or needs no more. */
-function doublesOf(
+/** Returns the duplicates of an index, and the pods whose index is finished or out of range. */
+function findRedundantPods(
   active: readonly Readonly<Pod>[],
-  { completed, givenUp }: Tally,
+  { completed, failedIndexes }: Tally,
   completions: number,
 ): Readonly<Pod>[] {
-  const seen = new Set([...completed, ...givenUp])
-  return leastUsefulFirst(active)
+  const seen = new Set([...completed, ...failedIndexes])
+  return sortForDeletion(active)
     .toReversed()
     .filter((pod) => {
       const index = indexOf(pod) ?? completions
-      const isDouble = index >= completions || seen.has(index)
+      const isRedundant = index >= completions || seen.has(index)
       seen.add(index)
-      return isDouble
+      return isRedundant
     })
 }
 
@@ -119,62 +116,60 @@ function missingIndexes(
   { spec }: Readonly<Job>,
   pods: readonly Readonly<Pod>[],
   taken: readonly Readonly<Pod>[],
-  { completed, givenUp }: Tally,
+  { completed, failedIndexes }: Tally,
   room: number,
   nowMs: number,
-): Omit<Management, 'surplus'> {
-  const isTaken = new Set([...completed, ...givenUp, ...taken.flatMap((pod) => indexOf(pod) ?? [])])
+): Omit<PodChanges, 'surplus'> {
+  const isTaken = new Set([...completed, ...failedIndexes, ...taken.flatMap((pod) => indexOf(pod) ?? [])])
   const missing: number[] = []
-  const pauses: number[] = []
-  const allPauseMs = spec.backoffLimitPerIndex === undefined ? nextTryMs(pods, nowMs) : 0
-  if (room > 0 && allPauseMs > 0) return { missing, againAfterMs: allPauseMs }
+  const backoffs: number[] = []
+  const jobBackoffMs = spec.backoffLimitPerIndex === undefined ? remainingBackoffMs(pods, nowMs) : 0
+  if (room > 0 && jobBackoffMs > 0) return { missing, requeueAfterMs: jobBackoffMs }
   for (let index = 0; index < (spec.completions ?? 0) && missing.length < room; index++) {
     if (isTaken.has(index)) continue
     const own = spec.backoffLimitPerIndex === undefined ? [] : pods.filter((pod) => indexOf(pod) === index)
-    const pauseMs = nextTryMs(own, nowMs)
-    if (pauseMs > 0) pauses.push(pauseMs)
+    const backoffMs = remainingBackoffMs(own, nowMs)
+    if (backoffMs > 0) backoffs.push(backoffMs)
     else missing.push(index)
   }
-  return { missing, ...(pauses.length > 0 && { againAfterMs: Math.min(...pauses) }) }
+  return { missing, ...(backoffs.length > 0 && { requeueAfterMs: Math.min(...backoffs) }) }
 }
 
-/** On a machine that is lost: the Job's end does not wait for its return. */
-function isOutOfReach({ status }: Readonly<Pod>): boolean {
+/** A Job finishes without waiting for a lost machine to return. */
+function isOnLostMachine({ status }: Readonly<Pod>): boolean {
   return status?.conditions?.some(({ type, reason }) => type === 'Ready' && reason === 'NodeLost') ?? false
 }
 
 function timesOf({ job: { spec, status }, nowMs }: Observed): Pick<Status, 'startTime'> {
   if (spec.suspend) return {}
-  const wasSuspended = status?.conditions?.some(({ type, status: holds }) => type === 'Suspended' && holds === 'True')
+  const wasSuspended = status?.conditions?.some(({ type, status: value }) => type === 'Suspended' && value === 'True')
   return { startTime: (wasSuspended ? undefined : status?.startTime) ?? timestamp(nowMs) }
 }
 
-function conditionsOf({ job: { spec, status }, nowMs }: Observed, { kind, reason, message }: Ending): Condition[] {
+function conditionsOf({ job: { spec, status }, nowMs }: Observed, { kind, reason, message }: Outcome): Condition[] {
   const before = status?.conditions ?? []
   const suspended = before.find(({ type }) => type === 'Suspended')
   const isSuspended = spec.suspend === true && kind === undefined
-  const said: Condition[] = []
-  if (isSuspended && suspended?.status !== 'True') said.push(say('Suspended', 'JobSuspended', 'Job suspended', nowMs))
+  const changed: Condition[] = []
+  if (isSuspended && suspended?.status !== 'True')
+    changed.push(newCondition('Suspended', 'JobSuspended', 'Job suspended', nowMs))
   if (!spec.suspend && suspended?.status === 'True')
-    said.push({ ...say('Suspended', 'JobResumed', 'Job resumed', nowMs), status: 'False' })
-  if (kind !== undefined && !before.some(({ type }) => type === kind)) said.push(say(kind, reason, message, nowMs))
-  return [...before.filter(({ type }) => !said.some((one) => one.type === type)), ...said]
+    changed.push({ ...newCondition('Suspended', 'JobResumed', 'Job resumed', nowMs), status: 'False' })
+  if (kind !== undefined && !before.some(({ type }) => type === kind))
+    changed.push(newCondition(kind, reason, message, nowMs))
+  return [...before.filter(({ type }) => !changed.some((one) => one.type === type)), ...changed]
 }
 
-function ended(status: Status, { kind, reason, message }: Ending, nowMs: number): Status {
+function withFinalCondition(status: Status, { kind, reason, message }: Outcome, nowMs: number): Status {
   const type = kind === 'FailureTarget' ? 'Failed' : 'Complete'
   return {
     ...status,
     ...(type === 'Complete' && { completionTime: timestamp(nowMs) }),
-    conditions: [...(status.conditions ?? []), say(type, reason, message, nowMs)],
+    conditions: [...(status.conditions ?? []), newCondition(type, reason, message, nowMs)],
   }
 }
 
-function say(type: string, reason: string, message: string, nowMs: number): Condition {
+function newCondition(type: string, reason: string, message: string, nowMs: number): Condition {
   const now = timestamp(nowMs)
   return { type, status: 'True', lastProbeTime: now, lastTransitionTime: now, reason, message }
-}
-
-function timestamp(ms: number): string {
-  return new Date(ms).toISOString().replace(/\.\d+Z$/, 'Z')
 }

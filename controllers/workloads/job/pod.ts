@@ -1,15 +1,15 @@
-/** The pod that a Job makes; one of an Indexed Job knows its index by label, annotation, variable and host name. */
+/** Builds a Job's pod. An Indexed Job's pod gets its index as a label, annotation, environment variable and hostname. */
 import type { Job, Pod } from '../../../crds/core/index.ts'
 import type { Draft } from '../../../lib/client.ts'
-import { type PodTemplate, podFrom } from '../shared/pods.ts'
-import { TRACKING } from './counts.ts'
+import { type PodTemplate, podFromTemplate } from '../shared/pods.ts'
 import { INDEX } from './indexes.ts'
+import { TRACKING_FINALIZER } from './tracking-finalizer.ts'
 
 const VARIABLE = 'JOB_COMPLETION_INDEX'
 
-export function podFor(job: Readonly<Job>, index: number | undefined): Draft<typeof Pod> {
-  const draft = podFrom(job, job.spec.template as PodTemplate)
-  const metadata = { ...draft.metadata, finalizers: [...(draft.metadata.finalizers ?? []), TRACKING] }
+export function newPod(job: Readonly<Job>, index: number | undefined): Draft<typeof Pod> {
+  const draft = podFromTemplate(job, job.spec.template as PodTemplate)
+  const metadata = { ...draft.metadata, finalizers: [...(draft.metadata.finalizers ?? []), TRACKING_FINALIZER] }
   if (index === undefined) return { ...draft, metadata }
   const own = { [INDEX]: String(index) }
   const name = job.metadata.name
@@ -29,14 +29,14 @@ function withIndex(spec: Pod['spec']): Pod['spec'] {
     name: VARIABLE,
     valueFrom: { fieldRef: { apiVersion: 'v1', fieldPath: `metadata.labels['${INDEX}']` } },
   }
-  const told = <C extends Pod['spec']['containers'][number]>(container: C): C =>
+  const withVariable = <C extends Pod['spec']['containers'][number]>(container: C): C =>
     container.env?.some(({ name }) => name === VARIABLE)
       ? container
       : { ...container, env: [...(container.env ?? []), variable] }
   const { initContainers } = spec
   return {
     ...spec,
-    ...(initContainers && { initContainers: initContainers.map(told) }),
-    containers: spec.containers.map(told),
+    ...(initContainers && { initContainers: initContainers.map(withVariable) }),
+    containers: spec.containers.map(withVariable),
   }
 }

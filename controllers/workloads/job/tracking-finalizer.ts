@@ -1,21 +1,20 @@
-import { Pod } from '../../../crds/core/index.ts'
-import { unlessChanged } from '../../../lib/api-error.ts'
-import type { ApiWriter } from '../../../lib/client.ts'
-import { isTracked, TRACKING } from './counts.ts'
+/** The finalizer that keeps a pod until its Job has counted it. Pure. */
+import type { Job, Pod } from '../../../crds/core/index.ts'
+import { isTerminal } from '../../pod-state.ts'
 
-/** Its object need not stay for our sake. Undefined: it changed meanwhile, and is looked at again. */
-export async function letGo(
-  client: Pick<ApiWriter, 'patch'>,
-  pod: Readonly<Pod>,
-  signal: AbortSignal,
-): Promise<Readonly<Pod> | undefined> {
-  if (!isTracked(pod)) return pod
-  const { name, namespace = '', uid, resourceVersion } = pod.metadata
-  const finalizers = (pod.metadata.finalizers ?? []).filter((finalizer) => finalizer !== TRACKING)
-  const body = { metadata: { uid, resourceVersion, finalizers } }
-  let after: Readonly<Pod> | undefined
-  await unlessChanged(async () => {
-    after = await client.patch(Pod, name, { namespace, type: 'merge', body, signal })
-  })
-  return after
+export const TRACKING_FINALIZER = 'batch.kubernetes.io/job-tracking'
+
+export function isTracked({ metadata }: Readonly<Pod>): boolean {
+  return metadata.finalizers?.includes(TRACKING_FINALIZER) ?? false
+}
+
+/** Returns the merge patch that removes the finalizer from this version of the pod. */
+export function removeTrackingFinalizer({ metadata: { uid, resourceVersion, finalizers = [] } }: Readonly<Pod>) {
+  return { metadata: { uid, resourceVersion, finalizers: finalizers.filter((each) => each !== TRACKING_FINALIZER) } }
+}
+
+/** Adds the finalizer to an adopted pod. A terminal pod is left untracked once the Job has started, as it may have been counted. */
+export function trackAdoptedPod({ status }: Readonly<Job>, pod: Readonly<Pod>): { finalizers?: string[] } {
+  if (isTracked(pod) || (isTerminal(pod) && status?.startTime)) return {}
+  return { finalizers: [...(pod.metadata.finalizers ?? []), TRACKING_FINALIZER] }
 }

@@ -1,73 +1,59 @@
-/** What a ReplicaSet (or a ReplicationController) does about its pods. Pure. */
+/** Decides how many pods a ReplicaSet or ReplicationController creates, which it deletes, and its status. Pure. */
 import type { Pod, ReplicaSet, ReplicationController } from '../../../crds/core/index.ts'
 import type { Selector } from '../../../crds/label-selector.ts'
-import { isActive, isReady, readyForMs } from '../../pod-state.ts'
-import { claim, leastUsefulFirst } from '../shared/pods.ts'
+import { isActive, isReady } from '../../pod-state.ts'
+import { isAvailable, sortForDeletion, untilNextAvailableMs } from '../shared/pods.ts'
+import { timestamp } from '../shared/values.ts'
 
 export type PodSet = ReplicaSet | ReplicationController
 type Status = NonNullable<ReplicaSet['status']>
 
-export type Action =
-  | { readonly do: 'create' }
-  | { readonly do: 'delete' | 'adopt' | 'release'; readonly pod: Readonly<Pod> }
-  | { readonly do: 'report'; readonly status: Status }
+export const REPLICA_FAILURE = 'ReplicaFailure'
 
 export interface Plan {
-  readonly actions: readonly Action[]
-  /** A pod is ready then for as long as it takes to count. */
-  readonly againAfterMs?: number
+  readonly missing: number
+  readonly surplus: readonly Readonly<Pod>[]
+  readonly status: Status
+  readonly requeueAfterMs: number | undefined
 }
 
 export function plan(set: Readonly<PodSet>, pods: readonly Readonly<Pod>[], nowMs: number): Plan {
-  const { own, adopt, release } = claim(set, selectorOf(set), pods)
-  const active = [...own, ...adopt].filter(isActive)
-  const { replicas: wanted = 1, minReadySeconds = 0 } = set.spec
-  const missing = set.metadata.deletionTimestamp ? 0 : wanted - active.length
-  const surplus = missing < 0 ? leastUsefulFirst(active).slice(0, -missing) : []
-  const availableAfterMs = minReadySeconds * 1_000
-  const status = statusOf(set, active, availableAfterMs, nowMs)
-  const soon = active
-    .map((pod) => readyForMs(pod, nowMs))
-    .filter((ms) => ms >= 0 && ms < availableAfterMs)
-    .map((ms) => availableAfterMs - ms)
+  const active = pods.filter(isActive)
+  const { replicas = 1, template } = set.spec
+  const missing = set.metadata.deletionTimestamp ? 0 : replicas - active.length
+  const labels = Object.entries(template?.metadata?.labels ?? {})
+  const { conditions: before = [], ...previous } = set.status ?? {}
+  const conditions = before.filter(({ type }) => type !== REPLICA_FAILURE || missing !== 0)
   return {
-    actions: [
-      ...adopt.map((pod) => ({ do: 'adopt', pod }) as const),
-      ...release.map((pod) => ({ do: 'release', pod }) as const),
-      ...surplus.map((pod) => ({ do: 'delete', pod }) as const),
-      ...Array.from({ length: Math.max(0, missing) }, () => ({ do: 'create' }) as const),
-      ...(isTold(set, status) ? [] : [{ do: 'report', status } as const]),
-    ],
-    ...(soon.length > 0 && { againAfterMs: Math.min(...soon) }),
+    missing: Math.max(0, missing),
+    surplus: missing < 0 ? sortForDeletion(active).slice(0, -missing) : [],
+    status: {
+      ...previous,
+      replicas: active.length,
+      fullyLabeledReplicas: active.filter(({ metadata }) =>
+        labels.every(([name, value]) => metadata.labels?.[name] === value),
+      ).length,
+      readyReplicas: active.filter(isReady).length,
+      availableReplicas: active.filter((pod) => isAvailable(pod, set.spec, nowMs)).length,
+      observedGeneration: set.metadata.generation ?? 0,
+      ...(conditions.length > 0 && { conditions }),
+    },
+    requeueAfterMs: untilNextAvailableMs(active, set.spec, nowMs),
   }
 }
 
-/** The older kind has plain labels. */
+/** An existing condition is kept: a message with a new pod name would trigger another reconcile and defeat the backoff. */
+export function withReplicaFailure(status: Status, reason: string, error: unknown, nowMs: number): Status {
+  const { conditions = [] } = status
+  if (conditions.some(({ type }) => type === REPLICA_FAILURE)) return status
+  const message = error instanceof Error ? error.message : String(error)
+  const failure = { type: REPLICA_FAILURE, status: 'True', reason, message, lastTransitionTime: timestamp(nowMs) }
+  return { ...status, conditions: [...conditions, failure] }
+}
+
+/** A ReplicationController's selector is a plain map of labels. */
 export function selectorOf({ spec }: Readonly<PodSet>): Selector {
   const selector = spec.selector ?? {}
   const isPlain = Object.values(selector).every((value) => typeof value === 'string')
   return isPlain ? { matchLabels: selector as Record<string, string> } : (selector as Selector)
-}
-
-function statusOf(
-  set: Readonly<PodSet>,
-  active: readonly Readonly<Pod>[],
-  availableAfterMs: number,
-  nowMs: number,
-): Status {
-  const labels = Object.entries(set.spec.template?.metadata?.labels ?? {})
-  return {
-    ...set.status,
-    replicas: active.length,
-    fullyLabeledReplicas: active.filter(({ metadata }) =>
-      labels.every(([name, value]) => metadata.labels?.[name] === value),
-    ).length,
-    readyReplicas: active.filter(isReady).length,
-    availableReplicas: active.filter((pod) => isReady(pod) && readyForMs(pod, nowMs) >= availableAfterMs).length,
-    observedGeneration: set.metadata.generation ?? 0,
-  }
-}
-
-function isTold({ status = {} }: Readonly<PodSet>, next: Status): boolean {
-  return Object.entries(next).every(([field, value]) => status[field as keyof Status] === value)
 }

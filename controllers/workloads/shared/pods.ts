@@ -1,55 +1,51 @@
-/** What all that makes pods has in common: which pods are its own, how one is made, and which is given up first. */
-import type { Pod, ReplicaSet } from '../../../crds/core/index.ts'
+/** Pod helpers for workload controllers: ownership, creation from a template, availability and deletion order. Pure. */
+import { Pod, type ReplicaSet } from '../../../crds/core/index.ts'
 import type { ApiObject } from '../../../crds/kind.ts'
-import { type Selector, selects } from '../../../crds/label-selector.ts'
+import type { Selector } from '../../../crds/label-selector.ts'
 import type { Draft } from '../../../lib/client.ts'
-import type { MutationCache } from '../../mutation-cache.ts'
-import { controllerUid, ownerReference } from '../../owner-references.ts'
-import { isActive, isReady } from '../../pod-state.ts'
+import { ownerReference } from '../../owner-references.ts'
+import { isActive, isReady, readyForMs } from '../../pod-state.ts'
+import { bySelector, type Ownership, type Source } from './dependents.ts'
+import { soonest } from './values.ts'
 
 export type PodTemplate = NonNullable<ReplicaSet['spec']['template']>
 
-/** Whose it is: the uid of what made it, or one name for all of a namespace that are nobody's. */
-export function familyOf({ metadata }: Readonly<Pod>): string {
-  return controllerUid({ metadata } as ApiObject) ?? nobodysIn(metadata.namespace)
-}
-
-function nobodysIn(namespace = ''): string {
-  return `nobody's in ${namespace}`
-}
-
-/** As the informer will show it after its deletion: it counts no more. */
-export function asDeleted(pod: Readonly<Pod>, now: Date): Pod {
-  const resourceVersion = String(BigInt(pod.metadata.resourceVersion ?? 0) + 1n)
-  return { ...pod, metadata: { ...pod.metadata, resourceVersion, deletionTimestamp: now.toISOString() } }
-}
-
-export interface Claim {
-  readonly own: readonly Readonly<Pod>[]
-  /** Nobody's, but with our labels. */
-  readonly adopt: readonly Readonly<Pod>[]
-  /** Ours, but no longer with our labels: somebody wants to look at it in peace. */
-  readonly release: readonly Readonly<Pod>[]
-}
-
-/** Its own pods, and those of its namespace that are nobody's; `newest` knows them by `familyOf`. */
-export function nearOf({ metadata }: Readonly<ApiObject>, newest: MutationCache<Pod>): Readonly<Pod>[] {
-  return [metadata.uid ?? '', nobodysIn(metadata.namespace)].flatMap(newest.childrenOf)
-}
-
-export function claim(owner: Readonly<ApiObject>, selector: Selector, pods: readonly Readonly<Pod>[]): Claim {
-  const isFound = (pod: Readonly<Pod>) => selects(selector, pod.metadata.labels ?? {})
-  const own = pods.filter((pod) => controllerUid(pod) === owner.metadata.uid)
-  const isLeaving = Boolean(owner.metadata.deletionTimestamp)
-  const orphans = pods.filter((pod) => controllerUid(pod) === undefined && isActive(pod) && isFound(pod))
+/** Ownership of the pods that a selector matches. `only` narrows it further. */
+export function ownPods<Owner>(
+  source: Source<Pod>,
+  selectorOf: (owner: Readonly<Owner>) => Selector | undefined,
+  only: Partial<Pick<Ownership<Owner, Pod>, 'adopts' | 'keeps'>> = {},
+): Ownership<Owner, Pod> {
+  const { adopts, keeps } = bySelector(selectorOf)
   return {
-    own: own.filter(isFound),
-    adopt: isLeaving ? [] : orphans,
-    release: own.filter((pod) => !isFound(pod) && !pod.metadata.deletionTimestamp),
+    kind: Pod,
+    source,
+    adopts: (owner, pod) => adopts(owner, pod) && (only.adopts?.(owner, pod) ?? true),
+    keeps: (owner, pod) => keeps(owner, pod) && (only.keeps?.(owner, pod) ?? true),
+    eventNoun: 'pod:',
   }
 }
 
-export function podFrom(owner: Readonly<ApiObject>, template: PodTemplate): Draft<typeof Pod> {
+interface MinReady {
+  readonly minReadySeconds?: number | undefined
+}
+
+/** The pod is active and has been ready for `minReadySeconds`. */
+export function isAvailable(pod: Readonly<Pod> | undefined, { minReadySeconds = 0 }: MinReady, nowMs: number): boolean {
+  if (pod === undefined || !isActive(pod) || !isReady(pod)) return false
+  return minReadySeconds === 0 || readyForMs(pod, nowMs) >= minReadySeconds * 1_000
+}
+
+/** Returns the time until the next ready pod becomes available, or undefined if none is waiting. */
+export function untilNextAvailableMs(
+  pods: readonly Readonly<Pod>[],
+  { minReadySeconds = 0 }: MinReady,
+  nowMs: number,
+): number | undefined {
+  return soonest(pods.filter(isReady).map((pod) => minReadySeconds * 1_000 - readyForMs(pod, nowMs)))
+}
+
+export function podFromTemplate(owner: Readonly<ApiObject>, template: PodTemplate): Draft<typeof Pod> {
   const { labels, annotations, finalizers } = template.metadata ?? {}
   const name = `${owner.metadata.name.slice(0, 57)}-`
   return {
@@ -64,8 +60,8 @@ export function podFrom(owner: Readonly<ApiObject>, template: PodTemplate): Draf
   }
 }
 
-/** The order in which Kubernetes gives pods up: what is of least use goes first. */
-export function leastUsefulFirst(pods: readonly Readonly<Pod>[]): Readonly<Pod>[] {
+/** Sorts pods in Kubernetes' scale-down order: unscheduled, pending, unready, cheap, crowded and young pods first. */
+export function sortForDeletion(pods: readonly Readonly<Pod>[]): Readonly<Pod>[] {
   const onMachine = new Map<string, number>()
   for (const { spec } of pods) onMachine.set(spec.nodeName ?? '', (onMachine.get(spec.nodeName ?? '') ?? 0) + 1)
   const rank = (pod: Readonly<Pod>): number[] => [

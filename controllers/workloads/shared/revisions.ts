@@ -1,86 +1,102 @@
-/** The templates that a DaemonSet or StatefulSet has had, as ControllerRevisions: what `kubectl rollout history` and `undo` read. */
+/** The template history of a DaemonSet or StatefulSet: the ControllerRevisions that `kubectl rollout history` and `undo` read. */
 import { ControllerRevision, type DaemonSet, type StatefulSet } from '../../../crds/core/index.ts'
-import { unlessChanged } from '../../../lib/api-error.ts'
-import type { ApiWriter, Draft } from '../../../lib/client.ts'
-import { isSameStored } from '../../../lib/json.ts'
-import type { MutationCache } from '../../mutation-cache.ts'
+import type { Draft } from '../../../lib/client.ts'
 import { ownerReference } from '../../owner-references.ts'
-import { templateHash } from './template-hash.ts'
+import type { Context } from './controller.ts'
+import { bySelector, type Ownership, type Source, type Write } from './dependents.ts'
+import type { PodTemplate } from './pods.ts'
+import { computeHash, isSameTemplate, normalizeTemplate } from './template-hash.ts'
 
-export const HASH = 'controller-revision-hash'
+export const REVISION_HASH = 'controller-revision-hash'
 
-export type RevisionAction =
-  | { readonly do: 'create'; readonly draft: Draft<typeof ControllerRevision> }
-  /** An earlier template is back: it is the newest now. */
-  | { readonly do: 'renumber'; readonly revision: Readonly<ControllerRevision>; readonly number: number }
-  | { readonly do: 'forget'; readonly revision: Readonly<ControllerRevision> }
+type Owner = Readonly<DaemonSet | StatefulSet>
+type Revision = Readonly<ControllerRevision>
 
-export interface Revisions {
-  /** Of the present template, as its pods have it in a label. */
+export interface History {
+  /** The hash of the current template, as its pods are labeled. */
   readonly hash: string
-  readonly actions: readonly RevisionAction[]
+  /** The current template has no revision yet. */
+  readonly create?: Draft<typeof ControllerRevision>
+  /** The current template is a rollback, so its revision becomes the latest. */
+  readonly renumber?: { readonly revision: Revision; readonly number: number }
+  /** Unused revisions beyond `revisionHistoryLimit`. */
+  readonly expired: readonly Revision[]
 }
 
-type Revised = Readonly<DaemonSet | StatefulSet>
+export function ownRevisions(source: Source<ControllerRevision>): Ownership<Owner, ControllerRevision> {
+  return { kind: ControllerRevision, source, ...bySelector<Owner>(({ spec }) => spec.selector) }
+}
 
-/** `inUse`: hashes of pods that are there. Pure. */
-export function reviseTemplate(
-  set: Revised,
-  revisions: readonly Readonly<ControllerRevision>[],
-  inUse: ReadonlySet<string>,
-): Revisions {
+/** `inUse` value the hashes that pods still need. Pure. */
+export function planHistory(set: Owner, revisions: readonly Revision[], inUse: ReadonlySet<string>): History {
   const { template, revisionHistoryLimit = 10 } = set.spec
-  const data = plain({ spec: { template: { ...template, $patch: 'replace' } } })
-  const byAge = revisions.toSorted((one, other) => one.revision - other.revision)
-  const newest = byAge.at(-1)?.revision ?? 0
-  const current = byAge.findLast((each) => isSameStored(each.data, data))
-  const hash = current?.metadata.labels?.[HASH] ?? templateHash(data)
-  const past = byAge.filter((each) => each !== current && !inUse.has(each.metadata.labels?.[HASH] ?? ''))
-  const forget = past.slice(0, Math.max(0, past.length - revisionHistoryLimit))
+  const sorted = revisions.toSorted((one, other) => one.revision - other.revision)
+  const number = (sorted.at(-1)?.revision ?? 0) + 1
+  const current = sorted.findLast((each) => isSameTemplate(revisionTemplate(each), template))
+  const hash =
+    current?.metadata.labels?.[REVISION_HASH] ??
+    computeHash(revisionData(normalizeTemplate(template)), set.status?.collisionCount)
+  const unused = sorted.filter(
+    (each) =>
+      each !== current && !each.metadata.deletionTimestamp && !inUse.has(each.metadata.labels?.[REVISION_HASH] ?? ''),
+  )
   return {
     hash,
-    actions: [
-      ...(current === undefined ? [{ do: 'create', draft: draftOf(set, data, hash, newest + 1) } as const] : []),
-      ...(current && current.revision < newest
-        ? [{ do: 'renumber', revision: current, number: newest + 1 } as const]
-        : []),
-      ...forget.map((revision) => ({ do: 'forget', revision }) as const),
-    ],
+    ...(current === undefined && { create: newRevision(set, hash, number) }),
+    ...(current && current.revision < number - 1 && { renumber: { revision: current, number } }),
+    expired: unused.slice(0, Math.max(0, unused.length - revisionHistoryLimit)),
   }
 }
 
-export async function applyRevision(
-  client: Pick<ApiWriter, 'create' | 'delete' | 'patch'>,
-  { metadata: { namespace = '' } }: Revised,
-  action: RevisionAction,
-  newest: MutationCache<ControllerRevision>,
-  signal: AbortSignal,
-): Promise<void> {
-  if (action.do === 'create')
-    return newest.learn(await client.create(ControllerRevision, action.draft, { namespace, signal }))
-  const { name, uid = '', resourceVersion } = action.revision.metadata
-  if (action.do === 'forget')
-    return void (await unlessChanged(() => client.delete(ControllerRevision, name, { namespace, uid, signal })))
-  const body = { metadata: { resourceVersion }, revision: action.number }
-  newest.learn(await client.patch(ControllerRevision, name, { namespace, type: 'merge', body, signal }))
+/** Returns `podWrites` and the history's writes. Pods wait until their revision exists, because a collision changes the hash. */
+export function withHistory(
+  set: Owner,
+  { create, renumber, expired }: History,
+  { revisions, patchOwner }: Context<Owner, { revisions: ControllerRevision }>,
+  podWrites: readonly Write[],
+): Write[] {
+  if (set.metadata.deletionTimestamp) return []
+  if (create === undefined)
+    return [
+      ...(renumber ? [() => revisions.patch(renumber.revision, { revision: renumber.number })] : []),
+      ...podWrites,
+      ...expired.map((revision) => () => revisions.delete(revision)),
+    ]
+  return [
+    async () => {
+      const outcome = await revisions.createHashed(create, (it) =>
+        isSameTemplate(revisionTemplate(it), set.spec.template),
+      )
+      if (outcome === 'collision')
+        await patchOwner({ status: { collisionCount: (set.status?.collisionCount ?? 0) + 1 } })
+    },
+  ]
 }
 
-function draftOf(set: Revised, data: unknown, hash: string, revision: number): Draft<typeof ControllerRevision> {
+/** An adopted revision may hold arbitrary data; its template is then empty. */
+export function revisionTemplate({ data }: Revision): PodTemplate {
+  const stored = data as { spec?: { template?: PodTemplate & { $patch?: string } } } | undefined
+  const { $patch: _, ...template } = stored?.spec?.template ?? {}
+  return template
+}
+
+function newRevision(set: Owner, hash: string, revision: number): Draft<typeof ControllerRevision> {
   const { 'kubectl.kubernetes.io/last-applied-configuration': _applied, ...annotations } =
     set.metadata.annotations ?? {}
   return {
     metadata: {
       name: `${set.metadata.name}-${hash}`,
-      labels: { ...set.spec.template.metadata?.labels, [HASH]: hash },
+      labels: { ...set.spec.template.metadata?.labels, [REVISION_HASH]: hash },
       annotations,
       ownerReferences: [ownerReference(set)],
     },
-    data,
+    data: revisionData(set.spec.template),
     revision,
   }
 }
 
-/** As it is stored: without what is null, which says nothing. */
-function plain(value: unknown): unknown {
-  return JSON.parse(JSON.stringify(value ?? {}, (_, member) => member ?? undefined))
+/** The strategic merge patch that restores the template. Nulls are dropped, as the API server drops them. */
+function revisionData(template: PodTemplate): unknown {
+  const patch = { spec: { template: { ...template, $patch: 'replace' } } }
+  return JSON.parse(JSON.stringify(patch, (_, member) => member ?? undefined))
 }

@@ -1,34 +1,34 @@
-/** A member of a StatefulSet: its name, its claims, and the template of its revision. Pure. */
-import type { ControllerRevision, PersistentVolumeClaim, Pod, StatefulSet } from '../../../crds/core/index.ts'
+/** Builds a StatefulSet's pods and PersistentVolumeClaims, and applies the claim retention policy. Pure. */
+import type { PersistentVolumeClaim, Pod, StatefulSet } from '../../../crds/core/index.ts'
 import type { Draft } from '../../../lib/client.ts'
 import { ownerReference } from '../../owner-references.ts'
-import { type PodTemplate, podFrom } from '../shared/pods.ts'
-import { HASH } from '../shared/revisions.ts'
+import { type PodTemplate, podFromTemplate } from '../shared/pods.ts'
+import { REVISION_HASH } from '../shared/revisions.ts'
 
 type Set = Readonly<StatefulSet>
 
-/** A pod to be made, and of which revision. */
-export interface Birth {
+/** A pod to create. */
+export interface Replica {
   readonly ordinal: number
   readonly revision: string
 }
 
-/** Undefined for a pod that is not called like a member. */
+/** Returns undefined unless the pod is named `<set>-<ordinal>`. */
 export function ordinalOf({ metadata: { name } }: Set, { metadata }: Readonly<Pod>): number | undefined {
   const digits = metadata.name.startsWith(`${name}-`) ? metadata.name.slice(name.length + 1) : ''
   return /^(?:0|[1-9]\d*)$/.test(digits) ? Number(digits) : undefined
 }
 
-export function podFor(set: Set, { ordinal, revision }: Birth, template: PodTemplate): Draft<typeof Pod> {
-  const { generateName: _, ...metadata } = podFrom(set, template).metadata ?? {}
+export function newPod(set: Set, { ordinal, revision }: Replica, template: PodTemplate): Draft<typeof Pod> {
+  const { generateName: _, ...metadata } = podFromTemplate(set, template).metadata ?? {}
   const name = `${set.metadata.name}-${ordinal}`
   const own = {
     'statefulset.kubernetes.io/pod-name': name,
     'apps.kubernetes.io/pod-index': String(ordinal),
-    [HASH]: revision,
+    [REVISION_HASH]: revision,
   }
   const spec = template.spec as Pod['spec']
-  const claimed = claimsFor(set, ordinal)
+  const claimed = newClaims(set, ordinal)
   const volumes = [
     ...(spec.volumes ?? []).filter((volume) => !claimed.some(({ volumeName }) => volumeName === volume.name)),
     ...claimed.map(({ volumeName, draft }) => ({
@@ -39,20 +39,22 @@ export function podFor(set: Set, { ordinal, revision }: Birth, template: PodTemp
   return {
     metadata: { ...metadata, name, labels: { ...metadata.labels, ...own } },
     spec: {
-      ...{ ...spec, hostname: name, subdomain: set.spec.serviceName },
+      ...spec,
+      hostname: name,
+      subdomain: set.spec.serviceName,
       ...(volumes.length > 0 && { volumes: volumes as Pod['spec']['volumes'] }),
     },
   }
 }
 
-interface ClaimFor {
-  /** In the pod. */
+interface NewClaim {
+  /** The name of the volume in the pod. */
   readonly volumeName: string
   readonly draft: Draft<typeof PersistentVolumeClaim> & { readonly metadata: { readonly name: string } }
 }
 
-/** They outlive the pod, and its successor finds them by their names. */
-export function claimsFor(set: Set, ordinal: number): ClaimFor[] {
+/** Claims outlive their pod, and its replacement finds them by name. */
+export function newClaims(set: Set, ordinal: number): NewClaim[] {
   const { volumeClaimTemplates = [], selector } = set.spec
   return volumeClaimTemplates.map(({ metadata: { name: volumeName = '', labels, annotations } = {}, spec }) => ({
     volumeName,
@@ -67,30 +69,27 @@ export function claimsFor(set: Set, ordinal: number): ClaimFor[] {
   }))
 }
 
-/** What `persistentVolumeClaimRetentionPolicy` has a claim go with: the set, or the pod that is given up; undefined: nothing. */
-function keeperOf(set: Set, pod: Readonly<Pod>, isGivenUp: boolean) {
+/** The name of each claim is one of these prefixes followed by an ordinal. */
+export function claimPrefixes({ metadata, spec }: Set): string[] {
+  return (spec.volumeClaimTemplates ?? []).map((template) => `${template.metadata?.name}-${metadata.name}-`)
+}
+
+/** Returns the owner whose deletion deletes a claim under `persistentVolumeClaimRetentionPolicy`, if any. */
+function retentionOwner(set: Set, pod: Readonly<Pod>, isSurplus: boolean) {
   const { whenDeleted, whenScaled } = set.spec.persistentVolumeClaimRetentionPolicy ?? {}
-  if (isGivenUp && whenScaled === 'Delete') return ownerReference({ ...pod, apiVersion: 'v1', kind: 'Pod' })
+  if (isSurplus && whenScaled === 'Delete') return ownerReference({ ...pod, apiVersion: 'v1', kind: 'Pod' })
   return whenDeleted === 'Delete' ? ownerReference(set) : undefined
 }
 
-/** Undefined: it has them already. Owners that others gave it stay. */
-export function ownersOfClaim(
-  set: Set,
-  pod: Readonly<Pod>,
-  claim: Readonly<PersistentVolumeClaim>,
-  isGivenUp: boolean,
-) {
-  const keeper = keeperOf(set, pod, isGivenUp)
+/** Returns a claim's new owner references, or undefined if they need no change. Other owners are kept. */
+export function claimOwners(set: Set, pod: Readonly<Pod>, claim: Readonly<PersistentVolumeClaim>, isSurplus: boolean) {
   const before = claim.metadata.ownerReferences ?? []
   const ours = before.filter(
     ({ uid, kind, name }) => uid === set.metadata.uid || (kind === 'Pod' && name === pod.metadata.name),
   )
-  if (ours.length === (keeper ? 1 : 0) && ours[0]?.uid === keeper?.uid) return undefined
-  return [...before.filter((owner) => !ours.includes(owner)), ...(keeper ? [keeper] : [])]
-}
-
-export function templateOf({ data }: Readonly<ControllerRevision>): PodTemplate {
-  const { $patch: _, ...template } = (data as { spec: { template: PodTemplate & { $patch?: string } } }).spec.template
-  return template
+  const others = before.filter((owner) => !ours.includes(owner))
+  // An object has at most one controller.
+  const desired = others.some(({ controller }) => controller) ? undefined : retentionOwner(set, pod, isSurplus)
+  if (ours.length === (desired ? 1 : 0) && ours[0]?.uid === desired?.uid) return undefined
+  return [...others, ...(desired ? [desired] : [])]
 }

@@ -18,6 +18,7 @@ function objects<T extends ApiObject>() {
   return {
     get: (key: string) => all.get(key),
     list: () => [...all.values()],
+    inGroup: () => [...all.values()],
     subscribe: (listener: (key: string) => void) => {
       told.add(listener)
       return () => told.delete(listener)

@@ -37,50 +37,50 @@ interface Row {
   readonly jobs?: readonly Job[]
   readonly starts?: string
   readonly removes?: readonly string[]
-  readonly says?: readonly string[]
-  readonly againAfterS?: number
+  readonly events?: readonly string[]
+  readonly requeueAfterS?: number
 }
 
 const rows: readonly Row[] = [
-  { title: 'waits for the first start', now: '00:04:00', againAfterS: 360 },
-  { title: 'starts on time', now: '00:10:00', starts: '00:10', againAfterS: 600 },
-  { title: 'starts once', now: '00:10:01', last: '00:10:00', againAfterS: 599 },
-  { title: 'knows by its Job what nobody wrote down', now: '00:10:01', jobs: [job('00:10')], againAfterS: 599 },
-  { title: 'makes up for the latest missed start only', now: '00:45:00', starts: '00:40', againAfterS: 300 },
+  { title: 'waits for the first start', now: '00:04:00', requeueAfterS: 360 },
+  { title: 'starts on time', now: '00:10:00', starts: '00:10', requeueAfterS: 600 },
+  { title: 'starts once', now: '00:10:01', last: '00:10:00', requeueAfterS: 599 },
+  { title: 'knows by its Job what nobody wrote down', now: '00:10:01', jobs: [job('00:10')], requeueAfterS: 599 },
+  { title: 'makes up for the latest missed start only', now: '00:45:00', starts: '00:40', requeueAfterS: 300 },
   {
     title: 'of hundreds that were missed too, and warns',
-    ...{ now: '23:55:30', spec: { schedule: '* * * * *' }, starts: '23:55', againAfterS: 30 },
-    says: ['TooManyMissedTimes'],
+    ...{ now: '23:55:30', spec: { schedule: '* * * * *' }, starts: '23:55', requeueAfterS: 30 },
+    events: ['TooManyMissedTimes'],
   },
   {
     title: 'nothing that is too late',
-    ...{ now: '00:15:00', spec: { startingDeadlineSeconds: 200 }, againAfterS: 300 },
+    ...{ now: '00:15:00', spec: { startingDeadlineSeconds: 200 }, requeueAfterS: 300 },
   },
   {
     title: 'but what is late and may be',
-    ...{ now: '00:13:00', spec: { startingDeadlineSeconds: 200 }, starts: '00:10', againAfterS: 420 },
+    ...{ now: '00:13:00', spec: { startingDeadlineSeconds: 200 }, starts: '00:10', requeueAfterS: 420 },
   },
   { title: 'suspended it starts nothing and needs no timer', now: '00:10:00', spec: { suspend: true } },
-  { title: 'lets Jobs run side by side', now: '00:20:00', jobs: [job('00:10')], starts: '00:20', againAfterS: 600 },
+  { title: 'lets Jobs run side by side', now: '00:20:00', jobs: [job('00:10')], starts: '00:20', requeueAfterS: 600 },
   {
     title: 'or waits for the one that runs',
-    ...{ now: '00:20:00', spec: { concurrencyPolicy: 'Forbid' }, jobs: [job('00:10')], againAfterS: 600 },
-    says: ['JobAlreadyActive'],
+    ...{ now: '00:20:00', spec: { concurrencyPolicy: 'Forbid' }, jobs: [job('00:10')], requeueAfterS: 600 },
+    events: ['JobAlreadyActive'],
   },
   {
     title: 'and starts when that has ended',
     ...{ now: '00:22:00', spec: { concurrencyPolicy: 'Forbid' }, jobs: [job('00:10', { end: 'Complete' })] },
-    ...{ starts: '00:20', againAfterS: 480 },
+    ...{ starts: '00:20', requeueAfterS: 480 },
   },
   {
     title: 'or replaces it',
     ...{ now: '00:20:00', spec: { concurrencyPolicy: 'Replace' }, jobs: [job('00:10')], starts: '00:20' },
-    ...{ removes: ['j00:10'], againAfterS: 600 },
+    ...{ removes: ['j00:10'], requeueAfterS: 600 },
   },
   {
     title: 'what people started by hand is in nobody’s way',
     ...{ now: '00:10:00', spec: { concurrencyPolicy: 'Forbid' }, jobs: [job('00:05', { byHand: true })] },
-    ...{ starts: '00:10', againAfterS: 600 },
+    ...{ starts: '00:10', requeueAfterS: 600 },
   },
   {
     title: 'keeps so many that ended well, and so many that did not',
@@ -88,15 +88,15 @@ const rows: readonly Row[] = [
     spec: { successfulJobsHistoryLimit: 1, failedJobsHistoryLimit: 0 },
     jobs: [job('00:40', { end: 'Complete' }), job('00:10', { end: 'Complete' }), job('00:20', { end: 'Failed' })],
     removes: ['j00:10', 'j00:20'],
-    againAfterS: 540,
+    requeueAfterS: 540,
   },
   {
     title: 'every so often, counted from the last',
-    ...{ now: '00:07:30', spec: { schedule: '@every 3m' }, last: '00:01:00', starts: '00:07', againAfterS: 150 },
+    ...{ now: '00:07:30', spec: { schedule: '@every 3m' }, last: '00:01:00', starts: '00:07', requeueAfterS: 150 },
   },
   {
     title: 'a time zone that was stored and is none',
-    ...{ now: '00:10:00', spec: { timeZone: 'Mars/Base' }, says: ['UnknownTimeZone'] },
+    ...{ now: '00:10:00', spec: { timeZone: 'Mars/Base' }, events: ['UnknownTimeZone'] },
   },
 ]
 
@@ -111,15 +111,15 @@ for (const row of rows)
     assert.equal(
       {
         starts: planned.createAtMs && new Date(planned.createAtMs).toISOString().slice(11, 16),
-        removes: planned.remove.map(({ metadata }) => metadata.name),
-        says: planned.say.map(({ reason }) => reason),
-        againAfterS: planned.againAfterMs && planned.againAfterMs / 1_000,
+        removes: [...planned.remove, ...(planned.replace ?? [])].map(({ metadata }) => metadata.name),
+        events: planned.events.map(({ reason }) => reason),
+        requeueAfterS: planned.requeueAfterMs && planned.requeueAfterMs / 1_000,
       },
-      { starts: row.starts, removes: row.removes ?? [], says: row.says ?? [], againAfterS: row.againAfterS },
+      { starts: row.starts, removes: row.removes ?? [], events: row.events ?? [], requeueAfterS: row.requeueAfterS },
     )
   })
 
-test('says what runs, when it started last, and when one last ended well', () => {
+test('events what runs, when it started last, and when one last ended well', () => {
   const jobs = [job('00:10', { end: 'Complete' }), job('00:20', { end: 'Failed' }), job('00:30')]
   const cronJob = { metadata: {}, spec: { schedule: '@hourly' } } as unknown as CronJob
   const { active, ...times } = plan({ cronJob, jobs, nowMs: Date.parse(at('00:31:00')) }).status

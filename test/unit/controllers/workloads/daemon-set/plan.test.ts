@@ -1,9 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { machinesForDaemon } from '../../../../../controllers/scheduler/pods.ts'
 import { plan } from '../../../../../controllers/workloads/daemon-set/plan.ts'
-import { podFor } from '../../../../../controllers/workloads/daemon-set/pod.ts'
-import { HASH, reviseTemplate } from '../../../../../controllers/workloads/shared/revisions.ts'
+import { eligibleMachines, newPod } from '../../../../../controllers/workloads/daemon-set/pod.ts'
+import { planHistory, REVISION_HASH } from '../../../../../controllers/workloads/shared/revisions.ts'
 import type { ControllerRevision, DaemonSet, Pod } from '../../../../../crds/core/index.ts'
 import { machine } from '../../../../support/objects.ts'
 
@@ -25,7 +24,13 @@ const pod = (nodeName: string, facts: Facts = {}): Pod => {
   const condition = { type: 'Ready', status: ready ? 'True' : 'False', lastTransitionTime: before(readyAgo) }
   const name = `${nodeName}${old ? ' old' : ''}`
   return {
-    metadata: { name, uid: name, creationTimestamp: before(100), labels: { [HASH]: old ? 'old' : 'new' }, ...metadata },
+    metadata: {
+      name,
+      uid: name,
+      creationTimestamp: before(100),
+      labels: { [REVISION_HASH]: old ? 'old' : 'new' },
+      ...metadata,
+    },
     spec: { nodeName, containers: [] },
     status: { phase, conditions: [condition] },
   } as unknown as Pod
@@ -38,17 +43,17 @@ interface Row {
   readonly title: string
   readonly spec?: object
   readonly pods?: readonly Pod[]
-  readonly wanted?: readonly string[]
+  readonly shouldRun?: readonly string[]
   readonly expect: string
-  readonly againAfterMs?: number
+  readonly requeueAfterMs?: number
 }
 
 const rows: readonly Row[] = [
   { title: 'one on each machine', expect: '+m1 +m2 +m3' },
   { title: 'none where there is one', pods: [pod('m2')], expect: '+m1 +m3' },
   { title: 'the next when the last is gone', pods: [pod('m1', GOING), pod('m2'), pod('m3')], expect: '' },
-  { title: 'not where it does not belong', wanted: [], pods: [pod('m4')], expect: '-m4' },
-  { title: 'what is there may stay where nothing new would come', wanted: [], pods: [pod('m3')], expect: '' },
+  { title: 'not where it does not belong', shouldRun: [], pods: [pod('m4')], expect: '-m4' },
+  { title: 'what is there may stay where nothing new would come', shouldRun: [], pods: [pod('m3')], expect: '' },
   { title: 'one after the other', pods: OLD, expect: '-m1 old' },
   { title: 'the next when that one is ready', pods: [pod('m1', { ready: false }), ...OLD.slice(1)], expect: '' },
   {
@@ -56,7 +61,7 @@ const rows: readonly Row[] = [
     spec: { minReadySeconds: 30 },
     pods: [pod('m1', { readyAgo: 20 }), ...OLD.slice(1)],
     expect: '',
-    againAfterMs: 10_000,
+    requeueAfterMs: 10_000,
   },
   { title: 'several at once', spec: rolling({ maxUnavailable: '50%' }), pods: OLD, expect: '-m1 old -m2 old' },
   {
@@ -81,7 +86,7 @@ const rows: readonly Row[] = [
     title: 'a failed one after a pause',
     pods: [pod('m1', { phase: 'Failed', ready: false, readyAgo: 4 }), pod('m2'), pod('m3')],
     expect: '',
-    againAfterMs: 6_000,
+    requeueAfterMs: 6_000,
   },
   {
     title: 'then it goes',
@@ -90,14 +95,14 @@ const rows: readonly Row[] = [
   },
 ]
 
-for (const { title, spec, pods = [], wanted = ['m1', 'm2', 'm3'], expect, againAfterMs } of rows)
+for (const { title, spec, pods = [], shouldRun = ['m1', 'm2', 'm3'], expect, requeueAfterMs } of rows)
   test(title, () => {
     const set = { metadata: { name: 'd' }, spec: { template: {}, ...spec } } as unknown as DaemonSet
-    const bearing = new Set(['m1', 'm2', 'm3'])
-    const next = plan({ set, pods, wanted: new Set(wanted), bearing, hash: 'new', nowMs: NOW_MS })
+    const mayKeep = new Set(['m1', 'm2', 'm3'])
+    const next = plan({ set, pods, shouldRun: new Set(shouldRun), mayKeep, hash: 'new', nowMs: NOW_MS })
     const removed = next.remove.map(({ metadata }) => `-${metadata.name}`)
     assert.is([...next.create.map((name) => `+${name}`), ...removed].join(' '), expect)
-    assert.is(next.againAfterMs, againAfterMs)
+    assert.is(next.requeueAfterMs, requeueAfterMs)
   })
 
 const template = (image: string, spec: object = {}) => ({
@@ -110,25 +115,62 @@ const setOf = (image: string, spec?: object) =>
     spec: { template: template(image, spec) },
   }) as unknown as DaemonSet
 
-test('machines are judged by what they are, not by how they are', () => {
-  const tainted = machine('m2', { spec: { taints: [{ key: 'k', effect: 'NoSchedule' }] } })
-  const evicting = machine('m3', { spec: { taints: [{ key: 'k', effect: 'NoExecute' }] } })
-  const machines = [machine('m1', { ready: 'Unknown', spec: { unschedulable: true } }), tainted, evicting]
-  const made = podFor(setOf('a'), 'new', 'm1') as Pod
-  const { affinity: _, ...spec } = made.spec
-  const { wanted, bearing } = machinesForDaemon({ metadata: made.metadata as Pod['metadata'], spec }, machines)
-  assert.equal([[...wanted], [...bearing]], [['m1'], ['m1', 'm2']])
+const REQUIRED = 'requiredDuringSchedulingIgnoredDuringExecution'
+const onSsd = (operator: string) => ({
+  affinity: {
+    nodeAffinity: {
+      [REQUIRED]: { nodeSelectorTerms: [{ matchExpressions: [{ key: 'disk', operator, values: ['ssd'] }] }] },
+    },
+  },
+})
+const MACHINES = [
+  { ...machine('ssd'), metadata: { name: 'ssd', labels: { disk: 'ssd' } } },
+  machine('down', { ready: 'Unknown', spec: { unschedulable: true } }),
+  machine('no-schedule', { spec: { taints: [{ key: 'k', effect: 'NoSchedule' }] } }),
+  machine('no-execute', { spec: { taints: [{ key: 'k', effect: 'NoExecute' }] } }),
+]
+
+for (const [title, spec, shouldRun, mayKeep] of [
+  ['NoSchedule keeps an existing pod, NoExecute does not', {}, 'down ssd', 'down no-schedule ssd'],
+  [
+    'tolerated taints are ignored',
+    { tolerations: [{ key: 'k', operator: 'Exists' }] },
+    'down no-execute no-schedule ssd',
+    'down no-execute no-schedule ssd',
+  ],
+  [
+    'a NoSchedule toleration does not cover NoExecute',
+    { tolerations: [{ key: 'k', operator: 'Exists', effect: 'NoSchedule' }] },
+    'down no-schedule ssd',
+    'down no-schedule ssd',
+  ],
+  ['a machine outside the nodeSelector keeps no pod', { nodeSelector: { disk: 'ssd' } }, 'ssd', 'ssd'],
+  ['a machine outside the required affinity keeps no pod', onSsd('In'), 'ssd', 'ssd'],
+  ['a machine that gains an excluded label keeps no pod', onSsd('NotIn'), 'down', 'down no-schedule'],
+  ['nodeName selects one machine', { nodeName: 'down' }, 'down', 'down'],
+] as const)
+  test(`eligibility: ${title}`, () => {
+    const eligible = eligibleMachines(setOf('a', spec), MACHINES)
+    const names = [eligible.shouldRun, eligible.mayKeep].map((each) => [...each].toSorted().join(' '))
+    assert.equal(names, [shouldRun, mayKeep])
+  })
+
+test('the template cannot limit how long a daemon pod tolerates an unreachable machine', () => {
+  const forever = { key: 'node.kubernetes.io/unreachable', operator: 'Exists', effect: 'NoExecute' }
+  const { spec } = newPod(setOf('a', { tolerations: [{ ...forever, tolerationSeconds: 5 }] }), 'new', 'm1')
+  assert.equal(
+    spec?.tolerations?.filter(({ key }) => key === forever.key),
+    [forever],
+  )
 })
 
-test('a template that comes back is the newest revision again, and old ones are forgotten', () => {
-  const stored: ControllerRevision[] = []
+test('a rollback renumbers its revision, and unused revisions expire', () => {
+  let stored: ControllerRevision[] = []
   const revise = (image: string, inUse: readonly string[] = []) => {
-    const { hash, actions } = reviseTemplate(setOf(image), stored, new Set(inUse))
-    for (const action of actions) {
-      if (action.do === 'create') stored.push(action.draft as ControllerRevision)
-      if (action.do === 'renumber') Object.assign(action.revision, { revision: action.number })
-      if (action.do === 'forget') stored.splice(stored.indexOf(action.revision), 1)
-    }
+    const { hash, create, renumber, expired } = planHistory(setOf(image), stored, new Set(inUse))
+    if (create) stored.push(create as ControllerRevision)
+    if (renumber) Object.assign(renumber.revision, { revision: renumber.number })
+    stored = stored.filter((revision) => !expired.includes(revision))
     return hash
   }
   const first = revise('a')
@@ -139,7 +181,7 @@ test('a template that comes back is the newest revision again, and old ones are 
     [3, 2],
   )
   for (let image = 0; image < 12; image++) revise(`more-${image}`, [first])
-  assert.is(stored.length, 12, 'ten, the present one, and one in use')
+  assert.is(stored.length, 12, 'the limit of ten, the current one, and one in use')
 })
 
 test.run()

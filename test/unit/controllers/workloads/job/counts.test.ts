@@ -1,10 +1,10 @@
 /** Whatever is lost on the way, each pod counts once: writes fail, objects go, and controllers stop half-way. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { isTracked, TRACKING } from '../../../../../controllers/workloads/job/counts.ts'
 import { INDEX } from '../../../../../controllers/workloads/job/indexes.ts'
 import { conditionOf } from '../../../../../controllers/workloads/job/observed.ts'
 import { type Action, plan } from '../../../../../controllers/workloads/job/plan.ts'
+import { isTracked, TRACKING_FINALIZER } from '../../../../../controllers/workloads/job/tracking-finalizer.ts'
 import type { Job, Pod } from '../../../../../crds/core/index.ts'
 import { seeded } from '../../../../support/random.ts'
 
@@ -18,9 +18,8 @@ interface World {
 }
 
 function apply(world: World, action: Action): void {
-  if (action.do === 'report') world.job = { ...world.job, status: JSON.parse(JSON.stringify(action.status)) }
   if (action.do === 'create') world.pods.push(podOf(++world.made, action.index))
-  if (action.do === 'release' || action.do === 'delete')
+  if (action.do === 'untrack' || action.do === 'delete')
     world.pods = world.pods.flatMap((pod) => {
       if (pod !== action.pod) return pod
       return action.do === 'delete' ? [] : { ...pod, metadata: { ...pod.metadata, finalizers: [] } }
@@ -29,7 +28,7 @@ function apply(world: World, action: Action): void {
 
 function podOf(number: number, index: number | undefined): Pod {
   const annotations = index === undefined ? {} : { [INDEX]: String(index) }
-  const metadata = { name: `p${number}`, uid: `u${number}`, finalizers: [TRACKING], annotations }
+  const metadata = { name: `p${number}`, uid: `u${number}`, finalizers: [TRACKING_FINALIZER], annotations }
   return { metadata, spec: { containers: [] }, status: { phase: 'Running' } } as unknown as Pod
 }
 
@@ -45,9 +44,10 @@ for (const [title, spec] of Object.entries({
       const job = { metadata: { name: 'j', uid: 'j' }, spec: { ...MAKING, ...spec }, status: {} } as unknown as Job
       const world: World = { job, pods: [], made: 0, ended: { Succeeded: 0, Failed: 0 } }
       for (let round = 0; round < 2_000 && !conditionOf(world.job, 'Complete'); round++) {
-        const { actions } = plan({ job: world.job, pods: world.pods, nowMs: round * 1_000_000 })
-        // Cut off anywhere: a report goes first, as the controller writes it.
-        for (const action of actions.slice(0, Math.ceil(random() * (actions.length + 1)))) apply(world, action)
+        const { actions, status } = plan({ job: world.job, pods: world.pods, nowMs: round * 1_000_000 })
+        // The controller stores the status first, and may crash after any write.
+        world.job = { ...world.job, status: JSON.parse(JSON.stringify(status)) }
+        for (const action of actions.slice(0, Math.floor(random() * (actions.length + 1)))) apply(world, action)
         for (const pod of world.pods) if (pod.status?.phase === 'Running' && random() < 0.3) end(world, pod, random)
         // What nothing keeps may go at any time.
         world.pods = world.pods.filter((pod) => isTracked(pod) || pod.status?.phase === 'Running' || random() < 0.7)

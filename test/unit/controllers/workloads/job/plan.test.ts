@@ -1,8 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { TRACKING } from '../../../../../controllers/workloads/job/counts.ts'
 import { formatIndexes, INDEX, parseIndexes } from '../../../../../controllers/workloads/job/indexes.ts'
-import { type Action, plan } from '../../../../../controllers/workloads/job/plan.ts'
+import { type Plan, plan } from '../../../../../controllers/workloads/job/plan.ts'
+import { TRACKING_FINALIZER } from '../../../../../controllers/workloads/job/tracking-finalizer.ts'
 import type { Job, Pod } from '../../../../../crds/core/index.ts'
 
 const test = suite('what a Job does next')
@@ -24,7 +24,7 @@ function pod(phase: string, { index, exitCode, endedAgo = 3_600, restarts = 0, m
   const state = phase === 'Running' ? {} : { state: { terminated } }
   return {
     metadata: {
-      ...{ name, namespace: 'default', uid: name, finalizers: [TRACKING] },
+      ...{ name, namespace: 'default', uid: name, finalizers: [TRACKING_FINALIZER] },
       ...(index !== undefined && { annotations: { [INDEX]: String(index) } }),
       ...metadata,
     },
@@ -38,11 +38,13 @@ const said = (type: string, reason: string, ago = 0) => ({
 })
 const GOING = { metadata: { deletionTimestamp: before(5), deletionGracePeriodSeconds: 30 } }
 
-function brief(action: Action): string {
-  if (action.do === 'create') return action.index === undefined ? 'create' : `create ${action.index}`
-  if (action.do !== 'report') return action.do
-  const conditions = (action.status.conditions ?? []).filter(({ lastTransitionTime }) => lastTransitionTime === NOW)
-  return ['report', ...conditions.map(({ type, reason }) => `${type}=${reason}`)].join(' ')
+/** The status update with its new conditions, then the actions. */
+function summarize({ status, actions }: Plan): string[] {
+  const conditions = (status?.conditions ?? []).filter(({ lastTransitionTime }) => lastTransitionTime === NOW)
+  return [
+    ...(status ? [['status', ...conditions.map(({ type, reason }) => `${type}=${reason}`)].join(' ')] : []),
+    ...actions.map((action) => ('index' in action ? `create ${action.index}` : action.do)),
+  ]
 }
 const NOW = '2026-01-01T01:00:00Z'
 
@@ -52,142 +54,142 @@ interface Row {
   readonly status?: object
   readonly pods?: readonly Pod[]
   readonly expect: readonly string[]
-  readonly againAfterMs?: number
+  readonly requeueAfterMs?: number
 }
 
 const rows: readonly Row[] = [
   {
     title: 'begins with as many as may run at once',
     spec: { completions: 5, parallelism: 2 },
-    expect: ['report', 'create', 'create'],
+    expect: ['status', 'create', 'create'],
   },
   {
     title: 'by index: the first that are missing',
     spec: { completions: 5, parallelism: 2, completionMode: 'Indexed' },
     pods: [pod('Running', { index: 0 })],
-    expect: ['report', 'create 1'],
+    expect: ['status', 'create 1'],
   },
   {
     title: 'needs no more than are left',
     spec: { completions: 5, parallelism: 4 },
     status: { succeeded: 4 },
-    expect: ['report', 'create'],
+    expect: ['status', 'create'],
   },
   {
     title: 'has fewer when fewer may run',
     spec: { completions: 5, parallelism: 1 },
     pods: [pod('Running'), pod('Running')],
-    expect: ['report', 'delete'],
+    expect: ['status', 'delete'],
   },
-  { title: 'waits after a failure', pods: [pod('Failed', { endedAgo: 4 })], expect: ['report'], againAfterMs: 6_000 },
+  { title: 'waits after a failure', pods: [pod('Failed', { endedAgo: 4 })], expect: ['status'], requeueAfterMs: 6_000 },
   {
     title: 'and longer after the next',
     pods: [pod('Failed', { endedAgo: 4 }), pod('Failed', { endedAgo: 30 })],
-    expect: ['report'],
-    againAfterMs: 16_000,
+    expect: ['status'],
+    requeueAfterMs: 16_000,
   },
-  { title: 'replaces at once what somebody deleted', pods: [pod('Running', GOING)], expect: ['report', 'create'] },
+  { title: 'replaces at once what somebody deleted', pods: [pod('Running', GOING)], expect: ['status', 'create'] },
   {
     title: 'waits for it where it says so',
     spec: { podReplacementPolicy: 'Failed' },
     pods: [pod('Running', GOING)],
-    expect: ['report'],
+    expect: ['status'],
   },
   {
     title: 'gives up after so many failures',
     spec: { backoffLimit: 1 },
     status: { failed: 1 },
     pods: [pod('Failed'), pod('Running')],
-    expect: ['report FailureTarget=BackoffLimitExceeded', 'delete'],
+    expect: ['status FailureTarget=BackoffLimitExceeded', 'delete'],
   },
   {
     title: 'also of containers that are started again in their pod',
     spec: { backoffLimit: 2, template: { spec: { restartPolicy: 'OnFailure' } } },
     pods: [pod('Running', { restarts: 2 })],
-    expect: ['report FailureTarget=BackoffLimitExceeded', 'delete'],
+    expect: ['status FailureTarget=BackoffLimitExceeded', 'delete'],
   },
   {
     title: 'gives up when its time has passed',
     spec: { activeDeadlineSeconds: 60 },
     status: { startTime: before(60) },
     pods: [pod('Running')],
-    expect: ['report FailureTarget=DeadlineExceeded', 'delete'],
+    expect: ['status FailureTarget=DeadlineExceeded', 'delete'],
   },
   {
     title: 'looks again when it will have',
     spec: { activeDeadlineSeconds: 60 },
     status: { startTime: before(59) },
     pods: [pod('Running')],
-    expect: ['report'],
-    againAfterMs: 1_000,
+    expect: ['status'],
+    requeueAfterMs: 1_000,
   },
   {
     title: 'says that it failed when nothing runs any more',
     status: { conditions: [said('FailureTarget', 'Why', 9)] },
-    expect: ['report Failed=Why'],
+    expect: ['status Failed=Why'],
   },
   {
     title: 'not while a pod still ends',
     status: { conditions: [said('FailureTarget', 'Why', 9)], failed: 1 },
     pods: [pod('Running', { metadata: { ...GOING.metadata, finalizers: [] } })],
-    expect: ['report'],
+    expect: ['status'],
   },
   {
     title: 'is complete when all have succeeded, once they are counted',
     status: { succeeded: 1 },
-    expect: ['report SuccessCriteriaMet=CompletionsReached Complete=CompletionsReached'],
+    expect: ['status SuccessCriteriaMet=CompletionsReached Complete=CompletionsReached'],
   },
   {
     title: 'writes down first who has succeeded',
     pods: [pod('Succeeded')],
-    expect: ['report SuccessCriteriaMet=CompletionsReached'],
+    expect: ['status SuccessCriteriaMet=CompletionsReached'],
   },
   {
     title: 'without a number: when the first has succeeded and none runs',
     spec: { completions: undefined, parallelism: 3 },
     pods: [pod('Succeeded'), pod('Running')],
-    expect: ['report'],
+    expect: ['status'],
   },
   {
     title: 'suspended, it has no pods',
     spec: { suspend: true },
     pods: [pod('Running')],
-    expect: ['report Suspended=JobSuspended', 'delete'],
+    expect: ['status Suspended=JobSuspended', 'delete'],
   },
   {
     title: 'goes when its time after the end has passed',
     spec: { ttlSecondsAfterFinished: 10 },
     status: { conditions: [said('Complete', 'Done', 10)] },
-    expect: ['remove'],
+    expect: ['expire'],
   },
   {
     title: 'not before',
     spec: { ttlSecondsAfterFinished: 10 },
     status: { conditions: [said('Complete', 'Done', 8)] },
     expect: [],
-    againAfterMs: 2_000,
+    requeueAfterMs: 2_000,
   },
   {
     title: 'fails by an exit code that says so',
     spec: { podFailurePolicy: { rules: [{ action: 'FailJob', onExitCodes: { operator: 'In', values: [42] } }] } },
     pods: [pod('Failed', { exitCode: 42 })],
-    expect: ['report FailureTarget=PodFailurePolicy'],
+    expect: ['status FailureTarget=PodFailurePolicy'],
   },
   {
-    title: 'does not count what it is told to ignore',
+    title: 'does not count what it is withVariable to ignore',
     spec: {
       backoffLimit: 0,
       podFailurePolicy: { rules: [{ action: 'Ignore', onExitCodes: { operator: 'In', values: [42] } }] },
     },
     pods: [pod('Failed', { exitCode: 42 })],
-    expect: ['report', 'release', 'create'],
+    expect: ['status', 'untrack', 'create'],
   },
   {
     title: 'gives up an index by itself, and fails in the end',
     spec: { completions: 2, parallelism: 2, completionMode: 'Indexed', backoffLimitPerIndex: 0 },
     status: { completedIndexes: '0' },
     pods: [pod('Failed', { index: 1 })],
-    expect: ['report FailureTarget=FailedIndexes'],
+    expect: ['status FailureTarget=FailedIndexes'],
   },
   {
     title: 'succeeds by some of its indexes',
@@ -199,17 +201,17 @@ const rows: readonly Row[] = [
     },
     status: { completedIndexes: '0' },
     pods: [pod('Running', { index: 1 })],
-    expect: ['report SuccessCriteriaMet=SuccessPolicy', 'delete'],
+    expect: ['status SuccessCriteriaMet=SuccessPolicy', 'delete'],
   },
 ]
 
-for (const { title, spec, status, pods = [], expect, againAfterMs } of rows)
+for (const { title, spec, status, pods = [], expect, requeueAfterMs } of rows)
   test(`it ${title}`, () => {
     const whole = { completions: 1, parallelism: 1, template: {}, ...spec }
     const job = { metadata: { name: 'j', uid: 'j' }, spec: whole, status: { ...status } } as unknown as Job
     const next = plan({ job, pods, nowMs: NOW_MS })
-    assert.equal(next.actions.map(brief), expect)
-    assert.is(next.againAfterMs, againAfterMs)
+    assert.equal(summarize(next), expect)
+    assert.is(next.requeueAfterMs, requeueAfterMs)
   })
 
 for (const [text, indexes] of Object.entries({ '': [], '3': [3], '0,1': [0, 1], '0-2,5,7-9': [0, 1, 2, 5, 7, 8, 9] }))

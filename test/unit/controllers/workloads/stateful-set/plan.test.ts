@@ -1,8 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { HASH } from '../../../../../controllers/workloads/shared/revisions.ts'
+import { REVISION_HASH } from '../../../../../controllers/workloads/shared/revisions.ts'
 import { plan } from '../../../../../controllers/workloads/stateful-set/plan.ts'
-import { claimsFor, ownersOfClaim, podFor } from '../../../../../controllers/workloads/stateful-set/pod.ts'
+import { claimOwners, newClaims, newPod } from '../../../../../controllers/workloads/stateful-set/pod.ts'
 import type { PersistentVolumeClaim, Pod, StatefulSet } from '../../../../../crds/core/index.ts'
 
 const test = suite('what a StatefulSet does next')
@@ -23,7 +23,7 @@ const pod = (ordinal: number, facts: Facts = {}): Pod => {
   const name = `db-${ordinal}`
   return {
     metadata: {
-      ...{ name, uid: name, labels: { [HASH]: old ? 'db-old' : 'db-new' } },
+      ...{ name, uid: name, labels: { [REVISION_HASH]: old ? 'db-old' : 'db-new' } },
       ...(isGoing && { deletionTimestamp: before(1) }),
     },
     spec: { containers: [] },
@@ -49,7 +49,7 @@ interface Row {
   readonly pods: readonly Pod[]
   /** `+ordinal revision` for what is made, `-name` for what goes. */
   readonly expect: string
-  readonly againAfterMs?: number
+  readonly requeueAfterMs?: number
 }
 
 const rows: readonly Row[] = [
@@ -61,7 +61,7 @@ const rows: readonly Row[] = [
     spec: { minReadySeconds: 30 },
     pods: pods({ readyAgo: 20 }),
     expect: '',
-    againAfterMs: 10_000,
+    requeueAfterMs: 10_000,
   },
   { title: 'a gap is filled first', pods: [pod(0), pod(2)], expect: '+1 new' },
   { title: 'nothing is made beside one that is going', pods: pods({}, { isGoing: true }, {}), expect: '' },
@@ -109,13 +109,13 @@ const rows: readonly Row[] = [
   },
 ]
 
-for (const { title, spec, pods: given, expect, againAfterMs } of rows)
+for (const { title, spec, pods: given, expect, requeueAfterMs } of rows)
   test(title, () => {
     const next = plan({ set: setOf(spec), pods: given, update: 'db-new', nowMs: NOW_MS })
     const made = next.create.map(({ ordinal, revision }) => `+${ordinal} ${revision.slice(3)}`)
     const gone = [...next.remove, ...next.surplus].map(({ metadata }) => `-${metadata.name}`)
     assert.is([...made, ...gone].join(' '), expect)
-    assert.is(next.againAfterMs, againAfterMs)
+    assert.is(next.requeueAfterMs, requeueAfterMs)
   })
 
 test('its status says how far a template has come', () => {
@@ -133,20 +133,20 @@ const CLAIMING = {
 test('a member has a lasting name, and claims of its own', () => {
   const set = setOf(CLAIMING)
   const template = { metadata: { labels: { app: 'db' } }, spec: { containers: [], volumes: [{ name: 'data' }] } }
-  const { metadata, spec } = podFor(set, { ordinal: 1, revision: 'db-new' }, template as never)
+  const { metadata, spec } = newPod(set, { ordinal: 1, revision: 'db-new' }, template as never)
   assert.is(metadata.name, 'db-1')
   assert.equal(metadata.labels, {
     app: 'db',
     'statefulset.kubernetes.io/pod-name': 'db-1',
     'apps.kubernetes.io/pod-index': '1',
-    [HASH]: 'db-new',
+    [REVISION_HASH]: 'db-new',
   })
   assert.equal([spec?.hostname, spec?.subdomain], ['db-1', 'dbs'])
   assert.equal(spec?.volumes, [{ name: 'data', persistentVolumeClaim: { claimName: 'data-db-1' } }])
-  assert.is(claimsFor(set, 1)[0]?.draft.metadata.name, 'data-db-1')
+  assert.is(newClaims(set, 1)[0]?.draft.metadata.name, 'data-db-1')
 })
 
-for (const [title, policy, isGivenUp, expect] of [
+for (const [title, policy, isSurplus, expect] of [
   ['stay', {}, true, undefined],
   ['go with the set', { whenDeleted: 'Delete' }, false, 'StatefulSet'],
   ['go with a pod that is given up', { whenScaled: 'Delete' }, true, 'Pod'],
@@ -155,7 +155,7 @@ for (const [title, policy, isGivenUp, expect] of [
   test(`claims ${title}`, () => {
     const claim = { metadata: { name: 'data-db-1' } } as PersistentVolumeClaim
     const set = setOf({ ...CLAIMING, persistentVolumeClaimRetentionPolicy: policy })
-    assert.is(ownersOfClaim(set, pod(1), claim, isGivenUp)?.[0]?.kind, expect)
+    assert.is(claimOwners(set, pod(1), claim, isSurplus)?.[0]?.kind, expect)
   })
 
 test.run()

@@ -1,1 +1,0 @@
-export { createCronJobs } from '../workloads/cron-job/index.ts'

@@ -1,1 +1,0 @@
-export { createDaemonSets } from '../workloads/daemon-set/index.ts'

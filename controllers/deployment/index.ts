@@ -1,1 +1,0 @@
-export { createDeployments } from '../workloads/deployment/index.ts'

@@ -1,1 +1,0 @@
-export { createJobs } from '../workloads/job/index.ts'

@@ -1,1 +1,0 @@
-export { createReplicaSets } from '../workloads/replica-set/index.ts'

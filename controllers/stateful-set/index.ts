@@ -1,1 +1,0 @@
-export { createStatefulSets } from '../workloads/stateful-set/index.ts'

@@ -1,0 +1,199 @@
+/**
+ * The reconcile loop of every workload controller. It watches an owner and its dependents, adopts and releases dependents,
+ * asks the workload for a plan, performs the plan's writes in batches, updates the status and requeues.
+ */
+import type { Logger } from 'pino'
+import type { ApiObject, Kind } from '../../../crds/kind.ts'
+import { ApiError } from '../../../lib/api-error.ts'
+import type { ApiReader, ApiWriter } from '../../../lib/client.ts'
+import { aborted, type Clock, systemClock } from '../../../lib/clock.ts'
+import { createController, DONE, forEachConcurrently, isStaleWrite, type Reconcile } from '../../../lib/controller.ts'
+import type { EventRecorder, Saying } from '../../../lib/events.ts'
+import { type Informer, keyOf } from '../../../lib/informer.ts'
+import { isSameStored } from '../../../lib/json.ts'
+import { group, type Runnable } from '../../../lib/runnable.ts'
+import { createMutationCache, MUTATION_TTL_MS, type MutationCache } from '../../mutation-cache.ts'
+import {
+  type Dependents,
+  EXPECTATION_TTL_MS,
+  type Ownership,
+  type Scope,
+  type Source,
+  trackDependents,
+  type Watch,
+  type Write,
+} from './dependents.ts'
+import { soonest } from './values.ts'
+
+export interface WorkloadOptions {
+  readonly client: Pick<ApiReader, 'get'> & Pick<ApiWriter, 'create' | 'delete' | 'patch' | 'update'>
+  readonly events: Pick<EventRecorder, 'record'>
+  readonly log: Logger
+  readonly clock?: Clock
+}
+
+export type Owners<Owner> = Source<Owner> & Pick<Informer<Owner>, 'inGroup'>
+
+export interface Workload<Owner extends ApiObject, Owned extends Record<keyof Owned, ApiObject>> {
+  /** The controller's name in logs and Events. */
+  readonly name: string
+  readonly kind: Kind
+  readonly owners: Owners<Owner>
+  /** Returns false for an object that belongs to a different controller. */
+  readonly manages?: (owner: Readonly<Owner>) => boolean
+  readonly owns: { readonly [Name in keyof Owned]: Ownership<Owner, Owned[Name]> }
+  /** Other objects whose changes affect a plan. */
+  readonly watches?: readonly Watch[]
+  /** Called once no dependent remains to be adopted or released. */
+  readonly plan: (owner: Readonly<Owner>, context: Context<Owner, Owned>) => Plan<Owner['status']>
+}
+
+export type Context<Owner extends ApiObject, Owned extends Record<keyof Owned, ApiObject>> = {
+  readonly [Name in keyof Owned]: Dependents<Owned[Name]>
+} & {
+  readonly nowMs: number
+  readonly signal: AbortSignal
+  readonly record: Scope<Owner>['record']
+  /** Applies a merge patch to the owner, provided that it has not changed. */
+  readonly patchOwner: (patch: { metadata?: object; status?: object }) => Promise<void>
+}
+
+export interface Plan<Status> {
+  /** Independent writes, which run concurrently. Each must change what the next plan observes. */
+  readonly writes: readonly Write[]
+  /** The observed status. It is stored once no writes remain, or when one fails. */
+  readonly status?: Status | undefined
+  /** Stores the status before the writes, for a status that records facts that the writes destroy. */
+  readonly statusFirst?: boolean
+  /** Replaces `status` when a write fails. */
+  readonly statusOnFailure?: (error: unknown) => Status
+  /** Recorded when the status has been stored. */
+  readonly statusEvents?: readonly Saying[]
+  readonly requeueAfterMs?: number | undefined
+}
+
+const WORKERS = 4
+const CONCURRENT_WRITES = 16
+/** Writes per reconcile. The rest follow in the next one, so that a large workload does not starve the others. */
+const MAX_WRITES = 256
+
+export function createWorkloadController<Owner extends ApiObject, Owned extends Record<keyof Owned, ApiObject>>(
+  options: WorkloadOptions,
+  workload: Workload<Owner, Owned>,
+): Runnable {
+  const { events, log, clock = systemClock } = options
+  const { name, kind, owners, manages = () => true } = workload
+  const cache = createMutationCache(owners, () => undefined, clock, EXPECTATION_TTL_MS)
+  const trackers = Object.entries<Ownership<Owner, ApiObject>>(workload.owns as never).map(([field, ownership]) => ({
+    field,
+    ...trackDependents(kind, owners, ownership, clock),
+  }))
+  const reconcile: Reconcile = async ({ name: key }, { signal }) => {
+    const owner = cache.get(key)
+    if (owner === undefined || !manages(owner)) return DONE
+    const scope = createScope(options, kind, owner, signal)
+    const writer = createOwnerWriter(kind, scope, cache)
+    const opened = trackers.map(({ field, open }) => ({ field, ...open(scope) }))
+    const context = {
+      ...Object.fromEntries(opened.map(({ field, dependents }) => [field, dependents])),
+      nowMs: clock.now().getTime(),
+      signal,
+      record: scope.record,
+      patchOwner: writer.patch,
+    } as Context<Owner, Owned>
+    const handovers = opened.flatMap((each) => each.handovers)
+    const plan: Plan<Owner['status']> = handovers.length > 0 ? { writes: handovers } : workload.plan(owner, context)
+    await applyPlan(plan, writer.updateStatus)
+    if (plan.writes.length > 0) return { requeueAfterMs: 0 }
+    const requeueAfterMs = soonest([plan.requeueAfterMs, opened.some(({ isBehind }) => isBehind) ? MUTATION_TTL_MS : 0])
+    return requeueAfterMs === undefined ? DONE : { requeueAfterMs }
+  }
+  const warnings = { events, objectOf: owners.get }
+  const controller = createController({ name, reconcile, log, clock, workers: WORKERS, warnings })
+  const ownerWatch: Watch = {
+    source: owners,
+    ownerKeys: (key) => {
+      cache.changed(key)
+      return [key]
+    },
+  }
+  const watching: Runnable = {
+    name: `${name} watches`,
+    start: async (signal) => {
+      for (const each of [cache, ...trackers]) each.reset()
+      const unsubscribes = [ownerWatch, ...trackers, ...(workload.watches ?? [])].map(({ source, ownerKeys }) =>
+        source.subscribe((key) => {
+          for (const ownerKey of ownerKeys(key)) controller.enqueue(ownerKey)
+        }),
+      )
+      for (const owner of owners.list()) controller.enqueue(keyOf(owner))
+      await aborted(signal)
+      for (const unsubscribe of unsubscribes) unsubscribe()
+    },
+  }
+  return group(name, [controller, watching])
+}
+
+async function applyPlan<Status>(
+  { writes, status, statusFirst, statusOnFailure, statusEvents }: Plan<Status>,
+  updateStatus: (status: Status | undefined, events?: readonly Saying[]) => Promise<void>,
+): Promise<void> {
+  if (statusFirst || writes.length === 0) await updateStatus(status, statusEvents)
+  const batch = writes.slice(0, MAX_WRITES)
+  const errors: unknown[] = []
+  await forEachConcurrently(batch, CONCURRENT_WRITES, (write) => write().catch((error) => void errors.push(error)))
+  const failure = errors.find((error) => !isStaleWrite(error))
+  // Conflicts in a batch that made progress are resolved by the next reconcile.
+  if (errors.length === 0 || (failure === undefined && errors.length < batch.length)) return
+  // The write's error is the one to report; the retry stores the status again.
+  if (!statusFirst)
+    await updateStatus(failure && statusOnFailure ? statusOnFailure(failure) : status).catch(() => undefined)
+  throw failure ?? errors[0]
+}
+
+function createScope<Owner extends ApiObject>(
+  { client, events }: WorkloadOptions,
+  kind: Kind,
+  owner: Readonly<Owner>,
+  signal: AbortSignal,
+): Scope<Owner> {
+  const { name, namespace = '', uid } = owner.metadata
+  const call = { namespace, signal }
+  let confirmed: Promise<void> | undefined
+  const confirm = async (): Promise<void> => {
+    const { metadata } = (await client.get(kind, name, call)) as ApiObject
+    if (metadata.uid !== uid || metadata.deletionTimestamp)
+      throw new ApiError(409, { reason: 'Conflict', message: `${kind.kind} ${name} has been deleted` })
+  }
+  return {
+    client,
+    owner,
+    call,
+    record: (event) => events.record(owner, event),
+    confirmOwner: () => {
+      confirmed ??= confirm()
+      return confirmed
+    },
+  }
+}
+
+/** Both writes are conditional on the version that the plan was based on. */
+function createOwnerWriter<Owner extends ApiObject>(
+  kind: Kind,
+  { client, owner, call, record }: Scope<Owner>,
+  cache: MutationCache<Owner>,
+) {
+  const { name, resourceVersion } = owner.metadata
+  return {
+    patch: async (patch: { metadata?: object; status?: object }): Promise<void> => {
+      const body = { ...patch, metadata: { ...patch.metadata, resourceVersion } }
+      const target = patch.status && { subresource: 'status' }
+      cache.learn((await client.patch(kind, name, { ...call, ...target, type: 'merge', body })) as Owner)
+    },
+    updateStatus: async (status: Owner['status'] | undefined, events: readonly Saying[] = []): Promise<void> => {
+      if (status === undefined || isSameStored(status, owner.status ?? {})) return
+      cache.learn((await client.update(kind, { ...owner, status }, { ...call, subresource: 'status' })) as Owner)
+      events.forEach(record)
+    },
+  }
+}

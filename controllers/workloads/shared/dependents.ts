@@ -1,0 +1,213 @@
+/** The objects of one kind that a workload controls: how they are found, adopted, released and written. */
+import type { ApiObject, Kind, Metadata } from '../../../crds/kind.ts'
+import { type Selector, selects } from '../../../crds/label-selector.ts'
+import { isApiError } from '../../../lib/api-error.ts'
+import type { ApiReader, ApiWriter } from '../../../lib/client.ts'
+import type { Clock } from '../../../lib/clock.ts'
+import type { Saying } from '../../../lib/events.ts'
+import { type Informer, keyOf, namespaceOf } from '../../../lib/informer.ts'
+import { createMutationCache, type MutationCache } from '../../mutation-cache.ts'
+import { controllerUid, ownerReference } from '../../owner-references.ts'
+
+export type Source<T> = Pick<Informer<T>, 'get' | 'list' | 'subscribe'>
+export type Write = () => Promise<void>
+
+export interface Watch {
+  readonly source: Pick<Source<unknown>, 'subscribe'>
+  /** Returns the keys of the owners to reconcile after the object with this key has changed. */
+  readonly ownerKeys: (key: string) => readonly string[]
+}
+
+export interface Ownership<Owner, T> {
+  readonly kind: Kind
+  readonly source: Source<T>
+  /** Whether the owner adopts this orphan. */
+  readonly adopts: (owner: Readonly<Owner>, object: Readonly<T>) => boolean
+  /** Whether the owner keeps this dependent. If not, it is released. */
+  readonly keeps: (owner: Readonly<Owner>, object: Readonly<T>) => boolean
+  /** Metadata to set together with the owner reference. */
+  readonly onAdopt?: (owner: Readonly<Owner>, object: Readonly<T>) => Partial<Metadata>
+  /** Names the kind in SuccessfulCreate and SuccessfulDelete Events. Without it, only failures are recorded. */
+  readonly eventNoun?: string
+}
+
+/** The state of one reconcile. */
+export interface Scope<Owner> {
+  readonly client: Pick<ApiReader, 'get'> & Pick<ApiWriter, 'create' | 'delete' | 'patch' | 'update'>
+  readonly owner: Readonly<Owner>
+  readonly call: { readonly namespace: string; readonly signal: AbortSignal }
+  readonly record: (event: Saying) => void
+  /** Reads the owner from the API server, once per reconcile. Rejects if it is terminating, deleted or recreated. */
+  readonly confirmOwner: () => Promise<void>
+}
+
+interface Draft {
+  readonly metadata: Partial<Metadata>
+}
+
+/** Every write is visible to the next reconcile, even if the informer lags. */
+export interface Dependents<T> {
+  readonly items: readonly Readonly<T>[]
+  /** Finds an object in the owner's namespace, whichever controller it has. */
+  get(name: string): Readonly<T> | undefined
+  create(draft: Draft): Promise<void>
+  /**
+   * Creates an object that is named after a template hash. Returns `collision` if the name is taken by an object that has
+   * other content or that this owner can neither keep nor adopt.
+   */
+  createHashed(draft: Draft, isSame: (existing: Readonly<T>) => boolean): Promise<'created' | 'exists' | 'collision'>
+  /** Applies a merge patch, provided that the object has not changed. */
+  patch(object: Readonly<T>, patch: { metadata?: object; [field: string]: unknown }): Promise<void>
+  setOwners(object: Readonly<T>, owners: NonNullable<Metadata['ownerReferences']>): Promise<void>
+  delete(object: Readonly<T>): Promise<void>
+}
+
+/** How long a write is trusted without its watch event. A shorter time would duplicate pods when the watch lags. */
+export const EXPECTATION_TTL_MS = 300_000
+
+/** Ownership by label selector. An empty selector adopts nothing. */
+export function bySelector<Owner>(selectorOf: (owner: Readonly<Owner>) => Selector | undefined) {
+  const keeps = (owner: Readonly<Owner>, { metadata }: Readonly<ApiObject>): boolean =>
+    selects(selectorOf(owner) ?? {}, metadata.labels)
+  const adopts = (owner: Readonly<Owner>, object: Readonly<ApiObject>): boolean => {
+    const { matchLabels = {}, matchExpressions = [] } = selectorOf(owner) ?? {}
+    return keeps(owner, object) && Object.keys(matchLabels).length + matchExpressions.length > 0
+  }
+  return { adopts, keeps }
+}
+
+/** The index key of the orphans in a namespace. It cannot be mistaken for a uid. */
+function orphanKey({ metadata }: Readonly<ApiObject>): string {
+  return `orphans/${metadata.namespace}`
+}
+
+export function trackDependents<Owner extends ApiObject, T extends ApiObject>(
+  ownerKind: Kind,
+  owners: Pick<Informer<Owner>, 'inGroup'>,
+  ownership: Ownership<Owner, T>,
+  clock: Clock,
+) {
+  const { source, adopts, keeps, onAdopt } = ownership
+  const parentOf = (object: Readonly<T>): string => controllerUid(object) ?? orphanKey(object)
+  const cache = createMutationCache(source, parentOf, clock, EXPECTATION_TTL_MS)
+  /** The last known owner of each dependent, which must be reconciled when the dependent is deleted or orphaned. */
+  const lastOwners = new Map<string, string>()
+  const indexOwner = (key: string): void => {
+    const { namespace, ownerReferences } = source.get(key)?.metadata ?? {}
+    const owner = ownerReferences?.find(({ controller, kind }) => controller && kind === ownerKind.kind)
+    if (owner) lastOwners.set(key, `${namespace}/${owner.name}`)
+    else lastOwners.delete(key)
+  }
+  const canAdopt = (owner: Readonly<Owner>, object: Readonly<T>): boolean =>
+    !owner.metadata.deletionTimestamp && !object.metadata.deletionTimestamp && adopts(owner, object)
+  return {
+    source,
+    reset: (): void => {
+      cache.reset()
+      lastOwners.clear()
+      for (const object of source.list()) indexOwner(keyOf(object))
+    },
+    ownerKeys: (key: string): string[] => {
+      const before = lastOwners.get(key)
+      cache.changed(key)
+      indexOwner(key)
+      const object = source.get(key)
+      const adopters =
+        object && controllerUid(object) === undefined
+          ? owners.inGroup(namespaceOf, object.metadata.namespace ?? '').filter((owner) => canAdopt(owner, object))
+          : []
+      return [before ?? [], lastOwners.get(key) ?? [], adopters.map(keyOf)].flat()
+    },
+    /** `handovers` are the adoptions and releases that must precede a plan. */
+    open: (scope: Scope<Owner>) => {
+      const { owner } = scope
+      const { uid = '', deletionTimestamp } = owner.metadata
+      const owned = cache.childrenOf(uid)
+      const items = owned.filter((object) => keeps(owner, object))
+      const dependents = { items, ...createWriter(scope, ownership, cache) }
+      const others = ({ metadata }: Readonly<T>) => (metadata.ownerReferences ?? []).filter((each) => each.uid !== uid)
+      const adopt = async (object: Readonly<T>): Promise<void> => {
+        await scope.confirmOwner()
+        const ownerReferences = [...others(object), ownerReference(owner)]
+        await dependents.patch(object, { metadata: { ...onAdopt?.(owner, object), ownerReferences } })
+      }
+      const orphans = cache.childrenOf(orphanKey(owner)).filter((object) => canAdopt(owner, object))
+      const strays = deletionTimestamp
+        ? []
+        : owned.filter((object) => !object.metadata.deletionTimestamp && !keeps(owner, object))
+      const handovers: Write[] = [
+        ...orphans.map((object) => () => adopt(object)),
+        ...strays.map((object) => () => dependents.patch(object, { metadata: { ownerReferences: others(object) } })),
+      ]
+      return { dependents, handovers, isBehind: cache.isBehind(uid) }
+    },
+  }
+}
+
+function createWriter<Owner extends ApiObject, T extends ApiObject>(
+  { client, owner, call, record, confirmOwner }: Scope<Owner>,
+  { kind, adopts, keeps, eventNoun }: Ownership<Owner, T>,
+  cache: MutationCache<T>,
+): Omit<Dependents<T>, 'items'> {
+  const succeeded = (reason: string, verb: string, name: string): void => {
+    if (eventNoun) record({ type: 'Normal', reason, message: `${verb} ${eventNoun} ${name}` })
+  }
+  const failed = (reason: string, verb: string, error: unknown): never => {
+    record({ type: 'Warning', reason, message: `Error ${verb}: ${error instanceof Error ? error.message : error}` })
+    throw error
+  }
+  const post = async (draft: Draft): Promise<void> => {
+    // The object would be released at once and replaced, without end.
+    if (!keeps(owner, draft as T)) throw new Error(`the selector does not match the labels of the new ${kind.kind}`)
+    const created = (await client.create(kind, { ...draft }, call)) as T
+    cache.learn(created)
+    succeeded('SuccessfulCreate', 'Created', created.metadata.name)
+  }
+  const patch: Dependents<T>['patch'] = async ({ metadata: { name, uid, resourceVersion } }, changes) => {
+    const body = { ...changes, metadata: { ...changes.metadata, uid, resourceVersion } }
+    cache.learn((await client.patch(kind, name, { ...call, type: 'merge', body })) as T)
+  }
+  let firstCreate: Promise<void> | undefined
+  return {
+    get: (name) => cache.get(`${call.namespace}/${name}`),
+    // Slow start: if admission rejects the first object of a batch, the others are not sent.
+    create: async (draft) => {
+      if (firstCreate)
+        await firstCreate.catch((error) => (isApiError(error, 403, 422) ? Promise.reject(error) : undefined))
+      const creating = post(draft).catch((error) => failed('FailedCreate', 'creating', error))
+      firstCreate ??= creating
+      await creating
+    },
+    createHashed: async (draft, isSame) => {
+      try {
+        await post(draft)
+        return 'created'
+      } catch (error) {
+        if (!isApiError(error, 409)) failed('FailedCreate', 'creating', error)
+      }
+      const existing = (await client.get(kind, draft.metadata.name ?? '', call)) as T
+      const uid = controllerUid(existing)
+      const isUsable =
+        uid === undefined ? adopts(owner, existing) : uid === owner.metadata.uid && keeps(owner, existing)
+      if (!isUsable || existing.metadata.deletionTimestamp || !isSame(existing)) return 'collision'
+      cache.learn(existing)
+      return 'exists'
+    },
+    patch,
+    setOwners: async (object, ownerReferences) => {
+      // A reference to a deleted owner would have the garbage collector delete the object.
+      await confirmOwner()
+      await patch(object, { metadata: { ownerReferences } })
+    },
+    delete: async (object) => {
+      const { name, uid = '' } = object.metadata
+      try {
+        await client.delete(kind, name, { ...call, uid })
+        succeeded('SuccessfulDelete', 'Deleted', name)
+      } catch (error) {
+        if (!isApiError(error, 404, 409)) failed('FailedDelete', 'deleting', error)
+      }
+      cache.markDeleted(object)
+    },
+  }
+}

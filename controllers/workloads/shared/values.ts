@@ -1,0 +1,19 @@
+/** Helpers for timestamps, percentages and delays. */
+
+/** Formats a time as RFC 3339 with whole seconds. */
+export function timestamp(ms: number): string {
+  return new Date(ms).toISOString().replace(/\.\d+Z$/, 'Z')
+}
+
+/** Resolves an absolute number, or a percentage of `total`. */
+export function scaleIntOrPercent(value: string | number, total: number, round: (value: number) => number): number {
+  return typeof value === 'string' && value.endsWith('%')
+    ? round((total * Number.parseInt(value, 10)) / 100)
+    : Number(value)
+}
+
+/** Returns the shortest of the delays that have not yet elapsed. */
+export function soonest(delaysMs: readonly (number | undefined)[]): number | undefined {
+  const ms = delaysMs.reduce((min: number, each = 0) => (each > 0 && each < min ? each : min), Infinity)
+  return ms === Infinity ? undefined : ms
+}

@@ -1,0 +1,226 @@
+/** Runs one workload controller against a real API server, in a namespace of its own and with watches that a test can delay. */
+import pino from 'pino'
+import { createCronJobs } from '../../../controllers/workloads/cron-job/index.ts'
+import { createDaemonSets } from '../../../controllers/workloads/daemon-set/index.ts'
+import { createDeployments } from '../../../controllers/workloads/deployment/index.ts'
+import { createJobs } from '../../../controllers/workloads/job/index.ts'
+import { createReplicaSets } from '../../../controllers/workloads/replica-set/index.ts'
+import type { WorkloadOptions } from '../../../controllers/workloads/shared/controller.ts'
+import { createStatefulSets } from '../../../controllers/workloads/stateful-set/index.ts'
+import {
+  ControllerRevision,
+  CronJob,
+  DaemonSet,
+  Deployment,
+  Event,
+  Job,
+  Namespace,
+  PersistentVolumeClaim,
+  Pod,
+  ReplicaSet,
+  ReplicationController,
+  StatefulSet,
+} from '../../../crds/core/index.ts'
+import type { ApiObject, Kind, ObjectOf } from '../../../crds/kind.ts'
+import { Machine } from '../../../crds/machine.ts'
+import { ApiError } from '../../../lib/api-error.ts'
+import type { ApiClient, Removal } from '../../../lib/client.ts'
+import { systemClock } from '../../../lib/clock.ts'
+import { createRecorder } from '../../../lib/events.ts'
+import { createInformer, type Informer } from '../../../lib/informer.ts'
+import { group, type Runnable } from '../../../lib/runnable.ts'
+import { until } from '../../support/until.ts'
+
+type Observe = <K extends Kind>(kind: K) => Informer<ObjectOf<K>>
+
+export interface Subject {
+  readonly kind: Kind
+  /** With this spec, the workload has exactly one dependent of each kind. It creates the first kind first. */
+  readonly dependents: readonly [Kind, ...Kind[]]
+  readonly spec: (podSpec?: object) => Record<string, unknown>
+  readonly controller: (options: WorkloadOptions, observe: Observe) => Runnable
+}
+
+export const LABELS = { app: 'web' }
+const selector = { matchLabels: LABELS }
+export const template = (spec: object = {}) => ({
+  metadata: { labels: LABELS },
+  spec: { containers: [{ name: 'main', image: 'one:1' }], ...spec },
+})
+const selecting = (podSpec?: object) => ({ selector, template: template(podSpec) })
+
+export const SUBJECTS = {
+  Deployment: {
+    kind: Deployment,
+    dependents: [ReplicaSet],
+    spec: selecting,
+    controller: (options, observe) =>
+      createDeployments({
+        ...options,
+        deployments: observe(Deployment),
+        sets: observe(ReplicaSet),
+        pods: observe(Pod),
+      }),
+  },
+  ReplicaSet: {
+    kind: ReplicaSet,
+    dependents: [Pod],
+    spec: selecting,
+    controller: (options, observe) =>
+      createReplicaSets({ ...options, kind: ReplicaSet, sets: observe(ReplicaSet), pods: observe(Pod) }),
+  },
+  ReplicationController: {
+    kind: ReplicationController,
+    dependents: [Pod],
+    spec: (podSpec) => ({ selector: LABELS, template: template(podSpec) }),
+    controller: (options, observe) =>
+      createReplicaSets({
+        ...options,
+        kind: ReplicationController,
+        sets: observe(ReplicationController),
+        pods: observe(Pod),
+      }),
+  },
+  StatefulSet: {
+    kind: StatefulSet,
+    dependents: [ControllerRevision, Pod],
+    spec: selecting,
+    controller: (options, observe) =>
+      createStatefulSets({
+        ...options,
+        sets: observe(StatefulSet),
+        revisions: observe(ControllerRevision),
+        claims: observe(PersistentVolumeClaim),
+        pods: observe(Pod),
+      }),
+  },
+  DaemonSet: {
+    kind: DaemonSet,
+    dependents: [ControllerRevision, Pod],
+    spec: selecting,
+    controller: (options, observe) =>
+      createDaemonSets({
+        ...options,
+        sets: observe(DaemonSet),
+        revisions: observe(ControllerRevision),
+        machines: observe(Machine),
+        pods: observe(Pod),
+      }),
+  },
+  Job: {
+    kind: Job,
+    dependents: [Pod],
+    spec: (podSpec) => ({ ...selecting({ restartPolicy: 'Never', ...podSpec }), manualSelector: true }),
+    controller: (options, observe) => createJobs({ ...options, jobs: observe(Job), pods: observe(Pod) }),
+  },
+  CronJob: {
+    kind: CronJob,
+    dependents: [Job],
+    spec: () => ({ schedule: '@yearly', jobTemplate: { spec: { template: template({ restartPolicy: 'Never' }) } } }),
+    controller: (options, observe) => {
+      // A year from now, exactly one run is due.
+      const clock = { ...(options.clock ?? systemClock), now: () => new Date(Date.now() + 366 * 86_400_000) }
+      return createCronJobs({ ...options, clock, cronJobs: observe(CronJob), jobs: observe(Job) })
+    },
+  },
+} satisfies Record<string, Subject>
+
+const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
+let namespaces = 0
+
+export type Harness = Awaited<ReturnType<typeof startHarness>>
+
+/** The workload is named `web`. */
+export async function startHarness(admin: ApiClient, subject: Subject) {
+  const namespace = `test-${++namespaces}`
+  await admin.create(Namespace, { metadata: { name: namespace } })
+  const control = { skewMs: 0, conflictOnCreate: false, creates: 0, ownerReads: 0 }
+  const delayed = new Map<Kind, (() => void)[]>()
+  const client: ApiClient = {
+    ...admin,
+    get: (kind, name, options) =>
+      admin.get(kind, name, options).finally(() => {
+        if (kind === subject.kind) control.ownerReads++
+      }),
+    create: (kind, draft, options) => {
+      control.creates++
+      return control.conflictOnCreate
+        ? Promise.reject(new ApiError(409, { message: 'injected conflict' }))
+        : admin.create(kind, draft, options)
+    },
+    watch: (kind, options) =>
+      admin.watch(kind, {
+        ...options,
+        onEvent: (event) => void (delayed.get(kind)?.push(() => options.onEvent(event)) ?? options.onEvent(event)),
+      }),
+  }
+  const parts: Runnable[] = []
+  const observe: Observe = (kind) => {
+    const informer = createInformer({ client, kind, log, ...(kind.scope === 'Namespaced' && { namespace }) })
+    parts.push(informer)
+    return informer
+  }
+  const events = createRecorder({ client: admin, component: 'test', log })
+  const clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + control.skewMs }
+  const controller = subject.controller({ client, events, log, clock }, observe)
+  const stop = new AbortController()
+  const running = group('test', [...parts, events, controller]).start(stop.signal)
+  return {
+    ...objectsIn(admin, namespace, subject),
+    control,
+    /** Holds back the watch events of a kind until the returned function is called. */
+    delayWatch: (kind: Kind) => {
+      const queued: (() => void)[] = []
+      delayed.set(kind, queued)
+      return () => {
+        delayed.delete(kind)
+        for (const deliver of queued) deliver()
+      }
+    },
+    [Symbol.asyncDispose]: async () => {
+      stop.abort()
+      await running
+    },
+  }
+}
+
+function objectsIn(admin: ApiClient, namespace: string, subject: Subject) {
+  const list = async <K extends Kind>(kind: K) => (await admin.list(kind, { namespace })).items
+  const create = (kind: Kind, draft: object) => admin.create(kind, draft as never, { namespace }) as Promise<ApiObject>
+  const remove = async (kind: Kind, name: string, options: Removal = {}): Promise<void> => {
+    await admin.metadata.delete({ ...kind, verbs: [] }, name, { namespace, ...options })
+  }
+  const controlledBy = async <K extends Kind>(owner: ApiObject, kind: K) =>
+    (await list(kind)).filter((each) => {
+      const { ownerReferences, deletionTimestamp } = (each as unknown as ApiObject).metadata
+      return !deletionTimestamp && ownerReferences?.some(({ uid }) => uid === owner.metadata.uid)
+    })
+  return {
+    list,
+    create,
+    remove,
+    controlledBy,
+    owner: async <K extends Kind>(kind: K) => admin.get(kind, 'web', { namespace }),
+    apply: (spec = subject.spec()) => create(subject.kind, { metadata: { name: 'web' }, spec }),
+    patch: (kind: Kind, name: string, body: object) =>
+      admin.patch(kind, name, { namespace, type: 'merge', body, ...('status' in body && { subresource: 'status' }) }),
+    /** Deletes the workload as `kubectl delete --cascade=orphan` does. */
+    orphan: async (): Promise<void> => {
+      await remove(subject.kind, 'web', { propagationPolicy: 'Orphan' })
+      await until(async () => (await list(subject.kind)).length === 0, { what: 'the owner is deleted' })
+    },
+    /** Waits until the owner controls exactly one object of this kind, other than `previous`. */
+    dependent: (owner: ApiObject, kind: Kind, previous?: ApiObject) =>
+      until(
+        async () => {
+          const [one, ...more] = (await controlledBy(owner, kind)) as ApiObject[]
+          return more.length === 0 && one?.metadata.uid !== previous?.metadata.uid ? one : undefined
+        },
+        { what: `one ${kind.kind} of the ${subject.kind.kind}` },
+      ),
+    warning: (reason: string) =>
+      until(async () => (await list(Event)).find((event) => event.type === 'Warning' && event.reason === reason), {
+        what: `a ${reason} Warning Event`,
+      }),
+  }
+}
