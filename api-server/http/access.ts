@@ -23,6 +23,7 @@ import { secretRefusal } from '../auth/unit-sources.ts'
 import { type Entry, objectOf } from '../registry/entry.ts'
 import { badRequest, forbidden, unauthorized } from '../registry/errors.ts'
 import type { Registry } from '../registry/registry.ts'
+import { machineRejection } from '../rejected-machines.ts'
 import { type Bearers, createBearers, type Issuers } from './bearers.ts'
 import { escalationGuard } from './escalation.ts'
 import { Grounds } from './grounds.ts'
@@ -61,7 +62,7 @@ const ONE_CHECK = /^\/(?:livez|readyz)\/[^/]+$/
 export function createAccess(registry: Registry, authorizer: Authorizer, issuers: Issuers): Access {
   const grounds = new Grounds(registry)
   const bearers = createBearers(grounds, issuers)
-  const senderOf = senders(grounds, bearers)
+  const senderOf = senders(registry, grounds, bearers)
   const caller = (request: IncomingMessage): Caller => actingAs(authorizer, senderOf(request).identity, request)
   return {
     authorizer,
@@ -120,13 +121,17 @@ function unitSecretGuard(
 }
 
 /** Who sent a request, whomever they act as. What it returns throws 401. */
-function senders(grounds: Grounds, bearers: Bearers): (request: IncomingMessage) => Credential {
+function senders(registry: Registry, grounds: Grounds, bearers: Bearers): (request: IncomingMessage) => Credential {
   const keyHashes = machineKeyHashes(grounds)
   return (request) => {
     const { socket } = request
     if (!(socket instanceof TLSSocket)) return lasting(ANONYMOUS)
     const shown = identify(socket, { machineKeyHashes: keyHashes })
-    if (shown === undefined) throw unauthorized(hasEnded(socket) ? ENDED : socket.authorized ? REMOVED : undefined)
+    if (shown === undefined)
+      throw (
+        machineRejection(registry, socket) ??
+        unauthorized(hasEnded(socket) ? ENDED : socket.authorized ? REMOVED : undefined)
+      )
     // A token counts for those alone who showed no certificate.
     return (shown === ANONYMOUS ? bearers.ownerIn(request) : undefined) ?? lasting(shown)
   }
