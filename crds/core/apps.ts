@@ -6,10 +6,11 @@ import { CountOrPercent, LabelSelector, StringMap } from '../metadata.ts'
 import { defineBuiltIn, fill, recordAt, recordsAt } from './built-in.ts'
 import { AGE, labelsText } from './columns.ts'
 import { atomic, atomicList } from './lists.ts'
+import { dnsLabel } from './names.ts'
 import { PodTemplate, PodTemplateSpec, SELECTOR_COLUMN, TEMPLATE_COLUMNS } from './pod/template.ts'
 import { CoreConditions } from './references.ts'
 import { PersistentVolumeClaimTemplate } from './storage.ts'
-import { oneOf } from './violations.ts'
+import { checkOptional, oneOf } from './violations.ts'
 import {
   beginWorkload,
   checkStrategy,
@@ -160,6 +161,12 @@ export const StatefulSet = defineBuiltIn({
     ]),
     ...checkStrategy(object, 'updateStrategy', ['OnDelete', 'RollingUpdate']),
     ...checkFixed(object, previous),
+  ],
+  // Both names become labels of the pods' DNS names.
+  ratcheted: (object) => [
+    ...checkOptional(['metadata', 'name'], object.metadata.name, dnsLabel),
+    ...checkOptional(['spec', 'serviceName'], recordAt(object, 'spec')?.serviceName, dnsLabel),
+    ...checkWorkloadFields(object),
   ],
 })
 

@@ -4,11 +4,13 @@ import type { Violation } from '../../kind.ts'
 import { recordAt, recordsAt } from '../built-in.ts'
 import { checkLabelKey } from '../label-rules.ts'
 import { checkSubdomain, dnsLabel } from '../names.ts'
-import { because, forbidden, optionalOneOf, required } from '../violations.ts'
+import { because, checkOptional, required } from '../violations.ts'
 import { checkAppArmorAnnotations } from './apparmor.ts'
+import { checkContainerFields } from './container-rules.ts'
 import { checkPlacement } from './placement-rules.ts'
-import { checkContainerSecurity, checkPodSecurity, checkRelativePath } from './security-rules.ts'
+import { checkPodSecurity } from './security-rules.ts'
 import { CONTAINER_LISTS } from './spec.ts'
+import { checkVolume } from './volume-rules.ts'
 
 type Json = Record<string, unknown>
 type Path = Violation['path']
@@ -31,7 +33,7 @@ export function checkPodFields(pod: Json): Violation[] {
 
 function checkNames(spec: Json): Violation[] {
   const check = (rule: (name: string) => string | undefined) => (field: string) =>
-    spec[field] ? because(['spec', field], rule(String(spec[field]))) : []
+    checkOptional(['spec', field], spec[field], rule)
   return [
     ...['hostname', 'subdomain'].flatMap(check(dnsLabel)),
     ...['serviceAccountName', 'nodeName', 'priorityClassName', 'runtimeClassName'].flatMap(check(checkSubdomain)),
@@ -92,85 +94,4 @@ function checkIp(path: Path, address: string): Violation[] {
 function stringsAt(owner: Json | undefined, field: string): string[] {
   const list = owner?.[field]
   return Array.isArray(list) ? list.map(String) : []
-}
-
-function checkContainerFields(container: Json, path: Path, spec: Json): Violation[] {
-  const isPrivileged = recordAt(container, 'securityContext')?.privileged === true
-  return [
-    ...recordsAt(container, 'ports').flatMap(({ hostPort, containerPort }, at) =>
-      spec.hostNetwork && hostPort && hostPort !== containerPort
-        ? because([...path, 'ports', at, 'hostPort'], 'must match `containerPort` when `hostNetwork` is true')
-        : [],
-    ),
-    ...recordsAt(container, 'volumeMounts').flatMap((mount, at) =>
-      checkMount(mount, [...path, 'volumeMounts', at], isPrivileged),
-    ),
-    ...checkContainerSecurity(container, path, spec),
-  ]
-}
-
-function checkMount(mount: Json, path: Path, isPrivileged: boolean): Violation[] {
-  const { subPath, subPathExpr, mountPropagation, recursiveReadOnly } = mount
-  const at = (field: string) => [...path, field]
-  const violations = [
-    ...because(at('subPath'), String(subPath).startsWith('/') ? 'must be a relative path' : undefined),
-    ...checkRelativePath(at('subPathExpr'), String(subPathExpr ?? '')),
-    ...because(
-      at('subPathExpr'),
-      subPath && subPathExpr ? 'subPathExpr and subPath are mutually exclusive' : undefined,
-    ),
-    ...optionalOneOf(at('mountPropagation'), mountPropagation, ['Bidirectional', 'HostToContainer', 'None']),
-    ...optionalOneOf(at('recursiveReadOnly'), recursiveReadOnly, ['Disabled', 'Enabled', 'IfPossible']),
-  ]
-  if (mountPropagation === 'Bidirectional' && !isPrivileged)
-    violations.push(
-      forbidden(at('mountPropagation'), 'Bidirectional mount propagation is available only to privileged containers'),
-    )
-  if (recursiveReadOnly !== undefined && recursiveReadOnly !== 'Disabled' && !mount.readOnly)
-    violations.push(forbidden(at('recursiveReadOnly'), 'may only be specified when readOnly is true'))
-  return violations
-}
-
-const HOST_PATH_TYPES = [
-  '',
-  'BlockDevice',
-  'CharDevice',
-  'Directory',
-  'DirectoryOrCreate',
-  'File',
-  'FileOrCreate',
-  'Socket',
-]
-const FILE_SOURCES = ['configMap', 'secret', 'downwardAPI']
-const MAX_MODE = 0o777
-
-function checkVolume(volume: Json, path: Path): Violation[] {
-  const checkSources = (owner: Json, at: Path) =>
-    FILE_SOURCES.flatMap((source) => checkFiles(recordAt(owner, source), [...at, source]))
-  const projected = recordAt(volume, 'projected')
-  return [
-    ...optionalOneOf([...path, 'hostPath', 'type'], recordAt(volume, 'hostPath')?.type, HOST_PATH_TYPES),
-    ...checkSources(volume, path),
-    ...checkFiles(projected, [...path, 'projected']),
-    ...recordsAt(projected, 'sources').flatMap((source, at) =>
-      checkSources(source, [...path, 'projected', 'sources', at]),
-    ),
-  ]
-}
-
-function checkFiles(source: Json | undefined, path: Path): Violation[] {
-  return [
-    ...checkMode([...path, 'defaultMode'], source?.defaultMode),
-    ...recordsAt(source, 'items').flatMap((item, at) => [
-      ...(item.path
-        ? checkRelativePath([...path, 'items', at, 'path'], String(item.path))
-        : [required(...path, 'items', at, 'path')]),
-      ...checkMode([...path, 'items', at, 'mode'], item.mode),
-    ]),
-  ]
-}
-
-function checkMode(path: Path, mode: unknown): Violation[] {
-  const isValid = typeof mode !== 'number' || (mode >= 0 && mode <= MAX_MODE)
-  return isValid ? [] : [{ path, message: 'must be a number between 0 and 0777 (octal), both inclusive' }]
 }

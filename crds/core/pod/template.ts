@@ -5,7 +5,7 @@ import { type Selector, selects } from '../../label-selector.ts'
 import { ObjectMeta } from '../../metadata.ts'
 import { defineBuiltIn, isRecord, recordAt, recordsAt } from '../built-in.ts'
 import { labelsText, selectorText } from '../columns.ts'
-import { checkLabels } from '../label-rules.ts'
+import { checkLabelKey, checkLabels } from '../label-rules.ts'
 import { unsupported } from '../violations.ts'
 import { refuseEphemeral } from './ephemeral.ts'
 import { checkPodFields } from './field-rules.ts'
@@ -84,7 +84,10 @@ export function checkTemplateFields(object: ApiObject): Violation[] {
   const template = templateOf(object)
   const at = templatePath(object.kind) ?? []
   const labels = checkLabels(['metadata', 'labels'], recordAt(recordAt(template, 'metadata'), 'labels'))
-  return [...labels, ...checkPodFields(template ?? {})].map((violation) => ({
+  const annotations = Object.keys(recordAt(template?.metadata, 'annotations') ?? {}).flatMap((key) =>
+    checkLabelKey(['metadata', 'annotations'], key.toLowerCase()),
+  )
+  return [...labels, ...annotations, ...checkPodFields(template ?? {})].map((violation) => ({
     ...violation,
     path: [...at, ...violation.path],
   }))
