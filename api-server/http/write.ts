@@ -9,6 +9,7 @@ import { refuseProtected, requireNamespace } from '../registry/namespaces.ts'
 import { alignWithPath, type Subresource } from '../registry/prepare.ts'
 import { fromScale, toScale } from '../registry/scale.ts'
 import type { WriteOptions, Written } from '../registry/writes.ts'
+import { deleteWithTombstone } from '../rejected-machines.ts'
 import { ACCEPTED, type Body, decodeBody, mediaTypeOf } from './body.ts'
 import { authorOf, type Call, formatOf, map, placeOf } from './call.ts'
 import { evictMirror } from './mirrors.ts'
@@ -143,7 +144,11 @@ export async function remove(call: Call): Promise<void> {
   if (await evictMirror(call, options.dryRun === true)) return sendStatus(call.reply.raw, SUCCESS)
   const entry = registry.get(place)
   refuseProtected(target.kind, place.name)
-  const { bytes, gone, warnings } = await registry.delete(place, { ...options, guard, author: authorOf(call) })
+  const { bytes, gone, warnings } = await deleteWithTombstone(registry, place, {
+    ...options,
+    guard,
+    author: authorOf(call),
+  })
   noteWritten(call, { bytes, name: place.name })
   const isForetold = options.dryRun && options.propagation !== 'Orphan'
   const effects = isForetold
@@ -183,7 +188,7 @@ export async function removeAll(call: Call): Promise<void> {
   const warnings: string[] = []
   if (call.request.record) call.request.record.deleted = deleted
   const remove = ({ namespace, name }: Entry) =>
-    registry.delete({ kind, namespace, name }, { ...options, guard, author }).then((written) => {
+    deleteWithTombstone(registry, { kind, namespace, name }, { ...options, guard, author }).then((written) => {
       deleted.push(namespace === undefined ? name : `${namespace}/${name}`)
       warnings.push(...written.warnings)
     }, ignoreStatus(404))
