@@ -5,6 +5,7 @@ import type { ApiObject, Column, ObjectOf, Violation } from '../kind.ts'
 import { LabelSelector } from '../metadata.ts'
 import { defineBuiltIn, fill, recordAt, recordsAt } from './built-in.ts'
 import { AGE, CREATED_AT } from './columns.ts'
+import { checkLabelSelector } from './label-rules.ts'
 import { atomic, atomicList } from './lists.ts'
 import { pathSegment } from './names.ts'
 import { required, unsupported } from './violations.ts'
@@ -61,6 +62,10 @@ export const ClusterRole = defineBuiltIn({
   },
   columns: [CREATED_AT],
   check: (object) => checkRules(object, false),
+  ratcheted: ({ aggregationRule }) =>
+    recordsAt(aggregationRule, 'clusterRoleSelectors').flatMap((selector, at) =>
+      checkLabelSelector(['aggregationRule', 'clusterRoleSelectors', at], selector),
+    ),
 })
 export type ClusterRole = ObjectOf<typeof ClusterRole>
 
