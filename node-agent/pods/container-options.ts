@@ -1,11 +1,14 @@
-/** How Docker is asked for a pod's sandbox and for its containers. Pure. */
+/** The Docker create options of a pod's sandbox and containers. Pure. */
+import { posix } from 'node:path'
 import type { ContainerCreateOptions, HostConfig, MountSettings } from 'dockerode'
 import type { Pod } from '../../crds/core/index.ts'
-import { quantityNumber } from '../../crds/quantity.ts'
 import { NAMES_ADDRESS } from '../../crds/service-range.ts'
-import { CLUSTER_DOMAIN } from '../names/records.ts'
 import { LABEL } from './engine.ts'
 import { hashOf, type PodContainer } from './plan.ts'
+import { kernelHostname } from './sandbox/dns-config.ts'
+import { cgroupSettings, containerOomScoreAdj, type MachineMemory, sandboxOomScoreAdj } from './sandbox/resources.ts'
+import { securityOptions } from './sandbox/security.ts'
+import { sysctlsOf } from './sandbox/sysctls.ts'
 import { SANDBOX_IMAGE } from './sandbox-image.ts'
 import { ContainerError } from './trouble.ts'
 import { heldBySandbox } from './volumes/in-memory.ts'
@@ -14,6 +17,16 @@ import { heldBySandbox } from './volumes/in-memory.ts'
 export const POD_NETWORK = 'flotilla'
 /** Docker's own, for what runs on a machine that is in no fleet yet. */
 export const LONE_NETWORK = 'bridge'
+
+/** Absent on sandboxes from agents before 0.2.0, which neither checked security fields nor wrote the DNS files. */
+export const SANDBOX_VERSION_LABEL = 'flotilla.dev/sandbox-version'
+
+/** The settings that depend on the machine. */
+export interface HostSettings {
+  readonly memory: MachineMemory
+  /** Undefined selects Docker's default runtime. */
+  readonly runtime: string | undefined
+}
 
 /** What a container gets besides its own description. */
 export interface Contents {
@@ -24,15 +37,18 @@ export interface Contents {
 
 /** Threads count too. One container that forks without end must not take the machine's last. */
 const MAX_PROCESSES = 16_384
-/** Docker's own least; less is refused by it. */
-const LEAST_MEMORY_BYTES = 6 * 2 ** 20
+/** The kernel's limit for one argument or environment variable. */
+const MAX_ARGUMENT_LENGTH = 128 * 1_024
 /** As a kubelet keeps them: 10 MiB each. */
 const LOG_FILES = { 'max-size': String(10 * 2 ** 20), 'max-file': '5' }
-const SHARES_A_PROCESSOR = 1_024
-const LEAST_SHARES = 2
 
-/** `network`: that of Docker which it joins, if it is not on the machine's own. */
-export function sandboxOptions(pod: Readonly<Pod>, attempt: number, network: string): ContainerCreateOptions {
+/** `network` is the Docker network to join, unless the pod uses the host network. */
+export function sandboxOptions(
+  pod: Readonly<Pod>,
+  attempt: number,
+  network: string,
+  { memory, runtime }: HostSettings,
+): ContainerCreateOptions {
   const { spec } = pod
   const onHost = spec.hostNetwork === true
   const bindings: Record<string, { HostPort: string; HostIp?: string }[]> = {}
@@ -46,8 +62,8 @@ export function sandboxOptions(pod: Readonly<Pod>, attempt: number, network: str
   return {
     name: nameOf(pod, 'sandbox', attempt),
     Image: SANDBOX_IMAGE,
-    Labels: labelsOf(pod, attempt),
-    ...(!onHost && namesOf(pod)),
+    Labels: { ...labelsOf(pod, attempt), [SANDBOX_VERSION_LABEL]: '2' },
+    ...(!onHost && { Hostname: kernelHostname(pod) }),
     ExposedPorts: exposed,
     HostConfig: {
       NetworkMode: onHost ? 'host' : network,
@@ -56,52 +72,13 @@ export function sandboxOptions(pod: Readonly<Pod>, attempt: number, network: str
       CapDrop: ['ALL'],
       ReadonlyRootfs: true,
       Mounts: heldBySandbox(pod),
-      ExtraHosts: (spec.hostAliases ?? []).flatMap(({ ip, hostnames = [] }) =>
-        hostnames.map((name) => `${name}:${ip}`),
-      ),
-      ...dnsOf(pod),
-      ...(!onHost && { Sysctls: sysctlsOf(pod) }),
+      // Docker's resolver still listens in the pod. Left to its defaults it would forward from the host, past NetworkPolicies.
+      ...(network === POD_NETWORK && { Dns: [NAMES_ADDRESS] }),
+      Sysctls: sysctlsOf(pod),
+      OomScoreAdj: sandboxOomScoreAdj(memory),
+      ...(runtime && { Runtime: runtime }),
     },
   }
-}
-
-export function hostNameOf({ metadata, spec }: Readonly<Pod>): string {
-  return (spec.hostname || metadata.name).slice(0, 63).replace(/[.-]+$/, '')
-}
-
-/** With a subdomain the pod has a domain, which is part of its name only where that is asked for. */
-function namesOf(pod: Readonly<Pod>): Pick<ContainerCreateOptions, 'Hostname' | 'Domainname'> {
-  const { subdomain, setHostnameAsFQDN } = pod.spec
-  const name = hostNameOf(pod)
-  if (!subdomain) return { Hostname: name }
-  const domain = `${subdomain}.${pod.metadata.namespace}.svc.${CLUSTER_DOMAIN}`
-  return setHostnameAsFQDN ? { Hostname: `${name}.${domain}` } : { Hostname: name, Domainname: domain }
-}
-
-/** The file says so to Docker: look nowhere else than where the pod says. */
-const NO_SEARCH = '.'
-
-/** Where nothing is said the pod has what the machine has. What `dnsConfig` names comes after the fleet's own. */
-function dnsOf({ metadata, spec }: Readonly<Pod>): Partial<HostConfig> {
-  const { nameservers = [], searches = [], options = [] } = spec.dnsConfig ?? {}
-  const isOfFleet =
-    spec.dnsPolicy === 'ClusterFirstWithHostNet' || (spec.dnsPolicy === 'ClusterFirst' && !spec.hostNetwork)
-  const domains = [`${metadata.namespace}.svc.${CLUSTER_DOMAIN}`, `svc.${CLUSTER_DOMAIN}`, CLUSTER_DOMAIN]
-  const servers = isOfFleet ? [NAMES_ADDRESS, ...nameservers] : nameservers
-  const search = isOfFleet ? [...domains, ...searches] : searches
-  const settings = new Map(isOfFleet ? [['ndots', '5']] : [])
-  for (const { name = '', value = '' } of options) settings.set(name, value)
-  return {
-    ...(servers.length > 0 && { Dns: servers }),
-    ...(search.length > 0 ? { DnsSearch: search } : spec.dnsPolicy === 'None' && { DnsSearch: [NO_SEARCH] }),
-    ...(settings.size > 0 && {
-      DnsOptions: [...settings].map(([name, value]) => (value ? `${name}:${value}` : name)),
-    }),
-  }
-}
-
-function sysctlsOf({ spec }: Readonly<Pod>): Record<string, string> {
-  return Object.fromEntries((spec.securityContext?.sysctls ?? []).map(({ name, value }) => [name, value]))
 }
 
 export interface ContainerRequest {
@@ -116,15 +93,10 @@ export interface ContainerRequest {
   readonly imageUser: string
 }
 
-export function containerOptions({
-  pod,
-  container,
-  attempt,
-  sandboxId,
-  targetId,
-  contents,
-  imageUser,
-}: ContainerRequest): ContainerCreateOptions {
+export function containerOptions(
+  { pod, container, attempt, sandboxId, targetId, contents, imageUser }: ContainerRequest,
+  { memory, runtime }: HostSettings,
+): ContainerCreateOptions {
   const { image = '', command, args, workingDir, tty, stdin, stdinOnce } = container
   const environment = new Map(contents.environment.map((line) => [line.split('=', 1)[0] ?? '', line]))
   const value = (name: string) => environment.get(name)?.slice(name.length + 1)
@@ -145,21 +117,35 @@ export function containerOptions({
     ...(workingDir && { WorkingDir: workingDir }),
     ...userOf(pod, container, imageUser),
     ...(container.lifecycle?.stopSignal && { StopSignal: container.lifecycle.stopSignal }),
+    // Probes replace the image's HEALTHCHECK.
+    Healthcheck: { Test: ['NONE'] },
     Tty: tty === true,
     OpenStdin: stdin === true,
     StdinOnce: stdinOnce === true,
     HostConfig: {
       ...hostConfigOf(pod, container, sandboxId, contents),
+      OomScoreAdj: containerOomScoreAdj(pod, container, memory),
+      ...(runtime && { Runtime: runtime }),
       ...(targetId && { PidMode: `container:${targetId}` }),
     },
   }
 }
 
-/** `$(NAME)` is the variable's value, `$$(NAME)` the text `$(NAME)`; an unknown one stays as it stands. */
+/**
+ * Replaces `$(NAME)` with the variable's value and `$$` with `$`; unknown references stay as they are. Throws a ContainerError once
+ * the inserted values exceed what the kernel accepts, since variables that refer to each other can grow exponentially.
+ */
 export function expandVariables(text: string, value: (name: string) => string | undefined): string {
-  return text.replace(/\$\$|\$\(([^)\s]+)\)/g, (found, name?: string) =>
-    name === undefined ? '$' : (value(name) ?? found),
-  )
+  let inserted = 0
+  return text.replace(/\$\$|\$\(([^)\s]*)(\)?)/g, (found, name?: string, close?: string) => {
+    if (name === undefined) return '$'
+    if (close === '') return found.replaceAll('$$', '$')
+    const replacement = name === '' ? undefined : value(name)
+    inserted += replacement?.length ?? 0
+    if (inserted <= MAX_ARGUMENT_LENGTH) return replacement ?? found
+    const message = `expanding $(${name}) exceeds the limit of 128 KiB for one argument or variable; use a volume instead`
+    throw new ContainerError('CreateContainerConfigError', message)
+  })
 }
 
 /** Another group alone leaves the user of the image. */
@@ -174,13 +160,9 @@ function userOf(
   return { User: group === undefined ? `${user}` : `${user ?? (imageUser.split(':')[0] || 0)}:${group}` }
 }
 
-function hostConfigOf(
-  { spec }: Readonly<Pod>,
-  container: PodContainer,
-  sandboxId: string,
-  contents: Contents,
-): HostConfig {
-  const { securityContext: own = {}, resources = {} } = container
+function hostConfigOf(pod: Readonly<Pod>, container: PodContainer, sandboxId: string, contents: Contents): HostConfig {
+  const { spec } = pod
+  const { securityContext: own = {} } = container
   const sandbox = `container:${sandboxId}`
   const groups = [spec.securityContext?.fsGroup, ...(spec.securityContext?.supplementalGroups ?? [])]
   return {
@@ -189,50 +171,27 @@ function hostConfigOf(
     ...(spec.hostPID ? { PidMode: 'host' } : spec.shareProcessNamespace ? { PidMode: sandbox } : {}),
     RestartPolicy: { Name: 'no' },
     LogConfig: { Type: 'json-file', Config: LOG_FILES },
-    Mounts: [...contents.mounts],
+    Mounts: withRecursiveReadOnly(contents.mounts, container),
     Privileged: own.privileged === true,
     ReadonlyRootfs: own.readOnlyRootFilesystem === true,
     CapAdd: own.capabilities?.add ?? [],
     CapDrop: own.capabilities?.drop ?? [],
     GroupAdd: groups.filter((group) => group !== undefined).map(String),
-    SecurityOpt: securityOf(spec.securityContext, own),
-    OomScoreAdj: 0,
+    SecurityOpt: securityOptions(pod, container),
     PidsLimit: MAX_PROCESSES,
-    ...limitsOf(resources.limits ?? {}, resources.requests ?? {}),
+    ...cgroupSettings(container),
   }
 }
 
-type Security = NonNullable<PodContainer['securityContext']>
-
-function securityOf(ofPod: Pod['spec']['securityContext'], own: Security): string[] {
-  const seccomp = own.seccompProfile ?? ofPod?.seccompProfile
-  const appArmor = own.appArmorProfile ?? ofPod?.appArmorProfile
-  const seLinux = own.seLinuxOptions ?? ofPod?.seLinuxOptions ?? {}
-  if (seccomp?.type === 'Localhost')
-    throw new ContainerError('CreateContainerConfigError', 'seccompProfile of type Localhost is not supported yet')
-  return [
-    ...(own.allowPrivilegeEscalation === false ? ['no-new-privileges'] : []),
-    ...(own.privileged !== true && seccomp?.type === 'Unconfined' ? ['seccomp=unconfined'] : []),
-    ...(appArmor?.type === 'Unconfined' ? ['apparmor=unconfined'] : []),
-    ...(appArmor?.type === 'Localhost' ? [`apparmor=${appArmor.localhostProfile}`] : []),
-    ...Object.entries(seLinux).map(([part, value]) => `label=${part}:${value}`),
-  ]
-}
-
-type Amounts = Readonly<Record<string, unknown>>
-
-/** Limits bind; what is asked for is the share where processors are scarce. */
-export function limitsOf(limits: Amounts, requests: Amounts): Partial<HostConfig> {
-  const processors = quantityNumber(limits.cpu ?? 0)
-  const asked = quantityNumber(requests.cpu ?? limits.cpu ?? 0)
-  const memory = quantityNumber(limits.memory ?? 0)
-  const bytes = memory > 0 ? Math.max(LEAST_MEMORY_BYTES, Math.ceil(memory)) : 0
-  return {
-    CpuShares: Math.max(LEAST_SHARES, Math.round(asked * SHARES_A_PROCESSOR)),
-    ...(processors > 0 && { NanoCpus: Math.round(processors * 1e9) }),
-    // Equal: no swap beside it.
-    ...(bytes > 0 && { Memory: bytes, MemorySwap: bytes }),
-  }
+/** Makes Docker fail, instead of falling back to a plain read-only mount, where `recursiveReadOnly` is `Enabled`. */
+function withRecursiveReadOnly(mounts: readonly MountSettings[], { volumeMounts = [] }: PodContainer): MountSettings[] {
+  const enabled = volumeMounts.filter(({ recursiveReadOnly }) => recursiveReadOnly === 'Enabled')
+  const targets = new Set(enabled.map(({ mountPath }) => posix.resolve('/', mountPath)))
+  return mounts.map((mount) => {
+    if (mount.Type !== 'bind' || !mount.ReadOnly || !targets.has(posix.resolve('/', mount.Target))) return mount
+    const options = { ...mount.BindOptions, ReadOnlyForceRecursive: true }
+    return { ...mount, BindOptions: options as NonNullable<MountSettings['BindOptions']> }
+  })
 }
 
 function labelsOf({ metadata }: Readonly<Pod>, attempt: number): Record<string, string> {

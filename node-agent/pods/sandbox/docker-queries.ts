@@ -1,8 +1,8 @@
 /** Read-only queries about the Docker daemon and pod sandboxes, each with a timeout. */
 import type { ContainerInspectInfo } from 'dockerode'
 import { withDeadline } from '../../../lib/deadline.ts'
+import { SANDBOX_VERSION_LABEL } from '../container-options.ts'
 import { type Engine, LABEL } from '../engine.ts'
-import { SANDBOX_VERSION_LABEL } from './create-options.ts'
 import { type DockerFeatures, type DockerInfo, featuresOf } from './security.ts'
 
 export interface DockerQueries {

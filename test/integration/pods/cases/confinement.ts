@@ -10,6 +10,7 @@ const may = (securityContext: Container['securityContext'], more: Partial<Contai
 const status = (field: string) => `grep ${field} /proc/self/status | cut -f 2`
 /** Root's own capabilities. Where somebody has taken one from the whole box, no container can have them all. */
 const ofRoot = /^CapBnd:\t(\w+)$/m.exec(readFileSync('/proc/self/status', 'utf8'))?.[1] ?? ''
+const QUOTA = 'cd /sys/fs/cgroup; cat cpu/cpu.cfs_quota_us 2>/dev/null || cat cpu.max'
 const WHO = ['sh', '-c', 'echo $(id -u) $(id -g)']
 
 export const CONFINEMENT: Readonly<Record<string, Case>> = {
@@ -91,6 +92,21 @@ export const CONFINEMENT: Readonly<Record<string, Case>> = {
       'cd /sys/fs/cgroup; cat memory/memory.limit_in_bytes cpu/cpu.cfs_quota_us cpu/cpu.shares pids/pids.max 2>/dev/null || cat memory.max cpu.max pids.max',
     says: /^33554432\n50000( 100000)?\n(256\n)?16384\n$/,
   },
+  'a CPU limit above the core count': {
+    container: { resources: { requests: { cpu: '10m' }, limits: { cpu: '1000' } } },
+    script: QUOTA,
+    says: /^100000000\b/,
+  },
+  'a CPU limit below the smallest quota': {
+    container: { resources: { limits: { cpu: '5m' } } },
+    script: QUOTA,
+    says: /^1000\b/,
+  },
+  'requests and limits beyond what the kernel accepts': {
+    container: { resources: { requests: { cpu: '300', memory: '1' }, limits: { cpu: '1E', memory: '8E' } } },
+    script: 'echo runs',
+    says: 'runs\n',
+  },
   'a kernel setting of the pod': {
     pod: { securityContext: { sysctls: [{ name: 'net.ipv4.ip_unprivileged_port_start', value: '80' }] } },
     script: 'cat /proc/sys/net/ipv4/ip_unprivileged_port_start',
@@ -122,8 +138,8 @@ export const SURROUNDINGS: Readonly<Record<string, Case>> = {
       dnsPolicy: 'None',
       dnsConfig: { nameservers: ['10.1.2.3'], searches: ['a.example'], options: [{ name: 'ndots', value: '2' }] },
     },
-    script: 'grep "^[so]" /etc/resolv.conf',
-    says: 'search a.example\noptions ndots:2\n',
+    script: 'cat /etc/resolv.conf',
+    says: 'search a.example\nnameserver 10.1.2.3\noptions ndots:2\n',
   },
   'the others of the pod have the same address': {
     pod: {

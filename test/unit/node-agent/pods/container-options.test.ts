@@ -1,43 +1,80 @@
-/** Whom a pod asks for names, by its `dnsPolicy` and `dnsConfig`. */
+/** The Docker create options of sandboxes and containers. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Pod } from '../../../../crds/core/index.ts'
-import { sandboxOptions } from '../../../../node-agent/pods/container-options.ts'
+import { containerOptions, expandVariables, sandboxOptions } from '../../../../node-agent/pods/container-options.ts'
+import type { PodContainer } from '../../../../node-agent/pods/plan.ts'
 
-const test = suite('how Docker is asked for a pod')
+const test = suite('Docker create options')
 
-const FLEET = '10.96.0.53'
-const DOMAINS = ['shop.svc.cluster.local', 'svc.cluster.local', 'cluster.local']
-const dnsConfig = {
-  nameservers: ['192.0.2.1'],
-  searches: ['corp.example'],
-  options: [{ name: 'ndots', value: '2' }, { name: 'rotate' }],
+const GIB = 2 ** 30
+const HOST = { memory: { capacityBytes: 4 * GIB, minOomScoreAdj: -1_000 }, runtime: undefined }
+
+const podOf = (spec: object) =>
+  ({ metadata: { name: 'web', namespace: 'shop' }, spec: { containers: [], ...spec } }) as unknown as Pod
+
+function hostConfig(fields: Partial<PodContainer>, spec: object = {}, host = HOST) {
+  const container = { name: 'c', ...fields }
+  const pod = podOf({ containers: [container], ...spec })
+  const mounts = ['/a', '/b'].map((Target) => ({ Type: 'bind' as const, Source: '/data', Target, ReadOnly: true }))
+  const request = { pod, container, attempt: 0, sandboxId: 's', contents: { environment: [], mounts }, imageUser: '' }
+  return containerOptions(request, host).HostConfig ?? {}
 }
-const OWN = [['192.0.2.1'], ['corp.example'], ['ndots:2', 'rotate']]
 
-const POLICIES: readonly (readonly [spec: Partial<Pod['spec']>, expected: readonly unknown[]])[] = [
-  [{ dnsPolicy: 'ClusterFirst' }, [[FLEET], DOMAINS, ['ndots:5']]],
-  [
-    { dnsPolicy: 'ClusterFirst', dnsConfig },
-    [
-      [FLEET, '192.0.2.1'],
-      [...DOMAINS, 'corp.example'],
-      ['ndots:2', 'rotate'],
-    ],
-  ],
-  [{ dnsPolicy: 'ClusterFirst', hostNetwork: true }, [undefined, undefined, undefined]],
-  [{ dnsPolicy: 'ClusterFirstWithHostNet', hostNetwork: true }, [[FLEET], DOMAINS, ['ndots:5']]],
-  [{ dnsPolicy: 'Default' }, [undefined, undefined, undefined]],
-  [{ dnsPolicy: 'None', dnsConfig }, OWN],
-  [{ dnsPolicy: 'None', dnsConfig: { nameservers: ['192.0.2.1'] } }, [['192.0.2.1'], ['.'], undefined]],
-]
-
-test('pods ask the fleet first, unless their policy says otherwise', () => {
-  for (const [spec, expected] of POLICIES) {
-    const pod = { metadata: { name: 'web', namespace: 'shop' }, spec: { containers: [], ...spec } } as unknown as Pod
-    const { Dns, DnsSearch, DnsOptions } = sandboxOptions(pod, 0, 'flotilla').HostConfig ?? {}
-    assert.equal([Dns, DnsSearch, DnsOptions], expected, JSON.stringify(spec))
+test('CPU and memory settings stay within what the kernel and Docker accept', () => {
+  const cpu = (limit: string) => {
+    const { CpuQuota, CpuPeriod, CpuShares } = hostConfig({ resources: { limits: { cpu: limit } } })
+    return [CpuQuota, CpuPeriod, CpuShares]
   }
+  assert.equal(cpu('1m'), [1_000, 100_000, 2])
+  assert.equal(cpu('500m'), [50_000, 100_000, 512])
+  assert.equal(cpu('1000'), [100_000_000, 100_000, 262_144])
+  assert.equal(cpu('1E'), [2 ** 44 - 1, 100_000, 262_144])
+  assert.equal(cpu('0'), [undefined, undefined, 2])
+  const memory = (limit: string) => hostConfig({ resources: { limits: { memory: limit } } }).Memory
+  assert.equal(['0', '100m', '1Gi', '100E'].map(memory), [undefined, 6 * 2 ** 20, GIB, 2 ** 62])
+})
+
+test('oom_score_adj follows the QoS class', () => {
+  const fixed = { cpu: '1', memory: '1Gi' }
+  const guaranteed = { resources: { requests: fixed, limits: fixed } }
+  const requesting = (memory: string) => ({ resources: { requests: { cpu: '1', memory } } })
+  const score = (...args: Parameters<typeof hostConfig>) => hostConfig(...args).OomScoreAdj
+  assert.is(score({}), 1_000)
+  assert.is(score(guaranteed), -997)
+  assert.is(score({}, { priorityClassName: 'system-node-critical' }), -997)
+  assert.equal(
+    ['0', '1Gi', '8Gi'].map((memory) => score(requesting(memory))),
+    [999, 750, 3],
+  )
+  assert.is(score({ restartPolicy: 'Always' }, { containers: [requesting('1Gi'), requesting('2Gi')] }), 750, 'sidecar')
+  assert.is(sandboxOptions(podOf({}), 0, 'flotilla', HOST).HostConfig?.OomScoreAdj, -998)
+  assert.is(score(guaranteed, {}, { ...HOST, memory: { ...HOST.memory, minOomScoreAdj: 0 } }), 0, 'cannot be lowered')
+})
+
+test('only a mount with recursiveReadOnly: Enabled forces a recursive mount', () => {
+  const volumeMounts = [
+    { name: 'v', mountPath: '/a/', readOnly: true, recursiveReadOnly: 'Enabled' },
+    { name: 'v', mountPath: '/b', readOnly: true, recursiveReadOnly: 'IfPossible' },
+  ]
+  const options = hostConfig({ volumeMounts }).Mounts?.map(({ BindOptions }) => BindOptions)
+  assert.equal(options, [{ ReadOnlyForceRecursive: true }, undefined])
+})
+
+test('a pod on the host network keeps its IPC sysctls, written with dots', () => {
+  const pod = podOf({
+    hostNetwork: true,
+    securityContext: { sysctls: [{ name: 'kernel/shm_rmid_forced', value: '1' }] },
+  })
+  assert.equal(sandboxOptions(pod, 0, '', HOST).HostConfig?.Sysctls, { 'kernel.shm_rmid_forced': '1' })
+})
+
+test('variables expand, but not beyond the size that the kernel accepts', () => {
+  assert.is(
+    expandVariables('$(A) $$(A) $(B) $() $(A $$', (name) => (name === 'A' ? 'x' : undefined)),
+    'x $(A) $(B) $() $(A $',
+  )
+  assert.throws(() => expandVariables('$(A)$(A)', () => 'x'.repeat(70_000)), /exceeds the limit of 128 KiB/)
 })
 
 test.run()

@@ -1,0 +1,187 @@
+// deadline: 240 s
+/** DNS files, runtimes and security fields of pods, on a real Docker engine. */
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import * as assert from 'uvu/assert'
+import { Pod } from '../../../crds/core/index.ts'
+import { RuntimeClass } from '../../../crds/core/quota.ts'
+import { POD_NETWORK, SANDBOX_VERSION_LABEL, sandboxOptions } from '../../../node-agent/pods/container-options.ts'
+import { LABEL } from '../../../node-agent/pods/engine.ts'
+import { BUSYBOX } from '../../support/dockerd.ts'
+import { moveToOwnNetwork } from '../../support/own-namespaces.ts'
+import { isReady, type PodsMachine, shell, startPodsMachine } from '../../support/pods-machine.ts'
+import { commandPath, suiteOf } from '../../support/requirements.ts'
+import { tempDir } from '../../support/temp-dir.ts'
+import { until } from '../../support/until.ts'
+
+moveToOwnNetwork()
+const test = suiteOf('pod sandboxes', { needs: ['root', 'docker', 'namespaces', 'iproute2'] })
+const NAMESPACE = { namespace: 'default' }
+const IDLE = 'exec sleep 600'
+const CLUSTER_DNS = /^search default\.svc\.cluster\.local .*\nnameserver 10\.96\.0\.53\noptions ndots:5\n$/
+const dir = tempDir()
+/** The arguments of each call to the runtime `logged`, which wraps runc. */
+const runtimeLog = join(dir, 'runtime.log')
+let machine: PodsMachine
+
+test.before(async () => {
+  const script = `#!/bin/sh\necho "$@" >> ${runtimeLog}\nexec ${commandPath('runc')} "$@"\n`
+  writeFileSync(join(dir, 'logged'), script, { mode: 0o755 })
+  machine = await startPodsMachine({ network: 'shared', options: ['--add-runtime', `logged=${join(dir, 'logged')}`] })
+})
+test.after(async () => {
+  await machine?.[Symbol.asyncDispose]()
+})
+
+const make = (name: string, spec: Partial<Pod['spec']>) =>
+  machine.make(name, { automountServiceAccountToken: false, containers: [shell(IDLE)], ...spec })
+
+const idOf = ({ status }: Pod, name = 'c') =>
+  status?.containerStatuses?.find((one) => one.name === name)?.containerID?.replace('docker://', '') ?? ''
+
+async function exec(id: string, script: string): Promise<string> {
+  return (await machine.dockerd.engine.run(id, ['sh', '-c', script], 30_000)).output
+}
+
+async function containersOf(name: string) {
+  return (await machine.dockerd.engine.containers()).filter(({ labels }) => labels[LABEL.name] === name)
+}
+
+async function eventOf(name: string, pattern: RegExp): Promise<void> {
+  const found = async () => (await machine.events(name)).some((event) => pattern.test(event))
+  await until(found, { what: `an Event ${pattern}`, timeoutMs: 20_000 })
+}
+
+/** Creates a pod whose sandbox comes from an agent before 0.2.0. Call it while the agent is stopped. */
+async function makeLegacySandbox(name: string, spec: Partial<Pod['spec']>) {
+  const { engine } = machine.dockerd
+  await make(name, spec)
+  const pod = await machine.admin.get(Pod, name, NAMESPACE)
+  const host = { memory: { capacityBytes: 1, minOomScoreAdj: 0 }, runtime: undefined }
+  const options = sandboxOptions(pod, 0, POD_NETWORK, host)
+  const { [SANDBOX_VERSION_LABEL]: _, ...labels } = options.Labels ?? {}
+  const id = await engine.create({ ...options, Labels: labels })
+  await engine.start(id)
+  return { id, labels }
+}
+
+test("every container gets the pod's DNS files, unless it mounts its own", async () => {
+  writeFileSync(join(dir, 'hosts'), 'own hosts\n')
+  const securityContext = { runAsUser: 1000, readOnlyRootFilesystem: true }
+  await make('files', {
+    initContainers: [shell('echo 192.0.2.1 added >> /etc/hosts', { name: 'init' })],
+    containers: [
+      shell(IDLE, { securityContext }),
+      shell(IDLE, { name: 'own', volumeMounts: [{ name: 'hosts', mountPath: '/etc/hosts' }] }),
+    ],
+    volumes: [{ name: 'hosts', hostPath: { path: join(dir, 'hosts'), type: 'File' } }],
+  })
+  const pod = await machine.seen('files', isReady)
+  assert.match(await exec(idOf(pod), 'cat /etc/resolv.conf'), CLUSTER_DNS)
+  const hosts = await exec(idOf(pod), 'cat /etc/hosts')
+  assert.ok(hosts.startsWith('# Kubernetes-managed hosts file.\n'), hosts)
+  assert.ok(hosts.endsWith(`\n${pod.status?.podIP}\tfiles\n192.0.2.1 added\n`), hosts)
+  assert.is(await exec(idOf(pod, 'own'), 'cat /etc/hosts'), 'own hosts\n')
+  assert.is(await exec(idOf(pod), 'cat /proc/self/oom_score_adj'), '1000\n')
+})
+
+test("a pod on the host network gets a copy of the machine's hosts file", async () => {
+  const before = readFileSync('/etc/hosts', 'utf8')
+  const hostAliases = [{ ip: '192.0.2.5', hostnames: ['alias'] }]
+  await make('on-host', { hostNetwork: true, dnsPolicy: 'ClusterFirstWithHostNet', hostAliases })
+  const id = idOf(await machine.seen('on-host', isReady))
+  assert.match(await exec(id, 'cat /etc/resolv.conf'), CLUSTER_DNS)
+  const hosts = await exec(id, 'cat /etc/hosts')
+  assert.ok(hosts.includes(before.trimEnd()) && hosts.endsWith('192.0.2.5\talias\n'), hosts)
+  assert.is(readFileSync('/etc/hosts', 'utf8'), before)
+})
+
+test("an image's HEALTHCHECK is disabled, and a Strict pod has none of the image's groups", async () => {
+  const { docker } = machine.dockerd.engine
+  const script = 'echo app:x:1000:1000::/:/bin/sh > /etc/passwd; echo extra:x:50:app > /etc/group'
+  const base = await docker.createContainer({
+    Image: BUSYBOX,
+    Cmd: ['sh', '-c', script],
+    HostConfig: { NetworkMode: 'none' },
+  })
+  await base.start()
+  await base.wait()
+  await base.commit({ repo: 'checked', tag: '1', changes: 'HEALTHCHECK --interval=1s CMD true' })
+  const securityContext = {
+    runAsUser: 1000,
+    runAsGroup: 1000,
+    supplementalGroups: [60],
+    supplementalGroupsPolicy: 'Strict',
+  }
+  await make('checked', { securityContext, containers: [shell(`id -G; ${IDLE}`, { image: 'checked:1' })] })
+  const id = idOf(await machine.seen('checked', isReady))
+  assert.is((await docker.getContainer(id).inspect()).State.Health, undefined)
+  assert.is(await until(() => machine.dockerd.engine.output(id, 1), { what: 'its groups' }), '1000 60\n')
+})
+
+test("the sandbox and containers run under the RuntimeClass's handler, and an unknown handler is refused", async () => {
+  for (const handler of ['logged', 'absent']) {
+    await machine.admin.create(RuntimeClass, { metadata: { name: `class-${handler}` }, handler })
+    await make(handler, { runtimeClassName: `class-${handler}` })
+  }
+  await machine.seen('logged', isReady)
+  const calls = readFileSync(runtimeLog, 'utf8')
+  assert.equal(
+    (await containersOf('logged')).map(({ id }) => calls.includes(id)),
+    [true, true],
+  )
+  await eventOf('absent', /^FailedCreatePodSandBox: .* no runtime "absent"/)
+  assert.equal(await containersOf('absent'), [])
+})
+
+const waitsFor = (reason: string) => (pod: Pod) => pod.status?.containerStatuses?.[0]?.state?.waiting?.reason === reason
+
+test('a pod that asks for a user namespace stays Pending and says why', async () => {
+  await make('users', { hostUsers: false })
+  assert.is((await machine.seen('users', waitsFor('UserNamespacesNotSupported'))).status?.phase, 'Pending')
+  await eventOf('users', /^FailedCreatePodSandBox: hostUsers: false is not supported/)
+  assert.equal(await containersOf('users'), [])
+})
+
+const UNSAFE = { securityContext: { sysctls: [{ name: 'kernel.msgmax', value: '65000' }] } }
+
+test('an unsafe sysctl fails a pod, unless its controller would only replace it', async () => {
+  await make('unsafe', UNSAFE)
+  const { status } = await machine.seen('unsafe', (pod) => pod.status?.phase === 'Failed')
+  assert.is(status?.reason, 'SysctlForbidden')
+  await eventOf('unsafe', /^SysctlForbidden: .*"kernel.msgmax" not allowlisted/)
+  const ownerReferences = [{ apiVersion: 'apps/v1', kind: 'ReplicaSet', name: 'r', uid: 'r', controller: true }]
+  const spec = { nodeName: 'm1', containers: [shell(IDLE)], ...UNSAFE }
+  await machine.admin.create(Pod, { metadata: { name: 'owned', ownerReferences }, spec }, NAMESPACE)
+  assert.is((await machine.seen('owned', waitsFor('SysctlForbidden'))).status?.phase, 'Pending')
+  assert.equal([...(await containersOf('unsafe')), ...(await containersOf('owned'))], [])
+})
+
+test("an older agent's pod keeps running and restarting, and leaves Docker's resolver", async () => {
+  const { engine } = machine.dockerd
+  await make('network', {})
+  await machine.seen('network', isReady)
+  await machine.stopAgent()
+  const containers = [shell(IDLE, { securityContext: { seLinuxOptions: { level: 's0:c1' } } })]
+  const sandbox = await makeLegacySandbox('legacy', { ...UNSAFE, hostUsers: false, containers })
+  await makeLegacySandbox('unstarted', { hostUsers: false })
+  const id = await engine.create({
+    Image: BUSYBOX,
+    Cmd: ['sleep', '600'],
+    Labels: { ...sandbox.labels, [LABEL.container]: 'c', [LABEL.sandbox]: sandbox.id, [LABEL.hash]: BUSYBOX },
+    HostConfig: { NetworkMode: `container:${sandbox.id}` },
+  })
+  await engine.start(id)
+  assert.match(await exec(id, 'cat /etc/resolv.conf'), 'nameserver 127.0.0.11')
+  machine.startAgent()
+  const isMigrated = async () => CLUSTER_DNS.test(await exec(id, 'cat /etc/resolv.conf'))
+  await until(isMigrated, { what: 'resolv.conf is rewritten', timeoutMs: 20_000 })
+  assert.is(idOf(await machine.seen('legacy', isReady)), id)
+  await machine.seen('unstarted', waitsFor('UserNamespacesNotSupported'))
+  await engine.stop(id, 0)
+  const restarted = await machine.seen('legacy', (pod) => isReady(pod) && idOf(pod) !== id)
+  assert.match(await exec(idOf(restarted), 'cat /etc/resolv.conf'), CLUSTER_DNS)
+  assert.ok((await containersOf('legacy')).some((one) => one.id === sandbox.id && one.state === 'running'))
+})
+
+test.run()
