@@ -39,6 +39,8 @@ export interface Contents {
 const MAX_PROCESSES = 16_384
 /** The kernel's limit for one argument or environment variable. */
 const MAX_ARGUMENT_LENGTH = 128 * 1_024
+/** The most that the kernel takes for all of them together, whatever the stack limit. */
+const MAX_EXEC_LENGTH = 6 * 2 ** 20
 /** As a kubelet keeps them: 10 MiB each. */
 const LOG_FILES = { 'max-size': String(10 * 2 ** 20), 'max-file': '5' }
 
@@ -100,7 +102,8 @@ export function containerOptions(
   const { image = '', command, args, workingDir, tty, stdin, stdinOnce } = container
   const environment = new Map(contents.environment.map((line) => [line.split('=', 1)[0] ?? '', line]))
   const value = (name: string) => environment.get(name)?.slice(name.length + 1)
-  const expand = (words: readonly string[]) => words.map((word) => expandVariables(word, value))
+  const count = execSizeLimit()
+  const expand = (words: readonly string[]) => words.map((word) => count(expandVariables(word, value)))
   return {
     name: nameOf(pod, container.name, attempt),
     Image: image,
@@ -146,6 +149,17 @@ export function expandVariables(text: string, value: (name: string) => string | 
     const message = `expanding $(${name}) exceeds the limit of 128 KiB for one argument or variable; use a volume instead`
     throw new ContainerError('CreateContainerConfigError', message)
   })
+}
+
+/** Returns a function that passes strings through, and throws a ContainerError once no process could be started with them all. */
+export function execSizeLimit(): (text: string) => string {
+  let total = 0
+  return (text) => {
+    total += text.length
+    if (total <= MAX_EXEC_LENGTH) return text
+    const message = 'the arguments or environment variables exceed 6 MiB; use a volume instead'
+    throw new ContainerError('CreateContainerConfigError', message)
+  }
 }
 
 /** Another group alone leaves the user of the image. */

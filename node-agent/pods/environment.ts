@@ -2,7 +2,7 @@
 import type { ConfigMap, PersistentVolumeClaim, Secret, Service } from '../../crds/core/index.ts'
 import { environmentName } from '../../crds/core/names.ts'
 import { valueAt } from '../following.ts'
-import { expandVariables } from './container-options.ts'
+import { execSizeLimit, expandVariables } from './container-options.ts'
 import { fieldOf, type PodFacts, resourceOf } from './own-facts.ts'
 import { containersOf, type PodContainer } from './plan.ts'
 import { serviceLinks } from './service-links.ts'
@@ -23,13 +23,17 @@ export interface Surroundings extends NamedObjects {
 /** `NAME=value`. Throws a ContainerError while something is missing that is not optional. */
 export function environmentOf(container: PodContainer, facts: PodFacts, objects: Surroundings): string[] {
   const links = serviceLinks(objects.services)
-  const found = new Map((container.envFrom ?? []).flatMap((source) => variablesFrom(source, objects)))
+  const count = execSizeLimit()
+  const found = new Map<string, string>()
+  const set = (name: string, value: string) => found.set(count(name), count(value))
+  for (const source of container.envFrom ?? [])
+    for (const [name, value] of variablesFrom(source, objects)) set(name, value)
   const known = (name: string) => found.get(name) ?? links.get(name)
   for (const variable of container.env ?? []) {
     const value = variable.valueFrom
       ? valueFrom(variable.valueFrom, container, facts, objects)
       : expandVariables(variable.value ?? '', known)
-    if (value !== undefined) found.set(variable.name, value)
+    if (value !== undefined) set(variable.name, value)
   }
   const all = new Map([...links, ...found])
   return [...all].map(([name, value]) => `${name}=${value}`)

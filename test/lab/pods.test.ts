@@ -116,6 +116,18 @@ test('a program in a pod finds a Service by its name, and machines by theirs', a
   assert.is(await exitCodeOf('finds'), 0)
 })
 
+test("a pod's name does not take over the name of a Service", async () => {
+  const name = 'both.default.svc.cluster.local'
+  await run(name, onFirst(['/usr/bin/sleep', '600']))
+  await fleet.kubectl('wait', '--for=condition=ready', `pod/${name}`, '--timeout=60s')
+  await run(
+    'resolves',
+    onFirst(['/usr/bin/sh', '-c', `/usr/bin/getent ahostsv4 both | /usr/bin/grep '^${clusterIP} '`]),
+  )
+  assert.is(await exitCodeOf('resolves'), 0)
+  await fleet.product.admin.delete(Pod, name, { ...IN_DEFAULT, graceSeconds: 0 })
+})
+
 test('a pod and a unit that are not ready any more are nowhere to be found', async () => {
   const keys = etcdV2Client(fleet.product.endpoints.etcdV2 ?? '')
   const announced = async () => ((await keys.get('/services/both')).node?.nodes ?? []).length

@@ -27,7 +27,10 @@ let machine: PodsMachine
 test.before(async () => {
   const script = `#!/bin/sh\necho "$@" >> ${runtimeLog}\nexec ${commandPath('runc')} "$@"\n`
   writeFileSync(join(dir, 'logged'), script, { mode: 0o755 })
-  machine = await startPodsMachine({ network: 'shared', options: ['--add-runtime', `logged=${join(dir, 'logged')}`] })
+  machine = await startPodsMachine({
+    network: 'shared',
+    options: ['--live-restore', '--add-runtime', `logged=${join(dir, 'logged')}`],
+  })
 })
 test.after(async () => {
   await machine?.[Symbol.asyncDispose]()
@@ -182,6 +185,15 @@ test("an older agent's pod keeps running and restarting, and leaves Docker's res
   const restarted = await machine.seen('legacy', (pod) => isReady(pod) && idOf(pod) !== id)
   assert.match(await exec(idOf(restarted), 'cat /etc/resolv.conf'), CLUSTER_DNS)
   assert.ok((await containersOf('legacy')).some((one) => one.id === sandbox.id && one.state === 'running'))
+})
+
+test('the DNS files outlast a restart of Docker', async () => {
+  await make('lasting', {})
+  const id = idOf(await machine.seen('lasting', isReady))
+  const before = await exec(id, 'cat /etc/resolv.conf /etc/hosts')
+  await machine.dockerd.stop()
+  await machine.dockerd.start()
+  assert.is(await exec(id, 'cat /etc/resolv.conf /etc/hosts'), before)
 })
 
 test.run()

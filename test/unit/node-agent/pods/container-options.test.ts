@@ -77,4 +77,18 @@ test('variables expand, but not beyond the size that the kernel accepts', () => 
   assert.throws(() => expandVariables('$(A)$(A)', () => 'x'.repeat(70_000)), /exceeds the limit of 128 KiB/)
 })
 
+test('many references to one variable cannot exhaust memory', () => {
+  const args = Array.from({ length: 100 }, () => '$(A)')
+  const contents = { environment: [`A=${'x'.repeat(100_000)}`], mounts: [] }
+  const request = {
+    pod: podOf({}),
+    container: { name: 'c', args },
+    attempt: 0,
+    sandboxId: 's',
+    contents,
+    imageUser: '',
+  }
+  assert.throws(() => containerOptions(request, HOST), /exceed 6 MiB/)
+})
+
 test.run()

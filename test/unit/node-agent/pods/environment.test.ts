@@ -107,4 +107,10 @@ test('all keys of an object, each with the prefix, and later ones win', () => {
   assert.equal(found, ['Xa=A', 'Y=A'])
 })
 
+test('an environment that no process could start with is refused', () => {
+  const copies = Array.from({ length: 100 }, (_, at) => ({ name: `COPY${at}`, value: '$(X)' }))
+  const env = [{ name: 'X', value: 'x'.repeat(100_000) }, ...copies]
+  assert.throws(() => environmentOf({ name: 'c', env }, facts, objects), /exceed 6 MiB/)
+})
+
 test.run()
