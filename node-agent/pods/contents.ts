@@ -21,13 +21,13 @@ import { loginFor } from './registry-logins.ts'
 import { createSandboxes, type Sandboxes, type SandboxesOptions } from './sandbox/index.ts'
 import { followPodObjects, type PodObjects } from './sources.ts'
 import { ContainerError } from './trouble.ts'
-import { followClaimedVolumes } from './volumes/claimed.ts'
+import type { ClaimedVolumes } from './volumes/claimed.ts'
 import type { FileSources } from './volumes/files.ts'
 import { createVolumes } from './volumes/index.ts'
 
 interface ContentsOptions extends SandboxesOptions {
   readonly client: ApiClient
-  readonly machineName: string
+  readonly claimed: ClaimedVolumes
   readonly services: Pick<MachineServices, 'inNamespace'>
   /** The machine's. */
   readonly address: () => string
@@ -44,8 +44,6 @@ export interface PodContents {
   /** Rejects with a ContainerError, which is worth another try once something that the pod names has changed. */
   of(pod: Readonly<Pod>, container: PodContainer, sandbox: Sandbox): Promise<Contents>
   loginFor(pod: Readonly<Pod>, image: string): Promise<RegistryLogin | undefined>
-  /** Resolves with a sentence where the pod takes more of the disk than it may. */
-  excess(pod: Readonly<Pod>): Promise<string | undefined>
   forget(uid: string): Promise<void>
 }
 
@@ -53,7 +51,7 @@ export function createPodContents(options: ContentsOptions): PodContents {
   const { client, engine, dataDir, address, onChange, log, signal } = options
   const objects = followPodObjects({ client, onChange, log, signal })
   const tokens = createAccountTokens(client, signal)
-  const volumes = createVolumes(engine, dataDir, followClaimedVolumes(options))
+  const volumes = createVolumes(engine, dataDir, options.claimed)
   const machine = wholeMachine()
   const sourcesOf = async (pod: Readonly<Pod>, podAddress?: string): Promise<FileSources> => ({
     facts: { pod, machine, hostAddress: address(), podAddress: pod.spec.hostNetwork ? address() : podAddress },
@@ -65,6 +63,7 @@ export function createPodContents(options: ContentsOptions): PodContents {
   return {
     sandboxes,
     keep(pods) {
+      volumes.keep(pods)
       const lasting = pods.filter(({ status }) => status?.phase !== 'Succeeded' && status?.phase !== 'Failed')
       objects.keepTo(lasting)
       sandboxes.dns.migrate(lasting)
@@ -80,7 +79,8 @@ export function createPodContents(options: ContentsOptions): PodContents {
         return { environment, mounts: await volumes.mounts({ container, environment, sources, sandbox }) }
       } catch (error) {
         if (!(error instanceof ContainerError)) throw error
-        throw new ContainerError(error.reason, error.message, () => objects.versionOf(pod) !== version)
+        const hasChanged = () => objects.versionOf(pod) !== version || error.hasChanged?.() === true
+        throw new ContainerError(error.reason, error.message, hasChanged)
       }
     },
     async loginFor(pod, image) {
@@ -90,7 +90,6 @@ export function createPodContents(options: ContentsOptions): PodContents {
       const secrets = names.map(({ name }) => secret(name)).filter((one) => one !== undefined)
       return loginFor(image, secrets)
     },
-    excess: volumes.excess,
     async forget(uid) {
       refresher.forget(uid)
       tokens.forget(uid)

@@ -1,21 +1,6 @@
 /** Which sysctls a pod may set. Pure. */
 import type { Pod } from '../../../crds/core/index.ts'
-
-/** The Kubernetes safe set: these are namespaced and cannot affect other pods or the machine. */
-const SAFE = [
-  'kernel.shm_rmid_forced',
-  'net.ipv4.ip_local_port_range',
-  'net.ipv4.ip_local_reserved_ports',
-  'net.ipv4.ip_unprivileged_port_start',
-  'net.ipv4.ping_group_range',
-  'net.ipv4.tcp_fin_timeout',
-  'net.ipv4.tcp_keepalive_intvl',
-  'net.ipv4.tcp_keepalive_probes',
-  'net.ipv4.tcp_keepalive_time',
-  'net.ipv4.tcp_rmem',
-  'net.ipv4.tcp_syncookies',
-  'net.ipv4.tcp_wmem',
-]
+import { SAFE_SYSCTLS } from '../../../crds/core/pod/sysctls.ts'
 
 const IPC_PATTERNS = ['kernel.shm*', 'kernel.msg*', 'kernel.sem', 'fs.mqueue.*']
 
@@ -60,7 +45,7 @@ export function forbiddenSysctl(pod: Readonly<Pod>, allowedUnsafe: readonly stri
     if (namespace === undefined) return `${forbidden} is not namespaced; set it on the machine instead`
     if (namespace === 'net' && pod.spec.hostNetwork) return `${forbidden} not allowed with host net enabled`
     if (namespace === 'ipc' && pod.spec.hostIPC) return `${forbidden} not allowed with host ipc enabled`
-    if (![...SAFE, ...allowedUnsafe].some((pattern) => matches(pattern, name)))
+    if (!SAFE_SYSCTLS.has(name) && !allowedUnsafe.some((pattern) => matches(pattern, name)))
       return `${forbidden} not allowlisted; add it to --allowed-unsafe-sysctls of the machine's agent`
   }
   return undefined
