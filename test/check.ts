@@ -9,6 +9,7 @@ import { commandOutcome } from './checks/command.ts'
 import { importEveryDependency } from './checks/dependencies.ts'
 import { importRules } from './checks/imports.ts'
 import { namedFiles } from './checks/named-files.ts'
+import { linearRegexes } from './checks/regexes.ts'
 import { repositorySources } from './checks/sources.ts'
 import { textRules } from './checks/text-rules.ts'
 
@@ -31,6 +32,7 @@ const checks: readonly Check[] = [
   { name: 'generated files', run: generatedOutcome },
   { name: 'imports', run: async () => importRules(await sources) },
   { name: 'text', run: async () => textRules(await sources) },
+  { name: 'regular expressions', run: async () => linearRegexes(await sources) },
   { name: 'docs', run: async () => namedFiles(await sources) },
   { name: 'dependencies', run: () => importEveryDependency(root) },
 ]

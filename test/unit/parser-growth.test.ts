@@ -1,0 +1,235 @@
+// deadline: 180 s
+/** Every parser of outside input takes linear time. `npm run check` covers single regular expressions. */
+import { Duplex } from 'node:stream'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { formatFor } from '../../api-server/custom/schema/formats.ts'
+import { createMeter } from '../../api-server/custom/schema/meter.ts'
+import { compileRegex } from '../../api-server/custom/schema/regex/index.ts'
+import { decodeBody } from '../../api-server/http/body.ts'
+import { decodeMessage, newBudget } from '../../api-server/http/protobuf/message.ts'
+import { ConfigMap as ConfigMapMessage } from '../../api-server/http/protobuf/objects.ts'
+import { mediaRanges } from '../../api-server/http/reply.ts'
+import { parseResourcePath, withoutLastSlash } from '../../api-server/http/request.ts'
+import { parseForm, parseTarget, readMedia } from '../../api-server/legacy/etcd-v2/request.ts'
+import { checkOptions, optionsOf, textOf } from '../../api-server/legacy/fleet-v1/unit-options.ts'
+import { jsonPath } from '../../api-server/registry/json-path.ts'
+import { jsonPatch } from '../../api-server/registry/patch/json.ts'
+import { mergePatch } from '../../api-server/registry/patch/merge.ts'
+import { mergeType, strategicPatch } from '../../api-server/registry/patch/strategic.ts'
+import { parseFieldSelector, parseLabelSelector } from '../../api-server/registry/selectors.ts'
+import { manifestsIn } from '../../bin/client/manifest-text.ts'
+import { parseSinceMs } from '../../bin/client/since.ts'
+import { parseSchedule } from '../../crds/core/cron-schedule.ts'
+import { parseDurationMs } from '../../crds/duration.ts'
+import { compileGlob } from '../../crds/glob.ts'
+import { ignoredSettings } from '../../crds/ignored-settings.ts'
+import { ConfigMap } from '../../crds/index.ts'
+import type { Kind } from '../../crds/kind.ts'
+import { canonicalQuantity, quantityNumber } from '../../crds/quantity.ts'
+import { parseUnitFile } from '../../crds/unit-syntax.ts'
+import { readXFleet } from '../../crds/x-fleet.ts'
+import { RequestReader } from '../../lib/serve/lenient/reader.ts'
+import { createReader } from '../../lib/serve/plain/reader.ts'
+import { bodyToJson, toYaml } from '../../lib/yaml.ts'
+import { readUserData } from '../../node-agent/cloud-config/read.ts'
+import { readQuery } from '../../node-agent/names/message.ts'
+import { loginFor } from '../../node-agent/pods/registry-logins.ts'
+import { expandVariables } from '../../node-agent/pods/sandbox/create-options.ts'
+import { acceptSpdy } from '../../node-agent/serve/spdy/connection.ts'
+import { parseCommands } from '../../node-agent/units/process/command-line.ts'
+import { parseTimeSpanMs } from '../../node-agent/units/process/service-spec.ts'
+import { assertLinear, type Parser, type Shape } from '../support/growth.ts'
+
+const bytes = (text: string) => Buffer.from(text, 'latin1')
+const KIND = ConfigMap as Kind
+
+const HEAD = 'GET /v2/keys HTTP/1.1\r\nHost: x\r\nA: a'
+const HTTP = {
+  prefix: HEAD,
+  tokens: [' ', '\t', 'a', ':', '\0', '\r\n', '\r\n ', '\r\nh§: b', '\r\n\r\n', `\r\n\r\n${HEAD}`],
+  examples: [
+    [HEAD, ' ', 'b\r\n\r\n'],
+    [`${HEAD}\r\nB:`, ' ', '\0\r\n\r\n'],
+    [HEAD, '\r\n b', '\r\n\r\n'],
+  ] satisfies Shape[],
+}
+const URL_TOKENS = ['/', 'a', '.', '..', '%', '%2f', '?', '&', '=', 'k§=', '+', ';']
+const SELECTOR = { tokens: ['a', 'a§', ' ', ',', '=', '!', '\\', '(', ')', ' in ('], length: 16_000 }
+const UNIT = ['\n', ' ', '\\', '\\\n', '#', '=', 'a', '"', '[S§]\n', 'K§=v\n', '[X-Fleet]\n', 'Conflicts=a\n']
+const NUMBERS = ['0', '1', '.', ' ', 's', 'ms', '1h', 'e', 'Ki', '-', '!']
+const JSON_TOKENS = ['{', '}', '[', ']', '"', '\\', '\\"', ',', ':', ' ', '1', '"k§":1,', '12345678901234567,']
+const YAML = ['\n', ' ', 'a', ': ', '- ', '"', '[', ',', '#', '|\n', '&a ', '*a', 'k§: v\n', '0', '\\', '$private_ipv4']
+const FORMATS = ['uri', 'email', 'hostname', 'cidr', 'mac', 'duration', 'date-time', 'byte', 'isbn', 'creditcard']
+
+/** A document, and a patch that names the same keys and list elements. */
+function patchAll(text: string): void {
+  const names = text.split(',')
+  const document = () => ({
+    ...Object.fromEntries(names.map((name) => [name, 1])),
+    list: names.map((name) => ({ name })),
+  })
+  const list = {
+    type: 'array',
+    'x-kubernetes-patch-strategy': 'merge',
+    'x-kubernetes-patch-merge-key': 'name',
+  } as const
+  const patch = { ...document(), $retainKeys: names, '$setElementOrder/list': document().list.reverse() }
+  strategicPatch(document(), patch, mergeType({ properties: { list } }))
+  mergePatch(document(), document())
+  jsonPatch(
+    document(),
+    names.slice(0, 10_000).map((name) => ({ op: 'add', path: `/${name}`, value: 2 })),
+  )
+}
+
+function spdy(text: string): Promise<void> {
+  const transport = new Duplex({ read: () => undefined, write: (_chunk, _encoding, done) => done() })
+  transport.push(bytes(text))
+  transport.push(null)
+  return acceptSpdy(transport, () => undefined)
+}
+
+/** A query whose questions each point to the previous one. */
+function pointerChain({ length }: string): Buffer {
+  const count = Math.floor(length / 6)
+  const packet = Buffer.alloc(17 + 6 * count)
+  packet.writeUInt16BE(count + 1, 4)
+  for (let n = 0; n < count; n++)
+    packet.writeUInt16BE(0xc000 + (n === 0 ? 12 : 11 + 6 * Math.min(n, 2_700)), 17 + 6 * n)
+  return packet
+}
+
+const PARSERS: Readonly<Record<string, Parser>> = {
+  'simple HTTP requests': { ...HTTP, parse: (text) => createReader()(bytes(text), text, 0) },
+  'lenient HTTP requests': { ...HTTP, length: 200_000, parse: (text) => new RequestReader().push(bytes(text)) },
+  'resource paths': {
+    prefix: '/api/v1',
+    tokens: URL_TOKENS,
+    examples: [['/api', '/', 'a/']],
+    parse: (text) => parseResourcePath(withoutLastSlash(text), { find: () => KIND }),
+  },
+  'Accept and Content-Type headers': {
+    prefix: 'a/b',
+    tokens: ['a', ' ', ',', ';', ';q=1', ';p§=v', '=', '"', '\\'],
+    parse: (text) => [mediaRanges(text), readMedia(text)],
+  },
+  'etcd v2 paths and forms': {
+    tokens: URL_TOKENS,
+    parse: (text) => [parseTarget(`/${text}`), parseForm('', text, undefined)],
+  },
+  'label selectors': { ...SELECTOR, parse: parseLabelSelector },
+  'field selectors': { ...SELECTOR, prefix: 'metadata.name=', parse: (text) => parseFieldSelector(text, KIND) },
+  'JSON bodies': { tokens: JSON_TOKENS, parse: (text) => decodeBody(bytes(text), 'application/json', 'T') },
+  'YAML bodies': { tokens: YAML, length: 30_000, parse: bodyToJson },
+  'YAML output': {
+    tokens: YAML,
+    examples: [
+      ['a', '\n', 'b'],
+      ['', '0', 'x'],
+    ],
+    parse: (text) => toYaml({ text }),
+  },
+  'manifest files': {
+    tokens: JSON_TOKENS,
+    length: 15_000,
+    examples: [['{', '\\"', '']],
+    parse: (text) => manifestsIn(text, 'file'),
+  },
+  protobuf: {
+    tokens: ['\x12\x06\x0a\x01k\x12\x01v', '\x0a\x00', '\x0a\x02', '\x80', '\xff', '\x20\x01', '\x12'],
+    parse: (text) => decodeMessage(ConfigMapMessage, bytes(text), newBudget()),
+  },
+  patches: { tokens: ['k§,', 'a', '/', '~0'], length: 20_000, parse: patchAll },
+  'JSON paths': {
+    tokens: ['.', 'a', '.a', '\\', '[', ']', '[0]', '[*]', '[?(@.a', '==', ' ', "'", ')]'],
+    parse: jsonPath,
+  },
+  'schema formats': {
+    tokens: ['a', '0', '.', '-', '@', ':', '/', ' ', '"', '<', '%', '='],
+    parse: (text) => FORMATS.map((name) => formatFor(name)?.(text)),
+  },
+  'schema patterns': {
+    tokens: ['a', '(', ')', '*', '|', '[', ']', '\\', '{2}', '(?:', 'a+'],
+    length: 4_000,
+    parse: (text) => compileRegex(text, createMeter(100_000)).test('a'.repeat(100)),
+  },
+  quantities: {
+    tokens: NUMBERS,
+    examples: [['1', '0', '']],
+    parse: (text) => [canonicalQuantity(text), quantityNumber(text)],
+  },
+  durations: { tokens: NUMBERS, examples: [['', '0', '!']], parse: parseDurationMs },
+  'systemd time spans': { tokens: NUMBERS, examples: [['', '0', '!']], parse: parseTimeSpanMs },
+  '--since': { tokens: [...NUMBERS, ' ago', ':'], parse: (text) => parseSinceMs(text, 0) },
+  'cron schedules': { tokens: ['@every ', '* * * * ', '*', '1', ',', '-', '/', '1s', '.', ' '], parse: parseSchedule },
+  globs: { tokens: ['*', '?', 'a', '[', ']', '-', '\\'], parse: (text) => compileGlob(text)('a'.repeat(255)) },
+  'unit files': {
+    prefix: '[Service]\n',
+    tokens: UNIT,
+    examples: [
+      ['[Service]\na=', '\\', 'b'],
+      ['[Service]\na=', 'b\\\n', 'b'],
+      ['', '[S§]\na=b\n', ''],
+    ],
+    // A different first line every time defeats the cache.
+    parse: (text) => [parseUnitFile(text), ignoredSettings('a.service', `#${performance.now()}\n${text}`)],
+  },
+  '[X-Fleet] sections': {
+    prefix: '[X-Fleet]\n',
+    tokens: UNIT,
+    examples: [['[X-Fleet]\n', 'a=b\n', '']],
+    parse: (text) => readXFleet(text, 'a@1.service'),
+  },
+  'fleet API options': {
+    prefix: '[S]\n',
+    tokens: UNIT,
+    parse: (text) => [textOf(optionsOf(text)), checkOptions(optionsOf(text))],
+  },
+  'command lines': {
+    tokens: ['a', ' ', '"', '\\', ' ; ', '-', '\\x41'],
+    parse: (text) => parseCommands(text, (word) => word),
+  },
+  'cloud-config': {
+    prefix: '#cloud-config\n',
+    tokens: YAML,
+    length: 6_000,
+    parse: (text) => readUserData(bytes(text)),
+  },
+  'image references': {
+    tokens: ['a', '/', ':', '@', '.', '\n'],
+    examples: [['', '@', '\n']],
+    parse: (text) => loginFor(text, []),
+  },
+  'variable references': {
+    tokens: ['$', '$(', ')', 'a', ' '],
+    examples: [['', '$(', '']],
+    parse: (text) => expandVariables(text, () => undefined),
+  },
+  'DNS queries': {
+    prefix: '\0\0\0\0\0\x01\0\0\0\0\xff\xff',
+    tokens: ['\0', '\x01a', '\xc0\x0c', '\0\x01', '\0\0\0\0'],
+    parse: (text) => [readQuery(bytes(text), 'tcp'), readQuery(pointerChain(text), 'tcp')],
+  },
+  'SPDY frames': {
+    tokens: ['\x80\x03\0\x06\0\0\0\x04ping', '\0\0\0\x01\0\0\0\x01a', '\x80\x03\0\x03\0\0\0\x08', '\0', '\x80'],
+    length: 20_000,
+    parse: spdy,
+  },
+}
+
+const test = suite('parsers take linear time')
+
+for (const [name, parser] of Object.entries(PARSERS)) test(name, () => assertLinear(parser))
+
+test('the property fails for a quadratic parser', async () => {
+  const quadratic: Parser = {
+    tokens: [' '],
+    examples: [['', ' ', 'a']],
+    length: 30_000,
+    parse: (text) => /\s+$/.test(text),
+  }
+  assert.instance(await assertLinear(quadratic).catch((error: unknown) => error), Error)
+})
+
+test.run()
