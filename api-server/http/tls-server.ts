@@ -9,6 +9,7 @@ import fastify, { type FastifyInstance } from 'fastify'
 import type { Logger } from 'pino'
 import type { KeyPair } from '../../lib/certificates.ts'
 import { withoutQuery } from '../../lib/query.ts'
+import { scaledTimeout } from '../../lib/timeouts.ts'
 import {
   badRequest,
   internal,
@@ -68,9 +69,9 @@ export function createTlsServer(
     ca: tls.ca,
     requestCert: true,
     rejectUnauthorized: false,
-    handshakeTimeout: limits.handshakeMs,
+    handshakeTimeout: scaledTimeout(limits.handshakeMs),
     maxHeaderSize: MAX_HEADER_BYTES,
-    headersTimeout: limits.headersMs,
+    headersTimeout: Math.min(scaledTimeout(limits.headersMs), limits.requestMs),
     connectionsCheckingInterval: limits.checkEveryMs,
     keepAlive: true,
     keepAliveInitialDelay: TCP_KEEP_ALIVE_MS,
