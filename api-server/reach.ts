@@ -10,6 +10,7 @@ import type { ApiObject, Kind } from '../crds/kind.ts'
 import { Machine } from '../crds/machine.ts'
 import { findCondition, saysAlready, setCondition } from '../lib/conditions.ts'
 import { forEachConcurrently } from '../lib/controller.ts'
+import { scaledTimeout } from '../lib/timeouts.ts'
 import { addressText } from './address.ts'
 import type { Pki } from './auth/pki.ts'
 import { objectOf } from './registry/entry.ts'
@@ -132,7 +133,13 @@ function whyUnreachable(
   signal: AbortSignal,
 ): Promise<string | undefined> {
   return new Promise((resolve) => {
-    const socket = connect({ host: address, port, ca, servername: `machine-${name}`, timeout: TIMEOUT_MS })
+    const socket = connect({
+      host: address,
+      port,
+      ca,
+      servername: `machine-${name}`,
+      timeout: scaledTimeout(TIMEOUT_MS),
+    })
     const end = (why: string | undefined) => {
       signal.removeEventListener('abort', stop)
       socket.destroy()
@@ -141,7 +148,7 @@ function whyUnreachable(
     const stop = () => end('stopped')
     signal.addEventListener('abort', stop, { once: true })
     socket.once('secureConnect', () => end(undefined))
-    socket.once('timeout', () => end(`no answer within ${TIMEOUT_MS} ms`))
+    socket.once('timeout', () => end(`no answer within ${scaledTimeout(TIMEOUT_MS)} ms`))
     socket.on('error', ({ message }) => end(message))
   })
 }

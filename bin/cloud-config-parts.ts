@@ -7,6 +7,7 @@ import { UpdatePolicy } from '../crds/update-policy.ts'
 import { isApiError } from '../lib/api-error.ts'
 import { collectionPath, objectPath } from '../lib/client.ts'
 import { run, waitFor } from '../lib/command.ts'
+import { scaledTimeout } from '../lib/timeouts.ts'
 import { labelsOfReboots, type Parts, type Reboots } from '../node-agent/cloud-config/parts.ts'
 import { type Api, openApi } from './client/api.ts'
 import { loadKubeconfig } from './client/kubeconfig.ts'
@@ -57,7 +58,11 @@ async function hasServer(signal: AbortSignal): Promise<boolean> {
   const { stdout } = await run('systemctl', ['is-active', 'flotilla-server.service'], { signal })
   if (!/^(?:active|activating)$/m.test(stdout)) return false
   const what = 'the server of this host'
-  await waitFor(() => existsSync(ADMINISTRATOR) || undefined, { timeoutMs: SERVER_TIMEOUT_MS, what, signal })
+  await waitFor(() => existsSync(ADMINISTRATOR) || undefined, {
+    timeoutMs: scaledTimeout(SERVER_TIMEOUT_MS),
+    what,
+    signal,
+  })
   return true
 }
 

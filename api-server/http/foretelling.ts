@@ -3,6 +3,7 @@ import type { Logger } from 'pino'
 import type { ApiObject, Change } from '../../crds/kind.ts'
 import { withDeadline } from '../../lib/deadline.ts'
 import type { Foresight, Stock } from '../../lib/foresight.ts'
+import { scaledTimeout } from '../../lib/timeouts.ts'
 import { type Entry, objectOf } from '../registry/entry.ts'
 import type { Registry } from '../registry/registry.ts'
 
@@ -20,10 +21,12 @@ export function createForetelling(registry: Registry, foresight: Foresight | und
     read: (stored): ApiObject => objectOf(stored as Entry),
   }
   return (change) =>
-    withDeadline(undefined, DEADLINE_MS, () => foresight(behind(registry, change), stock)).catch((error: unknown) => {
-      log.warn({ err: error, kind: change.kind.kind }, 'a dry run does not tell what it would lead to')
-      return []
-    })
+    withDeadline(undefined, scaledTimeout(DEADLINE_MS), () => foresight(behind(registry, change), stock)).catch(
+      (error: unknown) => {
+        log.warn({ err: error, kind: change.kind.kind }, 'a dry run does not tell what it would lead to')
+        return []
+      },
+    )
 }
 
 /** What is written to a view is written to the object behind it: a node is a machine. */

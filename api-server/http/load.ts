@@ -18,6 +18,7 @@ import {
   type StatsSummary,
   type UnitStats,
 } from '../../lib/stats-summary.ts'
+import { scaledTimeout } from '../../lib/timeouts.ts'
 import { type Entry, objectOf, type Rendered } from '../registry/entry.ts'
 import { StatusError, unavailable } from '../registry/errors.ts'
 import type { Registry } from '../registry/registry.ts'
@@ -33,7 +34,7 @@ export interface Load {
 }
 
 export function createLoad(registry: Pick<Registry, 'feed' | 'find'>, proxy: Pick<AgentProxy, 'ask'>): Load {
-  const ask = remembering((machine) => proxy.ask(machine, STATS_SUMMARY, TIMEOUT_MS))
+  const ask = remembering((machine) => proxy.ask(machine, STATS_SUMMARY, scaledTimeout(TIMEOUT_MS)))
   /** As far as its conditions tell: nobody waits for one that is known to be silent. */
   const answers = (machine: string): boolean => {
     const entry = registry.find({ kind: Machine, namespace: undefined, name: machine })
@@ -48,7 +49,7 @@ export function createLoad(registry: Pick<Registry, 'feed' | 'find'>, proxy: Pic
       if (machine === '') throw notMeasured(`${qualifiedResource(kind)} "${source.name}" is on no machine`)
       if (!answers(machine)) throw unavailable(`machine "${machine}" does not answer: its conditions say why`)
       const query = new URLSearchParams({ ...subjectOf(objectOf(source)), ...(since && { since }) })
-      const told = proxy.ask(machine, `${STATS_HISTORY}?${query}`, TIMEOUT_MS).catch((error: Error) => {
+      const told = proxy.ask(machine, `${STATS_HISTORY}?${query}`, scaledTimeout(TIMEOUT_MS)).catch((error: Error) => {
         throw unavailable(`machine "${machine}" does not tell its load: ${error.message}`)
       })
       return (await told) as LoadSeries

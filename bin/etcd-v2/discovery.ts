@@ -3,6 +3,7 @@
  * The members register below it (etcd documentation, "Discovery service protocol").
  */
 import { randomBytes } from 'node:crypto'
+import { scaledTimeout } from '../../lib/timeouts.ts'
 import { parseEndpoints } from './endpoints.ts'
 import { createKeysClient, pathOf, UnavailableError } from './keys-client.ts'
 
@@ -28,7 +29,7 @@ export async function newDiscoveryUrl({ size, endpoints }: DiscoveryRequest): Pr
   for (const endpoint of parseEndpoints(endpoints)) {
     const keys = createKeysClient([endpoint])
     try {
-      await keys.create(`${folder}/_config/size`, size, { signal, timeoutMs: TIMEOUT_MS })
+      await keys.create(`${folder}/_config/size`, size, { signal, timeoutMs: scaledTimeout(TIMEOUT_MS) })
       return `${endpoint.url}${pathOf(folder)}`
     } catch (error) {
       if (!(error instanceof UnavailableError)) throw error

@@ -7,6 +7,7 @@
  */
 import { Agent, type Dispatcher, request } from 'undici'
 import { DeadlineError, withDeadline } from '../../lib/deadline.ts'
+import { scaledTimeout } from '../../lib/timeouts.ts'
 import type { Endpoint } from './endpoints.ts'
 
 export interface KeyNode {
@@ -63,7 +64,7 @@ export function createKeysClient(endpoints: readonly Endpoint[]): KeysClient {
   const [first] = endpoints
   if (first === undefined) throw new Error('no endpoint of an etcd v2 API is given')
   const agent = new Agent({
-    connect: { timeout: CONNECT_TIMEOUT_MS },
+    connect: { timeout: scaledTimeout(CONNECT_TIMEOUT_MS) },
     // Waits are long and silent; every call has a deadline of its own.
     ...{ headersTimeout: 0, bodyTimeout: 0, maxResponseSize: MAX_ANSWER_BYTES },
   })

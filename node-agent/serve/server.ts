@@ -14,6 +14,7 @@ import { checkUnitName } from '../../crds/unit-name.ts'
 import { type LoadSeries, STATS_HISTORY } from '../../lib/load-history.ts'
 import { cannotListen, cutAtCertificateEnd, hasEnded } from '../../lib/serve.ts'
 import { STATS_SUMMARY } from '../../lib/stats-summary.ts'
+import { scaledTimeout } from '../../lib/timeouts.ts'
 import type { MachineLoad } from '../load/index.ts'
 import type { OwnTls, Renewal } from '../machine/certificate.ts'
 import type { UnitDriver } from '../units/driver.ts'
@@ -61,15 +62,15 @@ const STRICT_TLS = {
   requestCert: true,
   rejectUnauthorized: true,
   minVersion: 'TLSv1.2',
-  handshakeTimeout: 5_000,
 } as const
+const HANDSHAKE_TIMEOUT_MS = 5_000
 const NOT_YOU = [403, 'only the API server may call this agent'] as const
 const TOO_MANY = [503, `more than ${MAX_SESSIONS} sessions are open on this machine`] as const
 
 /** Resolves when it listens. Rejects when the address is taken or the certificates do not fit. */
 export async function serveAgent(options: ServeOptions): Promise<AgentEndpoint> {
   const { host, port, tls, followTls, log, signal } = options
-  const server = createServer({ ...tls, ...STRICT_TLS })
+  const server = createServer({ ...tls, ...STRICT_TLS, handshakeTimeout: scaledTimeout(HANDSHAKE_TIMEOUT_MS) })
   server.maxConnections = MAX_CONNECTIONS
   const containers = containersOf(options.dockerSocket)
   const endpoint: Endpoint = { ...options, containers, sessions: { open: 0 } }

@@ -8,6 +8,7 @@ import { connect, createServer } from 'node:net'
 import { basename, dirname, join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { withDeadline } from '../../../lib/deadline.ts'
+import { scaledTimeout } from '../../../lib/timeouts.ts'
 
 const NAME = 'console.sock'
 /** The kernel's bound for the path of a socket; Node would cut off what is longer. */
@@ -39,7 +40,7 @@ export async function askForLink(kubeconfigPath: string): Promise<string | undef
   const path = join(dirname(kubeconfigPath), NAME)
   if (basename(kubeconfigPath) !== 'kubeconfig' || Buffer.byteLength(path) > MAX_PATH_BYTES) return undefined
   const socket = connect(path)
-  const link = await withDeadline(undefined, DEADLINE_MS, () => text(socket)).catch(() => undefined)
+  const link = await withDeadline(undefined, scaledTimeout(DEADLINE_MS), () => text(socket)).catch(() => undefined)
   socket.destroy()
   return link || undefined
 }

@@ -1,5 +1,6 @@
 /** Users' names, as the API server knows them. */
 import { withDeadline } from '../../../lib/deadline.ts'
+import { scaledTimeout } from '../../../lib/timeouts.ts'
 import { Refusal, unavailable } from './answers.ts'
 import { ask } from './proxy.ts'
 import type { Proof, Visitor } from './sessions.ts'
@@ -16,7 +17,7 @@ export async function whoIs(upstream: Upstream, visitor: Visitor | undefined): P
 
 /** Rejects with a Refusal: 401 where the API server does not know them, 503 where it does not answer. */
 export async function nameOf(upstream: Upstream, proof: Proof): Promise<string> {
-  const answer = await withDeadline(undefined, DEADLINE_MS, async (signal) => {
+  const answer = await withDeadline(undefined, scaledTimeout(DEADLINE_MS), async (signal) => {
     const { statusCode, body } = await ask(upstream, proof, REVIEWS, {
       method: 'POST',
       signal,

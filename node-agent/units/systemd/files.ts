@@ -6,6 +6,7 @@ import type { Dirent } from 'node:fs'
 import { mkdir, readdir, readlink, rename, rm, rmdir, symlink } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { parseUnit, UnitFileError } from '../../../crds/unit-syntax.ts'
+import { scaledTimeout } from '../../../lib/timeouts.ts'
 import type { Outcome, UnitFile } from '../driver.ts'
 import { badDropIn, isSameFile, type UnitDirectory } from '../unit-directory.ts'
 import { isUnitName, splitUnitName } from '../unit-name.ts'
@@ -123,7 +124,7 @@ export async function removeFiles(bus: SystemdBus, dir: UnitDirectory, names: re
 }
 
 export async function reload(bus: SystemdBus): Promise<void> {
-  await bus.manager('Reload', '', [], RELOAD_TIMEOUT_MS)
+  await bus.manager('Reload', '', [], scaledTimeout(RELOAD_TIMEOUT_MS))
 }
 
 /** For verbs where a refusal means that there is nothing left to do: the unit is not loaded. */

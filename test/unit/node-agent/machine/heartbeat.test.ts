@@ -55,4 +55,18 @@ test('an answer that says no is an answer too', async () => {
   assert.equal(calls.slice(0, 4), ['patch', 'get', 'patch', 'create'])
 })
 
+test('the timeout of a renewal grows with the lease', async () => {
+  const timeouts: unknown[] = []
+  for (const leaseDurationMs of [2_000, 8_000, 120_000]) {
+    const stop = new AbortController()
+    const patch = async (_kind: unknown, _name: string, { timeoutMs }: { readonly timeoutMs: number }) => {
+      timeouts.push(timeoutMs)
+      stop.abort()
+    }
+    const client = { patch } as unknown as ApiClient
+    await heartbeat({ client, machineName: 'm1', leaseDurationMs, log: pino({ level: 'silent' }) }).start(stop.signal)
+  }
+  assert.equal(timeouts, [500, 1_000, 15_000])
+})
+
 test.run()
