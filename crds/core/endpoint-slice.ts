@@ -9,7 +9,7 @@ import { AGE } from './columns.ts'
 import { atomicList } from './lists.ts'
 import { dnsLabel } from './names.ts'
 import { ObjectReference } from './references.ts'
-import { because, checkPortNumber, oneOf, required, unsupported } from './violations.ts'
+import { because, checkOptional, checkPortNumber, oneOf, required, unsupported } from './violations.ts'
 
 const Endpoint = z.strictObject({
   addresses: atomicList(z.string()),
@@ -61,6 +61,10 @@ export const EndpointSlice = defineBuiltIn({
     ...checkSlice(object),
     ...(listsApiServers(object) ? [] : checkSpecialAddresses(addressesOf, object, previous)),
   ],
+  ratcheted: (slice) =>
+    recordsAt(slice, 'endpoints').flatMap(({ hostname }, at) =>
+      checkOptional(['endpoints', at, 'hostname'], hostname, dnsLabel),
+    ),
 })
 export type EndpointSlice = ObjectOf<typeof EndpointSlice>
 

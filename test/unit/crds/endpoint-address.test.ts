@@ -31,6 +31,11 @@ test('an address of the wrong type is reported once', () => {
   assert.is(rejected(slice('web', '::1'))?.length, 1)
 })
 
+test('the hostname of an endpoint must be a DNS label', () => {
+  const violations = (hostname: string) => EndpointSlice.ratcheted?.({ ...slice('web'), endpoints: [{ hostname }] })
+  assert.equal([violations('db-0')?.length, violations('a.b')?.length], [0, 1])
+})
+
 test('API servers may list a loopback address', () => {
   for (const name of ['kubernetes', 'flotilla']) assert.equal(rejected(slice(name, '127.0.0.1')), [])
 })
