@@ -7,6 +7,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { ServiceError } from '@grpc/grpc-js'
 import type { Logger } from 'pino'
+import { scaledTimeout } from '../../../lib/timeouts.ts'
 import { UnavailableError, UnknownOutcomeError } from '../store.ts'
 import { type Endpoint, type EtcdTls, endpointAt } from './endpoint.ts'
 import { type Fate, fateOf, isCompacted, isFuture, refusalOf } from './errors.ts'
@@ -59,7 +60,7 @@ export class Endpoints {
     if (urls.length === 0) throw new Error('no etcd endpoint was given')
     this.#tls = tls
     this.#all = urls.map((url) => endpointAt(url, tls))
-    this.timeouts = timeouts
+    this.timeouts = { attemptMs: scaledTimeout(timeouts.attemptMs), callMs: scaledTimeout(timeouts.callMs) }
     this.#log = log
   }
 
