@@ -106,7 +106,8 @@ export async function* lines(
   const reader = body.pipeThrough(new TextDecoderStream()).getReader()
   let rest = ''
   for (let piece = await reader.read(); !piece.done; piece = await reader.read()) {
-    const whole = (rest + piece.value).split('\n')
+    const whole = piece.value.split('\n')
+    whole[0] = rest + whole[0]
     rest = whole.pop() ?? ''
     if (whole.length > 0) yield whole
   }
