@@ -1,0 +1,150 @@
+// deadline: 600 s
+/** Upgrades two hosts from release 0.1.0, built from this repository's history, while units and pods run on them. */
+import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import * as assert from 'uvu/assert'
+import { type Lab, type Machine, openLab } from '../../bin/up/lab/index.ts'
+import { runProcess } from '../support/process.ts'
+import { commandPath, suiteOf } from '../support/requirements.ts'
+import { tempDir } from '../support/temp-dir.ts'
+import { until } from '../support/until.ts'
+
+const test = suiteOf('upgrade from 0.1.0', { needs: ['lab', 'nftables', 'docker', 'kubectl'] })
+const ROOT = resolve(import.meta.dirname, '../..')
+const RELEASE = '3c6c0764'
+const TIMEOUT_MS = 120_000
+const silent = () => undefined
+
+const POD = `
+    metadata: {labels: {app: NAME}, annotations: {flotilla.dev/announce: web}}
+    spec:
+      terminationGracePeriodSeconds: 1
+      initContainers: [{name: init, image: 'busybox:1', command: [sh, -c, 'echo init >>/data/log'], volumeMounts: [{name: data, mountPath: /data}]}]
+      containers:
+        - name: main
+          image: busybox:1
+          command: [sh, -c, 'httpd -f -p 80 -h /data']
+          ports: [{containerPort: 80}]
+          resources: {limits: {cpu: 200m, memory: 64Mi}}
+          volumeMounts: [{name: data, mountPath: /data}, {name: settings, mountPath: /etc/mode, subPath: mode}]
+      volumes: [{name: settings, configMap: {name: settings}}DATA]`
+
+const workload = (kind: string, name: string, spec: string, data = ', {name: data, emptyDir: {}}') => `
+apiVersion: apps/v1
+kind: ${kind}
+metadata: {name: ${name}, namespace: shop}
+spec:
+  ${spec}
+  selector: {matchLabels: {app: ${name}}}
+  template:${POD.replace('NAME', name).replace('DATA', data)}`
+
+const CLAIM = '{metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}}'
+const MANIFESTS = [
+  '{apiVersion: v1, kind: Namespace, metadata: {name: shop, labels: {pod-security.kubernetes.io/enforce: restricted}}}',
+  '{apiVersion: v1, kind: ConfigMap, metadata: {name: settings, namespace: shop}, data: {mode: fast}}',
+  '{apiVersion: v1, kind: Service, metadata: {name: web, namespace: shop}, spec: {selector: {app: web}, ports: [{port: 80}]}}',
+  '{apiVersion: flotilla.dev/v1, kind: Unit, metadata: {name: idle.service}, spec: {content: "[Service]\\nExecStart=/bin/sleep infinity\\n[X-Fleet]\\nGlobal=true\\n"}}',
+  workload('Deployment', 'web', 'replicas: 2'),
+  workload('DaemonSet', 'daemon', 'minReadySeconds: 0'),
+  workload('StatefulSet', 'db', `serviceName: db\n  volumeClaimTemplates: [${CLAIM}]`, ''),
+].join('\n---\n')
+
+const IMPORT_BUSYBOX = `systemctl start docker; mkdir -p /var/image/bin; cp /opt/shared/busybox /var/image/bin
+for name in sh httpd wget cat; do ln -s busybox /var/image/bin/$name; done
+tar -C /var/image -c . | docker import -c 'ENV PATH=/bin' - busybox:1`
+
+let lab: Lab
+let server: Machine
+let hosts: readonly Machine[]
+
+async function on(host: Machine, script: string): Promise<string> {
+  const prelude = 'set -e; PATH=/var/opt/flotilla:$PATH; export KUBECONFIG=/var/lib/flotilla/kubeconfig'
+  const { code, stdout, stderr } = await host.exec(['bash', '-c', `${prelude}\n${script}`], { timeoutMs: TIMEOUT_MS })
+  if (code !== 0) throw new Error(`${host.name}$ ${script}\n${stdout}${stderr}`)
+  return stdout.trim()
+}
+
+async function here(script: string, cwd: string, env: Record<string, string> = {}): Promise<void> {
+  const { code, stderr } = await runProcess(['bash', '-ec', script], { cwd, env, timeoutMs: TIMEOUT_MS })
+  assert.is(code, 0, stderr)
+}
+
+async function buildArchives(shared: string): Promise<void> {
+  const old = tempDir()
+  await here(`git archive ${RELEASE} | tar -x -C ${old}`, ROOT)
+  symlinkSync(join(ROOT, 'node_modules'), join(old, 'node_modules'))
+  for (const [name, tree] of Object.entries({ old, new: ROOT })) {
+    mkdirSync(join(shared, name))
+    const env = { FAST: '1', OUT: join(shared, name), NODE_LICENSE: join(ROOT, 'LICENSE') }
+    await here('npm run --silent package', tree, env)
+  }
+}
+
+const unpack = (release: string) =>
+  `rm -rf /var/opt/flotilla; mkdir -p /var/opt; tar -C /var/opt -xf /opt/shared/${release}/*.tar.gz`
+
+/** Everything that a restart or a rollout would change. */
+async function running(): Promise<string[]> {
+  const processes = `systemctl show -P MainPID idle.service
+docker inspect -f '{{.Name}} {{.State.Pid}} {{.State.StartedAt}}' $(docker ps -aq) | sort`
+  const pods = 'NAME:.metadata.name,UID:.metadata.uid,RESTARTS:.status.containerStatuses[0].restartCount'
+  const objects = `kubectl -n shop get pods -o 'custom-columns=${pods}'; kubectl -n shop get rs,controllerrevisions -o name`
+  return Promise.all([...hosts.map((host) => on(host, processes)), on(server, objects)])
+}
+
+const rolledOut = () =>
+  on(server, 'for one in deploy/web ds/daemon sts/db; do kubectl -n shop rollout status $one --timeout=100s; done')
+const eventually = (what: string, script: string) =>
+  until(async () => (await on(server, script)) || 'ok', { what, timeoutMs: TIMEOUT_MS })
+
+async function installRelease(): Promise<void> {
+  const shared = tempDir()
+  await buildArchives(shared)
+  await here(`cp ${commandPath('busybox')} .`, shared)
+  writeFileSync(join(shared, 'objects.yaml'), `---\n${MANIFESTS}`)
+  lab = await openLab({ dataDir: tempDir(), log: { debug: silent, info: silent, warn: silent } })
+  const files = [{ path: '/etc/flotilla/agent.env', content: 'FLOTILLA_LEASE_DURATION="1m"\n' }]
+  const options = { binds: [{ source: shared, target: '/opt/shared' }], files }
+  server = await lab.create('first', options)
+  hosts = [server, await lab.create('second', options)]
+  for (const host of hosts) {
+    await host.waitRunning(TIMEOUT_MS)
+    await on(host, `${unpack('old')}\n${IMPORT_BUSYBOX}`)
+  }
+  await on(server, 'flotilla install server')
+  const joinCommand = /^flotilla join .*$/m.exec(await on(server, 'flotilla token create'))?.[0] ?? ''
+  for (const host of hosts) await on(host, joinCommand)
+  await on(server, 'kubectl apply -f /opt/shared/objects.yaml')
+  await eventually('a daemon on each host', '[ "$(kubectl -n shop get pods | grep -c "1/1 *Running")" = 5 ]')
+}
+
+test.after(() => lab?.close({ removeData: true }))
+
+test('no container or unit restarts, no workload rolls, and everything keeps working', async () => {
+  await installRelease()
+  const before = await running()
+  for (const host of hosts)
+    await on(host, `${unpack('new')}\nsystemctl try-restart flotilla-{server,controllers,agent,names}.service || true`)
+  await eventually('upgraded agents', '[ "$(kubectl get nodes | grep -c " Ready .*0\\.2\\.")" = 2 ]')
+  // Once new pods have run on both hosts, the controllers and agents have reconciled the old ones.
+  for (const { name } of hosts) {
+    const overrides = `--overrides '{"spec":{"nodeName":"${name}"}}'`
+    await on(server, `kubectl run ${name} --image busybox:1 --restart Never ${overrides} -- wget -qO- web.shop/log`)
+    await eventually(`a reply on ${name}`, `[ "$(kubectl logs ${name})" = init ]; kubectl delete pod ${name}`)
+  }
+  await on(server, 'kubectl apply -f /opt/shared/objects.yaml')
+  await rolledOut()
+  await until(async () => JSON.stringify(await running()) === JSON.stringify(before), {
+    what: 'the same processes',
+  }).catch(async () => assert.equal(await running(), before))
+  assert.is(await on(server, 'kubectl -n shop exec db-0 -- wget -qO- web/log'), 'init')
+  assert.match(await on(server, 'flotilla status'), 'namespace/shop')
+  assert.match(await on(server, '/opt/shared/busybox wget -qO- http://127.0.0.1:4001/v2/keys/services/web'), 'db-0')
+
+  // The Pod Security label only warns, and the request that 0.1.0 stored in the template does not block a lower limit.
+  await on(server, "sed 's/64Mi/32Mi/' /opt/shared/objects.yaml | kubectl apply -f -")
+  await rolledOut()
+  assert.is(await on(server, 'kubectl -n shop exec db-0 -c main -- cat /data/log'), 'init\ninit')
+})
+
+test.run()
