@@ -1,15 +1,45 @@
 #!/usr/bin/env bash
-# Packs what a bare Debian 12 needs to run Flotilla, the Node.js that runs this included: dist/package/*.deb and *.tar.gz,
-# for this processor. With FAST=1 they are larger and done in seconds, for tests. Another folder may be given: OUT=DIR.
-# NODE_LICENSE names the licence of that Node.js where it does not lie beside it.
+# Builds the Debian package and the archive for this architecture. Both contain Node.js.
 set -euo pipefail
 umask 022
+
+usage() {
+  cat <<'USAGE'
+usage: npm run package [-- --node PATH]
+
+  --node PATH   the Node.js executable to embed (default: $PACKAGE_NODE, or the one on PATH); use a maintained LTS release
+
+environment:
+  OUT=DIR            output directory (default: dist/package)
+  FAST=1             compress less, for tests
+  NODE_LICENSE=FILE  the license of that Node.js, if it is not installed with it
+
+example:
+  micromamba create -y -p ~/node24 -c conda-forge nodejs=24
+  npm run package -- --node ~/node24/bin/node
+USAGE
+}
+
+node=${PACKAGE_NODE:-node}
+case $#:${1:-} in
+  0:) ;;
+  2:--node) node=$2 ;;
+  1:--node=*) node=${1#*=} ;;
+  1:--help | 1:-h) usage && exit 0 ;;
+  *) usage >&2 && exit 2 ;;
+esac
+# npm runs scripts in the project's root, and records the caller's directory.
+[[ $node != */* || $node == /* ]] || node=${INIT_CWD:-$PWD}/$node
+if ! "$node" -e 'const [major, minor] = process.versions.node.split(".").map(Number); process.exit(major * 1000 + minor < 20020 ? 1 : 0)' 2>/dev/null; then
+  echo "error: $node is not Node.js 20.20 or newer; pass the path of a node executable with --node" >&2
+  exit 1
+fi
+
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 out=${OUT:-dist/package}
 version=$(node -p 'require("./package.json").version')
 arch=$(dpkg --print-architecture)
-node=$(node -p 'fs.realpathSync(process.execPath)')
 if [[ -n ${FAST:-} ]]; then deb=(-Zzstd -z1) gzip=-1; else deb=(-Zxz) gzip=-9; fi
 
 root=$(mktemp -d)
@@ -17,48 +47,43 @@ trap 'rm -rf "$root"' EXIT
 chmod 755 "$root"
 lib=$root/usr/lib/flotilla
 
-node_licence() {
-  local prefix=${node%/bin/*} file
-  for file in "${NODE_LICENSE:-}" "$prefix"/{LICENSE,share/doc/nodejs/{LICENSE,copyright}}; do
-    if [[ -f $file ]]; then cat "$file" && return; fi
-  done
-  echo "the licence of $node is not beside it: say where with NODE_LICENSE=FILE" >&2
-  return 1
-}
-
-# The folder /usr/lib/flotilla is whole by itself: the archive holds nothing else.
+# /usr/lib/flotilla is self-contained; the archive contains only this directory.
 fill_folder() {
   mkdir -p "$lib"/{dist,licences,manifests}
   cp -r dist/*.js dist/package.json dist/console "$lib/dist/"
   cp -r prebuilds "$lib/"
-  cp -r manifests/{crds,install,quickstart} "$lib/manifests/"
+  cp -r manifests/* "$lib/manifests/"
+  cp -r README.md CONTRIBUTING.md docs "$lib/"
   rm -r "$lib/manifests/install/deb"
   cp LICENSE "$lib/licences/flotilla.txt"
-  node_licence >"$lib/licences/node.txt"
   cat dist/*.LEGAL.txt >"$lib/licences/packages.txt"
-  install -m 755 "$node" "$lib/node"
+  "$node" bin/embed-node.mjs "$lib"
   if command -v strip >/dev/null; then
     strip "$lib/node" "$lib"/prebuilds/*/*.node
+    # libstdc++ is mostly debug information.
+    find "$lib" -name 'libstdc++.so*' -exec strip {} +
   else
-    echo 'without strip (binutils) the packages are a tenth larger' >&2
+    echo 'warning: strip is not installed, so the packages are larger: apt install binutils' >&2
   fi
-  # What the caller set for another Node.js is not for this one.
+  # The caller's Node.js settings are meant for another installation.
   cat >"$lib/flotilla" <<'SH'
 #!/bin/sh
 unset NODE_OPTIONS NODE_EXTRA_CA_CERTS NODE_PATH
 here=$(dirname "$(readlink -f "$0")")
-exec "$here/node" "$here/dist/flotilla.js" "$@"
+exec "$here/node" --use-bundled-ca "$here/dist/flotilla.js" "$@"
 SH
   chmod 755 "$lib/flotilla"
 }
 
-# What dpkg puts around it. lmdb's addon asks for that C library.
+# Adds the Debian packaging. The lmdb addon determines the minimum libc version.
 fill_package() {
   local doc=$root/usr/share/doc/flotilla
   mkdir -p "$root"/{DEBIAN,usr/{bin,lib/systemd/system}} "$doc"
   ln -s ../lib/flotilla/flotilla "$root/usr/bin/flotilla"
+  ln -s ../../../lib/flotilla/docs "$doc/manual"
+  ln -s ../../../lib/flotilla/manifests "$doc/examples"
   cp manifests/install/*.service "$root/usr/lib/systemd/system/"
-  { cat LICENSE && printf '\nLicences of what is inside: /usr/lib/flotilla/licences\n'; } >"$doc/copyright"
+  { cat LICENSE && printf '\nLicenses of bundled software: /usr/lib/flotilla/licences\n'; } >"$doc/copyright"
   install -m 755 manifests/install/deb/* "$root/DEBIAN/"
   cat >"$root/DEBIAN/control" <<CONTROL
 Package: flotilla
@@ -67,12 +92,12 @@ Architecture: $arch
 Maintainer: Flotilla <flotilla@example.invalid>
 Installed-Size: $(du -sk "$root/usr" | cut -f1)
 Depends: libc6 (>= 2.34), libstdc++6 (>= 11), systemd (>= 249), dbus
-Recommends: iproute2, nftables, conntrack
+Recommends: iproute2, nftables, conntrack, docker.io | docker-ce
 Suggests: etcd-server
 Section: admin
 Priority: optional
 Description: runs a fleet of Linux machines like one
- API server, controllers and the agent of each machine, with the Node.js that runs them.
+ The API server, the controllers and the node agent, with an embedded Node.js.
 CONTROL
 }
 

@@ -128,7 +128,9 @@ async function runInClone(command: string, packages: string): Promise<Answer> {
   const env = { FAST: '1', OUT: packages, NODE_LICENSE: join(ROOT, 'LICENSE'), npm_config_loglevel: 'silent' }
   const argv = ['bash', '-c', `exec 2>&1; ${command}`]
   const { code, stdout } = await runProcess(argv, { cwd: ROOT, env, timeoutMs: COMMAND_TIMEOUT_MS })
-  return { code: code ?? 1, output: stdout.replaceAll(packages, 'dist/package') }
+  // Without PACKAGE_NODE the package embeds the Node.js of the tests, which may be past its end of life.
+  const output = process.env.PACKAGE_NODE ? stdout : stdout.replace(/^warning: Node\.js .*\n/m, '')
+  return { code: code ?? 1, output: output.replaceAll(packages, 'dist/package') }
 }
 
 async function repack(packages: string, version: string): Promise<void> {
