@@ -7,10 +7,11 @@ import type { Draft } from '../../../lib/client.ts'
 import type { Saying } from '../../../lib/events.ts'
 import type { Runnable } from '../../../lib/runnable.ts'
 import { ownerReference } from '../../owner-references.ts'
+import { finalCondition } from '../job/observed.ts'
 import { createWorkloadController, type Owners, type WorkloadOptions } from '../shared/controller.ts'
 import type { Source } from '../shared/dependents.ts'
 import { timestamp } from '../shared/values.ts'
-import { finishedCondition, plan, SCHEDULED } from './plan.ts'
+import { plan, SCHEDULED } from './plan.ts'
 
 export interface CronJobOptions extends WorkloadOptions {
   readonly cronJobs: Owners<CronJob>
@@ -68,7 +69,7 @@ function finishedJobEvents({ status }: Readonly<CronJob>, jobs: readonly Readonl
     const job = jobs.find(({ metadata }) => metadata.uid === uid)
     if (job === undefined)
       return [{ type: 'Normal', reason: 'MissingJob', message: `Active job went missing: ${name}` }]
-    const condition = finishedCondition(job)
+    const condition = finalCondition(job)?.type
     const message = `Saw completed job: ${name}, condition: ${condition}`
     return condition ? [{ type: 'Normal', reason: 'SawCompletedJob', message }] : []
   })

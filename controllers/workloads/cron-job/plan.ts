@@ -2,6 +2,7 @@
 import { parseSchedule } from '../../../crds/core/cron-schedule.ts'
 import type { CronJob, Job } from '../../../crds/core/index.ts'
 import type { Saying } from '../../../lib/events.ts'
+import { finalCondition } from '../job/observed.ts'
 import { timestamp } from '../shared/values.ts'
 import { dueStart } from './schedule.ts'
 
@@ -31,7 +32,7 @@ export interface Plan {
 
 export function plan(observed: Observed): Plan {
   const { cronJob, jobs, nowMs } = observed
-  const running = jobs.filter((job) => finishedCondition(job) === undefined && !job.metadata.deletionTimestamp)
+  const running = jobs.filter((job) => finalCondition(job)?.type === undefined && !job.metadata.deletionTimestamp)
   const status = computeStatus(observed, running)
   const idle = { remove: expiredJobs(observed), events: [], status }
   if (cronJob.metadata.deletionTimestamp) return { ...idle, remove: [] }
@@ -48,14 +49,6 @@ export function plan(observed: Observed): Plan {
   if (concurrencyPolicy === 'Forbid' && scheduled.length > 0) return { ...idle, ...again, events: [STILL_RUNNING] }
   const replace = concurrencyPolicy === 'Replace' ? scheduled : []
   return { ...idle, ...again, replace, createAtMs: atMs, events: isFarBehind ? [FAR_BEHIND] : [] }
-}
-
-/** Returns `Complete` or `Failed`, or undefined while the Job runs. */
-export function finishedCondition({ status }: Readonly<Job>): string | undefined {
-  const end = status?.conditions?.find(
-    ({ type, status: value }) => (type === 'Complete' || type === 'Failed') && value === 'True',
-  )
-  return end?.type
 }
 
 function reference({ apiVersion, kind, metadata }: Readonly<Job>): NonNullable<Status['active']>[number] {
@@ -95,7 +88,9 @@ function isScheduled({ metadata }: Readonly<Job>): boolean {
 function computeStatus({ cronJob, jobs }: Observed, running: readonly Readonly<Job>[]): Status {
   const { lastScheduleTime, lastSuccessfulTime, active = [] } = cronJob.status ?? {}
   const scheduled = latestOf([lastScheduleTime, ...jobs.map(({ metadata }) => metadata.annotations?.[SCHEDULED])])
-  const ends = jobs.filter((job) => finishedCondition(job) === 'Complete').map(({ status }) => status?.completionTime)
+  const ends = jobs
+    .filter((job) => finalCondition(job)?.type === 'Complete')
+    .map(({ status }) => status?.completionTime)
   const succeeded = latestOf([lastSuccessfulTime, ...ends])
   // A Job's resourceVersion changes often, so the first reference is kept.
   const known = new Map(active.map((one) => [one.uid, one]))
@@ -116,7 +111,7 @@ function latestOf(times: readonly (string | undefined)[]): string | undefined {
 function expiredJobs({ cronJob: { spec }, jobs }: Observed): Readonly<Job>[] {
   const { successfulJobsHistoryLimit, failedJobsHistoryLimit } = spec
   const over = (end: string, limit: number | undefined) => {
-    const ended = jobs.filter((job) => finishedCondition(job) === end && !job.metadata.deletionTimestamp)
+    const ended = jobs.filter((job) => finalCondition(job)?.type === end && !job.metadata.deletionTimestamp)
     return limit === undefined ? [] : ended.toSorted(byStart).slice(0, Math.max(0, ended.length - limit))
   }
   return [...over('Complete', successfulJobsHistoryLimit), ...over('Failed', failedJobsHistoryLimit)]

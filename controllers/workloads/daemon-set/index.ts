@@ -24,7 +24,7 @@ export function createDaemonSets(options: DaemonSetOptions): Runnable {
     kind: DaemonSet,
     owners: sets,
     owns: { pods: ownPods(options.pods, ({ spec }) => spec.selector), revisions: ownRevisions(options.revisions) },
-    watches: [{ source: machines, ownerKeys: () => sets.list().map(keyOf) }],
+    watches: [{ source: machines, keysFor: () => sets.list().map(keyOf) }],
     plan: (set, context) => {
       const { pods, revisions, nowMs } = context
       const inUse = new Set(pods.items.flatMap(({ metadata }) => metadata.labels?.[REVISION_HASH] ?? []))

@@ -1,9 +1,9 @@
 /** Decides on which machines a DaemonSet creates and deletes pods, and its status. Pure. */
 import type { DaemonSet, Pod } from '../../../crds/core/index.ts'
 import { isActive, isReady, isTerminal } from '../../pod-state.ts'
-import { isAvailable as isPodAvailable, untilNextAvailableMs } from '../shared/pods.ts'
+import { finishedAt, isAvailable as isPodAvailable, untilNextAvailableMs } from '../shared/pods.ts'
 import { REVISION_HASH } from '../shared/revisions.ts'
-import { scaleIntOrPercent, soonest } from '../shared/values.ts'
+import { byAge, scaleIntOrPercent, soonest } from '../shared/values.ts'
 import { targetMachine } from './pod.ts'
 
 type Status = NonNullable<DaemonSet['status']>
@@ -72,7 +72,7 @@ export function plan(observed: Observed): Plan {
 }
 
 function groupPods(machine: string, pods: readonly Readonly<Pod>[], hash: string): Slot {
-  const active = pods.filter(isActive).toSorted((one, other) => createdAt(one) - createdAt(other))
+  const active = pods.filter(isActive).toSorted(byAge)
   const [updated, ...newer] = active.filter(({ metadata }) => metadata.labels?.[REVISION_HASH] === hash)
   const [outdated, ...others] = active.filter(({ metadata }) => metadata.labels?.[REVISION_HASH] !== hash)
   return { machine, updated, outdated, extra: [...newer, ...others], isBusy: active.length < pods.length }
@@ -132,13 +132,4 @@ function computeStatus(
     numberAvailable,
     numberUnavailable: shouldRun.size - numberAvailable,
   }
-}
-
-function createdAt({ metadata }: Readonly<Pod>): number {
-  return Date.parse(metadata.creationTimestamp ?? '') || 0
-}
-
-function finishedAt({ metadata, status }: Readonly<Pod>): number {
-  const changed = status?.conditions?.find(({ type }) => type === 'Ready')?.lastTransitionTime
-  return Date.parse(changed ?? metadata.creationTimestamp ?? '') || 0
 }

@@ -32,7 +32,7 @@ export function createDeployments(options: DeploymentOptions): Runnable {
     kind: Deployment,
     owners: deployments,
     owns: { sets: { kind: ReplicaSet, source: options.sets, ...bySelector(selectorOf) } },
-    watches: [{ source: pods, ownerKeys: waitingForPod }],
+    watches: [{ source: pods, keysFor: waitingForPod }],
     plan: (deployment, context) => {
       const { actions, ...rest } = plan({ deployment, sets: context.sets.items, podsLeft, nowMs: context.nowMs })
       return { writes: actions.map((action) => () => apply(deployment, action, context)), ...rest }

@@ -2,7 +2,8 @@
 import type { Deployment, ReplicaSet } from '../../../crds/core/index.ts'
 import { ownerReference } from '../../owner-references.ts'
 import { computeHash, isSameTemplate, normalizeTemplate, POD_TEMPLATE_HASH } from '../shared/template-hash.ts'
-import { byAge, DESIRED_REPLICAS, targetSizes } from './rollout.ts'
+import { byAge } from '../shared/values.ts'
+import { DESIRED_REPLICAS, targetSizes } from './rollout.ts'
 import { limitsOf, type Observed, replicasOf } from './sizes.ts'
 import { computeStatus } from './status.ts'
 

@@ -1,5 +1,6 @@
 /** The rollout arithmetic: the next size of each ReplicaSet, within `maxSurge` and `maxUnavailable`. Pure. */
 import type { ReplicaSet } from '../../../crds/core/index.ts'
+import { byAge } from '../shared/values.ts'
 import { limitsOf, type Observed, replicasOf } from './sizes.ts'
 
 /** The Deployment's `spec.replicas` when the ReplicaSet was last scaled. */
@@ -68,11 +69,6 @@ function scaleDownOld(
     spare -= removed
   }
   return targets
-}
-
-export function byAge(one: Set, other: Set): number {
-  const createdAt = ({ metadata }: Set): number => Date.parse(metadata.creationTimestamp ?? '')
-  return createdAt(one) - createdAt(other) || one.metadata.name.localeCompare(other.metadata.name)
 }
 
 function sum(sets: readonly Set[], count: (set: Set) => number): number {

@@ -13,3 +13,8 @@ export interface Observed {
 export function conditionOf({ status }: Readonly<Job>, type: string): Condition | undefined {
   return status?.conditions?.find((one) => one.type === type && one.status === 'True')
 }
+
+/** Returns the `Complete` or `Failed` condition, or undefined while the Job runs. */
+export function finalCondition(job: Readonly<Job>): Condition | undefined {
+  return conditionOf(job, 'Complete') ?? conditionOf(job, 'Failed')
+}

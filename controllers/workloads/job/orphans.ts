@@ -1,11 +1,12 @@
 /** Removes the tracking finalizer from pods whose Job has been deleted or has released them. */
 import { Job, Pod } from '../../../crds/core/index.ts'
 import { isApiError } from '../../../lib/api-error.ts'
-import { aborted, systemClock } from '../../../lib/clock.ts'
+import { systemClock } from '../../../lib/clock.ts'
 import { createController, DONE, type Reconcile } from '../../../lib/controller.ts'
 import { type Informer, keyOf, namespaceOf } from '../../../lib/informer.ts'
-import { group, type Runnable } from '../../../lib/runnable.ts'
-import type { WorkloadOptions } from '../shared/controller.ts'
+import type { Runnable } from '../../../lib/runnable.ts'
+import { type WorkloadOptions, withWatches } from '../shared/controller.ts'
+import type { Watch } from '../shared/dependents.ts'
 import { isTracked, removeTrackingFinalizer } from './tracking-finalizer.ts'
 
 interface OrphanCleanerOptions extends WorkloadOptions {
@@ -27,41 +28,22 @@ export function createOrphanCleaner(options: OrphanCleanerOptions): Runnable {
     // The Job cache may lag, and a pod that loses its finalizer too early is never counted.
     const owner = ownerOf(pod)
     const { name, namespace = '' } = pod.metadata
-    const job = owner && (await find(owner.name, namespace, signal))
+    const job = owner && (await client.get(Job, owner.name, { namespace, signal }).catch(ignoreNotFound))
     if (owner === undefined || job?.metadata.uid !== owner.uid)
       await client.patch(Pod, name, { namespace, type: 'merge', body: removeTrackingFinalizer(pod), signal })
     return DONE
   }
-  const find = async (name: string, namespace: string, signal: AbortSignal): Promise<Job | undefined> => {
-    try {
-      return await client.get(Job, name, { namespace, signal })
-    } catch (error) {
-      if (isApiError(error, 404)) return undefined
-      throw error
-    }
-  }
-  const controller = createController({
-    name: 'job-orphans',
-    reconcile,
-    log,
-    clock,
-    warnings: { events, objectOf: pods.get },
-  })
-  const enqueueIfOrphan = (pod: Readonly<Pod> | undefined): void => {
-    if (isOrphan(pod)) controller.enqueue(keyOf(pod))
-  }
-  const watching: Runnable = {
-    name: 'job-orphans watches',
-    start: async (signal) => {
-      const onJob = (key: string): void => {
-        if (jobs.get(key) !== undefined) return
-        for (const pod of pods.inGroup(namespaceOf, key.slice(0, key.indexOf('/')))) enqueueIfOrphan(pod)
-      }
-      const unsubscribes = [pods.subscribe((key) => enqueueIfOrphan(pods.get(key))), jobs.subscribe(onJob)]
-      for (const pod of pods.list()) enqueueIfOrphan(pod)
-      await aborted(signal)
-      for (const unsubscribe of unsubscribes) unsubscribe()
-    },
-  }
-  return group('job-orphans', [controller, watching])
+  const orphanKeys = (all: readonly (Readonly<Pod> | undefined)[]): string[] => all.filter(isOrphan).map(keyOf)
+  const podsBeside = (jobKey: string) => pods.inGroup(namespaceOf, jobKey.slice(0, jobKey.indexOf('/')))
+  const watches: Watch[] = [
+    { source: pods, keysFor: (key) => orphanKeys([pods.get(key)]) },
+    { source: jobs, keysFor: (key) => (jobs.get(key) ? [] : orphanKeys(podsBeside(key))) },
+  ]
+  const warnings = { events, objectOf: pods.get }
+  const controller = createController({ name: 'job-orphans', reconcile, log, clock, warnings })
+  return withWatches(controller, watches, () => orphanKeys(pods.list()))
+}
+
+function ignoreNotFound(error: unknown): undefined {
+  if (!isApiError(error, 404)) throw error
 }

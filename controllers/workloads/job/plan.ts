@@ -8,7 +8,7 @@ import { remainingBackoffMs } from './backoff.ts'
 import { decideOutcome, type Outcome } from './completion.ts'
 import { type Tally, tally } from './counts.ts'
 import { indexOf } from './indexes.ts'
-import { type Condition, conditionOf, type Observed } from './observed.ts'
+import { type Condition, finalCondition, type Observed } from './observed.ts'
 import { isTracked } from './tracking-finalizer.ts'
 
 type Status = NonNullable<Job['status']>
@@ -28,7 +28,7 @@ export interface Plan {
 
 export function plan(observed: Observed): Plan {
   const { job, pods, nowMs } = observed
-  const end = conditionOf(job, 'Complete') ?? conditionOf(job, 'Failed')
+  const end = finalCondition(job)
   if (end !== undefined || job.metadata.deletionTimestamp) return cleanUp(observed, end)
   const counted = tally(job, pods)
   const active = pods.filter(isActive)

@@ -7,7 +7,14 @@ import type { ApiObject, Kind } from '../../../crds/kind.ts'
 import { ApiError } from '../../../lib/api-error.ts'
 import type { ApiReader, ApiWriter } from '../../../lib/client.ts'
 import { aborted, type Clock, systemClock } from '../../../lib/clock.ts'
-import { createController, DONE, forEachConcurrently, isStaleWrite, type Reconcile } from '../../../lib/controller.ts'
+import {
+  type Controller,
+  createController,
+  DONE,
+  forEachConcurrently,
+  isStaleWrite,
+  type Reconcile,
+} from '../../../lib/controller.ts'
 import type { EventRecorder, Saying } from '../../../lib/events.ts'
 import { type Informer, keyOf } from '../../../lib/informer.ts'
 import { isSameStored } from '../../../lib/json.ts'
@@ -112,26 +119,30 @@ export function createWorkloadController<Owner extends ApiObject, Owned extends 
   const controller = createController({ name, reconcile, log, clock, workers: WORKERS, warnings })
   const ownerWatch: Watch = {
     source: owners,
-    ownerKeys: (key) => {
+    keysFor: (key) => {
       cache.changed(key)
       return [key]
     },
   }
-  const watching: Runnable = {
-    name: `${name} watches`,
-    start: async (signal) => {
-      for (const each of [cache, ...trackers]) each.reset()
-      const unsubscribes = [ownerWatch, ...trackers, ...(workload.watches ?? [])].map(({ source, ownerKeys }) =>
-        source.subscribe((key) => {
-          for (const ownerKey of ownerKeys(key)) controller.enqueue(ownerKey)
-        }),
-      )
-      for (const owner of owners.list()) controller.enqueue(keyOf(owner))
-      await aborted(signal)
-      for (const unsubscribe of unsubscribes) unsubscribe()
-    },
+  const watches = [ownerWatch, ...trackers, ...(workload.watches ?? [])]
+  const initialKeys = (): string[] => {
+    for (const each of [cache, ...trackers]) each.reset()
+    return owners.list().map(keyOf)
   }
-  return group(name, [controller, watching])
+  return withWatches(controller, watches, initialKeys)
+}
+
+/** Runs a controller, enqueuing `initialKeys` when it starts and the keys of every later change. */
+export function withWatches(controller: Controller, watches: readonly Watch[], initialKeys: () => string[]): Runnable {
+  const start = async (signal: AbortSignal): Promise<void> => {
+    initialKeys().forEach(controller.enqueue)
+    const unsubscribes = watches.map(({ source, keysFor }) =>
+      source.subscribe((key) => keysFor(key).forEach(controller.enqueue)),
+    )
+    await aborted(signal)
+    for (const unsubscribe of unsubscribes) unsubscribe()
+  }
+  return group(controller.name, [controller, { name: `${controller.name} watches`, start }])
 }
 
 async function applyPlan<Status>(

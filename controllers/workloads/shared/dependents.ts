@@ -14,8 +14,8 @@ export type Write = () => Promise<void>
 
 export interface Watch {
   readonly source: Pick<Source<unknown>, 'subscribe'>
-  /** Returns the keys of the owners to reconcile after the object with this key has changed. */
-  readonly ownerKeys: (key: string) => readonly string[]
+  /** Returns the keys to reconcile after the object with this key has changed. */
+  readonly keysFor: (key: string) => readonly string[]
 }
 
 export interface Ownership<Owner, T> {
@@ -107,7 +107,7 @@ export function trackDependents<Owner extends ApiObject, T extends ApiObject>(
       lastOwners.clear()
       for (const object of source.list()) indexOwner(keyOf(object))
     },
-    ownerKeys: (key: string): string[] => {
+    keysFor: (key: string): string[] => {
       const before = lastOwners.get(key)
       cache.changed(key)
       indexOwner(key)

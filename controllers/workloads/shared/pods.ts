@@ -45,6 +45,15 @@ export function untilNextAvailableMs(
   return soonest(pods.filter(isReady).map((pod) => minReadySeconds * 1_000 - readyForMs(pod, nowMs)))
 }
 
+/** Returns when the last container of a terminal pod exited, or else when the pod became unready. */
+export function finishedAt({ metadata, status }: Readonly<Pod>): number {
+  const exits = (status?.containerStatuses ?? []).map(
+    ({ state }) => Date.parse(state?.terminated?.finishedAt ?? '') || 0,
+  )
+  const unready = status?.conditions?.find(({ type }) => type === 'Ready')?.lastTransitionTime
+  return Math.max(0, ...exits) || Date.parse(unready ?? metadata.creationTimestamp ?? '') || 0
+}
+
 export function podFromTemplate(owner: Readonly<ApiObject>, template: PodTemplate): Draft<typeof Pod> {
   const { labels, annotations, finalizers } = template.metadata ?? {}
   const name = `${owner.metadata.name.slice(0, 57)}-`

@@ -1,4 +1,5 @@
 /** Helpers for timestamps, percentages and delays. */
+import type { ApiObject } from '../../../crds/kind.ts'
 
 /** Formats a time as RFC 3339 with whole seconds. */
 export function timestamp(ms: number): string {
@@ -16,4 +17,10 @@ export function scaleIntOrPercent(value: string | number, total: number, round: 
 export function soonest(delaysMs: readonly (number | undefined)[]): number | undefined {
   const ms = delaysMs.reduce((min: number, each = 0) => (each > 0 && each < min ? each : min), Infinity)
   return ms === Infinity ? undefined : ms
+}
+
+/** Orders objects from oldest to youngest, and by name within one second. */
+export function byAge({ metadata: one }: Readonly<ApiObject>, { metadata: other }: Readonly<ApiObject>): number {
+  const difference = Date.parse(one.creationTimestamp ?? '') - Date.parse(other.creationTimestamp ?? '')
+  return difference || one.name.localeCompare(other.name)
 }

@@ -43,7 +43,7 @@ export function createStatefulSets(options: StatefulSetOptions): Runnable {
       // Claims are found by name, and the retention policy alone decides their owner.
       claims: { kind: PersistentVolumeClaim, source: claims, adopts: () => false, keeps: () => true },
     },
-    watches: [{ source: claims, ownerKeys: usersOfClaim }],
+    watches: [{ source: claims, keysFor: usersOfClaim }],
     plan: (set, context) => {
       const { pods, revisions, nowMs } = context
       const history = planHistory(set, revisions.items, hashesInUse(set, pods.items))
