@@ -96,7 +96,9 @@ async function* linesOf(chunks: AsyncIterable<Buffer>): AsyncIterable<readonly s
   const decoder = new StringDecoder('utf8')
   let rest = ''
   for await (const chunk of chunks) {
-    const lines = (rest + decoder.write(chunk)).split('\n')
+    // Only the new text is searched: a long line arrives in hundreds of chunks.
+    const lines = decoder.write(chunk).split('\n')
+    lines[0] = rest + lines[0]
     rest = lines.pop() ?? ''
     if (rest.length > MAX_LINE_LENGTH) throw new Error('the watch sent a line without end')
     yield lines.filter((line) => line !== '')
