@@ -113,7 +113,7 @@ function networkOf({ units = [] }: CoreOS): string | undefined {
     name === 'flanneld.service' ? [content, ...drop_ins.map((dropIn) => dropIn.content)] : [],
   )
   return texts.flatMap(
-    (each) => /\/coreos\.com\/network\/config\s+(['"])(\{.*\})\1/.exec(each?.text ?? '')?.[2] ?? [],
+    (each) => /\/coreos\.com\/network\/config\s+(['"])(\{.{0,2000}\})\1/.exec(each?.text ?? '')?.[2] ?? [],
   )[0]
 }
 

@@ -140,7 +140,7 @@ const PARSERS: Readonly<Record<string, Parser>> = {
     tokens: ['\x12\x06\x0a\x01k\x12\x01v', '\x0a\x00', '\x0a\x02', '\x80', '\xff', '\x20\x01', '\x12'],
     parse: (text) => decodeMessage(ConfigMapMessage, bytes(text), newBudget()),
   },
-  patches: { tokens: ['k§,', 'a', '/', '~0'], length: 20_000, parse: patchAll },
+  patches: { tokens: ['k§,', 'a', '/', '~0'], examples: [['', 'k§,', '']], parse: patchAll },
   'JSON paths': {
     tokens: ['.', 'a', '.a', '\\', '[', ']', '[0]', '[*]', '[?(@.a', '==', ' ', "'", ')]'],
     parse: jsonPath,
