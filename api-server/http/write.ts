@@ -47,7 +47,8 @@ async function createFrom(call: Call, { value, duplicates }: Body): Promise<void
   const { registry, target, query, guard } = call
   const { kind, namespace, name } = target
   const object = alignWithPath(kind, value, namespace, name)
-  if (namespace !== undefined) requireNamespace(registry, kind, namespace, object.metadata.name)
+  if (namespace !== undefined)
+    requireNamespace(registry, kind, namespace, object.metadata.name ?? object.metadata.generateName ?? '')
   const written = await registry.create(kind, namespace, object, {
     ...requesterOf(call),
     strayFields: duplicates,

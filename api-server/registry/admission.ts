@@ -62,6 +62,6 @@ export function admissionOf(
 }
 
 /** The 403 response for an object that admission rejects. */
-export function rejection(kind: Kind, { metadata: { name } }: ApiObject, reason: string): StatusError {
+export function rejection(kind: Kind, { metadata: { name = '' } }: ApiObject, reason: string): StatusError {
   return forbidden(`${qualifiedResource(kind)} "${name}" is forbidden: ${reason}`, kind, name)
 }
