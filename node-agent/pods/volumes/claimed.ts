@@ -19,7 +19,6 @@ type Volume = Readonly<PersistentVolume>
 interface Options extends DirectoriesOptions {
   /** Called when a volume has changed. */
   readonly onChange: () => void
-  readonly signal: AbortSignal
 }
 
 interface Acquired {
@@ -113,7 +112,7 @@ function hasUsed(pod: Readonly<Pod>, claimName: string): boolean {
  * Whether a missing directory is one that was never created. A volume of release 0.1.0 has no state; it is new only for
  * the pod that it was provisioned for, which is older than the volume.
  */
-export function isFirstUse(volume: Volume, pod: Readonly<Pod>, claimName: string): boolean {
+function isFirstUse(volume: Volume, pod: Readonly<Pod>, claimName: string): boolean {
   if (hasUsed(pod, claimName)) return false
   const state = directoryState(volume)
   if (state !== undefined) return state === 'Pending'

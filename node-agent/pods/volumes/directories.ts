@@ -36,7 +36,7 @@ export interface DirectoriesOptions {
   readonly client: ApiClient
   readonly machineName: string
   readonly dataDir: string
-  readonly events?: Pick<EventRecorder, 'record'>
+  readonly events: Pick<EventRecorder, 'record'>
   readonly log: Logger
   readonly signal: AbortSignal
 }
@@ -169,7 +169,7 @@ function checkVolume(volumes: Informer<PersistentVolume>, options: DirectoriesOp
     } else if (hasHeldData(volume)) {
       await record(volume, 'Missing', options)
       const event: Saying = { type: 'Warning', reason: 'DirectoryMissing', message: missing(volume, path, machineName) }
-      events?.record({ apiVersion: 'v1', kind: 'PersistentVolume', metadata: volume.metadata }, event)
+      events.record({ apiVersion: 'v1', kind: 'PersistentVolume', metadata: volume.metadata }, event)
     }
     return { requeueAfterMs: CHECK_MS }
   }
@@ -193,7 +193,7 @@ function sweep(volumes: Informer<PersistentVolume>, options: DirectoriesOptions)
       log.warn({ orphans }, message)
       const { metadata } = await client.get(Machine, machineName, { signal })
       const machine = { apiVersion: `${Machine.group}/${Machine.version}`, kind: 'Machine', metadata }
-      events?.record(machine, { type: 'Warning', reason: 'OrphanedVolumeDirectories', message })
+      events.record(machine, { type: 'Warning', reason: 'OrphanedVolumeDirectories', message })
     }
     return { requeueAfterMs: REPORT_MS }
   }

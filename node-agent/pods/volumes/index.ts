@@ -3,12 +3,13 @@
  * exists, and those that may hold secrets are stored in memory.
  */
 import { rm } from 'node:fs/promises'
+import { isDeepStrictEqual } from 'node:util'
 import type { MountSettings } from 'dockerode'
 import type { Pod } from '../../../crds/core/index.ts'
-import { quantityNumber } from '../../../crds/quantity.ts'
-import { type InOrder, inOrder, must } from '../../../lib/command.ts'
+import { type InOrder, inOrder } from '../../../lib/command.ts'
 import { uidOf } from '../../bound-objects.ts'
 import type { Engine } from '../engine.ts'
+import { ContainerError } from '../trouble.ts'
 import type { ClaimedVolumes } from './claimed.ts'
 import { type FileSources, isMadeOfObjects } from './files.ts'
 import { statOf } from './host-path.ts'
@@ -23,8 +24,6 @@ export interface Volumes {
   mounts(request: MountsRequest): Promise<MountSettings[]>
   /** Updates the files of the volumes that have been set up. */
   refresh(sources: FileSources): Promise<void>
-  /** Describes the first emptyDir that exceeds its size limit. */
-  excess(pod: Readonly<Pod>): Promise<string | undefined>
   /** Removes everything that is left of a pod's volumes, except persistent data. */
   forget(uid: string): Promise<void>
 }
@@ -34,8 +33,15 @@ const isFinished = ({ status }: Readonly<Pod>) => status?.phase === 'Succeeded' 
 export function createVolumes(engine: Engine, dataDir: string, claimed: ClaimedVolumes): Volumes {
   const inTurn = turnsByPod()
   const released = new Set<string>()
+  let current: readonly Readonly<Pod>[] = []
+  // A subPathExpr may depend on labels and annotations, so a change of them is worth a retry.
+  const isRelabeled = ({ metadata: { uid, labels, annotations } }: Readonly<Pod>): boolean => {
+    const now = current.find(({ metadata }) => metadata.uid === uid)?.metadata
+    return now !== undefined && !isDeepStrictEqual([now.labels, now.annotations], [labels, annotations])
+  }
   return {
     keep: (pods) => {
+      current = pods
       claimed.keep(pods.filter((pod) => !isFinished(pod)))
       for (const uid of pods.filter(isFinished).map(uidOf)) {
         if (released.has(uid)) continue
@@ -45,8 +51,15 @@ export function createVolumes(engine: Engine, dataDir: string, claimed: ClaimedV
         inTurn(uid, () => unstageSubPaths(uid)).catch(() => released.delete(uid))
       }
     },
-    mounts: (request) =>
-      inTurn(uidOf(request.sources.facts.pod), () => prepareMounts(request, { engine, dataDir, claimed })),
+    mounts: async (request) => {
+      const { pod } = request.sources.facts
+      try {
+        return await inTurn(uidOf(pod), () => prepareMounts(request, { engine, dataDir, claimed }))
+      } catch (error) {
+        if (!(error instanceof ContainerError)) throw error
+        throw new ContainerError(error.reason, error.message, () => error.hasChanged?.() === true || isRelabeled(pod))
+      }
+    },
     refresh: (sources) =>
       inTurn(uidOf(sources.facts.pod), async () => {
         const { pod } = sources.facts
@@ -55,16 +68,6 @@ export function createVolumes(engine: Engine, dataDir: string, claimed: ClaimedV
           if (await statOf(directory)) await writeFiles(directory, volume, sources)
         }
       }),
-    excess: async (pod) => {
-      for (const volume of pod.spec.volumes ?? []) {
-        const { sizeLimit, medium } = volume.emptyDir ?? {}
-        if (!sizeLimit || medium) continue
-        const directory = await directoryOf(dataDir, pod, volume)
-        if ((await statOf(directory)) && (await sizeOf(directory)) > quantityNumber(sizeLimit))
-          return `Usage of EmptyDir volume "${volume.name}" exceeds the limit "${sizeLimit}".`
-      }
-      return undefined
-    },
     forget: (uid) =>
       inTurn(uid, async () => {
         claimed.release(uid)
@@ -92,9 +95,4 @@ function turnsByPod() {
       if (turn.waiting === 0) turns.delete(uid)
     }
   }
-}
-
-/** What it takes of the disk, in bytes. */
-async function sizeOf(folder: string): Promise<number> {
-  return Number.parseInt(await must('du', ['--summarize', '--one-file-system', '--block-size=1', folder]), 10)
 }

@@ -233,6 +233,18 @@ test('mounts inside a ConfigMap volume survive its updates', async () => {
   await remove('nested')
 })
 
+test('an absolute subPathExpr is refused until the annotation behind it is corrected', async () => {
+  const env = [{ name: 'DIR', valueFrom: { fieldRef: { fieldPath: "metadata.annotations['dir']" } } }]
+  const containers = [{ ...shell(STAYS), env, volumeMounts: [{ name: 'v', mountPath: '/v', subPathExpr: '$(DIR)' }] }]
+  const spec = { nodeName: 'm1', containers, volumes: [{ name: 'v', emptyDir: {} }] } as Pod['spec']
+  await machine.admin.create(Pod, { metadata: { name: 'expr', annotations: { dir: '/etc' } }, spec }, IN_DEFAULT)
+  await machine.seen('expr', waitingFor(/must not be an absolute path/))
+  const body = { metadata: { annotations: { dir: 'etc' } } }
+  await machine.admin.patch(Pod, 'expr', { ...IN_DEFAULT, type: 'merge', body })
+  await machine.seen('expr', isReady)
+  await remove('expr')
+})
+
 test('a subPath that is swapped for a symlink after the check is not followed, and is unmounted with its pod', async () => {
   const [volume, outside] = [tempDir(), tempDir()]
   mkdirSync(join(volume, 'a/b'), { recursive: true })
