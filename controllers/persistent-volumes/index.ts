@@ -40,16 +40,23 @@ const bindingOf = ({ spec }: Readonly<PersistentVolumeClaim>) => spec.volumeName
 
 /** To be started by the leader. */
 export function createPersistentVolumes(options: PersistentVolumesOptions): Runnable {
-  const { client, claims, volumes, pods, machines, log } = options
+  const { client, claims, volumes, pods, machines, events, log } = options
   const users = createUsers(pods)
   const classes = createInformer({ client, kind: StorageClass, log, onChange: () => pending() })
   const ofClaims = createController({
     name: 'claims',
     reconcile: claimRounds(options, classes, users),
+    warnings: { events, objectOf: claims.get },
     log,
     workers: 4,
   })
-  const ofVolumes = createController({ name: 'volumes', reconcile: volumeRounds(options), log, workers: 4 })
+  const ofVolumes = createController({
+    name: 'volumes',
+    reconcile: volumeRounds(options),
+    warnings: { events, objectOf: volumes.get },
+    log,
+    workers: 4,
+  })
   const enqueueBoundTo = (volume: string) => {
     for (const claim of claims.inGroup(bindingOf, volume)) ofClaims.enqueue(keyOf(claim))
   }

@@ -7,6 +7,7 @@ import { quantityNumber } from '../quantity.ts'
 import { FOLDERS } from '../volume-folders.ts'
 import { defineBuiltIn, fill, recordAt } from './built-in.ts'
 import { AGE } from './columns.ts'
+import { checkLabelSelector } from './label-rules.ts'
 import { atomic, atomicList } from './lists.ts'
 import { NodeSelector } from './pod/placement.ts'
 import { CoreConditions, ObjectReference } from './references.ts'
@@ -251,6 +252,7 @@ export const PersistentVolumeClaim = defineBuiltIn({
     ...checkClaimChange(object, previous),
     ...checkExclusive(object, previous),
   ],
+  ratcheted: ({ spec }) => checkLabelSelector(['spec', 'selector'], recordAt(spec, 'selector')),
   warn: (object, previous) => (previous ? [] : claimWarnings(recordAt(object, 'spec') ?? {})),
 })
 
