@@ -166,7 +166,7 @@ export async function openEngine(socketPath: string = DOCKER_SOCKET): Promise<En
   }
 }
 
-function call<T>(fn: () => Promise<T>, timeoutMs = scaledTimeout(CALL_MS)): Promise<T> {
+export function call<T>(fn: () => Promise<T>, timeoutMs = scaledTimeout(CALL_MS)): Promise<T> {
   return reachable(() => withDeadline(undefined, timeoutMs, fn))
 }
 
