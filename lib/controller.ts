@@ -3,6 +3,7 @@
  * failure, and a trigger that coalesces changes.
  */
 import { randomBytes } from 'node:crypto'
+import { setMaxListeners } from 'node:events'
 import type { Logger } from 'pino'
 import { isApiError } from './api-error.ts'
 import { aborted, systemClock } from './clock.ts'
@@ -104,9 +105,11 @@ async function runOnce(name: string, run: Run): Promise<void> {
   const log = options.log.child({ controller: options.name, reconcileId: randomBytes(4).toString('hex') })
   stats.runs++
   try {
-    const { requeueAfterMs } = await withDeadline(signal, scaledTimeout(options.timeoutMs ?? 30_000), (s) =>
-      options.reconcile({ name }, { signal: s, log }),
-    )
+    const { requeueAfterMs } = await withDeadline(signal, scaledTimeout(options.timeoutMs ?? 30_000), (s) => {
+      // Each concurrent request of a reconcile listens to the signal.
+      setMaxListeners(0, s)
+      return options.reconcile({ name }, { signal: s, log })
+    })
     queue.forget(name)
     failing.delete(name)
     if (requeueAfterMs !== undefined) queue.add(name, { afterMs: Math.min(requeueAfterMs, MAX_REQUEUE_MS) })

@@ -5,7 +5,6 @@
 import type { Logger } from 'pino'
 import type { ApiObject, Kind } from '../../../crds/kind.ts'
 import { ApiError } from '../../../lib/api-error.ts'
-import type { ApiReader, ApiWriter } from '../../../lib/client.ts'
 import { aborted, type Clock, systemClock } from '../../../lib/clock.ts'
 import {
   type Controller,
@@ -33,7 +32,7 @@ import {
 import { soonest } from './values.ts'
 
 export interface WorkloadOptions {
-  readonly client: Pick<ApiReader, 'get'> & Pick<ApiWriter, 'create' | 'delete' | 'patch' | 'update'>
+  readonly client: Scope<unknown>['client']
   readonly events: Pick<EventRecorder, 'record'>
   readonly log: Logger
   readonly clock?: Clock
@@ -108,8 +107,9 @@ export function createWorkloadController<Owner extends ApiObject, Owned extends 
       record: scope.record,
       patchOwner: writer.patch,
     } as Context<Owner, Owned>
-    const handovers = opened.flatMap((each) => each.handovers)
-    const plan: Plan<Owner['status']> = handovers.length > 0 ? { writes: handovers } : workload.plan(owner, context)
+    const prerequisites = opened.flatMap((each) => each.prerequisites)
+    const plan: Plan<Owner['status']> =
+      prerequisites.length > 0 ? { writes: prerequisites } : workload.plan(owner, context)
     await applyPlan(plan, writer.updateStatus)
     if (plan.writes.length > 0) return { requeueAfterMs: 0 }
     const requeueAfterMs = soonest([plan.requeueAfterMs, opened.some(({ isBehind }) => isBehind) ? MUTATION_TTL_MS : 0])

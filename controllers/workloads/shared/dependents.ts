@@ -33,7 +33,7 @@ export interface Ownership<Owner, T> {
 
 /** The state of one reconcile. */
 export interface Scope<Owner> {
-  readonly client: Pick<ApiReader, 'get'> & Pick<ApiWriter, 'create' | 'delete' | 'patch' | 'update'>
+  readonly client: Pick<ApiReader, 'get' | 'list'> & Pick<ApiWriter, 'create' | 'delete' | 'patch' | 'update'>
   readonly owner: Readonly<Owner>
   readonly call: { readonly namespace: string; readonly signal: AbortSignal }
   readonly record: (event: Saying) => void
@@ -92,6 +92,8 @@ export function trackDependents<Owner extends ApiObject, T extends ApiObject>(
   const cache = createMutationCache(source, parentOf, clock, EXPECTATION_TTL_MS)
   /** The last known owner of each dependent, which must be reconciled when the dependent is deleted or orphaned. */
   const lastOwners = new Map<string, string>()
+  /** The keys of owners with a create that got no definite answer, and so may have been stored. */
+  const uncertain = new Set<string>()
   const indexOwner = (key: string): void => {
     const { namespace, ownerReferences } = source.get(key)?.metadata ?? {}
     const owner = ownerReferences?.find(({ controller, kind }) => controller && kind === ownerKind.kind)
@@ -118,13 +120,18 @@ export function trackDependents<Owner extends ApiObject, T extends ApiObject>(
           : []
       return [before ?? [], lastOwners.get(key) ?? [], adopters.map(keyOf)].flat()
     },
-    /** `handovers` are the adoptions and releases that must precede a plan. */
+    /** `prerequisites` must precede a plan: adoptions, releases, and a relist after an uncertain create. */
     open: (scope: Scope<Owner>) => {
       const { owner } = scope
       const { uid = '', deletionTimestamp } = owner.metadata
       const owned = cache.childrenOf(uid)
       const items = owned.filter((object) => keeps(owner, object))
-      const dependents = { items, ...createWriter(scope, ownership, cache) }
+      const dependents = { items, ...createWriter(scope, ownership, cache, () => uncertain.add(keyOf(owner))) }
+      const relist = async (): Promise<void> => {
+        const listed = (await scope.client.list(ownership.kind, scope.call)).items as T[]
+        for (const object of listed) if (controllerUid(object) === uid) cache.learn(object)
+        uncertain.delete(keyOf(owner))
+      }
       const others = ({ metadata }: Readonly<T>) => (metadata.ownerReferences ?? []).filter((each) => each.uid !== uid)
       const adopt = async (object: Readonly<T>): Promise<void> => {
         await scope.confirmOwner()
@@ -135,11 +142,12 @@ export function trackDependents<Owner extends ApiObject, T extends ApiObject>(
       const strays = deletionTimestamp
         ? []
         : owned.filter((object) => !object.metadata.deletionTimestamp && !keeps(owner, object))
-      const handovers: Write[] = [
+      const prerequisites: Write[] = [
+        ...(uncertain.has(keyOf(owner)) ? [relist] : []),
         ...orphans.map((object) => () => adopt(object)),
         ...strays.map((object) => () => dependents.patch(object, { metadata: { ownerReferences: others(object) } })),
       ]
-      return { dependents, handovers, isBehind: cache.isBehind(uid) }
+      return { dependents, prerequisites, isBehind: cache.isBehind(uid) }
     },
   }
 }
@@ -148,6 +156,7 @@ function createWriter<Owner extends ApiObject, T extends ApiObject>(
   { client, owner, call, record, confirmOwner }: Scope<Owner>,
   { kind, adopts, keeps, eventNoun }: Ownership<Owner, T>,
   cache: MutationCache<T>,
+  onUncertainCreate: () => void,
 ): Omit<Dependents<T>, 'items'> {
   const succeeded = (reason: string, verb: string, name: string): void => {
     if (eventNoun) record({ type: 'Normal', reason, message: `${verb} ${eventNoun} ${name}` })
@@ -159,7 +168,10 @@ function createWriter<Owner extends ApiObject, T extends ApiObject>(
   const post = async (draft: Draft): Promise<void> => {
     // The object would be released at once and replaced, without end.
     if (!keeps(owner, draft as T)) throw new Error(`the selector does not match the labels of the new ${kind.kind}`)
-    const created = (await client.create(kind, { ...draft }, call)) as T
+    const created = (await client.create(kind, { ...draft }, call).catch((error: unknown) => {
+      if (!isApiError(error) || error.code >= 500) onUncertainCreate()
+      throw error
+    })) as T
     cache.learn(created)
     succeeded('SuccessfulCreate', 'Created', created.metadata.name)
   }

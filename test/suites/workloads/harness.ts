@@ -134,7 +134,7 @@ export type Harness = Awaited<ReturnType<typeof startHarness>>
 export async function startHarness(admin: ApiClient, subject: Subject) {
   const namespace = `test-${++namespaces}`
   await admin.create(Namespace, { metadata: { name: namespace } })
-  const control = { skewMs: 0, conflictOnCreate: false, creates: 0, ownerReads: 0 }
+  const control = { skewMs: 0, conflictOnCreate: false, loseResponses: false, creates: 0, ownerReads: 0 }
   const delayed = new Map<Kind, (() => void)[]>()
   const client: ApiClient = {
     ...admin,
@@ -146,7 +146,9 @@ export async function startHarness(admin: ApiClient, subject: Subject) {
       control.creates++
       return control.conflictOnCreate
         ? Promise.reject(new ApiError(409, { message: 'injected conflict' }))
-        : admin.create(kind, draft, options)
+        : admin
+            .create(kind, draft, options)
+            .then((created) => (control.loseResponses ? Promise.reject(new Error('injected timeout')) : created))
     },
     watch: (kind, options) =>
       admin.watch(kind, {

@@ -56,6 +56,18 @@ export function ownershipSuite(define: Define, subject: Subject): void {
     assert.is(h.control.creates, dependents.length)
   })
 
+  define(subject, 'does not repeat a create whose response was lost', async (h) => {
+    for (const kind of dependents) h.delayWatch(kind)
+    h.control.loseResponses = true
+    await all(h, await h.apply())
+    const isSettled = async () => {
+      const owner = await h.owner(subject.kind)
+      return hasStatus(owner) && !JSON.stringify(owner).includes('ReplicaFailure')
+    }
+    await until(isSettled, { what: 'the status is reported' })
+    assert.is(h.control.creates, dependents.length)
+  })
+
   define(subject, 'raises a Warning Event while conflicts persist, and recovers', async (h) => {
     h.control.conflictOnCreate = true
     const owner = await h.apply()

@@ -30,7 +30,7 @@ function objects<T extends ApiObject>() {
   }
 }
 
-test('each start is made once, by one timer, also when nobody could write it down', async () => {
+test('each run starts once, from one timer, even when the status cannot be stored', async () => {
   const clock = createFakeClock()
   const [cronJobs, jobs] = [objects<CronJob>(), objects<Job>()]
   const made: string[] = []
