@@ -105,4 +105,17 @@ test('without br_netfilter a machine reports it and starts no pod that a Network
   assert.match(await m1.run('nft list map ip flotilla-policies ingress'), '10.244.1.200')
 })
 
+test('a machine outside the pod network starts no pod that a NetworkPolicy selects', async () => {
+  const [, m2] = fleet.machines
+  const policy = { metadata: { name: 'cache' }, spec: { podSelector: { matchLabels: { app: 'cache' } } } }
+  await fleet.admin.create(NetworkPolicy, policy, { namespace: 'default' })
+  await m2.stopAgent()
+  await m2.run('ip address add 10.244.200.1/24 dev eth0')
+  await m2.startAgent()
+  await reports(m2, /^false : .* overlaps /)
+  assert.match(await m2.admit('cache'), /cannot enforce NetworkPolicy cache: it is not in the pod network/)
+  assert.is(await m2.admit('web'), 'admitted')
+  await m2.run('ip address delete 10.244.200.1/24 dev eth0')
+})
+
 test.run()
