@@ -1,8 +1,7 @@
 /** Read-only queries about the Docker daemon and pod sandboxes, each with a timeout. */
 import type { ContainerInspectInfo } from 'dockerode'
-import { withDeadline } from '../../../lib/deadline.ts'
 import { SANDBOX_VERSION_LABEL } from '../container-options.ts'
-import { type Engine, LABEL } from '../engine.ts'
+import { call, type Engine, LABEL } from '../engine.ts'
 import { type DockerFeatures, type DockerInfo, featuresOf } from './security.ts'
 
 export interface DockerQueries {
@@ -13,14 +12,11 @@ export interface DockerQueries {
   legacySandboxes(): Promise<Map<string, string>>
 }
 
-const TIMEOUT_MS = 60_000
-
 export function isLegacySandbox(labels: Readonly<Record<string, string>>): boolean {
   return labels[LABEL.container] === undefined && labels[SANDBOX_VERSION_LABEL] === undefined
 }
 
-export function dockerQueries({ docker }: Pick<Engine, 'docker'>, signal: AbortSignal): DockerQueries {
-  const call = <T>(query: () => Promise<T>) => withDeadline(signal, TIMEOUT_MS, query)
+export function dockerQueries({ docker }: Pick<Engine, 'docker'>): DockerQueries {
   return {
     features: async () => featuresOf(await call<DockerInfo>(() => docker.info())),
     inspect: (id) => call(() => docker.getContainer(id).inspect()),

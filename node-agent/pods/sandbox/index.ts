@@ -43,8 +43,8 @@ export interface Sandboxes {
 const API_TIMEOUT_MS = 30_000
 
 export function createSandboxes(options: SandboxesOptions): Sandboxes {
-  const { engine, events, allowedUnsafeSysctls = [], signal } = options
-  const docker = dockerQueries(engine, signal)
+  const { engine, events, allowedUnsafeSysctls = [] } = options
+  const docker = dockerQueries(engine)
   const memory = readMachineMemory()
   return {
     rejection: (pod) => rejectionOf(pod, allowedUnsafeSysctls),
