@@ -1,7 +1,10 @@
 // deadline: 90 s
 /** One printed line makes another host a machine of the fleet; every line that does not count says why. */
 import { X509Certificate } from 'node:crypto'
+import { once } from 'node:events'
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -18,12 +21,15 @@ import { until } from '../support/until.ts'
 const BRIEF_SECONDS = 15
 const LONG_AGO = '2026-01-01T00:00:00Z'
 const test = suite('joining')
+const plainHttp = createServer()
 let server: Product
 
 test.before(async () => {
+  await once(plainHttp.listen(0, '127.0.0.1'), 'listening')
   server = await startProduct(['server', '--store', 'memory'])
 })
 test.after(async () => {
+  plainHttp.close()
   await server.stop()
 })
 
@@ -194,7 +200,7 @@ const REFUSED: readonly (readonly [why: string, words: () => Promise<string[]>, 
   ],
   [
     'a port without TLS',
-    async () => ['join', server.endpoints.fleetV1?.replace('http:', 'https:') ?? '', ...(await line()).slice(2)],
+    async () => ['join', `https://127.0.0.1:${(plainHttp.address() as AddressInfo).port}`, ...(await line()).slice(2)],
     'x8',
     /no server answers at \S+: something else than a Flotilla server listens there\. Check the port/,
   ],
