@@ -4,6 +4,8 @@
  * everything in their usual way. No other failure has that effect: not an outage, and not any other 401.
  */
 import type { Logger } from 'pino'
+import { Pod, Unit } from '../../crds/index.ts'
+import type { Kind } from '../../crds/kind.ts'
 import { MACHINE_DELETED } from '../../crds/machine-removal.ts'
 import { ApiError, isApiError } from '../../lib/api-error.ts'
 import type { ApiClient } from '../../lib/client.ts'
@@ -20,6 +22,8 @@ const EMPTY = 'deleted'
 
 export function createMembership(client: ApiClient, log: Logger): Membership {
   let isDeleted = false
+  // Only these kinds: a volume or Secret that seemed deleted would lose its data on this machine.
+  const isGone = (kind: Kind): boolean => isDeleted && (kind === Unit || kind === Pod)
   return {
     observe: (error) => {
       if (error === undefined) isDeleted = false
@@ -29,12 +33,16 @@ export function createMembership(client: ApiClient, log: Logger): Membership {
     },
     client: {
       ...client,
+      get: async (kind, name, options) => {
+        if (isGone(kind)) throw new ApiError(404, { reason: 'NotFound' })
+        return client.get(kind, name, options)
+      },
       list: async (kind, options) =>
-        isDeleted ? { metadata: { resourceVersion: EMPTY }, items: [] } : client.list(kind, options),
+        isGone(kind) ? { metadata: { resourceVersion: EMPTY }, items: [] } : client.list(kind, options),
       watch: async (kind, options) => {
-        if (isDeleted !== (options.resourceVersion === EMPTY)) throw new ApiError(410, { reason: 'Expired' })
+        if (isGone(kind) !== (options.resourceVersion === EMPTY)) throw new ApiError(410, { reason: 'Expired' })
         // A watch that ends at once is polled with the informer's backoff.
-        if (!isDeleted) await client.watch(kind, options)
+        if (!isGone(kind)) await client.watch(kind, options)
       },
     },
   }

@@ -1,7 +1,7 @@
 // deadline: 180 s
 /** A joined host that the server rejects: it stops its work when its Machine was deleted, and for no other reason. */
 import { createPublicKey } from 'node:crypto'
-import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -54,6 +54,7 @@ async function joinHost(name: string) {
   const isUnitRunning = () => existsSync(`/proc/${pid}/cwd`)
   return Object.assign(host, {
     configDir,
+    dataDir,
     joinFleet,
     startAgent,
     isUnitRunning,
@@ -70,6 +71,8 @@ test('deleting a Ready machine warns, and its agent stops its units', async () =
   const { warnings } = await api.request('DELETE', '/api/v1/nodes/deleted').finally(() => api.close())
   assert.match(warnings.join(), /machine deleted is Ready: its agent stops all its units and pods/)
   await until(() => !host.isUnitRunning(), { what: 'the unit to stop', timeoutMs: 10_000 })
+  const copies = join(host.dataDir, 'agent/objects/Unit')
+  await until(() => readdirSync(copies).length === 0, { what: 'the copy that a reboot would start to be removed' })
 })
 
 test('an expired certificate stops nothing, and the log and "why" say to join again', async () => {
