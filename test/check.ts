@@ -2,7 +2,6 @@
  * `npm run check`: what can be judged without running the product. All checks run at once; each prints one line, and
  * what it found where it found something.
  */
-import { existsSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import type { Check, Outcome } from './checks/check.ts'
 import { commandOutcome } from './checks/command.ts'
@@ -17,10 +16,8 @@ const root = resolve(import.meta.dirname, '..')
 const sources = repositorySources(root)
 const bin = (name: string) => join(root, 'node_modules/.bin', name)
 
-async function generatedOutcome(): Promise<Outcome> {
-  if (!existsSync(join(root, 'crds/gen.ts'))) return { problems: [], looked: 'nothing is generated' }
-  return await commandOutcome([process.execPath, '--import', 'tsx/esm', 'crds/gen.ts', '--check'], 'crds/gen.ts')
-}
+const generated = (script: string) => () =>
+  commandOutcome([process.execPath, '--import', 'tsx/esm', script, '--check'], script)
 
 const checks: readonly Check[] = [
   {
@@ -29,7 +26,8 @@ const checks: readonly Check[] = [
   },
   { name: 'types', run: () => commandOutcome([bin('tsc'), '--noEmit', '-p', '.'], 'tsc') },
   { name: 'types of the page', run: () => commandOutcome([bin('tsc'), '--noEmit', '-p', 'bin/console/page'], 'tsc') },
-  { name: 'generated files', run: generatedOutcome },
+  { name: 'generated CRDs', run: generated('crds/gen.ts') },
+  { name: 'generated reference', run: generated('bin/reference.ts') },
   { name: 'imports', run: async () => importRules(await sources) },
   { name: 'text', run: async () => textRules(await sources) },
   { name: 'regular expressions', run: async () => linearRegexes(await sources) },
