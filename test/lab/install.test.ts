@@ -129,9 +129,9 @@ test('one server becomes three, more machines and people come, and units do not 
   await follow('stores.md', 'From one server to three')
   assert.equal(await hosts.openPorts('third'), [2379, 2380, 6443])
   await on('web-3', 'apt install ./flotilla_0.2.0_amd64.deb')
-  await follow('access.md', 'How hosts join')
-  await follow('access.md', 'One URL')
-  await follow('access.md', 'People')
+  await follow('access.md', 'Joining hosts')
+  await follow('access.md', 'Join URLs')
+  await follow('access.md', 'Users')
   assert.is(await pidsOf(web, 'web'), unit)
 })
 
