@@ -1,6 +1,6 @@
 /**
- * Builds the console's page into dist/console/: assets/ with hashes in their names, and the two documents that load them.
- * Nothing in them is inline, so that the page's rules can forbid all that is.
+ * Builds the console page into dist/console/: content-hashed assets and the two HTML documents that load them. Nothing
+ * is inline, so the Content Security Policy can forbid inline scripts and styles.
  */
 import { rmSync, writeFileSync } from 'node:fs'
 import { basename, join } from 'node:path'
@@ -23,7 +23,7 @@ ${imports.map((path) => `<link rel="modulepreload" href="/assets/${path}">\n`).j
 </html>
 `
 
-/** What the entry became: a script, all that it cannot begin without, and the styles that it imports. */
+/** The output of an entry point: its script, static imports and stylesheet. */
 function filesOf({ outputs }, entry) {
   const [path, { cssBundle }] = Object.entries(outputs).find(([, { entryPoint }]) => entryPoint === entry)
   const needed = new Set([path])
@@ -33,7 +33,7 @@ function filesOf({ outputs }, entry) {
   return { script: basename(path), style: basename(cssBundle), imports: [...needed].map((used) => basename(used)) }
 }
 
-/** Returns esbuild's account of what went in and out. */
+/** Returns esbuild's metafile. */
 export async function buildPage(root, out) {
   rmSync(join(out, 'console'), { recursive: true, force: true })
   const entries = { index: `${PAGE}/main.tsx`, terminal: `${PAGE}/terminal/main.ts` }

@@ -112,7 +112,7 @@ const READ_TIMES = `({
 async function opening(collect: Collector, { flotilla, browser, size }: Run): Promise<void> {
   await using opened = await visit(browser, `${await newLink(flotilla)}`)
   const { page } = opened
-  await page.getByRole('region', { name: 'How many' }).waitFor()
+  await page.getByRole('region', { name: 'Totals' }).waitFor()
   const { nowMs: usableMs, paintMs, loadedBytes } = (await page.evaluate(READ_TIMES)) as Times
   await page
     .getByText(`${spaced(size.units)} units`)

@@ -1,5 +1,5 @@
 // deadline: 90 s
-/** The console's page in a real browser, when things are not as they should be: words that are meant to harm, and no server. */
+/** The console page in a real browser, with hostile text and an unreachable API server. */
 import { dirname, join } from 'node:path'
 import pino from 'pino'
 import type { Browser, Page } from 'playwright-core'
@@ -55,7 +55,7 @@ test.after(async () => {
 
 const open = (path: string) => page.goto(running.url + path)
 
-test('what others have written stays text', async () => {
+test('untrusted content is rendered as text', async () => {
   for (const path of ['/', '/units', '/units/evil.service', '/edit/units.flotilla.dev/evil.service']) {
     await open(path)
     await page.getByText('evil.service').first().waitFor()
@@ -74,7 +74,7 @@ test('the first view loads at most 150 KB, compressed', async () => {
   assert.ok(Number(bytes) > 0 && Number(bytes) <= 150 * 1_024, `${bytes} bytes`)
 })
 
-test('a link lets in once, and says how to have another', async () => {
+test('a link works once, and the page explains how to get another', async () => {
   const link = running.createLink()
   await using first = await visit(browser, link)
   await first.page.getByRole('navigation').waitFor()
@@ -84,7 +84,7 @@ test('a link lets in once, and says how to have another', async () => {
 
 const hasFocus = (text: string) => page.evaluate(`document.activeElement.textContent === '${text}'`)
 
-test('everything can be reached by keys alone, also on a small screen', async () => {
+test('the page is usable with only a keyboard and on a small screen', async () => {
   await page.setViewportSize({ width: 360, height: 640 })
   await open('/')
   await page.getByRole('heading', { level: 1 }).waitFor()
@@ -100,14 +100,14 @@ test('everything can be reached by keys alone, also on a small screen', async ()
   await page.setViewportSize({ width: 1280, height: 800 })
 })
 
-test('while no server answers the picture stays, greyed; then it goes on by itself', async () => {
+test('the page keeps its data while the API server is down, and reconnects automatically', async () => {
   await open('/units')
   await page.getByRole('link', { name: 'evil.service' }).waitFor()
   await server.close()
-  await page.getByText(/No answer since \d\d:\d\d/).waitFor({ timeout: 30_000 })
+  await page.getByText(/Disconnected since \d\d:\d\d/).waitFor({ timeout: 30_000 })
   assert.ok(await page.getByRole('link', { name: 'evil.service' }).isVisible())
   server = await startServer()
-  await page.getByText(/No answer since/).waitFor({ state: 'detached', timeout: 30_000 })
+  await page.getByText(/Disconnected since/).waitFor({ state: 'detached', timeout: 30_000 })
   const admin = connect({ kubeconfigPath: server.kubeconfigPath })
   const spec = { desiredState: 'inactive', content: '[Service]\nExecStart=/bin/true\n' } as const
   await admin.create(Unit, { metadata: { name: 'later.service' }, spec })

@@ -1,5 +1,5 @@
 // deadline: 180 s
-/** Errands that bring people to the console, in a real browser on real machines; and that it can be used without seeing or a mouse. */
+/** Common console tasks in a real browser against real machines, and an accessibility check of every view. */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import type { Browser, Page } from 'playwright-core'
@@ -11,14 +11,14 @@ import { flotilla, type Product, startProduct } from '../support/product.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 
-const test = suiteOf('errands in the console', { needs: ['lab', 'chromium'] })
+const test = suiteOf('console tasks', { needs: ['lab', 'chromium'] })
 let product: Product
 let browser: Browser
 let opened: Visit
 let page: Page
 
 const COUNTS = '[Service]\nExecStart=/bin/sh -c \'n=0; while sleep 0.2; do n=$((n + 1)); echo "count $n"; done\'\n'
-/** Fails until somebody has made room. */
+/** Fails until /run/room exists. */
 const FAILS = `[Service]
 ExecStart=/bin/sh -c 'test -e /run/room || { echo "bind: address in use" >&2; exit 1; }; exec sleep infinity'
 `
@@ -57,7 +57,7 @@ const confirm = (action: string) => page.getByRole('dialog').getByRole('button',
 
 const PICTURES = process.env.FLOTILLA_PICTURES
 
-/** For docs/console.md: FLOTILLA_PICTURES=docs/console makes them anew. */
+/** Set FLOTILLA_PICTURES=docs/console to regenerate the screenshots of docs/console.md. */
 async function picture(name: string): Promise<void> {
   if (PICTURES) await page.screenshot({ path: resolve(import.meta.dirname, '../..', PICTURES, `${name}.png`) })
 }
@@ -72,7 +72,7 @@ async function command(...args: readonly string[]): Promise<string> {
 
 const machineOf = async (unit: string) => (await product.admin.get(Unit, unit)).status?.machineName ?? ''
 
-test('find the unit that fails, and read why', async () => {
+test('the overview shows a failed unit and links to its log', async () => {
   await open('/')
   const line = page.getByRole('listitem').filter({ hasText: 'broken.service' }).first()
   await see(/broken\.service failed on m\d/)
@@ -82,7 +82,7 @@ test('find the unit that fails, and read why', async () => {
   await see(/bind: address in use/, page.getByRole('region', { name: 'Log of broken.service' }))
 })
 
-test('restart it', async () => {
+test('a failed unit can be restarted', async () => {
   await command('exec', await machineOf('broken.service'), '--', 'touch', '/run/room')
   await press('Restart')
   await confirm('Restart broken.service')
@@ -91,7 +91,7 @@ test('restart it', async () => {
   await see(/admin restarted broken\.service/)
 })
 
-test('follow its log while it moves to another machine, and watch that machine empty', async () => {
+test('a log follows its unit to another machine during a drain', async () => {
   const from = await machineOf('mover.service')
   const log = await page.context().newPage()
   await log.setViewportSize({ width: 1280, height: 2_400 })
@@ -108,7 +108,7 @@ test('follow its log while it moves to another machine, and watch that machine e
   await log.close()
 })
 
-/** Where a count is not the one after that before it, on the same machine. */
+/** Returns the lines whose count does not follow the previous one from the same machine. */
 function gaps(text: string): string[] {
   const last = new Map<string, number>()
   return [...text.matchAll(/(m\d)\s+count (\d+)/g)].flatMap(([line, machine = '', count]) => {
@@ -118,7 +118,7 @@ function gaps(text: string): string[] {
   })
 }
 
-test('scale a set, and be told before where the new ones go', async () => {
+test('scaling a set previews where the new instances will run', async () => {
   await open('/units/web@.service')
   await press('Scale')
   const dialog = page.getByRole('dialog')
@@ -129,14 +129,14 @@ test('scale a set, and be told before where the new ones go', async () => {
   await picture('unit')
 })
 
-test('edit a unit with a mistake: the line is marked, the text is kept, and nothing is sent', async () => {
+test('an invalid edit is marked at its line, keeps the text and is not saved', async () => {
   await open('/edit/units.flotilla.dev/mover.service')
   const text = page.getByRole('textbox', { name: 'Unit mover.service' })
   await text.waitFor()
   const { generation } = (await product.admin.get(Unit, 'mover.service')).metadata
   const mistaken = (await text.inputValue()).replace('desiredState: launched', 'desiredState: lunched')
   await text.fill(mistaken)
-  await press('See what changes')
+  await press('Preview changes')
   await see(/line \d+/)
   await picture('edit')
   await see(/lunched/)
@@ -145,7 +145,7 @@ test('edit a unit with a mistake: the line is marked, the text is kept, and noth
   page.once('dialog', (leaving) => void leaving.accept())
 })
 
-test('find out who stopped something', async () => {
+test('the overview shows who stopped a unit', async () => {
   const kubeconfig = join(product.dataDir, 'bob.kubeconfig')
   writeFileSync(kubeconfig, await command('user', 'create', 'bob', '--role', 'edit'))
   const { code, stderr } = await flotilla(['stop', 'mover.service'], { kubeconfig })
@@ -154,7 +154,7 @@ test('find out who stopped something', async () => {
   await see(/bob stopped mover\.service/)
 })
 
-test('halt an update', async () => {
+test('an update can be halted', async () => {
   await product.admin.create(UpdatePolicy, { metadata: { name: 'os' }, spec: {} })
   await open('/updates')
   await press('Halt')
@@ -163,7 +163,7 @@ test('halt an update', async () => {
   assert.is((await product.admin.get(UpdatePolicy, 'os')).spec.paused, true)
 })
 
-test('open a terminal; who leaves it ends its shell', async () => {
+test('a terminal opens a shell, which exits when the user leaves', async () => {
   await open('/machines/m2')
   await page.getByRole('link', { name: 'Terminal' }).click()
   await page.getByText('Connected').waitFor()
@@ -174,20 +174,20 @@ test('open a terminal; who leaves it ends its shell', async () => {
   await until(async () => !(await sleepers()).stdout.includes('4242'), { what: 'the shell has ended' })
 })
 
-test('find what answers on a port', async () => {
+test('the network view finds the listener on a port', async () => {
   const content = '[Service]\nExecStart=/bin/busybox nc -ll -p 8090 -e /bin/true\n'
   await product.admin.create(Unit, { metadata: { name: 'door.service' }, spec: { content } })
   const listens = async () => (await product.admin.get(Unit, 'door.service')).status?.listens
-  await until(listens, { what: 'its port is told', timeoutMs: 60_000 })
+  await until(listens, { what: 'its port is reported', timeoutMs: 60_000 })
   await open('/network?port=8090')
   await page.getByRole('listitem').filter({ hasText: 'door.service' }).waitFor()
   await open('/network?port=8091')
-  await see(/nobody/i)
+  await see(/No machine, unit, pod or Service/)
 })
 
 const AXE = readFileSync(resolve(import.meta.dirname, '../../node_modules/axe-core/axe.min.js'), 'utf8')
 
-/** What axe-core finds that keeps somebody from using a view. */
+/** Serious and critical accessibility violations found by axe-core. */
 async function barriers(path: string): Promise<string[]> {
   await page.evaluate(AXE)
   const found = await page.evaluate(`axe.run(document, { resultTypes: ['violations'] }).then(({ violations }) =>
@@ -208,7 +208,7 @@ const VIEWS = [
   ],
 ]
 
-test('nothing keeps anybody from using a view', async () => {
+test('no view has serious accessibility violations', async () => {
   const found: string[] = []
   for (const path of VIEWS) {
     await page.goto(new URL(path, page.url()).href)

@@ -1,4 +1,4 @@
-/** Processors, bytes and rates as people read them. Pure. */
+/** Formats CPU, byte and rate quantities. */
 
 const UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'] as const
 
@@ -29,7 +29,7 @@ function bytesPlace(bytes: number): number {
   return Math.min(place, UNITS.length - 1)
 }
 
-/** Two digits at least, three at most where there are more behind the point. */
+/** Two significant digits; values of 100 or more are rounded to an integer. */
 function short(value: number): string {
   return String(value >= 100 ? Math.round(value) : Number(value.toPrecision(2)))
 }

@@ -1,4 +1,4 @@
-/** Calls to the Kubernetes API, as any client makes them. */
+/** The page's client for the Kubernetes API. */
 import { ApiError } from '../../../lib/api-error.ts'
 import { parseJson, toJson } from '../../../lib/json.ts'
 import type { Requests } from '../../client/api.ts'
@@ -6,13 +6,13 @@ import { authorization, readSession } from './session.ts'
 
 export interface Answer<T> {
   readonly value: T
-  /** The server's `Warning` headers, in words. */
+  /** The text of the `Warning` headers. */
   readonly warnings: readonly string[]
 }
 
 export interface CallOptions {
   readonly body?: unknown
-  /** Of the body; application/json unless given. */
+  /** Defaults to application/json. */
   readonly contentType?: string
   readonly accept?: string
   readonly signal?: AbortSignal
@@ -23,7 +23,7 @@ interface Cause {
   readonly message?: string
 }
 
-/** The server said no, or did not answer (code 0). */
+/** An API error. Code 0 means that the server is unreachable. */
 export class Refusal extends ApiError {
   readonly causes: readonly Cause[]
 
@@ -31,7 +31,7 @@ export class Refusal extends ApiError {
     code: number,
     status: { readonly message?: string; readonly details?: { readonly causes?: readonly Cause[] } },
   ) {
-    super(code, code === 0 ? { message: 'the server does not answer' } : status)
+    super(code, code === 0 ? { message: 'the server is unreachable' } : status)
     this.causes = status.details?.causes ?? []
   }
 }
@@ -60,7 +60,7 @@ async function send(
     throw new Refusal(0, {})
   })
   if (answer.ok) return answer
-  // The console was started anew, or the session has ended.
+  // The session has expired, or the console was restarted.
   if (answer.status === 401) void readSession()
   throw new Refusal(answer.status, await answer.json().catch(() => ({})))
 }
@@ -70,7 +70,7 @@ export async function call<T>(method: string, path: string, options: CallOptions
   return { value: (await answer.json()) as T, warnings: warningsOf(answer.headers.get('warning')) }
 }
 
-/** The API as the command's code speaks it. Numbers stay as they are written, however long. */
+/** Adapter for code shared with the CLI. Preserves the precision of large numbers. */
 export const requests: Requests = {
   async request(method, path, { query = {}, body, contentType, accept, signal, timeoutMs = TIMEOUT_MS } = {}) {
     const wanted = Object.entries(query).filter((pair): pair is [string, string] => pair[1] !== undefined)
@@ -85,7 +85,7 @@ export const requests: Requests = {
   },
 }
 
-/** A merge patch of `path`; `dryRun` asks what it would do. */
+/** Sends a JSON merge patch. */
 export function patch<T>(path: string, body: unknown, { dryRun = false } = {}): Promise<Answer<T>> {
   return call<T>('PATCH', dryRun ? `${path}?dryRun=All` : path, { body, contentType: MERGE_PATCH })
 }
@@ -96,7 +96,7 @@ function warningsOf(header: string | null): string[] {
   return quoted.map(([, text = '""']) => text.slice(1, -1).replaceAll(/\\(.)/g, '$1'))
 }
 
-/** Whole lines of an answer that goes on, all that came together at once. Ends when the server ends it. */
+/** Yields the complete lines of each chunk of a streaming response. */
 export async function* lines(
   path: string,
   options: CallOptions & { readonly signal: AbortSignal },

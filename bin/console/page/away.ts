@@ -1,8 +1,11 @@
-/** A tab that nobody looks at costs the fleet nothing after a while. */
+/** Lets hidden tabs stop putting load on the API server. */
 
 const AWAY_MS = 300_000
 
-/** Calls `leave` once the tab has been hidden for five minutes, and `comeBack` when it is looked at again. Returns what ends it. */
+/**
+ * Calls `leave` after the tab has been hidden for five minutes, and `comeBack` when it is shown. Returns a cleanup
+ * function.
+ */
 export function whenAway(leave: () => void, comeBack: () => void): () => void {
   let leaving: ReturnType<typeof setTimeout> | undefined
   const look = (): void => {

@@ -1,10 +1,10 @@
-/** Changes an object by what it is now: read, decided, and written only if nobody was quicker. */
+/** Read-modify-write of an object, retried on conflicts. */
 import { call, patch, Refusal } from './api.ts'
 
 const TRIES = 5
 const CONFLICT = 409
 
-/** `wishFor` returns a merge patch, or undefined where nothing is to be done. Resolves with the server's warnings. */
+/** `wishFor` returns a merge patch, or undefined for no change. Resolves with the server's warnings. */
 export async function change<T>(
   path: string,
   wishFor: (object: T) => { readonly metadata?: object } | undefined,

@@ -1,17 +1,17 @@
-/** The containers of a pod: how each is, and where its log is read. Pure. */
+/** State and log sources of a pod's containers. */
 import type { Pod } from '../../../crds/core/index.ts'
 import type { LogSource } from './log/source.ts'
 import type { State } from './states.ts'
 
 export type ContainerStatus = NonNullable<NonNullable<Pod['status']>['containerStatuses']>[number]
 
-/** In the order in which they start. */
+/** In start order. */
 export function containersOf({ status }: Readonly<Pod>): readonly ContainerStatus[] {
   const { initContainerStatuses = [], containerStatuses = [], ephemeralContainerStatuses = [] } = status ?? {}
   return [...initContainerStatuses, ...containerStatuses, ...ephemeralContainerStatuses]
 }
 
-/** What passes by itself. */
+/** Transient waiting reasons. */
 const BEGINNING: ReadonlySet<string> = new Set(['ContainerCreating', 'PodInitializing'])
 
 export function containerState({ state = {}, ready }: ContainerStatus): State {
@@ -25,13 +25,13 @@ export function containerState({ state = {}, ready }: ContainerStatus): State {
   return { word, tone: waiting?.reason && !BEGINNING.has(word) ? 'broken' : 'working' }
 }
 
-/** How it ended the last time, where it had to begin anew. */
+/** Describes the termination that caused the last restart. */
 export function lastEnd({ lastState }: ContainerStatus): string | undefined {
   const { exitCode, reason } = lastState?.terminated ?? {}
-  return exitCode === undefined ? undefined : `the last one after exit code ${exitCode}${reason ? ` (${reason})` : ''}`
+  return exitCode === undefined ? undefined : `last exit code ${exitCode}${reason ? ` (${reason})` : ''}`
 }
 
-/** Its run now, or the last one. */
+/** Start time of the current or most recent run. */
 function begunMs({ state, lastState }: ContainerStatus): number {
   const run = state?.running ?? state?.terminated ?? lastState?.terminated
   return Date.parse(run?.startedAt ?? '') || Date.now()
@@ -42,7 +42,7 @@ export function podPath({ metadata }: Readonly<Pod>): string {
   return `/api/v1/namespaces/${namespace}/pods/${name}`
 }
 
-/** `isOne`: there is no other pod in the log, whose lines would have to be told apart. */
+/** `isOne` omits the pod name, for a log that shows only this pod. */
 export function logsOf(pod: Readonly<Pod>, isOne: boolean): readonly LogSource[] {
   const machine = pod.spec.nodeName
   if (!machine) return []

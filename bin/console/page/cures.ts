@@ -1,4 +1,4 @@
-/** What the scheduler says would place a unit, as an action where it is something to do to a machine. */
+/** Converts a fix suggested by the scheduler into a machine action, if there is one. */
 import type { Action } from './components/actions.tsx'
 import { label, uncordon } from './machine-actions.ts'
 

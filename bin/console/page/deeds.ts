@@ -1,4 +1,4 @@
-/** What people did, as the API server tells it in Events of the source `people`. Pure. */
+/** Parses the Events in which the API server records users' changes (source `people`). */
 import type { Event } from '../../../crds/core/event.ts'
 
 const USER = 'flotilla.dev/user'
@@ -7,7 +7,7 @@ const DIFF = 'flotilla.dev/diff'
 export interface Deed {
   readonly key: string
   readonly atMs: number
-  /** `bob scaled`, the name of the object, and `: spec.replicas 3 → 5`. */
+  /** The message, split around the object's name: `bob scaled`, `web@.service`, `: spec.replicas 3 → 5`. */
   readonly before: string
   readonly object: string
   readonly after: string
@@ -17,7 +17,7 @@ export interface Deed {
 
 export function deedOf({ message = '', involvedObject, metadata, ...event }: Event): Deed {
   const user = metadata.annotations?.[USER] ?? ''
-  // A user may have any name.
+  // Skips the user name, which may itself contain " it".
   const begin = message.startsWith(user) ? user.length : 0
   const at = message.slice(begin).search(/ it(?::|$)/)
   const cut = at < 0 ? message.length : begin + at
@@ -32,7 +32,6 @@ export function deedOf({ message = '', involvedObject, metadata, ...event }: Eve
   }
 }
 
-/** The newest first. */
 export function newestOf(deeds: Iterable<Deed>, most: number): Deed[] {
   return [...deeds].sort((a, b) => b.atMs - a.atMs || (a.key < b.key ? -1 : 1)).slice(0, most)
 }

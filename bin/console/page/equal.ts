@@ -1,4 +1,4 @@
-/** Stands for node:util where the fleet's own rules run in the page. Of plain data. */
+/** Browser replacement for node:util in shared code. Supports plain data only. */
 
 export function isDeepStrictEqual(one: unknown, other: unknown): boolean {
   if (Object.is(one, other)) return true

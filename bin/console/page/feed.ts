@@ -1,6 +1,6 @@
 /**
- * A list of the API, followed as a Table without objects: an eighth of the bytes. Changes queue up and are applied once a frame,
- * in slices, so that typing and scrolling stay smooth whatever happens in the fleet.
+ * Lists and watches a resource as a Table without objects, which takes an eighth of the bytes. Events are queued and
+ * applied in a time slice per frame, so that typing and scrolling stay smooth under load.
  */
 import { type Signal, signal } from '@preact/signals'
 import { call, type Refusal } from './api.ts'
@@ -30,27 +30,26 @@ interface TableEvent {
 export interface FeedOptions {
   /** `/apis/flotilla.dev/v1/units` */
   readonly path: string
-  /** Rows then know their namespace, and cost more. */
+  /** Requests object metadata to obtain the namespace, which makes rows larger. */
   readonly isNamespaced?: boolean
-  /** Of each, by its column's name. */
   readonly groupings?: readonly ((cell: (column: string) => unknown, row: Row) => string | undefined)[]
 }
 
 const ACCEPT = 'application/json;as=Table;v=v1;g=meta.k8s.io'
 const PAGE_ROWS = 1_000
-/** Of a frame's 16 ms, what changes may take. */
+/** Time budget per 16 ms frame. */
 const SLICE_MS = 5
 
 export class Feed {
   readonly #options: FeedOptions
   #columns = new Map<string, number>()
   #rows: Rows
-  /** Lines that wait for the next frame. */
+  /** Events queued for the next frame. */
   #waiting: string[] = []
   #isDue = false
-  /** Counts up when rows have changed: whoever reads `value` is drawn anew. */
+  /** Incremented when rows change. Components that read it are re-rendered. */
   readonly version: Signal<number> = signal(0)
-  /** How many there will be, while they are read for the first time; undefined once all are there. */
+  /** The expected row count during the initial list; undefined afterward. */
   readonly reading: Signal<number | undefined> = signal(0)
   readonly refusal: Signal<Refusal | undefined> = signal(undefined)
 
@@ -63,7 +62,7 @@ export class Feed {
     return this.#rows
   }
 
-  /** By the column's name; undefined where the server has no such column. */
+  /** Returns undefined if the server has no such column. */
   cell(row: Row, column: string): unknown {
     const at = this.#columns.get(column)
     return at === undefined ? undefined : row.cells[at]
@@ -74,7 +73,6 @@ export class Feed {
     return value === undefined || value === null || value === '<none>' ? '' : String(value)
   }
 
-  /** The same by the row's key; undefined of one that has gone. */
   cellOf(key: string, column: string): unknown {
     const row = this.#rows.get(key)
     return row && this.cell(row, column)
@@ -113,7 +111,9 @@ export class Feed {
     return new Rows(groupings)
   }
 
-  /** Shown page by page the first time; later behind the picture that is there. The next page comes while one is taken in. */
+  /**
+   * The initial list is shown page by page; a relist replaces the rows only when complete. The next page is prefetched.
+   */
   async #readAll(stop: AbortSignal): Promise<string> {
     const isFirst = this.reading.value !== undefined
     const rows = this.#emptyRows()
@@ -188,13 +188,13 @@ export class Feed {
   }
 }
 
-/** A hidden tab draws no frames, and has time. */
+/** Hidden tabs get no animation frames. */
 function nextFrame(run: () => void): void {
   if (document.hidden) setTimeout(run, 1_000)
   else requestAnimationFrame(run)
 }
 
-/** The newest one, without taking the line apart: bookmarks tell it, and tables of one object do. */
+/** Extracts the resourceVersion of a bookmark or table event without parsing the JSON. */
 function versionIn(line: string): string | undefined {
   return /"resourceVersion":"(\d+)"/.exec(line)?.[1]
 }

@@ -1,6 +1,6 @@
 /**
- * The lists that views share. A list is followed while a view shows it and a while longer, so that going back and forth costs
- * nothing; a tab that nobody looks at follows nothing after five minutes.
+ * Feeds shared between views. A feed stays open briefly after its last view unmounts, to make navigation cheap, and
+ * stops after the tab has been hidden for five minutes.
  */
 import { effect } from '@preact/signals'
 import { useEffect } from 'preact/hooks'
@@ -30,7 +30,7 @@ function sharedOf(name: ListName): Shared {
   return fresh
 }
 
-/** A machine that falls silent, or is heard again, changes how its units are. */
+/** Recomputes the state of a machine's units when it stops or resumes reporting. */
 function heedSilence(): void {
   const [machines, units] = [sharedOf('machines').feed, sharedOf('units').feed]
   effect(() => {
@@ -50,7 +50,7 @@ function heedSilence(): void {
   })
 }
 
-/** The list, followed for as long as the component is there. Read `feed.version.value` to be drawn anew when it changes. */
+/** Keeps the feed open while the component is mounted. Read `feed.version.value` to re-render on changes. */
 export function useFeed(name: ListName): Feed {
   useEffect(() => {
     const lists = (name === 'units' ? (['units', 'machines'] as const) : [name]).map(sharedOf)

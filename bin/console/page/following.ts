@@ -1,6 +1,6 @@
 /**
- * What list and watch have in common wherever the page follows something: read all, watch from there, read all anew where the
- * watch cannot go on, and wait longer each time nothing answers. The picture stays until a newer one is whole.
+ * The list-and-watch loop: relists when a watch expires and backs off while the server is unreachable. Existing data
+ * stays visible until a relist completes.
  */
 import { Refusal } from './api.ts'
 import { heard, lost, retryDelayMs, watch } from './watches.ts'
@@ -8,18 +8,18 @@ import { heard, lost, retryDelayMs, watch } from './watches.ts'
 export interface Followed {
   readonly path: string
   readonly accept: string
-  /** Reads everything and returns its resourceVersion. */
+  /** Lists all objects and returns the resourceVersion. */
   readAll(signal: AbortSignal): Promise<string>
-  /** Events, one a line, as they came together. Returns the newest resourceVersion, if they tell one. */
+  /** Receives a batch of events, one per line. Returns the latest resourceVersion, if any. */
   onEvents(lines: readonly string[]): string | undefined
-  /** It cannot be read: rights, or a kind that is not served. It is not tried again. */
+  /** Called on a permanent error, such as missing permissions or an unknown kind. There is no retry. */
   onRefused(refusal: Refusal): void
 }
 
 const GONE = 410
 const REFUSED: ReadonlySet<number> = new Set([400, 401, 403, 404, 405, 406])
 
-/** Goes on until `signal` fires. */
+/** Runs until `signal` is aborted. */
 export async function follow(followed: Followed, signal: AbortSignal): Promise<void> {
   let version: string | undefined
   while (!signal.aborted) {
@@ -41,7 +41,7 @@ export async function follow(followed: Followed, signal: AbortSignal): Promise<v
   }
 }
 
-/** One of many answers: what passes by itself is waited for, so that the others are not read again. */
+/** Retries one page after transient errors, so that earlier pages need not be fetched again. */
 export async function patiently<T>(read: () => Promise<T>, signal: AbortSignal): Promise<T> {
   for (;;) {
     try {
@@ -55,7 +55,7 @@ export async function patiently<T>(read: () => Promise<T>, signal: AbortSignal):
   }
 }
 
-/** Tells how far it has come, from where another may go on. Resolves when the server has ended the watch in good order. */
+/** Reports each resourceVersion from which to resume. Resolves when the server closes the watch normally. */
 function watchFrom(
   { path, accept, onEvents }: Followed,
   begin: string,

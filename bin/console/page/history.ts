@@ -1,18 +1,18 @@
-/** What a machine, a unit or a pod has used lately, and how it is drawn. Pure. */
+/** Resource usage history and its chart definitions. */
 import { bytesOfText, bytesText, processorsText, rateText } from './amounts.ts'
 
 type Series = readonly (number | null)[]
 
-/** As `metrics.k8s.io` tells it: oldest first, null where nothing was measured. */
+/** As served by `metrics.k8s.io`: oldest first, with null for missing samples. */
 export interface History {
   readonly stepSeconds: number
-  /** Of the newest value. */
+  /** Time of the newest sample. */
   readonly end: string
   readonly capacity?: Readonly<Record<string, number>>
   readonly series: Readonly<Record<string, Series>>
 }
 
-/** Something that happened meanwhile. */
+/** An event marker on the time axis. */
 export interface Mark {
   readonly atMs: number
   /** `restarted` */
@@ -27,18 +27,17 @@ interface Line {
 export interface Chart {
   readonly title: string
   readonly lines: readonly Line[]
-  /** Of the newest value, or of one that is pointed at. */
   text(value: number, capacity: number | undefined): string
-  /** In `capacity`: what is the most there can be. */
+  /** Key in `capacity` that gives the top of the y-axis. */
   readonly most?: string
 }
 
 const CHARTS: readonly Chart[] = [
-  { title: 'Processor', lines: [{ name: 'used', of: 'cpu' }], most: 'cpu', text: processorsText },
+  { title: 'CPU', lines: [{ name: 'used', of: 'cpu' }], most: 'cpu', text: processorsText },
   { title: 'Memory', lines: [{ name: 'used', of: 'memory' }], most: 'memory', text: bytesTextOf },
   { title: 'Disk', lines: [{ name: 'used', of: 'diskUsed' }], most: 'disk', text: bytesTextOf },
   {
-    title: 'Disk traffic',
+    title: 'Disk I/O',
     lines: [
       { name: 'read', of: 'diskRead' },
       { name: 'written', of: 'diskWritten' },
@@ -59,19 +58,19 @@ function bytesTextOf(bytes: number, all: number | undefined): string {
   return all ? bytesOfText(bytes, all) : bytesText(bytes)
 }
 
-/** Those of which something was measured. */
+/** The charts that have data. */
 export function chartsOf({ series }: History): Chart[] {
   return CHARTS.filter(({ lines }) => lines.some(({ of }) => series[of]?.some((value) => value !== null)))
 }
 
-/** In seconds since 1970, one for each value. */
+/** Unix time in seconds of each sample. */
 export function timesOf({ end, stepSeconds, series }: History): number[] {
   const count = Math.max(0, ...Object.values(series).map(({ length }) => length))
   const endSeconds = Date.parse(end) / 1_000
   return Array.from({ length: count }, (_, place) => endSeconds - (count - 1 - place) * stepSeconds)
 }
 
-/** `read 1.2 MiB/s, written 0 B/s`; `place` undefined: the newest that is known. */
+/** `read 1.2 MiB/s, written 0 B/s`. Without `place`, uses the latest sample. */
 export function valuesText(chart: Chart, { series, capacity }: History, place?: number): string {
   const most = chart.most === undefined ? undefined : capacity?.[chart.most]
   const texts = chart.lines.flatMap(({ name, of }) => {

@@ -1,4 +1,4 @@
-/** The addresses of the views. Pure. */
+/** URLs of the views. */
 
 /** `hrefOf('units', 'web@1.service')`, `hrefOf('units', { state: 'failed' })` */
 export function hrefOf(...parts: readonly (string | Readonly<Record<string, string>>)[]): string {
@@ -7,7 +7,7 @@ export function hrefOf(...parts: readonly (string | Readonly<Record<string, stri
   return `/${path.join('/')}${query.size > 0 ? `?${query}` : ''}`
 }
 
-/** By `units.flotilla.dev`, or `pods` in the core group. */
+/** Keyed by `units.flotilla.dev`, or `pods` for the core group. */
 const VIEWS: Readonly<Record<string, string>> = {
   'units.flotilla.dev': 'units',
   'machines.flotilla.dev': 'machines',
@@ -20,7 +20,7 @@ export interface Named {
   readonly metadata: { readonly name: string; readonly namespace?: string | undefined }
 }
 
-/** Where an object has its view; what has none is shown as text. */
+/** Kinds without their own view open in the editor. */
 export function hrefOfObject({ plural, group }: KindName, { metadata }: Named): string {
   const { name, namespace } = metadata
   const names = namespace ? [namespace, name] : [name]

@@ -1,4 +1,4 @@
-/** The last that people did. Thousands of Events may tell of a week: they are read page by page, and only the newest are kept. */
+/** Recent changes by users. A week can have thousands of Events, so they are paged and only the newest are kept. */
 import { signal } from '@preact/signals'
 import { useEffect, useMemo } from 'preact/hooks'
 import type { Event } from '../../../crds/core/event.ts'
@@ -19,7 +19,7 @@ interface WatchEvent {
   readonly object: Event
 }
 
-/** Undefined until they are read, and where they may not be. */
+/** Returns undefined while loading, or if the user may not list Events. */
 export function useLately(most: number): readonly Deed[] | undefined {
   const newest = useMemo(() => signal<readonly Deed[] | undefined>(undefined), [])
   useEffect(() => {
@@ -41,7 +41,7 @@ export function useLately(most: number): readonly Deed[] | undefined {
       const seen = events
         .filter(({ type }) => type === 'ADDED' || type === 'MODIFIED')
         .map(({ object }) => deedOf(object))
-      // What expires is not among the newest.
+      // Deletions are ignored, because only old Events expire.
       const byKey = new Map([...(newest.value ?? []), ...seen].map((deed) => [deed.key, deed]))
       if (seen.length > 0) newest.value = newestOf(byKey.values(), most)
       return events.at(-1)?.object.metadata.resourceVersion

@@ -1,4 +1,4 @@
-/** The lists that are followed, and the groups that their rows are counted in. Pure. */
+/** The watched resources and the groupings by which their rows are counted. */
 import type { FeedOptions } from './feed.ts'
 import type { Row } from './rows.ts'
 import { machineState, type State, unitState } from './states.ts'
@@ -33,21 +33,24 @@ export const LISTS = {
 
 export type ListName = keyof typeof LISTS
 
-/** Which grouping is which. */
+/** Indexes into `groupings`. */
 export const BY_STATE = 0
-/** Of machines. */
+/** Machines only. */
 export const BY_ZONE = 1
-/** Of units and pods. */
+/** Units and pods. */
 export const BY_MACHINE = 1
-/** Of pods. */
+/** Pods only. */
 export const BY_NAMESPACE = 2
-/** Of units, as all that follow. */
+/** This and the following apply to units only. */
 export const BY_SET = 2
-/** Those that are broken: by what they belong to, a set or themselves; and by where they are. */
+/** Broken units, grouped by set (or their own name) and by machine. */
 export const BROKEN = 3
 export const BROKEN_ON = 4
 
-/** Each grouping asks; and a row leaves the group that it joined, whatever is heard of its machine since. */
+/**
+ * Cached per row, so that a row is removed from the group it was added to even if its machine's state has changed
+ * since.
+ */
 const states = new WeakMap<Row, State>()
 
 function stateOf(cell: Cell, row: Row): State {
@@ -56,7 +59,7 @@ function stateOf(cell: Cell, row: Row): State {
   return known
 }
 
-/** A set is as its instances are: they say it. */
+/** A set that is down is reported through its instances. */
 function isBroken(cell: Cell, row: Row): boolean {
   const { word, tone } = stateOf(cell, row)
   return tone === 'broken' && word !== 'down'

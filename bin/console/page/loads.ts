@@ -1,18 +1,18 @@
-/** What machines use now, asked for every 15 seconds while a view shows it. */
+/** Current resource usage of the machines, polled while a view shows it. */
 import { type ReadonlySignal, signal } from '@preact/signals'
 import { useEffect } from 'preact/hooks'
 import { quantityNumber } from '../../../crds/quantity.ts'
 import { call, Refusal } from './api.ts'
 
 interface Amounts {
-  /** Processors. */
+  /** Cores. */
   readonly cpu: number
   readonly memoryBytes: number
 }
 
 export interface Load {
   readonly used: Amounts
-  /** What placement has promised to units and pods. */
+  /** The sum of the requests of the scheduled units and pods. */
   readonly setAside: Amounts | undefined
   readonly capacity: Amounts | undefined
 }
@@ -33,7 +33,7 @@ const loads = signal<ReadonlyMap<string, Load>>(new Map())
 let users = 0
 let timer: ReturnType<typeof setInterval> | undefined
 
-/** By the name of the machine; who does not answer is not in it. */
+/** Keyed by machine name. Machines without metrics are absent. */
 export function useLoads(): ReadonlySignal<ReadonlyMap<string, Load>> {
   useEffect(() => {
     users += 1
@@ -49,7 +49,7 @@ export function useLoads(): ReadonlySignal<ReadonlyMap<string, Load>> {
   return loads
 }
 
-/** Where nobody answers, what was read last stays: the frame says so. */
+/** Keeps the previous values on failure; the page frame reports the lost connection. */
 async function read(): Promise<void> {
   try {
     const { value } = await call<{ readonly items?: readonly Metrics[] }>('GET', PATH)

@@ -1,4 +1,4 @@
-/** What people do to a machine, as `flotilla cordon`, `uncordon`, `drain` and `reboot` do it. */
+/** Machine actions, equivalent to `flotilla cordon`, `uncordon`, `drain` and `reboot`. */
 import { h } from 'preact'
 import { DRAIN_TAINT, isDraining, withoutDrain } from '../../../crds/drain.ts'
 import type { Machine } from '../../../crds/machine.ts'
@@ -10,7 +10,7 @@ import { Foreseen } from './components/foreseen.tsx'
 
 export const MACHINES = '/apis/flotilla.dev/v1/machines'
 
-/** `policy`: the one that it follows; without one nobody gives it a turn. */
+/** A reboot can be requested only if the machine has a `policy` to grant it a reboot slot. */
 export function machineActions(machine: Machine, units: number, policy: UpdatePolicy | undefined): Action[] {
   const { name } = machine.metadata
   const isToReboot = wantsReboot(machine)
@@ -34,47 +34,50 @@ function action(name: string, title: string, effect: string, wish: Wish, isDange
 }
 
 function cordon(name: string): Action {
-  const effect = 'Nothing new is placed on it. What runs there stays.'
+  const effect = 'No new units or pods are scheduled on the machine. Existing ones keep running.'
   return action(name, 'Cordon', effect, () => ({ spec: { unschedulable: true } }))
 }
 
-/** Ends a drain as well. */
 export function uncordon(name: string): Action {
-  return action(name, 'Uncordon', 'It takes units again, and a drain ends. Nothing moves back.', (machine) => ({
-    spec: { unschedulable: false, taints: withoutDrain(machine) },
-  }))
+  return action(
+    name,
+    'Uncordon',
+    'The machine becomes schedulable, and any drain stops. Workloads do not move back.',
+    (machine) => ({
+      spec: { unschedulable: false, taints: withoutDrain(machine) },
+    }),
+  )
 }
 
 function drain(name: string, units: number): Action {
-  const what = units === 1 ? 'Its unit leaves' : `Its ${units} units leave`
-  const effect = `${what} for other machines, a few at a time, and its pods too. Nothing new is placed on it until somebody uncordons it.`
+  const what = units === 1 ? '1 unit' : `${units} units`
+  const effect = `The machine's ${what} and its pods move to other machines, a few at a time. It stays unschedulable until it is uncordoned.`
   const taint = { key: DRAIN_TAINT, effect: 'NoSchedule' }
   const wish: Wish = (machine) => ({ spec: { unschedulable: true, taints: [...withoutDrain(machine), taint] } })
   return action(name, 'Drain', effect, wish, true)
 }
 
 function rebootInTurn(name: string, policy: string): Action {
-  const effect = `When its turn by UpdatePolicy ${policy} comes, its units and pods leave, and it reboots. Then it takes units again.`
+  const effect = `When UpdatePolicy ${policy} grants it a reboot slot, the machine is drained and rebooted, and then becomes schedulable again.`
   const wish: Wish = ({ status }) => {
-    if (status?.bootID === undefined) throw new Error(`the agent of ${name} has not said yet which boot it is`)
+    if (status?.bootID === undefined) throw new Error(`the agent on ${name} has not reported its boot ID yet`)
     return { metadata: { annotations: { [REBOOT_REQUEST]: status.bootID } } }
   }
-  return action(name, 'Reboot in turn', effect, wish, true)
+  return action(name, 'Request reboot', effect, wish, true)
 }
 
 function stayUp(name: string): Action {
-  const effect = 'It stays up, unless it reboots already or its update asks for it.'
-  return action(name, 'Take back the reboot', effect, () => ({ metadata: { annotations: { [REBOOT_REQUEST]: null } } }))
+  const effect = 'The machine does not reboot, unless it is already rebooting or an update requires it.'
+  return action(name, 'Cancel reboot', effect, () => ({ metadata: { annotations: { [REBOOT_REQUEST]: null } } }))
 }
 
-/** `disk=ssd` and the like, by key. */
 export function label(name: string, labels: Readonly<Record<string, string>>): Action {
   const text = Object.entries(labels).map(([key, value]) => `${key}=${value}`)
   return {
     ...action(
       name,
       `Label ${name} ${text.join(' ')}`,
-      `Units that ask for ${text.join(' and ')} may be placed on it.`,
+      `Units that require ${text.join(' and ')} can be scheduled on the machine.`,
       () => ({
         metadata: { labels },
       }),

@@ -1,4 +1,4 @@
-/** How far a drain is: who has still to go, and who stays and why. Pure. */
+/** Drain progress: the workloads still to be evicted, and those that stay. */
 import { podName, podsOn } from '../../../controllers/drain/pods.ts'
 import type { Pod } from '../../../crds/core/index.ts'
 import { isDraining, partiesOn } from '../../../crds/drain.ts'
@@ -11,12 +11,12 @@ interface Staying {
 }
 
 export interface Drain {
-  /** Names of those that have still to go, those that are stopping among them. */
+  /** Includes workloads that are already stopping. */
   readonly leaving: readonly string[]
   readonly staying: readonly Staying[]
 }
 
-/** `units`: all that are placed on it, or that it still holds. Undefined: it is not being drained. */
+/** `units` are those scheduled on or still held by the machine. Returns undefined if it is not draining. */
 export function drainOf(machine: Machine, units: readonly Unit[], pods: readonly Pod[]): Drain | undefined {
   if (!isDraining(machine)) return undefined
   const { name } = machine.metadata
@@ -33,7 +33,7 @@ export function drainOf(machine: Machine, units: readonly Unit[], pods: readonly
       ...parties.flatMap(({ units, stays }) =>
         stays === undefined ? [] : units.map(({ metadata }) => ({ name: metadata.name, why: stays })),
       ),
-      ...own.staying.map((pod) => ({ name: pod, why: 'nobody would make it anew' })),
+      ...own.staying.map((pod) => ({ name: pod, why: 'no controller would recreate it' })),
     ],
   }
 }

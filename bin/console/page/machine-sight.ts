@@ -1,4 +1,4 @@
-/** A machine in one look: how it is, what of it is used, and what is on it. Pure. */
+/** Summary of a machine: state, resource usage and workload counts. */
 import { BROKEN_ON, BY_MACHINE } from './lists.ts'
 import type { Load } from './loads.ts'
 import { machineState, type State } from './states.ts'
@@ -9,14 +9,14 @@ export interface MachineSight {
   readonly state: State
   readonly units: number
   readonly pods: number
-  /** Units that have failed there and the like. */
+  /** Number of broken units. */
   readonly broken: number
-  /** In use; undefined is what nobody has measured. */
+  /** Usage; undefined without metrics. */
   readonly cpuPercent: number | undefined
   readonly memoryPercent: number | undefined
-  /** Of processors or memory, whichever is scarcer. */
+  /** The higher of CPU and memory usage. */
   readonly usedPercent: number | undefined
-  /** The same of what placement has promised to units and pods. */
+  /** The higher of CPU and memory requests. */
   readonly setAsidePercent: number | undefined
 }
 
@@ -52,7 +52,7 @@ function percent(some: number | undefined, all: number | undefined): number | un
   return some === undefined || !all ? undefined : Math.min(100, Math.round((100 * some) / all))
 }
 
-/** `m7: ready; 62 % used, 80 % set aside; 31 units, 2 of them broken; 4 pods` */
+/** `m7: ready; 62 % used, 80 % requested; 31 units, 2 of them broken; 4 pods` */
 export function machineInWords({
   name,
   state,
@@ -64,7 +64,7 @@ export function machineInWords({
 }: MachineSight): string {
   const load = [
     ...(usedPercent === undefined ? [] : [`${usedPercent} % used`]),
-    ...(setAsidePercent === undefined ? [] : [`${setAsidePercent} % set aside`]),
+    ...(setAsidePercent === undefined ? [] : [`${setAsidePercent} % requested`]),
   ]
   const on = `${units} ${units === 1 ? 'unit' : 'units'}${broken > 0 ? `, ${broken} of them broken` : ''}`
   const parts = [state.word, load.join(', '), on, pods > 0 ? `${pods} ${pods === 1 ? 'pod' : 'pods'}` : '']

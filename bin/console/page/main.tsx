@@ -1,4 +1,4 @@
-/** The page: the session first, then the view that the address names. */
+/** Entry point: opens the session and renders the view for the URL. */
 import { render } from 'preact'
 import { Later } from './components/later.tsx'
 import { Empty } from './components/marks.tsx'
@@ -55,8 +55,8 @@ function View() {
     default:
       return (
         <>
-          <Title title="Not here" />
-          <Empty>Nothing has this address.</Empty>
+          <Title title="Page not found" />
+          <Empty>There is no page at this URL.</Empty>
         </>
       )
   }

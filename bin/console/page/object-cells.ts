@@ -1,4 +1,4 @@
-/** The cells that a Table has of a unit, from the whole object: what reads states reads both. Pure. */
+/** Derives a unit's state from the full object, using the same logic as for Table rows. */
 import type { ApiObject } from '../../../crds/kind.ts'
 import type { Unit } from '../../../crds/unit.ts'
 import { UNIT_COLUMNS } from '../../../crds/unit-columns.ts'

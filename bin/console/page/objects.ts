@@ -1,4 +1,4 @@
-/** Whole objects, followed while a view shows them: one, or a list that is short. Long lists are feeds. */
+/** Hooks that watch one full object or a short list. Long lists use feeds. */
 import { type Signal, signal } from '@preact/signals'
 import { useEffect, useMemo } from 'preact/hooks'
 import type { ApiObject } from '../../../crds/kind.ts'
@@ -6,7 +6,7 @@ import { call, type Refusal } from './api.ts'
 import { follow } from './following.ts'
 
 export interface Objects<T> {
-  /** By the order of their names; undefined until they are there. */
+  /** Sorted by name; undefined while loading. */
   readonly items: readonly T[] | undefined
   readonly refusal?: Refusal
 }
@@ -23,7 +23,7 @@ interface WatchEvent {
 
 const MAX_OBJECTS = 2_000
 
-/** `path` may have a query with selectors; undefined follows nothing. */
+/** `path` may include selectors. If it is undefined, nothing is watched. */
 export function useObjects<T = ApiObject>(path: string | undefined): Objects<T> {
   const state = useMemo(() => signal<Objects<ApiObject>>({ items: undefined }), [path])
   useEffect(() => {
@@ -35,7 +35,7 @@ export function useObjects<T = ApiObject>(path: string | undefined): Objects<T> 
   return state.value as unknown as Objects<T>
 }
 
-/** One object; `isGone` once it is there no more, or never was. */
+/** `isGone` is true if the object does not exist. */
 export function useObject<T = ApiObject>(
   collection: string | undefined,
   name: string,

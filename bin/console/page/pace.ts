@@ -1,11 +1,11 @@
-/** For what counts and sums up: it is worked out anew at most twice a second, however fast the fleet changes. */
+/** Throttles expensive aggregations to two updates per second. */
 import { effect } from '@preact/signals'
 import { useEffect, useRef, useState } from 'preact/hooks'
 import type { Feed } from './feed.ts'
 
 const PACE_MS = 500
 
-/** Counts up when one of the lists has changed. */
+/** Returns a counter that increases when any of the feeds changes. */
 export function usePace(feeds: readonly Feed[]): number {
   const [turn, setTurn] = useState(0)
   useEffect(() => {
@@ -28,7 +28,7 @@ export function usePace(feeds: readonly Feed[]): number {
   return turn
 }
 
-/** The value as it was at most half a second ago, for what takes long to work out from it. */
+/** Returns a throttled copy of the value. */
 export function usePaced<T>(value: T): T {
   const [shown, setShown] = useState(value)
   const latest = useRef(value)

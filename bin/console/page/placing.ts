@@ -1,6 +1,6 @@
 /**
- * What each machine says to something that waits for one, and the least that would place it, by the scheduler's own rules. They
- * need the whole fleet, so a large one is read only when somebody asks for it; this is loaded when something waits.
+ * Runs the scheduler's diagnosis in the browser. Loaded lazily. The diagnosis needs all machines, units and pods, so a
+ * large fleet is read only on request.
  */
 import { asUnits } from '../../../controllers/scheduler/pods.ts'
 import { type Diagnosis, diagnose } from '../../../controllers/scheduler/simulate.ts'
@@ -9,7 +9,7 @@ import type { Machine } from '../../../crds/machine.ts'
 import type { Unit } from '../../../crds/unit.ts'
 import { call, Refusal } from './api.ts'
 
-/** What is read without being asked for. */
+/** Largest list that is read automatically. */
 const MOST_OBJECTS = 3_000
 const PAGE_OBJECTS = 1_000
 const FRESH_MS = 10_000
@@ -27,7 +27,10 @@ interface Reading {
 
 let fleet: Reading | undefined
 
-/** Undefined where the fleet is too large to look at unasked, or nobody would place it yet. */
+/**
+ * Returns undefined if the fleet is too large and `isAsked` is false, or if the object is not yet eligible for
+ * scheduling.
+ */
 export async function diagnosisOf(waiting: Unit | Pod, isAsked = false): Promise<Diagnosis | undefined> {
   const isFresh = fleet !== undefined && performance.now() - fleet.atMs < FRESH_MS && (fleet.isWhole || !isAsked)
   if (!isFresh) fleet = { atMs: performance.now(), isWhole: isAsked, read: readFleet(isAsked) }
@@ -44,7 +47,7 @@ async function readFleet(isWhole: boolean): Promise<Fleet | undefined> {
   const [machines, units, pods] = await Promise.all([
     readAll<Machine>('/apis/flotilla.dev/v1/machines', isWhole),
     readAll<Unit>('/apis/flotilla.dev/v1/units', isWhole),
-    // Pods take room too; who may not see them is answered without.
+    // Pods also consume resources, but are left out if the user may not list them.
     readAll<Pod>('/api/v1/pods', isWhole).catch((error: unknown) => {
       if (error instanceof Refusal) return []
       throw error

@@ -1,4 +1,4 @@
-/** Who answers on a port: a Service, or whoever says that it listens there. Pure. */
+/** Finds the Services, pods, units and host processes that use a port. */
 import type { Pod, Service } from '../../../crds/core/index.ts'
 import type { UnitListens } from '../../../crds/listens.ts'
 import type { Machine } from '../../../crds/machine.ts'
@@ -10,9 +10,9 @@ export interface Answerer {
   readonly kind: 'Service' | 'Unit' | 'Pod' | 'Machine'
   readonly name: string
   readonly href: string
-  /** On which machine; undefined where it is everywhere, or nowhere. */
+  /** Undefined for Services and unscheduled workloads. */
   readonly machine?: string | undefined
-  /** `10.3.0.9:8080, to 80 of those behind it` */
+  /** `10.3.0.9:8080, target port 80` */
   readonly how: string
 }
 
@@ -22,8 +22,8 @@ export function serviceOn(port: number, { metadata, spec }: Readonly<Service>): 
     .filter((one) => one.port === port || one.nodePort === port || one.targetPort === port)
     .map((one) => {
       const address = spec.clusterIP && spec.clusterIP !== 'None' ? `${spec.clusterIP}:${one.port}` : `port ${one.port}`
-      const outside = one.nodePort === undefined ? '' : `, port ${one.nodePort} of each machine`
-      const how = `${address}${outside}, to ${one.targetPort ?? one.port} of those behind it`
+      const outside = one.nodePort === undefined ? '' : `, node port ${one.nodePort}`
+      const how = `${address}${outside}, target port ${one.targetPort ?? one.port}`
       return { kind: 'Service', name: `${namespace}/${name}`, href: hrefOf('network', namespace, name), how }
     })
 }
@@ -32,23 +32,23 @@ export function podOn(port: number, { metadata, spec, status }: Readonly<Pod>): 
   const { name, namespace = 'default' } = metadata
   const found = spec.containers.find(({ ports = [] }) => ports.some((one) => one.containerPort === port))
   if (found === undefined) return []
-  const how = `its container ${found.name}${status?.podIP ? ` at ${status.podIP}:${port}` : ''}`
+  const how = `container ${found.name}${status?.podIP ? ` at ${status.podIP}:${port}` : ''}`
   const href = hrefOf('pods', namespace, name)
   return [{ kind: 'Pod', name: `${namespace}/${name}`, href, machine: spec.nodeName, how }]
 }
 
-/** A set answers by its instances. */
+/** Sets are skipped, because their instances are listed. */
 export function unitOn(port: number, unit: Readonly<Unit>): Answerer[] {
   const { metadata, spec, status } = unit
   const found = status?.listens?.find((one) => one.port === port)
   if (isParent(unit) || !(found || spec.ports?.some((one) => one.port === port))) return []
   const { name } = metadata
   const machine = status?.machineName || spec.machineName
-  const how = found ? placeOf(found) : 'its spec.ports name it, but nothing is seen to listen'
+  const how = found ? placeOf(found) : 'declared in spec.ports, but no listener was observed'
   return [{ kind: 'Unit', name, href: hrefOf('units', name), machine, how }]
 }
 
-/** What is no unit and no pod of the fleet. */
+/** Listeners that belong to no unit or pod of the fleet. */
 export function machineOn(port: number, { metadata: { name }, status }: Readonly<Machine>): Answerer[] {
   const found = status?.listens?.filter((one) => one.port === port) ?? []
   return found.map((one) => {

@@ -1,11 +1,11 @@
-/** Restarts a set as `flotilla restart` does: no more of it at a time than may be down, and no further once one has not come up. */
+/** Rolling restart of a set, like `flotilla restart`: respects maxUnavailable and stops at the first failure. */
 import { type Signal, signal } from '@preact/signals'
 import { maxUnavailableOf } from '../../../crds/max-unavailable.ts'
 import type { Unit } from '../../../crds/unit.ts'
 import type { Action } from './components/actions.tsx'
 import { restartNow } from './restart.ts'
 
-/** `placed`: those of its instances that are on a machine. Undefined where the set is held, and goes by name only. */
+/** `placed` are the scheduled instances. Returns undefined if there are none, or if maxUnavailable is 0. */
 export function restartSet(
   { metadata: { name }, spec }: Readonly<Unit>,
   placed: readonly string[],
@@ -37,8 +37,8 @@ function InTurn({
   return (
     <>
       <p>
-        Its {all} instances are restarted where they are, {atOnce === 1 ? 'one' : atOnce} at a time. It goes on while
-        this page is open, and stops at the first that does not come up.
+        The {all} instances are restarted in place, {atOnce === 1 ? 'one' : atOnce} at a time. Keep this page open. The
+        restart stops if an instance fails to start.
       </p>
       <progress aria-label="Restarted" max={all} value={Math.min(done.value, all)} />
     </>

@@ -1,22 +1,22 @@
-/** Restarting a unit where it is, as `flotilla restart` does. */
+/** Restarts a unit in place, like `flotilla restart`. */
 import type { ActionAnswer } from '../../../node-agent/serve/action.ts'
 import { call } from './api.ts'
 import type { Action } from './components/actions.tsx'
 
-/** A little longer than the machine itself waits for a unit to stop and start. */
+/** Slightly longer than the agent's own timeout for stopping and starting a unit. */
 const TIMEOUT_MS = 220_000
 
 export function restart(name: string): Action {
   return {
     title: 'Restart',
     of: name,
-    effect: 'Its processes are stopped and started again on the same machine.',
+    effect: 'The unit is stopped and started again on the same machine.',
     wish: { verb: 'create', group: 'flotilla.dev', resource: 'units/action', name },
     run: () => restartNow(name),
   }
 }
 
-/** Resolves when it has come up again. */
+/** Resolves when the unit has started. */
 export async function restartNow(name: string): Promise<void> {
   const path = `/apis/flotilla.dev/v1/units/${encodeURIComponent(name)}/action?do=restart`
   const { value } = await call<ActionAnswer>('POST', path, { signal: AbortSignal.timeout(TIMEOUT_MS) })

@@ -1,4 +1,4 @@
-/** What this person may do: what he may not is not offered. Asked once for each namespace. */
+/** Checks the user's permissions, so that forbidden actions are hidden. Rules are fetched once per namespace. */
 import { signal } from '@preact/signals'
 import { call } from './api.ts'
 
@@ -16,7 +16,7 @@ interface Review {
 const known = signal<ReadonlyMap<string, readonly Rule[]>>(new Map())
 const asked = new Set<string>()
 
-/** What has no namespace is allowed by what all have in common. */
+/** Used for cluster-scoped resources, since cluster-wide rules appear in every namespace. */
 const ANYWHERE = 'default'
 
 export interface Wish {
@@ -29,7 +29,7 @@ export interface Wish {
   readonly name?: string | undefined
 }
 
-/** False until it is known. */
+/** Returns false while the rules are loading. */
 export function may({ verb, group, resource, namespace = ANYWHERE, name }: Wish): boolean {
   const rules = known.value.get(namespace)
   if (rules === undefined) void ask(namespace)
@@ -54,6 +54,6 @@ async function ask(namespace: string): Promise<void> {
     const { value } = await call<Review>('POST', '/apis/authorization.k8s.io/v1/selfsubjectrulesreviews', { body })
     known.value = new Map(known.value).set(namespace, value.status?.resourceRules ?? [])
   } catch {
-    asked.delete(namespace) // asked again by the next view
+    asked.delete(namespace) // the next render retries
   }
 }

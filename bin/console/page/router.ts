@@ -1,4 +1,4 @@
-/** Every view has an address that can be sent to a colleague; what is searched and chosen stands in it too. */
+/** Client-side routing. The view, search text and filters are all in the URL, so that it can be shared. */
 import { signal } from '@preact/signals'
 
 export { hrefOf } from './hrefs.ts'
@@ -9,7 +9,7 @@ interface Place {
   readonly query: URLSearchParams
 }
 
-/** Where one is, to come back when somebody wants to stay. */
+/** The current URL, restored if the user cancels a navigation. */
 let here = ''
 
 function placeNow(): Place {
@@ -28,11 +28,11 @@ function decoded(part: string): string {
 
 export const place = signal<Place>(placeNow())
 
-/** Text that nobody has sent yet, by its name: who would leave it is asked first. */
+/** Name of the unsaved draft, if any. Leaving it requires confirmation. */
 export const unsaved = signal<string | undefined>(undefined)
 
 function mayLeave(): boolean {
-  return unsaved.value === undefined || confirm(`Leave ${unsaved.value}? What you changed there is not saved.`)
+  return unsaved.value === undefined || confirm(`Leave ${unsaved.value}? Your changes have not been saved.`)
 }
 
 export function go(href: string): void {
@@ -41,7 +41,7 @@ export function go(href: string): void {
   place.value = placeNow()
 }
 
-/** Changes what is chosen within a view; undefined and '' remove it. Leaves no trace in the browser's history. */
+/** Updates query parameters without adding a history entry. Undefined and '' remove a parameter. */
 export function choose(changes: Readonly<Record<string, string | undefined>>): void {
   const query = new URLSearchParams(location.search)
   for (const [name, value] of Object.entries(changes)) {
@@ -52,7 +52,7 @@ export function choose(changes: Readonly<Record<string, string | undefined>>): v
   place.value = placeNow()
 }
 
-/** Ordinary links stay ordinary: a new tab, a copied address and the middle button work as everywhere. */
+/** Intercepts only plain clicks, so that opening a link in a new tab works as usual. */
 export function followLinks(): void {
   addEventListener('popstate', () => {
     if (mayLeave()) place.value = placeNow()
@@ -66,7 +66,7 @@ export function followLinks(): void {
     const isPlain = event.button === 0 && !event.ctrlKey && !event.metaKey && !event.shiftKey && !event.altKey
     if (!link || !isPlain || event.defaultPrevented || link.target || link.download) return
     if (link.origin !== location.origin || link.getAttribute('href')?.startsWith('#')) return
-    if (link.pathname.startsWith('/terminal/')) return // a document of its own
+    if (link.pathname.startsWith('/terminal/')) return // a separate document
     event.preventDefault()
     go(link.href)
   })

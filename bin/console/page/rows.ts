@@ -1,24 +1,20 @@
-/**
- * The rows of a Table that is followed, with counters kept by difference, so that a change among 30 000 costs what it
- * touches. Knows nothing of the page or the network.
- */
+/** The rows of a watched Table. Groups are updated incrementally, so one change is cheap even with 30,000 rows. */
 
-/** The cells as the server sent them, by the name of their column. */
 export interface Row {
   /** `name`, or `namespace/name`. */
   readonly key: string
   readonly cells: readonly unknown[]
-  /** When it arrived, in milliseconds since 1970: ages in the cells count from there. */
+  /** Arrival time in Unix milliseconds. Ages in the cells are relative to it. */
   readonly atMs: number
 }
 
-/** Sorts a row into one group, or none. */
+/** Returns the row's group, if any. */
 export type GroupOf = (row: Row) => string | undefined
 
 export class Rows {
   readonly #rows = new Map<string, Row>()
   readonly #groupings: readonly (readonly [GroupOf, Map<string, Set<string>>])[]
-  /** By name as people count: web-2 before web-10. */
+  /** In natural order: web-2 before web-10. */
   readonly keys: string[] = []
 
   constructor(groupings: readonly GroupOf[]) {
@@ -33,7 +29,6 @@ export class Rows {
     return this.#rows.get(key)
   }
 
-  /** The keys of one group of the `at`th grouping. */
   group(at: number, name: string): ReadonlySet<string> {
     return this.#groupings[at]?.[1].get(name) ?? NOBODY
   }
@@ -84,7 +79,7 @@ export function compareNames(a: string, b: string): number {
   return collator.compare(a, b) || (a < b ? -1 : Number(a > b))
 }
 
-/** Where it stands, or would. Most come in order. */
+/** Binary search for the insertion index, with a fast path for keys that arrive in order. */
 function placeOf(sorted: readonly string[], key: string): number {
   const last = sorted.at(-1)
   if (last === undefined || compareNames(last, key) < 0) return sorted.length

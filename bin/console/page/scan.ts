@@ -1,4 +1,4 @@
-/** Looks once through a list of any length, page by page, and keeps nothing of it. */
+/** Pages through a list of any length without retaining it. */
 import { call } from './api.ts'
 
 interface List<T> {
@@ -8,7 +8,7 @@ interface List<T> {
 
 const PAGE_OBJECTS = 500
 
-/** `onPage` hears how many are left. Who may not see the list finds nothing in it. */
+/** `onPage` also receives the number of remaining items. */
 export async function scan<T>(
   path: string,
   onPage: (items: readonly T[], left: number) => void,

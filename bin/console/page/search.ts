@@ -1,11 +1,11 @@
-/** What somebody means by what he types into the search: names, a label, a port, or something to be done. Pure. */
+/** Parses a search query into names, a label, a port or a command. */
 import { portIn } from './ports.ts'
 
 export interface Wanted {
-  /** As it stands there: words that names must have. */
+  /** Words that a name must contain. */
   readonly text: string
   readonly port?: number
-  /** Words beside the port: `web` of `web 8080`. */
+  /** The words before the port: `web` in `web 8080`. */
   readonly besidePort: string
   /** `app=web` */
   readonly label?: string
@@ -13,10 +13,10 @@ export interface Wanted {
 }
 
 export interface Command {
-  /** As the button is called. */
+  /** Must equal the action's title. */
   readonly title: string
   readonly of: 'machine' | 'unit'
-  /** What the name has. */
+  /** Text that the target's name must contain. */
   readonly text: string
 }
 
@@ -29,7 +29,7 @@ const COMMANDS: Readonly<Record<string, Pick<Command, 'title' | 'of'>>> = {
   cordon: { title: 'Cordon', of: 'machine' },
   uncordon: { title: 'Uncordon', of: 'machine' },
   drain: { title: 'Drain', of: 'machine' },
-  reboot: { title: 'Reboot in turn', of: 'machine' },
+  reboot: { title: 'Request reboot', of: 'machine' },
 }
 
 const LABEL = /^[A-Za-z0-9][\w./-]*=[\w.-]*$/

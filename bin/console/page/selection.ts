@@ -1,4 +1,4 @@
-/** Which rows of a long list are shown, and in which order. Pure. */
+/** Filters and sorts the rows of a list. */
 import type { Rows } from './rows.ts'
 
 export type OrderOf = (key: string) => string | number
@@ -6,11 +6,11 @@ export type OrderOf = (key: string) => string | number
 export interface Wanted {
   /** Words, each of which the name or another cell must contain. */
   readonly text: string
-  /** Of a grouping, the group that is chosen. */
+  /** The selected group of each filtered grouping. */
   readonly groups: readonly { readonly by: number; readonly name: string }[]
 }
 
-/** `inWords` is what is searched of a row besides its name. */
+/** `inWords` returns a row's searchable text, in addition to its name. */
 export function selected(rows: Rows, { text, groups }: Wanted, inWords: (key: string) => string): readonly string[] {
   const members = groups.map(({ by, name }) => rows.group(by, name))
   const smallest = members.toSorted((one, other) => one.size - other.size)[0]
@@ -24,12 +24,12 @@ export function selected(rows: Rows, { text, groups }: Wanted, inWords: (key: st
   return rows.keys.filter(isWanted)
 }
 
-/** Finds text as it is written, in letters of any size. */
+/** Matches literal text, ignoring case. */
 export function finderOf(text: string): RegExp {
   return new RegExp(text.replaceAll(/[\\^$.*+?()[\]{}|]/g, '\\$&'), 'i')
 }
 
-/** Equals keep the order in which they are. */
+/** Stable sort. */
 export function ordered(keys: readonly string[], orderOf: OrderOf, isDescending: boolean): readonly string[] {
   const sign = isDescending ? -1 : 1
   return keys

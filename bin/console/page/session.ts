@@ -1,12 +1,12 @@
 /**
- * Who sits here. On loopback the link's secret becomes a token, which is kept by the browser and dies with the console; where
- * a server serves the page, a cookie that no script sees does its work.
+ * The user's session. On loopback, the link's secret is exchanged for a token that is kept in localStorage and is valid
+ * until the console exits. The shared console uses an HttpOnly cookie instead.
  */
 import { signal } from '@preact/signals'
 
 export interface Session {
   readonly mode: 'loopback' | 'served'
-  /** Null: nobody is signed in. */
+  /** Null if not signed in. */
   readonly user: string | null
   readonly server: string
   readonly oidc: boolean
@@ -14,7 +14,7 @@ export interface Session {
 
 const KEPT = 'flotilla-token'
 
-/** Undefined until the console has said. */
+/** Undefined while loading. */
 export const session = signal<Session | undefined>(undefined)
 
 export function token(): string | undefined {
@@ -26,7 +26,7 @@ export function authorization(): Record<string, string> {
   return kept === undefined ? {} : { authorization: `Bearer ${kept}` }
 }
 
-/** Sockets have no headers of ours: as with Kubernetes, the token goes among their protocols. */
+/** Browsers cannot set WebSocket headers, so the token is sent as a subprotocol, as in Kubernetes. */
 export function socketProof(): readonly string[] {
   const kept = token()
   if (kept === undefined) return []
@@ -34,7 +34,7 @@ export function socketProof(): readonly string[] {
   return [`base64url.bearer.authorization.k8s.io.${encoded}`]
 }
 
-/** What the link brought leaves the address at once: it may be copied, and counts once. */
+/** Removes the single-use secret from the URL immediately, so that it is not copied with the link. */
 export async function openSession(): Promise<void> {
   const secret = /^#k=([\w-]+)$/.exec(location.hash)?.[1]
   if (secret !== undefined) {
@@ -49,7 +49,7 @@ export async function readSession(): Promise<void> {
   session.value = (await answer.json()) as Session
 }
 
-/** `secret` of a link, or a `token` of the fleet. Returns what was wrong with it. */
+/** Signs in with a link's `secret` or an API `token`. Returns an error message on failure. */
 export async function signIn(
   proof: { readonly secret: string } | { readonly token: string },
 ): Promise<string | undefined> {

@@ -1,6 +1,6 @@
-/** How a unit, a machine or a pod is, in the words of systemd and Kubernetes, from the cells of its row. Pure. */
+/** Derives the displayed state of a unit, machine or pod from its Table row. */
 
-/** What people see of a state: shape, colour and word say the same. */
+/** Determines a state's shape and color. */
 export type Tone = 'well' | 'working' | 'warning' | 'broken' | 'unknown' | 'quiet'
 
 export interface State {
@@ -10,7 +10,7 @@ export interface State {
 
 const URGENT_FIRST: readonly Tone[] = ['broken', 'unknown', 'warning', 'working', 'quiet', 'well']
 
-/** The smaller, the sooner it needs somebody. */
+/** Lower is more urgent. */
 export function urgencyOf({ tone }: State): number {
   return URGENT_FIRST.indexOf(tone)
 }
@@ -26,7 +26,7 @@ const ACTIVE: Readonly<Record<string, State>> = {
   inactive: { word: 'stopped', tone: 'warning' },
 }
 
-/** Machines of which nobody hears: how their units are is not known, whatever was said of them last. Kept by feeds.ts. */
+/** Machines that have stopped reporting; the state of their units is unknown. Maintained by feeds.ts. */
 export const silentMachines = new Set<string>()
 
 export function unitState(cell: Cell): State {
@@ -39,7 +39,7 @@ export function unitState(cell: Cell): State {
   if (textOf(cell('Desired')) === 'inactive' && active !== 'active') return { word: 'not wanted', tone: 'quiet' }
   if (textOf(cell('Machine')) === '') return { word: 'not placed', tone: 'broken' }
   if (/^(?:Refused|NotSupported)/.test(reason)) return { word: 'refused', tone: 'broken' }
-  // systemd starts it again and again, and each time it ends.
+  // A crash loop: systemd keeps restarting the unit.
   if (active === 'activating' && /^Starting: ./.test(reason)) return { word: 'failing', tone: 'broken' }
   if (active === 'inactive' && /^(?:Completed|Loaded)/.test(reason)) return { word: 'done', tone: 'quiet' }
   return ACTIVE[active] ?? { word: 'waiting', tone: 'working' }

@@ -1,4 +1,4 @@
-/** Times as people say them: "4 min" up to a day, then "Thu 14:02"; the exact one with its zone on focus and hover. */
+/** Time formatting: "4 min" for up to a day, then "Thu 14:02", with the exact time in a tooltip. */
 import { signal } from '@preact/signals'
 
 const SECOND_MS = 1_000
@@ -6,7 +6,7 @@ const MINUTE_MS = 60 * SECOND_MS
 const HOUR_MS = 60 * MINUTE_MS
 const DAY_MS = 24 * HOUR_MS
 
-/** Ticks while anybody looks. */
+/** Updated only while the tab is visible. */
 export const nowMs = signal(Date.now())
 setInterval(() => {
   if (!document.hidden) nowMs.value = Date.now()
@@ -29,19 +29,18 @@ export function exactText(atMs: number): string {
   return new Intl.DateTimeFormat('en-GB', { dateStyle: 'medium', timeStyle: 'long' }).format(atMs)
 }
 
-/** `14:02` of today, `Sat 02:00` of another day. */
+/** `14:02` for today, `Sat 02:00` for another day. */
 export function whenText(atMs: number, now = Date.now()): string {
   const isToday = new Date(atMs).toDateString() === new Date(now).toDateString()
   const day = atMs - now < 6 * DAY_MS ? ({ weekday: 'short' } as const) : ({ day: 'numeric', month: 'short' } as const)
   return isToday ? clockText(atMs) : `${new Intl.DateTimeFormat('en', day).format(atMs)} ${clockText(atMs)}`
 }
 
-/** A sentence of the server's, with its times as they are here. */
+/** Converts the UTC timestamps in a server message to local time. */
 export function inLocalTimes(text: string): string {
   return text.replace(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, (time) => whenText(Date.parse(time)))
 }
 
-/** How long ago. */
 export function Ago({ atMs }: { readonly atMs: number }) {
   return (
     <time dateTime={new Date(atMs).toISOString()} title={exactText(atMs)}>
@@ -58,7 +57,10 @@ const PARTS_MS: Readonly<Record<string, number>> = {
   y: 365 * DAY_MS,
 }
 
-/** When it was, of a Table's age such as `3d4h`, which was true when it arrived. Undefined of what is no age. */
+/**
+ * Converts a Table age such as `3d4h`, relative to the row's arrival, into a time. Returns undefined if it is not an
+ * age.
+ */
 export function timeOfAge(age: unknown, arrivedMs: number): number | undefined {
   const parts = [...String(age ?? '').matchAll(/(\d+)([smhdy])/gy)]
   if (parts.length === 0) return undefined

@@ -1,4 +1,4 @@
-/** What a row has no room for: the sentence of its condition, the last words of what has failed, and what would mend it. */
+/** Loads details that a Table row lacks: the condition message, the last log line and a suggested fix. */
 import { useEffect, useState } from 'preact/hooks'
 import type { Condition } from '../../../crds/metadata.ts'
 import { findCondition } from '../../../lib/conditions.ts'
@@ -9,11 +9,11 @@ import type { Trouble } from './troubles.ts'
 
 export interface Details {
   readonly text: string
-  /** The smallest change that would place a unit. */
+  /** The smallest change that would make the unit schedulable. */
   readonly fix?: string | undefined
 }
 
-/** Undefined until it is known; asked for anew when `reason` changes. */
+/** Returns undefined while loading. Reloads when `reason` changes. */
 export function useDetails(trouble: Trouble, reason: string): Details | undefined {
   const [details, setDetails] = useState<Details>()
   const { list, row, state } = trouble
@@ -23,7 +23,7 @@ export function useDetails(trouble: Trouble, reason: string): Details | undefine
       const known = await detailsOf(trouble, stop.signal)
       if (!stop.signal.aborted) setDetails(known)
     }
-    // Who may not read it, or cannot, has the reason in the row.
+    // On an API error, the row's reason is shown instead.
     read().catch((error: unknown) => {
       if (!stop.signal.aborted && !(error instanceof Refusal)) throw error
     })
@@ -48,10 +48,10 @@ async function detailsOf({ list, row, state }: Trouble, signal: AbortSignal): Pr
   }
   const said = plain(findCondition(conditions, list === 'units' ? 'Active' : 'Ready')?.message ?? message ?? '')
   const words = list === 'units' && LOGGED.has(state.word) ? await lastWords(path, signal) : undefined
-  return { text: words === undefined ? said : `${said}; last words: ${words}` }
+  return { text: words === undefined ? said : `${said}; last log line: ${words}` }
 }
 
-/** A write that changes nothing is told, when it is tried, what the unit waits for. Who may not write hears nothing. */
+/** A dry run of an empty patch returns the scheduling diagnosis as a warning. Requires permission to patch. */
 async function smallestChange(path: string): Promise<string | undefined> {
   const { warnings } = await patch(path, {}, { dryRun: true }).catch(() => ({ warnings: [] }))
   return warnings.flatMap((warning) => /; the smallest change: (.*)$/s.exec(warning)?.[1] ?? [])[0]
@@ -70,7 +70,7 @@ async function lastWords(path: string, signal: AbortSignal): Promise<string | un
   return last && plain(last)
 }
 
-/** Not systemd's: they are in the sentence already. */
+/** Skips systemd's own messages, which the condition already includes. */
 function ownWords(entry: string): string | undefined {
   if (entry === '') return undefined
   const { MESSAGE, _PID } = JSON.parse(entry) as { readonly MESSAGE?: unknown; readonly _PID?: string }

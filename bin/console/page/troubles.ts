@@ -1,4 +1,4 @@
-/** What is wrong in the fleet, each thing once and in a sentence: a set speaks for its instances. Pure. */
+/** Collects the fleet's problems for the overview. The instances of a set count as one problem. */
 import { BROKEN, BY_STATE } from './lists.ts'
 import { compareNames, type Row, type Rows } from './rows.ts'
 import { machineState, podState, type State, unitState } from './states.ts'
@@ -7,14 +7,14 @@ export interface Trouble {
   readonly list: 'machines' | 'units' | 'pods'
   /** The key of its row, or the name of a set. */
   readonly name: string
-  /** The first of it. */
+  /** The first affected row. */
   readonly row: Row
   readonly state: State
-  /** More than one: so many instances of the set. */
+  /** The number of affected instances. */
   readonly count: number
 }
 
-/** A list as `Feed` gives it. */
+/** The part of `Feed` that is needed here. */
 export interface Source {
   readonly rows: Rows
   cell(row: Row, column: string): unknown
@@ -27,12 +27,11 @@ export interface Sources {
 }
 
 export interface Troubles {
-  /** Of all, those that are shown. */
   readonly shown: readonly Trouble[]
   readonly count: number
 }
 
-/** States in which something needs somebody, as far as it is in them. */
+/** The states that need attention. */
 export function brokenStates({ pods }: Sources): Readonly<Record<Trouble['list'], readonly string[]>> {
   return {
     machines: ['not ready', 'silent'],
@@ -44,7 +43,7 @@ export function brokenStates({ pods }: Sources): Readonly<Record<Trouble['list']
 /** Keys of rows; or names of sets, with their instances. */
 type Things = ReadonlySet<string> | ReadonlyMap<string, ReadonlySet<string>>
 
-/** Machines first: much follows from them. */
+/** Machines come first, because they are often the root cause. */
 function brokenIn(sources: Sources): readonly (readonly [Trouble['list'], Things])[] {
   const states = brokenStates(sources)
   const inState = (list: 'machines' | 'pods') =>
@@ -52,7 +51,7 @@ function brokenIn(sources: Sources): readonly (readonly [Trouble['list'], Things
   return [...inState('machines'), ['units', sources.units.rows.groups(BROKEN)], ...inState('pods')]
 }
 
-/** Looks at no more things than it shows: there may be thousands, many times a second. */
+/** Examines at most `most` entries, because there can be thousands and this runs often. */
 export function troublesOf(sources: Sources, most: number): Troubles {
   const all = brokenIn(sources)
   const shown: Trouble[] = []
@@ -67,7 +66,7 @@ export function troublesOf(sources: Sources, most: number): Troubles {
       const count = instances?.size ?? 1
       shown.push({ list, name: count === 1 ? row.key : name, row, state, count })
     }
-    // By name: what fails again and again would jump to the end each time.
+    // Sorted by name, so that an entry that fails repeatedly keeps its position.
     shown.push(...shown.splice(begin).sort((a, b) => compareNames(a.name, b.name)))
   }
   return { shown, count: all.reduce((sum, [, { size }]) => sum + size, 0) }
@@ -82,8 +81,9 @@ function isBrokenPod(status: string): boolean {
 /** `failed on m7` */
 export function inWords({ list, state, count }: Trouble, cell: (column: string) => unknown): string {
   const machine = String(cell('Machine') ?? cell('Node') ?? '')
-  if (list === 'machines') return state.word === 'silent' ? 'is silent: nobody knows how its units are' : 'is not ready'
-  if (count > 1) return `has ${count} instances that are not as they should be, the first: ${state.word}`
-  if (state.word === 'not placed') return 'has no machine'
+  if (list === 'machines')
+    return state.word === 'silent' ? 'has stopped reporting; the state of its units is unknown' : 'is not ready'
+  if (count > 1) return `has ${count} unhealthy instances (first: ${state.word})`
+  if (state.word === 'not placed') return 'is not scheduled'
   return machine === '' || machine === '<none>' ? state.word : `${state.word} on ${machine}`
 }

@@ -1,4 +1,4 @@
-/** What people do to a unit from here. Each is one small patch, or an ordinary subresource call. */
+/** Unit actions. Each is a small patch or a subresource request. */
 import { isMirror } from '../../../crds/mirror.ts'
 import type { Unit } from '../../../crds/unit.ts'
 import { isParent } from '../../../crds/unit-set.ts'
@@ -16,7 +16,10 @@ export function unitPath(name: string): string {
   return `${UNITS}/${encodeURIComponent(name)}`
 }
 
-/** `placed`: of a set, its instances that are on a machine. A mirror runs from a file on its machine, and changes only there. */
+/**
+ * `placed` are a set's scheduled instances. A mirror unit is defined by a file on its machine, so it can only be
+ * restarted.
+ */
 export function actionsOf(unit: Readonly<Unit>, placed: readonly string[]): readonly Action[] {
   const { name } = unit.metadata
   const instances = placed.length
@@ -38,15 +41,15 @@ function changing(name: string, verb: 'patch' | 'delete'): Action['wish'] {
 function start({ metadata: { name } }: Readonly<Unit>): Action {
   return desire('launched', name, {
     title: 'Start',
-    effect: 'It is started, on a machine that the scheduler finds unless it has one.',
+    effect: 'The unit is started. If it has no machine yet, the scheduler assigns one.',
   })
 }
 
 function stop(unit: Readonly<Unit>, instances: number): Action {
-  const what = isParent(unit) ? `All ${instances} instances of it are stopped` : 'It is stopped'
+  const what = isParent(unit) ? `All ${instances} instances are stopped` : 'The unit is stopped'
   return desire('loaded', unit.metadata.name, {
     title: 'Stop',
-    effect: `${what}, and stays so until somebody starts it. It keeps its place.`,
+    effect: `${what} until started again. Scheduling does not change.`,
     isDangerous: true,
   })
 }
@@ -71,11 +74,11 @@ function desire(
 
 function remove(unit: Readonly<Unit>, instances: number): Action {
   const { name } = unit.metadata
-  const what = isParent(unit) ? `All ${instances} instances of it are` : 'It is'
+  const what = isParent(unit) ? `All ${instances} instances are` : 'The unit is'
   return {
     title: 'Delete',
     of: name,
-    effect: `${what} stopped and taken off the fleet, file and all. Nothing brings it back but applying it again.`,
+    effect: `${what} stopped and deleted, including the unit file. To undo this, you must apply the unit again.`,
     wish: changing(name, 'delete'),
     isDangerous: true,
     run: async () => {

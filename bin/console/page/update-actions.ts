@@ -1,4 +1,4 @@
-/** What people do to an update, as `flotilla update` does it. */
+/** Rollout actions, equivalent to the `flotilla update` commands. */
 
 import { rollbackApproval } from '../../../crds/update-approvals.ts'
 import type { UpdatePolicy } from '../../../crds/update-policy.ts'
@@ -17,23 +17,31 @@ export function updateActions(policy: UpdatePolicy): Action[] {
   return [
     haltOrResume(policy),
     ...(awaiting && !spec.approvals?.includes(awaiting.approval)
-      ? [action(policy, 'approve', 'Approve', `It goes on: ${awaiting.message}`)]
+      ? [action(policy, 'approve', 'Approve', `The rollout continues: ${awaiting.message}`)]
       : []),
     ...(isGoingBack
       ? []
-      : [action(policy, 'rollback', 'Roll back', `Its machines go back from ${version}, each in its turn.`, true)]),
+      : [
+          action(
+            policy,
+            'rollback',
+            'Roll back',
+            `The machines roll back from ${version}, each when it gets a reboot slot.`,
+            true,
+          ),
+        ]),
   ]
 }
 
 export function haltOrResume(policy: UpdatePolicy): Action {
-  if (policy.spec.paused) return action(policy, 'resume', 'Resume', 'Its machines get their turns again.')
-  return action(policy, 'pause', 'Halt', `No machine gets a turn any more. ${stillDown(policy)}`)
+  if (policy.spec.paused) return action(policy, 'resume', 'Resume', 'Reboot slots are granted again.')
+  return action(policy, 'pause', 'Halt', `No more reboot slots are granted. ${stillDown(policy)}`)
 }
 
 function stillDown(policy: UpdatePolicy): string {
   const { holders, grants } = turnsOf(policy)
   const names = holders.map((holder) => grants.find((grant) => grant.holder === holder)?.machine ?? holder)
-  return names.length === 0 ? 'None has one now.' : `Who reboots already comes back by itself: ${names.join(', ')}.`
+  return names.length === 0 ? 'No machine holds one now.' : `Reboots in progress will finish: ${names.join(', ')}.`
 }
 
 function action({ metadata: { name } }: UpdatePolicy, step: Step, title: string, effect: string, isDangerous = false) {

@@ -1,4 +1,4 @@
-/** What an UpdatePolicy and its machines tell of a rollout: how far, who has a turn, who failed, and what the rest waits for. Pure. */
+/** Summarizes a rollout: progress, reboot slot holders, failures and waiting machines. */
 import { isSame, releaseName, type Standing, shareOut, standingOf } from '../../../controllers/update/members.ts'
 import { reachedIn, stagesOf } from '../../../controllers/update/stages.ts'
 import type { Machine } from '../../../crds/machine.ts'
@@ -15,7 +15,7 @@ const TONES: Readonly<Record<string, Tone>> = {
   ...{ Halted: 'broken', Invalid: 'broken', RollingBack: 'warning', AwaitingApproval: 'warning' },
 }
 
-/** A wish to pause holds at once, whatever the controller has written yet. */
+/** `spec.paused` takes effect immediately, before the controller updates the status. */
 export function policyState({ spec, status }: Policy): State {
   const word = spec.paused ? 'Paused' : (status?.phase ?? 'Unknown')
   return { word, tone: TONES[word] ?? 'quiet' }
@@ -28,7 +28,7 @@ export interface StageSight {
   readonly isOpen: boolean
 }
 
-/** None where the packages of the machines are what is new. */
+/** Empty for package updates, which have no release. */
 export function stagesIn({ spec, status }: Policy, machines: Machines): StageSight[] {
   const { release } = spec
   if (release === undefined) return []
@@ -47,7 +47,7 @@ export function stagesIn({ spec, status }: Policy, machines: Machines): StageSig
 
 export interface TurnSight {
   readonly name: string
-  /** Undefined for hosts with locksmith, which are known by their id alone. */
+  /** Undefined for locksmith hosts, which are known only by their machine ID. */
   readonly machine: Readonly<Machine> | undefined
   readonly grant: Grant | undefined
 }
@@ -64,7 +64,7 @@ export function turnsIn(policy: Policy, machines: Machines): TurnSight[] {
 export interface FailureSight {
   readonly name: string
   readonly why: string
-  /** The end of the journal of the boot that failed. */
+  /** The journal tail of the failed boot. */
   readonly log: string | undefined
 }
 
@@ -80,14 +80,14 @@ export function failuresIn({ spec: { release } }: Policy, machines: Machines): F
 }
 
 export interface Waiting {
-  /** In the words of `flotilla why`. */
+  /** As `flotilla why` reports it. */
   readonly why: string
   readonly names: readonly string[]
 }
 
 const HAS_NOTHING_TO_DO: ReadonlySet<Standing> = new Set(['there', 'failed'])
 
-/** Who has neither a turn nor failed, by what he waits for or does; the most first. */
+/** Groups the pending machines by reason, largest group first. */
 export function waitingIn(policy: Policy, machines: Machines, now: Date): Waiting[] {
   const holders = new Set(policy.status?.holders)
   const whyOf = reasons(policy, now)
@@ -103,13 +103,13 @@ export function waitingIn(policy: Policy, machines: Machines, now: Date): Waitin
   return Array.from(groups, ([why, names]) => ({ why, names })).toSorted((a, b) => b.names.length - a.names.length)
 }
 
-/** To look for the next window takes a third of a millisecond, and a thousand machines wait for the same one. */
+/** Memoized: finding the next maintenance window takes 0.3 ms, and a thousand machines may wait for the same one. */
 function reasons(policy: Policy, now: Date): (machine: Readonly<Machine>) => string {
   const known = new Map<string, string>()
   return (machine) => {
     const { phase, staged, message } = machine.status?.update ?? {}
     const key = JSON.stringify([phase, staged?.version, message, wantsReboot(machine)])
-    const why = known.get(key) ?? (inBrief(machine, policy, now) || 'has not begun')
+    const why = known.get(key) ?? (inBrief(machine, policy, now) || 'not started')
     known.set(key, why)
     return why
   }

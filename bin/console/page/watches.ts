@@ -1,12 +1,12 @@
 /**
- * All watches of this tab go over one socket: browsers open six connections to a host, and a second tab would hang. Each is
- * an ordinary watch of the API.
+ * Multiplexes the watches of this tab over one WebSocket. Browsers allow only six HTTP connections per host, so a
+ * second tab would otherwise hang.
  */
 import { signal } from '@preact/signals'
 import { socketProof } from './session.ts'
 
 interface Watcher {
-  /** It is answered; what there is to tell may take its time. */
+  /** Called when the watch is established, possibly long before the first event. */
   onBegin?(): void
   onLines(lines: readonly string[]): void
   /** Code 0: the connection was lost. */
@@ -18,7 +18,7 @@ interface Watch extends Watcher {
   readonly accept: string
 }
 
-/** Since when nothing has answered, in milliseconds since 1970; undefined while all is well. */
+/** Time of the last contact (Unix milliseconds) while disconnected; otherwise undefined. */
 export const lostSince = signal<number | undefined>(undefined)
 
 const PROTOCOL = 'watches.flotilla.dev'
@@ -31,7 +31,7 @@ let lastId = 0
 let failures = 0
 let lastContactMs = Date.now()
 
-/** Returns what ends it. */
+/** Returns a function that cancels the watch. */
 export function watch(path: string, accept: string, watcher: Watcher): () => void {
   const id = ++lastId
   watches.set(id, { path, accept, ...watcher })
@@ -60,7 +60,7 @@ function connect(): void {
     lost()
     const ended = [...watches.values()]
     watches.clear()
-    for (const { onEnd } of ended) onEnd(0, 'the console does not answer')
+    for (const { onEnd } of ended) onEnd(0, 'the console is unreachable')
   }
 }
 
@@ -85,19 +85,17 @@ function receive(frame: string): void {
   watcher.onEnd(end.code, end.message)
 }
 
-/** Something answered. */
 export function heard(): void {
   failures = 0
   lastContactMs = Date.now()
   if (lostSince.value !== undefined) lostSince.value = undefined
 }
 
-/** Nothing answers; the pictures that there are stay. */
 export function lost(): void {
   lostSince.value ??= lastContactMs
 }
 
-/** How long to wait before the next try, longer each time, and never all tabs together. */
+/** Exponential backoff with jitter, so that tabs do not retry together. */
 export function retryDelayMs(): number {
   failures += 1
   return Math.min(RETRY_MS * 2 ** (failures - 1), MAX_RETRY_MS) * (0.5 + Math.random() / 2)

@@ -1,4 +1,4 @@
-/** What makes pods: where it lies in the API, how it is, and which pods are its own. Pure. */
+/** API paths, state and pod selectors of the workload kinds. */
 import type { Selector } from '../../../crds/label-selector.ts'
 import type { State } from './states.ts'
 
@@ -9,7 +9,7 @@ export interface WorkloadKind {
   /** `deployments` */
   readonly resource: string
   readonly isScalable: boolean
-  /** Its template can be rolled out anew. */
+  /** Supports a rolling restart. */
   readonly isRestartable: boolean
 }
 
@@ -22,7 +22,6 @@ const KINDS: readonly WorkloadKind[] = [
   { kind: 'Job', group: 'batch', resource: 'jobs', isScalable: false, isRestartable: false },
 ]
 
-/** By `Deployment` or `deployment`. */
 export function workloadKind(name: string): WorkloadKind | undefined {
   return KINDS.find(({ kind }) => kind.toLowerCase() === name.toLowerCase())
 }
@@ -83,7 +82,7 @@ function jobState(completions: number, { succeeded = 0, conditions = [] }: Workl
   return { word, tone: has('Complete') ? 'quiet' : 'working' }
 }
 
-/** What keeps it from being as it should: conditions that say so, in their own words. */
+/** The conditions that indicate a problem. */
 export function troublesIn({ status }: Workload): readonly string[] {
   return (status?.conditions ?? [])
     .filter(({ type, status: holds }) => holds === (BAD_WHEN_TRUE.has(type) ? 'True' : 'False'))
@@ -92,7 +91,7 @@ export function troublesIn({ status }: Workload): readonly string[] {
 
 const BAD_WHEN_TRUE: ReadonlySet<string> = new Set(['ReplicaFailure', 'Failed', 'Suspended', 'FailureTarget'])
 
-/** As a labelSelector in a query. */
+/** Formats a `labelSelector` query value. */
 export function selectorText({ matchLabels = {}, matchExpressions = [] }: Selector): string {
   const labels = Object.entries(matchLabels).map(([key, value]) => `${key}=${value}`)
   const expressions = matchExpressions.map(({ key, operator, values = [] }) => {

@@ -4,12 +4,12 @@ import { changesBetween, conflictsOf, inOrderOf, written } from '../../../bin/co
 import { diffParts } from '../../../bin/console/page/editor/line-diff.ts'
 import type { ApiObject } from '../../../crds/kind.ts'
 
-const test = suite('what is changed in an object')
+const test = suite('editor changes')
 
 const object = (spec: object, labels = {}) =>
   ({ apiVersion: 'v1', kind: 'Thing', metadata: { name: 'a', labels }, spec }) as ApiObject
 
-test('people see what people write', () => {
+test('server-managed fields are hidden', () => {
   const metadata = {
     ...{ name: 'a', uid: '1', resourceVersion: '7', managedFields: [], creationTimestamp: 'x', generation: 2 },
     annotations: { 'kubectl.kubernetes.io/last-applied-configuration': '{}' },
@@ -27,7 +27,7 @@ test('only the difference is sent', () => {
   })
 })
 
-test('a conflict is what others changed at the same place, to something else', () => {
+test('a conflict is a concurrent change of the same field to a different value', () => {
   const read = object({ replicas: 1, image: 'a' })
   const patch = { spec: { replicas: 2 } }
   const fields = (now: ApiObject) => conflictsOf(patch, read, now).map(({ field, theirs }) => [field, theirs])
@@ -37,12 +37,12 @@ test('a conflict is what others changed at the same place, to something else', (
   assert.equal(fields(object({})), [['spec.replicas', undefined]])
 })
 
-test('fields that come in another order are no difference', () => {
+test('field order does not affect the diff', () => {
   const ordered = inOrderOf({ b: 1, a: [{ d: 1, c: 2 }], gone: 1 }, { a: [{ c: 3, d: 1 }], fresh: 1, b: 1 })
   assert.is(JSON.stringify(ordered), '{"b":1,"a":[{"d":1,"c":3}],"fresh":1}')
 })
 
-test('a diff shows each change with what stays around it', () => {
+test('a diff shows each change with context', () => {
   const lines = (count: number) => Array.from({ length: count }, (_, at) => `${at + 1}\n`).join('')
   const shown = (before: string, after: string) =>
     diffParts(before, after).map((part) => part.map(({ sign, text }) => sign + text).join())

@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { cureOf } from '../../../bin/console/page/cures.ts'
 
-const test = suite('what would place a unit')
+const test = suite('scheduling fixes')
 
 const TABLE: readonly (readonly [fix: string, title: string | undefined])[] = [
   ['kubectl label --overwrite machine m1 disk=ssd', 'Label m1 disk=ssd'],
@@ -12,6 +12,6 @@ const TABLE: readonly (readonly [fix: string, title: string | undefined])[] = [
 ]
 
 for (const [fix, title] of TABLE)
-  test(`${fix} is ${title === undefined ? 'said' : 'a button'}`, () => assert.is(cureOf(fix)?.title, title))
+  test(`${fix} is ${title === undefined ? 'shown as text' : 'a button'}`, () => assert.is(cureOf(fix)?.title, title))
 
 test.run()

@@ -4,9 +4,9 @@ import { said } from '../../../api-server/people/sayings.ts'
 import { deedOf, newestOf } from '../../../bin/console/page/deeds.ts'
 import type { Event } from '../../../crds/core/index.ts'
 
-const test = suite('what people did')
+const test = suite('recent changes by users')
 
-/** As the API server writes it. */
+/** An Event as the API server writes it. */
 function event(user: string, did: string, what: string, lastTimestamp = '2026-01-01T00:00:00Z'): Event {
   const { message, annotations } = said({ user } as Parameters<typeof said>[0], { reason: 'Edited', did }, what)
   const involvedObject = { kind: 'Unit', name: 'web.service' }
@@ -30,7 +30,7 @@ for (const [what, user, says, shown] of TABLE)
     assert.is(`${before} [${object}]${after}`, shown)
   })
 
-test('the newest come first, and no more than are shown', () => {
+test('changes are sorted newest first and limited in number', () => {
   const deeds = ['one', 'two', 'three'].map((did, day) =>
     deedOf(event('bob', did, 'it', `2026-01-0${day + 1}T00:00:00Z`)),
   )

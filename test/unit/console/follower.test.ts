@@ -8,7 +8,7 @@ interface Asked {
   readonly path?: string
 }
 
-/** The console's end of the page's one socket. */
+/** The server side of the page's WebSocket. */
 class Console {
   static readonly OPEN = 1
   static asked: Asked[] = []
@@ -42,7 +42,7 @@ Object.assign(globalThis, {
 })
 const { LogFollower } = await import('../../../bin/console/page/log/follower.ts')
 
-const test = suite('a log that is followed')
+const test = suite('log follower')
 
 const on = (machine: string): LogSource => ({
   path: '/apis/flotilla.dev/v1/units/web.service/log',
@@ -58,7 +58,7 @@ const entry = (at: number): string =>
     SYSLOG_IDENTIFIER: 'sh',
   })
 
-/** The next log that is asked for. */
+/** Waits for the next log request. */
 async function nextAsked(): Promise<{ readonly asked: Asked; readonly query: URLSearchParams }> {
   const asked = await until(
     () => {
@@ -70,7 +70,7 @@ async function nextAsked(): Promise<{ readonly asked: Asked; readonly query: URL
   return { asked: asked as Asked, query: new URL(asked?.path ?? '', 'http://x').searchParams }
 }
 
-test('goes on where its unit moves, and hears the last words from where it was', async () => {
+test('follows a unit to its new machine and still receives the last lines from the old one', async () => {
   const follower = new LogFollower(undefined)
   follower.follow([on('m1')])
   const first = await nextAsked()
@@ -92,7 +92,7 @@ test('goes on where its unit moves, and hears the last words from where it was',
   follower.close()
 })
 
-test('is read on behind its last line after a break', async () => {
+test('resumes after the last line when interrupted', async () => {
   const follower = new LogFollower(undefined)
   follower.follow([on('m1')])
   const { asked } = await nextAsked()

@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { chartsOf, type History, timesOf, valuesText } from '../../../bin/console/page/history.ts'
 
-const test = suite('what was used lately')
+const test = suite('usage history')
 
 const HISTORY: History = {
   ...{ stepSeconds: 10, end: '2026-01-01T00:00:20Z' },
@@ -16,19 +16,19 @@ const HISTORY: History = {
   },
 }
 
-test('each value has its time, the newest the end', () => {
+test('sample times count back from the end time', () => {
   const begin = Date.parse('2026-01-01T00:00:00Z') / 1_000
   assert.equal(timesOf(HISTORY), [begin, begin + 10, begin + 20])
 })
 
-test('what nobody measured is not drawn', () => {
+test('charts without data are omitted', () => {
   assert.equal(
     chartsOf(HISTORY).map(({ title }) => title),
-    ['Processor', 'Memory', 'Network'],
+    ['CPU', 'Memory', 'Network'],
   )
 })
 
-test('the newest that is known is told, or the one that is pointed at', () => {
+test('the caption shows the latest sample, or the one under the cursor', () => {
   const texts = (place?: number) => chartsOf(HISTORY).map((chart) => valuesText(chart, HISTORY, place))
   assert.equal(texts(), ['63 % of 8', '20 of 32 GiB', 'received 1.5 KiB/s, sent 0 B/s'])
   assert.equal(texts(0), ['not measured', 'not measured', 'received 0 B/s, sent 0 B/s'])

@@ -29,9 +29,9 @@ function said(timestampUs: number, message = `at ${timestampUs}`, machine = 'm1'
 
 const timesOf = (lines: readonly LogLine[]) => lines.map(({ timestampUs }) => timestampUs)
 
-const text = suite('log: text of others')
+const text = suite('log: untrusted text')
 
-text('colours stay, whatever else drives a terminal becomes a mark', () => {
+text('colors are kept and other control characters are made visible', () => {
   assert.equal(spansOf(`a ${ESC}[31;1mred${ESC}[0m b`), [
     { text: 'a ', class: '' },
     { text: 'red', class: 'ink-1 bold' },
@@ -41,30 +41,30 @@ text('colours stay, whatever else drives a terminal becomes a mark', () => {
   assert.is(plainText('tab\there \u202eback'), 'tab    here \ufffdback')
 })
 
-text('a colour of the long kind does not make what follows bold', () => {
+text('the parameters of an extended color are not read as bold', () => {
   assert.equal(spansOf(`${ESC}[38;5;1;4mx`), [{ text: 'x', class: '' }])
 })
 
-text('lines are measured in letters, wide ones as two', () => {
+text('wide characters count as two columns', () => {
   assert.equal(widthsOf(`${ESC}[32mgreen${ESC}[0m\nsecond line`), [5, 11])
   assert.ok((widthsOf('日本語')[0] ?? 0) >= 6)
 })
 
 text.run()
 
-const lines = suite('log: lines of several machines')
+const lines = suite('log: merged lines')
 
-lines('stand by time, also when a machine is slow to tell', () => {
+lines('are ordered by time, even if a machine delivers late', () => {
   const kept = withLines([], [[said(1), said(5)], [said(3, 'three', 'm2')]])
   assert.equal(timesOf(kept), [1, 3, 5])
   assert.equal(timesOf(withLines(kept, [[said(4, 'four', 'm2'), said(6, 'six', 'm2')]])), [1, 3, 4, 5, 6])
 })
 
-lines('keep the order in which one machine said them, whatever its clock does', () => {
+lines('keep their order within one machine, even if its clock jumps', () => {
   assert.equal(timesOf(withLines([], [[said(5), said(2), said(6)], [said(4, 'four', 'm2')]])), [4, 5, 2, 6])
 })
 
-lines('are bounded by number, and by length where they are long', () => {
+lines('are limited by count and by total length', () => {
   assert.is(surplus(Array.from({ length: MAX_LINES + 7 }, (_, at) => said(at))), 7)
   const long = 'x'.repeat(1_000_000)
   const kept = Array.from({ length: 40 }, (_, at) => said(at, long)).slice(
@@ -73,14 +73,14 @@ lines('are bounded by number, and by length where they are long', () => {
   assert.ok(kept.length > 20 && kept.length < 40)
 })
 
-lines('are found by what is said, by whom and where, as it is written', () => {
+lines('are searched literally by message, source and machine', () => {
   const all = [said(1, 'GET /a.b'), said(2, 'GET /aXb'), said(3, 'other', 'm7')]
   assert.equal(timesOf(found(all, finderOf('a.B'))), [1])
   assert.equal(timesOf(found(all, finderOf('m7'))), [3])
   assert.is(found(all, undefined), all)
 })
 
-lines('take as many rows as their text needs, and one more where it is cut', () => {
+lines('take as many rows as their text needs, plus one if truncated', () => {
   const all = [said(1, 'x'.repeat(25)), said(2, ''), said(3, 'x'.repeat(MAX_SHOWN + 1))]
   const begins = rowsOf(all, 10)
   assert.equal([...begins], [0, 3, 4, 4 + MAX_SHOWN / 10 + 1])
@@ -92,17 +92,17 @@ lines('take as many rows as their text needs, and one more where it is cut', () 
 
 lines.run()
 
-const sources = suite('log: where it is read')
+const sources = suite('log: sources')
 
 const unit = { path: '/apis/flotilla.dev/v1/units/web.service/log', machine: 'm1', name: 'web.service' }
 const pod = { path: '/api/v1/namespaces/default/pods/web/log', machine: 'm1', name: 'web', container: 'app' }
 
-sources('goes on behind the last line after a break', () => {
+sources('a log resumes after its last line', () => {
   assert.is(pathOf(unit, { newest: 500 }, true), `${unit.path}?output=json&lines=500&follow=true`)
   assert.is(pathOf(unit, { after: 's=1;i=2' }, true), `${unit.path}?output=json&after=s%3D1%3Bi%3D2&follow=true`)
 })
 
-sources('a journal tells who speaks: the unit, or systemd about it', () => {
+sources('journal lines from the unit and from systemd are distinguished', () => {
   const entry = (MESSAGE: string, SYSLOG_IDENTIFIER: string, PRIORITY: string) =>
     JSON.stringify({ __CURSOR: 'c', __REALTIME_TIMESTAMP: '7', MESSAGE, SYSLOG_IDENTIFIER, PRIORITY })
   const texts = [
@@ -118,7 +118,7 @@ sources('a journal tells who speaks: the unit, or systemd about it', () => {
   )
 })
 
-sources('a container is read on from a time, and tells no line twice', () => {
+sources('a container log resumes at a timestamp without repeating lines', () => {
   const texts = ['2026-12-24T08:00:00.000000001Z one', '2026-12-24T08:00:00.123456789Z two words']
   const [line, ...more] = linesOf(pod, texts, '2026-12-24T08:00:00.000000001Z')
   assert.equal([line?.message, line?.name, more.length], ['two words', 'web app', 0])

@@ -5,7 +5,7 @@ import type { Pod } from '../../../crds/core/index.ts'
 import { DRAIN_TAINT } from '../../../crds/drain.ts'
 import { machine, unit } from '../../support/objects.ts'
 
-const test = suite('how far a drain is')
+const test = suite('drain progress')
 
 const drained = machine('m1', { spec: { unschedulable: true, taints: [{ key: DRAIN_TAINT, effect: 'NoSchedule' }] } })
 const here = { machineName: 'm1' }
@@ -19,7 +19,7 @@ test('a machine that is only cordoned is not being drained', () => {
   assert.is(drainOf(machine('m1', { spec: { unschedulable: true } }), [], []), undefined)
 })
 
-test('what is placed there or still stopping there is left; what stays says why', () => {
+test('scheduled and stopping workloads are pending, and those that stay have a reason', () => {
   const units = [
     unit('web.service', { spec: here, status: here }),
     unit('stopping.service', { spec: { machineName: 'm2' }, status: here }),
@@ -30,12 +30,12 @@ test('what is placed there or still stopping there is left; what stays says why'
     leaving: ['web.service', 'stopping.service', 'pod/default/made'],
     staying: [
       { name: 'db.service', why: 'its failover is none' },
-      { name: 'pod/default/lone', why: 'nobody would make it anew' },
+      { name: 'pod/default/lone', why: 'no controller would recreate it' },
     ],
   })
 })
 
-test('nothing is left once all have gone', () => {
+test('nothing is pending after all workloads have left', () => {
   assert.equal(drainOf(drained, [], []), { leaving: [], staying: [] })
 })
 

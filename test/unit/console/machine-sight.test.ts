@@ -5,7 +5,7 @@ import { machineInWords, sightOf } from '../../../bin/console/page/machine-sight
 import { silentMachines, unitState } from '../../../bin/console/page/states.ts'
 import { type Cells, pageList } from './page-list.ts'
 
-const test = suite('a machine in one look')
+const test = suite('machine summary')
 
 const LISTED = {
   machines: pageList('machines', [{ Name: 'm1', Ready: 'True' }]),
@@ -16,21 +16,21 @@ const LISTED = {
   pods: pageList('pods', []),
 }
 
-test('it tells what is on it, and of its load what is scarcer', () => {
+test('reports workload counts and the higher of CPU and memory usage', () => {
   const load: Load = {
     used: { cpu: 1, memoryBytes: 8 },
     setAside: { cpu: 3, memoryBytes: 2 },
     capacity: { cpu: 4, memoryBytes: 10 },
   }
   const words = machineInWords(sightOf('m1', LISTED, new Map([['m1', load]])))
-  assert.is(words, 'm1: ready; 80 % used, 75 % set aside; 2 units, 1 of them broken')
+  assert.is(words, 'm1: ready; 80 % used, 75 % requested; 2 units, 1 of them broken')
 })
 
-test('what nobody has measured is not told', () => {
+test('omits usage if there are no metrics', () => {
   assert.is(machineInWords(sightOf('m1', LISTED, new Map())), 'm1: ready; 2 units, 1 of them broken')
 })
 
-test('how the units of a silent machine are is not known, whatever was heard last', () => {
+test('units on a silent machine have an unknown state, regardless of their last status', () => {
   const unit: Cells = { Active: 'active', Machine: 'm9' }
   assert.is(unitState((column) => unit[column]).word, 'running')
   silentMachines.add('m9')

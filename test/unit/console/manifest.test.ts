@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { readManifest } from '../../../bin/console/page/editor/manifest.ts'
 import { marksOfRefusal } from '../../../bin/console/page/editor/refusal.ts'
 
-const test = suite('what is written in the editor')
+const test = suite('editor manifest parsing')
 
 const UNIT = `apiVersion: flotilla.dev/v1
 kind: Unit
@@ -20,7 +20,7 @@ spec:
       port: 80
 `
 
-test('each field has its line, and what is missing that of its nearest', () => {
+test('a field maps to its line, and a missing field to its nearest ancestor', () => {
   const [written] = readManifest(UNIT).objects
   const lines: Readonly<Record<string, number>> = {
     kind: 2,
@@ -35,7 +35,7 @@ test('each field has its line, and what is missing that of its nearest', () => {
   assert.is(written?.lineOf('spec.content', 'line 2: no such setting'), 10)
 })
 
-test('mistakes stand at their lines, in whichever document', () => {
+test('errors are marked at their lines in every document', () => {
   const marksOf = (text: string) => readManifest(text).marks.map(({ line }) => line)
   assert.equal(marksOf(`${UNIT}---\nkind: [\n`), [16])
   assert.equal(marksOf(`${UNIT}---\nkind: Unit\nmetadata: {name: a.service}\n`), [15])
@@ -43,14 +43,14 @@ test('mistakes stand at their lines, in whichever document', () => {
   assert.equal(marksOf('# nothing yet\n'), [])
 })
 
-test('a unit file becomes a Unit of the name of its file', () => {
+test('a unit file becomes a Unit named after the file', () => {
   const text = '[Service]\nExecStart=/bin/true\n'
   const [written] = readManifest(text, 'web.service').objects
   assert.is(written?.object.metadata.name, 'web.service')
   assert.match(readManifest(text).marks[0]?.message ?? '', /takes its name from the file/)
 })
 
-test('what the server refuses stands at the fields that it names', () => {
+test('server errors are marked at the fields that they name', () => {
   const [written] = readManifest(UNIT).objects
   const marks = (refused: Parameters<typeof marksOfRefusal>[0]) =>
     written && marksOfRefusal(refused, written).map(({ line }) => line)

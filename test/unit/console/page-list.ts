@@ -1,9 +1,9 @@
-/** A list of the console's page, as the API's Table would fill it. */
+/** Builds a console list from rows as the API's Table would provide them. */
 import { LISTS, type ListName } from '../../../bin/console/page/lists.ts'
 import { type Row, Rows } from '../../../bin/console/page/rows.ts'
 import type { Source } from '../../../bin/console/page/troubles.ts'
 
-/** By the names of their columns. */
+/** Cells by column name. */
 export type Cells = Readonly<Record<string, unknown>>
 
 export function pageList(name: ListName, cells: readonly Cells[]): Source {

@@ -6,14 +6,14 @@ import type { Pod, Service } from '../../../crds/core/index.ts'
 import type { Machine } from '../../../crds/machine.ts'
 import type { Unit } from '../../../crds/unit.ts'
 
-const test = suite('what a search means')
+const test = suite('search queries')
 
-test('a port is a number that may be one', () => {
+test('only valid port numbers are parsed as ports', () => {
   const ports = ['8080', 'port 8080', ':8080', 'web', '80801', '0', 'port'].map(portIn)
   assert.equal(ports, [8080, 8080, 8080, undefined, undefined, undefined, undefined])
 })
 
-test('words are names, a label, a port, or something to be done', () => {
+test('a query is parsed into names, a label, a port or a command', () => {
   const cases: Readonly<Record<string, object>> = {
     ' web  api ': { text: 'web api', besidePort: '' },
     'web 8080': { text: 'web 8080', besidePort: 'web', port: 8080 },
@@ -26,7 +26,7 @@ test('words are names, a label, a port, or something to be done', () => {
   for (const [typed, wanted] of Object.entries(cases)) assert.equal(wantedBy(typed), wanted, typed)
 })
 
-test('who says that he listens answers on a port, and the Service that leads there', () => {
+test('a port search finds declared listeners and the Services that forward to them', () => {
   const metadata = { name: 'web', namespace: 'shop' }
   const service = { metadata, spec: { clusterIP: '10.3.0.9', ports: [{ port: 80, targetPort: 8080 }] } }
   const containers = [{ name: 'nginx', ports: [{ containerPort: 8080 }] }]
@@ -47,13 +47,13 @@ test('who says that he listens answers on a port, and the Service that leads the
   assert.equal(told(22), [])
 })
 
-test('what listens is told by its machine, and what only should is told as that', () => {
+test('observed listeners are distinguished from ports that are only declared', () => {
   const unit = (port: number) => {
     const status = { machineName: 'm3', listens: [{ port, protocol: 'TCP', address: '::' }] }
     return { metadata: { name: 'web.service' }, spec: { ports: [{ port: 8080 }] }, status } as unknown as Unit
   }
   assert.is(unitOn(8080, unit(8080))[0]?.how, '[::]:8080 TCP')
-  assert.match(unitOn(8080, unit(9090))[0]?.how ?? '', /nothing is seen to listen/)
+  assert.match(unitOn(8080, unit(9090))[0]?.how ?? '', /no listener was observed/)
   const listens = [{ port: 22, protocol: 'TCP', address: '0.0.0.0', unit: 'ssh.service' }]
   const machine = { metadata: { name: 'm1' }, status: { listens } } as unknown as Machine
   assert.equal(

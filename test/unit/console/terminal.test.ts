@@ -2,9 +2,9 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { execPath, targetOf } from '../../../bin/console/page/terminal/target.ts'
 
-const test = suite('a terminal has an address')
+const test = suite('terminal URLs')
 
-test('of a machine, a unit or a container', () => {
+test('identify a machine, a unit or a container', () => {
   const cases = [
     ['/terminal/machine/m7', '', '/apis/flotilla.dev/v1/machines/m7/exec', '/machines/m7'],
     [
@@ -21,12 +21,12 @@ test('of a machine, a unit or a container', () => {
   }
 })
 
-test('anything else names nothing', () => {
+test('other URLs have no target', () => {
   for (const path of ['/terminal/', '/terminal/machine', '/terminal/pod/web', '/terminal/disk/m7'])
     assert.is(targetOf(path, new URLSearchParams()), undefined, path)
 })
 
-test('asks for a terminal of the size of the window', () => {
+test('the exec request includes the window size', () => {
   const target = targetOf('/terminal/pod/shop/web', new URLSearchParams('container=app'))
   const query = new URL(execPath(target as NonNullable<typeof target>, { rows: 24, cols: 80 }), 'http://x').searchParams
   const asked = ['stdin', 'stdout', 'tty', 'container', 'rows', 'columns'].map((name) => query.get(name))

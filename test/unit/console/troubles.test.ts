@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { inWords, troublesOf } from '../../../bin/console/page/troubles.ts'
 import { type Cells, pageList } from './page-list.ts'
 
-const test = suite('what is wrong in the fleet')
+const test = suite('fleet problems')
 
 const unit = (Name: string, Active: string, Reason = 'Running', rest: Cells = {}): Cells => ({
   ...{ Name, Active, Reason, Desired: 'launched', Machine: 'm1' },
@@ -21,12 +21,12 @@ function sentences(machines: readonly Cells[], units: readonly Cells[], pods: re
   return { said, count }
 }
 
-test('a fleet in which all runs has none', () => {
+test('a healthy fleet has no problems', () => {
   const units = [unit('a', 'active'), unit('web@', '2/2'), unit('off', 'inactive', 'Stopped', { Desired: 'inactive' })]
   assert.equal(sentences([{ Name: 'm1', Ready: 'True' }], units), { said: [], count: 0 })
 })
 
-test('each thing is told of in one sentence, machines first', () => {
+test('each problem is described in one sentence, machines first', () => {
   const machines = [
     { Name: 'm1', Ready: 'True' },
     { Name: 'm2', Ready: 'Unknown' },
@@ -39,24 +39,24 @@ test('each thing is told of in one sentence, machines first', () => {
   ]
   const { said, count } = sentences(machines, units, [{ Name: 'p', Status: 'CrashLoopBackOff', Node: 'm1' }])
   assert.equal(said, [
-    'm2 is silent: nobody knows how its units are',
+    'm2 has stopped reporting; the state of its units is unknown',
     'a failed on m1',
     'b failing on m1',
-    'c has no machine',
+    'c is not scheduled',
     'p CrashLoopBackOff on m1',
   ])
   assert.is(count, 5)
 })
 
-test('a set speaks for its instances', () => {
+test('the instances of a set count as one problem', () => {
   const instances = ['web@1', 'web@2'].map((name) => unit(name, 'failed', 'Failed', { Set: 'web@' }))
   const { said, count } = sentences([], [unit('web@', '0/2'), ...instances])
-  assert.equal(said, ['web@ has 2 instances that are not as they should be, the first: failed'])
+  assert.equal(said, ['web@ has 2 unhealthy instances (first: failed)'])
   assert.is(count, 1)
   assert.equal(sentences([], [unit('web@', '1/2'), ...instances.slice(1)]).said, ['web@2 failed on m1'])
 })
 
-test('more than can be shown are counted', () => {
+test('problems beyond the display limit are counted', () => {
   const units = Array.from({ length: 30 }, (_, at) => unit(`u${at}`, 'failed', 'Failed'))
   const { said, count } = sentences([], units, [], 20)
   assert.equal([said.length, count], [20, 30])

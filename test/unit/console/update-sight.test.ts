@@ -4,7 +4,7 @@ import { policyState, sightOf } from '../../../bin/console/page/update-sight.ts'
 import type { Machine } from '../../../crds/machine.ts'
 import type { UpdatePolicy } from '../../../crds/update-policy.ts'
 
-const test = suite('the sight of an update')
+const test = suite('rollout summary')
 
 const RELEASE = { version: '2.0' }
 
@@ -31,7 +31,7 @@ const MACHINES = [
   machineWith('m5', { phase: 'Queued', version: '1.9', staged: RELEASE }),
 ]
 
-test('each machine stands in one place: there, down, failed or waiting', () => {
+test('each machine is in exactly one group: updated, rebooting, failed or waiting', () => {
   const grant = { holder: 'id-m2', machine: 'm2', grantedAt: '2026-12-24T08:00:00Z' }
   const policy = policyWith({}, { stage: '10%', holders: ['id-m2'], grants: [grant], total: 5 })
   const { stages, turns, failures, waiting } = sightOf(policy, [policy], MACHINES)
@@ -51,7 +51,7 @@ test('each machine stands in one place: there, down, failed or waiting', () => {
   assert.match(waiting[0]?.why ?? '', /waits for its turn.*m2 may be down now/)
 })
 
-test('a pause is seen at once', () => {
+test('a pause is shown before the status changes', () => {
   assert.equal(policyState(policyWith({ paused: true }, { phase: 'RollingOut' })), { word: 'Paused', tone: 'warning' })
 })
 

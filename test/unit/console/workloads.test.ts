@@ -3,14 +3,14 @@ import * as assert from 'uvu/assert'
 import { type ContainerStatus, containerState } from '../../../bin/console/page/containers.ts'
 import { selectorText, troublesIn, type Workload, workloadState } from '../../../bin/console/page/workloads.ts'
 
-const test = suite('pods and what makes them')
+const test = suite('workloads')
 
 const made = (kind: string, spec: Workload['spec'], status: Workload['status'] = {}): Workload => ({
   ...{ apiVersion: 'apps/v1', kind, spec, status },
   metadata: { name: 'web' },
 })
 
-test('are in words how many of them are as they should be', () => {
+test('the state gives the number of ready pods', () => {
   const cases: readonly (readonly [Workload, string, string])[] = [
     [made('Deployment', { replicas: 3 }, { readyReplicas: 3 }), '3 of 3 ready', 'well'],
     [made('StatefulSet', { replicas: 3 }, { readyReplicas: 1 }), '1 of 3 ready', 'warning'],
@@ -23,7 +23,7 @@ test('are in words how many of them are as they should be', () => {
   for (const [workload, word, tone] of cases) assert.equal(workloadState(workload), { word, tone })
 })
 
-test('say what keeps them from it', () => {
+test('failing conditions are reported', () => {
   const conditions = [
     { type: 'Available', status: 'True' },
     { type: 'Progressing', status: 'False', reason: 'ProgressDeadlineExceeded', message: 'it takes too long' },
@@ -35,7 +35,7 @@ test('say what keeps them from it', () => {
   ])
 })
 
-test('are found by their selector', () => {
+test('a selector is formatted as a label query', () => {
   const matchExpressions = [
     { key: 'tier', operator: 'In', values: ['a', 'b'] },
     { key: 'old', operator: 'DoesNotExist' },
@@ -43,7 +43,7 @@ test('are found by their selector', () => {
   assert.is(selectorText({ matchLabels: { app: 'web' }, matchExpressions }), 'app=web,tier in (a,b),!old')
 })
 
-test('a container is what it says of itself', () => {
+test("a container's state comes from its status", () => {
   const cases: readonly (readonly [ContainerStatus['state'], boolean, string, string])[] = [
     [{ running: {} }, true, 'running', 'well'],
     [{ running: {} }, false, 'running, not ready', 'warning'],

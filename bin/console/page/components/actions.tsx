@@ -1,4 +1,4 @@
-/** Buttons for what this person may do, and nothing else. Each asks first, and says what it will do. */
+/** Buttons for the actions that the user is authorized to perform. Each asks for confirmation. */
 import type { ComponentChildren } from 'preact'
 import { useState } from 'preact/hooks'
 import { may, type Wish } from '../rights.ts'
@@ -7,11 +7,11 @@ import { Confirm } from './confirm.tsx'
 export interface Action {
   /** `Restart` */
   readonly title: string
-  /** Of what: `web.service`; '' where the title says it. */
+  /** The target's name, or '' if the title includes it. */
   readonly of: string
-  /** What it does, in a sentence. */
+  /** Shown in the confirmation dialog. */
   readonly effect: ComponentChildren
-  /** What he must be allowed. */
+  /** The required permission. */
   readonly wish: Wish
   readonly isDangerous?: boolean
   run(): Promise<unknown>

@@ -1,4 +1,4 @@
-/** Says what will stop, and asks. The way out has the focus: a second press on the same spot is no consent. */
+/** Confirmation dialog. Cancel has the focus, so an accidental second key press does not confirm. */
 import type { ComponentChildren } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
 
@@ -6,9 +6,8 @@ interface ConfirmProps {
   /** `Restart web.service` */
   readonly action: string
   readonly isDangerous?: boolean
-  /** What it does, in a sentence. */
   readonly children: ComponentChildren
-  /** Does it. Where it is refused, the dialog stays and says so. */
+  /** If this rejects, the dialog stays open and shows the error. */
   run(): Promise<unknown>
   close(): void
 }

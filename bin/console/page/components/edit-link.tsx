@@ -1,5 +1,3 @@
-/** Links to the editor. */
-
 import { kindWord } from '../hrefs.ts'
 import { may } from '../rights.ts'
 import { hrefOf } from '../router.ts'
@@ -13,7 +11,7 @@ interface EditLinkProps {
   readonly namespace?: string | undefined
 }
 
-/** To an object as text, for those who may change it. */
+/** Hidden if the user may not patch the object. */
 export function EditLink({ group, resource, name, namespace }: EditLinkProps) {
   if (!may({ verb: 'patch', group, resource, name, namespace })) return null
   const kind = kindWord({ plural: resource, group })
@@ -24,7 +22,7 @@ export function EditLink({ group, resource, name, namespace }: EditLinkProps) {
   )
 }
 
-/** Leads to where one pastes or drops files, for those who may make something. */
+/** Hidden if the user may create neither units nor pods. */
 export function ApplyLink() {
   const kinds = [
     { group: 'flotilla.dev', resource: 'units' },

@@ -1,4 +1,4 @@
-/** What happened to one object, the newest first, and who did it. */
+/** The Events of one object, newest first. */
 import type { Event } from '../../../../crds/core/index.ts'
 import { useObjects } from '../objects.ts'
 import { Ago } from '../times.tsx'
@@ -6,14 +6,14 @@ import { Ago } from '../times.tsx'
 interface EventsProps {
   readonly kind: string
   readonly name: string
-  /** An earlier object of the same name has nothing to do with this one. */
+  /** Excludes the Events of an earlier object with the same name. */
   readonly uid: string | undefined
-  /** Events of what is in no namespace are in `default`. */
+  /** Events of cluster-scoped objects are in `default`. */
   readonly namespace?: string
 }
 
 const MAX_SHOWN = 50
-/** Of what people did. */
+/** Annotation on Events that record a user's change. */
 const DIFF = 'flotilla.dev/diff'
 
 export function Events({ kind, name, uid, namespace = 'default' }: EventsProps) {
@@ -22,7 +22,7 @@ export function Events({ kind, name, uid, namespace = 'default' }: EventsProps) 
   const { items, refusal } = useObjects<Event>(`${path}?fieldSelector=${encodeURIComponent(selector)}`)
   if (refusal) return <p class="quiet">{refusal.message}</p>
   const own = (items ?? []).filter(({ involvedObject }) => !involvedObject.uid || involvedObject.uid === uid)
-  if (own.length === 0) return <p class="quiet">Nothing has happened to it lately.</p>
+  if (own.length === 0) return <p class="quiet">No recent events.</p>
   return (
     <ol class="events">
       {own
@@ -39,7 +39,7 @@ export function Events({ kind, name, uid, namespace = 'default' }: EventsProps) 
               {(event.count ?? 1) > 1 && <span class="quiet"> ({event.count} times)</span>}
               {event.metadata.annotations?.[DIFF] && (
                 <details>
-                  <summary>What changed</summary>
+                  <summary>Diff</summary>
                   <pre>{event.metadata.annotations[DIFF]}</pre>
                 </details>
               )}

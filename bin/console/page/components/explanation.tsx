@@ -1,4 +1,4 @@
-/** Why something is as it is, in the words of `flotilla why`. */
+/** Renders the diagnosis that `flotilla why` prints. */
 import type { ComponentChildren } from 'preact'
 import type { Explanation as Told } from '../../../client/why-unit.ts'
 import type { Tone } from '../states.ts'
@@ -10,7 +10,7 @@ interface ExplanationProps {
   /** `web.service` */
   readonly of: string
   readonly told: Told
-  /** What one can do about it here. */
+  /** Suggested actions. */
   readonly children?: ComponentChildren
 }
 

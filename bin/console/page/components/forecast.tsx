@@ -1,15 +1,15 @@
-/** What the server says would come of a change, before it is sent. */
+/** Shows the warnings from a server-side dry run of a change. */
 import { useEffect, useState } from 'preact/hooks'
 import { patch, Refusal } from '../api.ts'
 
 interface ForecastProps {
-  /** Of the object, in the API. */
+  /** API path of the object. */
   readonly path: string
-  /** As a merge patch; undefined changes nothing. */
+  /** A merge patch, or undefined for no change. */
   readonly change: object | undefined
 }
 
-/** Who types a number is not done with its first figure. */
+/** Debounces typing. */
 const SETTLED_MS = 250
 
 export function Forecast({ path, change }: ForecastProps) {

@@ -1,8 +1,8 @@
-/** What a write would lead to, as the server tells it before anybody sends it. */
+/** Shows the predicted effects of a write before it is confirmed. */
 import { useEffect, useState } from 'preact/hooks'
 import { Refusal } from '../api.ts'
 
-/** `tries`: the write, dry. Resolves with the server's warnings. */
+/** `tries` performs the dry run and resolves with the server's warnings. */
 export function Foreseen({ tries }: { readonly tries: () => Promise<readonly string[]> }) {
   const [told, setTold] = useState<readonly string[]>()
   useEffect(() => {
@@ -11,9 +11,9 @@ export function Foreseen({ tries }: { readonly tries: () => Promise<readonly str
   return (
     <div role="status">
       {told === undefined ? (
-        <p class="quiet">Looking what it would lead to</p>
+        <p class="quiet">Running a dry run</p>
       ) : (
-        told.map((each) => <p key={each}>{each.replace(/^would /, 'It would ')}</p>)
+        told.map((each) => <p key={each}>{each.replace(/^would /, 'This would ')}</p>)
       )}
     </div>
   )

@@ -1,7 +1,4 @@
-/**
- * What a machine, a unit or a pod has used lately: a graph for each thing, all on one time axis. Who points at a moment in one
- * reads it in all.
- */
+/** Recent resource usage of a machine, unit or pod. The graphs share a time axis and a cursor. */
 import { useEffect, useRef, useState } from 'preact/hooks'
 import { call, Refusal } from '../api.ts'
 import { type Chart, chartsOf, type History, type Mark, timesOf, valuesText } from '../history.ts'
@@ -21,9 +18,9 @@ export function Graphs({ path, marks = [] }: GraphsProps) {
   const [place, setPlace] = useState<number>()
   const { history, refusal } = useHistory(path)
   if (refusal !== undefined) return <Empty>No graphs: {refusal.message}</Empty>
-  if (history === undefined) return <p class="quiet">Looking</p>
+  if (history === undefined) return <p class="quiet">Loading</p>
   const charts = chartsOf(history)
-  if (charts.length === 0) return <Empty>Nothing was measured in this time.</Empty>
+  if (charts.length === 0) return <Empty>No metrics for this period.</Empty>
   const atSeconds = place === undefined ? undefined : timesOf(history)[place]
   return (
     <section aria-label="Load" class="graphs">
@@ -46,7 +43,7 @@ function marksText(marks: readonly Mark[]): string {
   return marks.map(({ atMs, text }) => `| ${text} ${clockText(atMs)}`).join('  ')
 }
 
-/** Asked for again and again while it is shown; what was there stays until there is more. */
+/** Polls while mounted, and keeps the last result if a request fails. */
 function useHistory(path: string): { readonly history?: History; readonly refusal?: Refusal } {
   const [state, setState] = useState<{ readonly history?: History; readonly refusal?: Refusal }>({})
   useEffect(() => {

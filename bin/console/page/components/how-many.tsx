@@ -1,12 +1,12 @@
-/** Asks how many there are to be, and tells what would come of it. */
+/** Replica count input with a dry-run preview. */
 import { useState } from 'preact/hooks'
 import { Forecast } from './forecast.tsx'
 
 interface HowManyProps {
-  /** Of the object, in the API. */
+  /** API path of the object. */
   readonly path: string
   readonly now: number
-  /** What has been chosen, for whoever sends it. */
+  /** Output: receives the chosen value. */
   readonly wish: { replicas: number }
 }
 
@@ -25,7 +25,7 @@ export function HowMany({ path, now, wish }: HowManyProps) {
           onInput={({ currentTarget }) => setReplicas(Math.max(0, Math.round(currentTarget.valueAsNumber || 0)))}
         />
       </label>{' '}
-      <span class="quiet">now {now}</span>
+      <span class="quiet">currently {now}</span>
       <Forecast path={path} change={replicas === now ? undefined : { spec: { replicas } }} />
     </>
   )

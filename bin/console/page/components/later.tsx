@@ -1,4 +1,4 @@
-/** A view whose code is large, or seldom wanted: it is loaded when somebody first opens it. */
+/** Lazily loads a large or rarely used view. */
 import type { ComponentType } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
 import { Empty } from './marks.tsx'
@@ -12,7 +12,7 @@ export function Later({ load }: { load(): Promise<ComponentType> }) {
       () => setLost(true),
     )
   }, [load])
-  // Another version of the console serves other files.
+  // Asset names change when the console is upgraded.
   if (isLost) return <Empty>This view could not be loaded. Reload the page.</Empty>
   return View ? <View /> : null
 }

@@ -1,4 +1,4 @@
-/** A long list: searched as one types, narrowed and put in order on wish; all of it stands in the address. */
+/** A list with search, filters and sorting, whose state is kept in the URL. */
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks'
 import type { Feed } from '../feed.ts'
 import { usePace } from '../pace.ts'
@@ -10,13 +10,12 @@ import './listing.css'
 import { Title } from './shell.tsx'
 import { type Column, type Order, Table } from './table.tsx'
 
-/** Something that a list is narrowed by. */
 export interface Narrowing {
-  /** As in the address: `state` */
+  /** The query parameter, such as `state`. */
   readonly name: string
-  /** Which grouping of the feed. */
+  /** Index of the feed's grouping. */
   readonly by: number
-  /** There are few, to choose from; else it comes with a link, and can be let go. */
+  /** True for a drop-down. Otherwise the filter is set by a link and can only be cleared. */
   readonly isOffered: boolean
 }
 
@@ -26,16 +25,16 @@ interface ListingProps {
   readonly feed: Feed
   readonly columns: readonly Column[]
   readonly narrowings: readonly Narrowing[]
-  /** What is searched of a row besides its name. */
+  /** Searchable text of a row, in addition to its name. */
   inWords(key: string): string
   href(key: string): string
-  /** What makes the first one. */
+  /** Suggested when the list is empty. */
   readonly command: string
 }
 
 export function Listing({ title, feed, columns, narrowings, inWords, href, command }: ListingProps) {
   const turn = usePace([feed])
-  feed.version.value // what is in the lines is always as new as it can be
+  feed.version.value // subscribes, so that cells update without throttling
   const { query } = place.value
   const text = query.get('q') ?? ''
   const groups = narrowings.flatMap(({ name, by }) => (query.get(name) ? [{ by, name: query.get(name) ?? '' }] : []))
@@ -54,14 +53,13 @@ export function Listing({ title, feed, columns, narrowings, inWords, href, comma
         <span class="quiet" role="status">
           {expected === undefined
             ? `${countText(keys.length)} ${title.toLowerCase()}`
-            : `Looking: ${countText(feed.rows.size)} of ${countText(expected)}`}
+            : `Loading: ${countText(feed.rows.size)} of ${countText(expected)}`}
         </span>
       </Title>
       <Tools {...{ text, feed, narrowings }} />
       {keys.length === 0 && expected === undefined ? (
         <Empty commands={feed.rows.size === 0 ? [command] : []}>
-          {feed.refusal.value?.message ??
-            (feed.rows.size === 0 ? 'None yet. This makes one:' : 'None of them is like that.')}
+          {feed.refusal.value?.message ?? (feed.rows.size === 0 ? 'None yet. To create one, run:' : 'No matches.')}
         </Empty>
       ) : (
         <div class="listing" ref={area}>
@@ -78,7 +76,7 @@ function orderIn(query: URLSearchParams, columns: readonly Column[]): Order | un
   return isKnown ? { by, isDescending: minus === '-' } : undefined
 }
 
-/** Up, down, and back to names. */
+/** Cycles through ascending, descending and unsorted. */
 function reorder(now: Order | undefined, by: string): void {
   if (now?.by !== by) choose({ order: by })
   else choose({ order: now.isDescending ? undefined : `-${by}` })
@@ -86,7 +84,7 @@ function reorder(now: Order | undefined, by: string): void {
 
 const STILL_MS = 3_000
 
-/** While somebody points into the list or moves within it, no line changes its place, unless he asks for others. */
+/** Freezes the row order while the user interacts with the list, unless the query changes. */
 function useStill(keys: readonly string[], wish: string) {
   const area = useRef<HTMLDivElement>(null)
   const touchedMs = useRef(Number.NEGATIVE_INFINITY)
@@ -148,11 +146,11 @@ interface ChoiceProps extends Pick<Narrowing, 'name' | 'by'> {
 
 function Choice({ name, by, feed, chosen }: ChoiceProps) {
   const groups = new Map([...feed.rows.groups(by)].map(([word, { size }]) => [word, size]))
-  // What is chosen stays so when the last one has gone.
+  // Keeps the selected option when its group becomes empty.
   if (chosen !== '' && !groups.has(chosen)) groups.set(chosen, 0)
   return (
     <select aria-label={name} value={chosen} onChange={({ currentTarget }) => choose({ [name]: currentTarget.value })}>
-      <option value="">every {name}</option>
+      <option value="">any {name}</option>
       {[...groups].map(([word, count]) => (
         <option key={word} value={word}>
           {word}: {countText(count)}

@@ -1,7 +1,4 @@
-/**
- * The lines of a log in a box that scrolls. Only those in view are there. Whoever reads above is never moved: the line that he
- * reads stays where it is, whatever comes before or behind it.
- */
+/** Virtualized log viewer. When the user has scrolled up, the top line stays in place as lines are added or removed. */
 import { useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks'
 import { type LogLine, lineAt, rowsOf } from '../log/lines.ts'
 import type { Clock } from '../log/words.ts'
@@ -11,18 +8,17 @@ export interface LogBoxProps {
   readonly label: string
   readonly lines: readonly LogLine[]
   readonly clock: Clock
-  /** Whose line it is, as briefly as this log allows. */
+  /** The shortest unambiguous label for a line's source. */
   nameOf(line: LogLine): string
   readonly finder: RegExp | undefined
-  /** Stands out, and is brought into view. */
+  /** Highlighted and scrolled into view. */
   readonly marked: LogLine | undefined
-  /** He begins to read at the first line, not at the end. */
   readonly isFromTop: boolean
-  /** Counts up when the end is asked for. */
+  /** Incremented to scroll to the end. */
   readonly jumps: number
-  /** Of a line that was found; undefined where all lines are there anyway. */
+  /** Shows the context of a search match. Undefined if the lines are not filtered. */
   readonly onNeighbours: ((line: LogLine) => void) | undefined
-  /** What he reads: whether the end is in view, which line is at the top, and how many have come since he left the end. */
+  /** Reports the scroll position and the number of lines added since the user left the end. */
   onPlace(place: Place): void
 }
 
@@ -32,10 +28,10 @@ export interface Place {
   readonly newLines: number
 }
 
-/** Of the stylesheet. */
+/** Must match the stylesheet. */
 const ROW_PX = 20
 const ROWS_BEYOND = 12
-/** More than are ever in view: lines are used again by their place. */
+/** Row elements are recycled modulo this number, which exceeds the visible rows. */
 const MAX_IN_VIEW = 1_024
 
 export function LogBox(props: LogBoxProps) {
@@ -49,7 +45,7 @@ export function LogBox(props: LogBoxProps) {
   const end = Math.min(lines.length, lineAt(begins, firstRow + Math.ceil(heightPx / ROW_PX) + ROWS_BEYOND) + 1)
   const letters = { '--time': `${clock.letters}ch`, '--name': `${nameLetters}ch` }
   return (
-    // biome-ignore lint/a11y/noNoninteractiveTabindex: it scrolls by the keyboard
+    // biome-ignore lint/a11y/noNoninteractiveTabindex: must be scrollable with the keyboard
     <section class={isNarrow ? 'log is-narrow' : 'log'} aria-label={label} tabIndex={0} ref={box} onScroll={onScroll}>
       <div class="log-lines" style={{ ...letters, height: `${(begins.at(-1) ?? 0) * ROW_PX}px` }}>
         {lines.slice(first, end).map((line, place) => {
@@ -73,14 +69,14 @@ export function LogBox(props: LogBoxProps) {
 }
 
 interface Reading {
-  /** Undefined: he is at the end. */
+  /** Undefined when following the end. */
   line: LogLine | undefined
   offsetPx: number
-  /** The last one when he left the end. */
+  /** The last line at the time the user scrolled up. */
   last: LogLine | undefined
 }
 
-/** Where the box is scrolled to: found anew from the line that is read, whenever lines have come or gone. */
+/** Recomputes the scroll offset from the anchor line whenever the lines change. */
 function usePlace(
   box: { readonly current: HTMLDivElement | null },
   { lines, marked, isFromTop, jumps, onPlace }: LogBoxProps,
@@ -102,7 +98,7 @@ function usePlace(
     const newLines = line && last ? lines.length - 1 - placeOf(lines, last) : 0
     onPlace({ isAtEnd: at < 0, top: lines[lineAt(begins, Math.floor(topPx / ROW_PX))], newLines })
   }
-  // What we scrolled to ourselves is told later, when more may have come.
+  // Identifies programmatic scrolls, whose events may arrive after more lines were added.
   const setPx = useRef(0)
   useLayoutEffect(() => {
     if (box.current === null) return
@@ -114,7 +110,7 @@ function usePlace(
     const { scrollTop, scrollHeight, clientHeight } = box.current as HTMLDivElement
     if (Math.abs(scrollTop - setPx.current) <= 1) return
     const top = lineAt(begins, Math.floor(scrollTop / ROW_PX))
-    // The box may just have grown: then the browser has scrolled, and not he.
+    // A resize also causes a scroll event, which must not stop following.
     const isAtEnd = scrollTop + clientHeight >= scrollHeight - ROW_PX / 2
     reading.current = {
       line: isAtEnd ? undefined : lines[top],
@@ -126,18 +122,17 @@ function usePlace(
   return { topPx, onScroll }
 }
 
-/** Where it stands, or what is nearest to it when it is not among them. */
+/** The index of the line, or of the nearest earlier one if it is absent. */
 function placeOf(lines: readonly LogLine[], line: LogLine): number {
   const at = lines.lastIndexOf(line)
   return at >= 0 ? at : lines.findLastIndex(({ timestampUs }) => timestampUs <= line.timestampUs)
 }
 
 const NARROW_LETTERS = 70
-/** Of the width, for names. */
 const MAX_NAME_SHARE = 0.3
 const PADDING_PX = 8
 
-/** How many letters fit beside the time and the name. */
+/** Measures how many characters fit next to the time and name columns. */
 function useSize(box: { readonly current: HTMLDivElement | null }, { lines, clock, nameOf }: LogBoxProps) {
   const [{ letters, heightPx }, setSize] = useState({ letters: 100, heightPx: 400 })
   useLayoutEffect(() => {
@@ -151,7 +146,7 @@ function useSize(box: { readonly current: HTMLDivElement | null }, { lines, cloc
     observer.observe(element)
     return () => observer.disconnect()
   }, [])
-  // It never grows narrower, so that the text does not dance.
+  // The name column never shrinks, so that the text does not jump.
   const widest = useRef(0)
   for (const line of lines.slice(-100)) widest.current = Math.max(widest.current, nameOf(line).length)
   const nameLetters = Math.min(widest.current, Math.floor(letters * MAX_NAME_SHARE))

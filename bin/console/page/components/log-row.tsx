@@ -1,4 +1,4 @@
-/** One line of a log: when, who, and what; searched words stand out, what is too long opens on its own. */
+/** One log line, with search matches highlighted. A truncated message opens in a dialog. */
 import { useEffect, useRef, useState } from 'preact/hooks'
 import type { LogLine } from '../log/lines.ts'
 import { MAX_SHOWN, plainText, spansOf } from '../log/text.ts'
@@ -28,7 +28,7 @@ export function LogRow({ line, name, clock, topPx, heightPx, finder, isMarked, o
     >
       <span class="log-head">
         {onNeighbours ? (
-          <button type="button" class="log-time" title="Show its neighbours" onClick={() => onNeighbours(line)}>
+          <button type="button" class="log-time" title="Show surrounding lines" onClick={() => onNeighbours(line)}>
             {time}
           </button>
         ) : (
@@ -55,7 +55,6 @@ export function LogRow({ line, name, clock, topPx, heightPx, finder, isMarked, o
   )
 }
 
-/** The words that are looked for are marked. */
 function Found({ text, finder }: { readonly text: string; readonly finder: RegExp | undefined }) {
   if (finder === undefined) return text
   const parts = text.split(new RegExp(`(${finder.source})`, finder.flags))
@@ -64,20 +63,20 @@ function Found({ text, finder }: { readonly text: string; readonly finder: RegEx
 
 const PART = 50_000
 
-/** In parts that a page can hold. */
+/** Paginated, because a message can be too large to render at once. */
 function WholeMessage({ message, close }: { readonly message: string; close(): void }) {
   const dialog = useRef<HTMLDialogElement>(null)
   const [from, setFrom] = useState(0)
   useEffect(() => dialog.current?.showModal(), [])
   const end = Math.min(from + PART, message.length)
   return (
-    <dialog ref={dialog} onClose={close} aria-label="The whole line" class="log-whole">
+    <dialog ref={dialog} onClose={close} aria-label="Full message" class="log-whole">
       <div class="bar">
         <span class="grow">
           Characters {countText(from + 1)} to {countText(end)} of {countText(message.length)}
         </span>
         <button type="button" disabled={from === 0} onClick={() => setFrom(Math.max(0, from - PART))}>
-          Before
+          Previous
         </button>
         <button type="button" disabled={end === message.length} onClick={() => setFrom(end)}>
           Next
@@ -86,7 +85,7 @@ function WholeMessage({ message, close }: { readonly message: string; close(): v
           Close
         </button>
       </div>
-      {/* biome-ignore lint/a11y/noNoninteractiveTabindex: it scrolls by the keyboard */}
+      {/* biome-ignore lint/a11y/noNoninteractiveTabindex: must be scrollable with the keyboard */}
       <pre tabIndex={0}>{plainText(message.slice(from, end))}</pre>
     </dialog>
   )

@@ -1,4 +1,4 @@
-/** What one chooses about a log: words, a time to begin at, whose clock; and a link to the very place that is read. */
+/** Log toolbar: search, start time, time zone and permalink. */
 import type { ComponentChildren } from 'preact'
 import { useState } from 'preact/hooks'
 import type { LogFollower } from '../log/follower.ts'
@@ -10,7 +10,7 @@ interface LogToolsProps {
   readonly follower: LogFollower
   readonly text: string
   readonly isUtc: boolean
-  /** As in the address, whatever stands there. */
+  /** The raw query parameter, which may be invalid. */
   readonly from: string
   /** The first line in view. */
   readonly top: LogLine | undefined
@@ -65,7 +65,7 @@ function Older({ follower }: { readonly follower: LogFollower }) {
   )
 }
 
-/** The time in it is a moment, not "now": a colleague sees the same lines tomorrow. */
+/** The link contains an absolute time, so it shows the same lines later. */
 function CopyLink({ top }: { readonly top: LogLine | undefined }) {
   const [isCopied, setCopied] = useState(false)
   const copy = async (): Promise<void> => {

@@ -1,4 +1,4 @@
-/** The log of whatever runs: of one, of a whole set by time, of a machine. What is searched and from when stands in the address. */
+/** The merged log of a unit, set, pod or machine. The search text and start time are kept in the URL. */
 import { useCallback, useEffect, useMemo, useState } from 'preact/hooks'
 import { whenAway } from '../away.ts'
 import { LogFollower } from '../log/follower.ts'
@@ -15,9 +15,9 @@ import { counted, Empty } from './marks.tsx'
 export interface LogProps {
   /** `web@.service` */
   readonly of: string
-  /** Undefined until it is known what runs. They may change at any time. */
+  /** Undefined while loading. May change at any time. */
   readonly sources: readonly LogSource[] | undefined
-  /** When what runs has begun anew, as far as the lines tell. */
+  /** Reports the start times found in the log. */
   readonly onStarts?: (atMs: readonly number[]) => void
 }
 
@@ -44,7 +44,7 @@ export function Log({ of, sources, onStarts }: LogProps) {
       <LogTools {...{ follower, text, isUtc, from, top }}>
         {marked && (
           <button type="button" onClick={() => setMarked(undefined)}>
-            Back to what was found
+            Back to search results
           </button>
         )}
       </LogTools>
@@ -71,7 +71,7 @@ export function Log({ of, sources, onStarts }: LogProps) {
   )
 }
 
-/** '' unless a time is there. */
+/** Returns '' if the parameter is not a valid time. */
 function timeIn(query: URLSearchParams): string {
   const text = query.get('from') ?? ''
   return Number.isNaN(Date.parse(text)) ? '' : text
@@ -86,12 +86,12 @@ function useStarts(lines: readonly LogLine[], onStarts: LogProps['onStarts']): v
 }
 
 function emptyText(of: string, sources: LogProps['sources'], known: number): string {
-  if (known > 0) return 'No line has these words.'
-  if (sources?.length === 0) return `${of} is on no machine: what it says will be here.`
-  return `Nothing has been said yet by ${of}. It will be here as it comes.`
+  if (known > 0) return 'No matching lines.'
+  if (sources?.length === 0) return `${of} is not scheduled on a machine. Its log will appear here.`
+  return `No log output from ${of} yet. New lines will appear here.`
 }
 
-/** Another one for another time to begin at. */
+/** Creates a new follower when the start time changes. */
 function useFollower(sources: LogProps['sources'], from: string): readonly [LogFollower, () => void] {
   const [beginnings, setBeginnings] = useState(0)
   const follower = useMemo(
@@ -118,7 +118,7 @@ function useFollower(sources: LogProps['sources'], from: string): readonly [LogF
   return [follower, startAnew]
 }
 
-/** Where somebody reads; the follower keeps it for him. */
+/** Tracks the scroll position, and keeps the follower from dropping lines that the user is reading. */
 function useReading(follower: LogFollower): readonly [Place, (place: Place) => void] {
   const [reading, setReading] = useState<Place>({ isAtEnd: true, newLines: 0, top: undefined })
   const onPlace = useCallback(

@@ -1,4 +1,4 @@
-/** The small signs that stand in every view. */
+/** Status indicators, empty states and number formatting shared by all views. */
 import type { ComponentChildren } from 'preact'
 import type { State, Tone } from '../states.ts'
 
@@ -11,7 +11,7 @@ export const SHAPES: Readonly<Record<Tone, string>> = {
   quiet: '○',
 }
 
-/** Shape, colour and word: nobody needs to see colours. */
+/** Uses a shape and a word as well as a color, for color-blind users. */
 export function StateMark({ state: { word, tone } }: { readonly state: State }) {
   return (
     <span class={`state ${tone}`}>
@@ -29,9 +29,8 @@ export function Shape({ tone }: { readonly tone: Tone }) {
 }
 
 interface EmptyProps {
-  /** What would be here. */
   readonly children: ComponentChildren
-  /** What would fill it. */
+  /** Suggested commands. */
   readonly commands?: readonly string[]
 }
 

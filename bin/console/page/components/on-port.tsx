@@ -1,4 +1,4 @@
-/** Who answers on a port, or that nobody does. */
+/** Lists the objects that listen on a port. */
 import { useEffect, useState } from 'preact/hooks'
 import type { Pod, Service } from '../../../../crds/core/index.ts'
 import type { Machine } from '../../../../crds/machine.ts'
@@ -12,7 +12,7 @@ import { countText } from './marks.tsx'
 
 interface Look {
   readonly found: readonly Answerer[]
-  /** Objects that are not looked at yet; undefined once all are. */
+  /** Objects still to scan; undefined when finished. */
   readonly left: number | undefined
   readonly failure?: string
 }
@@ -21,7 +21,7 @@ const MAX_SHOWN = 200
 
 interface OnPortProps {
   readonly port: number
-  /** Only of those whose names have these words. */
+  /** Space-separated words that the name must contain. */
   readonly named?: string
 }
 
@@ -33,11 +33,13 @@ export function OnPort({ port, named = '' }: OnPortProps) {
     <section class="panel" aria-labelledby="on-port">
       <h2 id="on-port">Port {port}</h2>
       <p class="quiet" role="status">
-        {left !== undefined && `Looking: ${countText(left)} left`}
+        {left !== undefined && `Searching: ${countText(left)} left`}
         {left === undefined &&
           found.length === 0 &&
           !failure &&
-          (named ? `Nobody whose name has “${named}”.` : 'Nobody: no machine, unit, pod or Service says so.')}
+          (named
+            ? `No listener has a name that contains “${named}”.`
+            : 'No machine, unit, pod or Service reports this port.')}
         {failure}
       </p>
       <ul>
@@ -79,7 +81,7 @@ async function lookFor(port: number, tell: (look: Look) => void, signal: AbortSi
       tell({ found, left })
     }
     await scan(path, onPage, signal).catch((error: unknown) => {
-      // Who may not see these is answered from the others.
+      // Skips kinds that the user may not list.
       if (!(error instanceof Refusal && error.code === 403)) throw error
     })
   }

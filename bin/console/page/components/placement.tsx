@@ -1,4 +1,4 @@
-/** For what is on no machine: what each of them says to it, and the least that would place it, as a button where it is one. */
+/** Scheduling diagnosis for an unscheduled unit or pod, with buttons for the suggested fix. */
 import { useEffect, useState } from 'preact/hooks'
 import type { Diagnosis } from '../../../../controllers/scheduler/simulate.ts'
 import type { Pod } from '../../../../crds/core/index.ts'
@@ -9,11 +9,11 @@ import { Actions } from './actions.tsx'
 
 export interface Placement {
   readonly diagnosis: Diagnosis | undefined
-  /** Looks at the whole fleet, which was too large to be looked at unasked. */
+  /** Runs the diagnosis. Set only if the fleet is too large to run it automatically. */
   readonly ask: (() => void) | undefined
 }
 
-/** `waiting`: undefined of what has its place. */
+/** `waiting` is undefined if the object is already scheduled. */
 export function usePlacement(waiting: Unit | Pod | undefined): Placement {
   const [isAsked, setAsked] = useState(false)
   const [known, setKnown] = useState<{ readonly diagnosis: Diagnosis | undefined }>()
@@ -26,7 +26,7 @@ export function usePlacement(waiting: Unit | Pod | undefined): Placement {
       .then(
         (diagnosis) => !isOver && setKnown({ diagnosis }),
         (error: unknown) => {
-          // Who may not look at all machines has the scheduler's own words.
+          // Users who may not list machines still see the scheduler's message.
           if (!(error instanceof Refusal)) throw error
         },
       )
@@ -45,7 +45,7 @@ export function PlacementCures({ placement: { diagnosis, ask } }: { readonly pla
       <Actions actions={fixes.flatMap((fix) => cureOf(fix) ?? [])} />
       {ask && (
         <button type="button" onClick={ask}>
-          Ask every machine
+          Check all machines
         </button>
       )}
     </div>

@@ -1,10 +1,10 @@
-/** One graph on a canvas. This is what is loaded when the first one is shown. */
+/** Draws one graph with uPlot. Loaded lazily. */
 import UPlot from 'uplot'
 import type { Mark } from '../history.ts'
 import { clockText } from '../times.tsx'
 
 export interface Plotted {
-  /** Seconds since 1970, then the values of each line. */
+  /** Unix times in seconds, followed by the values of each series. */
   readonly data: UPlot.AlignedData
   readonly most: number | undefined
   readonly marks: readonly Mark[]
@@ -13,14 +13,14 @@ export interface Plotted {
 export interface PlotOptions extends Plotted {
   readonly lines: number
   readonly hasTimes: boolean
-  /** Graphs of one group point at the same moment. */
+  /** Graphs in the same group share a cursor. */
   readonly group: string
   onPlace(place: number | undefined): void
 }
 
 const HEIGHT_PX = 48
 const TIMES_PX = 24
-/** Between times that are written at the axis. */
+/** Allowed intervals between axis labels. */
 const STEPS_S = [60, 120, 300, 600, 1_800, 3_600]
 
 export interface Plot {

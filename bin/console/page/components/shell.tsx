@@ -1,4 +1,4 @@
-/** What stands around every view: where one can go, the search, who one is, and whether the fleet still answers. */
+/** The frame around every view: navigation, search, current user and connection status. */
 import type { ComponentChildren } from 'preact'
 import { useEffect, useRef } from 'preact/hooks'
 import { go, hrefOf, place } from '../router.ts'
@@ -6,7 +6,7 @@ import { session, signOut } from '../session.ts'
 import { clockText } from '../times.tsx'
 import { lostSince } from '../watches.ts'
 
-/** By the key that leads there after `g`. */
+/** `key` is the shortcut that follows `g`. */
 export const VIEWS = [
   { key: 'o', title: 'Overview', at: '' },
   { key: 'm', title: 'Machines', at: 'machines' },
@@ -23,7 +23,7 @@ export function Shell({ children }: { readonly children: ComponentChildren }) {
   return (
     <div class={since === undefined ? 'frame' : 'frame is-lost'}>
       <a class="skip" href="#view">
-        Skip to the view
+        Skip to content
       </a>
       <header class="top">
         <nav class="parts" aria-label="Views">
@@ -37,7 +37,7 @@ export function Shell({ children }: { readonly children: ComponentChildren }) {
         <User />
       </header>
       <div role="status">
-        {since !== undefined && <div class="lost">No answer since {clockText(since)}. What you see is from then.</div>}
+        {since !== undefined && <div class="lost">Disconnected since {clockText(since)}. Data may be stale.</div>}
       </div>
       <main id="view">{children}</main>
     </div>
@@ -79,7 +79,7 @@ function User() {
   )
 }
 
-/** `/` searches, `g m` goes to machines, `?` lists the keys. None of them changes anything in the fleet. */
+/** Keyboard shortcuts. They only navigate and never modify the fleet. */
 function useKeys(): void {
   const leader = useRef(false)
   useEffect(() => {
@@ -98,12 +98,12 @@ function useKeys(): void {
   }, [])
 }
 
-/** What one writes somewhere, and the browser's own keys. */
+/** True for text input and browser shortcuts. */
 function isForOthers({ ctrlKey, metaKey, altKey, target }: KeyboardEvent): boolean {
   return ctrlKey || metaKey || altKey || /^(?:INPUT|TEXTAREA|SELECT)$/.test((target as Element).tagName ?? '')
 }
 
-/** The title of a view: it also names the tab, and has the focus when one comes here, so that it is read out. */
+/** Also sets the document title, and takes the focus on navigation so that screen readers announce it. */
 export function Title({ children, title }: { readonly title: string; readonly children?: ComponentChildren }) {
   const heading = useRef<HTMLHeadingElement>(null)
   useEffect(() => {

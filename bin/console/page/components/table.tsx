@@ -1,8 +1,8 @@
-// biome-ignore-all lint/a11y/useSemanticElements: table elements cannot leave out the lines that are not in view
-// biome-ignore-all lint/a11y/useFocusableInteractive: the links in the lines have the focus
+// biome-ignore-all lint/a11y/useSemanticElements: native table elements cannot be virtualized
+// biome-ignore-all lint/a11y/useFocusableInteractive: the links in the rows take the focus
 /**
- * A table of any length. Only the lines in view are there, and they are used again for others by their place, so that scrolling
- * makes no new ones. One stop for Tab; arrows, Page, Home and End move within, Enter opens as any link does.
+ * Virtualized table that recycles its row elements. It is a single tab stop; the arrow, Page, Home and End keys move
+ * within it.
  */
 import type { ComponentChildren } from 'preact'
 import { useLayoutEffect, useRef, useState } from 'preact/hooks'
@@ -10,25 +10,23 @@ import type { OrderOf } from '../selection.ts'
 
 export interface Column {
   readonly title: string
-  /** A class that sets its width, and hides it where there is no room: see the stylesheet. */
+  /** CSS class that sets the width and hides the column on narrow screens. */
   readonly class: string
   /** The first column is the link. */
   cell(key: string): ComponentChildren
-  /** By what the lines can be put in order. */
+  /** The sort key, if the column is sortable. */
   readonly order?: OrderOf
 }
 
-/** Where the table stands in order of a column. */
 export interface Order {
   readonly by: string
   readonly isDescending: boolean
 }
 
 interface TableProps extends HeadProps {
-  /** What it lists, for those who cannot see it. */
+  /** Accessible name. */
   readonly label: string
   readonly keys: readonly string[]
-  /** Where a line leads. */
   href(key: string): string
 }
 
@@ -73,7 +71,6 @@ export function Table({ label, keys, columns, href, order, onOrder }: TableProps
 interface HeadProps {
   readonly columns: readonly Column[]
   readonly order?: Order | undefined
-  /** Somebody wants it in order of that column. */
   readonly onOrder?: ((by: string) => void) | undefined
 }
 
@@ -121,7 +118,7 @@ function Cells({ row, columns, href, isStop }: CellsProps) {
   ))
 }
 
-/** Which lines are in view, and some beyond them. */
+/** The range of visible rows, plus overscan. */
 function useView(box: { readonly current: HTMLDivElement | null }, length: number) {
   const [{ top, height, rowPx }, setView] = useState({ top: 0, height: 600, rowPx: 28 })
   const measure = (): void => {
@@ -159,7 +156,7 @@ function movedTo(key: string, at: number, pageLines: number): number | undefined
   }
 }
 
-/** The head stays at the top, over the lines. */
+/** Scrolls a row into view below the sticky header. */
 function reveal(box: HTMLDivElement | null, line: number, rowPx: number): void {
   if (box === null) return
   const [from, to] = [line * rowPx, (line + 2) * rowPx]

@@ -1,4 +1,4 @@
-/** A way to a shell, for those who may have one. */
+/** Link to a terminal, shown only to authorized users. */
 import { may } from '../rights.ts'
 import { hrefOf } from '../router.ts'
 
@@ -13,7 +13,7 @@ export function TerminalLink(props: TerminalLinkProps) {
     return isAllowed ? <Link href={hrefOf('terminal', of, name)} /> : null
   }
   const { namespace, container } = props
-  // As Kubernetes before 1.35: a socket is a `get`.
+  // As in Kubernetes before 1.35, a WebSocket exec is authorized as `get`.
   const isAllowed = may({ verb: 'get', group: '', resource: 'pods/exec', name, namespace })
   return isAllowed ? <Link href={hrefOf('terminal', 'pod', namespace, name, { container })} /> : null
 }

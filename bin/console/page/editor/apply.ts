@@ -1,4 +1,4 @@
-/** What somebody pasted, made so as `flotilla apply` does it: one object after the other, with what each became. */
+/** Applies manifests one object at a time, like `flotilla apply`. */
 import type { ApiObject } from '../../../../crds/kind.ts'
 import { isApiError } from '../../../../lib/api-error.ts'
 import { applyObject, placed } from '../../../client/apply-object.ts'
@@ -11,7 +11,7 @@ import { marksOfRefusal } from './refusal.ts'
 export interface Step {
   /** `unit.flotilla.dev/web.service` */
   readonly name: string
-  /** What became of it, or would; or why not. */
+  /** The actual or predicted result, or the error message. */
   readonly outcome: string
   readonly isRefused: boolean
   readonly href?: string
@@ -24,14 +24,14 @@ export interface Step {
 const NAMESPACE = 'default'
 const TIMEOUT_MS = 60_000
 
-/** Never rejects: who is refused says so, and the others go on. */
+/** Never rejects: a failure is recorded in its step, and the remaining objects are still applied. */
 export async function applyAll(all: readonly Written[], { dryRun }: { readonly dryRun: boolean }): Promise<Step[]> {
   const steps: Step[] = []
   let types: readonly ResourceType[] = []
   for (const one of all) {
     const { kind, metadata } = one.object
     try {
-      // A document before may just have defined the kind.
+      // An earlier document may have just defined the kind.
       if (!types.some((type) => type.kind === kind)) types = await discover(requests)
       const type = typeOfObject(types, one.object.apiVersion, kind)
       steps.push(await applyOne(type, placed(one.object, type, undefined, NAMESPACE), dryRun))
@@ -54,8 +54,8 @@ async function applyOne(type: ResourceType, object: ApiObject, dryRun: boolean):
 
 const PLANS: Readonly<Record<string, string>> = {
   created: 'will be created',
-  configured: 'will change',
-  unchanged: 'stays as it is',
+  configured: 'will be updated',
+  unchanged: 'unchanged',
 }
 
 async function find(path: string): Promise<ApiObject | undefined> {
@@ -77,9 +77,13 @@ function refused(written: Written, error: unknown): Pick<Step, 'outcome' | 'isRe
   }
 }
 
-const LATER = { outcome: 'comes after what it needs, which stands here too', isRefused: false, marks: [] }
+const LATER = {
+  outcome: 'will be applied after the namespace or CRD that this manifest defines',
+  isRefused: false,
+  marks: [],
+}
 
-/** A dry run makes nothing: the namespace or the kind that another document brings is not there yet. */
+/** A dry run creates nothing, so a namespace or CRD from another document does not exist yet. */
 function waitsFor({ object }: Written, all: readonly Written[], error: unknown): boolean {
   const { namespace = NAMESPACE } = object.metadata
   return all.some(({ object: other }) => {

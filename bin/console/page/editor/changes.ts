@@ -1,10 +1,10 @@
-/** What somebody has changed in an object, and whether others have changed the same meanwhile. Pure. */
+/** Computes the patch for an edit and detects conflicting concurrent changes. */
 
 import type { ApiObject } from '../../../../crds/kind.ts'
 import { isSameStored } from '../../../../lib/json.ts'
 import { type Json, LAST_APPLIED, threeWayPatch } from '../../../client/apply-object.ts'
 
-/** What people write of an object; the rest is the server's own. */
+/** Strips the fields that the server manages. */
 export function written(object: ApiObject): ApiObject {
   const { status: _, ...rest } = object as ApiObject & { readonly status?: unknown }
   const { name, namespace, labels, annotations = {}, finalizers, ownerReferences } = object.metadata
@@ -20,7 +20,7 @@ export function written(object: ApiObject): ApiObject {
   return { ...rest, metadata } as ApiObject
 }
 
-/** The same value with its fields in the order of another, so that only what differs does so line by line. */
+/** Orders the fields of `value` like those of `model`, to minimize the line diff. */
 export function inOrderOf(model: unknown, value: unknown): unknown {
   if (Array.isArray(value))
     return value.map((each, at) => inOrderOf(Array.isArray(model) ? model[at] : undefined, each))
@@ -29,7 +29,7 @@ export function inOrderOf(model: unknown, value: unknown): unknown {
   return Object.fromEntries(Array.from(names, (name) => [name, inOrderOf(model[name], value[name])]))
 }
 
-/** As a merge patch; undefined where nothing is. */
+/** Returns a merge patch, or undefined if nothing changed. */
 export function changesBetween(read: ApiObject, wanted: ApiObject): Record<string, unknown> | undefined {
   return threeWayPatch(asJson(read), asJson(read), asJson(wanted))
 }
@@ -37,11 +37,11 @@ export function changesBetween(read: ApiObject, wanted: ApiObject): Record<strin
 export interface Conflict {
   /** `spec.replicas` */
   readonly field: string
-  /** What others have made of it; undefined: it is there no more. */
+  /** The current value on the server; undefined if the field was removed. */
   readonly theirs: unknown
 }
 
-/** Fields that the patch sets, and that are no more what they were when they were read. */
+/** Fields that the patch sets and that have changed on the server since they were read. */
 export function conflictsOf(patch: Json, read: unknown, now: unknown, path = ''): Conflict[] {
   return Object.entries(patch).flatMap(([name, wanted]) => {
     const [before, theirs] = [member(read, name), member(now, name)]

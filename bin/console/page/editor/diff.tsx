@@ -1,4 +1,4 @@
-/** What changes, line by line, with some of what stays around it. */
+/** Line diff with context. */
 import { useMemo } from 'preact/hooks'
 import type { ApiObject } from '../../../../crds/kind.ts'
 import { toYaml } from '../../../../lib/yaml.ts'

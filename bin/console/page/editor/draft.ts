@@ -1,4 +1,4 @@
-/** Text that is being written: what is wrong with it a moment after the last key, and that it is not lost by leaving. */
+/** Editor state: debounced validation, and protection against leaving with unsaved changes. */
 import { useEffect, useState } from 'preact/hooks'
 import { unsaved } from '../router.ts'
 import { type Mark, type Reading, readManifest } from './manifest.ts'
@@ -9,13 +9,13 @@ export interface Draft {
   readonly text: string
   readonly marks: readonly Mark[]
   write(text: string): void
-  /** Reads it now, and marks what is wrong. */
+  /** Parses the text immediately and marks its errors. */
   read(): Reading
-  /** What somebody else found wrong; gone with the next key. */
+  /** Shows errors from the server until the next edit. */
   mark(marks: readonly Mark[]): void
 }
 
-/** `name`: of what would be lost. `saved`: the text as it is kept elsewhere. `file`: names a systemd unit. */
+/** `name` appears in the unsaved-changes prompt. `saved` is the stored text. `file` names a systemd unit file. */
 export function useDraft(name: string, saved: string, file = ''): Draft {
   const [text, setText] = useState(saved)
   const [marks, setMarks] = useState<readonly Mark[]>([])

@@ -1,19 +1,19 @@
-/** Files that somebody drops or chooses, as one text. */
+/** Reads dropped or selected files into the editor. */
 
 import { decodeText } from '../../../../lib/text-encoding.ts'
 import { toYaml } from '../../../../lib/yaml.ts'
 import { isUnitFile, unitOfFile } from '../../../client/unit-file.ts'
 
 export interface Dropped {
-  /** A unit file alone takes its name from here. */
+  /** Supplies the name of a single unit file. */
   readonly name: string
   readonly text: string
 }
 
-/** As much as the server takes. */
+/** The server's request size limit. */
 const MAX_BYTES = 3 * 1024 * 1024
 
-/** Several become documents of one text, unit files among them too. Rejects with a sentence that names the file. */
+/** Joins multiple files, including unit files, into one multi-document YAML text. Errors name the file. */
 export async function readFiles(files: readonly File[]): Promise<Dropped> {
   const read = await Promise.all(files.map(readFile))
   const [first = { name: '', text: '' }] = read
@@ -22,7 +22,7 @@ export async function readFiles(files: readonly File[]): Promise<Dropped> {
 }
 
 async function readFile(file: File): Promise<Dropped> {
-  if (file.size > MAX_BYTES) throw new Error(`${file.name} is larger than any manifest`)
+  if (file.size > MAX_BYTES) throw new Error(`${file.name} exceeds the 3 MiB size limit`)
   try {
     return { name: file.name, text: decodeText(new Uint8Array(await file.arrayBuffer())) }
   } catch (error) {

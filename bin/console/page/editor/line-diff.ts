@@ -1,10 +1,9 @@
-/** What an edit changes, with some of what stays around it. Pure. */
+/** Groups a line diff into hunks with context. */
 import { type DiffLine, diffLines } from '../../../../lib/line-diff.ts'
 
 const MAX_CELLS = 4_000_000
 const AROUND = 3
 
-/** In parts that stand together; none where both are the same. */
 export function diffParts(before: string, after: string): DiffLine[][] {
   return partsOf(diffLines(before, after, MAX_CELLS))
 }

@@ -1,4 +1,4 @@
-/** What somebody writes in the editor: the objects in it, and the line of each mistake. Pure. */
+/** Parses the editor's text into objects and maps errors to line numbers. */
 import { type Document, isMap, isScalar, isSeq, type LineCounter } from 'yaml'
 import { documentToJson } from '../../../../lib/yaml.ts'
 import { type Budget, composeDocuments } from '../../../../lib/yaml-documents.ts'
@@ -6,13 +6,16 @@ import { type Manifest, type Mistake, objectsIn } from '../../../client/manifest
 import { isUnitFile, unitOfFile } from '../../../client/unit-file.ts'
 
 export interface Mark {
-  /** From 1. */
+  /** 1-based. */
   readonly line: number
   readonly message: string
 }
 
 export interface Written extends Manifest {
-  /** Of a field such as `spec.ports[0].name`, or of the nearest that is there. `message` may name a line within its text. */
+  /**
+   * The line of a field such as `spec.ports[0].name`, or of its nearest ancestor. `message` may name a line within a
+   * block scalar.
+   */
   lineOf(field: string, message?: string): number
 }
 
@@ -21,10 +24,10 @@ export interface Reading {
   readonly marks: readonly Mark[]
 }
 
-/** What a keystroke may cost; no object comes near it. */
+/** Bounds the parsing cost per keystroke. Valid objects are far smaller. */
 const BUDGET: Budget = { tokens: 200_000, marks: 500, characters: 3 * 1024 * 1024 }
 
-/** `file`: the name from which a systemd unit file takes its own. */
+/** `file` supplies the unit name if the text is a systemd unit file. */
 export function readManifest(text: string, file = ''): Reading {
   if (text.trim() === '') return { objects: [], marks: [] }
   try {
@@ -41,7 +44,7 @@ function readUnitFile(text: string, file: string): Reading {
 
 function readYaml(written: string): Reading {
   const { documents, lines } = composeDocuments(written, BUDGET)
-  // Of a document the first alone: most that follow are its consequences.
+  // Only the first error per document: later ones are usually its consequences.
   const errors = documents.flatMap((document) => document.errors.slice(0, 1))
   const marks = errors.map(({ pos, message }) => ({ line: lines.linePos(pos[0]).line, message }))
   if (marks.length > 0) return { objects: [], marks }
@@ -58,7 +61,7 @@ function readDocument(document: Document.Parsed, lines: LineCounter): Reading {
       objects: found.filter(isManifest).map((one) => ({ ...one, lineOf })),
       marks: found.flatMap((one) =>
         isManifest(one)
-          ? one.repeated.map((field) => ({ line: lineOf(field), message: `${field} stands here twice` }))
+          ? one.repeated.map((field) => ({ line: lineOf(field), message: `${field} is specified more than once` }))
           : [{ line: lineOf(''), message: one.error.message }],
       ),
     }
@@ -90,13 +93,13 @@ function lineOfField({ contents }: Document.Parsed, lines: LineCounter, field: s
 }
 
 interface Found {
-  /** The node at whose line one looks: the name of a field, or an element of a list. */
+  /** The node whose line is reported: a mapping key or a list item. */
   readonly place: unknown
-  /** What is there; undefined where the field itself is missing. */
+  /** Undefined if the field is missing. */
   readonly value?: unknown
 }
 
-/** Names may hold dots, as `data.nginx.conf` or `metadata.labels[app.kubernetes.io/name]`: the longest that fits counts. */
+/** Keys may contain dots (`data.nginx.conf`, `metadata.labels[app.kubernetes.io/name]`), so the longest match wins. */
 function find(node: unknown, field: string, place: unknown): Found {
   const rest = field.replace(/^\./, '')
   if (rest === '') return { place, value: node }
@@ -114,7 +117,7 @@ function find(node: unknown, field: string, place: unknown): Found {
   return next ? find(next.value, rest.slice(next.length), next.key) : { place }
 }
 
-/** How much of the path the name takes; 0 where it is another one. */
+/** Length of the path prefix that matches `name`, or 0. */
 function lengthOf(path: string, name: string): number {
   if (path.startsWith(`[${name}]`)) return name.length + 2
   return name !== '' && path.startsWith(name) && /^(?:[.[]|$)/.test(path.slice(name.length)) ? name.length : 0

@@ -1,4 +1,4 @@
-/** Reads, tries and writes the object that somebody edits. Only the difference is sent. */
+/** Reads, dry-runs and saves the edited object. Only the changed fields are sent. */
 import type { ApiObject } from '../../../../crds/kind.ts'
 import { isApiError } from '../../../../lib/api-error.ts'
 import { isSameStored } from '../../../../lib/json.ts'
@@ -12,7 +12,9 @@ export interface Target {
   readonly path: string
 }
 
-/** Of `['units.flotilla.dev', 'web.service']` or `['services', 'default', 'web']`. Throws where there is no such kind. */
+/**
+ * Resolves `['units.flotilla.dev', 'web.service']` or `['services', 'default', 'web']`. Throws if the kind is unknown.
+ */
 export async function targetOf([kind = '', ...names]: readonly string[]): Promise<Target> {
   const types = await discover(requests)
   const type = types.find((type) => kindWord(type) === kind)
@@ -25,7 +27,7 @@ export async function read({ path }: Target): Promise<ApiObject> {
   return (await requests.request('GET', path)).value as ApiObject
 }
 
-/** What a change would do, by the server's own word. */
+/** Result of a server-side dry run. */
 export interface Trial {
   readonly before: ApiObject
   readonly after: ApiObject
@@ -35,7 +37,7 @@ export interface Trial {
 
 const MERGE_PATCH = 'application/merge-patch+json'
 
-/** Undefined where nothing is changed. `base` is the object as it was when it was read for editing. */
+/** Returns undefined if nothing changed. `base` is the object as it was loaded into the editor. */
 export async function tryOut(target: Target, base: ApiObject, wanted: ApiObject): Promise<Trial | undefined> {
   const patch = changesBetween(written(base), wanted)
   if (patch === undefined) return undefined
@@ -51,7 +53,7 @@ export async function tryOut(target: Target, base: ApiObject, wanted: ApiObject)
 
 const TRIES = 5
 
-/** Guarded by the version it was decided on. Undefined where others have changed more of the same than `accepted` says. */
+/** Uses a resourceVersion precondition. Returns undefined if there are conflicts other than those in `accepted`. */
 export async function save(
   target: Target,
   base: ApiObject,

@@ -1,4 +1,4 @@
-/** What the server refuses, at the lines of the fields that it names. Pure. */
+/** Maps the server's validation errors to editor lines. */
 import type { Mark, Written } from './manifest.ts'
 
 interface Refused {
@@ -6,7 +6,7 @@ interface Refused {
   readonly causes?: readonly { readonly field?: string; readonly message?: string }[]
 }
 
-/** None where it names no field: then its message is all there is. What it calls `patch` is the request as a whole. */
+/** Returns nothing if the error names no field. The field `patch` refers to the whole request. */
 export function marksOfRefusal({ message, causes = [] }: Refused, { lineOf }: Pick<Written, 'lineOf'>): Mark[] {
   const unknown = [...message.matchAll(/(?:unknown|duplicate) field "([^"]+)"/g)]
   return [

@@ -1,4 +1,4 @@
-/** What a Secret holds, for those who ask to read it. */
+/** Shows the decoded values of a Secret on request. */
 import { useState } from 'preact/hooks'
 import type { ApiObject } from '../../../../crds/kind.ts'
 import { decodeText } from '../../../../lib/text-encoding.ts'
@@ -9,7 +9,7 @@ export function SecretValues({ secret }: { readonly secret: ApiObject }) {
   return (
     <section class="panel">
       <p>
-        Values under data are in base64. Write a new one as it is under stringData.{' '}
+        Values under data are base64-encoded. Enter plain-text values under stringData.{' '}
         <button type="button" aria-expanded={isShown} onClick={() => setShown(!isShown)}>
           {isShown ? 'Hide the values' : 'Show the values'}
         </button>
@@ -35,6 +35,6 @@ function readable(base64: string): string {
   try {
     return decodeText(bytes)
   } catch {
-    return `${bytes.length} bytes that are no text`
+    return `${bytes.length} bytes of binary data`
   }
 }

@@ -1,18 +1,18 @@
-/** Text with the numbers of its lines, and a mark at each line that is wrong. */
+/** Text area with line numbers and error markers. */
 import { useRef } from 'preact/hooks'
 import type { Mark } from './manifest.ts'
 
 interface TextEditorProps {
-  /** What is written here. */
+  /** Accessible name. */
   readonly label: string
   readonly text: string
   readonly marks: readonly Mark[]
   onText(text: string): void
-  /** Files that are dropped here. */
+  /** Receives dropped files. */
   onFiles?(files: readonly File[]): Promise<void>
 }
 
-/** Beyond, a line scrolls within itself. */
+/** Longer lines scroll inside the text area. */
 const MAX_COLUMNS = 1_000
 
 export function TextEditor({ label, text, marks, onText, onFiles }: TextEditorProps) {
@@ -27,7 +27,7 @@ export function TextEditor({ label, text, marks, onText, onFiles }: TextEditorPr
   }
   return (
     <>
-      {/* biome-ignore lint/a11y/noStaticElementInteractions: there are ways to choose a file by keyboard, too */}
+      {/* biome-ignore lint/a11y/noStaticElementInteractions: the file input is the keyboard alternative */}
       <div class="editor" onDragOver={(event) => onFiles && event.preventDefault()} onDrop={drop}>
         <div class="numbers" aria-hidden="true">
           {numbersOf(lines.length)}
@@ -68,7 +68,7 @@ export function TextEditor({ label, text, marks, onText, onFiles }: TextEditorPr
   )
 }
 
-/** A new line begins where the last one did. Typed by the browser, so that it can take it back. */
+/** Auto-indents a new line. execCommand keeps the edit in the browser's undo history. */
 function keepIndent(event: KeyboardEvent): void {
   const { value, selectionStart } = event.currentTarget as HTMLTextAreaElement
   const line = value.slice(0, selectionStart).split('\n').at(-1) ?? ''
@@ -77,7 +77,7 @@ function keepIndent(event: KeyboardEvent): void {
   if (document.execCommand('insertText', false, `\n${indent}`)) event.preventDefault()
 }
 
-/** Of the stylesheet, whatever the fonts. */
+/** Must match the stylesheet. */
 const LINE_PX = 20
 
 function numbersOf(lines: number): string {

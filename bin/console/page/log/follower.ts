@@ -1,6 +1,6 @@
 /**
- * Follows the logs that it is given, whichever they are at the moment: what moves to another machine or begins anew goes on in
- * the same stream. Each log is read on behind its last line after any break, so that nothing is missed or told twice.
+ * Merges a changing set of logs into one stream, across restarts and moves between machines. After an interruption each
+ * log resumes at its cursor, so no line is lost or duplicated.
  */
 import { signal } from '@preact/signals'
 import { sleep, systemClock } from '../../../../lib/clock.ts'
@@ -10,18 +10,18 @@ import { type LogLine, MAX_LINES, surplus, withLines } from './lines.ts'
 import { olderLines } from './older.ts'
 import { type Begin, beginningOf, keyOf, type LogSource, linesOf, pathOf } from './source.ts'
 
-/** Lines that come from several machines within this are put in order before they are shown. */
+/** Lines that arrive within this window are sorted before they are shown. */
 const TOGETHER_MS = 300
-/** Of each log at first. */
+/** Initial tail of each log. */
 const NEWEST_LINES = 500
-/** All watches of a page have room for 64. */
+/** Leaves room within the limit of 64 watches per page. */
 const MAX_OPEN = 48
-/** What something says at its end still comes after it is gone from its machine. */
+/** A workload's last lines can arrive after it has left its machine. */
 const LINGER_MS = 700
-/** It may speak on the new machine before we hear of the move, and that clock may be a little behind. */
+/** A workload may log on its new machine before the move is observed, and that machine's clock may be behind. */
 const MOVE_SLACK_MS = 5_000
 const REFUSED = new Set([401, 403, 405])
-/** One break is healed before anybody could read of it. */
+/** Interruptions before an error is shown; a single one recovers too quickly to report. */
 const TOLD_BREAK = 3
 
 interface Reader {
@@ -30,18 +30,18 @@ interface Reader {
 }
 
 export class LogFollower {
-  /** Counts up when lines have come. */
+  /** Incremented when lines arrive. */
   readonly version = signal(0)
-  /** What cannot be read, for people. */
+  /** Error message for the user, or ''. */
   readonly trouble = signal('')
-  /** Nothing is read at the moment: so much has come that whoever reads above would lose his place. */
+  /** True while paused, because more lines would evict those that the user is reading. */
   readonly isFull = signal(false)
   readonly #fromUs: number | undefined
   readonly #readers = new Map<string, Reader>()
-  /** Those that are read a moment longer. */
+  /** Removed sources that are read for `LINGER_MS` longer. */
   readonly #leaving = new Map<string, AbortController>()
   readonly #troubles = new Map<string, string>()
-  /** Where each log goes on; one may come back to a machine. */
+  /** Kept after a source is removed, because a workload may return to a machine. */
   readonly #cursors = new Map<string, string>()
   #sources: readonly LogSource[] = []
   #hasBegun = false
@@ -51,7 +51,7 @@ export class LogFollower {
   #lines: readonly LogLine[] = []
   readonly #closed = new AbortController()
 
-  /** From that time on, µs since 1970; else with the newest lines. */
+  /** Starts at `fromUs` (Unix time in microseconds), or at the tail if undefined. */
   constructor(fromUs: number | undefined) {
     this.#fromUs = fromUs
     this.#isHeld = fromUs !== undefined
@@ -82,16 +82,16 @@ export class LogFollower {
       this.#open(key, source)
     }
     const missed = sources.length - wanted.size
-    this.#tell('', missed > 0 ? `${missed} more logs are not followed: at most ${MAX_OPEN} are at a time.` : '')
+    this.#tell('', missed > 0 ? `${missed} more logs are not followed: the limit is ${MAX_OPEN}.` : '')
     this.#hasBegun ||= sources.length > 0
   }
 
-  /** While somebody reads above, the oldest lines stay. */
+  /** While held, the oldest lines are not evicted. */
   hold(isHeld: boolean): void {
     this.#isHeld = isHeld
   }
 
-  /** Whoever read above has come to the end of what there is: the oldest may go, and more may come. */
+  /** Resumes after a pause, evicting the oldest lines. */
   readOn(): void {
     if (!this.isFull.value) return
     this.#lines = this.#lines.slice(surplus(this.#lines))
@@ -100,7 +100,7 @@ export class LogFollower {
     this.follow(this.#sources)
   }
 
-  /** Adds what was said before; false where there is nothing. */
+  /** Prepends older lines. Returns false if there are none. */
   async readOlder(): Promise<boolean> {
     const older = await olderLines(this.#sources.slice(0, MAX_OPEN), this.#lines, this.#closed.signal)
     this.#lines = withLines(this.#lines, older)
@@ -141,7 +141,7 @@ export class LogFollower {
       breaks = 0
       this.#tell(key, '')
     }
-    // What has moved away would otherwise be read from its new machine.
+    // Stops once the source is removed; a reconnect would read from the workload's new machine.
     while (!stop.aborted && this.#readers.get(key)?.stop.signal === stop) {
       const after = this.#cursors.get(key)
       const { code, message } = await stream(
@@ -150,7 +150,7 @@ export class LogFollower {
         stop,
       )
       breaks += 1
-      // The log of a container ends with it; a unit that moves is for a moment on no machine.
+      // A container's log ends normally when it exits, and a moving unit is briefly on no machine.
       if (code !== 200 && (REFUSED.has(code) || breaks >= TOLD_BREAK))
         this.#tell(key, `The log of ${source.name || source.container || source.machine} cannot be read: ${message}`)
       if (REFUSED.has(code)) return
@@ -179,7 +179,7 @@ export class LogFollower {
     this.version.value += 1
   }
 
-  /** Goes on with `readOn`, behind the last lines. */
+  /** Resume with `readOn`. */
   pause(): void {
     this.isFull.value = true
     for (const { stop } of this.#readers.values()) stop.abort()
@@ -191,7 +191,7 @@ function isSameStart(one: LogLine, other: LogLine): boolean {
   return one.timestampUs === other.timestampUs && one.name === other.name
 }
 
-/** Resolves when it ends, or the signal fires. */
+/** Resolves when the stream ends or the signal is aborted. */
 function stream(
   path: string,
   events: { onBegin(): void; onLines(texts: readonly string[]): void },

@@ -1,20 +1,20 @@
-/** The lines of several logs that a page holds: by time, bounded, searched, and where each stands. Pure. */
+/** The page's buffer of merged log lines: ordering, size limits, search and layout. */
 import { inTime } from '../../../client/journal-merge.ts'
 import { MAX_SHOWN, widthsOf } from './text.ts'
 
-/** `start`: what ran has begun anew there. `manager`: systemd speaks, not the unit. */
+/** `start` marks a start of the workload. `manager` is a message from systemd, not from the unit. */
 export type LineKind = 'said' | 'error' | 'warning' | 'manager' | 'start'
 
 export interface LogLine {
   readonly timestampUs: number
-  /** Where its log goes on behind it. */
+  /** Position from which to resume after this line. */
   readonly cursor: string
   readonly machine: string
-  /** Who said it: a unit, a container, a program of the machine. */
+  /** The unit, container or program that logged the line. */
   readonly name: string
   readonly message: string
   readonly kind: LineKind
-  /** Of each line of what is shown of the message, in letters; where more is to be had, that takes a line, too. */
+  /** Width in columns of each displayed line of the message, plus an entry for the "more" button if it is truncated. */
   readonly widths: readonly number[]
 }
 
@@ -23,7 +23,7 @@ export function lineOf(line: Omit<LogLine, 'widths'>): LogLine {
   return { ...line, widths: line.message.length > MAX_SHOWN ? [...widths, 0] : widths }
 }
 
-/** What came together goes in by time, also before lines that came earlier: machines are not equally quick. */
+/** Merges batches by timestamp, also before existing lines, because machines deliver with different delays. */
 export function withLines(kept: readonly LogLine[], batches: readonly (readonly LogLine[])[]): readonly LogLine[] {
   const fresh = inTime(batches)
   const firstUs = fresh[0]?.timestampUs
@@ -35,10 +35,10 @@ export function withLines(kept: readonly LogLine[], batches: readonly (readonly 
 }
 
 export const MAX_LINES = 20_000
-/** Lines may be of 1 MB each. */
+/** A single line can be 1 MB. */
 const MAX_CHARACTERS = 32_000_000
 
-/** How many of the oldest are too many. */
+/** The number of oldest lines that exceed the limits. */
 export function surplus(lines: readonly LogLine[]): number {
   let characters = 0
   for (let at = lines.length - 1; at >= 0; at--) {
@@ -53,7 +53,7 @@ export function found(lines: readonly LogLine[], finder: RegExp | undefined): re
   return lines.filter(({ message, name, machine }) => finder.test(message) || finder.test(name) || finder.test(machine))
 }
 
-/** Where each line begins, counted in rows of text; the last number is where all ends. */
+/** The first text row of each line, followed by the total row count. */
 export function rowsOf(lines: readonly LogLine[], columns: number, headRows = 0): Uint32Array {
   const begins = new Uint32Array(lines.length + 1)
   for (const [at, { widths }] of lines.entries()) {
@@ -64,7 +64,7 @@ export function rowsOf(lines: readonly LogLine[], columns: number, headRows = 0)
   return begins
 }
 
-/** Which line stands at a row; behind the end the last one. */
+/** The index of the line at `row`, clamped to the last line. */
 export function lineAt(begins: Uint32Array, row: number): number {
   let [low, high] = [0, begins.length - 2]
   while (low < high) {

@@ -1,15 +1,14 @@
-/** What was said before the lines that are there: read once, from further and further back, until there is something. */
+/** Loads older log lines, searching increasingly long time spans until some are found. */
 import { lines as streamed } from '../api.ts'
 import type { LogLine } from './lines.ts'
 import { isOf, type LogSource, linesOf, pathOf } from './source.ts'
 
 const HOUR_US = 3_600_000_000
 const SPANS_US = [HOUR_US / 6, 6 * HOUR_US, 24 * 30 * HOUR_US]
-/** Of each log, the newest of those. */
+/** Per log. */
 const MAX_OLDER = 1_000
 const TIMEOUT_MS = 60_000
 
-/** Of each log that is shown, what lies before its first line. */
 export async function olderLines(
   sources: readonly LogSource[],
   known: readonly LogLine[],

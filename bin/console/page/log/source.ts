@@ -1,4 +1,4 @@
-/** Where a log is read, and how its lines are told: a journal of systemd, or what a container wrote. Pure. */
+/** Request URLs and line parsing for systemd journals and container logs. */
 import { parseEntry } from '../../../../node-agent/units/journal-entry.ts'
 import { type LogLine, lineOf } from './lines.ts'
 
@@ -6,35 +6,32 @@ export interface LogSource {
   /** `/apis/flotilla.dev/v1/units/web.service/log` */
   readonly path: string
   readonly machine: string
-  /** `web@1.service`; of a whole machine '', because each of its lines says whose it is. */
+  /** `web@1.service`, or '' for a machine's whole journal, whose entries name their source. */
   readonly name: string
-  /** Of a pod. */
   readonly container?: string
-  /** Of a container: each of its runs has a log of its own, which ends with it. */
+  /** Containers only: each run has its own log. */
   readonly run?: Run
 }
 
 interface Run {
-  /** 0 is the first. */
+  /** The restart count. */
   readonly count: number
   readonly begunMs: number
 }
 
-/** A log is the same as long as this is. */
 export function keyOf({ path, machine, container = '' }: LogSource): string {
   return [path, machine, container].join(' ')
 }
 
-/** What is seen of a container that has begun anew; journals say it themselves. */
+/** A synthetic line that marks a container restart. Journals already contain such a line. */
 export function beginningOf(source: LogSource): LogLine | undefined {
   const { machine, run } = source
   if (run === undefined || run.count === 0) return undefined
-  const message = `started again, ${run.count === 1 ? 'once' : `${run.count} times`} so far`
+  const message = `restarted, ${run.count === 1 ? 'once' : `${run.count} times`} so far`
   const timestampUs = run.begunMs * 1_000
   return lineOf({ timestampUs, cursor: '', machine, name: speakerOf(source), message, kind: 'start' })
 }
 
-/** Of a whole machine each line says it itself. */
 function speakerOf({ name, container }: LogSource): string {
   return [name, container].filter((part) => part).join(' ')
 }
@@ -44,12 +41,11 @@ export function isOf(source: LogSource, { machine, name }: LogLine): boolean {
   return machine === source.machine && (speaker === '' || speaker === name)
 }
 
-/** Where reading begins. */
 export interface Begin {
-  /** Behind this line. */
+  /** Resume after this cursor. */
   readonly after?: string | undefined
   readonly sinceUs?: number | undefined
-  /** With the newest so many. */
+  /** Number of lines to tail. */
   readonly newest?: number | undefined
 }
 
@@ -75,18 +71,18 @@ function containerQuery({ after, sinceUs, newest }: Begin, container: string): U
   return query
 }
 
-/** Those behind `after`; signs of life and lines that were cut off are none. */
+/** Parses the lines after the cursor `after`, skipping keep-alives and truncated lines. */
 export function linesOf(source: LogSource, texts: readonly string[], after?: string): readonly LogLine[] {
   if (source.container === undefined) return texts.flatMap((text) => journalLine(source, text) ?? [])
   return texts.flatMap((text) => {
     const line = containerLine(source, text)
-    // Reading goes on at a time, not behind a line.
+    // Container logs resume at a timestamp, so lines can repeat.
     return line === undefined || (after !== undefined && line.cursor <= after) ? [] : line
   })
 }
 
 const MANAGERS = new Set(['systemd', 'flotilla'])
-/** systemd's words. */
+/** Matches systemd's message. */
 const HAS_BEGUN = /^Started /
 
 function journalLine({ machine, name }: LogSource, text: string): LogLine | undefined {

@@ -1,22 +1,22 @@
-/** The words of others, made harmless and measurable: colours stay, whatever else would drive a terminal becomes a mark. Pure. */
+/** Sanitizes and measures untrusted log text. ANSI colors are kept; other control characters are made visible. */
 
 export interface Span {
   readonly text: string
-  /** Classes of the stylesheet. */
+  /** CSS classes. */
   readonly class: string
 }
 
-/** Of a line so many characters are shown; the rest on demand. */
+/** Characters shown per line; the rest is available on demand. */
 export const MAX_SHOWN = 2_000
 
-/** `ESC[…m`, the only thing that terminals are told which pages follow. */
-// biome-ignore lint/suspicious/noControlCharactersInRegex: it is what is looked for
+/** SGR (`ESC[…m`), the only escape sequence that is interpreted. */
+// biome-ignore lint/suspicious/noControlCharactersInRegex: matches escape sequences
 const COLOURS = /\u001b\[([\d;]*)m/g
 const TAB = '    '
-/** Controls, C1 among them, and what turns the direction of a text around. */
+/** Control characters (including C1) and bidirectional overrides. */
 const DRIVING = /[^\P{Cc}\n]|[\u200e\u200f\u202a-\u202e\u2066-\u2069]/gu
 
-/** Written as keys are: `^[` is Escape. */
+/** Uses caret notation: `^[` is Escape. */
 function harmless(text: string): string {
   return text.replace(DRIVING, (each) => {
     const code = each.charCodeAt(0)
@@ -52,7 +52,7 @@ interface Style {
 }
 
 const NO_STYLE: Style = { colour: undefined, isBold: false, isFaint: false }
-/** Colours beyond the first sixteen follow as `38;5;N` or `38;2;R;G;B`. */
+/** Extended colors, `38;5;N` and `38;2;R;G;B`: the number of parameters to skip. */
 const LONG = new Map([
   [5, 2],
   [2, 4],
@@ -84,13 +84,13 @@ function classOf({ colour, isBold, isFaint }: Style): string {
 }
 
 const NARROW = /^[\u0020-\u007e]*$/
-/** East Asian and pictures: as wide as two letters. */
+/** East Asian characters and emoji take two columns. */
 const WIDE =
   /[\u1100-\u115f\u2e80-\ua4cf\uac00-\ud7a3\uf900-\ufaff\ufe30-\ufe6f\uff00-\uff60\uffe0-\uffe6]|[\u{1f000}-\u{1faff}\u{20000}-\u{3fffd}]/u
-/** Wide letters do not break in the middle: their lines are taken to be a little longer than they are. */
+/** Wide characters cannot be split when wrapping, so widths are overestimated slightly. */
 const SPARE = 1.05
 
-/** How many letters wide each of its lines is, in a fixed-width font. */
+/** Width of each line in monospace columns. */
 export function widthsOf(text: string): readonly number[] {
   return plainText(text)
     .split('\n')

@@ -1,22 +1,22 @@
-/** Times and names as a log shows them: no longer than it needs. Pure. */
+/** Compact timestamps and source labels for the log viewer. */
 import type { LogLine } from './lines.ts'
 import type { LogSource } from './source.ts'
 
 export interface Clock {
   text(timestampUs: number): string
-  /** How long its times are. */
+  /** Width in characters. */
   readonly letters: number
 }
 
 const DAY_MS = 86_400_000
 const MINUTE_MS = 60_000
 
-/** As a clock on the wall there says, written as UTC. */
+/** Shifts a time so that formatting it as UTC gives the wall-clock time. */
 function wallMs(atMs: number, isUtc: boolean): number {
   return isUtc ? atMs : atMs - new Date(atMs).getTimezoneOffset() * MINUTE_MS
 }
 
-/** `14:02:11.204`, with the day where the lines are not all of today. */
+/** `14:02:11.204`, with the date unless all lines are from today. */
 export function clockOf(lines: readonly LogLine[], isUtc: boolean): Clock {
   const dayOf = (atMs: number): number => Math.floor(wallMs(atMs, isUtc) / DAY_MS)
   const firstUs = lines[0]?.timestampUs
@@ -33,18 +33,18 @@ export function clockOf(lines: readonly LogLine[], isUtc: boolean): Clock {
   }
 }
 
-/** For `<input type="datetime-local">`; '' of what is no time. */
+/** Formats a time for `<input type="datetime-local">`; '' if it is invalid. */
 export function fieldText(atMs: number, isUtc: boolean): string {
   return Number.isNaN(atMs) ? '' : new Date(wallMs(atMs, isUtc)).toISOString().slice(0, 19)
 }
 
-/** What was chosen in that field, as a moment; undefined when it was emptied. */
+/** Parses that input into an ISO time; undefined if it is empty. */
 export function timeOfField(text: string, isUtc: boolean): string | undefined {
   const atMs = Date.parse(isUtc ? `${text}Z` : text)
   return Number.isNaN(atMs) ? undefined : new Date(atMs).toISOString()
 }
 
-/** Where there is but one, its name says nothing. */
+/** Omits the name if there is only one source. */
 export function namerOf(sources: readonly LogSource[]): (line: LogLine) => string {
   const isOne = new Set(sources.map(({ name, container }) => `${name} ${container}`)).size <= 1
   const [first] = sources

@@ -1,6 +1,6 @@
 /**
- * A shell in a document of its own: the terminal's library writes styles into it, which the console's page forbids. Closing or
- * leaving it ends the shell.
+ * The terminal page. It is a separate document because xterm.js injects inline styles, which the main page's Content
+ * Security Policy forbids. Leaving the page terminates the shell.
  */
 import { FitAddon } from '@xterm/addon-fit'
 import { Terminal } from '@xterm/xterm'
@@ -20,7 +20,7 @@ function element<K extends keyof HTMLElementTagNameMap>(
   return made
 }
 
-/** As the page's tokens are in this light. */
+/** Resolves a CSS color variable for the current color scheme. */
 function colour(token: string): string {
   const probe = element('span', {})
   probe.style.color = `var(${token})`
@@ -37,7 +37,7 @@ function openTerminal(screen: HTMLElement): { readonly terminal: Terminal; reado
     scrollback: 10_000,
     minimumContrastRatio: 4.5,
     theme: { background: colour('--panel'), foreground: colour('--ink'), cursor: colour('--accent') },
-    // Programs may not lead anywhere, nor read or fill the clipboard: the library does that by itself nowhere else.
+    // Programs must not open links. xterm.js gives them no clipboard access by default.
     linkHandler: { activate: () => {} },
   })
   const fit = new FitAddon()
@@ -53,8 +53,8 @@ function show(target: Target): void {
   const back = element('a', { href: target.back, textContent: `Back to ${target.title}` })
   const state = element('span', { className: 'quiet grow', textContent: 'Connecting' })
   state.setAttribute('role', 'status')
-  const again = element('button', { type: 'button', textContent: 'Open another', hidden: true })
-  const hint = element('span', { className: 'quiet', textContent: 'Ctrl F6 leaves the terminal' })
+  const again = element('button', { type: 'button', textContent: 'Reconnect', hidden: true })
+  const hint = element('span', { className: 'quiet', textContent: 'Ctrl+F6 moves the focus out of the terminal' })
   const heading = element('h1', { textContent: `Shell on ${target.title}` })
   const screen = element('main', { className: 'terminal' })
   document.body.append(element('header', { className: 'top' }, back, heading, state, hint, again), screen)
@@ -93,4 +93,4 @@ function show(target: Target): void {
 
 const target = targetOf(location.pathname, new URLSearchParams(location.search))
 if (target) show(target)
-else document.body.append(element('main', { textContent: 'Nothing has this address.' }))
+else document.body.append(element('main', { textContent: 'There is no page at this URL.' }))

@@ -1,15 +1,15 @@
-/** A command's terminal over the API's own exec: Kubernetes' framing (v5.channel.k8s.io), as `flotilla exec` and kubectl speak it. */
+/** Client for the exec subresource, using the v5.channel.k8s.io protocol like kubectl and `flotilla exec`. */
 import { authorization, socketProof } from '../session.ts'
 
 const PROTOCOL = 'v5.channel.k8s.io'
 const [STDIN, STDOUT, STATUS, RESIZE] = [0, 1, 3, 4]
-/** Agents refuse messages that are much larger: what is pasted goes in pieces. */
+/** Pasted text is split, because agents reject much larger messages. */
 const PIECE_BYTES = 32 * 1024
 
 interface ShellEvents {
   onOutput(bytes: Uint8Array): void
   onOpen(): void
-  /** In a sentence. */
+  /** Receives a message for the user. */
   onEnd(how: string): void
 }
 
@@ -22,7 +22,7 @@ export interface Shell {
 export function openShell(path: string, { onOutput, onOpen, onEnd }: ShellEvents): Shell {
   const socket = new WebSocket(`${location.origin.replace(/^http/, 'ws')}${path}`, [PROTOCOL, ...socketProof()])
   socket.binaryType = 'arraybuffer'
-  let [hasBegun, ending] = [false, 'The connection broke, and the shell has ended with it.']
+  let [hasBegun, ending] = [false, 'The connection was lost, which terminated the shell.']
   socket.onopen = () => {
     hasBegun = true
     onOpen()
@@ -61,18 +61,18 @@ interface EndStatus {
 
 export function endingOf(text: string): string {
   const { status, message = '', details } = JSON.parse(text) as EndStatus
-  if (status === 'Success') return 'The shell has ended.'
+  if (status === 'Success') return 'The shell exited.'
   const code = details?.causes?.find(({ reason }) => reason === 'ExitCode')?.message
-  return code === undefined ? `There is no shell: ${message}` : `The shell has ended with exit code ${code}.`
+  return code === undefined ? `Cannot start a shell: ${message}` : `The shell exited with code ${code}.`
 }
 
-/** Browsers do not tell what was answered to a socket: the same is asked without one. */
+/** Browsers hide the response to a failed WebSocket handshake, so the request is repeated over plain HTTP. */
 async function whyRefused(path: string): Promise<string> {
   try {
     const answer = await fetch(path, { headers: authorization() })
     const { message = '' } = (await answer.json()) as { readonly message?: string }
-    return /upgrade/i.test(message) ? 'The connection was refused.' : `There is no shell: ${message}`
+    return /upgrade/i.test(message) ? 'The connection was refused.' : `Cannot start a shell: ${message}`
   } catch {
-    return 'Nothing answers.'
+    return 'The console is unreachable.'
   }
 }

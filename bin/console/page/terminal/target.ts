@@ -1,22 +1,21 @@
-/** Where a shell is opened, from the address of the page: `/terminal/machine/m7`, `/terminal/pod/default/web?container=app`. Pure. */
+/** Derives the exec target from the URL: `/terminal/machine/m7`, `/terminal/pod/default/web?container=app`. */
 
 export interface Target {
   /** `m7` */
   readonly title: string
-  /** The view that it belongs to. */
+  /** URL of the view to return to. */
   readonly back: string
-  /** Of the API, where exec is asked for. */
+  /** API path of the exec subresource. */
   readonly path: string
-  /** What becomes the shell. */
   readonly command: readonly string[]
   readonly container?: string
 }
 
-/** Bash where there is one. */
+/** Prefers bash. */
 const SHELL = 'command -v bash >/dev/null 2>&1 && exec bash; exec sh'
 const LOGIN_SHELL = 'cd; command -v bash >/dev/null 2>&1 && exec bash -l; exec sh -l'
 
-/** Undefined for an address that names nothing. */
+/** Returns undefined for an invalid URL. */
 export function targetOf(path: string, query: URLSearchParams): Target | undefined {
   const [, kind = '', ...names] = path.split('/').filter((part) => part !== '')
   const [first = '', second = ''] = names
@@ -25,7 +24,7 @@ export function targetOf(path: string, query: URLSearchParams): Target | undefin
   const onMachine = { title, command: ['sh', '-c', LOGIN_SHELL] }
   if (kind === 'machine')
     return { ...onMachine, back: `/machines/${first}`, path: `/apis/flotilla.dev/v1/machines/${first}/exec` }
-  // A unit has no place of its own: it is the shell of its machine.
+  // A unit's terminal is a shell on its machine.
   if (kind === 'unit')
     return { ...onMachine, back: `/units/${first}`, path: `/apis/flotilla.dev/v1/units/${first}/exec` }
   if (kind !== 'pod' || second === '') return undefined

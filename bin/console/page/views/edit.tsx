@@ -1,4 +1,4 @@
-/** An object as text. What is sent is what was changed in it, after the server has said what that does. */
+/** YAML editor for one object. Changes are previewed with a dry run and saved as a patch. */
 import { useEffect, useState } from 'preact/hooks'
 import type { ApiObject } from '../../../../crds/kind.ts'
 import { toJson } from '../../../../lib/json.ts'
@@ -64,11 +64,11 @@ function useEditing({ target, object }: EditProps) {
     const { objects, marks } = draft.read()
     const [only, ...others] = objects
     if (marks.length > 0) return
-    if (only === undefined || others.length > 0) return setSaid('Here stands one object, no more and no less.')
+    if (only === undefined || others.length > 0) return setSaid('The editor must contain exactly one object.')
     try {
       const trial = await tryOut(target, base, only.object)
       if (trial) setReady({ ...trial, wanted: only.object })
-      else setSaid('Nothing is changed.')
+      else setSaid('No changes.')
     } catch (error) {
       const refused = error instanceof Refusal ? marksOfRefusal(error, only) : []
       draft.mark(refused)
@@ -77,7 +77,7 @@ function useEditing({ target, object }: EditProps) {
   }
   const store = async ({ wanted, conflicts }: Ready): Promise<void> => {
     const saved = await save(target, base, wanted, conflicts)
-    if (saved === undefined) throw new Error('Somebody has just changed the same fields. Cancel, and look again.')
+    if (saved === undefined) throw new Error('Another client just changed the same fields. Cancel and preview again.')
     setBase(saved)
     setSaid(SAVED)
   }
@@ -91,11 +91,11 @@ function ObjectEditor(props: EditProps) {
     <>
       <Title title={`Edit ${name}`}>
         <button type="button" class="main" onClick={() => void check()}>
-          See what changes
+          Preview changes
         </button>
       </Title>
       <p role="status">
-        {said} {said === SAVED && <a href={hrefOfObject(props.target.type, base)}>See {name}</a>}
+        {said} {said === SAVED && <a href={hrefOfObject(props.target.type, base)}>View {name}</a>}
       </p>
       <TextEditor label={`${base.kind} ${name}`} text={draft.text} marks={draft.marks} onText={draft.write} />
       {base.kind === 'Secret' && <SecretValues secret={base} />}
@@ -118,8 +118,7 @@ function Changes({ trial: { before, after, warnings, conflicts } }: { readonly t
     <>
       {conflicts.map(({ field, theirs }) => (
         <p class="failure" key={field}>
-          Somebody has changed {field} since you began: it is {theirs === undefined ? 'gone' : plain(toJson(theirs))}{' '}
-          now.
+          {field} changed since you started editing. It is now {theirs === undefined ? 'unset' : plain(toJson(theirs))}.
         </p>
       ))}
       {warnings.map((warning) => (

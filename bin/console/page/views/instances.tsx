@@ -1,11 +1,10 @@
-/** The instances of a set, those that need somebody first. */
+/** The instances of a set, most urgent first. */
 import { countText, StateMark } from '../components/marks.tsx'
 import type { Feed } from '../feed.ts'
 import { hrefOf } from '../router.ts'
 import { compareNames } from '../rows.ts'
 import { unitState, urgencyOf } from '../states.ts'
 
-/** A long set is looked at because of a few. */
 const MAX_SHOWN = 24
 
 interface InstancesProps {

@@ -1,14 +1,13 @@
-/** What the keys do. */
 import { Title, VIEWS } from '../components/shell.tsx'
 
 const KEYS: readonly (readonly [string, string])[] = [
   ['/', 'search the fleet'],
   ...VIEWS.map(({ key, title }) => [`g ${key}`, `go to ${title}`] as const),
-  ['?', 'this list'],
+  ['?', 'show this list'],
   ['Tab', 'go to the next control, or into a table and out of it'],
   ['↑ ↓ PageUp PageDown Home End', 'move within a table'],
-  ['Enter', 'open what has the focus'],
-  ['Esc', 'close a question without doing anything'],
+  ['Enter', 'open the focused item'],
+  ['Esc', 'cancel a dialog'],
 ]
 
 export function Keyboard() {
@@ -27,7 +26,7 @@ export function Keyboard() {
           </div>
         ))}
       </dl>
-      <p class="quiet">No key changes anything in the fleet.</p>
+      <p class="quiet">Keyboard shortcuts never modify the fleet.</p>
     </>
   )
 }

@@ -1,4 +1,3 @@
-/** Who did what last. */
 import type { Deed } from '../deeds.ts'
 import { useLately } from '../lately.ts'
 import { hrefOf } from '../router.ts'
@@ -12,8 +11,8 @@ export function Lately() {
   if (deeds === undefined) return null
   return (
     <section aria-labelledby="lately" class="panel">
-      <h2 id="lately">Lately</h2>
-      {deeds.length === 0 && <p class="quiet">Nobody has changed anything in the last week.</p>}
+      <h2 id="lately">Recent changes</h2>
+      {deeds.length === 0 && <p class="quiet">No changes by users in the last week.</p>}
       <ul class="lately">
         {deeds.map((deed) => (
           <li key={deed.key}>

@@ -1,4 +1,4 @@
-/** A drain while it goes on: how many are left, and who stays and why. */
+/** Progress of a drain: the remaining workloads, and those that stay. */
 import type { Pod } from '../../../../crds/core/index.ts'
 import { DRAINED } from '../../../../crds/drain.ts'
 import type { Machine } from '../../../../crds/machine.ts'
@@ -16,11 +16,11 @@ interface DrainPanelProps {
 
 const SHOWN = 20
 
-/** The controller has the last word: there may be what one is not shown. */
+/** Completion comes from the controller's condition, because the user may not be able to see every workload. */
 function stand({ leaving, staying }: Drain, isDone: boolean): string {
   if (leaving.length > 0) return `${countText(leaving.length)} left`
-  if (!isDone) return 'under way'
-  return staying.length > 0 ? 'all have left that are to leave' : 'empty'
+  if (!isDone) return 'in progress'
+  return staying.length > 0 ? 'complete' : 'empty'
 }
 
 export function DrainPanel({ machine, units, pods }: DrainPanelProps) {

@@ -1,4 +1,4 @@
-/** What a machine says of itself: its update and slots, conditions, addresses, and its system. */
+/** The status that a machine reports: update state, slots, conditions, addresses and system information. */
 import type { Machine } from '../../../../crds/machine.ts'
 import { quantityNumber } from '../../../../crds/quantity.ts'
 import type { UpdatePolicy } from '../../../../crds/update-policy.ts'
@@ -10,7 +10,6 @@ import { Ago, nowMs } from '../times.tsx'
 
 interface MachineFactsProps {
   readonly machine: Machine
-  /** The one that it follows. */
   readonly policy: UpdatePolicy | undefined
 }
 
@@ -19,14 +18,14 @@ export function MachineFacts({ machine, policy }: MachineFactsProps) {
   const { addresses = [], capacity = {}, agentVersion } = status
   const labels = Object.entries(metadata.labels ?? {}).map(([key, value]) => `${key}=${value}`)
   return (
-    <section aria-label={`What ${metadata.name} says of itself`} class="panel">
+    <section aria-label={`Details of ${metadata.name}`} class="panel">
       <dl class="facts">
         <Fact name="Addresses">{addresses.map(({ type, address }) => `${address} (${type})`).join(', ')}</Fact>
         <Fact name="System">
           {[status.osImage, status.kernelVersion, status.architecture].filter(Boolean).join(', ')}
         </Fact>
-        <Fact name="Has">
-          {`${capacity.cpu ?? '?'} processors, ${bytesText(quantityNumber(capacity.memory ?? 0))} of memory`}
+        <Fact name="Capacity">
+          {`${capacity.cpu ?? '?'} cores, ${bytesText(quantityNumber(capacity.memory ?? 0))} of memory`}
         </Fact>
         <Fact name="Labels">{labels.join(', ')}</Fact>
         <Fact name="Agent">{agentVersion}</Fact>
@@ -52,14 +51,14 @@ function Update({ machine, policy }: MachineFactsProps) {
   if (update === undefined) return null
   const { phase, version, progressPercent, since, failedBootLog } = update
   const waits = whyUpdate(machine, policy, new Date(nowMs.value))
-  const slots = updateSlots.map((slot) => `${slot.name} ${slot.version ?? 'empty'}${slot.booted ? ' (runs)' : ''}`)
+  const slots = updateSlots.map((slot) => `${slot.name} ${slot.version ?? 'empty'}${slot.booted ? ' (booted)' : ''}`)
   return (
     <>
       <h2>Update</h2>
       <p>
         {phase}
         {progressPercent !== undefined && ` ${progressPercent} %`}
-        {version && `, runs ${version}`}
+        {version && `, running ${version}`}
         {since && (
           <>
             , <Ago atMs={Date.parse(since)} />
@@ -67,7 +66,7 @@ function Update({ machine, policy }: MachineFactsProps) {
         )}
         {policy && (
           <>
-            , by <a href={hrefOf('updates', policy.metadata.name)}>{policy.metadata.name}</a>
+            , policy <a href={hrefOf('updates', policy.metadata.name)}>{policy.metadata.name}</a>
           </>
         )}
       </p>
@@ -77,7 +76,7 @@ function Update({ machine, policy }: MachineFactsProps) {
       {slots.length > 0 && <p>Slots: {slots.join(' | ')}</p>}
       {failedBootLog && (
         <details>
-          <summary>The end of the journal of the last boot that failed</summary>
+          <summary>Journal of the last failed boot</summary>
           <pre>{failedBootLog}</pre>
         </details>
       )}

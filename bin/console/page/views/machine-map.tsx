@@ -1,6 +1,6 @@
 /**
- * All machines at once, by zone: how each is, what of it is used and set aside, and whether something on it is broken. One stop
- * for Tab; arrows go from machine to machine, and whoever is pointed at is told of in words.
+ * A tile per machine, grouped by zone, showing state, usage and requests. The map is a single tab stop; arrow keys move
+ * between tiles, and the caption describes the current one.
  */
 import { type Signal, signal } from '@preact/signals'
 import type { VNode } from 'preact'
@@ -15,7 +15,7 @@ import { compareNames } from '../rows.ts'
 
 type Lists = Readonly<Record<ListName, Feed>>
 
-/** Up to so many have their names in their tiles, and from so many on these are small. */
+/** Tiles show names up to `FEW` machines, and shrink above `MANY`. */
 const FEW = 60
 const MANY = 300
 
@@ -65,13 +65,13 @@ function Caption({ pointed }: { readonly pointed: Signal<string | undefined> }) 
   return (
     <p class="quiet tiles-only">
       {pointed.value ??
-        'Of each machine: left what is used, right what is set aside. ▲ it is cordoned, or something on it is broken.'}
+        'Bars: used (left) and requested (right). ▲ marks a machine that is cordoned or has a broken unit.'}
     </p>
   )
 }
 
 interface Zone {
-  /** '' is where no label tells. */
+  /** '' for machines without a zone label. */
   readonly zone: string
   readonly names: readonly string[]
 }
@@ -85,7 +85,7 @@ function zonesOf(machines: Feed): Zone[] {
     if (names) names.push(name)
     else zones.set(zone, [name])
   }
-  // Those without come last.
+  // Machines without a zone come last.
   return Array.from(zones, ([zone, names]) => ({ zone, names })).sort(
     (a, b) => Number(a.zone === '') - Number(b.zone === '') || compareNames(a.zone, b.zone),
   )
@@ -104,12 +104,12 @@ interface Tile {
 }
 
 interface TileOptions {
-  /** Tab stops there. */
+  /** True for the map's tab stop. */
   readonly isStop: boolean
   readonly isNamed: boolean
 }
 
-/** Drawn anew only where it looks different: there may be a thousand. */
+/** Reuses the vnode if the tile's appearance is unchanged, because there may be a thousand tiles. */
 function tileOf(tiles: Map<string, Tile>, sight: MachineSight, { isStop, isNamed }: TileOptions): VNode {
   const { name, state, broken, usedPercent = 0, setAsidePercent = 0 } = sight
   const tone = broken > 0 && state.tone === 'well' ? 'warning' : state.tone
@@ -134,7 +134,7 @@ function tileOf(tiles: Map<string, Tile>, sight: MachineSight, { isStop, isNamed
   return drawn
 }
 
-/** Returns where it has gone. Up and down go to the nearest in the next line. */
+/** Returns the newly focused machine. Up and Down go to the nearest tile in the adjacent row. */
 function move(event: KeyboardEvent): string | undefined {
   const here = event.target as HTMLElement
   const all = [...(event.currentTarget as HTMLElement).querySelectorAll<HTMLElement>('a.tile')]

@@ -1,4 +1,4 @@
-/** One machine: how it is and why, what it uses, what is on it, and what people can do to it. */
+/** Detail view of a machine. */
 import type { Pod } from '../../../../crds/core/index.ts'
 import type { Machine as MachineObject } from '../../../../crds/machine.ts'
 import type { Unit } from '../../../../crds/unit.ts'
@@ -30,7 +30,7 @@ export function Machine({ name }: { readonly name: string }) {
   const { object: machine, isGone, refusal } = useObject<MachineObject>(MACHINES, name)
   const units = useUnitsOn(name)
   const { items: pods } = useObjects<Pod>(selected('/api/v1/pods', 'spec.nodeName', name))
-  // What has not been read yet would look as if nothing were there.
+  // Waits for all lists, so that the machine does not briefly appear empty.
   if (machine && units && pods) return <Known {...{ machine, units, pods }} />
   return (
     <>
@@ -80,19 +80,19 @@ function Known({ machine, units, pods }: KnownProps) {
 interface PartsProps {
   readonly name: string
   readonly show: string
-  /** With pods. */
+  /** Includes pods. */
   readonly units: number
 }
 
 function Parts({ name, show, units }: PartsProps) {
   const mayRead = may({ verb: 'get', group: 'flotilla.dev', resource: 'machines/log', name })
   const parts = [
-    ['', `On it: ${countText(units)}`],
+    ['', `Workloads: ${countText(units)}`],
     ...(mayRead ? [['journal', 'Journal']] : []),
-    ['facts', 'What it says of itself'],
+    ['facts', 'Details'],
   ]
   return (
-    <nav class="parts" aria-label={`Parts of ${name}`}>
+    <nav class="parts" aria-label={`Sections of ${name}`}>
       {parts.map(([part = '', title]) => (
         <a
           key={part}
@@ -110,7 +110,7 @@ function selected(collection: string, field: string, value: string): string {
   return `${collection}?fieldSelector=${encodeURIComponent(fieldEquals(field, value))}`
 }
 
-/** Placed there, or still held there; undefined until both are known. */
+/** Units scheduled on or still held by the machine; undefined while loading. */
 function useUnitsOn(name: string): readonly Unit[] | undefined {
   const { items: placed } = useObjects<Unit>(selected(UNITS, 'spec.machineName', name))
   const { items: held } = useObjects<Unit>(selected(UNITS, 'status.machineName', name))

@@ -1,4 +1,3 @@
-/** All machines: who is full, silent or cordoned, and how far their updates are. */
 import { Listing } from '../components/listing.tsx'
 import { countText, StateMark } from '../components/marks.tsx'
 import type { Column } from '../components/table.tsx'
@@ -41,7 +40,7 @@ function columnsOf({ machines }: Readonly<Record<ListName, Feed>>, sight: (name:
     cell: (key) => machines.textOf(key, title),
     order: (key) => machines.textOf(key, title),
   })
-  /** The most first. */
+  /** Sorts the largest value first. */
   const number = (title: string, of: (sight: MachineSight) => number | undefined, unit = ''): Column => ({
     title,
     class: 'number',

@@ -1,4 +1,4 @@
-/** Services with their addresses and who is behind them, who answers on a port, and the network between the machines. */
+/** Network view: Services, port lookup and the overlay network. */
 import { useMemo } from 'preact/hooks'
 import type { EndpointSlice, Service as ServiceObject } from '../../../../crds/core/index.ts'
 import type { Subnet } from '../../../../crds/subnet.ts'
@@ -27,7 +27,7 @@ function All() {
     <>
       <Title title="Network">
         <label>
-          Who answers on port{' '}
+          Find listeners on port{' '}
           <input
             type="search"
             inputMode="numeric"
@@ -56,7 +56,7 @@ function Services() {
   if (services?.length === 0)
     return (
       <Empty commands={refusal ? [] : ['kubectl expose deployment web --port=80']}>
-        {refusal?.message ?? 'No Service yet. This makes one:'}
+        {refusal?.message ?? 'No Services yet. To create one, run:'}
       </Empty>
     )
   const columns: readonly Column[] = [
@@ -93,7 +93,7 @@ function countsOf(slices: readonly EndpointSlice[]): ReadonlyMap<string, number>
 function addressOf(service: ServiceObject | undefined): string {
   const { type, clusterIP, externalName, externalIPs = [] } = service?.spec ?? {}
   if (type === 'ExternalName') return externalName ?? ''
-  return [clusterIP === 'None' ? 'those of its endpoints' : clusterIP, ...externalIPs].filter(Boolean).join(', ')
+  return [clusterIP === 'None' ? 'None (headless)' : clusterIP, ...externalIPs].filter(Boolean).join(', ')
 }
 
 function portsOf(service: ServiceObject | undefined): string {
@@ -106,7 +106,7 @@ function Endpoints({ count }: { readonly count: number }) {
 
 const MAX_SHOWN = 20
 
-/** The range of the network, and the machines whose part of it is not in use. */
+/** The overlay's CIDR, and the machines whose subnet is not ready. */
 function Overlay() {
   const { items = [], refusal } = useObjects<Subnet>('/apis/flotilla.dev/v1/subnets')
   const root = items.find(({ spec }) => spec.parent === undefined)
@@ -115,20 +115,20 @@ function Overlay() {
   if (refusal) return null
   return (
     <section class="panel" aria-labelledby="overlay">
-      <h2 id="overlay">Between the machines</h2>
+      <h2 id="overlay">Overlay network</h2>
       {root ? (
         <p>
-          {root.spec.cidr} by {root.spec.backend?.type ?? 'vxlan'}; {countText(leases.length - troubled.length)} of{' '}
-          {countText(leases.length)} machines use their part of it.
+          {root.spec.cidr} over {root.spec.backend?.type ?? 'vxlan'}; {countText(leases.length - troubled.length)} of{' '}
+          {countText(leases.length)} machine subnets are ready.
         </p>
       ) : (
-        <p class="quiet">There is no network: pods and units reach only those on their own machine.</p>
+        <p class="quiet">No overlay network is configured. Pods and units can reach only those on the same machine.</p>
       )}
       <ul>
         {troubled.slice(0, MAX_SHOWN).map(({ metadata, spec, status }) => (
           <li key={metadata.name}>
             <a href={hrefOf('machines', spec.machineName ?? '')}>{spec.machineName}</a> {spec.cidr}:{' '}
-            {findCondition(status?.conditions, 'Ready')?.message ?? 'it has not said yet that it uses it'}
+            {findCondition(status?.conditions, 'Ready')?.message ?? 'no status reported yet'}
           </li>
         ))}
       </ul>

@@ -1,4 +1,4 @@
-/** Applies what one pastes or drops: YAML with any number of documents, or a systemd unit file. */
+/** Applies pasted or dropped multi-document YAML, or a systemd unit file. */
 import { useState } from 'preact/hooks'
 import { isUnitFile } from '../../../client/unit-file.ts'
 import { Confirm } from '../components/confirm.tsx'
@@ -56,7 +56,7 @@ export function New() {
     <>
       <Title title="Apply a file">
         <button type="button" class="main" onClick={() => void check()}>
-          See what changes
+          Preview changes
         </button>
       </Title>
       <Source text={draft.text} file={file} setFile={setFile} take={take} />
@@ -100,7 +100,7 @@ function Source({ text, file, setFile, take }: SourceProps) {
       </label>
       {isUnitFile(text) && (
         <label>
-          Name of the unit:{' '}
+          Unit name:{' '}
           <input
             value={file}
             placeholder="web.service"

@@ -1,4 +1,4 @@
-/** What is placed on a machine: first what is not well. */
+/** The units and pods on a machine, unhealthy ones first. */
 import type { Pod } from '../../../../crds/core/index.ts'
 import type { Unit } from '../../../../crds/unit.ts'
 import { findCondition } from '../../../../lib/conditions.ts'
@@ -27,10 +27,12 @@ const ORDER: readonly Tone[] = ['broken', 'unknown', 'warning', 'working', 'well
 export function OnMachine({ name, units, pods }: OnMachineProps) {
   const lines = [...units.map(lineOfUnit), ...pods.map(lineOfPod)]
   if (lines.length === 0)
-    return <Empty commands={['flotilla apply -f web.service']}>Nothing is placed on it. This runs a unit:</Empty>
+    return (
+      <Empty commands={['flotilla apply -f web.service']}>This machine has no workloads. To start a unit, run:</Empty>
+    )
   lines.sort((a, b) => ORDER.indexOf(a.state.tone) - ORDER.indexOf(b.state.tone))
   return (
-    <section aria-label={`What is on ${name}`} class="panel">
+    <section aria-label={`Workloads on ${name}`} class="panel">
       <ul class="states">
         {lines.slice(0, SHOWN).map(({ name, href, state, said }) => (
           <li key={href}>
@@ -41,7 +43,7 @@ export function OnMachine({ name, units, pods }: OnMachineProps) {
         ))}
       </ul>
       {lines.length > SHOWN && (
-        <a href={hrefOf('units', { machine: name })}>All {countText(units.length)} units on it</a>
+        <a href={hrefOf('units', { machine: name })}>All {countText(units.length)} units on this machine</a>
       )}
     </section>
   )

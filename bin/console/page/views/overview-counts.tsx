@@ -1,4 +1,4 @@
-/** How many there are of each state. Every number leads to its list. */
+/** Counts by state, each linking to the filtered list. */
 import { countText, Shape } from '../components/marks.tsx'
 import type { Feed } from '../feed.ts'
 import { BY_STATE, type ListName } from '../lists.ts'
@@ -9,7 +9,7 @@ const SHOWN = 8
 
 export function Counts({ lists }: { readonly lists: Readonly<Record<ListName, Feed>> }) {
   return (
-    <section aria-label="How many" class="counts">
+    <section aria-label="Totals" class="counts">
       {(['machines', 'units', 'pods'] as const).map((list) => (
         <div key={list}>
           <h2>

@@ -1,4 +1,4 @@
-/** Is all well? If not: what, since when, and the cure. */
+/** Start page: the fleet's health, current problems and suggested fixes. */
 import type { UpdatePolicy } from '../../../../crds/update-policy.ts'
 import { countText, Empty } from '../components/marks.tsx'
 import { Title } from '../components/shell.tsx'
@@ -25,7 +25,7 @@ export function Overview() {
   const isEmpty = looking === undefined && machines.rows.size + units.rows.size === 0
   const { items: policies = [] } = useObjects<UpdatePolicy>(POLICIES)
   const count = troubles.count + policies.filter(isStuck).length
-  const answer = looking ?? (isEmpty ? 'An empty fleet' : answerOf(count))
+  const answer = looking ?? (isEmpty ? 'The fleet is empty' : answerOf(count))
   return (
     <>
       <Title title={answer} />
@@ -42,24 +42,24 @@ export function Overview() {
 }
 
 function answerOf(count: number): string {
-  if (count === 0) return 'All is well'
-  return count === 1 ? '1 thing needs you' : `${countText(count)} things need you`
+  if (count === 0) return 'No problems'
+  return count === 1 ? '1 problem needs attention' : `${countText(count)} problems need attention`
 }
 
-/** Nothing is said of what has not been read yet. */
+/** Returns a progress message until all lists have loaded, so that health is not reported from partial data. */
 function lookingFor(feeds: readonly Feed[]): string | undefined {
   const readable = feeds.filter(({ refusal }) => refusal.value === undefined)
   if (readable.every(({ reading }) => reading.value === undefined)) return undefined
   const read = readable.reduce((sum, { rows }) => sum + rows.size, 0)
   const all = readable.reduce((sum, { rows, reading }) => sum + Math.max(rows.size, reading.value ?? 0), 0)
-  return all === 0 ? 'Looking' : `Looking: ${countText(read)} of ${countText(all)}`
+  return all === 0 ? 'Loading' : `Loading: ${countText(read)} of ${countText(all)}`
 }
 
 function FirstSteps() {
   return (
     <Empty commands={['flotilla token create', 'flotilla apply -f web.service']}>
-      No machine yet, and no unit. The first command prints the line that makes a host a machine of this fleet; the
-      second runs a unit file on one of them.
+      There are no machines or units yet. The first command prints the join command for a new host. The second runs a
+      unit file in the fleet.
     </Empty>
   )
 }

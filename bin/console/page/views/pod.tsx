@@ -1,4 +1,4 @@
-/** One pod: does it run, where, why not; its containers and what they say. */
+/** Detail view of a pod. */
 import type { Pod as PodObject } from '../../../../crds/core/index.ts'
 import type { Machine } from '../../../../crds/machine.ts'
 import { whyPod } from '../../../client/why-pod.ts'
@@ -29,7 +29,7 @@ export function Pod() {
       <Title title={name} />
       {isGone && (
         <Empty commands={refusal ? [] : [`kubectl get pods -n ${namespace}`]}>
-          {refusal ? refusal.message : 'There is no such pod any more. Those that there are:'}
+          {refusal ? refusal.message : 'Pod not found. To list pods, run:'}
         </Empty>
       )}
     </>
@@ -69,7 +69,7 @@ function Known({ pod }: { readonly pod: Readonly<PodObject> }) {
         />
       )}
       <details>
-        <summary>What happened</summary>
+        <summary>Events</summary>
         <Events kind="Pod" {...{ name, uid, namespace }} />
       </details>
     </>
@@ -91,7 +91,7 @@ function Container({ pod, container }: { readonly pod: Readonly<PodObject>; read
   )
 }
 
-/** Of what a ReplicaSet makes, people know the Deployment. */
+/** Links to the pod's controller, or to the Deployment if that is a ReplicaSet. */
 function Maker({ pod }: { readonly pod: Readonly<PodObject> }) {
   const { namespace = 'default', ownerReferences } = pod.metadata
   const maker = ownerReferences?.find(({ controller }) => controller)
@@ -103,7 +103,7 @@ function Maker({ pod }: { readonly pod: Readonly<PodObject> }) {
   )
   const owner = set?.metadata.ownerReferences?.find(({ controller }) => controller) ?? maker
   if (owner === undefined) return null
-  const text = `of ${owner.kind} ${owner.name}`
+  const text = `owned by ${owner.kind} ${owner.name}`
   if (workloadKind(owner.kind) === undefined) return <span class="quiet">{text}</span>
   return <a href={hrefOf('workloads', owner.kind.toLowerCase(), namespace, owner.name)}>{text}</a>
 }
@@ -115,8 +115,8 @@ function remove(pod: Readonly<PodObject>): Action {
     title: 'Delete',
     of: name,
     effect: maker
-      ? `It is ended, and ${maker.kind} ${maker.name} makes another.`
-      : 'It is ended. Nothing makes another.',
+      ? `The pod is terminated, and ${maker.kind} ${maker.name} creates a replacement.`
+      : 'The pod is terminated. It has no controller and will not be replaced.',
     wish: { verb: 'delete', group: '', resource: 'pods', name, namespace },
     isDangerous: true,
     run: async () => {

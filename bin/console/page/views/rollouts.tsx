@@ -1,4 +1,4 @@
-/** Updates that are under way, or wait for somebody: how far, and who may be down now. */
+/** Overview panel for rollouts that are in progress or need attention. */
 import type { UpdatePolicy } from '../../../../crds/update-policy.ts'
 import { findCondition } from '../../../../lib/conditions.ts'
 import { Actions } from '../components/actions.tsx'
@@ -12,7 +12,7 @@ import { policyState, turnsIn } from '../update-sight.ts'
 const AT_REST: ReadonlySet<string> = new Set(['Unknown', 'Complete', 'Off', 'NoMachines', 'RolledBack'])
 const MOST_NAMED = 3
 
-/** Nobody but a person lets it go on. */
+/** True if the rollout cannot continue without an operator. */
 export function isStuck(policy: UpdatePolicy): boolean {
   return policyState(policy).tone === 'broken'
 }
@@ -53,5 +53,5 @@ function whoIsDown(policy: UpdatePolicy): string {
   const names = turnsIn(policy, []).map(({ name }) => name)
   if (names.length === 0) return ''
   const more = names.length > MOST_NAMED ? ` and ${names.length - MOST_NAMED} more` : ''
-  return `, ${names.slice(0, MOST_NAMED).join(', ')}${more} ${names.length === 1 ? 'has' : 'have'} the turn`
+  return `, ${names.slice(0, MOST_NAMED).join(', ')}${more} ${names.length === 1 ? 'holds' : 'hold'} a reboot slot`
 }

@@ -1,4 +1,4 @@
-/** `restart web`: the button for each that may be meant. Nothing is done before one has pressed and confirmed it. */
+/** For a query such as `restart web`, offers the action on each match. Nothing runs without confirmation. */
 import type { Machine } from '../../../../crds/machine.ts'
 import type { Unit } from '../../../../crds/unit.ts'
 import type { UpdatePolicy } from '../../../../crds/update-policy.ts'
@@ -13,7 +13,7 @@ import type { Command } from '../search.ts'
 import { selected } from '../selection.ts'
 import { actionsOf, UNITS } from '../unit-actions.tsx'
 
-/** Each is followed as long as it is shown. */
+/** Each match holds a watch. */
 const MAX_SHOWN = 8
 
 export function Commands({ command }: { readonly command: Command }) {
@@ -30,14 +30,14 @@ export function Commands({ command }: { readonly command: Command }) {
           <One key={name} name={name} title={command.title} />
         ))}
       </ul>
-      {names.length > MAX_SHOWN && <p class="quiet">and {names.length - MAX_SHOWN} more: write more of the name</p>}
+      {names.length > MAX_SHOWN && <p class="quiet">and {names.length - MAX_SHOWN} more: type more of the name</p>}
     </section>
   )
 }
 
 interface OneProps {
   readonly name: string
-  /** Of the button. */
+  /** The action's title. */
   readonly title: string
 }
 
@@ -58,7 +58,7 @@ function OfMachine({ name, title }: OneProps) {
 
 interface OfferProps extends OneProps {
   readonly at: string
-  /** Undefined until it is known. */
+  /** Undefined while loading. */
   readonly actions: readonly Action[] | undefined
 }
 
@@ -68,7 +68,7 @@ function Offer({ at, name, title, actions }: OfferProps) {
     <li class="bar">
       <a href={hrefOf(at, name)}>{name}</a>
       <Actions actions={offered ?? []} />
-      {offered?.length === 0 && <span class="quiet">is not in a state for that</span>}
+      {offered?.length === 0 && <span class="quiet">not available in the current state</span>}
     </li>
   )
 }

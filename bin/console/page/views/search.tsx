@@ -1,4 +1,4 @@
-/** Finds things by name, address or label, who answers on a port, and offers what one wants to do. */
+/** Search by name, address, label, port or command. */
 import type { ComponentChildren } from 'preact'
 import { useMemo } from 'preact/hooks'
 import type { ApiObject } from '../../../../crds/kind.ts'
@@ -21,7 +21,7 @@ export function Search() {
   return (
     <>
       <Title title={text === '' ? 'Search' : `Search: ${text}`} />
-      {text === '' && <Empty>Write a name, an address, a label such as app=web, a port, or “restart web”.</Empty>}
+      {text === '' && <Empty>Enter a name, an address, a label such as app=web, a port, or “restart web”.</Empty>}
       {command && <Commands key={text} command={command} />}
       {port !== undefined && <OnPort port={port} named={besidePort} />}
       {label !== undefined && <Labelled label={label} />}
@@ -47,7 +47,7 @@ interface Objects {
   readonly objects: readonly ApiObject[]
 }
 
-/** By name or address. `isAlone`: nothing else on the page has an answer. */
+/** Matches by name or address. `isAlone` is true if the page shows no other results. */
 function Named({ text, isAlone }: { readonly text: string; readonly isAlone: boolean }) {
   const rows = useRows(text)
   const objects = useShortLists(text)
@@ -60,7 +60,7 @@ function Named({ text, isAlone }: { readonly text: string; readonly isAlone: boo
     <>
       {(isAlone || count > 0) && (
         <p class="quiet" role="status">
-          {isReading ? 'Looking' : `${counted(count, 'thing')} with this name or address`}
+          {isReading ? 'Loading' : `${counted(count, 'object')} with this name or address`}
         </p>
       )}
       {rows.map((one) => (
@@ -106,7 +106,7 @@ function RowLinks({ text, rows: { title, at, feed, keys, stateOf } }: { readonly
   )
 }
 
-/** Kinds of which there are few: their lists are read whole. */
+/** Kinds with few objects, which are listed in full. */
 const SERVICES = { title: 'Services', group: '', plural: 'services', path: '/api/v1/services' }
 const NETWORK_POLICIES = {
   ...{ title: 'Network policies', group: 'networking.k8s.io', plural: 'networkpolicies' },
@@ -153,7 +153,7 @@ function Links({ title, group, plural, objects }: Objects) {
 interface GroupProps {
   readonly title: string
   readonly count: number
-  /** Where all of them are. */
+  /** URL of the full list. */
   readonly all?: string
   readonly children: ComponentChildren
 }
@@ -180,7 +180,7 @@ const LABELLED = [
 function Labelled({ label }: { readonly label: string }) {
   return (
     <>
-      <p class="quiet">What has the label {label}:</p>
+      <p class="quiet">Objects with the label {label}:</p>
       {LABELLED.map((kind) => (
         <WithLabel key={kind.plural} kind={kind} label={label} />
       ))}

@@ -1,4 +1,4 @@
-/** One Service: where it leads, and why not. */
+/** Detail view of a Service. */
 import type { EndpointSlice, Pod, Service as ServiceObject } from '../../../../crds/core/index.ts'
 import type { Machine } from '../../../../crds/machine.ts'
 import type { Unit } from '../../../../crds/unit.ts'
@@ -27,7 +27,7 @@ export function Service({ namespace, name }: ServiceProps) {
       <Title title={`Service ${name}`} />
       {isGone && (
         <Empty commands={refusal ? [] : [`kubectl get services -n ${namespace}`]}>
-          {refusal?.message ?? 'There is no such Service. Those that there are:'}
+          {refusal?.message ?? 'Service not found. To list Services, run:'}
         </Empty>
       )}
     </>
@@ -46,7 +46,7 @@ function Known({ service }: { readonly service: ServiceObject }) {
       {sight && (
         <Explanation of={name} told={whyService({ ...sight, attempts: [] })}>
           <p class="quiet">
-            Whether the machines get there they say themselves: flotilla why service/{namespace}/{name}
+            To test connectivity from the machines, run: flotilla why service/{namespace}/{name}
           </p>
         </Explanation>
       )}
@@ -54,7 +54,7 @@ function Known({ service }: { readonly service: ServiceObject }) {
       {sight && <Endpoints endpoints={endpointsIn(sight.slices)} namespace={namespace} />}
       <Policies policies={policies} namespace={namespace} />
       <details>
-        <summary>What happened</summary>
+        <summary>Events</summary>
         <Events kind="Service" name={name} uid={uid} namespace={namespace} />
       </details>
     </>
@@ -78,10 +78,10 @@ function useSight(service: ServiceObject) {
   }
 }
 
-/** Those it selects; where it selects nobody, all that might have been meant. Undefined until they are read. */
+/** The selected pods and units or, if the selector matches none, all candidates. Undefined while loading. */
 function useBehind({ metadata, spec }: ServiceObject, allPods: string) {
   const selector = Object.entries(spec.selector ?? {}).map((label) => label.join('='))
-  // Units are in no namespace; Services of this one find them.
+  // Units are cluster-scoped and can be selected only by Services in `default`.
   const [pathOfPods, pathOfUnits] =
     selector.length === 0 ? [] : [allPods, metadata.namespace === 'default' ? '/apis/flotilla.dev/v1/units' : undefined]
   const selected = `?labelSelector=${encodeURIComponent(selector.join())}`
@@ -102,8 +102,8 @@ function Addresses({ service: { spec } }: { readonly service: ServiceObject }) {
       <ul>
         {(spec.ports ?? []).map(({ name = '', port, protocol, targetPort, nodePort }) => (
           <li key={`${name} ${port} ${protocol}`}>
-            {address}:{port} {protocol} {name && `(${name})`} leads to port {targetPort ?? port}
-            {nodePort && `; port ${nodePort} of each machine too`}
+            {address}:{port} {protocol} {name && `(${name})`} forwards to port {targetPort ?? port}
+            {nodePort && `; node port ${nodePort}`}
           </li>
         ))}
       </ul>
@@ -122,7 +122,7 @@ function Endpoints({ endpoints, namespace }: EndpointsProps) {
   return (
     <section class="panel" aria-labelledby="endpoints">
       <h2 id="endpoints">Endpoints</h2>
-      {endpoints.length === 0 && <p class="quiet">None wants callers now.</p>}
+      {endpoints.length === 0 && <p class="quiet">No ready endpoints.</p>}
       <ul>
         {endpoints.slice(0, MAX_SHOWN).map(({ address, port, protocol, target, machine }) => (
           <li key={`${address} ${port} ${protocol} ${target}`}>
@@ -150,13 +150,13 @@ function TargetLink({ target, namespace }: { readonly target: string; readonly n
 function Policies({ policies, namespace }: { readonly policies: readonly Policy[]; readonly namespace: string }) {
   return (
     <section class="panel" aria-labelledby="policies">
-      <h2 id="policies">Who may call</h2>
-      {policies.length === 0 && <p>Everybody: no NetworkPolicy is about those behind it.</p>}
+      <h2 id="policies">Allowed clients</h2>
+      {policies.length === 0 && <p>All clients: no NetworkPolicy selects the backends.</p>}
       <ul>
         {policies.map(({ metadata: { name } }) => (
           <li key={name}>
-            Whom NetworkPolicy <a href={hrefOf('edit', 'networkpolicies.networking.k8s.io', namespace, name)}>{name}</a>{' '}
-            lets in
+            Clients allowed by NetworkPolicy{' '}
+            <a href={hrefOf('edit', 'networkpolicies.networking.k8s.io', namespace, name)}>{name}</a>
           </li>
         ))}
       </ul>

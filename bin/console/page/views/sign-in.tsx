@@ -1,4 +1,4 @@
-/** Who nobody knows yet: by a new link on loopback, by a token or the provider's login where a server serves the page. */
+/** Sign-in page: asks for a new link on loopback, and for a token or OIDC login on the shared console. */
 import { useState } from 'preact/hooks'
 import { readSession, session, signIn } from '../session.ts'
 
@@ -7,8 +7,8 @@ export function SignIn() {
   if (mode === 'loopback')
     return (
       <main>
-        <h1>This link has been used</h1>
-        <p>Each link of the console counts once. Another one:</p>
+        <h1>A new sign-in link is required</h1>
+        <p>Each console link works only once. To get a new one, run:</p>
         <pre>flotilla console</pre>
       </main>
     )

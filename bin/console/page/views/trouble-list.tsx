@@ -1,4 +1,4 @@
-/** What is wrong, a sentence each, with the likeliest cure beside it. */
+/** The list of problems, each with its most likely fix. */
 import { Actions } from '../components/actions.tsx'
 import { countText, StateMark } from '../components/marks.tsx'
 import { cureOf } from '../cures.ts'
@@ -21,7 +21,7 @@ interface TroubleListProps {
 export function TroubleList({ troubles: { shown, count }, lists }: TroubleListProps) {
   if (count === 0) return null
   return (
-    <section aria-label="What needs you">
+    <section aria-label="Problems">
       <ul class="troubles">
         {shown.map((trouble) => (
           <Line key={`${trouble.list}/${trouble.name}`} trouble={trouble} feed={lists[trouble.list]} />
@@ -51,7 +51,7 @@ function Line({ trouble, feed }: { readonly trouble: Trouble; readonly feed: Fee
           </>
         )}
         <small>{details?.text || plain(reason)}</small>
-        {fix !== '' && cure === undefined && <small>The smallest change that would place it: {plain(fix)}</small>}
+        {fix !== '' && cure === undefined && <small>Smallest change that allows scheduling: {plain(fix)}</small>}
       </span>
       <Actions actions={[...(cure ? [cure] : []), ...(isRestartable(trouble) ? [restart(name)] : [])]} />
       <a class="button" href={href} aria-label={`${nextOf(trouble)} of ${name}`}>
@@ -65,12 +65,12 @@ function isRestartable({ list, state, count }: Trouble): boolean {
   return list === 'units' && count === 1 && (state.word === 'failed' || state.word === 'failing')
 }
 
-/** What its own view shows first. */
+/** Labels the link with the most relevant part of the detail view. */
 function nextOf({ list, state }: Trouble): string {
   return list === 'machines' || state.word === 'not placed' ? 'Why' : 'Log'
 }
 
-/** Its numbers are those of the lists that they lead to. */
+/** Links to the filtered lists. The counts are those of the lists, so sets are not collapsed. */
 function Rest({ lists }: { readonly lists: Lists }) {
   const states = brokenStates(lists)
   const groups = (['machines', 'units', 'pods'] as const).flatMap((list) =>
@@ -78,7 +78,7 @@ function Rest({ lists }: { readonly lists: Lists }) {
   )
   return (
     <p class="bar">
-      All of them:
+      Show all:
       {groups.map(
         ({ list, word, size }) =>
           size > 0 && (

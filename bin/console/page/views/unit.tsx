@@ -1,4 +1,4 @@
-/** One unit, or a set: does it run, where, why not; its log beside what one can do about it. */
+/** Detail view of a unit or a set. */
 import { useMemo, useState } from 'preact/hooks'
 import type { Machine } from '../../../../crds/machine.ts'
 import type { Unit as UnitObject } from '../../../../crds/unit.ts'
@@ -34,7 +34,7 @@ export function Unit({ name }: { readonly name: string }) {
       <Title title={name} />
       {isGone && (
         <Empty commands={refusal ? [] : [`flotilla apply -f ${name}`]}>
-          {refusal ? refusal.message : 'There is no such unit. Its file makes it:'}
+          {refusal ? refusal.message : 'Unit not found. To create it, run:'}
         </Empty>
       )}
     </>
@@ -63,7 +63,7 @@ function Known({ unit }: { readonly unit: Readonly<UnitObject> }) {
     <>
       <Title title={name}>
         {row && <StateMark state={unitState((column) => feed.cell(row, column))} />}
-        {set && <a href={hrefOf('units', set)}>one of {set}</a>}
+        {set && <a href={hrefOf('units', set)}>instance of {set}</a>}
         <Actions
           actions={actionsOf(
             unit,
@@ -84,19 +84,19 @@ function Known({ unit }: { readonly unit: Readonly<UnitObject> }) {
         <Graphs path={`/apis/metrics.k8s.io/v1beta1/units/${encodeURIComponent(name)}/history`} marks={marks} />
       )}
       <details>
-        <summary>What happened</summary>
+        <summary>Events</summary>
         <Events kind="Unit" name={name} uid={unit.metadata.uid} />
       </details>
       <Ports unit={unit} />
       <details>
-        <summary>Its file</summary>
+        <summary>Unit file</summary>
         <pre>{unit.spec.content}</pre>
       </details>
     </>
   )
 }
 
-/** What it says that it listens on; the network view knows who does. */
+/** The declared ports, linked to the observed listeners in the network view. */
 function Ports({ unit: { spec } }: { readonly unit: Readonly<UnitObject> }) {
   if (!spec.ports?.length) return null
   return (
@@ -120,7 +120,7 @@ function sourceOf(name: string, machine: string): LogSource {
   return { path: `${unitPath(name)}/log`, machine, name }
 }
 
-/** Undefined while the list is still read: those that come later are read from then on only. */
+/** Returns undefined until the list has loaded, because sources that are added later are read without their history. */
 function sourcesIn(feed: Feed, names: readonly string[]): readonly LogSource[] | undefined {
   if (feed.reading.value !== undefined) return undefined
   return names.flatMap((name) => {

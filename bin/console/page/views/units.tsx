@@ -1,4 +1,3 @@
-/** All units: what runs, where, why not. */
 import { Listing } from '../components/listing.tsx'
 import { StateMark } from '../components/marks.tsx'
 import type { Column } from '../components/table.tsx'

@@ -1,4 +1,4 @@
-/** The parts of a rollout, each with links to its machines. */
+/** Panels of the rollout view. */
 import type { Event } from '../../../../crds/core/event.ts'
 import { counted, countText } from '../components/marks.tsx'
 import { useObjects } from '../objects.ts'
@@ -8,7 +8,7 @@ import { plain } from '../text.ts'
 import { Ago, inLocalTimes, whenText } from '../times.tsx'
 import type { FailureSight, StageSight, TurnSight, Waiting } from '../update-sight.ts'
 
-/** Who paused it last, as the server noted it. */
+/** Shows the user who last paused the rollout, according to its Events. */
 export function HaltedBy({ name }: { readonly name: string }) {
   const selector = `involvedObject.kind=UpdatePolicy,involvedObject.name=${name},reason=Paused`
   const { items = [] } = useObjects<Event>(
@@ -47,8 +47,8 @@ function MachineLink({ name }: { readonly name: string }) {
 export function Turns({ turns }: { readonly turns: readonly TurnSight[] }) {
   return (
     <section class="panel" aria-labelledby="turns">
-      <h2 id="turns">May be down now</h2>
-      {turns.length === 0 && <p class="quiet">Nobody has a turn.</p>}
+      <h2 id="turns">Reboot slots</h2>
+      {turns.length === 0 && <p class="quiet">No machine holds a reboot slot.</p>}
       <ul>
         {turns.map(({ name, machine, grant }) => (
           <li key={name}>
@@ -57,7 +57,7 @@ export function Turns({ turns }: { readonly turns: readonly TurnSight[] }) {
               <>
                 {' '}
                 for <Ago atMs={Date.parse(grant.grantedAt)} />
-                {grant.deadline && `, until ${whenText(Date.parse(grant.deadline))} at most`}
+                {grant.deadline && `, deadline ${whenText(Date.parse(grant.deadline))}`}
               </>
             )}
             <small>{plain(machine?.status?.update?.message ?? '')}</small>
@@ -81,7 +81,7 @@ export function Failures({ failures }: { readonly failures: readonly FailureSigh
             <MachineLink name={name} /> <span class="failure">{plain(why)}</span>
             {log && (
               <details>
-                <summary>The end of its journal</summary>
+                <summary>Journal of the failed boot</summary>
                 <pre>{linesOf(log)}</pre>
               </details>
             )}

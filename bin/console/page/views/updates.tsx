@@ -1,4 +1,4 @@
-/** The rollouts of the fleet, and one of them: how far, who may be down now, what failed, and what the rest waits for. */
+/** List and detail views of UpdatePolicies and their rollouts. */
 import { useMemo } from 'preact/hooks'
 import type { Machine } from '../../../../crds/machine.ts'
 import { openingAt } from '../../../../crds/reboot-windows.ts'
@@ -22,7 +22,7 @@ export function Updates() {
   return name === undefined ? <All /> : <One key={name} name={name} />
 }
 
-/** The smallest that works. */
+/** A minimal UpdatePolicy. */
 const FIRST =
   "echo '{apiVersion: flotilla.dev/v1, kind: UpdatePolicy, metadata: {name: default}, spec: {}}' | flotilla apply -f -"
 
@@ -35,8 +35,7 @@ function All() {
       </Title>
       {items?.length === 0 && (
         <Empty commands={refusal ? [] : [FIRST]}>
-          {refusal?.message ??
-            'Nobody updates the machines yet. This lets them reboot into their updates one at a time:'}
+          {refusal?.message ?? 'No UpdatePolicy exists. To let machines reboot into their updates one at a time, run:'}
         </Empty>
       )}
       {items?.map((policy) => (
@@ -64,14 +63,12 @@ function Headline({ policy }: { readonly policy: UpdatePolicy }) {
         <StateMark state={policyState(policy)} />
         {spec.paused && <HaltedBy name={metadata.name} />}
         {spec.release && <span>to {spec.release.version}</span>}
-        <progress value={updated} max={Math.max(1, total)} aria-label="Machines that are there" />
+        <progress value={updated} max={Math.max(1, total)} aria-label="Updated machines" />
         <span>
           {countText(updated)} of {countText(total)} machines
         </span>
       </p>
-      <p class="quiet">
-        {said ? inLocalTimes(said) : 'No controller has looked at it yet: see that "flotilla controllers" runs.'}
-      </p>
+      <p class="quiet">{said ? inLocalTimes(said) : 'No status yet. Check that "flotilla controllers" is running.'}</p>
     </>
   )
 }
@@ -82,7 +79,7 @@ function One({ name }: { readonly name: string }) {
   return (
     <>
       <Title title={`Update ${name}`} />
-      {isGone && <Empty commands={['flotilla update status']}>{refusal?.message ?? 'There is no such update.'}</Empty>}
+      {isGone && <Empty commands={['flotilla update status']}>{refusal?.message ?? 'UpdatePolicy not found.'}</Empty>}
     </>
   )
 }
@@ -98,7 +95,7 @@ function Rollout({ policy }: { readonly policy: UpdatePolicy }) {
         <Actions actions={updateActions(policy)} />
         <EditLink group="flotilla.dev" resource="updatepolicies" name={name} />
       </Title>
-      <section class="panel" aria-label="How far">
+      <section class="panel" aria-label="Progress">
         <Headline policy={policy} />
         <Stages stages={sight.stages} />
         <Window policy={policy} />
@@ -107,7 +104,7 @@ function Rollout({ policy }: { readonly policy: UpdatePolicy }) {
       <Failures failures={sight.failures} />
       <WaitingFor groups={sight.waiting} />
       <details>
-        <summary>What happened</summary>
+        <summary>Events</summary>
         <Events kind="UpdatePolicy" name={name} uid={uid} />
       </details>
     </>
@@ -118,6 +115,10 @@ function Window({ policy: { spec } }: { readonly policy: UpdatePolicy }) {
   if (!spec.windows?.length && !spec.blackouts?.length) return null
   const opening = openingAt(spec, new Date(nowMs.value))
   if (!opening.isOpen)
-    return <p>No window is open{opening.opensAt && `: the next one opens ${whenText(opening.opensAt.getTime())}`}.</p>
-  return <p>A window is open{opening.closesAt && ` until ${whenText(opening.closesAt.getTime())}`}.</p>
+    return (
+      <p>
+        No maintenance window is open{opening.opensAt && `: the next one opens ${whenText(opening.opensAt.getTime())}`}.
+      </p>
+    )
+  return <p>A maintenance window is open{opening.closesAt && ` until ${whenText(opening.closesAt.getTime())}`}.</p>
 }

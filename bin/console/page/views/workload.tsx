@@ -1,4 +1,4 @@
-/** What makes pods: how many of them are as they should be, and what all of them say. */
+/** Detail view of a workload, with its pods and their merged logs. */
 import type { Pod } from '../../../../crds/core/index.ts'
 import { call, patch } from '../api.ts'
 import { type Action, Actions } from '../components/actions.tsx'
@@ -58,14 +58,14 @@ export function Workload() {
       <Pods pods={pods ?? []} />
       <Log of={name} sources={pods?.flatMap((pod) => logsOf(pod, false))} />
       <details>
-        <summary>What happened</summary>
+        <summary>Events</summary>
         <Events kind={known.kind} uid={object.metadata.uid} {...{ name, namespace }} />
       </details>
     </>
   )
 }
 
-/** A container that is not well speaks for its pod. */
+/** A pod's state is that of its least healthy container. */
 function stateOf(pod: Pod): State {
   const [worst] = containersOf(pod)
     .map(containerState)
@@ -101,7 +101,7 @@ function actionsOf(
   const wanted = { replicas: spec.replicas ?? 1 }
   const restart: Action = {
     ...{ title: 'Restart', of: name, wish: { ...wish, verb: 'patch' } },
-    effect: 'Its pods are replaced by new ones, a few at a time.',
+    effect: 'The pods are replaced in a rolling restart.',
     run: () => patch(path, { spec: { template: { metadata: { annotations: { [RESTARTED_AT]: nowText() } } } } }),
   }
   const scale: Action = {
@@ -111,7 +111,7 @@ function actionsOf(
   }
   const remove: Action = {
     ...{ title: 'Delete', of: name, wish: { ...wish, verb: 'delete' }, isDangerous: true },
-    effect: 'It and all its pods are ended. Nothing brings them back but applying it again.',
+    effect: 'The workload and all its pods are deleted. To undo this, you must apply it again.',
     run: async () => {
       await call('DELETE', path, { body: { propagationPolicy: 'Background' } })
       go(hrefOf('pods'))
@@ -120,7 +120,7 @@ function actionsOf(
   return [...(isRestartable ? [restart] : []), ...(isScalable ? [scale] : []), remove]
 }
 
-/** As `kubectl rollout restart` writes it. */
+/** The annotation that `kubectl rollout restart` sets. */
 const RESTARTED_AT = 'kubectl.kubernetes.io/restartedAt'
 
 function nowText(): string {
