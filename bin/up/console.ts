@@ -1,4 +1,4 @@
-/** The console of `up`: for this host alone, with the administrator's rights, as the kubeconfig beside it. */
+/** The loopback console of `up`, which uses the administrator's kubeconfig. */
 import { dirname } from 'node:path'
 import type { ApiServer } from '../../api-server/main.ts'
 import { readKubeconfigs } from '../client/api.ts'
@@ -7,7 +7,7 @@ import { startConsole } from '../console/server/loopback.ts'
 import { versionOfFiles } from '../console/server/upstream.ts'
 
 interface OwnConsole {
-  /** Lets in once. */
+  /** Single use. */
   readonly link: string
   close(): Promise<void>
 }

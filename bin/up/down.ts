@@ -1,4 +1,4 @@
-/** `flotilla down`: removes what `up` could not remove itself. */
+/** `flotilla down`: cleans up after an `up` that was killed. */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { openUnitDriver } from '../../node-agent/units/open.ts'
@@ -22,7 +22,7 @@ export async function down(dataDir: string): Promise<void> {
   if (removed.length + controllers + units.length === 0) progress.say('nothing to remove')
 }
 
-/** Units of `--here` outlive a killed `up`; whoever runs them is asked to let them go. */
+/** Units started with `--here` outlive a killed `up`, and are stopped through their driver. */
 async function removeHereUnits(dataDir: string): Promise<string[]> {
   if (!existsSync(dataDir)) return []
   const { driver } = await openUnitDriver({ kind: 'auto', dataDir, log: createLog('error', 'down') })

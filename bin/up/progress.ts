@@ -1,10 +1,10 @@
-/** What `up` says while it works, and how its hints can be typed. */
+/** Progress output and command hints of `up`. */
 import { existsSync } from 'node:fs'
 import { join, relative } from 'node:path'
 
-/** What `up` says while it works: one line a step with its time, coloured on a terminal, plain off it. */
+/** Prints one line per step, in color on a terminal. */
 export interface Progress {
-  /** Runs a step and says how long it took, or that it failed. */
+  /** Runs a step and prints its duration or failure. */
   step<T>(what: string, run: () => Promise<T>): Promise<T>
   say(line: string): void
 }
@@ -12,7 +12,7 @@ export interface Progress {
 export function createProgress(out: NodeJS.WriteStream = process.stdout): Progress {
   const colour = out.isTTY && !process.env.NO_COLOR
   const paint = (code: number, text: string) => (colour ? `\u001b[${code}m${text}\u001b[0m` : text)
-  // A terminal that was closed, or a reader that has read enough, must not keep `up` from cleaning up after itself.
+  // A closed terminal or pipe must not keep `up` from cleaning up.
   out.on('error', () => undefined)
   const say = (line: string) => void out.write(`${line}\n`)
   return {
@@ -31,17 +31,17 @@ export function createProgress(out: NodeJS.WriteStream = process.stdout): Progre
   }
 }
 
-// How this command was started, so that hints can be typed as they are.
+// How the command was invoked, so that hints can be copied verbatim.
 
 interface StartedAs {
-  /** What stands before a subcommand. */
+  /** The prefix for subcommands. */
   readonly command: string
-  /** Folder of the first examples, as short as it can be named from here. */
+  /** Path of the quickstart manifests, relative if they are below the working directory. */
   readonly examples: string
 }
 
 export function startedAs(env = process.env, cwd = process.cwd(), folder = import.meta.dirname): StartedAs {
-  // npm names the script only to what it starts itself: an installed command knows nothing of it.
+  // npm sets these variables only for scripts that it runs, not for an installed command.
   const isFromClone = env.npm_package_name === 'flotilla' && ['up', 'flotilla'].includes(env.npm_lifecycle_event ?? '')
   const places = [folder, join(folder, '..'), join(folder, '../..')].map((place) => join(place, 'manifests/quickstart'))
   const found = places.find((place) => existsSync(place)) ?? 'manifests/quickstart'

@@ -1,6 +1,6 @@
 /**
- * Serves the machines of `up` what lies in `<data-dir>/releases`, by the name up.flotilla.internal. The releases of
- * manifests/examples/update are made when the first machine asks for them.
+ * Serves `<data-dir>/releases` to the machines of `up` at up.flotilla.internal. The releases for
+ * manifests/examples/update are built on first request.
  */
 import { createReadStream } from 'node:fs'
 import { stat } from 'node:fs/promises'
@@ -12,19 +12,18 @@ import { createPlainServer } from '../../lib/serve.ts'
 import { EXAMPLES, exampleBundle } from '../update/example.ts'
 import { HOST_NAME } from './lab/index.ts'
 
-/** In the manifests of the example. */
+/** Must match the example manifests. */
 export const RELEASES_PORT = 8484
 
 interface Options {
   readonly folder: string
-  /** Where the machines reach this process. */
+  /** The host's address on the lab network. */
   readonly host: string
-  /** RELEASES_PORT unless given. */
   readonly port?: number
   readonly log: Pick<Logger, 'error'>
 }
 
-/** Resolves with what ends it. */
+/** Resolves with a function that stops the server. */
 export async function serveReleases({
   folder,
   host,
@@ -35,12 +34,12 @@ export async function serveReleases({
   const makeExample = (version: string): Promise<unknown> => {
     const making = examples.get(version) ?? exampleBundle(folder, version)
     examples.set(version, making)
-    making.catch(() => examples.delete(version)) // the next one who asks has it tried again
+    making.catch(() => examples.delete(version)) // the next request retries
     return making
   }
   const serve = (request: IncomingMessage, response: ServerResponse): void => {
     answer(folder, makeExample, request, response).catch((error: unknown) => {
-      log.error({ err: error, url: request.url }, 'release not served')
+      log.error({ err: error, url: request.url }, 'failed to serve a release')
       response.destroy()
     })
   }
@@ -68,7 +67,7 @@ async function answer(
   const path = join(folder, `${name}.raucb`)
   const size = name === undefined ? undefined : await sizeOf(path)
   if (size === undefined) {
-    response.writeHead(404).end(`there is no such release in ${folder}\n`)
+    response.writeHead(404).end(`release not found in ${folder}\n`)
     return
   }
   response.writeHead(200, { 'content-type': 'application/vnd.rauc.bundle', 'content-length': size })
@@ -78,6 +77,6 @@ async function answer(
 async function sizeOf(path: string): Promise<number | undefined> {
   return stat(path).then(
     ({ size }) => size,
-    () => undefined, // there is no such file
+    () => undefined,
   )
 }

@@ -1,4 +1,4 @@
-/** What makes RAUC look after the two slots of an isolated machine. */
+/** RAUC configuration for the A/B slots of an isolated machine. */
 import { run } from '../../lib/command.ts'
 import { bootUnits } from '../update/boot-units.ts'
 import { EXAMPLE_COMPATIBLE } from '../update/example.ts'
@@ -8,7 +8,7 @@ import { absentCommands, type CreateOptions } from './lab/index.ts'
 const LOOPS = 64
 const LOOP_FILE = '/etc/flotilla/loop-devices.conf'
 
-/** A machine has no udev: RAUC mounts releases by loop devices, whose nodes are made when it starts. */
+/** RAUC mounts releases on loop devices. Machines have no udev, so the nodes are created when RAUC starts. */
 const loopNodes = [
   'c /dev/loop-control 0660 root root - 10:237',
   ...Array.from({ length: LOOPS }, (_, index) => `b /dev/loop${index} 0660 root root - 7:${index}`),
@@ -21,16 +21,16 @@ ExecStartPre=systemd-tmpfiles --create ${LOOP_FILE}
 const TOOLS = ['rauc', 'grub-editenv', 'mksquashfs']
 const PACKAGES = 'rauc rauc-service grub-common squashfs-tools'
 
-/** One sentence that says why machines have no slots here; undefined when they have. */
+/** Returns the reason why A/B slots are unavailable on this host, if they are. */
 export async function missingForSlots(): Promise<string | undefined> {
-  const sorry = 'Machines have no slots for releases of their system'
+  const sorry = 'Machines have no A/B slots for OS updates'
   const absent = await absentCommands(TOOLS)
-  if (absent.length > 0) return `${sorry}: ${absent.join(', ')} not installed here (apt install ${PACKAGES}).`
+  if (absent.length > 0) return `${sorry}: ${absent.join(', ')} not installed on this host (apt install ${PACKAGES}).`
   const { code } = await run('losetup', ['--find'])
-  return code === 0 ? undefined : `${sorry}: the kernel has no loop device left.`
+  return code === 0 ? undefined : `${sorry}: no free loop device.`
 }
 
-/** `authority` is whose releases the machine takes. */
+/** `authority` is the CA certificate that verifies releases. */
 export function withSlots(authority: string): Pick<CreateOptions, 'slots' | 'files' | 'units'> {
   const dropIns = bootUnits.filter(({ name }) => name.includes('/'))
   const units = bootUnits.filter((unit) => !dropIns.includes(unit))

@@ -1,4 +1,4 @@
-/** `up` with its controllers in a process of their own, as it runs them where there are processors to spare. */
+/** `up` with the controllers in a separate process, as it runs them on hosts with spare cores. */
 import * as assert from 'uvu/assert'
 import { Unit } from '../../crds/unit.ts'
 import { findCondition } from '../../lib/conditions.ts'
@@ -9,7 +9,7 @@ import { suiteOf } from '../support/requirements.ts'
 import { processesNaming } from '../support/traces.ts'
 import { until } from '../support/until.ts'
 
-const test = suiteOf('up with the controllers apart', { needs: ['root', 'namespaces'] })
+const test = suiteOf('up with the controllers in a separate process', { needs: ['root', 'namespaces'] })
 const content = '[Service]\nExecStart=/bin/sleep infinity\n'
 
 const start = (costume: Costume) => startProduct(['up', '--here', '--controllers', 'apart'], costume)
@@ -26,7 +26,7 @@ async function runs({ admin }: Product, name: string): Promise<void> {
   await until(isActive, { what: `${name} to run`, timeoutMs: 20_000 })
 }
 
-test('units are placed and run, also after the controllers were killed, and nothing is left of either', async () => {
+test('units are scheduled and run after the controllers are killed, and shutdown leaves no process', async () => {
   await using product = await start(rootCostume())
   const [first = 0, ...others] = controllersOf(product)
   assert.ok(first > 0 && others.length === 0, 'one process of their own')
@@ -38,7 +38,7 @@ test('units are placed and run, also after the controllers were killed, and noth
   assert.equal(processesNaming([product.dataDir]), [])
 })
 
-test('they end with an up that is killed, and down ends those that hang', async () => {
+test('the controllers exit when up is killed, and down kills hung ones', async () => {
   const costume = rootCostume()
   const down = () => runProcess([...costume.before, ...costume.program, 'down', '--data-dir', costume.dataDir], costume)
   {

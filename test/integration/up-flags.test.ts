@@ -1,4 +1,4 @@
-/** How `up` and `server` are told where and how: flags, environment, ports, and what they say to a mistake. */
+/** Flags, environment variables, ports and usage errors of `up` and `server`. */
 import { once } from 'node:events'
 import { existsSync, readFileSync, statSync } from 'node:fs'
 import { createServer, type Server } from 'node:net'
@@ -13,7 +13,7 @@ import { flotilla, type Product, startProduct } from '../support/product.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { until } from '../support/until.ts'
 
-const test = suite('up and server, their flags')
+const test = suite('flags of up and server')
 
 async function busyPort(): Promise<{ server: Server; port: number }> {
   const server = createServer().listen(0, '127.0.0.1')
@@ -22,13 +22,13 @@ async function busyPort(): Promise<{ server: Server; port: number }> {
   return { server, port: typeof address === 'object' && address !== null ? address.port : 0 }
 }
 
-test('up --machines 0 is the control plane alone, with its controllers', async () => {
+test('up --machines 0 runs only the control plane', async () => {
   await using product = await startProduct(['up', '--machines', '0'])
   assert.is((await product.admin.list(Machine)).items.length, 0)
   await until(() => product.admin.get(Namespace, 'flotilla-machines'), { what: 'the namespace of the leases' })
 })
 
-test('port 0 is any port: the ready line and endpoints.json tell which', async () => {
+test('port 0 picks a free port, which the ready line and endpoints.json report', async () => {
   await using product = await startProduct(['server', '--listen', '127.0.0.1:0'])
   const { api = '' } = product.endpoints
   assert.match(api, /^https:\/\/127\.0\.0\.1:[1-9]\d+$/)
@@ -37,7 +37,7 @@ test('port 0 is any port: the ready line and endpoints.json tell which', async (
   assert.is(statSync(product.kubeconfig).mode & 0o077, 0, 'nobody else may read the admin credentials')
 })
 
-test('the environment says what a flag would, and the flag wins', async () => {
+test('environment variables set flags, and explicit flags take precedence', async () => {
   const dataDir = tempDir()
   const env = { FLOTILLA_DATA_DIR: dataDir, FLOTILLA_LISTEN: '127.0.0.1:0' }
   {
@@ -51,7 +51,7 @@ test('the environment says what a flag would, and the flag wins', async () => {
   server.close()
 })
 
-test('a port that is taken is told in one sentence', async () => {
+test('a port that is in use gives a one-line error', async () => {
   const { server, port } = await busyPort()
   const dataDir = tempDir()
   const argv = ['up', '--machines', '0', '--data-dir', dataDir, '--listen', `127.0.0.1:${port}`]
@@ -61,7 +61,7 @@ test('a port that is taken is told in one sentence', async () => {
   assert.match(stderr, new RegExp(`^flotilla: .*127\\.0\\.0\\.1:${port}.*\\n$`))
 })
 
-test('the etcd v2 API is where --legacy-listen says, and on the TLS port for those who may', async () => {
+test('the etcd v2 API is served at --legacy-listen, and on the TLS port for authorized clients', async () => {
   await using product = await startProduct(['server', '--legacy-listen', '127.0.0.1:0'])
   const { api = '', etcdV2 = '' } = product.endpoints
   const put = await fetch(`${etcdV2}/v2/keys/x`, { method: 'PUT', body: new URLSearchParams({ value: '1' }) })
@@ -70,7 +70,7 @@ test('the etcd v2 API is where --legacy-listen says, and on the TLS port for tho
   assert.match(anonymous.stdout, /"errorCode":110.*401$/s)
 })
 
-test('where the etcd v2 address is taken, a server that was told to have it does not start', async () => {
+test('the server does not start if an explicit etcd v2 address is in use', async () => {
   const { server, port } = await busyPort()
   const argv = ['server', '--data-dir', tempDir(), '--listen', '127.0.0.1:0', '--legacy-listen', `127.0.0.1:${port}`]
   const { code, stderr } = await flotilla(argv, { kubeconfig: '/dev/null' })
@@ -82,7 +82,7 @@ test('where the etcd v2 address is taken, a server that was told to have it does
   )
 })
 
-test('a flag that is wrong names itself and what it may be', async () => {
+test('an invalid flag value gives an error with the flag and its valid values', async () => {
   const ends = (...args: readonly string[]) => flotilla(args, { kubeconfig: '/dev/null' })
   const wrong: readonly (readonly [args: readonly string[], told: RegExp])[] = [
     [['up', '--machines', 'three'], /--machines.*whole number from 0 to 50/],
@@ -100,7 +100,7 @@ test('a flag that is wrong names itself and what it may be', async () => {
   }
 })
 
-test('what was written is there after a restart on the same data folder, under the same credentials', async () => {
+test('data and credentials survive a restart on the same data directory', async () => {
   const first = await startProduct(['server'])
   const { dataDir } = first
   await first.admin.create(Namespace, { metadata: { name: 'kept' } })
@@ -113,7 +113,7 @@ test('what was written is there after a restart on the same data folder, under t
   assert.ok(existsSync(join(dataDir, 'pki')))
 })
 
-test('--advertise-host and --tls-san are in the certificate, an older one too, and the kubeconfig names the host', async () => {
+test('--advertise-host and --tls-san are added to an existing certificate, and the kubeconfig uses the host', async () => {
   const namesOf = async ({ endpoints }: Product) => {
     const { port } = new URL(endpoints.api ?? '')
     const socket = connect({ host: '127.0.0.1', port: Number(port), rejectUnauthorized: false })

@@ -1,4 +1,4 @@
-/** Real machines on this box: one file, and longer for it, because they all share one lab of three. */
+/** Real lab machines on this host. The tests are in one file because they share a lab of three machines. */
 
 import { spawnSync } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync, realpathSync, writeFileSync } from 'node:fs'
@@ -17,7 +17,7 @@ const PORT = 9000
 const silent = () => undefined
 const log = { debug: silent, info: silent, warn: silent }
 
-/** Says its machine's name to whoever connects; runs from a bound file, reads a bound folder, is started at boot. */
+/** Sends its hostname to each client. Runs from a bind-mounted file, reads a bind-mounted directory and starts at boot. */
 const GREETER = `[Service]
 Environment=PORT=${PORT}
 ExecStart=/opt/flotilla/node /opt/greeter/greeter.mjs
@@ -28,7 +28,7 @@ const GREETER_SOURCE = `import { createServer } from 'node:net'
 import { hostname } from 'node:os'
 createServer((socket) => socket.end(hostname())).listen(Number(process.env.PORT))
 `
-/** Wants 200 MB and may have 30; bounded by itself, so a limit that does not hold fails the test and not the box. */
+/** Allocates 200 MB under a 30 MB limit. The allocation is bounded, so a broken limit fails only the test. */
 const HOG = `[Service]
 MemoryMax=30M
 ExecStart=/usr/bin/bash -c 'exec tail -n 1 <(head -c 200M /dev/zero) >/dev/null'
@@ -64,7 +64,7 @@ async function inside(machine: Machine, script: string): Promise<string> {
   return stdout.trim()
 }
 
-/** What is said to a machine that connects to an address; undefined when it cannot connect within a second. */
+/** Connects from a machine and returns the response, or undefined if it cannot connect within a second. */
 async function heard(from: Machine, address: string, port = PORT): Promise<string | undefined> {
   const script = `exec 3<>/dev/tcp/${address}/${port} && cat <&3`
   const { code, stdout } = await from.exec(['timeout', '1', 'bash', '-c', script])
@@ -75,10 +75,10 @@ async function reaches(from: Machine, to: Machine): Promise<boolean> {
   return (await heard(from, to.address)) === to.name
 }
 
-/** Everything on this box that carries a lab's prefix, wherever it may be. */
+/** All host resources that have a lab's prefix. */
 function traces(id: string): string[] {
   const named = (folder: string) => (existsSync(folder) ? readdirSync(folder) : []).filter((name) => name.includes(id))
-  // find bears that cgroups vanish while it looks; readdir gives up.
+  // Unlike readdir, find tolerates cgroups that disappear during the scan.
   const found = spawnSync('find', ['/sys/fs/cgroup', '-path', `*${id}*`], { encoding: 'utf8' })
   const cgroups = found.stdout.split('\n').filter((path) => path !== '')
   const mounts = readFileSync('/proc/self/mountinfo', 'utf8')
@@ -87,7 +87,7 @@ function traces(id: string): string[] {
   return [...cgroups, ...mounts, ...processes(id), ...named('/run/netns'), ...named('/sys/class/net'), ...named('/run')]
 }
 
-/** Living processes of a lab, by its name on their command lines and in their cgroups. */
+/** A lab's running processes, identified by command line and cgroup. */
 function processes(id: string): string[] {
   const read = (path: string) => {
     try {
@@ -122,11 +122,11 @@ test.after(async () => {
   await lab.close()
 })
 
-test('a box that can hold a lab is told that nothing is missing', async () => {
+test('a capable host has no unmet requirements', async () => {
   assert.is(await missingForLab(), undefined)
 })
 
-test('systemd calls every boot complete, with no failed unit', async () => {
+test('every machine completes its boot without failed units', async () => {
   const words = await Promise.all(machines.map((machine) => machine.waitRunning(RUNNING_TIMEOUT_MS)))
   const failed = await Promise.all(machines.map((machine) => inside(machine, 'systemctl --failed --no-legend')))
   assert.equal(failed, ['', '', ''])
@@ -144,7 +144,7 @@ test('every machine has its own identity, and PID 1 is systemd', async () => {
   assert.is(new Set(seen.flat()).size, 3 * 3 + 1)
 })
 
-test('a machine knows its address as CoreOS told it', async () => {
+test('a machine has its address in the CoreOS environment variables', async () => {
   for (const machine of machines)
     assert.is(
       await inside(machine, '. /etc/environment; echo "$COREOS_PRIVATE_IPV4 $COREOS_PUBLIC_IPV4"'),
@@ -152,7 +152,7 @@ test('a machine knows its address as CoreOS told it', async () => {
     )
 })
 
-test('a machine keeps a journal of its own', async () => {
+test('each machine has its own journal', async () => {
   const [m1, m2] = machines
   await inside(m1, 'echo only m1 says this | systemd-cat -t lab-test; journalctl --sync')
   const read = ['journalctl', '-q', '-o', 'cat', '-t', 'lab-test']
@@ -160,14 +160,14 @@ test('a machine keeps a journal of its own', async () => {
   assert.is((await m2.exec(read)).stdout, '')
 })
 
-test("nothing of this box's people, secrets or files is in a machine", async () => {
+test("a machine contains none of the host's users, secrets or files", async () => {
   const [m1] = machines
   assert.is(await inside(m1, "awk -F: '$2 != \"*\"' /etc/shadow; awk -F: '$3 >= 1000 && $3 != 65534' /etc/passwd"), '')
   assert.is(await inside(m1, 'ls -A /home /mnt /srv | grep -v :$ ; ls -A /etc/ssl/private 2>/dev/null; true'), '')
   assert.is.not((await m1.exec(['touch', '/usr/written'])).code, 0)
 })
 
-test('machines and the root side reach each other over TCP, both ways', async () => {
+test('machines and the host reach each other over TCP', async () => {
   for (const from of machines) {
     for (const to of machines) await until(() => reaches(from, to), { what: `${from.name} hears ${to.name}` })
     assert.is(await heard(from, lab.hostAddress, serverPort), 'root side')
@@ -182,7 +182,7 @@ test('a file and a unit given at creation are there, and the unit is started', a
   assert.is((await m1.exec(['systemctl', 'is-enabled', 'hog.service'])).stdout.trim(), 'static')
 })
 
-test('exec passes input, status and both outputs, and ends at its deadline', async () => {
+test('exec passes stdin, stdout, stderr and the exit status, and enforces its timeout', async () => {
   const [m1] = machines
   const result = await m1.exec(['sh', '-c', 'cat; echo bad >&2; exit 7'], { input: 'said' })
   assert.equal(result, { code: 7, stdout: 'said', stderr: 'bad\n' })
@@ -193,7 +193,7 @@ test('exec passes input, status and both outputs, and ends at its deadline', asy
   await rejects(() => m1.exec(['yes'], { maxOutputBytes: 10_000 }), /said more than it may/)
 })
 
-test("a unit's memory limit holds", async () => {
+test("a unit's memory limit is enforced", async () => {
   const [m1] = machines
   await inside(m1, 'systemctl start hog.service')
   const result = await until(
@@ -204,7 +204,7 @@ test("a unit's memory limit holds", async () => {
   await inside(m1, 'systemctl reset-failed hog.service')
 })
 
-test('reboot ends the boot and begins another, on the same disk', async () => {
+test('reboot starts a new boot on the same disk', async () => {
   const [, m2] = machines
   const before = { bootId: m2.bootId(), machineId: m2.machineId, address: m2.address }
   await inside(m2, 'echo kept >/var/lib/kept; echo lost >/run/lost')
@@ -224,7 +224,7 @@ test('reboot ends the boot and begins another, on the same disk', async () => {
   await until(() => reaches(machines[0], m2), { what: 'm2 is reached again at its old address' })
 })
 
-test('a machine that reboots by itself comes back by itself', async () => {
+test('a machine that is rebooted from inside boots again', async () => {
   const [, m2] = machines
   const { promise, stop } = nextEnding(m2)
   await m2.exec(['systemd-run', '--on-active=0', 'systemctl', 'reboot'])
@@ -233,7 +233,7 @@ test('a machine that reboots by itself comes back by itself', async () => {
   assert.is(await m2.waitRunning(RUNNING_TIMEOUT_MS), 'running')
 })
 
-test('SIGKILL of PID 1 is seen as a crash; started again it has its /var', async () => {
+test('SIGKILL of PID 1 is reported as a crash, and /var survives it', async () => {
   const [, , m3] = machines
   await inside(m3, 'echo kept >/var/lib/kept; sync')
   const { promise, stop } = nextEnding(m3)
@@ -248,7 +248,7 @@ test('SIGKILL of PID 1 is seen as a crash; started again it has its /var', async
   assert.is(await inside(m3, 'cat /var/lib/kept'), 'kept')
 })
 
-test('poweroff leaves it off until it is started; verbs on a machine that is so already do nothing', async () => {
+test('a powered-off machine stays off until started, and power operations are idempotent', async () => {
   const [, , m3] = machines
   await m3.start()
   const { promise, stop } = nextEnding(m3)
@@ -261,7 +261,7 @@ test('poweroff leaves it off until it is started; verbs on a machine that is so 
   await m3.waitRunning(RUNNING_TIMEOUT_MS)
 })
 
-test('a frozen machine answers nothing, goes on where it was, and can be killed', async () => {
+test('a frozen machine does not respond, resumes when thawed and can be killed', async () => {
   const [m1, m2] = machines
   await m2.freeze()
   assert.is(m2.state, 'frozen')
@@ -276,7 +276,7 @@ test('a frozen machine answers nothing, goes on where it was, and can be killed'
   assert.is(await m2.waitRunning(RUNNING_TIMEOUT_MS), 'running')
 })
 
-test('a cut machine is unreachable, also after a reboot, until it is healed', async () => {
+test('a disconnected machine stays unreachable across a reboot until it is reconnected', async () => {
   const [m1, m2] = machines
   await m2.cut()
   assert.is(await heard(m1, m2.address), undefined)
@@ -290,7 +290,7 @@ test('a cut machine is unreachable, also after a reboot, until it is healed', as
   assert.is(await heard(m2, lab.hostAddress, serverPort), 'root side')
 })
 
-test('isolated from one peer, a machine still reaches the others and the root side', async () => {
+test('a machine that is partitioned from one peer still reaches the others and the host', async () => {
   const [m1, m2, m3] = machines
   await m1.isolate(['m2'])
   assert.equal([await reaches(m1, m2), await reaches(m2, m1), await reaches(m1, m3)], [false, false, true])
@@ -314,12 +314,15 @@ test('a machine is destroyed with its disk, and its name and address are free ag
   await again.destroy()
 })
 
-test('what cannot be created is refused and leaves nothing', async () => {
+test('an invalid machine is rejected and leaves nothing behind', async () => {
   await rejects(() => lab.create('Not_A_Name'), /must be 1-63/)
-  await rejects(() => lab.create('m1'), /exists already/)
-  await rejects(() => lab.create('x', { files: [{ path: '/usr/x', content: '' }] }), /is not a plain path below/)
-  await rejects(() => lab.create('x', { files: [{ path: '/var/run/x', content: '' }] }), /leads out of the machine/)
-  await rejects(() => lab.create('x', { binds: [{ source: '/nowhere', target: '/opt/x' }] }), /no '\/nowhere' to bind/)
+  await rejects(() => lab.create('m1'), /already exists/)
+  await rejects(() => lab.create('x', { files: [{ path: '/usr/x', content: '' }] }), /is not a normalized path below/)
+  await rejects(() => lab.create('x', { files: [{ path: '/var/run/x', content: '' }] }), /resolves outside the machine/)
+  await rejects(
+    () => lab.create('x', { binds: [{ source: '/nowhere', target: '/opt/x' }] }),
+    /'\/nowhere' does not exist/,
+  )
   await rejects(() => lab.create('x', { signal: AbortSignal.abort(new Error('no more')) }), /no more/)
   assert.equal(
     lab.machines().map(({ name }) => name),
@@ -331,13 +334,13 @@ test('what cannot be created is refused and leaves nothing', async () => {
   )
 })
 
-test('a data folder has one lab at a time, and its residue is not removed under it', async () => {
-  await rejects(() => openLab({ dataDir: join(dataDir, '.'), log }), /already run by another process/)
+test('an open lab cannot be opened again or cleaned up', async () => {
+  await rejects(() => openLab({ dataDir: join(dataDir, '.'), log }), /in use by another process/)
   await rejects(() => removeResidue(dataDir), /in use by a running flotilla/)
   assert.is(await machines[0].waitRunning(RUNNING_TIMEOUT_MS), 'running')
 })
 
-test('two labs live side by side on networks of their own, and closing one leaves nothing of it', async () => {
+test('two labs use separate networks, and closing one removes all its resources', async () => {
   const second = await openLab({ dataDir: tempDir(), log })
   const [a, b] = await Promise.all([second.create('m1'), second.create('m2')])
   await Promise.all([a.waitRunning(RUNNING_TIMEOUT_MS), b.waitRunning(RUNNING_TIMEOUT_MS)])
@@ -352,7 +355,7 @@ test('two labs live side by side on networks of their own, and closing one leave
   assert.is(await machines[0].waitRunning(RUNNING_TIMEOUT_MS), 'running')
 })
 
-test('a lab opened again has its machines of before: same disk, same machine id', async () => {
+test('a reopened lab reuses the disks and machine IDs', async () => {
   const folder = tempDir()
   const first = await openLab({ dataDir: folder, log })
   const machine = await first.create('m1')
@@ -368,7 +371,7 @@ test('a lab opened again has its machines of before: same disk, same machine id'
   assert.not.ok(existsSync(join(folder, 'machines')))
 })
 
-test('the machines die with a supervisor that is killed, and removeResidue then leaves nothing', async () => {
+test('machines die when their supervisor is killed, and removeResidue removes the rest', async () => {
   const folder = tempDir()
   const victim = await builtProgram(join(import.meta.dirname, 'machines-supervisor.ts'))
   const supervisor = await startProcess([process.execPath, victim, folder])
@@ -406,7 +409,7 @@ function nextEnding(machine: Machine): { readonly promise: Promise<string>; stop
   return { promise, stop }
 }
 
-/** What a machine says to this process. */
+/** Connects from the host and returns the machine's response. */
 async function heardHere(address: string): Promise<string> {
   const socket = connect({ host: address, port: PORT, timeout: 2_000 })
   let text = ''

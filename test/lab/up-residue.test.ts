@@ -1,5 +1,5 @@
 // deadline: 120 s
-/** What `up` leaves on this box when it ends, however it ends: nothing but its data folder. */
+/** However `up` exits, it leaves nothing on the host except its data directory. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { createInterface } from 'node:readline'
@@ -14,7 +14,7 @@ import { tracesOf } from '../support/traces.ts'
 import { until } from '../support/until.ts'
 import { within } from '../support/within.ts'
 
-const test = suiteOf('what up leaves behind', { needs: ['lab'] })
+const test = suiteOf('cleanup after up', { needs: ['lab'] })
 
 async function applyQuickstart(product: Product): Promise<void> {
   const { code, stderr } = await flotilla(['apply', '-f', QUICKSTART], product)
@@ -22,7 +22,7 @@ async function applyQuickstart(product: Product): Promise<void> {
   await runs(product, 'web.service')
 }
 
-/** Asked of the machine's own systemd: what the API server remembers may be from before. */
+/** Queries the machine's systemd directly, because the status in the API may be stale. */
 function runs(product: Product, unit: string): Promise<boolean> {
   const ask = async () => {
     const { stdout } = await flotilla(['exec', `unit/${unit}`, '--', 'systemctl', 'is-active', unit], product)
@@ -45,11 +45,11 @@ test.before(async () => {
 })
 test.after(async () => void (await running?.stop()))
 
-test('a second up on the same data folder is refused in one sentence and disturbs nothing', async () => {
+test('a second up on the same data directory fails with a one-line error and does not affect the first', async () => {
   const argv = ['up', '--machines', '1', '--listen', '127.0.0.1:0', '--data-dir', running.dataDir]
   const { code, stderr } = await flotilla(argv, running)
   assert.is(code, 1)
-  assert.match(stderr, /^flotilla: .+ already run by another process\n$/)
+  assert.match(stderr, /^flotilla: .+ in use by another process\n$/)
   await applyQuickstart(running)
 })
 
@@ -62,7 +62,7 @@ test('Ctrl-C at a terminal leaves no process, mount, namespace, cgroup or interf
   assert.equal(await tracesOf(dataDir), [])
 })
 
-test('neither does a SIGTERM while the machines boot', async () => {
+test('SIGTERM while the machines boot leaves nothing behind', async () => {
   const dataDir = tempDir()
   const argv = [process.execPath, BUNDLE, 'up', '--machines', '2', '--listen', '127.0.0.1:0', '--data-dir', dataDir]
   const running = await startProcess(argv)
@@ -71,7 +71,7 @@ test('neither does a SIGTERM while the machines boot', async () => {
   assert.equal(await tracesOf(dataDir), [])
 })
 
-test('nor does a terminal that is closed: nobody is left to read what up says', async () => {
+test('closing the terminal leaves nothing behind', async () => {
   const dataDir = tempDir()
   const argv = [BUNDLE, 'up', '--machines', '1', '--listen', '127.0.0.1:0', '--data-dir', dataDir]
   const child = spawn(process.execPath, argv, { stdio: ['ignore', 'pipe', 'pipe'] })
@@ -86,7 +86,7 @@ test('nor does a terminal that is closed: nobody is left to read what up says', 
 
 let killed: string
 
-test('after kill -9 the machines are dead, down removes the rest, and a new up goes on where the old one was', async () => {
+test('kill -9 stops the machines, down removes the rest, and a new up resumes with the same data', async () => {
   const first = await startProduct(['up', '--machines', '1'])
   const { dataDir } = first
   await applyQuickstart(first)
@@ -109,13 +109,13 @@ test('after kill -9 the machines are dead, down removes the rest, and a new up g
   killed = dataDir
 })
 
-test('without down, too, a new up takes over what a killed one left', async () => {
+test('a new up recovers from a killed one without down', async () => {
   await using next = await startProduct(['up', '--machines', '1'], { dataDir: killed })
   await next.stop()
   assert.equal(await tracesOf(killed), [])
 })
 
-test('two ups side by side do not meet, and down leaves a running one alone', async () => {
+test('two instances of up do not interfere, and down does not touch a running one', async () => {
   const [one, other] = await Promise.all([
     startProduct(['up', '--machines', '1']),
     startProduct(['up', '--machines', '1']),

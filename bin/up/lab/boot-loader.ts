@@ -1,10 +1,10 @@
 /**
- * Part of host-init.ts: what GRUB and the kernel do on hosts with slots (see slots.ts). The boot choice picks one, and the
- * release in it lies over /usr. An empty slot is this box's own system, called 1.0.
+ * The part of host-init.ts that emulates GRUB and the kernel for machines with A/B slots. It selects a slot and
+ * overlays its release on /usr. An empty slot boots the host's own system as version 1.0.
  *
- * Given: FL_DATA (boot and slots), FL_SLOTS (the boot choice; empty where there are no slots), FL_RUN.
+ * Inputs: FL_DATA (boot and slots), FL_SLOTS (the slot selection script; empty without slots), FL_RUN.
  */
-export const bootLoader = String.raw`load_env() { # what the machine wrote: only known names are taken, and values are never run
+export const bootLoader = String.raw`load_env() { # the machine writes this file: accept only known names and never evaluate values
   while IFS='=' read -r name value; do
     case $name in ORDER | PROVEN | TRIES | [AB]_OK | [AB]_TRY) eval "$name=\$value" ;; esac
   done <"$FL_DATA/boot/grubenv"
@@ -15,7 +15,7 @@ save_env() { # names
   grub-editenv "$FL_DATA/boot/grubenv" set "$@" || grub-editenv "$FL_DATA/boot/grubenv" create
 }
 
-mount_release() { # fails as a kernel would that cannot mount its root
+mount_release() { # fails like a kernel that cannot mount its root
   image="$FL_DATA/slots/$BOOT"
   magic=$(head -c 4 "$image" | tr -d '\0')
   [ -n "$magic" ] || return 0
@@ -26,7 +26,7 @@ mount_release() { # fails as a kernel would that cannot mount its root
 
 choose_release() {
   release=''
-  set -f # no value is a pattern
+  set -f # no globbing of values
   for _ in 1 2 3 4 5 6 7 8 9 10; do
     . "$FL_SLOTS"
     if mount_release; then

@@ -1,17 +1,17 @@
 import { bootLoader } from './boot-loader.ts'
 
 /**
- * The one script of the lab: PID 1 of a machine until systemd takes its place. Text, because the product ships as one
- * bundle; it is written to the run folder when a lab opens.
+ * The init script, which runs as a machine's PID 1 until it execs systemd. It is a string because the product ships as
+ * one bundle, and is written to the run directory when a lab opens.
  *
- * It runs inside fresh pid, mount, uts, ipc and net namespaces. Stage `enter` joins the machine's cgroups while the old
- * root is still there, and only then takes a cgroup namespace: so the machine's folders become the root of what it
- * sees, and the supervising processes stay outside them (cgroup v2 refuses controllers where a process sits in an inner
- * folder). Stage `build` composes the root from binds and pivots into it; nothing of the old root stays visible.
+ * It runs in new PID, mount, UTS, IPC and network namespaces. Stage `enter` joins the machine's cgroups while the old
+ * root is mounted, and only then creates a cgroup namespace. The machine's cgroups thus become its root, and the
+ * supervising processes stay outside them (cgroup v2 forbids controllers below a cgroup with processes). Stage `build`
+ * assembles the root from bind mounts and pivots into it, hiding the old root.
  *
- * Given: FL_NAME, FL_SCRIPT (this file), FL_DATA (etc, var, root: kept; or disk, over FL_SYSTEM; boot and slots), FL_SLOTS
- * (the boot loader's script, where there are slots), FL_RUN (cgroups, binds, boot_id: this boot's), fd 3 (told the pid as the
- * root namespace knows it).
+ * Inputs: FL_NAME; FL_SCRIPT (this script); FL_DATA (persistent etc, var and root, or `disk` as an overlay on
+ * FL_SYSTEM; boot and slots); FL_SLOTS (the slot selection script, if any); FL_RUN (per-boot cgroups, binds and
+ * boot_id). The script writes its host PID to fd 3.
  */
 export const hostInit = String.raw`#!/bin/sh
 set -eu
@@ -35,7 +35,7 @@ make_proc() {
   [ ! -e proc/sysrq-trigger ] || mount -o bind,ro proc/sysrq-trigger proc/sysrq-trigger
 }
 
-make_sys() { # read-only: systemd takes it as a sign to leave the hardware (udev, ...) alone
+make_sys() { # read-only: systemd then does not manage hardware (udev, ...)
   mount -t sysfs -o nosuid,noexec,nodev,ro sysfs sys
   holder=missing
   while read -r version name options _; do
@@ -78,10 +78,10 @@ share_usr() {
   for link in bin sbin lib lib64; do ln -s "usr/$link" "$link"; done
   make_usr
   for kept in etc var root; do mount --bind "$FL_DATA/$kept" "$kept"; done
-  [ ! -d /etc/alternatives ] || bind /etc/alternatives etc/alternatives ,ro # they name programs in /usr
+  [ ! -d /etc/alternatives ] || bind /etc/alternatives etc/alternatives ,ro # links into /usr
 }
 
-own_system() { # volatile: what its programs sync is safe from their end, not from a power cut of this box
+own_system() { # volatile: synced data survives a crash of the machine, but not of the host
   rm -rf "$FL_DATA/work"
   mkdir -p "$FL_DATA/work"
   layers="lowerdir=$FL_SYSTEM,upperdir=$FL_DATA/disk,workdir=$FL_DATA/work,volatile"
@@ -116,7 +116,7 @@ pivot_root . .old
 cd /
 umount -l .old
 rmdir .old
-mount --make-rshared / # private, LoadCredential= would not find what it mounted
+mount --make-rshared / # LoadCredential= needs shared propagation
 read -r machine_id </etc/machine-id
 exec env -i PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin container=flotilla container_uuid="$machine_id" LANG=C.UTF-8 \
   /usr/lib/systemd/systemd --system --unit=multi-user.target --log-target=journal --show-status=false

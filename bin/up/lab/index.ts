@@ -1,4 +1,4 @@
-/** The lab's face: isolated machines on one Linux box. */
+/** Public interface of the lab, which runs isolated machines on one Linux host. */
 
 export type { CommandResult } from '../../../lib/command.ts'
 export type { Ending } from './boot.ts'

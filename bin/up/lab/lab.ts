@@ -1,6 +1,6 @@
 /**
- * A lab: several machines on one Linux box, each with its own namespaces, systemd, D-Bus, journal, identity and network
- * address, sharing this box's kernel and (read-only) /usr. They live no longer than the process that opened the lab.
+ * A lab runs several machines on one Linux host. Each has its own namespaces, systemd, D-Bus, journal, identity and
+ * address, and shares the host's kernel and read-only /usr. Machines die with the process that opened the lab.
  */
 import { randomUUID } from 'node:crypto'
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises'
@@ -21,7 +21,7 @@ import { removeMachines, removeRunDir, sweep } from './residue.ts'
 import { prepareSlots } from './slots.ts'
 
 export interface LabOptions {
-  /** Made where it does not exist. One lab at a time for a folder. */
+  /** Created if missing. Only one lab can use it at a time. */
   readonly dataDir: string
   readonly log: LabLog
   readonly signal?: AbortSignal
@@ -29,11 +29,11 @@ export interface LabOptions {
 
 export interface CreateOptions {
   /**
-   * A folder with a whole system, of which the machine gets a layer of its own: it then shares nothing with this box but
-   * the kernel. Absent, it shares this box's /usr.
+   * A root file system on which the machine gets its own overlay, sharing only the kernel with the host. By default,
+   * the machine shares the host's /usr.
    */
   readonly system?: string
-  /** Two slots for releases of its system, as slots.ts has them; not with a `system`. */
+  /** Adds A/B slots for OS updates. Cannot be combined with `system`. */
   readonly slots?: boolean
   readonly binds?: readonly Bind[]
   readonly files?: readonly MachineFile[]
@@ -42,19 +42,19 @@ export interface CreateOptions {
 }
 
 export interface Lab {
-  /** 6 hex digits that all the lab's names start with, after `fl`. */
+  /** Six hex digits. The names of all the lab's resources start with `fl<id>`. */
   readonly id: string
-  /** 10.77.k.1: where the root namespace listens for the machines, and they for it. */
+  /** The host's address on the lab network: 10.77.k.1. */
   readonly hostAddress: string
   readonly cidr: string
-  /** The machines there are, in the order of their creation. */
+  /** In creation order. */
   machines(): readonly Machine[]
   /**
-   * Makes a machine of that name (on its old disk if it has one) and boots it; resolves once its PID 1 exists, see
-   * `waitRunning`. Rejects, leaving nothing but the disk, when that fails or `signal` aborts.
+   * Creates and boots a machine, reusing its disk if there is one. Resolves once PID 1 exists; see `waitRunning`. On
+   * failure or abort, removes everything but the disk.
    */
   create(name: string, options?: CreateOptions): Promise<Machine>
-  /** Kills all machines and removes all but their disks (those too with `removeData`). Safe to call twice. */
+  /** Kills and removes all machines. Keeps their disks unless `removeData` is set. Idempotent. */
   close(options?: { readonly removeData?: boolean }): Promise<void>
 }
 
@@ -72,16 +72,16 @@ interface Open {
   readonly lock: Lock
   readonly entries: Map<string, Entry>
   readonly cables: Cables
-  /** Creations under way; `close` waits for them, so that nothing appears behind it. */
+  /** Creations in progress. `close` waits for them, so that none leaks resources. */
   readonly creating: Set<Promise<unknown>>
 }
 
-/** Opens the lab of a data folder, after removing what a crashed one left. Rejects when another process has it open. */
+/** Opens the lab of a data directory and cleans up after any earlier crash. Rejects if another process has it open. */
 export async function openLab({ dataDir, log, signal }: LabOptions): Promise<Lab> {
   await mkdir(dataDir, { recursive: true })
   const names = await labNames(dataDir)
   const lock = await tryLock(names.prefix)
-  if (!lock) throw new Error(`the machines of ${names.dataDir} are already run by another process`)
+  if (!lock) throw new Error(`the machines of ${names.dataDir} are in use by another process`)
   try {
     await sweep(names)
     await mkdir(names.runDir, { recursive: true, mode: 0o700 })
@@ -121,9 +121,9 @@ function face(lab: Open): Lab {
 
 async function create(lab: Open, name: string, options: CreateOptions): Promise<Machine> {
   checkMachineName(name)
-  if (lab.entries.has(name)) throw new Error(`machine ${name} exists already`)
+  if (lab.entries.has(name)) throw new Error(`machine ${name} already exists`)
   const binds = bindLines(options.binds ?? [])
-  // Name and address are taken before the first await: machines created at once get theirs in the order of the calls.
+  // Reserved before the first await, so that concurrent calls get addresses in call order.
   const spec = bootSpec(lab, name, binds, options)
   const entry = reserve(lab, spec)
   try {
@@ -174,7 +174,7 @@ function diskOf({ names }: Open, machine: string): string {
   return join(names.dataDir, 'machines', machine)
 }
 
-/** Resolves with the machine's id. */
+/** Resolves with the machine ID. */
 async function prepareDisk(
   lab: Open,
   machine: { readonly name: string; readonly address: string },
@@ -189,7 +189,7 @@ async function prepareDisk(
   return machineId
 }
 
-/** The id its disk has kept, or a new one. */
+/** The ID stored on the disk, or a new one. */
 async function machineIdOf(disk: string): Promise<string> {
   const kept = await readFile(join(disk, 'etc/machine-id'), 'utf8').catch(() => '')
   return /^[0-9a-f]{32}$/.test(kept.trim()) ? kept.trim() : randomUUID().replaceAll('-', '')
@@ -199,16 +199,16 @@ function peersOf({ entries }: Open, peers?: readonly string[]): Cable[] {
   if (!peers) return [...entries.values()].filter(({ machine }) => machine).map(({ cable }) => cable)
   return peers.map((peer) => {
     const entry = entries.get(peer)
-    if (!entry) throw new Error(`there is no machine ${peer}`)
+    if (!entry) throw new Error(`machine ${peer} not found`)
     return entry.cable
   })
 }
 
 async function remove(lab: Open, name: string, entry: Entry, removeDisk: boolean): Promise<void> {
   await entry.power.retire()
-  if (lab.entries.get(name) !== entry) return // destroyed before
+  if (lab.entries.get(name) !== entry) return // already destroyed
   await Promise.all([
-    lab.cables.heal(entry.cable).catch(() => {}), // a block on a peer must not meet the next machine with this address
+    lab.cables.heal(entry.cable).catch(() => {}), // a partition must not affect the next machine with this address
     removeFolders(lab.hierarchies, lab.names, name),
   ])
   await unplug(lab.names, entry.cable.plug)
@@ -220,7 +220,7 @@ async function remove(lab: Open, name: string, entry: Entry, removeDisk: boolean
 async function close(lab: Open, removeData: boolean): Promise<void> {
   await Promise.allSettled([...lab.entries.values()].map(({ power }) => power.retire()))
   await Promise.allSettled(lab.creating)
-  await sweep(lab.names) // kills what a failed retirement left
+  await sweep(lab.names) // kills anything that retire() missed
   if (removeData) await removeMachines(lab.names)
   await lab.lock.release()
 }

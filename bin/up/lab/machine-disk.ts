@@ -1,4 +1,7 @@
-/** A machine's disk: the folders etc, var and root that it keeps over boots, and what is on them before the first. */
+/**
+ * A machine's persistent directories (etc, var and root) and their initial content. The host's /etc contains users,
+ * secrets and daemon configuration, so only the parts that the shared /usr needs are copied.
+ */
 
 import { existsSync } from 'node:fs'
 import { chmod, mkdir, readdir, readFile, readlink, rm, symlink } from 'node:fs/promises'
@@ -6,19 +9,18 @@ import { dirname, join } from 'node:path'
 import { must } from '../../../lib/command.ts'
 import { type MachineFile, type MachineUnit, put, putFiles, putUnits } from './machine-files.ts'
 
-/**
- * Builds a machine's /etc: no copy of this box's, which holds its people, its secrets and its daemons. From the box comes
- * only what its /usr (shared read-only) cannot do without; the rest is said here.
- */
 interface Identity {
   readonly name: string
   readonly machineId: string
   readonly address: string
-  /** Where this box answers the machines. */
+  /** The host's address on the lab network. */
   readonly hostAddress: string
 }
 
-/** Parts of /etc that belong to /usr: library paths, tables of names, policy. No secrets. (Alternatives are bound.) */
+/**
+ * The parts of /etc that /usr depends on: library paths, name tables and policy. No secrets. /etc/alternatives is
+ * bind-mounted.
+ */
 const FROM_THE_BOX = [
   'bash.bashrc',
   'ca-certificates',
@@ -52,8 +54,8 @@ const FROM_THE_BOX = [
 ]
 
 /**
- * Where distributions keep the certificates of public authorities in one file, which is all that TLS clients need. The
- * hundreds of links beside it would be most of what a machine's creation costs.
+ * CA bundle locations of the common distributions. TLS clients need only the bundle; copying the hundreds of links next
+ * to it would dominate the time to create a machine.
  */
 const CERTIFICATES = [
   'ssl/certs/ca-certificates.crt',
@@ -79,7 +81,7 @@ const PROFILE = `export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin
 PS1='\\u@\\h:\\w\\$ '
 `
 
-/** Kept over boots and small; the kernel's messages are this box's, not the machine's. */
+/** A small persistent journal. Kernel messages belong to the host and are excluded. */
 const JOURNALD = `[Journal]
 Storage=persistent
 SystemMaxUse=32M
@@ -89,8 +91,8 @@ Audit=no
 `
 
 /**
- * Builds or refreshes `<dir>/etc`. Called before every first boot of a run: what follows this box (libraries,
- * certificates, accounts, masks, addresses) is brought up to date, what the machine itself has put there stays.
+ * Builds or refreshes `<dir>/etc` before the first boot of each run. Updates the files derived from the host
+ * (libraries, certificates, accounts, masks, addresses) and keeps those that the machine created.
  */
 async function buildEtc(dir: string, identity: Identity): Promise<void> {
   await mkdir(join(dir, 'etc'), { recursive: true })
@@ -107,7 +109,7 @@ async function copyFromTheBox(dir: string): Promise<void> {
   await must('cp', ['-a', '--parents', '--remove-destination', '--', ...present, `${dir}/`], { cwd: '/' })
 }
 
-/** By content: some are links to places that a machine does not have. OpenSSL itself asks for ssl/cert.pem. */
+/** Copies the content, because some are links to paths that a machine lacks. OpenSSL reads ssl/cert.pem. */
 async function copyCertificates(etc: string): Promise<void> {
   const present = CERTIFICATES.filter((name) => existsSync(join('/etc', name)))
   for (const name of present) await put(join(etc, name), await readFile(join('/etc', name)), 0o644)
@@ -116,7 +118,7 @@ async function copyCertificates(etc: string): Promise<void> {
 }
 
 function fixedFiles(): Record<string, string> {
-  // Newer than /usr: the catalogues that systemd rebuilds after an update of /usr are the box's, and up to date.
+  // The .updated stamps are newer than /usr, which keeps systemd from rebuilding catalogs that are already current.
   return {
     fstab: '',
     'resolv.conf': '# a lab machine sees its lab only\n',
@@ -128,7 +130,7 @@ function fixedFiles(): Record<string, string> {
   }
 }
 
-/** The name by which machines find what `up` serves them. */
+/** The host name under which machines reach `up`. */
 export const HOST_NAME = 'up.flotilla.internal'
 
 function identityFiles({ name, machineId, address, hostAddress }: Identity): Record<string, string> {
@@ -150,14 +152,14 @@ function modeOf(file: string): number {
   return file === 'shadow' || file === 'gshadow' ? 0o600 : 0o644
 }
 
-/** Links to /dev/null; a file of that name that the machine (or its caller) has put there is left alone. */
+/** Masks units with links to /dev/null, leaving existing files alone. */
 async function mask(folder: string, names: readonly string[]): Promise<void> {
   await mkdir(folder, { recursive: true })
   const missing = names.filter((name) => !existsSync(join(folder, name)))
   await Promise.all(missing.map((name) => replaceLink('/dev/null', join(folder, name))))
 }
 
-/** For disks on which they were masked before. */
+/** Needed for disks created by earlier versions, which masked these units. */
 async function unmask(folder: string, names: readonly string[]): Promise<void> {
   for (const name of names) {
     const target = await readlink(join(folder, name)).catch(() => undefined)
@@ -165,22 +167,19 @@ async function unmask(folder: string, names: readonly string[]): Promise<void> {
   }
 }
 
-/** Makes `path` a symbolic link to `target`, whatever it was. */
 async function replaceLink(target: string, path: string): Promise<void> {
   await mkdir(dirname(path), { recursive: true })
   await rm(path, { force: true })
   await symlink(target, path)
 }
 
-/**
- * What systemd must leave alone in a machine that shares its kernel and hardware with others. Distributions pull
- * different units from /usr, so what a target wants there is masked unless it is known to be needed.
- */
-
 const UNITS = '/usr/lib/systemd/system'
 const GENERATORS = '/usr/lib/systemd/system-generators'
 
-/** What a machine needs of that which targets pull in from /usr. */
+/**
+ * The units that a machine needs. It shares the kernel and hardware with others, and distributions differ in what their
+ * targets pull in, so every other wanted unit is masked.
+ */
 const NEEDED = [
   /^dbus(-broker|-daemon)?\.(service|socket)$/,
   /^systemd-journald(-dev-log)?\.(service|socket)$/,
@@ -191,7 +190,10 @@ const NEEDED = [
   /\.(target|slice)$/,
 ]
 
-/** Not wanted by any target, but started by others, by a bus name or by hand; or wanted only on some distributions. */
+/**
+ * Always masked: these are activated indirectly (by other units, D-Bus or manually), or are wanted only on some
+ * distributions.
+ */
 const UNFIT = [
   'getty.target',
   'console-getty.service',
@@ -222,13 +224,12 @@ const UNFIT = [
   'sys-fs-fuse-connections.mount',
 ]
 
-/** Not with the boot, which it would only slow down: whoever wants to reboot calls it on the bus. */
+/** Started on demand through D-Bus, for example for a reboot, to keep the boot fast. */
 const STARTED_WHEN_CALLED = ['systemd-logind.service']
 
-/** Generators that have something to say about a machine with its own fstab and units and no disks. */
+/** The generators that are relevant to a machine without disks. */
 const NEEDED_GENERATORS = new Set(['systemd-fstab-generator', 'systemd-system-update-generator'])
 
-/** Units to mask: the unfit ones, and all that this box's targets pull in but a machine does not need. */
 export function unitsToMask(wanted: readonly string[]): string[] {
   const surplus = wanted.filter((unit) => !NEEDED.some((pattern) => pattern.test(unit)))
   return [...new Set([...UNFIT, ...surplus])].toSorted()
@@ -238,7 +239,7 @@ export function generatorsToMask(present: readonly string[]): string[] {
   return present.filter((generator) => !NEEDED_GENERATORS.has(generator)).toSorted()
 }
 
-/** Folders below /etc/systemd → names to link to /dev/null there, for this box. */
+/** Maps directories below /etc/systemd to the names to mask in them. */
 export async function masks(): Promise<ReadonlyMap<string, readonly string[]>> {
   const [wanted, generators] = await Promise.all([wantedUnits(), list(GENERATORS)])
   return new Map([
@@ -253,12 +254,12 @@ async function wantedUnits(): Promise<string[]> {
   return (await Promise.all(folders.map((folder) => list(join(UNITS, folder))))).flat()
 }
 
-/** Names in a folder; a distribution without it has none. */
+/** Returns an empty list if the directory is missing. */
 async function list(folder: string): Promise<string[]> {
   return readdir(folder).catch(() => [])
 }
 
-/** The accounts of a machine: the system ones of this box (its /usr belongs to them), no people and no passwords. */
+/** A machine's accounts: the host's system accounts, which own files in /usr, without regular users or passwords. */
 interface Accounts {
   readonly passwd: string
   readonly group: string
@@ -269,7 +270,9 @@ interface Accounts {
 const FIRST_HUMAN_ID = 1000
 const NOBODY_ID = 65534
 
-/** From the texts of /etc/passwd and /etc/group. Every account is locked; root is entered by namespace, not by login. */
+/**
+ * Takes the contents of /etc/passwd and /etc/group. All accounts are locked; root enters through nsenter, not login.
+ */
 export function systemAccounts(passwd: string, group: string): Accounts {
   const users = records(passwd).filter(([, , uid]) => isSystem(uid))
   const names = new Set(users.map(([name]) => name))
@@ -309,7 +312,7 @@ export interface DiskContent {
   readonly units?: readonly MachineUnit[]
 }
 
-/** Makes the disk, or brings an old one up to date; a caller's files and units win over the lab's own. */
+/** Creates or refreshes the disk. The caller's files and units override the lab's. */
 export async function buildDisk(dir: string, identity: Identity, content: DiskContent): Promise<void> {
   await mkdir(join(dir, 'root'), { recursive: true, mode: 0o700 })
   for (const folder of VAR_FOLDERS) await mkdir(join(dir, 'var', folder), { recursive: true })
@@ -322,7 +325,10 @@ export async function buildDisk(dir: string, identity: Identity, content: DiskCo
   await putUnits(dir, content.units ?? [])
 }
 
-/** What lies over a whole system: only who the machine is, and what must leave the kernel and the hardware alone. */
+/**
+ * Builds the overlay for a system image: only the machine's identity and the masks that protect the kernel and
+ * hardware.
+ */
 export async function buildLayer(dir: string, identity: Identity, content: DiskContent): Promise<void> {
   await mkdir(join(dir, 'root'), { recursive: true })
   await Promise.all([chmod(dir, 0o755), chmod(join(dir, 'root'), 0o700)])

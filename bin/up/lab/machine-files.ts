@@ -1,9 +1,9 @@
-/** What a caller gives a machine before it boots: files, unit files, and folders or files of this box bound read-only. */
+/** The files, units and read-only bind mounts that a machine is given before it boots. */
 import { access, mkdir, realpath, rename, rm, symlink, writeFile } from 'node:fs/promises'
 import { dirname, join, normalize } from 'node:path'
 
 export interface MachineFile {
-  /** Absolute path inside the machine, below /etc, /var or /root (nothing else is kept over a boot). */
+  /** Absolute path in the machine, below one of the persistent directories /etc, /var and /root. */
   readonly path: string
   readonly content: string | Uint8Array
   /** Permission bits; 0644 when absent. */
@@ -14,20 +14,20 @@ export interface MachineUnit {
   /** File name below /etc/systemd/system. */
   readonly name: string
   readonly content: string
-  /** Linked as its [Install] section says, or to multi-user.target where it says nothing. */
+  /** Enables the unit according to its [Install] section, or for multi-user.target by default. */
   readonly enable?: boolean
 }
 
 export interface Bind {
-  /** A folder or a file of this box. */
+  /** A directory or file on the host. */
   readonly source: string
-  /** Absolute path inside the machine; made where it does not exist. */
+  /** Absolute path in the machine; created if missing. */
   readonly target: string
 }
 
 const UNIT_FOLDER = '/etc/systemd/system'
 
-/** Writes the files below `dir`; throws before the first write when a path is not one a machine keeps. */
+/** Writes the files below `dir`. Validates all paths before the first write. */
 export async function putFiles(dir: string, files: readonly MachineFile[]): Promise<void> {
   const places = files.map(({ path }) => placeOf(path))
   for (const [index, file] of files.entries()) {
@@ -48,29 +48,32 @@ export async function putUnits(dir: string, units: readonly MachineUnit[]): Prom
   }
 }
 
-/** Rejects when a source is not there: inside, the machine would only fail to boot. */
+/** Rejects a missing source, which would otherwise appear only as a failed boot. */
 export async function checkSources(binds: readonly Bind[]): Promise<void> {
   for (const { source } of binds) {
     await access(source).catch((cause) => {
-      throw new Error(`there is no '${source}' to bind`, { cause })
+      throw new Error(`bind source '${source}' does not exist`, { cause })
     })
   }
 }
 
-/** The script's input: two lines each. Throws on paths it could not read back, or could bind over a machine's base. */
+/**
+ * Formats the init script's input, two lines per mount. Throws on paths that it could not parse or that would cover
+ * system directories.
+ */
 export function bindLines(binds: readonly Bind[]): string {
   for (const { source, target } of binds) {
     for (const path of [source, target]) {
       if (!path.startsWith('/') || normalize(path) !== path || path.includes('\n'))
-        throw new Error(`cannot bind '${source}' to '${target}': paths must be absolute and plain`)
+        throw new Error(`cannot bind '${source}' to '${target}': paths must be absolute and normalized`)
     }
     if (/^\/(usr|proc|sys|dev|bin|sbin|lib|lib64)?(\/|$)/.test(target))
-      throw new Error(`cannot bind to '${target}': that part of a machine is not free`)
+      throw new Error(`cannot bind to '${target}': the path is reserved`)
   }
   return binds.map(({ source, target }) => `${source}\n${target}\n`).join('')
 }
 
-/** Replaces a file as a whole: a boot that comes meanwhile reads the old or the new text. */
+/** Replaces a file atomically, so that a concurrent boot never reads partial content. */
 export async function put(path: string, content: string | Uint8Array, mode: number): Promise<void> {
   await mkdir(dirname(path), { recursive: true })
   const fresh = `${path}.flotilla-new`
@@ -93,18 +96,22 @@ export function installFolders(content: string): string[] {
 
 function placeOf(path: string): string {
   if (!/^\/(etc|var|root)\/./.test(path) || normalize(path) !== path || path.endsWith('/'))
-    throw new Error(`'${path}' is not a plain path below /etc, /var or /root, which is what a machine keeps`)
+    throw new Error(
+      `'${path}' is not a normalized path below /etc, /var or /root, the persistent directories of a machine`,
+    )
   return path
 }
 
-/** The machine may have put a link there (`/var/run` is one) that leads out of its folders on this box. */
+/**
+ * The machine may have created a symbolic link, such as `/var/run`, that resolves outside its directory on the host.
+ */
 async function checkInside(dir: string, place: string): Promise<void> {
   const [folder, root] = await Promise.all([realpath(dirname(place)), realpath(dir)])
-  if (!`${folder}/`.startsWith(`${root}/`)) throw new Error(`'${place}' leads out of the machine to ${folder}`)
+  if (!`${folder}/`.startsWith(`${root}/`)) throw new Error(`'${place}' resolves outside the machine, to ${folder}`)
 }
 
 function checkUnitName(name: string): string {
-  if (!/^[\w:.@\\-]+\.[a-z]+$/.test(name)) throw new Error(`'${name}' is not a unit file's name`)
+  if (!/^[\w:.@\\-]+\.[a-z]+$/.test(name)) throw new Error(`'${name}' is not a valid unit file name`)
   return name
 }
 

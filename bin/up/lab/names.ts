@@ -1,25 +1,25 @@
 /**
- * What one lab's things are called. Everything a lab makes outside its data folder starts with `fl<id>`, so that a later
- * process can find all of it after a crash with no list to rely on, and two labs never meet.
+ * Names of a lab's resources. Everything outside the data directory starts with `fl<id>`, so that labs never collide
+ * and leftovers can be found after a crash without any saved state.
  */
 import { createHash } from 'node:crypto'
 import { realpath } from 'node:fs/promises'
 import { basename, dirname, join, resolve } from 'node:path'
 
 export interface LabNames {
-  /** 6 hex digits, the same for the same data folder however it is spelled. */
+  /** Six hex digits, derived from the real path of the data directory. */
   readonly id: string
-  /** `fl<id>`; also the name of the underlay's network namespace and of the lab's cgroup folder. */
+  /** `fl<id>`; also the name of the bridge's network namespace and of the lab's cgroup. */
   readonly prefix: string
   readonly dataDir: string
   readonly runDir: string
   readonly bridge: string
-  /** The veth end that lives in the root namespace, and its peer on the bridge. */
+  /** The veth end in the host's namespace, and its peer on the bridge. */
   readonly rootLink: string
   readonly rootPort: string
 }
 
-/** The names of the lab that belongs to a data folder (which need not exist any more). */
+/** The data directory need not exist. */
 export async function labNames(dataDir: string): Promise<LabNames> {
   const real = await realpathOfMissing(resolve(dataDir))
   const id = createHash('sha256').update(real).digest('hex').slice(0, 6)
@@ -44,24 +44,25 @@ export function machinePort(names: LabNames, hostNumber: number): string {
   return `${names.prefix}-${hostNumber}`
 }
 
-/** Stable over re-creation, as a real machine's is: peers that remember it find it again at once (37 s otherwise). */
+/** Stable across recreation, so that the ARP caches of peers stay valid. Otherwise they need 37 s to recover. */
 export function machineMac(names: LabNames, machine: string): string {
   const digest = createHash('sha256').update(`${names.id}/${machine}`).digest()
   return ['02', ...[...digest.subarray(0, 5)].map((byte) => byte.toString(16).padStart(2, '0'))].join(':')
 }
 
-/** A machine's name becomes its hostname, a folder and a namespace: an RFC 1123 label. Throws on anything else. */
+/** Requires an RFC 1123 label, because the name is used for the hostname, a directory and a namespace. */
 export function checkMachineName(name: string): void {
   if (!/^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/.test(name))
-    throw new Error(`machine name '${name}' must be 1-63 lower-case letters, digits or '-', not at an end`)
+    throw new Error(
+      `machine name '${name}' must be 1-63 lowercase letters, digits or '-', and must not start or end with '-'`,
+    )
 }
 
-/** True for names that belong to this lab, and not for a lab whose id merely starts alike. */
 export function belongsTo(names: LabNames, name: string): boolean {
   return name === names.prefix || name.startsWith(`${names.prefix}-`)
 }
 
-/** The real path a folder has or had: `down` must find the lab of a data folder that was removed by hand. */
+/** Also resolves missing paths, because `down` must find the lab of a deleted data directory. */
 async function realpathOfMissing(path: string): Promise<string> {
   try {
     return await realpath(path)

@@ -1,13 +1,13 @@
 /**
- * A machine's power button and what supervises it: `reboot` inside is followed by a boot with a new network namespace,
- * `poweroff` and a crash are not. Verbs run one after another, so a kill never meets a half-made boot.
+ * Power control for a machine. After `reboot` it boots again with a new network namespace; after `poweroff` or a crash
+ * it stays off. Operations are serialized, so a kill never interrupts a partial boot.
  */
 
 import type { InOrder } from '../../../lib/command.ts'
 import { type Boot, type BootSpec, boot as bootMachine, type Ending } from './boot.ts'
 import { setFrozen } from './cgroups.ts'
 
-/** What the lab logs through; pino's loggers fit. Messages are constant, data goes in the object. */
+/** The subset of a pino logger that the lab uses. */
 export interface LabLog {
   debug(data: object, message: string): void
   info(data: object, message: string): void
@@ -17,15 +17,14 @@ export interface LabLog {
 export type PowerState = 'off' | 'on' | 'frozen'
 
 export interface Power {
-  /** The live boot, if the machine is on. */
   boot(): Boot | undefined
   state(): PowerState
-  /** Boots it; does nothing when it is on. Resolves once PID 1 exists. */
+  /** Boots the machine unless it is on. Resolves once PID 1 exists. */
   start(): Promise<void>
-  /** Power loss. Resolves when every process of the machine is dead; does nothing when it is off. */
+  /** Simulates a power loss. Resolves when all processes are dead. */
   kill(): Promise<void>
   setFrozen(frozen: boolean): Promise<void>
-  /** Kills it for good: no `start`, and no boot after a reboot that was under way. */
+  /** Kills the machine permanently: `start` fails, and a pending reboot is canceled. */
   retire(): Promise<void>
   onEnding(listener: (ending: Ending) => void): () => void
 }
@@ -33,7 +32,7 @@ export interface Power {
 export interface PowerDeps {
   readonly spec: BootSpec
   readonly queue: InOrder
-  /** Makes the machine's network anew. */
+  /** Recreates the machine's network. */
   readonly plugIn: () => Promise<void>
   readonly log: LabLog
 }
@@ -41,7 +40,7 @@ export interface PowerDeps {
 interface Life {
   boot: Boot | undefined
   frozen: boolean
-  /** Killed on purpose: a reboot that was under way is not followed by a boot. */
+  /** Set during a deliberate kill, to cancel a pending reboot. */
   killing: boolean
   retired: boolean
   readonly listeners: Set<(ending: Ending) => void>
@@ -68,7 +67,7 @@ export function power(deps: PowerDeps): Power {
 
 async function bootOnce(life: Life, deps: PowerDeps): Promise<void> {
   const { machine } = deps.spec
-  if (life.retired) throw new Error(`machine ${machine} is removed`)
+  if (life.retired) throw new Error(`machine ${machine} has been removed`)
   if (life.boot) return
   await deps.plugIn()
   const boot = await bootMachine(deps.spec)
@@ -86,7 +85,7 @@ function afterEnding(life: Life, deps: PowerDeps, ending: Ending): void {
   if (again) {
     deps
       .queue(() => bootOnce(life, deps))
-      .catch((error: unknown) => deps.log.warn({ machine, error: String(error) }, 'machine did not come back'))
+      .catch((error: unknown) => deps.log.warn({ machine, error: String(error) }, 'machine failed to reboot'))
   }
   for (const listener of life.listeners) listener(ending)
 }
@@ -96,7 +95,7 @@ async function killNow(life: Life, deps: PowerDeps): Promise<void> {
   if (!boot) return
   life.killing = true
   try {
-    if (life.frozen) await freezeOrThaw(life, deps, false) // on v1 a frozen process cannot even be killed
+    if (life.frozen) await freezeOrThaw(life, deps, false) // cgroup v1 cannot kill frozen processes
     boot.kill()
     await boot.ended
   } finally {

@@ -1,4 +1,4 @@
-/** Finding and removing everything a lab makes outside its data folder, with no more to go by than its prefix. */
+/** Finds and removes a lab's resources outside its data directory, using only their name prefix. */
 import { existsSync } from 'node:fs'
 import { readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -9,13 +9,13 @@ import { type LabNames, labNames } from './names.ts'
 import { networkResidue, removeNetwork } from './network.ts'
 
 /**
- * Removes what the lab of a data folder left behind, and with `removeData` its machines' disks. Resolves with what was
- * found, one line each; the second call finds nothing. Throws while a living process has that lab open.
+ * Removes a lab's leftover resources and, with `removeData`, its disks. Resolves with one line per resource found.
+ * Throws if a running process has the lab open.
  */
 export async function removeResidue(dataDir: string, { removeData = false } = {}): Promise<string[]> {
   const names = await labNames(dataDir)
   const lock = await tryLock(names.prefix)
-  if (!lock) throw new Error(`the machines of ${names.dataDir} are in use by a running flotilla; stop that first`)
+  if (!lock) throw new Error(`the machines of ${names.dataDir} are in use by a running flotilla; stop it first`)
   try {
     const found = await residue(names)
     if (found.length > 0) await sweep(names)
@@ -26,13 +26,13 @@ export async function removeResidue(dataDir: string, { removeData = false } = {}
   }
 }
 
-/** Kills, unplugs and removes all of the lab; what is already gone is not missed. */
+/** Kills and removes all resources of the lab. Idempotent. */
 export async function sweep(names: LabNames): Promise<void> {
   await Promise.all([removeLabFolders(await findHierarchies(), names), removeNetwork(names)])
   await removeRunDir(names.runDir)
 }
 
-/** Everything of the lab that is there now: cgroup folders, namespaces, interfaces, the run folder. */
+/** Lists the lab's existing cgroups, namespaces, interfaces and run directory. */
 export async function residue(names: LabNames): Promise<string[]> {
   const all = await findHierarchies()
   const [folders, network] = await Promise.all([
@@ -52,8 +52,8 @@ export async function removeMachines(names: LabNames): Promise<void> {
 }
 
 /**
- * A machine's mounts live and die with its mount namespace. Should one be seen here all the same, then what lies behind
- * it (this box's /usr!) must not be emptied: it is unmounted first, and a folder that still holds one is left.
+ * Mounts normally disappear with the machine's mount namespace. If one has leaked, a recursive delete could empty the
+ * host's /usr, so this unmounts first and refuses to continue while a mount remains.
  */
 export async function removeRunDir(runDir: string): Promise<void> {
   for (const mount of (await mountsBelow(runDir)).toReversed()) await run('umount', ['-l', mount])

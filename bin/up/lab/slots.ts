@@ -1,7 +1,6 @@
 /**
- * Two slots for the releases of a machine's system, and the boot loader's variables, which are kept outside of them. Slots are
- * sparse files that RAUC writes to as to a disk; only the boot of an installed release takes a loop device, which goes with
- * the machine.
+ * A machine's A/B slots and GRUB environment. Slots are sparse files that RAUC writes like disks. A loop device is used
+ * only while an installed release is booted.
  */
 import { existsSync } from 'node:fs'
 import { mkdir, open } from 'node:fs/promises'
@@ -10,10 +9,10 @@ import { put } from './machine-files.ts'
 
 const SLOT_BYTES = 64 * 1024 * 1024
 const GRUBENV_BYTES = 1024
-/** The system a machine is born with has proved itself. */
+/** The initial system in slot A is marked good. */
 const FIRST_VARIABLES = 'ORDER=A B\nA_OK=1\nA_TRY=0\nB_OK=0\nB_TRY=0\nPROVEN=A\n'
 
-/** Makes what a machine's folder lacks; what is there is kept. */
+/** Creates missing files and keeps existing ones. */
 export async function prepareSlots(dir: string): Promise<void> {
   await mkdir(join(dir, 'slots'), { recursive: true })
   for (const slot of ['A', 'B']) {

@@ -18,19 +18,19 @@ alice:x:1000:
 nogroup:x:65534:
 `
 
-test('system accounts are kept with their ids, people are not', () => {
+test('system accounts keep their IDs and regular users are dropped', () => {
   const { passwd } = systemAccounts(PASSWD, GROUP)
   assert.equal(passwd.match(/^[^:]+/gm), ['root', 'messagebus', 'nobody'])
   assert.match(passwd, 'messagebus:x:100:107::/nonexistent:/usr/sbin/nologin\n')
 })
 
-test('groups lose the people in them', () => {
+test('regular users are removed from groups', () => {
   const { group } = systemAccounts(PASSWD, GROUP)
   assert.match(group, 'systemd-journal:x:101:messagebus\n')
   assert.not.match(group, 'alice')
 })
 
-test('no password of this box gets into a machine, and every account is locked', () => {
+test('no host password is copied, and every account is locked', () => {
   const all = systemAccounts(PASSWD, GROUP)
   assert.not.match(Object.values(all).join(''), 'secret')
   for (const line of all.shadow.trim().split('\n')) assert.is(line.split(':')[1], '*')

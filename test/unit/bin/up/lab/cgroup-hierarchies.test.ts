@@ -4,7 +4,7 @@ import { hierarchies } from '../../../../../bin/up/lab/cgroups.ts'
 
 const test = suite('cgroup hierarchies')
 
-test('a hybrid machine: every controller, systemd by name, and the v2 tree beside them', () => {
+test('a hybrid host has the v1 controllers, the named systemd hierarchy and the v2 tree', () => {
   const mountinfo = [
     '30 25 0:26 / /sys/fs/cgroup ro,nosuid shared:9 - tmpfs tmpfs ro,mode=755',
     '31 30 0:27 / /sys/fs/cgroup/unified rw,nosuid shared:10 - cgroup2 cgroup2 rw,nsdelegate',
@@ -29,7 +29,7 @@ test('a hybrid machine: every controller, systemd by name, and the v2 tree besid
   ])
 })
 
-test('a pure v2 machine: one hierarchy, and the lab at its top, where the rules of v2 let controllers in', () => {
+test('a pure v2 host has one hierarchy, with the lab at its root', () => {
   const mountinfo =
     '31 25 0:27 / /sys/fs/cgroup rw,nosuid shared:10 - cgroup2 cgroup2 rw,nsdelegate,memory_recursiveprot'
   assert.equal(hierarchies(mountinfo, '0::/user.slice/user-0.slice/session-1.scope\n'), [
@@ -37,7 +37,7 @@ test('a pure v2 machine: one hierarchy, and the lab at its top, where the rules 
   ])
 })
 
-test('in a container the own folder is looked for below what the mount shows', () => {
+test('in a container, the cgroup path is resolved relative to the mount root', () => {
   const mountinfo = '50 40 0:30 /docker/ab /sys/fs/cgroup/pids rw - cgroup cgroup rw,pids\n'
   assert.is(hierarchies(mountinfo, '3:pids:/docker/ab/inner\n')[0]?.base, '/sys/fs/cgroup/pids/inner')
   assert.is(hierarchies(mountinfo, '3:pids:/elsewhere\n')[0]?.base, '/sys/fs/cgroup/pids/')
@@ -52,7 +52,7 @@ test('a hierarchy that is mounted twice is used once', () => {
   )
 })
 
-test('a machine without cgroups has none', () => {
+test('a host without cgroups has no hierarchies', () => {
   assert.equal(hierarchies('36 25 8:1 / / rw - ext4 /dev/sda1 rw\n', ''), [])
 })
 

@@ -16,7 +16,7 @@ async function refusal(call: () => Promise<unknown>): Promise<string> {
   }
 }
 
-test('files get their content and mode, and replace what was there', async () => {
+test('files are written with their content and mode, replacing existing ones', async () => {
   const dir = tempDir()
   await putFiles(dir, [{ path: '/etc/a/b', content: 'old' }])
   await putFiles(dir, [{ path: '/etc/a/b', content: Uint8Array.of(1, 2), mode: 0o600 }])
@@ -24,23 +24,26 @@ test('files get their content and mode, and replace what was there', async () =>
   assert.is(statSync(join(dir, 'etc/a/b')).mode & 0o777, 0o600)
 })
 
-test('paths that a machine does not keep are refused, and then nothing is written', async () => {
+test('a path outside the persistent directories is rejected before anything is written', async () => {
   const dir = tempDir()
   for (const path of ['/usr/x', '/run/x', 'etc/x', '/etc', '/etc/', '/etc/../usr/x', '/etc/x/', '/']) {
     const files = [
       { path: '/etc/first', content: '' },
       { path, content: '' },
     ]
-    assert.match(await refusal(() => putFiles(dir, files)), /not a plain path/, path)
+    assert.match(await refusal(() => putFiles(dir, files)), /not a normalized path/, path)
   }
   assert.not.ok(existsSync(join(dir, 'etc/first')))
 })
 
-test('a link that the machine has put there leads nothing out of it', async () => {
+test('a symbolic link created by the machine cannot redirect a write to the host', async () => {
   const [dir, outside] = [tempDir(), tempDir()]
   mkdirSync(join(dir, 'var'))
   symlinkSync(outside, join(dir, 'var/run'))
-  assert.match(await refusal(() => putFiles(dir, [{ path: '/var/run/x', content: '' }])), /leads out of the machine/)
+  assert.match(
+    await refusal(() => putFiles(dir, [{ path: '/var/run/x', content: '' }])),
+    /resolves outside the machine/,
+  )
   assert.not.ok(existsSync(join(outside, 'x')))
 })
 
@@ -53,7 +56,7 @@ test('a link in the place of a file is replaced, not followed', async () => {
   assert.not.ok(existsSync(join(dir, 'elsewhere')))
 })
 
-test('an enabled unit is linked where its [Install] section says', async () => {
+test('an enabled unit is linked according to its [Install] section', async () => {
   const dir = tempDir()
   const content = '[Service]\nExecStart=/bin/true\n[Install]\nWantedBy=a.target b.target\nRequiredBy=c.target\n'
   await putUnits(dir, [
@@ -65,10 +68,10 @@ test('an enabled unit is linked where its [Install] section says', async () => {
     assert.is(readlinkSync(at(`${folder}/web@1.service`)), '/etc/systemd/system/web@1.service')
   assert.ok(existsSync(at('idle.service')))
   assert.not.ok(existsSync(at('a.target.wants/idle.service')))
-  assert.match(await refusal(() => putUnits(dir, [{ name: '../x.service', content }])), /not a unit file's name/)
+  assert.match(await refusal(() => putUnits(dir, [{ name: '../x.service', content }])), /not a valid unit file name/)
 })
 
-test('only the [Install] section is asked, and without an answer it is multi-user.target', () => {
+test('only the [Install] section is read, and multi-user.target is the default', () => {
   assert.equal(installFolders('[Unit]\nWantedBy=x.target\n'), ['multi-user.target.wants'])
   assert.equal(installFolders('[Install]\nAlias=y.service\n[Service]\nWantedBy=x.target\n'), [
     'multi-user.target.wants',
@@ -76,7 +79,7 @@ test('only the [Install] section is asked, and without an answer it is multi-use
   assert.equal(installFolders('[Install]\nWantedBy=timers.target\n'), ['timers.target.wants'])
 })
 
-test('binds are two lines each; paths that could not be read back, or that cover the machine, are refused', () => {
+test('each bind mount takes two lines, and unparsable or reserved paths are rejected', () => {
   assert.is(bindLines([{ source: '/a b/c', target: '/opt/x' }]), '/a b/c\n/opt/x\n')
   const bad = [
     ['relative', '/opt/x'],
@@ -92,9 +95,12 @@ test('binds are two lines each; paths that could not be read back, or that cover
     assert.throws(() => bindLines([{ source, target }]), /cannot bind/, target)
 })
 
-test('a source that is not there is named', async () => {
+test('a missing bind source is named in the error', async () => {
   const source = join(tempDir(), 'gone')
-  assert.match(await refusal(() => checkSources([{ source, target: '/opt/x' }])), `there is no '${source}' to bind`)
+  assert.match(
+    await refusal(() => checkSources([{ source, target: '/opt/x' }])),
+    `bind source '${source}' does not exist`,
+  )
 })
 
 test.run()

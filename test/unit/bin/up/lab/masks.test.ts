@@ -4,7 +4,7 @@ import { generatorsToMask, unitsToMask } from '../../../../../bin/up/lab/machine
 
 const test = suite('masks')
 
-test('what a target pulls in and a machine needs is left alone', () => {
+test('needed units are not masked', () => {
   const needed = [
     'dbus.service',
     'dbus-broker.service',
@@ -20,13 +20,13 @@ test('what a target pulls in and a machine needs is left alone', () => {
   )
 })
 
-test('what a distribution adds to its targets is masked, named once', () => {
+test('other wanted units are masked, without duplicates', () => {
   const masked = unitsToMask(['plymouth-read-write.service', 'systemd-udevd.service', 'getty.target', 'rpcbind.socket'])
   for (const unit of ['plymouth-read-write.service', 'rpcbind.socket', 'getty.target', 'systemd-udevd.service'])
     assert.is(masked.filter((other) => other === unit).length, 1, unit)
 })
 
-test('only generators that read what a machine has are run', () => {
+test('generators that a machine does not need are masked', () => {
   const present = ['systemd-fstab-generator', 'systemd-gpt-auto-generator', 'postgresql-generator']
   assert.equal(generatorsToMask(present), ['postgresql-generator', 'systemd-gpt-auto-generator'])
 })

@@ -9,7 +9,7 @@ import { tempDir } from '../../../../support/temp-dir.ts'
 
 const test = suite('names and numbers of a lab')
 
-test('a data folder has one id, however it is spelled, and also after it is gone', async () => {
+test('a data directory has the same ID under any path, even after it is deleted', async () => {
   const dir = tempDir()
   mkdirSync(join(dir, 'data'))
   symlinkSync(join(dir, 'data'), join(dir, 'link'))
@@ -27,13 +27,13 @@ test('no interface name is longer than the kernel allows', async () => {
     assert.ok(name.length <= 15 && name.startsWith(`fl${names.id}`), name)
 })
 
-test('a lab does not take for its own what only begins alike', async () => {
+test('a lab does not claim names that merely share its prefix', async () => {
   const names = await labNames('/')
   assert.ok(belongsTo(names, names.prefix) && belongsTo(names, `${names.prefix}-m1`))
   assert.not.ok(belongsTo(names, `${names.prefix}0`) || belongsTo(names, `x${names.prefix}`))
 })
 
-test("a machine's address on the wire is its own, stable, and locally administered", async () => {
+test("a machine's MAC address is unique, stable and locally administered", async () => {
   const names = await labNames('/')
   assert.match(machineMac(names, 'm1'), /^02(:[0-9a-f]{2}){5}$/)
   assert.is(machineMac(names, 'm1'), machineMac(names, 'm1'))
@@ -54,7 +54,7 @@ test('the lowest free network and host number are taken', () => {
   assert.throws(() => freeHostNumber(new Set(Array.from({ length: 256 }, (_, n) => n))), /at most 244 machines/)
 })
 
-test('capabilities are read from what the kernel says of this process', () => {
+test('capabilities are parsed from the process status', () => {
   assert.is(effectiveCapabilities('Name:\tx\nCapEff:\t0000000000200000\nCapBnd:\tff\n'), 1n << 21n)
   assert.is(effectiveCapabilities('Name:\tx\n'), 0n)
 })
