@@ -1,6 +1,6 @@
 /**
- * The controllers of `up` in a process of their own, the command `flotilla controllers`: they then use a processor beside
- * the API server's. An open channel holds that process, so it also ends when `up` is killed.
+ * Runs the controllers of `up` as a `flotilla controllers` child process, so that they can use a second core. The child
+ * exits when its IPC channel closes, even if `up` is killed.
  */
 import { fork } from 'node:child_process'
 import { once } from 'node:events'
@@ -24,11 +24,10 @@ export interface ControllersFlags extends LeaseDurationFlag {
 
 const FIRST_PAUSE_MS = 200
 const LONGEST_PAUSE_MS = 10_000
-/** Having run so long it counts as healthy, and the next pause is the first one again. */
+/** A run of this length resets the backoff. */
 const HEALTHY_AFTER_MS = 30_000
 const STOP_MS = 10_000
 
-/** Returns once they were started; they go on until they are closed. */
 export async function startControllersOfUp(
   server: ApiServer,
   flags: ControllersFlags,
@@ -55,7 +54,7 @@ export async function startControllersOfUp(
   }
 }
 
-/** Not where `flotilla server` writes one: by this file `down` knows whose controllers they are. */
+/** Differs from the path that `flotilla server` uses, so that `down` can identify these controllers. */
 function kubeconfigIn(dataDir: string): string {
   return join(resolve(dataDir), 'controllers', 'kubeconfig')
 }
@@ -67,15 +66,15 @@ async function keepRunning(argv: readonly string[], log: Logger, signal: AbortSi
     const how = await runOnce(argv, signal)
     if (signal.aborted) return
     if (performance.now() - begunMs > HEALTHY_AFTER_MS) pause.reset()
-    log.warn({ how }, 'the controllers ended and are started again')
+    log.warn({ how }, 'the controllers exited; restarting them')
     if (!(await sleep(systemClock, pause.nextMs(), signal))) return
   }
 }
 
-/** How it ended, in words. Asked to end it has some seconds, as long as its calls may take. */
+/** Resolves with a description of the exit. On abort, the child gets `STOP_MS` to finish its requests. */
 async function runOnce(argv: readonly string[], signal: AbortSignal): Promise<string> {
   const [, program = ''] = process.argv
-  // In a session of its own: Ctrl-C is for `up`, which ends its parts in order.
+  // Detached, so that Ctrl-C reaches only `up`, which stops its components in order.
   const child = fork(program, argv, { detached: true, stdio: ['ignore', 'ignore', 'inherit', 'ipc'] })
   let timer: NodeJS.Timeout | undefined
   const end = () => {
@@ -85,7 +84,7 @@ async function runOnce(argv: readonly string[], signal: AbortSignal): Promise<st
   signal.addEventListener('abort', end, { once: true })
   try {
     const [code, signalName] = await once(child, 'exit')
-    return signalName === null ? `exited with ${code}` : `was ended by ${signalName}`
+    return signalName === null ? `exited with code ${code}` : `was killed by ${signalName}`
   } catch (error) {
     return String(error)
   } finally {
@@ -94,9 +93,7 @@ async function runOnce(argv: readonly string[], signal: AbortSignal): Promise<st
   }
 }
 
-// What a killed `up` left, should its controllers hang.
-
-/** Kills controllers that outlived their `up`; those of a living one are left alone. Returns how many there were. */
+/** Kills hung controllers whose `up` is no longer running. Returns their number. */
 export function endLeftControllers(dataDir: string): number {
   const kubeconfig = kubeconfigIn(dataDir)
   if (!existsSync(kubeconfig)) return 0
@@ -110,7 +107,6 @@ function commandOf(pid: string): string[] {
   return read(`/proc/${pid}/cmdline`).split('\0')
 }
 
-/** Another one than before once that has died: init, or a reaper. */
 function parentOf(pid: string): string {
   return /^PPid:\t(\d+)/m.exec(read(`/proc/${pid}/status`))?.[1] ?? '0'
 }
@@ -119,7 +115,7 @@ function kill(pid: number): void {
   try {
     process.kill(pid, 'SIGKILL')
   } catch {
-    // ESRCH: it ended by itself just now
+    // ESRCH: the process has already exited.
   }
 }
 
@@ -127,6 +123,6 @@ function read(path: string): string {
   try {
     return readFileSync(path, 'utf8')
   } catch {
-    return '' // gone meanwhile
+    return '' // the process has exited
   }
 }

@@ -1,6 +1,6 @@
 /**
- * The machines of `up`. Isolated ones boot a real systemd each, which starts our agent from the bundle bound into it; with
- * `--here` this host is one too, its agent inside this process.
+ * The machines of `up`. Each isolated machine boots its own systemd, which starts the agent from the bind-mounted
+ * bundle. With `--here`, this host is a machine and its agent runs in this process.
  */
 import { existsSync } from 'node:fs'
 import { realpath } from 'node:fs/promises'
@@ -33,10 +33,10 @@ const BUNDLE = '/opt/flotilla'
 const NODE = '/opt/flotilla-node'
 const AGENT_PORT = 10250
 const BOOT_TIMEOUT_MS = 60_000
-/** What a watchdog does for real hardware; late enough that the fleet has missed the machine and moved its units. */
+/** Simulates a hardware watchdog. The delay lets the controllers detect the failure and reschedule the units first. */
 const CRASH_REBOOT_LEASES = 15 / 8
 
-/** Where a machine keeps its pair, and renews it. */
+/** The machine's client certificate and key, which its agent renews in place. */
 const PAIR = { certificateFile: '/etc/flotilla/pki/machine.crt', keyFile: '/etc/flotilla/pki/machine.key' }
 
 const agentUnit = (node: string, { name, leaseDurationMs, allowedHosts }: LabMachineOptions) => `[Unit]
@@ -56,7 +56,7 @@ OOMScoreAdjust=-500
 WantedBy=multi-user.target
 `
 
-/** Started by the agent when there are names to resolve. */
+/** The DNS service, which the agent starts on demand. */
 const namesUnit = (node: string) => `[Unit]
 Description=Flotilla names
 StartLimitIntervalSec=0
@@ -69,7 +69,7 @@ RestartSec=100ms
 OOMScoreAdjust=-500
 `
 
-/** Started by the first who speaks to its socket: a machine without pods has no engine running. */
+/** Socket activation keeps Docker from running on machines without pods. */
 const DOCKER_SOCKET = `[Unit]
 Description=Docker's socket
 
@@ -95,12 +95,14 @@ KillMode=process
 Restart=on-failure
 `
 
-/** This box's own program, which every machine sees. */
+/** Machines share the host's /usr. */
 const DOCKERD = ['/usr/bin/dockerd', '/usr/sbin/dockerd'].find(existsSync)
 
-/** Told once by `up`; undefined when machines can run pods. */
+/** A notice for `up` to print; undefined if machines can run pods. */
 export const WITHOUT_DOCKER =
-  DOCKERD === undefined ? 'Machines run no pods: Docker is not installed here (apt install docker.io).' : undefined
+  DOCKERD === undefined
+    ? 'Machines cannot run pods: Docker is not installed on this host (apt install docker.io).'
+    : undefined
 
 function dockerUnits(): MachineUnit[] {
   if (DOCKERD === undefined) return []
@@ -115,12 +117,12 @@ export interface LabMachineOptions {
   readonly serverUrl: string
   readonly leaseDurationMs: number
   readonly allowedHosts: readonly string[]
-  /** Whose releases it takes into its slots; it has none when this is undefined. */
+  /** CA certificate that verifies OS releases. If undefined, the machine has no A/B slots. */
   readonly releaseAuthority: string | undefined
   readonly signal: AbortSignal
 }
 
-/** Boots machine `name`, its agent included; resolves when its systemd says that the boot is complete. */
+/** Boots a machine with its agent. Resolves when systemd reports that the boot is complete. */
 export async function startLabMachine(lab: Lab, server: ApiServer, options: LabMachineOptions): Promise<LabMachine> {
   const { name, serverUrl, releaseAuthority, signal } = options
   const { slots = false, files = [], units = [] } = releaseAuthority === undefined ? {} : withSlots(releaseAuthority)
@@ -155,13 +157,13 @@ export interface Supervision {
   readonly signal: AbortSignal
 }
 
-/** Tells of machines that go down, and boots a crashed one again; one that was switched off from inside stays off. */
+/** Reports machines that go down and restarts those that crash. A machine that was powered off stays off. */
 export function supervise(machine: LabMachine, supervision: Supervision): void {
   const { progress, signal } = supervision
   machine.onEnding((ending) => {
     if (signal.aborted || ending === 'reboot') return
-    if (ending === 'poweroff') return progress.say(`${machine.name} was switched off`)
-    progress.say(`${machine.name} crashed; it boots again in ${crashRebootMs(supervision) / 1_000} s`)
+    if (ending === 'poweroff') return progress.say(`${machine.name} was powered off`)
+    progress.say(`${machine.name} crashed; restarting it in ${crashRebootMs(supervision) / 1_000} s`)
     void bootAgain(machine, supervision)
   })
 }
@@ -175,26 +177,32 @@ async function bootAgain(machine: LabMachine, supervision: Supervision): Promise
   if (!(await sleep(systemClock, crashRebootMs(supervision), signal))) return
   try {
     await machine.start()
-    progress.say(`${machine.name} boots again`)
+    progress.say(`${machine.name} restarted`)
   } catch (error) {
-    log.error({ err: error, machine: machine.name }, 'machine did not boot again')
+    log.error({ err: error, machine: machine.name }, 'failed to restart the machine')
   }
 }
 
-/** Node under /usr is in every machine already; from anywhere else it is bound in by itself. */
+/** Machines share the host's /usr. A Node.js installed elsewhere is bind-mounted, with its private libraries. */
 async function runtime(): Promise<{ node: string; binds: Bind[] }> {
   const bundle = await realpath(dirname(fileURLToPath(import.meta.url)))
   const node = await realpath(process.execPath)
   const binds: Bind[] = [{ source: bundle, target: BUNDLE }]
   if (node.startsWith('/usr/')) return { node, binds }
-  return { node: join(NODE, 'node'), binds: [...binds, { source: node, target: join(NODE, 'node') }] }
+  binds.push({ source: node, target: join(NODE, 'node') })
+  // A conda-forge build loads libnode and its dependencies from ../lib or ./lib, so one target serves both layouts.
+  const libraries = ['../lib', 'lib']
+    .map((path) => join(dirname(node), path))
+    .find((path) => existsSync(join(path, `libnode.so.${process.versions.modules}`)))
+  if (libraries) binds.push({ source: libraries, target: join(NODE, 'lib') })
+  return { node: join(NODE, 'node'), binds }
 }
 
 interface HereMachine {
   readonly name: string
-  /** Why this driver and not another, in one sentence. */
+  /** The reason for the choice of unit driver. */
   readonly why: string
-  /** Stops the agent and the units it ran here. */
+  /** Stops the agent and its units. */
   close(): Promise<void>
 }
 
@@ -203,7 +211,7 @@ interface HereOptions {
   readonly dataDir: string
   readonly leaseDurationMs: number
   readonly log: Logger
-  /** Told when the agent ends by itself. */
+  /** Called if the agent fails. */
   readonly onFailure: (error: unknown) => void
 }
 
@@ -225,7 +233,7 @@ export async function startHere({
   config.loadFromString(kubeconfig)
   const client = connect({ kubeconfig: config, userAgent: 'flotilla-agent' })
   const subject = { commonName: machineUser(name), organizations: [MACHINES_GROUP] }
-  // The server keeps the file with the authorities.
+  // The API server maintains the CA file.
   const keepTrust = async () => undefined
   const renewal = certificateRenewal({ client, machineName: name, subject, tls, certificateFile, keepTrust, log })
   const stop = new AbortController()
@@ -253,8 +261,6 @@ export async function startHere({
   }
 }
 
-// Makes a machine known before it first calls: its certificate, and its key's hash in the Machine object.
-
 interface MachineIdentity {
   readonly kubeconfig: string
   readonly certificate: string
@@ -269,8 +275,9 @@ interface MachineFiles {
 }
 
 /**
- * `server` is the URL under which the machine reaches the API server; `address` is where its agent answers. The kubeconfig
- * names `files`, or holds all itself.
+ * Registers a machine before its agent connects: issues its certificate and records the key hash in the Machine.
+ * `server` is the API server URL as the machine sees it, and `address` is the agent's. The kubeconfig refers to
+ * `files`, or embeds the credentials.
  */
 export async function machineIdentity(
   { pki, registry }: ApiServer,
@@ -310,11 +317,9 @@ function withKeyHash(machine: ApiObject, keyHash: string): ApiObject {
     : { ...machine, status: { ...status, keyHashes: [keyHash] } }
 }
 
-// Waits until machines say that they are Ready, by watching them as everybody does.
-
 const READY_TIMEOUT_MS = 60_000
 
-/** Rejects, naming the machines that are not Ready, after a minute (scaled by the lease) or when `signal` aborts. */
+/** Waits for the machines to be Ready. On timeout or abort, rejects with the names of those that are not. */
 export function machinesReady(registry: Registry, names: readonly string[], signal: AbortSignal): Promise<void> {
   return new Promise((resolve, reject) => {
     const look = () => {
@@ -324,7 +329,11 @@ export function machinesReady(registry: Registry, names: readonly string[], sign
     }
     const giveUp = () => {
       release()
-      reject(new Error(`not Ready: ${missing(registry, names).join(', ')}; look with: kubectl describe machines`))
+      reject(
+        new Error(
+          `machines did not become Ready: ${missing(registry, names).join(', ')}; run "kubectl describe machines" for details`,
+        ),
+      )
     }
     const cancel = registry.feed.cache(Machine).watchers.add({ deliver: () => void setImmediate(look) }, undefined)
     const timer = setTimeout(giveUp, scaledTimeout(READY_TIMEOUT_MS))

@@ -1,6 +1,6 @@
 /**
- * `flotilla up`: everything on one box, in the order in which each part needs the one before, and away again in the
- * opposite order. Whatever was begun is undone, also when a later step fails.
+ * `flotilla up`: starts a whole fleet on one host in dependency order, and tears it down in reverse order, also after a
+ * failed start.
  */
 import { join } from 'node:path'
 import type { Logger } from 'pino'
@@ -63,7 +63,7 @@ export async function up(flags: UpFlags): Promise<void> {
   }
 }
 
-/** How many isolated machines, and whether this host is one: what was asked for, or what this box can do. */
+/** Chooses the number of isolated machines, falling back to `--here` if the host cannot run them. */
 async function choose(
   { machines, here = false }: UpFlags,
   progress: Progress,
@@ -71,7 +71,7 @@ async function choose(
   if (machines === 0 || (here && machines === undefined)) return { count: 0, here }
   const missing = await missingForLab()
   if (missing === undefined) return { count: machines ?? DEFAULT_MACHINES, here }
-  progress.say(`${missing} This host itself becomes the machine (--here).`)
+  progress.say(`${missing} Using this host as the only machine (--here).`)
   return { count: 0, here: true }
 }
 
@@ -123,7 +123,7 @@ async function startServer(flags: UpFlags, lab: Lab | undefined, log: Logger): P
 }
 
 async function addHere({ flags, progress, teardown, log }: Running, server: ApiServer): Promise<void> {
-  const onFailure = (error: unknown) => log.error({ err: error }, 'the agent of this host ended')
+  const onFailure = (error: unknown) => log.error({ err: error }, 'the agent on this host failed')
   const here = await progress.step('this host as a machine', () =>
     startHere({ server, dataDir: flags.dataDir, leaseDurationMs: flags.leaseDuration, log, onFailure }),
   )
@@ -131,7 +131,9 @@ async function addHere({ flags, progress, teardown, log }: Running, server: ApiS
   teardown.add('this host as a machine', here.close)
 }
 
-/** Resolves with the authority whose releases the machines take; undefined, and says so, where they have no slots. */
+/**
+ * Resolves with the CA certificate for OS releases. Prints a notice and returns undefined if A/B slots are unavailable.
+ */
 async function openReleases({ hostAddress: host }: Lab, running: Running): Promise<string | undefined> {
   const { flags, progress, teardown, log } = running
   const missing = await missingForSlots()
@@ -144,7 +146,7 @@ async function openReleases({ hostAddress: host }: Lab, running: Running): Promi
   try {
     teardown.add('releases', await serveReleases({ folder, host, log }))
   } catch (error) {
-    progress.say(`The releases in ${folder} are not served: ${(error as Error).message}.`)
+    progress.say(`Cannot serve the releases in ${folder}: ${(error as Error).message}.`)
   }
   return signer.authority
 }
@@ -179,19 +181,19 @@ Without kubectl: ${command} get machines | apply -f … | watch units | journal 
 Ctrl-C stops everything.`)
 }
 
-/** Says where they are, or why there is none: the fleet runs without them. */
+/** Prints each console's URL, or the error if it fails to start. The fleet runs either way. */
 async function openConsoles({ flags, progress: { say }, teardown, log }: Running, server: ApiServer): Promise<void> {
   try {
     const { link, close } = await startOwnConsole(server)
     teardown.add('console', close)
     say(`console: ${link}`)
   } catch (error) {
-    say(`There is no console: ${(error as Error).message}.`)
+    say(`Cannot start the console: ${(error as Error).message}.`)
   }
-  teardown.add('console for others', await openServedConsole(flags, server, log, say))
+  teardown.add('shared console', await openServedConsole(flags, server, log, say))
 }
 
-// Undoes in the opposite order what was begun; one part that fails does not keep the others from going.
+// Runs cleanup steps in reverse order. A failed step does not prevent the others.
 
 interface Teardown {
   add(what: string, undo: () => Promise<void>): void
@@ -206,7 +208,7 @@ function createTeardown(log: Logger): Teardown {
       for (const { what, undo } of steps.splice(0).toReversed())
         await undo().catch((error: unknown) => {
           process.exitCode = 1
-          log.error({ err: error, what }, 'not stopped cleanly; flotilla down removes what is left')
+          log.error({ err: error, what }, 'failed to stop cleanly; run "flotilla down" to clean up')
         })
     },
   }

@@ -1,5 +1,5 @@
 // deadline: 90 s
-/** `up` on a host without systemd: the quickstart's services run as child processes, for root and for nobody alike. */
+/** `up` on a host without systemd: the quickstart's services run as child processes, as root and as an unprivileged user. */
 import { readdirSync, readFileSync } from 'node:fs'
 import { createServer } from 'node:net'
 import { join } from 'node:path'
@@ -23,7 +23,7 @@ async function freePort(): Promise<number> {
   return typeof address === 'object' && address !== null ? address.port : 0
 }
 
-/** The quickstart as it is, on a port that is free on this host. */
+/** The unmodified quickstart, except for a free port. */
 function quickstart(port: number): string {
   const texts = readdirSync(QUICKSTART).map((name) => readFileSync(join(QUICKSTART, name), 'utf8'))
   return texts.join('\n---\n').replaceAll('8080', String(port))
@@ -45,7 +45,7 @@ function uidOf(pid: number): number {
   return Number(/^Uid:\t(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1])
 }
 
-/** Who runs it, how, and what runs now. */
+/** The user, arguments and current process of the scenario. */
 interface Stage {
   readonly uid: number
   readonly args: readonly string[]
@@ -95,9 +95,9 @@ type Promised = (stage: Stage) => Promise<void>
 const promises: (readonly [title: string, run: Promised])[] = []
 const promise = (title: string, run: Promised) => void promises.push([title, run])
 
-promise('it says in one sentence why this host is the machine, and which driver it uses', async ({ product, args }) => {
+promise('up reports why it uses this host as the machine, and which driver it chose', async ({ product, args }) => {
   const said = product.process.lines.join('\n')
-  if (args.length === 0) assert.match(said, /^.+ This host itself becomes the machine \(--here\)\.$/m)
+  if (args.length === 0) assert.match(said, /^.+ Using this host as the only machine \(--here\)\.$/m)
   assert.match(said, /systemd does not run on this machine: services are child processes/)
   const [machine, ...others] = (await product.admin.list(Machine)).items
   assert.is(others.length, 0)
@@ -113,15 +113,18 @@ promise("the quickstart's services run", async ({ product, port, uid }) => {
   assert.match(await answer.text(), /hello from the fleet/)
 })
 
-promise('what needs systemd is refused by name, and what waits for it is only loaded', async ({ product }) => {
-  for (const unit of await units(product, REFUSED, 'NotSupported')) {
-    assert.match(active(unit)?.message ?? '', /^a (socket|timer) unit .*systemd/)
-    assert.is(unit.status?.currentState, 'inactive')
-  }
-  await units(product, ['greeter.service', 'tick.service'], 'Stopped')
-})
+promise(
+  'a unit that needs systemd is rejected with the reason, and its dependents stay loaded',
+  async ({ product }) => {
+    for (const unit of await units(product, REFUSED, 'NotSupported')) {
+      assert.match(active(unit)?.message ?? '', /^a (socket|timer) unit .*systemd/)
+      assert.is(unit.status?.currentState, 'inactive')
+    }
+    await units(product, ['greeter.service', 'tick.service'], 'Stopped')
+  },
+)
 
-promise('journal shows what a service said, and exec runs as who runs the agent', async ({ product, uid }) => {
+promise("journal shows a service's output, and exec runs as the agent's user", async ({ product, uid }) => {
   const { stdout } = await flotilla(['journal', 'worker@2.service'], product)
   assert.match(stdout, /worker 2 is working/)
   const run = await flotilla(['exec', 'unit/web.service', '--', 'id', '-u'], product)
@@ -135,7 +138,7 @@ promise("kill -9 of a service's process shows the restart within 2 s", async ({ 
   await until(look, { what: 'the restart to show', timeoutMs: 2_000 })
 })
 
-promise('kill -9 of up stops no service, and the next up goes on with them', async (stage) => {
+promise('services survive kill -9 of up, and the next up adopts them', async (stage) => {
   const before = await pids(stage.product)
   await stage.crash()
   assert.ok(before.every(isAlive))

@@ -1,4 +1,4 @@
-/** One boot of a machine: from the spawn of its first process to the word of how it ended. */
+/** One boot of a lab machine, from spawning its first process until it exits. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { mkdir, open, readFile, writeFile } from 'node:fs/promises'
@@ -8,15 +8,15 @@ import { scaledTimeout } from '../../../lib/timeouts.ts'
 import { type Hierarchy, machineFolder, makeFolders, removeFolders } from './cgroups.ts'
 import { type LabNames, machineNetns } from './names.ts'
 
-/** `crash`: PID 1 died of something else than its own wish, a SIGKILL from anywhere included. */
+/** `crash` is any exit of PID 1 that it did not request, including SIGKILL. */
 export type Ending = 'reboot' | 'poweroff' | 'crash'
 
 export interface Boot {
   readonly bootId: string
-  /** PID 1 of the machine as this box counts; defined while it lives. */
+  /** The host PID of the machine's PID 1, while it is running. */
   pid(): number | undefined
   readonly ended: Promise<Ending>
-  /** Power loss: everything in the machine is dead when `ended` resolves. */
+  /** Simulates a power loss. All processes are dead when `ended` resolves. */
   kill(): void
 }
 
@@ -24,25 +24,25 @@ export interface BootSpec {
   readonly names: LabNames
   readonly machine: string
   readonly hierarchies: readonly Hierarchy[]
-  /** Holds etc, var and root; or disk, where the machine has a system of its own. */
+  /** Contains etc, var and root, or `disk` if the machine has its own system image. */
   readonly dataDir: string
   /** See CreateOptions. */
   readonly system: string | undefined
   /** See CreateOptions. */
   readonly hasSlots: boolean
-  /** Holds this boot's own files and the console's text. */
+  /** Contains per-boot files and the console output. */
   readonly runDir: string
-  /** The text of what is bound: see machine-files.ts. */
+  /** The output of `bindLines`. */
   readonly binds: string
 }
 
 const START_TIMEOUT_MS = 10_000
 const CONSOLE_TAIL_CHARACTERS = 2_000
 
-/** Resolves once PID 1 exists and is in its cgroups; rejects, saying what the console said, when it does not come. */
+/** Resolves once PID 1 exists and has joined its cgroups. Otherwise rejects with the console output. */
 export async function boot(spec: BootSpec): Promise<Boot> {
   const bootId = randomUUID()
-  // Limits and folders of the boot before must not meet the next one, nor may anything that outlived it.
+  // Limits and processes from the previous boot must not carry over.
   await removeFolders(spec.hierarchies, spec.names, spec.machine)
   await Promise.all([makeFolders(spec.hierarchies, spec.names, spec.machine), writeRunDir(spec, bootId)])
   const child = await launch(spec)
@@ -56,7 +56,6 @@ export async function boot(spec: BootSpec): Promise<Boot> {
   return { bootId, pid, ended: watched, kill: () => kill(pid()) }
 }
 
-/** The last of what the init script and systemd wrote to the console, for error messages. */
 export async function consoleTail(runDir: string): Promise<string> {
   const text = await readFile(join(runDir, 'console'), 'utf8').catch(() => '')
   return text.slice(-CONSOLE_TAIL_CHARACTERS).trim()
@@ -75,8 +74,9 @@ async function writeRunDir({ names, machine, hierarchies, runDir, binds }: BootS
 }
 
 /**
- * The chain keeps one pid: setpriv (dies with this process; with the thread even, so no lab in a worker), sh (which makes sure that this process was still there to
- * die with), nsenter, unshare. unshare's child is the machine's PID 1 and dies with unshare.
+ * setpriv, sh, nsenter and unshare exec each other under one PID. setpriv ties that process to the spawning thread, so
+ * a lab cannot run in a worker; sh checks that the parent was still alive at that point. The child of unshare is the
+ * machine's PID 1 and dies with it.
  */
 async function launch({ names, machine, dataDir, system = '', hasSlots, runDir }: BootSpec): Promise<ChildProcess> {
   const script = join(names.runDir, 'host-init')
@@ -91,7 +91,7 @@ async function launch({ names, machine, dataDir, system = '', hasSlots, runDir }
   const slots = hasSlots ? join(names.runDir, 'boot-choice') : ''
   const env = { ...toolEnv, ...given, FL_SLOTS: slots, FL_SUPERVISOR: String(process.pid) }
   try {
-    // A session of its own: Ctrl-C at the supervisor's terminal is for the supervisor alone.
+    // Detached, so that Ctrl-C reaches only the supervisor.
     return spawn('setpriv', args, { cwd: '/', env, detached: true, stdio: ['ignore', output.fd, output.fd, 'pipe'] })
   } finally {
     await output.close()
@@ -101,14 +101,14 @@ async function launch({ names, machine, dataDir, system = '', hasSlots, runDir }
 function endingOf(child: ChildProcess): Promise<Ending> {
   return new Promise((resolve) => {
     child.once('error', () => resolve('crash'))
-    // reboot(2) in a pid namespace ends its PID 1 by these signals, and unshare ends itself by the same.
+    // In a PID namespace, reboot(2) terminates PID 1 with these signals, and unshare re-raises them.
     child.once('exit', (_code, signal) =>
       resolve(signal === 'SIGHUP' ? 'reboot' : signal === 'SIGINT' ? 'poweroff' : 'crash'),
     )
   })
 }
 
-/** The init script's one word on fd 3: its pid outside. */
+/** Reads the host PID that the init script writes to fd 3. */
 async function firstWord(child: ChildProcess, ended: Promise<Ending>, spec: BootSpec): Promise<number> {
   let timer: NodeJS.Timeout | undefined
   const late = new Promise<void>((resolve) => {
@@ -124,7 +124,7 @@ async function firstWord(child: ChildProcess, ended: Promise<Ending>, spec: Boot
 function readPid(child: ChildProcess): Promise<number> {
   return new Promise((resolve) => {
     let text = ''
-    child.stdio[3]?.on('error', () => {}) // the ending tells
+    child.stdio[3]?.on('error', () => {}) // reported through the exit
     child.stdio[3]?.on('data', (chunk: Buffer) => {
       text += chunk
       if (text.endsWith('\n')) resolve(Number(text))
@@ -137,6 +137,6 @@ function kill(pid: number | undefined): void {
   try {
     process.kill(pid, 'SIGKILL')
   } catch {
-    // ESRCH: it ended by itself just now
+    // ESRCH: the process has already exited.
   }
 }

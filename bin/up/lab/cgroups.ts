@@ -1,4 +1,4 @@
-/** The lab's folders in the machine's cgroup hierarchies: making, freezing, killing and removing them. */
+/** Creates, freezes, kills and removes the lab's cgroups. */
 import { existsSync } from 'node:fs'
 import { mkdir, readdir, readFile, rmdir, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
@@ -6,16 +6,13 @@ import { waitFor } from '../../../lib/command.ts'
 import { scaledTimeout } from '../../../lib/timeouts.ts'
 import type { LabNames } from './names.ts'
 
-/**
- * Which cgroup hierarchies this machine has, and where in each the lab may make its folder. Pure reading of the two
- * files the kernel offers, so v1, hybrid and v2 machines are a table in the tests.
- */
+/** One of the host's cgroup hierarchies. The v1, hybrid and v2 layouts are supported. */
 export interface Hierarchy {
   readonly version: 1 | 2
   readonly mountPoint: string
-  /** Folder below which the lab's folder goes. */
+  /** Parent directory of the lab's cgroup. */
   readonly base: string
-  /** Where it is mounted under /sys/fs/cgroup inside a machine; '.' = it is all there is (pure v2). */
+  /** Mount point below /sys/fs/cgroup inside a machine, or '.' for pure v2. */
   readonly name: string
   /** Options that mount the same hierarchy again; '-' for v2. */
   readonly mountOptions: string
@@ -25,16 +22,16 @@ interface Mount {
   readonly version: 1 | 2
   readonly root: string
   readonly mountPoint: string
-  /** Controllers, or `name=systemd`; '' for v2. As /proc/self/cgroup spells it. */
+  /** Controllers or `name=systemd`, as in /proc/self/cgroup; '' for v2. */
   readonly key: string
 }
 
 /**
- * `mountinfo` and `ownCgroup` are the texts of /proc/self/mountinfo and /proc/self/cgroup.
+ * Parses the contents of /proc/self/mountinfo and /proc/self/cgroup.
  *
- * On v1 (and the v2 tree that systemd keeps beside it) the lab nests below its own cgroup, so a limit put on the
- * supervisor holds for its machines. Pure v2 forbids folders with controllers below one that holds processes, so there
- * it goes to the top of what is mounted.
+ * On v1 and hybrid hosts the lab nests below the supervisor's cgroup, so that the supervisor's limits apply to its
+ * machines. Pure v2 forbids controllers below a cgroup that contains processes, so there the lab is created at the
+ * mount root.
  */
 export function hierarchies(mountinfo: string, ownCgroup: string): Hierarchy[] {
   const mounts = distinct(mountinfo.split('\n').flatMap(cgroupMount))
@@ -73,7 +70,7 @@ function v1Key(superOptions: string): string {
     .join(',')
 }
 
-/** A hierarchy may be mounted at several places; the first is the usual one. */
+/** A hierarchy may be mounted more than once; the first mount is used. */
 function distinct(mounts: readonly Mount[]): Mount[] {
   return mounts.filter((mount, index) => mounts.findIndex((other) => other.key === mount.key) === index)
 }
@@ -86,7 +83,7 @@ function ownFolders(ownCgroup: string): Map<string, string> {
   return new Map(entries)
 }
 
-/** In a container the mount may show only a part of the tree, while the kernel names our folder from the top. */
+/** In a container, the mount may expose only a subtree, while /proc/self/cgroup gives the full path. */
 function below(root: string, path: string): string {
   if (root === '/') return path
   return path.startsWith(`${root}/`) ? path.slice(root.length) : '/'
@@ -95,7 +92,7 @@ function below(root: string, path: string): string {
 const V2_CONTROLLERS = ['cpu', 'cpuset', 'io', 'memory', 'pids', 'hugetlb']
 const GONE_TIMEOUT_MS = 5_000
 const FREEZE_TIMEOUT_MS = 2_000
-/** How deep below a mount point a supervisor's own cgroup is looked for; systemd's sessions are 4 deep. */
+/** Search depth for the supervisor's cgroup. systemd sessions are 4 levels deep. */
 const MAX_DEPTH = 8
 
 export async function findHierarchies(): Promise<Hierarchy[]> {
@@ -110,7 +107,6 @@ export function machineFolder(hierarchy: Hierarchy, names: LabNames, machine: st
   return join(hierarchy.base, names.prefix, machine)
 }
 
-/** Makes the machine's folder in every hierarchy, ready to be joined. */
 export async function makeFolders(all: readonly Hierarchy[], names: LabNames, machine: string): Promise<void> {
   const made = all.map(async (hierarchy) => {
     const lab = join(hierarchy.base, names.prefix)
@@ -124,7 +120,7 @@ export async function makeFolders(all: readonly Hierarchy[], names: LabNames, ma
   await Promise.all(made)
 }
 
-/** Stops or continues every process of a machine; resolves when the kernel says it is done. */
+/** Freezes or thaws a machine, and waits for the kernel to confirm. */
 export async function setFrozen(all: readonly Hierarchy[], names: LabNames, machine: string, frozen: boolean) {
   const { hierarchy, file, value, done } = freezer(all, frozen)
   const folder = machineFolder(hierarchy, names, machine)
@@ -137,18 +133,17 @@ export async function setFrozen(all: readonly Hierarchy[], names: LabNames, mach
   })
 }
 
-/** Removes a machine's folders after killing what is still in them; does nothing where there are none. */
+/** Kills any remaining processes and removes the machine's cgroups, if they exist. */
 export async function removeFolders(all: readonly Hierarchy[], names: LabNames, machine: string): Promise<void> {
   await Promise.all(all.map((hierarchy) => emptyAndRemove(machineFolder(hierarchy, names, machine))))
 }
 
-/** The same for the whole lab, wherever its folders are. */
 export async function removeLabFolders(all: readonly Hierarchy[], names: LabNames): Promise<void> {
   const found = await Promise.all(all.map((hierarchy) => labFolders(hierarchy, names)))
   await Promise.all(found.flat().map(emptyAndRemove))
 }
 
-/** The lab's folders in one hierarchy, wherever the process that made them was. */
+/** Finds the lab's cgroups in one hierarchy, even if a process in another cgroup created them. */
 export async function labFolders(hierarchy: Hierarchy, names: LabNames): Promise<string[]> {
   const here = join(hierarchy.base, names.prefix)
   if (existsSync(here)) return [here]
@@ -162,24 +157,26 @@ async function search(folder: string, wanted: string, depth: number): Promise<st
   return (await Promise.all(children.map((child) => search(join(folder, child), wanted, depth - 1)))).flat()
 }
 
-/** v2 freezes processes so that SIGKILL still ends them, so it is preferred where both exist. */
+/** Prefers v2, where frozen processes can still be killed. */
 function freezer(all: readonly Hierarchy[], frozen: boolean) {
   const v2 = all.find((hierarchy) => hierarchy.version === 2)
   const done = { file: 'cgroup.events', text: frozen ? 'frozen 1' : 'frozen 0' }
   if (v2) return { hierarchy: v2, file: 'cgroup.freeze', value: frozen ? '1' : '0', done }
   const v1 = all.find((hierarchy) => hierarchy.mountOptions.split(',').includes('freezer'))
-  if (!v1) throw new Error('this machine has no cgroup freezer')
+  if (!v1) throw new Error('this host has no cgroup freezer')
   const state = frozen ? 'FROZEN' : 'THAWED'
   return { hierarchy: v1, file: 'freezer.state', value: state, done: { file: 'freezer.state', text: state } }
 }
 
-/** One by one: a controller that is not to be had (bound to v1, not delegated) must not keep the others out. */
+/**
+ * Enables each separately, so that an unavailable controller (bound to v1, or not delegated) does not block the others.
+ */
 async function enableControllers(folder: string): Promise<void> {
   for (const controller of V2_CONTROLLERS)
     await writeFile(join(folder, 'cgroup.subtree_control'), `+${controller}`).catch(() => {})
 }
 
-/** A v1 cpuset folder starts empty, and nothing can join it until it has CPUs and memory nodes. */
+/** A new v1 cpuset cannot be joined until it has CPUs and memory nodes. */
 async function inheritCpuset(folder: string): Promise<void> {
   for (const file of ['cpuset.cpus', 'cpuset.mems']) {
     if ((await readFile(join(folder, file), 'utf8')).trim() !== '') continue
@@ -195,7 +192,7 @@ async function emptyAndRemove(folder: string): Promise<void> {
   await waitFor(look, { timeoutMs: scaledTimeout(GONE_TIMEOUT_MS), what: `${folder} removed` })
 }
 
-/** Thaws (v1 processes cannot die while frozen) and kills whatever is in a folder and those below. */
+/** Kills all processes in a cgroup tree. Thaws it first, because frozen v1 processes cannot die. */
 async function killAll(folder: string): Promise<void> {
   const processes = await readFile(join(folder, 'cgroup.procs'), 'utf8').catch(() => '')
   if (existsSync(join(folder, 'freezer.state')))
@@ -210,11 +207,11 @@ function kill(pid: number): void {
   try {
     process.kill(pid, 'SIGKILL')
   } catch {
-    // ESRCH: it died meanwhile
+    // ESRCH: the process has already exited.
   }
 }
 
-/** True when the folder is gone; false while a dying process holds it or one below. */
+/** Returns false while an exiting process still keeps the tree busy. */
 async function removeTree(folder: string): Promise<boolean> {
   for (const child of await subfolders(folder)) {
     if (!(await removeTree(join(folder, child)))) return false
@@ -231,6 +228,6 @@ async function removeTree(folder: string): Promise<boolean> {
 }
 
 async function subfolders(folder: string): Promise<string[]> {
-  const entries = await readdir(folder, { withFileTypes: true }).catch(() => []) // gone meanwhile
+  const entries = await readdir(folder, { withFileTypes: true }).catch(() => []) // already removed
   return entries.filter((entry) => entry.isDirectory()).map((entry) => entry.name)
 }

@@ -1,4 +1,4 @@
-/** One machine of a lab: its power, its cable and its console. */
+/** Controls one lab machine: power, network link and command execution. */
 
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
@@ -10,54 +10,52 @@ import type { LabNames } from './names.ts'
 import type { Power, PowerState } from './power.ts'
 
 const REQUEST_TIMEOUT_MS = 10_000
-/** systemd gives its services 90 s to stop; a machine that is not down by then hangs. */
+/** Longer than systemd's 90 s stop timeout. */
 const SHUTDOWN_TIMEOUT_MS = 100_000
 
 export interface MachinePower {
   readonly state: PowerState
-  /** PID 1 as this box counts; undefined while the machine is off. */
+  /** The host PID of the machine's PID 1; undefined while it is off. */
   pid(): number | undefined
-  /** Fresh with every boot; undefined while the machine is off. */
+  /** Changes on every boot; undefined while the machine is off. */
   bootId(): string | undefined
-  /** Boots a machine that is off, with what it had on disk. Resolves once PID 1 exists. */
+  /** Boots the machine from its existing disk. Resolves once PID 1 exists. */
   start(): Promise<void>
-  /** Power loss: SIGKILL for all of it. Resolves when all of it is dead. */
+  /** Simulates a power loss with SIGKILL. Resolves when all processes are dead. */
   kill(): Promise<void>
-  /** An orderly reboot. Resolves when the old boot has ended and the next has begun. */
+  /** Graceful reboot. Resolves when the next boot has started. */
   reboot(): Promise<void>
-  /** An orderly shutdown. Resolves when it is off. */
+  /** Graceful shutdown. Resolves when the machine is off. */
   poweroff(): Promise<void>
-  /** Stops every process of the machine where it is. */
   freeze(): Promise<void>
   thaw(): Promise<void>
 }
 
 export interface MachineCable {
-  /** Pulls its network cable; `heal` puts it back. Both outlast a reboot. */
+  /** Takes the network link down until `heal` is called. Persists across reboots. */
   cut(): Promise<void>
-  /** Undoes `cut`, and every `isolate` this machine had a part in. */
+  /** Undoes `cut` and every `isolate` that involves this machine. */
   heal(): Promise<void>
-  /** It and the named machines (all others by default) no longer reach each other; the root namespace still does. */
+  /** Partitions the machine from the named peers (default: all). The host can still reach it. */
   isolate(peers?: readonly string[]): Promise<void>
 }
 
-/** Beyond seven verbs because it is three small interfaces in one hand; callers ask for the part they need. */
 export interface Machine extends MachinePower, MachineCable {
   readonly name: string
-  /** IPv4 on the lab's network; kept over boots of this lab. */
+  /** IPv4 address on the lab network; stable while the lab is open. */
   readonly address: string
-  /** Kept in the data folder. */
+  /** Persisted in the data directory. */
   readonly machineId: string
   /**
-   * Runs a program as root inside; resolves whatever its exit status. Rejects when the machine is off, and at the
-   * deadline (10 s by default).
+   * Runs a program as root in the machine and resolves with any exit status. Rejects if the machine is off, or on
+   * timeout (default 10 s).
    */
   exec(argv: readonly string[], options?: ExecOptions): Promise<CommandResult>
-  /** Resolves once systemd calls its boot complete; `degraded` = with failed units. Rejects at once when it is off. */
+  /** Resolves when systemd reports that the boot is complete. Rejects immediately if the machine is off. */
   waitRunning(timeoutMs: number, signal?: AbortSignal): Promise<Completed>
-  /** Told each end of a boot; after `reboot` the lab boots it again by itself. Returns how to stop being told. */
+  /** Called whenever a boot ends. After `reboot`, the lab restarts the machine. Returns an unsubscribe function. */
   onEnding(listener: (ending: Ending) => void): () => void
-  /** Kills it and removes all of it, its disk included. */
+  /** Kills the machine and removes it, including its disk. */
   destroy(): Promise<void>
 }
 
@@ -66,7 +64,7 @@ export interface MachineParts extends MachineCable {
   readonly address: string
   readonly machineId: string
   readonly power: Power
-  /** Settles when the verbs given so far have. */
+  /** Resolves when all queued operations have finished. */
   readonly settled: () => Promise<void>
   readonly destroy: () => Promise<void>
 }
@@ -107,7 +105,8 @@ async function shutDown(parts: MachineParts, how: 'reboot' | 'poweroff'): Promis
     ending = word
   })
   const what = `${how} of ${spec.machine}`
-  // A machine that has only begun to boot refuses at first. Its own end may cut the answer short: the ending decides.
+  // Early in the boot, systemd rejects the request. The shutdown may also cut off the reply, so the exit counts as
+  // acceptance.
   const ask = async () => ending ?? (await accepted(parts, how))
   await waitFor(ask, { timeoutMs: scaledTimeout(REQUEST_TIMEOUT_MS), what: `${what} accepted` })
   const seen = await waitFor(() => ending, { timeoutMs: scaledTimeout(SHUTDOWN_TIMEOUT_MS), what, everyMs: 5 })
@@ -129,7 +128,7 @@ async function waitRunning(parts: MachineParts, timeoutMs: number, signal?: Abor
   const deadline = performance.now() + timeoutMs
   const look = async (): Promise<Completed | undefined> => {
     if (power.state() === 'off') {
-      await settled() // a reboot may be under way
+      await settled() // a reboot may be in progress
       if (power.state() === 'off') throw new Error(`machine ${spec.machine} is off: ${await consoleTail(spec.runDir)}`)
     }
     const leftMs = Math.max(1, deadline - performance.now())
@@ -138,7 +137,6 @@ async function waitRunning(parts: MachineParts, timeoutMs: number, signal?: Abor
   return waitFor(look, { timeoutMs, what: `machine ${spec.machine} running`, signal })
 }
 
-/** Runs a command inside a machine, as if at its console. */
 export type ExecOptions = Pick<CommandOptions, 'timeoutMs' | 'input' | 'maxOutputBytes' | 'signal'>
 
 export interface ExecTarget {
@@ -150,10 +148,10 @@ export interface ExecTarget {
 
 const ENV = { PATH: '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin', HOME: '/root', LANG: 'C.UTF-8', TERM: 'dumb' }
 
-/** Of a command line in an error message. */
+/** Length of the command line in error messages. */
 const SHOWN_CHARACTERS = 80
 
-/** Joins the machine's cgroups before its namespaces: what runs there counts there, and freezes with it. */
+/** Joins the machine's cgroups before its namespaces, so that the command is accounted and frozen with it. */
 const JOIN = 'while [ "$1" != -- ]; do echo 0 >"$1/cgroup.procs" || exit 1; shift; done; shift; exec nsenter "$@"'
 
 export function execIn(target: ExecTarget, argv: readonly string[], options: ExecOptions): Promise<CommandResult> {
@@ -165,29 +163,27 @@ export function execIn(target: ExecTarget, argv: readonly string[], options: Exe
   return run('/bin/sh', ['-c', JOIN, 'sh', ...folders, '--', ...namespaces, ...argv], { ...options, env: ENV, what })
 }
 
-/** v2 lets nothing join a folder whose children have controllers; PID 1 itself sits in init.scope. */
+/** In v2, a process cannot join a cgroup whose children have controllers, so this uses init.scope like PID 1. */
 function joinable(folder: string): string {
   const init = join(folder, 'init.scope')
   return existsSync(init) ? init : folder
 }
 
-/** Asks a machine's systemd whether its boot is complete. */
-
-/** `degraded`: up, with failed units. */
+/** `degraded` means booted with failed units. */
 export type Completed = 'running' | 'degraded'
 
 interface Asking {
-  /** PID 1 as this box counts, while the machine is on. */
+  /** The host PID of the machine's PID 1, while it is on. */
   pid(): number | undefined
   exec(argv: readonly string[], options: ExecOptions): Promise<CommandResult>
 }
 
-/** Made when the manager begins to answer; before that systemctl could only fail. */
+/** systemctl fails until this socket exists. */
 const MANAGER_SOCKET = 'run/systemd/private'
 
 /**
- * systemd's word on its boot, or undefined when there is nobody to ask yet (or any more: a reboot). systemctl waits for
- * the manager's own signal, so this costs one process a boot.
+ * Returns undefined if systemd is not reachable yet, or is rebooting. `--wait` blocks on a signal from systemd, so one
+ * process per boot is enough.
  */
 async function askSystemd(machine: Asking, timeoutMs: number, signal?: AbortSignal): Promise<Completed | undefined> {
   const pid = machine.pid()

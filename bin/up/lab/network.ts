@@ -1,6 +1,6 @@
 /**
- * The lab's network: a bridge in a namespace of its own (frames between machines never meet this machine's firewall),
- * one port for each machine and one for the root namespace, which is how the machines reach the API server.
+ * The lab network: a bridge with one port per machine, and one for the host, through which machines reach the API
+ * server. The bridge has its own namespace, so traffic between machines bypasses the host's firewall.
  */
 import { readdir } from 'node:fs/promises'
 import { type InOrder, must, run } from '../../../lib/command.ts'
@@ -8,9 +8,7 @@ import { takeLock } from '../../../lib/socket-lock.ts'
 import { scaledTimeout } from '../../../lib/timeouts.ts'
 import { belongsTo, type LabNames, machineMac, machineNetns, machinePort } from './names.ts'
 
-/** Faults in the lab's network: one machine's cable pulled, or two machines that cannot reach each other. */
-
-/** A machine as the network sees it. What is set here is applied again whenever the machine is plugged in anew. */
+/** A machine's link and its injected faults, which are reapplied on every boot. */
 export interface Cable {
   readonly plug: Plug
   readonly faults: { cut: boolean; readonly blocked: Set<number> }
@@ -19,7 +17,7 @@ export interface Cable {
 
 export interface Cables {
   cut(cable: Cable): Promise<void>
-  /** Plugs it in and lifts every block between it and others. */
+  /** Restores the link and removes all partitions that involve it. */
   heal(cable: Cable): Promise<void>
   isolate(cable: Cable, peers: readonly Cable[]): Promise<void>
 }
@@ -35,7 +33,7 @@ export function cables(names: LabNames, network: number, all: () => Iterable<Cab
       cable.faults.cut = !plugged
       await setCable(names, cable.plug, plugged)
     })
-  /** Both ways: an address that is blocked on one side only could still send. */
+  /** Blocks both directions; otherwise one side could still send. */
   const blockPairs = async (cable: Cable, peers: readonly Cable[], blocked: boolean): Promise<void> => {
     const others = peers.filter((peer) => peer !== cable)
     const mine = cable.plug.hostNumber
@@ -53,28 +51,28 @@ export function cables(names: LabNames, network: number, all: () => Iterable<Cab
   }
 }
 
-/** Where a machine is plugged in. `hostNumber` is the last byte of its address. */
+/** `hostNumber` is the last octet of the machine's address. */
 export interface Plug {
   readonly name: string
   readonly hostNumber: number
 }
 
-/** What keeps a plugged machine from others; it outlives a reboot, as a pulled cable does. */
+/** Injected network faults. They persist across reboots. */
 export interface Faults {
   readonly cut: boolean
-  /** Host numbers it cannot talk to. */
+  /** Host numbers of the unreachable peers. */
   readonly blocked: ReadonlySet<number>
 }
 
 const FIRST_HOST_NUMBER = 11
 const LAST_HOST_NUMBER = 254
 const LOCK_TIMEOUT_MS = 10_000
-/** No port has this address, so frames sent to it end at the bridge. */
+/** No port has this address, so frames sent to it are dropped. */
 const NOWHERE_MAC = '02:00:00:00:00:00'
 
-/** Makes the bridge and the way from the root namespace to it. Resolves with k of the 10.77.k.0/24 it took. */
+/** Creates the bridge and its link to the host. Resolves with k of the allocated 10.77.k.0/24. */
 export async function createUnderlay(names: LabNames, signal?: AbortSignal): Promise<number> {
-  // Choosing and taking a network is two steps; two labs that start at once must not choose the same.
+  // The lock keeps two labs that start concurrently from choosing the same network.
   const lock = await takeLock('underlay', scaledTimeout(LOCK_TIMEOUT_MS), signal)
   try {
     const network = firstFreeNetwork(await usedAddresses())
@@ -86,7 +84,7 @@ export async function createUnderlay(names: LabNames, signal?: AbortSignal): Pro
   }
 }
 
-/** Makes the machine's network namespace anew and plugs it into the bridge. What it had before is gone. */
+/** Recreates the machine's network namespace and attaches it to the bridge. */
 export async function plugIn(names: LabNames, network: number, plug: Plug, faults: Faults): Promise<void> {
   const netns = machineNetns(names, plug.name)
   await unplug(names, plug)
@@ -99,18 +97,18 @@ export async function plugIn(names: LabNames, network: number, plug: Plug, fault
 }
 
 export async function unplug(names: LabNames, plug: Plug): Promise<void> {
-  // The namespace dies later than this command returns; its port is removed by name so that the name is free again.
+  // Namespace deletion is asynchronous, so the port is deleted explicitly to free its name.
   const port = machinePort(names, plug.hostNumber)
   await force(['-n', names.prefix], [`link del ${port}`])
   await force([], [`netns del ${machineNetns(names, plug.name)}`])
 }
 
-/** Pulls or plugs the machine's cable at the bridge: the machine itself notices only that its carrier is gone. */
+/** Sets the bridge port up or down. The machine sees only a carrier change. */
 export async function setCable(names: LabNames, plug: Plug, plugged: boolean): Promise<void> {
   await batch(['-n', names.prefix], [linkLine(machinePort(names, plug.hostNumber), plugged)])
 }
 
-/** Stops or allows traffic from a machine to others, pods' included: their frames go to the same neighbours. */
+/** Blocks or allows traffic to other machines, including pod traffic, which uses the same neighbor entries. */
 export async function setBlocked(
   names: LabNames,
   network: number,
@@ -122,7 +120,6 @@ export async function setBlocked(
   await (blocked ? batch : force)(['-n', machineNetns(names, plug.name)], lines)
 }
 
-/** Removes every namespace and interface of the lab, whatever of them is there. */
 export async function removeNetwork(names: LabNames): Promise<void> {
   const { namespaces, links } = await networkResidue(names)
   await force([], [...links.map((link) => `link del ${link}`), ...namespaces.map((netns) => `netns del ${netns}`)])
@@ -139,17 +136,17 @@ export function address(network: number, hostNumber: number): string {
   return `10.77.${network}.${hostNumber}`
 }
 
-/** The lowest host number no machine has; throws when the network is full. */
+/** Throws if the network is full. */
 export function freeHostNumber(taken: ReadonlySet<number>): number {
   for (let number = FIRST_HOST_NUMBER; number <= LAST_HOST_NUMBER; number += 1) if (!taken.has(number)) return number
   throw new Error(`a lab holds at most ${LAST_HOST_NUMBER - FIRST_HOST_NUMBER + 1} machines`)
 }
 
-/** The lowest k whose 10.77.k.0/24 none of the given addresses and route targets is in. */
+/** The lowest k for which 10.77.k.0/24 contains none of the given addresses. */
 export function firstFreeNetwork(used: readonly string[]): number {
   const taken = new Set(used.flatMap((text) => /^10\.77\.(\d+)\./.exec(text)?.[1] ?? []).map(Number))
   for (let network = 0; network < 256; network += 1) if (!taken.has(network)) return network
-  throw new Error('every network 10.77.0.0/24 to 10.77.255.0/24 is in use on this machine')
+  throw new Error('every network 10.77.0.0/24 to 10.77.255.0/24 is in use on this host')
 }
 
 async function usedAddresses(): Promise<string[]> {
@@ -206,7 +203,7 @@ async function batch(where: readonly string[], lines: readonly string[]): Promis
   if (lines.length > 0) await must('ip', [...where, '-batch', '-'], { input: `${lines.join('\n')}\n` })
 }
 
-/** For removals: what is not there is removed already, so what `ip` says about it does not matter. */
+/** Ignores errors, so that removals are idempotent. */
 async function force(where: readonly string[], lines: readonly string[]): Promise<void> {
   if (lines.length > 0) await run('ip', [...where, '-force', '-batch', '-'], { input: `${lines.join('\n')}\n` })
 }

@@ -1,4 +1,7 @@
-/** Can this box hold isolated machines? Looked up first, then tried: a container may have the tools and not the right. */
+/**
+ * Checks whether this host can run isolated machines. Ends with a real probe, because a container may have the tools
+ * but not the permissions.
+ */
 import { access, constants, lstat, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { run, toolEnv } from '../../../lib/command.ts'
@@ -7,17 +10,17 @@ import { findHierarchies } from './cgroups.ts'
 const COMMANDS = ['unshare', 'nsenter', 'pivot_root', 'setpriv', 'mount', 'umount', 'ip', 'cp']
 const SYSTEMD = '/usr/lib/systemd/systemd'
 const PROBE_TIMEOUT_MS = 5_000
-/** Bits in CapEff: what making namespaces, mounts and interfaces takes. */
+/** CapEff bits required to create namespaces, mounts and interfaces. */
 const CAPABILITIES = { CAP_SYS_ADMIN: 21n, CAP_NET_ADMIN: 12n, CAP_SYS_CHROOT: 18n, CAP_KILL: 5n } as const
 
-/** All namespaces at once, and in them what a machine's network is made of. */
+/** Runs in new namespaces and creates the kinds of mounts and interfaces that a lab needs. */
 const PROBE = `set -e
 mount -t tmpfs probe /tmp
 mount -t proc proc /proc
 ip link add flp-a type veth peer name flp-b
 ip link add flp-c type bridge`
 
-/** One sentence that names what is missing for isolated machines; undefined when nothing is. */
+/** Returns a message that names the first unmet requirement, if any. */
 export async function missingForLab(): Promise<string | undefined> {
   return (
     missingPlatform() ??
@@ -39,7 +42,7 @@ async function missingCapability(): Promise<string | undefined> {
   const missing = Object.entries(CAPABILITIES).filter(([, bit]) => ((held >> bit) & 1n) === 0n)
   if (missing.length === 0) return undefined
   const names = missing.map(([name]) => name).join(', ')
-  return `Isolated machines need the capabilities of root, and ${names} is taken from it here.`
+  return `Isolated machines need capabilities that this process lacks: ${names}.`
 }
 
 /** The CapEff mask from the text of /proc/self/status. */
@@ -48,14 +51,14 @@ export function effectiveCapabilities(status: string): bigint {
 }
 
 async function missingTool(): Promise<string | undefined> {
-  if (!(await isExecutable(SYSTEMD))) return `Isolated machines need systemd; there is no ${SYSTEMD} here.`
+  if (!(await isExecutable(SYSTEMD))) return `Isolated machines need systemd; ${SYSTEMD} was not found.`
   const absent = await absentCommands(COMMANDS)
   if (absent.length > 0)
     return `Isolated machines need the commands ${COMMANDS.join(', ')}; missing: ${absent.join(', ')}.`
   if ((await absentCommands(['dbus-daemon', 'dbus-broker'])).length === 2)
     return 'Isolated machines need D-Bus; neither dbus-daemon nor dbus-broker is installed.'
   if (!(await lstat('/lib')).isSymbolicLink())
-    return 'Isolated machines need a merged /usr; /lib is a folder of its own here.'
+    return 'Isolated machines need a merged /usr; /lib is not a symbolic link on this host.'
   return undefined
 }
 
@@ -67,7 +70,7 @@ async function missingCgroup(): Promise<string | undefined> {
       () => true,
       () => false,
     )
-    if (!writable) return `Isolated machines need to make cgroups; ${base} is not writable here.`
+    if (!writable) return `Isolated machines need to create cgroups; ${base} is not writable.`
   }
   return undefined
 }
@@ -77,10 +80,10 @@ async function missingRight(): Promise<string | undefined> {
   const probe = run('unshare', [...namespaces, '--', '/bin/sh', '-c', PROBE], { timeoutMs: PROBE_TIMEOUT_MS })
   const { code, stderr } = await probe.catch((error: unknown) => ({ code: 1, stderr: String(error) }))
   if (code === 0) return undefined
-  return `Isolated machines need namespaces, veth and bridge; making them failed here: ${stderr.trim().split('\n')[0]}.`
+  return `Isolated machines need namespaces, veth and bridge; creating them failed: ${stderr.trim().split('\n')[0]}.`
 }
 
-/** Those that none of the system's folders has. */
+/** Returns the commands that are not on the system PATH. */
 export async function absentCommands(names: readonly string[]): Promise<string[]> {
   const folders = (toolEnv.PATH ?? '').split(':')
   const found = names.map(async (name) => {
