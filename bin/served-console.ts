@@ -1,11 +1,11 @@
-/** `--console-listen`: the console for others, beside the API server of `server` and `up`. */
+/** `--console-listen`: the shared console that `server` and `up` run next to the API server. */
 import type { Logger } from 'pino'
 import { parseListen } from '../api-server/address.ts'
 import type { ApiServer } from '../api-server/main.ts'
 import { type OidcFlags, oidcOf } from './oidc-flags.ts'
 import type { ListenFlags } from './server-flags.ts'
 
-/** All names for the server's certificate, those of the console among them. */
+/** Subject alternative names for the server certificate, including the console's. */
 export function certificateNamesOf({ tlsSan = [], consoleListen, consoleOrigin }: ListenFlags): readonly string[] {
   if (consoleListen === undefined) return tlsSan
   const { host } = parseListen(consoleListen)
@@ -17,7 +17,10 @@ export function certificateNamesOf({ tlsSan = [], consoleListen, consoleOrigin }
   ]
 }
 
-/** Says where it is, or why it is nowhere: the fleet is served without it. Returns how to end it. */
+/**
+ * Prints the console's URL, or the error if it fails to start; the server runs either way. Returns a function that
+ * stops it.
+ */
 export async function openServedConsole(
   flags: ListenFlags & OidcFlags & { readonly dataDir: string },
   server: ApiServer,
@@ -35,7 +38,7 @@ export async function openServedConsole(
     say(`console for others: ${origin ?? url}`)
     return close
   } catch (error) {
-    say(`There is no console for others: ${(error as Error).message}.`)
+    say(`Cannot start the shared console: ${(error as Error).message}.`)
     return async () => {}
   }
 }

@@ -1,4 +1,4 @@
-/** The console for others: people sign in with a token or with their provider, and have no rights but their own. */
+/** The shared console: users sign in with a token or through OIDC and have only their own permissions. */
 import { once } from 'node:events'
 import type { IncomingMessage } from 'node:http'
 import { request as httpsRequest } from 'node:https'
@@ -13,7 +13,7 @@ import { connect } from '../../lib/client.ts'
 import { type OpenId, SITE, startOpenId } from '../support/openid.ts'
 import { tempDir } from '../support/temp-dir.ts'
 
-const test = suite('console for others')
+const test = suite('shared console')
 const log = pino({ level: 'silent' })
 const dataDir = tempDir()
 let openId: OpenId
@@ -49,7 +49,7 @@ interface Asked {
   readonly body?: unknown
 }
 
-/** As a browser that knows the console as `origin`. */
+/** Sends a request as a browser that reaches the console at `origin`. */
 async function ask(
   site: ServedConsole,
   path: string,
@@ -72,7 +72,7 @@ async function ask(
 const cookieIn = (cookies: readonly string[]) => cookies.map((cookie) => cookie.split(';')[0]).join('; ')
 const messageOf = ({ body }: { readonly body: string }): string => JSON.parse(body).message
 
-test('a token signs in, and what is asked for is asked for with it', async () => {
+test('a user signs in with a token, which is then used for API requests', async () => {
   const admin = connect({ kubeconfigPath: server.kubeconfigPath })
   await admin.create(ServiceAccount, { metadata: { name: 'viewer', namespace: 'default' } })
   const { metadata } = await admin.create(Secret, { metadata: { name: 'bound', namespace: 'default' } })
@@ -84,7 +84,7 @@ test('a token signs in, and what is asked for is asked for with it', async () =>
   const pasted = `users:- name: viewer  user:    token: "${token}"contexts:`
   const { cookies, body } = await ask(plain, '/session', { method: 'POST', body: { token: pasted } })
   assert.equal(JSON.parse(body), { user: 'system:serviceaccount:default:viewer' })
-  assert.match(cookies[0] ?? '', /^__Host-flotilla=[\w-]+; Path=\/; Secure; HttpOnly; SameSite=Strict$/)
+  assert.match(cookies[0] ?? '', /^__Host-flotilla=[\w-]+; Path=\/; HttpOnly; Secure; SameSite=Strict$/)
   const headers = { cookie: cookieIn(cookies) }
   const refused = await ask(plain, '/api/v1/secrets', { headers })
   assert.is(refused.code, 403)
@@ -93,7 +93,7 @@ test('a token signs in, and what is asked for is asked for with it', async () =>
   assert.is((await ask(plain, '/api/v1/secrets', { headers })).code, 401)
 })
 
-test('who comes from the provider has a session that outlives its id token', async () => {
+test('an OIDC session outlives its first ID token', async () => {
   const about = async (cookie: string) =>
     JSON.parse((await ask(proxied, '/session', { headers: { cookie } }, SITE.origin)).body)
   assert.equal(await about(''), { mode: 'served', user: null, server: server.url, oidc: true })
@@ -104,6 +104,7 @@ test('who comes from the provider has a session that outlives its id token', asy
   assert.is(stolen.code, 400)
   const ended = await ask(proxied, path, { headers: { cookie: cookieIn(begun.cookies) } }, SITE.origin)
   assert.equal([ended.code, ended.headers.location], [302, `${SITE.origin}/machines/m7`])
+  for (const set of ended.cookies) assert.match(set, /; Path=\/;.* HttpOnly; Secure;/)
   const cookie = cookieIn(ended.cookies)
   assert.is((await about(cookie)).user, 'people:anna')
   const before = openId.granted
@@ -111,14 +112,32 @@ test('who comes from the provider has a session that outlives its id token', asy
   assert.is(openId.granted, before + 1)
 })
 
-test('who comes by another name is told which flag makes it known', async () => {
+test('an OIDC login checks the state, reports provider errors and never redirects to another site', async () => {
+  const begun = await ask(proxied, '/session/oidc?to=//other.example.org/', {}, SITE.origin)
+  assert.match(begun.cookies[0] ?? '', /; Max-Age=600; Path=\/; HttpOnly; Secure; SameSite=Lax$/)
+  const back = new URL(await openId.visit(begun.headers.location ?? '', 'anna'))
+  const finish = (changes: Record<string, string>) => {
+    const query = new URLSearchParams({ ...Object.fromEntries(back.searchParams), ...changes })
+    return ask(proxied, `${back.pathname}?${query}`, { headers: { cookie: cookieIn(begun.cookies) } }, SITE.origin)
+  }
+  assert.is((await finish({ state: 'other' })).code, 400)
+  assert.is((await finish({ error: 'access_denied' })).code, 403)
+  assert.is((await finish({ code: 'wrong' })).code, 401)
+  openId.away = true
+  const unreachable = await finish({})
+  openId.away = false
+  assert.is(unreachable.code, 503)
+  assert.is((await finish({})).headers.location, SITE.origin)
+})
+
+test('a request for an unknown host is told which flag to set', async () => {
   const host = await ask(plain, '/', {}, 'https://fleet.example.org')
   assert.is(host.code, 421)
   assert.match(messageOf(host), 'start the server with --console-origin https://fleet.example.org')
   const origin = await ask(plain, '/session', { method: 'POST', headers: { origin: SITE.origin }, body: {} })
   assert.is(origin.code, 403)
   assert.match(messageOf(origin), `--console-origin ${SITE.origin}`)
-  assert.match(messageOf(await ask(proxied, '/')), 'must pass on the header "Host: fleet.example.com"')
+  assert.match(messageOf(await ask(proxied, '/')), 'must forward the header "Host: fleet.example.com"')
 })
 
 test.run()

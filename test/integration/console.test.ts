@@ -1,4 +1,7 @@
-/** The console's server, asked as its page asks it, before a real API server that goes and comes back. */
+/**
+ * Tests the console server with the requests that its page sends, against a real API server that is stopped and
+ * restarted.
+ */
 import { once } from 'node:events'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { request as httpRequest, type IncomingMessage } from 'node:http'
@@ -52,7 +55,7 @@ interface Answer extends Pick<IncomingMessage, 'headers'> {
   readonly body: string
 }
 
-/** As the page would: `Host` and `Origin` are the console's own, unless told otherwise. */
+/** Sends a request as the page would. `Host` and `Origin` default to the console's. */
 async function ask(path: string, { method = 'GET', headers, body }: Asked = {}): Promise<Answer> {
   const own = method === 'GET' ? {} : { origin: running.url, 'content-type': 'application/json' }
   const asked = httpRequest(`${running.url}${path}`, { method, headers: { ...own, ...headers } })
@@ -65,7 +68,7 @@ const signedIn = () => ({ authorization: `Bearer ${token}` })
 const create = (name: string) =>
   ask(MAPS, { method: 'POST', headers: signedIn(), body: { metadata: { name }, data: { text: 'é' } } })
 
-test('any address of a view gives the page, its files are kept for ever and come packed', async () => {
+test('every view URL serves the page, and assets are compressed and cached as immutable', async () => {
   for (const path of ['/', '/machines/m7', '/units/web@.service?state=failed']) {
     const { code, headers, body } = await ask(path)
     assert.is(code, 200)
@@ -82,7 +85,7 @@ test('any address of a view gives the page, its files are kept for ever and come
   assert.is((await ask('/assets/..%2findex.html')).code, 404)
 })
 
-test('a link lets in once, and its token has the rights of the kubeconfig until it signs out', async () => {
+test('a link works once, and its token has the permissions of the kubeconfig until sign-out', async () => {
   const secret = running.createLink().split('#k=')[1]
   assert.is(JSON.parse((await ask('/session')).body).user, null)
   assert.is((await ask('/api/v1/namespaces')).code, 401)
@@ -94,7 +97,7 @@ test('a link lets in once, and its token has the rights of the kubeconfig until 
   assert.equal(about, { mode: 'loopback', user: 'admin', server: server.url, oidc: false })
 })
 
-test('the API is passed on, with its warnings and refusals', async () => {
+test('API requests are proxied, including warnings and errors', async () => {
   assert.is((await create('first')).code, 201)
   const again = await create('first')
   assert.is(again.code, 409)
@@ -109,7 +112,7 @@ test('the API is passed on, with its warnings and refusals', async () => {
 
 const bearer = () => `base64url.bearer.authorization.k8s.io.${Buffer.from(token).toString('base64url')}`
 
-test('sockets of the API are handed over, as shells need them', async () => {
+test('WebSocket connections to the API are proxied', async () => {
   const url = `${running.url.replace('http', 'ws')}${MAPS}`
   const socket = new WebSocket(`${url}?watch=1`, ['spoken', bearer()], { origin: running.url })
   const [first] = (await once(socket, 'message')) as [Buffer]
@@ -121,7 +124,7 @@ test('sockets of the API are handed over, as shells need them', async () => {
   assert.is(JSON.parse(await text(answer)).reason, 'NotFound')
 })
 
-/** The page's one socket; `frames` has what came, as JSON values, a list for each frame. */
+/** Opens the watch socket. `frames` collects the JSON values of each received frame. */
 async function openWatches() {
   const socket = new WebSocket(`${running.url.replace('http', 'ws')}/watches`, ['watches.flotilla.dev', bearer()], {
     origin: running.url,
@@ -152,7 +155,7 @@ interface Frame {
 
 const versionNow = async () => JSON.parse((await ask(MAPS, { headers: signedIn() })).body).metadata.resourceVersion
 
-test('one socket carries the watches of a tab, each begun, fed and ended by itself', async () => {
+test('one socket multiplexes watches that start and stop independently', async () => {
   const { socket, frames, say, frame } = await openWatches()
   const from = await versionNow()
   const accept = 'application/json;as=Table;v=v1;g=meta.k8s.io'
@@ -175,7 +178,7 @@ test('one socket carries the watches of a tab, each begun, fed and ended by itse
   socket.terminate()
 })
 
-test('while the API server is away the console says so, and finds it again wherever it comes back', async () => {
+test('the console reports an unreachable API server and reconnects at its new address', async () => {
   const { socket, say, frame } = await openWatches()
   const old = await versionNow()
   await create('fourth')
@@ -200,10 +203,10 @@ test('while the API server is away the console says so, and finds it again where
   assert.is((await ask(MAPS, { headers: signedIn() })).code, 401)
 })
 
-test('other names and other pages are kept out, and told what to do', async () => {
+test('unknown hosts and cross-origin requests are rejected with advice', async () => {
   const host = await ask('/', { headers: { host: 'fleet.example.com:8420' } })
   assert.is(host.code, 421)
-  assert.match(JSON.parse(host.body).message, `not known as "fleet.example.com:8420". Open ${running.url}.`)
+  assert.match(JSON.parse(host.body).message, `does not serve the host "fleet.example.com:8420". Open ${running.url}.`)
   const other = { origin: 'http://fleet.example.com' }
   assert.is((await ask('/session', { method: 'POST', headers: other, body: {} })).code, 403)
   assert.is((await ask('/session', { headers: other })).code, 403)
@@ -215,7 +218,22 @@ test('other names and other pages are kept out, and told what to do', async () =
   }
 })
 
-test('up serves one, and flotilla console prints further links to it', async () => {
+test('malformed and unsupported requests get an error with the security headers', async () => {
+  const post = (body: unknown) => ask('/session', { method: 'POST', body })
+  const responses = [
+    await ask('/%zz'),
+    await post(undefined),
+    await post({ secret: 'x'.repeat(70_000) }),
+    await ask('/machines', { method: 'POST' }),
+  ]
+  assert.equal(
+    responses.map(({ code }) => code),
+    [400, 400, 413, 405],
+  )
+  for (const { headers } of responses) assert.is(headers['x-frame-options'], 'DENY')
+})
+
+test('up serves a console, and flotilla console prints more links to it', async () => {
   await using up = await startProduct(['up', '--machines', '0'])
   const [, origin = ''] = await up.process.waitForLine(/^console: (http:\S+)\/#k=/, { timeoutMs: 10_000 })
   const { code, stdout } = await flotilla(['console'], up)

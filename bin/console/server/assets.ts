@@ -1,15 +1,16 @@
-/** The page's own files, as `npm run build` made them. */
+/**
+ * Serves the page built by `npm run build`. @fastify/static is not used because its dependencies require Node.js 22.
+ */
 import type { Dirent } from 'node:fs'
 import { readdir, readFile } from 'node:fs/promises'
-import type { IncomingMessage, ServerResponse } from 'node:http'
 import { extname, join } from 'node:path'
 import { promisify } from 'node:util'
 import { brotliCompress, constants, gzip } from 'node:zlib'
-import { begin, INLINE_STYLES, Refusal } from './answers.ts'
+import type { FastifyInstance, FastifyRequest } from 'fastify'
+import { INLINE_STYLES, Refusal } from './answers.ts'
 
 const TYPES: Readonly<Record<string, string>> = {
   '.css': 'text/css; charset=utf-8',
-  '.html': 'text/html; charset=utf-8',
   '.ico': 'image/x-icon',
   '.js': 'text/javascript; charset=utf-8',
   '.json': 'application/json',
@@ -19,32 +20,25 @@ const TYPES: Readonly<Record<string, string>> = {
   '.txt': 'text/plain; charset=utf-8',
   '.woff2': 'font/woff2',
 }
-/** A document of its own, with an address for each shell. */
-const IS_TERMINAL = /^\/terminal(?:\.html$|\/)/
+const HTML = { 'content-type': 'text/html; charset=utf-8' }
 const IS_PACKED = /\.(?:png|woff2)$/
-/** Their names change with what is in them. */
+/** Asset names contain a content hash. */
 const FOR_EVER = 'public, max-age=31536000, immutable'
 
 type Coding = 'br' | 'gzip' | 'identity'
 
 const PACKERS: Readonly<Record<Coding, (bytes: Buffer) => Promise<Buffer>>> = {
-  // Nearly as small as the slowest level, in a tenth of the time.
+  // Nearly as small as the highest quality, in a tenth of the time.
   br: (bytes) => promisify(brotliCompress)(bytes, { params: { [constants.BROTLI_PARAM_QUALITY]: 9 } }),
   gzip: promisify(gzip),
   identity: async (bytes) => bytes,
 }
 
-/** Beside the bundle. */
 export const PAGE = join(import.meta.dirname, 'console')
 
-export interface Assets {
-  /** Answers any GET that nothing else answers: each of the page's views has an address. Rejects with a Refusal. */
-  serve(path: string, request: IncomingMessage, response: ServerResponse): Promise<void>
-}
-
-/** `folder`: index.html, terminal.html, and assets/ with what they load. */
-export function createAssets(folder: string): Assets {
-  /** By name and coding; only files that are there get in. */
+/** `folder` contains index.html, terminal.html and assets/. */
+export function addAssetRoutes(app: FastifyInstance, folder: string): void {
+  /** Keyed by encoding and name. Only existing files are cached, which bounds the size. */
   const packed = new Map<string, Promise<Buffer>>()
   const assetIn = async (name: string, coding: Coding): Promise<Buffer> => {
     const key = `${coding} ${name}`
@@ -52,7 +46,7 @@ export function createAssets(folder: string): Assets {
     if (known !== undefined) return known
     const files = await readdir(join(folder, 'assets'), { withFileTypes: true }).catch((): Dirent[] => [])
     if (!files.some((file) => file.isFile() && file.name === name))
-      throw new Refusal(404, 'There is no such file: load the page anew.')
+      throw new Refusal(404, 'File not found. Reload the page.')
     const packing = readFile(join(folder, 'assets', name)).then(PACKERS[coding])
     packed.set(key, packing)
     packing.catch(() => packed.delete(key))
@@ -60,33 +54,25 @@ export function createAssets(folder: string): Assets {
   }
   const documentIn = (name: string): Promise<Buffer> =>
     readFile(join(folder, name)).catch(() => {
-      throw new Refusal(503, 'This build of flotilla has no console page: "npm run build" makes it.')
+      throw new Refusal(503, 'This build of flotilla does not include the console page. Run "npm run build".')
     })
-  return {
-    serve: async (path, request, response) => {
-      const [, asset] = /^\/assets\/([^/]*)$/.exec(path) ?? []
-      if (asset === undefined) {
-        const name = IS_TERMINAL.test(path) ? 'terminal.html' : 'index.html'
-        const headers = name === 'terminal.html' ? INLINE_STYLES : {}
-        return send(request, response, await documentIn(name), { 'content-type': TYPES['.html'], ...headers })
-      }
-      const coding = IS_PACKED.test(asset) ? 'identity' : codingFor(request)
-      send(request, response, await assetIn(asset, coding), {
-        'content-type': TYPES[extname(asset)] ?? 'application/octet-stream',
-        'cache-control': FOR_EVER,
-        vary: 'accept-encoding',
-        ...(coding !== 'identity' && { 'content-encoding': coding }),
-      })
-    },
-  }
+  app.get<{ Params: { name: string } }>('/assets/:name', async (request, reply) => {
+    const { name } = request.params
+    const coding = IS_PACKED.test(name) ? 'identity' : codingFor(request)
+    const body = await assetIn(name, coding)
+    if (coding !== 'identity') reply.header('content-encoding', coding)
+    reply.type(TYPES[extname(name)] ?? 'application/octet-stream')
+    return reply.headers({ 'cache-control': FOR_EVER, vary: 'accept-encoding' }).send(body)
+  })
+  for (const path of ['/terminal.html', '/terminal/*'])
+    app.get(path, async (_, reply) =>
+      reply.headers({ ...HTML, ...INLINE_STYLES }).send(await documentIn('terminal.html')),
+    )
+  // The page routes all other paths on the client.
+  app.get('/*', async (_, reply) => reply.headers(HTML).send(await documentIn('index.html')))
 }
 
-function send({ method }: IncomingMessage, response: ServerResponse, body: Buffer, headers: object): void {
-  begin(response, 200, { 'content-length': body.length, ...headers })
-  response.end(method === 'HEAD' ? undefined : body)
-}
-
-function codingFor({ headers }: IncomingMessage): Coding {
+function codingFor({ headers }: FastifyRequest): Coding {
   const taken = String(headers['accept-encoding'] ?? '')
     .split(',')
     .map((one) => one.trim())

@@ -1,4 +1,4 @@
-/** `flotilla console`: serves the fleet in a browser on this host, with the rights of a kubeconfig. */
+/** `flotilla console`: serves the web console on loopback, using the credentials of a kubeconfig. */
 import { readKubeconfigs } from '../../client/api.ts'
 import { type KubeconfigChoice, kubeconfigPaths } from '../../client/kubeconfig.ts'
 import type { Surroundings } from '../../client/session.ts'
@@ -18,12 +18,12 @@ export async function serveConsole(
   const paths = kubeconfigPaths(choice, env)
   const known = port === undefined ? await askForLink(paths[0]) : undefined
   if (known !== undefined)
-    return say(`console: ${known}\nThe link lets in once, to the console of the flotilla up that runs.`)
+    return say(`console: ${known}\nThis single-use link opens the console of the running "flotilla up".`)
   const source = { load: () => readKubeconfigs(paths), version: () => versionOfFiles(paths) }
   const running = await startConsole({ source, port })
   try {
     await say(`console: ${running.createLink()}`)
-    await say('The link lets in once, with the rights of this kubeconfig. Ctrl-C ends the console.')
+    await say('This single-use link grants the permissions of this kubeconfig. Press Ctrl-C to stop the console.')
     await stopped(signal)
   } finally {
     await running.close()

@@ -1,30 +1,28 @@
-/**
- * Keeps other web pages away from the console. A browser can be led here by a name whose owner points it at this host, and
- * by requests of a page from elsewhere; it gives both away, in `Host` and in `Origin`.
- */
+/** Protects against DNS rebinding and cross-site requests by checking the `Host` and `Origin` headers. */
 import type { IncomingMessage } from 'node:http'
 import { Refusal } from './answers.ts'
 
-/** Returns the console's own origin, as this browser knows it. Throws a Refusal. */
+/** Returns the console's origin as the browser sees it, or throws a `Refusal`. */
 export type Guard = (request: IncomingMessage) => string
 
 export interface Names {
-  /** `https://fleet.example.com:8443` for the `Host` of a request; undefined where it is not the console's. */
+  /** Maps a `Host` header to the console's origin. Returns undefined for an unknown host. */
   originOf(host: string): string | undefined
-  /** What to do, in a sentence, where the console was asked for under another name. */
+  /** Advice shown when the `Host` header is rejected. */
   remedyFor(host: string): string
-  /** The same where a page of another origin asked. */
+  /** Advice shown when the `Origin` header is rejected. */
   readonly remedyForPage: (origin: string) => string
 }
 
 export function createGuard({ originOf, remedyFor, remedyForPage }: Names): Guard {
   return ({ headers: { host = '', origin, upgrade }, method }) => {
     const own = originOf(host)
-    if (own === undefined) throw new Refusal(421, `The console is not known as ${shown(host)}. ${remedyFor(host)}`)
-    // Programs name no origin, and may look; browsers name it wherever something is done, or a socket opened.
+    if (own === undefined)
+      throw new Refusal(421, `The console does not serve the host ${shown(host)}. ${remedyFor(host)}`)
+    // Non-browser clients send no Origin and may read. Browsers always send it with writes and WebSocket handshakes.
     const isPlain = origin === undefined && upgrade === undefined && (method === 'GET' || method === 'HEAD')
     if (isPlain || origin === own) return own
-    const from = `This came from ${shown(origin ?? 'nowhere')}: only pages of ${own} may do that.`
+    const from = `The request has ${origin === undefined ? 'no origin' : `the origin ${shown(origin)}`}; only ${own} is allowed.`
     throw new Refusal(403, origin === undefined ? from : `${from} ${remedyForPage(origin)}`.trimEnd())
   }
 }

@@ -1,29 +1,30 @@
 /**
- * Signing in on this host: whoever has a link that the command printed is its user. No cookie: a browser sends those of
- * 127.0.0.1 to every port there.
+ * Sessions for the loopback console, started with a single-use link. They use bearer tokens, because browsers send the
+ * cookies of 127.0.0.1 to every port.
  */
 import { createHash, randomBytes } from 'node:crypto'
 import { setMaxListeners } from 'node:events'
-import type { IncomingMessage } from 'node:http'
+import type { FastifyRequest } from 'fastify'
 import { Refusal } from './answers.ts'
 import type { Sessions, Visitor } from './sessions.ts'
 
-/** Of links that nobody opened, and of open sessions: the oldest goes. */
+/** Limit on unused links, and on sessions. The oldest is evicted. */
 const MAX_KEPT = 100
 const TOKEN_PROTOCOL = 'base64url.bearer.authorization.k8s.io.'
 
 export interface LinkSessions extends Sessions {
-  /** For one more link: good once. */
+  /** Creates the secret of a single-use link. */
   createSecret(): string
 }
 
 export function createLinkSessions(): LinkSessions {
-  // Kept and found by their hashes: how long a look-up takes tells nothing of them.
+  // Keyed by hash, so that lookup timing reveals nothing about the secrets.
   const secrets = new Map<string, true>()
   const sessions = new Map<string, Visitor & { end(): void }>()
-  const keyOf = (request: IncomingMessage): string => hash(tokenOf(request) ?? '')
+  const keyOf = (request: FastifyRequest): string => hash(tokenOf(request) ?? '')
   return {
     mode: 'loopback',
+    hasOidc: false,
     createSecret: () => {
       const secret = randomBytes(24).toString('base64url')
       keep(secrets, hash(secret), true)
@@ -32,10 +33,10 @@ export function createLinkSessions(): LinkSessions {
     find: (request) => sessions.get(keyOf(request)),
     signIn: async ({ secret }) => {
       if (typeof secret !== 'string' || !secrets.delete(hash(secret)))
-        throw new Refusal(401, 'This link was used before, or is an old one: "flotilla console" prints another.')
+        throw new Refusal(401, 'This link has expired or was already used. Run "flotilla console" to get a new one.')
       const token = randomBytes(32).toString('base64url')
       keep(sessions, hash(token), createSession())?.end()
-      return { answer: { token } }
+      return { token }
     },
     signOut: (request) => {
       const key = keyOf(request)
@@ -47,13 +48,13 @@ export function createLinkSessions(): LinkSessions {
 
 function createSession() {
   const stop = new AbortController()
-  setMaxListeners(0, stop.signal) // each of their sockets has one, and those are bounded
-  // Where the API server does not know the kubeconfig it says so itself; signing in again would not help.
+  setMaxListeners(0, stop.signal) // one listener per socket; connections are limited
+  // If the API server rejects the kubeconfig, signing in again would not help.
   const refused = (): void => {}
   return { name: undefined, proof: async () => ({}), ended: stop.signal, refused, end: () => stop.abort() }
 }
 
-/** Returns what had to go. */
+/** Returns the evicted value, if any. */
 function keep<T>(map: Map<string, T>, key: string, value: T): T | undefined {
   map.set(key, value)
   const [oldest = ''] = map.keys()
@@ -64,8 +65,8 @@ function keep<T>(map: Map<string, T>, key: string, value: T): T | undefined {
 
 const hash = (text: string): string => createHash('sha256').update(text).digest('base64')
 
-/** Sockets of a browser can have no header: there it stands among the protocols, as Kubernetes has it. */
-function tokenOf({ headers }: IncomingMessage): string | undefined {
+/** Browsers cannot set WebSocket headers, so the token may also be a subprotocol, as in Kubernetes. */
+function tokenOf({ headers }: FastifyRequest): string | undefined {
   const [, token] = /^bearer ([\w-]+)$/i.exec(headers.authorization ?? '') ?? []
   if (token !== undefined) return token
   const protocol = protocolsOf(headers['sec-websocket-protocol']).find((one) => one.startsWith(TOKEN_PROTOCOL))
@@ -74,6 +75,6 @@ function tokenOf({ headers }: IncomingMessage): string | undefined {
 
 const protocolsOf = (header: string | undefined): string[] => (header ?? '').split(',').map((one) => one.trim())
 
-/** Those that say what is spoken. */
+/** The requested subprotocols, without the one that carries the token. */
 export const spokenProtocols = (header: string | undefined): string[] =>
   protocolsOf(header).filter((one) => one !== '' && !one.startsWith(TOKEN_PROTOCOL))

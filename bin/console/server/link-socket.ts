@@ -1,6 +1,6 @@
 /**
- * How `flotilla console` gets a link to the console that `flotilla up` serves already: it connects to a socket in the data
- * directory, which only its owner may, and is sent one.
+ * Lets `flotilla console` obtain a link to the console of a running `flotilla up`, through an owner-only Unix socket in
+ * the data directory.
  */
 import { once } from 'node:events'
 import { rm } from 'node:fs/promises'
@@ -11,11 +11,11 @@ import { withDeadline } from '../../../lib/deadline.ts'
 import { scaledTimeout } from '../../../lib/timeouts.ts'
 
 const NAME = 'console.sock'
-/** The kernel's bound for the path of a socket; Node would cut off what is longer. */
+/** The kernel's limit for socket paths. Node.js would silently truncate a longer one. */
 const MAX_PATH_BYTES = 107
 const DEADLINE_MS = 2_000
 
-/** Returns how to end it. Only one process holds a data directory, so a socket that is there was left by a crash. */
+/** Returns a function that stops the server. The data directory is locked, so an existing socket is stale. */
 export async function offerLinks(dataDir: string, createLink: () => string): Promise<() => Promise<void>> {
   const path = join(dataDir, NAME)
   if (Buffer.byteLength(path) > MAX_PATH_BYTES) return async () => {}
@@ -24,7 +24,7 @@ export async function offerLinks(dataDir: string, createLink: () => string): Pro
     socket.on('error', () => socket.destroy())
     socket.end(createLink())
   })
-  // The file is made within listen(): nobody else can connect for a moment either.
+  // listen() creates the socket synchronously, so the umask leaves no window in which other users could connect.
   const before = process.umask(0o177)
   try {
     server.listen(path)
@@ -35,7 +35,7 @@ export async function offerLinks(dataDir: string, createLink: () => string): Pro
   return async () => void server.close()
 }
 
-/** Undefined where no console is served beside this kubeconfig. */
+/** Returns undefined if no `flotilla up` serves a console for this kubeconfig. */
 export async function askForLink(kubeconfigPath: string): Promise<string | undefined> {
   const path = join(dirname(kubeconfigPath), NAME)
   if (basename(kubeconfigPath) !== 'kubeconfig' || Buffer.byteLength(path) > MAX_PATH_BYTES) return undefined

@@ -1,9 +1,9 @@
-/** What both ways of serving the console share: how long a client may take, and an end that waits for nobody. */
+/** Listener shared by the loopback and TLS consoles: connection limits, and a shutdown that does not wait for clients. */
 import { once } from 'node:events'
 import type { Server } from 'node:http'
-import type { Server as TlsServer } from 'node:https'
 import type { AddressInfo, Socket } from 'node:net'
-import { createUpgradeHandler, type Parts } from './handler.ts'
+import { type AppOptions, createApp } from './app.ts'
+import { createWatchSockets } from './watches.ts'
 
 export const LIMITS = {
   headersTimeout: 10_000,
@@ -14,37 +14,34 @@ export const LIMITS = {
 const MAX_CONNECTIONS = 2_048
 
 export interface Listening {
+  readonly server: Server
   readonly port: number
-  /** Ends the parts too. */
+  /** Also closes the upstream. */
   close(): Promise<void>
 }
 
-/** On the first of the ports that can be had. Rejects, with everything closed, where none can. */
-export async function listen(
-  server: Server | TlsServer,
-  parts: Parts,
-  host: string,
-  ports: readonly number[],
-): Promise<Listening> {
+/** Listens on the first available port. If there is none, closes the upstream and rejects. */
+export async function listen(options: AppOptions, host: string, ports: readonly number[]): Promise<Listening> {
+  const watches = createWatchSockets(options.upstream)
+  const { server } = await createApp(options, watches)
   server.maxConnections = MAX_CONNECTIONS
-  // Those that were handed over, to a shell say, are the server's no more.
+  // closeAllConnections() would miss upgraded connections.
   const open = new Set<Socket>()
   server.on('connection', (socket: Socket) => {
     open.add(socket)
     socket.once('close', () => open.delete(socket))
   })
-  server.on('upgrade', createUpgradeHandler(parts))
   const close = async (): Promise<void> => {
     server.close()
     for (const socket of open) socket.destroy()
-    parts.watches.close()
-    await parts.upstream.close()
+    watches.close()
+    await options.upstream.close()
   }
   let failure: unknown
   for (const port of ports) {
     try {
       await once(server.listen(port, host), 'listening')
-      return { port: (server.address() as AddressInfo).port, close }
+      return { server, port: (server.address() as AddressInfo).port, close }
     } catch (error) {
       failure = error
     }

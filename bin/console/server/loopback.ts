@@ -1,53 +1,56 @@
-/** The console on this host alone, with the rights of one kubeconfig: whoever has a link that was printed may use it. */
+/** The loopback console. Any user with a printed link acts with the permissions of one kubeconfig. */
+import type { RequestListener } from 'node:http'
 import { cannotListen, createPlainServer } from '../../../lib/serve.ts'
-import { answerJson } from './answers.ts'
-import { createAssets, PAGE } from './assets.ts'
+import { SECURITY_HEADERS } from './answers.ts'
+import { PAGE } from './assets.ts'
 import { createGuard } from './guard.ts'
-import { createHandler, type Parts } from './handler.ts'
 import { createLinkSessions } from './link-sessions.ts'
 import { LIMITS, listen } from './listener.ts'
 import { createUpstream, type UpstreamSource } from './upstream.ts'
-import { createWatchSockets } from './watches.ts'
 
 const HOST = '127.0.0.1'
 const USUAL_PORT = 8420
 
 export interface LoopbackOptions {
   readonly source: UpstreamSource
-  /** 8420, else any that is free, unless given. */
+  /** Defaults to 8420, or a free port if that is in use. */
   readonly port?: number | undefined
-  /** The folder of the page. */
+  /** Directory of the built page. */
   readonly page?: string
 }
 
 export interface Console {
   readonly url: string
-  /** Another one with each call: it lets in once. */
+  /** Returns a new single-use link. */
   createLink(): string
   close(): Promise<void>
 }
 
-/** Rejects with a sentence where the port cannot be had. */
 export async function startConsole({ source, port, page = PAGE }: LoopbackOptions): Promise<Console> {
-  let url = '' // known when it listens
+  let url = '' // set once listening
   const upstream = createUpstream(source)
   const sessions = createLinkSessions()
   const guard = createGuard({
     originOf: (host) => (url === `http://${host}` ? url : undefined),
     remedyFor: () =>
-      `Open ${url}. Where a port is forwarded, forward the same one ("flotilla console --port PORT" chooses it).`,
+      `Open ${url}. With port forwarding, use the same port number on both ends (set it with "flotilla console --port PORT").`,
     remedyForPage: () => '',
   })
-  const parts: Parts = { guard, sessions, upstream, assets: createAssets(page), watches: createWatchSockets(upstream) }
-  const server = createPlainServer(LIMITS, {
-    allowedHosts: 'any', // the console's own guard asks for more: one name, one port
-    serve: createHandler(parts),
-    refuse: (response, message) => answerJson(response, 403, { message }),
-  })
+  const createServer = (serve: RequestListener) =>
+    createPlainServer(LIMITS, {
+      allowedHosts: 'any', // the console's guard is stricter: one host and port
+      serve,
+      refuse: (response, message) =>
+        response
+          .writeHead(403, { ...SECURITY_HEADERS, 'content-type': 'application/json' })
+          .end(JSON.stringify({ message })),
+    })
   const ports = port === undefined ? [USUAL_PORT, 0] : [port]
-  const listening = await listen(server, parts, HOST, ports).catch((cause: unknown) => {
-    throw cannotListen({ api: 'the console', where: `${HOST}:${port ?? USUAL_PORT}`, flag: '--port PORT' }, cause)
-  })
+  const listening = await listen({ guard, sessions, upstream, page, createServer }, HOST, ports).catch(
+    (cause: unknown) => {
+      throw cannotListen({ api: 'the console', where: `${HOST}:${port ?? USUAL_PORT}`, flag: '--port PORT' }, cause)
+    },
+  )
   url = new URL(`http://${HOST}:${listening.port}`).origin
   return { url, createLink: () => `${url}/#k=${sessions.createSecret()}`, close: listening.close }
 }

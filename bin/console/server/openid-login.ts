@@ -1,106 +1,123 @@
 /**
- * Signing in with the provider that the API server trusts: by the authorization code flow with PKCE. What is to be
- * remembered until the browser comes back lies in a cookie of that browser alone.
+ * Sign-in with the OIDC provider that the API server trusts, using the authorization code flow with PKCE. The state of a
+ * pending login is kept only in a cookie of the browser that started it.
  */
-import { createHash, randomBytes } from 'node:crypto'
-import {
-  askProvider,
-  discover,
-  endpointIn,
-  type ProviderPlace,
-  ProviderRefusal,
-} from '../../../api-server/auth/oidc/ask-provider.ts'
-import { Refusal } from './answers.ts'
+import type { FastifyInstance, FastifyReply } from 'fastify'
+import * as oidc from 'openid-client'
+import { Agent, fetch } from 'undici'
+import { Refusal, unavailable } from './answers.ts'
+import type { Guard } from './guard.ts'
+import type { Proof } from './sessions.ts'
 
-export interface OpenIdClient extends ProviderPlace {
+export interface OpenIdClient {
+  readonly issuerUrl: string
   readonly clientId: string
+  /** PEM bundle that verifies the provider's certificate. Defaults to the public CAs. */
+  readonly ca?: string | undefined
 }
 
-export interface Grant {
-  readonly idToken: string
-  /** Undefined where the provider gives none: the session then ends with the id token. */
-  readonly refreshToken: string | undefined
-}
-
-/** What the browser keeps while it is at the provider's. */
-export interface Attempt {
+interface PendingLogin {
   readonly state: string
   readonly verifier: string
-  /** The console's address to come back to. */
-  readonly to: string
+  readonly returnTo: string
 }
 
-export const CALLBACK = '/session/oidc/callback'
-/** Of those the provider has; names and groups are in one or the other. */
+type Tokens = oidc.TokenEndpointResponse & oidc.TokenEndpointResponseHelpers
+type Discover = () => Promise<oidc.Configuration>
+
+const CALLBACK = '/session/oidc/callback'
+/** Requested if the provider supports them. Providers differ in which scope carries the name and groups. */
 const SCOPES = ['profile', 'email', 'groups', 'offline_access']
+const LOGIN_COOKIE = '__Host-flotilla-login'
+/** Lax, because the browser returns through a cross-site redirect from the provider. */
+const LOGIN_COOKIE_OPTIONS = { sameSite: 'lax', maxAge: 600 } as const
+const TIMEOUT_SECONDS = 10
+const MAX_RESPONSE_BYTES = 1024 * 1024
+const REFRESH_BEFORE_EXPIRY_MS = 60_000
+const REFRESH_BACKOFF_MS = 10_000
 
-export async function beginLogin(
+export function addLoginRoutes(
+  app: FastifyInstance,
   client: OpenIdClient,
-  to: string,
-  origin: string,
-): Promise<{ readonly location: string; readonly attempt: Attempt }> {
-  const description = await orUnavailable(discover(client))
-  const location = new URL(endpointIn(description, 'authorization_endpoint'))
-  const attempt = { state: random(), verifier: random(), to: viewAt(to, origin) }
-  const known = [description.scopes_supported ?? []].flat()
-  const asked = {
-    response_type: 'code',
-    client_id: client.clientId,
-    redirect_uri: origin + CALLBACK,
-    scope: ['openid', ...SCOPES.filter((scope) => known.includes(scope))].join(' '),
-    state: attempt.state,
-    code_challenge: createHash('sha256').update(attempt.verifier).digest('base64url'),
-    code_challenge_method: 'S256',
-  }
-  for (const [name, value] of Object.entries(asked)) location.searchParams.set(name, value)
-  return { location: location.href, attempt }
-}
-
-export async function endLogin(
-  client: OpenIdClient,
-  { state, verifier }: Attempt,
-  query: URLSearchParams,
-  origin: string,
-): Promise<Grant> {
-  const [code, error] = [query.get('code'), query.get('error_description') ?? query.get('error')]
-  if (query.get('state') !== state) throw new Refusal(400, 'This is no answer to a login that began here: begin again.')
-  if (code === null) throw new Refusal(403, `The provider did not let you in: ${error ?? 'it says no more'}`)
-  return await granted(client, {
-    grant_type: 'authorization_code',
-    code,
-    code_verifier: verifier,
-    redirect_uri: origin + CALLBACK,
+  guard: Guard,
+  startSession: (proof: Proof, reply: FastifyReply) => Promise<unknown>,
+): void {
+  const discover = createDiscovery(client)
+  app.get('/session/oidc', async ({ raw, url }, reply) => {
+    const origin = guard(raw)
+    const config = await discover().catch(throwProviderError)
+    const returnTo = sameOriginUrl(new URL(url, origin).searchParams.get('to') ?? '/', origin)
+    const login: PendingLogin = { state: oidc.randomState(), verifier: oidc.randomPKCECodeVerifier(), returnTo }
+    const supported = config.serverMetadata().scopes_supported ?? []
+    const location = oidc.buildAuthorizationUrl(config, {
+      redirect_uri: origin + CALLBACK,
+      scope: ['openid', ...SCOPES.filter((scope) => supported.includes(scope))].join(' '),
+      state: login.state,
+      code_challenge: await oidc.calculatePKCECodeChallenge(login.verifier),
+      code_challenge_method: 'S256',
+    })
+    return reply.setCookie(LOGIN_COOKIE, JSON.stringify(login), LOGIN_COOKIE_OPTIONS).redirect(location.href)
+  })
+  app.get(CALLBACK, async ({ raw, url, cookies }, reply) => {
+    const callback = new URL(url, guard(raw))
+    // The __Host- prefix prevents other sites from setting this cookie.
+    const login = JSON.parse(cookies[LOGIN_COOKIE] || 'null') as PendingLogin | null
+    if (login?.state !== callback.searchParams.get('state'))
+      throw new Refusal(400, 'This sign-in has expired or was started in another browser. Sign in again.')
+    const checks = { expectedState: login.state, pkceCodeVerifier: login.verifier, idTokenExpected: true }
+    const tokens = await discover()
+      .then((config) => oidc.authorizationCodeGrant(config, callback, checks))
+      .catch(throwProviderError)
+    await startSession(createRefreshingProof(discover, tokens), reply)
+    return reply.clearCookie(LOGIN_COOKIE, LOGIN_COOKIE_OPTIONS).redirect(login.returnTo)
   })
 }
 
-/** Rejects with a Refusal of 401 where the provider lets nobody go on by this, and of 503 where it is away. */
-export async function renewed(client: OpenIdClient, refreshToken: string): Promise<Grant> {
-  const grant = await granted(client, { grant_type: 'refresh_token', refresh_token: refreshToken })
-  return { ...grant, refreshToken: grant.refreshToken ?? refreshToken }
+/** Discovery runs on every use, so the provider may be down at startup or change its endpoints. */
+function createDiscovery({ issuerUrl, clientId, ca }: OpenIdClient): Discover {
+  // pipelining: 0 disables keep-alive, so the agent holds no idle connections to close.
+  const dispatcher = new Agent({ connect: { ca }, pipelining: 0, maxResponseSize: MAX_RESPONSE_BYTES })
+  const customFetch = (url: string, options: object) => fetch(url, { ...options, dispatcher })
+  const options = { timeout: TIMEOUT_SECONDS, [oidc.customFetch]: customFetch as unknown as oidc.CustomFetch }
+  return () => oidc.discovery(new URL(issuerUrl), clientId, undefined, oidc.None(), options)
 }
 
-async function granted(client: OpenIdClient, form: Readonly<Record<string, string>>): Promise<Grant> {
-  const url = endpointIn(await orUnavailable(discover(client)), 'token_endpoint')
-  const asking = askProvider(url, client.ca, { client_id: client.clientId, ...form })
-  const { id_token: idToken, refresh_token: refreshToken } = await orUnavailable(asking)
-  if (typeof idToken !== 'string') throw new Refusal(401, `${url} gave no id token: sign in again.`)
-  return { idToken, refreshToken: typeof refreshToken === 'string' ? refreshToken : undefined }
-}
-
-async function orUnavailable<T>(asking: Promise<T>): Promise<T> {
-  try {
-    return await asking
-  } catch (error) {
-    const { message } = error as Error
-    if (error instanceof ProviderRefusal) throw new Refusal(401, `The provider ${message}: sign in again.`)
-    throw new Refusal(503, `The OpenID provider cannot be asked: ${message}`)
+/** Concurrent requests share one refresh. Without a refresh token, the session ends when the ID token expires. */
+function createRefreshingProof(discover: Discover, initial: Tokens): Proof {
+  const refreshTime = (tokens: Tokens): number => (tokens.claims()?.exp ?? 0) * 1000 - REFRESH_BEFORE_EXPIRY_MS
+  let { id_token: idToken, refresh_token: refreshToken } = initial
+  let refreshAtMs = refreshTime(initial)
+  let refreshing: Promise<void> | undefined
+  const refresh = async (token: string): Promise<void> => {
+    const tokens = await discover()
+      .then((config) => oidc.refreshTokenGrant(config, token))
+      .catch(() => undefined)
+    // After a failure, the current ID token is used until the API server rejects it.
+    refreshAtMs = tokens?.id_token ? refreshTime(tokens) : Date.now() + REFRESH_BACKOFF_MS
+    idToken = tokens?.id_token ?? idToken
+    refreshToken = tokens?.refresh_token ?? token
+    refreshing = undefined
+  }
+  return async () => {
+    if (refreshToken !== undefined && Date.now() > refreshAtMs) refreshing ??= refresh(refreshToken)
+    await refreshing
+    return { authorization: `Bearer ${idToken}` }
   }
 }
 
-/** Whoever made the link chooses a view, not another site. With our own origin before it no path can lead away. */
-function viewAt(to: string, origin: string): string {
+function throwProviderError(error: Error): never {
+  if (error instanceof oidc.AuthorizationResponseError)
+    throw new Refusal(403, `The OIDC provider denied the sign-in: ${error.error_description ?? error.error}`)
+  if (error instanceof oidc.ResponseBodyError || error instanceof oidc.WWWAuthenticateChallengeError) {
+    const reason = 'error' in error ? (error.error_description ?? error.error) : `HTTP ${error.status}`
+    throw new Refusal(401, `The OIDC provider rejected the token request: ${reason.slice(0, 200)}. Sign in again.`)
+  }
+  const cause = error.cause instanceof Error ? `: ${error.cause.message}` : ''
+  throw unavailable(`The request to the OIDC provider failed: ${error.message}${cause}`)
+}
+
+/** Prevents an open redirect: a target on another origin is replaced with the console's start page. */
+function sameOriginUrl(to: string, origin: string): string {
   const target = URL.canParse(to, origin) ? new URL(to, origin) : new URL(origin)
   return target.origin === origin ? target.href : origin
 }
-
-const random = (): string => randomBytes(32).toString('base64url')

@@ -1,4 +1,4 @@
-/** Passes requests on to the API server as they are, in the visitor's name. Bytes are copied both ways no faster than they are read. */
+/** Proxies requests to the API server with the user's credentials, applying backpressure in both directions. */
 import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http'
 import { request as httpRequest } from 'node:http'
 import { request as httpsRequest } from 'node:https'
@@ -6,12 +6,12 @@ import type { Duplex } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import type { Dispatcher } from 'undici'
 import { whyUnreachable } from '../../../lib/api-error.ts'
-import { begin, FOREIGN, unavailable } from './answers.ts'
+import { FOREIGN, SECURITY_HEADERS, unavailable } from './answers.ts'
 import { spokenProtocols } from './link-sessions.ts'
 import type { Proof, Visitor } from './sessions.ts'
 import type { Upstream } from './upstream.ts'
 
-/** Until the API server begins to answer; what follows may take for ever, as logs do. */
+/** Applies to the response headers only. Bodies such as logs may stream indefinitely. */
 export const HEADERS_TIMEOUT_MS = 70_000
 const CONNECT_TIMEOUT_MS = 15_000
 
@@ -19,10 +19,10 @@ const ASKED = ['accept', 'accept-encoding', 'content-type', 'content-length', 'i
 const ANSWERED =
   /^(?:content-(?:type|length|encoding|disposition)|vary|etag|last-modified|warning|retry-after|audit-id|x-kubernetes-.*)$/
 
-/** As what the console writes is marked in the objects (managedFields) and in the audit log. */
+/** Identifies the console in managedFields and in the audit log. */
 export const USER_AGENT = 'flotilla-console'
 
-/** The path below the server's own, which may lie deeper (behind a proxy). */
+/** `path` is relative to the server URL, which may have a path prefix. */
 export async function passOn(
   upstream: Upstream,
   visitor: Visitor,
@@ -40,13 +40,16 @@ export async function passOn(
     signal: stop.signal,
   })
   if (answer.statusCode === 401) visitor.refused()
-  begin(response, answer.statusCode, { ...only((name) => ANSWERED.test(name), answer.headers), ...FOREIGN })
+  response.writeHead(answer.statusCode, {
+    ...SECURITY_HEADERS,
+    ...only((name) => ANSWERED.test(name), answer.headers),
+    ...FOREIGN,
+  })
   response.flushHeaders()
-  // Where either side goes, the other is told by its end.
   await pipeline(answer.body, response).catch(() => response.destroy())
 }
 
-/** Rejects with a Refusal where there is no answer. */
+/** Rejects with a `Refusal` if the API server is unreachable. */
 export async function ask(
   upstream: Upstream,
   proof: Proof,
@@ -72,7 +75,7 @@ function only<T>(isWanted: (name: string) => boolean, headers: Readonly<Record<s
   return Object.fromEntries(Object.entries(headers).filter(([name, value]) => value !== undefined && isWanted(name)))
 }
 
-/** For exec and attach: the connection is handed over. Rejects with a Refusal where there is no answer. */
+/** Proxies an upgrade request (exec, attach). Rejects with a `Refusal` if the API server is unreachable. */
 export async function passSocketOn(
   upstream: Upstream,
   visitor: Visitor,
@@ -81,6 +84,9 @@ export async function passSocketOn(
   socket: Duplex,
   head: Buffer,
 ): Promise<void> {
+  const disconnect = (): void => void socket.destroy()
+  visitor.ended.addEventListener('abort', disconnect, { once: true })
+  socket.once('close', () => visitor.ended.removeEventListener('abort', disconnect))
   const [options, whose] = await Promise.all([upstream.upgradeOptions(), visitor.proof()])
   const url = new URL(upstream.server)
   const outgoing = (url.protocol === 'http:' ? httpRequest : httpsRequest)(url, {
@@ -92,7 +98,7 @@ export async function passSocketOn(
   const hangUp = (): void => void outgoing.destroy()
   socket.once('close', hangUp)
   const { incoming, remote, early } = await new Promise<Answered>((resolve, reject) => {
-    outgoing.once('timeout', () => outgoing.destroy(new Error(`no answer within ${CONNECT_TIMEOUT_MS} ms`)))
+    outgoing.once('timeout', () => outgoing.destroy(new Error(`no response within ${CONNECT_TIMEOUT_MS} ms`)))
     outgoing.on('error', (error) => reject(unavailable(whyUnreachable(upstream.server, error))))
     outgoing.once('upgrade', (incoming, remote, early) => resolve({ incoming, remote, early }))
     outgoing.once('response', (incoming) => resolve({ incoming, remote: undefined, early: undefined }))
@@ -114,12 +120,12 @@ export async function passSocketOn(
 
 interface Answered {
   readonly incoming: IncomingMessage
-  /** Undefined where the server did not hand its end over. */
+  /** Undefined if the server declined the upgrade. */
   readonly remote: Duplex | undefined
   readonly early: Buffer | undefined
 }
 
-/** The token among the protocols was for the console alone. */
+/** Drops the subprotocol that carries the console's session token. */
 function handshakeOf(headers: IncomingHttpHeaders): Record<string, string | string[] | undefined> {
   const own = only((name) => /^(?:connection|upgrade|sec-websocket-(?:key|version))$/.test(name), headers)
   const protocols = spokenProtocols(headers['sec-websocket-protocol'])

@@ -1,9 +1,10 @@
 /**
- * The console for others: over TLS with the API server's own certificate, and with the rights of whoever signed in. The
- * console has none itself: what it asks the API server for, it asks for with their token.
+ * The shared console, served over TLS with the API server's certificate. It has no credentials of its own: every API
+ * request uses the token of the signed-in user.
  */
 import { X509Certificate } from 'node:crypto'
-import { createServer } from 'node:https'
+import type { RequestListener } from 'node:http'
+import { createServer as createTlsServer, type Server as TlsServer } from 'node:https'
 import { isIP } from 'node:net'
 import { join } from 'node:path'
 import { KubeConfig } from '@kubernetes/client-node'
@@ -12,36 +13,32 @@ import { type Address, addressText, parseListen } from '../../../api-server/addr
 import type { ApiServer } from '../../../api-server/main.ts'
 import { type KeyPair, readPair } from '../../../lib/certificates.ts'
 import { cannotListen } from '../../../lib/serve.ts'
-import { createAssets, PAGE } from './assets.ts'
+import { PAGE } from './assets.ts'
 import { createCookieSessions } from './cookie-sessions.ts'
 import { createGuard, type Names } from './guard.ts'
-import { createHandler, type Parts } from './handler.ts'
 import { LIMITS, listen } from './listener.ts'
 import type { OpenIdClient } from './openid-login.ts'
 import { createUpstream, type UpstreamSource } from './upstream.ts'
-import { createWatchSockets } from './watches.ts'
 import { nameOf } from './who-is.ts'
 
 export interface ServedOptions {
   /** `HOST:PORT` */
   readonly listen: string
-  /** Under which browsers know it, where that is not an address of this host: `https://fleet.example.com`. */
+  /** The public origin, if it is not an address of this host: `https://fleet.example.com`. */
   readonly origin: string | undefined
   readonly server: Pick<ApiServer, 'url' | 'pki'>
   readonly dataDir: string
   readonly openId: OpenIdClient | undefined
-  /** The folder of the page. */
+  /** Directory of the built page. */
   readonly page?: string
   readonly log: Logger
 }
 
 export interface ServedConsole {
-  /** Where it listens. */
   readonly url: string
   close(): Promise<void>
 }
 
-/** Rejects with a sentence where it cannot listen. */
 export async function serveToOthers(options: ServedOptions): Promise<ServedConsole> {
   const { server: api, openId, page = PAGE, log } = options
   const address = parseListen(options.listen)
@@ -52,12 +49,15 @@ export async function serveToOthers(options: ServedOptions): Promise<ServedConso
     options.origin === undefined ? namesIn(() => ({ pair, port })) : namesBehindProxy(options.origin),
   )
   const sessions = createCookieSessions({ nameOf: (proof) => nameOf(upstream, proof), openId })
-  const parts: Parts = { guard, sessions, upstream, assets: createAssets(page), watches: createWatchSockets(upstream) }
-  const server = createServer({ ...LIMITS, cert: pair.certificate, key: pair.key }, createHandler(parts))
-  const listening = await listen(server, parts, address.host, [address.port]).catch((cause: unknown) => {
-    throw cannotListen({ api: 'the console', where: options.listen, flag: '--console-listen HOST:PORT' }, cause)
-  })
+  const createServer = (listener: RequestListener) =>
+    createTlsServer({ ...LIMITS, cert: pair.certificate, key: pair.key }, listener)
+  const listening = await listen({ guard, sessions, upstream, page, createServer }, address.host, [address.port]).catch(
+    (cause: unknown) => {
+      throw cannotListen({ api: 'the console', where: options.listen, flag: '--console-listen HOST:PORT' }, cause)
+    },
+  )
   port = listening.port
+  const server = listening.server as TlsServer
   const renew = async (): Promise<void> => {
     pair = await serverPair(options.dataDir)
     server.setSecureContext({ cert: pair.certificate, key: pair.key })
@@ -70,14 +70,14 @@ export async function serveToOthers(options: ServedOptions): Promise<ServedConso
   return { url: urlOf({ host: address.host, port }), close }
 }
 
-/** What the API server serves with; it has the names of the console too. */
+/** The API server's certificate, which also covers the console's names. */
 async function serverPair(dataDir: string): Promise<KeyPair> {
   const pair = await readPair(join(dataDir, 'pki'), 'server')
-  if (pair === undefined) throw new Error(`there is no whole certificate of the server in ${dataDir}/pki`)
+  if (pair === undefined) throw new Error(`the server certificate or key in ${dataDir}/pki is missing or incomplete`)
   return pair
 }
 
-/** Without any credentials: the API server is shown those of the visitors. */
+/** A kubeconfig without credentials: each request carries those of its user. */
 function sourceOf({ url, pki }: Pick<ApiServer, 'url' | 'pki'>): UpstreamSource {
   return {
     version: () => pki.caCertificate,
@@ -90,10 +90,10 @@ function sourceOf({ url, pki }: Pick<ApiServer, 'url' | 'pki'>): UpstreamSource 
   }
 }
 
-/** Every name that the certificate counts for: no browser comes here by another. */
+/** Accepts the host names that the certificate covers. */
 function namesIn(own: () => { readonly pair: KeyPair; readonly port: number }): Names {
   const advice = (origin: string): string =>
-    `If that is where people are to find it, start the server with --console-origin ${origin}`
+    `To serve the console at that address, start the server with --console-origin ${origin}`
   return {
     originOf: (host) => {
       const url = URL.canParse(`https://${host}`) ? new URL(`https://${host}`) : undefined
@@ -114,9 +114,8 @@ function namesBehindProxy(origin: string): Names {
   return {
     originOf: (host) => (host.toLowerCase() === known ? origin : undefined),
     remedyFor: () =>
-      `Open ${origin}, as --console-origin says. A proxy in between must pass on the header "Host: ${known}".`,
-    remedyForPage: (other) =>
-      `If people are to find the console there, start the server with --console-origin ${other}`,
+      `Open ${origin} (set by --console-origin). A reverse proxy must forward the header "Host: ${known}".`,
+    remedyForPage: (other) => `To serve the console at that address, start the server with --console-origin ${other}`,
   }
 }
 

@@ -1,28 +1,26 @@
-/** The API server behind the console: where it is, and with whose credentials it is reached. */
+/** The address and credentials of the API server behind the console. */
 import { statSync } from 'node:fs'
 import type { RequestOptions } from 'node:https'
 import type { KubeConfig } from '@kubernetes/client-node'
 import { type Access, type Credentials, createCredentials } from '../../../lib/credentials.ts'
 
 export interface Upstream {
-  /** Scheme, host, port and path prefix, without a slash at the end. */
+  /** Scheme, host, port and path prefix, without a trailing slash. */
   readonly server: string
-  /** The kubeconfig's name for its user. */
+  /** The user name in the kubeconfig. */
   readonly user: string | undefined
-  /** For one request, or one watch. */
   access(): Promise<Access>
-  /** For a connection that is to be handed over. */
   upgradeOptions(): Promise<RequestOptions>
   close(): Promise<void>
 }
 
 export interface UpstreamSource {
   load(): KubeConfig
-  /** Changes when `load` would give something else. */
+  /** Changes whenever `load` would return a different kubeconfig. */
   version(): string
 }
 
-/** Files that are written anew while the console runs: with a renewed certificate, or by a server that was set up again. */
+/** Detects kubeconfig files that are rewritten while the console runs, for example after a certificate renewal. */
 export function versionOfFiles(paths: readonly string[]): string {
   return paths
     .map((path) => {
@@ -38,7 +36,7 @@ interface Opened {
   readonly credentials: Credentials
 }
 
-/** Throws where there is nothing to begin with; what cannot be read later leaves what is known. */
+/** Throws if the first load fails. If a reload fails, the previous kubeconfig stays in use. */
 export function createUpstream(source: UpstreamSource): Upstream {
   const open = (version: string): Opened => {
     const kubeconfig = source.load()
@@ -64,7 +62,7 @@ export function createUpstream(source: UpstreamSource): Upstream {
     get user() {
       return current().kubeconfig.getCurrentUser()?.name
     },
-    // Of the two pools it is the one that bounds neither silence nor how many are open: the browser does.
+    // The watch pool has no idle timeout or connection limit; the browser enforces both.
     access: () => current().credentials.watchAccess(),
     upgradeOptions: async () => {
       const options: RequestOptions = {}

@@ -1,6 +1,6 @@
 /**
- * All watches of a browser tab over one WebSocket: browsers open no more than six connections to a host, and a watch over
- * HTTP would take one for itself. Each is an ordinary watch of the API.
+ * Multiplexes the API watches of a browser tab over one WebSocket. Browsers allow only six HTTP connections per host,
+ * and each watch would occupy one.
  */
 import type { IncomingMessage } from 'node:http'
 import type { Duplex } from 'node:stream'
@@ -15,7 +15,7 @@ import type { Upstream } from './upstream.ts'
 export const PROTOCOL = 'watches.flotilla.dev'
 const MAX_WATCHES = 64
 const MAX_REQUEST_BYTES = 64 * 1024
-/** Far above any object. */
+/** Well above the maximum object size. */
 const MAX_EVENT_BYTES = 16 * 1024 * 1024
 const MAX_REFUSAL_BYTES = 64 * 1024
 
@@ -24,7 +24,7 @@ export interface WatchSockets {
   close(): void
 }
 
-/** A page that has not answered a ping when the next one is due has gone, or reads nothing. */
+/** Disconnects a client that has not answered a ping by the time the next one is due. */
 export function createWatchSockets(upstream: Upstream, pingEveryMs = 30_000): WatchSockets {
   const server = new WebSocketServer({
     noServer: true,
@@ -65,7 +65,7 @@ function serve(upstream: Upstream, visitor: Visitor, socket: WebSocket): void {
   })
   socket.on('message', (data) => {
     const wish = wishOf(String(data))
-    if (wish === undefined) return socket.close(1008, 'say {"id":1,"path":"/api…"} or {"id":1}')
+    if (wish === undefined) return socket.close(1008, 'expected {"id":1,"path":"/api…"} or {"id":1}')
     const { id, path, accept } = wish
     watches.get(id)?.abort()
     watches.delete(id)
@@ -87,7 +87,7 @@ function serve(upstream: Upstream, visitor: Visitor, socket: WebSocket): void {
 
 interface Wish {
   readonly id: number
-  /** Undefined: the watch is to end. */
+  /** Undefined cancels the watch. */
   readonly path?: string | undefined
   readonly accept?: string | undefined
 }
@@ -97,7 +97,7 @@ interface End {
   readonly message: string
 }
 
-const TOO_MANY: End = { code: 429, message: `a page may have ${MAX_WATCHES} watches open, and has them` }
+const TOO_MANY: End = { code: 429, message: `the page has reached the limit of ${MAX_WATCHES} open watches` }
 
 function wishOf(text: string): Wish | undefined {
   try {
@@ -111,10 +111,13 @@ function wishOf(text: string): Wish | undefined {
 
 const isTextOrNone = (value: unknown): value is string | undefined => value === undefined || typeof value === 'string'
 
-/** Its lines are whatever somebody wrote. */
+/** Log lines are arbitrary text and must not be interpreted as watch events. */
 const IS_LOG = /^[^?]*\/log\?/
 
-/** Resolves with why it ended. Each batch of events is sent when the one before has left: the API's stream waits for the page. */
+/**
+ * Resolves with the reason the watch ended. Each batch waits for the previous one to be sent, which applies
+ * backpressure to the API server.
+ */
 async function watch(
   upstream: Upstream,
   visitor: Visitor,
@@ -140,29 +143,26 @@ async function watch(
       const events = isError ? lines.slice(0, -1) : lines
       if (events.length > 0) await tell([JSON.stringify({ id }), ...events].join('\n'))
       if (isError) return endOf(500, JSON.stringify((JSON.parse(last) as { object: unknown }).object))
-      if (tooLong) return { code: 500, message: `an event has more than ${MAX_EVENT_BYTES} bytes` }
+      if (tooLong) return { code: 500, message: `an event exceeds ${MAX_EVENT_BYTES} bytes` }
     }
-    return { code: 200, message: 'the API server ended the watch, as it does now and then' }
+    return { code: 200, message: 'the API server closed the watch normally' }
   } catch (error) {
     if (error instanceof Refusal) return { code: error.code, message: error.message }
-    return { code: 503, message: `the API server was cut off: ${(error as Error).message}` }
+    return { code: 503, message: `lost the connection to the API server: ${(error as Error).message}` }
   }
 }
 
-/** Throws a Refusal for anything but what goes on: an ordinary watch, or a log that is followed. */
+/** Throws a `Refusal` unless the path is a watch or a followed log. */
 function watchPath(text: string): string {
   const { pathname, search, searchParams, origin } = new URL(text, 'http://api')
   const isLog = pathname.endsWith('/log') && isTrue(searchParams.get('follow'))
   if (origin === 'http://api' && /^\/apis?\//.test(pathname) && (isLog || isTrue(searchParams.get('watch'))))
     return pathname + search
   const asked = JSON.stringify(text.slice(0, 200))
-  throw new Refusal(
-    400,
-    `only watches and logs can be followed here, /api…?watch=1 or /api…/log?follow=1, not ${asked}`,
-  )
+  throw new Refusal(400, `only watches (/api…?watch=1) and logs (/api…/log?follow=1) can be streamed, not ${asked}`)
 }
 
-/** Of a Status, or of whatever came instead of one. */
+/** `text` is normally a Status object, but a proxy may return anything. */
 function endOf(code: number, text: string): End {
   try {
     const status = JSON.parse(text) as Partial<End>

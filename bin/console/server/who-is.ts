@@ -1,4 +1,4 @@
-/** Users' names, as the API server knows them. */
+/** Resolves user names with a SelfSubjectReview. */
 import { withDeadline } from '../../../lib/deadline.ts'
 import { scaledTimeout } from '../../../lib/timeouts.ts'
 import { Refusal, unavailable } from './answers.ts'
@@ -9,13 +9,13 @@ import type { Upstream } from './upstream.ts'
 const REVIEWS = '/apis/authentication.k8s.io/v1/selfsubjectreviews'
 const DEADLINE_MS = 5_000
 
-/** Null for somebody who has not signed in. While the API server is away it is the kubeconfig's name for its user. */
+/** Returns null if not signed in. Falls back to the kubeconfig's user name while the API server is unreachable. */
 export async function whoIs(upstream: Upstream, visitor: Visitor | undefined): Promise<string | null> {
   if (visitor === undefined) return null
   return visitor.name ?? (await nameOf(upstream, visitor.proof).catch(() => upstream.user ?? 'unknown'))
 }
 
-/** Rejects with a Refusal: 401 where the API server does not know them, 503 where it does not answer. */
+/** Rejects with a `Refusal`: 401 for invalid credentials, 503 if the API server is unreachable. */
 export async function nameOf(upstream: Upstream, proof: Proof): Promise<string> {
   const answer = await withDeadline(undefined, scaledTimeout(DEADLINE_MS), async (signal) => {
     const { statusCode, body } = await ask(upstream, proof, REVIEWS, {
@@ -26,15 +26,15 @@ export async function nameOf(upstream: Upstream, proof: Proof): Promise<string> 
     })
     return { statusCode, value: (await body.json()) as Answer }
   }).catch((error: unknown) => {
-    throw error instanceof Refusal ? error : unavailable(`The API server gave no answer: ${(error as Error).message}`)
+    throw error instanceof Refusal ? error : unavailable(`The API server did not respond: ${(error as Error).message}`)
   })
-  const { message = 'it says no more', status } = answer.value
+  const { message = 'no reason given', status } = answer.value
   const name = typeof status === 'object' ? status.userInfo?.username : undefined
   if (name !== undefined) return name
-  throw new Refusal(answer.statusCode === 401 ? 401 : 503, `The API server does not let you in: ${message}`)
+  throw new Refusal(answer.statusCode === 401 ? 401 : 503, `Authentication failed: ${message}`)
 }
 
-/** The review, or a Status. */
+/** A SelfSubjectReview or a Status. */
 interface Answer {
   readonly status?: string | { readonly userInfo?: { readonly username?: string } }
   readonly message?: string

@@ -1,0 +1,142 @@
+/** The console's fastify application: static files, sessions, watches and the proxy to the Kubernetes API. */
+import { type IncomingMessage, type RequestListener, type Server, ServerResponse } from 'node:http'
+import type { Socket } from 'node:net'
+import Fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify'
+import { Refusal, SECURITY_HEADERS } from './answers.ts'
+import { addAssetRoutes } from './assets.ts'
+import type { Guard } from './guard.ts'
+import { spokenProtocols } from './link-sessions.ts'
+import { passOn, passSocketOn } from './proxy.ts'
+import type { Sessions, Visitor } from './sessions.ts'
+import type { Upstream } from './upstream.ts'
+import { PROTOCOL, type WatchSockets } from './watches.ts'
+import { whoIs } from './who-is.ts'
+
+declare module 'fastify' {
+  interface FastifyContextConfig {
+    readonly acceptsUpgrade?: boolean
+  }
+}
+
+export interface AppOptions {
+  readonly guard: Guard
+  readonly sessions: Sessions
+  readonly upstream: Upstream
+  /** Directory of the built page. */
+  readonly page: string
+  readonly createServer: (listener: RequestListener) => Server
+}
+
+const API_ROOTS = ['/api', '/apis', '/version', '/openapi', '/readyz']
+const MAX_BODY_BYTES = 64 * 1024
+const UPGRADABLE = { config: { acceptsUpgrade: true } }
+
+/** For upgrade requests only: the bytes received after the headers. */
+const upgradeHeads = new WeakMap<IncomingMessage, Buffer>()
+
+export async function createApp(options: AppOptions, watches: WatchSockets): Promise<FastifyInstance> {
+  const { guard, sessions, page, createServer } = options
+  const app = Fastify({ serverFactory: createServer, rewriteUrl: normalizeUrl, frameworkErrors: sendError })
+  app.setErrorHandler(sendError)
+  app.setNotFoundHandler(async ({ method }) => {
+    throw new Refusal(405, `method ${method} is not allowed for this path`)
+  })
+  app.addHook('onRequest', async ({ raw, url, routeOptions }, reply) => {
+    reply.headers(SECURITY_HEADERS)
+    guard(raw)
+    if (!url.startsWith('/')) throw new Refusal(400, 'the request target must be a path')
+    if (upgradeHeads.has(raw) && !routeOptions.config.acceptsUpgrade) throw noWebSocket()
+  })
+  // Request bodies are left unread, so that the proxy can stream them.
+  app.removeAllContentTypeParsers()
+  app.addContentTypeParser('*', (_request, _body, done) => done(null))
+  await sessions.install?.(app, guard)
+  app.register(async (scope) => addSessionRoutes(scope, options))
+  addApiRoutes(app, options, watches)
+  addAssetRoutes(app, page)
+  app.server.on('upgrade', (request, socket, head) => routeUpgrade(app, request, socket as Socket, head))
+  await app.ready()
+  return app
+}
+
+/** Resolves dot segments before routing, so that the path that is matched is the path that is proxied. */
+function normalizeUrl({ url = '/' }: IncomingMessage): string {
+  if (!url.startsWith('/') || !URL.canParse(`http://console${url}`)) return url
+  const { pathname, search } = new URL(`http://console${url}`)
+  return pathname + search
+}
+
+/** Upgrade requests pass through the same hooks and routes as other requests. A response ends the connection. */
+function routeUpgrade(app: FastifyInstance, request: IncomingMessage, socket: Socket, head: Buffer): void {
+  socket.on('error', () => socket.destroy())
+  const response = new ServerResponse(request)
+  try {
+    response.assignSocket(socket)
+  } catch {
+    // The socket is still busy with a pipelined request.
+    socket.destroy()
+    return
+  }
+  response.shouldKeepAlive = false
+  response.once('finish', () => socket.destroySoon())
+  upgradeHeads.set(request, head)
+  app.routing(request, response)
+}
+
+function addSessionRoutes(app: FastifyInstance, { sessions, upstream }: AppOptions): void {
+  app.removeAllContentTypeParsers()
+  app.addContentTypeParser('*', { parseAs: 'string', bodyLimit: MAX_BODY_BYTES }, (_, body, done) => done(null, body))
+  app.get('/session', async (request) => {
+    const user = await whoIs(upstream, sessions.find(request))
+    return { mode: sessions.mode, user, server: upstream.server, oidc: sessions.hasOidc }
+  })
+  app.post<{ Body: string }>('/session', ({ body }, reply) => sessions.signIn(parseObject(body), reply))
+  app.delete('/session', async (request) => {
+    sessions.signOut(request)
+    return {}
+  })
+}
+
+function parseObject(body: string): Readonly<Record<string, unknown>> {
+  try {
+    return { ...JSON.parse(body) }
+  } catch {
+    throw new Refusal(400, 'the request body must be a JSON object')
+  }
+}
+
+function addApiRoutes(app: FastifyInstance, { sessions, upstream }: AppOptions, watches: WatchSockets): void {
+  const authenticate = (request: FastifyRequest): Visitor => {
+    const visitor = sessions.find(request)
+    if (visitor) return visitor
+    throw new Refusal(401, 'Sign in first.')
+  }
+  const proxy = async (request: FastifyRequest, reply: FastifyReply): Promise<void> => {
+    const { raw, url } = request
+    const [visitor, head] = [authenticate(request), upgradeHeads.get(raw)]
+    if (head) await passSocketOn(upstream, visitor, url, raw, raw.socket, head)
+    else await passOn(upstream, visitor, url, raw, reply.raw)
+    reply.hijack()
+  }
+  for (const path of API_ROOTS.flatMap((root) => [root, `${root}/*`])) app.all(path, UPGRADABLE, proxy)
+  app.get('/watches', UPGRADABLE, async (request, reply) => {
+    const { raw, headers } = request
+    const [visitor, head] = [authenticate(request), upgradeHeads.get(raw)]
+    if (!head || !spokenProtocols(headers['sec-websocket-protocol']).includes(PROTOCOL)) throw noWebSocket()
+    reply.hijack()
+    watches.accept(visitor, raw, raw.socket, head)
+  })
+}
+
+const noWebSocket = (): Refusal =>
+  new Refusal(404, `WebSockets are served only at /watches (subprotocol ${PROTOCOL}) and on API paths`)
+
+/** Sends plain text to a browser that navigated here, and JSON to any other client. */
+function sendError(error: Error & { statusCode?: number }, { raw }: FastifyRequest, reply: FastifyReply): void {
+  const code = error instanceof Refusal ? error.code : error.statusCode
+  const message = code === undefined ? `internal console error: ${error.message}` : error.message
+  reply.code(code ?? 500).headers(SECURITY_HEADERS)
+  // Closing the connection avoids reading the rest of the body.
+  if (!raw.complete) reply.header('connection', 'close')
+  reply.send(/\btext\/html\b/.test(raw.headers.accept ?? '') ? `${message}\n` : { message })
+}
