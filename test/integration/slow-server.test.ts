@@ -1,9 +1,9 @@
 // deadline: 120 s
 /** A control plane that freezes for a while, with the default lease: clients wait for it, and its controllers resume. */
-import { setTimeout as delay } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Deployment, Pod } from '../../crds/index.ts'
+import { freezeFor } from '../support/freeze.ts'
 import { flotilla, startProduct } from '../support/product.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { until } from '../support/until.ts'
@@ -17,14 +17,13 @@ test('the CLI and join outlast the freeze, and the controllers continue in the s
   await up.waitForLine(/became leader/)
   const line = (await flotilla(['token', 'create'], product)).stdout.trim().split(' ').slice(1)
 
-  process.kill(up.pid, 'SIGSTOP')
+  const frozen = freezeFor(up.pid, FREEZE_MS)
   const commands = [
     ['get', 'machines'],
     [...line, '--name', 'h1', '--config-dir', tempDir()],
   ]
   const finished = Promise.all(commands.map((args) => flotilla(args, product)))
-  await delay(FREEZE_MS)
-  process.kill(up.pid, 'SIGCONT')
+  await frozen
   for (const { code, stderr } of await finished) assert.is(code, 0, stderr)
 
   await up.waitForLine(/controllers resume/)

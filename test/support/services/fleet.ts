@@ -147,7 +147,7 @@ async function addMachine(at: number, admin: ApiClient, kubeconfig: string, star
     },
     networkState: async () => JSON.parse(await run('cat /run/network-state.json')),
     admit: (app) => {
-      const socket = createConnection(`/proc/${pid}/root/run/admission.sock`)
+      const socket = createConnection(join(`/proc/${pid}/root`, 'run/admission.sock'))
       socket.write(app)
       return text(socket)
     },
