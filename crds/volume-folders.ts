@@ -1,6 +1,6 @@
 /** Volumes that Flotilla provisions: directories on the machine where their first pod runs. */
 import { isDeepStrictEqual } from 'node:util'
-import type { PersistentVolume } from './core/index.ts'
+import type { Metadata } from './kind.ts'
 
 /** The provisioner's name in StorageClasses, claims and volumes. */
 export const FOLDERS = 'flotilla.dev/folders'
@@ -13,7 +13,15 @@ export const DIRECTORY_STATE = 'flotilla.dev/directory'
 
 export type DirectoryState = 'Pending' | 'Created' | 'Missing' | 'Removed'
 
-type Volume = Pick<PersistentVolume, 'metadata' | 'spec'>
+/** The fields of a PersistentVolume that are read here. Importing its type would be a cycle: its schema uses this file. */
+interface Volume {
+  readonly metadata: Readonly<Metadata>
+  readonly spec: {
+    readonly csi?: { readonly driver?: unknown } | undefined
+    readonly persistentVolumeReclaimPolicy?: string | undefined
+  }
+  readonly status?: { readonly phase?: string | undefined } | undefined
+}
 
 /** Undefined for a volume that Flotilla did not provision. */
 export function folderMachine({ metadata, spec }: Volume): string | undefined {
@@ -31,7 +39,7 @@ export function hasHeldData(volume: Volume): boolean {
 }
 
 /** Its claim is gone and its reclaim policy is Delete. */
-export function isToBeRemoved({ spec, status }: Readonly<PersistentVolume>): boolean {
+export function isToBeRemoved({ spec, status }: Volume): boolean {
   return status?.phase === 'Released' && spec.persistentVolumeReclaimPolicy === 'Delete'
 }
 
