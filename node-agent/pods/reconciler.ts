@@ -25,6 +25,7 @@ import { createPodContents, type PodContents } from './contents.ts'
 import { type Engine, type EngineState, EngineUnavailableError, openEngine, unusedEngine } from './engine.ts'
 import { admission, type Eviction, runEvictions } from './evictions.ts'
 import { createHooks } from './hooks.ts'
+import { hostPortRejection } from './host-ports.ts'
 import { createImageCleaner, type ImageCleaner } from './image-cleaner.ts'
 import type { KnownPods } from './known-pods.ts'
 import { createLastWords } from './last-words.ts'
@@ -92,6 +93,7 @@ const HELD_MS = 2_000
 const SANDBOXES_AT_ONCE = 2 * availableParallelism()
 /** Pods that were deleted by force are not waited for. */
 const ORPHAN_GRACE_SECONDS = 1
+const REJECTIONS = ['OutOfpods', 'SysctlForbidden', 'NodePorts']
 
 export async function reconcile(options: ReconcilerOptions, signal: AbortSignal): Promise<void> {
   const { pods, waker, socketPath, onEngine, onPods } = options
@@ -190,7 +192,9 @@ async function round(options: ReconcilerOptions, memories: Map<string, PodMemory
   for (const pod of refused) tell(pod, refusal(pod), pods, options.writer, tools)
   for (const pod of listed) {
     if (refused.has(pod)) continue
-    const rejection = observed.has(uidOf(pod)) ? undefined : tools.sandboxes.rejection(pod)
+    const rejection = observed.has(uidOf(pod))
+      ? undefined
+      : (tools.sandboxes.rejection(pod) ?? hostPortRejection(pod, listed))
     if (rejection) {
       tell(pod, rejection, pods, options.writer, tools)
       continue
@@ -264,7 +268,7 @@ function tell(
 ): void {
   pods.note(uidOf(pod), status)
   if (!writer.write(pod, status)) return
-  if (status.reason === 'OutOfpods' || status.reason === 'SysctlForbidden')
+  if (status.reason !== undefined && REJECTIONS.includes(status.reason))
     onEvent(pod, 'Warning', status.reason, status.message ?? '')
   for (const message of newPauses(pod.status, status)) onEvent(pod, 'Warning', 'BackOff', message)
 }

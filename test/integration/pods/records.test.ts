@@ -142,16 +142,26 @@ test('a start that took effect without a response is not repeated, even if the c
 
 test('a pod whose sandbox cannot start stays Pending', async () => {
   const { volumes, marked, runs } = markers()
-  const ports = [{ containerPort: 80, hostPort: 8080, hostIP: '192.0.2.1', protocol: 'TCP' as const }]
-  const containers = [{ ...marked('c', 'exit 1'), ports }]
   const names = ['unbound-1', 'unbound-2', 'unbound-3']
-  for (const name of names) await machine.make(name, { restartPolicy: 'Never', volumes, containers })
+  for (const [at, name] of names.entries()) {
+    // The machine does not have this address.
+    const ports = [{ containerPort: 80, hostPort: 8080 + at, hostIP: '192.0.2.1', protocol: 'TCP' as const }]
+    await machine.make(name, { restartPolicy: 'Never', volumes, containers: [{ ...marked('c', 'exit 1'), ports }] })
+  }
   for (const name of names) {
     const hasFailed = async () => (await machine.events(name)).some((one) => one.startsWith('FailedCreatePodSandBox'))
     await until(hasFailed, { what: `the sandbox of ${name} fails`, timeoutMs: 30_000 })
     assert.is((await machine.admin.get(Pod, name, NAMESPACE)).status?.phase, 'Pending')
   }
   assert.equal(runs(), [])
+})
+
+test('a pod whose host port is taken is rejected without running', async () => {
+  const ports = [{ containerPort: 80, hostPort: 9090, protocol: 'TCP' as const }]
+  await machine.make('holder', { containers: [shell(STAYS, { ports })] })
+  await machine.seen('holder', isReady)
+  await machine.make('second', { containers: [shell(STAYS, { ports })] })
+  assert.is((await machine.seen('second', isFinished)).status?.reason, 'NodePorts')
 })
 
 test.run()

@@ -1,0 +1,39 @@
+/** Rejects a pod that bypassed the scheduler and asks for a host port that another pod holds, as the kubelet does. Pure. */
+import type { Pod } from '../../crds/core/index.ts'
+import type { PodStatus } from '../../crds/core/pod/status.ts'
+import { isFromFile, uidOf } from '../bound-objects.ts'
+
+/** These controllers would replace a rejected pod at once, without end. Their pods wait for the port instead. */
+const REPLACING = ['ReplicaSet', 'ReplicationController']
+
+/** The final status of `pod`, if it is new and one of `pods` that was accepted earlier holds its port. */
+export function hostPortRejection(pod: Readonly<Pod>, pods: readonly Readonly<Pod>[]): PodStatus | undefined {
+  const isReplaced = pod.metadata.ownerReferences?.some(
+    ({ kind, controller }) => controller && REPLACING.includes(kind),
+  )
+  if (!isActive(pod) || pod.status?.startTime || isReplaced || isFromFile(uidOf(pod))) return undefined
+  for (const port of hostPortsOf(pod)) {
+    const conflicts = ({ hostPort, protocol, hostIP }: typeof port) =>
+      hostPort === port.hostPort &&
+      protocol === port.protocol &&
+      (hostIP === port.hostIP || isAny(hostIP) || isAny(port.hostIP))
+    if (!pods.some((other) => isActive(other) && other.status?.startTime && hostPortsOf(other).some(conflicts)))
+      continue
+    const message = `Pod was rejected: host port ${port.hostPort}/${port.protocol} is in use by another pod on this machine`
+    return { ...pod.status, phase: 'Failed', reason: 'NodePorts', message }
+  }
+  return undefined
+}
+
+/** A terminating pod does not count, as in the scheduler: its successor waits for the port. */
+function isActive({ metadata, status }: Readonly<Pod>): boolean {
+  return !metadata.deletionTimestamp && status?.phase !== 'Succeeded' && status?.phase !== 'Failed'
+}
+
+function hostPortsOf({ spec }: Readonly<Pod>) {
+  return spec.containers.flatMap(({ ports = [] }) => ports).filter(({ hostPort }) => hostPort)
+}
+
+function isAny(address: string | undefined): boolean {
+  return !address || address === '0.0.0.0' || address === '::'
+}
