@@ -31,7 +31,7 @@ function commandSections(command: Command, path: string): string[] {
 }
 
 function typeName(schema: JsonSchema): string {
-  if (schema.enum) return schema.enum.map((value) => `\`${String(value)}\``).join(', ')
+  if (Array.isArray(schema.enum)) return schema.enum.map((value) => `\`${String(value)}\``).join(', ')
   if (schema.items) return `list of ${typeName(schema.items)}`
   if (typeof schema.additionalProperties === 'object') return `map of ${typeName(schema.additionalProperties)}`
   return schema.type ?? 'integer or string'

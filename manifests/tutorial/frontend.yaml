@@ -13,4 +13,4 @@ spec:
       containers:
       - name: client
         image: busybox:1.37
-        command: [sh, -c, 'while true; do wget -T 2 -qO- http://backend; sleep 2; done']
+        command: [sh, -c, 'while true; do timeout 2 wget -qO- http://backend; sleep 2; done']

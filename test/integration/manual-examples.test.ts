@@ -17,7 +17,7 @@ let api: Api
 test.before(async () => {
   api = await startApi()
 })
-test.after(() => api[Symbol.asyncDispose]())
+test.after(async () => api[Symbol.asyncDispose]())
 
 async function succeeds(...args: string[]): Promise<void> {
   const env = { KUBECONFIG: api.server.kubeconfigPath }

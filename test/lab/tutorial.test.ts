@@ -13,7 +13,7 @@ const ROOT = resolve(import.meta.dirname, '../..')
 
 /** The machines cannot reach a registry, so they build the tutorial's image from the host's busybox. */
 const importImage = () => `mkdir -p /var/image/bin; cp ${commandPath('busybox')} /var/image/bin
-for name in sh wget sleep; do ln -s busybox /var/image/bin/$name; done
+for name in sh timeout wget sleep; do ln -s busybox /var/image/bin/$name; done
 tar -C /var/image -c . | docker import -c 'ENV PATH=/bin' - busybox:1.37`
 
 test('every command succeeds and prints what the page shows', async () => {

@@ -98,7 +98,7 @@ export function compare(shown: readonly string[], output: string): ReadonlyMap<s
 /** Commands that change nothing: who reads the page looks again until it is as shown. */
 const LOOKS =
   /^(?:kubectl (?:get|logs)|flotilla (?:get|journal|why|cluster status|user list|token list)|systemctl status)\b/
-const LOOKS_TIMEOUT_MS = 60_000
+const LOOKS_TIMEOUT_MS = 30_000
 
 export type Follow = (commands: readonly ManualCommand[]) => Promise<void>
 
