@@ -14,7 +14,7 @@ import { giveBack, type LeaseDeps, leaseOf, specChange, statusChange, takeLease 
 import { conflict, type Mesh, meshOf, mtuOf, tunnelOf, type Uplink, vtepMac } from './mesh.ts'
 import { addressesIn } from './names.ts'
 import { obstacle, plan } from './plan.ts'
-import type { ProbeTarget } from './probe/index.ts'
+import type { ProbeTarget } from './probe/peers.ts'
 import { keepSubnetEnv, rangeIn, readSubnetEnv, subnetEnvText } from './subnet-env.ts'
 import type { Table } from './table.ts'
 import { takeDown } from './take-down.ts'

@@ -1,6 +1,26 @@
 /** Lists Docker's containers, inspecting only those that changed. */
 import type Dockerode from 'dockerode'
-import type { EngineContainer } from './engine.ts'
+
+export interface EngineContainer {
+  readonly id: string
+  readonly labels: Readonly<Record<string, string>>
+  readonly state: 'created' | 'running' | 'paused' | 'restarting' | 'removing' | 'exited' | 'dead'
+  readonly image: string
+  readonly imageId: string
+  /** ISO timestamps; undefined until the container has started or exited. */
+  readonly startedAt: string | undefined
+  readonly finishedAt: string | undefined
+  readonly exitCode: number
+  readonly isOutOfMemory: boolean
+  /** Why Docker could not start it. */
+  readonly error: string
+  /** In the machine's PID namespace; 0 unless the container is running. */
+  readonly pid: number
+  readonly address: string | undefined
+  readonly hasTerminal: boolean
+  /** Docker no longer has it; it is known from the agent's record (history.ts). */
+  readonly isRemoved?: true
+}
 
 /** Containers inspected concurrently. */
 const AT_ONCE = 16

@@ -11,7 +11,7 @@ import type Dockerode from 'dockerode'
 import { type InOrder, inOrder } from '../../lib/command.ts'
 import { withDeadline } from '../../lib/deadline.ts'
 import { scaledTimeout } from '../../lib/timeouts.ts'
-import { changesOf, inspectContainer, listContainers, type Seen } from './engine-listing.ts'
+import { changesOf, type EngineContainer, inspectContainer, listContainers, type Seen } from './engine-listing.ts'
 import { SANDBOX_IMAGE, sandboxImage } from './sandbox-image.ts'
 
 /** The labels that tie a container to its pod. */
@@ -29,26 +29,7 @@ export const LABEL = {
   hash: 'flotilla.dev/hash',
 } as const
 
-export interface EngineContainer {
-  readonly id: string
-  readonly labels: Readonly<Record<string, string>>
-  readonly state: 'created' | 'running' | 'paused' | 'restarting' | 'removing' | 'exited' | 'dead'
-  readonly image: string
-  readonly imageId: string
-  /** ISO times; undefined while it has not come to that. */
-  readonly startedAt: string | undefined
-  readonly finishedAt: string | undefined
-  readonly exitCode: number
-  readonly isOutOfMemory: boolean
-  /** Why Docker could not start it. */
-  readonly error: string
-  /** Seen from the machine; 0 while it does not run. */
-  readonly pid: number
-  readonly address: string | undefined
-  readonly hasTerminal: boolean
-  /** Docker no longer has it; it is known from the agent's record (history.ts). */
-  readonly isRemoved?: true
-}
+export type { EngineContainer }
 
 /** What the containers in it need to know; of one that does not run yet only the id. */
 export type Sandbox = Pick<EngineContainer, 'id' | 'address' | 'pid'>

@@ -13,19 +13,8 @@ import { addressesIn } from '../names.ts'
 import type { NetworkState } from '../reconciler.ts'
 import { type Answer, type Exchange, openExchange, PROBED_NAME } from './exchange.ts'
 import { attach, hasBridge, removeLink, type Wiring } from './namespace.ts'
-import { createPeers, type Peer } from './peers.ts'
+import { createPeers, type Peer, type ProbeTarget } from './peers.ts'
 import { FAILURE_THRESHOLD, failed, verdictOf } from './verdict.ts'
-
-export interface ProbeTarget {
-  /** Of this machine's pods. */
-  readonly range: string
-  readonly mtu: number
-  /** False with the backend `alloc`, where forwarding is left to the administrator. */
-  readonly isRouted: boolean
-  /** What must be open between machines. */
-  readonly transport: string
-  readonly peers: readonly Peer[]
-}
 
 export interface ProbeOptions {
   readonly client: ApiReader

@@ -14,6 +14,17 @@ export interface Peer {
   readonly address: string
 }
 
+export interface ProbeTarget {
+  /** This machine's pod range. */
+  readonly range: string
+  readonly mtu: number
+  /** False with the backend `alloc`, where forwarding is left to the administrator. */
+  readonly isRouted: boolean
+  /** What must be open between machines. */
+  readonly transport: string
+  readonly peers: readonly Peer[]
+}
+
 interface Tracked extends PeerRecord {
   /** Consecutive probes without any answer, whether or not its agent runs. */
   readonly misses: number
