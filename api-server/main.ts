@@ -21,12 +21,13 @@ import { createIdTokens, type IdTokens, type OidcOptions } from './auth/oidc/id-
 import { openPki, type Pki } from './auth/pki.ts'
 import { catchUpWithAuthority, followAuthority, type Servers } from './authority-replacement.ts'
 import { createAgentProxy } from './http/agent-proxy.ts'
-import { createApp, type LegacyApi, type Services } from './http/app.ts'
+import { createApp, type Services } from './http/app.ts'
 import { type AuditLog, type AuditOptions, openAuditLog } from './http/audit.ts'
 import type { Issuers } from './http/bearers.ts'
 import type { ControlPlane } from './http/control-plane.ts'
 import type { HealthCheck } from './http/documents.ts'
-import { createMetrics, type Family, Histogram } from './http/metrics.ts'
+import type { LegacyApi } from './http/legacy-routes.ts'
+import { createMetrics, type Metrics } from './http/metrics.ts'
 import { createOldClients, type OldClients } from './http/old-clients.ts'
 import { createPriority } from './http/priority.ts'
 import type { Limits } from './http/tls-server.ts'
@@ -120,12 +121,13 @@ async function assemble(
   cleanups: Cleanup[],
 ): Promise<ApiServer> {
   const { dataDir, log } = options
-  const { store, pki, transactions } = await openSealed(options, cleanups)
+  const metrics = createMetrics()
+  const { store, pki } = await openSealed(options, metrics, cleanups)
   const running = await startRegistry(store, log, cleanups)
   await catchUpWithAuthority({ registry: running.registry, pki, log })
   const issuers = issuersOf(options, pki)
   const audit = await openAudit(options, cleanups)
-  const services = { ...servicesOf(options, running, audit, [transactions], issuers), secretKeys: store.secretKeys }
+  const services = { ...servicesOf(options, running, audit, metrics, issuers), secretKeys: store.secretKeys }
   const { limits, advertise, advertiseHost, tlsSan = [], allowedHosts = [] } = options
   const names = [advertise, advertiseHost, ...tlsSan].filter((name) => name !== undefined)
   const legacy = { ...options, allowedHosts: [...allowedHosts, ...names] }
@@ -176,21 +178,17 @@ async function pkiOf({ pki, dataDir, certificateDays }: ApiServerOptions): Promi
 interface Opened {
   readonly store: SealedStore
   readonly pki: Pki
-  /** How long they took. */
-  readonly transactions: Histogram
 }
 
 /** The store, whose Secrets are encrypted with what comes from the keys of the installation. */
-async function openSealed(options: ApiServerOptions, cleanups: Cleanup[]): Promise<Opened> {
+async function openSealed(options: ApiServerOptions, metrics: Metrics, cleanups: Cleanup[]): Promise<Opened> {
   const { dataDir, log } = options
   const opening = pkiOf(options)
   opening.catch(() => undefined) // awaited below, once the store is known to be closed with the rest
-  const transactions = new Histogram('flotilla_store_transaction_duration_seconds', 'Until a write was durable.')
-  const timing = transactions.sample()
   const backend = await openStore(options.store ?? 'embedded', {
     dataDir,
     log,
-    onTransaction: (seconds) => timing.observe(seconds),
+    onTransaction: metrics.transactionEnded,
     ...(options.etcd && { etcd: options.etcd }),
   })
   cleanups.push(async () => backend[Symbol.asyncDispose]())
@@ -205,7 +203,7 @@ async function openSealed(options: ApiServerOptions, cleanups: Cleanup[]): Promi
     return rotating
   })
   cleanups.push(pki.keepRenewed(() => store.secretKeys.relock(), log))
-  return { store, pki, transactions }
+  return { store, pki }
 }
 
 async function announce(
@@ -251,17 +249,18 @@ function servicesOf(
   { controlPlane, foresight }: ApiServerOptions,
   { registry, authorizer, people, checks: own }: RunningRegistry,
   audit: AuditLog | undefined,
-  families: readonly Family[],
+  metrics: Metrics,
   { people: provided }: Issuers,
 ): Omit<Services, 'secretKeys'> {
   const priority = createPriority(registry)
+  metrics.addSources(registry, priority)
   const checks = [...own, ...(controlPlane ? [controlPlane.check] : []), ...(provided ? [checkOf(provided)] : [])]
   return {
     authorizer,
     priority,
     people,
     foresight,
-    metrics: createMetrics(registry, priority, families),
+    metrics,
     audit,
     checks,
     controlPlane,

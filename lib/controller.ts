@@ -68,13 +68,40 @@ export interface Controller extends Runnable {
   readonly stats: Readonly<ControllerStats>
 }
 
+type Outcome = 'success' | 'requeue_after' | 'error'
+
+/** Receives the events of all controllers in this process. Injected so that the agent does not load prom-client. */
+interface ControllerObserver {
+  added(controller: string): void
+  taken(controller: string, waitedMs: number): void
+  retried(controller: string): void
+  reconciled(controller: string, outcome: Outcome, durationMs: number): void
+}
+
+let observer: ControllerObserver | undefined
+const runningQueues = new Map<WorkQueue, string>()
+
+export function setControllerObserver(next: ControllerObserver): void {
+  observer = next
+}
+
+/** The number of waiting keys of each running controller. */
+export function queueDepths(): (readonly [controller: string, depth: number])[] {
+  return [...runningQueues].map(([queue, name]) => [name, queue.size])
+}
+
 export function createController(options: ControllerOptions): Controller {
-  const queue = createQueue(options)
+  const queue = createQueue(options, {
+    added: () => observer?.added(options.name),
+    taken: (waitedMs) => observer?.taken(options.name, waitedMs),
+  })
   const stats: ControllerStats = { runs: 0, conflicts: 0, failures: 0 }
   const failing: Run['failing'] = new Map()
   const work = async (signal: AbortSignal): Promise<void> => {
     for (let key = await queue.take(signal); key !== undefined; key = await queue.take(signal)) {
-      await runOnce(key, { options, queue, stats, failing, signal })
+      const startedMs = performance.now()
+      const outcome = await runOnce(key, { options, queue, stats, failing, signal })
+      if (!signal.aborted) observer?.reconciled(options.name, outcome, performance.now() - startedMs)
       queue.done(key)
     }
   }
@@ -83,7 +110,9 @@ export function createController(options: ControllerOptions): Controller {
     enqueue: (name) => queue.add(name),
     stats,
     start: async (signal) => {
+      runningQueues.set(queue, options.name)
       await Promise.all(Array.from({ length: options.workers ?? 1 }, () => work(signal)))
+      runningQueues.delete(queue)
       // Pending timers would keep the process alive. A restarted controller enqueues its keys again.
       queue.clear()
       failing.clear()
@@ -100,7 +129,7 @@ interface Run {
   readonly signal: AbortSignal
 }
 
-async function runOnce(name: string, run: Run): Promise<void> {
+async function runOnce(name: string, run: Run): Promise<Outcome> {
   const { options, queue, stats, failing, signal } = run
   const log = options.log.child({ controller: options.name, reconcileId: randomBytes(4).toString('hex') })
   stats.runs++
@@ -113,8 +142,10 @@ async function runOnce(name: string, run: Run): Promise<void> {
     queue.forget(name)
     failing.delete(name)
     if (requeueAfterMs !== undefined) queue.add(name, { afterMs: Math.min(requeueAfterMs, MAX_REQUEUE_MS) })
+    return requeueAfterMs === undefined ? 'success' : 'requeue_after'
   } catch (error) {
     if (!signal.aborted) handleFailure(name, error, run, log)
+    return 'error'
   }
 }
 
@@ -138,6 +169,7 @@ function handleFailure(name: string, error: unknown, { options, queue, stats, fa
   failing.set(name, { attempts, sinceMs })
   const isPersistent = attempts >= PERSISTENT.attempts && nowMs - sinceMs >= scaledTimeout(PERSISTENT.ms)
   const afterMs = queue.retry(name)
+  observer?.retried(options.name)
   if (isStaleWrite(error) && !isPersistent) {
     stats.conflicts++
     log.debug({ name, afterMs }, 'object changed concurrently')

@@ -36,6 +36,12 @@ export interface WorkQueue {
   clear(): void
 }
 
+/** Receives the events of a queue, for metrics. */
+export interface QueueObserver {
+  added(): void
+  taken(waitedMs: number): void
+}
+
 export interface QueueOptions {
   readonly clock?: Clock
   readonly backoff?: BackoffOptions
@@ -48,8 +54,9 @@ interface Delayed {
 
 interface State {
   readonly clock: Clock
-  /** client-go's queue and dirty set in one: a Set keeps insertion order and makes membership cheap. */
-  readonly waiting: Set<string>
+  readonly observer: QueueObserver | undefined
+  /** Keys in insertion order, with the time each was added. Combines client-go's queue and dirty set. */
+  readonly waiting: Map<string, number>
   readonly working: Set<string>
   /** Added while being worked. */
   readonly again: Set<string>
@@ -58,13 +65,14 @@ interface State {
   readonly takers: Set<() => void>
 }
 
-export function createQueue({
-  clock = systemClock,
-  backoff = { firstMs: 10, maxMs: 30_000 },
-}: QueueOptions = {}): WorkQueue {
+export function createQueue(
+  { clock = systemClock, backoff = { firstMs: 10, maxMs: 30_000 } }: QueueOptions = {},
+  observer?: QueueObserver,
+): WorkQueue {
   const state: State = {
     clock,
-    waiting: new Set(),
+    observer,
+    waiting: new Map(),
     working: new Set(),
     again: new Set(),
     delayed: new Map(),
@@ -96,14 +104,17 @@ export function createQueue({
   }
 }
 
-function addNow({ delayed, working, again, waiting, takers }: State, key: string): void {
+function addNow({ clock, observer, delayed, working, again, waiting, takers }: State, key: string): void {
   delayed.get(key)?.cancel()
   delayed.delete(key)
   if (working.has(key)) {
     again.add(key)
     return
   }
-  waiting.add(key)
+  if (!waiting.has(key)) {
+    waiting.set(key, clock.monotonicMs())
+    observer?.added()
+  }
   const [wake] = takers
   if (!wake) return
   takers.delete(wake)
@@ -120,8 +131,10 @@ function addLater(state: State, key: string, afterMs: number): void {
 
 async function take(state: State, signal: AbortSignal): Promise<string | undefined> {
   while (!signal.aborted) {
-    const [key] = state.waiting
-    if (key !== undefined) {
+    const [first] = state.waiting
+    if (first !== undefined) {
+      const [key, addedMs] = first
+      state.observer?.taken(state.clock.monotonicMs() - addedMs)
       state.waiting.delete(key)
       state.working.add(key)
       return key

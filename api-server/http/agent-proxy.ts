@@ -3,9 +3,10 @@
  * `nodes/NAME/proxy/stats/summary` and `pods/NAME/{log,exec,attach,portforward}` go on to the agent over mTLS. The server stands in between and copies bytes: no
  * framing is taken apart here, so back-pressure and half-open ends are the sockets' own.
  */
-import type { IncomingMessage, ServerResponse } from 'node:http'
+import type { IncomingMessage } from 'node:http'
 import { Agent, request as httpsRequest } from 'node:https'
 import type { Duplex } from 'node:stream'
+import type { FastifyReply } from 'fastify'
 import { Machine, Node, Pod, Unit } from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind.ts'
 import type { Unit as UnitObject } from '../../crds/unit.ts'
@@ -33,7 +34,7 @@ export interface AgentProxy {
     query: URLSearchParams,
     method: string,
     user: string,
-    response: ServerResponse,
+    reply: FastifyReply,
   ): Promise<void>
   /** The agent's answer to a GET, as JSON. Rejects where there is none in time, or another than 200. */
   ask(machine: string, path: string, timeoutMs: number): Promise<unknown>
@@ -108,12 +109,12 @@ export function createAgentProxy(registry: Registry, credentials: Credentials): 
       for (const socket of sessions) socket.destroy()
     },
     handles: (target) => target.name !== undefined && methodOf(target) !== undefined,
-    forward: (target, query, method, user, response) => {
+    forward: (target, query, method, user, reply) => {
       const { headers, ...reach } = routeOf(registry, target, query)
       if (methodOf(target) === UPGRADE) throw badRequest('Upgrade request required')
       if (method !== methodOf(target)) throw methodNotAllowed()
       const whose = { ...headers, 'flotilla-user': encodeURIComponent(user) }
-      return forward(dial({ ...reach, method, headers: whose }, query), response)
+      return forward(dial({ ...reach, method, headers: whose }, query), reply)
     },
     ask: (machine, path, timeoutMs) =>
       withDeadline(undefined, timeoutMs, (signal) =>
@@ -206,13 +207,14 @@ async function answerOf(outgoing: Outgoing, signal: AbortSignal): Promise<unknow
   return JSON.parse(Buffer.concat(pieces).toString())
 }
 
-async function forward(outgoing: Outgoing, response: ServerResponse): Promise<void> {
+async function forward(outgoing: Outgoing, reply: FastifyReply): Promise<void> {
   const incoming = await new Promise<IncomingMessage>((resolve, reject) => {
     whileDialling(outgoing, reject)
     outgoing.once('response', resolve)
     outgoing.end()
   })
   outgoing.setTimeout(0)
+  const response = reply.hijack().raw
   response.on('close', () => incoming.destroy())
   incoming.on('error', () => response.destroy())
   response.writeHead(incoming.statusCode ?? 502, {

@@ -2,12 +2,14 @@
  * `GET /flotilla.dev/backup`: everything the store holds as of one revision, as one stream in the form of a backup file
  * (store/snapshot). It names every Secret, so only `system:masters` get it, whatever else a role may allow.
  */
-import type { IncomingMessage, ServerResponse } from 'node:http'
+import type { ServerResponse } from 'node:http'
+import type { FastifyInstance, FastifyReply } from 'fastify'
 import { MASTERS_GROUP } from '../auth/identity.ts'
 import { forbidden, methodNotAllowed, tooManyRequests, unauthorized } from '../registry/errors.ts'
 import type { Registry } from '../registry/registry.ts'
+import type { Access } from './access.ts'
 import { drained } from './reply.ts'
-import type { Caller } from './request.ts'
+import { addRoute } from './route.ts'
 
 export const BACKUP_PATH = '/flotilla.dev/backup'
 
@@ -15,6 +17,25 @@ export const BACKUP_PATH = '/flotilla.dev/backup'
 const MAX_AT_ONCE = 2
 /** A client that takes nothing for so long is gone. */
 const STALLED_MS = 60_000
+
+export async function backupRoutes(
+  app: FastifyInstance,
+  { backups, access }: { readonly backups: Backups; readonly access: Access },
+) {
+  addRoute(app, {
+    method: 'ALL',
+    url: BACKUP_PATH,
+    authorize: ({ method, raw, record }) => {
+      const { identity } = access.caller(raw)
+      if (identity.groups.includes('system:unauthenticated')) throw unauthorized()
+      if (!identity.groups.includes(MASTERS_GROUP))
+        throw forbidden(`User "${identity.user}" cannot take a backup: only the group ${MASTERS_GROUP} may`)
+      if (method !== 'GET') throw methodNotAllowed()
+      record.isLongRunning = true
+    },
+    serve: (_, reply) => backups.send(reply),
+  })
+}
 
 export class Backups {
   readonly #registry: Registry
@@ -24,25 +45,16 @@ export class Backups {
     this.#registry = registry
   }
 
-  /** Undefined where the request asks for no backup. Throws 401, 403, 405 or 429. */
-  plan(path: string, { method }: Pick<IncomingMessage, 'method'>, { identity }: Caller) {
-    if (path !== BACKUP_PATH) return undefined
-    if (identity.groups.includes('system:unauthenticated')) throw unauthorized()
-    if (!identity.groups.includes(MASTERS_GROUP))
-      throw forbidden(`User "${identity.user}" cannot take a backup: only the group ${MASTERS_GROUP} may`)
-    if (method !== 'GET') throw methodNotAllowed()
-    return (response: ServerResponse) => this.#send(response)
-  }
-
   /** Breaks off what is being sent. Resolves when nothing reads the store any more. */
   async end(): Promise<void> {
     for (const response of this.#running.keys()) response.destroy()
     await Promise.all(this.#running.values())
   }
 
-  async #send(response: ServerResponse): Promise<void> {
+  async send(reply: FastifyReply): Promise<void> {
+    const response = reply.raw
     if (this.#running.size >= MAX_AT_ONCE) throw tooManyRequests()
-    const sent = stream(this.#registry, response)
+    const sent = stream(this.#registry, reply)
     this.#running.set(
       response,
       sent.catch(() => undefined),
@@ -55,8 +67,9 @@ export class Backups {
   }
 }
 
-async function stream(registry: Registry, response: ServerResponse): Promise<void> {
+async function stream(registry: Registry, reply: FastifyReply): Promise<void> {
   const backup = await registry.backup()
+  const response = reply.hijack().raw
   response.writeHead(200, { 'content-type': 'application/octet-stream', 'cache-control': 'no-store' })
   try {
     for await (const bytes of backup) {

@@ -21,7 +21,7 @@ export async function bind(call: Call): Promise<void> {
     by: 'binding',
     author: authorOf(call),
   })
-  sendStatus(reply.raw, { ...SUCCESS, code: 201 })
+  sendStatus(reply, { ...SUCCESS, code: 201 })
 }
 
 function bound(pod: ApiObject, machine: string): ApiObject {

@@ -35,7 +35,7 @@ export function placeOf({ target: { kind, namespace, name = '' } }: Call): Place
 
 /** In whose name it is written. */
 export function authorOf({ request }: Pick<Call, 'request'>): Author | undefined {
-  const { identity, impersonatedBy } = request.record?.caller ?? {}
+  const { identity, impersonatedBy } = request.record.caller ?? {}
   return identity && impersonatedBy ? { ...identity, impersonatedBy: impersonatedBy.user } : identity
 }
 

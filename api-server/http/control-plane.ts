@@ -5,7 +5,7 @@
  *     GET credentials   what a server needs to become one of us, the authority's key among it: system:masters alone
  *     GET members · DELETE members/NAME · POST defrag · POST disarm
  */
-import type { IncomingMessage, ServerResponse } from 'node:http'
+import type { FastifyInstance, FastifyRequest } from 'fastify'
 import type { Logger } from 'pino'
 import type { KeyPair } from '../../lib/certificates.ts'
 import { MASTERS_GROUP } from '../auth/identity.ts'
@@ -14,6 +14,7 @@ import type { Access } from './access.ts'
 import type { HealthCheck } from './documents.ts'
 import { sendBytes } from './reply.ts'
 import type { Caller } from './request.ts'
+import { addRoute } from './route.ts'
 
 /** PEM, and where etcd's members answer. */
 export interface ControlPlaneCredentials {
@@ -35,49 +36,54 @@ export interface ControlPlane {
   disarm(): Promise<object>
 }
 
-export type ControlPlaneCall = (response: ServerResponse) => Promise<void>
-
 const PREFIX = '/flotilla.dev/control-plane/'
 
-/** What answers a request to `path`; undefined where it is none of these. Throws 401, 403, 404 or 405. */
-export function planControlPlane(
-  { access, plane, log }: { readonly access: Access; readonly plane: ControlPlane | undefined; readonly log: Logger },
-  path: string,
-  request: IncomingMessage,
-): ControlPlaneCall | undefined {
-  if (!path.startsWith(PREFIX)) return undefined
-  const { method = 'GET', socket } = request
-  access.authorizePath(request, method, path)
-  const caller = access.caller(request)
-  if (plane === undefined) throw new StatusError(404, 'NotFound', 'this server does not run an etcd of its own', {})
-  const [what = '', member] = path.slice(PREFIX.length).split('/')
-  if (what === 'credentials') {
-    requireMaster(caller, path)
-    // Who was given the keys of everything is worth a line wherever logs go; the keys are not in it.
-    log.warn({ user: caller.identity.user, source: socket.remoteAddress }, "the authority's key is handed out")
+interface ControlPlaneOptions {
+  readonly access: Access
+  readonly plane: ControlPlane | undefined
+  readonly log: Logger
+}
+
+export async function controlPlaneRoutes(app: FastifyInstance, { access, plane, log }: ControlPlaneOptions) {
+  const authorize = ({ method, path, raw }: FastifyRequest): ControlPlane => {
+    access.authorizePath(raw, method, path)
+    if (plane === undefined) throw new StatusError(404, 'NotFound', 'this server does not run an etcd of its own', {})
+    if (path.slice(PREFIX.length).split('/')[0] === 'credentials') requireMaster(access.caller(raw), path)
+    return plane
   }
-  const call = callOf(plane, `${method} ${what}`, member)
-  return async (response) => sendBytes(response, 200, JSON.stringify(await call()), { 'cache-control': 'no-store' })
+  const add = (
+    method: 'GET' | 'POST' | 'DELETE',
+    url: string,
+    call: (plane: ControlPlane, request: FastifyRequest) => Promise<object>,
+  ): void =>
+    addRoute(app, {
+      method,
+      url: PREFIX + url,
+      authorize,
+      serve: async (request, reply, plane) =>
+        sendBytes(reply, 200, JSON.stringify(await call(plane, request)), { 'cache-control': 'no-store' }),
+    })
+  add('GET', 'credentials', (plane, { record: { caller, source } }) => {
+    log.warn({ user: caller?.identity.user, source }, "the authority's key is handed out")
+    return plane.credentials()
+  })
+  add('GET', 'members', (plane) => plane.members())
+  add('DELETE', 'members/:name', (plane, { path }) => plane.remove(decodeURIComponent(path.split('/').at(-1) ?? '')))
+  add('POST', 'defrag', (plane) => plane.defragment())
+  add('POST', 'disarm', (plane) => plane.disarm())
+  addRoute(app, {
+    method: 'ALL',
+    url: `${PREFIX}*`,
+    authorize: (request) => {
+      authorize(request)
+      throw methodNotAllowed()
+    },
+    serve: () => {},
+  })
 }
 
 /** RBAC could give the path to others; a key that signs anything is more than a path. Nor does it go by impersonation. */
 export function requireMaster({ identity, impersonatedBy }: Caller, path: string): void {
   if (impersonatedBy === undefined && identity.groups.includes(MASTERS_GROUP)) return
   throw forbidden(`forbidden: only members of ${MASTERS_GROUP} may get path "${path}"`)
-}
-
-function callOf(plane: ControlPlane, request: string, member: string | undefined): () => Promise<object> {
-  if (member !== undefined && member !== '') {
-    if (request === 'DELETE members') return () => plane.remove(decodeURIComponent(member))
-    throw methodNotAllowed()
-  }
-  const calls: Readonly<Record<string, () => Promise<object>>> = {
-    'GET credentials': () => plane.credentials(),
-    'GET members': () => plane.members(),
-    'POST defrag': () => plane.defragment(),
-    'POST disarm': () => plane.disarm(),
-  }
-  const call = calls[request]
-  if (call === undefined) throw methodNotAllowed()
-  return call
 }

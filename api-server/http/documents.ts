@@ -1,75 +1,74 @@
-/**
- * Everything that is not an object: discovery, OpenAPI, version; metrics, and health in the words of a kube-apiserver.
- */
-import type { ServerResponse } from 'node:http'
-import type { FastifyRequest } from 'fastify'
+/** The read-only non-resource endpoints: discovery, OpenAPI, version, metrics and health, in kube-apiserver's formats. */
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify'
+import { METRICS_CONTENT_TYPE } from '../../lib/metrics.ts'
 import { noSuchPath } from '../registry/errors.ts'
-import type { Discovery } from './discovery.ts'
-import { METRICS_TYPE } from './metrics.ts'
-import { OPENAPI_V2_PROTOBUF, type OpenApi } from './openapi.ts'
+import type { Registry } from '../registry/registry.ts'
+import { createDiscovery } from './discovery.ts'
+import type { Metrics } from './metrics.ts'
+import { createOpenApi, OPENAPI_V2_PROTOBUF, type OpenApi } from './openapi.ts'
 import { CACHE_CONTROL, JSON_TYPE, mediaRanges, sendBytes } from './reply.ts'
+import { REVIEW_KINDS } from './reviews.ts'
+import { addRoute } from './route.ts'
 
-export interface Documents {
-  /** As the kinds are now. */
-  readonly discovery: () => Discovery
-  readonly openApi: OpenApi
-  readonly options: {
-    readonly services: { readonly checks: readonly HealthCheck[]; readonly metrics: { render(): string } }
+type KindsOption = Pick<Registry['feed'], 'kinds'>
+
+export async function discoveryRoutes(app: FastifyInstance, { kinds }: KindsOption) {
+  const discovery = kinds.derived((all) => createDiscovery([...all, ...REVIEW_KINDS], 'flotilla'))
+  const serve = ({ path, headers }: FastifyRequest, reply: FastifyReply): void => {
+    const document = discovery()(path, headers.accept)
+    if (document === undefined) throw noSuchPath()
+    const { contentType, etag, body } = document
+    sendBytes(reply, 200, body, { 'content-type': contentType, etag, vary: 'Accept' })
   }
+  for (const url of ['/', '/api', '/api/:version', '/apis', '/apis/:group', '/apis/:group/:version'])
+    addRoute(app, { url, serve })
 }
 
-const OPENAPI_V3 = '/openapi/v3/'
-
-/** Throws 404 for what is not served. */
-export function serveDocument(
-  documents: Documents,
-  path: string,
-  query: URLSearchParams,
-  request: FastifyRequest,
-  response: ServerResponse,
-): void {
-  const discovered = documents.discovery()(path, request.headers.accept)
-  if (discovered) {
-    const { contentType, etag, body } = discovered
-    sendBytes(response, 200, body, { 'content-type': contentType, etag, vary: 'Accept' })
-  } else if (path === '/version') sendBytes(response, 200, JSON.stringify(KUBERNETES_VERSION))
-  else if (path.startsWith('/openapi/')) serveOpenApi(documents, path, request, response)
-  else serveState(documents, path, query, response)
+export async function openApiRoutes(app: FastifyInstance, { kinds }: KindsOption) {
+  const openApi = createOpenApi(kinds)
+  addRoute(app, { url: '/openapi/v2', serve: (request, reply) => sendOpenApiV2(openApi, request, reply) })
+  addRoute(app, { url: '/openapi/v3', serve: (_, reply) => sendBytes(reply, 200, openApi.index()) })
+  addRoute(app, {
+    url: '/openapi/v3/*',
+    serve: ({ path }, reply) => {
+      const body = openApi.v3(path.slice('/openapi/v3/'.length))
+      if (body === undefined) throw noSuchPath()
+      sendBytes(reply, 200, body)
+    },
+  })
 }
 
-function serveOpenApi({ openApi }: Documents, path: string, request: FastifyRequest, response: ServerResponse): void {
-  if (path === '/openapi/v2') {
-    sendOpenApiV2(openApi, request, response)
-    return
-  }
-  const body =
-    path === '/openapi/v3'
-      ? openApi.index()
-      : openApi.v3(path.startsWith(OPENAPI_V3) ? path.slice(OPENAPI_V3.length) : '')
-  if (body === undefined) throw noSuchPath()
-  sendBytes(response, 200, body)
-}
-
-/** As protobuf for who likes that best, which kubectl does: it cannot read this document as JSON. */
-function sendOpenApiV2(openApi: OpenApi, { headers }: FastifyRequest, response: ServerResponse): void {
-  const [liked] = mediaRanges(headers.accept ?? '')
-  const isProtobuf = liked?.type.includes('proto-openapi') === true
+/** Sends protobuf if the client prefers it. kubectl cannot read this document as JSON. */
+function sendOpenApiV2(openApi: OpenApi, { headers }: FastifyRequest, reply: FastifyReply): void {
+  const [preferred] = mediaRanges(headers.accept ?? '')
+  const isProtobuf = preferred?.type.includes('proto-openapi') === true
   const { body, etag } = isProtobuf ? openApi.v2() : openApi.v2Json()
   const type = isProtobuf ? OPENAPI_V2_PROTOBUF : JSON_TYPE
-  if (headers['if-none-match'] === etag) response.writeHead(304, { etag, 'cache-control': CACHE_CONTROL }).end()
-  else sendBytes(response, 200, body, { 'content-type': type, etag, vary: 'Accept' })
+  if (headers['if-none-match'] === etag) reply.code(304).headers({ etag, 'cache-control': CACHE_CONTROL }).send()
+  else sendBytes(reply, 200, body, { 'content-type': type, etag, vary: 'Accept' })
 }
 
-/** How the server does: for probes and for Prometheus. */
-function serveState({ options }: Documents, path: string, query: URLSearchParams, response: ServerResponse): void {
-  const { metrics, checks } = options.services
-  if (path === '/metrics') {
-    sendBytes(response, 200, metrics.render(), { 'content-type': METRICS_TYPE })
-    return
+export async function versionRoutes(app: FastifyInstance) {
+  const body = JSON.stringify(KUBERNETES_VERSION)
+  addRoute(app, { url: '/version', isProbe: true, serve: (_, reply) => sendBytes(reply, 200, body) })
+}
+
+export async function metricsRoutes(app: FastifyInstance, { metrics }: { readonly metrics: Metrics }) {
+  addRoute(app, {
+    url: '/metrics',
+    isProbe: true,
+    serve: async (_, reply) => sendBytes(reply, 200, await metrics.render(), { 'content-type': METRICS_CONTENT_TYPE }),
+  })
+}
+
+export async function healthRoutes(app: FastifyInstance, { checks }: { readonly checks: readonly HealthCheck[] }) {
+  const serve = ({ path, record }: FastifyRequest, reply: FastifyReply): void => {
+    const health = healthOf(checks, path, record.query)
+    if (health === undefined) throw noSuchPath()
+    sendBytes(reply, health.code, health.text, { 'content-type': 'text/plain; charset=utf-8' })
   }
-  const health = healthOf(checks, path, query)
-  if (health === undefined) throw noSuchPath()
-  sendBytes(response, health.code, health.text, { 'content-type': 'text/plain; charset=utf-8' })
+  for (const endpoint of ['/livez', '/readyz', '/healthz'])
+    for (const url of [endpoint, `${endpoint}/*`]) addRoute(app, { url, isProbe: true, serve })
 }
 
 export interface HealthCheck {

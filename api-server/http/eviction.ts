@@ -36,7 +36,7 @@ export async function evict(call: Call): Promise<void> {
     await claimDisruption(registry, objectOf(registry.get(place)), options.dryRun === true)
     await registry.delete(place, { ...options, guard, author: authorOf(call) })
   }
-  sendStatus(reply.raw, { ...SUCCESS, code: 201 })
+  sendStatus(reply, { ...SUCCESS, code: 201 })
 }
 
 function checkEviction(value: unknown, name: string): asserts value is Record<string, unknown> {

@@ -16,5 +16,5 @@ export async function getHistory(call: Call): Promise<void> {
   const source = registry.get({ kind: kind.measures ?? kind, name, namespace })
   const told = await load.history(kind, source, since)
   const head = { kind: HISTORY.kind, apiVersion: kind.apiVersion, metadata: { name, ...(namespace && { namespace }) } }
-  sendBytes(reply.raw, 200, JSON.stringify({ ...head, ...told }))
+  sendBytes(reply, 200, JSON.stringify({ ...head, ...told }))
 }

@@ -39,8 +39,8 @@ export async function get(call: Call): Promise<void> {
   await beFresh(call)
   if (version !== undefined) await waitUntil(call.registry, version)
   const entry = (await getMeasured(call)) ?? getMirror(call) ?? call.registry.get(placeOf(call))
-  if (call.target.subresource === 'scale') sendBytes(call.reply.raw, 200, toScale(call.target.kind, entry.bytes))
-  else sendBytes(call.reply.raw, 200, formatOf(call).render(entry))
+  if (call.target.subresource === 'scale') sendBytes(call.reply, 200, toScale(call.target.kind, entry.bytes))
+  else sendBytes(call.reply, 200, formatOf(call).render(entry))
 }
 
 /** What an object uses, where the request is about that. Throws 404 where its machine does not tell. */
@@ -70,7 +70,7 @@ export async function list(call: Call): Promise<void> {
     const include = parseInclude(query.get('includeObject'))
     const now = new Date()
     await sendPieces(
-      reply.raw,
+      reply,
       tableHead(kind, metadata),
       map(entries, (entry) => tableWriter(kind).row(entry, include, now)),
       ']}\n',
@@ -83,7 +83,7 @@ export async function list(call: Call): Promise<void> {
     if (mirrors && mirrors.warnings.length > 0)
       reply.raw.setHeader('warning', warningHeaders(mirrors.warnings).warning ?? [])
     const pieces = map(entries, (entry) => (form === 'partial' ? PARTIAL_FORMAT.render(entry) : entry.bytes))
-    await sendPieces(reply.raw, head, mirrors ? [...pieces, ...mirrors.objects] : pieces, ']}\n')
+    await sendPieces(reply, head, mirrors ? [...pieces, ...mirrors.objects] : pieces, ']}\n')
   }
 }
 
@@ -91,6 +91,7 @@ export function watch(call: Call): Promise<void> {
   const { raw } = call.reply
   return watchInto(call, call.request.headers.accept, () => {
     // At once: clients wait for the head before anything else.
+    call.reply.hijack()
     raw.writeHead(200, { 'content-type': JSON_TYPE, 'cache-control': CACHE_CONTROL })
     raw.flushHeaders()
     return raw

@@ -6,6 +6,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Writable } from 'node:stream'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { createGzip } from 'node:zlib'
+import type { FastifyReply } from 'fastify'
 import { parseJson, toJson } from '../../lib/json.ts'
 import { badRequest, type Status, StatusError, shown } from '../registry/errors.ts'
 import type { IncludeObject } from '../registry/table.ts'
@@ -18,30 +19,26 @@ export const JSON_TYPE = 'application/json'
 type Headers = Record<string, string | string[]>
 
 /** `body` is JSON unless `headers` say otherwise; it leaves as YAML, or packed, where the client asked for that. */
-export function sendBytes(response: ServerResponse, code: number, body: Buffer | string, headers: Headers = {}): void {
-  if ((headers['content-type'] ?? JSON_TYPE) !== JSON_TYPE || !wantsYaml(response.req.headers.accept)) {
-    sendAsIs(response, code, body, headers)
+export function sendBytes(reply: FastifyReply, code: number, body: Buffer | string, headers: Headers = {}): void {
+  if ((headers['content-type'] ?? JSON_TYPE) !== JSON_TYPE || !wantsYaml(reply.raw.req.headers.accept)) {
+    sendAsIs(reply, code, body, headers)
     return
   }
   asYaml(String(body)).then(
-    (text) => sendAsIs(response, code, text, { ...headers, 'content-type': YAML_TYPE }),
-    () => response.destroy(),
+    (text) => sendAsIs(reply, code, text, { ...headers, 'content-type': YAML_TYPE }),
+    () => reply.raw.destroy(),
   )
 }
 
-function sendAsIs(response: ServerResponse, code: number, bytes: Buffer | string, headers: Headers): void {
+function sendAsIs(reply: FastifyReply, code: number, bytes: Buffer | string, headers: Headers): void {
   const isJson = (headers['content-type'] ?? JSON_TYPE) === JSON_TYPE
-  const body = isJson && wantsIndent(response.req) ? indented(bytes) : bytes
-  const length = Buffer.byteLength(body)
-  const isPacked = length >= PACKED_BYTES && takesGzip(response)
-  response.writeHead(code, {
-    'content-type': JSON_TYPE,
-    'cache-control': CACHE_CONTROL,
-    ...headers,
-    ...(isPacked ? packedHeaders(headers.vary) : { 'content-length': length }),
-  })
-  if (isPacked) packing(response).end(body)
-  else response.end(body)
+  const text = isJson && wantsIndent(reply.raw.req) ? indented(bytes) : bytes
+  // fastify would append a charset to the content type of a string.
+  const body = typeof text === 'string' ? Buffer.from(text) : text
+  const all = { 'content-type': JSON_TYPE, 'cache-control': CACHE_CONTROL, ...headers }
+  if (body.length >= PACKED_BYTES && takesGzip(reply.raw))
+    packing(reply.hijack().raw.writeHead(code, { ...all, ...packedHeaders(headers.vary) })).end(body)
+  else reply.code(code).headers(all).send(body)
 }
 
 /** As kube-apiserver: below it, packing costs more than it saves. */
@@ -84,10 +81,10 @@ function indented(json: Buffer | string): Buffer | string {
   return json.length > MAX_INDENTED_BYTES ? json : `${toJson(parseJson(json.toString()), 2)}\n`
 }
 
-export function sendStatus(response: ServerResponse, status: Status): void {
+export function sendStatus(reply: FastifyReply, status: Status): void {
   const code = status.code ?? 200
   const retry = status.details?.retryAfterSeconds
-  sendBytes(response, code, JSON.stringify(status), retry === undefined ? {} : { 'retry-after': String(retry) })
+  sendBytes(reply, code, JSON.stringify(status), retry === undefined ? {} : { 'retry-after': String(retry) })
 }
 
 /** `299 - "unknown field \"spec.bogus\""`, one header a warning. */
@@ -120,12 +117,12 @@ const STALLED_MS = 60_000
  * much more than one piece of output.
  */
 export async function sendPieces(
-  response: ServerResponse,
+  reply: FastifyReply,
   head: string,
   pieces: Iterable<Buffer | string>,
   tail: string,
 ): Promise<void> {
-  const isYaml = wantsYaml(response.req.headers.accept)
+  const isYaml = wantsYaml(reply.raw.req.headers.accept)
   const parts = isYaml ? yamlParts(head, pieces, tail) : jsonParts(head, pieces, tail)
   const type = isYaml ? YAML_TYPE : JSON_TYPE
   let waiting: Uint8Array[] = []
@@ -135,15 +132,15 @@ export async function sendPieces(
     waiting.push(part)
     bytes += part.length
     if (bytes < PIECE_BYTES) continue
-    if (response.destroyed) return
-    out ??= begin(response, type)
+    if (reply.raw.destroyed) return
+    out ??= begin(reply.hijack().raw, type)
     if (!out.write(Buffer.concat(waiting))) await drained(out)
     waiting = []
     bytes = 0
   }
   const last = Buffer.concat(waiting)
   if (out) out.end(last)
-  else sendAsIs(response, 200, last, { 'content-type': type })
+  else sendAsIs(reply, 200, last, { 'content-type': type })
 }
 
 function begin(response: ServerResponse, type: string): NodeJS.WritableStream {

@@ -1,15 +1,20 @@
 /** One handler for every verb on every kind: a new kind adds no route. */
-import type { FastifyReply, FastifyRequest } from 'fastify'
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify'
 import { HISTORY } from '../../crds/load.ts'
+import type { People } from '../people/index.ts'
 import { methodNotAllowed, notWhileEnding } from '../registry/errors.ts'
+import type { AgentProxy } from './agent-proxy.ts'
 import { bind } from './binding.ts'
-import type { Call, ResourceDeps } from './call.ts'
+import { limitsFor } from './body-limits.ts'
+import { authorOf, type Call, type ResourceDeps } from './call.ts'
 import { evict } from './eviction.ts'
 import { getHistory } from './load-history.ts'
+import { authorizeUnrouted, rejectUnlessProtobuf } from './not-found.ts'
 import { patch } from './patch.ts'
 import { get, list, watch, withoutConversion } from './read.ts'
 import { warningHeaders } from './reply.ts'
 import { type ResourceRequest, type Verb, verbOf } from './request.ts'
+import { addRoute } from './route.ts'
 import { createToken } from './token-request.ts'
 import { create, remove, removeAll, update } from './write.ts'
 
@@ -37,31 +42,70 @@ const SUBRESOURCE_VERBS: ReadonlyMap<string, readonly Verb[]> = new Map([
   ['scale', ['get', 'update', 'patch']],
 ])
 
-/** What a resource request is about and may do: known before its body is read. */
-export interface Plan {
+/** An authorized resource request, before its body is read. */
+interface Plan {
   readonly target: ResourceRequest
   readonly query: URLSearchParams
   readonly verb: Verb
   readonly guard: Call['guard']
 }
 
-/** Undefined where the object has no such subresource. Throws 401, 403 or 405. */
-export function planResource(
-  { access }: ResourceDeps,
-  target: ResourceRequest,
-  query: URLSearchParams,
+interface ResourceOptions {
+  readonly resources: ResourceDeps
+  readonly proxy: AgentProxy
+  readonly people: Pick<People, 'acted'>
+}
+
+export async function resourceRoutes(app: FastifyInstance, options: ResourceOptions) {
+  for (const url of ['/api/*', '/apis/*'])
+    addRoute(app, {
+      method: 'ALL',
+      url,
+      authorize: (request) => planResource(options, request),
+      serve: (request, reply, plan) => {
+        if (plan === undefined) return reply.callNotFound()
+        if (options.proxy.handles(plan.target)) return forwardToAgent(options, plan, request, reply)
+        return serveResource(options.resources, plan, request, reply)
+      },
+    })
+}
+
+/** Returns undefined to pass the request to the not-found handler. Throws 401, 403, 404 or 405. */
+function planResource(
+  { resources: { access, registry }, proxy }: ResourceOptions,
   request: FastifyRequest,
 ): Plan | undefined {
-  const verb = verbOf(request.method, target, query)
-  const guard = access.authorize(request.raw, verb, target, query)
-  if (!serves(target)) return undefined
-  if (target.kind.isEnding && verb === 'create') throw notWhileEnding()
+  const { record, method, raw } = request
+  const { target, query } = record
+  if (target === undefined) return authorizeUnrouted(access, request)
+  const verb = verbOf(method, target, query)
+  if (proxy.handles(target)) {
+    record.isLongRunning = true
+    return { target, query, verb, guard: access.authorize(raw, verb, target) }
+  }
+  const guard = access.authorize(raw, verb, target, query)
+  if (!serves(target)) return rejectUnlessProtobuf(request)
+  const { kind, namespace, name } = target
+  if (kind.isEnding && verb === 'create') throw notWhileEnding()
   if (!allows(target, verb)) throw methodNotAllowed(whyNot(target, verb))
+  if (name !== undefined && (verb === 'update' || verb === 'patch'))
+    request.limits = limitsFor(registry.find({ kind, namespace, name })?.bytes)
   return { target, query, verb, guard }
 }
 
-/** Serves a request whose path names a resource. The reply is written to the socket directly. */
-export async function serveResource(
+async function forwardToAgent(
+  { proxy, people }: ResourceOptions,
+  { target, query }: Plan,
+  request: FastifyRequest,
+  reply: FastifyReply,
+): Promise<void> {
+  const author = authorOf({ request })
+  await proxy.forward(target, query, request.method, author?.user ?? '', reply)
+  if (author && target.subresource === 'action' && reply.raw.statusCode === 200)
+    people.acted(author, target.name ?? '', query.get('do') ?? '')
+}
+
+async function serveResource(
   deps: ResourceDeps,
   { verb, ...plan }: Plan,
   request: FastifyRequest,

@@ -2,7 +2,8 @@
  * Questions about rights, asked by POST and answered at once: nothing of them is stored. They have no kind in crds/,
  * only a place in discovery.
  */
-import type { IncomingMessage, ServerResponse } from 'node:http'
+import type { IncomingMessage } from 'node:http'
+import type { FastifyInstance } from 'fastify'
 import * as z from 'zod'
 import { isJwt } from '../auth/account-tokens.ts'
 import { type Attributes, forbiddenMessage, type ResourceAttributes } from '../auth/authorize.ts'
@@ -12,10 +13,24 @@ import type { PolicyRule } from '../auth/rbac/policy.ts'
 import { badRequest, invalidPart, methodNotAllowed, StatusError } from '../registry/errors.ts'
 import type { Access } from './access.ts'
 import { decodeBody, mediaTypeOf } from './body.ts'
+import { authorizeUnrouted } from './not-found.ts'
 import { sendBytes } from './reply.ts'
 import type { Caller } from './request.ts'
+import { addRoute } from './route.ts'
 
-export type Review = (body: unknown, request: IncomingMessage, response: ServerResponse) => Promise<void>
+/** Evaluates the review in a request body and returns it with its status. */
+type Review = (body: unknown) => Promise<object>
+
+export async function reviewRoutes(app: FastifyInstance, { access }: { readonly access: Access }) {
+  for (const { group, plural, scope } of REVIEW_KINDS)
+    addRoute(app, {
+      method: 'ALL',
+      url: `/apis/${group}/v1/${scope === 'Namespaced' ? 'namespaces/:namespace/' : ''}${plural}`,
+      authorize: (request) => planReview(access, request.path, request.raw) ?? authorizeUnrouted(access, request),
+      serve: async ({ body }, reply, review) =>
+        review ? sendBytes(reply, 201, JSON.stringify(await review(body))) : reply.callNotFound(),
+    })
+}
 
 const PATH = /^\/apis\/(authorization\.k8s\.io|authentication\.k8s\.io)\/v1(?:\/namespaces\/([^/]+))?\/([a-z]+)$/
 
@@ -31,15 +46,14 @@ export function planReview(access: Access, path: string, request: IncomingMessag
     resource: kind.plural,
     namespace,
   })
-  return async (bytes, { headers }, response) => {
-    const { value } = await decodeBody(bytes, mediaTypeOf(headers['content-type']), kind.kind)
+  return async (bytes) => {
+    const { value } = await decodeBody(bytes, mediaTypeOf(request.headers['content-type']), kind.kind)
     const body = parseBody(kind, value)
     const status = await ANSWERS[kind.kind]({ access, caller, spec: body.spec ?? {}, namespace })
     const { metadata = {} } = body
     const { spec } = value as { spec?: Record<string, unknown> }
     const meta = { ...metadata, creationTimestamp: null, ...(namespace !== undefined && { namespace }) }
-    const answer = { kind: kind.kind, apiVersion: `${kind.group}/v1`, metadata: meta, ...(spec && { spec }), status }
-    sendBytes(response, 201, JSON.stringify(answer))
+    return { kind: kind.kind, apiVersion: `${kind.group}/v1`, metadata: meta, ...(spec && { spec }), status }
   }
 }
 

@@ -5,11 +5,12 @@
  *     GET    which there are, and how many Secrets are under each
  *     POST   begins a rotation, which goes on by itself; answers as GET
  */
-import type { IncomingMessage, ServerResponse } from 'node:http'
+import type { FastifyInstance } from 'fastify'
 import { methodNotAllowed, StatusError } from '../registry/errors.ts'
+import type { Access } from './access.ts'
 import { requireMaster } from './control-plane.ts'
 import { sendBytes } from './reply.ts'
-import type { Caller } from './request.ts'
+import { addRoute } from './route.ts'
 
 export interface SecretKeysPlane {
   /** Why Secrets cannot be encrypted yet, in a sentence. */
@@ -21,20 +22,22 @@ export interface SecretKeysPlane {
 
 export const SECRET_KEYS_PATH = '/flotilla.dev/secret-keys'
 
-/** Undefined where the request is about something else. Throws 403 or 405. */
-export function planSecretKeys(
-  keys: SecretKeysPlane,
-  path: string,
-  { method }: Pick<IncomingMessage, 'method'>,
-  caller: Caller,
-): ((response: ServerResponse) => Promise<void>) | undefined {
-  if (path !== SECRET_KEYS_PATH) return undefined
-  requireMaster(caller, path)
-  if (method !== 'GET' && method !== 'POST') throw methodNotAllowed()
-  return async (response) => {
-    if (method === 'POST') await rotate(keys)
-    sendBytes(response, 200, JSON.stringify(await keys.report()), { 'cache-control': 'no-store' })
-  }
+export async function secretKeysRoutes(
+  app: FastifyInstance,
+  { keys, access }: { readonly keys: SecretKeysPlane; readonly access: Access },
+) {
+  addRoute(app, {
+    method: 'ALL',
+    url: SECRET_KEYS_PATH,
+    authorize: ({ method, path, raw }) => {
+      requireMaster(access.caller(raw), path)
+      if (method !== 'GET' && method !== 'POST') throw methodNotAllowed()
+    },
+    serve: async ({ method }, reply) => {
+      if (method === 'POST') await rotate(keys)
+      sendBytes(reply, 200, JSON.stringify(await keys.report()), { 'cache-control': 'no-store' })
+    },
+  })
 }
 
 async function rotate(keys: SecretKeysPlane): Promise<void> {

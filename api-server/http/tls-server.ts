@@ -2,10 +2,10 @@
  * The TLS server below the app: who may take how long, and what becomes of anything that goes wrong, bytes that are no
  * request among it: a Status. What is not ours is logged here and told to nobody.
  */
-import type { ServerResponse } from 'node:http'
+import { METHODS } from 'node:http'
 import type { ServerOptions } from 'node:https'
 import type { Duplex } from 'node:stream'
-import fastify, { type FastifyInstance } from 'fastify'
+import fastify, { type FastifyInstance, type FastifyReply } from 'fastify'
 import type { Logger } from 'pino'
 import type { KeyPair } from '../../lib/certificates.ts'
 import { withoutQuery } from '../../lib/query.ts'
@@ -21,6 +21,7 @@ import {
 import { ACCEPTED } from './body.ts'
 import type { Endings } from './endings.ts'
 import { CACHE_CONTROL, JSON_TYPE, sendStatus } from './reply.ts'
+import { splitUrl, withoutLastSlash } from './request.ts'
 
 export interface TlsServerOptions {
   readonly tls: KeyPair & { readonly ca: string }
@@ -93,27 +94,43 @@ export function createTlsServer(
         endings.cutOff(socket, { code: undefined, why: `no TLS connection came about: ${name}` })
       socket.destroy()
     },
-    frameworkErrors: (error, { method, url }, reply) => {
-      if (!reply.sent) reply.hijack()
-      sendFailure(reply.raw as ServerResponse, error, log, { method, url })
-    },
-    routerOptions: { maxParamLength: 4096 },
+    frameworkErrors: (error, _request, reply) => void sendFailure(reply as unknown as FastifyReply, error, log),
+    rewriteUrl: ({ url = '/' }) => toRoutingPath(url),
+    exposeHeadRoutes: false,
+    // Handlers limit the length of names. Escaping can triple a path.
+    routerOptions: { maxParamLength: 3 * MAX_HEADER_BYTES },
   }) as unknown as FastifyInstance
+  for (const method of METHODS) if (!app.supportedMethods.includes(method)) app.addHttpMethod(method)
   // Node would leave out what comes after the first two thousand, `Impersonate-User` among it; the bytes are bounded.
   app.server.maxHeadersCount = 0
   return app
 }
 
-/** Answers with the failure; where an answer has begun, cutting it off is the only way left to say that it is not whole. */
-export function sendFailure(
-  response: ServerResponse,
-  error: unknown,
-  log: Logger,
-  about: { readonly method: string; readonly url: string },
-): Status {
-  const status = statusOf(log, error, about)
-  if (response.headersSent) response.destroy()
-  else sendStatus(response, status)
+/**
+ * Returns the path for the router, which must match exactly the path that is authorized. The router would otherwise
+ * decode `/%6detrics` to `/metrics`, drop a fragment, and strip the host from an absolute URL.
+ */
+function toRoutingPath(url: string): string {
+  const path = withoutLastSlash(splitUrl(url).path)
+  if (path.startsWith('/') && !/[%#]/.test(path)) return path
+  try {
+    decodeURI(path)
+  } catch {
+    return url // the router rejects it with 400
+  }
+  return (path.startsWith('/') ? path : `/${path}`).replace(/[%#]/g, encodeURIComponent)
+}
+
+/** Sends the error as a Status. If the response has started, closes the connection to mark it as incomplete. */
+export function sendFailure(reply: FastifyReply, error: unknown, log: Logger): Status {
+  const { method = '', url = '' } = reply.raw.req
+  const status = statusOf(log, error, { method, url })
+  if (reply.sent || reply.raw.headersSent) reply.raw.destroy()
+  else {
+    // After a body error fastify would close the connection, and a client that is still sending would miss the response.
+    reply.removeHeader('connection')
+    sendStatus(reply, status)
+  }
   return status
 }
 

@@ -63,7 +63,7 @@ export async function createToken(call: Call): Promise<void> {
     spec: { audiences, expirationSeconds: seconds, ...(bound && { boundObjectRef: bound }) },
     status: { token, expirationTimestamp: timestamp(new Date(issuedMs + seconds * 1000)) },
   }
-  sendBytes(reply.raw, 201, JSON.stringify(answer))
+  sendBytes(reply, 201, JSON.stringify(answer))
 }
 
 function parseBody(value: unknown): z.output<typeof Body> {

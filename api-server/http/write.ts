@@ -32,7 +32,7 @@ export function requesterOf(call: Call): Pick<WriteOptions, 'author' | 'annotate
     author,
     isFromTemplate: author?.user === CONTROLLERS_USER,
     annotate: (key, value) => {
-      if (record) record.annotations = { ...record.annotations, [key]: value }
+      record.annotations = { ...record.annotations, [key]: value }
     },
   }
 }
@@ -142,7 +142,7 @@ export async function remove(call: Call): Promise<void> {
   const options = parseDeleteOptions(query, (await optionalBody(call)) ?? {})
   const place = placeOf(call)
   // kubectl drain --disable-eviction
-  if (await evictMirror(call, options.dryRun === true)) return sendStatus(call.reply.raw, SUCCESS)
+  if (await evictMirror(call, options.dryRun === true)) return sendStatus(call.reply, SUCCESS)
   const entry = registry.get(place)
   refuseProtected(target.kind, place.name)
   const { bytes, gone, warnings } = await deleteWithTombstone(registry, place, {
@@ -157,7 +157,7 @@ export async function remove(call: Call): Promise<void> {
     : []
   appendWarnings(call, [...warnings, ...effects])
   if (!gone || target.kind.answersDeleted) {
-    sendBytes(call.reply.raw, 200, shown(call, bytes))
+    sendBytes(call.reply, 200, shown(call, bytes))
     return
   }
   const { uid } = (JSON.parse(bytes.toString()) as ApiObject).metadata
@@ -167,7 +167,7 @@ export async function remove(call: Call): Promise<void> {
     kind: target.kind.plural,
     ...(uid && { uid }),
   }
-  sendStatus(call.reply.raw, { ...SUCCESS, details })
+  sendStatus(call.reply, { ...SUCCESS, details })
 }
 
 function appendWarnings({ reply }: Call, warnings: readonly string[]): void {
@@ -187,7 +187,7 @@ export async function removeAll(call: Call): Promise<void> {
   const author = authorOf(call)
   const deleted: string[] = []
   const warnings: string[] = []
-  if (call.request.record) call.request.record.deleted = deleted
+  call.request.record.deleted = deleted
   const remove = ({ namespace, name }: Entry) =>
     deleteWithTombstone(registry, { kind, namespace, name }, { ...options, guard, author }).then((written) => {
       deleted.push(namespace === undefined ? name : `${namespace}/${name}`)
@@ -199,7 +199,7 @@ export async function removeAll(call: Call): Promise<void> {
   const metadata = { resourceVersion: String(version), ...(continueToken && { continue: continueToken }) }
   const head = `{"kind":"${kind.kind}List","apiVersion":"${kind.apiVersion}","metadata":${JSON.stringify(metadata)},"items":[`
   await sendPieces(
-    reply.raw,
+    reply,
     head,
     map(entries, (entry) => entry.bytes),
     ']}\n',
@@ -213,7 +213,7 @@ async function optionalBody(call: Call): Promise<unknown> {
 
 /** For the audit log. */
 function noteWritten({ request }: Call, { bytes, name }: Pick<Written, 'bytes' | 'name'>): void {
-  if (request.record) request.record.wrote = { name, resourceVersion: versionIn(bytes) }
+  request.record.wrote = { name, resourceVersion: versionIn(bytes) }
 }
 
 export async function sendWritten(call: Call, code: 200 | 201, written: Written): Promise<void> {
@@ -222,7 +222,7 @@ export async function sendWritten(call: Call, code: 200 | 201, written: Written)
   const { deprecation } = call.target.kind
   noteWritten(call, written)
   const all = deprecation && warnings.length > 0 ? [deprecation, ...warnings] : warnings
-  sendBytes(call.reply.raw, code, shown(call, bytes), warningHeaders(all))
+  sendBytes(call.reply, code, shown(call, bytes), warningHeaders(all))
 }
 
 const isDryRun = ({ query }: Call) => query.getAll('dryRun').includes('All')

@@ -94,6 +94,13 @@ test('metrics count what was answered, and are for those who may read them', asy
   assert.is((await api.ask('GET', '/metrics', { as: alice })).code, 200)
 })
 
+test('routes match the path as sent, apart from trailing slashes', async () => {
+  for (const path of ['/metrics//', '/apis/flotilla.dev/v1/', '/apis/flotilla.dev/v1/%75nits/'])
+    assert.is((await api.ask('GET', path)).code, 200, path)
+  for (const path of ['/%6detrics', '/metrics#x', '/flotilla.dev/%62ackup', '/%61pi/v1/pods'])
+    assert.is((await api.ask('GET', path)).code, 404, path)
+})
+
 test('health has named checks', async () => {
   const text = async (path: string) => (await api.ask('GET', path, { as: api.anonymous })).text
   assert.is(await text('/readyz?verbose'), '[+]ping ok\n[+]store ok\n[+]shutdown ok\nreadyz check passed\n')

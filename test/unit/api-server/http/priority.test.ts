@@ -127,7 +127,8 @@ test('who takes long over their answer gives the seat back, within bounds', asyn
   assert.equal(started, ['a1', 'b1'])
   for (const place of slow) place.release()
   await nextTurn()
-  assert.equal([started, level.seatsTaken], [['a1', 'b1', 'c1'].slice(0, started.length), 0])
+  // c1 was released while it was queued, so it never starts.
+  assert.equal([started, level.seatsTaken, level.waiting], [['a1', 'b1'], 0, 0])
 })
 
 test('seats given back are free in the next turn, so that a run of quick requests lets others speak', async () => {

@@ -1,6 +1,7 @@
 import { once } from 'node:events'
-import { createServer, get, type IncomingMessage, type ServerResponse } from 'node:http'
+import { get, type IncomingMessage, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
+import { type FastifyReply, fastify } from 'fastify'
 import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -16,13 +17,12 @@ const test = suite('answers')
 
 /** Runs `serve` for one request and gives the answer's beginning. */
 async function answered<T>(
-  serve: (response: ServerResponse) => Promise<void>,
+  serve: (reply: FastifyReply) => Promise<void>,
   use: (answer: IncomingMessage) => Promise<T>,
 ): Promise<T> {
-  const server = createServer((_request, response) => {
-    serve(response).catch(() => response.destroy())
-  })
-  await once(server.listen(0, '127.0.0.1'), 'listening')
+  const app = fastify().get('/', (_request, reply) => void serve(reply).catch(() => reply.raw.destroy()))
+  await app.listen({ port: 0, host: '127.0.0.1' })
+  const { server } = app
   const asked = get({ port: (server.address() as AddressInfo).port, host: '127.0.0.1' })
   try {
     const [answer] = (await within(3_000, once(asked, 'response'), 'the answer')) as [IncomingMessage]
@@ -47,8 +47,8 @@ test('only a write that was surely not done is answered so that clients repeat i
     [new UnknownOutcomeError('no answer'), 504, 'Timeout', undefined],
   ] as const
   for (const [error, code, reason, retryAfter] of cases) {
-    const serve = async (response: ServerResponse) => {
-      sendFailure(response, error, pino({ enabled: false }), { method: 'POST', url: '/' })
+    const serve = async (reply: FastifyReply) => {
+      sendFailure(reply, error, pino({ enabled: false }))
     }
     await answered(serve, async (answer) => {
       const status = JSON.parse(await textOf(answer))
@@ -63,7 +63,7 @@ test('only a write that was surely not done is answered so that clients repeat i
 
 test('a short list leaves in one piece and says how long it is', () =>
   answered(
-    (response) => sendPieces(response, '[', ['1', Buffer.from('2'), '3'], ']'),
+    (reply) => sendPieces(reply, '[', ['1', Buffer.from('2'), '3'], ']'),
     async (answer) => {
       assert.is(answer.headers['content-length'], '7')
       assert.is(await textOf(answer), '[1,2,3]')
@@ -76,7 +76,7 @@ test('a long list leaves piece by piece, as fast as it is taken', async () => {
     for (; made < 2_000; made++) yield JSON.stringify('x'.repeat(10_000))
   }
   await answered(
-    (response) => sendPieces(response, '[', pieces(), ']'),
+    (reply) => sendPieces(reply, '[', pieces(), ']'),
     async (answer) => {
       answer.pause()
       await until(() => made > 0, { what: 'the first pieces' })
@@ -93,7 +93,7 @@ test('a list that fails midway is cut off, never ended as if it were whole', () 
     throw new Error('the last piece cannot be made')
   }
   return answered(
-    (response) => sendPieces(response, '[', pieces(), ']'),
+    (reply) => sendPieces(reply, '[', pieces(), ']'),
     async (answer) => {
       const failure = await textOf(answer).catch((error: unknown) => error)
       assert.instance(failure, Error)
@@ -112,9 +112,9 @@ test('whoever leaves in the middle of a list ends its making, and leaves no list
   }
   let done = false
   await answered(
-    async (response) => {
-      left = response
-      await sendPieces(response, '[', pieces(), ']')
+    async (reply) => {
+      left = reply.raw
+      await sendPieces(reply, '[', pieces(), ']')
       done = true
     },
     async (answer) => {
@@ -139,7 +139,7 @@ test('what is in flight is waited for, and not for ever', async () => {
   await within(100, inFlight.settle(5_000), 'nothing')
   let end = (): void => {}
   await answered(
-    async (response) => {
+    async ({ raw: response }) => {
       inFlight.add(response)
       response.flushHeaders()
       end = () => response.end()

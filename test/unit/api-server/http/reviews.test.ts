@@ -1,5 +1,5 @@
 /** What `kubectl auth can-i` and others are told of rights, as a kube-apiserver would tell them. */
-import type { IncomingMessage, ServerResponse } from 'node:http'
+import type { IncomingMessage } from 'node:http'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Identity } from '../../../../api-server/auth/identity.ts'
@@ -54,11 +54,8 @@ async function review(kind: string, spec: object, user = 'ann'): Promise<Answer>
   const request = { method: 'POST', headers } as IncomingMessage
   const group = kind === 'TokenReview' ? 'authentication.k8s.io' : 'authorization.k8s.io'
   const answer = planReview(access, `/apis/${group}/v1/${kind.toLowerCase()}s`, request)
-  let sent = ''
-  const response = { req: request, writeHead: () => undefined, end: (body: string) => (sent = String(body)) }
   const body = Buffer.from(JSON.stringify({ kind, apiVersion: `${group}/v1`, spec }))
-  await answer?.(body, request, response as unknown as ServerResponse)
-  return JSON.parse(sent) as Answer
+  return JSON.parse(JSON.stringify(await answer?.(body))) as Answer
 }
 
 const configMaps = (rest: object) => ({ resourceAttributes: { resource: 'configmaps', verb: 'get', ...rest } })
