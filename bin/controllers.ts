@@ -6,6 +6,7 @@ import { hostname } from 'node:os'
 import { join } from 'node:path'
 import { KubeConfig } from '@kubernetes/client-node'
 import type { Logger } from 'pino'
+import { addressText, parseListen } from '../api-server/address.ts'
 import type { ApiServer } from '../api-server/main.ts'
 import { CONTROLLER_CONNECTIONS, runControllers } from '../controllers/main.ts'
 import { connect } from '../lib/client.ts'
@@ -19,6 +20,7 @@ export interface ControllersFlags extends LeaseDurationFlag {
   readonly kubeconfig: string
   readonly dataDir: string
   readonly logLevel: string
+  readonly metricsListen?: string
 }
 
 export async function controllers(flags: ControllersFlags): Promise<void> {
@@ -26,6 +28,7 @@ export async function controllers(flags: ControllersFlags): Promise<void> {
   const outdated = whyOutdated(kubeconfig, flags.kubeconfig)
   if (outdated !== undefined) throw new Error(outdated)
   const [log, signal] = [createLog(flags.logLevel, 'controllers'), stopSignal()]
+  const metrics = flags.metricsListen === undefined ? undefined : await listenForMetrics(flags.metricsListen, log)
   const file = join(flags.dataDir, 'controllers', 'servers.json')
   const servers = knownServers({ configured: serverOf(kubeconfig), file, log })
   const connection = { userAgent: 'flotilla-controllers', maxConnections: CONTROLLER_CONNECTIONS }
@@ -33,8 +36,20 @@ export async function controllers(flags: ControllersFlags): Promise<void> {
   // Those that `up` starts go by its number: the next ones have the lease at once.
   const identity = `${hostname()}-${process.connected ? process.ppid : process.pid}`
   endWithStarter()
-  await runControllers({ client, identity, log, servers, leaseDurationMs: flags.leaseDuration, signal })
+  try {
+    await runControllers({ client, identity, log, servers, leaseDurationMs: flags.leaseDuration, signal })
+  } finally {
+    metrics?.close()
+  }
   await client.close()
+}
+
+async function listenForMetrics(listen: string, log: Logger): Promise<{ close(): void }> {
+  const { host, port } = parseListen(listen)
+  const { serveMetrics } = await import('../lib/metrics.ts')
+  const listener = await serveMetrics(host, port)
+  log.info({ url: `http://${addressText({ host, port: listener.port })}/metrics` }, 'serving metrics')
+  return listener
 }
 
 const SECOND_SIGNAL_MS = 5_000
