@@ -16,7 +16,7 @@ import { ALLOWED_TO_LACK_IN_CI, requirement } from './support/requirements.ts'
 const root = process.env.FLOTILLA_TEST_ROOT ?? resolve(import.meta.dirname, '..')
 const ci = process.env.CI === 'true'
 
-/** The lab makes real machines of this host: always in CI, elsewhere only where it can and somebody asked for it. */
+/** Lab tests create real machines on this host. They always run in CI, and elsewhere only on request. */
 function groupsOfAll(): GroupName[] {
   const lab = ci || (process.env.FLOTILLA_TEST_LAB === '1' && requirement('lab') === undefined)
   return lab ? ['unit', 'integration', 'lab'] : ['unit', 'integration']
@@ -29,7 +29,7 @@ function groupsNamed(name: string | undefined): Group[] {
   throw new Error(`usage: test/run.ts ${Object.keys(GROUPS).join('|')}|all [part of a path …]`)
 }
 
-/** Ctrl-C ends the files that run, with all they started; a second one ends the runner at once. */
+/** Ctrl-C kills the running files and their children. A second Ctrl-C terminates the runner immediately. */
 function stopSignal(): AbortSignal {
   const stop = new AbortController()
   for (const name of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.once(name, () => stop.abort())
@@ -39,7 +39,7 @@ function stopSignal(): AbortSignal {
 interface Chosen {
   readonly group: Group
   readonly files: readonly TestFile[]
-  /** How many are for CI alone. */
+  /** Number of CI-only files that are not run. */
   readonly left: number
 }
 
@@ -50,8 +50,8 @@ function chosenFrom(group: Group, filters: readonly string[]): Chosen[] {
 }
 
 /**
- * Groups whose files run each by itself are one queue: the many short ones fill the processors while long ones wait, and at
- * the end none of those is left alone.
+ * Merges the unbatched groups into one queue, so that short files use the CPUs while long ones wait and no long file
+ * runs alone at the end.
  */
 function queuesOf(chosen: readonly Chosen[]): Chosen[] {
   const [first, ...more] = chosen.filter(({ group }) => group.batch === 1)
@@ -90,5 +90,5 @@ async function main([name, ...filters]: readonly string[]): Promise<number> {
   return totalsOf(results).failed === 0 ? 0 : 1
 }
 
-if (!existsSync(root)) throw new Error(`no such folder: ${root}`)
+if (!existsSync(root)) throw new Error(`no such directory: ${root}`)
 process.exitCode = await main(process.argv.slice(2))

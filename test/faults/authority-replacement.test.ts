@@ -41,7 +41,7 @@ async function write(client: ApiClient, name: string, signal: AbortSignal): Prom
   }
 }
 
-test('from "replace" to "finish" every etcd is started anew twice, and no write fails', async () => {
+test('every etcd restarts twice between "replace" and "finish", and no write fails', async () => {
   const stop = new AbortController()
   const clients = servers.map(({ dataDir }) => connect({ kubeconfigPath: join(dataDir, 'controllers.kubeconfig') }))
   const writing = Promise.all(
@@ -67,7 +67,7 @@ test('from "replace" to "finish" every etcd is started anew twice, and no write 
   for (const [at, pid] of pids().entries()) assert.is.not(pid, before[at])
 })
 
-test('a server that is away holds it up, and follows when it is back', async () => {
+test('an offline server blocks the CA rotation and catches up when it returns', async () => {
   const [, second, third] = servers as [Product, Product, Product]
   await third.admin.close()
   await third.process.crash()

@@ -53,7 +53,7 @@ for (const [at, scene] of [...scenesOf('tutorials.txt'), ...scenesOf('stacks.txt
     await playScene(scene, { ...stage, env: { ...stage.env, ...(client && shellOf(client)) } })
   })
 
-test('a Service leads to a pod and a unit, and why tells on which port nobody listens', async () => {
+test('a Service routes to a pod and a unit, and "why" reports a port without a listener', async () => {
   const { admin } = fleet.product
   const labels = { app: 'both' }
   const answering = (word: string) => ['busybox', 'nc', '-ll', '-p', '7070', '-e', 'echo', word]
@@ -85,10 +85,10 @@ test('a Service leads to a pod and a unit, and why tells on which port nobody li
 })
 
 /** Before any other agent is killed: the machines' shells go through them. */
-test('connections and look-ups go on while agents start anew and no API server answers', () =>
+test('connections and DNS keep working while agents restart and the API server is down', () =>
   stayConnected(fleet, faults, { restarts: 20 }))
 
-test('containers do not notice that their agent is killed', async () => {
+test('containers keep running when their agent is killed', async () => {
   const { admin } = fleet.product
   const spec = { nodeName: 'm1', containers: [{ name: 'c', image: 'nginx:1.14.2' }] } as Pod['spec']
   const { metadata } = await admin.create(Pod, { metadata: { name: 'stays' }, spec }, IN_DEFAULT)
@@ -112,7 +112,7 @@ test('containers do not notice that their agent is killed', async () => {
   }
 })
 
-test('a machine dies: its pods are Ready elsewhere, and none runs twice when it is back', async () => {
+test('the pods of a dead machine become Ready elsewhere, and none runs twice when it returns', async () => {
   const options = { replicas: REPLICAS, machines: fleet.machines, image: 'nginx:1.14.2' }
   const web = await startWeb(fleet.product.admin, options)
   const lost = (await web.podsOn('m3')).map(({ metadata }) => metadata.uid)

@@ -29,7 +29,7 @@ async function checkKept(store: Store, acknowledged: ReadonlyMap<string, string>
   assert.is((await store.list(ALL)).items.length, acknowledged.size)
 }
 
-test('where a sync fails the write is refused with the reason, reads go on, and nothing acknowledged is lost', async () => {
+test('a failed sync rejects the write with the cause, reads continue, and no acknowledged write is lost', async () => {
   await using disk = await failingDisk()
   const acknowledged = new Map<string, string>()
   {
@@ -57,7 +57,7 @@ test('where a sync fails the write is refused with the reason, reads go on, and 
   await write(again, put('/w/0', 'goes on'))
 })
 
-test('what is written once the disk is mended outlives a reboot, also where the store was opened anew meanwhile', async () => {
+test('writes after a disk repair survive a reboot, even if the store was reopened in between', async () => {
   await using disk = await failingDisk()
   const acknowledged = new Map<string, string>()
   for (const isRestarted of [false, true]) {
@@ -81,7 +81,7 @@ test('what is written once the disk is mended outlives a reboot, also where the 
   }
 })
 
-test('where the file system turns read-only writes are refused, reads go on, and after a mount all is there', async () => {
+test('a read-only file system rejects writes but serves reads, and a remount finds all data', async () => {
   await using disk = await failingDisk()
   const acknowledged = new Map<string, string>()
   const store = await openEmbeddedStore({ dataDir: disk.folder })

@@ -7,7 +7,7 @@ import * as assert from 'uvu/assert'
 import { until } from '../support/until.ts'
 import { type Api, type Json, MERGE, RBAC, STRATEGIC, startApi, UNITS, unitBody } from './api-raw.ts'
 
-const test = suite<{ api: Api }>('answers as of a kube-apiserver')
+const test = suite<{ api: Api }>('responses match kube-apiserver')
 
 test.before(async (context) => {
   context.api = await startApi()
@@ -106,7 +106,7 @@ for (const [at, [title, path, written, answered]] of WRITTEN.entries())
     assert.equal([again.code, again.body.metadata.resourceVersion], [200, answer.metadata.resourceVersion], again.text)
   })
 
-test('quantities of other kinds stay as they are written', async ({ api }) => {
+test('quantities in other kinds are not normalized', async ({ api }) => {
   const requests = { cpu: '0.5', memory: '1024Mi' }
   const { body } = await api.ask('POST', UNITS, { body: unitBody('sized.service', { resources: { requests } }) })
   assert.equal(body.spec.resources.requests, requests)
@@ -118,7 +118,7 @@ test('a generated name has at most 63 characters', async ({ api }) => {
   assert.match(made.metadata.name, /^x{58}[a-z0-9]{5}$/)
 })
 
-test('a finalizer without a domain is advised against where it is not refused', async ({ api }) => {
+test('a finalizer without a domain causes a warning where it is allowed', async ({ api }) => {
   const { code, headers } = await api.ask('POST', UNITS, {
     body: unitBody('tidy.service', {}, { finalizers: ['tidy'] }),
   })
@@ -175,7 +175,7 @@ const TABLES: Readonly<Record<string, readonly Column[]>> = {
 const AS_TABLE = { accept: 'application/json;as=Table;v=v1;g=meta.k8s.io' }
 
 for (const [path, columns] of Object.entries(TABLES))
-  test(`the columns of ${path} have the types of Kubernetes'`, async ({ api }) => {
+  test(`the columns of ${path} have the same types as in Kubernetes`, async ({ api }) => {
     const { body } = await api.ask('GET', path, { headers: AS_TABLE })
     const shown = body.columnDefinitions.map((one: Json) => [one.name, one.type, one.format, one.priority])
     assert.equal(
@@ -198,7 +198,7 @@ for (const [query, agent, isIndented] of READERS)
       assert.is((await api.ask('GET', path + query, { headers })).text.startsWith('{\n  "'), isIndented, path)
   })
 
-test('the API is always the Service kubernetes, whoever deletes it', async ({ api }) => {
+test('the kubernetes Service is recreated after deletion', async ({ api }) => {
   const port = Number(new URL(api.server.url).port)
   const paths = [`${DISCOVERY}/endpointslices/kubernetes`, `${IN_DEFAULT}/services/kubernetes`]
   const look = () => Promise.all(paths.map((path) => api.ask('GET', path)))
@@ -230,7 +230,7 @@ const HASHES: Readonly<Record<string, string>> = {
   configmaps: 'qFsyl6wFWjQ=',
 }
 
-test('discovery tells in which version objects are stored', async ({ api }) => {
+test('discovery reports the storage version', async ({ api }) => {
   const { body } = await api.ask('GET', '/api/v1')
   for (const [plural, hash] of Object.entries(HASHES))
     assert.is(body.resources.find(({ name }: Json) => name === plural).storageVersionHash, hash)
@@ -245,7 +245,7 @@ const NOT_ALLOWED = [
 ] as const
 
 for (const [method, path] of NOT_ALLOWED)
-  test(`${method} ${path} is no method of that resource`, async ({ api }) => {
+  test(`${method} ${path} is not allowed`, async ({ api }) => {
     assert.is((await api.ask(method, path, { body: {} })).code, 405)
   })
 
@@ -290,7 +290,7 @@ const INCOMPLETE: readonly (readonly [path: string, body: object, fields: readon
 ]
 
 for (const [path, body, fields] of INCOMPLETE)
-  test(`every mistake is told at once: ${path} ${JSON.stringify(body)}`, async ({ api }) => {
+  test(`all validation errors are reported together: ${path} ${JSON.stringify(body)}`, async ({ api }) => {
     const answer = await api.ask('POST', path, { body: { ...body, metadata: { name: 'Not_a.name?' } } })
     const told = answer.body.details.causes.map(({ field }: Json) => field)
     const named = path.startsWith(RBAC) ? [] : ['metadata.name']

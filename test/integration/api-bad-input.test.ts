@@ -34,9 +34,7 @@ function checkStatus(
   assert.ok(text.length < 60_000, 'an answer that can be read')
 }
 
-test('unknown and duplicate fields are warned of by default, and passed over in silence on request', async ({
-  api,
-}) => {
+test('unknown and duplicate fields cause warnings by default and are ignored on request', async ({ api }) => {
   const body = JSON.stringify(unitBody('new.service', { bogus: 1 })).replace('"kind"', '"kind":"Unit","kind"')
   const warned = await api.ask('POST', `${UNITS}?dryRun=All`, { body })
   assert.is(warned.code, 201)
@@ -45,7 +43,7 @@ test('unknown and duplicate fields are warned of by default, and passed over in 
   assert.equal([silent.code, silent.headers.warning], [201, undefined])
 })
 
-test('ten thousand unknown fields, long ones too, make no head that a client would refuse', async ({ api }) => {
+test('warnings for ten thousand long unknown fields stay within the header limits of clients', async ({ api }) => {
   const many = Object.fromEntries(Array.from({ length: 10_000 }, (_, at) => [`f${at}"\n\\é`, 1]))
   const long = { [`x${'y'.repeat(1_000_000)}`]: 1 }
   for (const spec of [many, long]) {
@@ -55,7 +53,7 @@ test('ten thousand unknown fields, long ones too, make no head that a client wou
   }
 })
 
-test('members that would reach the prototype of objects reach nothing', async ({ api }) => {
+test('keys cannot pollute the object prototype', async ({ api }) => {
   const evil =
     '{"metadata":{"name":"evil.service","__proto__":{"polluted":1},"labels":{"__proto__":"x"}},"spec":{"content":"[Service]","__proto__":{"polluted":1},"constructor":{"prototype":{"polluted":1}}},"__proto__":{"polluted":1}}'
   await api.ask('POST', `${UNITS}?dryRun=All`, { body: evil })
@@ -64,7 +62,7 @@ test('members that would reach the prototype of objects reach nothing', async ({
   assert.is(({} as { polluted?: number }).polluted, undefined)
 })
 
-test('a connection stays usable after a body that was refused unread', async ({ api }) => {
+test('a connection stays usable after a body is rejected without being read', async ({ api }) => {
   const socket = await api.connect()
   let heard = ''
   socket.setEncoding('utf8').on('data', (text: string) => {
@@ -124,7 +122,7 @@ test('Expect: 100-continue is answered before the body is sent', async ({ api })
   assert.match(heard, /^HTTP\/1\.1 100 Continue\r\n\r\nHTTP\/1\.1 201 Created/)
 })
 
-test('who shows no certificate is asked to: 401, and only health and version are open', async ({ api }) => {
+test('a client without a certificate gets 401, except for health and version', async ({ api }) => {
   const as = api.anonymous
   for (const path of [UNITS, '/apis', '/openapi/v2', '/nothing', `${UNITS}?watch=1`])
     checkStatus(await api.ask('GET', path, { as }), { code: 401, reason: 'Unauthorized', says: /^Unauthorized$/ })
@@ -137,7 +135,7 @@ test('who shows no certificate is asked to: 401, and only health and version are
   assert.is((await api.ask('HEAD', '/healthz', { as })).code, 200)
 })
 
-test('a certificate of another authority, or one that has ended, is 401', async ({ api }) => {
+test('an expired certificate or one from another CA gets 401', async ({ api }) => {
   const foreign = await openPki(tempDir())
   const ended = await openPki(api.dataDir, { now: () => Date.now() - 400 * 24 * 3_600_000 })
   const pairs = [
@@ -148,7 +146,7 @@ test('a certificate of another authority, or one that has ended, is 401', async 
     checkStatus(await api.ask('GET', UNITS, { as: api.caller(pair) }), { code: 401, reason: 'Unauthorized' })
 })
 
-test('somebody the roles do not know is 403, in the words of Kubernetes', async ({ api }) => {
+test('a user without roles gets 403 with the Kubernetes message', async ({ api }) => {
   const as = api.caller(await api.server.pki.issueClient({ commonName: 'alice' }))
   checkStatus(await api.ask('GET', UNITS, { as }), {
     code: 403,
@@ -176,7 +174,7 @@ test('somebody the roles do not know is 403, in the words of Kubernetes', async 
   })
 })
 
-test('who may not write is told before the body is read', async ({ api }) => {
+test('an unauthorized write is rejected before the body is read', async ({ api }) => {
   const { cert, key } = api.caller(await api.server.pki.issueClient({ commonName: 'alice' })).tls
   const { connect } = await import('node:tls')
   const socket = connect({ host: '127.0.0.1', port: api.port, ca: api.server.pki.caCertificate, cert, key })
@@ -188,7 +186,7 @@ test('who may not write is told before the body is read', async ({ api }) => {
   socket.destroy()
 })
 
-test('a machine’s certificate counts while its key is listed, and for its own objects only', async ({ api }) => {
+test('a machine certificate is valid while its key is listed, and only for its own objects', async ({ api }) => {
   const pair = await api.server.pki.issueClient({ commonName: 'machine:m1', organizations: ['flotilla:machines'] })
   const as = api.caller(pair)
   checkStatus(await api.ask('GET', UNITS, { as }), { code: 401, reason: 'Unauthorized' })

@@ -45,7 +45,7 @@ for (const [concern, rows] of all)
     test(`${concern}: ${row.title} → ${row.refused.code}`, ({ api, callers }) =>
       isRefused(api, callers[row.as ?? 'admin'], row))
 
-test('all of that is not little, and nothing was told twice', async ({ api }) => {
+test('the table has the expected size and no duplicates', async ({ api }) => {
   const rows = all.flatMap(([concern, list]) => list.map(({ title }) => `${concern}: ${title}`))
   assert.ok(rows.length >= FEWEST_ROWS, `${rows.length} rows`)
   assert.is(new Set(rows).size, rows.length)

@@ -62,7 +62,7 @@ test('no request ends in a 500, a crash or a stack trace', ({ api }) =>
     checkAnswer(answer, `${method} ${asked} ${body}`, method)
   }))
 
-test('a patch that fails leaves the object as it was, whichever part of it failed', async ({ api }) => {
+test('a patch that fails at any step leaves the object unchanged', async ({ api }) => {
   let refused = 0
   await all(patch, 700, async ([type, body]) => {
     const before = await api.ask('GET', MAP)
@@ -76,12 +76,12 @@ test('a patch that fails leaves the object as it was, whichever part of it faile
   assert.ok(refused > 50, `${refused} refused`)
 })
 
-test('protobuf that was damaged on its way is read or refused', ({ api }) =>
+test('corrupted protobuf is decoded or rejected', ({ api }) =>
   all(mutatedProtobuf, 1_000, async (body) => {
     checkAnswer(await api.ask('POST', `${CONFIG_MAPS}?dryRun=All`, { type: PROTOBUF, body }), body.toString('base64'))
   }))
 
-test('bytes of any sort are refused as JSON and as YAML', ({ api }) =>
+test('arbitrary bytes are rejected as JSON and as YAML', ({ api }) =>
   all(
     fc.tuple(fc.uint8Array({ maxLength: 80 }), fc.constantFrom('application/json', 'application/yaml')),
     800,
@@ -91,30 +91,30 @@ test('bytes of any sort are refused as JSON and as YAML', ({ api }) =>
     },
   ))
 
-test('continue tokens that somebody made up are refused, or continue', ({ api }) =>
+test('arbitrary continue tokens are accepted or rejected without a server error', ({ api }) =>
   all(token, 800, async (text) => {
     checkAnswer(await api.ask('GET', `${UNITS}?${new URLSearchParams({ limit: '1', continue: text })}`), text)
   }))
 
-test('selectors of any sort are understood or refused', ({ api }) =>
+test('arbitrary selectors are parsed or rejected', ({ api }) =>
   all(fc.tuple(selector, fc.constantFrom('labelSelector', 'fieldSelector')), 1_000, async ([text, parameter]) => {
     checkAnswer(await api.ask('GET', `${UNITS}?${new URLSearchParams([[parameter, text]])}`), `${parameter} ${text}`)
   }))
 
-test('paths of any sort lead somewhere or nowhere', ({ api }) =>
+test('arbitrary paths cause no server error', ({ api }) =>
   all(fc.tuple(path, fc.constantFrom('GET', 'POST', 'DELETE', 'PATCH')), 1_000, async ([text, method]) => {
     const answer = await api.ask(method, text, { ...(method !== 'GET' && { body: {} }) })
     if (answer.headers['content-type']?.startsWith('application/json')) checkAnswer(answer, `${method} ${text}`)
     else assert.ok(answer.code < 500, `${method} ${text} → ${answer.code}`)
   }))
 
-test('objects of any sort in any field are stored as they are, or refused', ({ api }) =>
+test('arbitrary values in any field are stored unchanged or rejected', ({ api }) =>
   all(json, 800, async (value) => {
     const body = { metadata: { name: 'any.service', annotations: value }, spec: value, status: value }
     checkAnswer(await api.ask('POST', `${UNITS}?dryRun=All`, { body }), JSON.stringify(value))
   }))
 
-test('after all of that nothing inherits anything new, and the server goes on', async ({ api, builtIns: before }) => {
+test('afterward no prototype is polluted and the server still responds', async ({ api, builtIns: before }) => {
   assert.is(builtIns(), before)
   assert.is((await api.ask('GET', THERE)).code, 200)
 })

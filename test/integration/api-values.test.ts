@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert'
 import { type Answer, type Api, JSON_PATCH, type Json, MERGE, STRATEGIC, startApi, watchOf } from './api-raw.ts'
 import { customKinds, DEFINITIONS } from './custom-kinds.ts'
 
-const test = suite('values on their way through the API')
+const test = suite('values round-trip through the API')
 let api: Api
 const kinds = customKinds(() => api)
 
@@ -97,7 +97,7 @@ async function bare(path: string, { apiVersion, kind, metadata: { name } }: Json
 const nameOf = (way: string, prefix: string) => `${prefix}-${way.toLowerCase().replaceAll(' ', '-')}`
 
 for (const [way, write] of Object.entries(WAYS))
-  test(`integers of 64 bits come back exactly after ${way}`, async () => {
+  test(`64-bit integers are preserved after ${way}`, async () => {
     const name = nameOf(way, 'n')
     const spec = { at: 1700000000123456789n, kind: LARGEST, free: { at: [9007199254740993n, -(2n ** 63n), 1.5, 7] } }
     const object = { apiVersion: 'values.example.org/v1', kind: 'Log', metadata: { name }, spec }
@@ -110,7 +110,7 @@ for (const [way, write] of Object.entries(WAYS))
     assert.is(again.body.metadata.generation, generation, 'the same again is no change')
   })
 
-test('large integers are shown, selected by and watched as they are', async () => {
+test('large integers are exact in tables, selectors and watches', async () => {
   const at = 9007199254740993n
   const object = { apiVersion: 'values.example.org/v1', kind: 'Log', metadata: { name: 'shown' }, spec: { at } }
   const watch = await watchOf(api, `${LOG}?watch=true&fieldSelector=spec.at%3D${at}`)
@@ -131,7 +131,7 @@ test('large integers are shown, selected by and watched as they are', async () =
   watch.close()
 })
 
-test('a schema keeps its large integers, and holds objects to them', async () => {
+test('a schema preserves large integers and validates objects against them', async () => {
   const { body } = await api.ask('GET', `${DEFINITIONS}/logs.values.example.org`)
   assert.equal(body.spec.versions[0].schema.openAPIV3Schema, SCHEMA)
   const { text } = await api.ask('GET', '/openapi/v3/apis/values.example.org/v1')
@@ -150,7 +150,7 @@ const texts = (value: string, keys: readonly string[] = HARD_KEYS): Json =>
   Object.fromEntries(keys.map((key) => [key, value]))
 
 for (const [way, write] of Object.entries(WAYS))
-  test(`a key is a key, whatever it is called, after ${way}`, async () => {
+  test(`keys with special names are preserved after ${way}`, async () => {
     const name = nameOf(way, 'k')
     // A label cannot begin with a dash below.
     const labels = texts('l', HARD_KEYS.slice(1))
@@ -178,7 +178,7 @@ for (const [way, write] of Object.entries(WAYS))
 const CONFIG_MAPS = '/api/v1/namespaces/default/configmaps'
 
 for (const way of ['create', 'update', 'a JSON patch', 'apply', 'apply over it'])
-  test(`null in a map of texts is the empty text after ${way}`, async () => {
+  test(`null in a string map becomes the empty string after ${way}`, async () => {
     const metadata = { name: nameOf(way, 'e'), labels: { a: null, b: 'b' }, annotations: { a: null } }
     const data = { MATE: null, PILOT: 'eA==' }
     for (const [kind, path] of [

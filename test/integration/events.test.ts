@@ -44,7 +44,7 @@ const eventsAbout = async (name: string) => {
 }
 const moved = { type: 'Warning', reason: 'MachineLost', message: 'm1 is lost' } as const
 
-test('the same thing said again raises the count of its Event', () =>
+test('a repeated Event increments the count', () =>
   withRecorder(async (recorder) => {
     const about = unit('a.service')
     recorder.record(about, moved)
@@ -73,13 +73,13 @@ for (const name of [
   'a\\x2db@-.service',
   `${'x'.repeat(240)}.service`,
 ])
-  test(`a unit may be called ${name.slice(0, 20)}`, () =>
+  test(`an Event is recorded for a unit named ${name.slice(0, 20)}`, () =>
     withRecorder(async (recorder) => {
       recorder.record(unit(name), moved)
       await until(async () => (await eventsAbout(name)).length === 1, { what: 'the event' })
     }))
 
-test('an Event that was deleted meanwhile is made anew', () =>
+test('a deleted Event is recreated', () =>
   withRecorder(async (recorder) => {
     const about = unit('gone.service')
     recorder.record(about, moved)
@@ -95,7 +95,7 @@ test('an Event that was deleted meanwhile is made anew', () =>
     await until(async () => (await eventsAbout('gone.service')).length === 1, { what: 'the new event' })
   }))
 
-test('an object that talks too much is cut short, others are not', () =>
+test('Events are rate-limited per object', () =>
   withRecorder(async (recorder) => {
     for (let i = 0; i < 100; i++) recorder.record(unit('chatty.service'), { ...moved, message: `again ${i}` })
     recorder.record(unit('quiet.service'), moved)

@@ -83,7 +83,7 @@ test('a host that joined is Ready under its name, serves logs, and can be remove
   assert.is.not(key(), before, 'with a key that nobody has yet')
 })
 
-test('a machine whose agent the server cannot reach says so, until it can', async () => {
+test('a machine reports that the server cannot reach its agent until it can', async () => {
   const agent = { address: '127.0.0.1', port: 1 }
   const ready = { type: 'Ready', status: 'True', reason: 'AgentReady', message: '', lastTransitionTime: LONG_AGO }
   await server.admin.create(Machine, { metadata: { name: 'far' }, spec: {} })
@@ -108,7 +108,7 @@ test('a machine whose agent the server cannot reach says so, until it can', asyn
   )
 })
 
-test('one URL says it all, and to join again with it changes nothing', async () => {
+test('a single URL is enough to join, and joining again changes nothing', async () => {
   const { stdout } = await admin('token', 'create', '--uses', '1', '--url')
   assert.match(stdout, /^https:\/\/127\.0\.0\.1:\d+\/#machine:[a-z0-9]{6}\.[a-z0-9]{16}:sha256:[0-9a-f]{64}\n$/)
   const configDir = tempDir()
@@ -120,7 +120,7 @@ test('one URL says it all, and to join again with it changes nothing', async () 
   assert.is(certificate(), first)
 })
 
-test('a join that was cut off goes on with the key that the fleet knows', async () => {
+test('an interrupted join resumes with the registered key', async () => {
   const configDir = tempDir()
   assert.is((await joinAs('c1', await line(), configDir)).code, 0)
   rmSync(join(configDir, 'pki/machine.crt'))
@@ -129,7 +129,7 @@ test('a join that was cut off goes on with the key that the fleet knows', async 
   assert.is(code, 0, stderr)
 })
 
-test('clocks that differ are told with both times', async () => {
+test('clock skew is reported with both times', async () => {
   for (const hours of [-3, 3]) {
     const shift = `const now=Date.now;Date.now=()=>now()+${hours * 3_600_000}`
     const env = { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(shift)}` }
@@ -143,7 +143,7 @@ test('clocks that differ are told with both times', async () => {
   }
 })
 
-test("a machine's certificate is replaced before it ends, and its agent goes on with the new one", async () => {
+test("a machine's certificate is renewed before it expires, and the agent uses the new one", async () => {
   const [configDir, dataDir] = [tempDir(), tempDir()]
   assert.is((await joinAs('m2', await line(), configDir)).code, 0)
   const file = join(configDir, 'pki/machine.crt')
@@ -230,7 +230,7 @@ async function expired(): Promise<string[]> {
   return words
 }
 
-test('a line that does not count ends with a sentence that says what to do', async () => {
+test('an invalid join command fails with advice', async () => {
   assert.is((await joinAs('x1', await line())).code, 0)
   for (const [why, words, name, said] of REFUSED) {
     const { code, stderr } = await joinAs(name, await words())
@@ -240,13 +240,13 @@ test('a line that does not count ends with a sentence that says what to do', asy
   }
 })
 
-test('a server that runs no etcd of its own says how others could join it', async () => {
+test('a server without a managed etcd explains how other servers can join', async () => {
   const { code, stderr } = await admin('token', 'create', '--server')
   assert.is(code, 1)
   assert.match(stderr, /runs no etcd of its own.* flotilla restore FILE --store etcd --cluster-init/)
 })
 
-test('a token that kubeadm made admits a machine once somebody has approved it', async () => {
+test('a kubeadm token admits a machine after approval', async () => {
   const stringData = {
     'token-id': 'kubead',
     'token-secret': '0123456789abcdef',
@@ -267,7 +267,7 @@ test('a token that kubeadm made admits a machine once somebody has approved it',
   await joining.waitForLine(/^joined as byhand: /)
 })
 
-test('who asks is noted by the server, whatever the request says', async () => {
+test('the server records the requester, regardless of what the request claims', async () => {
   const request = Buffer.from('-----BEGIN CERTIFICATE REQUEST-----\n-----END CERTIFICATE REQUEST-----\n').toString(
     'base64',
   )

@@ -11,7 +11,7 @@ import { until } from '../support/until.ts'
 import { type Api, type Json, startApi } from './api-raw.ts'
 import { collection, cronTab, cronTabs } from './custom-kinds.ts'
 
-const test = suite('kubectl and users own kinds')
+const test = suite('kubectl with custom resources')
 const { promise, tell } = kubectlStory(test, await kubectls())
 const folder = tempDir()
 let api: Api

@@ -69,7 +69,7 @@ async function owners(type: string, name: string): Promise<string[]> {
   })
 }
 
-test('an object is made, changed and left alone', async () => {
+test('apply creates an object, updates it and is idempotent', async () => {
   assert.is(await kubectl.given(unit('one.service'), ...SSA), 'unit.flotilla.dev/one.service serverside-applied')
   const made = await get('unit', 'one.service')
   await kubectl.given(unit('one.service'), ...SSA)
@@ -79,14 +79,14 @@ test('an object is made, changed and left alone', async () => {
   assert.is.not((await get('unit', 'one.service')).metadata.resourceVersion, made.metadata.resourceVersion)
 })
 
-test('YAML is as good as JSON, and what is left out goes', async () => {
+test('YAML is accepted like JSON, and omitted fields are removed', async () => {
   const yaml = (data: string) => `apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: yaml\ndata:\n${data}`
   await kubectl.given(yaml('  a: "1"\n  b: "2"\n'), ...SSA)
   await kubectl.given(yaml('  b: "2"\n'), ...SSA)
   assert.equal((await get('configmap', 'yaml')).data, { b: '2' })
 })
 
-test('a default comes back when its field is given up', async () => {
+test('a field returns to its default when its manager releases it', async () => {
   await kubectl.given(unit('default.service', { failover: 'none' }), ...SSA)
   assert.is((await get('unit', 'default.service')).spec.failover, 'none')
   await kubectl.given(unit('default.service'), ...SSA)
@@ -104,7 +104,7 @@ test('managers do not overwrite each other unless they force it', async () => {
   assert.equal((await get('configmap', 'shared')).data, { a: '2', b: '1' })
 })
 
-test('the same value is shared until nobody wants it', async () => {
+test('a shared field is kept until its last manager releases it', async () => {
   for (const manager of ['m1', 'm2'])
     await kubectl.given(configMap('common', { a: '1', [manager]: 'x' }), ...SSA, `--field-manager=${manager}`)
   await kubectl.given(configMap('common', { m1: 'x' }), ...SSA, '--field-manager=m1')
@@ -113,7 +113,7 @@ test('the same value is shared until nobody wants it', async () => {
   assert.equal((await get('configmap', 'common')).data, { m1: 'x', m2: 'x' })
 })
 
-test('an edit takes what it changes, and the next apply is told', async () => {
+test('an edit takes ownership of changed fields, and the next apply conflicts', async () => {
   await kubectl.given(configMap('edited', { a: '1', b: '1' }), ...SSA)
   await kubectl('patch', 'configmap', 'edited', '-p', '{"data":{"a":"2"}}')
   assert.equal(await owners('configmap', 'edited'), ['Apply kubectl: .data.b', 'Update kubectl-patch: .data.a'])
@@ -121,7 +121,7 @@ test('an edit takes what it changes, and the next apply is told', async () => {
   assert.match(stderr, 'Apply failed with 1 conflict: conflict with "kubectl-patch" using v1: .data.a')
 })
 
-test('lists are shared by name, and a name may not come twice', async () => {
+test('lists are merged by name, and duplicate names are rejected', async () => {
   const env = (...names: string[]) => ({ environment: names.map((name) => ({ name, value: '1' })) })
   await kubectl.given(unit('env.service', env('B', 'A')), ...SSA, '--field-manager=m1')
   await kubectl.given(unit('env.service', env('C', 'A')), ...SSA, '--field-manager=m2')
@@ -132,7 +132,7 @@ test('lists are shared by name, and a name may not come twice', async () => {
   assert.match(stderr, '.spec.environment: duplicate entries for key [name="A"]')
 })
 
-test('unknown fields are refused, and what is wrong by schema is named', async () => {
+test('unknown fields are rejected, and schema violations are reported', async () => {
   const bogus = await ends(unit('bogus.service', { bogus: 1 }), ...SSA)
   assert.match(bogus.stderr, 'strict decoding error: unknown field "spec.bogus"')
   await kubectl.given(unit('bogus.service', { bogus: 1 }), ...SSA, '--validate=warn')
@@ -141,7 +141,7 @@ test('unknown fields are refused, and what is wrong by schema is named', async (
   assert.match(wrong.stderr, 'spec.replicas in body must be of type')
 })
 
-test('a dry run and a diff show what would be, and keep nothing', async () => {
+test('a dry run and a diff show the result without storing it', async () => {
   await kubectl.given(configMap('dry', { a: '1' }), ...SSA)
   const before = await get('configmap', 'dry')
   await kubectl.given(configMap('dry', { a: '2' }), ...SSA, '--dry-run=server')
@@ -158,7 +158,7 @@ for (const [type, manifest] of [
   ['configmap', (value: string) => configMap('migrated', { a: value, b: '1' })],
   ['unit', (value: string) => unit('migrated', { unitName: 'migrated.service', machineName: value })],
 ] as const)
-  test(`what client-side apply made goes over to server-side apply, with a change in it: ${type}`, async () => {
+  test(`an object migrates from client-side to server-side apply with a change: ${type}`, async () => {
     const name = type === 'unit' ? 'migrated.service' : 'migrated'
     const text = (value: string) => manifest(value).replace('"name":"migrated"', `"name":"${name}"`)
     await kubectl.given(text('one'), 'apply', '-f', '-')
@@ -176,7 +176,7 @@ for (const [type, manifest] of [
     assert.match(await kubectl.given(text('two').replace(/,"b":"1"/, ''), 'apply', '-f', '-'), /unchanged/)
   })
 
-test('status is managed apart, and cannot be applied through the object', async () => {
+test('status is managed separately and cannot be applied through the main resource', async () => {
   await kubectl.given(unit('status.service'), ...SSA)
   const status = {
     apiVersion: 'flotilla.dev/v1',
@@ -204,13 +204,13 @@ test('status is managed apart, and cannot be applied through the object', async 
   assert.is(shown, 'h')
 })
 
-test('scaling is entered under scale', async () => {
+test('scaling is recorded under the scale subresource', async () => {
   await kubectl.given(unit('scaled@.service', { replicas: 0 }), ...SSA)
   await kubectl('scale', 'unit', 'scaled@.service', '--replicas=1')
   assert.equal(await owners('unit', 'scaled@.service'), ['Apply kubectl: ', 'Update kubectl scale: .spec.replicas'])
 })
 
-test('managedFields are hidden by default, and can be cleared for good', async () => {
+test('managedFields are hidden by default and can be cleared permanently', async () => {
   await kubectl.given(configMap('cleared', { a: '1' }), ...SSA)
   assert.not.match(await kubectl('get', 'configmap', 'cleared', '-o', 'yaml'), 'managedFields')
   const clear = '[{"op":"replace","path":"/metadata/managedFields","value":[{}]}]'

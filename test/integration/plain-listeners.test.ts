@@ -84,7 +84,7 @@ const PAGES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
 }
 
 for (const [name, url, write, done] of LISTENERS) {
-  test(`${name}: a page's writes are refused in its own words, and change nothing`, async () => {
+  test(`${name}: writes from a web page are rejected in the API's error format and change nothing`, async () => {
     for (const [what, headers] of Object.entries(PAGES)) {
       const { status, body } = await send(url(), write, headers)
       assert.is(status, 403, what)
@@ -95,7 +95,7 @@ for (const [name, url, write, done] of LISTENERS) {
     assert.is(read.status, 404)
   })
 
-  test(`${name}: programs write, whatever they call this machine`, async () => {
+  test(`${name}: clients other than browsers can write with any Host header`, async () => {
     const { port } = new URL(url())
     const hosts = [`127.0.0.1:${port}`, `[::1]:${port}`, `localhost:${port}`, 'etcd:4001', 'etcd.example.com:4001']
     const first = await send(url(), write, { Host: hosts[0] ?? '' })
@@ -112,7 +112,7 @@ for (const [name, url, write, done] of LISTENERS) {
   })
 }
 
-test('on the TLS port a browser shows its certificate to any form: a page of another site writes no key', async () => {
+test('a cross-site form cannot write a key on the TLS port with a client certificate', async () => {
   assert.is((await send(server.url, key('c'), { Origin: 'https://evil.example' })).status, 403)
   assert.is((await send(server.url, key('c'), {})).status, 201)
 })

@@ -10,7 +10,7 @@ import { openPki } from '../../api-server/auth/pki.ts'
 import { flotilla, startFlotilla } from '../support/product.ts'
 import { tempDir } from '../support/temp-dir.ts'
 
-const test = suite('parts that cannot start')
+const test = suite('components that fail to start')
 const place = ['--name', 'm1', '--driver', 'process', '--etcd-v2-listen', '']
 
 /** Of a machine, for a server that nobody runs. */
@@ -24,7 +24,7 @@ async function kubeconfigOf(days: number): Promise<string> {
   return join(dir, 'kubeconfig')
 }
 
-test("an agent's taken port", async () => {
+test('an agent reports that its port is in use', async () => {
   const taken = createServer().listen(0, '127.0.0.1')
   await new Promise((resolve) => taken.once('listening', resolve))
   const listen = `127.0.0.1:${(taken.address() as { port: number }).port}`
@@ -39,14 +39,14 @@ test("an agent's taken port", async () => {
   )
 })
 
-test('controllers with a certificate that has ended do not start', async () => {
+test('controllers with an expired certificate do not start', async () => {
   const kubeconfig = await kubeconfigOf(-1)
   const { code, stderr } = await flotilla(['controllers', '--kubeconfig', kubeconfig], { kubeconfig })
   assert.is(code, 1)
   assert.match(stderr, /^flotilla: the certificate in .* ended on .*: join again .*\n$/)
 })
 
-test('an agent with such a certificate runs on for its units, and says once why nobody hears it', async () => {
+test('an agent with an expired certificate keeps its units running and logs the cause once', async () => {
   const kubeconfig = await kubeconfigOf(-1)
   const argv = ['agent', '--kubeconfig', kubeconfig, ...place, '--listen', '127.0.0.1:0', '--data-dir', tempDir()]
   await using agent = await startFlotilla(argv, kubeconfig)

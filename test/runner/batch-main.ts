@@ -1,12 +1,11 @@
 /**
- * Runs several test files in one process, as uvu's own runner does, and notices a file that forgot `.run()`. Starting a
- * process and loading the packages costs more than most unit files take; the runner falls back to a process each
- * where a batch is not entirely well.
+ * Runs several test files in one process, like uvu's own runner, and detects a missing `.run()`. Process startup takes
+ * longer than most unit files. If a batch fails, the runner reruns each file in its own process.
  */
 import { resolve } from 'node:path'
 
 const shared = globalThis as typeof globalThis & { UVU_DEFER?: 1; UVU_INDEX?: number; UVU_QUEUE: unknown[][] }
-shared.UVU_DEFER = 1 // before uvu is loaded: it decides then that it is not alone
+shared.UVU_DEFER = 1 // must be set before uvu loads, or each suite runs immediately
 const { exec } = await import('uvu')
 
 for (const [index, file] of process.argv.slice(2).entries()) {

@@ -5,12 +5,12 @@ import type { Lanes } from './lanes.ts'
 
 export type GroupName = 'unit' | 'integration' | 'lab' | 'faults'
 
-/** Its lanes are those of files, or of batches of them. */
+/** A lane runs one file or one batch at a time. */
 export interface Group extends Lanes {
   readonly name: string
-  /** How many files share a process as long as all of them pass. */
+  /** Number of files that share a process, as long as all of them pass. */
   readonly batch: number
-  /** For one file on a quiet machine, unless its first line says otherwise. */
+  /** Deadline for one file on an idle host. The first line of a file can override it. */
   readonly deadlineMs: number
 }
 
@@ -18,7 +18,7 @@ export interface TestFile {
   /** Relative to the root of the repository, with forward slashes. */
   readonly path: string
   readonly deadlineMs: number
-  /** Long and special: it runs with CI=true, or when it is asked for by name. */
+  /** The file runs only with CI=true or when a filter selects it. */
   readonly ciOnly: boolean
 }
 
@@ -30,8 +30,7 @@ export const GROUPS: Readonly<Record<GroupName, Group>> = {
 }
 
 /**
- * What the first line of a test file may say: `// deadline: 90 s` (its own deadline), `// ci` (only with CI=true or by
- * name), or both: `// ci, deadline: 90 s`.
+ * Parses the first line of a test file: `// deadline: 90 s`, `// ci` (see `ciOnly`), or both: `// ci, deadline: 90 s`.
  */
 export function directives(firstLine: string, group: Group): Omit<TestFile, 'path'> {
   const comment = /^\/\/(.*)/.exec(firstLine)?.[1] ?? ''

@@ -1,7 +1,7 @@
 import { stripVTControlCharacters } from 'node:util'
 import type { FileRun } from './run-file.ts'
 
-/** The verdict on one test file: counts of tests, and what is wrong with the file as a whole. */
+/** The result of one test file: test counts and file-level problems. */
 export interface Verdict {
   readonly path: string
   readonly durationMs: number
@@ -11,14 +11,14 @@ export interface Verdict {
   readonly failed: number
   readonly skipped: number
   readonly skipReasons: readonly string[]
-  /** Each makes the file a failure, whatever its tests say. */
+  /** Any problem fails the file, even if its tests pass. */
   readonly problems: readonly string[]
 }
 
 export interface Rules {
   /** With CI=true a skip is a failure. */
   readonly ci: boolean
-  /** Requirements that CI may lack: reasons begin with their name. */
+  /** Requirements that may be unmet in CI. A skip reason starts with the requirement's name. */
   readonly allowedToLack: readonly string[]
 }
 
@@ -55,17 +55,17 @@ function skipProblems({ skipped }: Counts, reasons: readonly string[], rules: Ru
 
 function countProblems(summaries: readonly Counts[]): string[] {
   const [counts, ...more] = summaries
-  if (counts === undefined) return ['no summary: it ended before its tests did, or never called .run()']
-  if (more.length > 0) return ['several summaries: .run() was called after an await; call all of them in one go']
+  if (counts === undefined) return ['no summary: the file exited before its tests finished, or never called .run()']
+  if (more.length > 0) return ['several summaries: .run() was called after an await; call all of them synchronously']
   return counts.total + counts.skipped === 0 ? ['ran no tests'] : []
 }
 
 function exitProblems({ code, signal }: FileRun, failedTests: number): string[] {
-  if (signal !== null) return [`was ended by ${signal}`]
+  if (signal !== null) return [`was killed by ${signal}`]
   return code === 0 || failedTests > 0 ? [] : [`exit code ${code} although no test failed`]
 }
 
-/** Judges a finished file by its summary, its exit, its skips and what it left behind. Pure. */
+/** Evaluates a finished file by its summary, exit status, skips and leaked resources. Pure. */
 export function judge(run: FileRun, rules: Rules): Verdict {
   const output = stripVTControlCharacters(run.output)
   const summaries = summariesIn(output)

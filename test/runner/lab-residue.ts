@@ -6,15 +6,14 @@ function foldersIn(folder: string): string[] {
   return entries.filter((entry) => entry.isDirectory()).map(({ name }) => join(folder, name))
 }
 
-/** Every lab names its folder in /run so: without one there is nothing to look for. */
+/** Every lab has a directory in /run with a name of this form. */
 function anyLabRuns(): boolean {
   return readdirSync('/run').some((name) => /^fl[0-9a-f]{6}$/.test(name))
 }
 
 /**
- * Removes the namespaces, interfaces and cgroups of labs whose data lies in `folder`, at most two levels down. Only a
- * lab's own data folder tells which of these are its, so this comes before that folder is removed. Returns what could
- * not be removed.
+ * Removes the namespaces, interfaces and cgroups of labs whose data is at most two levels below `folder`. Call it
+ * before deleting `folder`, because only the data directory identifies a lab's resources. Returns the failures.
  */
 export async function removeLabResidue(folder: string): Promise<string[]> {
   if (process.getuid?.() !== 0 || !anyLabRuns()) return []

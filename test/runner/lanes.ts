@@ -2,14 +2,14 @@ import { cpus } from 'node:os'
 import { setTimeout as delay } from 'node:timers/promises'
 
 export interface Lanes {
-  /** So many jobs run at a time, whatever else the machine does. */
+  /** Number of jobs that run concurrently regardless of load. */
   readonly lanes: number
-  /** So many more run beside them, each begun while the processors had room: a job that waits leaves them to another. */
+  /** Maximum number of additional jobs, each started only while the CPUs have idle time. */
   readonly spareLanes: number
 }
 
 const LOOK_MS = 1_000
-/** The share of all processor time that must have been idle for another job to begin. */
+/** Fraction of CPU time that must be idle for another job to start. */
 const ROOM = 0.15
 
 const idleMs = () => cpus().reduce((sum, { times }) => sum + times.idle, 0)
@@ -20,7 +20,7 @@ async function idleShare(signal: AbortSignal): Promise<number> {
   return (idleMs() - before) / (performance.now() - begun) / cpus().length
 }
 
-/** Runs the jobs in their order until all are done. `room` tells how idle the processors are, after a look at them. */
+/** Runs all jobs, starting them in order. `room` samples the idle fraction of the CPUs. */
 export async function inLanes<T>(
   { lanes, spareLanes }: Lanes,
   jobs: readonly T[],
@@ -40,7 +40,7 @@ export async function inLanes<T>(
   const beside = new Set<Promise<void>>()
   const fill = async () => {
     while (queue.length > 0) {
-      const share = await room(allBegun.signal).catch(() => 0) // aborted: there is nothing left to begin
+      const share = await room(allBegun.signal).catch(() => 0) // aborted: all jobs have started
       if (share < ROOM || beside.size === spareLanes) continue
       const job = next()
       if (job === undefined) break

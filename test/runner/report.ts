@@ -4,11 +4,11 @@ import type { Verdict } from './judge.ts'
 import type { GroupResult } from './run-group.ts'
 
 export interface Report {
-  /** `left` are for CI alone. */
+  /** `left` is the number of CI-only files that are not run. */
   begin(group: Group, files: number, left: number): void
   file(verdict: Verdict): void
   end(result: GroupResult): void
-  /** Names the skips and the failures and prints, as the very last line, the counts. */
+  /** Lists the skips and failures, then prints the counts as the last line. */
   close(results: readonly GroupResult[]): void
 }
 
@@ -22,12 +22,11 @@ const SHOWN_CHARACTERS = 20_000
 
 const seconds = (ms: number) => `${(ms / 1000).toFixed(2)} s`
 
-/** How long it took, and how much of a processor: the difference is waiting. */
+/** Wall time and CPU time. */
 function timesOf({ durationMs, processorMs }: Pick<Verdict, 'durationMs' | 'processorMs'>): string {
-  return `${seconds(durationMs)}, processor ${seconds(processorMs)}`
+  return `${seconds(durationMs)}, CPU ${seconds(processorMs)}`
 }
 
-/** Sums over all files. */
 export function totalsOf(results: readonly GroupResult[]): Totals {
   const totals = { passed: 0, failed: 0, skipped: 0 }
   for (const { verdicts } of results) {
@@ -52,14 +51,14 @@ function countsOf({ passed, failed, skipped }: Verdict): string {
   return parts.join(', ')
 }
 
-/** Indented, so that a file's own summary is never taken for the run's; of a long output the end. */
+/** Indents the output so that a file's summary is not mistaken for the run's. Keeps only the tail of long output. */
 function indented(output: string): string {
   const hidden = Math.max(0, output.length - SHOWN_CHARACTERS)
-  const head = hidden > 0 ? [`(${hidden} characters left out)`] : []
+  const head = hidden > 0 ? [`(${hidden} characters omitted)`] : []
   return [...head, ...output.slice(hidden).trimEnd().split('\n')].map((line) => `      ${line}`).join('\n')
 }
 
-/** Writes the run for people, line by line; colours only where asked for. */
+/** Creates the human-readable report. */
 export function reportTo(print: (line: string) => void, colours: boolean): Report {
   const paint = (style: Parameters<typeof styleText>[0], text: string) => (colours ? styleText(style, text) : text)
 
@@ -91,7 +90,7 @@ export function reportTo(print: (line: string) => void, colours: boolean): Repor
 
   return {
     begin: (group, files, left) => {
-      const rest = left === 0 ? '' : `; ${left} long ones run with CI=true, or by name`
+      const rest = left === 0 ? '' : `; ${left} more run only with CI=true or when selected by name`
       print(`${paint('bold', group.name)} (${files} files${rest})`)
     },
     file,

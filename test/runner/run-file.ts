@@ -11,26 +11,26 @@ import type { TestFile } from './groups.ts'
 import { removeLabResidue } from './lab-residue.ts'
 import { killMarked, MARK, newMark, outliving, processorMsOf } from './survivors.ts'
 
-/** What happened when one test file ran, before anybody judges it. */
+/** The raw result of running one test file. */
 export interface FileRun {
   readonly path: string
   readonly durationMs: number
-  /** Of the file's process and all that it started and waited for; 0 when it never printed its closing lines. */
+  /** CPU time of the process and its reaped children, or 0 if it printed no summary. */
   readonly processorMs: number
-  /** stdout and stderr; of a very long output the end. */
+  /** Combined stdout and stderr, truncated to the tail. */
   readonly output: string
   readonly code: number | null
   readonly signal: NodeJS.Signals | null
-  /** Why the runner itself killed it, if it did. */
+  /** The reason, if the runner killed the file. */
   readonly killed: string | undefined
-  /** Processes, mounts: what was still there after the end (and has been removed, where that is safe). */
+  /** Leaked processes and mounts. They have been removed where that is safe. */
   readonly leftBehind: readonly string[]
 }
 
 const KEPT_CHARACTERS = 512 * 1024
 /**
- * How long a file may live on after uvu's closing lines: longer means that a server, timer or child holds it open. On a busy
- * machine the end of a process alone takes seconds.
+ * How long a file may keep running after uvu's summary before it counts as leaking a server, timer or child. On a busy
+ * host, process exit alone takes seconds.
  */
 const LINGER_MS = 10_000
 const SETTLE_MS = 1_000
@@ -38,7 +38,7 @@ const SETTLE_MS = 1_000
 export const BATCH_MAIN = join(import.meta.dirname, 'batch-main.ts')
 const CLOSING_LINE = /^\s*Duration:\s/m
 
-/** Paths that share one process are given as one, separated by blanks (no test file has any in its name). */
+/** For a batch, `path` is a space-separated list (test file names contain no spaces). */
 function argumentsFor(path: string, bundle: Bundle | undefined): string[] {
   const files = path.split(' ')
   const sources = files.length > 1 ? [BATCH_MAIN, ...files] : files
@@ -91,13 +91,13 @@ async function endOf(child: ChildProcess): Promise<Pick<FileRun, 'code' | 'signa
   return { code, signal }
 }
 
-/** A killed file could not close its labs, and its processes are no surprise: only what cannot be removed is told. */
+/** A killed file had no chance to clean up, so only resources that cannot be removed are reported. */
 async function cleanUpKilled(mark: string, folder: string): Promise<string[]> {
   await killMarked(mark)
   return [...(await removeLabResidue(folder)), ...removeFolder(folder)]
 }
 
-/** What the file started and did not stop is named, then killed; its temporary folder is removed. */
+/** Reports and kills leaked processes, then removes the temporary directory. */
 async function cleanUpEnded(mark: string, folder: string): Promise<string[]> {
   const left = (await outliving(mark, SETTLE_MS)).map(({ command }) => `process: ${command}`)
   await killMarked(mark)
@@ -109,7 +109,7 @@ function removeFolder(folder: string): string[] {
     removeTree(folder)
     return []
   } catch (error) {
-    return [`folder: ${(error as Error).message}`]
+    return [`directory: ${(error as Error).message}`]
   }
 }
 
@@ -131,14 +131,14 @@ export async function runFile(root: string, file: TestFile, stop: AbortSignal, b
       killed = reason
       await killMarked(mark)
     })
-    .catch(() => undefined) // aborted: the file has ended by itself
+    .catch(() => undefined) // aborted: the file has exited
   const drained = once(child, 'close')
   const end = await endOf(child)
   done.abort()
   await killing
   const cleanUp = killed === undefined ? cleanUpEnded : cleanUpKilled
   const leftBehind = await cleanUp(mark, folder)
-  // A process that shed the mark may hold the pipes: the verdict does not wait for it.
+  // A process that dropped the marker may hold the pipes open, so the wait is bounded.
   await within(SETTLE_MS, drained, 'the rest of the output').catch(() => undefined)
   return {
     path: file.path,

@@ -18,14 +18,14 @@ export interface RunOptions extends Rules {
   readonly onVerdict: (verdict: Verdict) => void
 }
 
-/** Those that may take longest go first: none is to run on alone when all others are done. */
+/** Starts the longest files first, so that none runs alone at the end. */
 function longestFirst(files: readonly TestFile[]): TestFile[] {
   return files.toSorted((one, other) => other.deadlineMs - one.deadlineMs)
 }
 
 function batches(files: readonly TestFile[], size: number): TestFile[][] {
   const count = Math.ceil(files.length / size)
-  // Dealt out like cards: neighbours, which are alike, would make some batches long and others short.
+  // Round-robin, because adjacent files take similar times and would unbalance the batches.
   return Array.from({ length: count }, (_, index) => files.filter((_file, at) => at % count === index))
 }
 

@@ -2,10 +2,10 @@ import { randomUUID } from 'node:crypto'
 import { readdirSync, readFileSync } from 'node:fs'
 import { setTimeout as delay } from 'node:timers/promises'
 
-/** The variable that marks a test file and all it starts, also what left its process group or its parent. */
+/** Environment variable that marks a test file and all its descendants, even those that leave the process group. */
 export const MARK = 'FLOTILLA_TEST_MARK'
 
-/** A new mark. Under a marked process it extends that one's, so that whoever ends the outer ends the inner too. */
+/** Creates a marker. A nested marker extends the outer one, so killing the outer run also kills the inner run. */
 export function newMark(): string {
   const outer = process.env[MARK]
   return outer === undefined ? randomUUID() : `${outer}/${randomUUID()}`
@@ -25,7 +25,7 @@ function readOrEmpty(path: string): string {
   try {
     return readFileSync(path, 'utf8')
   } catch {
-    return '' // gone meanwhile, or another user's: not one of ours
+    return '' // the process has exited or belongs to another user
   }
 }
 
@@ -34,7 +34,7 @@ function isAlive(pid: number): boolean {
   return state !== undefined && state !== 'Z' && state !== 'X'
 }
 
-/** What a process has used, with all of its descendants that were waited for: exact to 10 ms. */
+/** CPU time of a process and its reaped descendants, with a resolution of 10 ms. */
 export function processorMsOf(pid: number | undefined): number {
   const fields = readOrEmpty(`/proc/${pid}/stat`)
     .replace(/^.*\) /, '')
@@ -52,7 +52,7 @@ export function survivorsOf(mark: string): Survivor[] {
     .map((pid) => ({ pid, command: readOrEmpty(`/proc/${pid}/cmdline`).replaceAll('\0', ' ').trim() || `pid ${pid}` }))
 }
 
-/** Waits up to `timeoutMs` for the marked processes to end by themselves; returns those that did not. */
+/** Waits up to `timeoutMs` for the marked processes to exit, and returns those that remain. */
 export async function outliving(mark: string, timeoutMs: number): Promise<Survivor[]> {
   const deadline = performance.now() + timeoutMs
   for (;;) {
@@ -62,7 +62,7 @@ export async function outliving(mark: string, timeoutMs: number): Promise<Surviv
   }
 }
 
-/** Kills every marked process, again and again while new ones appear. Bounded: gives up after some rounds. */
+/** Kills every marked process, repeating a bounded number of times while new ones appear. */
 export async function killMarked(mark: string): Promise<void> {
   for (let round = 0; round < 50; round++) {
     const left = survivorsOf(mark)
@@ -71,7 +71,7 @@ export async function killMarked(mark: string): Promise<void> {
       try {
         process.kill(pid, 'SIGKILL')
       } catch {
-        // ESRCH: it ended between the look and the kill.
+        // ESRCH: the process has already exited.
       }
     }
     await delay(20)

@@ -28,7 +28,7 @@ interface Listed {
 
 export function etcdV2KillsSuite(name: string, rounds: number): void {
   const test = suite(name)
-  test(`of ${rounds} kills no acknowledged write is lost, and no index comes twice`, async () => {
+  test(`${rounds} kills lose no acknowledged write and reuse no index`, async () => {
     const dataDir = tempDir()
     const acknowledged: Acknowledged = new Map()
     const indices = new Set<number>()

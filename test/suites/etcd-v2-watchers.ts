@@ -19,7 +19,7 @@ export function etcdV2WatchersSuite(name: string, count: number): void {
   })
   test.after(async () => void (await server.stop()))
 
-  test(`${count} open watches: bounded memory, one change tells all, and they go with their clients`, async () => {
+  test(`${count} open watches use bounded memory, all receive a change, and close with their clients`, async () => {
     const url = server.endpoints.etcdV2 ?? ''
     const watchers = async () =>
       ((await (await fetch(`${url}/v2/stats/store`)).json()) as { watchers: number }).watchers

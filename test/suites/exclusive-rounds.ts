@@ -51,8 +51,8 @@ export function exclusiveRoundsSuite(name: string, plan: ExclusiveRounds): void 
     assert.equal(await tracesOf(bed.product.dataDir), [])
   })
 
-  test(`in ${names.length} rounds of faults it never runs twice at once`, () => neverTwice(bed, names))
-  test(`in ${plan.freezes} freezes its tokens never fall`, () => neverFalling(bed, plan.freezes))
+  test(`the unit never runs twice at once in ${names.length} rounds of faults`, () => neverTwice(bed, names))
+  test(`fencing tokens never decrease in ${plan.freezes} freezes`, () => neverFalling(bed, plan.freezes))
   test.run()
 }
 

@@ -95,9 +95,9 @@ export function manyClientsSuite(name: string, { connections, watches }: Counts)
     context.server = { product, name, endpoint: endpointOf(product.kubeconfig) }
   })
   test.after(async ({ server }) => void (await server.product.stop()))
-  test(`${connections} idle connections cost little, and others are answered`, ({ server }) =>
+  test(`${connections} idle connections are cheap and do not block other clients`, ({ server }) =>
     holdConnections(server, connections))
-  test(`${watches} idle watches cost little, and are freed when their clients go`, ({ server }) =>
+  test(`${watches} idle watches are cheap and are freed when their clients disconnect`, ({ server }) =>
     holdWatches(server, watches))
   test('a client that is killed with its watches open leaves none behind', ({ server }) =>
     killWatcher(server, Math.min(watches, 200)))

@@ -119,7 +119,7 @@ export function placementProblemsSuite(
   { problems: count, seed }: { problems: number; seed: number },
 ): void {
   const test = suite(name)
-  test(`${count} of them: no rule is broken, who waits has to, and hears why`, () => {
+  test(`${count} problems: no rule is violated, and only unschedulable units are pending, with a reason`, () => {
     fc.assert(
       fc.property(
         problems.filter((problem) => !hasRing(problem)),

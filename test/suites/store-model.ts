@@ -202,7 +202,7 @@ async function playAll(backend: StoreBackend, steps: readonly Step[]): Promise<v
 export function registerModel(backend: StoreBackend): void {
   const test = suiteOf(`${backend.name}: model`, { needs: backend.needs ?? [] })
 
-  test('no history of transactions, compactions and restarts tells it apart from a list of maps', async () => {
+  test('the store matches an in-memory model for any sequence of transactions, compactions and restarts', async () => {
     const property = fc.asyncProperty(fc.array(step, { maxLength: 12 }), (steps) => playAll(backend, steps))
     await fc.assert(property, {
       numRuns: backend.modelRuns,

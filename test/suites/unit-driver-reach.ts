@@ -27,18 +27,18 @@ async function entriesOf(driver: UnitDriver, name: string, after?: string): Prom
 }
 
 export function reachTests(test: Suite): void {
-  test('a signal reaches the main process, and ends it if that is what it does', async ({ rig: { driver } }) => {
+  test('a signal reaches the main process, and a fatal one terminates it', async ({ rig: { driver } }) => {
     await launch(driver, 'a.service', SLEEPER)
     assert.equal(await driver.signal('a.service', 'SIGKILL', 'main'), { name: 'a.service' })
     await until(async () => (await look(driver, 'a.service'))?.result === 'signal', { what: 'the end of it' })
   })
 
-  test('a signal for what does not run is refused', async ({ rig: { driver } }) => {
+  test('a signal to an inactive unit is rejected', async ({ rig: { driver } }) => {
     assert.ok((await driver.signal('nobody.service', 'SIGTERM', 'all')).refused)
     assert.ok((await driver.signal('../../evil', 'SIGTERM', 'all')).refused)
   })
 
-  test('each start is another run, and what never ran has none', async ({ rig: { driver } }) => {
+  test('each start is a new invocation, and a unit that never ran has none', async ({ rig: { driver } }) => {
     assert.is(await driver.invocation('a.service'), '')
     await launch(driver, 'a.service', SLEEPER)
     const first = await driver.invocation('a.service')
@@ -48,7 +48,7 @@ export function reachTests(test: Suite): void {
     await until(async () => (await driver.invocation('a.service')) !== first, { what: 'another run' })
   })
 
-  test('the log for passing on is the log, and goes on behind a cursor', async ({ rig: { driver } }) => {
+  test('the log for forwarding matches the journal and resumes after a cursor', async ({ rig: { driver } }) => {
     const name = `reach-${process.pid}.service`
     await launch(driver, name, "[Service]\nExecStart=/bin/sh -c 'echo one; echo two; sleep infinity'\n")
     const both = await until(
@@ -69,7 +69,7 @@ export function reachTests(test: Suite): void {
 }
 
 export function reloadTests(test: Suite): void {
-  test('a reload runs ExecReload= beside the service, and is refused where there is none or nothing runs', async ({
+  test('a reload runs ExecReload=, and is rejected if it is unset or the service is inactive', async ({
     rig: { driver },
   }) => {
     const reloads = (command: string) => `[Service]\nExecStart=/bin/sleep infinity\nExecReload=${command}\n`

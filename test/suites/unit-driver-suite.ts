@@ -94,7 +94,7 @@ function startTests(test: Suite): void {
     assert.equal([...(await driver.installed()).values()], [{ name: 'a.service', content: SLEEPER }])
   })
 
-  test('a started service is active with a living main process', async ({ rig }) => {
+  test('a started service is active and has a running main process', async ({ rig }) => {
     const before = Date.now() * 1000
     const unit = await launch(rig.driver, 'a.service', SLEEPER)
     assert.equal([unit.loadState, unit.subState, unit.result, unit.restarts], ['loaded', 'running', 'success', 0])
@@ -102,16 +102,14 @@ function startTests(test: Suite): void {
     assert.ok(unit.activeEnterTimestampUs > before - 1_000_000)
   })
 
-  test('starting what runs leaves its process alone, and so does installing the same file', async ({
-    rig: { driver },
-  }) => {
+  test('starting a running unit or reinstalling the same file keeps its process', async ({ rig: { driver } }) => {
     const { mainPID } = await launch(driver, 'a.service', SLEEPER)
     await put(driver, 'a.service', SLEEPER)
     assert.equal(await driver.start(['a.service']), [{ name: 'a.service' }])
     assert.is((await look(driver, 'a.service')).mainPID, mainPID)
   })
 
-  test('a stopped service is inactive and its process is gone; stopping it again is fine', async ({ rig }) => {
+  test('a stopped service is inactive and has no process, and stopping is idempotent', async ({ rig }) => {
     const { mainPID } = await launch(rig.driver, 'a.service', SLEEPER)
     assert.equal(await rig.driver.stop(['a.service']), [{ name: 'a.service' }])
     await seen(rig.driver, 'a.service', 'inactive')
@@ -119,7 +117,7 @@ function startTests(test: Suite): void {
     assert.equal(await rig.driver.stop(['a.service']), [{ name: 'a.service' }])
   })
 
-  test('a restart replaces the process, and starts what does not run', async ({ rig: { driver } }) => {
+  test('a restart replaces the process and starts an inactive unit', async ({ rig: { driver } }) => {
     const { mainPID } = await launch(driver, 'a.service', SLEEPER)
     assert.equal(await driver.restart(['a.service']), [{ name: 'a.service' }])
     await until(async () => ![0, mainPID].includes((await look(driver, 'a.service')).mainPID), {
@@ -133,7 +131,7 @@ function startTests(test: Suite): void {
 }
 
 function shapeTests(test: Suite): void {
-  test('changed content counts from the next restart', async ({ rig: { driver } }) => {
+  test('changed content takes effect at the next restart', async ({ rig: { driver } }) => {
     const { mainPID } = await launch(driver, 'a.service', SLEEPER)
     const changed = '[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\n'
     await put(driver, 'a.service', changed)
@@ -143,7 +141,7 @@ function shapeTests(test: Suite): void {
     assert.is((await driver.installed()).get('a.service')?.content, changed)
   })
 
-  test('a oneshot that remains is active without a process', async ({ rig: { driver } }) => {
+  test('a oneshot with RemainAfterExit= is active without a process', async ({ rig: { driver } }) => {
     const unit = await launch(
       driver,
       'a.service',
@@ -152,9 +150,7 @@ function shapeTests(test: Suite): void {
     assert.equal([unit.subState, unit.mainPID, unit.result], ['exited', 0, 'success'])
   })
 
-  test('an instance and a name with escapes are units like others, and see their names', async ({
-    rig: { driver },
-  }) => {
+  test('instances and escaped names work like other units and see their own names', async ({ rig: { driver } }) => {
     const names = ['web@7.service', 'a\\x2db@c\\x2dd.service']
     for (const name of names) {
       await launch(driver, name, oneshot(`/bin/sh -c 'echo "I am %i"; ${LINGER}'`))
@@ -163,7 +159,7 @@ function shapeTests(test: Suite): void {
     assert.ok(await untilLine(driver, 'a\\x2db@c\\x2dd.service', 'I am c\\x2dd'))
   })
 
-  test('67 units are taken in one call each', async ({ rig: { driver } }) => {
+  test('67 units are installed with one call each', async ({ rig: { driver } }) => {
     const names = Array.from({ length: 67 }, (_, index) => `n${index}.service`)
     await driver.install(names.map((name) => ({ name, content: SLEEPER })))
     await driver.start(names)
@@ -181,7 +177,7 @@ function says(word: string): string {
 function dropInTests(test: Suite): void {
   const base = (word: string) => `${says(word)}Type=oneshot\nRemainAfterExit=yes\n`
 
-  test('drop-ins override the file, the last name wins, and all are told as installed', async ({ rig: { driver } }) => {
+  test('drop-ins override the file in name order, and all are reported as installed', async ({ rig: { driver } }) => {
     const name = freshName()
     const dropIns = [
       { name: '20-b.conf', content: says('twenty') },
@@ -193,7 +189,7 @@ function dropInTests(test: Suite): void {
     assert.equal((await driver.installed()).get(name), { name, content: base('file'), dropIns: dropIns.toReversed() })
   })
 
-  test('a drop-in changed or taken away under a running unit counts from the next restart', async ({
+  test('changing or removing a drop-in of a running unit takes effect at the next restart', async ({
     rig: { driver },
   }) => {
     const name = freshName()
@@ -210,7 +206,7 @@ function dropInTests(test: Suite): void {
     assert.equal((await driver.installed()).get(name), { name, content })
   })
 
-  test('drop-ins go with their unit', async ({ rig: { driver } }) => {
+  test('drop-ins are removed with their unit', async ({ rig: { driver } }) => {
     const name = freshName()
     await driver.install([{ name, content: base('old'), dropIns: [{ name: 'a.conf', content: says('drop-in') }] }])
     await driver.remove([name])
@@ -218,7 +214,7 @@ function dropInTests(test: Suite): void {
     assert.match((await untilLine(driver, name, 'says new')).message, 'new')
   })
 
-  test('a drop-in whose name leads elsewhere is refused', async ({ rig: { driver } }) => {
+  test('a drop-in name that escapes its directory is rejected', async ({ rig: { driver } }) => {
     for (const wrong of ['../../evil.conf', '.hidden.conf', 'a', 'a b.conf', '']) {
       const dropIns = [{ name: wrong, content: says('evil') }]
       const [outcome] = await driver.install([{ name: 'a.service', content: SLEEPER, dropIns }])
@@ -229,7 +225,7 @@ function dropInTests(test: Suite): void {
 }
 
 function failureTests(test: Suite): void {
-  test('a killed service with Restart=always is seen and runs again within a second', async ({ rig }) => {
+  test('a killed service with Restart=always is reported and restarts within a second', async ({ rig }) => {
     const { mainPID } = await launch(rig.driver, 'a.service', `${SLEEPER}Restart=always\nRestartSec=100ms\n`)
     const stopping = new AbortController()
     const hint = nextHint(rig.driver, 'a.service', stopping.signal)
@@ -247,7 +243,7 @@ function failureTests(test: Suite): void {
     assert.is((again as ObservedUnit).restarts, 1)
   })
 
-  test('a killed service that is not to restart has failed by the signal', async ({ rig }) => {
+  test('a killed service without Restart= fails with the signal', async ({ rig }) => {
     const { mainPID } = await launch(rig.driver, 'a.service', SLEEPER)
     rig.kill(mainPID, 'SIGKILL')
     const unit = await seen(rig.driver, 'a.service', 'failed')
@@ -264,9 +260,7 @@ function failureTests(test: Suite): void {
     assert.match(await driver.explain('a.service'), /203\/EXEC.*\/no\/such: No such file or directory/s)
   })
 
-  test('a program that fails has failed with its exit status; started again it is tried again', async ({
-    rig: { driver },
-  }) => {
+  test('a failing program reports its exit status and can be started again', async ({ rig: { driver } }) => {
     await put(driver, 'a.service', "[Service]\nExecStart=/bin/sh -c 'exit 7'\n")
     await driver.start(['a.service'])
     const unit = await seen(driver, 'a.service', 'failed')
@@ -275,7 +269,7 @@ function failureTests(test: Suite): void {
     assert.equal(await driver.start(['a.service']), [{ name: 'a.service' }])
   })
 
-  test('a service that fails over and over is given up as start-limit-hit', async ({ rig: { driver } }) => {
+  test('a service that fails repeatedly ends in start-limit-hit', async ({ rig: { driver } }) => {
     await put(driver, 'a.service', '[Service]\nExecStart=/bin/false\nRestart=always\nRestartSec=0\n')
     await driver.start(['a.service'])
     const unit = await seen(driver, 'a.service', 'failed')
@@ -285,7 +279,7 @@ function failureTests(test: Suite): void {
 }
 
 function refusalTests(test: Suite): void {
-  test('a bad unit is refused in words and does not hide that a good one was taken', async ({ rig: { driver } }) => {
+  test('an invalid unit is rejected with a message, and a valid one is still accepted', async ({ rig: { driver } }) => {
     const files = [
       { name: 'bad.service', content: '[Service]\nRestart=always\n' },
       { name: 'good.service', content: SLEEPER },
@@ -299,7 +293,7 @@ function refusalTests(test: Suite): void {
     await seen(driver, 'good.service', 'active')
   })
 
-  test('a file that would not be loaded does not replace the one that is there', async ({ rig: { driver } }) => {
+  test('a file that cannot be loaded does not replace the installed one', async ({ rig: { driver } }) => {
     const { mainPID } = await launch(driver, 'a.service', SLEEPER)
     const bad = { name: 'a.service', content: `${SLEEPER}ExecStart=/bin/true\n` }
     const [refused, other] = await driver.install([bad, { name: 'b.service', content: SLEEPER }])
@@ -319,9 +313,7 @@ function refusalTests(test: Suite): void {
 }
 
 function stubbornTests(test: Suite): void {
-  test('what ignores the request to stop is killed when its time is over, and has failed by timeout', async ({
-    rig,
-  }) => {
+  test('a service that ignores the stop signal is killed and fails with a timeout', async ({ rig }) => {
     const name = freshName()
     const stubborn = `[Service]\nExecStart=/bin/sh -c 'trap "" TERM; echo deaf; sleep 1000'\nTimeoutStopSec=300ms\n`
     const { mainPID } = await launch(rig.driver, name, stubborn)
@@ -334,7 +326,7 @@ function stubbornTests(test: Suite): void {
 }
 
 function persistenceTests(test: Suite): void {
-  test('units live on when the driver is closed and the next one finds them as they were', async ({ rig }) => {
+  test('units keep running when the driver closes, and the next driver finds them unchanged', async ({ rig }) => {
     if (!rig.reopen) return
     const before = await launch(rig.driver, 'a.service', `${SLEEPER}Restart=always\nRestartSec=100ms\n`)
     const driver = await rig.reopen()
@@ -351,7 +343,7 @@ function persistenceTests(test: Suite): void {
 }
 
 function removalTests(test: Suite): void {
-  test('a removed unit is stopped when the call returns, and forgotten', async ({ rig }) => {
+  test('a removed unit is stopped and unloaded when the call returns', async ({ rig }) => {
     const { mainPID } = await launch(rig.driver, 'a.service', SLEEPER)
     assert.equal(await rig.driver.remove(['a.service']), [{ name: 'a.service' }])
     assert.not(rig.isAlive(mainPID))
@@ -360,7 +352,7 @@ function removalTests(test: Suite): void {
     assert.ok((await rig.driver.start(['a.service']))[0]?.refused)
   })
 
-  test('a failed unit is removed with its failure', async ({ rig: { driver } }) => {
+  test('removing a failed unit clears its failure', async ({ rig: { driver } }) => {
     await put(driver, 'a.service', '[Service]\nExecStart=/bin/false\n')
     await driver.start(['a.service'])
     await seen(driver, 'a.service', 'failed')
@@ -370,7 +362,7 @@ function removalTests(test: Suite): void {
     assert.is((await look(driver, 'a.service')).activeState, 'inactive')
   })
 
-  test('removing what was never installed is fine, and so is removing a template', async ({ rig: { driver } }) => {
+  test('removing an unknown unit or a template succeeds', async ({ rig: { driver } }) => {
     await put(driver, 't@.service', SLEEPER)
     assert.equal(await driver.remove(['never.service', 't@.service']), [
       { name: 'never.service' },
@@ -388,7 +380,9 @@ function removalTests(test: Suite): void {
 }
 
 function observationTests(test: Suite): void {
-  test('unknown, hostile and template names are not found and spoil nothing', async ({ rig: { driver } }) => {
+  test('unknown, malicious and template names are not found and do not affect other units', async ({
+    rig: { driver },
+  }) => {
     await launch(driver, 'a.service', SLEEPER)
     await put(driver, 't@.service', SLEEPER)
     const odd = ['nobody.service', '../../etc/passwd', 't@.service', '', 'no-type', 'a b.service']
@@ -403,7 +397,7 @@ function observationTests(test: Suite): void {
     assert.ok((await driver.start(['t@.service']))[0]?.refused)
   })
 
-  test('the first hint says to look at everything; later ones name what changed', async ({ rig: { driver } }) => {
+  test('the first hint requests a full resync, and later hints name the changed units', async ({ rig: { driver } }) => {
     const stopping = new AbortController()
     const hints = driver.changes(stopping.signal)[Symbol.asyncIterator]()
     assert.equal((await hints.next()).value, [''])
@@ -415,7 +409,7 @@ function observationTests(test: Suite): void {
     while (!(await hints.next()).done);
   })
 
-  test('what runs says what it uses, and what rests is left out', async ({ rig: { driver } }) => {
+  test('usage is reported for running units only', async ({ rig: { driver } }) => {
     await launch(driver, 'a.service', SLEEPER)
     await put(driver, 'rests.service', SLEEPER)
     const usage = await driver.usage()
@@ -425,7 +419,7 @@ function observationTests(test: Suite): void {
     assert.is(tasks, 1)
   })
 
-  test('a well unit needs no explanation', async ({ rig: { driver } }) => {
+  test('a healthy unit has no explanation', async ({ rig: { driver } }) => {
     await launch(driver, 'a.service', SLEEPER)
     assert.is(await driver.explain('a.service'), '')
     assert.is(await driver.explain('nobody.service'), '')
@@ -433,9 +427,7 @@ function observationTests(test: Suite): void {
 }
 
 function restTests(test: Suite): void {
-  test('looking at what rests is no news: who looks whenever there is some comes to an end', async ({
-    rig: { driver },
-  }) => {
+  test('observing inactive units produces no hints, so the observe loop settles', async ({ rig: { driver } }) => {
     const resting = ['loaded.service', 'done.service', 'bad.service', 'nobody.service']
     await put(driver, 'loaded.service', SLEEPER)
     await put(driver, 'bad.service', '[Service]\nRestart=always\n')
@@ -460,9 +452,7 @@ function restTests(test: Suite): void {
 function journalTests(test: Suite): void {
   const talker = oneshot(`/bin/sh -c 'echo one; echo two; echo three; ${LINGER}'`)
 
-  test('the journal has what a unit wrote, in order, and reading goes on after a cursor', async ({
-    rig: { driver },
-  }) => {
+  test("the journal has a unit's output in order, and reading resumes after a cursor", async ({ rig: { driver } }) => {
     const talkerName = freshName()
     const before = Date.now() * 1000
     await launch(driver, talkerName, talker)
@@ -482,7 +472,7 @@ function journalTests(test: Suite): void {
     assert.is((await readAll(driver, talkerName, { lines: 1 })).length, 1)
   })
 
-  test('a follower gets lines as they are written, and ends when it is told to', async ({ rig: { driver } }) => {
+  test('a follower receives lines as they are written and stops when aborted', async ({ rig: { driver } }) => {
     const talkerName = freshName()
     const stopping = new AbortController()
     await put(driver, talkerName, talker)

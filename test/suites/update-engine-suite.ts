@@ -57,7 +57,7 @@ export function updateEngineSuite(name: string, { needs = [], open }: Options): 
 type Suite = ReturnType<typeof suiteOf<{ rig: UpdateEngineRig }>>
 
 function stagingTests(test: Suite): void {
-  test('what is staged is not booted before it is activated', async ({ rig }) => {
+  test('a staged release is not booted until it is activated', async ({ rig }) => {
     const percents: number[] = []
     await rig.engine.stage(await rig.release('2.0'), (percent) => percents.push(percent), signal)
     assert.is(percents.at(-1), 100)
@@ -67,7 +67,7 @@ function stagingTests(test: Suite): void {
     assert.is((await look(rig)).runs, '1.0')
   })
 
-  test('a release that may not run here is refused, and nothing changes', async ({ rig }) => {
+  test('an unacceptable release is rejected, and nothing changes', async ({ rig }) => {
     await stage(rig, '2.0')
     for (const { file, reason } of await rig.refused()) {
       const error = await rig.engine.stage(file, ignore, signal).catch((thrown: unknown) => thrown)
@@ -78,7 +78,7 @@ function stagingTests(test: Suite): void {
     assert.is((await look(rig)).runs, '1.0')
   })
 
-  test('a release that is staged in vain can be staged again', async ({ rig }) => {
+  test('a release can be staged again after staging fails', async ({ rig }) => {
     const stopped = AbortSignal.abort(new Error('stopped'))
     assert.instance(await rig.engine.stage(await rig.release('2.0'), ignore, stopped).catch((e: unknown) => e), Error)
     await stage(rig, '2.0')
@@ -100,7 +100,7 @@ function bootTests(test: Suite): void {
     assert.equal(await look(rig), { runs: '2.0', next: '2.0' })
   })
 
-  test('a release that is never confirmed is given up after as many boots as it was given', async ({ rig }) => {
+  test('an unconfirmed release is abandoned when its boot attempts are used up', async ({ rig }) => {
     await stage(rig, '2.0')
     await rig.engine.activate(2, signal)
     const seen: string[] = []
@@ -123,7 +123,7 @@ function bootTests(test: Suite): void {
     assert.is((await look(rig)).runs, '2.0')
   })
 
-  test('a machine that goes back runs the previous release, and stays with it', async ({ rig }) => {
+  test('a rollback boots the previous release and stays on it', async ({ rig }) => {
     await stage(rig, '2.0')
     await rig.engine.activate(3, signal)
     await rig.reboot()

@@ -1,4 +1,4 @@
-/** Pods of a lab's machines without any image from outside: the one that each machine has holds no files, so it lends its own. */
+/** Pods for lab machines that need no registry. The built-in image is empty, so the pods mount the machine's files. */
 import type { Pod } from '../../crds/core/index.ts'
 import type { LabFleet } from './lab-fleet.ts'
 
@@ -7,7 +7,7 @@ export function nodeOf(fleet: Pick<LabFleet, 'on'>): Promise<string> {
   return fleet.on('m1', 'readlink /proc/$(systemctl show -P MainPID flotilla-agent)/exe')
 }
 
-/** Runs a program of the machine, which runs once. */
+/** A pod spec that runs one of the machine's programs once. */
 export function borrowing(command: readonly string[], machine?: string): Pod['spec'] {
   const folders = { usr: '/usr', lib: '/lib', lib64: '/lib64' }
   const names = Object.entries(folders)
@@ -24,7 +24,7 @@ export function borrowing(command: readonly string[], machine?: string): Pod['sp
   } as Pod['spec']
 }
 
-/** The same with a folder of its machine, by which tests speak with it whoever else is away. */
+/** Adds a host directory, through which tests can reach the pod while other components are down. */
 export function withFolder(spec: Pod['spec'], path: string): Pod['spec'] {
   const [container] = spec.containers
   const volumes = [...(spec.volumes ?? []), { name: 'own', hostPath: { path, type: 'DirectoryOrCreate' } }]

@@ -1,6 +1,6 @@
 /**
- * A person's browser: Debian's Chromium without a window. What the page complains of (an exception, a broken rule of its
- * Content-Security-Policy, a request to anybody else) is kept, and fails whoever asks.
+ * Headless Chromium from Debian. Exceptions, Content-Security-Policy violations and third-party requests are recorded
+ * for tests to assert on.
  */
 import { type Browser, chromium, type Page } from 'playwright-core'
 import { PATIENCE } from './patience.ts'
@@ -8,19 +8,19 @@ import { commandPath } from './requirements.ts'
 
 export interface Visit extends AsyncDisposable {
   readonly page: Page
-  /** What the page has complained of so far. */
+  /** Page errors recorded so far. */
   readonly complaints: readonly string[]
 }
 
 const STEP_TIMEOUT_MS = 10_000 * PATIENCE
-/** It runs as root here, in a container without user namespaces. */
+/** The browser runs as root in a container without user namespaces. */
 const ARGS = ['--no-sandbox', '--disable-dev-shm-usage', '--disable-background-networking']
 
 export async function openBrowser(): Promise<Browser> {
   return await chromium.launch({ executablePath: commandPath('chromium') ?? 'chromium', args: ARGS })
 }
 
-/** Opens the link of a console in a browser that knows nothing yet. Resolves once the link has let it in, or was refused. */
+/** Opens a console link in a new browser context. Resolves when the link is accepted or rejected. */
 export async function visit(browser: Browser, link: string, { width = 1280, height = 800 } = {}): Promise<Visit> {
   const context = await browser.newContext({ viewport: { width, height } })
   const page = await context.newPage()
@@ -40,7 +40,7 @@ export async function visit(browser: Browser, link: string, { width = 1280, heig
   return { page, complaints, [Symbol.asyncDispose]: () => context.close() }
 }
 
-/** Chromium reports each answer that is a refusal; the page tells the person itself. */
+/** Chromium logs every error response, but the page already shows those to the user. */
 function isExpected(text: string): boolean {
   return /^(?:Failed to load resource|WebSocket connection to)/.test(text)
 }

@@ -12,7 +12,7 @@ async function build(source: string): Promise<string> {
   return program
 }
 
-/** A TypeScript program of the tests for node to run, which starts at once. Built once; gone with this process. */
+/** Bundles a TypeScript test program for fast startup. The bundle is cached until this process exits. */
 export function builtProgram(source: string): Promise<string> {
   const program = built.get(source) ?? build(source)
   built.set(source, program)

@@ -3,11 +3,11 @@ import { dirname, join } from 'node:path'
 import { build, type Plugin } from 'esbuild'
 import { removeTree } from './temp-dir.ts'
 
-/** Packages that look for files beside their own. */
+/** Packages that load files relative to their own location. */
 const EXTERNAL = ['lmdb', 'playwright-core', 'esbuild', 'msgpackr-extract', 'x11']
 const REQUIRE = "import { createRequire } from 'node:module'; const require = createRequire(import.meta.url);"
 
-/** A bundled file lies elsewhere, and still finds what lies beside its source. The pattern must not find itself here. */
+/** Lets bundled code resolve files relative to its source. The pattern must not match its own text here. */
 const keepPlaces: Plugin = {
   name: 'keep places',
   setup: ({ onLoad }) =>
@@ -20,19 +20,18 @@ const keepPlaces: Plugin = {
 const nameOf = (path: string) => path.replace(/\.ts$/, '').replaceAll('/', '-')
 
 export interface Bundle extends Disposable {
-  /** What node runs for a file; undefined where nothing could be bundled. */
+  /** The bundle for a file, or undefined if bundling failed. */
   programOf(path: string): string | undefined
 }
 
 /**
- * Bundles TypeScript files with all that they import. Node starts one in a tenth of the processor time that compiling
- * and loading hundreds of modules one by one takes. Where a file is broken there is no bundle: each then runs from its
- * source, and the broken one says what is wrong.
+ * Bundles TypeScript files with their imports, which cuts startup CPU time to a tenth. If any file fails to compile,
+ * all files run from source and the broken one reports its own error.
  */
 export async function bundle(root: string, paths: readonly string[]): Promise<Bundle> {
   const cache = join(root, 'node_modules/.cache')
   mkdirSync(cache, { recursive: true })
-  const folder = mkdtempSync(join(cache, 'tests-')) // where EXTERNAL is found
+  const folder = mkdtempSync(join(cache, 'tests-')) // EXTERNAL must resolve from here
   const built = await build({
     absWorkingDir: root,
     entryPoints: Object.fromEntries(paths.map((path) => [nameOf(path), path])),

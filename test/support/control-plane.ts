@@ -1,4 +1,4 @@
-/** The real API server and controllers in this process, on a store in memory: a fleet without machines. */
+/** The real API server and controllers in this process, with an in-memory store and no machines. */
 import pino from 'pino'
 import { type ApiServer, startApiServer } from '../../api-server/main.ts'
 import { runControllers } from '../../controllers/main.ts'
@@ -10,7 +10,7 @@ export interface ControlPlane extends AsyncDisposable {
   readonly admin: ApiClient
 }
 
-/** `prepare` is done before the controllers look. */
+/** `prepare` runs before the controllers start. */
 export async function startControlPlane(prepare?: (admin: ApiClient) => Promise<void>): Promise<ControlPlane> {
   const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
   const server = await startApiServer({ dataDir: tempDir(), listen: '127.0.0.1:0', store: 'memory', log })

@@ -1,6 +1,6 @@
 /**
- * The product on a host without systemd, as root or as nobody, whatever this host is: a mount namespace of its own hides
- * systemd's sockets, and shows nobody the build and node even where these lie in a folder that only root may enter.
+ * Runs Flotilla as root or as user `nobody` on a simulated host without systemd. A private mount namespace hides
+ * systemd's sockets and exposes the build and node, even if they are in a directory that only root can read.
  */
 import { chmodSync, chownSync, mkdirSync, writeFileSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
@@ -8,12 +8,12 @@ import { BUNDLE } from './product.ts'
 import { TEMP_ROOT, tempDir } from './temp-dir.ts'
 
 export interface Costume {
-  /** What starts node. */
+  /** Command prefix for starting node. */
   readonly before: readonly string[]
   /** node and the bundle, where the process can see them. */
   readonly program: readonly string[]
   readonly env: Readonly<Record<string, string>>
-  /** Empty, and the user's own. */
+  /** An empty directory owned by the user. */
   readonly dataDir: string
 }
 
@@ -36,7 +36,7 @@ function environment(home: string, uid: number): Record<string, string> {
   return { HOME: ownDir(home, 'home', uid), XDG_RUNTIME_DIR: ownDir(home, 'runtime', uid) }
 }
 
-/** Root, where systemd does not run. */
+/** Root on a host without systemd. */
 export function rootCostume(): Costume {
   const home = tempDir()
   return {
@@ -47,7 +47,7 @@ export function rootCostume(): Costume {
   }
 }
 
-/** An ordinary user; to be put on by root alone. */
+/** An unprivileged user. The caller must be root. */
 export function nobodyCostume(): Costume {
   const home = tempDir()
   if (process.env.FLOTILLA_TEST_TMP !== undefined) chmodSync(TEMP_ROOT, 0o711)

@@ -22,7 +22,7 @@ const KEYRING = '/usr/share/keyrings/debian-archive-keyring.gpg'
 const IN_OVERLAY = 'FLOTILLA_TEST_IN_OVERLAY'
 
 export interface Packages {
-  /** Of the cache directory. */
+  /** Name of the cache directory. */
   readonly name: string
   /** Default: the host's release, with the dependencies that the host lacks. Another suite comes without dependencies. */
   readonly suite?: string

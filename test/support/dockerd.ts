@@ -1,4 +1,4 @@
-/** A real Docker engine of a test's own: its socket, its data and its network are no others'. */
+/** A real Docker engine for one test, with a private socket, data directory and network. */
 import { execFileSync } from 'node:child_process'
 import { mkdir, readdir, readFile, rm, symlink } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -11,26 +11,26 @@ import { until } from './until.ts'
 export interface Dockerd extends AsyncDisposable {
   readonly socket: string
   readonly engine: Engine
-  /** Of a process in its namespaces. */
+  /** A process in the engine's namespaces. */
   readonly pid: number
-  /** Ends it, as a crash would with SIGKILL. Containers live on if `--live-restore` was among its options. */
+  /** Stops the engine; SIGKILL simulates a crash. Containers keep running if it was started with `--live-restore`. */
   stop(signal?: NodeJS.Signals): Promise<void>
   /** Starts it again on the same data. */
   start(): Promise<void>
 }
 
 export interface DockerdOptions {
-  /** Default: one of its own, which `nsenter --net=/proc/<pid>/ns/net` enters. See `moveToOwnNetwork`. */
+  /** Default: a private network, reachable with `nsenter --net=/proc/<pid>/ns/net`. See `moveToOwnNetwork`. */
   readonly network?: 'own' | 'shared'
   readonly options?: readonly string[]
-  /** Where its images and containers lie. */
+  /** Directory for images and containers. */
   readonly dataRoot?: string
 }
 
 /** A name for the image that every test engine has: Debian's busybox, with `sh`, `httpd` and `nc`. */
 export const BUSYBOX = 'busybox:1'
 
-/** In namespaces that outlive it, as a machine's do. */
+/** Starts the engine in namespaces that outlive it, as on a real machine. */
 export async function startDockerd({ network = 'own', options = [], dataRoot }: DockerdOptions = {}): Promise<Dockerd> {
   const dir = tempDir()
   const socket = join(dir, 'docker.sock')
@@ -46,7 +46,7 @@ export async function startDockerd({ network = 'own', options = [], dataRoot }: 
   const engine = await openEngine(socket)
   let dockerd: RunningProcess | undefined
   const start = async () => {
-    // Its containerd was killed with it, and is waited for as long as somebody has not taken note of its end.
+    // dockerd waits for the killed containerd until that process has been reaped.
     await rm(join(dir, 'run/containerd/containerd.pid'), { force: true })
     dockerd = await startProcess(argv)
     await until(() => engine.containers(), { what: 'dockerd answers', timeoutMs: 20_000 })
@@ -65,7 +65,7 @@ export async function startDockerd({ network = 'own', options = [], dataRoot }: 
   }
 }
 
-/** A dockerd that was killed may have left one of its containers' keepers behind for good. */
+/** A killed dockerd can leak containerd shims. */
 async function endShims(dir: string): Promise<void> {
   for (const pid of (await readdir('/proc')).filter((name) => /^\d+$/.test(name))) {
     const command = await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '')
@@ -83,7 +83,7 @@ export async function importBusybox(engine: Engine, root: string): Promise<void>
   await importFolder(engine, root, BUSYBOX)
 }
 
-/** Makes an image of what lies in a folder. */
+/** Creates an image from the contents of a directory. */
 export async function importFolder({ docker }: Engine, root: string, image: string): Promise<void> {
   const tar = execFileSync('tar', ['-C', root, '-c', '.'], { maxBuffer: 64 * 1024 * 1024 })
   const [repo, tag] = image.split(':')

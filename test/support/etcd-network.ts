@@ -1,6 +1,6 @@
 /**
- * etcd members that each have a network of their own, joined by a bridge, so that they can really be cut off. All of it
- * lies in the network namespace of the calling process, which must be its own (`unshare --net`): it goes with it.
+ * etcd members in separate, bridged network namespaces, so that they can be partitioned. The caller must run in a
+ * private network namespace (`unshare --net`), whose removal cleans everything up.
  */
 import { readlinkSync } from 'node:fs'
 import { type EtcdMember, type EtcdPlace, startEtcdCluster } from './etcd.ts'
@@ -9,16 +9,16 @@ import { until } from './until.ts'
 
 export interface EtcdNetwork extends AsyncDisposable {
   readonly members: readonly EtcdMember[]
-  /** The member that leads now; waits until there is one. */
+  /** Waits for a leader and returns it. */
   leader(): Promise<EtcdMember>
-  /** Drops what goes between the member and the other members, in both directions; clients still reach it. */
+  /** Drops all traffic between the member and its peers. Clients still reach it. */
   partFromPeers(member: EtcdMember): Promise<void>
-  /** The same, and clients do not reach it either. */
+  /** Drops traffic from both peers and clients. */
   partFromAll(member: EtcdMember): Promise<void>
   heal(member: EtcdMember): Promise<void>
 }
 
-/** As the servers' own supervised etcd: a leader is missed after one second. */
+/** Matches the managed etcd: a one-second election timeout. */
 const ELECTION = ['--heartbeat-interval', '100', '--election-timeout', '1000']
 const BRIDGE = 'etcd'
 const OWN_ADDRESS = '10.99.0.1'
@@ -30,7 +30,7 @@ async function must(argv: readonly string[]): Promise<void> {
 
 const inside = (holder: RunningProcess) => ['nsenter', '--target', String(holder.pid), '--net', '--']
 
-/** A process that does nothing but keep a network namespace. */
+/** Starts a process that only keeps a network namespace alive. */
 async function holdNetwork(): Promise<RunningProcess> {
   const holder = await startProcess(['unshare', '--net', '--', 'sleep', 'infinity'])
   const netOf = (pid: number | string) => readlinkSync(`/proc/${pid}/ns/net`)

@@ -1,4 +1,4 @@
-/** Real etcd processes on loopback: one member or several, with TLS or without, to be killed, frozen and started again. */
+/** Real etcd clusters on loopback, with optional TLS, whose members can be killed, frozen and restarted. */
 import { createServer } from 'node:net'
 import { join } from 'node:path'
 import { type RunningProcess, runProcess, startProcess } from './process.ts'
@@ -12,17 +12,17 @@ export interface EtcdFiles {
   readonly key: string
 }
 
-/** Where a member runs, other than on loopback here. */
+/** The location of a member that does not run on loopback. */
 export interface EtcdPlace {
   readonly address: string
-  /** What starts it there, such as `nsenter` and its options. It must leave its process id to etcd. */
+  /** Command prefix, such as `nsenter` and its options. It must exec etcd so that the PID stays the same. */
   readonly before: readonly string[]
 }
 
 export interface EtcdStart {
   /** One for each member. */
   readonly places?: readonly EtcdPlace[]
-  /** Clients must then show a certificate of the same authority. */
+  /** Requires client certificates from the same CA. */
   readonly tls?: { readonly server: EtcdFiles; readonly client: EtcdFiles }
   readonly args?: readonly string[]
 }
@@ -33,12 +33,12 @@ export interface EtcdMember extends AsyncDisposable {
   readonly process: RunningProcess
   /** SIGKILL. */
   crash(): Promise<void>
-  /** Starts it on what it had; resolves once it serves. */
+  /** Restarts the member on its existing data and waits until it serves. */
   restart(): Promise<void>
-  /** SIGSTOP and SIGCONT: there, but silent. */
+  /** SIGSTOP and SIGCONT. */
   freeze(): void
   thaw(): void
-  /** What `etcdctl` prints on its standard output; rejects with what it prints otherwise when it fails. */
+  /** Runs `etcdctl` and returns its stdout, or rejects with its stderr. */
   ctl(...args: string[]): Promise<string>
 }
 
@@ -124,7 +124,7 @@ async function startMember(plan: MemberPlan): Promise<EtcdMember> {
   }
 }
 
-/** A cluster of `size` members that serve. Kill what is left of it with `stopAll`, or let the process's exit do it. */
+/** Starts `size` members and waits until they serve. They are killed by `stopAll` or when this process exits. */
 export async function startEtcdCluster(size: number, options: EtcdStart = {}): Promise<EtcdMember[]> {
   const ports = await freePorts(size * 2)
   const plans = Array.from({ length: size }, (_, i) => ({
@@ -141,7 +141,7 @@ export async function startEtcdCluster(size: number, options: EtcdStart = {}): P
   return members
 }
 
-/** One member that serves. */
+/** Starts a single member and waits until it serves. */
 export async function startEtcd(options: EtcdStart = {}): Promise<EtcdMember> {
   const [member] = await startEtcdCluster(1, options)
   if (member === undefined) throw new Error('no member')

@@ -1,17 +1,17 @@
-/** kubectl as the tests of one product use it: its output when it succeeded, an error with its words when it did not. */
+/** A kubectl wrapper for one Flotilla instance that returns the output or throws the error message. */
 import type { Test } from 'uvu'
 import type { Kubectl, KubectlResult, KubectlRunOptions } from './kubectl.ts'
 import type { RunningProcess } from './process.ts'
 
 export interface BoundKubectl {
   readonly version: Kubectl['version']
-  /** What it printed; rejects, with what it said, when its exit code is not 0. */
+  /** Returns the output, or rejects with the error message on a nonzero exit code. */
   (...args: readonly string[]): Promise<string>
-  /** The same with something on its standard input. */
+  /** Runs kubectl with the given standard input. */
   given(input: string, ...args: readonly string[]): Promise<string>
-  /** The same with an editor that applies this sed script to what it is given. */
+  /** Runs kubectl with an editor that applies a sed script. */
   edited(script: string, ...args: readonly string[]): Promise<string>
-  /** However it ends: for commands that are to fail. */
+  /** Returns the result regardless of the exit code. */
   ends(...args: readonly string[]): Promise<KubectlResult>
   start(...args: readonly string[]): Promise<RunningProcess>
   /** Rows of the table that `get` prints, each by the (lower-case) names of its columns. */
@@ -20,7 +20,7 @@ export interface BoundKubectl {
 
 type Given = Pick<KubectlRunOptions, 'input' | 'editor'>
 
-/** `kubeconfig` is asked for with each command, because the product starts after the tests are declared. */
+/** `kubeconfig` is evaluated for each command, because the server starts after the tests are declared. */
 export function bindKubectl(kubectl: Kubectl, kubeconfig: () => string): BoundKubectl {
   const ends = (args: readonly string[], options: Given = {}) =>
     kubectl.run(args, { kubeconfig: kubeconfig(), ...options })
@@ -39,7 +39,7 @@ export function bindKubectl(kubectl: Kubectl, kubeconfig: () => string): BoundKu
   })
 }
 
-/** Cells are cut where the header's columns begin: a cell may be empty, and may hold blanks. */
+/** Splits cells at the header's column offsets, because a cell can be empty or contain spaces. */
 export function rowsOf(table: string): Record<string, string>[] {
   const [header = '', ...lines] = table.split('\n')
   const columns = [...header.matchAll(/\S+(?: \S+)*/g)].map((match) => ({ name: match[0], from: match.index }))
@@ -53,9 +53,9 @@ export function rowsOf(table: string): Record<string, string>[] {
 type Telling = (kubectl: BoundKubectl) => Promise<void>
 
 export interface KubectlStory {
-  /** A test, told once for each kubectl there is. */
+  /** Adds a test that runs once for each available kubectl. */
   promise(title: string, run: Telling): void
-  /** Declares the tests: the whole story with one kubectl, then with the next. */
+  /** Declares all tests for one kubectl, then for the next. */
   tell(kubeconfig: () => string): void
 }
 

@@ -1,7 +1,7 @@
 import type { Clock } from '../../lib/clock.ts'
 
 export interface FakeClock extends Clock {
-  /** Moves time on; due timers run in order, and what they started gets its turn before the next. */
+  /** Advances time and fires due timers in order, yielding to the event loop after each. */
   advance(ms: number): Promise<void>
   /** Timers that are set and neither due nor cancelled. */
   readonly pending: number
@@ -12,7 +12,7 @@ interface Timer {
   readonly fn: () => void
 }
 
-/** Time that stands still until a test moves it. Monotonic time starts at 0, wall time at 2026-01-01. */
+/** A clock that only a test advances. Monotonic time starts at 0, wall time at 2026-01-01. */
 export function createFakeClock(): FakeClock {
   const timers = new Set<Timer>()
   let nowMs = 0
@@ -43,7 +43,7 @@ export function createFakeClock(): FakeClock {
   }
 }
 
-/** One turn of the event loop: promises that are ready have run. */
+/** Waits one event loop iteration, so that settled promises have run their callbacks. */
 function settle(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve))
 }

@@ -1,7 +1,6 @@
 /**
- * The unit driver in memory, for tests of the agent: the same supervision as the process driver, over processes that only
- * exist as entries in a map. They understand the few commands that tests use (sleep, true, false, echo, sh -c with those
- * and `exit N`); any other path is a missing executable.
+ * An in-memory unit driver for agent tests: the process driver's supervision over simulated processes. These support
+ * sleep, true, false, echo, and sh -c with those and `exit N`. Any other path is a missing executable.
  */
 import pino, { type Logger } from 'pino'
 import type { JournalOptions, LogLine, UnitDriver, UnitFile } from '../../node-agent/units/driver.ts'
@@ -20,7 +19,7 @@ const EXEC = 203
 const MAX_LINES = 10_000
 
 export interface FakeUnitDriver extends UnitDriver {
-  /** As kill(2) from outside; an unknown pid is fine. */
+  /** Simulates kill(2). An unknown PID is ignored. */
   kill(pid: number, signal: NodeJS.Signals): void
   isAlive(pid: number): boolean
   /** Names of the units that have a living process. */
@@ -29,7 +28,7 @@ export interface FakeUnitDriver extends UnitDriver {
 
 export interface FakeDriverOptions {
   readonly log?: Logger
-  /** What an earlier driver had installed. */
+  /** Units installed by an earlier driver. */
   readonly installed?: ReadonlyMap<string, UnitFile>
 }
 

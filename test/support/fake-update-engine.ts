@@ -1,6 +1,6 @@
 /**
- * A machine with two slots and a boot loader that counts tries, all in memory. `point` is called between any two things that are
- * not done at once: whatever it throws cuts the engine off there.
+ * An in-memory machine with two slots and a boot loader that counts attempts. `point` is called between non-atomic
+ * steps, and can throw to simulate a crash there.
  */
 import {
   type EngineFacts,
@@ -12,9 +12,9 @@ import {
 interface FakeSlot {
   readonly name: string
   version: string | undefined
-  /** Written to its end. */
+  /** The image was written completely. */
   isWhole: boolean
-  /** What the boot loader thinks of it. */
+  /** The boot loader considers the slot good. */
   isGood: boolean
   tries: number
 }
@@ -44,7 +44,7 @@ export class FakeTwoSlots {
     return this.#booted
   }
 
-  /** What would boot now; the boot loader starts anew where no slot has tries left. */
+  /** The slot that would boot now. The boot loader resets the counters when no slot has attempts left. */
   get next(): Readonly<FakeSlot> {
     return this.#untried() ?? this.#slots.find(({ isGood }) => isGood) ?? this.#booted
   }

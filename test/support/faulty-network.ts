@@ -1,4 +1,4 @@
-/** A TCP relay before a server: a network that can be cut, or that swallows everything and says nothing. */
+/** A TCP relay that can reset connections or silently drop traffic. */
 import { once } from 'node:events'
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
 
@@ -6,11 +6,11 @@ export interface FaultyNetwork extends AsyncDisposable {
   readonly port: number
   /** Connections open now. */
   readonly open: number
-  /** Resets every open connection; new ones are taken all the same. */
+  /** Resets every open connection but keeps accepting new ones. */
   cut(): void
-  /** From now on nothing passes, in connections old and new, and nobody is told. */
+  /** Silently drops all traffic on existing and new connections. */
   swallow(): void
-  /** Resets every connection and takes no more: the machine answers, the server is gone. */
+  /** Resets every connection and refuses new ones, as if the server had stopped. */
   shut(): Promise<void>
 }
 

@@ -1,4 +1,4 @@
-/** Asks a fleet v1 API byte by byte: paths, methods and headers go out as they are given. */
+/** A raw fleet v1 API client that sends paths, methods and headers unmodified. */
 import { request } from 'node:http'
 import { text } from 'node:stream/consumers'
 import { within } from './within.ts'
@@ -6,7 +6,7 @@ import { within } from './within.ts'
 export interface FleetAnswer {
   readonly status: number | undefined
   readonly type: string | undefined
-  /** Parsed; undefined where there is none. */
+  /** The parsed body, or undefined if it is empty. */
   readonly body: unknown
 }
 

@@ -1,6 +1,6 @@
 /**
- * What fleetctl asks of the API, verb by verb, in its order, as seen through a logging proxy: the client
- * itself is in no distribution any more. Each move ends where fleetctl would return, or throws what it would print.
+ * Replays the requests of each fleetctl command, as recorded by a logging proxy, because no distribution ships fleetctl
+ * anymore. Each function returns when fleetctl would, or throws the error that it would print.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { askFleet, type FleetAnswer } from './fleet-v1-client.ts'
@@ -56,7 +56,7 @@ const STATE_TIMEOUT_MS = 10_000
 
 interface Api {
   call(method: string, path: string, body?: object): Promise<FleetAnswer>
-  /** Rejects with the answer where it is a refusal. */
+  /** Rejects on an error response. */
   wanted(method: string, path: string, body?: object): Promise<unknown>
   all<T>(path: string, list: string): Promise<T[]>
   get(name: string): Promise<FleetUnit>
@@ -92,7 +92,7 @@ async function move({ get, put }: Api, name: string, state: State): Promise<void
   await arrives({ get }, name, state)
 }
 
-/** fleetctl first waits, then looks: what comes in between it never sees. */
+/** fleetctl sleeps before each poll, so it misses intermediate states. */
 const SLEEP_MS = 250
 
 async function arrives({ get }: Pick<Api, 'get'>, name: string, state: State): Promise<void> {
@@ -156,7 +156,7 @@ export function fleetctl(endpoint: string): Fleetctl {
     },
     stop: found((name) => move(api, name, 'loaded')),
     unload: found((name) => move(api, name, 'inactive')),
-    // It waits for `launched` both times, and does not look at what is desired.
+    // fleetctl waits for `launched` both times and ignores the desired state.
     restart: found(async (name) => {
       const { currentState } = await api.get(name)
       if (currentState === 'inactive') throw new Error(`Unable to restart unit ${name} in state inactive`)

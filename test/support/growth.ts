@@ -13,7 +13,7 @@ export interface Parser {
   readonly tokens: readonly string[]
   /** Shapes that are always tried. */
   readonly examples?: readonly Shape[]
-  /** Of the largest input; 60,000 by default. */
+  /** Length of the largest input; 60,000 by default. */
   readonly length?: number
 }
 

@@ -1,4 +1,4 @@
-/** A gRPC server on loopback that tells of its health: it serves, except for the service `tired`. */
+/** A gRPC health server on loopback. It reports SERVING for every service except `tired`. */
 import { Server, ServerCredentials, type ServerUnaryCall, type sendUnaryData } from '@grpc/grpc-js'
 import { requestFor } from '../../node-agent/pods/probes/grpc.ts'
 

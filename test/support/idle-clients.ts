@@ -1,4 +1,4 @@
-/** Many clients that ask once and then hold what they have: connections, watches. And what that costs the server. */
+/** Opens many idle connections and watches, and measures their cost to the server. */
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { request } from 'node:https'
@@ -9,13 +9,13 @@ import { within } from './within.ts'
 export interface Endpoint {
   readonly host: string
   readonly port: number
-  /** Made once: reading keys and certificates anew costs more than a handshake. */
+  /** Shared, because parsing keys and certificates costs more than a handshake. */
   readonly secureContext: SecureContext
-  /** Resumed by all but the first: a full handshake each would measure the client's signatures. */
+  /** Resumed by later connections, because full handshakes would measure the client's signing speed. */
   session?: Buffer
 }
 
-/** The administrator's way to a server, from its kubeconfig. */
+/** Reads the server address and admin credentials from a kubeconfig. */
 export function endpointOf(kubeconfigPath: string): Endpoint {
   const kubeconfig = new KubeConfig()
   kubeconfig.loadFromFile(kubeconfigPath)
@@ -34,10 +34,10 @@ export function endpointOf(kubeconfigPath: string): Endpoint {
 const AT_ONCE = 64
 const OPEN_TIMEOUT_MS = 20_000
 
-/** One source address has some 28 000 ports; several share the load as several machines would. */
+/** One source address has only about 28,000 ports, so connections are spread over several. */
 const sourceOf = (at: number) => `127.0.1.${1 + (at % 8)}`
 
-/** `count` TLS connections that have been answered one request each. */
+/** Opens `count` TLS connections and completes one request on each. */
 export async function openConnections(endpoint: Endpoint, count: number): Promise<TLSSocket[]> {
   return inBatches(count, async (at) => {
     const options: ConnectionOptions & { readonly localAddress: string } = { ...endpoint, localAddress: sourceOf(at) }
@@ -53,7 +53,7 @@ export async function openConnections(endpoint: Endpoint, count: number): Promis
   })
 }
 
-/** `count` watches, each on a connection of its own; the returned function lets go of them without a word. */
+/** Opens `count` watches on separate connections. The returned function drops them abruptly. */
 export async function openWatches(endpoint: Endpoint, path: string, count: number): Promise<() => void> {
   const requests = await inBatches(count, async (at) => {
     const outgoing = request({ ...endpoint, path, agent: false, localAddress: sourceOf(at) })
@@ -77,7 +77,7 @@ async function inBatches<T>(count: number, open: (at: number) => Promise<T>): Pr
   return opened
 }
 
-/** How long one new request takes, on a connection that is made before the clock starts. */
+/** Measures request latency, excluding connection setup. */
 export async function answerTimesMs(endpoint: Endpoint, count: number): Promise<number[]> {
   const [socket] = await openConnections(endpoint, 1)
   const times: number[] = []
@@ -91,7 +91,7 @@ export async function answerTimesMs(endpoint: Endpoint, count: number): Promise<
   return times.sort((a, b) => a - b)
 }
 
-/** A figure of /metrics; the sum where it has several labels. */
+/** Reads a metric from /metrics, summed over its labels. */
 export async function metricOf(endpoint: Endpoint, name: string): Promise<number> {
   const outgoing = request({ ...endpoint, path: '/metrics', agent: false })
   outgoing.end()

@@ -1,4 +1,4 @@
-/** A registry of images on loopback, for an engine that shares the network: each name in it is an image that only waits. */
+/** An image registry on loopback, for an engine in the same network namespace. Every image only sleeps. */
 import { createHash } from 'node:crypto'
 import { createServer, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
@@ -6,7 +6,7 @@ import { gzipSync } from 'node:zlib'
 import { sandboxImage } from '../../node-agent/pods/sandbox-image.ts'
 
 export interface ImageRegistry extends AsyncDisposable {
-  /** `127.0.0.1:PORT`; whatever is called `…/silent` is never answered, `…/missing` is not there. */
+  /** `127.0.0.1:PORT`. Requests for `…/silent` hang, and `…/missing` is not found. */
   readonly host: string
 }
 

@@ -1,8 +1,7 @@
 /**
- * The kubectls to test with. Two ages matter: Debian's 1.20, which knows only OpenAPI v2 and SPDY, is fetched once as
- * the distribution's own package and unpacked (never installed) under node_modules/.cache when another kubectl is on
- * PATH; a newer one is used when it is there. Each server's commands share a home, as a person's do, and have no proxy or
- * KUBECONFIG of the developer's.
+ * The kubectl versions under test. Debian's 1.20 supports only OpenAPI v2 and SPDY; if another kubectl is on PATH, its
+ * package is downloaded once and unpacked under node_modules/.cache. A newer kubectl is used if present. Commands for
+ * one server share a home directory and ignore the developer's proxy and KUBECONFIG.
  */
 import { access, mkdir, mkdtemp, readdir, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -15,15 +14,14 @@ export interface KubectlOptions {
 }
 
 export interface KubectlRunOptions extends KubectlOptions {
-  /** What the command reads from its standard input. */
+  /** Standard input of the command. */
   readonly input?: string
-  /** What `edit` starts instead of a person's editor. */
+  /** The editor that `edit` starts. */
   readonly editor?: string
   /** How long it may take before it is killed and the call rejects; 30 s by default. */
   readonly timeoutMs?: number
 }
 
-/** How a command ended. */
 export interface KubectlResult {
   readonly code: number
   readonly stdout: string
@@ -35,7 +33,7 @@ export interface Kubectl {
   /** The minor release: `1.20`, or `1.32` for any newer one. */
   readonly version: '1.20' | '1.32'
   run(args: readonly string[], options: KubectlRunOptions): Promise<KubectlResult>
-  /** For commands that go on, such as a watch; bind it with `await using`, or `stop()` it. */
+  /** Starts a long-running command, such as a watch. Bind it with `await using`, or call `stop()`. */
   start(args: readonly string[], options: KubectlOptions): Promise<RunningProcess>
 }
 
@@ -44,12 +42,12 @@ const CACHE = join(import.meta.dirname, '../../node_modules/.cache')
 const UNPACKED = join(CACHE, 'kubectl-1.20')
 const RUN_TIMEOUT_MS = 30_000
 const FETCH_TIMEOUT_MS = 120_000
-/** What a developer's shell may hold that would lead kubectl elsewhere. */
+/** Variables that could redirect kubectl to another server. */
 const UNSET = ['KUBECONFIG', 'HTTP_PROXY', 'HTTPS_PROXY', 'ALL_PROXY', 'http_proxy', 'https_proxy', 'all_proxy']
 
 /**
- * Every kubectl there is, oldest first: always a 1.20, and a newer one where PATH has it. Rejects when the 1.20 can
- * neither be found nor fetched, saying how to come by it: a test never passes for want of a kubectl.
+ * Returns the available kubectls, oldest first: always 1.20, and a newer one if it is on PATH. Rejects with
+ * instructions if 1.20 cannot be found or downloaded, so a test never passes because kubectl is missing.
  */
 export async function kubectls(): Promise<readonly Kubectl[]> {
   if (oldKubectl() === undefined) await fetchOldKubectl()
@@ -62,7 +60,7 @@ export async function kubectls(): Promise<readonly Kubectl[]> {
 function kubectlAt(path: string, version: Kubectl['version']): Kubectl {
   const homes = new Map<string, string>()
   const homeFor = (kubeconfig: string): string => {
-    const home = homes.get(kubeconfig) ?? tempDir() // goes with the test process
+    const home = homes.get(kubeconfig) ?? tempDir() // removed when the test process exits
     homes.set(kubeconfig, home)
     return home
   }
@@ -70,7 +68,7 @@ function kubectlAt(path: string, version: Kubectl['version']): Kubectl {
     path,
     version,
     async run(args, { kubeconfig, input, editor, timeoutMs = RUN_TIMEOUT_MS }) {
-      // It lives for a moment: collecting its garbage would take a quarter of that.
+      // kubectl is short-lived, and garbage collection would take a quarter of its run time.
       const env = { ...environment(homeFor(kubeconfig)), KUBE_EDITOR: editor, GOGC: 'off' }
       const options = { env, timeoutMs, ...(input !== undefined && { stdin: input }) }
       return resultOf(await runProcess([path, '--kubeconfig', kubeconfig, ...args], options), args)
@@ -89,7 +87,7 @@ function resultOf({ code, signal, stdout, stderr }: Finished, args: readonly str
   return { code, stdout, stderr }
 }
 
-/** Unpacks beside and renames, so that test files running at once never see half a package. */
+/** Unpacks into a temporary directory and renames it, so that concurrent tests never see a partial package. */
 async function fetchOldKubectl(): Promise<void> {
   await mkdir(CACHE, { recursive: true })
   const folder = await mkdtemp(join(CACHE, 'kubectl-'))
@@ -106,7 +104,7 @@ async function fetchOldKubectl(): Promise<void> {
   }
 }
 
-/** Another test file may have been first; then its package is as good as ours. */
+/** Another test file may have unpacked the package first. */
 async function acceptIfThere(error: unknown): Promise<void> {
   await access(join(UNPACKED, 'usr/bin/kubectl')).catch(() => Promise.reject(error))
 }

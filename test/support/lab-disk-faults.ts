@@ -1,20 +1,18 @@
 /**
- * A full disk below the agent of a lab's machine. The first time, its data folder gets a small tmpfs of its own, with all
- * that was in it; that stays until the machine goes down, which loses what was written since.
+ * Fills the agent's disk on a lab machine. The first call moves the data directory to a small tmpfs, which lasts until
+ * the machine goes down. Data written to the tmpfs is then lost.
  */
 export interface DiskFaults {
-  /** Takes all the space that is left. */
   fillDisk(machine: string): Promise<void>
-  /** Gives it back. */
   emptyDisk(machine: string): Promise<void>
-  /** Leaves out machines that are down: what was full is gone with their boot. */
+  /** Skips machines that are down, because their tmpfs is already gone. */
   emptyAll(): Promise<void>
 }
 
 const DATA = '/var/lib/flotilla'
 const SIZE = '8m'
 
-/** The agent is held while its folder is exchanged below it, so that no write falls between. */
+/** The agent is paused while its directory is swapped, so that no write is lost. */
 const EXCHANGE = `set -e
 mountpoint -q ${DATA} && exit 0
 systemctl kill --kill-whom=main --signal=STOP flotilla-agent.service
@@ -24,7 +22,7 @@ mount -t tmpfs -o size=${SIZE},mode=700 tmpfs ${DATA}
 cp -a /tmp/exchanged/. ${DATA}/
 rm -rf /tmp/exchanged`
 
-/** In pieces that get smaller, since a failed write leaves what did not fit. */
+/** Uses decreasing block sizes, because a failed write leaves some space free. */
 const FILL = `for size in 1M 64k 4k 1; do
   until ! head -c $size /dev/zero >>${DATA}/ballast; do :; done 2>/dev/null
 done

@@ -1,7 +1,7 @@
 /**
- * Faults for the machines of a running `up`, from outside and from inside them: `await using faults = labFaults(product)`
- * (or `faults.restore()` in `after`, before the product is stopped) undoes whatever is still broken. Every verb may be
- * called again; it resolves when the fault is there, respectively gone. Needs `FAULTS_NEED` (requirements.ts).
+ * Fault injection for the machines of a running `up`. Use `await using faults = labFaults(product)`, or call
+ * `faults.restore()` in `after` before stopping the product. Every method is idempotent and resolves once the fault is
+ * in effect or removed. Requires `FAULTS_NEED` (requirements.ts).
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { findHierarchies, setFrozen } from '../../bin/up/lab/cgroups.ts'
@@ -17,32 +17,32 @@ import { until } from './until.ts'
 export type { Cut } from './lab-network-faults.ts'
 export const FAULTS_NEED = ['lab', 'nftables'] as const
 
-/** A fault's duration, where it is the very thing that a test is about. */
+/** Sleeps for the duration of a fault. Use it only when the duration is the subject of the test. */
 export function lasting(ms: number): Promise<void> {
   return delay(ms)
 }
 
 export interface LabFaults extends AsyncDisposable, NetworkFaults, DiskFaults {
-  /** Runs a program as root inside, without the agent; whatever its exit status. Rejects while the machine is off. */
+  /** Runs a program as root without the agent, and returns any exit status. Rejects while the machine is off. */
   exec(machine: string, argv: readonly string[], options?: ExecOptions): Promise<CommandResult>
-  /** A shell line inside; what it printed, trimmed. Rejects when it fails. */
+  /** Runs a shell script on the machine and returns its trimmed output. Rejects on failure. */
   inside(machine: string, script: string): Promise<string>
-  /** Stops every process of the machine where it is. */
+  /** Suspends every process of the machine. */
   freeze(machine: string): Promise<void>
   thaw(machine: string): Promise<void>
-  /** Power loss: SIGKILL of its first process. `up` boots it again after 15 s. */
+  /** Simulates power loss by killing PID 1. `up` boots the machine again after 15 s. */
   killMachine(machine: string): Promise<void>
-  /** Resolves when the next boot's first process is there. `abrupt`: at once, as after a crash; nothing is stopped. */
+  /** Resolves when PID 1 of the next boot exists. `abrupt` skips the clean shutdown. */
   reboot(machine: string, options?: { readonly abrupt?: boolean }): Promise<void>
-  /** Signals to the agent's process alone. systemd starts it again 1 s after it has ended. */
+  /** Signals only the agent process. systemd restarts it after 1 s. */
   killAgent(machine: string): Promise<void>
   stopAgent(machine: string): Promise<void>
   continueAgent(machine: string): Promise<void>
   killDbus(machine: string): Promise<void>
-  /** SIGSTOP to `up` itself, with API server and controllers: the machines run on. */
+  /** Sends SIGSTOP to `up`, including the API server and controllers. The machines keep running. */
   pauseControlPlane(): void
   resumeControlPlane(): void
-  /** Undoes all that lasts: cuts, frozen machines, stopped agents, full disks, a paused control plane. */
+  /** Undoes all lasting faults: partitions, frozen machines, stopped agents, full disks and a paused control plane. */
   restore(): Promise<void>
 }
 
@@ -66,7 +66,7 @@ export function labFaults(product: Pick<Product, 'dataDir' | 'process'>): LabFau
   const resumeControlPlane = () => void process.kill(product.process.pid, 'SIGCONT')
   async function restore(): Promise<void> {
     resumeControlPlane()
-    // A machine that went down took its faults with it, and refuses to have them undone.
+    // A machine that went down has no faults left and rejects attempts to undo them.
     await Promise.allSettled([...broken.frozen].map(lastingVerbs.thaw))
     await Promise.allSettled([...broken.stoppedAgents].map(lastingVerbs.continueAgent))
     await network.healAll()
@@ -148,7 +148,7 @@ function ends(dataDir: string, inside: Inside): Pick<LabFaults, 'killMachine' | 
     },
     reboot: async (machine, { abrupt = false } = {}) => {
       const pid = await known(machine)
-      // Its own end may cut the answer short: the next boot tells.
+      // The reboot can interrupt the response, so success is detected by the next boot.
       await inside(machine, `systemctl reboot ${abrupt ? '--force --force' : ''}`).catch(() => undefined)
       const next = async () => {
         const now = await first(machine)

@@ -1,6 +1,6 @@
 /**
- * A fleet of real machines as its users see it: told what to do by kubectl, fleet's API and the command, and believed
- * only for what systemd says on each machine.
+ * A fleet of lab machines, driven through kubectl, the fleet API and the CLI, and verified against each machine's
+ * systemd.
  */
 
 import { Machine } from '../../crds/machine.ts'
@@ -14,7 +14,7 @@ import { openMachineShell } from './machine-shell.ts'
 import { flotilla, type Product, startProduct } from './product.ts'
 import { until } from './until.ts'
 
-/** One unit on one machine, in the words of that machine's systemd. */
+/** The state of a unit on one machine, as reported by systemd. */
 export interface SeenUnit {
   readonly unit: string
   readonly machine: string
@@ -38,37 +38,37 @@ export interface LabFleet extends AsyncDisposable {
   readonly product: Product
   /** m1, m2, … */
   readonly machines: readonly string[]
-  /** Of /etc/machine-id, by name of machine. */
+  /** Contents of /etc/machine-id, by machine name. */
   readonly ids: Readonly<Record<string, string>>
   readonly kubectl: BoundKubectl
   readonly fleet: Fleetctl
-  /** A call of fleet's API; `path` begins behind /fleet/v1/. */
+  /** Calls the fleet API. `path` is relative to /fleet/v1/. */
   ask(method: string, path: string, body?: unknown): Promise<FleetAnswer>
-  /** kubectl apply, of all of them at once. */
+  /** Applies all units with one kubectl apply. */
   apply(units: WantedUnits): Promise<string>
-  /** The same, on what kubectl says when it is refused. */
+  /** Expects the apply to fail and returns kubectl's error. */
   applyRefused(units: WantedUnits): Promise<string>
   desire(state: 'inactive' | 'loaded' | 'launched', ...names: readonly string[]): Promise<unknown>
-  /** Deletes every unit, and waits until no machine has anything of them. */
+  /** Deletes every unit and waits until all machines have removed them. */
   clear(): Promise<void>
-  /** kubectl label; `key-` takes one away. */
+  /** Runs kubectl label; `key-` removes a label. */
   label(machine: string, ...labels: readonly string[]): Promise<unknown>
-  /** What a shell line prints on a machine. */
+  /** Runs a shell script on a machine and returns its output. */
   on(machine: string, script: string): Promise<string>
   /** Every unit that was not there when the machines booted. */
   seen(): Promise<readonly SeenUnit[]>
   /** The machines on which systemd has each unit active. */
   running(): Promise<Readonly<Record<string, readonly string[]>>>
-  /** Once the API says that all of them are active on their machines; then what systemd says of them, in their order. */
+  /** Waits until the API reports all units active, then returns their machines according to systemd, in order. */
   activeOn(...names: readonly string[]): Promise<string[]>
-  /** Once `isSo` of the object. */
+  /** Waits until the unit satisfies `isSo`. */
   unitWhen(name: string, isSo: (unit: Unit) => boolean, timeoutMs?: number): Promise<Unit>
-  /** Once the unit is on no machine: what its condition says about why. */
+  /** Waits until the unit is unscheduled and returns the explanation from its condition. */
   waits(name: string): Promise<string>
-  /** What `flotilla why` prints. */
+  /** Returns the output of `flotilla why`. */
   why(name: string): Promise<string>
   mainPid(unit: string, machine: string): Promise<string>
-  /** `UNIT MACHINE` of what is active only in list-units, or only for systemd; empty where the two agree. */
+  /** Returns `UNIT MACHINE` for each unit on whose active state list-units and systemd disagree. */
   disagreements(): Promise<string[]>
 }
 
@@ -113,10 +113,10 @@ async function listUnits({ machines, on }: Bound): Promise<SeenUnit[]> {
 }
 
 const TYPES = /\.(service|socket|timer|path|target)$/
-/** Of what the product starts for itself, such as what runs an `exec`. */
+/** Prefix of Flotilla's internal units, such as those that run an `exec`. */
 const PRODUCT = 'flotilla-'
 
-/** What systemd says, less what it said of the bare machines. */
+/** Reads systemd's state, excluding the units that existed at boot. */
 async function createEyes(bound: Bound): Promise<Pick<LabFleet, 'seen' | 'running'>> {
   const own = new Set((await listUnits(bound)).map(({ unit }) => unit))
   const isOurs = ({ unit }: SeenUnit) => !own.has(unit) && TYPES.test(unit) && !unit.startsWith(PRODUCT)
@@ -181,7 +181,6 @@ async function idsOf({ admin }: Product): Promise<Record<string, string>> {
   return Object.fromEntries(items.map(({ metadata, status }) => [metadata.name, status?.machineID ?? '']))
 }
 
-/** Starts `up` with so many machines. */
 export async function startLabFleet(machineCount: number): Promise<LabFleet> {
   const kubectl = (await kubectls()).at(-1)
   if (!kubectl) throw new Error('there is no kubectl')

@@ -1,6 +1,6 @@
 /**
- * Cuts in a lab's network, made at its bridge: frames of the machine's port are dropped, so that the machine itself sees
- * nothing but silence, and a cut outlasts its reboots. All of it lies in the lab's own network namespace and goes with it.
+ * Network partitions for a lab. Frames are dropped at the bridge, so the machine sees only packet loss and a partition
+ * survives reboots. The rules are in the lab's network namespace and are removed with it.
  */
 
 import { type LabNames, machineNetns, machinePort } from '../../bin/up/lab/names.ts'
@@ -13,7 +13,7 @@ export interface NetworkFaults {
   /** Replaces an earlier cut of this machine. */
   cut(machine: string, way: Cut): Promise<void>
   heal(machine: string): Promise<void>
-  /** Between the control plane and all machines; the machines still reach each other. */
+  /** Partitions the control plane from all machines. The machines still reach each other. */
   cutControlPlane(way?: Cut): Promise<void>
   healAll(): Promise<void>
 }
@@ -26,7 +26,7 @@ export function networkFaults(names: Promise<LabNames>): NetworkFaults {
     ports.set(machine, port)
     return port
   }
-  /** One after the other: of two at once the older rules could come last. */
+  /** Serialized, so that an older ruleset cannot overwrite a newer one. */
   const inTurn = inOrder()
   const apply = () => inTurn(async () => void (await must('ip', inBridge(await names), { input: ruleset(cuts) })))
   return {
@@ -53,7 +53,7 @@ function inBridge({ prefix }: LabNames): string[] {
   return ['netns', 'exec', prefix, 'nft', '--file', '-']
 }
 
-/** The last byte of its address, which the lab names its port by. */
+/** The last byte of the machine's address, which also names its bridge port. */
 async function hostNumber(names: LabNames, machine: string): Promise<number> {
   const text = await must('ip', ['-n', machineNetns(names, machine), '-4', '-oneline', 'address', 'show', 'eth0'])
   const number = /inet \d+\.\d+\.\d+\.(\d+)\//.exec(text)?.[1]
@@ -61,7 +61,7 @@ async function hostNumber(names: LabNames, machine: string): Promise<number> {
   return Number(number)
 }
 
-/** One transaction: what was cut before is replaced as a whole. */
+/** Replaces all previous rules in one transaction. */
 function ruleset(cuts: ReadonlyMap<string, Cut>): string {
   const rules = [...cuts].flatMap(([port, way]) => [
     ...(way === 'in' ? [] : [`iifname "${port}" drop`]),

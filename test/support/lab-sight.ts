@@ -1,4 +1,4 @@
-/** What the machines of a running `up` really run, as their systemds say it, and what the objects say: side by side. */
+/** Reads unit state from both systemd and the API for the machines of a running `up`. */
 import { Lease } from '../../crds/core/index.ts'
 import { MACHINE_LEASES } from '../../crds/group.ts'
 import { Machine } from '../../crds/machine.ts'
@@ -9,7 +9,7 @@ import { until } from './until.ts'
 
 export const SLEEPER = '[Service]\nExecStart=/bin/sleep infinity\n'
 
-/** One life of a unit on a machine: another invocation is a restart. */
+/** One invocation of a unit on a machine. A different invocation means a restart. */
 export interface Run {
   readonly unit: string
   readonly machine: string
@@ -20,14 +20,14 @@ export interface Run {
 export interface LabSight {
   create(name: string, spec?: Partial<Unit['spec']>): Promise<void>
   unit(name: string): Promise<Unit>
-  /** Units of these name beginnings that are active where they are bound: name to machine. */
+  /** Maps each active unit with one of these name prefixes to its machine. */
   active(...prefixes: readonly string[]): Promise<Map<string, string>>
   allActive(prefix: string, count: number, timeoutMs?: number): Promise<void>
   ready(machine: string): Promise<string | undefined>
-  /** What systemd runs there of the units whose names begin so; asked without the agent. */
+  /** Queries systemd directly for the running units with this name prefix. */
   runs(machine: string, prefix: string): Promise<Run[]>
   runsOn(machines: readonly string[], prefix: string): Promise<Run[]>
-  /** Resolves when each machine has renewed its lease so many times from now on. */
+  /** Resolves when each machine has renewed its lease `times` more times. */
   renewed(machines: readonly string[], times?: number): Promise<void>
 }
 

@@ -1,6 +1,6 @@
 /**
- * A server of one kind's list and watch over plain HTTP, whose misbehaviour a test chooses request by request. For what a
- * real API server does only when something is wrong with it.
+ * A plain HTTP list and watch server for one kind, with per-request fault injection. It simulates the failures of an
+ * API server.
  */
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
@@ -8,11 +8,11 @@ import { KubeConfig } from '@kubernetes/client-node'
 import type { ApiObject } from '../../crds/kind.ts'
 
 export interface OpenWatch {
-  /** The resourceVersion it was asked to start after. */
+  /** The resourceVersion in the request. */
   readonly from: string
   readonly url: URL
   send(type: string, object: unknown): void
-  /** Ends it as a server does that shuts down. */
+  /** Ends the watch cleanly, as on server shutdown. */
   end(): void
   /** Cuts the connection. */
   cut(): void
@@ -20,10 +20,10 @@ export interface OpenWatch {
 
 export interface ListWatchServer {
   readonly kubeconfig: KubeConfig
-  /** What lists answer. */
+  /** Items that list requests return. */
   items: ApiObject[]
   resourceVersion: string
-  /** Answers the next requests of this sort with these HTTP codes; 0 cuts the connection, -1 never answers. */
+  /** HTTP codes for the next requests of each type. 0 drops the connection, and -1 never responds. */
   readonly fail: { list: number[]; watch: number[] }
   /** Watches from before this version are answered 410. */
   keptFrom: number

@@ -1,11 +1,11 @@
-/** A shell on a machine, held open through `flotilla exec -i`: asking a machine something costs no new process here. */
+/** A persistent shell on a machine through `flotilla exec -i`, which avoids starting a process for each command. */
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { BUNDLE, type Product } from './product.ts'
 import { within } from './within.ts'
 
 export interface MachineShell extends AsyncDisposable {
-  /** What the script printed, trimmed; rejects where it exits with anything but 0. One after the other. */
+  /** Runs scripts one at a time and returns the trimmed output. Rejects on a nonzero exit code. */
   run(script: string): Promise<string>
 }
 
@@ -15,7 +15,7 @@ const CLOSE_TIMEOUT_MS = 5_000
 export function openMachineShell({ kubeconfig }: Product, machine: string): MachineShell {
   const env = { ...process.env, KUBECONFIG: kubeconfig }
   const child = spawn(process.execPath, [BUNDLE, 'exec', '-i', machine, '--', 'sh'], { env, stdio: 'pipe' })
-  child.stdin.on('error', () => undefined) // EPIPE: the machine is gone, and the next answer will not come
+  child.stdin.on('error', () => undefined) // EPIPE: the machine is gone
   const answers = answersOf(child)
   let last: Promise<unknown> = Promise.resolve()
   return {

@@ -1,12 +1,11 @@
-/** A TCP relay whose server may come back on another port: a network that can be cut, and closed. */
+/** A TCP relay that can reset or refuse connections, and whose target port can change. */
 import { connect, createServer, type Server, type Socket } from 'node:net'
 
-/** In front of a server, so that connections can be cut, kept out, and the server can come back on another port. */
 export class Relay {
   readonly #sockets = new Set<Socket>()
   readonly #answers = new Map<Socket, Socket>()
   readonly #server: Server
-  /** Port on loopback; at 0 nobody gets through. */
+  /** Target port on loopback. 0 rejects all connections. */
   target = 0
 
   constructor() {
@@ -41,7 +40,7 @@ export class Relay {
     }
   }
 
-  /** What servers say on the connections of now waits until `release`, as with a reader that is too slow. */
+  /** Holds back server data on the current connections until released, to simulate a slow reader. */
   hold(): () => void {
     const held = [...this.#answers]
     for (const [server] of held) server.unpipe().pause()

@@ -1,4 +1,4 @@
-/** Nothing can be read: what units take from elsewhere is not there, for the reason given. */
+/** Sources for which every read fails with the given reason. */
 import type { Sources } from '../../node-agent/units/render.ts'
 
 export function noSources(why: string): Sources {

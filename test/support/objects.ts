@@ -1,7 +1,7 @@
 import type { Machine } from '../../crds/machine.ts'
 import type { Unit } from '../../crds/unit.ts'
 
-/** Objects as the API would give them, with just what a test is about. */
+/** Minimal API objects for tests. */
 
 export interface MachineFacts {
   readonly ready?: 'True' | 'False' | 'Unknown' | 'unreported'

@@ -1,4 +1,4 @@
-/** The package brings no types: what the tests use of it. */
+/** Declares the parts of this untyped package that the tests use. */
 declare module 'oidc-provider' {
   import type { RequestListener } from 'node:http'
 

@@ -1,6 +1,6 @@
 /**
- * A real OpenID Connect provider on loopback, with people who log in there as a browser would let them: by the
- * authorization code flow. Its id tokens are made by the library, not by the tests.
+ * A real OpenID Connect provider on loopback. Users log in with the authorization code flow, so ID tokens are issued by
+ * the library and not by the tests.
  */
 import { createHash, generateKeyPairSync, randomBytes } from 'node:crypto'
 import { once } from 'node:events'
@@ -14,30 +14,30 @@ import { tempDir } from './temp-dir.ts'
 
 export const CLIENT_ID = 'flotilla'
 const CALLBACK = 'http://127.0.0.1/callback'
-/** A site that logs people in, and may ask for newer tokens. */
+/** A web client that may refresh its tokens. */
 export const SITE = { clientId: 'site', origin: 'https://fleet.example.com', callback: '/session/oidc/callback' }
 
 type Claims = Readonly<Record<string, unknown>>
 
 export interface OpenId extends AsyncDisposable {
   readonly issuerUrl: string
-  /** Authority of its certificate (PEM). */
+  /** CA certificate of the provider (PEM). */
   readonly ca: string
-  /** How often its keys were asked for. */
+  /** Number of requests for the signing keys. */
   readonly asked: number
   /** An id token for one of the people, good for `seconds` (an hour unless given) and for `clientId`. */
   login(name: string, options?: { readonly seconds?: number; readonly clientId?: string }): Promise<string>
-  /** Logs somebody in where a site has sent them, and returns where they are sent back to. */
+  /** Logs a user in at an authorization URL and returns the redirect URL. */
   visit(location: string, name: string, options?: { readonly seconds?: number }): Promise<string>
-  /** How often it gave tokens. */
+  /** Number of token grants. */
   readonly granted: number
-  /** From now on tokens are signed with a new key, and the old one is not known any more. */
+  /** Replaces the signing key and stops publishing the old one. */
   rotate(): void
-  /** While it is away connections are cut. */
+  /** While true, connections are dropped. */
   away: boolean
 }
 
-/** `people`: the claims of each, by the name that they log in with. */
+/** `people` maps login names to claims. */
 export async function startOpenId(people: Readonly<Record<string, Claims>>): Promise<OpenId> {
   const pki = await openPki(tempDir())
   const { certificate: cert, key } = await pki.serverCredentials(['127.0.0.1'])
@@ -132,7 +132,7 @@ async function sentBack(browser: Browser, from: string, name: string): Promise<s
   return at
 }
 
-/** Keeps cookies and follows where it is sent. */
+/** Keeps cookies and follows redirects. */
 class Browser {
   readonly #origin: string
   readonly #ca: string

@@ -1,4 +1,4 @@
-/** Servers with etcds of their own on loopback, and eight who write through whichever of them answers. */
+/** Servers with managed etcd members on loopback, and eight writers that fail over between them. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -21,7 +21,7 @@ export const joinArguments = (kubeconfig: string): string[] => [...SERVER, '--jo
 export const joinServer = (kubeconfig: string, options: ProductOptions = {}): Promise<Product> =>
   startProduct(joinArguments(kubeconfig), options)
 
-/** The kubeconfig that another host gets by the line of `flotilla token create --server`. */
+/** Returns the kubeconfig that another host gets from the command printed by `flotilla token create --server`. */
 export async function admittedByToken(first: Product): Promise<string> {
   const { stdout: line } = await flotilla(['token', 'create', '--server', '--uses', '1'], first)
   const configDir = tempDir()
@@ -30,7 +30,7 @@ export async function admittedByToken(first: Product): Promise<string> {
   return join(configDir, 'server.kubeconfig')
 }
 
-/** As the `discovery:` of a cloud-config would have it, where the environment names a proxy that nobody runs. */
+/** Joins like the `discovery:` key of a cloud-config, with an unreachable proxy in the environment. */
 export async function joinByUrl(first: Product): Promise<Product> {
   const { stdout: url } = await flotilla(['token', 'create', '--server', '--uses', '1', '--url'], first)
   const proxy = 'http://127.0.0.1:1'
@@ -38,7 +38,7 @@ export async function joinByUrl(first: Product): Promise<Product> {
   return startProduct([...SERVER, '--discovery', url.trim(), ...PORTS], { env })
 }
 
-/** Without a word of what it was: its data directory knows. */
+/** Restarts a server without its original flags, which it restores from the data directory. */
 export const startAgain = (dataDir: string, args: readonly string[] = []): Promise<Product> =>
   startProduct([...SERVER, ...args], { dataDir })
 
@@ -53,12 +53,12 @@ export function memberNotes(dataDir: string): MemberNotes {
   return JSON.parse(readFileSync(join(dataDir, 'etcd-member.json'), 'utf8'))
 }
 
-/** The process id of the etcd that a server keeps. */
+/** The PID of a server's managed etcd. */
 export function etcdPid(dataDir: string): number {
   return Number(readFileSync(join(dataDir, 'etcd.pid'), 'utf8'))
 }
 
-/** Whether it is more than an entry that nobody has collected yet. */
+/** Whether the process exists and is not a zombie. */
 export function isRunning(pid: number): boolean {
   try {
     return readFileSync(`/proc/${pid}/cmdline`, 'utf8') !== ''
@@ -72,16 +72,16 @@ export interface Writers {
   /** The longest time without an acknowledged write since the last call. */
   takeLongestGapMs(): number
   stop(): Promise<void>
-  /** Throws unless `client` shows all that was acknowledged. */
+  /** Throws unless `client` returns every acknowledged write. */
   check(client: ApiClient): Promise<void>
 }
 
 const WRITERS = 8
-/** What is measured is how long nothing is written, so the machine need not be full. */
+/** The writers measure outages, not throughput, so they need not saturate the host. */
 const PAUSE_MS = 15
 const IN = { namespace: 'default' }
 
-/** Each counts up an object of its own, guarded by the version it was last told; `targets` may change at any time. */
+/** Each writer increments its own object, conditional on the last version it saw. `targets` may change at any time. */
 export function startWriters(targets: readonly (ApiClient | undefined)[]): Writers {
   const acknowledged = new Map<string, number>()
   let count = 0
@@ -107,7 +107,7 @@ export function startWriters(targets: readonly (ApiClient | undefined)[]): Write
           await delay(PAUSE_MS)
         }
       } catch {
-        // That server is gone, or nobody knows: the next one is asked, which reads before it writes.
+        // The server is down or the outcome is unknown. Fail over, and read before the next write.
         await delay(PAUSE_MS)
       }
     }

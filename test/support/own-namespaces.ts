@@ -1,4 +1,4 @@
-/** A program of the tests in network and process namespaces of its own: whatever it makes there goes with it. */
+/** Runs a test program in private network and PID namespaces, so that its resources are removed when it exits. */
 import { spawnSync } from 'node:child_process'
 import { builtProgram } from './built-program.ts'
 import { type Finished, runProcess } from './process.ts'
@@ -6,10 +6,10 @@ import { requirement } from './requirements.ts'
 
 const UNSHARE = ['unshare', '--net', '--pid', '--fork', '--kill-child', '--mount', '--mount-proc', '--']
 
-/** What it takes; see requirements.ts. */
+/** See requirements.ts. */
 export const NAMESPACES_NEED = ['root', 'namespaces', 'iproute2', 'iptables'] as const
 
-/** Runs a TypeScript file to its end. */
+/** Runs a TypeScript file to completion. */
 export async function runInOwnNamespaces(file: string, args: readonly string[], timeoutMs: number): Promise<Finished> {
   const argv = [...UNSHARE, process.execPath, await builtProgram(file), ...args]
   return runProcess(argv, { timeoutMs })
@@ -18,8 +18,9 @@ export async function runInOwnNamespaces(file: string, args: readonly string[], 
 const IN_OWN_NETWORK = 'FLOTILLA_TEST_IN_OWN_NETWORK'
 
 /**
- * For a test file to call before anything else: it goes on in a network namespace of its own, where it reaches the
- * containers of an engine that shares it. Where that cannot be had the file goes on as it is; its suite says what it needs.
+ * Call this first in a test file to continue in a private network namespace, where it can reach the containers of an
+ * engine in that namespace. If namespaces are unavailable, the file continues unchanged and its suite must declare the
+ * requirement.
  */
 export function moveToOwnNetwork(): void {
   if (process.env[IN_OWN_NETWORK] || requirement('root') || requirement('namespaces')) return

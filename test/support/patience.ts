@@ -1,8 +1,5 @@
-/**
- * How many times longer than on a quiet machine something may take before a test gives it up. Tests tell whether
- * something happens, not how fast: that is the benchmark's question.
- */
+/** Multiplier for timeouts that are stated for an idle host. Tests check behavior; speed is left to the benchmarks. */
 export const PATIENCE = 5
 
-/** A wide bound for work that must not grow without end. On a quiet machine none of it takes a tenth of this. */
+/** A generous limit for work that must be bounded. On an idle host, such work takes less than a tenth of it. */
 export const ENDLESS_MS = 20_000

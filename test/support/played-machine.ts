@@ -1,11 +1,11 @@
-/** A machine that nobody runs: ready by its own word, and alive for as long as its one lease lasts. */
+/** A simulated machine without an agent. It reports Ready and stays alive until its lease expires. */
 
 import { Lease } from '../../crds/core/index.ts'
 import { MACHINE_LEASES } from '../../crds/group.ts'
 import { Machine } from '../../crds/machine.ts'
 import type { ApiClient } from '../../lib/client.ts'
 
-/** Longer than any test: it need not renew. */
+/** Longer than any test, so the lease needs no renewal. */
 export const PLAYED_LEASE_MS = 120_000
 
 export async function bringUp(
@@ -24,11 +24,11 @@ export async function bringUp(
 }
 
 export interface Heartbeats extends AsyncDisposable {
-  /** These are heard from now on, and no others. */
+  /** Renews only the leases of these machines from now on. */
   hear(...machines: readonly string[]): void
 }
 
-/** Renews the leases of these machines, five times in each. */
+/** Renews the leases of these machines five times per lease duration. */
 export function renewLeases(admin: ApiClient, leaseMs: number, ...machines: readonly string[]): Heartbeats {
   let heard = machines
   let isOver = false

@@ -1,15 +1,15 @@
-/** Machines that run every pod at once, by their word alone: what controllers see of a fleet whose pods do as they are told. */
+/** Simulated machines that immediately report every pod as running, for controller tests. */
 import { Pod } from '../../crds/core/index.ts'
 import { addressText, parseAddress } from '../../crds/ipv4-range.ts'
 import { isApiError } from '../../lib/api-error.ts'
 import type { ApiClient } from '../../lib/client.ts'
 
 export interface PlayedPods extends AsyncDisposable {
-  /** Pods for which this holds stay as they are. */
+  /** Stops updating the pods that match. */
   hold(which: (pod: Pod) => boolean): void
-  /** How those that run end, if they do. */
+  /** Sets the phase in which running pods terminate, if any. */
   end(how: (pod: Pod) => 'Succeeded' | 'Failed' | undefined): void
-  /** Nothing changes on these machines. */
+  /** Stops updating the pods on these machines. */
   silence(...machines: readonly string[]): void
 }
 

@@ -1,4 +1,4 @@
-/** The part of an agent that updates its machine, played by a function: each call takes one step. */
+/** Simulates the agent's update logic, one step per call. */
 import type { Machine } from '../../crds/machine.ts'
 import { wantsReboot } from '../../crds/update-turns.ts'
 
@@ -6,7 +6,7 @@ type Status = NonNullable<Machine['status']>
 type Update = NonNullable<Status['update']>
 
 export interface PlayedUpdates {
-  /** Releases that no machine comes up with. */
+  /** Releases that fail on every machine. */
   readonly bad?: readonly string[]
   readonly now: Date
 }
@@ -14,7 +14,7 @@ export interface PlayedUpdates {
 const OLD = '1.0'
 const DOWN = new Set<Update['phase']>(['Rebooting', 'Trial', 'Soaking', 'RollingBack'])
 
-/** It may not answer, and what it runs is not proven. */
+/** Whether the machine may be unreachable or runs an unconfirmed release. */
 export function isDown({ status }: Readonly<Machine>): boolean {
   return status?.update !== undefined && DOWN.has(status.update.phase)
 }
@@ -31,7 +31,7 @@ export function firstStatus(name: string): Status {
   }
 }
 
-/** What it says next; undefined: nothing new. */
+/** Returns the next status, or undefined if it is unchanged. */
 export function playUpdate(machine: Readonly<Machine>, played: PlayedUpdates): Status | undefined {
   const { metadata, status } = machine
   const { update, bootID = '' } = status ?? {}

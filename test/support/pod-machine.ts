@@ -1,6 +1,6 @@
 /**
- * A machine that runs pods: the real API server, a real Docker engine, and the agent's pods with the rights of a machine,
- * reached through the agent's endpoint.
+ * A machine that runs pods: a real API server, a real Docker engine, and the agent's pod runtime with machine
+ * credentials, reachable through the agent's endpoint.
  */
 import { KubeConfig } from '@kubernetes/client-node'
 import pino from 'pino'
@@ -26,9 +26,9 @@ export interface PodMachine extends AsyncDisposable {
   readonly admin: ApiClient
   readonly dockerd: Dockerd
   readonly dataDir: string
-  /** Makes a Pod in namespace `default` that is bound to the machine. */
+  /** Creates a Pod in namespace `default` that is bound to the machine. */
   make(name: string, spec: Partial<Pod['spec']>): Promise<void>
-  /** The Pod, once this holds. */
+  /** Waits until the Pod satisfies `holds` and returns it. */
   seen(name: string, holds: (pod: Pod) => unknown): Promise<Pod>
 }
 
@@ -93,9 +93,9 @@ function questions(admin: ApiClient): Pick<PodMachine, 'make' | 'seen'> {
   }
 }
 
-/** As its own agent would: where it is reached, and that it is well. */
+/** Reports the agent's endpoint and a healthy status, as the agent would. */
 async function tellWhere(admin: ApiClient, { host, port }: AgentEndpoint): Promise<void> {
-  await admin.create(Machine, { metadata: { name: MACHINE } }).catch(() => undefined) // there already
+  await admin.create(Machine, { metadata: { name: MACHINE } }).catch(() => undefined) // already exists
   const ready = { type: 'Ready', status: 'True', reason: 'AgentReady', lastTransitionTime: new Date().toISOString() }
   const resources = { cpu: '2', memory: '4Gi' }
   const status = { agent: { address: host, port }, conditions: [{ ...ready, message: 'well' }], capacity: resources }

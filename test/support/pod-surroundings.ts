@@ -1,4 +1,4 @@
-/** What the agent's pods need besides Docker and a server: a range for them, and no files of the machine's own. */
+/** Remaining dependencies of the agent's pod runtime: a pod address range, and no host files. */
 export const SURROUNDINGS = {
   network: {
     own: () => ({ range: '10.99.7.0/24', gateway: '10.99.7.1', mtu: 1400 }),

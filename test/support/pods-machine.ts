@@ -1,4 +1,4 @@
-/** A machine that runs pods: the agent's part that does, a real Docker engine and the real API server. */
+/** A machine that runs pods: the agent's pod runtime, a real Docker engine and a real API server. */
 import pino from 'pino'
 import { startApiServer } from '../../api-server/main.ts'
 import { Event, Pod } from '../../crds/core/index.ts'
@@ -22,19 +22,19 @@ type PodContainer = Pod['spec']['containers'][number]
 export interface PodsMachine extends AsyncDisposable {
   readonly admin: ApiClient
   readonly dockerd: Dockerd
-  /** The agent's. */
+  /** The agent's data directory. */
   readonly dataDir: string
-  /** What the agent says of Docker. */
+  /** Docker states that the agent has reported. */
   readonly engineStates: readonly EngineState[]
   startAgent(): void
   stopAgent(): Promise<void>
   /** On the same port and data. */
   restartServer(): Promise<void>
   make(name: string, spec: Partial<Pod['spec']>): Promise<void>
-  /** The pod, once this holds. */
+  /** Waits until the pod satisfies `holds` and returns it. */
   seen(name: string, holds: (pod: Pod) => unknown): Promise<Pod>
   gone(name: string): Promise<void>
-  /** What has been told of it, as `Reason: message`. */
+  /** The pod's Events, as `Reason: message`. */
   events(name: string): Promise<string[]>
 }
 
@@ -48,7 +48,7 @@ export function isReady({ status }: Pod): boolean {
 }
 
 interface PodsMachineOptions extends DockerdOptions {
-  /** Where the agent keeps what it knows. */
+  /** The agent's data directory. */
   readonly agentDir?: string
   /** The socket that the agent uses instead of Docker's own. */
   readonly socketFor?: (dockerSocket: string) => Promise<string>

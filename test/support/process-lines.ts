@@ -4,11 +4,11 @@ interface Waiter {
   readonly reject: (reason: Error) => void
 }
 
-/** The lines that a process has written, and the means to wait for one. Bounded: older lines fall out. */
+/** A bounded log of a process's output lines that callers can wait on. The oldest lines are dropped. */
 export interface ProcessLines {
   readonly lines: readonly string[]
   add(line: string): void
-  /** No more lines will come: whoever still waits is refused. */
+  /** Closes the log and rejects pending waiters. */
   end(why: string): void
   /** The first line, kept or future, that matches. Rejects when the lines end without one. */
   first(pattern: RegExp): Promise<RegExpExecArray>

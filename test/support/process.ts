@@ -29,11 +29,11 @@ export interface RunningProcess extends AsyncDisposable {
   readonly lines: readonly string[]
   /** Settles when the process is gone and what it wrote has been read; never rejects. */
   readonly exited: Promise<Exit>
-  /** The first line, past or future, that matches. Rejects when the process ends without one, or too late. */
+  /** Returns the first past or future line that matches. Rejects on process exit or timeout. */
   waitForLine(pattern: RegExp, options?: Patience): Promise<RegExpExecArray>
-  /** Asks the process to end (default SIGTERM) and waits. After `timeoutMs` it is killed and the call rejects. */
+  /** Sends a signal (default SIGTERM) and waits for the exit. After `timeoutMs`, kills the process and rejects. */
   stop(signal?: NodeJS.Signals, options?: Patience): Promise<Exit>
-  /** SIGKILL to the process alone, as in a crash: its children live on. */
+  /** Simulates a crash: sends SIGKILL to the process but not to its children. */
   crash(): Promise<Exit>
 }
 
@@ -44,7 +44,7 @@ export interface Finished extends Exit {
 
 const KEPT_LINES = 5_000
 const DEFAULT_TIMEOUT_MS = 10_000
-/** A grandchild that holds the pipes open must not hold up the news that the child has exited. */
+/** A grandchild that holds the pipes open must not delay reporting the child's exit. */
 const DRAIN_MS = 500
 const groups = new Set<number>()
 
@@ -53,7 +53,7 @@ function killGroup(pid: number): void {
   try {
     process.kill(-pid, 'SIGKILL')
   } catch {
-    // ESRCH: the whole group has ended by itself.
+    // ESRCH: the whole group has already exited.
   }
 }
 
@@ -134,7 +134,7 @@ async function textOf(stream: NodeJS.ReadableStream): Promise<string> {
   return text
 }
 
-/** Runs `argv` to its end and returns what it wrote; a non-zero exit is a result, not an error. Rejects when too late. */
+/** Runs `argv` to completion and returns its output and exit status, even if nonzero. Rejects on timeout. */
 export async function runProcess(argv: readonly string[], options: StartOptions & Patience = {}): Promise<Finished> {
   const child = await launch(argv, options)
   const { timeoutMs = DEFAULT_TIMEOUT_MS } = options

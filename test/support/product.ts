@@ -1,6 +1,6 @@
 /**
- * The product as its users start it: the built bundle in processes of its own, each with its own data folder and ports.
- * FLOTILLA_TEST_BUNDLE names another build than dist/ (a packed one, an older one).
+ * Starts the built bundle as users do, each process with its own data directory and ports. FLOTILLA_TEST_BUNDLE selects
+ * a build other than dist/, such as a packaged or older one.
  */
 import { readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
@@ -12,10 +12,10 @@ export const BUNDLE = process.env.FLOTILLA_TEST_BUNDLE ?? resolve(import.meta.di
 export const QUICKSTART = resolve(import.meta.dirname, '../../manifests/quickstart')
 
 export interface ProductOptions {
-  /** Default: a new empty folder. */
+  /** Default: a new empty directory. */
   readonly dataDir?: string
   readonly env?: Readonly<Record<string, string | undefined>>
-  /** What starts node, such as `setpriv` and its options. */
+  /** Command prefix, such as `setpriv` and its options. */
   readonly before?: readonly string[]
   /** node and the bundle, where the process sees them elsewhere. */
   readonly program?: readonly string[]
@@ -30,9 +30,9 @@ export interface Product extends AsyncDisposable {
   /** From the start of the process to its ready line. */
   readonly readyAfterMs: number
   readonly process: RunningProcess
-  /** Speaks to its API server as the admin. */
+  /** An API client with admin credentials. */
   readonly admin: ApiClient
-  /** Asks it to end, as Ctrl-C does (SIGINT), and waits for that; the second call waits for the first. */
+  /** Sends a signal (default SIGINT, like Ctrl-C) and waits for the exit. A second call waits for the first. */
   stop(signal?: NodeJS.Signals): Promise<Exit>
 }
 
@@ -40,10 +40,10 @@ const PROGRAM = [process.execPath, BUNDLE]
 const READY_TIMEOUT_MS = 60_000
 const STOP_TIMEOUT_MS = 30_000
 const COMMAND_TIMEOUT_MS = 20_000
-/** What a developer's shell may hold that would lead the command elsewhere. */
+/** Variables that could redirect the command to another server. */
 const UNSET = { KUBECONFIG: undefined, FLOTILLA_KUBECONFIG: undefined, FLOTILLA_DATA_DIR: undefined }
 
-/** Runs `flotilla <args>` (`up …` or `server …`) on any free port until it says that it is ready. */
+/** Starts `flotilla up` or `flotilla server` on a free port and waits for the ready line. */
 export async function startProduct(args: readonly string[], options: ProductOptions = {}): Promise<Product> {
   const { dataDir = tempDir(), env, before = [], program = PROGRAM, timeoutMs = READY_TIMEOUT_MS } = options
   const listen = args.includes('--listen') || env?.FLOTILLA_LISTEN ? [] : ['--listen', '127.0.0.1:0']
@@ -85,7 +85,7 @@ function commandEnvironment(kubeconfig: string) {
   return { ...UNSET, KUBECONFIG: kubeconfig, NO_COLOR: '1' }
 }
 
-/** Runs one `flotilla` command to its end, with the kubeconfig in its environment. */
+/** Runs one `flotilla` command to completion, with the kubeconfig in its environment. */
 export function flotilla(
   args: readonly string[],
   {
@@ -98,7 +98,7 @@ export function flotilla(
   return runProcess([...PROGRAM, ...args], options)
 }
 
-/** For commands that go on, such as `watch`; bind it with `await using`, or `stop()` it. */
+/** Starts a long-running command, such as `watch`. Bind it with `await using`, or call `stop()`. */
 export function startFlotilla(args: readonly string[], kubeconfig: string): Promise<RunningProcess> {
   return startProcess([...PROGRAM, ...args], { env: commandEnvironment(kubeconfig) })
 }

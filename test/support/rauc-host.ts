@@ -1,4 +1,4 @@
-/** RAUC, a bus and a boot loader in namespaces of their own: a host with two slots that boots within a moment. */
+/** A fast-booting host with two slots: RAUC, D-Bus and a boot loader in private namespaces. */
 import { createHash } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { copyFile, mkdir, writeFile } from 'node:fs/promises'
@@ -19,13 +19,13 @@ import { tempDir } from './temp-dir.ts'
 export const RAUC_HOST_NEEDS = ['root', 'dbus', 'namespaces', 'rauc', 'loop devices'] as const
 
 export interface RaucHost {
-  /** Of the boot that runs. */
+  /** The engine of the current boot. */
   readonly engine: () => UpdateEngine
-  /** A path of the host as it is seen from here. */
+  /** Translates a path on the simulated host to a local path. */
   at(path: string): string
-  /** Puts a file there, and says what it should be. */
+  /** Copies a file to the host and returns its release description. */
   give(file: string, version: string): Promise<ReleaseFile>
-  /** Power fails after that time, at once unless given, and comes back. */
+  /** Cuts the power after `afterMs` (default: immediately) and boots again. */
   cut(afterMs?: number): Promise<void>
   close(): Promise<void>
 }
@@ -42,7 +42,7 @@ const BUS = `<busconfig>
 </busconfig>
 `
 
-/** RAUC is started by the first call, as on other hosts. */
+/** D-Bus activates RAUC on the first call, as on a real host. */
 const RAUC_ON_THE_BUS = `[D-BUS Service]
 Name=de.pengutronix.rauc
 Exec=/usr/bin/rauc --mount=/run/rauc service
@@ -113,7 +113,7 @@ export async function give(at: RaucHost['at'], file: string, version: string): P
   return { path, version, compatible: undefined, allowDowngrade: false, diskWriteBytesPerSecond: undefined }
 }
 
-/** What an update may change. */
+/** The state that an update may change. */
 export function traces({ at }: Pick<RaucHost, 'at'>): readonly string[] {
   const slots = ['A', 'B'].map((slot) => readFileSync(at(`/dev/slot-${slot}`)))
   return [
@@ -122,7 +122,7 @@ export function traces({ at }: Pick<RaucHost, 'at'>): readonly string[] {
   ]
 }
 
-/** Signed releases by their version, each made once. */
+/** Builds signed releases, cached by version. */
 export function releases(folder = tempDir()) {
   const signer = openSigner(folder)
   const made = new Map<string, Promise<string>>()

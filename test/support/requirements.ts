@@ -5,7 +5,7 @@ import { type Callback, suite, type Test } from 'uvu'
 
 const CACHED_KUBECTL_1_20 = resolve(import.meta.dirname, '../../node_modules/.cache/kubectl-1.20/usr/bin/kubectl')
 
-/** What CI may lack: everything else that is missing there fails the tests that need it. */
+/** Requirements that may be unmet in CI. Any other unmet requirement fails the tests that need it. */
 export const ALLOWED_TO_LACK_IN_CI: readonly string[] = ['kubectl 1.32']
 
 const PROBE_TIMEOUT_MS = 10_000
@@ -15,11 +15,11 @@ function executable(path: string): boolean {
     accessSync(path, constants.X_OK)
     return true
   } catch {
-    return false // absent or not executable: the same answer to "can it be run?"
+    return false // missing or not executable
   }
 }
 
-/** Absolute path of a command, looked up in $PATH and the system folders that an unprivileged $PATH leaves out. */
+/** Absolute path of a command, searched in $PATH and in the system directories that an unprivileged $PATH omits. */
 export function commandPath(name: string): string | undefined {
   const folders = [...(process.env.PATH ?? '').split(delimiter), '/usr/sbin', '/sbin', '/usr/local/sbin']
   return folders.map((folder) => join(folder, name)).find(executable)
@@ -55,7 +55,7 @@ function systemdInstalled(): boolean {
   return executable('/usr/lib/systemd/systemd') || executable('/lib/systemd/systemd')
 }
 
-/** In a network namespace that goes with the question. */
+/** Probes in a temporary network namespace. */
 function bridgeFilters(): boolean {
   const chain = 'chain bridge probe forward { type filter hook forward priority 0; }'
   return succeeds('unshare', '--net', 'nft', `add table bridge probe; add ${chain}`)
@@ -65,7 +65,7 @@ const command = (name: string) => () => commandPath(name) !== undefined
 
 const RAUC = ['rauc', 'grub-editenv', 'grub-script-check', 'mksquashfs']
 
-/** Each requirement: what to ask, and what a person reads where the answer is no. */
+/** The probe and the failure message of each requirement. */
 const PROBES = {
   root: { holds: () => process.getuid?.() === 0, lacking: 'needs root' },
   systemd: { holds: systemdInstalled, lacking: 'systemd is not installed' },
@@ -92,7 +92,7 @@ const PROBES = {
 
 type Probe = keyof typeof PROBES
 
-/** `lab` is all that an isolated machine with its own systemd takes. */
+/** The `lab` requirement: everything needed for an isolated machine with its own systemd. */
 const LAB: readonly Probe[] = ['root', 'systemd', 'dbus', 'iproute2', 'iptables', 'namespaces']
 
 export type Requirement = Probe | 'lab'
@@ -104,7 +104,7 @@ function ask(probe: Probe): string | undefined {
   return answers.get(probe)
 }
 
-/** Undefined when this machine has what is asked for, else the reason why not, in words. Asked once per process. */
+/** Returns the reason why a requirement is unmet, or undefined if it is met. Probed once per process. */
 export function requirement(name: Requirement): string | undefined {
   if (name !== 'lab') return ask(name)
   for (const probe of LAB) {
@@ -129,7 +129,7 @@ function skippedSuite<T>(real: Test<T>, name: string, reason: string): Test<T> {
   return Object.assign(skip, { only: skip, skip: real.skip, before: hook, after: hook, run })
 }
 
-/** In CI nothing is skipped in silence: every test of the suite fails with the reason. */
+/** In CI, an unmet requirement fails every test of the suite with the reason. */
 function failingSuite<T>(real: Test<T>, reason: string): Test<T> {
   const fail = (title: string) =>
     real(title, () => {

@@ -1,7 +1,7 @@
 import { X509Certificate } from 'node:crypto'
 import { connect } from 'node:tls'
 
-/** What a TLS server on loopback shows to whoever connects now. */
+/** Returns the certificate that a TLS server on loopback currently presents. */
 export function shownCertificate(port: number): Promise<X509Certificate> {
   return new Promise((resolve, reject) => {
     const socket = connect({ host: '127.0.0.1', port, rejectUnauthorized: false }, () => {

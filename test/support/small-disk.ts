@@ -1,4 +1,4 @@
-/** Disks that fail, as root can make them out of a tmpfs and a loop device, without device-mapper. */
+/** Failing disks built from a tmpfs and a loop device. Requires root but not device-mapper. */
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { runProcess } from './process.ts'
@@ -10,14 +10,14 @@ async function must(...argv: string[]): Promise<void> {
   if (code !== 0) throw new Error(`${argv.join(' ')}: ${stderr}`)
 }
 
-/** A loop device lets go of its file, and a killed process of its own, a moment later. */
+/** Retries, because loop devices and killed processes release their files with a delay. */
 function unmount(folder: string): Promise<unknown> {
   return until(() => must('umount', folder).then(() => true), { what: `umount ${folder}` })
 }
 
 export interface SmallDisk extends AsyncDisposable {
   readonly folder: string
-  /** Takes all the space that is left, and gives it back. */
+  /** Fills or frees all remaining space. */
   fill(): void
   free(): void
 }
@@ -46,7 +46,6 @@ function ballastIn(folder: string) {
   }
 }
 
-/** A tmpfs of so many MiB. */
 export async function smallTmpfs(mebibytes: number): Promise<SmallDisk> {
   const folder = tempDir()
   await must('mount', '-t', 'tmpfs', '-o', `size=${mebibytes}m`, 'tmpfs', folder)
@@ -55,18 +54,18 @@ export async function smallTmpfs(mebibytes: number): Promise<SmallDisk> {
 
 export interface FailingDisk extends AsyncDisposable {
   readonly folder: string
-  /** From now on what it is given cannot be kept: syncs of new blocks fail with an input/output error. */
+  /** Makes syncs of new blocks fail with an I/O error. */
   breakDown(): void
   mend(): void
-  /** Makes it read-only at once, whoever has files open on it, as ext4 does after an error. */
+  /** Makes the file system read-only even while files are open, as ext4 does after an error. */
   turnReadOnly(): Promise<void>
-  /** Unmounts and mounts it again, as a reboot would: what was not on the disk is gone. */
+  /** Remounts the disk, discarding unsynced data as a reboot would. */
   remount(): Promise<void>
 }
 
 /**
- * ext4 on a loop device whose file is thin: its blocks come from a tmpfs, and when that is full the device cannot write.
- * Without a journal of its own, so that the error is the sync's and the disk stays writable.
+ * ext4 on a loop device backed by a sparse file in a tmpfs, so writes fail when the tmpfs is full. It has no journal,
+ * so that the sync reports the error and the disk stays writable.
  */
 export async function failingDisk(): Promise<FailingDisk> {
   const below = await smallTmpfs(96)

@@ -1,12 +1,12 @@
-/** The client's side of SPDY/3.1, as kubectl speaks it, byte by byte: for tests of the server's side. */
+/** A raw SPDY/3.1 client that behaves like kubectl, for testing the server. */
 import { constants, createDeflate } from 'node:zlib'
 import { DICTIONARY } from '../../node-agent/serve/spdy/headers.ts'
 
 export interface Frame {
-  /** Undefined for data. */
+  /** Undefined for data frames. */
   readonly type: number | undefined
   readonly flags: number
-  /** Of the stream; of a ping its number. */
+  /** The stream ID, or the ping ID. */
   readonly id: number
   readonly payload: Buffer
 }
@@ -32,7 +32,7 @@ export function numbers(...all: readonly number[]): Buffer {
   )
 }
 
-/** Opens streams: all of a connection must come from one, in order, since they share their compression. */
+/** Use one opener per connection and send its frames in order, because they share a compression context. */
 export function streamOpener(): (id: number, headers: Readonly<Record<string, string>>) => Promise<Buffer> {
   const deflate = createDeflate({ dictionary: DICTIONARY })
   let pieces: Buffer[] = []
@@ -48,7 +48,7 @@ export function streamOpener(): (id: number, headers: Readonly<Record<string, st
   }
 }
 
-/** The whole frames in what a server has sent so far. */
+/** Parses the complete frames received so far. */
 export function framesIn(bytes: Buffer): Frame[] {
   const frames: Frame[] = []
   for (let at = 0; at + 8 <= bytes.length; ) {

@@ -2,7 +2,7 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 
-/** The runner gives each test file a folder of its own, so that even a killed file leaves nothing behind. */
+/** The runner gives each test file its own directory, so that even a killed file leaves nothing behind. */
 export const TEMP_ROOT = process.env.FLOTILLA_TEST_TMP ?? tmpdir()
 const made: string[] = []
 
@@ -15,8 +15,8 @@ export function mountsBelow(dir: string): string[] {
 }
 
 /**
- * Removes a folder and all in it. Refuses, by throwing, while something is mounted inside: deleting through a bind
- * mount would delete what the mount shows.
+ * Removes a directory tree. Throws if anything is mounted inside, because deleting through a bind mount would delete
+ * the mount's source.
  */
 export function removeTree(dir: string): void {
   const mounts = mountsBelow(dir)
@@ -35,7 +35,7 @@ function removeAll(): void {
   }
 }
 
-/** A new empty folder (short path: sockets fit in it), removed when the test process exits. */
+/** Creates an empty directory with a path short enough for sockets. It is removed when the test process exits. */
 export function tempDir(): string {
   if (made.length === 0) process.once('exit', removeAll)
   const dir = mkdtempSync(join(TEMP_ROOT, 'fl-'))

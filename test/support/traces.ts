@@ -1,4 +1,4 @@
-/** What one data folder's lab has put on this box, found by looking and not by asking the product. */
+/** Finds a lab's resources by inspecting the host, independently of Flotilla's own records. */
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { basename } from 'node:path'
 import { labNames } from '../../bin/up/lab/names.ts'
@@ -12,11 +12,11 @@ function read(path: string): string {
   try {
     return readFileSync(path, 'utf8')
   } catch {
-    return '' // gone meanwhile
+    return '' // removed concurrently
   }
 }
 
-/** Other labs come and go while we look. */
+/** Tolerates concurrent changes by other labs. */
 function foldersBelow(folder: string): string[] {
   return listing(folder).flatMap((name) => [`${folder}/${name}`, ...foldersBelow(`${folder}/${name}`)])
 }
@@ -26,7 +26,7 @@ function listing(folder: string): string[] {
     const entries = readdirSync(folder, { withFileTypes: true })
     return entries.filter((entry) => entry.isDirectory()).map(({ name }) => name)
   } catch {
-    return [] // gone meanwhile
+    return [] // removed concurrently
   }
 }
 
@@ -41,7 +41,7 @@ export function processesNaming(parts: readonly string[]): string[] {
   })
 }
 
-/** PID 1 of a machine of `up`, as this box counts; undefined while it is off. */
+/** The host PID of a machine's init process, or undefined while the machine is off. */
 export async function firstProcessOf(dataDir: string, machine: string): Promise<number | undefined> {
   const { prefix } = await labNames(dataDir)
   const isIt = (pid: string) =>
@@ -51,7 +51,7 @@ export async function firstProcessOf(dataDir: string, machine: string): Promise<
   return found === undefined ? undefined : Number(found)
 }
 
-/** Loop devices whose file is in one of the folders. */
+/** Loop devices whose backing file is in one of the directories. */
 function loopsOf(folders: readonly string[]): string[] {
   return named('/sys/class/block', 'loop')
     .map((path) => basename(path))
@@ -61,7 +61,7 @@ function loopsOf(folders: readonly string[]): string[] {
     })
 }
 
-/** Processes, mounts, loop devices, namespaces, control groups, interfaces and run folders that belong to this data folder. */
+/** Lists the processes, mounts, loop devices, namespaces, cgroups, interfaces and run directories of a lab. */
 export async function tracesOf(dataDir: string): Promise<string[]> {
   const { prefix, dataDir: realDir } = await labNames(dataDir)
   const cgroups = foldersBelow('/sys/fs/cgroup')

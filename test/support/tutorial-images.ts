@@ -1,7 +1,4 @@
-/**
- * Images under the names that tutorials use, for machines that reach no registry: busybox, with programs that answer what
- * readers of the tutorials see.
- */
+/** Offline stand-ins for the images that tutorials use: busybox with scripts that produce the documented responses. */
 import { mkdir, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import type { Engine } from '../../node-agent/pods/engine.ts'
@@ -9,7 +6,7 @@ import { importBusybox, importFolder } from './dockerd.ts'
 import { tempDir } from './temp-dir.ts'
 
 const TUTORIALS = 'tutorials:1'
-/** What each image runs. */
+/** The command of each image. */
 const IMAGES = {
   'busybox:1.28': 'sh',
   'gb-frontend:v5': 'guestbook',
@@ -24,9 +21,9 @@ const IMAGES = {
   'wordpress:6.2.1-apache': 'wordpress',
 }
 
-/** The first process of a container ends at a signal only where it says so. */
+/** PID 1 of a container exits on a signal only if it installs a handler. */
 const serving = (command: string) => `trap 'kill $!; exit 0' TERM\n${command} &\nwait`
-/** Pages are programs: what they print is the answer. */
+/** Pages are scripts whose output is the response. */
 const servingPages = (folder: string) => serving(`httpd -f -p 80 -c /etc/pages.conf -h ${folder}`)
 const PROGRAMS = {
   guestbook: servingPages('/srv/guestbook'),

@@ -6,15 +6,15 @@ import { within } from './within.ts'
 export interface UntilOptions {
   /** How long the condition may take to hold on a quiet machine. Default 5 000. */
   readonly timeoutMs?: number
-  /** What is awaited, in words: it opens the error message. */
+  /** Describes the condition at the start of the error message. */
   readonly what: string
 }
 
 const FIRST_PAUSES_MS = 25
-/** Who has waited long looks less often: questions take processor time from what is awaited. */
+/** Polling slows down over time, because it competes for CPU with the awaited work. */
 const PAUSE_PER_WAITED = 0.1
 const LONGEST_PAUSE_MS = 200
-/** Of questions that take long themselves, such as a command: half of the time at most is spent on asking. */
+/** Caps the extra delay that keeps slow checks, such as commands, to half of the elapsed time. */
 const LONGEST_REST_MS = 500
 const SHOWN_CHARACTERS = 500
 
@@ -28,8 +28,8 @@ function nextPauseMs(lastMs: number, waitedMs: number): number {
 }
 
 /**
- * Asks `condition` again and again until its answer is truthy, and returns that answer.
- * A throw counts as "not yet". On time-out the error names what was awaited and the last answer or throw.
+ * Polls `condition` until it returns a truthy value, and returns that value. An exception counts as "not yet". The
+ * timeout error includes `what` and the last result or exception.
  */
 export async function until<T>(
   condition: () => T | Promise<T>,
@@ -47,7 +47,7 @@ export async function until<T>(
       if (answer) return answer as Exclude<T, undefined | null | false | 0 | ''>
       last = answer
     } catch (error) {
-      // What was cut short by the end says less than the answer before it.
+      // A check that the deadline interrupted is less informative than the previous result.
       if (last === undefined || performance.now() < deadline) last = error
     }
     if (performance.now() >= deadline) throw new Error(`${what}: not within ${timeoutMs} ms; last: ${show(last)}`)

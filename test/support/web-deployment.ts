@@ -1,11 +1,11 @@
-/** A Deployment whose pods lie evenly on all machines, and where they are Ready. */
+/** A Deployment whose pods are spread evenly over all machines. */
 import { Deployment, Pod } from '../../crds/core/index.ts'
 import type { ApiClient } from '../../lib/client.ts'
 import { isReady } from './pods-machine.ts'
 import { until } from './until.ts'
 
 export interface WebDeployment {
-  /** Those that are to stay there. */
+  /** The machine's pods that are not terminating. */
   podsOn(machine: string): Promise<Pod[]>
   readyOn(machines: readonly string[]): Promise<number>
 }
@@ -13,7 +13,7 @@ export interface WebDeployment {
 interface WebOptions {
   readonly replicas: number
   readonly machines: readonly string[]
-  /** With something to do that does not end. */
+  /** The image must run indefinitely. */
   readonly image: string
   readonly command?: readonly string[]
 }
@@ -21,7 +21,7 @@ interface WebOptions {
 const IN_DEFAULT = { namespace: 'default' }
 const LABELS = { app: 'web' }
 
-/** Resolves when all are Ready, some on each machine. */
+/** Resolves when all pods are Ready and every machine has some. */
 export async function startWeb(admin: ApiClient, options: WebOptions): Promise<WebDeployment> {
   const { replicas, machines, image, command } = options
   const evenly = { maxSkew: 1, topologyKey: 'kubernetes.io/hostname', whenUnsatisfiable: 'ScheduleAnyway' }

@@ -21,16 +21,16 @@ test.run()`,
   return await runProcess(argv, { cwd: root, env: { PATH: '/nowhere', CI: ci, NO_COLOR: '1' } })
 }
 
-const test = suite('what a suite needs')
+const test = suite('suite requirements')
 
-test('at home a suite that lacks something is skipped with the reason, hooks and all', async () => {
+test('outside CI an unmet requirement skips the suite and its hooks, with the reason', async () => {
   const { code, stdout } = await runSuiteNeeding('etcd', undefined)
   assert.match(stdout, 'skip: the suite: etcd: etcd is not installed\n')
   assert.match(stdout, /Total: +0\s+Passed: +0\s+Skipped: +2/)
   assert.is(code, 0)
 })
 
-test('with CI=true its tests fail with the reason', async () => {
+test('with CI=true an unmet requirement fails the tests, with the reason', async () => {
   const { code, stdout } = await runSuiteNeeding('etcd', 'true')
   assert.match(stdout, 'with CI=true nothing may be skipped, but: etcd: etcd is not installed')
   assert.match(stdout, /Total: +2\s+Passed: +0\s+Skipped: +0/)
@@ -43,7 +43,7 @@ test('with CI=true only a suite for the newer kubectl may still be skipped', asy
   assert.is(code, 0)
 })
 
-test('what is there has no reason', () => {
+test('a met requirement gives no skip reason', () => {
   const isRoot = process.getuid?.() === 0
   assert.is(requirement('root'), isRoot ? undefined : 'needs root')
 })

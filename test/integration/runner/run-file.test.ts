@@ -59,7 +59,7 @@ test('a test that hangs is killed at its deadline', async () => {
   assertRefused(await verdictOn(source, { deadlineMs: 300 }), /not finished after 1.5 s/)
 })
 
-test('a file that burns the CPU for ever is killed at its deadline', async () => {
+test('a file in a busy loop is killed at its deadline', async () => {
   assertRefused(await verdictOn(`for (;;);`, { deadlineMs: 300 }), /not finished/)
 })
 
@@ -73,12 +73,12 @@ test('.run() after an await, which makes uvu run tests twice, is a failure', asy
   assertRefused(await verdictOn(source), /several summaries/)
 })
 
-test('a process left behind is named and killed, even from a session of its own', async () => {
+test('a leaked process is reported and killed, even in its own session', async () => {
   const source = `import { spawn } from 'node:child_process'\ntest('one', () => { spawn('sleep', ['987'], { detached: true, stdio: 'ignore' }).unref() })\ntest.run()`
   assertRefused(await verdictOn(source), /left behind: process: sleep 987/)
 })
 
-test('a deadline also ends what the file has started', async () => {
+test('a deadline also kills the child processes of the file', async () => {
   const source = `import { spawn } from 'node:child_process'\nconst child = spawn('sleep', ['988'], { detached: true })\nconsole.log('mark', process.env.FLOTILLA_TEST_MARK)\ntest('one', () => new Promise((done) => child.on('exit', done)))\ntest.run()`
   const verdict = await verdictOn(source, { deadlineMs: 1_500 })
   assertRefused(verdict, /not finished/)
@@ -86,7 +86,7 @@ test('a deadline also ends what the file has started', async () => {
   assert.equal(survivorsOf(String(mark)), [])
 })
 
-test('a stopped run ends the file', async () => {
+test('aborting a run kills the file', async () => {
   const root = repositoryOf({
     'a.test.ts': `${HEAD}test('one', () => new Promise((done) => setTimeout(done, 60_000)))\ntest.run()`,
   })
@@ -97,7 +97,7 @@ test('a stopped run ends the file', async () => {
   assert.is(run.killed, 'the run was stopped')
 })
 
-test('ending a run also ends a run inside it, and its folders go', async () => {
+test('aborting a run also kills a nested run and removes its directories', async () => {
   const inner = repositoryOf({ 'b.test.ts': 'for (;;) await new Promise((done) => setTimeout(done, 5))' })
   const source = `import { runFile } from '${REPOSITORY}/test/runner/run-file.ts'
 console.log('mark', process.env.FLOTILLA_TEST_MARK, 'folder', process.env.FLOTILLA_TEST_TMP)

@@ -18,7 +18,7 @@ async function runIn(root: string, ...args: string[]) {
 
 const test = suite('the test runner')
 
-test('closes with the counts alone on the very last line', async () => {
+test('the last line has only the counts', async () => {
   const root = repositoryOf({ 'test/unit/a/good.test.ts': GOOD, 'test/unit/skipped.test.ts': SKIPPED })
   const run = await runIn(root, 'unit')
   assert.is(run.lastLine, '1 passed, 0 failed, 1 skipped')
@@ -34,7 +34,7 @@ test('a failure anywhere fails the run and shows its output', async () => {
   assert.is(run.code, 1)
 })
 
-test('a filter picks files by a part of their path, and nothing picked is a failure', async () => {
+test('a filter selects files by path substring, and an empty selection fails', async () => {
   const root = repositoryOf({ 'test/unit/good.test.ts': GOOD, 'test/unit/bad.test.ts': BAD })
   assert.is((await runIn(root, 'unit', 'unit/good')).lastLine, '1 passed, 0 failed')
   const nothing = await runIn(root, 'unit', 'absent')
@@ -51,7 +51,7 @@ test('the first line of a file sets its deadline and whether it is for CI', () =
 
 const quiet = { ci: true, allowedToLack: [], signal: new AbortController().signal, onVerdict: () => undefined }
 
-test('files that pass share a process; where one does not, each is judged by itself', async () => {
+test('passing files share a process, and a failed batch is rerun file by file', async () => {
   const root = repositoryOf({ 'test/unit/a.test.ts': GOOD, 'test/unit/b.test.ts': GOOD })
   const group = { ...GROUPS.unit, lanes: 1 }
   const together = await runGroup(group, filesOf(root, group), { ...quiet, root })

@@ -1,15 +1,15 @@
-/** What differs between two answers, beyond what cannot be equal: raft's numbers, ids, dates, and the clock's share. */
+/** Compares two responses, ignoring Raft numbers, IDs, dates and timing. */
 
 import type { Both } from './pair.ts'
 import type { RawAnswer } from './raw-client.ts'
 
-/** Compared by value; of the others only that they are there. */
+/** Headers that are compared by value. The others are only checked for presence. */
 const COMPARED = ['content-type', 'x-etcd-index', 'allow', 'location', 'x-content-type-options']
 const PRESENT = ['x-etcd-cluster-id', 'x-raft-index', 'x-raft-term']
-/** Both were asked within this time, and each second's rounding may fall on the other side. */
+/** Covers the delay between the two requests and rounding to whole seconds. */
 const CLOCK_TOLERANCE_MS = 2_000
 
-/** A sentence, or undefined when the answers are the same. `sorted`: listings come in an order that means something. */
+/** Describes the difference, or returns undefined if there is none. With `sorted`, the order of listings matters. */
 export function difference({ ours, theirs }: Both<RawAnswer>, sorted = true): string | undefined {
   if (ours.status !== theirs.status) return `status ${ours.status} ≠ ${theirs.status}: ${ours.body} ≠ ${theirs.body}`
   for (const name of COMPARED) {

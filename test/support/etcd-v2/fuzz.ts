@@ -1,6 +1,6 @@
 /**
- * Random operations at both servers in lockstep, with random watches open beside them and, now and then, a key that
- * comes to its end: after each answer, and for watches every so often, both must have said the same.
+ * Differential fuzzer: sends random operations, watches and expiring keys to both servers in lockstep. Responses are
+ * compared after every operation, and watches periodically.
  */
 
 import { type Random, seeded } from '../random.ts'
@@ -26,7 +26,7 @@ const KEPT_INDICES = 8
 const EXPIRED_WITHIN_MS = 4_000
 const FORM = ['Content-Type', 'application/x-www-form-urlencoded'] as const
 
-/** Whose sides differ, and after what: the first difference ends the run. */
+/** Stops at the first difference and returns it with the operations that led to it. */
 export async function fuzz(pair: Pair, { seed, operations }: FuzzOptions): Promise<string | undefined> {
   const run = new Run(pair, await PairConnection.open(pair), seeded(seed))
   try {
@@ -146,7 +146,7 @@ class Run {
     return opened.difference
   }
 
-  /** A key with a short life; nothing else is asked until it is gone on both sides. */
+  /** Creates a key with a short TTL and waits until it has expired on both servers. */
   async #expire(): Promise<string | undefined> {
     const key = `/v2/keys${randomKey(this.#dice)}`
     const body = `value=x&ttl=${this.#dice.below(2)}${this.#dice.chance(0.3) ? '&dir=true' : ''}`
@@ -167,7 +167,7 @@ class Run {
   }
 }
 
-/** Parameters go into the query or, where a form may be sent, into it. */
+/** Puts parameters into the query or, where the method allows it, into a form body. */
 function toRaw(dice: Random, { method, path, parameters }: RandomRequest): RawRequest {
   const mayHaveForm = method === 'PUT' || method === 'POST'
   const query: string[] = []

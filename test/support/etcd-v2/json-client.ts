@@ -1,4 +1,4 @@
-/** A small client of the etcd v2 API, as flanneld uses it: each call is one request, each answer the JSON as it came. */
+/** A minimal etcd v2 client, modeled on flanneld's: one request per call, returning the raw JSON. */
 import { within } from '../within.ts'
 
 export interface EtcdV2Node {
@@ -11,7 +11,7 @@ export interface EtcdV2Node {
   readonly nodes?: readonly EtcdV2Node[]
 }
 
-/** An event, or what was refused. */
+/** An event or an error. */
 export interface EtcdV2Answer {
   readonly action?: string
   readonly node?: EtcdV2Node
@@ -29,7 +29,7 @@ export interface EtcdV2Client {
   remove(key: string, query?: string): Promise<EtcdV2Answer>
   /** The first event after an index. */
   watch(key: string, options: { readonly after: number; readonly recursive?: boolean }): Promise<EtcdV2Answer>
-  /** X-Etcd-Index: that of the last event. */
+  /** X-Etcd-Index, the index of the last event. */
   index(): Promise<number>
 }
 

@@ -1,4 +1,4 @@
-/** locksmithctl as a client of the etcd v2 API sees it: the very requests of locksmith 0.6 (lock/etcd.go, lock/lock.go). */
+/** Sends the same etcd v2 requests as locksmithctl 0.6 (lock/etcd.go, lock/lock.go). */
 import type { EtcdV2Client } from './json-client.ts'
 
 interface Semaphore {

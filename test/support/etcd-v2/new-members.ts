@@ -1,4 +1,4 @@
-/** Real etcd processes that are told nothing but a discovery URL. */
+/** Real etcd processes that bootstrap from a discovery URL. */
 import { once } from 'node:events'
 import { type AddressInfo, createServer } from 'node:net'
 import { join } from 'node:path'
@@ -6,7 +6,7 @@ import { type RunningProcess, startProcess } from '../process.ts'
 import { commandPath } from '../requirements.ts'
 import { tempDir } from '../temp-dir.ts'
 
-/** All are held until the last is known, so that none comes twice. */
+/** Holds all ports until the last one is allocated, to avoid duplicates. */
 async function freePorts(count: number): Promise<number[]> {
   const servers = Array.from({ length: count }, () => createServer().listen(0, '127.0.0.1'))
   await Promise.all(servers.map((server) => once(server, 'listening')))
@@ -27,7 +27,7 @@ export async function startMembers(names: readonly string[], url: string): Promi
   return Promise.all(names.map((name, at) => startMember(name, url, pair(at))))
 }
 
-/** A new member that knows nothing but the URL; port 0 would not do, since others must know the peer's port. */
+/** Starts a member from the discovery URL. Port 0 cannot be used, because the peer port must be advertised. */
 async function startMember(name: string, url: string, [client, peer]: readonly [number, number]): Promise<NewMember> {
   const [clientUrl, peerUrl] = [`http://127.0.0.1:${client}`, `http://127.0.0.1:${peer}`]
   const running = await startProcess([

@@ -1,4 +1,4 @@
-/** Our API and the real etcd, both new and empty, to be asked the same. */
+/** An empty instance each of our API and real etcd, for differential tests. */
 import pino from 'pino'
 import { createEtcdV2Api, type EtcdV2Options } from '../../../api-server/legacy/etcd-v2/api.ts'
 import { listenEtcdV2 } from '../../../api-server/legacy/etcd-v2/listen.ts'
@@ -33,7 +33,7 @@ export async function startApi(options: Partial<EtcdV2Options> = {}): Promise<Ow
   }
 }
 
-/** The store stays open when it ends. */
+/** Closing the API leaves the store open. */
 export async function apiOn(store: Store, options: Partial<EtcdV2Options> = {}): Promise<OwnApi> {
   let url = ''
   const api = await createEtcdV2Api({ store, log, clientUrls: () => [url], ...options })

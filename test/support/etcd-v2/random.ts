@@ -1,4 +1,4 @@
-/** Random requests from a seed: the same seed, the same requests, given the same answers. */
+/** Seeded random requests. The same seed and responses produce the same requests. */
 
 import type { Random } from '../random.ts'
 
@@ -21,7 +21,7 @@ export function randomKey(dice: Random): string {
   return `/${names.join('/')}${dice.chance(0.05) ? '/' : ''}`
 }
 
-/** `indices`: some that nodes had lately, so that conditions on them sometimes hold. */
+/** `indices` are recent node indexes, so that conditions on them sometimes hold. */
 export function randomRequest(dice: Random, indices: readonly number[]): RandomRequest {
   const method = dice.pick(METHODS)
   const parameters: [string, string][] = []

@@ -1,4 +1,4 @@
-/** HTTP/1.1 by hand on one connection, so that a request goes out, and an answer is seen, byte for byte. */
+/** A raw HTTP/1.1 client that gives tests exact control over request and response bytes. */
 import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
 import { within } from '../within.ts'
@@ -7,7 +7,7 @@ export interface RawRequest {
   readonly method: string
   readonly target: string
   readonly headers?: readonly (readonly [string, string])[]
-  /** Bytes, one a character. */
+  /** One byte per character. */
   readonly body?: string
 }
 
@@ -26,7 +26,7 @@ export function requestBytes({ method, target, headers = [], body }: RawRequest)
   return Buffer.from(`${lines.join('\r\n')}\r\n\r\n${body ?? ''}`, 'latin1')
 }
 
-/** One connection. Answers come in the order of the requests; a wait's head can be had before its body. */
+/** One connection. Responses arrive in request order, and a watch's headers can be read before its body. */
 export class RawConnection {
   readonly #socket: Socket
   #received = ''
@@ -58,7 +58,7 @@ export class RawConnection {
     this.#socket.write(requestBytes(request))
   }
 
-  /** As it is, whatever it is. */
+  /** Writes the bytes without validation. */
   write(bytes: Buffer): void {
     this.#socket.write(bytes)
   }
@@ -91,7 +91,7 @@ export class RawConnection {
     return size === 0 ? undefined : data.slice(0, size)
   }
 
-  /** What has come and was not asked for yet. */
+  /** Data that has been received but not yet read. */
   get pending(): string {
     return this.#received
   }
@@ -104,7 +104,7 @@ export class RawConnection {
     this.#socket.destroy()
   }
 
-  /** Of the answer whose head was read last. */
+  /** Reads the body of the response whose headers were read last. */
   async body(headers: ReadonlyMap<string, string>): Promise<string> {
     if (headers.get('transfer-encoding') !== 'chunked') return this.#take(Number(headers.get('content-length') ?? 0))
     let body = ''

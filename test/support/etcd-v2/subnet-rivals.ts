@@ -1,4 +1,4 @@
-/** Writers of Subnets, by object and by key, that get in each other's way on purpose. */
+/** Writers that deliberately race on Subnets, through both objects and etcd keys. */
 
 import { Subnet } from '../../../crds/index.ts'
 import type { ApiClient } from '../../../lib/client.ts'
@@ -12,7 +12,7 @@ export interface Clients {
   readonly keys: EtcdV2Client
 }
 
-/** Writes until `signal` aborts; what is refused or lost on the way is part of it. Resolves with what succeeded. */
+/** Writes until `signal` aborts, ignoring rejected and lost requests. Resolves with the successful writes. */
 export async function rival({ admin, keys }: Clients, seed: number, signal: AbortSignal): Promise<number> {
   const { below: pick } = seeded(seed)
   let done = 0
@@ -48,7 +48,7 @@ async function replace(admin: ApiClient, n: number, ip: number): Promise<unknown
   return admin.update(Subnet, { ...current, spec: { ...current.spec, publicIP: `192.0.2.${ip}` } })
 }
 
-/** `key address end`, by key: what both sides must say. */
+/** Formats the Subnets as `key address end`, sorted by key, for comparison with the etcd view. */
 export async function objectsAsText(admin: ApiClient): Promise<string[]> {
   const { items } = await admin.list(Subnet)
   return items

@@ -1,4 +1,4 @@
-/** One watch at both servers: its heads are compared at once, what it was sent whenever asked. */
+/** The same watch on both servers. Headers are compared immediately, and events on demand. */
 import { until } from '../until.ts'
 import { bodyDifference, difference } from './difference.ts'
 import { type Both, PairConnection } from './pair.ts'
@@ -16,7 +16,7 @@ export class WatchPair {
     this.#connection = connection
   }
 
-  /** The watch, or, where both have refused it alike, nothing; `difference` in words where they did not agree. */
+  /** Returns no watch if both servers rejected it identically, and a `difference` if they disagreed. */
   static async open(
     pair: Both<string>,
     target: string,
@@ -33,12 +33,12 @@ export class WatchPair {
     return told === undefined ? {} : { difference: `watch ${target}: ${told}` }
   }
 
-  /** True when it has come to its end on both sides. */
+  /** Whether the watch has ended on both servers. */
   get isOver(): boolean {
     return text(this.#connection.theirs).includes('\r\n0\r\n\r\n')
   }
 
-  /** Waits until both were sent the same; says what differs when they are not. */
+  /** Waits until both watches have the same events, or describes the difference. */
   async difference(): Promise<string | undefined> {
     const told = () => bodyDifference(events(this.#connection.ours), events(this.#connection.theirs))
     await until(() => told() === undefined, { timeoutMs: TOLD_WITHIN_MS, what: 'both watchers told' }).catch(
@@ -48,7 +48,7 @@ export class WatchPair {
     return differs === undefined ? undefined : `watch ${this.target}: ${differs}`
   }
 
-  /** Everything our side was sent. */
+  /** All events from our server. */
   get events(): string {
     return events(this.#connection.ours)
   }

@@ -1,4 +1,4 @@
-/** A request as the written cases have it: `METHOD /target form`. */
+/** Parses the request notation of the test tables: `METHOD /target form`. */
 import type { RawRequest } from './raw-client.ts'
 
 export const FORM = 'application/x-www-form-urlencoded'

@@ -1,4 +1,4 @@
-/** One client's keep-alive connection to one API server: an answer, no connection at all, or silence. */
+/** One client's keep-alive connection to one API server. */
 import { Agent, request } from 'node:https'
 import type { Target } from './target.ts'
 
@@ -7,7 +7,7 @@ export interface Reply {
   readonly text: string
 }
 
-/** `unsent`: there was no connection, so nothing happened. `lost`: it may have happened. */
+/** `unsent`: the connection failed, so the request had no effect. `lost`: the outcome is unknown. */
 export type Fate = Reply | 'unsent' | 'lost'
 
 export interface Caller {

@@ -1,22 +1,21 @@
 /**
- * Whether a history could have come from one copy of the data: is there an order of its operations that keeps to real
- * time (what ended before another began comes first) and explains every answer?
+ * Linearizability checker: searches for an order of operations that respects real time and explains every response.
  *
- * Wing and Gong's search with Lowe's memory of configurations seen before, a key at a time: keys are independent, so a
- * history is linearizable exactly when each key's part is. Operations of unknown outcome may be placed anywhere after
- * their start, or nowhere.
+ * Uses Wing and Gong's search with Lowe's memoization, one key at a time: keys are independent, so a history is
+ * linearizable exactly when each key's history is. An operation with an unknown outcome may be placed anywhere after
+ * its start, or omitted.
  */
 import { type Operation, type State, step } from './history.ts'
 
 export interface Violation {
   readonly key: string
-  /** The furthest that any order came: these are explained … */
+  /** Length of the longest valid order that was found. */
   readonly explained: number
-  /** … and none of these, which could have come next, can follow. */
+  /** Candidates for the next operation, none of which is valid. */
   readonly stuckAt: readonly Operation[]
 }
 
-/** The first key's part that has no order, or undefined. Throws when a part is too tangled to search. */
+/** Returns the first key whose history is not linearizable, if any. Throws if the search space is too large. */
 export function findViolation(history: readonly Operation[]): Violation | undefined {
   const byKey = new Map<string, Operation[]>()
   for (const operation of history) {
@@ -31,13 +30,13 @@ export function findViolation(history: readonly Operation[]): Violation | undefi
   return undefined
 }
 
-/** Configurations; beyond it the search would not end in a test's time. */
+/** Bounds the search so that it finishes within a test's deadline. */
 const MAX_CONFIGURATIONS = 2_000_000
 
 interface Placed {
   readonly operation: number
   readonly before: State
-  /** The next candidate to try when this placing led nowhere. */
+  /** The next candidate to try after backtracking. */
   readonly resumeAt: number
 }
 
@@ -73,7 +72,7 @@ function search(unsorted: readonly Operation[]): Omit<Violation, 'key'> | undefi
   }
 }
 
-/** False when the search has been here before: the same operations placed, the same state. */
+/** Returns false if this set of placed operations and state has been visited before. */
 function remember(seen: Set<string>, open: OpenOperations, candidate: number, state: State): boolean {
   const configuration = `${open.fingerprint(candidate)} ${state ?? ''}`
   if (seen.has(configuration)) return false
@@ -98,7 +97,7 @@ class OpenOperations {
     this.#answeredLeft = operations.filter(isAnswered).length
   }
 
-  /** Nothing is left to explain: what has no answer need not have happened. */
+  /** Unanswered operations need not be placed, because they may not have happened. */
   get allAnsweredPlaced(): boolean {
     return this.#answeredLeft === 0
   }
@@ -113,7 +112,7 @@ class OpenOperations {
     return next
   }
 
-  /** Whatever starts later than this comes after an operation that is not placed yet. */
+  /** An operation that starts after this time must follow one that is not placed yet. */
   get deadline(): number {
     let earliest = Number.POSITIVE_INFINITY
     for (let at = this.#first; at < this.#operations.length; at = this.after(at)) {
@@ -139,7 +138,7 @@ class OpenOperations {
     this.#first = Math.min(this.#first, operation)
   }
 
-  /** Names the set of placed operations once `also` is one. */
+  /** Identifies the set of placed operations plus `also`. */
   fingerprint(also: number): string {
     this.#flip(also)
     const name = this.#bits.slice(this.#first >>> 5).join()

@@ -1,40 +1,39 @@
 /**
- * What clients did and what they were told. Every write of a history writes a token that no other write has, so that a
- * key's state is the token last written, or none, and a compare-and-set names the token that it replaces.
+ * A history of client operations and their outcomes. Every write uses a unique token, so a key's state is the last
+ * token written, or none, and a compare-and-set names the token that it replaces.
  */
 
 export type Token = string
-/** What a key holds. */
 export type State = Token | undefined
 
 export type Action =
   | { readonly do: 'read' }
-  /** Succeeds only where nothing is. */
+  /** Succeeds only if the key is absent. */
   | { readonly do: 'create'; readonly token: Token }
-  /** Succeeds only where `expected` is. */
+  /** Succeeds only if the key holds `expected`. */
   | { readonly do: 'replace'; readonly expected: Token; readonly token: Token }
   | { readonly do: 'remove'; readonly expected: Token }
 
 export type Outcome =
   /** A read's answer. */
   | { readonly saw: State }
-  /** A write that was acknowledged, or refused because the key did not hold what it asked for. */
+  /** A write that was acknowledged, or rejected because its precondition failed. */
   | { readonly done: boolean }
-  /** Nobody told the client: it may have happened at any later time, or never. */
+  /** No response: the operation may take effect at any later time, or never. */
   | 'unknown'
 
 export interface Operation {
   readonly key: string
   readonly action: Action
   readonly outcome: Outcome
-  /** When it was sent and when it was answered, on one clock. What has no answer ends at infinity. */
+  /** Request and response times on one clock. An unanswered operation ends at infinity. */
   readonly startedAt: number
   readonly endedAt: number
 }
 
 /**
- * The state after the operation, or 'impossible' where its outcome could not have been. What has no answer and would
- * change nothing counts as impossible too: an order is as good without it.
+ * Returns the state after the operation, or 'impossible' if the outcome contradicts the state. An unanswered operation
+ * that would change nothing is also 'impossible', because omitting it is equivalent.
  */
 export function step(state: State, { action, outcome }: Operation): { readonly state: State } | 'impossible' {
   if (action.do === 'read')

@@ -1,7 +1,7 @@
 /**
- * Clients of the Kubernetes API who create, replace, delete and read ConfigMaps as fast as they are answered, and the
- * history of what they were told. A write always says what it expects (a resourceVersion, or absence), a read always
- * asks for the newest state, so the history must be linearizable whatever dies meanwhile.
+ * Records the history of clients that create, replace, delete and read ConfigMaps in a closed loop. Every write has a
+ * precondition (a resourceVersion, or absence) and every read requests the latest state, so the history must be
+ * linearizable under any failure.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { seeded } from '../random.ts'
@@ -14,7 +14,7 @@ export const PATH = '/api/v1/namespaces/default/configmaps'
 export interface Acknowledged {
   readonly key: string
   readonly action: Exclude<Action, { do: 'read' }>
-  /** As answered; undefined for deletes, whose answer names none. */
+  /** The version in the response. Undefined for deletes. */
   readonly version: bigint | undefined
   readonly atMs: number
 }
@@ -22,24 +22,24 @@ export interface Acknowledged {
 export interface Recording {
   readonly operations: readonly Operation[]
   readonly acknowledged: readonly Acknowledged[]
-  /** Everything that was tried, acknowledged or not. */
+  /** All attempted writes, acknowledged or not. */
   readonly tried: ReadonlySet<Token>
   /** How many operations were answered or are in doubt. */
   readonly count: number
-  /** Ends the clients and waits for them; rejects when one was told what it can never be told. */
+  /** Stops the clients and waits for them. Rejects if any received an unexpected response. */
   stop(): Promise<void>
 }
 
 export interface RecorderOptions {
   readonly targets: readonly Target[]
   readonly clients: number
-  /** For the order in which things are tried. */
+  /** Seeds the choice of operations. */
   readonly seed: number
-  /** Of each client after each of its operations. */
+  /** Each client's delay between operations. */
   readonly pauseMs?: number
 }
 
-/** What a client believes of a key. */
+/** A client's last known state of a key. */
 interface Known {
   readonly token: Token
   readonly version: string
@@ -54,7 +54,7 @@ interface Shared {
   going: boolean
 }
 
-/** Few keys at a time, so that clients meet; new ones after a while, so that a key's history can be searched. */
+/** Few keys are active at a time, to cause contention. They rotate so that each history stays small enough to check. */
 const KEYS_AT_A_TIME = 16
 const OPERATIONS_A_KEY = 120
 const UNREACHED_PAUSE_MS = 20
@@ -99,7 +99,7 @@ class Client {
     const { pauseMs = 0 } = this.#shared.options
     try {
       while (this.#shared.going) {
-        // What one server acknowledged is asked of the other one, too.
+        // Also verify one server's acknowledged writes on the other server.
         if (this.#random() < 0.3) this.#turn()
         await this.#once()
         if (pauseMs > 0) await delay(pauseMs * 2 * this.#random())

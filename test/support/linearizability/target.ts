@@ -1,4 +1,4 @@
-/** Where an API server is and how to show oneself to it, out of the kubeconfig it wrote. */
+/** Reads an API server's address and credentials from its kubeconfig. */
 import { readFileSync } from 'node:fs'
 import { parse } from 'yaml'
 

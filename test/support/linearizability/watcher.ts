@@ -1,6 +1,6 @@
 /**
- * A watcher of the same ConfigMaps: begun at a known resourceVersion, resumed after each break from the last one seen,
- * at the next server. And what it must have been told, given what the writers were told.
+ * Watches the recorded ConfigMaps from a known resourceVersion, resuming on the next server after each disconnect, and
+ * verifies the events against the acknowledged writes.
  */
 import type { IncomingMessage } from 'node:http'
 import { request } from 'node:https'
@@ -19,9 +19,9 @@ export interface Told {
 
 export interface Watcher {
   readonly told: readonly Told[]
-  /** How often it had to begin again. */
+  /** Number of reconnects. */
   readonly resumed: number
-  /** Rejects when a server said what ends a watch for good, such as 410. */
+  /** Rejects if the watch ended with a permanent error, such as 410. */
   stop(): Promise<void>
 }
 
@@ -41,7 +41,7 @@ export function startWatcher(targets: readonly Target[], after: bigint, first = 
     }
   }
   const ended = run()
-  ended.catch(() => undefined) // told to whoever stops it
+  ended.catch(() => undefined) // reported by stop()
   return {
     told,
     get resumed() {
@@ -54,7 +54,7 @@ export function startWatcher(targets: readonly Target[], after: bigint, first = 
   }
 }
 
-/** Resolves when it breaks, for whatever reason; rejects when it is refused for good. */
+/** Resolves on any disconnect, and rejects on a permanent error. */
 function oneWatch(target: Target, from: bigint, signal: AbortSignal, onEvent: (event: Told) => void): Promise<void> {
   return new Promise((resolve, reject) => {
     const path = `${PATH}?watch=1&resourceVersion=${from}`
@@ -76,7 +76,7 @@ function oneWatch(target: Target, from: bigint, signal: AbortSignal, onEvent: (e
   })
 }
 
-/** Undefined for half a line, the last one of a server that was killed while it wrote. */
+/** Returns undefined for a partial line from a server that was killed while writing. */
 function eventIn(line: string): Told | Error | undefined {
   let event: {
     type: string
@@ -95,7 +95,10 @@ function eventIn(line: string): Told | Error | undefined {
 
 const TYPES = { create: 'ADDED', replace: 'MODIFIED', remove: 'DELETED' } as const
 
-/** Every acknowledged change once, in order, as what it was; and nothing that nobody wrote. */
+/**
+ * Verifies that every acknowledged change arrived once, in order and with the right type, and that no event is
+ * spurious.
+ */
 export function checkTold(told: readonly Told[], { acknowledged, tried }: Recording): void {
   const seen = new Map<string, Told>()
   let before = 0n

@@ -1,6 +1,7 @@
 /**
- * Machines as far as network and Services go: each a network namespace with the agent's own parts for these, on one wire with
- * this process, which is the API server and everybody outside. Containers are namespaces behind a machine's bridge.
+ * Simulated machines for network and Service tests. Each is a network namespace that runs the agent's network
+ * components, on one link with this process, which acts as the API server and as external clients. Containers are
+ * namespaces behind a machine's bridge.
  */
 import { createConnection } from 'node:net'
 import { join } from 'node:path'
@@ -21,20 +22,20 @@ const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
 const PEER = join(import.meta.dirname, 'peer.mjs')
 const CALLER = join(import.meta.dirname, 'caller.mjs')
 const MACHINE = join(import.meta.dirname, 'machine.ts')
-/** This process on the wire. */
+/** This process's address on the link. */
 export const OUTSIDE = '10.77.0.1'
-/** Long enough that nobody takes a lost packet for a refusal. */
+/** Long enough that a lost packet is not mistaken for a rejection. */
 const PATIENCE_S = 5
 
 export interface Spot {
-  /** Of its network namespace. */
+  /** A process in the network namespace. */
   readonly pid: number
   readonly address: string
 }
 
 export interface PlayedMachine extends Spot {
   readonly name: string
-  /** Its own address in the network of the fleet. */
+  /** The machine's address in the fleet network. */
   readonly gateway: string
   startAgent(): Promise<void>
   agentPid(): number
@@ -43,25 +44,25 @@ export interface PlayedMachine extends Spot {
   /** What the agent last reported for the condition NetworkReady. */
   networkState(): Promise<Partial<NetworkState>>
   stopAgent(signal?: NodeJS.Signals): Promise<void>
-  /** What a shell line prints there; rejects when it fails. */
+  /** Runs a shell script and returns its output. Rejects on failure. */
   run(script: string): Promise<string>
 }
 
 export interface PlayedFleet extends AsyncDisposable {
   readonly admin: ApiClient
   readonly machines: readonly [PlayedMachine, PlayedMachine]
-  /** A container that answers on a port; `last` is the end of its address. */
+  /** Adds a container that serves a port. `last` is the last byte of its address. */
   addContainer(machine: PlayedMachine, last: number, port: number): Promise<Spot>
-  /** Answers on a machine itself, as a unit does. */
+  /** Adds a server on the machine itself, like a unit. */
   addProgram(machine: PlayedMachine, name: string, address: string, port: number): Promise<void>
-  /** Calls once and talks on: its lines are the answers; see caller.mjs. Resolves with the first. */
+  /** Opens a long-lived connection whose output lines are the replies (see caller.mjs). Resolves after the first. */
   talk(from: Spot, protocol: 'tcp' | 'udp', address: string, port: number): Promise<RunningProcess>
-  /** From outside to there by a machine. */
+  /** Routes external traffic for `range` through a machine. */
   route(range: string, by: PlayedMachine): Promise<void>
   stopServer(): Promise<void>
 }
 
-/** Who answers, and who that is told has called: `web 10.244.1.2`, or `refused`, or `silence`. */
+/** Returns the responder and the source address that it saw (`web 10.244.1.2`), or `refused` or `silence`. */
 export async function call(from: Spot | undefined, protocol: 'tcp' | 'udp', address: string, port: number) {
   // `read` would take one byte of a datagram and lose the rest.
   const script = `exec 3<>/dev/${protocol}/${address}/${port} && echo >&3 && timeout ${PATIENCE_S} head -n 1 <&3`
@@ -80,7 +81,7 @@ async function ip(pid: number | undefined, ...lines: readonly string[]): Promise
 
 type Start = (argv: readonly string[]) => Promise<RunningProcess>
 
-/** Call `moveToOwnNetwork` before. */
+/** Call `moveToOwnNetwork` first. */
 export async function startPlayedFleet(): Promise<PlayedFleet> {
   await ip(undefined, 'link add lan type bridge', `addr add ${OUTSIDE}/24 dev lan`, 'link set lan up')
   const server = await startApiServer({ dataDir: tempDir(), listen: `${OUTSIDE}:0`, store: 'memory', log })
@@ -128,7 +129,7 @@ async function addMachine(at: number, admin: ApiClient, kubeconfig: string, star
   const [name, address, gateway, dataDir] = [`m${at}`, `10.77.0.${10 + at}`, `10.244.${at}.1`, tempDir()]
   const spec = { cidr: `10.244.${at}.0/24`, parent: 'net', reservation: true, machineName: name }
   await admin.create(Subnet, { metadata: { name }, spec })
-  // Its own /run: there the agent says what range it has.
+  // A private /run, where the agent records its address range.
   const stay = 'mount -t tmpfs none /run && echo ready && exec sleep infinity'
   const { pid } = await start(['unshare', '--net', '--mount', '--', 'sh', '-c', stay])
   await ip(undefined, `link add ${name} type veth peer name eth0 netns ${pid}`, `link set ${name} master lan up`)

@@ -1,4 +1,7 @@
-/** What an agent does for network, Services and NetworkPolicies, in the namespaces that it is started in. Arguments: name, kubeconfig, data. */
+/**
+ * Runs the agent's network, Service and NetworkPolicy components in the current namespaces. Arguments: name,
+ * kubeconfig, data directory.
+ */
 import { once } from 'node:events'
 import { rmSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'

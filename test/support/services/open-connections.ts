@@ -1,4 +1,4 @@
-/** Pods that stay connected through a Service, and look its name up, for ever: what they lose while others fail is counted. */
+/** Pods that keep connections open through a Service and resolve its name continuously, recording every failure. */
 import { readFileSync } from 'node:fs'
 import { EndpointSlice, Pod, Service } from '../../../crds/core/index.ts'
 import { borrowing, nodeOf, withFolder } from '../borrowed-pod.ts'
@@ -7,19 +7,19 @@ import { firstProcessOf } from '../traces.ts'
 import { until } from '../until.ts'
 
 export interface OpenConnections extends AsyncDisposable {
-  /** Once each connection was answered again, and the name found again; rejects when one was ever lost or not found. */
+  /** Waits for a new reply on each connection and a new DNS lookup. Rejects if any has ever failed. */
   goOn(): Promise<void>
-  /** Once the API says that all endpoints of the Service are ready. */
+  /** Waits until the API reports all endpoints of the Service as ready. */
   isServed(): Promise<unknown>
-  /** What was counted until now, for people. */
+  /** A human-readable summary of the counters. */
   summary(): string
 }
 
 interface Seen {
-  /** Of the connection that has the fewest. */
+  /** The lowest reply count of any connection. */
   readonly answers: number
   readonly lookUps: number
-  /** Whose connection ended, and why; which look-up failed. */
+  /** Descriptions of dropped connections and failed lookups. */
   readonly lost: readonly string[]
 }
 
@@ -29,7 +29,7 @@ const LABELS = { app: 'steady' }
 const FOLDER = '/run/steady'
 
 const SERVER = 'require("net").createServer((s) => s.on("error", () => s.destroy()).pipe(s)).listen(7070)'
-/** What fails before its first answer is tried again: it belongs to the start. */
+/** Failures before the first reply are part of startup and are retried. */
 const CLIENT = `
 const { renameSync, writeFileSync } = require('node:fs')
 const answers = Array(${CONNECTIONS}).fill(0)
@@ -57,7 +57,7 @@ setInterval(() => {
   renameSync('${FOLDER}/new', '${FOLDER}/seen')
 }, 100)`
 
-/** A server and a client on each machine: connections stay on a machine, and lead from one to the other. */
+/** Starts a server and a client on each machine, to cover both local and cross-machine connections. */
 export async function openConnections(fleet: LabFleet, machines: readonly string[]): Promise<OpenConnections> {
   const { admin, dataDir } = fleet.product
   const node = await nodeOf(fleet)
@@ -87,7 +87,7 @@ export async function openConnections(fleet: LabFleet, machines: readonly string
   }
 }
 
-/** By what the clients write down: that needs no server. */
+/** Reads the clients' own files, which works without an API server. */
 async function watch(dataDir: string, machines: readonly string[]): Promise<Pick<OpenConnections, 'goOn' | 'summary'>> {
   const look = async (): Promise<readonly Seen[]> =>
     Promise.all(

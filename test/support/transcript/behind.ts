@@ -1,11 +1,11 @@
-/** A command that goes on while later ones run, such as a watch: it has to print its lines, in their order. */
+/** A background command, such as a watch, that must print its expected lines in order. */
 import { startProcess } from '../process.ts'
 import { until } from '../until.ts'
 import { ANY_LINES, linesOf, matches } from './match.ts'
 import type { Step } from './parse.ts'
 
 export interface Behind {
-  /** Waits until all is printed that should be; the result tells what was printed instead. */
+  /** Waits for the expected output and returns any differences. */
   settle(): Promise<string[]>
   stop(): Promise<void>
 }
@@ -17,7 +17,7 @@ interface Place {
 
 const TIMEOUT_MS = 10_000
 
-/** Both streams count as one. Returns when the first of the step's lines is there, so that what follows is seen. */
+/** Merges stdout and stderr. Returns after the first expected line, so that the command observes later steps. */
 export async function startBehind(step: Step, { folder, env }: Place): Promise<Behind> {
   const expected = [...step.stderr, ...step.stdout]
   const running = await startProcess(['bash', '-c', `exec ${step.command}`], { cwd: folder, env })

@@ -1,9 +1,9 @@
-/** Whether what was printed is what a transcript expects. */
+/** Compares actual output with the output that a transcript expects. */
 
 export const ANY_LINES = '...'
 const ANY_TEXT = '…'
 
-/** Blanks only part words: columns are as wide as their widest cell, and releases indent differently. */
+/** Normalizes whitespace, because column widths vary and kubectl releases indent differently. */
 function plain(line: string): string {
   return line.trim().replace(/\s+/g, ' ')
 }
@@ -13,10 +13,10 @@ function patternOf(expected: string): RegExp {
   return new RegExp(`^${parts.map((part) => part.replace(/[.*+?^${}()|[\]\\]/g, '\\$&')).join('.*')}$`)
 }
 
-/** In every namespace, soon after it was made: transcripts do not speak of it. */
+/** Appears in every namespace shortly after creation, so transcripts ignore it. */
 const ALWAYS_THERE = 'kube-root-ca.crt'
 
-/** The lines of an output that mean something, in the form they are compared in. */
+/** Returns the significant lines of an output, normalized for comparison. */
 export function linesOf(output: string): string[] {
   return output
     .split('\n')

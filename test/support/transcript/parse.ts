@@ -22,7 +22,7 @@
 export type Way = 'once' | 'until' | 'behind'
 
 export interface Step {
-  /** In its file, from 1. */
+  /** One-based line number. */
   readonly line: number
   readonly command: string
   readonly way: Way
@@ -33,7 +33,7 @@ export interface Step {
 
 export interface Scene {
   readonly title: string
-  /** Whether some of it is kept to one kubectl. */
+  /** Whether any part is restricted to one kubectl version. */
   readonly differs: boolean
   readonly files: ReadonlyMap<string, string>
   readonly steps: readonly Step[]
@@ -56,7 +56,7 @@ const FILE = /^-- (\S+)$/
 const END_OF_FILE = '--'
 const ONLY = /^@(\d+\.\d+) /
 
-/** The scenes that a kubectl of this version is to play. Throws, with the line's number, where a line has no place. */
+/** Returns the scenes for this kubectl version. Throws with the line number on a misplaced line. */
 export function parseTranscript(text: string, version: string): Scene[] {
   const lines = text.split('\n').map((line, index): Line => ({ number: index + 1, text: line }))
   const heads = lines.flatMap(({ text }, index) => (TITLE.test(text) ? [index] : []))

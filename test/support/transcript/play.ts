@@ -1,4 +1,4 @@
-/** Plays a transcript's scene in a real shell, and tells every step that did not go as written. */
+/** Runs a transcript scene in a real shell and reports every step whose result differs. */
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { runProcess } from '../process.ts'
@@ -23,7 +23,7 @@ export interface Ended {
 const STEP_TIMEOUT_MS = 30_000
 const UNTIL_TIMEOUT_MS = 15_000
 
-/** How many of the counted commands ran (tries of one step count once). Rejects with all that differs, as a transcript. */
+/** Returns the number of counted commands that ran, excluding retries. Rejects with all differences. */
 export async function playScene(scene: Scene, { env, countFile }: Stage): Promise<number> {
   const folder = tempDir()
   layOut(folder, scene)
@@ -70,7 +70,7 @@ async function play(step: Step, place: Place): Promise<string[]> {
     return isAsWritten(step, ended)
   }
   if (step.way === 'until')
-    await until(again, { what: step.command, timeoutMs: UNTIL_TIMEOUT_MS }).catch(() => undefined) // told below
+    await until(again, { what: step.command, timeoutMs: UNTIL_TIMEOUT_MS }).catch(() => undefined) // reported below
   return isAsWritten(step, ended) ? [] : [told(step, ended)]
 }
 

@@ -1,4 +1,4 @@
-/** Where transcripts are played: a shell with one kubectl, and a namespace for each scene. */
+/** The environment for transcripts: a shell with one kubectl, and a namespace for each scene. */
 import { chmodSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Namespace } from '../../../crds/index.ts'
@@ -7,10 +7,10 @@ import type { Product } from '../product.ts'
 import { tempDir } from '../temp-dir.ts'
 import type { Stage } from './play.ts'
 
-/** What a developer's shell may hold that would lead kubectl elsewhere. */
+/** Variables that could redirect kubectl to another server. */
 const UNSET = ['HTTP_PROXY', 'HTTPS_PROXY', 'ALL_PROXY', 'http_proxy', 'https_proxy', 'all_proxy', 'EDITOR']
 
-/** One home for the whole script, as a person has: what kubectl keeps of earlier answers has to stay right. */
+/** The whole script shares one home directory, so that kubectl's cache is tested too. */
 export function shellOf({ path }: Pick<Kubectl, 'path'>): Stage['env'] {
   const home = tempDir()
   const bin = join(home, 'bin')
@@ -19,11 +19,11 @@ export function shellOf({ path }: Pick<Kubectl, 'path'>): Stage['env'] {
   writeFileSync(join(bin, 'kubectl'), counted)
   chmodSync(join(bin, 'kubectl'), 0o755)
   const unset = Object.fromEntries(UNSET.map((variable) => [variable, undefined]))
-  // A kubectl lives for a moment: collecting its garbage would take a quarter of that.
+  // kubectl is short-lived, and garbage collection would take a quarter of its run time.
   return { ...unset, GOGC: 'off', HOME: home, LC_ALL: 'C', PATH: `${bin}:${process.env.PATH}` }
 }
 
-/** Makes the namespace, and a kubeconfig that begins in it. */
+/** Creates the namespace and a kubeconfig that defaults to it. */
 export async function namespaceStage(
   { admin, kubeconfig }: Pick<Product, 'admin' | 'kubeconfig'>,
   namespace: string,

@@ -17,9 +17,9 @@ const SIZED = 'HTTP/1.1 201 Created\r\nContent-Length: 5\r\n\r\nhello'
 const EMPTY = 'HTTP/1.1 204 No Content\r\ncontent-length: 0\r\n\r\n'
 const CHUNKED = 'HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n5\r\nhello\r\na\r\n, watchers\r\n0\r\n\r\n'
 
-const test = suite("the benchmarks' client")
+const test = suite('benchmark client')
 
-test('answers are told apart however the network cuts them', () => {
+test('responses are parsed across any chunk boundary', () => {
   for (const pieces of cuts(SIZED + CHUNKED + EMPTY)) {
     const ended: [number, number][] = []
     let body = ''
@@ -39,7 +39,7 @@ test('answers are told apart however the network cuts them', () => {
   }
 })
 
-test('a watch event is found once however its stamp is cut', () => {
+test('a watch event is found once, wherever its timestamp is split', () => {
   const text = `{"at":"1700000000000.25"}\n{"at":"1700000000001.50"}\n`
   for (const pieces of cuts(text)) {
     const found: number[] = []
@@ -49,7 +49,7 @@ test('a watch event is found once however its stamp is cut', () => {
   }
 })
 
-test('a request keeps its length with every number in it', () => {
+test('a request template has the same length for every number', () => {
   const body = JSON.stringify({ name: NUMBER, at: STAMP })
   const fill = template(requestText({ method: 'PUT', path: `/${NUMBER}`, host: 'localhost', body }))
   const text = fill(42).toString()
@@ -59,7 +59,7 @@ test('a request keeps its length with every number in it', () => {
   assert.is(text.length, fill(99_999_999).length)
 })
 
-test("systemd's own time of activation is read to the microsecond", () => {
+test("systemd's activation time is parsed to the microsecond", () => {
   const show = `Id=a.service\nActiveEnterTimestamp=Fri 2026-11-21 13:46:47.123456 UTC\n\nId=b.service\nActiveEnterTimestamp=\n`
   assert.equal([...parseShow(show)], [['a.service', Date.UTC(2026, 10, 21, 13, 46, 47) + 123.456]])
 })

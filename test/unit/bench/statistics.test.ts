@@ -6,7 +6,7 @@ import { median, percentile, spreadOf } from '../../bench/harness/statistics.ts'
 
 const hundred = Array.from({ length: 100 }, (_, index) => 100 - index)
 
-const test = suite("the benchmarks' statistics")
+const test = suite('benchmark statistics')
 
 test('the median is the middle value, and the mean of the two middle ones of an even count', () => {
   assert.is(median([9, 1, 5]), 5)
@@ -14,7 +14,7 @@ test('the median is the middle value, and the mean of the two middle ones of an 
   assert.is(median([7]), 7)
 })
 
-test('a percentile is a value of the sample, never one in between', () => {
+test('a percentile is a sample value and is never interpolated', () => {
   assert.is(percentile(hundred, 50), 50)
   assert.is(percentile(hundred, 99), 99)
   assert.is(percentile([10, 20], 50), 10)
@@ -25,24 +25,24 @@ test('the p99 of fewer than a hundred values is their maximum', () => {
   assert.is(percentile([1, 2, 300], 99), 300)
 })
 
-test('numbers are ordered as numbers', () => {
+test('values are sorted numerically', () => {
   assert.equal(spreadOf([100, 9, 20]), { count: 3, min: 9, p50: 20, p99: 100, max: 100 })
 })
 
-test('the sample is left as it was', () => {
+test('the sample is not modified', () => {
   const sample = [3, 1, 2]
   median(sample)
   percentile(sample, 50)
   assert.equal(sample, [3, 1, 2])
 })
 
-test('no sample, or one with a hole in it, gives no number', () => {
+test('an empty sample or one that contains NaN is rejected', () => {
   assert.throws(() => median([]), 'no sample')
   assert.throws(() => percentile([1, Number.NaN], 50), 'not a number')
   assert.throws(() => percentile([1], 101), 'not between')
 })
 
-test('a bar is judged by the median, not by the best or the worst run', () => {
+test('a target is compared with the median, not the best or worst run', () => {
   const figure: Figure = { what: 'start', who: 'us', unit: 'ms', runs: [90, 100, 900] }
   assert.is(verdict(figure), undefined)
   assert.is(verdict({ ...figure, bar: atMost(100) }), 'met')

@@ -12,7 +12,7 @@ import { readTlsFiles } from '../../../bin/flags.ts'
 import { cannotListen } from '../../../lib/serve.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
-const test = suite('what cannot start')
+const test = suite('startup errors')
 const dir = tempDir()
 const file = (name: string, text: string): string => {
   writeFileSync(join(dir, name), text)
@@ -65,7 +65,7 @@ const ROWS: readonly (readonly [what: string, start: () => unknown, told: RegExp
 ]
 
 for (const [what, start, told] of ROWS)
-  test(`${what} is told`, async () => {
+  test(`${what} is reported`, async () => {
     const said = await Promise.resolve()
       .then(start)
       .then(
@@ -78,7 +78,7 @@ for (const [what, start, told] of ROWS)
 
 const CODES = { EADDRINUSE: /taken/, EADDRNOTAVAIL: /no such address/, EACCES: /below 1024/, ENOTFOUND: /no address/ }
 for (const [code, told] of Object.entries(CODES))
-  test(`an address that cannot be had is told with the flag that moves it: ${code}`, () => {
+  test(`an unavailable address is reported with the flag that changes it: ${code}`, () => {
     const place = { api: 'the agent', where: '10.0.0.1:80', flag: '--listen HOST:PORT' }
     const { message } = cannotListen(place, Object.assign(new Error(`listen ${code}`), { code }))
     assert.match(message, /^the agent cannot listen on 10\.0\.0\.1:80: .*; give another --listen HOST:PORT$/)
@@ -86,7 +86,7 @@ for (const [code, told] of Object.entries(CODES))
     assert.not.match(message, code)
   })
 
-test('a certificate that has ended, or is of tomorrow, is told with its time', async () => {
+test('an expired or not yet valid certificate is reported with its date', async () => {
   const ofDays = async (days: number, now = Date.now()) => {
     const pki = await openPki(tempDir(), { now: () => now })
     const { certificate } = await pki.issueClient({ commonName: 'machine:m1', days })
@@ -98,7 +98,7 @@ test('a certificate that has ended, or is of tomorrow, is told with its time', a
   assert.is(await ofDays(1), undefined)
 })
 
-test('any other file or folder that the system refuses is told by its path, too', async () => {
+test('other file system errors are reported with the path', async () => {
   const refused = await mkdir(join(plain, 'store')).catch((error: unknown) => error)
   assert.is(
     sentenceOf(refused),

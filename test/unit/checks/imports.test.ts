@@ -9,7 +9,7 @@ const importing = (path: string, ...specifiers: string[]) => ({
 
 const test = suite('import rules')
 
-test('every form of import is seen, quoted ones are not', () => {
+test('every form of import is detected, except inside strings', () => {
   const text = [
     "import type { A } from './type.ts'",
     "import b, { c } from './static.ts'",
@@ -68,26 +68,26 @@ for (const [from, to] of refused) {
   test(`${from} may not import ${to}`, () => assert.is(importRules([importing(from, to)]).problems.length, 1))
 }
 
-test('types follow the same arrows', () => {
+test('type imports follow the same rules', () => {
   const text = "import type { A } from '../api-server/main.ts'\n"
   assert.is(importRules([{ path: 'controllers/main.ts', text }]).problems.length, 1)
 })
 
-test('an import states its suffix', () => {
+test('an import must have a file extension', () => {
   assert.match(importRules([importing('crds/unit.ts', './kind')]).problems.join(), 'with its .ts suffix')
 })
 
-test('a cycle is told as the path round it', () => {
+test('a cycle is reported with its path', () => {
   const sources = [importing('crds/a.ts', './b.ts'), importing('crds/b.ts', './c.ts'), importing('crds/c.ts', './a.ts')]
   assert.equal(importRules(sources).problems, ['import cycle: crds/a.ts → crds/b.ts → crds/c.ts → crds/a.ts'])
 })
 
-test('types make a cycle, too', () => {
+test('type imports can form a cycle', () => {
   const typed = (path: string, from: string) => ({ path, text: `import type { A } from '${from}'\n` })
   assert.is(importRules([typed('lib/a.ts', './b.ts'), typed('lib/b.ts', './a.ts')]).problems.length, 1)
 })
 
-test('files that share a part make no cycle', () => {
+test('a shared dependency is not a cycle', () => {
   const edges = new Map([
     ['a', ['b', 'c']],
     ['b', ['d']],

@@ -23,7 +23,7 @@ const refused: readonly [string, string, string][] = [
   ['a long file', 'crds/a.ts', long],
 ]
 for (const [what, path, text] of refused) {
-  test(`${what} is refused`, () => assert.is(problemsOf(path, text).length, 1))
+  test(`${what} is rejected`, () => assert.is(problemsOf(path, text).length, 1))
 }
 
 const fine: readonly [string, string, string][] = [
@@ -33,14 +33,14 @@ const fine: readonly [string, string, string][] = [
   ['prose about sleeping', 'docs/a.md', 'never await delay' + '(5)'],
 ]
 for (const [what, path, text] of fine) {
-  test(`${what} is fine`, () => assert.equal(problemsOf(path, text), []))
+  test(`${what} is accepted`, () => assert.equal(problemsOf(path, text), []))
 }
 
 test('a problem names its line', () => {
   assert.match(problemsOf('crds/a.ts', 'a\nb\n// FIX' + 'ME c\n')[0] ?? '', 'crds/a.ts:3:')
 })
 
-test('packages to import: no types, no commands, nothing local, reflect-metadata first', () => {
+test('the package list omits types, commands and local files, and starts with reflect-metadata', () => {
   const dependencies = { ws: '^8', 'reflect-metadata': '^0.2', stub: 'file:./stub' }
   const names = importable({ dependencies, devDependencies: { uvu: '^0.5', '@types/node': '^20', typescript: '^7' } })
   assert.equal(names, ['reflect-metadata', 'uvu', 'ws'])

@@ -30,7 +30,7 @@ function toldVerbs(): Set<string> {
   return new Set(cells.flatMap((cell) => [...cell.matchAll(/`([\w-]+)`/g)].map((match) => match[1] ?? '')))
 }
 
-test('its table names the verbs of kubectl that the script plays, no more and no fewer', () => {
+test('the table lists exactly the kubectl verbs that the script runs', () => {
   assert.equal([...toldVerbs()].sort(), [...playedVerbs()].sort())
 })
 

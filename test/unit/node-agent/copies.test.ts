@@ -21,7 +21,7 @@ const noDamage = (file: string): never => {
   throw new Error(`damaged: ${file}`)
 }
 
-test('what is kept is found again, by uid', async () => {
+test('a saved copy is found by its UID', async () => {
   const copies = openCopies(tempDir(), 'Unit')
   await copies.keep([unit('a'), unit('b')])
   await copies.keep([unit('b', 'newer')])
@@ -30,17 +30,17 @@ test('what is kept is found again, by uid', async () => {
   assert.equal([...found], [['b', unit('b', 'newer')]])
 })
 
-test('a copy is readable by its owner alone', async () => {
+test('a copy is readable only by its owner', async () => {
   const dataDir = tempDir()
   await openCopies(dataDir, 'Unit').keep([unit('a')])
   assert.is(statSync(join(dataDir, 'agent/objects/Unit/a.json')).mode & 0o777, 0o600)
 })
 
-test('before the first copy there are none', async () => {
+test('a new directory has no copies', async () => {
   assert.is((await openCopies(tempDir(), 'Unit').load(noDamage)).size, 0)
 })
 
-test('a damaged copy is named and does not hide the others', async () => {
+test('a damaged copy is reported and does not hide the others', async () => {
   const dataDir = tempDir()
   const copies = openCopies(dataDir, 'Unit')
   await copies.keep([unit('a')])
@@ -51,7 +51,7 @@ test('a damaged copy is named and does not hide the others', async () => {
   assert.equal(damaged, [join(dataDir, 'agent/objects/Unit/b.json')])
 })
 
-test('a uid that is no uid never becomes a path', async () => {
+test('an invalid UID is never used as a path', async () => {
   const copies = openCopies(tempDir(), 'Unit')
   for (const uid of ['../../etc/cron.d/x', '', 'a/b', '.'])
     await copies.keep([unit(uid)]).then(

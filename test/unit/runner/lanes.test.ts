@@ -21,16 +21,16 @@ async function runWith(idleShare: number, spareLanes: number) {
 
 const test = suite('lanes of test files')
 
-test('busy processors get no more jobs than there are lanes', async () => {
+test('busy CPUs run at most one job per lane', async () => {
   assert.equal(await runWith(0.1, 2), { begun: JOBS, most: 2, running: 0 })
 })
 
-test('while processors are idle the spare lanes are used too, and no more than those', async () => {
+test('idle CPUs also use the spare lanes, but no more', async () => {
   assert.equal(await runWith(0.9, 2), { begun: JOBS, most: 4, running: 0 })
   assert.equal(await runWith(0.9, 0), { begun: JOBS, most: 2, running: 0 })
 })
 
-test('without jobs there is nothing to wait for', async () => {
+test('an empty job list completes immediately', async () => {
   await inLanes({ lanes: 2, spareLanes: 2 }, [], async () => assert.unreachable())
 })
 

@@ -17,12 +17,12 @@ async function messageOf(promise: Promise<unknown>): Promise<string> {
 
 const test = suite('test support')
 
-test('within returns the value in time and names what came too late', async () => {
+test('within returns a timely value and names the operation that timed out', async () => {
   assert.is(await within(1_000, Promise.resolve(7), 'a seven'), 7)
   assert.is(await messageOf(within(5, new Promise(() => undefined), 'an answer')), 'an answer: not within 25 ms')
 })
 
-test('until returns the first truthy answer; a throw means not yet', async () => {
+test('until returns the first truthy result and retries after an exception', async () => {
   let asked = 0
   const answer = await until(
     () => {
@@ -34,7 +34,7 @@ test('until returns the first truthy answer; a throw means not yet', async () =>
   assert.equal([answer, asked], ['there', 3])
 })
 
-test('until names what was awaited and the last answer', async () => {
+test('until reports the condition and the last result on timeout', async () => {
   const message = await messageOf(until(() => false, { timeoutMs: 5, what: 'the moon' }))
   assert.is(message, 'the moon: not within 25 ms; last: false')
   const hangs = await messageOf(until(() => new Promise<boolean>(() => undefined), { timeoutMs: 5, what: 'the sun' }))
@@ -46,7 +46,7 @@ test('until names what was awaited and the last answer', async () => {
   assert.is(slow, 'rain: not within 25 ms; last: 0')
 })
 
-test('a log of lines hands out past and future lines and refuses waiters at its end', async () => {
+test('a line log returns past and future lines and rejects waiters when it closes', async () => {
   const log = processLines(2)
   for (const line of ['a1', 'b2', 'c3']) log.add(line)
   assert.equal(log.lines, ['b2', 'c3'])
@@ -65,7 +65,7 @@ test('a started process is read by lines and stopped by signal', async () => {
   assert.equal(await process.stop(), { code: null, signal: 'SIGTERM' })
 })
 
-test('waiting for a line ends with the process, and shows what it printed', async () => {
+test('waiting for a line fails with the output when the process exits', async () => {
   const process = await startProcess(['sh', '-c', 'echo oops >&2; exit 3'])
   const message = await messageOf(process.waitForLine(/^ready/))
   assert.match(message, /exited with 3 without a line like/)
@@ -88,7 +88,7 @@ test('a finished process gives its exit and both outputs', async () => {
   assert.equal(run, { code: 4, signal: null, stdout: 'in', stderr: 'err\n' })
 })
 
-test('a temporary folder is empty, writable and removable', () => {
+test('a temporary directory is empty, writable and removable', () => {
   const dir = tempDir()
   writeFileSync(join(dir, 'file'), 'x')
   removeTree(dir)

@@ -71,7 +71,7 @@ for (const [name, history] of Object.entries(POSSIBLE))
 for (const [name, history] of Object.entries(IMPOSSIBLE))
   test(`finds: ${name}`, () => assert.is(findViolation(history)?.key, 'k'))
 
-test('keys are judged apart, and the one that is wrong is named', () => {
+test('keys are checked independently, and the violating key is reported', () => {
   const right = [create(0, 1, 'a'), read(2, 3, 'a')]
   const wrong = [create(0, 1, 'a'), read(2, 3, undefined)].map((operation) => ({ ...operation, key: 'other' }))
   assert.is(findViolation([...right, ...wrong])?.key, 'other')
@@ -119,7 +119,7 @@ function plantStaleRead(history: readonly Operation[]): Operation[] | undefined 
   return undefined
 }
 
-test('every history of one register is accepted, and each with one read turned stale is refused', () => {
+test('every single-register history is accepted, and rejected once a read is made stale', () => {
   for (let seed = 1; seed <= 60; seed++) {
     const history = simulate(seed, 400, 12)
     assert.is(findViolation(history), undefined, `seed ${seed}`)
@@ -129,7 +129,7 @@ test('every history of one register is accepted, and each with one read turned s
   }
 })
 
-test('twenty thousand operations on fifty keys are judged', () => {
+test('twenty thousand operations on fifty keys can be checked', () => {
   const history = Array.from({ length: 50 }, (_, key) =>
     simulate(key + 1, 400, 16).map((operation) => ({ ...operation, key: `key-${key}` })),
   ).flat()

@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { compare, parseManual, readerOf } from '../../support/manual.ts'
 
-const test = suite('the reader of the manual')
+const test = suite('manual parser')
 
 const TOKEN = '6w2cfb.h1d9x0v7q3mk5t8e'
 const OTHER = 'aaaaaa.0123456789abcdef'
@@ -22,7 +22,7 @@ const OUTPUTS: readonly (readonly [title: string, shown: readonly string[], outp
   ['signs of patterns are text', ['[a.b]* (c)'], '[a.b]* (c)\n', true],
 ]
 for (const [title, shown, output, isAsShown] of OUTPUTS)
-  test(`what is printed is compared: ${title}`, () => assert.is(compare(shown, output) !== undefined, isAsShown))
+  test(`output comparison: ${title}`, () => assert.is(compare(shown, output) !== undefined, isAsShown))
 
 const PAGE = `# A page
 
@@ -38,7 +38,7 @@ web-1$ not a session
 \`\`\`
 `
 
-test('commands are read with their hosts, their lines and what they print', () => {
+test('commands are parsed with their hosts, line numbers and output', () => {
   assert.equal(parseManual(PAGE, 'page.md'), [
     { place: 'page.md:4', host: 'web-1', text: 'one --now', shown: ['first', 'second'] },
     { place: 'page.md:7', host: '', text: 'two', shown: [] },
@@ -54,7 +54,7 @@ joined
 \`\`\`
 `
 
-test('what one host prints is said on the next, and a page that is not right is read no further', async () => {
+test('output from one host can be run on the next, and a malformed page is rejected', async () => {
   const said: string[] = []
   const shell = (output: string) => async (command: string) => {
     said.push(command)

@@ -31,7 +31,7 @@ const EXPECTATIONS: readonly [title: string, expected: readonly string[], output
 ]
 
 for (const [title, expected, output, verdict] of EXPECTATIONS)
-  test(`what is printed is compared: ${title}`, () => assert.is(matches(expected, output), verdict))
+  test(`output comparison: ${title}`, () => assert.is(matches(expected, output), verdict))
 
 const TWO = `
 # a comment
@@ -48,7 +48,7 @@ $ cat a/b.txt
 $~ true
 `
 
-test('scenes, files and steps are read, for one release', () => {
+test('scenes, files and steps are parsed for one release', () => {
   assert.equal(parseTranscript(TWO, '1.32'), [
     {
       title: 'first',
@@ -62,19 +62,19 @@ test('scenes, files and steps are read, for one release', () => {
   assert.equal([second?.title, second?.steps[0]?.way], ['second', 'until'])
 })
 
-test('a line without a place is refused by its number', () => {
+test('a misplaced line is rejected with its line number', () => {
   assert.throws(() => parseTranscript('\n$ true\n', '1.32'), /line 2/)
   assert.throws(() => parseTranscript('== a\nanswer\n', '1.32'), /line 2: an answer before any command/)
   assert.throws(() => parseTranscript('== a\n-- file\n', '1.32'), /line 2: a file without its end/)
 })
 
-test('every difference is told, the exit code too', async () => {
+test('every difference is reported, including the exit code', async () => {
   await play('== a\n$ echo $NS; echo oops >&2; exit 3\n$NS\n! oops\n? 3\n')
   const failed = await play('== a\n$ echo one\n$ echo two\ntwo\n$ exit 4\n').then(String, String)
   assert.match(failed, /not as written:\n\$ echo one {3}# line 2\none\n\? 0\n\$ exit 4 {3}# line 5\n\? 4$/)
 })
 
-test('a command is asked again until it is as written, and one behind is waited for', async () => {
+test('a command is retried until its output matches, and a background command is awaited', async () => {
   await play('== a\n$~ echo x >>file; wc -l <file\n3\n')
   await play("== a\n$ mkfifo pipe\n$& sh -c 'echo begun; cat pipe'\nbegun\nlate\n$ echo late >pipe\n")
 })

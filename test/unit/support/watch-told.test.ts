@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert'
 import type { Acknowledged, Recording } from '../../support/linearizability/recorder.ts'
 import { checkTold, type Told } from '../../support/linearizability/watcher.ts'
 
-const test = suite('what watchers must have been told')
+const test = suite('watch event verification')
 
 const acknowledged: Acknowledged[] = [
   { key: 'lin-0', action: { do: 'create', token: 'a' }, version: 5n, atMs: 0 },
@@ -17,7 +17,7 @@ const recording: Recording = { operations: [], acknowledged, tried, count: 0, st
 const told = (type: string, token: string, version: bigint): Told => ({ type, key: 'lin-0', token, version })
 const [added, modified, deleted] = [told('ADDED', 'a', 5n), told('MODIFIED', 'b', 7n), told('DELETED', 'b', 8n)]
 
-test('everything once and in order passes, with what nobody was told of between', () => {
+test('events delivered once and in order pass, including those of unacknowledged writes', () => {
   checkTold([added, modified, deleted], recording)
   checkTold([added, modified, deleted, told('ADDED', 'doubtful', 9n)], recording)
 })
