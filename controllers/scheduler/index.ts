@@ -16,12 +16,12 @@ import { type Action, planRound } from './plan.ts'
 import { podOf } from './pods.ts'
 
 /**
- * The scheduler: owns `spec.machineName` of Units and their conditions Scheduled (only False; the agent says True with
- * its claim) and PlacementSupported; reads Machines and Units. Two of them cannot both win: every write carries the
- * version it was decided on, and a lost one is decided again.
+ * The scheduler owns `spec.machineName` of Units and their conditions PlacementSupported and Scheduled=False (the agent
+ * sets Scheduled=True when it claims the unit). Every write is conditional on the version that it was decided on, so
+ * two schedulers cannot both succeed, and a conflict leads to a new decision.
  *
- * A round takes in what changed and plans what there is to do (plan.ts); its decisions are written by a second set of
- * workers, so the next unit need not wait for the writes of the round before.
+ * A round applies the pending changes to the cache and plans (plan.ts). Separate workers write the decisions, so a
+ * round does not wait for the writes of the previous one.
  */
 
 interface SchedulerOptions extends Omit<ApplyDeps, 'clock'> {
@@ -32,12 +32,12 @@ interface SchedulerOptions extends Omit<ApplyDeps, 'clock'> {
 }
 
 const ROUND = 'all units'
-/** What is kept between rounds is counted anew so often: some tens of ms at 100 000 units. */
+/** Interval of the cache consistency check, which takes tens of milliseconds at 100,000 units. */
 const CHECK_EVERY_MS = 300_000
-/** A round that took longer is followed by a rest of the same length, so that half of the time is left for others. */
+/** A round longer than this is followed by an equally long pause, which caps the scheduler at half of the CPU time. */
 const LONG_MS = 5
 
-/** To be started by the leader, after its informers are ready. */
+/** Must be started by the leader, after the informers have synced. */
 export function createScheduler(options: SchedulerOptions): Runnable {
   const { log, clock = systemClock } = options
   const feed = createFeed({ ...options, checkEveryMs: CHECK_EVERY_MS, clock })
@@ -78,15 +78,14 @@ interface FeedOptions {
   readonly checkEveryMs: number
 }
 
-/** Keeps a cache up to date with the informers. Where anything goes wrong it is made anew of what they show. */
+/** Keeps the cache in sync with the informers and rebuilds it after any error. */
 interface Feed {
-  /** For the trigger. */
   readonly sources: readonly Source[]
   upToDate(): Cache
-  /** What fails half-way must not leave its mark: the cache is made anew after that. */
+  /** Discards the cache if `work` throws, because it may be partially updated. */
   guarded<T>(work: () => T): T
   forget(unit: string): void
-  /** When `upToDate` is to be called though nothing changed. */
+  /** When `upToDate` must be called for the next consistency check. */
   readonly checkAtMs: number
 }
 
@@ -113,7 +112,7 @@ export function createFeed({ machines, units, clock, log, checkEveryMs }: FeedOp
     checkAtMs = clock.monotonicMs() + checkEveryMs
     const drift = known.drift(machines.list(), units.list())
     if (drift === undefined) return known
-    log.error({ drift }, 'the scheduler lost count; it starts anew')
+    log.error({ drift }, 'the scheduler cache is inconsistent; rebuilding it')
     return make()
   }
   const guarded = <T>(work: () => T): T => {
@@ -148,7 +147,6 @@ function collect(subscribe: Source['subscribe'], changed: Set<string>): Source {
   }
 }
 
-/** All that change before the next round change once. */
 function takeIn<T>(
   changed: Set<string>,
   get: (name: string) => Readonly<T> | undefined,
@@ -163,14 +161,13 @@ function takeIn<T>(
   changed.clear()
 }
 
-/** Writes the decisions, each guarded by the resourceVersion it was made on. */
 interface ApplyDeps {
   readonly client: Pick<ApiWriter, 'patch' | 'post' | 'delete'>
   readonly events: Pick<EventRecorder, 'record'>
   readonly clock: Clock
 }
 
-/** Rejects with ApiError 409 when the unit changed since it was looked at, and 404 when it is gone. */
+/** Rejects with ApiError 409 if the unit changed since the decision, and with 404 if it was deleted. */
 async function apply(deps: ApplyDeps, action: Action, signal: AbortSignal): Promise<void> {
   const { client, events, clock } = deps
   const pod = podOf(action.unit)
@@ -178,7 +175,7 @@ async function apply(deps: ApplyDeps, action: Action, signal: AbortSignal): Prom
   const { name, resourceVersion } = action.unit.metadata
   const metadata = { resourceVersion }
   if (action.do !== 'explain') {
-    // Empty, not absent: a write without the field keeps the binding, so that a plain apply does not undo it.
+    // The server keeps the binding if the field is absent, so that a plain apply does not unbind. Only '' clears it.
     const machineName = action.do === 'bind' ? action.machine : ''
     const finalizers = action.do === 'bind' ? finalizersForBinding(action.unit) : undefined
     const body = { metadata: { ...metadata, ...(finalizers && { finalizers }) }, spec: { machineName } }
@@ -195,10 +192,10 @@ async function apply(deps: ApplyDeps, action: Action, signal: AbortSignal): Prom
     if (status === 'False') events.record(action.unit, { type: 'Warning', reason, message })
 }
 
-/** Only moves are told: one Event a placement would double the writes of a start, and the binding itself says as much. */
+/** Only moves produce Events. An Event per placement would double the writes of a start and add no information. */
 function tellMove({ from, because }: { readonly from: string; readonly because: string }, machine: string): Saying {
   return machine === ''
-    ? { type: 'Warning', reason: 'TakenOff', message: `taken off ${from}, and no other machine fits: ${because}` }
+    ? { type: 'Warning', reason: 'TakenOff', message: `evicted from ${from}, and no other machine fits: ${because}` }
     : { type: 'Normal', reason: 'Moved', message: `moved from ${from} to ${machine}: ${because}` }
 }
 
@@ -207,43 +204,71 @@ function observedGeneration({ unit }: Action): { readonly observedGeneration?: n
   return generation === undefined ? {} : { observedGeneration: generation }
 }
 
-/** The workers that write decisions, one a unit at a time; a decision that cannot be written is planned anew. */
 interface WriterOptions extends ApplyDeps {
   readonly units: Pick<Informer<Unit>, 'get'>
   readonly machines: Pick<Informer<Machine>, 'get'>
-  /** The decision about the unit of this name was not carried out. */
+  /** Reports that the decision for this unit was not applied. */
   readonly forget: (name: string) => void
   readonly planAgain: () => void
   readonly log: Logger
 }
 
 /**
- * Each write waits for several turns of the server's loop, which are long while agents claim and report. With 16 at a
- * time 200 units were bound after 495 to 798 ms (p50), with 32 after 170 to 330 ms; 64 was no better.
+ * Each write waits for several iterations of the server's event loop, which is slow while agents claim and report.
+ * Binding 200 units took 495 to 798 ms (p50) with 16 workers and 170 to 330 ms with 32; 64 were no faster.
  */
 const WRITERS = 32
 /** A deferred eviction is decided again this often, because the taints may change. */
 const MAX_DEFERRAL_MS = 2_000
+/** How often a binding with an unknown outcome is sent before its capacity is released. */
+const MAX_BIND_ATTEMPTS = 4
+
+interface Write {
+  readonly action: Action
+  /** Starts at 1. */
+  readonly attempt: number
+}
 
 function createWriter(options: WriterOptions): Runnable & { write(action: Action): void } {
-  const decisions = new Map<string, Action>()
+  const writes = new Map<string, Write>()
   const deferred = new Set<string>()
+  const isCurrent = ({ unit: { metadata } }: Action): boolean =>
+    options.units.get(metadata.name)?.metadata.resourceVersion === metadata.resourceVersion
+  const handleFailure = ({ action, attempt }: Write, error: unknown, log: Logger): void => {
+    const { name } = action.unit.metadata
+    const isStale = isApiError(error, 404, 409)
+    // A binding that timed out may still be stored. Releasing its capacity would overcommit the machine, so it stays
+    // assumed and is sent again. If the retry conflicts, the informer's next version ends the assumption.
+    const mayBeStored = action.do === 'bind' && (attempt > 1 || !isRejection(error))
+    if (!mayBeStored || (!isStale && attempt === MAX_BIND_ATTEMPTS)) options.forget(name)
+    else if (!isStale && !writes.has(name)) writes.set(name, { action, attempt: attempt + 1 })
+    if (!isStale) throw error
+    log.debug({ unit: name, do: action.do }, 'unit changed since the decision')
+    // If the informer is still behind, its next event starts a round.
+    if (!isCurrent(action)) options.planAgain()
+  }
   const reconcile: Reconcile = async ({ name }, { signal, log }) => {
-    const action = decisions.get(name)
-    decisions.delete(name)
+    const write = writes.get(name)
+    writes.delete(name)
     const wasDeferred = deferred.delete(name)
-    if (!action) {
+    if (!write || (write.attempt > 1 && !isCurrent(write.action))) {
       // The retry after a failed or deferred write: the decision may be outdated, so it is made again.
       if (wasDeferred) options.forget(name)
       options.planAgain()
       return DONE
     }
+    const { action } = write
     const delayMs = toleratedForMs(action, options.machines.get, options.clock.now())
     if (delayMs > 0) {
       deferred.add(name)
       return { requeueAfterMs: Math.min(delayMs, MAX_DEFERRAL_MS) }
     }
-    await writeOne(options, action, signal, log)
+    try {
+      await apply(options, action, signal)
+      log.info({ unit: name, do: action.do, machine: machineOf(action), reason: action.reason }, 'action applied')
+    } catch (error) {
+      handleFailure(write, error, log)
+    }
     return DONE
   }
   const controller = createController({ ...options, name: 'scheduler-writer', reconcile, workers: WRITERS })
@@ -252,24 +277,15 @@ function createWriter(options: WriterOptions): Runnable & { write(action: Action
     start: controller.start,
     write: (action) => {
       const { name } = action.unit.metadata
-      decisions.set(name, action)
+      writes.set(name, { action, attempt: 1 })
       controller.enqueue(name)
     },
   }
 }
 
-async function writeOne(options: WriterOptions, action: Action, signal: AbortSignal, log: Logger): Promise<void> {
-  const { name, resourceVersion } = action.unit.metadata
-  try {
-    await apply(options, action, signal)
-    log.info({ unit: name, do: action.do, machine: machineOf(action), reason: action.reason }, 'action applied')
-  } catch (error) {
-    options.forget(name)
-    if (!isApiError(error, 404, 409)) throw error
-    log.debug({ unit: name, do: action.do }, 'unit changed meanwhile')
-    // Where the informer is still behind, the change that it will show starts the next round.
-    if (options.units.get(name)?.metadata.resourceVersion !== resourceVersion) options.planAgain()
-  }
+/** Whether the server definitely did not store the write. */
+function isRejection(error: unknown): boolean {
+  return isApiError(error) && error.code >= 400 && error.code < 500
 }
 
 function machineOf(action: Action): string | undefined {
@@ -277,13 +293,13 @@ function machineOf(action: Action): string | undefined {
 }
 
 /**
- * Units that wait are told why at once, but what they are told changes in its words with every placement elsewhere: these
- * writes are limited, in turns by name, so that a thousand who wait do not cost a thousand writes a placement.
+ * Rate-limits updates that change only the message of a pending unit, round-robin by name. Every placement can change
+ * these messages, so 1,000 pending units would otherwise cost 1,000 writes per placement.
  */
 interface Rewording {
   begin(nowMs: number): void
   may(unit: Readonly<Unit>): boolean
-  /** When those who had to wait in this round may be asked about again; undefined: nobody had to. */
+  /** Returns the delay until throttled updates can be retried, or undefined if there were none. */
   end(): number | undefined
 }
 
@@ -292,7 +308,7 @@ const PAUSE_MS = 500
 
 export function createRewording(): Rewording {
   let [tokens, filledMs] = [PER_SECOND, 0]
-  /** Those up to here had their turn. */
+  /** The round-robin position: the last name that was served. */
   let turn = ''
   let isSomeHeld = false
   return {
