@@ -1,9 +1,10 @@
 /**
- * What a write would lead to, by the rules of the controllers that would act on it: where units and pods would start, and what
- * would restart, move or stop. It writes nothing, and remembers machines for as long as it is asked about them.
+ * Predicts the effects of a dry-run write with the controllers' own rules: which units and pods would start, restart,
+ * move or stop. It writes nothing, and caches the cluster state while requests keep arriving.
  */
 import { APPS, BATCH, Deployment, Machine, Pod, Unit } from '../../crds/index.ts'
 import type { Change, Kind } from '../../crds/kind.ts'
+import { type Clock, systemClock } from '../../lib/clock.ts'
 import type { Foresight, Stock } from '../../lib/foresight.ts'
 import { foreseeMachine } from './machines.ts'
 import { Places } from './places.ts'
@@ -13,7 +14,7 @@ import { foreseeUnit } from './units.ts'
 const FORGET_AFTER_MS = 60_000
 const MAKERS: ReadonlySet<Kind> = new Set([...APPS, ...BATCH])
 
-export function createForesight(): Foresight {
+export function createForesight(clock: Pick<Clock, 'now'> = systemClock): Foresight {
   let places: Places | undefined
   let forgetting: NodeJS.Timeout | undefined
   let turn: Promise<unknown> = Promise.resolve()
@@ -21,10 +22,10 @@ export function createForesight(): Foresight {
     clearTimeout(forgetting)
     places ??= new Places()
     try {
-      await places.learn(stock)
+      await places.learn(stock, clock.now())
       return foresee(change, places, stock)
     } catch (error) {
-      // What it was doing then is not known.
+      // The cache may be partially updated.
       places = undefined
       throw error
     } finally {
@@ -35,7 +36,7 @@ export function createForesight(): Foresight {
   }
   return (change, stock) => {
     if (!isForeseen(change)) return Promise.resolve([])
-    // One after the other: they share what is known of the machines.
+    // Requests are serialized because they share the cache.
     const answered = turn.then(() => answer(change, stock))
     turn = answered.catch(() => undefined)
     return answered

@@ -1,6 +1,6 @@
 /**
- * Where units and pods would be, asked of a cluster that is kept between questions, so that each costs what has changed
- * since the last. Thousands of objects are read in slices: the server that asks serves others meanwhile.
+ * Simulates placements on a cluster cache that is updated incrementally between requests. Large updates yield to the
+ * event loop so that the API server stays responsive.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { Machine, PersistentVolume, PersistentVolumeClaim, Pod, Unit } from '../../crds/index.ts'
@@ -19,15 +19,15 @@ import { type Ask, type Host, POD_PREFIX } from '../scheduler/rules/rule.ts'
 import { type Diagnosis, diagnoseIn, machinesIn } from '../scheduler/simulate.ts'
 import { asksNamed, inOrder } from '../scheduler/together.ts'
 
-/** A machine, or why there is none. */
+/** A machine name, or the reasons why no machine fits. */
 export type Place = string | Diagnosis
 
 interface Known {
   readonly stored: Stored
-  /** Undefined for what is to be nowhere. */
+  /** Undefined for inactive units and pods. */
   readonly ask: Ask | undefined
   readonly machine: string
-  /** The uid of what made it. */
+  /** The uid of its controller. */
   readonly owner: string | undefined
 }
 
@@ -40,8 +40,9 @@ export class Places {
   readonly #seen = new Map<Kind, ReadonlySet<Stored>>()
   readonly #known = new Map<string, Known>()
 
-  /** Learns what has changed in the stock. */
-  async learn(stock: Stock): Promise<void> {
+  /** Applies the changes since the last call. */
+  async learn(stock: Stock, now: Date): Promise<void> {
+    this.#cluster.setTime(now.getTime(), now.getTime())
     const slice = createSlice()
     const machines = this.#newsOf(MACHINE, stock)
     const names = new Set(machines.come.map(({ name }) => name))
@@ -58,30 +59,29 @@ export class Places {
         if (slice.isOver) await slice.next()
       }
     }
-    // Bound to a machine that was not there.
+    // Place the units whose machine did not exist before.
     if (machines.come.length > 0)
       for (const { ask, machine } of this.#known.values()) if (ask) this.#place(ask, machine)
     this.#cluster.suspects.clear()
   }
 
-  /** What is other than it was: a new version comes when the old one has gone. */
+  /** An updated object appears in both lists: the old version in `gone`, the new one in `come`. */
   #newsOf(kind: Kind, stock: Stock) {
     const [before, now] = [this.#seen.get(kind) ?? NONE, new Set(stock.list(kind))]
     this.#seen.set(kind, now)
     return { gone: [...before].filter((each) => !now.has(each)), come: [...now].filter((each) => !before.has(each)) }
   }
 
-  /** What was made by the object of this uid. */
+  /** Returns the objects controlled by this uid. */
   madeBy(uid: string): Stored[] {
     return [...this.#known.values()].flatMap(({ owner, stored }) => (owner === uid ? stored : []))
   }
 
-  /** What is bound to this machine. */
   on(machine: string): Stored[] {
     return [...this.#known.values()].flatMap((known) => (known.machine === machine ? known.stored : []))
   }
 
-  /** As `find`, with a machine as it would be. */
+  /** Like `find`, with the given version of a machine. */
   findWith(machine: Readonly<Machine>, coming: readonly Readonly<Unit>[]): ReadonlyMap<string, Place> {
     const present = this.#cluster.hostNamed(machine.metadata.name)?.machine
     if (present === undefined) return new Map()
@@ -94,13 +94,13 @@ export class Places {
     }
   }
 
-  /** Where each of `coming` would be if those called `going` were not there. What is bound stays where rules let it. */
+  /** Places `coming` as if the units named in `going` were gone. Bound units stay where the rules allow. */
   find(coming: readonly Readonly<Unit>[], going: readonly string[] = []): ReadonlyMap<string, Place> {
     const units = coming.filter(isWanted)
     return this.#without([...going, ...units.map(({ metadata }) => metadata.name)], units, () => this.#findAll(units))
   }
 
-  /** On which machines a Global unit would be. */
+  /** Returns the machines that a Global unit would run on. */
   findGlobal(parent: Readonly<Unit>, children: readonly Readonly<Unit>[]): readonly string[] {
     const present = new Set(children.filter(isWanted).flatMap(({ spec }) => spec.machineName ?? []))
     const names = children.map(({ metadata }) => metadata.name)
@@ -129,7 +129,7 @@ export class Places {
     for (const group of inOrder(pending.map(askOf), asksNamed(pending))) {
       const host = placeGroup(group, from, cluster)
       for (const ask of group) {
-        // All machines are asked: once is enough for people.
+        // A diagnosis evaluates every machine, so only the first unschedulable unit gets one.
         diagnosis ??= host ? undefined : diagnoseIn(cluster, ask, group)
         const place = host?.name ?? diagnosis
         if (place !== undefined) places.set(ask.name, place)
@@ -138,7 +138,7 @@ export class Places {
     return places
   }
 
-  /** Whatever `work` places is gone when it ends, and those that were called so are back. */
+  /** Runs `work` with the named units replaced by `units`, then restores the cache. */
   #without<T>(names: readonly string[], units: readonly Readonly<Unit>[], work: () => T): T {
     const away = [...new Set(names)].flatMap((name) => this.#known.get(name)?.ask ?? [])
     const asks = units.map(askOf)
@@ -177,7 +177,7 @@ export class Places {
 
 const NONE: ReadonlySet<Stored> = new Set()
 
-/** As the scheduler calls it. */
+/** The scheduler's name for the object. */
 const nameOf = ({ name, namespace }: Stored) => (namespace === undefined ? name : `${POD_PREFIX}${namespace}/${name}`)
 
 function read(stored: Stored, stock: Stock, storage: Storage): Known {
@@ -207,7 +207,7 @@ export function storageIn(stock: Stock): Storage {
   }
 }
 
-/** Whoever works for long lets others have a turn after each. */
+/** A time slice, after which the caller should yield to the event loop. */
 function createSlice() {
   let begunMs = performance.now()
   let steps = 0

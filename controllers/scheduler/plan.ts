@@ -1,6 +1,7 @@
 /**
- * Where units go: to a machine that no rule refuses (`rules/`), the least loaded of them. Deterministic; every placement
- * counts for the next one of the same round. What is placed stays until a rule that keeps it there is broken.
+ * Assigns each unit to the least loaded machine that passes all rules (`rules/`). Deterministic; each placement is
+ * visible to the next in the same round. A placed unit stays until it violates a rule that also applies during
+ * execution.
  */
 import type { Machine } from '../../crds/machine.ts'
 import type { Unit } from '../../crds/unit.ts'
@@ -18,8 +19,10 @@ import { asksNamed, type From, inOrder, placeTogether, refusedTogether } from '.
 export interface Observed {
   readonly machines: readonly Readonly<Machine>[]
   readonly units: readonly Readonly<Unit>[]
-  /** Unit name → machine: bindings that were decided and that `units` does not show yet; '' for an unbinding. */
+  /** Bindings that `units` does not reflect yet, by unit name; '' for an unbinding. */
   readonly assumed: ReadonlyMap<string, string>
+  /** Defaults to the current time. */
+  readonly now?: Date
 }
 
 interface About {
@@ -30,25 +33,26 @@ interface About {
 interface Move extends About {
   readonly do: 'bind' | 'unbind'
   readonly machine: string
-  /** The machine it is taken off and why, where that was not asked for. */
+  /** Set for an eviction: the previous machine and the violated rule. */
   readonly moved?: { readonly from: string; readonly because: string; readonly rule: string }
 }
 
 export type Action = Move | (About & { readonly do: 'explain'; readonly conditions: readonly NewCondition[] })
 
-/** At most one action a unit, sorted by unit name. Units that need nothing do not appear. */
-export function plan({ machines, units, assumed }: Observed): Action[] {
+/** Returns at most one action per unit, sorted by unit name. */
+export function plan({ machines, units, assumed, now = new Date() }: Observed): Action[] {
   const cache = createCache()
+  cache.setTime(now.getTime(), now.getTime())
   for (const machine of machines) cache.putMachine(machine)
   for (const unit of units) cache.putUnit(unit)
   for (const [name, machine] of assumed) cache.assume(name, machine)
   return planRound(cache)
 }
 
-/** Whether a unit may be told in other words what it was told already. */
+/** Whether a message-only update of the unit's conditions is allowed now. */
 type MayReword = (unit: Readonly<Unit>) => boolean
 
-/** As `plan`, of what the cache holds now. The decisions are assumed there. */
+/** Like `plan`, but reads from the cache and records the decisions there as assumed. */
 export function planRound(cache: Cache, mayReword: MayReword = () => true): Action[] {
   const { pending, unbinding, unexplained } = cache.needing
   const decisions = placeAll(cache)
@@ -60,7 +64,7 @@ export function planRound(cache: Cache, mayReword: MayReword = () => true): Acti
   ].sort((a, b) => (a.unit.metadata.name < b.unit.metadata.name ? -1 : 1))
   for (const action of actions) assume(cache, action)
   const moves = actions.filter((action) => action.do !== 'explain').length
-  // Those who waited before something was placed are told something else now.
+  // A placement may change the messages of units that are still pending.
   cache.endRound(moves > 0 && (pending.size > 0 || moves < actions.length))
   return actions
 }
@@ -72,7 +76,7 @@ function assume(cache: Cache, action: Action): void {
 }
 
 function unbind(unit: Readonly<Unit>): Action {
-  const reason = isParent(unit) ? 'its instances are placed, not it' : 'desiredState is inactive'
+  const reason = isParent(unit) ? 'only its instances are scheduled' : 'desiredState is inactive'
   return { do: 'unbind', unit, machine: unit.spec.machineName ?? '', reason }
 }
 
@@ -94,8 +98,8 @@ interface Round extends Pick<Cache, 'cluster' | 'refusals'> {
 }
 
 /**
- * First what may not stay is taken off, then what is on no machine is placed. Nothing is said about units that are, or go
- * back to, where they were.
+ * Evicts the units that violate a rule, then places all pending units. A unit that returns to its machine yields no
+ * decision.
  */
 function placeAll({ needing, heldUnit, cluster, refusals }: Cache): Decision[] {
   const evicted = new Map(evict(heldUnit, cluster).map((each) => [each.ask.name, each]))
@@ -128,7 +132,7 @@ function decideOn(group: readonly Ask[], round: Round, decisions: Decision[]): v
   }
 }
 
-/** What is to be said of each; undefined where some machine may have become able to take them. */
+/** Returns the cached condition of each unit, or undefined if a machine may fit now. */
 function knownRefusals(group: readonly Ask[], round: Round): readonly NewCondition[] | undefined {
   const { from, cluster, refusals } = round
   const told: NewCondition[] = []
@@ -150,12 +154,12 @@ function judgeOf(ask: Ask, group: readonly Ask[], from: From, cluster: ClusterCa
   return (host) => refusal(filters, host)?.reason
 }
 
-/** Undefined: no machine takes them all. Those that were placed are tried where they come `from` first. */
+/** Returns undefined if no machine fits the whole group. The previous machines in `from` are tried first. */
 export function placeGroup(group: readonly Ask[], from: From, cluster: ClusterCache): Host | undefined {
   return group.length > 1 ? placeTogether(group, from, cluster) : placeOne(group[0], from, cluster)
 }
 
-/** What was taken off stays after all where nothing is in its way any more. */
+/** An evicted unit stays on its machine if the violation is gone. */
 function placeOne(ask: Ask | undefined, from: From, cluster: ClusterCache): Host | undefined {
   if (!ask) return undefined
   const home = from.get(ask.name)
@@ -178,7 +182,7 @@ function cause({ from, refusal }: Evicted): NonNullable<Move['moved']> {
   return { from: from.name, because: refusal.reason, rule: refusal.rule }
 }
 
-/** Who is more urgent takes the room first; nobody is taken off for it. */
+/** Units with a higher priority are placed first. There is no preemption. */
 function byTurn(a: Readonly<Unit>, b: Readonly<Unit>): number {
   const [first, second] = [priorityOf(a), priorityOf(b)]
   if (first !== second) return second - first
@@ -189,7 +193,7 @@ function priorityOf({ spec }: Readonly<Unit>): number {
   return (spec.placement as Placement | undefined)?.pod?.priority ?? 0
 }
 
-/** What is placed and may not stay: a rule that it was placed by no longer holds there. */
+/** A placed unit that violates a rule on its machine. */
 interface Evicted {
   readonly unit: Readonly<Unit>
   readonly ask: Ask
@@ -198,8 +202,8 @@ interface Evicted {
 }
 
 /**
- * Takes them off their machines in the cache. Of two that cannot be together the younger goes. Who goes may take others
- * along (MachineOf): they are suspected then.
+ * Removes violating units from their machines in the cache. Of two conflicting units, the younger is evicted. An
+ * eviction marks the unit's MachineOf followers for a recheck.
  */
 function evict(heldUnit: Cache['heldUnit'], cluster: ClusterCache): Evicted[] {
   const evicted: Evicted[] = []

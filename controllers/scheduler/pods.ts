@@ -1,6 +1,6 @@
 /**
- * Pods as the scheduler sees them: as units with the same wishes, called `pod/NAMESPACE/NAME`. So both are placed by the
- * same rules, beside each other, and may name each other.
+ * Presents Pods to the scheduler as units named `pod/NAMESPACE/NAME`, so that both kinds share the same rules and
+ * capacity and can refer to each other.
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { PersistentVolume, PersistentVolumeClaim, Pod } from '../../crds/core/index.ts'
@@ -21,7 +21,7 @@ import { placesFor } from './simulate.ts'
 
 type Source<T> = Pick<Informer<T>, 'get' | 'list' | 'subscribe'>
 
-/** Where a Pod is to be with others, as `spec.placement.machineOf` of a Unit says it. */
+/** The Pod equivalent of a Unit's `spec.placement.machineOf`. */
 export const MACHINE_OF = 'flotilla.dev/machine-of'
 const OURS = 'default-scheduler'
 
@@ -32,7 +32,7 @@ interface Sources extends Storage {
   readonly volumes: Source<PersistentVolume>
 }
 
-/** Units and pods in one. A pod changes with what it claims. */
+/** Merges units and pods into one source. A change to a claim or volume counts as a change to the pods that use it. */
 export function placeable({ units, pods, claims, volumes }: Sources): Source<Unit> {
   const storage = { claims, volumes }
   const claimants = (isMeant: (claim: string) => boolean): string[] =>
@@ -75,12 +75,12 @@ export function placeable({ units, pods, claims, volumes }: Sources): Source<Uni
 const units = new WeakMap<Readonly<Pod>, Unit>()
 const pods = new WeakMap<Readonly<Unit>, Readonly<Pod>>()
 
-/** The pod that this stands for. */
+/** Returns the Pod that the unit represents, if any. */
 export function podOf(unit: Readonly<Unit>): Readonly<Pod> | undefined {
   return pods.get(unit)
 }
 
-/** Undefined for those that need no machine any more, and for those that somebody else places. */
+/** Returns undefined for inactive pods, and for unbound pods that are gated or belong to another scheduler. */
 function asUnit(pod: Readonly<Pod> | undefined, storage?: Storage): Readonly<Unit> | undefined {
   if (pod === undefined || !isActive(pod)) return undefined
   const { schedulerName = OURS, schedulingGates = [], nodeName } = pod.spec
@@ -115,19 +115,23 @@ function translate(pod: Readonly<Pod>, claims?: readonly ClaimWish[]): Unit {
   } as Unit
 }
 
-/** Where such a pod belongs, one on each machine, and where one that is there may stay. */
-export function machinesForDaemon(pod: Pick<Pod, 'metadata' | 'spec'>, machines: readonly Readonly<Machine>[]) {
-  return placesFor(translate({ apiVersion: 'v1', kind: 'Pod', ...pod } as Pod), machines)
+/** Returns the machines that need a DaemonSet's pod, and those on which an existing one may stay. */
+export function machinesForDaemon(
+  pod: Pick<Pod, 'metadata' | 'spec'>,
+  machines: readonly Readonly<Machine>[],
+  now: Date,
+) {
+  return placesFor(translate({ apiVersion: 'v1', kind: 'Pod', ...pod } as Pod), machines, now)
 }
 
-/** As units of the rules, for a question to them; without `storage` claims are not asked about. */
+/** Claims are ignored unless `storage` is given. */
 export function asUnits(all: readonly Readonly<Pod>[], storage?: Storage): Readonly<Unit>[] {
   return all.flatMap((pod) => asUnit(pod, storage) ?? [])
 }
 
 type PodCondition = NonNullable<NonNullable<Pod['status']>['conditions']>[number]
 
-/** Kubernetes has one word for all that keeps a pod waiting. */
+/** A Pod's reason is always Unschedulable, so the Unit reason is derived from the message. */
 function asScheduled({ message = '', lastTransitionTime }: PodCondition): Condition {
   const reason: ScheduledReason = message.startsWith('0 of 0 ') ? 'NoMachines' : 'NoMachineFits'
   return { type: SCHEDULED, status: 'False', reason, message, lastTransitionTime: lastTransitionTime ?? '' }

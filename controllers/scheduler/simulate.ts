@@ -1,6 +1,6 @@
 /**
- * What the scheduler would do, for others: why a unit waits, where a Global one belongs, whether a drain would find another
- * machine. Its own rules, asked of a cluster that is made for the question. Pure.
+ * Runs the scheduler's rules on a snapshot for other components: why a unit is pending, where a Global unit belongs,
+ * and whether a drained unit fits elsewhere. Pure.
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { Machine } from '../../crds/machine.ts'
@@ -20,14 +20,14 @@ import { asksNamed, inOrder, placeTogether, refusedTogether } from './together.t
 interface Observed {
   readonly machines: readonly Readonly<Machine>[]
   readonly units: readonly Readonly<Unit>[]
-  /** Without it no time has passed since machines were tainted. */
-  readonly now?: Date
+  /** Determines whether `tolerationSeconds` have elapsed. */
+  readonly now: Date
 }
 
-/** Everything that is bound and wanted is placed in it, also what is being deleted: it is there until it is gone. */
+/** Units that are being deleted still occupy their machines. */
 function clusterOf({ machines, units, now }: Observed): ClusterCache {
   const cluster = createCluster({ isSnapshot: true })
-  if (now) cluster.setTime(0, now.getTime())
+  cluster.setTime(now.getTime(), now.getTime())
   for (const machine of machines) cluster.setMachine(machine)
   const wanted = units.filter(isWanted)
   for (const unit of wanted) cluster.addAsk(askOf(unit))
@@ -40,26 +40,26 @@ function clusterOf({ machines, units, now }: Observed): ClusterCache {
 
 export interface MachineAnswer {
   readonly machine: string
-  /** Every rule that refuses it there; empty: nothing does. */
+  /** Empty if the unit fits. */
   readonly refusals: readonly Refusal[]
 }
 
-/** Why a unit is on no machine, machine by machine, and what would change that. */
+/** Why each machine rejects a unit, and how to fix it. */
 export interface Diagnosis {
-  /** By name of machine. */
+  /** Sorted by machine name. */
   readonly machines: readonly MachineAnswer[]
-  /** The machine where the least has to change; undefined when there is none, or one would take it as it is. */
+  /** The machine that needs the smallest change. Undefined if there are no machines or one already fits. */
   readonly smallest: MachineAnswer | undefined
 }
 
-/** Undefined when the scheduler would not place it anywhere yet, whatever the machines say. */
+/** Returns undefined for parents and inactive units, which are not scheduled. */
 export function diagnose(unit: Readonly<Unit>, { units, ...observed }: Observed): Diagnosis | undefined {
   if (isParent(unit) || !isWanted(unit)) return undefined
   const others = units.filter(({ metadata }) => metadata.name !== unit.metadata.name)
   return diagnosisOf(answersOf(unit, { ...observed, units: [...others, unit] }))
 }
 
-/** Why none takes `ask`, which is placed together with the others of its group; none of them is placed there. */
+/** Diagnoses `ask` as a member of `group`. No member of the group may be placed in the cluster. */
 export function diagnoseIn(cluster: ClusterCache, ask: Ask, group: readonly Ask[]): Diagnosis {
   return diagnosisOf(answersIn(cluster, ask, group))
 }
@@ -76,7 +76,7 @@ function answersOf(unit: Readonly<Unit>, observed: Observed): MachineAnswer[] {
   cluster.remove(ask)
   const wanted = observed.units.filter((each) => isWanted(each) && !each.metadata.deletionTimestamp)
   const group = inOrder([ask], asksNamed(wanted)).find((each) => each.includes(ask)) ?? [ask]
-  // Those it is tied to would be placed anew with it.
+  // Units tied by MachineOf would be rescheduled together.
   for (const each of group) cluster.remove(each)
   return answersIn(cluster, ask, group)
 }
@@ -98,16 +98,16 @@ function effort({ refusals: found }: MachineAnswer): number {
   return found.reduce((sum, { rule, isOther }) => sum + (isOther ? 5 : HARD.has(rule) ? 3 : 1), 0)
 }
 
-export interface GlobalQuestion extends Omit<Observed, 'now'> {
+export interface GlobalQuestion extends Observed {
   readonly parent: Readonly<Unit>
-  /** Machines that it is on already: only rules that keep are asked there. */
+  /** Machines that already have an instance. Only the rules that apply during execution are checked there. */
   readonly present: ReadonlySet<string>
 }
 
 export interface GlobalAnswer {
-  /** In the order of their names. */
+  /** Sorted by name. */
   readonly machines: readonly string[]
-  /** Some machine is left out because of what is placed there, so that other units may change the answer. */
+  /** A machine was excluded because of its units, so changes to other units may change the result. */
   readonly dependsOnUnits: boolean
 }
 
@@ -117,16 +117,17 @@ const ABOUT_OTHERS = COMING.filter(({ fixed }) => !fixed)
 const MUTUAL = FILTERS.filter(({ isMutual }) => isMutual)
 const FIXED = new Set(FILTERS.filter(({ fixed }) => fixed).map(({ name }) => name))
 
-/** On which machines a Global unit is: each is asked by itself. */
+/** Returns the machines that a Global unit belongs on. Each machine is evaluated independently. */
 export function machinesForGlobal(question: GlobalQuestion): GlobalAnswer {
-  const { parent, machines, units, present } = question
+  const { parent, machines, units, present, now } = question
   const ask = askOf(parent)
   const { uid } = parent.metadata
   const others = units.filter((unit) => unit.spec.machineName && parentUid(unit) !== uid && matters(unit, ask))
-  const coming = refuserIn({ machines, units: others }, parent, COMING)
-  // An ordinary unit that it cannot be with is the scheduler's to move; of two Global ones the lesser name stays (fleet).
+  const coming = refuserIn({ machines, units: others, now }, parent, COMING)
+  // The scheduler evicts a conflicting ordinary unit. Of two Global units, the name that sorts first stays, as in
+  // fleet.
   const lesser = others.filter((unit) => isLesserGlobal(unit, parent))
-  const staying = refuserIn({ machines, units: lesser }, parent, STAYING)
+  const staying = refuserIn({ machines, units: lesser, now }, parent, STAYING)
   const changing = changingInstances(question, others)
   let dependsOnUnits = false
   const names = machines.map(({ metadata }) => metadata.name).toSorted()
@@ -143,7 +144,7 @@ export function machinesForGlobal(question: GlobalQuestion): GlobalAnswer {
  * yields to everything on its machine. An instance that is about to get new constraints yields to older units.
  */
 function changingInstances(
-  { parent, machines, units }: GlobalQuestion,
+  { parent, machines, units, now }: GlobalQuestion,
   others: readonly Readonly<Unit>[],
 ): (machine: string) => string | undefined {
   const instances = units.filter((unit) => parentUid(unit) === parent.metadata.uid)
@@ -153,7 +154,7 @@ function changingInstances(
     (metadata.creationTimestamp ?? '') <= (parent.metadata.creationTimestamp ?? '')
   const refuser = (changing: readonly Readonly<Unit>[], rivals: readonly Readonly<Unit>[], rules: readonly Rule[]) => {
     const names = new Set(changing.map(({ spec }) => spec.machineName))
-    const refuse = names.size > 0 ? refuserIn({ machines, units: rivals }, parent, rules) : undefined
+    const refuse = names.size > 0 ? refuserIn({ machines, units: rivals, now }, parent, rules) : undefined
     return (machine: string) => (names.has(machine) ? refuse?.(machine) : undefined)
   }
   const inactive = instances.filter((unit) => !isWanted(unit))
@@ -163,7 +164,7 @@ function changingInstances(
   return (machine) => starting(machine) ?? updating(machine)
 }
 
-/** As `machinesForGlobal`, in a cluster that has everything but its own instances; units that it drives out are let be. */
+/** Like `machinesForGlobal`, for a cluster without the unit's own instances. Units that it would evict are ignored. */
 export function machinesIn(cluster: ClusterCache, ask: Ask, present: ReadonlySet<string>): string[] {
   const [coming, staying] = [COMING, STAYING.filter(({ fixed }) => fixed)].map((rules) =>
     filtersOf(ask, cluster, rules),
@@ -172,10 +173,10 @@ export function machinesIn(cluster: ClusterCache, ask: Ask, present: ReadonlySet
   return cluster.hosts.filter(accepts).map(({ name }) => name)
 }
 
-/** Machines that a pod of a DaemonSet belongs on: by what they are, not by their state or what is on them. */
-export function placesFor(unit: Readonly<Unit>, machines: readonly Readonly<Machine>[]) {
+/** Evaluates a DaemonSet's pod against the machines' own properties, ignoring readiness and placed units. */
+export function placesFor(unit: Readonly<Unit>, machines: readonly Readonly<Machine>[], now: Date) {
   const ask = askOf(unit)
-  const cluster = clusterOf({ machines, units: [unit] })
+  const cluster = clusterOf({ machines, units: [unit], now })
   const taking = (rules: readonly Rule[]): ReadonlySet<string> => {
     const filters = filtersOf(ask, cluster, rules)
     return new Set(cluster.hosts.filter((host) => !refusal(filters, host)).map(({ name }) => name))
@@ -185,12 +186,12 @@ export function placesFor(unit: Readonly<Unit>, machines: readonly Readonly<Mach
 
 const LASTING = FILTERS.filter((rule) => rule.fixed && rule !== ready)
 
-/** Most units ask nothing of others; a cluster of all of them would be made for each look at each Global unit. */
+/** Most units have no inter-unit constraints. Skipping them avoids building the whole cluster for each Global unit. */
 function matters(unit: Readonly<Unit>, ask: Ask): boolean {
   return ABOUT_OTHERS.some((rule) => rule.of(ask) !== undefined) || keepsOthersAway(unit)
 }
 
-/** Where it is may decide where others can be, Global ones too. */
+/** Whether the unit restricts the placement of other units, including Global ones. */
 export function keepsOthersAway(unit: Readonly<Unit>): boolean {
   const ask = askOf(unit)
   return MUTUAL.some((rule) => rule.of(ask) !== undefined)
@@ -201,14 +202,14 @@ function isLesserGlobal(unit: Readonly<Unit>, parent: Readonly<Unit>): boolean {
   return isBoundByOwner(unit) && owner !== undefined && owner < parent.metadata.name
 }
 
-/** The name of the first of these rules by which a machine refuses it. */
+/** Returns a function that names the first of these rules that rejects a machine. */
 function refuserIn(
-  { machines, units }: Observed,
+  { machines, units, now }: Observed,
   parent: Readonly<Unit>,
   rules: readonly Rule[],
 ): (machine: string) => string | undefined {
   const ask = askOf(parent)
-  const cluster = clusterOf({ machines, units: [...units, parent] })
+  const cluster = clusterOf({ machines, units: [...units, parent], now })
   cluster.remove(ask)
   const filters = filtersOf(ask, cluster, rules)
   return (machine) => {
@@ -217,11 +218,11 @@ function refuserIn(
   }
 }
 
-/** Whether the scheduler would find another machine for units that leave theirs, all of them on one. */
+/** Returns a function that checks whether a group of units fits together on another machine. */
 export function elsewhere(observed: Observed): (units: readonly Readonly<Unit>[]) => boolean {
   let cluster: ClusterCache | undefined
   return (units) => {
-    // Made with the first question: most looks at a drain ask none.
+    // Built lazily, because most drain reconciles do not need it.
     cluster ??= clusterOf(observed)
     return hasPlace(units.map(askOf), cluster)
   }

@@ -1,7 +1,7 @@
 /**
- * unit-set: owns the child Units of parents (`replicas`, Global) and the parents' counts and condition Progressing.
- * Reads Units, Machines and Pods. Every name follows from the parent alone and every write is for the version it was planned
- * from, so it may be cut off anywhere and run twice.
+ * The unit-set controller owns the instances of replicated and Global Units, and their parents' counts and Progressing
+ * condition. Instance names are deterministic and every write is conditional on the version that it was planned from,
+ * so interrupted and concurrent runs are safe.
  */
 
 import { setMaxListeners } from 'node:events'
@@ -35,20 +35,20 @@ import { type Action, type Observed, plan, type Report, untilSteadyMs } from './
 export interface UnitSetOptions extends Omit<ApplyDeps, 'clock' | 'learn'> {
   readonly machines: Pick<Informer<Machine>, 'get' | 'list' | 'subscribe'>
   readonly units: Pick<Informer<Unit>, 'get' | 'list' | 'subscribe'>
-  /** They take room on machines, too. */
+  /** Pods use machine capacity too. */
   readonly pods: Pick<Informer<Pod>, 'list' | 'subscribe'>
   readonly log: Logger
   readonly clock?: Clock
 }
 
 const WORKERS = 2
-/** A large set's instances report all the time; it is looked at no oftener than this, and for a fifth of the time at most. */
+/** The instances of a large set report constantly. Pauses between reconciles cap a set at 20% of the CPU time. */
 const PAUSE_MS = 50
 const PAUSE_PER_LOOK = 4
-/** Per run, so that counts move while thousands are made. */
+/** Per reconcile, so that the status advances while thousands of instances are created. */
 const MAX_WRITES = 256
 
-/** To be started by the leader, after its informers are ready. */
+/** Must be started by the leader, after the informers have synced. */
 export function createUnitSet(options: UnitSetOptions): Runnable {
   const { log, clock = systemClock } = options
   const newest = createMutationCache(options.units, parentUid, clock)
@@ -67,7 +67,7 @@ export function createUnitSet(options: UnitSetOptions): Runnable {
     const begunMs = clock.monotonicMs()
     const restMs = (restUntilMs.get(name) ?? begunMs) - begunMs
     if (restMs > 0) return { requeueAfterMs: restMs }
-    const { observed, reasons } = observe(parent, options, { newest, steady })
+    const { observed, reasons } = observe(parent, options, { newest, steady }, clock.now())
     const actions = plan(observed)
     waiting.set(name, reasons)
     const pauseMs = Math.max(PAUSE_MS, PAUSE_PER_LOOK * (clock.monotonicMs() - begunMs))
@@ -84,7 +84,7 @@ export function createUnitSet(options: UnitSetOptions): Runnable {
   return group('unit-set', [controller, follow(options, newest, waiting, controller)])
 }
 
-/** The next look that something asks for, if any does. */
+/** Requeues after the shortest of the given delays, if any. */
 function again(...afterMs: readonly (number | undefined)[]): Result {
   const asked = afterMs.filter((ms) => ms !== undefined)
   return asked.length > 0 ? { requeueAfterMs: Math.min(...asked) } : DONE
@@ -95,7 +95,12 @@ interface Memory {
   readonly steady: Steady
 }
 
-function observe(parent: Readonly<Unit>, { machines, units, pods }: UnitSetOptions, { newest, steady }: Memory) {
+function observe(
+  parent: Readonly<Unit>,
+  { machines, units, pods }: UnitSetOptions,
+  { newest, steady }: Memory,
+  now: Date,
+) {
   const children = newest.childrenOf(parent.metadata.uid ?? '')
   const own = new Set(children.map((child) => child.metadata.name))
   const forNames = new Set<string>()
@@ -114,6 +119,7 @@ function observe(parent: Readonly<Unit>, { machines, units, pods }: UnitSetOptio
           machines: machines.list(),
           units: [...units.list(), ...asUnits(pods.list())],
           present,
+          now,
         })
       : { machines: [], dependsOnUnits: false }
   const wellForMs = steady.look(parent.metadata.name, children)
@@ -128,17 +134,17 @@ function inWords(action: Action): object {
 }
 
 interface Reasons {
-  /** Names that others have. */
+  /** Instance names that other units occupy. */
   readonly forNames: ReadonlySet<string>
-  /** What is placed where. */
+  /** The result depends on the placement of other units. */
   readonly forUnits: boolean
 }
 
-/** Parents that something else than their own instances keeps from what they want. */
+/** Tracks the parents that are blocked by units other than their own instances. */
 interface Waiting {
   set(parent: string, reasons: Reasons): void
   forget(parent: string): void
-  /** Who is to look again when the unit of this name changes. */
+  /** Returns the parents to reconcile when this unit changes. */
   whom(name: string): string[]
 }
 
@@ -155,7 +161,7 @@ function createWaiting(): Waiting {
   }
 }
 
-/** Enqueues parents; everything that is a parent or has one, at the start. */
+/** Enqueues the parents that a change affects, and all parents at startup. */
 function follow(
   { units, pods, machines }: UnitSetOptions,
   newest: MutationCache<Unit>,
@@ -169,7 +175,7 @@ function follow(
   const onUnit = (name: string): void => {
     newest.changed(name)
     const unit = units.get(name)
-    // An instance that was orphaned or taken over leaves a gap in the set that it came from.
+    // An instance that was orphaned or adopted leaves a gap in its previous set.
     const [before, now] = [owners.get(name), unit && ownerName(unit)]
     if (now === undefined) owners.delete(name)
     else owners.set(name, now)
@@ -197,20 +203,19 @@ function ownerName(unit: Readonly<Unit>): string | undefined {
   return unit.metadata.ownerReferences?.find((reference) => reference.uid === uid)?.name
 }
 
-/** Writes what was planned: every change for the version it was planned from, every deletion for that incarnation. */
 export interface ApplyDeps {
   readonly client: Pick<ApiWriter, 'create' | 'update' | 'delete' | 'patch'>
   readonly events: Pick<EventRecorder, 'record'>
   readonly clock: Clock
-  /** Takes in the answer to a write, which the informer may not show yet. */
+  /** Records the response to a write, which the informer may not reflect yet. */
   readonly learn: (unit: Readonly<Unit>) => void
 }
 
 const AT_ONCE = 16
-/** Each call listens to the run's signal, and so does the run. */
+/** Each concurrent request listens to the reconcile's signal, as does the reconcile itself. */
 const MAX_LISTENERS = AT_ONCE + 2
 
-/** What goes first, so that a machine has room for what comes. Rejects with the first error, after all were tried. */
+/** Deletes first, to free capacity. Rejects with the first error after all writes were attempted. */
 export async function applyAll(
   deps: ApplyDeps,
   parent: Readonly<Unit>,
@@ -236,7 +241,7 @@ async function write(
   if (action.do === 'report') return report(deps, parent, action.report, signal)
   if (action.do === 'create') {
     const metadata = { name: action.name, ...tags(action), ownerReferences: [ownerOf(parent)] }
-    // AlreadyExists says that somebody was first; whose it is shows in the informer, and the next run asks there.
+    // After AlreadyExists, the next reconcile finds the unit's owner in the informer.
     deps.learn(await deps.client.create(Unit, { metadata, spec: action.spec }, { signal }))
     return
   }
@@ -258,11 +263,11 @@ function ownerOf({ apiVersion, kind, metadata }: Readonly<Unit>) {
 
 async function remove({ client }: ApplyDeps, child: Readonly<Unit>, signal: AbortSignal): Promise<void> {
   const { name, uid } = child.metadata
-  // Gone, or another one by now: what that is shows in the informer.
+  // If the unit was deleted or recreated in the meantime, the informer will report it.
   await unlessChanged(() => client.delete(Unit, name, { ...(uid === undefined ? {} : { uid }), signal }))
 }
 
-/** What an ordinary unit says of itself, and a parent cannot. */
+/** Conditions that apply only to ordinary units. */
 const NOT_OF_PARENTS = new Set(['Scheduled', 'Active'])
 const NO_COUNTS = {
   desiredReplicas: null,

@@ -21,7 +21,7 @@ export type Tolerations = readonly Toleration[]
 const NONE: Tolerations = []
 const tolerationsOf = ({ placement }: Given): Tolerations | undefined => joined(placement.tolerations)
 
-/** Keeps away what comes; what is there stays. */
+/** NoSchedule rejects new units. Placed units stay. */
 export const noSchedule = createRule<Tolerations>({
   name: 'noSchedule',
   fixed: true,
@@ -32,24 +32,23 @@ export const noSchedule = createRule<Tolerations>({
 })
 
 /**
- * What is there has to go as well; what tolerates the taint for some seconds only, when they have passed since it was
- * first seen. From then on it does not come either, or it would be moved to and fro.
+ * NoExecute also evicts placed units, after `tolerationSeconds` from when the taint was first observed. From then on it
+ * rejects new units with that toleration too, or they would move back and forth.
  */
 export const noExecute = createRule<Tolerations>({
   name: 'noExecute',
   fixed: true,
   keeps: true,
-  wanted: tolerationsOf,
+  wanted: noExecuteTolerations,
   index: createTaintTimes,
   filter: (tolerations = NONE, ask, cluster) => filterOf('NoExecute', ask, tolerations, elapsed(tolerations, cluster)),
-  // Those are placed by the unit-set controller, which looks when something changes, not when time has passed.
+  // Global units are placed by the unit-set controller, which reconciles on changes and has no timer for this.
   notActedOn: (spec) =>
     isGlobal(spec) && limitsOf(spec.placement?.tolerations).length > 0
       ? ['spec.placement.tolerations.tolerationSeconds of a Global unit']
       : [],
 })
 
-/** Keeps away what has another place to go to. */
 export const preferNoSchedule = createRule<Tolerations>({
   name: 'preferNoSchedule',
   fixed: true,
@@ -64,6 +63,15 @@ export const preferNoSchedule = createRule<Tolerations>({
     },
 })
 
+/** A Global unit tolerates a taint indefinitely unless `tolerationSeconds` is 0, as `notActedOn` reports. */
+function noExecuteTolerations(given: Given): Tolerations | undefined {
+  const tolerations = tolerationsOf(given)
+  if (limitsOf(tolerations).length === 0 || !isGlobal(given.spec)) return tolerations
+  return tolerations?.map(({ tolerationSeconds = 1, ...rest }) =>
+    tolerationSeconds > 0 ? rest : { ...rest, tolerationSeconds },
+  )
+}
+
 const UNTAINTED: readonly Taint[] = []
 
 function taintsOf({ machine }: Host, effect: Taint['effect']): readonly Taint[] {
@@ -74,7 +82,7 @@ function isTolerated(taint: Taint, tolerations: Tolerations): boolean {
   return tolerations.some((each) => tolerates(each, taint))
 }
 
-/** Kubernetes' meaning: no key tolerates every key, no effect every effect; Equal (the default) compares values. */
+/** As in Kubernetes, an empty key or effect matches all, and the default operator Equal compares values. */
 function tolerates({ key, operator = 'Equal', value = '', effect }: Toleration, taint: Taint): boolean {
   if (effect !== undefined && effect !== taint.effect) return false
   if (key === undefined || key === '') return operator === 'Exists'
@@ -83,7 +91,7 @@ function tolerates({ key, operator = 'Equal', value = '', effect }: Toleration, 
 
 type IsOver = (host: Host, taint: Taint) => boolean
 
-/** `isOver`: it was tolerated for some time, and that has passed. */
+/** `isOver` reports whether `tolerationSeconds` have elapsed. */
 function filterOf(effect: Taint['effect'], ask: Ask, tolerations: Tolerations, isOver: IsOver = () => false): Filter {
   const unbearable = (host: Host): Taint | undefined => {
     const taints = taintsOf(host, effect)
@@ -100,7 +108,7 @@ function filterOf(effect: Taint['effect'], ask: Ask, tolerations: Tolerations, i
           fix: `tolerate ${text} in ${isPod(ask) ? 'spec' : 'spec.placement'}.tolerations`,
         }
       const reason = `tainted ${text} for longer than the ${limitOf(tolerations, taint)} s that it tolerates`
-      return { reason, fix: `raise tolerationSeconds, or take ${text} off ${host.name}` }
+      return { reason, fix: `raise tolerationSeconds, or remove ${text} from ${host.name}` }
     },
   }
 }
@@ -115,12 +123,12 @@ function elapsed(tolerations: Tolerations, cluster: Cluster): IsOver | undefined
   return (host, taint) => times.forMs(host, taint) >= limitOf(tolerations, taint) * 1000
 }
 
-/** As in Kubernetes the shortest counts, of those that say one; of none that does: for ever. */
+/** As in Kubernetes, the shortest `tolerationSeconds` applies. Without any, the taint is tolerated indefinitely. */
 function limitOf(tolerations: Tolerations, taint: Taint): number {
   return Math.min(...limitsOf(tolerations.filter((each) => tolerates(each, taint))))
 }
 
-/** 0: not at all; Infinity: for good. */
+/** Returns 0 if the taint is not tolerated, and Infinity if it is tolerated indefinitely. */
 export function toleratedSeconds(tolerations: Tolerations = NONE, taint: Taint): number {
   return isTolerated(taint, tolerations) ? limitOf(tolerations, taint) : 0
 }
@@ -130,19 +138,18 @@ function limitsOf(tolerations: Tolerations = NONE): number[] {
 }
 
 /**
- * How long machines have had their NoExecute taints, and when some tolerationSeconds of somebody run out. By the clock of
- * this process, from when the taint was first seen; `timeAdded`, where it is given, puts that back, so that a change of
- * leader does not give more time.
+ * Tracks the age of NoExecute taints and when tolerations expire. Age is measured on the monotonic clock from the first
+ * observation, backdated by `timeAdded` if present, so that a leader change does not extend a toleration.
  */
 interface TaintTimes extends Index {
-  /** 0 of a taint that nobody has seen there yet. */
+  /** Returns 0 for a taint that has not been observed yet. */
   forMs(host: Host, taint: Taint): number
 }
 
 function createTaintTimes({ time, isSnapshot, changed }: Units): TaintTimes {
   /** When each taint of a machine was first seen. */
   const tainted = new Map<Host, ReadonlyMap<string, number>>()
-  /** tolerationSeconds, with how many units say so. */
+  /** The number of units that use each `tolerationSeconds` value. */
   const limits = new Map<number, number>()
   return {
     forMs: (host, taint) => time.nowMs - (tainted.get(host)?.get(keyOf(taint)) ?? time.nowMs),
@@ -150,7 +157,7 @@ function createTaintTimes({ time, isSnapshot, changed }: Units): TaintTimes {
       for (const limit of limitsOf(noExecute.of(ask))) {
         const uses = limits.get(limit) ?? 0
         limits.set(limit, uses + 1)
-        // Until now nobody asked whether its time has passed.
+        // The expiry of this limit was not tracked before.
         if (uses === 0) for (const host of tainted.keys()) changed(host)
       }
     },
@@ -179,7 +186,7 @@ function createTaintTimes({ time, isSnapshot, changed }: Units): TaintTimes {
   }
 }
 
-/** When somebody wrote the machine's taints last, by its managedFields: none of them is younger. */
+/** The last write of the machine's taints according to managedFields. No taint is newer than this. */
 function lastWritten({ metadata: { managedFields = [] } }: Readonly<Machine>): string | undefined {
   return managedFields
     .flatMap((entry) => {
@@ -190,12 +197,12 @@ function lastWritten({ metadata: { managedFields = [] } }: Readonly<Machine>): s
     .at(-1)
 }
 
-/** A taint that was taken away and put back with another value is another one. */
+/** A taint with a different value counts as a new taint. */
 function keyOf({ key, value = '' }: Taint): string {
   return `${key}=${value}`
 }
 
-/** Of a clock that is ahead of ours: none. */
+/** Returns 0 for a timestamp in the future. */
 function ageMs(timeAdded: string | undefined, wallMs: number): number {
   const age = timeAdded === undefined ? 0 : wallMs - Date.parse(timeAdded)
   return age > 0 ? age : 0

@@ -30,7 +30,7 @@ export function createDaemonSets(options: DaemonSetOptions): Runnable {
       const inUse = new Set(pods.items.flatMap(({ metadata }) => metadata.labels?.[REVISION_HASH] ?? []))
       const history = planHistory(set, revisions.items, inUse)
       const { hash } = history
-      const eligible = eligibleMachines(set, machines.list())
+      const eligible = eligibleMachines(set, machines.list(), new Date(nowMs))
       const { create, remove, ...rest } = plan({ set, pods: pods.items, ...eligible, hash, nowMs })
       const writes = [
         ...remove.map((pod) => () => pods.delete(pod)),

@@ -27,10 +27,10 @@ export function newPod(set: Readonly<DaemonSet>, hash: string, machine: string):
 }
 
 /** Returns the machines that should run a pod, and those that may keep one despite a NoSchedule taint. */
-export function eligibleMachines(set: Readonly<DaemonSet>, machines: readonly Readonly<Machine>[]) {
+export function eligibleMachines(set: Readonly<DaemonSet>, machines: readonly Readonly<Machine>[], now: Date) {
   const { nodeName, ...spec } = podSpec(set)
   const candidates = nodeName ? machines.filter(({ metadata }) => metadata.name === nodeName) : machines
-  const { wanted, bearing } = machinesForDaemon({ metadata: set.metadata, spec }, candidates)
+  const { wanted, bearing } = machinesForDaemon({ metadata: set.metadata, spec }, candidates, now)
   return { shouldRun: wanted, mayKeep: bearing }
 }
 
