@@ -1,4 +1,4 @@
-/** What PodDisruptionBudgets are judged by, as the informers of this process have it. */
+/** Collects the objects that a PodDisruptionBudget is evaluated against from the informers. */
 import { Deployment, type Pod, ReplicaSet, ReplicationController, StatefulSet } from '../../crds/core/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind.ts'
 import { Unit } from '../../crds/unit.ts'

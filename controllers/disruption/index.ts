@@ -1,7 +1,7 @@
 /**
- * disruption: owns the status of PodDisruptionBudgets, together with the server and the drain, which write what they take
- * into it first. Reads Pods, Units and what made them. Every write is for the version it was worked out from, so nothing
- * that was taken is written over.
+ * The disruption controller maintains the status of PodDisruptionBudgets from Pods, Units and their owners. The API
+ * server and the drain controller also record disruptions there, so every write is conditional on the version that it
+ * was computed from.
  */
 import type { Logger } from 'pino'
 import { PodDisruptionBudget } from '../../crds/core/index.ts'
@@ -28,10 +28,12 @@ export interface DisruptionOptions extends Counted {
 }
 
 const WORKERS = 4
-/** Everything reports while much moves; a look at thousands of units and pods takes a fifth of the time at most. */
+/**
+ * Pause as a multiple of the last reconcile's duration. Caps the controller at 20% of the CPU time during heavy churn.
+ */
 const PAUSE_PER_LOOK = 4
 
-/** To be started by the leader: it observes only while it acts. */
+/** Must be started by the leader. Its informer runs only while it does. */
 export function createDisruption(options: DisruptionOptions): Runnable {
   const { client, pods, units, log, clock = systemClock } = options
   const budgets = createInformer({ client, kind: PodDisruptionBudget, log, onChange: (key) => controller.enqueue(key) })
@@ -56,7 +58,7 @@ export function createDisruption(options: DisruptionOptions): Runnable {
     for (const budget of budgets.list()) if (budget.metadata.namespace === namespace) controller.enqueue(keyOf(budget))
   }
   const following: Runnable = {
-    name: 'what budgets are about',
+    name: 'disruption trigger',
     start: async (signal) => {
       const unsubscribes = [
         pods.subscribe((key) => enqueueIn(key.slice(0, key.indexOf('/')))),

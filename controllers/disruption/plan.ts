@@ -1,4 +1,4 @@
-/** What a budget's status is to say. Pure; the numbers are those by which the server judges evictions. */
+/** Computes a budget's status with the same counts that the API server uses for evictions. Pure. */
 import { isDeepStrictEqual } from 'node:util'
 import type { PodDisruptionBudget } from '../../crds/core/index.ts'
 import type { ApiObject } from '../../crds/kind.ts'
@@ -11,9 +11,9 @@ export interface Observed {
 }
 
 export interface Plan {
-  /** Undefined: it says so already. */
+  /** Undefined if the status is up to date. */
   readonly report: { readonly status: PodDisruptionBudget['status']; readonly reason: string } | undefined
-  /** When to look again although nothing changes: an eviction that is not to be seen by then did not happen. */
+  /** When to requeue: an eviction that has not been observed by then is considered abandoned. */
   readonly againAtMs: number | undefined
 }
 
@@ -22,7 +22,7 @@ export function plan({ budget, around, now }: Observed): Plan {
   const observed = observeBudget(object, around, now)
   const { status } = reported(object, observed, now)
   const { currentHealthy, desiredHealthy, disruptionsAllowed } = observed
-  const reason = `${currentHealthy} healthy, ${desiredHealthy} needed: ${disruptionsAllowed} may go`
+  const reason = `${currentHealthy} healthy, ${desiredHealthy} needed: ${disruptionsAllowed} disruptions allowed`
   return {
     report: isDeepStrictEqual(status, budget.status)
       ? undefined

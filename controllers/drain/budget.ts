@@ -1,6 +1,6 @@
 /**
- * How many may be away at once: of a set its `maxUnavailable`, over the whole fleet, and what PodDisruptionBudgets in
- * namespace default allow of the units and pods that they select. Pure; what is taken is remembered for the rest of one look.
+ * Limits concurrent disruptions by each set's fleet-wide `maxUnavailable` and by the PodDisruptionBudgets of namespace
+ * default. Pure; reservations last for one reconcile.
  */
 import type { PodDisruptionBudget } from '../../crds/core/index.ts'
 import type { ApiObject } from '../../crds/kind.ts'
@@ -13,14 +13,14 @@ import { type Around, claimed, covers, memberName, observeBudget } from '../../l
 import { isWell } from '../../lib/unit-state.ts'
 
 export interface Budget {
-  /** Takes what the party needs and returns nothing, or takes nothing and says what is in the way. */
+  /** Reserves disruptions for the whole group, or reserves none and returns the limit that blocks it. */
   claim(party: readonly Readonly<Unit>[]): string | undefined
-  /** PodDisruptionBudgets with what was taken out of them: to be written before anything goes. */
+  /** The budgets with the new reservations. They must be written before any unit is moved. */
   readonly claimed: readonly PodDisruptionBudget[]
 }
 
 interface Allowance {
-  /** For messages: whose it is and what it allows. */
+  /** Describes the limit in messages. */
   readonly label: string
   left: number
   readonly taken: Readonly<Unit>[]
@@ -38,11 +38,11 @@ export function createBudget(around: Around, budgets: readonly Readonly<PodDisru
   let disruptions: Disruptions | undefined
   return {
     claim: (party) => {
-      // Counted with the first question: most looks at a drain ask none.
+      // Computed lazily, because most reconciles reserve nothing.
       ofSets ??= allowancesOfSets(around.units)
       disruptions ??= disruptionsOf(budgets, around, now)
       const needs = new Map<Allowance, Readonly<Unit>[]>()
-      // What is down already costs nothing.
+      // Moving an unhealthy unit uses no budget.
       for (const unit of party.filter(isWell))
         for (const allowance of [...ofSets(unit), ...disruptions.of(unit)])
           needs.set(allowance, [...(needs.get(allowance) ?? []), unit])
@@ -88,16 +88,16 @@ function childrenByUid(units: readonly Readonly<Unit>[]): ReadonlyMap<string, re
 
 function allowanceOfSet(parent: Readonly<Unit>, children: readonly Readonly<Unit>[]): Allowance {
   const { name } = parent.metadata
-  // The roll takes its instances by what it sees, and this by what it does: they would take one each at the same time.
+  // A rolling update and a drain do not see each other's decisions, so both could take an instance down at once.
   if (isRolling(parent)) return { label: `${name} is rolling out`, left: 0, taken: [] }
   const desired = parent.spec.replicas ?? children.length
   const well = children.filter((child) => !child.metadata.deletionTimestamp && isWell(child)).length
   const most = maxUnavailableOf(parent.spec.maxUnavailable, desired)
   const away = Math.max(0, desired - well)
-  return { label: `${name} may have ${most} down and has ${away}`, left: Math.max(0, most - away), taken: [] }
+  return { label: `${name} allows ${most} unavailable and has ${away}`, left: Math.max(0, most - away), taken: [] }
 }
 
-/** Instances are about to get newer content. A roll that has stopped takes no more. */
+/** Whether instances are about to be updated. A stalled rollout does not count. */
 function isRolling({ metadata, status }: Readonly<Unit>): boolean {
   if (status?.observedGeneration !== metadata.generation) return true
   const isBehind = (status?.updatedReplicas ?? 0) < (status?.desiredReplicas ?? 0)
@@ -116,7 +116,7 @@ function disruptionsOf(budgets: readonly Readonly<PodDisruptionBudget>[], around
   return {
     of: (unit) =>
       all.flatMap(({ budget, observed, allowance }) => {
-        // Taken before, and then we were cut off.
+        // Already reserved by a reconcile that was interrupted.
         const isTaken = memberName(unit) in (observed.disruptedPods ?? {})
         return covers(budget, unit) && !isTaken ? allowance : []
       }),

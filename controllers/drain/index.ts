@@ -1,9 +1,9 @@
 /**
- * drain: moves units off machines that are drained (taint flotilla.dev/drain on a cordoned Machine) or that they were
- * asked to leave by name. Owns the annotations flotilla.dev/evict-from and moved-from and the Machines' condition Drained;
- * shares spec.machineName with the scheduler, which places anew what was taken off. Reads Machines, Units, Pods (which it evicts) and the
- * PodDisruptionBudgets of namespace default, into whose status it writes what it takes. Safe to run twice: every write
- * carries the version it was decided on.
+ * The drain controller moves units and evicts pods from draining machines (cordoned, with the taint
+ * flotilla.dev/drain), and moves individually evicted units. It owns the annotations flotilla.dev/evict-from and
+ * moved-from and the Machine condition Drained, clears spec.machineName for the scheduler to set again, and records
+ * disruptions in the PodDisruptionBudgets of namespace default. Concurrent instances are safe, because every write is
+ * conditional on the version that it was decided on.
  */
 import type { Logger } from 'pino'
 import { Pod, PodDisruptionBudget } from '../../crds/core/index.ts'
@@ -36,11 +36,11 @@ export interface DrainOptions extends Counted {
 
 const ROUND = 'all machines'
 const WRITES_AT_ONCE = 8
-/** Everything reports while much moves; a look at thousands of units takes a fifth of the time at most. */
+/** Pauses between reconciles cap the controller at 20% of the CPU time during heavy churn. */
 const PAUSE_MS = 20
 const PAUSE_PER_LOOK = 4
 
-/** To be started by the leader, after its informers are ready. */
+/** Must be started by the leader, after the informers have synced. */
 export function createDrain(options: DrainOptions): Runnable {
   const { client, machines, units, pods, log, clock = systemClock } = options
   const budgets = createInformer({ client, kind: PodDisruptionBudget, namespace: 'default', log })
@@ -74,7 +74,7 @@ export function createDrain(options: DrainOptions): Runnable {
       WRITES_AT_ONCE,
       async (action) => void (await carryOut(action)),
     )
-    // What a budget holds back is asked for again; nothing need change for the answer to.
+    // Retry the evictions that a budget blocked: they may become possible without any event.
     return actions.some((action) => action.do === 'evict') ? { requeueAfterMs: EVICT_AGAIN_MS } : DONE
   }
   const controller = createController({ name: 'drain', reconcile, log, clock, backoff: RETRY })
@@ -91,11 +91,11 @@ export function createDrain(options: DrainOptions): Runnable {
     { subscribe: budgets.subscribe, matters: () => interest !== NO_INTEREST },
   ]
   const trigger = createTrigger('drain trigger', sources, () => controller.enqueue(ROUND))
-  // A budget that is not known yet would be no budget: the group waits for each member to be ready.
+  // The group starts its members in order, so no budget is missed because its informer has not synced.
   return group('drain', [budgets, controller, trigger])
 }
 
-/** As kubectl does. */
+/** The same interval as kubectl drain. */
 const EVICT_AGAIN_MS = 5_000
 const RETRY = { firstMs: 50, maxMs: 1_000 }
 
@@ -111,11 +111,11 @@ function isMarked({ metadata: { annotations } }: Readonly<Unit>): boolean {
   return annotations !== undefined && (EVICT_FROM in annotations || MOVED_FROM in annotations)
 }
 
-/** Which changes of units ask for a look. */
+/** Determines which changes trigger a reconcile. */
 interface Interest {
-  /** Machines that are drained, or that say so. */
+  /** Machines with the drain taint or the Drained condition. */
   readonly machines: ReadonlySet<string>
-  /** Something is to go or on its way: any unit may be what it waits for. A drained machine only waits for its own. */
+  /** A move is pending or in progress, so any unit may affect it. Otherwise only the units on `machines` matter. */
   readonly isMoving: boolean
 }
 
@@ -156,18 +156,17 @@ function inWords(action: Action): object {
   }
 }
 
-/** Writes what was planned, each write guarded by the resourceVersion it was decided on. */
 export interface ApplyDeps {
   readonly client: Pick<ApiWriter, 'patch' | 'post' | 'update'>
   readonly events: Pick<EventRecorder, 'record'>
   readonly clock: Clock
-  /** Hears of each unit as it was written. */
+  /** Receives the response to each write of a unit. */
   readonly learn: (unit: Readonly<Unit>) => void
-  /** Pods that may not go yet, and why; for messages only. */
+  /** Why each pod's eviction was refused. Used only in messages. */
   readonly refused: Map<string, string>
 }
 
-/** Returns false when something changed or went meanwhile: it is looked at again in the next run. */
+/** Returns false if the object was changed or deleted in the meantime. The next reconcile handles it. */
 export function apply(deps: ApplyDeps, action: Action, signal: AbortSignal): Promise<boolean> {
   return unlessChanged(() => perform(deps, action, signal))
 }
@@ -177,7 +176,7 @@ async function perform(deps: ApplyDeps, action: Action, signal: AbortSignal): Pr
     case 'claim':
       return void (await deps.client.update(PodDisruptionBudget, action.budget, { subresource: 'status', signal }))
     case 'take-off':
-      // One after the other: the scheduler moves who follows along with whom it follows, whichever of our writes it sees.
+      // Sequential, so that the scheduler moves followers with their target whichever of these writes it has seen.
       for (const unit of action.units) await takeOff(deps, unit, action.machine, action.reason, signal)
       return
     case 'evict':
@@ -193,7 +192,7 @@ async function perform(deps: ApplyDeps, action: Action, signal: AbortSignal): Pr
   }
 }
 
-/** The server knows their budgets: what those do not allow now is asked for again later. */
+/** The API server enforces the budgets. Refused evictions are retried later. */
 async function evict(
   { client, events, refused }: ApplyDeps,
   { pods, atMost, machine, reason }: Extract<Action, { do: 'evict' }>,
@@ -213,17 +212,17 @@ async function evict(
       continue
     }
     count++
-    events.record(pod, { type: 'Normal', reason: 'Drained', message: `taken off ${machine}: ${reason}` })
+    events.record(pod, { type: 'Normal', reason: 'Drained', message: `evicted from ${machine}: ${reason}` })
   }
 }
 
-/** The budget's own words stand behind a general sentence. */
+/** Prefers the budget's specific cause to the generic message. */
 function whyRefused({ message, status }: ApiError): string {
   const { details } = status as { readonly details?: { readonly causes?: readonly { readonly message?: string }[] } }
   return details?.causes?.[0]?.message ?? message
 }
 
-/** Its holder stops it and gives it back, the scheduler places it anew: nobody else touches it until then. */
+/** Unbinds the unit. Its agent then stops and releases it, and the scheduler places it again. */
 async function takeOff(
   deps: ApplyDeps,
   unit: Readonly<Unit>,
@@ -232,9 +231,9 @@ async function takeOff(
   signal: AbortSignal,
 ): Promise<void> {
   const annotations = { [EVICT_FROM]: null, [MOVED_FROM]: machine }
-  // Empty, not absent: a write without the field keeps the binding, so that a plain apply does not undo it.
+  // The server keeps the binding if the field is absent, so that a plain apply does not unbind. Only '' clears it.
   await patchUnit(deps, unit, { annotations }, { spec: { machineName: '' } }, signal)
-  deps.events.record(unit, { type: 'Normal', reason: 'Drained', message: `taken off ${machine}: ${because}` })
+  deps.events.record(unit, { type: 'Normal', reason: 'Drained', message: `evicted from ${machine}: ${because}` })
 }
 
 async function patchUnit(
@@ -270,8 +269,8 @@ async function report(
 }
 
 /**
- * Units as the informer has them, or as the answer to our own write said while its event is on the way: without that a
- * second look would count too few as moving, and take too many off.
+ * The informer's units, overlaid with this controller's writes until their watch events arrive. Otherwise the next
+ * reconcile would undercount the moving units and evict too many.
  */
 interface Newest {
   list(): readonly Readonly<Unit>[]
@@ -283,7 +282,7 @@ function createNewest(units: Pick<Informer<Unit>, 'get' | 'list'>): Newest {
   const forgetShown = (): void => {
     for (const [name, unit] of learned) {
       const seen = units.get(name)
-      // What is gone stays gone: the informer had shown it before it was written.
+      // The informer had the unit before the write, so a missing one has been deleted.
       if (seen === undefined || versionOf(seen) >= versionOf(unit)) learned.delete(name)
     }
   }

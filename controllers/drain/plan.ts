@@ -1,7 +1,7 @@
 /**
- * What leaves its machine now: of a machine that is drained everything that may be moved, of others what was asked for by
- * name. So many at once as the drain says, as the budgets allow, and the next only when the earlier ones are well elsewhere
- * or have visibly no place. Pure and total; nothing is remembered but what the objects say.
+ * Decides which units and pods leave now: all movable ones on a draining machine, and individually evicted units
+ * elsewhere. Concurrency is limited by the drain's setting and the budgets. A slot is freed when its unit is healthy
+ * elsewhere or reported unschedulable. Pure and stateless.
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { Pod, PodDisruptionBudget } from '../../crds/core/index.ts'
@@ -32,11 +32,11 @@ export interface Observed {
   readonly machines: readonly Readonly<Machine>[]
   readonly units: readonly Readonly<Unit>[]
   readonly pods?: readonly Readonly<Pod>[]
-  /** Pods that were asked to go and may not yet, by `podName`, and why. */
+  /** Why each pod's eviction was refused, by `podName`. */
   readonly refused?: ReadonlyMap<string, string>
-  /** Of namespace default. */
+  /** The budgets of namespace default. */
   readonly budgets: readonly Readonly<PodDisruptionBudget>[]
-  /** Finds what made pods there. */
+  /** Looks up the owners of pods in that namespace. */
   readonly find?: Around['find']
   readonly now: Date
 }
@@ -44,16 +44,16 @@ export interface Observed {
 type Mark = typeof EVICT_FROM | typeof MOVED_FROM
 
 export type Action =
-  /** Before anything is taken off: so that nobody else takes the same out of the budget. */
+  /** Must be written before any move, so that no other client uses the same disruptions. */
   | { readonly do: 'claim'; readonly budget: Readonly<PodDisruptionBudget>; readonly reason: string }
-  /** In this order, those that others follow first; they go together. */
+  /** The units move together, MachineOf targets first. */
   | {
       readonly do: 'take-off'
       readonly units: readonly Readonly<Unit>[]
       readonly machine: string
       readonly reason: string
     }
-  /** The first of them whose budgets allow it. */
+  /** Evicts the first `atMost` pods that their budgets allow. */
   | {
       readonly do: 'evict'
       readonly pods: readonly Readonly<Pod>[]
@@ -62,9 +62,9 @@ export type Action =
       readonly reason: string
     }
   | { readonly do: 'forget'; readonly unit: Readonly<Unit>; readonly marks: readonly Mark[]; readonly reason: string }
-  /** The machine is used again: its drain is over. */
+  /** The machine was uncordoned, which ends its drain. */
   | { readonly do: 'end'; readonly machine: Readonly<Machine>; readonly reason: string }
-  /** Undefined: the condition is taken away. */
+  /** An undefined condition is removed. */
   | {
       readonly do: 'report'
       readonly machine: Readonly<Machine>
@@ -72,10 +72,10 @@ export type Action =
       readonly reason: string
     }
 
-/** Sorted: what goes by machine, then what is said. */
+/** Returns the moves, sorted by machine, followed by the status updates. */
 export function plan(observed: Observed): Action[] {
   const byMachine = new Map(observed.machines.map((machine) => [machine.metadata.name, machine]))
-  // Pods take room too.
+  // Pods use capacity too.
   const all = [...observed.units, ...asUnits(observed.pods ?? [])]
   const { find = () => undefined, budgets, now } = observed
   const pods = (observed.pods ?? []).filter(({ metadata }) => metadata.namespace === UNITS_NAMESPACE)
@@ -86,7 +86,9 @@ export function plan(observed: Observed): Action[] {
   const leaves = machinesToLeave(observed).map((name) => leave(name, byMachine.get(name), observed, limits))
   const drains = new Map(leaves.map(({ drain }) => [drain.name, drain]))
   return [
-    ...limits.budget.claimed.map((budget): Action => ({ do: 'claim', budget, reason: 'units that it is about leave' })),
+    ...limits.budget.claimed.map(
+      (budget): Action => ({ do: 'claim', budget, reason: 'units that it selects are moving' }),
+    ),
     ...leaves.flatMap(({ name, reason, taken }): Action[] =>
       taken.map((units) => ({ do: 'take-off', units, machine: name, reason })),
     ),
@@ -110,12 +112,11 @@ function machinesToLeave({ machines, units }: Observed): string[] {
   return [...new Set([...names, ...asked])].toSorted()
 }
 
-/** By name, and not by a drain of the machine (kubectl drain). */
+/** Whether the unit was evicted individually, as kubectl drain does. */
 function isAskedFor({ metadata, spec }: Readonly<Unit>): boolean {
   return Boolean(spec.machineName) && metadata.annotations?.[EVICT_FROM] === spec.machineName
 }
 
-/** What may go: within the budgets, which are used up by it, and what another machine takes first. */
 interface Limits {
   readonly budget: Budget
   readonly hasPlace: (party: readonly Readonly<Unit>[]) => boolean
@@ -126,17 +127,17 @@ interface Held {
   readonly why: string
 }
 
-/** How a machine's drain stands. */
+/** The state of one machine's drain. */
 interface Drain {
   readonly name: string
   readonly units: readonly Readonly<Unit>[]
-  /** False: only those that were asked by name are to leave. */
+  /** False if only individually evicted units leave. */
   readonly isWhole: boolean
   readonly leaving: readonly Readonly<Unit>[]
   readonly staying: readonly Party[]
-  /** Asked to leave, and not yet. */
+  /** Units that must leave but are blocked. */
   readonly held: readonly Held[]
-  /** Those that just leave among them. */
+  /** Includes the units that start moving in this reconcile. */
   readonly underWay: readonly Readonly<Unit>[]
   readonly pods: PodsOn
 }
@@ -145,12 +146,14 @@ interface Leave {
   readonly name: string
   readonly reason: string
   readonly taken: readonly (readonly Readonly<Unit>[])[]
-  /** So many pods may follow them. */
+  /** The number of pods that may be evicted in addition. */
   readonly room: number
   readonly drain: Drain
 }
 
-/** Who leaves one machine now, and what holds up the others. `machine`: undefined where there is none of that name (any more). */
+/**
+ * Decides which units leave one machine now and what blocks the others. `machine` is undefined if it does not exist.
+ */
 function leave(
   name: string,
   machine: Readonly<Machine> | undefined,
@@ -165,13 +168,13 @@ function leave(
   const away = units.filter((unit) => isMovingFrom(unit, name))
   const pods = isWhole ? podsOn(name, allPods, refused) : NO_PODS
   const most = parallelOf(machine ?? {})
-  // Units and pods share what may leave at once.
+  // Units and pods share the concurrency limit.
   const { taken, held } = choose(leaving, away.length + pods.ending.length, most, limits)
   const room = Math.max(0, most - away.length - pods.ending.length - taken.flat().length)
   const staying = parties.filter(({ stays }) => stays !== undefined)
   return {
     name,
-    reason: isWhole ? `${name} is being drained` : `it was asked to leave ${name}`,
+    reason: isWhole ? `${name} is being drained` : `it was evicted from ${name}`,
     taken,
     room,
     drain: { pods, name, units, isWhole, leaving: leaving.flat(), staying, held, underWay: [...away, ...taken.flat()] },
@@ -182,7 +185,7 @@ const NO_PODS: PodsOn = { leaving: [], ending: [], staying: [], held: [], mirror
 
 type Group = readonly Readonly<Unit>[]
 
-/** What no other machine takes goes last, when nothing else is left to go: until then it runs. */
+/** Units that fit no other machine keep running until all others have left. */
 function choose(
   leaving: readonly Group[],
   away: number,
@@ -196,9 +199,9 @@ function choose(
   const held: Held[] = []
   let count = away
   for (const units of leaving) {
-    // A group larger than there may be at once goes alone.
+    // A group that exceeds the limit moves on its own.
     const hasTurn = count + units.length <= most || count === 0
-    const why = !isNext(units) ? 'goes last: no other machine takes it' : hasTurn ? budget.claim(units) : TURN
+    const why = !isNext(units) ? 'moves last: it fits on no other machine' : hasTurn ? budget.claim(units) : TURN
     if (why === undefined) {
       taken.push(units)
       count += units.length
@@ -207,13 +210,13 @@ function choose(
   return { taken, held }
 }
 
-const TURN = 'waits its turn'
+const TURN = 'queued behind other moves'
 
 function itsTurn(units: Group): Held {
   return { units, why: TURN }
 }
 
-/** A unit is as new as its object: what is done is taken off it. */
+/** Removes the annotations of a finished move. */
 function forget(unit: Readonly<Unit>): Action[] {
   const { metadata, spec } = unit
   const { [EVICT_FROM]: wish, [MOVED_FROM]: trace } = metadata.annotations ?? {}
@@ -221,7 +224,7 @@ function forget(unit: Readonly<Unit>): Action[] {
   const marks: Mark[] = []
   if (wish !== undefined && wish !== spec.machineName) marks.push(EVICT_FROM)
   if (trace !== undefined && isMoveOver(unit)) marks.push(MOVED_FROM)
-  return marks.length === 0 ? [] : [{ do: 'forget', unit, marks, reason: 'its move is over' }]
+  return marks.length === 0 ? [] : [{ do: 'forget', unit, marks, reason: 'its move has finished' }]
 }
 
 const LET_BACK = 'the machine is no longer cordoned'
@@ -240,7 +243,7 @@ function report(machine: Readonly<Machine>, wanted: NewCondition | undefined): A
   return isDeepStrictEqual(before, condition) ? [] : [{ do: 'report', machine, condition, reason: condition.message }]
 }
 
-/** In one condition of bounded length. Undefined: there is nothing to say of a machine that nobody is to leave. */
+/** Builds the Drained condition, with a message of bounded length. Returns undefined if nothing is being drained. */
 function tell(drain: Drain): NewCondition | undefined {
   const { name, units, held, underWay, isWhole, pods } = drain
   const here = units.filter((unit) => isOn(unit, name))
@@ -269,9 +272,9 @@ function tell(drain: Drain): NewCondition | undefined {
     ),
     listed('staying', [
       ...(isWhole ? drain.staying : []).map((party) => `${named(party.units)} (${party.stays})`),
-      ...pods.staying.map((pod) => `${pod} (nobody would make it anew)`),
+      ...pods.staying.map((pod) => `${pod} (no controller would recreate it)`),
     ]),
-    globals === 0 ? '' : `staying: ${count(globals)} of Global ones`,
+    globals === 0 ? '' : `staying: ${count(globals)} of Global units`,
     mirrors + pods.mirrors === 0 ? '' : `staying: ${mirrors + pods.mirrors} from the machine's own files`,
   ]
   const message = parts.filter(Boolean).join('; ')
@@ -284,7 +287,7 @@ function tell(drain: Drain): NewCondition | undefined {
   }
 }
 
-/** Who is to leave and is there still. */
+/** Returns the units that must leave and are still on the machine. */
 function leftOf({ isWhole, leaving, underWay, staying }: Drain, here: readonly Readonly<Unit>[]): Readonly<Unit>[] {
   const asked = new Set([...leaving, ...underWay])
   const stay = new Set(staying.flatMap((party) => party.units))
@@ -314,7 +317,7 @@ function count(units: number): string {
 }
 
 const SHOWN = 5
-/** A reason that goes on for longer is cut: `flotilla why` has all of it. */
+/** Longer reasons are truncated. `flotilla why` shows them in full. */
 const MAX_LENGTH = 300
 
 function listed(what: string, texts: readonly string[]): string {

@@ -1,6 +1,6 @@
 /**
- * Pods of a machine that is drained: they are evicted, within their budgets, and what made them makes others elsewhere.
- * Those of DaemonSets and of its own files belong to the machine; one that nobody made would be lost, so it stays. Pure.
+ * Classifies the pods of a draining machine. Pods with a controller are evicted and recreated elsewhere. DaemonSet and
+ * static pods stay, as do pods without a controller, which would be lost. Pure.
  */
 import type { Pod } from '../../crds/core/index.ts'
 import { isMirror } from '../../crds/mirror.ts'
@@ -10,13 +10,13 @@ import { isActive, isTerminal } from '../pod-state.ts'
 export interface PodsOn {
   /** Still to be evicted. */
   readonly leaving: readonly Readonly<Pod>[]
-  /** Evicted, and ending. */
+  /** Evicted and terminating. */
   readonly ending: readonly Readonly<Pod>[]
-  /** Names of those that nobody would make anew. */
+  /** Names of the pods without a controller. */
   readonly staying: readonly string[]
-  /** Those that are leaving and may not yet, and why. */
+  /** Pods whose eviction was refused, with the reason. */
   readonly held: readonly string[]
-  /** How many the machine runs from its own files. */
+  /** The number of static pods. */
   readonly mirrors: number
 }
 
@@ -40,7 +40,7 @@ export function podsOn(
   }
 }
 
-/** As the scheduler and `machineOf` call it. */
+/** The name used by the scheduler and in `machineOf`. */
 export function podName({ metadata }: Readonly<Pod>): string {
   return `pod/${metadata.namespace}/${metadata.name}`
 }

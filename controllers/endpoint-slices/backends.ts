@@ -1,4 +1,4 @@
-/** What is behind a Service, one by one: how a pod or a unit is reached, and whether it wants callers now. Pure. */
+/** Builds the endpoint of a pod or unit behind a Service: its address, ports and readiness. Pure. */
 import type { EndpointSlice, Pod, Service } from '../../crds/core/index.ts'
 import type { Unit } from '../../crds/unit.ts'
 import { isServing } from '../../lib/unit-state.ts'
@@ -10,11 +10,11 @@ type ServicePort = NonNullable<Service['spec']['ports']>[number]
 
 export interface Backend {
   readonly endpoint: Endpoint
-  /** Where the ports of the Service lead to here. */
+  /** The Service's ports, resolved for this backend. */
   readonly ports: Ports
 }
 
-/** Undefined where nobody can be sent to it: it has no address yet, or has ended. */
+/** Returns undefined if the pod has no address yet or has terminated. */
 export function backendOfPod(service: Readonly<Service>, pod: Readonly<Pod>): Backend | undefined {
   const { metadata, spec, status } = pod
   if (!status?.podIP || isTerminal(pod)) return undefined
@@ -35,7 +35,7 @@ export function backendOfPod(service: Readonly<Service>, pod: Readonly<Pod>): Ba
   }
 }
 
-/** `address`: that of its machine in the fleet's network. */
+/** `address`: the address of the unit's machine in the pod network. */
 export function backendOfUnit(
   service: Readonly<Service>,
   unit: Readonly<Unit>,
@@ -59,7 +59,7 @@ export function backendOfUnit(
   }
 }
 
-/** Nobody new is sent to what is ending, though it may still serve. */
+/** A terminating backend is not ready, although it may still be serving. */
 function conditionsOf({ spec }: Readonly<Service>, serving: boolean, terminating: boolean): Endpoint['conditions'] {
   const ready = spec.publishNotReadyAddresses === true || (serving && !terminating)
   return { ready, serving, terminating }
@@ -71,7 +71,7 @@ interface NamedPort {
   readonly protocol: string
 }
 
-/** What has no port of the name that is asked for is not reached by that port. */
+/** A Service port is omitted if the backend has no port with its target name. */
 function portsOf({ spec }: Readonly<Service>, named: readonly NamedPort[]): Ports {
   return (spec.ports ?? []).flatMap(({ name = '', protocol, port, targetPort = port, appProtocol }: ServicePort) => {
     const found =

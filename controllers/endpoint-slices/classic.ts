@@ -1,4 +1,4 @@
-/** Endpoints, the form before EndpointSlice: written for old clients, and read where a user wrote them. Pure. */
+/** The legacy Endpoints API: generated for legacy clients, and mirrored to slices if a user wrote the object. Pure. */
 import { isIPv6 } from 'node:net'
 import { isDeepStrictEqual } from 'node:util'
 import type { Endpoints, Service } from '../../crds/core/index.ts'
@@ -8,10 +8,10 @@ import type { Group } from './plan.ts'
 
 type Subset = NonNullable<Endpoints['subsets']>[number]
 
-/** On those that are written here, as Kubernetes marks them. */
+/** Marks generated Endpoints, as in Kubernetes. */
 const MANAGED_BY = 'endpoints.kubernetes.io/managed-by'
 const HEADLESS = 'service.kubernetes.io/headless'
-/** Kubernetes cuts them there, and says so. */
+/** Kubernetes truncates at this size and sets the over-capacity annotation. */
 const MAX_ADDRESSES = 1_000
 const OVER_CAPACITY = 'endpoints.kubernetes.io/over-capacity'
 

@@ -1,7 +1,7 @@
 /**
- * endpoint-slices: owns the EndpointSlices and Endpoints of Services that select, and mirrors Endpoints that users wrote for
- * the others. Reads Services, Pods, Units and Subnets. A change costs what its own Services have, however large the fleet is.
- * Safe to run twice: every write carries the version it was decided on.
+ * The endpoint-slices controller owns the EndpointSlices and Endpoints of Services with a selector, and mirrors
+ * user-written Endpoints for the others. The cost of a change depends on the affected Services, not on the fleet's
+ * size. Concurrent instances are safe, because every write is conditional on the version that it was decided on.
  */
 import type { Logger } from 'pino'
 import { EndpointSlice, Endpoints, type Pod, type Service } from '../../crds/core/index.ts'
@@ -33,12 +33,12 @@ export interface EndpointSliceOptions {
 type Observed<T> = Pick<Informer<T>, 'get' | 'list' | 'subscribe'>
 
 const WORKERS = 8
-/** Units are in no namespace; Services of this one find them. */
+/** Units are cluster-scoped and are selected by the Services of this namespace. */
 const UNITS_NAMESPACE = 'default'
-/** Before the name of a unit, to tell it from a pod's key. */
+/** Prefix that distinguishes unit names from pod keys. */
 const UNIT = 'unit '
 
-/** To be started by the leader: it observes only while it acts. */
+/** Must be started by the leader. Its informers run only while it does. */
 export function createEndpointSlices(options: EndpointSliceOptions): Runnable {
   const { client, services, pods, units, log, clock = systemClock } = options
   const slices = createInformer({ client, kind: EndpointSlice, log })
@@ -92,7 +92,7 @@ export function createEndpointSlices(options: EndpointSliceOptions): Runnable {
   return group('endpoint-slices', [slices, classics, subnets, addresses, following, controller])
 }
 
-/** Whoever changes or deletes a slice that is ours has its Service looked at. */
+/** Enqueues the Service of a slice that was changed or deleted. */
 function onSliceOf(
   slices: Observed<EndpointSlice>,
   newest: { changed(key: string): void },
@@ -114,10 +114,10 @@ interface Followed {
   readonly onChange: (key: string) => void
 }
 
-/** Told of all there is, in this order, and of each change from then on. */
+/** Reports all existing objects, in the order of the sources, and then every change. */
 function followAll(followed: readonly Followed[]): Runnable {
   return {
-    name: 'Services and what is behind them',
+    name: 'endpoint-slices trigger',
     start: async (signal) => {
       const unsubscribes = followed.map(({ source, onChange }) => source.subscribe(onChange))
       for (const { source, onChange } of followed)

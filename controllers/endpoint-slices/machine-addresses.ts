@@ -1,4 +1,4 @@
-/** Where each machine is reached in the fleet's network: the first address of the range that it holds. */
+/** Tracks each machine's address in the pod network: the first address of its subnet. */
 import type { Subnet } from '../../crds/subnet.ts'
 import { gatewayOf, readSubnets } from '../../crds/subnet-network.ts'
 import { createTrigger } from '../../lib/controller.ts'
@@ -9,7 +9,7 @@ export interface MachineAddresses extends Runnable {
   of(machine: string): string | undefined
 }
 
-/** `onChange`: the address of this machine is another one. */
+/** `onChange` is called when a machine's address changes. */
 export function createMachineAddresses(
   subnets: Pick<Informer<Subnet>, 'list' | 'subscribe'>,
   onChange: (machine: string) => void,
@@ -18,7 +18,7 @@ export function createMachineAddresses(
   const look = (): void => {
     const before = addresses
     const { leases } = readSubnets(subnets.list())
-    // The oldest counts where a machine holds several.
+    // The oldest lease wins if a machine holds several.
     addresses = new Map(
       leases
         .toReversed()
@@ -28,7 +28,7 @@ export function createMachineAddresses(
       if (before.get(machine) !== addresses.get(machine)) onChange(machine)
   }
   return {
-    ...createTrigger('addresses of machines', [subnets], look),
+    ...createTrigger('machine addresses', [subnets], look),
     of: (machine) => addresses.get(machine),
   }
 }

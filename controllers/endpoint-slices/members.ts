@@ -1,6 +1,6 @@
 /**
- * Who is behind which Service, kept as things change: a pod's change finds its Services by its labels, and a Service its
- * pods without a look at all others.
+ * An incremental index between Services and the pods and units that they select, which avoids a full scan on each
+ * change.
  */
 import { selects } from '../../crds/label-selector.ts'
 
@@ -12,17 +12,17 @@ export interface Labelled {
 }
 
 export interface Members {
-  /** Undefined where it selects nothing. */
+  /** `selector` is undefined for a Service that selects nothing. */
   setService(key: string, selector: Labels | undefined): void
-  /** The Services that it was behind, and those that it is behind now. Undefined: it is gone. */
+  /** Returns the Services that selected the target before or select it now. `target` is undefined after a deletion. */
   setTarget(key: string, target: Labelled | undefined): ReadonlySet<string>
-  /** Keys of those behind the Service. */
+  /** Returns the keys of the Service's targets. */
   of(service: string): readonly string[]
 }
 
 export function createMembers(): Members {
   const selectors = new Map<string, Labels>()
-  /** By namespace and one of the labels that their selectors ask for. */
+  /** Services by namespace and one label of their selector. */
   const candidates = new Map<string, Set<string>>()
   const targets = new Map<string, Labelled>()
   const behind = new Map<string, Set<string>>()

@@ -1,12 +1,12 @@
 /**
- * What is written so that the slices of a Service hold the endpoints that it has. Pure. An endpoint stays in its slice, so
- * the change of one pod rewrites one slice.
+ * Plans the writes to a Service's slices. An endpoint stays in its slice, so a change to one pod rewrites one slice.
+ * Pure.
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { EndpointSlice } from '../../crds/core/index.ts'
 import type { Backend, Endpoint, Ports } from './backends.ts'
 
-/** What differs in its ports or its type of address is in slices of its own. */
+/** Endpoints with the same ports and address type, which can share a slice. */
 export interface Group {
   readonly addressType: string
   readonly ports: Ports
@@ -27,10 +27,10 @@ export interface Wanted {
   readonly labels: Readonly<Record<string, string>>
 }
 
-/** As many as kube-proxy and others are used to. */
+/** The Kubernetes default, which clients such as kube-proxy expect. */
 const MAX_ENDPOINTS = 100
 
-/** A Service without endpoints has an empty slice: so people see that somebody has looked. */
+/** A Service without endpoints gets an empty slice, which shows that it was reconciled. */
 const EMPTY: Group = { addressType: 'IPv4', ports: [], endpoints: [] }
 
 export function groupsOf(backends: readonly Backend[]): Group[] {
@@ -49,7 +49,7 @@ function merged(groups: readonly Group[]): Group[] {
   return [...byKey.values()]
 }
 
-/** `slices`: those that are ours to write. What is new is written before what is old goes. */
+/** `slices`: those managed by this controller. Creates and updates precede deletions. */
 export function plan(wanted: Wanted, slices: readonly Readonly<EndpointSlice>[]): Action[] {
   const { labels } = wanted
   const groups = merged(wanted.groups)
@@ -61,7 +61,7 @@ export function plan(wanted: Wanted, slices: readonly Readonly<EndpointSlice>[])
   }
   const own = groups.map((group) => take((slice) => keyOf(slice) === keyOf(group)))
   const actions = groups.flatMap((group, at) => {
-    // Other ports for all of them: the slice stays, and nobody sees a moment without endpoints.
+    // When the ports change for all endpoints, reuse the slice so that the Service is never without endpoints.
     const [before] = own[at]?.length === 0 ? [...free].filter((slice) => slice.addressType === group.addressType) : []
     if (before) free.delete(before)
     return fill(group, before ? [before] : (own[at] ?? []), labels)

@@ -1,4 +1,4 @@
-/** One look at one Service: its slices and Endpoints are made to say what is behind it. */
+/** Reconciles the slices and Endpoints of one Service. */
 import type { EndpointSlice, Endpoints, Service } from '../../crds/core/index.ts'
 import type { ApiObject } from '../../crds/kind.ts'
 import { DONE, forEachConcurrently, type Reconcile } from '../../lib/controller.ts'
@@ -21,7 +21,7 @@ const AT_ONCE = 8
 const SERVICE_NAME = 'kubernetes.io/service-name'
 const MANAGED_BY = 'endpointslice.kubernetes.io/managed-by'
 const HEADLESS = 'service.kubernetes.io/headless'
-/** Kubernetes' own names for the two: programs tell slices by them. */
+/** The managed-by values that Kubernetes uses. Clients identify slices by them. */
 const FROM_SELECTOR = 'endpointslice-controller.k8s.io'
 const FROM_ENDPOINTS = 'endpointslicemirroring-controller.k8s.io'
 
@@ -31,7 +31,7 @@ export function serviceOf({ metadata }: Readonly<EndpointSlice>): string | undef
   return name && `${metadata.namespace}/${name}`
 }
 
-/** What it selects by; undefined where its endpoints are its user's to write. */
+/** Returns undefined if the user manages the Service's endpoints. */
 export function selectorOf({ spec }: Readonly<Service>): Readonly<Record<string, string>> | undefined {
   const { type, selector = {} } = spec
   return type === 'ExternalName' || Object.keys(selector).length === 0 ? undefined : selector
@@ -46,7 +46,7 @@ export function createRound(options: RoundOptions): Reconcile {
     const write = async (owner: Readonly<ApiObject>, by: string, groups: readonly Group[]): Promise<void> => {
       const isHeadless = service?.spec.clusterIP === 'None'
       const labels = { ...owner.metadata.labels, ...(isHeadless && { [HEADLESS]: '' }), ...markOf(key, by) }
-      // A Service that was deleted and made anew is another one: what belonged to the first goes with it.
+      // A recreated Service has a new uid, so the slices of its predecessor are deleted.
       const [own, left] = partition(madeBy(by), (slice) => controllerUid(slice) === owner.metadata.uid)
       const actions = [...plan({ groups, labels }, own), ...left.map((slice) => ({ do: 'delete', slice }) as const)]
       await forEachConcurrently(actions, AT_ONCE, (one) => writeSlice({ client, newest: slices, signal }, owner, one))

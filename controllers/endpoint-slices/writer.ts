@@ -1,4 +1,4 @@
-/** Writes what was decided of a Service's slices and Endpoints. What another one has changed meanwhile is looked at again. */
+/** Writes a Service's slices and Endpoints. A conflict leads to another reconcile. */
 import { EndpointSlice, Endpoints } from '../../crds/core/index.ts'
 import type { ApiObject } from '../../crds/kind.ts'
 import { unlessChanged } from '../../lib/api-error.ts'
@@ -10,12 +10,11 @@ import type { Action, Content } from './plan.ts'
 
 export interface WriterOptions {
   readonly client: Pick<ApiWriter, 'create' | 'delete' | 'update'>
-  /** Learns of every write. */
+  /** Records every write. */
   readonly newest: MutationCache<EndpointSlice>
   readonly signal: AbortSignal
 }
 
-/** `owner`: with whom the slice goes. */
 export async function writeSlice(
   { client, newest, signal }: WriterOptions,
   owner: Readonly<ApiObject>,

@@ -1,4 +1,4 @@
-/** What becomes of units and pods by a write, and the sentences that say so. Pure. */
+/** Derives and describes the effects of a write on units and pods. Pure. */
 import type { Unit } from '../../crds/unit.ts'
 import { ONLY_STARTED, restartHash } from '../../lib/unit-hash.ts'
 import { isWanted } from '../scheduler/cache/index.ts'
@@ -19,7 +19,7 @@ export type Effect =
   | { readonly do: Verb; readonly name: string; readonly machine: string; readonly from?: string }
   | { readonly do: 'wait'; readonly name: string; readonly from: string | undefined; readonly why: Diagnosis }
 
-/** Undefined: nothing starts, stops or moves. `place`: where it would be; undefined for what is to be nowhere. */
+/** Returns undefined if nothing starts, stops or moves. `place` is undefined for a unit that would not be scheduled. */
 export function effectOf({ before, after }: Pair, place: Place | undefined): Effect | undefined {
   const name = (after ?? before)?.metadata.name ?? ''
   const holder = before && holderOf(before)
@@ -36,7 +36,7 @@ export function effectOf({ before, after }: Pair, place: Place | undefined): Eff
 
 const holderOf = ({ spec, status }: Readonly<Unit>) => status?.machineName || spec.machineName || undefined
 
-/** A pod has no state of systemd's: it runs as long as it is there. */
+/** A pod has no systemd state and counts as running while it exists. */
 function isRunning({ metadata, spec, status }: Readonly<Unit>): boolean {
   if (metadata.name.startsWith(POD_PREFIX)) return true
   const { activeState = 'inactive' } = status?.systemd ?? {}
@@ -46,7 +46,7 @@ function isRunning({ metadata, spec, status }: Readonly<Unit>): boolean {
 const MAX_NAMED = 5
 const VERBS: readonly Verb[] = ['stop', 'restart', 'move', 'start']
 
-/** `pace`: how those of a set that restart or move take turns. */
+/** `pace` describes how many instances of a set restart or move at a time. */
 export function sentencesOf(effects: readonly Effect[], pace = ''): string[] {
   const told = VERBS.flatMap((verb) => {
     const meant = effects.flatMap((effect) => (effect.do === verb ? effect : []))
@@ -59,7 +59,7 @@ export function sentencesOf(effects: readonly Effect[], pace = ''): string[] {
   const stopped = waiting.flatMap(({ name, from }) => (from === undefined ? [] : `${shown(name)} on ${from}`))
   return [
     ...told,
-    ...(stopped.length > 0 ? [`would stop ${listed(stopped)}, and find no other machine`] : []),
+    ...(stopped.length > 0 ? [`would stop ${listed(stopped)}, with no other machine available`] : []),
     `${listed(waiting.map(({ name }) => shown(name)))} would wait: ${whyNowhere(first.why)}`,
   ]
 }
@@ -68,7 +68,7 @@ function inWords({ do: verb, name, machine, from }: Extract<Effect, { do: Verb }
   return verb === 'move' ? `${shown(name)} from ${from} to ${machine}` : `${shown(name)} on ${machine}`
 }
 
-/** `pod/shop/web-1` is the scheduler's word. */
+/** Shortens the scheduler's `pod/NAMESPACE/NAME`. */
 const shown = (name: string) => (name.startsWith(POD_PREFIX) ? `pod ${name.slice(name.lastIndexOf('/') + 1)}` : name)
 
 export function listed(items: readonly string[]): string {
@@ -77,7 +77,7 @@ export function listed(items: readonly string[]): string {
   return named.length === 0 ? (last ?? '') : `${named.join(', ')} and ${last}`
 }
 
-/** The scheduler's own sentence, and the least that would have to change. */
+/** The scheduler's message, plus the smallest change that would make the unit fit. */
 export function whyNowhere({ machines, smallest }: Diagnosis): string {
   const named = machines.map(({ machine, refusals: [first] }) => ({ host: machine, reason: first?.reason ?? '' }))
   const counts = new Map<string, number>()

@@ -1,4 +1,4 @@
-/** What a write to a Machine would lead to: a drain, a taint or a label may take units off it. */
+/** Predicts the effects of a write to a Machine: a drain, a taint or a label may evict units. */
 import type { Pod } from '../../crds/core/index.ts'
 import { isDraining, partiesOn } from '../../crds/drain.ts'
 import type { Change } from '../../crds/kind.ts'
@@ -26,7 +26,7 @@ export function foreseeMachine({ before, after }: Change, places: Places, stock:
     ...going
       .filter(({ metadata }) => !isPod(metadata))
       .flatMap((unit) => effectOf({ before: unit, after: unit }, found.get(unit.metadata.name)) ?? []),
-    // A pod never moves: what made it makes another.
+    // A pod never moves: its controller replaces it.
     ...evicted.flatMap((pod) => effectOf({ before: pod, after: undefined }, undefined) ?? []),
   ])
 }

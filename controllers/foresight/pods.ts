@@ -1,4 +1,4 @@
-/** What a write to a Pod, or to what makes pods, would lead to. */
+/** Predicts the effects of a write to a Pod or a workload. */
 import { type Deployment, type Pod, ReplicaSet } from '../../crds/core/index.ts'
 import type { ApiObject, Change, Kind } from '../../crds/kind.ts'
 import type { Stock } from '../../lib/foresight.ts'
@@ -11,7 +11,7 @@ import { limitsOf } from '../workloads/deployment/sizes.ts'
 import { type Effect, effectOf, listed, sentencesOf, whyNowhere } from './effects.ts'
 import { type Places, storageIn } from './places.ts'
 
-/** Of more than this many new pods the rest are taken to fare like these. */
+/** At most this many new pods are simulated. */
 const MAX_NEW = 50
 
 export function foreseePod({ before, after }: Change, places: Places, stock: Stock): readonly string[] {
@@ -19,7 +19,7 @@ export function foreseePod({ before, after }: Change, places: Places, stock: Sto
   return sentencesOf(after ? comingOf([after as unknown as Pod], places, stock) : goingOf([before as unknown as Pod]))
 }
 
-/** Of whatever makes pods, when it goes: those that it has made, or its ReplicaSets and Jobs. */
+/** Predicts the deletion of a workload: its pods stop, including those of a Deployment's ReplicaSets. */
 export function foreseeEnd(owner: Readonly<ApiObject>, places: Places, stock: Stock): readonly string[] {
   const makers = owner.kind === 'Deployment' ? setsOf(owner, stock) : [owner]
   return sentencesOf(goingOf(makers.flatMap((maker) => podsOf(maker, places, stock))))
@@ -33,17 +33,17 @@ export function foreseeDeployment({ after }: Change, places: Places, stock: Stoc
   const old = sets.filter((set) => set !== newest).flatMap(pods)
   const { desired, unavailable } = limitsOf(deployment)
   const missing = desired - old.length - (newest ? pods(newest).length : 0)
-  // Those that may be down meanwhile make room.
+  // The pods that may be unavailable during the rollout free their capacity.
   const going = old.slice(0, unavailable)
   const coming = comingOf(podsFor(deployment, old.length > 0 && missing <= 0 ? 1 : missing), places, stock, going)
   if (old.length === 0 && missing < 0) return [`would stop ${counted(-missing)}`]
   if (old.length === 0) return newcomers(coming)
-  // Of what replaces others only that it has no place is news.
+  // Replacement pods are reported only if they are unschedulable.
   const news = missing > 0 ? coming : coming.filter((effect) => effect.do === 'wait')
   return [replacement(deployment, old.length), ...newcomers(news)]
 }
 
-/** Their names are not known yet. */
+/** Reports new pods by count, because their names are not known yet. */
 function newcomers(effects: readonly Effect[]): string[] {
   const onMachine = new Map<string, number>()
   for (const effect of effects)

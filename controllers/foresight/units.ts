@@ -1,4 +1,4 @@
-/** What a write to a Unit would lead to: of itself, or of the instances that it stands for. */
+/** Predicts the effects of a write to a Unit, including its instances. */
 
 import { isDeepStrictEqual } from 'node:util'
 import type { ApiObject } from '../../crds/kind.ts'
@@ -25,7 +25,7 @@ export function foreseeUnit({ before, after }: Pair, places: Places, stock: Stoc
   return told(pairs, places, paceOf(after, pairs.length))
 }
 
-/** Of a larger set no more places are looked for. */
+/** At most this many instances are simulated. */
 const MAX_PLACED = 500
 
 function told(pairs: readonly Pair[], places: Places, pace: string): string[] {
@@ -41,11 +41,11 @@ function told(pairs: readonly Pair[], places: Places, pace: string): string[] {
   const effects = pairs
     .filter((pair) => !left.has(pair))
     .flatMap((pair) => effectOf(pair, settled.get(pair) ?? found.get(pair.after?.metadata.name ?? '')) ?? [])
-  const rest = left.size > 0 ? [`${left.size} more instances were not looked at`] : []
+  const rest = left.size > 0 ? [`${left.size} more instances were not simulated`] : []
   return [...sentencesOf(effects, pace), ...rest]
 }
 
-/** Where it stays, because it asks for the same as before; undefined: that has to be found out. */
+/** Returns the unit's machine if its constraints are unchanged, or undefined if it must be simulated. */
 function homeOf({ before, after }: Pair): string | undefined {
   const { machineName } = after?.spec ?? {}
   if (after && isWanted(after) && isBoundByOwner(after)) return machineName
@@ -53,7 +53,7 @@ function homeOf({ before, after }: Pair): string | undefined {
   return isWanted(before) && isWanted(after) && isDeepStrictEqual(askOf(before), askOf(after)) ? machineName : undefined
 }
 
-/** Each instance as it is and as it would be. */
+/** Pairs each current instance with its desired version. */
 function pairsOf(parent: Readonly<Unit> | undefined, children: readonly Readonly<Unit>[], places: Places): Pair[] {
   const known = new Map(children.map((child) => [child.metadata.name, child]))
   const wanted = parent && isParent(parent) ? instancesOf(parent, keysOf(parent, children, places)) : []

@@ -1,30 +1,29 @@
 /**
- * Who owns whom, as far as it matters: objects that name owners, and objects that are being deleted before or without
- * their dependents. Of everything else nothing is kept: an owner is known by its dependents, and whether it lives is
- * asked when it is doubted. Everything here is synchronous.
+ * The ownership graph. It stores only objects that have owner references or are being deleted with foreground or orphan
+ * propagation. Other owners are known only through their dependents and are queried when in doubt. Synchronous.
  */
 import type { ApiObject, Metadata, OwnerReference } from '../../crds/kind.ts'
 import type { Resource } from '../../lib/client.ts'
 
 export interface Graph {
   get(id: string): Item | undefined
-  /** Objects that name this owner, whichever way they spell the rest of the reference. */
+  /** Returns the objects that reference this uid, regardless of the reference's other fields. */
   dependentsOf(uid: string): Item[]
   items(): Iterable<Item>
   put(resource: Resource, object: ApiObject): void
   remove(resource: Resource, object: ApiObject): void
-  /** What a complete list of the resource says. */
+  /** Applies a complete list of the resource. */
   replace(resource: Resource, objects: readonly ApiObject[]): void
 }
 
 export interface GraphEvents {
   /** The item, or what it depends on, has changed. */
   readonly changed: (id: string) => void
-  /** What was known of an owner is to be asked anew. */
+  /** The cached state of this owner is stale. */
   readonly doubted: (uid: string) => void
 }
 
-/** Of a metadata list or watch, what the graph reads. */
+/** Strips an object to the metadata that the graph reads. */
 export function lean({ apiVersion, kind, metadata }: ApiObject): ApiObject {
   const { name, namespace, uid, resourceVersion, deletionTimestamp, finalizers, ownerReferences } = metadata
   const isKept = ownerReferences !== undefined || deletionTimestamp !== undefined
@@ -54,7 +53,7 @@ export function createGraph({ changed, doubted }: GraphEvents): Graph {
     if (item) items.set(id, item)
     else items.delete(id)
     for (const { uid } of [...(before?.owners ?? []), ...(item?.owners ?? [])]) {
-      // Those wait until they have no dependents.
+      // These owners are waiting for their dependents to go.
       for (const owner of owners.heldBy(uid)) changed(owner)
       if (!owners.isNamed(uid)) doubted(uid)
     }
@@ -69,7 +68,7 @@ export function createGraph({ changed, doubted }: GraphEvents): Graph {
     const item = itemOf(resource, object)
     const { id } = item
     const known = items.get(id)
-    // The same name once more: the one before is gone, whether or not anybody has said so.
+    // A new uid under the same name means that the previous object was deleted, even if no event reported it.
     if (known !== undefined && known.uid !== item.uid) forget(id, known.uid)
     const before = items.get(id)
     if (before !== undefined && says(before) === says(item)) return void items.set(id, item)
@@ -121,7 +120,7 @@ function itemOf(resource: Resource, { metadata }: ApiObject): Item {
   }
 }
 
-/** Everything about an item but its version. */
+/** Serializes the item's mutable state, without its version. */
 function says({ owners, finalizers, deleting }: Item): string {
   return JSON.stringify([owners, finalizers, deleting])
 }
@@ -138,38 +137,37 @@ export interface Item {
   readonly namespace: string | undefined
   readonly name: string
   readonly uid: string
-  /** resourceVersion, the guard of everything that is done about it. */
+  /** The resourceVersion, used as the precondition of every write. */
   readonly version: string
   readonly owners: readonly OwnerReference[]
   readonly finalizers: readonly string[]
   readonly deleting: boolean
 }
 
-/** Kubernetes' names for what holds an object until its dependents are gone, or know it no more. */
+/** The Kubernetes finalizers that hold an object until its dependents are deleted or orphaned. */
 export const FOREGROUND = 'foregroundDeletion'
 export const ORPHAN = 'orphan'
 
-/** Whether it is for the garbage collector to let the object go. */
+/** Whether the object's deletion is waiting for the garbage collector. */
 export function isHeld({ deleting, finalizers }: Pick<Item, 'deleting' | 'finalizers'>): boolean {
   return deleting && (finalizers.includes(FOREGROUND) || finalizers.includes(ORPHAN))
 }
 
-/** From an owner's uid to the items that name it, and to the item that it is itself while it is held. */
+/** Maps an owner's uid to its dependents, and to its own item while a finalizer holds it. */
 interface OwnerIndex {
   add(item: Item): void
   remove(item: Item): void
-  /** Ids of the items that name this owner. */
   dependentsOf(uid: string): string[]
   isNamed(uid: string): boolean
-  /** Ids of the held items with this uid: one, or two where a view shows it a second time. */
+  /** Ids of the held items with this uid. There are two if the object is served as two resources. */
   heldBy(uid: string): Iterable<string>
-  /** Uids that are named as being of this resource. */
+  /** Uids that references claim to be of this resource. */
   namedIn(resource: Resource): string[]
 }
 
 interface Named {
   readonly ids: Set<string>
-  /** `group kind` as the references say it; a wrong one says another. */
+  /** Each `group kind` that the references state. Invalid references may disagree. */
   readonly types: Set<string>
 }
 
@@ -203,7 +201,7 @@ function drop(index: Map<string, unknown>, uid: string, ids: Set<string> | undef
   if (ids?.size === 0) index.delete(uid)
 }
 
-/** `apps` of `apps/v1`; '' of `v1`. */
+/** Returns `apps` for `apps/v1` and '' for `v1`. */
 export function groupOf(apiVersion: string): string {
   return apiVersion.includes('/') ? apiVersion.slice(0, apiVersion.indexOf('/')) : ''
 }

@@ -1,9 +1,9 @@
 /**
- * The garbage collector: deletes what is left when all of its owners are gone, carries out deletions in the foreground
- * and without dependents, and takes dead references out of what has another owner (docs/decisions/0013). It knows no kinds: the
- * server says what there is, and metadata alone is read of it.
+ * The garbage collector deletes objects whose owners are all gone, performs foreground and orphan deletions, and
+ * removes dangling owner references (docs/decisions/0013). It finds resources through discovery and reads only
+ * metadata.
  *
- * It keeps nothing that a restart would lose: what is to be done is in the objects' owner references and finalizers.
+ * All pending work is recorded in owner references and finalizers, so a restart loses nothing.
  */
 import type { Logger } from 'pino'
 import type { OwnerReference } from '../../crds/kind.ts'
@@ -27,7 +27,7 @@ export interface GarbageCollectorOptions {
 const WORKERS = 16
 const RETRY = { firstMs: 10, maxMs: 10_000 }
 
-/** To be started by the leader: it observes only while it acts. */
+/** Must be started by the leader. Its watches run only while it does. */
 export function createGarbageCollector(options: GarbageCollectorOptions): Runnable {
   const { log, clock = systemClock } = options
   const { metadata: client } = options.client
@@ -41,7 +41,7 @@ export function createGarbageCollector(options: GarbageCollectorOptions): Runnab
   const reconcile = createReconcile({ client, graph, owners, kinds, clock })
   const objectOf = (id: string): Subject | undefined => {
     const item = graph.get(id)
-    // An Event about an Event could fail in the same way, without end.
+    // An Event about an Event could fail in the same way and loop forever.
     return item && item.resource.kind !== 'Event' ? subjectOf(item) : undefined
   }
   const settings = { workers: WORKERS, backoff: RETRY, warnings: { events: options.events, objectOf } }
@@ -54,7 +54,7 @@ function subjectOf({ resource, name, namespace, uid }: Item): Subject {
   return { apiVersion, kind: resource.kind, metadata: { name, uid, ...(namespace && { namespace }) } }
 }
 
-/** In Kubernetes' words. */
+/** Uses the same message as Kubernetes. */
 function tellMisplaced({ events }: GarbageCollectorOptions, item: Item, reference: OwnerReference): void {
   const { namespace = '' } = item
   const owner = `[${reference.apiVersion}/${reference.kind}, namespace: ${namespace}, name: ${reference.name}, uid: ${reference.uid}]`
@@ -62,7 +62,6 @@ function tellMisplaced({ events }: GarbageCollectorOptions, item: Item, referenc
   events.record(subjectOf(item), { type: 'Warning', reason: 'OwnerRefInvalidNamespace', message })
 }
 
-/** One object: look at its owners and dependents, decide, do it. */
 interface ReconcileDeps {
   readonly client: Client
   readonly graph: Pick<Graph, 'get' | 'dependentsOf'>
@@ -96,11 +95,11 @@ function createReconcile(deps: ReconcileDeps): Reconcile {
 async function observe({ graph, owners }: ReconcileDeps, item: Item, signal: AbortSignal): Promise<Observed> {
   const asked = item.deleting ? [] : item.owners
   const states = await Promise.all(asked.map((reference) => owners.state(item, reference, signal)))
-  // Only now: what became known meanwhile counts.
+  // Read the dependents after the requests, to include those that were observed in the meantime.
   return { item, owners: states, dependents: dependentsOf(graph.dependentsOf(item.uid), item) }
 }
 
-/** Who names itself waits for nobody; who names an owner in another namespace has none, and must not hold it up. */
+/** Ignores self-references and references from other namespaces, which must not block the owner's deletion. */
 function dependentsOf(items: readonly Item[], owner: Item): Observed['dependents'] {
   return items.flatMap((item) => {
     const isElsewhere = owner.namespace !== undefined && item.namespace !== owner.namespace
@@ -110,25 +109,25 @@ function dependentsOf(items: readonly Item[], owner: Item): Observed['dependents
 }
 
 /**
- * Whether an owner lives: asked of the server, once for all of its dependents, and again when a watch makes it doubtful.
- * An owner counts as absent only when the server says of that very name that it has no such object, or another one.
+ * Caches whether each owner exists, until a watch event invalidates the entry. An owner is absent only if the server
+ * returns NotFound for its name or an object with a different uid.
  */
 interface Owners {
   state(item: Item, reference: OwnerReference, signal: AbortSignal): Promise<OwnerState>
-  /** Drops what is known of it. */
+  /** Invalidates the owner's entry. */
   doubt(uid: string): void
 }
 
 interface OwnersOptions {
   readonly client: Pick<MetadataClient, 'get' | 'list'>
-  /** The resource of a kind, if the server has it. */
+  /** Returns the kind's resource, if the server serves it. */
   readonly resolve: (group: string, kind: string) => Resource | undefined
-  /** The reference points into another namespace, or from outside into one: it owns nothing. */
+  /** Reports an invalid reference: to another namespace, or from a cluster-scoped object to a namespaced one. */
   readonly misplaced: (item: Item, reference: OwnerReference) => void
 }
 
 function createOwners({ client, resolve, misplaced }: OwnersOptions): Owners {
-  /** By uid, then by what else the reference says. */
+  /** By uid, then by resource, namespace and name. */
   const known = new Map<string, Map<string, Promise<OwnerState>>>()
 
   const ask = async (resource: Resource, item: Item, reference: OwnerReference, signal: AbortSignal) => {
@@ -177,7 +176,7 @@ async function look(
   }
 }
 
-/** Another 404 may say that the whole kind is not served just now. */
+/** Any other 404 may mean that the resource is temporarily not served. */
 function isMissing(error: unknown, name: string): boolean {
   if (!isApiError(error, 404) || error.reason !== 'NotFound') return false
   return (error.status as { details?: { name?: unknown } }).details?.name === name
@@ -194,14 +193,15 @@ async function liesElsewhere(
   return items.some(({ metadata }) => metadata.uid === uid)
 }
 
-/** Whether a dependent that is not yet known of would decide otherwise. */
+/** Whether a dependent that has not been listed yet could change the decision. */
 function needsEveryKind({ item, owners }: Observed): boolean {
   return isHeld(item) || owners.includes('waiting')
 }
 
 /**
- * Watches of different kinds keep no order: of a dependent that was there before, one may hear after the deletion. For
- * those that are to survive their owner that would be the end, so it is let go only after a while without any.
+ * Watches of different kinds are not ordered, so an existing dependent may be observed after its owner's deletion. It
+ * would then be deleted instead of orphaned, so the orphan finalizer is removed only after this long without
+ * dependents.
  */
 const QUIET_MS = 250
 
@@ -218,10 +218,9 @@ function createSettling(clock: Clock) {
   }
 }
 
-/** Carries out what was planned; every write is for the incarnation and the version that it was decided on. */
 export type Client = Pick<MetadataClient, 'patch' | 'delete'>
 
-/** Rejects with ApiError 409 when the object changed since it was looked at. What is gone is done. */
+/** Writes are conditional on uid and version and reject with ApiError 409 on a mismatch. A 404 counts as success. */
 export async function apply(client: Client, action: Action, signal: AbortSignal): Promise<void> {
   try {
     await perform(client, action, signal)
@@ -274,7 +273,7 @@ function within(namespace: string | undefined): { readonly namespace?: string } 
   return namespace === undefined ? {} : { namespace }
 }
 
-/** An empty list is no list. */
+/** In a merge patch, null removes the field. */
 function orNull<T>(list: readonly T[]): readonly T[] | null {
   return list.length === 0 ? null : list
 }

@@ -1,6 +1,6 @@
 /**
- * Follows every kind that can have dependents or be one, users' own kinds among them: what there is is asked of the
- * server at the start, when a definition changes, and every half minute.
+ * Watches every resource that can be an owner or a dependent, including custom resources. Discovery runs at startup,
+ * when a CRD changes, and every 30 seconds.
  */
 import type { Logger } from 'pino'
 import { MACHINE_LEASES } from '../../crds/group.ts'
@@ -15,7 +15,7 @@ import { type Graph, lean } from './graph.ts'
 export interface KindsOptions {
   readonly client: Pick<MetadataClient, 'resources' | 'list' | 'watch'>
   readonly graph: Pick<Graph, 'put' | 'remove' | 'replace'>
-  /** There are other kinds than before. */
+  /** Called when the set of kinds changes. */
   readonly onChange: () => void
   readonly log: Logger
   readonly clock?: Clock
@@ -23,19 +23,19 @@ export interface KindsOptions {
 
 export interface Kinds extends Runnable {
   resolve(group: string, kind: string): Resource | undefined
-  /** Whether everything there is has been listed: only then it is known that something has no dependents. */
+  /** Whether every resource has been listed. Only then can an object be known to have no dependents. */
   isComplete(): boolean
 }
 
 const LOOK_EVERY_MS = 30_000
-/** The kind of a new definition is served a moment after the definition says so. */
+/** A new CRD's resource is served shortly after the CRD reports it. */
 const LOOK_AGAIN_AFTER_MS = 500
-/** A resource that takes longer is not waited for before the next is followed. */
+/** How long to wait for one resource's list before starting the next. */
 const LIST_WITHIN_MS = 200
 const NEEDED_VERBS = ['list', 'watch', 'delete']
-/** Nothing owns what is forgotten after an hour anyway. */
+/** Events expire after an hour anyway. */
 const IGNORED = new Set(['/events', 'events.k8s.io/events'])
-/** Renewed by every machine every other second, and owned by nobody. */
+/** Machine leases are renewed every two seconds and have no owner. */
 const HEARTBEATS = { key: 'coordination.k8s.io/leases', fieldSelector: `metadata.namespace!=${MACHINE_LEASES}` }
 const DEFINITIONS = 'apiextensions.k8s.io/customresourcedefinitions'
 
@@ -79,11 +79,11 @@ interface Followed {
   ended: Promise<void>
 }
 
-/** A list-and-watch loop for each resource; `adjust` starts and stops them until they are those that are wanted. */
+/** Runs one list-and-watch loop per resource. `adjust` starts and stops loops to match the wanted set. */
 function createFollowers(options: KindsOptions, clock: Clock, onDefinition: () => void) {
   const { client, graph, log } = options
   const followed = new Map<string, Followed>()
-  /** Resolves when the resource has been listed, or will not be so soon. */
+  /** Resolves when the resource has been listed, or after `LIST_WITHIN_MS`. */
   const follow = async (key: string, resource: Resource): Promise<void> => {
     const entry: Followed = { resource, isListed: false, stop: new AbortController(), ended: Promise.resolve() }
     const listed = new AbortController()
@@ -111,7 +111,8 @@ function createFollowers(options: KindsOptions, clock: Clock, onDefinition: () =
       const over = [...followed].filter(([key, { resource }]) => wanted.get(key)?.version !== resource.version)
       await Promise.all(over.map(([key, entry]) => unfollow(key, entry)))
       for (const [key, { resource }] of over) if (!wanted.has(key)) graph.replace(resource, [])
-      // One after the other: two dozen handshakes at once would hold up everybody, and raise the memory for good.
+      // Sequential, because two dozen concurrent TLS handshakes would stall the process and permanently raise its
+      // memory use.
       for (const [key, resource] of wanted) if (!signal.aborted && !followed.has(key)) await follow(key, resource)
     },
   }

@@ -1,22 +1,21 @@
 /**
- * What is to become of one object, by Kubernetes' rules: an object goes when every owner it names is gone; it loses the
- * references to those that are gone while another one lives; what is deleted in the foreground goes after its blocking
- * dependents, and what is orphaned after they have forgotten it. Pure.
+ * Plans the garbage collection of one object by Kubernetes' rules. An object is deleted when all its owners are gone,
+ * and otherwise loses its dangling references. A foreground deletion waits for blocking dependents, and an orphan
+ * deletion until the dependents' references are removed. Pure.
  */
 import type { OwnerReference } from '../../crds/kind.ts'
 import { FOREGROUND, type Item, ORPHAN } from './graph.ts'
 
 /**
- * solid: it lives; waiting: it is deleted in the foreground, so its dependents are to go; absent: the server has been
- * asked and it is not there; unknown: nobody can be asked, because its kind is not there or cannot own this object.
+ * solid: the owner exists. waiting: it is being deleted in the foreground. absent: the server confirmed that it does
+ * not exist. unknown: its kind is not served or cannot own this object.
  */
 export type OwnerState = 'solid' | 'waiting' | 'absent' | 'unknown'
 
 export interface Observed {
   readonly item: Item
-  /** In the order of `item.owners`; empty where they do not matter because the item goes already. */
+  /** In the order of `item.owners`. Empty if the item is already being deleted. */
   readonly owners: readonly OwnerState[]
-  /** Items that name this one, each by its own reference. */
   readonly dependents: readonly Dependent[]
 }
 
@@ -36,7 +35,7 @@ export type Action =
   | (About & { readonly do: 'release'; readonly owners: readonly OwnerReference[] })
   | (About & { readonly do: 'let go'; readonly finalizer: string })
 
-/** In the order in which they are to be done; empty: nothing, until something changes. */
+/** Returns the actions in the order of execution. */
 export function plan(observed: Observed): Action[] {
   const { item } = observed
   if (item.deleting) return end(observed)
@@ -54,7 +53,7 @@ function end({ item, dependents }: Observed): Action[] {
     return blocked ? [] : [{ do: 'let go', item, finalizer: FOREGROUND, reason: 'no dependent blocks its deletion' }]
   }
   if (!item.finalizers.includes(ORPHAN)) return []
-  const letGo: Action = { do: 'let go', item, finalizer: ORPHAN, reason: 'no dependent names it' }
+  const letGo: Action = { do: 'let go', item, finalizer: ORPHAN, reason: 'no dependent references it' }
   return dependents.length === 0 ? [letGo] : dependents.map((dependent) => withoutOwner(dependent, item))
 }
 
@@ -66,16 +65,16 @@ function withoutOwner({ item }: Dependent, { uid, name }: Item): Action {
 function deletion({ item, owners, dependents }: Observed): Action {
   const waits = owners.includes('waiting')
   const reason = waits ? 'its owner is deleted in the foreground' : 'its owners are gone'
-  // Whoever waits for this one waits for its dependents as well.
+  // The foreground deletion of the owner cascades to this object's dependents.
   if (waits && dependents.length > 0) {
-    // A dependent that is going, too, may in turn wait for this one: a circle would stand still.
+    // A dependent in foreground deletion may in turn be waiting for this object, which would deadlock.
     const unblock = dependents.some(({ item }) => item.deleting && item.finalizers.includes(FOREGROUND))
     return { do: 'delete', item, propagation: 'Foreground', unblock, reason }
   }
   return { do: 'delete', item, propagation: asked(item), unblock: false, reason }
 }
 
-/** A finalizer that was put on an object beforehand says how it wants to go. */
+/** An existing finalizer selects the propagation policy. */
 function asked({ finalizers }: Item): Propagation {
   if (finalizers.includes(ORPHAN)) return 'Orphan'
   return finalizers.includes(FOREGROUND) ? 'Foreground' : 'Background'

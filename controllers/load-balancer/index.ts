@@ -1,4 +1,4 @@
-/** load-balancer: owns `status.loadBalancer` of Services. Reads Machines. Safe to run twice: it writes what it would write again. */
+/** The load-balancer controller sets `status.loadBalancer` of Services from the Machines. Its writes are idempotent. */
 import type { Logger } from 'pino'
 import { Service } from '../../crds/core/index.ts'
 import type { Machine } from '../../crds/machine.ts'
@@ -23,7 +23,7 @@ export function createLoadBalancers({ client, services, machines, log }: LoadBal
   const reconcile: Reconcile = async (_, { signal }) => {
     await forEachConcurrently(plan(services.list(), machines.list()), AT_ONCE, async ({ service, status }) => {
       const { name, namespace = '', resourceVersion } = service.metadata
-      // In a merge patch null takes away what was there.
+      // In a merge patch, null removes the previous value.
       const body = {
         metadata: { resourceVersion },
         status: { loadBalancer: { ingress: null, ...status.loadBalancer } },

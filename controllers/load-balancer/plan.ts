@@ -1,4 +1,4 @@
-/** Where a LoadBalancer Service is reached from outside: at the machines' own addresses. Pure. */
+/** Computes the ingress of LoadBalancer Services: the machines' own addresses. Pure. */
 import { isDeepStrictEqual } from 'node:util'
 import type { Service } from '../../crds/core/index.ts'
 import type { Machine } from '../../crds/machine.ts'
@@ -11,7 +11,9 @@ export interface Report {
   readonly status: Pick<Status, 'loadBalancer'>
 }
 
-/** Those that say something else now. A class names somebody else who is to carry it out. */
+/**
+ * Returns the Services whose status is outdated. A Service with a `loadBalancerClass` belongs to another controller.
+ */
 export function plan(services: readonly Readonly<Service>[], machines: readonly Readonly<Machine>[]): Report[] {
   const ingress = machines
     .flatMap((machine) => addressOf(machine) ?? [])
@@ -24,7 +26,7 @@ export function plan(services: readonly Readonly<Service>[], machines: readonly 
     .map((service) => ({ service, status }))
 }
 
-/** Undefined where it does not answer. */
+/** Returns undefined for a machine that is not Ready. */
 function addressOf({ status }: Readonly<Machine>): string | undefined {
   if (findCondition(status?.conditions, 'Ready')?.status !== 'True') return undefined
   const find = (wanted: string) => status?.addresses?.find(({ type }) => type === wanted)?.address

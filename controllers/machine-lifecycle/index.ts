@@ -1,10 +1,11 @@
 /**
- * machine-lifecycle: says Ready=Unknown about machines whose lease ran out, and takes their units and those of deleted
- * machines off them; the scheduler then places them anew. Their pods are replaced by what made them (pods.ts). Keeps the
- * objects of exclusive units until nobody holds them. Reads Machines, Units, Pods and the Leases of the machines. Safe to run twice: every write carries the version it was
- * decided on.
+ * The machine-lifecycle controller sets Ready=Unknown on machines whose lease has expired, and unbinds the units of
+ * lost and deleted machines so that they are rescheduled. Pods are replaced by their controllers (pods.ts). It keeps a
+ * finalizer on exclusive units while they are held. Concurrent instances are safe, because every write is conditional
+ * on the version that it was decided on.
  *
- * Observing starts with the process, so that a standby that takes over has judged all along; acting is the leader's.
+ * Every process observes leases from startup, so a standby has current timings when it takes over. Only the leader
+ * acts.
  */
 import type { Logger } from 'pino'
 import { Lease, type Pod } from '../../crds/core/index.ts'
@@ -38,11 +39,11 @@ export interface LifecycleOptions {
   readonly machines: Pick<Informer<Machine>, 'get' | 'list' | 'subscribe'>
   readonly units: Pick<Informer<Unit>, 'get' | 'list' | 'subscribe'>
   readonly pods: Pick<Informer<Pod>, 'list'>
-  /** Of the leases in namespace flotilla-machines. */
+  /** The leases in namespace flotilla-machines. */
   readonly leases: Pick<Informer<Lease>, 'get' | 'subscribe'>
   readonly events: Pick<EventRecorder, 'record'>
   readonly log: Logger
-  /** 8 000 unless given; agents renew every quarter of it. */
+  /** Defaults to 8,000. Agents renew four times per lease. */
   readonly leaseDurationMs?: number
   readonly clock?: Clock
 }
@@ -67,7 +68,7 @@ export function createMachineLifecycle(options: LifecycleOptions): MachineLifecy
   const look = (): { readonly actions: Action[]; readonly ofPods: PodAction[] } => {
     const [all, allPods, nowMs] = [units.list(), pods.list(), clock.monotonicMs()]
     const inUse = new Set([...all.flatMap(placesOf), ...allPods.flatMap(({ spec }) => spec.nodeName || [])])
-    // A machine that went before we came gets a lease from now on; one that nobody is left on is forgotten.
+    // A machine deleted before this process started gets a full lease from now. One without units is forgotten.
     for (const machine of inUse) judge.expect(machine, nowMs)
     for (const machine of deleted) if (!inUse.has(machine) && deleted.delete(machine)) judge.forget(machine)
     const known = { machines: machines.list(), verdict: judge.verdict(nowMs) }
@@ -88,7 +89,7 @@ export function createMachineLifecycle(options: LifecycleOptions): MachineLifecy
   const reconcile: Reconcile = async (_, context) => {
     let { actions, ofPods } = look()
     if (actions.length + ofPods.length > 0) {
-      // Our watch may lag behind: nothing is taken from a machine whose lease the server shows renewed.
+      // The watch may lag, so the leases are confirmed with the server before anything is evicted.
       await confirm(options, judge, clock, context.signal)
       ;({ actions, ofPods } = look())
     }
@@ -114,7 +115,7 @@ export function createMachineLifecycle(options: LifecycleOptions): MachineLifecy
 
 const RETRY = { firstMs: 50, maxMs: 1_000 }
 
-/** Units whose finalizer has to come or go: nobody likes to wait for the next round when they delete something. */
+/** Triggers a reconcile when a unit's finalizer must change, so that a deletion does not wait for the next round. */
 function guarded(units: LifecycleOptions['units']): Source {
   const matters = (key: string): boolean => {
     const unit = units.get(key)
@@ -162,14 +163,13 @@ function described(action: Action) {
     : { do: action.do, machine: action.machine, unit: action.unit.metadata.name }
 }
 
-/** Writes what was planned, each guarded by the resourceVersion it was decided on. */
 export interface ApplyDeps {
   readonly client: Pick<ApiWriter, 'patch'>
   readonly events: Pick<EventRecorder, 'record'>
   readonly clock: Clock
 }
 
-/** Returns false when the object changed or went meanwhile: it is looked at again in the next run. */
+/** Returns false if the object was changed or deleted in the meantime. The next reconcile handles it. */
 export function apply(deps: ApplyDeps, action: Action, signal: AbortSignal): Promise<boolean> {
   return unlessChanged(() => perform(deps, action, signal))
 }
@@ -212,7 +212,7 @@ async function setFinalizer({ client }: ApplyDeps, { unit, ...action }: Guard, s
 
 type Doubt = Extract<Action, { do: 'doubt' }>
 
-/** Who holds it stays said: it may well run on there. */
+/** Keeps the holder in the status, because the unit may still be running there. */
 async function doubt({ client, clock }: ApplyDeps, { unit, reason }: Doubt, signal: AbortSignal): Promise<void> {
   const { name, resourceVersion } = unit.metadata
   const body = { metadata: { resourceVersion }, status: activeUnknown(unit, reason, clock) }
@@ -221,7 +221,7 @@ async function doubt({ client, clock }: ApplyDeps, { unit, reason }: Doubt, sign
 
 type Release = Extract<Action, { do: 'release' }>
 
-/** The holder first: whoever gets the unit next can claim it at once. Cut in between, the next run does the rest. */
+/** Clears the holder first, so that the next machine can claim the unit at once. An interrupted release is resumed. */
 async function release({ client, events, clock }: ApplyDeps, action: Release, signal: AbortSignal): Promise<void> {
   const { unit, machine, reason } = action
   const { name } = unit.metadata
@@ -232,14 +232,14 @@ async function release({ client, events, clock }: ApplyDeps, action: Release, si
     resourceVersion = after.metadata.resourceVersion
   }
   if (unit.spec.machineName === machine) {
-    // Empty, not absent: a write without the field keeps the binding, so that a plain apply does not undo it.
+    // The server keeps the binding if the field is absent, so that a plain apply does not unbind. Only '' clears it.
     const body = { metadata: { resourceVersion }, spec: { machineName: '' } }
     await client.patch(Unit, name, { type: 'merge', body, signal })
   }
   events.record(unit, { type: 'Warning', reason: 'MachineLost', message: reason })
 }
 
-/** What its agent reported there is no longer known to be true. */
+/** The status last reported by the agent can no longer be trusted. */
 function notHeld(unit: Readonly<Unit>, message: string, clock: Clock) {
   const gone = { machineName: null, systemd: null, listens: null, fencingToken: null }
   return { ...gone, currentState: 'inactive', ...activeUnknown(unit, message, clock) }

@@ -2,8 +2,8 @@
  * Which machines have stopped renewing their lease, judged by this observer's monotonic clock since it last saw a change.
  * A machine states the duration of its own lease, because it stops its exclusive units by that duration.
  *
- * A machine only counts as lost while others are heard. When no machine was heard for a while, it is the control plane (or
- * this observer) that was cut off or frozen. Then, when the first machine is heard again, all get a full lease, because
+ * A machine only counts as lost while others renew. When no machine has renewed for a while, it is the control plane (or
+ * this observer) that was cut off or frozen. Then, when the first machine renews again, all get a full lease, because
  * none had a chance to renew.
  */
 import type { Verdict } from './plan.ts'

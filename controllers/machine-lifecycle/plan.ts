@@ -1,4 +1,4 @@
-/** What follows from a machine's silence or removal. Pure; sorted by machine, then unit. */
+/** Plans the response to lost and deleted machines, sorted by machine, then unit. Pure. */
 import type { Machine } from '../../crds/machine.ts'
 import { isMirror } from '../../crds/mirror.ts'
 import type { Unit } from '../../crds/unit.ts'
@@ -12,25 +12,25 @@ export interface Observed {
   readonly verdict: Verdict
 }
 
-/** What the leases say of machines. */
+/** The machines' liveness according to their leases. */
 export interface Verdict {
-  /** Machines whose lease ran out. */
+  /** Machines whose lease has expired. */
   readonly stale: ReadonlySet<string>
-  /** False: nobody is heard, so silence says nothing about a single machine, and nothing may be moved. */
+  /** False if no machine is renewing. Individual failures then cannot be detected, so nothing may be moved. */
   readonly trusted: boolean
 }
 
 export type Action =
   | Tell
-  /** Say Ready=Unknown about the machine. */
+  /** Sets Ready=Unknown. */
   | { readonly do: 'mark'; readonly machine: Readonly<Machine>; readonly reason: string }
-  /** Take the unit off the machine, so that the scheduler places it anew. */
+  /** Unbinds the unit for rescheduling. */
   | { readonly do: 'release'; readonly unit: Readonly<Unit>; readonly machine: string; readonly reason: string }
-  /** Tell people that a unit stays although its machine is lost. */
+  /** Records an Event that the unit stays on its lost machine. */
   | { readonly do: 'keep'; readonly unit: Readonly<Unit>; readonly machine: string; readonly reason: string }
-  /** Say that what its agent said of it, which stays there, is not known to be true any more. */
+  /** Marks the state of a unit that stays as unknown. */
   | { readonly do: 'doubt'; readonly unit: Readonly<Unit>; readonly machine: string; readonly reason: string }
-  /** Let its object live until its holder has stopped it, or no longer. */
+  /** Adds or removes the finalizer that keeps the object until its holder has stopped the unit. */
   | {
       readonly do: 'guard' | 'unguard'
       readonly unit: Readonly<Unit>
@@ -44,7 +44,7 @@ export const LEASE_EXPIRED = 'LeaseExpired'
 export function plan({ machines, units, verdict }: Observed): Action[] {
   const known = new Map(machines.map((machine) => [machine.metadata.name, machine]))
   const toMark = new Set(machines.filter((m) => verdict.stale.has(m.metadata.name) && !isMarked(m)).map(nameOf))
-  // Only where everybody can see the mark already: the scheduler shares our informer, so it will not bind there again.
+  // Only after the informer shows Ready=Unknown: the scheduler shares it, so it will not bind to the machine again.
   const lost = new Set(machines.filter((m) => verdict.stale.has(m.metadata.name) && isMarked(m)).map(nameOf))
   const marks = machines
     .filter((machine) => toMark.has(nameOf(machine)))
@@ -52,7 +52,7 @@ export function plan({ machines, units, verdict }: Observed): Action[] {
   const unitActions = units.flatMap((unit): Action[] => {
     const at = placesOf(unit)
     const gone = at.find((machine) => !known.has(machine))
-    // A mirror goes with its Machine, which owns it.
+    // A mirror is deleted with the Machine that owns it.
     if (gone !== undefined) return isMirror(unit) ? [] : removed(unit, gone, verdict)
     const expired = at.find((machine) => lost.has(machine))
     if (expired !== undefined && verdict.trusted) return expire(unit, expired)
@@ -68,7 +68,7 @@ function nameOf({ metadata }: Readonly<Machine>): string {
   return metadata.name
 }
 
-/** Where a unit should run and where it is held. */
+/** The unit's assigned machine and its current holder. */
 export function placesOf({ spec, status }: Readonly<Unit>): string[] {
   return [spec.machineName, status?.machineName].flatMap((machine) => machine || [])
 }
@@ -78,15 +78,15 @@ export function isMarked({ status }: Readonly<Machine>): boolean {
 }
 
 /**
- * Somebody deleted the Machine: that says that it will not come back. It may be alive all the same, so an exclusive unit
- * goes when the machine has stopped it for want of a lease. Nobody else need be heard: a deleted machine cannot renew.
+ * A deleted Machine will not return but may still be running, so an exclusive unit is released only after the lease has
+ * expired and the machine has fenced it. The verdict need not be trusted, because a deleted machine cannot renew.
  */
 function removed(unit: Readonly<Unit>, machine: string, { stale }: Verdict): Action[] {
   if (isHeldExclusively(unit, machine) && !stale.has(machine)) return []
   return [{ do: 'release', unit, machine, reason: `machine ${machine} does not exist` }]
 }
 
-/** A holder of an exclusive unit that has not said that it fences it may go on running it. */
+/** A holder that has not confirmed fencing may still be running an exclusive unit. */
 function expire(unit: Readonly<Unit>, machine: string): Action[] {
   const { failover } = unit.spec
   const reason = `machine ${machine} is lost: its lease ran out`
@@ -95,7 +95,7 @@ function expire(unit: Readonly<Unit>, machine: string): Action[] {
   return isSaidToBeKnown(unit) ? [{ do: 'doubt', unit, machine, reason }] : []
 }
 
-/** Its agent says it again when it is back. */
+/** The agent reports the state again when it returns. */
 function isSaidToBeKnown({ status }: Readonly<Unit>): boolean {
   return (findCondition(status?.conditions, 'Active')?.status ?? 'Unknown') !== 'Unknown'
 }
@@ -108,7 +108,7 @@ function isHeldExclusively({ spec, status }: Readonly<Unit>, machine: string): b
   return status?.machineName === machine && (spec.failover === 'exclusive' || status.fencingToken !== undefined)
 }
 
-/** Said once, with the mark. An instance of a Global unit belongs to its machine: nobody expects it elsewhere. */
+/** Reported once, when the machine is marked. Instances of Global units are skipped, because they never move. */
 function keep(unit: Readonly<Unit>, marked: ReadonlySet<string>): Action[] {
   const machine = placesOf(unit).find((name) => marked.has(name))
   if (machine === undefined || isBoundByOwner(unit)) return []
@@ -124,18 +124,20 @@ function whyKept(unit: Readonly<Unit>, machine: string): string | undefined {
   return isKept ? 'not moved, because the machine never said that it stops the unit by itself' : undefined
 }
 
-/** The scheduler binds with the finalizer; who binds by hand does not, and the agent does not claim without it. */
+/**
+ * The scheduler adds the finalizer when it binds. A manual binding lacks it, and the agent does not claim without it.
+ */
 export function guard(unit: Readonly<Unit>): Action | undefined {
   const { metadata, spec, status } = unit
   const machine = spec.machineName ?? ''
   const isGoing = metadata.deletionTimestamp !== undefined
   if (!isKeptUntilStopped(unit)) {
     if (isGoing || placesOf(unit).length === 0 || finalizersForBinding(unit) === undefined) return undefined
-    return { do: 'guard', unit, machine, reason: 'it may not vanish while it is held' }
+    return { do: 'guard', unit, machine, reason: 'it must not be deleted while it is held' }
   }
-  if (isGoing) return status?.machineName ? undefined : { do: 'unguard', unit, machine, reason: 'nobody holds it' }
+  if (isGoing) return status?.machineName ? undefined : { do: 'unguard', unit, machine, reason: 'no machine holds it' }
   const isFree = spec.failover !== 'exclusive' && status?.fencingToken === undefined
-  return isFree ? { do: 'unguard', unit, machine, reason: 'it is not exclusive any more' } : undefined
+  return isFree ? { do: 'unguard', unit, machine, reason: 'it is no longer exclusive' } : undefined
 }
 
 function sortKey(action: Action): string {
@@ -144,13 +146,13 @@ function sortKey(action: Action): string {
 }
 
 /**
- * Machines with one machine ID, as cloned disks have it: what is pinned to the ID fits all of them, and fleetctl shows
- * one. fleet refused the second; here each says so, and runs what is placed on it by name.
+ * Detects machines that share a machine ID, as cloned disks do: a unit pinned to the ID fits all of them, and fleetctl
+ * shows only one. fleet rejected the second machine; here each gets a condition and keeps running its units.
  */
 export const UNIQUE = 'UniqueMachineID'
 const MAX_NAMED = 5
 
-/** Say whether the machine's ID is its own. */
+/** Sets the condition that reports whether the machine ID is unique. */
 interface Tell {
   readonly do: 'tell'
   readonly machine: Readonly<Machine>
@@ -158,7 +160,7 @@ interface Tell {
   readonly reason: string
 }
 
-/** Only where something else is said now; a machine that never had a twin is not told that it has none. */
+/** Returns only changes. A machine that never had a duplicate gets no condition. */
 export function twins(machines: readonly Readonly<Machine>[]): Tell[] {
   const byId = grouped(machines)
   return machines.flatMap((machine): Tell[] => {

@@ -1,8 +1,7 @@
 /**
- * What follows for pods from their machine's silence or removal. What has a maker is replaced: it is asked to go, counts no
- * more, and its object stays until its machine is back and has ended it. A pod never moves, so one that nobody made stays.
- * So does a member of a StatefulSet: while it may run on, there cannot be another of its name, and a machine that comes back
- * has it still.
+ * Plans the response to lost and deleted machines for pods. A pod with a controller is deleted gracefully and replaced;
+ * its object remains until the machine returns and stops it. A pod without a controller stays. So does a StatefulSet's
+ * pod, because it may still be running and no second pod may have its name.
  */
 import { Pod } from '../../crds/core/index.ts'
 import type { Machine } from '../../crds/machine.ts'
@@ -27,15 +26,17 @@ export interface ObservedPods {
 
 export interface PodAction {
   /**
-   * `doubt`: it stays, and nothing is known of it. `replace`: it is asked to go. `remove`: its machine is no more, and
-   * nobody else would take the object away.
+   * `doubt`: the pod stays and its state is unknown. `replace`: it is deleted gracefully. `remove`: it is
+   * force-deleted, because its machine no longer exists to confirm the deletion.
    */
   readonly do: 'doubt' | 'replace' | 'remove'
   readonly pod: Readonly<Pod>
   readonly reason: string
 }
 
-/** Kubernetes' word for a machine that is not heard of; who tolerates it stays, for some time or for good. */
+/**
+ * Kubernetes' taint for an unreachable machine. Pods that tolerate it stay for `tolerationSeconds`, or indefinitely.
+ */
 const UNREACHABLE = { key: 'node.kubernetes.io/unreachable', effect: 'NoExecute' } as const
 const LOST = 'NodeLost'
 
@@ -46,7 +47,7 @@ export function planPods({ machines, pods, verdict, held, nowMs }: ObservedPods)
     if (!name || !verdict.stale.has(name)) return []
     const machine = known.get(name)
     if (machine === undefined) return remove(pod, `machine ${name} does not exist`)
-    // Only where everybody can see the mark already: what replaces it is not placed there again.
+    // Only after the informer shows Ready=Unknown, so that the replacement is not scheduled to the same machine.
     return verdict.trusted && isMarked(machine) ? lose(pod, machine, !held?.has(name), nowMs) : []
   })
 }
@@ -72,7 +73,7 @@ export interface PodDeps {
   readonly events: Pick<EventRecorder, 'record'>
 }
 
-/** False when it changed or went meanwhile: it is looked at again in the next run. */
+/** Returns false if the pod was changed or deleted in the meantime. The next reconcile handles it. */
 export function applyToPod(
   { client, events }: PodDeps,
   { pod, reason, ...action }: PodAction,
@@ -92,7 +93,7 @@ export function applyToPod(
   })
 }
 
-/** DisruptionTarget is what a Job's podFailurePolicy tells those by that did not fail by themselves. */
+/** A Job's podFailurePolicy uses DisruptionTarget to recognize pods that did not fail by themselves. */
 function conditionsOf({ status }: Readonly<Pod>, action: Omit<PodAction, 'pod'>, now: Date) {
   const lastTransitionTime = now.toISOString().replace(/\.\d+Z$/, 'Z')
   const words = { reason: LOST, message: action.reason, lastTransitionTime }

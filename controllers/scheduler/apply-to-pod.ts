@@ -1,4 +1,4 @@
-/** How a decision of the scheduler about a pod is written. */
+/** Applies a scheduling decision to a Pod. */
 import { Pod } from '../../crds/core/index.ts'
 import type { ApiObject } from '../../crds/kind.ts'
 import type { Machine } from '../../crds/machine.ts'
@@ -16,7 +16,7 @@ interface Deps {
   readonly events: Pick<EventRecorder, 'record'>
 }
 
-/** Rejects with ApiError 409 when somebody else has placed it meanwhile. */
+/** Rejects with ApiError 409 if the pod was changed or bound in the meantime. */
 export async function applyToPod(
   { client, events }: Deps,
   pod: Readonly<Pod>,
@@ -56,7 +56,7 @@ export async function applyToPod(
   events.record(pod, {
     type: 'Warning',
     reason: 'TaintManagerEviction',
-    message: `taken off ${pod.spec.nodeName}: ${action.moved?.because ?? action.reason}`,
+    message: `evicted from ${pod.spec.nodeName}: ${action.moved?.because ?? action.reason}`,
   })
 }
 

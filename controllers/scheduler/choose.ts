@@ -1,11 +1,10 @@
-/** The best machine for one unit, and why it is none: the filters and scores of all rules. */
+/** Runs the filters and scores of all rules to select a machine for one unit. */
 import { type Eligible, TOO_MANY } from './cache/eligible.ts'
 import { FILTERS, PREFERENCES, SCORES } from './rules/index.ts'
 import type { Ask, Cluster, Filter, Host, Refusal, Rule, Score } from './rules/rule.ts'
 
-/** What the best machine is looked for in. */
 interface Candidates extends Cluster {
-  /** The machines that by themselves could take it. */
+  /** The machines that pass the filters that depend only on the machine. */
   eligible(ask: Ask): Eligible
 }
 
@@ -13,7 +12,7 @@ const CHANGING = FILTERS.filter(({ fixed }) => !fixed)
 const KEEPING = FILTERS.filter(({ keeps }) => keeps)
 const RETURNING = FILTERS.filter(({ keeps, isRoom }) => keeps || isRoom)
 const NARROWING = FILTERS.filter(({ among }) => among)
-/** What is neither found once for all that want the same nor counted in their heap of machines. */
+/** Preferences that are neither cached per constraint set nor part of the load heap. */
 const CHANGING_PREFERENCES = PREFERENCES.filter(({ fixed }) => !fixed)
 
 interface NamedFilter extends Filter {
@@ -29,28 +28,27 @@ export function filtersOf(ask: Ask, cluster: Cluster, rules: readonly Rule[] = F
   return filters
 }
 
-/** What the first rule that refuses says. */
+/** Returns the rejection of the first filter that fails. */
 export function refusal(filters: readonly NamedFilter[], host: Host): Refusal | undefined {
   const filter = filters.find(({ refuses }) => refuses(host))
   return filter && { rule: filter.rule, ...filter.tell(host) }
 }
 
-/** What every rule that refuses says. */
 export function refusals(filters: readonly NamedFilter[], host: Host): Refusal[] {
   return filters.filter(({ refuses }) => refuses(host)).map(({ rule, tell }) => ({ rule, ...tell(host) }))
 }
 
-/** Why something that is placed may not stay where it is. */
+/** Returns why a placed unit must be evicted from its machine. */
 export function notToStay(ask: Ask, cluster: Cluster, host: Host): Refusal | undefined {
   return refusal(filtersOf(ask, cluster, KEEPING), host)
 }
 
-/** Why something that was taken off may not go back: besides, its room may have been given away. */
+/** Returns why an evicted unit cannot return. Its capacity may have been reassigned in the meantime. */
 export function notToReturn(ask: Ask, cluster: Cluster, host: Host): Refusal | undefined {
   return refusal(filtersOf(ask, cluster, RETURNING), host)
 }
 
-/** The best of those that take it; undefined: none does. */
+/** Returns the best feasible machine, if any. */
 export function best(ask: Ask, cluster: Candidates): Host | undefined {
   const filters = filtersOf(ask, cluster, CHANGING)
   const accepts = (host: Host) => !filters.some(({ refuses }) => refuses(host))
@@ -71,7 +69,7 @@ function inOrder(hosts: ReadonlySet<Host>): Host[] {
   return [...hosts].sort((a, b) => a.index - b.index)
 }
 
-/** It is asked whether they take it only of machines that would be better than the best so far. */
+/** Filters run only on machines that score better than the best so far. */
 function scan(
   ask: Ask,
   cluster: Candidates,
@@ -97,7 +95,7 @@ function isBetter(scores: readonly Score[], host: Host, least: readonly number[]
   return false
 }
 
-/** What tells two machines apart, the weightiest first. */
+/** Returns the scores in order of precedence. */
 export function scoresFor(ask: Ask, cluster: Candidates): Score[] {
   const { scores } = cluster.eligible(ask)
   return SCORES.flatMap((rule) => {

@@ -1,22 +1,22 @@
-/** What is said of a unit in its conditions by the scheduler. */
+/** The conditions that the scheduler sets on a unit. */
 import type { Unit } from '../../crds/unit.ts'
 import { SCHEDULED, type ScheduledReason } from '../../crds/unit-conditions.ts'
 import { findCondition, type NewCondition, saysAlready } from '../../lib/conditions.ts'
 import { FILTERS } from './rules/index.ts'
 
-/** False: the unit asks for something that nobody acts on yet; the message names the fields. */
+/** False if the unit sets fields that are ignored. The message lists them. */
 export const SUPPORTED = 'PlacementSupported'
 
 export interface Unsaid {
   readonly conditions: readonly NewCondition[]
-  /** All of it is said already, in other words. */
+  /** Only the messages differ from the stored conditions. */
   readonly isRewording: boolean
 }
 
-/** What a unit was last seen to say already: most of those that wait are asked about again and again. */
+/** The condition that each unit is known to have. Pending units are checked in every round. */
 const said = new WeakMap<Readonly<Unit>, NewCondition>()
 
-/** Undefined when everything is said as it is. */
+/** Returns the conditions that need to be written, or undefined if there are none. */
 export function unsaid(unit: Readonly<Unit>, scheduled?: NewCondition): Unsaid | undefined {
   if (scheduled && said.get(unit) === scheduled) return undefined
   const news = lookFor(unit, scheduled)
@@ -37,7 +37,7 @@ function lookFor(unit: Readonly<Unit>, scheduled: NewCondition | undefined): Uns
   return { conditions, isRewording }
 }
 
-/** Whether PlacementSupported is other than it should be. */
+/** Whether PlacementSupported is out of date. */
 export function isSupportUnsaid({ spec, status }: Readonly<Unit>): boolean {
   const supported = findCondition(status?.conditions, SUPPORTED)?.status
   return (supported === 'False') !== notActedOn(spec).length > 0
@@ -46,29 +46,29 @@ export function isSupportUnsaid({ spec, status }: Readonly<Unit>): boolean {
 function supportOf({ spec, status }: Readonly<Unit>): NewCondition[] {
   const fields = notActedOn(spec)
   if (fields.length > 0) {
-    const message = `not acted on yet: ${fields.join(', ')}`
+    const message = `ignored because unsupported: ${fields.join(', ')}`
     return [{ type: SUPPORTED, status: 'False', reason: 'NotActedOnYet', message }]
   }
   const said = findCondition(status?.conditions, SUPPORTED)
   return said
-    ? [{ type: SUPPORTED, status: 'True', reason: 'ActedOn', message: 'everything asked for is acted on' }]
+    ? [{ type: SUPPORTED, status: 'True', reason: 'ActedOn', message: 'all placement fields are supported' }]
     : []
 }
 
-/** Up to so many machines are named one by one; of more, those with the same reason are counted. */
+/** Up to this many machines are listed by name. Larger fleets are summarized by reason. */
 const MAX_NAMED = 10
 const MAX_REASONS = 10
 const MAX_REASON_LENGTH = 200
 
-/** A reason, and how many machines give it. */
+/** A rejection reason and the number of machines that it applies to. */
 export interface Told {
   readonly text: string
   readonly count: number
 }
 
 /**
- * Refusals of many machines in one sentence of bounded length. `named`: what each machine says, in the order of their
- * names; asked for only where they are few.
+ * Summarizes the rejections in a message of bounded length. `named` returns each machine's reason, sorted by name, and
+ * is called only for small fleets.
  */
 export function unplaceable(
   total: number,
@@ -77,7 +77,7 @@ export function unplaceable(
 ): NewCondition {
   const details =
     total > MAX_NAMED ? counted([...told]) : Array.from(named(), ({ host, reason }) => `${host}: ${cut(reason)}`)
-  const message = `0 of ${total} machines can take it${total > 0 ? `: ${details.join('; ')}` : ''}`
+  const message = `0 of ${total} machines are available${total > 0 ? `: ${details.join('; ')}` : ''}`
   const reason: ScheduledReason = total > 0 ? 'NoMachineFits' : 'NoMachines'
   return { type: SCHEDULED, status: 'False', reason, message }
 }
@@ -96,15 +96,11 @@ function cut(reason: string): string {
   return reason.length > MAX_REASON_LENGTH ? `${reason.slice(0, MAX_REASON_LENGTH - 1)}…` : reason
 }
 
-/**
- * What a unit asks for and nobody acts on. It is said in a condition, by field, so that nobody believes in a rule that
- * is not kept.
- */
 type Spec = Readonly<Unit['spec']>
 
 const memo = new WeakMap<Spec, readonly string[]>()
 
-/** Fields, sorted. Remembered by spec object: informers never change an object in place. */
+/** Returns the ignored fields, sorted. Memoized by spec, because informers never mutate an object. */
 function notActedOn(spec: Spec): readonly string[] {
   let known = memo.get(spec)
   if (!known) {

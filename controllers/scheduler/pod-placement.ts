@@ -1,4 +1,4 @@
-/** What a Pod asks of its place, in the words of the rules. Pure. */
+/** Translates a Pod's spec into placement constraints. Pure. */
 import type { Pod } from '../../crds/core/index.ts'
 import type { Selector } from '../../crds/label-selector.ts'
 import { PRESSURES, toleratesPressure } from '../../crds/machine-pressure.ts'
@@ -26,7 +26,7 @@ type NodeTerm = NonNullable<
 
 const CORDON = { key: 'node.kubernetes.io/unschedulable', effect: 'NoSchedule' } as const
 
-/** `name`: as the scheduler calls it. */
+/** `name` is the scheduler's name for the pod, `pod/NAMESPACE/NAME`. */
 export function wishesOf(pod: Readonly<Pod>, name: string): PodWishes {
   const { spec } = pod
   const machines = machinesOf(spec)
@@ -69,7 +69,7 @@ export function termOf({ matchExpressions, matchFields }: NodeTerm): MachineTerm
 }
 
 function portsOf({ containers, initContainers = [] }: Spec): HostPort[] {
-  // Only those that stay beside the others hold their ports.
+  // Among init containers, only sidecars keep their ports.
   const staying = initContainers.filter(({ restartPolicy }) => restartPolicy === 'Always')
   return [...containers, ...staying].flatMap(({ ports = [] }) =>
     ports.flatMap(({ hostPort, protocol = 'TCP', hostIP }) => {

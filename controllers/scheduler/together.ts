@@ -6,17 +6,17 @@ import { askOf } from './rules/ask.ts'
 import { machineOf } from './rules/machine-of.ts'
 import type { Ask, Host, Refusal, Score } from './rules/rule.ts'
 
-/** Where those that are placed already were taken from: they may go back to where they would not be let in anew. */
+/** The previous machines of evicted units. A unit may return to a machine that would reject it as a new unit. */
 export type From = ReadonlyMap<string, Host>
 
-/** Places them and tells where. Machines that some of them come from are tried first, so that as few as can be move. */
+/** Places the group and returns its machine. Previous machines are tried first to minimize moves. */
 export function placeTogether(group: readonly Ask[], from: From, cluster: ClusterCache): Host | undefined {
   const host = candidates(group, from, cluster).find((each) => !tried(group, each, from, cluster))
   if (host) placeAll(group, host, cluster)
   return host
 }
 
-/** Why they cannot all be there, what refuses `ask` itself first; undefined when they can. */
+/** Returns why the group does not fit the machine, if so. A rejection of `ask` itself takes precedence. */
 export function refusedTogether(
   ask: Ask,
   group: readonly Ask[],
@@ -26,7 +26,7 @@ export function refusedTogether(
 ): Refusal | undefined {
   const found = tried([ask, ...group.filter((each) => each !== ask)], host, from, cluster)
   if (!found || found.ask === ask) return found?.refusal
-  return { ...found.refusal, reason: `${found.ask.alias}, which must be there too: ${found.refusal.reason}` }
+  return { ...found.refusal, reason: `${found.ask.alias}, which must run on the same machine: ${found.refusal.reason}` }
 }
 
 interface Found {
@@ -45,7 +45,7 @@ function tried(group: readonly Ask[], host: Host, from: From, cluster: ClusterCa
 
 function refusalAmong(group: readonly Ask[], host: Host, from: From, cluster: ClusterCache): Found | undefined {
   for (const ask of group) {
-    // Judged as the last to come, with all the others there.
+    // Evaluate each unit as if it were placed last.
     cluster.remove(ask)
     const stays = from.get(ask.name) === host
     const found = stays ? notToReturn(ask, cluster, host) : refusal(filtersOf(ask, cluster), host)
@@ -58,7 +58,7 @@ function refusalAmong(group: readonly Ask[], host: Host, from: From, cluster: Cl
 function candidates(group: readonly Ask[], from: From, cluster: ClusterCache): Host[] {
   const comingFrom = new Set(group.flatMap(({ name }) => from.get(name) ?? []))
   const scores = group.map((ask) => scoresFor(ask, cluster))
-  // By itself a machine must take all that do not come from there.
+  // The machine must be eligible for every unit that is not already on it.
   const mayTake = (host: Host) => group.every((ask) => from.get(ask.name) === host || cluster.eligible(ask).has(host))
   const rows = cluster.hosts
     .filter(mayTake)
@@ -68,7 +68,7 @@ function candidates(group: readonly Ask[], from: From, cluster: ClusterCache): H
     .map(({ host }) => host)
 }
 
-/** Scores of the same place are summed, counted from the last one, which all units have. */
+/** Sums the units' scores by position, aligned at the last score, which every unit has. */
 function sums(scores: readonly (readonly Score[])[], host: Host): number[] {
   const length = Math.max(...scores.map((each) => each.length))
   return Array.from({ length }, (_, at) =>
@@ -93,8 +93,8 @@ function removeAll(group: readonly Ask[], cluster: ClusterCache): void {
 }
 
 /**
- * What is placed before what: those that others name in MachineOf first, and those that name each other as one. Tarjan's
- * strongly connected components, without recursion: a chain of followers may be long.
+ * Orders units so that MachineOf targets precede their followers, and groups cycles. Uses Tarjan's strongly connected
+ * components algorithm, iteratively because chains may be long.
  */
 interface Visit {
   readonly ask: Ask
@@ -105,9 +105,12 @@ interface Visit {
   open: boolean
 }
 
-/** `pending` in their order; in each group at least one of them is pending, and `knownAs` also finds what is placed. */
+/**
+ * Preserves the order of `pending` where possible. `knownAs` may also return placed units; each group has a pending
+ * one.
+ */
 export function inOrder(pending: readonly Ask[], knownAs: (name: string) => readonly Ask[]): (readonly Ask[])[] {
-  // Most often nobody names anybody, and there may be thousands.
+  // Fast path: usually none of the units, possibly thousands, uses MachineOf.
   if (pending.every((ask) => machineOf.of(ask) === undefined)) return pending.map((ask) => [ask])
   const visits = new Map<string, Visit>()
   const groups: Ask[][] = []
@@ -154,7 +157,7 @@ function close(trail: Visit[], open: Visit[], groups: Ask[][]): void {
   groups.push(group.map(({ ask }) => ask).toSorted((a, b) => (a.name < b.name ? -1 : 1)))
 }
 
-/** Finds them by name and by what they are called on the machine; read only when somebody is looked for. */
+/** Returns a lookup by object name or name on the machine. The index is built on first use. */
 export function asksNamed(units: readonly Readonly<Unit>[]): (name: string) => readonly Ask[] {
   let known: ReadonlyMap<string, readonly Ask[]> | undefined
   return (name) => {

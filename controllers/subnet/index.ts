@@ -1,7 +1,7 @@
 /**
- * subnet: makes the fleet's network when the first Pod or Service needs it, says on each Subnet what it is good for, and deletes leases
- * that have expired, which our own API server does by itself. Reads Subnets, Machines, Pods and Services. Safe to run twice: every
- * write carries the version it was decided on.
+ * The subnet controller creates the pod network when the first Pod or Service needs it, maintains the status of
+ * Subnets, and deletes expired leases (Flotilla's own API server also does that). Concurrent instances are safe,
+ * because every write is conditional on the version that it was decided on.
  */
 import type { Logger } from 'pino'
 import type { Pod, Service } from '../../crds/core/index.ts'
@@ -27,10 +27,10 @@ export interface SubnetOptions {
 const ROUND = 'all subnets'
 const ROOT_NAME = 'flannel'
 const WRITES_AT_ONCE = 16
-/** For leases that expire: nothing else changes with time. */
+/** Resync interval, needed only to expire leases. */
 const LOOK_EVERY_MS = 60_000
 
-/** To be started by the leader: it observes only while it acts. */
+/** Must be started by the leader. Its informer runs only while it does. */
 export function createSubnets(options: SubnetOptions): Runnable {
   const { client, machines, pods, services, log, clock = systemClock } = options
   const subnets = createInformer({ client, kind: Subnet, log })
@@ -51,12 +51,11 @@ export function createSubnets(options: SubnetOptions): Runnable {
   return group('subnet', [subnets, controller, trigger])
 }
 
-/** Those that use their machine's own network need none. */
 function needsAddress({ spec, status }: Readonly<Pod>): boolean {
   return !spec?.hostNetwork && status?.phase !== 'Succeeded' && status?.phase !== 'Failed'
 }
 
-/** Pods and units behind a Service are called at their addresses in the network. */
+/** The pods and units behind a Service are reached at pod network addresses. */
 function leadsSomewhere({ spec }: Readonly<Service>): boolean {
   return spec.type !== 'ExternalName' && Object.keys(spec.selector ?? {}).length > 0
 }

@@ -1,4 +1,4 @@
-/** What is to be done about the fleet's network as a whole: pure, sorted by name. */
+/** Plans the changes to the pod network's Subnets, sorted by name. Pure. */
 import { isDeepStrictEqual } from 'node:util'
 import { contains, type Ipv4Range, overlap, parseRange, rangeText } from '../../crds/ipv4-range.ts'
 import type { Machine } from '../../crds/machine.ts'
@@ -16,7 +16,7 @@ import { findCondition, type NewCondition, setCondition } from '../../lib/condit
 export interface Observed {
   readonly subnets: readonly Readonly<Subnet>[]
   readonly machines: readonly Readonly<Machine>[]
-  /** Some Pod needs an address of its own, or some Service leads to one. */
+  /** A Pod or a Service needs the pod network. */
   readonly isNeeded: boolean
   readonly now: Date
 }
@@ -28,11 +28,11 @@ export type Action =
 
 type Status = Partial<NonNullable<Subnet['status']>>
 
-/** The agent's word on whether its machine is in the network. */
+/** The Machine condition in which the agent reports whether it has joined the network. */
 export const NETWORK_READY = 'NetworkReady'
-/** Where the API server deletes expired leases itself, it does so first. */
+/** Lets an API server that expires leases itself act first. */
 const EXPIRY_GRACE_MS = 10_000
-/** Of a lease whose machine was lost before it said how long it wants it. */
+/** Lifetime of a lease whose machine was lost before it set an expiry. */
 const UNSAID_LEASE_MS = 24 * 3_600_000
 
 export function plan(observed: Observed): Action[] {
@@ -55,7 +55,7 @@ function rangesOf({ status }: Readonly<Machine>): Ipv4Range[] {
 
 const USUAL = 244
 
-/** flannel's usual range, else the next one that no machine uses for itself. */
+/** Returns flannel's default range, or the next one that overlaps no machine's own networks. */
 function freeNetwork(used: readonly Ipv4Range[]): string {
   for (let step = 0; step < 256; step++) {
     const range = { first: (10 * 256 + ((USUAL + step) % 256)) * 2 ** 16, length: 16 }
@@ -94,7 +94,7 @@ function ofPart({ faults }: SubnetsRead, { metadata, spec, status }: Readonly<Su
   if (fault) return { ready: { status: 'False', ...fault } }
   if (spec.machineName === undefined) {
     const holder = spec.publicIP
-    return { ready: { status: 'True', reason: 'Held', message: holder ? `held by ${holder}` : 'kept free' } }
+    return { ready: { status: 'True', reason: 'Held', message: holder ? `held by ${holder}` : 'reserved' } }
   }
   const isInUse = status?.programmedGeneration !== undefined
   return isInUse
@@ -112,9 +112,9 @@ function ofRoot({ root, network, leases, taken, faults }: SubnetsRead, machines:
   return { free, used: leases.length, ranges, ready }
 }
 
-const READY = { status: 'True', reason: 'Ready', message: 'machines take their ranges from it' } as const
+const READY = { status: 'True', reason: 'Ready', message: 'machines lease their subnets from this range' } as const
 
-/** Those that the root had before: they end with the last lease in them. */
+/** The root's previous ranges remain listed until their last lease is gone. */
 function formerRanges({ root, range }: Network, leases: readonly Lease[]): Ipv4Range[] {
   const before = (root.status?.ranges ?? []).flatMap((text) => parseRange(text) ?? [])
   const isHeld = (former: Ipv4Range) => leases.some((lease) => contains(former, lease.range))
@@ -123,14 +123,14 @@ function formerRanges({ root, range }: Network, leases: readonly Lease[]): Ipv4R
 
 const MAX_NAMED = 3
 
-/** Machines keep what they have: their containers have addresses in it. */
+/** Machines keep their existing leases, because their containers have addresses in them. */
 function whyChanged({ range, leaseLength }: Network, leases: readonly Lease[]): Fault | undefined {
   const others = leases.filter(
     ({ subnet, range: held }) => subnet.spec.machineName && !subnet.spec.reservation && !isOfNow(held),
   )
   if (others.length === 0) return undefined
   const what = `/${leaseLength} in ${rangeText(range)}`
-  const message = `${named(others.map(({ subnet }) => subnet.metadata.name))} stay as they are; delete them, and their machines take a ${what}`
+  const message = `${named(others.map(({ subnet }) => subnet.metadata.name))} keep their previous ranges; delete them so that their machines lease a ${what}`
   return { reason: 'LeasesOfBefore', message }
 
   function isOfNow(held: Ipv4Range): boolean {

@@ -1,4 +1,4 @@
-/** What each instance is to be. Its spec is its parent's; a few fields say what the parent is, and stay with it. */
+/** Derives the desired instances from a parent. They inherit its spec, except the fields that describe the set. */
 import { isDeepStrictEqual } from 'node:util'
 import type { Unit } from '../../crds/unit.ts'
 import { instanceName } from '../../crds/unit-name.ts'
@@ -11,13 +11,13 @@ export interface Instance {
   /** A number, or the name of a machine. */
   readonly key: string
   readonly name: string
-  /** Whole, but for the binding of a replica, which is the scheduler's. */
+  /** Complete except for a replica's binding, which the scheduler owns. */
   readonly spec: Spec
 }
 
 const ROLLED = ['content', 'dropIns', 'environment', 'credentials', 'placement'] as const
 
-/** `keys`: numbers of replicas, or machines that a Global unit is to be on. */
+/** `keys`: replica numbers, or the machine names of a Global unit. */
 export function instancesOf(parent: Readonly<Unit>, keys: readonly string[]): Instance[] {
   const { replicas: _r, maxUnavailable: _u, minReadySeconds: _s, template: _t, machineName: _n, ...rest } = parent.spec
   const { unitName, resources, ...others } = rest
@@ -33,17 +33,20 @@ export function instancesOf(parent: Readonly<Unit>, keys: readonly string[]): In
   }))
 }
 
-/** An instance of a Global unit belongs to its machine: it waits for it, and goes when the Machine does. */
+/** An instance of a Global unit never fails over. It is deleted with its Machine. */
 function staying(failover: Spec['failover']): Spec['failover'] {
   return failover === 'reschedule' ? 'none' : failover
 }
 
-/** Changes of these restart or move an instance, so they go from one to the next; all others are for all at once. */
+/**
+ * Compares the fields that restart or move an instance and therefore need a rolling update. Other fields change at
+ * once.
+ */
 export function hasNewest(spec: Readonly<Spec>, wanted: Readonly<Spec>): boolean {
   return ROLLED.every((field) => spec[field] === wanted[field] || isDeepStrictEqual(spec[field], wanted[field]))
 }
 
-/** `wanted`, with what rolls and the binding as they are in `spec`. */
+/** Returns `wanted` with the rolled fields and the binding taken from `spec`. */
 export function withoutRoll(spec: Readonly<Spec>, wanted: Readonly<Spec>): Spec {
   const merged: Record<string, unknown> = { ...wanted }
   for (const field of ROLLED) {
@@ -53,13 +56,13 @@ export function withoutRoll(spec: Readonly<Spec>, wanted: Readonly<Spec>): Spec 
   return withBinding(spec, merged as Spec)
 }
 
-/** `wanted` where it is: the binding of a replica is not ours. */
+/** Returns `wanted` with the replica's current binding. */
 export function withBinding(spec: Readonly<Spec>, wanted: Readonly<Spec>): Spec {
   if (wanted.machineName !== undefined || spec.machineName === undefined) return wanted
   return { ...wanted, machineName: spec.machineName }
 }
 
-/** Numbers by their value, what is not a number by its letters. */
+/** Sorts integers numerically and other keys lexically. */
 export function byKey(a: string, b: string): number {
   const [x, y] = [Number(a), Number(b)]
   if (Number.isInteger(x) && Number.isInteger(y) && x !== y) return x - y

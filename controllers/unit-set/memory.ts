@@ -1,14 +1,14 @@
-/** What this process remembers of sets between its looks. Who takes over begins anew, which makes a roll slower, never bolder. */
+/** In-memory state of sets. A new leader starts empty, which can slow a rollout but never speeds it up. */
 import type { Unit } from '../../crds/unit.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { isSettled } from '../../lib/unit-state.ts'
 
 /**
- * For how long instances have been well. systemd calls a plain service active before its program has run, so one moment
- * of it proves nothing.
+ * Tracks how long instances have been healthy. systemd reports a simple service as active before its program has run,
+ * so a single observation proves nothing.
  */
 export interface Steady {
-  /** How long each of a set's instances has done what it is asked to, without a restart; 0 for one that does not. */
+  /** Returns how long each instance has been in its desired state without a restart, or 0 if it is not. */
   look(parent: string, children: readonly Readonly<Unit>[]): (child: Readonly<Unit>) => number
   forget(parent: string): void
 }

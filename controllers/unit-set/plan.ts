@@ -1,7 +1,4 @@
-/**
- * What becomes of a parent's instances, and what its status says of them. Pure and total; the same objects always give the
- * same actions, in the same order.
- */
+/** Plans the changes to a parent's instances and its status. Pure and deterministic. */
 import { isDeepStrictEqual } from 'node:util'
 import { MOVED_FROM } from '../../crds/drain.ts'
 import { maxUnavailableOf } from '../../crds/max-unavailable.ts'
@@ -15,15 +12,14 @@ import { byKey, hasNewest, type Instance, instancesOf, type Spec, withBinding, w
 
 export interface Observed {
   readonly parent: Readonly<Unit>
-  /** Those that it controls, whatever their names. */
+  /** The units that it controls, regardless of their names. */
   readonly children: readonly Readonly<Unit>[]
-  /** Of a Global unit: the machines that it is to be on. */
+  /** For a Global unit, the machines that need an instance. */
   readonly machines: readonly string[]
-  /** Whether a machine of this name reports. */
   readonly isReachable: (machine: string) => boolean
-  /** For how long an instance has done what it is asked to; 0 for one that does not. */
+  /** How long an instance has been in its desired state, or 0 if it is not. */
   readonly wellForMs: (child: Readonly<Unit>) => number
-  /** Whether a unit of this name is there that is not among `children`. */
+  /** Whether a unit outside `children` has this name. */
   readonly isTaken: (name: string) => boolean
 }
 
@@ -61,7 +57,7 @@ export function plan(observed: Observed): Action[] {
     ...deletionsOf(children, wanted),
     ...changes,
     ...reportOf(set).map(
-      (report): Action => ({ do: 'report', report, reason: report.condition?.message ?? 'is no set' }),
+      (report): Action => ({ do: 'report', report, reason: report.condition?.message ?? 'not a unit set' }),
     ),
   ]
 }
@@ -73,21 +69,21 @@ function keysOf({ parent, machines }: Observed): readonly string[] {
   return replicas === undefined ? machines.toSorted(byKey) : []
 }
 
-/** The highest numbers first. What has a right name and the wrong one on the machine is made anew: that never changes. */
+/** Highest numbers first. `unitName` is immutable, so an instance with the wrong one is recreated. */
 function deletionsOf(children: readonly Readonly<Unit>[], wanted: readonly Instance[]): Action[] {
   const byName = new Map(wanted.map((instance) => [instance.name, instance]))
   return children
     .filter(({ metadata }) => !metadata.deletionTimestamp)
     .flatMap((child): Extract<Action, { do: 'delete' }>[] => {
       const instance = byName.get(child.metadata.name)
-      if (instance === undefined) return [{ do: 'delete', child, reason: 'no longer asked for' }]
+      if (instance === undefined) return [{ do: 'delete', child, reason: 'no longer desired' }]
       const isSame = (instance.spec.unitName ?? instance.name) === (child.spec.unitName ?? child.metadata.name)
       return isSame ? [] : [{ do: 'delete', child, reason: 'has another name on its machine' }]
     })
     .toSorted((a, b) => b.child.metadata.name.localeCompare(a.child.metadata.name, 'en', { numeric: true }))
 }
 
-/** By instance: the spec of its parent that it was found to be in accord with. Objects are never changed in place. */
+/** The parent spec that each instance is known to match. Safe to memoize, because objects are never mutated. */
 const known = new WeakMap<Readonly<Unit>, Readonly<Spec>>()
 
 function planMember(parent: Readonly<Unit>, { instance, child }: Member, isNext: boolean): Action[] {
@@ -95,7 +91,7 @@ function planMember(parent: Readonly<Unit>, { instance, child }: Member, isNext:
   const own = { ...asked, [INSTANCE_OF]: parent.metadata.name }
   if (child === undefined)
     return [
-      { do: 'create', name: instance.name, spec: instance.spec, labels, annotations: own, reason: 'is not there' },
+      { do: 'create', name: instance.name, spec: instance.spec, labels, annotations: own, reason: 'does not exist' },
     ]
   const nameHere = child.spec.unitName ?? child.metadata.name
   if (child.metadata.deletionTimestamp || nameHere !== (instance.spec.unitName ?? instance.name)) return []
@@ -104,7 +100,7 @@ function planMember(parent: Readonly<Unit>, { instance, child }: Member, isNext:
   const spec = isNext ? withBinding(child.spec, instance.spec) : withoutRoll(child.spec, instance.spec)
   const isRight = isDeepStrictEqual(spec, child.spec) && hasMetadata(child, labels, annotations)
   if (isRight) known.set(child, parent.spec)
-  const reason = isNext ? 'its turn to get the newest content' : 'differs from its parent'
+  const reason = isNext ? 'next in the rolling update' : 'differs from its parent'
   return isRight ? [] : [{ do: 'update', child, spec, labels, annotations, reason }]
 }
 
@@ -113,7 +109,7 @@ function restOf(child: Readonly<Unit>): Labels {
   return isTold ? { [RESTED_BEFORE]: String(isAtRest(child)) } : {}
 }
 
-/** Labels are its parent's alone; others may annotate it. */
+/** Labels must equal the template's. Other clients may add annotations. */
 function hasMetadata({ metadata }: Readonly<Unit>, labels: Labels, annotations: Labels): boolean {
   const has = metadata.annotations ?? {}
   return (
@@ -122,24 +118,22 @@ function hasMetadata({ metadata }: Readonly<Unit>, labels: Labels, annotations: 
   )
 }
 
-/**
- * Which instances get the newest content now: as many as may be down, none once one has failed with it. Nothing is
- * remembered: an instance that has its parent's content is one that was updated.
- */
 export interface Member {
   readonly instance: Instance
-  /** Undefined: it is not there yet. */
+  /** Undefined if the instance does not exist yet. */
   readonly child: Readonly<Unit> | undefined
 }
 
 export interface Roll {
-  /** Names of those that may be given the newest content. */
+  /** The instances to update now: up to `maxUnavailable`, and none after an updated one has failed. */
   readonly next: ReadonlySet<string>
-  /** With the newest content and failed, in order. */
+  /** Updated instances that have failed, in order. */
   readonly failed: readonly { readonly name: string; readonly because: string }[]
-  /** That have to settle before more may go down, in order. */
+  /** Instances that must become healthy before more are updated, in order. */
   readonly unsettled: readonly string[]
-  /** With older content on machines that do not report: they hold up nobody, and get it once they are back. */
+  /**
+   * Outdated instances on unreachable machines. They do not block the rollout and are updated when the machine returns.
+   */
   readonly unreachable: readonly string[]
   readonly updated: number
   readonly maxUnavailable: number
@@ -148,9 +142,8 @@ export interface Roll {
 type State = 'unplaced' | 'unreachable' | 'down' | 'up' | 'unsettled' | 'done'
 
 interface Judges {
-  /** Whether a machine of this name reports. */
   readonly isReachable: (machine: string) => boolean
-  /** Whether an instance has been well for long enough. */
+  /** Whether an instance has been healthy for `minReadySeconds`. */
   readonly isSteady: (child: Readonly<Unit>) => boolean
 }
 
@@ -162,7 +155,7 @@ function rollOf(members: readonly Member[], maxUnavailable: number, judges: Judg
   const [up, down, unsettled] = [named('up'), named('down'), named('unsettled')]
   const failed = members.flatMap((member) => failureOf(member) ?? [])
   const free = Math.max(0, maxUnavailable - down.length - unsettled.length)
-  // What is on no machine may be there for long: it comes last, so that it holds up nobody.
+  // Unscheduled instances may stay pending for long, so they are updated last.
   const last = up.length + down.length === 0 ? named('unplaced') : []
   const next = failed.length > 0 || maxUnavailable === 0 ? [] : [...down, ...up.slice(0, free), ...last]
   const updated = members.filter(isNewest).length
@@ -178,7 +171,7 @@ function stateOf({ instance, child }: Member, { isReachable, isSteady }: Judges)
   return isUp(child) ? 'up' : 'down'
 }
 
-/** A drain has taken it off its machine: whatever was said of it there, it is down until it is well elsewhere. */
+/** A drained instance counts as down until it is healthy on another machine, whatever its status says. */
 function isMoving(child: Readonly<Unit>): boolean {
   return child.metadata.annotations?.[MOVED_FROM] !== undefined && whyUnplaced(child) === undefined
 }
@@ -192,14 +185,14 @@ function failureOf(member: Member) {
   return because === undefined ? undefined : { name: member.instance.name, because }
 }
 
-/** Unless `minReadySeconds` says otherwise: what falls over at once has done so by then. */
+/** Default of `minReadySeconds`. Long enough to catch a program that fails immediately. */
 const MIN_READY_MS = 500
 
 function minReadyMsOf({ spec }: Readonly<Unit>): number {
   return spec.minReadySeconds === undefined ? MIN_READY_MS : spec.minReadySeconds * 1_000
 }
 
-/** When the next of those that are well will have been so for long enough; undefined where all have, or none is. */
+/** Returns the time until the next healthy instance reaches `minReadySeconds`, if any. */
 export function untilSteadyMs({
   parent,
   children,
@@ -215,40 +208,38 @@ export function untilSteadyMs({
   return due.length > 0 ? Math.min(...due) : undefined
 }
 
-/** What a look at a set has found. */
 interface SetState {
   readonly parent: Readonly<Unit>
   readonly members: readonly Member[]
   readonly roll: Roll
   readonly desired: number
-  /** Whose names belong to somebody else. */
+  /** Instances whose names other units occupy. */
   readonly taken: readonly Instance[]
   readonly invalid: readonly Instance[]
-  /** Something is about to be written, so what the instances say is not about what is asked for. */
+  /** Writes are pending, so the instances' statuses do not reflect the desired state yet. */
   readonly isChanging: boolean
 }
 
 interface Counts {
   readonly desiredReplicas: number
-  /** That are there. */
   readonly replicas: number
-  /** That run, with whatever content. */
+  /** Running, at any version. */
   readonly activeReplicas: number
-  /** That run with what their objects say now. */
+  /** Running with their current spec. */
   readonly readyReplicas: number
-  /** That have the parent's content. */
+  /** With the parent's current content. */
   readonly updatedReplicas: number
 }
 
 export interface Report {
-  /** Undefined: it is no parent (any more), and nothing is to be counted. */
+  /** Undefined if the unit is no longer a parent. */
   readonly counts: Counts | undefined
   readonly condition: NewCondition | undefined
-  /** Worth an Event. */
+  /** The change deserves an Event. */
   readonly isNews: boolean
 }
 
-/** Counts and one condition, so that it is as small for 5 000 instances as for one. None when the status says so already. */
+/** Reports counts and one condition, so the status size is independent of the set's size. Empty if it is up to date. */
 function reportOf(set: SetState): Report[] {
   const { parent, members } = set
   const { status } = parent
@@ -282,20 +273,20 @@ function conditionOf(set: SetState): NewCondition {
   const about = { type: PROGRESSING, ...(generation === undefined ? {} : { observedGeneration: generation }) }
   if (trouble) return { ...about, status: 'False', ...trouble }
   const isComplete = !set.isChanging && roll.updated === members.length && roll.unsettled.length === 0
-  const message = isComplete ? `every instance is as asked for${resting(members)}` : `${progress(set)}${waitsFor(roll)}`
+  const message = isComplete ? `all instances are up to date${resting(members)}` : `${progress(set)}${waitsFor(roll)}`
   return { ...about, status: 'True', reason: isComplete ? 'Complete' : 'RollingOut', message }
 }
 
 function troubleOf(set: SetState): Pick<NewCondition, 'reason' | 'message'> | undefined {
   const { parent, roll, members, taken, invalid } = set
   if (parent.spec.replicas !== undefined && isGlobal(parent.spec))
-    return { reason: 'Contradiction', message: 'Global and spec.replicas cannot both be: leave one of them out' }
+    return { reason: 'Contradiction', message: 'Global and spec.replicas are mutually exclusive; remove one of them' }
   if (taken.length > 0)
     return {
       reason: 'NameTaken',
-      message: `there are units that are not its own: ${named(taken)}; delete or rename them`,
+      message: `instance names are used by other units: ${named(taken)}; delete or rename them`,
     }
-  if (invalid.length > 0) return { reason: 'NameInvalid', message: `no legal unit names: ${named(invalid)}` }
+  if (invalid.length > 0) return { reason: 'NameInvalid', message: `invalid instance names: ${named(invalid)}` }
   const [failed] = roll.failed
   if (failed) return { reason: 'InstanceFailed', message: `${failed.name}: ${failed.because}; ${progress(set)}` }
   if (roll.maxUnavailable === 0 && roll.updated < members.length)
@@ -303,14 +294,14 @@ function troubleOf(set: SetState): Pick<NewCondition, 'reason' | 'message'> | un
   return undefined
 }
 
-/** Skipped, or ended, as with the content before. */
+/** Lists the instances that were skipped or have exited, as they did before the update. */
 function resting(members: readonly Member[]): string {
   const names = members.flatMap(({ child, instance }) => (child && isAtRest(child) ? instance.name : []))
-  return names.length === 0 ? '' : `; as before, these do not run: ${list(names)}`
+  return names.length === 0 ? '' : `; still not running, as before the update: ${list(names)}`
 }
 
 function progress({ roll, desired }: SetState): string {
-  return `${roll.updated} of ${desired} have the newest content`
+  return `${roll.updated} of ${desired} instances updated`
 }
 
 function waitsFor({ unsettled, unreachable }: Roll): string {

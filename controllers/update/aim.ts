@@ -1,4 +1,4 @@
-/** What each machine of a policy should run, given where the rollout goes. Pure. */
+/** Determines the target release of each machine from the rollout's direction. Pure. */
 import type { Machine } from '../../crds/machine.ts'
 import { rollbackApproval } from '../../crds/update-approvals.ts'
 import type { UpdatePolicy } from '../../crds/update-policy.ts'
@@ -11,11 +11,11 @@ import type { Desired } from './turn.ts'
 
 export interface Aim {
   readonly standing: Standing
-  /** Undefined: what it runs. */
+  /** Undefined if the machine keeps its current release. */
   readonly desired: Desired | undefined
-  /** Its packages ask for the reboot. Which they are may change while it waits. */
+  /** The reboot is for package updates, which may change while the machine waits. */
   readonly isForPackages: boolean
-  /** What it is told in a turn that somebody wants for it, whatever it runs. */
+  /** The desired update for a manually requested reboot, independent of the release. */
   readonly reboot: Desired | undefined
 }
 
@@ -34,7 +34,7 @@ export function aimOf(
   return { ...releaseAim(machine, policy, course, terms), isForPackages, reboot }
 }
 
-/** For this turn; undefined where it is not wanted any more. */
+/** Returns the desired update for this reboot slot, or undefined if the reboot is no longer needed. */
 export function aimInTurn(
   { version }: Pick<Grant, 'version'>,
   { standing, desired, isForPackages, reboot }: Aim,

@@ -1,4 +1,4 @@
-/** What the machines of a policy are told: those that have a turn, and the others. Pure. */
+/** Plans the writes to a policy's Machines, with and without a reboot slot. Pure. */
 import type { Machine } from '../../crds/machine.ts'
 import type { UpdatePolicy } from '../../crds/update-policy.ts'
 import { aimInTurn, type Candidate } from './aim.ts'
@@ -26,7 +26,7 @@ function changeInTurn(policy: Policy, { grant, verdict }: Turn, member: Candidat
   const desired = aimInTurn(grant, member)
   switch (verdict.is) {
     case 'leaving':
-      return changeOf(machine, desired, begin(machine, terms), 'its turn has come')
+      return changeOf(machine, desired, begin(machine, terms), 'reboot slot granted')
     case 'allowed': {
       const { bootID = '' } = grant
       const until = verdict.until.toISOString()
@@ -46,7 +46,7 @@ function changeInTurn(policy: Policy, { grant, verdict }: Turn, member: Candidat
   }
 }
 
-/** First it is told not to reboot; when it has heard, it is let back. */
+/** First revokes the permission to reboot, then uncordons the machine once its agent has acknowledged that. */
 function takeBack(
   policy: Policy,
   member: Candidate,
@@ -61,20 +61,20 @@ function takeBack(
   return changeOf(machine, atRest(policy, member), marks, why)
 }
 
-/** What packages ask for is told to a machine in its turn alone. */
+/** For package updates, `desiredUpdate` is set only while the machine holds a reboot slot. */
 function atRest({ spec }: Policy, { desired }: Pick<Candidate, 'desired'>): Desired | undefined {
   return spec.release === undefined ? undefined : desired
 }
 
-/** `members` in the order in which they fetch the release. */
+/** `members` must be in download order. */
 export function changesAtRest(policy: Policy, members: readonly Candidate[], terms: Terms): Change[] {
   const resting = members.filter(({ machine, hasTurn }) => !hasTurn && !MOVING.has(machine.status?.update?.phase))
   let fetching = members.filter((member) => member.standing === 'behind' && isTold(member)).length
   return resting.flatMap((member) => {
     const { machine, standing } = member
-    // Somebody has taken the turn away by hand.
+    // The reboot slot was revoked manually.
     if (machine.metadata.annotations?.[TURN] !== undefined || machine.spec?.desiredUpdate?.until !== undefined)
-      return takeBack(policy, member, 'it has no turn', terms, letBack(machine)) ?? []
+      return takeBack(policy, member, 'it holds no reboot slot', terms, letBack(machine)) ?? []
     if (terms.holdsAll && terms.holdsAll.reason !== 'Off') return []
     const isFetch = standing === 'behind' && !isTold(member) && member.desired?.rollback !== true
     if (isFetch && fetching >= terms.downloads) return []
@@ -89,5 +89,5 @@ function isTold({ machine, desired }: Candidate): boolean {
 }
 
 function reasonFor({ desired }: Candidate): string {
-  return desired === undefined ? 'it stays as it is' : `it is to run ${desired.version}`
+  return desired === undefined ? 'it keeps its current release' : `it should run ${desired.version}`
 }

@@ -1,14 +1,14 @@
 /**
- * The times in a policy's status were read off this machine's clock. When that is set, or stood still with the whole machine, they
- * are moved along: else every turn would end at once, or last for ever.
+ * The times in a policy's status come from this host's clock. They are shifted when the clock is stepped or the host
+ * was suspended. Otherwise every reboot slot would expire at once, or never.
  */
 import type { UpdatePolicy } from '../../crds/update-policy.ts'
 import type { Clock } from '../../lib/clock.ts'
 
-/** Smaller steps, as time servers make them, change nothing that counts. */
+/** Smaller steps, such as NTP adjustments, are ignored. */
 const LEAST_MS = 5_000
 
-/** Answers how far the clock was set since the last call, 0 where it was not. */
+/** The returned function reports how far the clock was stepped since its last call, or 0. */
 export function watchClock(clock: Pick<Clock, 'monotonicMs' | 'now'>): () => number {
   const difference = (): number => clock.now().getTime() - clock.monotonicMs()
   let before = difference()
@@ -22,7 +22,7 @@ export function watchClock(clock: Pick<Clock, 'monotonicMs' | 'now'>): () => num
 
 type Status = NonNullable<UpdatePolicy['status']>
 
-/** Undefined where it holds no times. */
+/** Returns undefined if the status contains no times. */
 export function movedAlong({ status }: Readonly<UpdatePolicy>, byMs: number): Status | undefined {
   const { grants = [], wellSince } = status ?? {}
   if (grants.length === 0 && wellSince === undefined) return undefined

@@ -1,6 +1,6 @@
 /**
- * Where a rollout goes: on, nowhere, or back. A release of which too many machines have failed is blocked, and stays so until
- * somebody has seen it and says to go on: also when the machines that failed are gone. Pure.
+ * Decides whether a rollout continues, halts or rolls back. A release that exceeds the failure budget stays blocked
+ * until an operator approves it, even if the failed machines are deleted. Pure.
  */
 
 import { failedBootsApproval } from '../../crds/failed-boots-approval.ts'
@@ -19,14 +19,14 @@ export interface Failure {
 
 export interface Course {
   readonly goes: 'on' | 'nowhere' | 'back'
-  /** Why it does not go on. */
+  /** Why the rollout does not continue. */
   readonly halted: string | undefined
   readonly awaiting: Status['awaiting']
   readonly blocked: NonNullable<Status['blocked']>
 }
 
 const SHOWN = 3
-/** The oldest are forgotten. */
+/** The oldest entries are dropped. */
 const MOST_BLOCKED = 20
 
 type Policy = Pick<Readonly<UpdatePolicy>, 'spec' | 'status'>
@@ -41,7 +41,7 @@ export function courseOf({ spec, status }: Policy, machines: number, failures: r
   const isAskedBack = approvals.includes(rollbackApproval(version))
   const open = openFailures({ spec, status }, release, failures.length, bears)
   if (open === 0 && !isAskedBack) return { goes: 'on', halted: undefined, awaiting: undefined, blocked: others }
-  const halted = open > 0 ? reasonOf({ status }, release, failures) : 'somebody wants the previous release'
+  const halted = open > 0 ? reasonOf({ status }, release, failures) : 'a rollback was requested'
   const block = { version, ...(sha256 !== undefined && { sha256 }), reason: halted }
   return {
     goes: isAskedBack || failureAction === 'rollback' ? 'back' : 'nowhere',
@@ -51,7 +51,7 @@ export function courseOf({ spec, status }: Policy, machines: number, failures: r
   }
 }
 
-/** What has failed is mended on the machine itself, and that is answer enough. */
+/** A failed package update is repaired on the machine, which also lifts the halt. */
 function courseOfPackages({ spec, status }: Policy, failures: readonly Failure[], bears: number): Course {
   const blocked = status?.blocked ?? []
   const approval = failedBootsApproval(failures.map(({ machine }) => machine.status?.bootID ?? machine.metadata.name))
@@ -62,10 +62,10 @@ function courseOfPackages({ spec, status }: Policy, failures: readonly Failure[]
 }
 
 function awaitingFor(approval: string, why: string): Status['awaiting'] {
-  return { approval, message: `${why}; others go on when somebody says so` }
+  return { approval, message: `${why}; the rollout continues after approval` }
 }
 
-/** Failures that are too many and that nobody has said to go on with; none where the budget bears them. */
+/** Returns the number of unapproved failures, or 0 if they are within the budget. */
 function openFailures({ spec, status }: Policy, release: Release, failures: number, bears: number): number {
   if (!Number.isFinite(bears)) return 0
   const seen = failuresSeen({ status }, release)
@@ -79,7 +79,7 @@ function reasonOf({ status }: Pick<Policy, 'status'>, release: Release, failures
   return status?.blocked?.find((each) => isSame(each, release))?.reason ?? 'machines have failed'
 }
 
-/** Of a halt that nobody has answered yet, though its machines may be gone. */
+/** The failures recorded by an unapproved halt, whose machines may have been deleted. */
 function failuresSeen({ status }: Pick<Policy, 'status'>, release: Release): number {
   const { awaiting, blocked = [] } = status ?? {}
   const asked = awaiting ? forgivenFailures([awaiting.approval], release.version) : 0

@@ -1,8 +1,8 @@
 /**
- * update: lets machines reboot into what their UpdatePolicy says, a few at a time. Owns the status of UpdatePolicies (whose
- * holders others share) and `spec.desiredUpdate` of Machines; cordons and drains a machine in its turn, as people do, and lets it
- * back. Reads the EndpointSlices that name the API servers. Safe to run twice: turns are given by a write that carries the version
- * it was decided on, and whatever else is done stands on the objects.
+ * The update controller reboots machines into the release of their UpdatePolicy, a few at a time. It owns
+ * `spec.desiredUpdate` of Machines and the status of UpdatePolicies, whose `holders` other clients share. It cordons
+ * and drains a machine that holds a reboot slot and uncordons it afterward. Concurrent instances are safe: slots are
+ * granted by a conditional write, and all other state is stored in the objects.
  */
 import type { Logger } from 'pino'
 import { EndpointSlice } from '../../crds/core/index.ts'
@@ -33,10 +33,12 @@ export interface UpdateOptions {
 const ROUND = 'all policies'
 const WRITES_AT_ONCE = 8
 const RETRY = { firstMs: 50, maxMs: 1_000 }
-/** Everything reports while a release is rolled out; a look takes a fifth of the time at most. */
+/**
+ * Pause as a multiple of the last reconcile's duration. Caps the controller at 20% of the CPU time during a rollout.
+ */
 const PAUSE_PER_LOOK = 4
 
-/** To be started by the leader: it observes only while it acts. */
+/** Must be started by the leader. Its informers run only while it does. */
 export function createUpdates(options: UpdateOptions): Runnable {
   const { client, machines, log, clock = systemClock } = options
   const policies = createInformer({ client, kind: UpdatePolicy, log })
@@ -60,7 +62,7 @@ export function createUpdates(options: UpdateOptions): Runnable {
     })
     await forEachConcurrently(changes, WRITES_AT_ONCE, async (change) => {
       if (await unlessChanged(() => apply(options, change, signal)))
-        log.info({ machine: change.machine.metadata.name, reason: change.reason }, 'machine told')
+        log.info({ machine: change.machine.metadata.name, reason: change.reason }, 'machine updated')
     })
     return againAt === undefined ? DONE : { requeueAfterMs: Math.max(1, againAt.getTime() - now.getTime()) }
   }
@@ -68,11 +70,11 @@ export function createUpdates(options: UpdateOptions): Runnable {
   const matters = (name: string): boolean => policies.list().length > 0 || isTouched(machines.get(name))
   const sources = [policies, slices, { subscribe: machines.subscribe, matters }]
   const trigger = createTrigger('update trigger', sources, () => controller.enqueue(ROUND))
-  // A server that is not known yet would be none: the group waits for each member to be ready.
+  // The group starts its members in order, so no API server is missed because the informer has not synced.
   return group('update', [policies, slices, controller, trigger])
 }
 
-/** False where a policy has changed meanwhile: its times are still to be moved. */
+/** The returned function resolves to false after a conflict: that policy's times still need to be shifted. */
 function createClockKeeper(
   options: UpdateOptions,
   policies: Pick<Informer<UpdatePolicy>, 'get' | 'list'>,
@@ -87,7 +89,7 @@ function createClockKeeper(
     for (const [name, byMs] of owedMs) {
       const policy = policies.get(name)
       const status = policy && movedAlong(policy, byMs)
-      const message = `the clock was set by ${Math.round(byMs / 1_000)} s: the times of turns are moved along`
+      const message = `the clock was stepped by ${Math.round(byMs / 1_000)} s: reboot slot deadlines were shifted accordingly`
       const sayings = [{ about: 'policy', type: 'Warning', reason: 'ClockSet', message }] as const
       if (policy && status && !(await unlessChanged(() => tell(options, { policy, status, sayings }, signal))))
         return false
@@ -97,7 +99,7 @@ function createClockKeeper(
   }
 }
 
-/** The watch of machines may be behind that of policies: a turn that was just given would seem to be over. */
+/** The Machine watch may lag behind the policy watch, which would make a newly granted slot look finished. */
 async function isStillSo(
   client: UpdateOptions['client'],
   judged: readonly Judged[],
@@ -128,7 +130,7 @@ async function apply(
   { machine, body, turn, saying }: Change,
   signal: AbortSignal,
 ): Promise<void> {
-  // Another controller may have taken the turn back, and our watch may be behind.
+  // Another controller may have revoked the slot without our watch reporting it yet.
   if (turn !== undefined) {
     const policy = await client.get(UpdatePolicy, turn.policy, { signal })
     if (!turnsOf(policy).grants.some(({ holder, bootID }) => holder === turn.holder && bootID === turn.bootID)) return

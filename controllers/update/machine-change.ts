@@ -1,4 +1,4 @@
-/** What is written on a Machine for its update, as a merge patch that names no more than what changes. Pure. */
+/** Builds the minimal merge patch for a Machine's update. Pure. */
 import { isDeepStrictEqual } from 'node:util'
 import type { Machine } from '../../crds/machine.ts'
 import type { Saying } from '../../lib/events.ts'
@@ -8,13 +8,13 @@ export interface Change {
   readonly machine: Readonly<Machine>
   readonly body: Readonly<Record<string, unknown>>
   readonly reason: string
-  /** It holds only while this turn does: the policy is asked once more. */
+  /** The reboot slot that the change depends on. It is verified before the write. */
   readonly turn?: { readonly policy: string; readonly holder: string; readonly bootID: string }
-  /** What people hear of it. */
+  /** The Event to record. */
   readonly saying?: Saying
 }
 
-/** Undefined where everything is so already. `desired` undefined: the machine is to run what it runs. */
+/** Returns undefined if nothing changes. An undefined `desired` keeps the machine on its current release. */
 export function changeOf(
   machine: Readonly<Machine>,
   desired: Desired | undefined,
@@ -32,15 +32,15 @@ export function changeOf(
   return { machine, body, reason }
 }
 
-/** A machine that no policy is about any more, but that one was: it is let back, unless it is just rebooting. */
+/** Restores a machine that no policy selects anymore, unless it is rebooting. */
 export function changeOfLeftOver(machine: Readonly<Machine>): Change | undefined {
   const { desiredUpdate } = machine.spec ?? {}
   if (!isTouched(machine) || MOVING.has(machine.status?.update?.phase)) return undefined
   const left = desiredUpdate?.policy === undefined ? desiredUpdate : undefined
-  return changeOf(machine, left, letBack(machine), 'no policy is about it any more')
+  return changeOf(machine, left, letBack(machine), 'no policy selects it anymore')
 }
 
-/** By this controller, on behalf of a policy. */
+/** Whether this controller has modified the machine for a policy. */
 export function isTouched(machine: Readonly<Machine> | undefined): boolean {
   return machine?.spec?.desiredUpdate?.policy !== undefined || machine?.metadata.annotations?.[TURN] !== undefined
 }

@@ -1,4 +1,4 @@
-/** Whose machines are whose, and how far each is on the way to what its policy wants. Pure. */
+/** Assigns machines to policies and determines each machine's update state. Pure. */
 import { selects } from '../../crds/label-selector.ts'
 import type { Machine, UPDATE_PHASES } from '../../crds/machine.ts'
 import type { UpdatePolicy } from '../../crds/update-policy.ts'
@@ -9,16 +9,15 @@ export type Release = NonNullable<UpdatePolicy['spec']['release']>
 export type Phase = (typeof UPDATE_PHASES)[number]
 type Named = Pick<Release, 'version' | 'sha256'>
 
-/** By policy name. */
 export interface Membership {
   readonly machines: readonly Readonly<Machine>[]
-  /** Selected too, but another policy's: name of the machine to name of the policy. */
+  /** Selected machines that belong to another policy, with that policy's name. */
   readonly others: ReadonlyMap<string, string>
 }
 
 /**
- * A machine that several policies select is the oldest one's: a new policy never changes what others decide. Whoever gave it a
- * turn has it until that is over.
+ * Assigns each machine to the oldest policy that selects it, so that a new policy never overrides existing ones. A
+ * machine that holds a reboot slot stays with the policy that granted it.
  */
 export function shareOut(
   policies: readonly Readonly<UpdatePolicy>[],
@@ -57,18 +56,18 @@ export function isReady({ status }: Readonly<Machine>): boolean {
 }
 
 export type Standing =
-  /** It runs what it should, and is well. */
+  /** Runs the target release and is healthy. */
   | 'there'
-  /** What it should run has failed on it, and is not tried again. */
+  /** The target release failed on it and is not retried. */
   | 'failed'
-  /** A reboot brings what it should run. */
+  /** A reboot activates the target release. */
   | 'staged'
   | 'behind'
-  /** Its agent has said nothing about updates, or that it cannot do this one. */
+  /** Its agent reports no update status, or cannot install this release. */
   | 'unable'
 
 const AT_REST: ReadonlySet<Phase> = new Set(['Idle', 'Confirmed', 'Held'])
-/** For a turn. */
+/** Phases in which a machine waits for a reboot slot. */
 export const WAITING: ReadonlySet<Phase> = new Set(['Staged', 'Queued', 'Granted'])
 
 export function isSame(one: Named, other: Named): boolean {
@@ -76,7 +75,7 @@ export function isSame(one: Named, other: Named): boolean {
   return one.version === other.version
 }
 
-/** What a rollout is about, as the status names it. */
+/** The value of `status.release`. */
 export function releaseName(release: Release | undefined): string {
   if (release === undefined) return 'packages'
   return release.sha256 === undefined ? release.version : `${release.version}@${release.sha256}`
@@ -84,7 +83,7 @@ export function releaseName(release: Release | undefined): string {
 
 const STANDS_STILL: ReadonlySet<Phase> = new Set<Phase>(['Blocked', 'Unable'])
 
-/** `release` undefined: whatever its packages ask for. */
+/** `release` is undefined for package updates. */
 export function standingOf({ status }: Readonly<Machine>, release: Release | undefined): Standing {
   const update = status?.update
   if (update === undefined) return 'unable'
@@ -92,13 +91,13 @@ export function standingOf({ status }: Readonly<Machine>, release: Release | und
   if (release === undefined) return isWaiting && update.engine !== 'rauc' ? 'staged' : 'there'
   if (update.rejected?.some((each) => isSame(each, release))) return 'failed'
   if (isWaiting && update.staged && isSame(update.staged, release)) return 'staged'
-  // One that waits with nothing staged waits for a reboot that somebody wants.
+  // A machine that waits with nothing staged has a manually requested reboot.
   const isAtRest = AT_REST.has(update.phase) || (WAITING.has(update.phase) && update.staged === undefined)
   if (update.version === release.version && isAtRest) return 'there'
   return STANDS_STILL.has(update.phase) || update.engine === 'packages' ? 'unable' : 'behind'
 }
 
-/** On its way back from the release; `there` for those that have left it or never had it. */
+/** The state during a rollback. `there` means that the machine does not run the release. */
 export function standingBack({ spec, status }: Readonly<Machine>, release: Release): Standing {
   const update = status?.update
   if (update?.version !== release.version) return 'there'

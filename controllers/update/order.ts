@@ -1,10 +1,10 @@
-/** Who is asked first. Pure. */
+/** The order in which machines are updated. Pure. */
 import { createHash } from 'node:crypto'
 import { type Release, releaseName } from './members.ts'
 import type { Servers } from './room.ts'
 import type { Member } from './stages.ts'
 
-/** By a number that each machine draws for each release: it is not always the same that goes first. Servers go last. */
+/** Sorts by a hash of machine and release, so that the first machine varies. API servers go last. */
 export function inOrder<T extends Pick<Member, 'machine'>>(
   members: readonly T[],
   release: Release | undefined,

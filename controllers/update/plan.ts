@@ -1,6 +1,5 @@
 /**
- * Who may be down for an update now, and what is said of it. Everything is worked out from the objects and nothing is remembered,
- * so any controller goes on where another one was. Pure.
+ * Plans the reboot slots and the status of all policies. Pure and stateless, so any controller can continue a rollout.
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { Machine } from '../../crds/machine.ts'
@@ -16,7 +15,7 @@ import { POSTPONED, SKEW_MS, TURN } from './turn.ts'
 export interface Observed {
   readonly policies: readonly Readonly<UpdatePolicy>[]
   readonly machines: readonly Readonly<Machine>[]
-  /** Addresses at which API servers answer. */
+  /** The addresses of the running API servers. */
   readonly servers: ReadonlySet<string>
   readonly now: Date
 }
@@ -25,21 +24,21 @@ export interface Report {
   readonly policy: Readonly<UpdatePolicy>
   readonly status: Status
   readonly sayings: readonly Told[]
-  /** Machines whose turns it ends. It holds only while they are as they were seen; they are asked for once more. */
+  /** Machines whose slots this report releases. It is written only if they are unchanged on the server. */
   readonly judged: readonly Judged[]
 }
 
 export interface Judged {
   readonly name: string
-  /** Undefined: it was gone. */
+  /** Undefined if the machine was deleted. */
   readonly resourceVersion: string | undefined
 }
 
 export interface Plan {
-  /** Turns are given and taken here: nothing may be done that a report says and that is not written. */
+  /** These grant and release the slots. Nothing may act on a report before it is stored. */
   readonly reports: readonly Report[]
   readonly changes: readonly Change[]
-  /** When to look again although nothing changes. */
+  /** When to requeue without an event. */
   readonly againAt: Date | undefined
 }
 
@@ -83,7 +82,7 @@ function serversOf(
   return { count: addresses.size + silent.length, machines: new Set([...names, ...silent]), away }
 }
 
-/** The next of all the times that something is judged by. */
+/** Returns the earliest future deadline. */
 function nextTime(rollouts: readonly Rollout[], now: Date): Date | undefined {
   const times = rollouts.flatMap(({ terms, progress, turns, members }) => {
     const { opening, drainTimeoutMs } = terms
@@ -99,7 +98,7 @@ function nextTime(rollouts: readonly Rollout[], now: Date): Date | undefined {
   return ahead.length === 0 ? undefined : new Date(Math.min(...ahead))
 }
 
-/** NaN where there is none: it is never ahead. */
+/** Returns NaN for a missing time, which never compares as being in the future. */
 function inMs(time: Date | string | undefined): number {
   return time === undefined ? Number.NaN : new Date(time).getTime()
 }

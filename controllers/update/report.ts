@@ -1,4 +1,4 @@
-/** What the status of a policy says of its rollout, for people and for the next round. Pure. */
+/** Builds the status and the Events of a policy. Pure. */
 import type { Condition } from '../../crds/metadata.ts'
 import type { Opening } from '../../crds/reboot-windows.ts'
 import type { UpdatePolicy } from '../../crds/update-policy.ts'
@@ -9,7 +9,7 @@ import type { Rollout } from './rollout.ts'
 
 export type Status = NonNullable<UpdatePolicy['status']>
 
-/** Where it stands: one word, which is the reason of Progressing too, and a sentence. */
+/** The phase is also the reason of the Progressing condition. */
 interface Stand {
   readonly phase: string
   readonly message: string
@@ -43,7 +43,7 @@ export function statusOf(rollout: Rollout): Status {
 
 const MOST_TIMES = 20
 
-/** Only of machines that have rebooted and were back in time. */
+/** Records durations only for machines that rebooted and returned in time. */
 function turnSecondsIn({ policy: { status }, ended, terms }: Rollout): Pick<Status, 'turnSeconds'> {
   const taken = ended.flatMap(({ grant, machine, verdict }) => {
     const isBack = verdict.is === 'over' && machine !== undefined && machine.status?.bootID !== grant.bootID
@@ -53,7 +53,7 @@ function turnSecondsIn({ policy: { status }, ended, terms }: Rollout): Pick<Stat
   return taken.length === 0 ? {} : { turnSeconds: [...(status?.turnSeconds ?? []), ...taken].slice(-MOST_TIMES) }
 }
 
-/** A rollout that stands still keeps its place. */
+/** A halted rollout keeps its stage. */
 function stageIn({ policy, progress }: Rollout): Pick<Status, 'stage' | 'wellSince'> {
   const isSameRelease = policy.status?.release === releaseName(policy.spec.release)
   const { stage, wellSince } = progress ?? (isSameRelease ? (policy.status ?? {}) : {})
@@ -101,7 +101,7 @@ function faultOf(rollout: Rollout): { readonly reason: string; readonly message:
   return message === undefined ? undefined : { reason: 'Overlapping', message }
 }
 
-/** Whose machines it selects too. */
+/** Describes the selected machines that belong to other policies. */
 function othersIn({ membership: { others } }: Rollout): string | undefined {
   return others.size === 0 ? undefined : listed([...others].map(([machine, owner]) => `${machine} follows ${owner}`))
 }
@@ -141,7 +141,7 @@ function summaryOf(rollout: Rollout): string {
   const named = (standing: string) => members.filter((each) => each.standing === standing).map(nameOf)
   const silent = members.filter(({ machine }) => !isReady(machine)).map(nameOf)
   const parts = [
-    ['in turn', turns.grants.flatMap(({ machine }) => machine ?? [])],
+    ['updating', turns.grants.flatMap(({ machine }) => machine ?? [])],
     ['failed', failures.map(nameOf)],
     ['cannot be updated', named('unable')],
     ['not ready', silent],
@@ -162,7 +162,6 @@ function listed(names: readonly string[]): string {
   return `${names.slice(0, SHOWN).join(', ')}${more > 0 ? ` and ${more} more` : ''}`
 }
 
-/** What people hear of as it happens. */
 export interface Told extends Saying {
   readonly about: 'policy' | Rollout['members'][number]['machine']
 }
@@ -179,7 +178,7 @@ export function sayingsOf({ policy, members, given, ended, failures }: Rollout, 
   const summary = findCondition(status.conditions, 'Complete')?.message ?? ''
   return [
     ...given.flatMap(({ machine, version }) =>
-      say(machines.get(machine ?? ''), 'Normal', 'UpdateTurnGiven', `${name} lets it reboot for ${version}`),
+      say(machines.get(machine ?? ''), 'Normal', 'UpdateTurnGiven', `${name} granted a reboot slot for ${version}`),
     ),
     ...ended.flatMap(({ machine, verdict }) =>
       verdict.is === 'over' ? say(machine, 'Normal', 'UpdateTurnOver', verdict.why) : [],

@@ -1,4 +1,4 @@
-/** One policy: who of its machines has a turn, who gets one, and what each is told. Pure. */
+/** Plans one policy: which machines keep, lose or get a reboot slot, and the writes to each. Pure. */
 import type { Machine } from '../../crds/machine.ts'
 import type { Opening } from '../../crds/reboot-windows.ts'
 import type { UpdatePolicy } from '../../crds/update-policy.ts'
@@ -19,7 +19,7 @@ export interface Rollout {
   readonly membership: Membership
   readonly terms: Terms
   readonly course: Course
-  /** Undefined where no release is rolled out. */
+  /** Undefined unless a staged rollout is in progress. */
   readonly progress: Progress | undefined
   readonly members: readonly Member[]
   readonly failures: readonly Failure[]
@@ -83,7 +83,10 @@ function failuresOf(policy: Readonly<UpdatePolicy>, machines: readonly Readonly<
   })
 }
 
-/** A turn that has not begun has to find its place anew: others may have gone down, or fewer may be down now. */
+/**
+ * Slots whose reboot has not begun are rechecked, because other machines may have failed or the limits may have
+ * changed.
+ */
 function judgeTurns(
   policy: Readonly<UpdatePolicy>,
   machines: readonly Readonly<Machine>[],
@@ -107,7 +110,7 @@ function hasBegun({ verdict }: Turn): boolean {
   return verdict.is !== 'leaving' && verdict.is !== 'allowed'
 }
 
-/** Those that are taken back leave room for the others, but not at once. */
+/** A revoked slot frees its capacity only after the revocation completes. */
 function createPlaces(
   policy: Readonly<UpdatePolicy>,
   machines: readonly Readonly<Machine>[],
@@ -131,7 +134,7 @@ function createPlaces(
   }
 }
 
-/** Those who hold a turn, and those that are down without one. */
+/** Returns the slot holders and the machines that are down without a slot. */
 function awayOf(
   machines: readonly Readonly<Machine>[],
   counted: readonly string[],
@@ -144,7 +147,7 @@ function awayOf(
 
 function objectionTo(grant: Grant, aim: Aim, { halted }: Course): string | undefined {
   if (aimInTurn(grant, aim) !== undefined) return undefined
-  return halted ?? (aim.desired ? `it should run ${aim.desired.version} now` : 'no reboot is needed any more')
+  return halted ?? (aim.desired ? `it should run ${aim.desired.version} now` : 'a reboot is no longer needed')
 }
 
 function endTurns({ holders, grants }: Turns, ended: readonly Turn[]): Turns {
@@ -184,7 +187,7 @@ function giveTurns({ policy, members, terms, progress, left, servers }: Giving):
   return { given, inTheWay }
 }
 
-/** By the slowest of the last turns. One that fits into no window may begin in any. */
+/** Estimates by the slowest recent reboot. An update that fits in no window may start in any. */
 function isTooLate(
   opening: Extract<Opening, { isOpen: true }>,
   turnSeconds: readonly number[] = [],

@@ -1,29 +1,29 @@
-/** How many more machines may be down now, and which: by the policy's limits, its groups, and the servers' majority. Pure. */
+/** Decides whether one more machine may go down, given the policy's limits and groups and the servers' quorum. Pure. */
 import type { Machine } from '../../crds/machine.ts'
 import { maxUnavailableOf } from '../../crds/max-unavailable.ts'
 import type { UpdatePolicy } from '../../crds/update-policy.ts'
 import { strategyOf } from '../../crds/update-turns.ts'
 
 export interface Away {
-  /** Undefined for those who are no machines of the fleet. */
+  /** Undefined for a holder that is not a Machine. */
   readonly machine: Readonly<Machine> | undefined
 }
 
 /** The API servers of the fleet. */
 export interface Servers {
   readonly count: number
-  /** Names of machines that carry one. */
+  /** Names of the machines that run one. */
   readonly machines: ReadonlySet<string>
-  /** Those of them that have a turn by any policy; whoever gets one is added. */
+  /** The server machines that hold a slot under any policy. `claim` adds to it. */
   readonly away: Set<string>
 }
 
 export interface Room {
-  /** Takes the machine's place and returns nothing, or takes none and says what is in the way. */
+  /** Reserves capacity for the machine, or returns the limit that blocks it. */
   claim(machine: Readonly<Machine>): string | undefined
 }
 
-/** `away`: who is down or may be, for whatever reason. */
+/** `away`: the machines that are or may be down, for any reason. */
 export function createRoom(
   policy: Readonly<UpdatePolicy>,
   machines: readonly Readonly<Machine>[],
@@ -87,8 +87,8 @@ function countBy(machines: readonly Readonly<Machine>[], label: string): Map<str
 }
 
 /**
- * The servers' store needs a majority of them. They go one at a time, and only where more than two are there: of two, which may be
- * what is left of three, none can be spared. One alone has nobody to wait for.
+ * The store needs a quorum, so servers reboot one at a time. With two servers, possibly the survivors of three, neither
+ * may reboot. A single server reboots without waiting.
  */
 function whyServerStays(
   { metadata: { name } }: Readonly<Machine>,
@@ -96,6 +96,6 @@ function whyServerStays(
 ): string | undefined {
   if (!machines.has(name)) return undefined
   const other = [...away].find((each) => each !== name)
-  if (other !== undefined) return `an API server runs there, and that of ${other} is away`
-  return count === 2 ? 'an API server runs there, and the only other one would have no majority' : undefined
+  if (other !== undefined) return `it runs an API server, and the one on ${other} is down`
+  return count === 2 ? 'it runs an API server, and the only other one would lose quorum' : undefined
 }

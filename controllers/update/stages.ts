@@ -1,4 +1,7 @@
-/** Who goes first: a stage opens when the machines of the one before it run the release and have been well for long enough. Pure. */
+/**
+ * Rollout stages. A stage opens when the machines of the previous one have run the release healthily for its pause.
+ * Pure.
+ */
 import { parseDurationMs } from '../../crds/duration.ts'
 import { selects } from '../../crds/label-selector.ts'
 import type { Machine } from '../../crds/machine.ts'
@@ -24,18 +27,18 @@ export interface Member {
 
 export interface Progress {
   readonly stage: string | undefined
-  /** When all machines of the stage were well, as to be remembered. */
+  /** When all machines of the stage became healthy. Stored in the status. */
   readonly wellSince: string | undefined
   readonly awaiting: NonNullable<UpdatePolicy['status']>['awaiting']
-  /** Why no more machines may go for now; undefined where the last stage is open or machines of this one are left. */
+  /** Why no more machines may update. Undefined if the last stage is open or the current one has machines left. */
   readonly waits: string | undefined
-  /** When the next stage opens by itself. */
+  /** When the next stage opens automatically. */
   readonly againAt: Date | undefined
-  /** Whether one more machine may have a turn, given who has one already. */
+  /** Whether the machine may get a reboot slot, given the current holders. */
   readonly admits: (member: Member, taken: readonly Member[]) => boolean
 }
 
-/** What comes after the stages that somebody gave is everybody else. */
+/** Appends a final stage for the machines that the user's stages do not cover. */
 export function stagesOf({ stages = [] }: Pick<Readonly<UpdatePolicy['spec']>, 'stages'>): readonly Stage[] {
   const last = stages.at(-1)
   if (last === undefined) return USUAL
@@ -46,7 +49,7 @@ export function stagesOf({ stages = [] }: Pick<Readonly<UpdatePolicy['spec']>, '
   return [...stages, { name }]
 }
 
-/** `isNew`: what the status says of stages is about another release. */
+/** `isNew`: the stage in the status belongs to a different release. */
 export function progressOf(
   { spec, status }: Pick<Readonly<UpdatePolicy>, 'spec' | 'status'>,
   release: Release,
@@ -73,7 +76,7 @@ export function progressOf(
       wellSince = undefined
       return told({ waits: look.waits })
     }
-    // A clock that was set back would have it wait for ever.
+    // Clamped, because a clock that was set back would delay the stage indefinitely.
     const sinceMs = Math.min(Date.parse(wellSince ?? '') || now.getTime(), now.getTime())
     wellSince = look && new Date(sinceMs).toISOString()
     const opensMs = sinceMs + pauseMs(stages[open])
@@ -83,7 +86,7 @@ export function progressOf(
     }
     const approval = stageApproval(release.version, next?.name ?? '')
     if (next?.approval && !spec.approvals?.includes(approval)) {
-      const message = `stage ${next.name} of ${release.version} begins when somebody approves it`
+      const message = `stage ${next.name} of ${release.version} begins after approval`
       return told({ awaiting: { approval, message }, waits: message })
     }
   }
@@ -94,7 +97,7 @@ function pauseMs(stage: Stage | undefined): number {
   try {
     return stage?.pause === undefined ? 0 : parseDurationMs(stage.pause)
   } catch {
-    // The policy's conditions say that this is no duration; nothing comes after it until it is one.
+    // The policy's conditions report the invalid duration. Later stages stay closed until it is fixed.
     return Number.MAX_SAFE_INTEGER / 2
   }
 }
@@ -105,7 +108,7 @@ interface Look {
   readonly admits: Progress['admits']
 }
 
-/** Who a stage is about, how many of them it asks for, and who runs the release already. */
+/** Returns the stage's machines, its target size, and the machines that already run the release. */
 export function reachedIn(stage: Stage, members: readonly Member[]) {
   const { machineSelector = {} } = stage
   const isIn = ({ machine }: Member) => selects(machineSelector, machine.metadata.labels)

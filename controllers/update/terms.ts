@@ -1,4 +1,4 @@
-/** What a policy asks of each turn, in numbers. Pure. */
+/** Resolves a policy's timeouts and limits. Pure. */
 import { durationOr } from '../../crds/duration.ts'
 import { openingAt } from '../../crds/reboot-windows.ts'
 import { type UpdatePolicy, USUAL } from '../../crds/update-policy.ts'
@@ -7,12 +7,12 @@ import { strategyOf } from '../../crds/update-turns.ts'
 import { type Rules, USE_WITHIN_MS } from './turn.ts'
 
 export interface Terms extends Rules {
-  /** From the beginning of a turn until its machine counts as failed. */
+  /** Time from the grant of a slot until the machine counts as failed. */
   readonly mostMs: number
-  /** Machines confirmed no longer ago may be taken back. */
+  /** Machines confirmed within this period may be rolled back. */
   readonly probationMs: number
   readonly downloads: number
-  /** Why nobody gets a turn, whatever else holds. */
+  /** Why no machine gets a slot at all. */
   readonly holdsAll: Hold | undefined
 }
 
@@ -24,7 +24,7 @@ export interface Hold {
 const MINUTE_MS = 60_000
 const DRAIN_MS = 10 * MINUTE_MS
 const PROBATION_MS = 24 * 60 * MINUTE_MS
-/** From the reboot until the agent looks at its gates. */
+/** Time allowed from the reboot until the agent checks its health gates. */
 const BOOT_MS = 5 * MINUTE_MS
 const DOWNLOADS = 10
 

@@ -1,6 +1,6 @@
 /**
- * What becomes of one machine's turn: its units and pods leave, then it may reboot, and when it is well again it is let back.
- * What was done to the machine for its turn is written on the machine, so any controller can go on or undo it. Pure.
+ * The lifecycle of a reboot slot: the machine is drained, reboots, and is uncordoned when it is healthy. Each step is
+ * recorded on the Machine, so any controller can continue or undo it. Pure.
  */
 import { DRAIN_TAINT, DRAINED, drainTaint, isDraining, withoutDrain } from '../../crds/drain.ts'
 import type { Machine } from '../../crds/machine.ts'
@@ -9,19 +9,19 @@ import { type Grant, holderOf } from '../../crds/update-turns.ts'
 import { findCondition } from '../../lib/conditions.ts'
 import { isReady, type Phase } from './members.ts'
 
-/** On a Machine: when its turn began. */
+/** Machine annotation: when its reboot slot began. */
 export const TURN = 'flotilla.dev/update-turn'
-/** On a Machine: what is undone when its turn ends, `cordon` or `drain`; nothing where somebody had done it before. */
+/** Machine annotation: what to undo afterward, `cordon` or `drain`. Absent if the machine was already draining. */
 export const UNDO = 'flotilla.dev/update-undo'
-/** On a Machine: its turn came to nothing, and it gets no other one before this time. */
+/** Machine annotation: its slot was revoked, and it gets no other before this time. */
 export const POSTPONED = 'flotilla.dev/update-postponed'
 
-/** A machine uses its turn in this time, or loses it. */
+/** A machine that does not reboot within this time loses its slot. */
 export const USE_WITHIN_MS = 15 * 60_000
-/** An agent that cannot be reached may use its turn until the end, by its own clock. */
+/** Margin for clock skew: an unreachable agent may use its slot until it expires by the agent's own clock. */
 export const SKEW_MS = 60_000
 
-/** The boot has ended, or is about to. */
+/** Phases in which the machine is about to reboot or has not finished its trial. */
 export const MOVING: ReadonlySet<Phase | undefined> = new Set<Phase>([
   'Activating',
   'Rebooting',
@@ -29,9 +29,9 @@ export const MOVING: ReadonlySet<Phase | undefined> = new Set<Phase>([
   'Soaking',
   'RollingBack',
 ])
-/** How updates end: an agent says so in no other boot. */
+/** Final phases, which an agent reports only for the current boot. */
 const ENDED: ReadonlySet<Phase | undefined> = new Set<Phase>(['Idle', 'Confirmed', 'FellBack', 'RolledBack'])
-/** Nobody mends these but people. */
+/** Phases that need an operator. */
 const STUCK: ReadonlySet<Phase | undefined> = new Set<Phase>(['Failed'])
 
 export interface Rules {
@@ -43,16 +43,16 @@ export interface Rules {
 }
 
 export type Verdict =
-  /** Nobody holds it any more. */
+  /** The slot is released. */
   | { readonly is: 'over'; readonly why: string }
-  /** Not used, and to be given back. `isInVain`: the same would come of another one at once. */
+  /** The unused slot is revoked. `isInVain`: an immediate retry would fail the same way. */
   | { readonly is: 'withdrawn'; readonly why: string; readonly isInVain: boolean }
   | { readonly is: 'leaving' }
-  /** Another one that is taken back still has its place. */
+  /** A slot that is being revoked still occupies the capacity. */
   | { readonly is: 'held up' }
   | { readonly is: 'allowed'; readonly until: Date }
   | { readonly is: 'under way' }
-  /** It should have been well again, or will not be by itself. Its turn lasts until it is. */
+  /** The machine missed its deadline or cannot recover by itself. It keeps the slot until it is healthy. */
   | { readonly is: 'failed'; readonly why: string }
 
 export interface Turn {
@@ -61,7 +61,7 @@ export interface Turn {
   readonly verdict: Verdict
 }
 
-/** `objection`: why it should not go after all. `machine` undefined: there is none of that name any more. */
+/** `objection`: a reason to revoke the slot. `machine` is undefined if it was deleted. */
 export function judgeTurn(
   grant: Grant,
   machine: Readonly<Machine> | undefined,
@@ -69,18 +69,19 @@ export function judgeTurn(
   rules: Rules,
 ): Verdict {
   if (machine === undefined) return { is: 'over', why: 'the machine is gone' }
-  if (holderOf(machine) !== grant.holder) return { is: 'over', why: 'another machine has its name now' }
+  if (holderOf(machine) !== grant.holder)
+    return { is: 'over', why: 'the machine was replaced by another with the same name' }
   if (hasBegun(grant, machine)) return judgeReturn(grant, machine, rules.now)
   if (objection !== undefined) return { is: 'withdrawn', why: objection, isInVain: false }
   const { opening, now } = rules
-  if (!opening.isOpen) return { is: 'withdrawn', why: 'no window is open any more', isInVain: false }
-  if (!isReady(machine)) return { is: 'withdrawn', why: 'the machine does not answer', isInVain: true }
-  if (isPostponed(machine, now)) return { is: 'withdrawn', why: 'it is taken back', isInVain: false }
+  if (!opening.isOpen) return { is: 'withdrawn', why: 'the maintenance window has closed', isInVain: false }
+  if (!isReady(machine)) return { is: 'withdrawn', why: 'the machine is not ready', isInVain: true }
+  if (isPostponed(machine, now)) return { is: 'withdrawn', why: 'the reboot slot was revoked', isInVain: false }
   const { allowReboot, until } = machine.spec?.desiredUpdate ?? {}
   if (allowReboot && until !== undefined) {
     if (now.getTime() < Date.parse(until) + SKEW_MS) return { is: 'allowed', until: new Date(until) }
     const said = machine.status?.update?.message
-    return { is: 'withdrawn', why: `it was not used in time${said ? `: ${said}` : ''}`, isInVain: true }
+    return { is: 'withdrawn', why: `the reboot slot was not used in time${said ? `: ${said}` : ''}`, isInVain: true }
   }
   return judgeDrain(machine, rules)
 }
@@ -93,7 +94,7 @@ function judgeDrain(machine: Readonly<Machine>, rules: Rules): Verdict {
   const isFresh = drained?.observedGeneration === machine.metadata.generation
   const isLate = now.getTime() - Date.parse(since) >= drainTimeoutMs
   if (drains && !(drained?.status === 'True' && isFresh) && !(isLate && drainsByForce)) {
-    const why = `units and pods did not leave in time${drained ? `: ${drained.message}` : ''}`
+    const why = `the drain timed out${drained ? `: ${drained.message}` : ''}`
     return isLate ? { is: 'withdrawn', why, isInVain: true } : { is: 'leaving' }
   }
   const closesMs = (opening.isOpen ? opening.closesAt?.getTime() : undefined) ?? Number.POSITIVE_INFINITY
@@ -104,7 +105,7 @@ function hasBegun({ bootID }: Grant, { status }: Readonly<Machine>): boolean {
   return status?.bootID !== bootID || MOVING.has(status?.update?.phase)
 }
 
-/** A machine that is back for good: what its agent says is of this boot, and it is at rest. */
+/** A machine is back when it is Ready and reports a settled phase for its new boot. */
 function judgeReturn(grant: Grant, machine: Readonly<Machine>, now: Date): Verdict {
   const { update, bootID } = machine.status ?? {}
   const phase = update?.phase
@@ -112,21 +113,21 @@ function judgeReturn(grant: Grant, machine: Readonly<Machine>, now: Date): Verdi
   const isAtRest = bootID !== grant.bootID && isOfThisBoot && !MOVING.has(phase) && !STUCK.has(phase)
   if (isAtRest && isReady(machine)) return { is: 'over', why: update?.message ?? 'the machine is back' }
   const said = update?.message ? `: ${update.message}` : ''
-  if (STUCK.has(phase)) return { is: 'failed', why: `it has not come through its update${said}` }
+  if (STUCK.has(phase)) return { is: 'failed', why: `its update failed${said}` }
   const isLate = grant.deadline !== undefined && !(now.getTime() < Date.parse(grant.deadline))
-  return isLate ? { is: 'failed', why: `it is not well again in time${said}` } : { is: 'under way' }
+  return isLate ? { is: 'failed', why: `it did not become healthy in time${said}` } : { is: 'under way' }
 }
 
 type Spec = NonNullable<Machine['spec']>
 export type Desired = NonNullable<Spec['desiredUpdate']>
 
-/** What a turn has changed on a machine. */
+/** The changes that a reboot slot makes to a Machine. */
 export interface Marks {
   readonly annotations: Readonly<Record<string, string | null>>
   readonly spec: Partial<Pick<Spec, 'unschedulable'>> & { readonly taints?: Spec['taints'] | null }
 }
 
-/** Has its units and pods leave; undefined where that is so already. */
+/** Starts the drain. Returns undefined if the slot has already begun. */
 export function begin(machine: Readonly<Machine>, { now, drains }: Rules): Marks | undefined {
   if (machine.metadata.annotations?.[TURN] !== undefined) return undefined
   const isCordoned = machine.spec?.unschedulable === true
@@ -137,7 +138,7 @@ export function begin(machine: Readonly<Machine>, { now, drains }: Rules): Marks
   return { annotations: { ...annotations, [UNDO]: undo }, spec: { unschedulable: true, taints } }
 }
 
-/** Undefined where nothing is left of a turn. */
+/** Undoes `begin`. Returns undefined if there is nothing to undo. */
 export function letBack(machine: Readonly<Machine>): Marks | undefined {
   const { [TURN]: turn, [UNDO]: undo } = machine.metadata.annotations ?? {}
   if (turn === undefined) return undefined
@@ -149,12 +150,12 @@ export function letBack(machine: Readonly<Machine>): Marks | undefined {
 }
 
 /**
- * Longer than any request takes. A controller that is behind may still want to let the machine reboot: this write on the machine
- * comes before its turn is given to another one, and stands in the way.
+ * Longer than any request. A lagging controller may still try to allow the reboot; writing the postponement to the
+ * Machine before its slot is reassigned makes that write conflict.
  */
 const SETTLED_MS = 30_000
 
-/** Undefined where that is done. */
+/** Returns undefined if the slot is already revoked. */
 export function withdraw(
   machine: Readonly<Machine>,
   { now, drainTimeoutMs }: Rules,
@@ -166,7 +167,7 @@ export function withdraw(
   return { spec: {}, ...marks, annotations: { ...marks?.annotations, [POSTPONED]: postponedTo.toISOString() } }
 }
 
-/** Nothing is left of it on the machine, and the machine will not use it. */
+/** Whether the slot has been cleaned off the machine and the machine can no longer use it. */
 export function isEnded({ machine, verdict }: Turn, now: Date): boolean {
   if (verdict.is !== 'over' && verdict.is !== 'withdrawn') return false
   if (machine === undefined) return true
@@ -174,10 +175,7 @@ export function isEnded({ machine, verdict }: Turn, now: Date): boolean {
   return isClean && (verdict.is === 'over' || isPostponed(machine, now))
 }
 
-/**
- * Whether a machine that was told not to reboot after all will not: its agent has said so, or could not use its turn any more
- * without having heard.
- */
+/** Whether a revocation is effective: the agent has acknowledged it, or the permission has expired anyway. */
 export function hasHeard({ metadata, spec, status }: Readonly<Machine>, now: Date): boolean {
   const { allowReboot, until } = spec?.desiredUpdate ?? {}
   if (until === undefined || now.getTime() >= Date.parse(until) + SKEW_MS) return true

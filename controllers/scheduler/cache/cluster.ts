@@ -1,6 +1,6 @@
 /**
- * Machines and what is placed on them. It is kept from round to round, and each change costs what it changes:
- * `test/unit/controllers/scheduler/kept-cluster.test.ts` holds it to what a new one would answer.
+ * Machines and the units placed on them, updated incrementally between rounds.
+ * `test/unit/controllers/scheduler/kept-cluster.test.ts` checks it against a cache built from scratch.
  */
 import { nodeLabels } from '../../../crds/core/node-labels.ts'
 import type { Machine } from '../../../crds/machine.ts'
@@ -10,30 +10,29 @@ import { createEligibility, type Eligible, type Journals } from './eligible.ts'
 import { createJournal } from './journal.ts'
 
 export interface ClusterCache extends Cluster {
-  /** True when something that matters is new. */
+  /** Returns true if a field that some rule reads has changed. */
   setMachine(machine: Readonly<Machine>): boolean
-  /** What was there is on no machine then: their names. */
+  /** Returns the names of the units that were placed on the machine. */
   dropMachine(name: string): readonly string[]
-  /** Before it is placed or asked about. */
+  /** Must be called before the unit is placed or evaluated. */
   addAsk(ask: Ask): void
   dropAsk(ask: Ask): void
   hostNamed(name: string): Host | undefined
-  /** Where it is placed. */
   hostOf(ask: Ask): Host | undefined
   place(ask: Ask, host: Host): void
   remove(ask: Ask): void
-  /** Whatever `work` places and removes is as it was when it ends; nobody need look at it again. */
+  /** Runs `work`, which must undo its own placements, without recording changes. */
   trial<T>(work: () => T): T
-  /** The machines that by themselves could take it. */
+  /** The machines that pass the filters that depend only on the machine. */
   eligible(ask: Ask): Eligible
-  /** Sets the time; false when nothing came of it. */
+  /** Returns true if the elapsed time changed the result for some machine. */
   setTime(nowMs: number, wallMs: number): boolean
-  /** When the passing of time will change something. */
+  /** The next time at which a result changes without an event. */
   readonly dueAtMs: number
   readonly journals: Journals
-  /** Names of what is placed and may have become unable to stay. */
+  /** Names of placed units that must be rechecked for eviction. */
   readonly suspects: Set<string>
-  /** What rules have counted wrongly, in words. */
+  /** Describes the first inconsistency in the rules' indexes. */
   drift(): string | undefined
 }
 
@@ -41,7 +40,7 @@ interface MutableHost extends Host {
   index: number
   machine: Readonly<Machine>
   labels: Readonly<Record<string, string>>
-  /** Everything about the machine that some rule reads. */
+  /** The machine fields that rules read, serialized. */
   facts: string
   readonly asks: Set<Ask>
 }
@@ -49,7 +48,7 @@ interface MutableHost extends Host {
 interface Parts {
   readonly machines: ReturnType<typeof createMachines>
   readonly asks: ReturnType<typeof createAsks>
-  /** By name of the unit. */
+  /** By unit name. */
   readonly placed: Map<string, MutableHost>
   readonly journals: Journals
   readonly suspects: Set<string>
@@ -58,7 +57,7 @@ interface Parts {
   readonly changed: (host: Host) => void
 }
 
-/** `isSnapshot`: it is made for one question, and has not seen anything come. */
+/** `isSnapshot`: the cluster serves a simulation and has not observed when objects changed. */
 export function createCluster({ isSnapshot = false } = {}): ClusterCache {
   const parts = createParts(isSnapshot)
   const { machines, asks, placed, journals, suspects, indexes } = parts
@@ -129,7 +128,7 @@ function createPlaces(parts: Parts): Pick<ClusterCache, 'place' | 'remove' | 'tr
     place: (ask, { name }) => {
       const host = machines.named(name)
       if (!host || placed.has(ask.name))
-        throw new Error(`${ask.name} is placed already, or on no machine of this cluster`)
+        throw new Error(`${ask.name} is already placed, or its machine is not in the cluster`)
       placed.set(ask.name, host)
       host.asks.add(ask)
       tell(ask, host, 1)
@@ -201,11 +200,11 @@ function dueAtMs({ time, indexes }: Parts): number {
   return dueMs
 }
 
-/** All that some rule has, each once; those that others are made with come before them. */
+/** Creates each rule's index once, dependencies first. */
 function createIndexes(units: Omit<Units, 'index'>) {
   const known = new Map<MakeIndex<Index>, Index>()
   const index = <Kept extends Index>(make: MakeIndex<Kept>): Kept => {
-    // What `make` made is what lies there.
+    // Each entry was created by its key, so the cast is safe.
     const found = known.get(make) as Kept | undefined
     if (!found) throw new Error(`no rule has ${make.name} as its index`)
     return found
@@ -218,7 +217,7 @@ function createIndexes(units: Omit<Units, 'index'>) {
   const all = [...known.values()]
   return {
     ...{ index, all },
-    // For each placement of each unit: nobody is asked who does not listen.
+    // These run for every placement, so indexes without a handler are filtered out in advance.
     add: all.flatMap(({ add }) => add ?? []),
     remove: all.flatMap(({ remove }) => remove ?? []),
     move: all.flatMap(({ move }) => move ?? []),
@@ -232,10 +231,10 @@ function factsOf(machine: Readonly<Machine>): string {
   return JSON.stringify([nodeLabels(machine), ...READING.map((rule) => rule.reads?.(machine))])
 }
 
-/** Always in the order of their names. */
+/** Keeps the hosts sorted by name. */
 function createMachines() {
   const hosts: MutableHost[] = []
-  /** Slots of hosts that are gone. */
+  /** Slots of removed hosts. */
   const freed: number[] = []
   const byName = new Map<string, MutableHost>()
   const numberFrom = (first: number): void => {
@@ -274,10 +273,9 @@ function placeOf(hosts: readonly MutableHost[], name: string): number {
 
 const NONE: readonly Ask[] = []
 
-/** All that may be placed or asked about, by their names. */
 function createAsks() {
   const byName = new Map<string, Ask>()
-  /** Those that are called otherwise on their machine; few are. */
+  /** Units whose name on the machine differs from the object's name. These are rare. */
   const others = new Map<string, readonly Ask[]>()
   let changes = 0
   return {

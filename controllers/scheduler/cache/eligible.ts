@@ -1,38 +1,41 @@
-/** What depends on machines alone is found once for all units that want the same, and again only of machines that changed. */
+/**
+ * Caches the results of machine-only rules for all units with the same constraints. Only changed machines are
+ * reevaluated.
+ */
 import { FILTERS, SCORES } from '../rules/index.ts'
 import { resources } from '../rules/resources.ts'
 import type { Ask, Cluster, Host, Score } from '../rules/rule.ts'
 import type { Journal } from './journal.ts'
 
 export interface Eligible {
-  /** The machines that could take it as far as they alone are concerned, by name. */
+  /** The machines that pass the machine-only filters, sorted by name. */
   hosts(): readonly Host[]
   has(host: Host): boolean
-  /** What each machine scores, by its index, by the name of the rule; of those that tell some of them apart. */
+  /** Scores by rule name and host index. Rules that score every machine zero are omitted. */
   readonly scores: ReadonlyMap<string, Float64Array>
-  /** The machines in the order of what is fixed and their load, for units that nothing else decides about; kept by requests. */
+  /** The machines ordered by fixed scores, then load. One heap is cached per set of resource requests. */
   byLoad(ask: Ask): LoadHeap
-  /** Values of a label on these machines; the same list as long as nothing changes. */
+  /** The values of a label on these machines. Returns the same array until a machine changes. */
   domains(topologyKey: string): readonly string[]
-  /** False: it has to be found anew. */
+  /** Applies pending changes. Returns false if the entry must be rebuilt. */
   catchUp(): boolean
 }
 
 export interface Journals {
-  /** Machines that changed, came or went. */
+  /** Machines that were added, changed or removed. */
   readonly facts: Journal<Host>
-  /** Besides: that lost something. */
+  /** As `facts`, plus machines that lost a unit. */
   readonly lighter: Journal<Host>
-  /** Besides: that got something. */
+  /** As `lighter`, plus machines that gained a unit. */
   readonly touched: Journal<Host>
 }
 
 const FIXED = FILTERS.filter(({ fixed }) => fixed)
 const FIXED_SCORES = SCORES.filter(({ fixed }) => fixed)
-/** Kinds of units that are kept, and machines in all of them together; the kind that was found first goes first. */
+/** Limits on cached constraint sets and on their machines in total. The oldest entry is evicted first. */
 const MOST_KINDS = 1_000
 const MOST_KEPT = 300_000
-/** Amounts of requests of one kind for which machines are kept in order. */
+/** Limit on heaps per constraint set. */
 const MOST_HEAPS = 8
 
 export function createEligibility(cluster: Cluster, journals: Journals): (ask: Ask) => Eligible {
@@ -140,7 +143,7 @@ function createHeaps({ cluster, members, rankOf, lighter }: HeapsOptions) {
   }
 }
 
-/** Equal machines have equal ranks. */
+/** Machines with equal scores get equal ranks. */
 function ranksOf(hosts: readonly Host[], scores: Eligible['scores']): (host: Host) => number {
   if (scores.size === 0) return () => 0
   const rows = [...scores.values()]
@@ -159,26 +162,25 @@ function ranksOf(hosts: readonly Host[], scores: Eligible['scores']): (host: Hos
 }
 
 /**
- * Machines by rank, then by load, then by how many units they have, then by name: the first is found without looking at
- * all of them. Loads grow behind its back, so an entry's are only lower bounds; they are put right when it comes to the
- * top. Where a load shrinks, `renew` has to be called.
+ * A min-heap of machines by rank, load, unit count and name. Placements do not update it, so an entry's load is a lower
+ * bound that is corrected when the entry reaches the top. Call `renew` when a load decreases.
  */
 interface LoadHeap {
-  /** The first that is accepted; undefined: none is. */
+  /** Returns the first accepted machine, if any. */
   best(accepts: (host: Host) => boolean, soft?: Soft): Host | undefined | typeof TOO_MANY
-  /** It came, or changed in whatever way. */
+  /** Inserts or repositions the machine. */
   renew(host: Host): void
   drop(host: Host): void
 }
 
-/** What decides before the load, among machines of one rank. */
+/** A score that takes precedence over load among machines of equal rank. */
 interface Soft {
   readonly score: Score
-  /** No machine has a lower one. */
+  /** Lower bound of the score. */
   readonly least: number
 }
 
-/** So many were looked at that looking at each of them once is cheaper. */
+/** The search skipped so many machines that a linear scan is cheaper. */
 export const TOO_MANY = Symbol('too many were refused')
 const MOST_TAKEN_OUT = 256
 
@@ -192,9 +194,9 @@ interface Entry {
 
 interface LoadHeapOptions {
   readonly hosts: readonly Host[]
-  /** Never changes. */
+  /** Must be constant for a host. */
   readonly rankOf: (host: Host) => number
-  /** Changes only together with the number of units, unless `renew` is called. */
+  /** May change only together with the unit count, unless `renew` is called. */
   readonly loadOf: (host: Host) => number
 }
 
@@ -209,7 +211,7 @@ function createLoadHeap({ hosts, rankOf, loadOf }: LoadHeapOptions): LoadHeap {
   const entries = hosts.map(entryOf).sort((a, b) => (isBefore(a, b) ? -1 : 1))
   for (const [at, entry] of entries.entries()) entry.at = at
   const known = new Map(entries.map((entry) => [entry.host, entry]))
-  /** The first whose count is right; it stays where it is. */
+  /** Peeks at the top entry, refreshing stale entries first. */
   const first = (): Entry | undefined => {
     for (let top = entries[0]; top; top = entries[0]) {
       if (top.count === top.host.asks.size) return top
@@ -242,7 +244,7 @@ function createLoadHeap({ hosts, rankOf, loadOf }: LoadHeapOptions): LoadHeap {
   }
 }
 
-/** What is taken out on the way is for the caller to put back. */
+/** The caller must reinsert the entries that are moved to `out`. */
 function search(
   entries: Entry[],
   first: () => Entry | undefined,
@@ -273,7 +275,6 @@ function isBefore(a: Entry, b: Entry): boolean {
   return a.count === b.count ? a.host.index < b.host.index : a.count < b.count
 }
 
-/** Puts it at the place, or as far below as it belongs. */
 function sink(entries: Entry[], entry: Entry, from: number): void {
   let at = from
   for (;;) {
@@ -287,7 +288,6 @@ function sink(entries: Entry[], entry: Entry, from: number): void {
   put(entries, entry, at)
 }
 
-/** Puts it at the place, or as far above as it belongs. */
 function rise(entries: Entry[], entry: Entry, from: number): void {
   let at = from
   while (at > 0) {

@@ -1,7 +1,7 @@
 /**
- * What the scheduler remembers from round to round: machines, units and who waits. It is fed with what changed. A decision
- * is assumed to be carried out, and its unit is left alone, until the unit is shown in any version but the one that was
- * decided on: our write is guarded by that version, so whatever came after it is the truth.
+ * The scheduler's state between rounds: machines, units and pending work, updated incrementally. A decision is assumed
+ * to succeed, and its unit is skipped, until the informer reports a different version of the unit. The write is
+ * conditional on the version that was decided on, so any later version is authoritative.
  */
 import type { Machine } from '../../../crds/machine.ts'
 import type { Unit } from '../../../crds/unit.ts'
@@ -22,45 +22,47 @@ export interface Cache {
   putUnit(unit: Readonly<Unit>): void
   dropUnit(name: string): void
   setTime(nowMs: number, wallMs: number): void
-  /** The unit is, or is about to be, on this machine, whatever it says itself; '' for none. `said`: what it is told. */
+  /** Assumes that the unit is on this machine ('' for none). `said`: the conditions being written. */
   assume(name: string, machine: string, said?: readonly NewCondition[]): void
-  /** What was assumed of it was not carried out. */
+  /** Drops the assumption after a failed write. */
   forget(name: string): void
   readonly cluster: ClusterCache
   readonly refusals: Refusals
-  /** Units by what they need from the scheduler, whatever the machines say. */
+  /** Units by the action that they need. */
   readonly needing: Readonly<Record<Need, ReadonlyMap<string, Readonly<Unit>>>>
-  /** The unit of this name, if it is placed and its binding is the scheduler's to change. */
+  /** Returns the unit if it is placed and the scheduler owns its binding. */
   heldUnit(name: string): Readonly<Unit> | undefined
-  /** Something came that may lead to another answer than the last. */
+  /** A change since the last round may alter a decision. */
   readonly isDue: boolean
-  /** When the passing of time may; Infinity: never. */
+  /** When elapsed time may alter a decision, or Infinity. */
   readonly dueAtMs: number
-  /** A round is over. `isMoreToSay`: what it decided changes what others are told. */
+  /** `isMoreToSay`: the round's decisions change the messages of other pending units. */
   endRound(isMoreToSay: boolean): void
-  /** What of it is not as it would be if it were made anew of these; undefined: nothing. */
+  /** Describes the first difference from a cache built from these objects, if any. */
   drift(machines: readonly Readonly<Machine>[], units: readonly Readonly<Unit>[]): string | undefined
 }
 
-/** `pending`: a machine. `unbinding`: to be taken off. `unexplained`: to be told what is not acted on. */
+/**
+ * `pending` needs a machine, `unbinding` must be unbound, `unexplained` needs its PlacementSupported condition updated.
+ */
 export type Need = 'pending' | 'unbinding' | 'unexplained'
 
-/** A decision that is not shown yet. */
+/** A decision that the informer has not confirmed yet. */
 interface Assumed {
   readonly machine: string
-  /** Of the unit when it was decided. */
+  /** The unit's resourceVersion at the time of the decision. */
   readonly version: string | undefined
   readonly said: readonly NewCondition[] | undefined
-  /** How much had changed until then. */
+  /** `State.changes` at the time of the decision. */
   readonly changes: number
 }
 
 interface Entry {
   unit: Readonly<Unit>
-  /** Undefined: nobody wants it to be anywhere. */
+  /** Undefined for an inactive unit. */
   ask: Ask | undefined
   assumed: Assumed | undefined
-  /** The machine it is bound to, where that does not exist. */
+  /** The machine that the unit is bound to, if that machine does not exist. */
   missing: string
 }
 
@@ -68,10 +70,10 @@ interface State {
   readonly cluster: ClusterCache
   readonly entries: Map<string, Entry>
   readonly needing: Readonly<Record<Need, Map<string, Readonly<Unit>>>>
-  /** Who is bound to a machine that does not exist, by its name. */
+  /** Names of units bound to a nonexistent machine, by machine name. */
   readonly missing: Map<string, Set<string>>
   isDue: boolean
-  /** Grows with whatever makes a round due. */
+  /** Counts the changes that make a round due. */
   changes: number
 }
 
@@ -104,7 +106,7 @@ export function createCache(): Cache {
       return cluster.dueAtMs
     },
     endRound: (isMoreToSay) => {
-      // What came may drive out what is there.
+      // A new placement may force the eviction of another unit.
       state.isDue = [...cluster.suspects].some(heldUnit)
       if (isMoreToSay) due(state)
     },
@@ -139,7 +141,7 @@ function putUnit(state: State, unit: Readonly<Unit>): void {
   listNeed(state, name, entry)
 }
 
-/** Somebody else may have taken away what it was told. */
+/** Detects that another client changed or removed the Scheduled condition. */
 function tellsTheSame({ status }: Readonly<Unit>, { status: before }: Readonly<Unit>): boolean {
   const told = findCondition(before?.conditions, SCHEDULED)
   return told ? saysAlready(status?.conditions, told) : findCondition(status?.conditions, SCHEDULED) === undefined
@@ -163,7 +165,7 @@ function assume(state: State, name: string, machine: string, said?: readonly New
   listNeed(state, name, entry)
 }
 
-/** It was left alone meanwhile. */
+/** Rechecks the unit, which was skipped while its decision was assumed. */
 function endAssumption(state: State, name: string, entry: Entry): void {
   const { ask, unit, assumed } = entry
   const host = ask && state.cluster.hostOf(ask)
@@ -171,7 +173,7 @@ function endAssumption(state: State, name: string, entry: Entry): void {
     state.cluster.suspects.add(name)
     due(state)
   }
-  // Of what was told, and nothing happened since, there is nothing to be found out.
+  // No new round is needed if the conditions were written and nothing has changed since.
   const isTold = assumed?.said?.every((each) => saysAlready(unit.status?.conditions, each)) ?? false
   if (needOf(unit) !== undefined && !(isTold && assumed?.changes === state.changes)) due(state)
   entry.assumed = undefined
@@ -201,7 +203,7 @@ function placeAll(state: State, names: Iterable<string> = []): void {
   }
 }
 
-/** Puts it where it is assumed to be, or says that it is. */
+/** Places the unit on its assumed machine, or else on the one in its spec. */
 function place(state: State, name: string, entry: Entry): void {
   const { cluster } = state
   const machine = entry.ask ? (entry.assumed?.machine ?? entry.unit.spec.machineName ?? '') : ''
@@ -230,7 +232,6 @@ function listNeed({ needing }: State, name: string, entry: Entry | undefined): v
   }
 }
 
-/** Undefined: nothing. */
 function needOf(unit: Readonly<Unit>): Need | undefined {
   const { metadata, spec } = unit
   if (metadata.deletionTimestamp) return undefined
@@ -243,19 +244,18 @@ function needOf(unit: Readonly<Unit>): Need | undefined {
   return isSupportUnsaid(unit) ? 'unexplained' : undefined
 }
 
-/** It has a place in the cluster: somewhere, or among those that wait. */
+/** Whether the unit should be on a machine. */
 export function isWanted({ spec }: Readonly<Unit>): boolean {
   return spec.desiredState !== 'inactive'
 }
 
-/** Its binding is ours to change. An instance of a Global unit is bound by its owner. */
+/** Whether the scheduler owns the unit's binding. An instance of a Global unit is bound by its owner. */
 function isHeldToRules(unit: Readonly<Unit>): boolean {
   const { metadata, spec } = unit
   if (metadata.deletionTimestamp || !isWanted(unit) || !spec.machineName) return false
   return !isBoundByOwner(unit) && !isParent(unit)
 }
 
-/** Counts everything anew and compares. The first thing that is wrong, in words; undefined: nothing. */
 function driftOf(
   { cluster, entries }: State,
   machines: readonly Readonly<Machine>[],
@@ -266,11 +266,11 @@ function driftOf(
   if (entries.size !== units.length) return `${entries.size} units, should be ${units.length}`
   for (const machine of machines)
     if (cluster.hostNamed(machine.metadata.name)?.machine !== machine)
-      return `machine ${machine.metadata.name} is not as it is`
+      return `machine ${machine.metadata.name} is out of date`
   const counts = new Map<Host, number>()
   for (const unit of units) {
     const entry = entries.get(unit.metadata.name)
-    if (entry?.unit !== unit) return `unit ${unit.metadata.name} is not as it is`
+    if (entry?.unit !== unit) return `unit ${unit.metadata.name} is out of date`
     const host = entry.ask && cluster.hostOf(entry.ask)
     if (host) counts.set(host, (counts.get(host) ?? 0) + 1)
   }

@@ -1,16 +1,16 @@
 /**
- * What changed, in order, for readers that each remember how far they have read: who reads late pays for what changed
- * since, and nobody pays for readers that never come back. Bounded: who is too far behind reads everything anew.
+ * A bounded change log. Each reader keeps its own position, so idle readers cost nothing. A reader that falls too far
+ * behind must rebuild its state.
  */
 export interface Journal<T> {
-  /** Where a reader that has seen everything goes on. */
+  /** The position after the last item. */
   readonly head: number
   add(item: T): void
-  /** What was added from there on, each once; undefined: no longer known. */
+  /** Returns the distinct items added since `at`, or undefined if they were discarded. */
   since(at: number): ReadonlySet<T> | undefined
 }
 
-/** Who is further behind looks at everything. */
+/** Minimum number of items retained. */
 const REMEMBERED = 8_192
 const NOTHING: ReadonlySet<never> = new Set()
 

@@ -1,7 +1,6 @@
 /**
- * What every machine says to units that none of them takes. Those that want the same share the answers, and machines that
- * nothing happened on are not asked again: a unit that waits costs next to nothing until something changes that could
- * help it, or change what it is told.
+ * Caches why each machine rejects an unschedulable unit. Units with the same constraints share an entry and only
+ * changed machines are reevaluated, so a pending unit costs almost nothing until a relevant change occurs.
  */
 import type { NewCondition } from '../../../lib/conditions.ts'
 import { type Told, unplaceable } from '../conditions.ts'
@@ -9,28 +8,28 @@ import { FILTERS } from '../rules/index.ts'
 import type { Ask, Host } from '../rules/rule.ts'
 import type { ClusterCache } from './cluster.ts'
 
-/** Why the machine does not take it; undefined: it does. */
+/** Returns why the machine rejects the unit, or undefined if it fits. */
 export type Judge = (host: Host) => string | undefined
 
 export interface Refused {
-  /** Who waits, with those it can only be placed together with. */
+  /** The pending unit and the units that must be placed with it. */
   readonly group: readonly Ask[]
   readonly ask: Ask
   readonly judge: () => Judge
 }
 
 export interface Refusals {
-  /** What is to be said of it; undefined when some machine may take it, or when that is not known any more. */
+  /** Returns the cached condition, or undefined if a machine may fit now or the entry is stale. */
   known(refused: Refused): NewCondition | undefined
-  /** No machine takes it: asks them all. */
+  /** Evaluates all machines for a unit that fits none. */
   learn(refused: Refused): NewCondition
-  /** Forgets whom nobody asked about since the last call. */
+  /** Drops the entries that were not used since the last call. */
   tidy(): void
 }
 
 const OWNING = FILTERS.filter(({ isOwn }) => isOwn)
 const VERSIONED = FILTERS.filter(({ version }) => version)
-/** Answers kept of all who wait: 8 bytes each. */
+/** Limit on cached reasons across all entries, at 8 bytes each. */
 const MOST_ANSWERS = 5_000_000
 
 export function createRefusals(cluster: ClusterCache): Refusals {
@@ -66,7 +65,7 @@ export function createRefusals(cluster: ClusterCache): Refusals {
   }
 }
 
-/** Alike for asks to which every machine says the same, in the same words. */
+/** Returns the same key for units that every machine rejects with the same message. */
 function keyOf({ ask, group }: Refused, cluster: ClusterCache): string | Ask {
   if (isOwn({ ask, group }, cluster)) return ask
   const known = keys.get(ask.wants)
@@ -78,14 +77,14 @@ function keyOf({ ask, group }: Refused, cluster: ClusterCache): string | Ask {
 
 const keys = new WeakMap<Ask['wants'], string>()
 
-/** What it is told depends on who it is: on others that it can only be placed with, or that mean it by name. */
+/** Whether the reasons depend on the unit's identity: it is part of a group, or another unit refers to it by name. */
 function isOwn({ ask, group }: Pick<Refused, 'ask' | 'group'>, cluster: ClusterCache): boolean {
   return group.length > 1 || OWNING.some((rule) => rule.isOwn?.(ask, cluster))
 }
 
 interface Answers {
   ask(refused: Refused): NewCondition
-  /** Asks those again that something happened on; undefined: one of them takes it, or all would have to be asked. */
+  /** Reevaluates the changed machines. Returns undefined if one fits or a full evaluation is needed. */
   renew(refused: Refused): NewCondition | undefined
 }
 
@@ -100,14 +99,14 @@ function createAnswers(cluster: ClusterCache): Answers {
     )
     return condition
   }
-  /** False as soon as one takes it. */
+  /** Returns false as soon as a machine fits. */
   const judgeAll = (hosts: Iterable<Host>, refused: Refused): boolean => {
     const judge = refused.judge()
     for (const host of hosts) {
       const isGone = cluster.hosts[host.index] !== host
       const text = isGone ? undefined : judge(host)
       if (text === undefined && !isGone) return false
-      // The same condition as long as nothing else is said: who was told need not be looked at again.
+      // The condition keeps its identity while the reasons are unchanged, so that callers can skip comparing it.
       if (tally.set(host, text)) condition = undefined
     }
     return true
@@ -132,14 +131,14 @@ interface Counted extends Told {
   count: number
 }
 
-/** What each machine says, each text kept once. */
+/** Stores each machine's reason, with identical texts shared and counted. */
 function createTally() {
   const told = new Map<string, Counted>()
   const bySlot: (Counted | undefined)[] = []
   return {
     told: (): Iterable<Told> => told.values(),
     of: ({ slot }: Host): string => bySlot[slot]?.text ?? '',
-    /** False: it said so before. */
+    /** Returns false if the reason is unchanged. */
     set: ({ slot }: Host, text: string | undefined): boolean => {
       const before = bySlot[slot]
       if (before?.text === text) return false
@@ -155,7 +154,7 @@ function createTally() {
   }
 }
 
-/** Every version only grows, so the sum is the same only where all are. */
+/** Versions only increase, so the sum is unchanged only if all of them are. */
 function stampOf(refused: Refused, cluster: ClusterCache): number {
   let stamp = isOwn(refused, cluster) ? cluster.unitChanges : 0
   for (const ask of refused.group)

@@ -1,4 +1,4 @@
-/** Reads of a unit what every rule wants of it, once. */
+/** Extracts a unit's constraints for all rules. */
 import { isDeepStrictEqual } from 'node:util'
 import type { Unit } from '../../../crds/unit.ts'
 import { readXFleet } from '../../../crds/x-fleet.ts'
@@ -8,7 +8,7 @@ import type { Ask, Given } from './rule.ts'
 
 const memo = new WeakMap<Readonly<Unit>, Ask>()
 
-/** Remembered by object: informers never change one in place. */
+/** Memoized by object, because informers never mutate one. */
 export function askOf(unit: Readonly<Unit>): Ask {
   let known = memo.get(unit)
   if (!known) {
@@ -18,7 +18,7 @@ export function askOf(unit: Readonly<Unit>): Ask {
   return known
 }
 
-/** The same ask for what asks the same: nothing that is kept by it need change. */
+/** Reuses the previous result if the constraints are unchanged, which keeps caches keyed by it valid. */
 export function askAgain(unit: Readonly<Unit>, before: Readonly<Unit>): Ask {
   const known = memo.get(before)
   if (!known || memo.has(unit) || !asksTheSame(unit, before)) return askOf(unit)
@@ -26,7 +26,7 @@ export function askAgain(unit: Readonly<Unit>, before: Readonly<Unit>): Ask {
   return known
 }
 
-/** In everything that `readAsk` reads. */
+/** Must compare every field that `readAsk` reads. */
 function asksTheSame({ metadata: a, spec }: Readonly<Unit>, { metadata: b, spec: before }: Readonly<Unit>): boolean {
   const isSameUnit = a.name === b.name && isSame(a.labels, b.labels) && isSame(a.ownerReferences, b.ownerReferences)
   return isSameUnit && isSameSpec(spec, before) && isSameSpec(before, spec)
@@ -34,7 +34,7 @@ function asksTheSame({ metadata: a, spec }: Readonly<Unit>, { metadata: b, spec:
 
 type Spec = Readonly<Unit['spec']>
 
-/** Others write them while it is on its way, and no rule reads them. */
+/** Fields that change during scheduling and that no rule reads. */
 const NOT_GIVEN: ReadonlySet<string> = new Set<Exclude<keyof Spec, keyof Given['spec']>>([
   'machineName',
   'desiredState',
@@ -64,7 +64,7 @@ function readAsk({ metadata, spec }: Readonly<Unit>): Ask {
   return { name, alias, labels, group, countBy: placement.countBy, wants, signature }
 }
 
-/** Most units want nothing: they share one list. */
+/** Units without constraints, the common case, share one array. */
 function wantsOf(given: Given): readonly unknown[] {
   const wants = [...NOTHING]
   for (const rule of RULES) wants[rule.at] = rule.wanted?.(given)

@@ -48,7 +48,7 @@ function usableOn({ candidates = [] }: ClaimWish, host: Host): string[] {
 function refusalOf(wish: ClaimWish, ask: Ask, host: Host, holders: Holders): Refusal | undefined {
   const { name, trouble, volume, isExclusive } = wish
   const claim = `PersistentVolumeClaim ${name}`
-  if (trouble) return { reason: `${claim} ${trouble}`, fix: 'see what it waits for: kubectl describe pvc' }
+  if (trouble) return { reason: `${claim} ${trouble}`, fix: 'inspect the claim: kubectl describe pvc' }
   const placed = holders.of(name)
   const other = isExclusive && [...placed.keys()].find((each) => each.name !== ask.name)
   if (other)
@@ -84,7 +84,7 @@ interface Holders extends Index {
   of(claim: string): ReadonlyMap<Ask, Host>
   /** The claims of placed Pods that still need an existing volume, with the volumes that their machines offer. */
   unbound(): Iterable<readonly [string, readonly string[]]>
-  /** Grows when a Pod with a claim is placed or removed. */
+  /** Increases when a Pod with a claim is placed or removed. */
   readonly version: number
 }
 

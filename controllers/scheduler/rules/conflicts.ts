@@ -4,8 +4,8 @@ import { type Ask, createRule, type Filter, type Host, joined, type Units } from
 const NONE: readonly string[] = []
 
 /**
- * Conflicts: globs, in both directions. It is refused where one of its patterns matches a unit of the machine, and where
- * a unit of the machine has a pattern that matches it. Never by itself.
+ * Conflicts is symmetric: a machine is rejected if one of the unit's globs matches a unit there, or if a glob of a unit
+ * there matches this one. A unit never conflicts with itself.
  */
 export const conflicts = createRule<readonly string[]>({
   name: 'conflicts',
@@ -14,7 +14,7 @@ export const conflicts = createRule<readonly string[]>({
   isMutual: true,
   wanted: ({ file, placement }) => joined(file.conflicts, placement.conflicts),
   index: createConflicts,
-  // Somebody's pattern matches it.
+  // Another unit's glob matches this one.
   isOwn: ({ alias }, cluster) => cluster.index(createConflicts).against(alias).length > 0,
   filter: (own = NONE, ask, cluster) => {
     const patterns = cluster.index(createConflicts)
@@ -36,13 +36,13 @@ function filterOf(ask: Ask, ownOn: Find, othersOn: Find, aliasOf: (name: string)
       const other = own ?? othersOn(host) ?? ''
       const alias = aliasOf(other)
       const rule =
-        own === undefined ? `${ask.alias} out of the Conflicts of ${other}` : `${alias} out of its own Conflicts`
-      return { reason: `conflicts with ${alias}`, fix: `take ${other} off ${host.name}, or ${rule}` }
+        own === undefined ? `${ask.alias} from the Conflicts of ${other}` : `${alias} from this unit's Conflicts`
+      return { reason: `conflicts with ${alias}`, fix: `move ${other} off ${host.name}, or remove ${rule}` }
     },
   }
 }
 
-/** The first, by name, so that the same cluster always gives the same words. */
+/** Returns the first by name, so that the message is deterministic. */
 function firstOther(
   ask: Ask,
   patterns: readonly string[],

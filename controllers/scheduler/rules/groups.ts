@@ -1,9 +1,15 @@
-/** How many of what counts together are where, for spread and maxPerMachine: counted only for groups that one of them asks about. */
+/**
+ * Counts group members per machine and topology domain for spread and maxPerMachine. Only groups that use these rules
+ * are counted.
+ */
 import type { Unit } from '../../../crds/unit.ts'
 import { parseUnitName } from '../../../crds/unit-name.ts'
 import type { Ask, Host, Index, MakeIndex, Units } from './rule.ts'
 
-/** What a unit counts with: its siblings, the instances of its template, or those with the same value of a label. */
+/**
+ * A unit's group is its siblings, the instances of its template, or the units with the same value of the `countBy`
+ * label.
+ */
 export function groupOf(metadata: Readonly<Unit['metadata']>, alias: string, countBy: string | undefined): string {
   if (countBy !== undefined) return labelGroup(countBy, metadata.labels ?? {}) ?? `${ALONE}${metadata.name}`
   const owner = metadata.ownerReferences?.find(({ controller }) => controller)
@@ -12,28 +18,31 @@ export function groupOf(metadata: Readonly<Unit['metadata']>, alias: string, cou
   return instance === undefined ? `${ALONE}${metadata.name}` : `instances ${prefix}@.${type}`
 }
 
-/** Undefined for those that lack the label: they count for themselves. */
+/** Returns undefined for a unit without the label, which forms a group of its own. */
 function labelGroup(key: string, labels: Readonly<Record<string, string>>): string | undefined {
   const value = labels[key]
   return value === undefined ? undefined : `label ${key}=${value}`
 }
 
-/** Begins a group of one, of which nothing is kept. */
+/** Prefix of single-member groups, which are not indexed. */
 const ALONE = 'self '
 
 export interface Groups extends Index {
-  /** From now on it is asked how many of its group are on each machine, and on those with each value of these labels. */
+  /** Starts counting the unit's group per machine and per value of these labels. */
   begin(ask: Ask, topologyKeys: readonly string[]): void
   end(ask: Ask, topologyKeys: readonly string[]): void
   on(group: string, host: Host): number
   within(group: string, topologyKey: string, value: string): number
-  /** The least that any of these values has. */
+  /** The minimum count among these values. */
   least(group: string, topologyKey: string, values: readonly string[]): number
-  /** Grows with each change of where the group is. */
+  /** Increases whenever the group's placement changes. */
   version(group: string): number
 }
 
-/** For a rule that asks about groups. `keysOf`: the labels by whose values it counts; undefined: it does not ask. */
+/**
+ * Creates the index of a rule that uses groups. `keysOf` returns the topology keys, or undefined if the unit does not
+ * use the rule.
+ */
 export function countsFor(keysOf: (ask: Ask) => readonly string[] | undefined): MakeIndex<Index> {
   return (units) => {
     const groups = units.index(createGroups)
@@ -58,7 +67,7 @@ interface Topology {
 
 interface Book {
   readonly members: Set<Ask>
-  /** Of those that ask about it. */
+  /** Number of units that need the counts. */
   uses: number
   readonly on: Map<Host, number>
   readonly topologies: Map<string, Topology>
@@ -88,7 +97,7 @@ export function createGroups({ all, hostOf }: Units): Groups {
     move: (ask, host, by, isTrial) => {
       for (const group of groupsOf(ask)) books.change(group, host, by, isTrial)
     },
-    // Its labels may change.
+    // The machine's labels may change.
     beforeChange: (host) => changeAll(host, -1),
     afterChange: (host) => changeAll(host, 1),
     begin: (ask, topologyKeys) => {
@@ -116,7 +125,7 @@ function createBooks() {
     open: (group: string): Book => {
       const known = books.get(group)
       if (known) return known
-      // Never a version that a book of this name had before.
+      // A recreated entry must not reuse an earlier version.
       const book = { members: new Set<Ask>(), uses: 0, on: new Map(), topologies: new Map(), version: ++changes }
       books.set(group, book)
       return book
@@ -135,7 +144,7 @@ function createBooks() {
   }
 }
 
-/** Labels that somebody counts by: all that have one are members of its groups, only as long as somebody does. */
+/** Tracks the `countBy` labels in use. While a label is in use, every unit that has it belongs to one of its groups. */
 function createCountedLabels(all: () => Iterable<Ask>, books: ReturnType<typeof createBooks>) {
   const labels = new Map<string, number>()
   const each = (key: string, work: (group: string, ask: Ask) => void): void => {
@@ -165,7 +174,7 @@ function createCountedLabels(all: () => Iterable<Ask>, books: ReturnType<typeof 
   }
 }
 
-/** What is there already is counted when the first asks. */
+/** Existing placements are counted on first use. */
 function open(book: Book, topologyKeys: readonly string[], hostOf: Units['hostOf']): void {
   const here = [...book.members].flatMap((ask) => hostOf(ask) ?? [])
   if (book.uses++ === 0) for (const host of here) count(book.on, host, 1)
@@ -204,13 +213,13 @@ function count<K>(counts: Map<K, number>, key: K, by: 1 | -1): void {
 }
 
 /**
- * The least of some counts, asked for before every placement. While counts only grow, one that is above the least stays
- * above it, so the search goes on where it ended.
+ * The minimum of a set of counts, queried before every placement. While counts only increase, the search can resume
+ * where it stopped.
  */
 interface Least {
-  /** Infinity of none; a value without a count has 0. The same list of values is the same object. */
+  /** Returns Infinity for no values; a missing count is 0. Searches are cached by the identity of `values`. */
   of(values: readonly string[]): number
-  /** Some count shrank. */
+  /** Must be called when a count decreases. */
   shrunk(): void
 }
 

@@ -1,7 +1,7 @@
 import type { HostPort } from './pod-wishes.ts'
 import { createRule, type Host, type Rule } from './rule.ts'
 
-/** A port of the machine belongs to one Pod. */
+/** A host port can be used by only one Pod. */
 export const hostPorts: Rule<readonly HostPort[]> = createRule({
   name: 'hostPorts',
   fixed: false,
@@ -24,7 +24,7 @@ export const hostPorts: Rule<readonly HostPort[]> = createRule({
         return {
           reason: `port ${port?.port}/${port?.protocol} is taken`,
           detail: `by ${by}`,
-          fix: `take ${by} off ${host.name}`,
+          fix: `move ${by} off ${host.name}`,
         }
       },
     }

@@ -1,4 +1,4 @@
-/** Every rule of placement: a new one is a file and a line here. */
+/** The registry of placement rules. To add a rule, create a file and list it here. */
 import { claims } from './claims.ts'
 import { conflicts } from './conflicts.ts'
 import { hostPorts } from './host-ports.ts'
@@ -21,7 +21,7 @@ import { schedulable } from './schedulable.ts'
 import { spread } from './spread.ts'
 import { noExecute, noSchedule, preferNoSchedule } from './taints.ts'
 
-/** Those that refuse machines, in the order in which a refusal is told. */
+/** Filters, in the order in which rejections are reported. */
 export const FILTERS: readonly Rule[] = [
   ready,
   schedulable,
@@ -45,7 +45,7 @@ export const FILTERS: readonly Rule[] = [
   maxPerMachine,
 ]
 
-/** Those that make one machine better than another, whatever its load. Those about the machine alone (`fixed`) come first. */
+/** Scores that take precedence over load. The machine-only (`fixed`) ones must come first. */
 export const PREFERENCES: readonly Rule[] = [
   preferNoSchedule,
   preferred,
@@ -56,7 +56,10 @@ export const PREFERENCES: readonly Rule[] = [
   podSpread,
 ]
 
-/** The first decides; the next only among equals, then the name. Load comes last: `cache/eligible.ts` keeps machines in its order. */
+/**
+ * In order of precedence; the machine name breaks ties. Load must be last, because `cache/eligible.ts` orders machines
+ * by it.
+ */
 export const SCORES: readonly Rule[] = [...PREFERENCES, resources, fewestUnits]
 
 export const RULES: readonly Rule[] = [...new Set([...FILTERS, ...SCORES])]

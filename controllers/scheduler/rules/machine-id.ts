@@ -21,7 +21,7 @@ export const machineId = createRule({
       tell: (host) => {
         const wanted = ids.find((id = '') => !is(host, id)) ?? ''
         const own = host.machine.status?.machineID
-        return { reason: `not machine ${wanted}`, fix: `ask for ${own ? `MachineID=${own}` : 'another MachineID'}` }
+        return { reason: `not machine ${wanted}`, fix: `set ${own ? `MachineID=${own}` : 'another MachineID'}` }
       },
     },
 })

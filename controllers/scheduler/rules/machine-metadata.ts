@@ -3,11 +3,10 @@ import { createRule, type Host } from './rule.ts'
 
 interface Metadata {
   readonly key: string
-  /** Any of them. */
   readonly values: readonly string[]
 }
 
-/** Same key: any of the values. What is not key=value means nothing. */
+/** Values of the same key are alternatives. Entries that are not key=value are ignored. */
 function metadataOf(pairs: readonly string[] = []): Metadata[] {
   const values = new Map<string, string[]>()
   for (const pair of pairs) {
@@ -22,7 +21,7 @@ function has({ labels }: Host, { key, values }: Metadata): boolean {
   return !key.includes('/') && Object.hasOwn(labels, key) && values.includes(labels[key] ?? '')
 }
 
-/** What can be a label without a domain, and its value. */
+/** Matches a label key without a prefix, or a label value. */
 const LABEL = /^[A-Za-z0-9](?:[-\w.]{0,61}[A-Za-z0-9])?$/
 
 function fixOf(missing: readonly Metadata[], { name }: Host): string {
@@ -31,11 +30,11 @@ function fixOf(missing: readonly Metadata[], { name }: Host): string {
   if (impossible === undefined)
     return `kubectl label --overwrite machine ${name} ${labels.map(({ key, value }) => `${key}=${value}`).join(' ')}`
   const { key, values } = impossible
-  const instead = 'spec.placement.machineSelector knows "not" and labels with a domain'
-  return `take out MachineMetadata=${key}=${values[0]}, which no machine can have; ${instead}`
+  const instead = 'spec.placement.machineSelector supports negation and prefixed labels'
+  return `remove MachineMetadata=${key}=${values[0]}, which is not a valid machine label; ${instead}`
 }
 
-/** MachineMetadata: any value of a key, all keys. */
+/** MachineMetadata: every key must match one of its values. */
 export const machineMetadata = createRule({
   name: 'machineMetadata',
   fixed: true,
@@ -58,7 +57,7 @@ export const machineMetadata = createRule({
         }
       },
     },
-  // fleet ignored these without a word.
+  // fleet ignored these silently.
   notActedOn: ({ content }) =>
     readXFleet(content)
       .machineMetadata.filter((pair) => !keyValue(pair))

@@ -11,15 +11,15 @@ import {
 } from './rule.ts'
 
 /**
- * MachineOf: only where every named unit is placed, whatever its state there (as fleet did). Names are exact. Those that
- * name each other are placed together (see together.ts), which fleet could not do.
+ * MachineOf: the unit runs only where every named unit is placed, in any state, as in fleet. Names are exact. Units
+ * that name each other are placed together (together.ts), which fleet could not do.
  */
 export const machineOf = createRule<readonly string[]>({
   name: 'machineOf',
   fixed: false,
   keeps: true,
   isHardToMend: true,
-  // It is always where it is itself; to fleet that was a unit that waits for ever.
+  // A reference to the unit itself is ignored. In fleet it left the unit pending forever.
   wanted: ({ alias, file, placement }) =>
     joined(joined(file.machineOf, placement.machineOf)?.filter((peer) => peer !== alias)),
   index: createPeers,
@@ -36,7 +36,7 @@ export const machineOf = createRule<readonly string[]>({
   },
 })
 
-/** `asked`: the words in which it asks for it. */
+/** `asked`: the option or annotation to name in the message. */
 function missing(
   peers: readonly string[],
   host: Host,
@@ -48,24 +48,24 @@ function missing(
   const [first, ...more] = [...placed.hostsOf(peer)].map(({ name }) => name).toSorted()
   if (first === undefined && /[*?[]/.test(peer))
     return {
-      reason: `${peer} is no unit's name`,
-      fix: `name one unit in ${asked.trim()} instead of ${peer}: it takes no patterns`,
+      reason: `${peer} is not a unit name`,
+      fix: `name one unit in ${asked.trim()} instead of ${peer}: patterns are not supported`,
     }
   if (first === undefined) {
     const isThere = cluster.askNamed(peer) !== undefined
     const fix = isThere
-      ? `have ${peer} placed: flotilla why ${isPod({ name: peer }) ? peer : `unit/${peer}`}`
-      : `apply ${peer}, or take out ${asked}${peer}`
+      ? `get ${peer} scheduled: flotilla why ${isPod({ name: peer }) ? peer : `unit/${peer}`}`
+      : `apply ${peer}, or remove ${asked}${peer}`
     return { reason: `${peer} is not placed`, fix }
   }
   const where = more.length > 0 ? `${first} and ${more.length} more` : first
-  return { reason: `${peer} is on ${where}`, fix: `take out ${asked}${peer}` }
+  return { reason: `${peer} is on ${where}`, fix: `remove ${asked}${peer}` }
 }
 
-/** Where those are that somebody names in MachineOf; a name on a machine may be that of several objects. */
+/** The machines of the units named in MachineOf. Several objects can share one name on their machines. */
 interface Peers extends Index {
   hostsOf(name: string): ReadonlySet<Host>
-  /** Grows with each change of where it is. */
+  /** Increases whenever the named unit moves. */
   version(name: string): number
 }
 
@@ -90,7 +90,7 @@ function createPeers({ knownAs, hostOf, suspect }: Units): Peers {
     if (by < 0) for (const follower of book.followers) suspect(follower.name)
   }
   const open = (name: string): Book => {
-    // Never a version that a book of this name had before.
+    // A recreated entry must not reuse an earlier version.
     const book: Book = { followers: new Set(), counts: new Map(), hosts: new Set(), version: ++changes }
     for (const ask of knownAs(name)) {
       const host = hostOf(ask)

@@ -1,7 +1,7 @@
 import { type Selector, selects, unmet } from '../../../crds/label-selector.ts'
 import { createRule, type Filter, type Host } from './rule.ts'
 
-/** spec.placement.machineSelector: labels and expressions, of which all must hold. */
+/** spec.placement.machineSelector: all labels and expressions must match. */
 export const machineSelector = createRule({
   name: 'machineSelector',
   fixed: true,
@@ -14,14 +14,14 @@ export const machineSelector = createRule({
     },
 })
 
-/** What a machine is by itself, and nothing to be changed. */
+/** Built-in labels, which users should not be advised to change. */
 const OWN = /^(?:beta\.)?kubernetes\.io\/(?:arch|hostname|os)\b/
 
-/** `field`: where the selector stands. */
+/** `field`: the name of the field that holds the selector. */
 export function lacking(selector: Selector, { name, labels }: Host, field: string): ReturnType<Filter['tell']> {
   const missing = unmet(selector, labels) ?? ''
   const reason = `lacks label ${missing}`
-  if (OWN.test(missing)) return { reason, fix: `take ${missing} out of ${field}`, isOther: true }
+  if (OWN.test(missing)) return { reason, fix: `remove ${missing} from ${field}`, isOther: true }
   const isPair = /^[^\s=]+=[^\s=]*$/.test(missing)
   const fix = isPair
     ? `kubectl label --overwrite machine ${name} ${missing}`

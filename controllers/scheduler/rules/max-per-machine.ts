@@ -6,7 +6,7 @@ interface Wanted {
   readonly group: string
 }
 
-/** At most so many that count together: instances of one template, or those with the same value of a label. */
+/** Limits the members of a group (groups.ts) per machine. */
 export const maxPerMachine: Rule<Wanted> = createRule({
   name: 'maxPerMachine',
   fixed: false,

@@ -43,6 +43,7 @@ function tellTerms(terms: readonly MachineTerm[], host: Host): ReturnType<Filter
   if (term === undefined || others.length > 0)
     return { reason: `meets none of the ${terms.length} terms of its nodeAffinity`, fix: 'change its nodeAffinity' }
   const field = unmet({ matchExpressions: term.fields }, fieldsOf(host))
-  if (field !== undefined) return { reason: `it wants ${field}`, fix: 'change its nodeAffinity', isOther: true }
+  if (field !== undefined)
+    return { reason: `its nodeAffinity requires ${field}`, fix: 'change its nodeAffinity', isOther: true }
   return lacking({ matchExpressions: term.labels }, host, 'nodeAffinity')
 }

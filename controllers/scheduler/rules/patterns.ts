@@ -1,21 +1,23 @@
-/** Which of the globs that units have for each other match which of them, for Conflicts and Replaces. */
+/** Indexes which globs match which units, for Conflicts and Replaces. */
 import { compileGlob, type Glob, literalPrefix } from '../../../crds/glob.ts'
 import type { Ask, Host, Index, Units } from './rule.ts'
 
 export interface Patterns extends Index {
-  /** Those that match what is called so on its machine. */
+  /** The globs that match this unit name. */
   against(alias: string): readonly string[]
-  /** Names on machines that some pattern matches. */
+  /** The unit names that some glob matches. */
   matched(): Iterable<string>
-  /** Names of what is on the machine and matches the pattern. */
+  /** The units on the machine that the glob matches. */
   matching(pattern: string, host: Host): Iterable<string>
-  /** Names of what is on the machine and has this pattern itself. */
+  /** The units on the machine that declare the glob. */
   having(pattern: string, host: Host): Iterable<string>
 }
 
 const NONE: readonly string[] = []
 
-/** `patternsOf`: the globs that a unit has. Who comes to a machine makes suspect what its globs match there. */
+/**
+ * `patternsOf` returns a unit's globs. Placing a unit marks the units that they match on that machine for a recheck.
+ */
 export function createPatterns(units: Units, patternsOf: (ask: Ask) => readonly string[]): Patterns {
   const { calledOnMachine, hostOf } = units
   const [matching, having] = [createPlaced(), createPlaced()]
@@ -28,7 +30,7 @@ export function createPatterns(units: Units, patternsOf: (ask: Ask) => readonly 
   return {
     ...{ against: matches.against, matched: matches.matched, matching: matching.on, having: having.on },
     add: (ask) => {
-      // Of a second one of this name it is known already.
+      // A second unit with the same name adds no matches.
       if (calledOnMachine(ask.alias).length === 1) matches.addName(ask.alias)
       for (const pattern of patternsOf(ask)) matches.use(pattern)
     },
@@ -47,12 +49,12 @@ export function createPatterns(units: Units, patternsOf: (ask: Ask) => readonly 
 
 interface Known {
   readonly glob: Glob
-  /** That it matches. */
+  /** The names that the glob matches. */
   readonly names: Set<string>
   uses: number
 }
 
-/** `onMatch` hears of every name that a pattern which is new, or no longer used, matches. */
+/** `onMatch` is called for each matching name when a glob is added or removed. */
 function createMatches(names: Names, onMatch: (name: string, pattern: string, by: 1 | -1) => void) {
   const known = new Map<string, Known>()
   const byBeginning = createBeginnings()
@@ -117,7 +119,7 @@ function createPlaced() {
   }
 }
 
-/** A glob is tried only where its literal beginning is that of the name. */
+/** Indexes globs by literal prefix, so that a name is tested only against those that can match. */
 function createBeginnings() {
   const byLength = new Map<number, Map<string, Set<string>>>()
   return {
@@ -141,14 +143,14 @@ function createBeginnings() {
 }
 
 /**
- * Names on machines, by how they begin. Kept in sorted runs, of which the last two become one whenever they are of like size: adding
- * costs little, also when nobody ever asks, and a question is a few binary searches.
+ * A prefix index of unit names. It keeps sorted runs and merges the last two when their sizes are similar, so insertion
+ * is cheap and a lookup takes a few binary searches.
  */
 interface Names extends Index {
   startingWith(prefix: string): ReadonlySet<string>
 }
 
-/** So many that are gone are borne. */
+/** Number of stale entries tolerated before the index is rebuilt. */
 const SLACK = 1_024
 
 function createNames({ calledOnMachine }: Units): Names {

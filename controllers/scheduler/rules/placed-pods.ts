@@ -1,12 +1,12 @@
-/** Where pods are, for rules by which they look at each other. */
+/** Indexes placed pods for the inter-pod affinity and topology spread rules. */
 import { selects } from '../../../crds/label-selector.ts'
 import type { PodsMeant } from './pod-wishes.ts'
 import type { Ask, Host, Index, Units } from './rule.ts'
 
 export interface PlacedPods extends Index {
-  /** How many of those that are meant are where the label has each value. */
+  /** Counts the matching pods per value of the topology label. */
   count(meant: PodsMeant, topologyKey: string): ReadonlyMap<string, number>
-  /** Grows with each pod that is placed or taken off. */
+  /** Increases when a pod is placed or removed. */
   readonly version: number
 }
 

@@ -3,8 +3,8 @@ import type { NeighbourTerm, NeighbourWishes } from './pod-wishes.ts'
 import { type Ask, type Cluster, createRule, type Host, type Index, type Units } from './rule.ts'
 
 /**
- * podAffinity and podAntiAffinity: near some pods, apart from others, by the value of a label of their machines. Whoever is
- * placed and wants to be apart from it keeps it away too.
+ * podAffinity and podAntiAffinity. Required anti-affinity is symmetric: a placed pod's terms also apply to incoming
+ * pods.
  */
 export const podAffinity = createRule<NeighbourWishes>({
   name: 'podAffinity',
@@ -25,14 +25,14 @@ export const podAffinity = createRule<NeighbourWishes>({
       const at = ({ topologyKey }: { readonly topologyKey: string }) => labels[topologyKey]
       const far = wanted.find(({ term, counts }) => {
         const value = at(term)
-        // The first of several that want to be together may go anywhere.
+        // The first pod of a group with affinity to itself may go anywhere.
         return value === undefined || !(counts.has(value) || (counts.size === 0 && term.isSelf))
       })
-      if (far) return `has no pod that it wants to be near, by ${far.term.topologyKey}`
+      if (far) return `does not satisfy its podAffinity for topology key ${far.term.topologyKey}`
       const close = unwanted.find(({ term, counts }) => counts.has(at(term) ?? ''))
-      if (close) return `has a pod that it wants to be apart from, by ${close.term.topologyKey}`
+      if (close) return `violates its podAntiAffinity for topology key ${close.term.topologyKey}`
       const other = closed.find((each) => at(each) === each.value)
-      return other && `${other.name} wants to be apart from it, by ${other.topologyKey}`
+      return other && `${other.name} has a podAntiAffinity against it for topology key ${other.topologyKey}`
     }
     return {
       refuses: (host) => whyNot(host) !== undefined,
@@ -52,7 +52,7 @@ export const podAffinity = createRule<NeighbourWishes>({
   },
 })
 
-/** Those that are placed and keep others away. */
+/** Placed pods with required anti-affinity. */
 interface Avoiders extends Index {
   readonly hosts: ReadonlyMap<Ask, Host>
 }

@@ -3,7 +3,7 @@ import type { SpreadTerm } from './pod-wishes.ts'
 import { type Ask, type Cluster, createRule, type Host } from './rule.ts'
 import { NOWHERE, tellUneven } from './spread.ts'
 
-/** topologySpreadConstraints of a Pod: as `spread` of units, but it says by labels which pods count. */
+/** topologySpreadConstraints of a Pod. Like `spread` for units, but a label selector defines the group. */
 export const podSpread = createRule<readonly SpreadTerm[]>({
   name: 'podSpread',
   fixed: false,
@@ -38,7 +38,7 @@ export const podSpread = createRule<readonly SpreadTerm[]>({
   },
 })
 
-/** Only machines that could take it by themselves count. */
+/** Only the domains of eligible machines are considered. */
 function limitOf(term: SpreadTerm, ask: Ask, cluster: Cluster) {
   const counts = cluster.index(placedPods).count(term, term.topologyKey)
   const values = cluster.domains(ask, term.topologyKey)

@@ -1,42 +1,41 @@
-/** What only a Pod can ask of its place, as `../pods.ts` reads it. Rules about it are kept for its coming, not for its staying. */
+/** Pod-only constraints, as built by `../pods.ts`. They apply during scheduling and are ignored during execution. */
 import type { Selector } from '../../../crds/label-selector.ts'
 import type { Pressure } from '../../../crds/machine-pressure.ts'
 
 export interface PodWishes {
-  /** `spec.nodeSelector`, and the node affinity beside it. */
+  /** `spec.nodeSelector` and node affinity. */
   readonly machines?: MachineWishes
   readonly ports?: readonly HostPort[]
   readonly neighbours?: NeighbourWishes
   readonly spread?: readonly SpreadTerm[]
   readonly claims?: readonly ClaimWish[]
-  /** Cordoned machines take it too, as those of a DaemonSet. */
+  /** The pod tolerates cordoned machines, as DaemonSet pods do. */
   readonly ignoresCordon?: true
   /** Machines with these conditions accept the pod too. */
   readonly toleratedPressures?: readonly Pressure[]
-  /** The higher go first. */
+  /** Higher priorities are scheduled first. */
   readonly priority?: number
 }
 
 export interface MachineWishes {
   readonly labels?: Readonly<Record<string, string>>
-  /** One of them is enough. */
   readonly anyOf?: readonly MachineTerm[]
   readonly preferred?: readonly { readonly weight: number; readonly term: MachineTerm }[]
 }
 
-/** Both hold; with neither it finds nothing. */
+/** Both must match. An empty term matches no machine. */
 export interface MachineTerm {
   readonly labels?: Selector['matchExpressions']
-  /** `metadata.name` is all there is. */
+  /** Only `metadata.name` is supported. */
   readonly fields?: Selector['matchExpressions']
 }
 
 export interface ClaimWish {
   /** `NAMESPACE/NAME` */
   readonly name: string
-  /** Why no machine will do, as the end of a sentence about it. */
+  /** Why the claim is unusable on every machine, phrased to follow the claim's name. */
   readonly trouble?: string
-  /** Absent: it is made where the first Pod comes. */
+  /** Absent if the volume is provisioned on the machine of the first Pod. */
   readonly volume?: Pick<MachineWishes, 'anyOf'>
   /** The claim is ReadWriteOncePod. */
   readonly isExclusive?: true
@@ -53,25 +52,25 @@ export interface HostPort {
   readonly address: string
 }
 
-/** Which pods are meant; without a selector none. */
+/** Selects pods. Without a selector it matches none. */
 export interface PodsMeant {
   readonly selector?: Selector
   readonly namespaces: readonly string[]
-  /** More namespaces, by their name alone. */
+  /** Additional namespaces. Only the namespace's name label can be matched. */
   readonly namespaceSelector?: Selector
 }
 
 export interface NeighbourTerm extends PodsMeant {
   readonly topologyKey: string
-  /** The pod that asks is one of those meant. */
+  /** The term matches the pod that declares it. */
   readonly isSelf: boolean
 }
 
 export interface NeighbourWishes {
-  /** Where such pods are, or where they are not. */
+  /** Required affinity and anti-affinity. */
   readonly near?: readonly NeighbourTerm[]
   readonly apart?: readonly NeighbourTerm[]
-  /** Below zero: rather apart. */
+  /** A negative weight means anti-affinity. */
   readonly preferred?: readonly { readonly weight: number; readonly term: NeighbourTerm }[]
 }
 

@@ -1,7 +1,7 @@
 import { selects } from '../../../crds/label-selector.ts'
 import { createRule, joined } from './rule.ts'
 
-/** The weights of the preferred terms that the machine meets, summed up. */
+/** Scores a machine by the total weight of the preferred terms that it matches. */
 export const preferred = createRule({
   name: 'preferred',
   fixed: true,

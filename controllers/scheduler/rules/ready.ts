@@ -6,7 +6,7 @@ function readyOf({ status }: Readonly<Machine>) {
   return findCondition(status?.conditions, 'Ready')
 }
 
-/** Only a machine whose agent says it is ready gets anything. */
+/** Only Ready machines receive new units and pods. */
 export const ready = createRule({
   name: 'ready',
   fixed: true,

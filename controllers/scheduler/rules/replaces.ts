@@ -6,9 +6,9 @@ import { type Ask, type Cluster, createRule, type Host, joined, type Units } fro
 const NONE: readonly string[] = []
 
 /**
- * Replaces: what is replaced moves away, and does not come where its replacer is; the replacer stays. (fleet moved
- * whichever it looked at first.) Those that replace each other may share a machine, and so may what follows another by
- * MachineOf, by whatever way round: it would drive it on for ever.
+ * Replaces: the replaced unit moves away and avoids the machine of the replacing unit, which stays. (fleet moved
+ * whichever it evaluated first.) Two units may share a machine if they replace each other, or if the replacing one
+ * follows the other through a MachineOf chain, because they would otherwise move forever.
  */
 export const replaces = createRule<readonly string[]>({
   name: 'replaces',
@@ -16,7 +16,7 @@ export const replaces = createRule<readonly string[]>({
   keeps: true,
   wanted: ({ file, placement }) => joined(file.replaces, placement.replaces),
   index: createReplacers,
-  // Somebody's pattern matches it.
+  // Another unit's glob matches this one.
   isOwn: ({ alias }, cluster) => cluster.index(createReplacers).against(alias).length > 0,
   filter: (_, ask, cluster) => {
     const patterns = cluster.index(createReplacers)
@@ -33,7 +33,7 @@ export const replaces = createRule<readonly string[]>({
       refuses: (host) => replacerOn(host) !== undefined,
       tell: (host) => {
         const other = replacerOn(host) ?? ''
-        return { reason: `replaced by ${other}`, fix: `take ${other} off ${host.name}, or out of Replaces` }
+        return { reason: `replaced by ${other}`, fix: `move ${other} off ${host.name}, or change its Replaces` }
       },
     }
   },
@@ -68,7 +68,7 @@ function createReplacers(units: Units): Patterns {
     ...patterns,
     remove: (ask) => {
       patterns.remove?.(ask)
-      // Who may share a machine with its replacer because it follows it may do so by way of this one.
+      // This unit may have been a link in a MachineOf chain that let two units share a machine.
       if (machineOf.of(ask))
         for (const alias of patterns.matched()) for (const { name } of units.calledOnMachine(alias)) units.suspect(name)
     },

@@ -1,19 +1,19 @@
 import { quantityNumber } from '../../../crds/quantity.ts'
 import { type Ask, createRule, type Host, type Index, type Units } from './rule.ts'
 
-/** By name: cpu in thousandths of a core, everything else in whole units, so that they add up exactly. */
+/** By resource name. CPU is in millicores and everything else in whole units, so that sums are exact. */
 type Quantities = ReadonlyMap<string, number>
 type Requests = readonly (readonly [name: string, amount: number])[]
 
 const NONE: Requests = []
-/** What everything takes one of; a machine says in `allocatable.units` how many it bears. */
+/** Every unit and pod consumes one of `allocatable.units`. */
 const UNITS = 'units'
-/** What each pod takes one of. */
+/** Every pod consumes one of `allocatable.pods`. */
 const PODS = 'pods'
 
 /**
- * No machine is promised more than it has: requests of what is placed, and the number of units. Better is where less of
- * cpu or memory, whichever is scarcer, would be spoken for.
+ * Rejects a machine if the requests or the unit count would exceed its allocatable amounts. Prefers the machine on
+ * which the most utilized of the requested resources would be lowest.
  */
 export const resources = createRule<Requests>({
   name: 'resources',
@@ -38,18 +38,18 @@ export const resources = createRule<Requests>({
         const room = rooms.of(host)
         if (isFull(host, room))
           return {
-            reason: 'has as many units as it can bear',
+            reason: 'has reached its unit limit',
             detail: `${host.asks.size}`,
-            fix: `take units off ${host.name}`,
+            fix: `move units off ${host.name}`,
           }
         const [name, amount] = shortOf(room, requests) ?? ['', 0]
         const limit = room.allocatable.get(name) ?? 0
         if (name === PODS)
-          return { reason: 'bears no more pods', detail: `${limit}`, fix: `take pods off ${host.name}` }
+          return { reason: 'has reached its pod limit', detail: `${limit}`, fix: `move pods off ${host.name}` }
         const free = limit - (room.used.get(name) ?? 0)
         const less = free > 0 ? `request at most ${quantityText(name, free)} of ${name}, or ` : ''
         return {
-          reason: `has not enough ${name} for ${quantityText(name, amount)}`,
+          reason: `has insufficient ${name} for ${quantityText(name, amount)}`,
           detail: `${quantityText(name, free)} free`,
           fix: `${less}free some${less ? '' : ` ${name}`} on ${host.name}, or add a machine`,
         }
@@ -73,7 +73,7 @@ export const resources = createRule<Requests>({
   },
 })
 
-/** fleet's measure: how many units it has. */
+/** Scores by unit count, as fleet did. */
 export const fewestUnits = createRule({
   name: 'fewestUnits',
   fixed: false,
@@ -88,7 +88,7 @@ function isFull({ asks }: Host, { allocatable }: Room): boolean {
   return asks.size + 1 > (allocatable.get(UNITS) ?? Number.POSITIVE_INFINITY)
 }
 
-/** A machine that does not say what it has of something is believed to have enough. */
+/** A resource that the machine does not report is treated as unlimited. */
 function shortOf({ allocatable, used }: Room, requests: Requests): Requests[number] | undefined {
   for (const entry of requests) {
     const [name, amount] = entry
@@ -100,7 +100,7 @@ function shortOf({ allocatable, used }: Room, requests: Requests): Requests[numb
 
 interface Room {
   allocatable: Quantities
-  /** Of what is placed there. */
+  /** Total requests of the placed units. */
   readonly used: Map<string, number>
 }
 
@@ -145,8 +145,8 @@ function count(requests: Requests, by: 1 | -1, used: Map<string, number> | undef
 }
 
 /**
- * Requests are rounded up and what a machine has is rounded down, so that rounding never oversubscribes. Below zero counts as
- * nothing: objects that say so are stored.
+ * Requests are rounded up and allocatable amounts down, so that rounding never oversubscribes. Negative values, which
+ * stored objects may contain, count as zero.
  */
 function quantities(
   from: Readonly<Record<string, string | number>> | undefined,
@@ -162,7 +162,7 @@ function quantities(
 const BINARY = { Gi: 2 ** 30, Mi: 2 ** 20, Ki: 2 ** 10 }
 const BINARY_SUFFIXES = ['Gi', 'Mi', 'Ki'] as const
 
-/** For people: `1500m`, `512Mi`, `3`. */
+/** Formats a quantity: `1500m`, `512Mi`, `3`. */
 function quantityText(name: string, value: number): string {
   if (name === 'cpu') return value % 1000 === 0 ? String(value / 1000) : `${value}m`
   if (name !== 'memory') return String(value)

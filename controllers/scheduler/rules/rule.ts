@@ -1,6 +1,6 @@
 /**
- * What rules are made of. A rule is one file: what it reads of units and machines, whom it refuses or prefers, what makes
- * its earlier answers stale, and its words for people. Filters and scores are pure; only an index keeps anything.
+ * The interface of a placement rule. Each rule is one file that declares its inputs, its filter and score, what
+ * invalidates its cached results, and its messages. Filters and scores are pure; only indexes hold state.
  */
 import type { Machine } from '../../../crds/machine.ts'
 import type { Unit } from '../../../crds/unit.ts'
@@ -8,36 +8,36 @@ import type { XFleet } from '../../../crds/x-fleet.ts'
 import type { PodWishes } from './pod-wishes.ts'
 
 type Spec = Readonly<Unit['spec']>
-/** `pod`: what only a Pod can ask for. */
+/** `pod` holds the constraints that only Pods have. */
 export type Placement = NonNullable<Spec['placement']> & { readonly pod?: PodWishes }
 
-/** What of a unit rules read. [X-Fleet] and `spec.placement` say the same in two places, and both hold. */
+/** The parts of a unit that rules read. Constraints from [X-Fleet] and `spec.placement` both apply. */
 export interface Given {
-  /** Its name on the machine, by which others mean it. */
+  /** The unit's name on the machine, by which other units refer to it. */
   readonly alias: string
   readonly file: XFleet
   readonly placement: Placement
   readonly spec: Omit<Spec, 'machineName' | 'desiredState'>
-  /** Units of one group count together. */
+  /** The key of the unit's group (groups.ts). */
   readonly group: string
 }
 
-/** A unit as it is placed: who it is, and what it wants of each rule. */
+/** A unit's identity and its constraints for each rule. */
 export interface Ask {
-  /** Of the object; unique. */
+  /** The object's unique name. */
   readonly name: string
   readonly alias: string
   readonly labels: Readonly<Record<string, string>>
   readonly group: string
-  /** A label by whose value it counts together with others. */
+  /** The label whose value defines the unit's group. */
   readonly countBy: string | undefined
-  /** By `at` of the rule; `of` of the rule knows the type. */
+  /** Indexed by `Rule.at`. Use `Rule.of` for typed access. */
   readonly wants: readonly unknown[]
-  /** Alike for all that want the same of rules about machines alone; '' for those that want nothing of them. */
+  /** Equal for units with the same machine-only constraints; '' for units without any. */
   readonly signature: string
 }
 
-/** What pods are called here: `pod/NAMESPACE/NAME`. */
+/** The scheduler names pods `pod/NAMESPACE/NAME`. */
 export const POD_PREFIX = 'pod/'
 
 export function isPod({ name }: Pick<Ask, 'name'>): boolean {
@@ -45,47 +45,54 @@ export function isPod({ name }: Pick<Ask, 'name'>): boolean {
 }
 
 interface Definition<Wanted> {
-  /** Unique, and shown to people by `flotilla why -o json`. */
+  /** Unique. Appears in `flotilla why -o json`. */
   readonly name: string
-  /** True: depends on the machine alone, not on what is placed; found once for all units that want the same. */
+  /**
+   * The result depends only on the machine, not on its units, and is cached for all units with the same constraints.
+   */
   readonly fixed: boolean
   /**
-   * True: what is placed already has to go when the rule no longer holds. False: only what comes is held to it. Whoever
-   * comes and whatever is on a machine that changed is asked about again; for whom other units may break it, `index` tells.
+   * The rule also applies during execution: a placed unit that violates it is evicted. Newly placed units and units on
+   * changed machines are rechecked. If other units can cause a violation, `index` must report the affected ones.
    */
   readonly keeps: boolean
-  /** True: it is about room, which may have been given away when something that was taken off goes back. */
+  /** The rule checks capacity, which may have been reassigned by the time an evicted unit returns. */
   readonly isRoom?: boolean
-  /** True: it is about how instances are distributed, and says nothing to a Global unit, of which each machine has one. */
+  /** The rule distributes instances, so it does not apply to Global units. */
   readonly distributes?: boolean
-  /** True: what one unit wants of it is held against every other, which need not want anything, and may be a Global one. */
+  /** One unit's constraint also restricts units that declare none, including Global ones. */
   readonly isMutual?: boolean
-  /** True: no command takes away what makes it refuse. */
+  /** No single command resolves a rejection by this rule. */
   readonly isHardToMend?: boolean
-  /** What the unit wants of it; undefined: nothing. Units for which it is the same, as JSON, share their answers. */
+  /** Extracts the unit's constraint, if any. Units whose constraints are equal as JSON share cached results. */
   wanted?(unit: Given): Wanted | undefined
-  /** What it reads of a machine besides its name and labels. Machines that change in nothing else are not asked again. */
+  /**
+   * The machine fields that the rule reads, besides name and labels. Changes to other fields trigger no reevaluation.
+   */
   reads?(machine: Readonly<Machine>): unknown
-  /** Undefined when there is nothing to refuse, so that it costs nothing. */
+  /** Returns undefined if the rule cannot reject any machine for this unit. */
   filter?(wanted: Wanted | undefined, ask: Ask, cluster: Cluster): Filter | undefined
-  /** What makes a machine worse for the unit than another: the lowest wins. Undefined: nothing. */
+  /** The lowest score wins. Returns undefined if the unit has no preference. */
   score?(wanted: Wanted | undefined, ask: Ask, cluster: Cluster): Score | undefined
-  /** No machine has a lower score. */
+  /** Lower bound of the score. */
   leastScore?(wanted: Wanted | undefined, ask: Ask, cluster: Cluster): number
-  /** The only machines that it may take, where those are few. */
+  /** Narrows the search to a small set of candidate machines. */
   among?(wanted: Wanted | undefined, cluster: Cluster): ReadonlySet<Host> | undefined
-  /** True: somebody means this unit by name. Its answers are its own then, and stale with every unit that comes or goes. */
+  /**
+   * Whether another unit refers to this one by name. Its results are then not shared, and any unit change invalidates
+   * them.
+   */
   isOwn?(ask: Ask, cluster: Cluster): boolean
-  /** Grows with whatever makes an answer stale, other than what is on the machine itself. */
+  /** Must increase with every change that invalidates a result, other than changes on the machine itself. */
   version?(wanted: Wanted | undefined, ask: Ask, cluster: Cluster): number
-  /** What it has counted while units and machines come and go, and when the passing of time matters to it. */
+  /** State that the rule maintains as units, machines and time change. */
   readonly index?: MakeIndex<Index>
-  /** What the unit asks of it in vain, by field. */
+  /** The fields of the spec that the rule ignores. */
   notActedOn?(spec: Spec): readonly string[]
 }
 
 export interface Rule<Wanted = unknown> extends Definition<Wanted> {
-  /** Its place in `wants`. */
+  /** The rule's index in `wants`. */
   readonly at: number
   of(ask: Ask): Wanted | undefined
 }
@@ -94,14 +101,14 @@ let rules = 0
 
 export function createRule<Wanted>(definition: Definition<Wanted>): Rule<Wanted> {
   const at = rules++
-  // What `wanted` returned is what lies there.
+  // The slot holds the result of `wanted`.
   return { ...definition, at, of: ({ wants }) => wants[at] as Wanted | undefined }
 }
 
 /** A rule prepared for one unit. */
 export interface Filter {
   readonly refuses: (host: Host) => boolean
-  /** Asked only where it refuses. */
+  /** Explains the rejection. Called only if `refuses` is true. */
   readonly tell: (host: Host) => Omit<Refusal, 'rule'>
 }
 
@@ -109,90 +116,88 @@ export type Score = (host: Host) => number
 
 export interface Refusal {
   readonly rule: string
-  /** In words for people; the same for machines that refuse for the same cause. */
+  /** Human-readable. Must be identical for machines that are rejected for the same cause. */
   readonly reason: string
-  /** What is particular to this machine. */
+  /** Machine-specific information. */
   readonly detail?: string
-  /** What would take this refusal away, as a command or in words. */
+  /** A command or instruction that resolves the rejection. */
   readonly fix: string
-  /** It is another machine that is wanted, so that another is the better place to mend something. */
+  /** The unit requires a different machine, so a fix on this one is suggested last. */
   readonly isOther?: boolean
 }
 
-/** A machine and what is placed on it, this round's decisions included. */
+/** A machine and its units, including the decisions of the current round. */
 export interface Host {
   readonly name: string
-  /** Place among `Cluster.hosts`; moves when machines come and go. */
+  /** Position in `Cluster.hosts`. Changes when machines are added or removed. */
   readonly index: number
-  /** A small number of its own for as long as it is there. */
+  /** A small integer that is stable for the host's lifetime. */
   readonly slot: number
   readonly machine: Readonly<Machine>
   readonly labels: Readonly<Record<string, string>>
-  /** What is placed here and wanted. */
   readonly asks: ReadonlySet<Ask>
 }
 
-/** What filters and scores may ask. */
+/** The cluster state available to filters and scores. */
 export interface Cluster {
-  /** By name. */
+  /** Sorted by name. */
   readonly hosts: readonly Host[]
   askNamed(name: string): Ask | undefined
-  /** Values of a label on machines that by themselves could take it; the same list as long as nothing changes. */
+  /** The values of a label on the unit's eligible machines. Returns the same array until a machine changes. */
   domains(ask: Ask, topologyKey: string): readonly string[]
   index<Kept extends Index>(make: MakeIndex<Kept>): Kept
-  /** Grows with each unit that comes, goes, or wants something else. */
+  /** Increases when a unit is added or removed or its constraints change. */
   readonly unitChanges: number
-  /** Grows with each machine that comes, goes, or says something else of itself. */
+  /** Increases when a machine is added, changed or removed. */
   readonly machineChanges: number
 }
 
-/** Is told of every change, so that a filter need not look at everything. One for each cluster, shared by rules. */
+/** Receives every change, so that filters need not scan the cluster. Rules share one instance per cluster. */
 export interface Index {
-  /** Before it is placed or asked about. */
+  /** Called before the unit is placed or evaluated. */
   add?(ask: Ask): void
-  /** After it was taken off. */
+  /** Called after the unit has left its machine. */
   remove?(ask: Ask): void
-  /** It is placed there (1), or taken off (-1). `isTrial`: that will be undone, and nobody need look at it again. */
+  /** The unit was placed (1) or removed (-1). `isTrial`: the move will be undone and must not invalidate anything. */
   move?(ask: Ask, host: Host, by: 1 | -1, isTrial: boolean): void
-  /** The machine, with all that is placed there, is about to say something else of itself. */
+  /** Called before a machine's fields change. */
   beforeChange?(host: Host): void
-  /** It does now, or is new. */
+  /** Called after a machine was added or changed. */
   afterChange?(host: Host): void
-  /** The machine is gone, and nothing was left on it. */
+  /** Called after a machine and its placements were removed. */
   drop?(host: Host): void
-  /** When the passing of time alone changes answers of which machine, by `Time.nowMs`; what is past may be among them. */
+  /** The times (`Time.nowMs`) at which a machine's results change without an event. May include past times. */
   changesAt?(): Iterable<readonly [host: Host, atMs: number]>
-  /** Counts everything anew; what is wrong, in words. */
+  /** Recomputes the index and describes the first inconsistency. */
   drift?(hosts: readonly Host[]): string | undefined
 }
 
 export type MakeIndex<Kept extends Index> = (units: Units) => Kept
 
 export interface Time {
-  /** By a clock that only goes forward. */
+  /** Monotonic time. */
   readonly nowMs: number
-  /** By the clock that people and other machines read. */
+  /** Wall-clock time. */
   readonly wallMs: number
 }
 
-/** What an index may ask about units, and what it has to tell. */
+/** The context in which an index looks up units and reports invalidations. */
 export interface Units extends Pick<Cluster, 'index'> {
   readonly time: Time
-  /** The cluster is made for one question: when something came is known only from what objects say. */
+  /** The cluster serves a simulation, so the age of a change is known only from timestamps in the objects. */
   readonly isSnapshot: boolean
   all(): Iterable<Ask>
-  /** By either of its names. */
+  /** Looks up by object name or by name on the machine. */
   knownAs(name: string): readonly Ask[]
-  /** By its name on the machine. */
   calledOnMachine(alias: string): readonly Ask[]
   hostOf(ask: Ask): Host | undefined
-  /** The unit of this name may have become unable to stay where it is. */
+  /** Marks the unit to be rechecked for eviction. */
   suspect(name: string): void
-  /** Answers of this machine have changed, although nothing came or went. */
+  /** Invalidates the cached results for this machine. */
   changed(host: Host): void
 }
 
-/** All that is in some of the lists, each once; undefined: nothing. */
+/** Returns the union of the lists, or undefined if it is empty. */
 export function joined<T>(...lists: readonly (readonly T[] | undefined)[]): readonly T[] | undefined {
   let found: readonly T[] | undefined
   for (const list of lists) if (list && list.length > 0) found = found ? [...found, ...list] : list

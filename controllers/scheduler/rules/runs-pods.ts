@@ -2,7 +2,7 @@ import type { Machine } from '../../../crds/machine.ts'
 import { findCondition } from '../../../lib/conditions.ts'
 import { createRule } from './rule.ts'
 
-/** Pods need Docker: a machine that has it says how many pods it bears. */
+/** Pods need Docker. A machine that has it reports `allocatable.pods`. */
 export const runsPods = createRule<true>({
   name: 'runsPods',
   fixed: true,
@@ -16,7 +16,7 @@ export const runsPods = createRule<true>({
       tell: ({ name, machine }) =>
         predatesPods(machine)
           ? { reason: 'has an agent that is too old to run pods', fix: `upgrade the agent on ${name}` }
-          : { reason: 'has no Docker that runs pods', fix: `install Docker on ${name}` },
+          : { reason: 'has no Docker available to run pods', fix: `install Docker on ${name}` },
     },
 })
 

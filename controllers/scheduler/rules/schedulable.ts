@@ -1,6 +1,6 @@
 import { createRule } from './rule.ts'
 
-/** A cordoned machine keeps what it has and gets nothing new but pods that bear it; one that is being deleted gets nothing. */
+/** A cordoned machine accepts only pods that tolerate the cordon. A machine that is being deleted accepts nothing. */
 export const schedulable = createRule<true>({
   name: 'schedulable',
   fixed: true,

@@ -10,8 +10,8 @@ interface Spread {
 }
 
 /**
- * Spread: over the values that a label has on machines that could take it by themselves, no value gets more than
- * `maxSkew` above the one that has fewest of the group. With ScheduleAnyway the evenest is only preferred.
+ * Spread: among the topology domains of eligible machines, none may exceed the smallest by more than `maxSkew` group
+ * members. With ScheduleAnyway, an even distribution is only preferred.
  */
 export const spread: Rule<Spread> = createRule({
   name: 'spread',
@@ -55,7 +55,7 @@ export const spread: Rule<Spread> = createRule({
       return sum
     }
   },
-  // Whether a machine scores so little is another matter where there are several keys.
+  // With several topology keys, no machine may reach this bound.
   leastScore: (wanted, ask, cluster) => {
     let sum = 0
     for (const { topologyKey } of wanted?.soft ?? []) {
@@ -66,10 +66,10 @@ export const spread: Rule<Spread> = createRule({
   },
 })
 
-/** Where the label is missing counts as worse than any value. */
+/** The score of a machine without the topology label, worse than any count. */
 export const NOWHERE = 1e9
 
-/** Why a machine cannot take one more: `exceeded` is what it would break. */
+/** Explains a rejection by the given spread constraint. */
 export function tellUneven(
   { name, labels }: Host,
   { topologyKey = '', maxSkew = 0 }: { readonly topologyKey?: string; readonly maxSkew?: number } = {},
@@ -80,7 +80,7 @@ export function tellUneven(
       reason: `has no label ${topologyKey} to spread over`,
       fix: `kubectl label machine ${name} ${topologyKey}=VALUE`,
     }
-  const reason = `${topologyKey}=${value} would have more than ${maxSkew} above the fewest`
+  const reason = `${topologyKey}=${value} would have more than ${maxSkew} above the smallest domain`
   return { reason, fix: `set whenUnsatisfiable to ScheduleAnyway, or raise maxSkew of ${topologyKey}` }
 }
 
@@ -88,7 +88,7 @@ function isHard({ whenUnsatisfiable }: Term): boolean {
   return whenUnsatisfiable === 'DoNotSchedule'
 }
 
-/** How many of the group the host's value would have with this one. */
+/** The group's size in the host's domain if the unit were placed there. */
 function after(group: string, topologyKey: string, { labels }: Host, groups: Groups): number {
   const value = labels[topologyKey]
   return value === undefined ? Number.POSITIVE_INFINITY : groups.within(group, topologyKey, value) + 1
