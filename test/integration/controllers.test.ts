@@ -96,7 +96,7 @@ const create = (name: string, spec: Partial<Unit['spec']> = {}) =>
 const machineOf = async (name: string) => (await admin.get(Unit, name)).spec.machineName
 const placed = (name: string) => until(() => machineOf(name), { what: `${name} placed` })
 
-test('units are spread over the machines, and an inactive one is taken off', () =>
+test('units are spread over the machines, and an inactive unit is unbound', () =>
   withControllers(async () => {
     const machines = await Promise.all(['m1', 'm2', 'm3'].map(bringUp))
     await Promise.all(Array.from({ length: 30 }, (_, i) => create(`u${i}.service`)))
@@ -117,7 +117,7 @@ test('units are spread over the machines, and an inactive one is taken off', () 
     for (const { die } of machines) die()
   }))
 
-test('a unit that fits nowhere says why for each machine, and is placed when one is uncordoned', () =>
+test('an unschedulable unit reports a reason per machine, and is scheduled when one is uncordoned', () =>
   withControllers(async () => {
     const { die } = await bringUp('m1')
     await admin.patch(Machine, 'm1', { type: 'merge', body: { spec: { unschedulable: true } } })
@@ -131,7 +131,7 @@ test('a unit that fits nowhere says why for each machine, and is placed when one
       { what: 'condition Scheduled' },
     )
     assert.is(condition.status, 'False')
-    assert.is(condition.message, '0 of 1 machines can take it: m1: cordoned')
+    assert.is(condition.message, '0 of 1 machines are available: m1: cordoned')
     const isTold = async () =>
       (await admin.list(Event, { namespace: EVENT_NAMESPACE })).items.some((e) => e.message === condition.message)
     await until(isTold, { what: 'the Event' })
@@ -140,7 +140,7 @@ test('a unit that fits nowhere says why for each machine, and is placed when one
     die()
   }))
 
-test('a unit that waits for another is placed beside it as soon as that is placed', () =>
+test('a MachineOf follower is scheduled as soon as its target is', () =>
   withControllers(async () => {
     const machines = await Promise.all(['m1', 'm2'].map(bringUp))
     await create('a.timer', { placement: { machineOf: ['b.service'] } })
@@ -151,7 +151,7 @@ test('a unit that waits for another is placed beside it as soon as that is place
     for (const { die } of machines) die()
   }))
 
-test('a machine whose lease runs out is Unknown and its units move, exclusive ones too if their holder fences them', () =>
+test('a machine with an expired lease becomes Unknown and its units move, including fenced exclusive ones', () =>
   withControllers(async () => {
     const m1 = await bringUp('m1')
     await create('a.service')
@@ -183,7 +183,7 @@ test('a machine whose lease runs out is Unknown and its units move, exclusive on
     m2.die()
   }))
 
-test('an exclusive unit that was deleted is there until nobody holds it; one that was never held goes at once', () =>
+test('a deleted exclusive unit remains until it is released, unless it was never held', () =>
   withControllers(async () => {
     const m1 = await bringUp('m1')
     await create('x.service', { failover: 'exclusive', machineName: 'm1' })
@@ -207,7 +207,7 @@ test('an exclusive unit that was deleted is there until nobody holds it; one tha
     m1.die()
   }))
 
-test('when every machine falls silent at once none of their units moves', () =>
+test('no unit moves when all machines stop renewing at once', () =>
   withControllers(async () => {
     const machines = await Promise.all(['m1', 'm2'].map(bringUp))
     await create('a.service')
@@ -219,7 +219,7 @@ test('when every machine falls silent at once none of their units moves', () =>
     assert.is(await machineOf('a.service'), before)
   }))
 
-test('units of a machine that is removed are placed anew', () =>
+test('the units of a deleted machine are rescheduled', () =>
   withControllers(async () => {
     const m1 = await bringUp('m1')
     await create('a.service')
@@ -244,7 +244,7 @@ test('the standby takes over after a clean stop', async () => {
   die()
 })
 
-test('a leader whose lease is taken steps down and contends again, and its process goes on', () =>
+test('a leader that loses its lease steps down and campaigns again without exiting', () =>
   withControllers(async (controllers) => {
     await until(controllers.isLeader, { what: 'leading' })
     const place = { namespace: EVENT_NAMESPACE }
@@ -256,7 +256,7 @@ test('a leader whose lease is taken steps down and contends again, and its proce
     assert.is(lease.spec?.holderIdentity, 'a')
   }))
 
-test('a write that is lost to somebody faster is a 409 for its client', async () => {
+test('a write that loses a race gets a 409', async () => {
   const before = await create('a.service')
   await admin.patch(Unit, 'a.service', { type: 'merge', body: { metadata: { labels: { a: '1' } } } })
   const body = { metadata: { resourceVersion: before.metadata.resourceVersion }, spec: { machineName: 'm1' } }

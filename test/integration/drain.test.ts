@@ -1,5 +1,5 @@
 // deadline: 60 s
-/** Drains as users ask for them, over real agents on the process driver: the command, and kubectl. */
+/** Drains through the flotilla command and kubectl, with real agents on the process driver. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Event } from '../../crds/core/index.ts'
@@ -59,7 +59,7 @@ async function drainedOf(machine: string) {
   return (await fleet.client.get(Machine, machine)).status?.conditions?.find(({ type }) => type === 'Drained')
 }
 
-test('flotilla drain moves everything, peers together, and says what stays; uncordon ends it', async () => {
+test('flotilla drain moves all units, peers together, and reports those that stay; uncordon ends the drain', async () => {
   await startOnM1({
     'web.service': {},
     'log.service': { content: content('MachineOf=web.service') },
@@ -77,7 +77,7 @@ test('flotilla drain moves everything, peers together, and says what stays; unco
   await until(async () => (await units()).every(({ metadata }) => !metadata.annotations), { what: 'no mark is left' })
   const events = await fleet.client.list(Event)
   const told = events.items.filter(({ reason, involvedObject: { kind } }) => reason === 'Drained' && kind === 'Unit')
-  assert.match(told[0]?.message ?? '', /^taken off m1: m1 is being drained$/)
+  assert.match(told[0]?.message ?? '', /^evicted from m1: m1 is being drained$/)
   assert.match((await flotilla('why', 'machine/m1')).stdout, /is ready, and drained$/m)
 
   assert.match((await flotilla('uncordon', 'm1')).stdout, /machine\/m1 uncordoned/)
@@ -86,7 +86,7 @@ test('flotilla drain moves everything, peers together, and says what stays; unco
   assert.is(await placeOf('web.service'), web)
 })
 
-test('of a set no two instances are ever down', async () => {
+test('two instances of a set are never down at once', async () => {
   await startOnM1({ 'web@.service': { replicas: 3, maxUnavailable: 1 } })
   let fewest = 3
   const stop = new AbortController()
@@ -115,13 +115,13 @@ test('of a set no two instances are ever down', async () => {
   assert.is(fewest, 2)
 })
 
-test('what holds a drain up is said when the time is over, and Ctrl-C says how to end it', async () => {
+test('a timeout reports what blocks the drain, and Ctrl-C explains how to cancel it', async () => {
   await startOnM1({ 'held@.service': { replicas: 1, maxUnavailable: 0 } })
   const late = await flotilla('drain', 'm1', '--timeout', '1s')
   assert.is(late.code, 1)
   assert.match(
     late.stderr,
-    /^error: m1 is not drained after 1s: 1 unit to go; waiting: held@1\.service \(held@\.service may have 0 down and has 0\)$/m,
+    /^error: m1 is not drained after 1s: 1 unit to go; waiting: held@1\.service \(held@\.service allows 0 unavailable and has 0\)$/m,
   )
   const running = startCommand(['drain', 'm1'], fleet)
   await running.see(/^waiting: /m)
@@ -130,7 +130,7 @@ test('what holds a drain up is said when the time is over, and Ctrl-C says how t
   assert.match(stderr, /the drain of m1 goes on; to end it: flotilla uncordon m1/)
 })
 
-test('a unit with no other place goes last, waits, and says why', async () => {
+test('a unit that fits no other machine moves last and reports why it is pending', async () => {
   await kubectl('label', 'machine', 'm1', 'disk=ssd')
   await startOnM1({ 'a.service': { placement: { machineMetadata: ['disk=ssd'] } }, 'b.service': {} })
   const { code, stdout } = await flotilla('drain', 'm1', '--timeout', '15s')
@@ -158,14 +158,14 @@ test('a unit with no other place goes last, waits, and says why', async () => {
     },
     { what: 'a.service to say why' },
   )
-  assert.match(scheduled.message, /^0 of 3 machines can take it: m1: cordoned/)
+  assert.match(scheduled.message, /^0 of 3 machines are available: m1: cordoned/)
   await until(async () => /on no machine: a\.service/.test((await drainedOf('m1'))?.message ?? ''), { what: 'told' })
   await flotilla('uncordon', 'm1')
   await until(async () => isWell(await fleet.client.get(Unit, 'a.service')), { what: 'a.service back' })
 })
 
 if (newest.version !== '1.20') {
-  test('kubectl drain waits until the units have left, says so of each, and warns of what stays', async () => {
+  test('kubectl drain waits for the units to leave, reports each, and warns about those that stay', async () => {
     await startOnM1({
       'web.service': {},
       'log.service': { content: content('MachineOf=web.service') },
@@ -187,7 +187,7 @@ if (newest.version !== '1.20') {
     assert.is((await fleet.client.get(Machine, 'm1')).spec?.unschedulable ?? false, false)
   })
 
-  test('kubectl drain moves only what its selector finds', async () => {
+  test('kubectl drain moves only the units that match its selector', async () => {
     await startOnM1({ 'a.service': {}, 'b.service': {} })
     await kubectl('label', 'unit', 'a.service', 'app=web')
     await kubectl('drain', 'm1', '--pod-selector=app=web', '--timeout=20s')
@@ -195,7 +195,7 @@ if (newest.version !== '1.20') {
   })
 }
 
-test('to a client that does not say that it drains nothing of this is visible: an old kubectl cordons, and units stay', async () => {
+test('an old kubectl that does not identify its command only cordons the machine', async () => {
   const [oldest = newest] = clients
   const old = bindKubectl(oldest, () => fleet.kubeconfig)
   await startOnM1({ 'a.service': {} })

@@ -1,5 +1,5 @@
 // ci, deadline: 90 s
-/** Three servers protect a fleet: agents and controllers go on when the one that their kubeconfig names is killed. */
+/** High availability with three servers: agents and controllers fail over when the server in their kubeconfig is killed. */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
@@ -28,6 +28,7 @@ let agent: RunningProcess
 let controllers: RunningProcess
 /** Of a server that stays. */
 let admin: ApiClient
+let killed: Promise<unknown> | undefined
 
 test.before(async () => {
   const first = await startFirst()
@@ -91,15 +92,27 @@ const knows = (dir: string) => () => JSON.parse(readFileSync(join(dir, 'servers.
 const renewedMs = async () =>
   Date.parse((await admin.get(Lease, NAME, { namespace: 'flotilla-machines' })).spec?.renewTime ?? '')
 
+async function waitForServerList(): Promise<void> {
+  if (killed !== undefined) return
+  for (const dir of [join(agentDir, 'agent'), join(controllersDir, 'controllers')])
+    await until(knows(dir), { what: `three servers known in ${dir}`, timeoutMs: 40_000 })
+}
+
+/** Kills the server that the kubeconfigs name, once the agent and the controllers know the others. Idempotent. */
+async function killFirstServer(): Promise<void> {
+  await waitForServerList()
+  killed ??= servers[0]?.process.crash()
+  await killed
+}
+
 test('the server of their kubeconfig is killed: the machine stays Ready, nothing moves, new units start', async () => {
   await admin.create(Unit, { metadata: { name: 'first.service' }, spec: { content } })
   const pid = await run('first.service')
-  for (const dir of [join(agentDir, 'agent'), join(controllersDir, 'controllers')])
-    await until(knows(dir), { what: `three servers known in ${dir}`, timeoutMs: 40_000 })
+  await waitForServerList()
   const since = await readySince()
   assert.ok(since)
   const killedMs = Date.now()
-  await servers[0]?.process.crash()
+  await killFirstServer()
   await admin.create(Unit, { metadata: { name: 'second.service' }, spec: { content } })
   await run('second.service')
   await until(async () => (await renewedMs()) > killedMs + LEASE_MS, { what: 'a lease time later', ...PATIENCE })
@@ -107,7 +120,8 @@ test('the server of their kubeconfig is killed: the machine stays Ready, nothing
   assert.is(await run('first.service'), pid, 'the same process')
 })
 
-test("a machine's etcd v2 goes on, too", async () => {
+test('the etcd v2 API of a machine keeps working', async () => {
+  await killFirstServer()
   const [, port] = await agent.waitForLine(/"port":(\d+),"msg":"etcd v2 is served"/)
   const put = await fetch(`http://127.0.0.1:${port}/v2/keys/x`, {
     method: 'PUT',
@@ -117,6 +131,7 @@ test("a machine's etcd v2 goes on, too", async () => {
 })
 
 test('an agent that starts without that server finds the others', async () => {
+  await killFirstServer()
   await agent.stop()
   agent = await startAgent()
   await admin.create(Unit, { metadata: { name: 'third.service' }, spec: { content } })

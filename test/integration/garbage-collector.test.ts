@@ -1,5 +1,5 @@
 // ci, deadline: 90 s
-/** What becomes of dependents, budgets and namespaces, as kubectl's users see it: the product in a process of its own. */
+/** Garbage collection of dependents, budgets and namespaces, with kubectl against a separate server process. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MACHINE_LEASES } from '../../crds/group.ts'
@@ -223,13 +223,13 @@ story.promise('a namespace that is held says what holds it', async (kubectl) => 
 cascades.tell(() => product.kubeconfig)
 story.tell(() => product.kubeconfig)
 
-test('a thousand dependents go within 10 s of their owner', async () => {
+test('a thousand dependents are deleted within 10 s of their owner', async () => {
   const { owner } = await family(1_000)
   await product.admin.delete(ConfigMap, owner, { namespace: 'default' })
   await until(async () => (await remaining(owner)) === 0, { what: 'all dependents are gone', timeoutMs: 10_000 })
 })
 
-test('what a kill -9 interrupts goes on afterwards, and no living owner loses anything', async () => {
+test('collection resumes after kill -9, and existing owners keep their dependents', async () => {
   const { owner } = await family(200)
   const stays = await family(20)
   await product.admin.delete(ConfigMap, owner, { namespace: 'default' })

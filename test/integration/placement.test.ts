@@ -1,5 +1,5 @@
 // deadline: 60 s
-/** Placement as users meet it: kubectl, the API server, the controllers, and machines played by the test. */
+/** Scheduling with kubectl, the API server, the controllers and simulated machines. */
 import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -82,7 +82,7 @@ function refusedWith(name: string, words: RegExp): Promise<unknown> {
   return until(async () => words.exec(await kubectl('get', 'unit', name, path)), { what: `${name}: ${words}` })
 }
 
-test('metadata chooses the machine, and a unit follows the label when it moves', async () => {
+test('metadata selects the machine, and a unit follows the label when it moves', async () => {
   await apply({ 'db.service': { xFleet: 'MachineMetadata=disk=ssd' } })
   await placedOn('db.service', 'm1')
   await kubectl('label', 'machine', 'm3', 'disk=ssd')
@@ -95,22 +95,22 @@ test('metadata chooses the machine, and a unit follows the label when it moves',
   await kubectl('label', 'machine', 'm3', 'disk-')
 })
 
-test('of four that conflict three run, and the fourth comes when one goes', async () => {
+test('three of four conflicting units run, and the fourth starts when one is deleted', async () => {
   const each = { xFleet: 'Conflicts=lone@*.service' }
   await apply(Object.fromEntries([1, 2, 3].map((n) => [`lone@${n}.service`, each])))
   const machines = await Promise.all([1, 2, 3].map((n) => placed(`lone@${n}.service`)))
   assert.equal(machines.toSorted(), ['m1', 'm2', 'm3'])
   await apply({ 'lone@4.service': each })
-  await refusedWith('lone@4.service', /^0 of 3 machines can take it: m1: conflicts with lone@\d\.service; m2: /)
+  await refusedWith('lone@4.service', /^0 of 3 machines are available: m1: conflicts with lone@\d\.service; m2: /)
   assert.match(
     await why('lone@4.service'),
-    /on no machine\n {2}0 of 3 machines can take it\n {4}m1: conflicts with lone@(\d)\.service\n[\s\S]*the smallest change that would place it, on m1:\n.*take lone@\1\.service off m1/,
+    /on no machine\n {2}0 of 3 machines are available\n {4}m1: conflicts with lone@(\d)\.service\n[\s\S]*the smallest change that would place it, on m1:\n.*take lone@\1\.service off m1/,
   )
   await kubectl('delete', 'unit', 'lone@2.service')
   assert.is(await placed('lone@4.service'), machines[1])
 })
 
-test('instances are spread over zones, and what can only be uneven waits', async () => {
+test('instances are spread over zones, and one that would exceed the skew stays pending', async () => {
   const placement = { spread: [{ topologyKey: 'zone', maxSkew: 1, whenUnsatisfiable: 'DoNotSchedule' as const }] }
   await kubectl('cordon', 'm3')
   await apply({ 'web@1.service': { placement } })
@@ -120,7 +120,7 @@ test('instances are spread over zones, and what can only be uneven waits', async
   assert.is(await placed('web@2.service'), 'm3')
 })
 
-test('a taint keeps away what does not tolerate it, and why names the way in', async () => {
+test('a taint rejects units without a toleration, and why suggests one', async () => {
   for (const name of ['m1', 'm2', 'm3']) await taint(name, [{ key: 'gpu', value: 'yes', effect: 'NoSchedule' }])
   await apply({
     'cuda.service': { placement: { tolerations: [{ key: 'gpu', operator: 'Exists' }] } },
@@ -144,7 +144,7 @@ test('units that name each other are placed on one machine, together', async () 
   assert.equal([await placed('a.service'), await placed('b.service')], ['m3', 'm3'])
 })
 
-test('what is replaced moves at once, although nothing else happens', async () => {
+test('a replaced unit moves immediately, without any other change', async () => {
   const preferred = [{ weight: 1, machineSelector: { matchLabels: { zone: 'b' } } }]
   await apply({ 'was.service': { placement: { preferred } } })
   await placedOn('was.service', 'm3')
@@ -153,7 +153,7 @@ test('what is replaced moves at once, although nothing else happens', async () =
   assert.is(await machineOf('is.service'), 'm3')
 })
 
-test('what can never be is refused at the door', async () => {
+test('unsatisfiable constraints are rejected at admission', async () => {
   for (const [xFleet, words] of [
     ['MachineOf=a.service\nConflicts=a*', /unresolvable requirements: peer "a\.service" matches conflict "a\*"/],
     ['MachineID=abc\nGlobal=true', /MachineID cannot be used with Global/],

@@ -1,5 +1,5 @@
 // ci
-/** kill -9 of each of the product's three processes: nothing that runs is stopped, and all is picked up again. */
+/** Killing any of the three Flotilla processes stops no unit, and its successor resumes the work. */
 import { readFileSync } from 'node:fs'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -65,7 +65,7 @@ async function create(name: string): Promise<number> {
   return pidOf(name)
 }
 
-test('of the controllers: what runs runs on, and the next ones place new units', async () => {
+test('after the controllers are killed, units keep running and their successor schedules new ones', async () => {
   const before = await pidOf('first.service')
   await controllers.crash()
   controllers = await startControllers()
@@ -73,7 +73,7 @@ test('of the controllers: what runs runs on, and the next ones place new units',
   assert.is(await pidOf('first.service'), before)
 })
 
-test('of the agent: its services run on under the next one, which supervises them', async () => {
+test('after the agent is killed, its services keep running and its successor supervises them', async () => {
   const before = await pidOf('first.service')
   await agent.crash()
   assert.ok(isAlive(before))
@@ -84,7 +84,7 @@ test('of the agent: its services run on under the next one, which supervises the
   await until(async () => (await pidOf('first.service')) !== before, { what: 'a restart by the next agent' })
 })
 
-test('of the API server: everything runs on, and agent and controllers go on with the next one', async () => {
+test('after the API server is killed, units keep running and the agent and controllers reconnect', async () => {
   const before = await pidOf('first.service')
   const { host } = new URL(server.endpoints.api ?? '')
   await server.admin.close()

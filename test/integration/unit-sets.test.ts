@@ -1,5 +1,5 @@
 // deadline: 60 s
-/** Replicas and Global as users meet them: kubectl, the API server, the controllers, and machines played by the test. */
+/** Replicated and Global units with kubectl, the API server, the controllers and simulated machines. */
 import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -117,7 +117,7 @@ const counts = ({ status }: Unit) => [
   status?.updatedReplicas,
 ]
 
-test('kubectl scale makes instances and takes the highest away, and one deleted by hand comes back', async () => {
+test('kubectl scale adds instances and removes the highest, and a deleted instance is recreated', async () => {
   await apply('web@.service', { content: content('a'), replicas: 2 })
   await instances('web@.service', ['web@1.service', 'web@2.service'])
   assert.equal(counts(await progressing('web@.service', 'Complete')), [2, 2, 2, 2, 2])
@@ -135,7 +135,7 @@ test('kubectl scale makes instances and takes the highest away, and one deleted 
   assert.is((await admin.get(Unit, 'web@.service')).spec.machineName ?? '', '')
 })
 
-test('a roll stops at the instance that fails, and goes on with other content', async () => {
+test('a rollout stops at a failed instance and resumes with new content', async () => {
   await apply('api@.service', { content: content('a'), replicas: 3 })
   await progressing('api@.service', 'Complete')
   await apply('api@.service', { content: content('fail'), replicas: 3 })
@@ -150,7 +150,7 @@ test('a roll stops at the instance that fails, and goes on with other content', 
   assert.match(await kubectl('get', 'units', '--no-headers'), /^api@\.service .* 3\/3 /m)
 })
 
-test('an instance that is edited is put right, and a unit of that name that is not its own is left alone', async () => {
+test('an edited instance is reverted, and an unrelated unit with an instance name is left alone', async () => {
   await apply('job@1.service', { content: content('mine') })
   await apply('job@.service', { content: content('a'), replicas: 2 })
   const { status } = await progressing('job@.service', 'NameTaken')
@@ -162,7 +162,7 @@ test('an instance that is edited is put right, and a unit of that name that is n
   assert.equal(counts(await progressing('job@.service', 'Complete')), [2, 2, 2, 2, 2])
 })
 
-test('Global is on every machine that matches, also on one that comes late, and leaves one that matches no more', async () => {
+test('a Global unit runs on every matching machine, including new ones, and leaves one that stops matching', async () => {
   await apply('log.service', { content: content('a', 'Global=true\nMachineMetadata=disk=ssd') })
   await instances('log.service', ['log.m1.service', 'log.m2.service'])
   await bringUp(admin, 'm3', { disk: 'ssd' })
@@ -178,7 +178,7 @@ test('Global is on every machine that matches, also on one that comes late, and 
   await until(async () => (await names()).length === 0, { what: 'instances gone with it' })
 })
 
-test('replicas and Global together are refused at the door', async () => {
+test('replicas and Global together are rejected at admission', async () => {
   await apply('both.service', { content: content('a', 'Global=true'), replicas: 2 }).then(
     () => assert.unreachable(),
     (error: Error) => assert.match(error.message, /Global cannot be used with replicas/),

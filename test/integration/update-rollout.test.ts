@@ -162,7 +162,7 @@ async function createMachines(): Promise<void> {
 
 const statusNow = async () => (await admin.get(UpdatePolicy, 'base')).status
 
-test('never more machines are down than may be, whoever decides', async () => {
+test('maxUnavailable holds whichever controller decides', async () => {
   await createMachines()
   const seen = await record()
   playMachines(['3.0'])

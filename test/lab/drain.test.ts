@@ -1,5 +1,5 @@
 // deadline: 120 s
-/** Draining real machines: what runs where is asked of their systemds, and who was down when of their journals. */
+/** Drains of real machines, verified against their systemd instances and journals. */
 import * as assert from 'uvu/assert'
 import { Unit } from '../../crds/unit.ts'
 import { bindKubectl } from '../support/expect-kubectl.ts'
@@ -127,12 +127,12 @@ for (const client of clients.filter(({ version }) => version !== '1.20'))
     await kubectl('uncordon', 'm1')
   })
 
-test('flotilla drain does the same, the next machine back in use, and nothing moves back', async () => {
+test('flotilla drain does the same, and nothing moves back after an uncordon', async () => {
   await command('uncordon', 'm1')
   const before = await runningOn('m2')
   assert.ok(before.length > 1, 'm2 has units')
   const said = await command('drain', 'm2', '--timeout', '25s')
-  assert.match(said, /^machine\/m2 drained: nothing is left to move.*staying: 1 unit of Global ones$/m)
+  assert.match(said, /^machine\/m2 drained: nothing is left to move.*staying: 1 unit of Global units$/m)
   await isTrueAndWhole('m2', ['probe.service'])
   assert.is(await fewestInstances(), 2)
   await command('uncordon', 'm2')

@@ -57,7 +57,7 @@ async function endIsTold(name: string, machine: string): Promise<void> {
 
 let caughtUp: { readonly before: readonly Run[]; readonly after: readonly Run[] }
 
-test('what was changed while an agent hung, and then died, is done by the next one', async () => {
+test('changes made while an agent hung and then died are applied by its successor', async () => {
   const before = await sight.runs('m1', 'u-m1-')
   await faults.stopAgent('m1')
   await product.admin.delete(Unit, 'u-m1-b.service')
@@ -76,7 +76,7 @@ test('what was changed while an agent hung, and then died, is done by the next o
   caughtUp = { before, after: await sight.runs('m1', 'u-m1-') }
 })
 
-test('the next agent adopts what runs: the same process, never restarted', () => {
+test('a new agent adopts running units without restarting them', () => {
   const a = ({ unit }: Run) => unit === 'u-m1-a.service'
   assert.equal(caughtUp.after.find(a), caughtUp.before.find(a))
 })
@@ -102,7 +102,7 @@ test('an agent that dies while twenty units arrive: each is started once', async
   await Promise.all(names.map((name) => product.admin.delete(Unit, name)))
 })
 
-test('D-Bus killed: nothing stops, and the agent works on through the next one', async () => {
+test('after D-Bus is killed, nothing stops and the agent reconnects', async () => {
   const before = await sight.runs('m3', 'u-')
   await faults.killDbus('m3')
   await createdAndActive('u-m3-d.service', 'm3')
@@ -111,7 +111,7 @@ test('D-Bus killed: nothing stops, and the agent works on through the next one',
   await until(async () => (await sight.ready('m3')) === 'True', { what: 'm3 Ready' })
 })
 
-test('systemd executes itself anew: nothing stops, and its news are still heard', async () => {
+test('after systemd re-executes, nothing stops and its signals are still received', async () => {
   const before = await sight.runs('m1', 'u-')
   await faults.inside('m1', 'systemctl daemon-reexec')
   await createdAndActive('u-m1-e.service', 'm1')
@@ -119,7 +119,7 @@ test('systemd executes itself anew: nothing stops, and its news are still heard'
   assert.equal(await sight.runs('m1', 'u-'), before)
 })
 
-test('the journal is killed: units run on, and what they say afterwards is told', async () => {
+test('after journald is killed, units keep running and their later logs are served', async () => {
   const before = await sight.runs('m2', 'u-')
   await faults.inside('m2', 'systemctl kill --signal=KILL systemd-journald.service')
   const content = '[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/echo said after the journal died\n'
@@ -135,7 +135,7 @@ test('the journal is killed: units run on, and what they say afterwards is told'
   )
 })
 
-test('a unit that cannot run stays where it is, with the reason, and holds up nobody', async () => {
+test('a unit that cannot run keeps its machine, reports the reason and blocks no other unit', async () => {
   const bad = { 'f-exits.service': '/bin/false', 'f-gone.service': '/no/such/program' }
   await Promise.all(
     Object.entries(bad).map(([name, program]) =>
@@ -155,7 +155,7 @@ test('a unit that cannot run stays where it is, with the reason, and holds up no
 
 let beforeFull: Run[] = []
 
-test('a full disk: what runs runs on, and what is new is refused in so many words', async () => {
+test('on a full disk, running units continue and new ones fail with a clear message', async () => {
   beforeFull = await sight.runs('m3', 'u-')
   await faults.fillDisk('m3')
   await sight.create('u-m3-f.service', { machineName: 'm3' })
@@ -164,13 +164,13 @@ test('a full disk: what runs runs on, and what is new is refused in so many word
   assert.equal(await sight.runs('m3', 'u-'), beforeFull)
 })
 
-test('a full disk keeps nobody from being stopped', async () => {
+test('units can be stopped on a full disk', async () => {
   await product.admin.delete(Unit, 'u-m3-c.service')
   const stopped = async () => (await sight.runs('m3', 'u-m3-c')).length === 0
   await until(stopped, { what: 'u-m3-c.service to stop', timeoutMs: 5_000 })
 })
 
-test('space is back: what was refused starts by itself', async () => {
+test('failed units start automatically when disk space is available again', async () => {
   await faults.emptyDisk('m3')
   await until(() => isActive('u-m3-f.service'), { what: 'u-m3-f.service active', timeoutMs: 10_000 })
   const runs = await sight.runs('m3', 'u-')
@@ -199,7 +199,7 @@ const SAID = 'journalctl -q -o cat -u impostor.service'
 
 let moved: Run[] = []
 
-test('an agent that hangs, and a machine that stands still, beyond the lease: their units are active elsewhere', async () => {
+test('the units of a hung agent or frozen machine move after the lease expires', async () => {
   const names = (await sight.runsOn(['m2', 'm3'], 'u-')).map(({ unit }) => unit)
   const beganMs = performance.now()
   await Promise.all([faults.stopAgent('m2'), faults.freeze('m3')])
@@ -216,7 +216,7 @@ test('an agent that hangs, and a machine that stands still, beyond the lease: th
   assert.ok((await sight.runs('m2', 'u-')).length > 0, 'a hung agent stops nothing')
 })
 
-test('nor does it ever while the first one lives, and it says why', async () => {
+test('the duplicate machine runs nothing while the original is alive, and reports why', async () => {
   assert.is((await sight.runs('m2', 'u-m1-')).length, 0)
   const said = async () => /another machine lives under this name/.test(await faults.inside('m2', SAID))
   await until(said, { what: 'the reason', timeoutMs: 10_000 })
@@ -228,7 +228,7 @@ test('nor does it ever while the first one lives, and it says why', async () => 
   assert.is(ids[0], ids[1])
 })
 
-test('agent and machine go on: the old copies stop within seconds, the new ones never notice', async () => {
+test('when the agent and machine resume, the old copies stop within seconds and the new ones are unaffected', async () => {
   const beganMs = performance.now()
   await Promise.all([faults.continueAgent('m2'), faults.thaw('m3')])
   const none = async () => (await sight.runsOn(['m2', 'm3'], 'u-')).length === 0
@@ -239,7 +239,7 @@ test('agent and machine go on: the old copies stop within seconds, the new ones 
   assert.equal(new Set((await sight.active('u-')).values()), new Set(['m1']))
 })
 
-test('the control plane stands still for longer than a lease: nothing is stopped, nothing moved, nobody marked lost', async () => {
+test('a control plane frozen for longer than a lease stops nothing, moves nothing and marks no machine lost', async () => {
   await createdAndActive('u-m2-g.service', 'm2')
   const before = await sight.runsOn(MACHINES, 'u-')
   faults.pauseControlPlane()

@@ -52,7 +52,7 @@ const bindings = async () =>
   new Map((await product.admin.list(Unit)).items.map((u) => [u.metadata.name, u.spec.machineName]))
 const lost = ['m1', 'm2', 'm3', 'm4']
 
-test('two seconds of silence, of whatever kind, move nothing and restart nothing', async () => {
+test('any outage of two seconds moves and restarts nothing', async () => {
   const [before, bound] = [await sight.runsOn(MACHINES, 'u-'), await bindings()]
   await Promise.all([
     faults.cut('m1', 'both'),
@@ -70,7 +70,7 @@ test('two seconds of silence, of whatever kind, move nothing and restart nothing
 
 let healthyRuns: Run[] = []
 
-test("power lost, cut off inwards, outwards and both ways: each machine's units are active elsewhere, cordoned or not", async () => {
+test('after a power loss or a partition in either direction, units move, also from a cordoned machine', async () => {
   // So that no unit goes from one lost machine to another that is not known to be lost yet.
   await Promise.all(['m2', 'm3', 'm4'].map((machine) => cordon(machine, true)))
   const beganMs = performance.now()
@@ -96,7 +96,7 @@ async function movedAway(machine: string): Promise<void> {
   await until(elsewhere, { what: `units of ${machine} active elsewhere`, timeoutMs: 20_000 })
 }
 
-test('whichever way it was cut off, it ends the same: Ready Unknown, all units with the one that is heard', async () => {
+test('every kind of partition ends with Ready=Unknown and all units on the reachable machine', async () => {
   const ready = await Promise.all(lost.map(sight.ready))
   assert.equal(ready, ['Unknown', 'Unknown', 'Unknown', 'Unknown'])
   healthyRuns = await sight.runs('m5', 'u-f-')
@@ -104,11 +104,11 @@ test('whichever way it was cut off, it ends the same: Ready Unknown, all units w
   assert.equal(new Set((await sight.active('u-f-')).values()), new Set(['m5']))
 })
 
-test('a unit that was placed on a machine just after its death is active elsewhere too', async () => {
+test('a unit scheduled to a machine just after it failed also moves', async () => {
   await until(async () => (await sight.active('u-late.')).get('u-late.service') === 'm5', { what: 'u-late on m5' })
 })
 
-test('failover none stays with its lost machine; its state is no longer said to be known', async () => {
+test('a unit with failover none stays on its lost machine, and its state becomes unknown', async () => {
   const unit = await sight.unit('u-stays-m4.service')
   assert.is(unit.spec.machineName, 'm4')
   assert.is(activeOf(unit)?.status, 'Unknown')
@@ -119,25 +119,25 @@ test('failover none stays with its lost machine; its state is no longer said to 
   assert.match(told?.message ?? '', /failover is none/)
 })
 
-test('a Global unit counts only the machines that are heard', async () => {
+test('a Global unit counts only reachable machines', async () => {
   assert.is((await sight.unit('u-everywhere.service')).status?.activeReplicas, 1)
 })
 
-test('being cut off stops nothing on the machine itself', async () => {
+test('a partition stops nothing on the machine itself', async () => {
   const names = async (machine: string) => (await sight.runs(machine, 'u-f-')).map(({ unit }) => unit)
   assert.equal(await names('m2'), ['u-f-m2-a.service', 'u-f-m2-b.service'])
   assert.equal(await names('m4'), ['u-f-m4-a.service', 'u-f-m4-b.service'])
   assert.is((await sight.runs('m4', 'u-stays-')).length, 1)
 })
 
-test('what changes while a machine is cut off waits for its return', async () => {
+test('changes made during a partition wait until the machine returns', async () => {
   const content = SLEEPER.replace('infinity', '100000')
   await product.admin.patch(Unit, 'u-stays-m4.service', { type: 'merge', body: { spec: { content } } })
   await product.admin.delete(Unit, 'u-gone-m4.service')
   assert.is((await sight.runs('m4', 'u-gone-')).length, 1)
 })
 
-test('machines that return stop within seconds, and all at once, what was moved', async () => {
+test('returning machines stop all moved units within seconds', async () => {
   await using statuses = await watchStatuses()
   const beganMs = performance.now()
   await faults.healAll()
@@ -177,17 +177,17 @@ async function watchStatuses() {
   }
 }
 
-test('the copies that took over never noticed', async () => {
+test('the replacement copies are unaffected', async () => {
   assert.equal(await sight.runs('m5', 'u-f-'), healthyRuns)
 })
 
-test('what was changed meanwhile is caught up with: the new content runs, what was deleted is gone', async () => {
+test('a returning machine applies the updates and deletions that it missed', async () => {
   const command = () => faults.inside('m4', 'systemctl show -P ExecStart u-stays-m4.service')
   await until(async () => (await command()).includes('100000'), { what: 'the new content on m4' })
   await until(async () => (await sight.runs('m4', 'u-gone-')).length === 0, { what: 'u-gone-m4 to stop' })
 })
 
-test('the state of what stayed with its machine is known again', async () => {
+test('units that stayed on their machine report their state again', async () => {
   await sight.allActive('u-stays-', 1)
   await until(async () => ((await sight.unit('u-everywhere.service')).status?.activeReplicas ?? 0) >= 4, {
     what: 'the Global unit counted on four machines',
@@ -210,7 +210,7 @@ let awayBefore: Run[] = []
 let awayBound: Map<string, string | undefined>
 let m1Booted: Run[] = []
 
-test('the control plane is away: a machine that reboots starts its units from its own disk', async () => {
+test('without the control plane, a rebooted machine starts its units from its own disk', async () => {
   await Promise.all(['m2', 'm3', 'm4'].map((machine) => cordon(machine, null)))
   await Promise.all(lost.map((machineName) => sight.create(`u-g-${machineName}.service`, { machineName })))
   await sight.allActive('u-g-', lost.length)
@@ -224,12 +224,12 @@ test('the control plane is away: a machine that reboots starts its units from it
   await awayFor
 })
 
-test('all machines silent at once: nobody is moved, and nothing that runs is stopped', async () => {
+test('when all machines are unreachable at once, nothing moves or stops', async () => {
   assert.equal(await bindings(), awayBound)
   assert.equal(await sight.runsOn(['m3', 'm4', 'm5'], 'u-'), awayBefore)
 })
 
-test('the control plane is back: nothing is moved, nothing restarted, and every word about it true again', async () => {
+test('when the control plane returns, nothing moves or restarts and the status is accurate again', async () => {
   await faults.healAll()
   await sight.renewed(MACHINES, 5) // longer than a lease
   assert.equal(await bindings(), awayBound)

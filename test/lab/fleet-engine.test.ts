@@ -48,7 +48,7 @@ const seen = async (name: string) =>
 
 // Least loaded
 
-test('what is only loaded counts as load', async () => {
+test('loaded units count as load', async () => {
   await lab.apply(all(numbered('idle', 1, 2), { spec: { desiredState: 'loaded' as const } }))
   for (const name of numbered('idle', 1, 2)) await lab.unitWhen(name, ({ status }) => status?.currentState === 'loaded')
   const idle = await Promise.all(numbered('idle', 1, 2).map(holderOf))
@@ -66,7 +66,7 @@ test('fifty equal units run seventeen, seventeen and sixteen', async () => {
   assert.equal(counts.toSorted(), [16, 17, 17])
 })
 
-test('fifty are taken away, and no machine keeps anything of them', async () => {
+test('fifty destroyed units leave nothing on any machine', async () => {
   await lab.clear()
   const files = () => Promise.all(lab.machines.map((machine) => lab.on(machine, 'ls /var/lib/flotilla/agent/units')))
   await until(async () => (await files()).join('') === '', { what: 'no file anywhere' })
@@ -81,13 +81,13 @@ test('of a conflict set of four on three machines three run, and the fourth is l
   await lab.apply({ 'lone@4.service': { xFleet: 'Conflicts=lone@*.service' } })
   assert.match(
     await lab.waits('lone@4.service'),
-    /^0 of 3 machines can take it: m1: conflicts with lone@\d\.service; m2: /,
+    /^0 of 3 machines are available: m1: conflicts with lone@\d\.service; m2: /,
   )
   const file = (await lab.fleet.listUnitFiles()).find(({ name }) => name === 'lone@4.service')
   assert.equal([file?.desiredState, file?.currentState, file?.machineID], ['launched', 'inactive', undefined])
 })
 
-test('the fourth starts by itself where one is destroyed', async () => {
+test('the fourth starts automatically on the machine where one is destroyed', async () => {
   const freed = await holderOf('lone@2.service')
   await lab.fleet.destroy('lone@2.service')
   assert.equal(await lab.activeOn('lone@4.service'), [freed])
@@ -126,7 +126,7 @@ test('unloading the leader takes the follower off its machine, and both come bac
 
 // Replaces
 
-test('Replaces moves what is replaced, never what replaces it, however often one tries', async () => {
+test('Replaces always moves the replaced unit, never the replacing one', async () => {
   const tries = [1, 2, 3, 4]
   await lab.apply(all(numbered('old', ...tries), { placement: { preferred: [prefer('m2')] } }))
   assert.equal(await lab.activeOn(...numbered('old', ...tries)), all4('m2'))
@@ -144,7 +144,7 @@ test('Replaces moves what is replaced, never what replaces it, however often one
 const prefer = (machine: string) => ({ weight: 100, machineSelector: { matchLabels: { box: machine } } })
 const all4 = (machine: string) => [machine, machine, machine, machine]
 
-test('what is replaced and may run nowhere else waits, and comes back when its replacer is gone', async () => {
+test('a replaced unit that fits nowhere else waits, and returns when its replacement is gone', async () => {
   await lab.apply({ 'home.service': { xFleet: to('m3') } })
   await lab.activeOn('home.service')
   await lab.apply({ 'guest.service': { xFleet: ['Replaces=home.service', to('m3')] } })
@@ -155,7 +155,7 @@ test('what is replaced and may run nowhere else waits, and comes back when its r
   assert.equal(await lab.activeOn('home.service'), ['m3'])
 })
 
-test('units that replace each other share a machine in peace', async () => {
+test('units that replace each other can share a machine', async () => {
   await lab.apply({
     'one.service': { xFleet: ['Replaces=two.service', to('m1')] },
     'two.service': { xFleet: ['Replaces=one.service', to('m1')] },
@@ -173,7 +173,7 @@ test('placement.replaces is Replaces', async () => {
 
 // Global
 
-test('a Global unit has one row a machine', async () => {
+test('a Global unit has one row per machine', async () => {
   await lab.clear()
   const options = [
     { section: 'Service', name: 'ExecStart', value: '/bin/sleep infinity' },
@@ -238,7 +238,7 @@ test('once that unit is gone the Global ones fill the gap', async () => {
   await rows('z-global.service', 'm1 active', 'm2 active', 'm3 active')
 })
 
-test('an ordinary unit that conflicts with a Global one that is everywhere waits and says so', async () => {
+test('an ordinary unit that conflicts with a Global unit on every machine stays pending and reports why', async () => {
   await lab.apply({ 'm-late.service': {}, 'm-first.service': {} })
   await lab.activeOn('m-late.service')
   assert.match(await lab.waits('m-first.service'), /m1: conflicts with [az]-global\.service; m2: conflicts/)
@@ -246,7 +246,7 @@ test('an ordinary unit that conflicts with a Global one that is everywhere waits
   assert.is(file?.machineID, undefined)
 })
 
-test('of two Global units that conflict the lesser name runs, on every machine', async () => {
+test('of two conflicting Global units, the name that sorts first runs on every machine', async () => {
   await lab.apply({
     'g-lesser.service': { xFleet: 'Global=true' },
     'g-major.service': { xFleet: ['Global=true', 'Conflicts=g-lesser.service'] },
@@ -288,13 +288,13 @@ test('a PATCH of the metadata moves the unit, and nothing else', async () => {
   assert.is(await lab.mainPid('still.service', home), before)
 })
 
-test('kubectl label moves it too, and why says what moved it', async () => {
+test('kubectl label also moves it, and why reports the cause', async () => {
   await lab.label('m3', 'disk=ssd')
   await followed('ssd.service', 'm3', () => lab.label('m2', 'disk-'))
   assert.match(await lab.why('ssd.service'), /moved from m2 to m3: has no metadata disk=ssd/)
 })
 
-test('what is slow to stop starts on its next machine only once it has stopped on the last', async () => {
+test('a unit that stops slowly starts on its next machine only after it has stopped', async () => {
   const service = ['TimeoutStopSec=1', 'ExecStart=/bin/sh -c "trap : TERM; while :; do sleep 0.2; done"']
   await lab.apply({ 'slow.service': { service, xFleet: to('m1') } })
   await lab.activeOn('slow.service')
@@ -306,14 +306,14 @@ test('what is slow to stop starts on its next machine only once it has stopped o
   assert.ok(Number.parseFloat(ended) <= Number.parseFloat(begun), `${ended}\n${begun}`)
 })
 
-test('where nothing fits any more it is stopped and waits, and comes back when something fits', async () => {
+test('a unit that no longer fits anywhere is stopped, and returns when a machine fits', async () => {
   await patch(['replace', 'm3', 'disk', 'hdd'])
   assert.match(await lab.waits('ssd.service'), /m3: has no metadata disk=ssd/)
   await until(async () => (await seen('ssd.service')).length === 0, { what: 'it to stop' })
   await followed('ssd.service', 'm3', () => patch(['replace', 'm3', 'disk', 'ssd']))
 })
 
-test('a Global unit comes and goes with the label, and its other copies notice nothing', async () => {
+test('a Global unit follows the label without affecting its other instances', async () => {
   await lab.apply({ 'g-ssd.service': { xFleet: ['Global=true', 'MachineMetadata=disk=ssd'] } })
   await rows('g-ssd.service', 'm3 active')
   const before = await lab.mainPid('g-ssd.service', 'm3')
@@ -325,7 +325,7 @@ test('a Global unit comes and goes with the label, and its other copies notice n
   assert.is(await lab.mainPid('g-ssd.service', 'm3'), before)
 })
 
-test('the metadata of a machine are its labels without a domain, and the other way round', async () => {
+test('the metadata of a machine equals its unprefixed labels', async () => {
   await lab.label('m2', 'team=blue', 'example.com/hidden=yes')
   const machine = (await lab.fleet.listMachines()).find(({ id }) => id === lab.ids.m2)
   assert.equal(machine?.metadata, { box: 'm2', disk: 'ssd', team: 'blue' })

@@ -146,7 +146,7 @@ export const ROWS: readonly Row[] = [
     'MachineOf: a glob is no name',
     'f-glob.service',
     x('MachineOf=lead-*.service'),
-    /lead-\*\.service is no unit's name/,
+    /lead-\*\.service is not a unit name/,
   ],
   ['MachineOf: a leader that is only loaded is followed', 'f-loaded.service', x('MachineOf=lead-loaded.service'), 'm3'],
   [
@@ -326,6 +326,6 @@ export const ROWS: readonly Row[] = [
     'requests beyond any machine are waited for, and say how much is free',
     'r-cpu.service',
     { spec: { resources: { requests: { cpu: '4000' } } } },
-    /has not enough cpu for 4k?/,
+    /has insufficient cpu for 4k?/,
   ],
 ]

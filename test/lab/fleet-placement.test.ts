@@ -74,7 +74,7 @@ for (const [why, ...lines] of REFUSED)
     }
   })
 
-test('kubectl is refused the same, for files and for fields', async () => {
+test('kubectl gets the same rejections, for unit files and for fields', async () => {
   const files = Object.fromEntries(REFUSED.map(([, ...xFleet], i) => [`file-${i}.service`, { xFleet }]))
   const fields = {
     'field-1.service': { placement: { machineID: '1', conflicts: ['a.service'] } },
@@ -98,7 +98,7 @@ test('kubectl is refused the same, for files and for fields', async () => {
   )
 })
 
-test('the leaders are where they were asked to be, and what is only loaded does not run', () => {
+test('the leaders run on the requested machines, and loaded units do not run', () => {
   const names = ['lead-a.service', 'lead-c.service', 'lead-loaded.service', 'lead-global.service', 'web@1.service']
   assert.equal(
     names.map((name) => (running[name] ?? []).join()),
@@ -106,7 +106,7 @@ test('the leaders are where they were asked to be, and what is only loaded does 
   )
 })
 
-test('what is passed over is said: PlacementSupported names the value', async () => {
+test('PlacementSupported names an ignored value', async () => {
   const condition = '-o=jsonpath={.status.conditions[?(@.type=="PlacementSupported")].message}'
   assert.match(
     await lab.kubectl('get', 'unit', 'meta-loose.service', condition),
@@ -114,15 +114,15 @@ test('what is passed over is said: PlacementSupported names the value', async ()
   )
 })
 
-test('why tells what each machine says, and the smallest change that would place it', async () => {
+test('why lists the reason for each machine and the smallest change that would fix it', async () => {
   const said = await lab.why('meta-none.service')
-  assert.match(said, /0 of 3 machines can take it/)
+  assert.match(said, /0 of 3 machines are available/)
   for (const machine of lab.machines) assert.match(said, new RegExp(`${machine}: has no metadata region=south`))
   assert.match(said, /kubectl label --overwrite machine m\d region=south/)
   assert.match(await lab.why('c-name.service'), /m2: conflicts with base\.service/)
 })
 
-test('the smallest change that why names does place it', async () => {
+test('the change that why suggests makes the unit schedulable', async () => {
   await lab.apply({ 'gold.service': { xFleet: 'MachineMetadata=tier=gold' } })
   await lab.waits('gold.service')
   const [, machine = ''] = /kubectl label --overwrite machine (m\d) tier=gold/.exec(await lab.why('gold.service')) ?? []

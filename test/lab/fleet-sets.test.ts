@@ -76,7 +76,7 @@ const commandsOf = async (names: readonly string[]): Promise<string[]> => {
 
 // Sets
 
-test('a set of five with one a machine runs once on each, and says so in five counts', async () => {
+test('five replicas with maxPerMachine 1 run on five machines and report all five counts', async () => {
   await lab.apply({
     'web@.service': setOf(5, {
       ...{ service: ['ExecStart=/bin/sleep 1001', 'TimeoutStopSec=2'] },
@@ -89,7 +89,7 @@ test('a set of five with one a machine runs once on each, and says so in five co
   assert.equal([desiredReplicas, replicas, activeReplicas, readyReplicas, updatedReplicas], [5, 5, 5, 5, 5])
 })
 
-test('new content goes from one to the next, the lowest first: systemd had never two down', async () => {
+test('a rollout updates one instance at a time, lowest first', async () => {
   await change('web@.service', { content: sleeping(1002) })
   await progressing('web@.service', 'Complete')
   assert.equal(new Set(await commandsOf(numbered('web', 5))), new Set(['/bin/sleep 1002']))
@@ -101,14 +101,14 @@ test('new content goes from one to the next, the lowest first: systemd had never
   assert.is(mostDown(downs), 1)
 })
 
-test('maxUnavailable says how many may be down at once', async () => {
+test('maxUnavailable limits how many instances are down at once', async () => {
   await change('web@.service', { content: sleeping(1003), maxUnavailable: 2 })
   await progressing('web@.service', 'Complete')
   assert.ok(mostDown(await downTimes(numbered('web', 5))) <= 2)
   assert.equal(new Set(await commandsOf(numbered('web', 5))), new Set(['/bin/sleep 1003']))
 })
 
-test('maxUnavailable 0 holds a roll until it is raised', async () => {
+test('maxUnavailable 0 holds a rollout until it is raised', async () => {
   const [first = ''] = await lab.activeOn('web@1.service')
   const before = await lab.mainPid('web@1.service', first)
   await change('web@.service', { content: sleeping(1004), maxUnavailable: 0 })
@@ -122,7 +122,7 @@ test('maxUnavailable 0 holds a roll until it is raised', async () => {
 /** systemd calls a service of the plain type active before it has tried to run its program, and a roll may go on then. */
 const BROKEN = ['Type=exec', 'ExecStart=/no/such/program']
 
-test('a roll stops at the first instance that fails, and says which and why; the others go on as they were', async () => {
+test('a rollout stops at the first failed instance, reports it, and leaves the others unchanged', async () => {
   await change('web@.service', { content: contentOf({ service: BROKEN }), maxUnavailable: 1 })
   const stopped = await progressing('web@.service', 'InstanceFailed')
   const said = findCondition(stopped.status?.conditions, 'Progressing')?.message ?? ''
@@ -135,19 +135,19 @@ test('a roll stops at the first instance that fails, and says which and why; the
   assert.equal(new Set(await commandsOf(numbered('web', 5).slice(1))), new Set(['/bin/sleep 1004']))
 })
 
-test('other content lets it go on, and what was down comes first', async () => {
+test('new content resumes the rollout, starting with the failed instance', async () => {
   await change('web@.service', { content: sleeping(1005) })
   await progressing('web@.service', 'Complete')
   assert.equal(new Set(await commandsOf(numbered('web', 5))), new Set(['/bin/sleep 1005']))
 })
 
-test('kubectl scale up: what has no machine of its own waits, and says why', async () => {
+test('after scaling up, instances without a machine stay pending and report why', async () => {
   await lab.kubectl('scale', 'unit', 'web@.service', '--replicas=6')
-  assert.match(await lab.waits('web@6.service'), /0 of 5 machines can take it: m1: has 1 of these already; m2: /)
+  assert.match(await lab.waits('web@6.service'), /0 of 5 machines are available: m1: has 1 of these already; m2: /)
   assert.match(await lab.why('web@6.service'), /raise maxPerMachine above 1, or add a machine/)
 })
 
-test('kubectl scale down takes the highest away, and touches no other', async () => {
+test('scaling down removes the highest instances and touches no other', async () => {
   const [machine = ''] = await lab.activeOn('web@1.service')
   const before = await lab.mainPid('web@1.service', machine)
   await lab.kubectl('scale', 'unit', 'web@.service', '--replicas=2')
@@ -156,21 +156,21 @@ test('kubectl scale down takes the highest away, and touches no other', async ()
   assert.is(await lab.mainPid('web@1.service', machine), before)
 })
 
-test('an instance deleted by hand comes back', async () => {
+test('a manually deleted instance is recreated', async () => {
   const { uid } = (await lab.product.admin.get(Unit, 'web@2.service')).metadata
   await lab.kubectl('delete', 'unit', 'web@2.service', '--wait=false')
   await lab.unitWhen('web@2.service', (unit) => unit.metadata.uid !== uid && isActive(unit))
   assert.match((await lab.activeOn('web@2.service'))[0] ?? '', /^m\d$/)
 })
 
-test('a desired state is for all instances at once', async () => {
+test('the desired state applies to all instances at once', async () => {
   await lab.desire('loaded', 'web@.service')
   const state = ({ status }: Unit) => status?.currentState
   for (const name of numbered('web', 2)) await lab.unitWhen(name, (unit) => state(unit) === 'loaded')
   assert.equal(await lab.running(), {})
 })
 
-test('deleting the set takes its instances away', async () => {
+test('deleting the set deletes its instances', async () => {
   await lab.kubectl('delete', 'unit', 'web@.service')
   await until(async () => (await lab.kubectl('get', 'units', '-o', 'name')) === '', { what: 'no unit' })
   await until(async () => (await lab.seen()).length === 0, { what: 'its instances to leave the machines' })
@@ -232,14 +232,14 @@ test('a cordoned machine keeps what it has and gets nothing new; uncordoned, it 
   assert.is(await lab.mainPid('was.service', 'm1'), before)
 })
 
-test('NoSchedule keeps away what comes and does not tolerate it, and leaves what is there', async () => {
+test('NoSchedule rejects new units without a toleration and keeps existing ones', async () => {
   await taint('m1', 'NoSchedule')
   await lab.apply({ 'plain.service': at('m1'), 'tolerant.service': at('m1', TOLERANT) })
   assert.match(await lab.waits('plain.service'), /m1: tainted gpu=yes:NoSchedule/)
   assert.equal(await lab.activeOn('tolerant.service', 'was.service'), ['m1', 'm1'])
 })
 
-test('NoExecute takes off what does not tolerate it', async () => {
+test('NoExecute evicts units without a toleration', async () => {
   await lab.apply({
     'mover.service': { placement: { preferred: [{ weight: 1, machineSelector: { matchLabels: { box: 'm2' } } }] } },
   })
@@ -270,7 +270,7 @@ test('spread: zones stay even, although they have different numbers of machines'
   assert.is(machines.filter((machine) => machine === 'm4' || machine === 'm5').length, 3, machines.join())
 })
 
-test('spread: what could only be uneven waits, and with ScheduleAnyway it does not', async () => {
+test('spread: a unit that would exceed the skew waits, unless it has ScheduleAnyway', async () => {
   const spread = (whenUnsatisfiable: 'DoNotSchedule' | 'ScheduleAnyway') => ({
     placement: { spread: [{ topologyKey: 'zone', maxSkew: 1, whenUnsatisfiable }] },
   })
@@ -283,13 +283,13 @@ test('spread: what could only be uneven waits, and with ScheduleAnyway it does n
   await lab.activeOn('hard@1.service', 'soft@1.service')
   await lab.apply({ 'hard@2.service': spread('DoNotSchedule'), 'soft@2.service': spread('ScheduleAnyway') })
   assert.match((await lab.activeOn('soft@2.service'))[0] ?? '', /^m[123]$/)
-  assert.match(await lab.waits('hard@2.service'), /m1: zone=a would have more than 1 above the fewest/)
+  assert.match(await lab.waits('hard@2.service'), /m1: zone=a would have more than 1 above the smallest domain/)
   await lab.kubectl('delete', 'unit', 'guard-4.service')
   assert.equal(await lab.activeOn('hard@2.service'), ['m4'])
   await lab.clear()
 })
 
-test('countBy: units with the same label count together, whatever they are called', async () => {
+test('countBy groups units by label, regardless of their names', async () => {
   const wanted = { labels: { team: 'blue' }, placement: { maxPerMachine: 1, countBy: 'team' } }
   const names = ['ant', 'bee', 'cat', 'dog', 'elk', 'fox'].map((name) => `${name}.service`)
   await lab.apply(Object.fromEntries(names.slice(0, 5).map((name) => [name, wanted])))
@@ -299,7 +299,7 @@ test('countBy: units with the same label count together, whatever they are calle
   await lab.clear()
 })
 
-test('requests: no machine is promised more than it has, and what does not fit says how much is free', async () => {
+test('requests never exceed capacity, and a unit that does not fit reports the free amount', async () => {
   const { status } = await lab.product.admin.get(Machine, 'm1')
   const kibibytes = Math.floor((Number(/^\d+/.exec(String(status?.allocatable?.memory))?.[0]) * 6) / 10)
   const unit = /[A-Za-z]*$/.exec(String(status?.allocatable?.memory))?.[0] ?? ''
@@ -307,12 +307,12 @@ test('requests: no machine is promised more than it has, and what does not fit s
   await lab.apply(Object.fromEntries(numbered('big', 5).map((name) => [name, { spec }])))
   assert.equal((await lab.activeOn(...numbered('big', 5))).toSorted(), lab.machines)
   await lab.apply({ 'big@6.service': { spec }, 'small.service': {} })
-  assert.match(await lab.waits('big@6.service'), /m1: has not enough memory for/)
+  assert.match(await lab.waits('big@6.service'), /m1: has insufficient memory for/)
   assert.match(await lab.why('big@6.service'), /free\)/)
   await lab.activeOn('small.service')
 })
 
-test('and comes when there is room', async () => {
+test('the pending unit starts when capacity is freed', async () => {
   const freed = (await lab.product.admin.get(Unit, 'big@3.service')).spec.machineName
   await lab.kubectl('delete', 'unit', 'big@3.service')
   assert.equal(await lab.activeOn('big@6.service'), [freed])

@@ -57,7 +57,7 @@ Documentation=man:sleep(1)
 [Service]
 TimeoutStopSec=2`
 
-test('a text with comments, blanks and repeated sections runs as it is; cat and hash are of its tidy form', async () => {
+test('a unit file with comments, blank lines and repeated sections runs unchanged; cat and hash use its normalized form', async () => {
   await lab.apply({ 'untidy.service': { spec: { content: UNTIDY } }, 'twin.service': { spec: { content: UNTIDY } } })
   const [machine = ''] = await lab.activeOn('untidy.service', 'twin.service')
   assert.equal(
@@ -76,11 +76,11 @@ test('a text with comments, blanks and repeated sections runs as it is; cat and 
   assert.is(await lab.on(machine, 'cat /var/lib/flotilla/agent/units/untidy.service'), UNTIDY)
 })
 
-test('equal texts have equal hashes, whatever the units are called', async () => {
+test('equal unit files have equal hashes, regardless of their names', async () => {
   assert.is(await hashOf('untidy.service'), await hashOf('twin.service'))
 })
 
-test('a text without any option is no unit, at either door', async () => {
+test('both APIs reject a unit file without options', async () => {
   const answer = await lab.ask('PUT', 'units/empty.service', { name: 'empty.service', options: [] })
   assert.equal([answer.status, refusal(answer)], [409, 'unit does not exist and options field empty'])
   assert.match(
@@ -89,7 +89,7 @@ test('a text without any option is no unit, at either door', async () => {
   )
 })
 
-test('what systemd cannot read runs nowhere, says so in its words, and hinders no other unit', async () => {
+test('a unit that systemd cannot parse reports the systemd error and blocks no other unit', async () => {
   await lab.apply({ 'garbage.service': { spec: { content: 'garbage' } }, 'beside.service': {} })
   await lab.unitWhen('garbage.service', (unit) => becauseOf(unit) === 'Refused')
   assert.match((await lab.activeOn('beside.service'))[0] ?? '', /^m\d$/)
@@ -103,7 +103,7 @@ test('a line of more than 2 048 bytes, which fleet refused, is run', async () =>
   assert.is(await lab.on(machine, 'systemctl show -P Environment long.service'), `LONG=${long}`)
 })
 
-test('a unit with [Install] is enabled on its machine until it goes', async () => {
+test('a unit with [Install] is enabled on its machine until it is removed', async () => {
   const content = `${contentOf()}\n[Install]\nWantedBy=multi-user.target\n`
   await lab.apply({ 'wanted.service': { spec: { content } } })
   const [machine = ''] = await lab.activeOn('wanted.service')
@@ -125,7 +125,7 @@ const WRONG_NAMES: readonly (readonly [name: string, why: string])[] = [
   ['@a.service', 'unit name cannot start in "@"'],
 ]
 
-test("a name that is none is refused with fleet's words, at its door and with kubectl", async () => {
+test('both APIs reject an invalid name with the message that fleet used', async () => {
   for (const [name, why] of WRONG_NAMES) {
     const answer = await lab.ask('PUT', at(name), { name, options: SLEEP })
     assert.equal([answer.status, refusal(answer)], [400, why])
@@ -142,7 +142,7 @@ test('colons, backslashes, dots and a second @ in a name reach systemd as they a
   for (const name of ODD_NAMES) assert.is(running[name]?.length, 1, name)
 })
 
-test('a target is a target, a path a path and a timer a timer: nothing gets .service behind it', async () => {
+test('target, path and timer units get no .service suffix', async () => {
   await lab.apply({
     'stage.target': { spec: { content: '[Unit]\nDescription=a stage\n' } },
     'seen.path': { spec: { content: '[Path]\nPathExists=/run/never\n[X-Fleet]\nMachineOf=seen.service\n' } },
@@ -159,7 +159,7 @@ test('a target is a target, a path a path and a timer a timer: nothing gets .ser
   )
 })
 
-test('a socket that came alone is started as soon as its service comes', async () => {
+test('a socket without its service starts as soon as the service is added', async () => {
   await lab.apply({ 'early.socket': { spec: { content: '[Socket]\nListenStream=9321\n' } } })
   await lab.unitWhen('early.socket', (unit) => becauseOf(unit) === 'Failed')
   assert.match(await lab.why('early.socket'), /early\.service not loaded, refusing/)
@@ -200,7 +200,7 @@ test('changing or destroying the template leaves its instances alone', async () 
   assert.is(await lab.mainPid('nap@1001.service', machine), before)
 })
 
-test('a template activated by mistake is refused, when it is made and later, and no machine notices', async () => {
+test('activating a template is rejected on create and on update, and affects no machine', async () => {
   const launched = { name: 'oops@.service', desiredState: 'launched' }
   const why = 'cannot activate template "oops@.service"'
   const made = await lab.ask('PUT', at('oops@.service'), { ...launched, options: SLEEP })
@@ -242,7 +242,7 @@ test('loaded: its file is on a machine, and systemd knows it and does not run it
   )
 })
 
-test('launched: list-units says of it what its systemd says, word for word', async () => {
+test('launched: list-units reports exactly the state that systemd reports', async () => {
   await lab.fleet.start('life.service')
   const [state] = await statesOf('life.service')
   const { machineID, systemdLoadState, systemdActiveState, systemdSubState } = state ?? {}
@@ -262,7 +262,7 @@ test('a stopped unit is loaded, keeps its machine and starts again there, howeve
   assert.equal(await lab.activeOn('life.service'), [home])
 })
 
-test('an unloaded unit leaves no file behind, and is placed anew on the least loaded machine', async () => {
+test('an unloaded unit leaves no file behind and is rescheduled to the least loaded machine', async () => {
   const [home = ''] = await lab.activeOn('life.service')
   await lab.fleet.unload('life.service')
   assert.is(await lab.on(home, 'ls /var/lib/flotilla/agent/units | grep -c ^life.service || true'), '0')
@@ -272,7 +272,7 @@ test('an unloaded unit leaves no file behind, and is placed anew on the least lo
   assert.is.not(next, home)
 })
 
-test('a unit that failed stays launched where it is, and is failed in the words of systemd', async () => {
+test('a failed unit stays launched on its machine and reports the systemd state', async () => {
   await lab.apply({ 'crash.service': { service: ['ExecStart=/bin/false'] } })
   await lab.unitWhen('crash.service', (unit) => becauseOf(unit) === 'Failed')
   const [state] = await statesOf('crash.service')
@@ -282,7 +282,7 @@ test('a unit that failed stays launched where it is, and is failed in the words 
   assert.equal(await seen('crash.service'), [`${nameOf(file?.machineID)} loaded failed failed`])
 })
 
-test('an unknown desired state is refused, for what is there and for what is not, and harms no list', async () => {
+test('an unknown desired state is rejected for new and existing units and does not affect listing', async () => {
   const wrong = { name: 'life.service', desiredState: 'running' }
   assert.is((await lab.ask('PUT', 'units/life.service', wrong)).status, 400)
   assert.is((await lab.ask('PUT', 'units/new.service', { ...wrong, name: 'new.service', options: SLEEP })).status, 400)
@@ -338,7 +338,7 @@ test('restart leaves the unit running', async () => {
   assert.is((await seen('life.service')).length, 1)
 })
 
-test('what kubectl made fleet may stop and change, and what only kubectl knows of stays', async () => {
+test('the fleet API can stop and change a unit created with kubectl, and preserves its other fields', async () => {
   await lab.apply({ 'both.service': { labels: { team: 'blue' }, placement: { machineID: lab.ids.m2 ?? '' } } })
   assert.equal(await lab.activeOn('both.service'), ['m2'])
   await lab.fleet.stop('both.service')
@@ -355,7 +355,7 @@ test('destroy of a running unit: out of list-unit-files at once, and soon off it
   await until(async () => (await seen('life.service')).length === 0, { what: 'it to leave its machine' })
 })
 
-test('of many changes in a row the last one counts, for the text and for the state', async () => {
+test('the last of many consecutive changes wins, for content and state', async () => {
   const name = 'hasty.service'
   for (const seconds of [1, 2, 3, 4, 5]) {
     const options = service(`ExecStart=/bin/sleep 600${seconds}`, 'TimeoutStopSec=2')
@@ -368,7 +368,7 @@ test('of many changes in a row the last one counts, for the text and for the sta
   assert.match(await lab.on(machine, `systemctl show -P ExecStart ${name}`), /sleep 6005/)
 })
 
-test('destroyed and made anew while the old one is still stopping, it runs the new text, once', async () => {
+test('a unit that is recreated while still stopping runs the new content once', async () => {
   const name = 'phoenix.service'
   await lab.fleet.start(name, service(...STUBBORN))
   await lab.fleet.destroy(name)

@@ -1,5 +1,5 @@
 // deadline: 120 s
-/** Machines with their own systemd update themselves in their turn: by a release that is not well, and by packages. */
+/** Updates of machines with a real systemd: an unhealthy release, and a reboot for packages. */
 import * as assert from 'uvu/assert'
 import { Machine } from '../../crds/machine.ts'
 import { UpdatePolicy } from '../../crds/update-policy.ts'
@@ -17,11 +17,14 @@ const USUAL = { soak: '1s', maxUnavailable: 1, strategy: 'coordinated', failureA
 
 const test = suiteOf('machines that update themselves', { needs: ['lab', 'rauc', 'loop devices'] })
 let product: Product
-/** The one that is left alone by the release that is not well. */
-let spared = ''
 
 test.before(async () => {
   product = await startProduct(['up', '--machines', String(NAMES.length)])
+})
+test.after.each(async () => {
+  if (product === undefined) return
+  for (const { metadata } of (await product.admin.list(UpdatePolicy)).items)
+    await product.admin.delete(UpdatePolicy, metadata.name)
 })
 test.after(async () => {
   if (product === undefined) return // it never became ready, which is told already
@@ -46,7 +49,7 @@ async function inside(name: string, script: string): Promise<string> {
   return stdout
 }
 
-test('a release that is not well goes to one machine, which returns by itself, and to no other', async () => {
+test('an unhealthy release reaches only one machine, which falls back automatically', async () => {
   const boots = async () =>
     Object.fromEntries(
       (await product.admin.list(Machine)).items.map((each) => [each.metadata.name, each.status?.bootID]),
@@ -67,7 +70,7 @@ test('a release that is not well goes to one machine, which returns by itself, a
   }
   const { haltedReason = '' } = await until(isOver, { what: 'the policy is Halted', timeoutMs: 60_000 })
   const [canary = ''] = haltedReason.split(':')
-  spared = NAMES.find((name) => name !== canary) ?? ''
+  const spared = NAMES.find((name) => name !== canary) ?? ''
   const fellBack = await update(canary)
   assert.equal([fellBack?.phase, fellBack?.version], ['FellBack', '1.0'])
   const after = await boots()
@@ -79,10 +82,12 @@ test('a release that is not well goes to one machine, which returns by itself, a
     stdout,
     `updatepolicy/images Halted: ${canary}: 3.0 was left: 3.0 is not well: failed: flotilla-example.service`,
   )
-  await product.admin.delete(UpdatePolicy, 'images')
 })
 
-test('packages ask for a reboot, which waits for a policy and for whoever blocks it', async () => {
+test('a reboot for packages waits for a policy and for shutdown inhibitors', async () => {
+  // A machine that has not fallen back, whether or not another test has run.
+  const phases = await Promise.all(NAMES.map(async (name) => (await update(name))?.phase))
+  const spared = NAMES.find((_, at) => phases[at] !== 'FellBack') ?? ''
   await inside(spared, `rm /etc/rauc/system.conf; ${ASK}; ${BLOCK}`)
   // Without slots its packages are replaced in place. The agent carries this command, and ends before it can answer.
   await flotilla(['exec', spared, '--', 'systemctl', 'restart', 'flotilla-agent'], product)

@@ -1,4 +1,4 @@
-/** One budget over pods and units, while several ask for what it is about. Machines and what runs on them are played. */
+/** One disruption budget over pods and units, under concurrent drains and evictions. Machines are simulated. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Pod, PodDisruptionBudget, ReplicaSet } from '../../../crds/core/index.ts'
@@ -6,43 +6,31 @@ import type { ApiObject, Kind } from '../../../crds/kind.ts'
 import { Machine } from '../../../crds/machine.ts'
 import { Unit } from '../../../crds/unit.ts'
 import { isApiError } from '../../../lib/api-error.ts'
-import type { ApiClient } from '../../../lib/client.ts'
 import { isWell } from '../../../lib/unit-state.ts'
-import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
-import { bringUp } from '../../support/played-machine.ts'
-import { type PlayedPods, playPods } from '../../support/played-pods.ts'
 import { until } from '../../support/until.ts'
+import { NAMESPACE, useFleet } from './fleet.ts'
 
 const test = suite('budgets over pods and units')
-const NAMESPACE = { namespace: 'default' }
 const labels = { app: 'web' }
 const COUNT = 3
 
-let plane: ControlPlane
-let admin: ApiClient
-let played: PlayedPods
 const stop = new AbortController()
 let units: Promise<void>
 
-test.before(async () => {
-  plane = await startControlPlane(async (client) => {
-    for (const name of ['m1', 'm2', 'm3']) await bringUp(client, name, {})
-  })
-  admin = plane.admin
-  played = playPods(admin)
-  units = playUnits()
-})
+// Registered first, so that it runs before the control plane stops.
 test.after(async () => {
   stop.abort()
   await units
-  await played?.[Symbol.asyncDispose]()
-  await plane?.[Symbol.asyncDispose]()
+})
+const fleet = useFleet(test, { machines: { m1: {}, m2: {}, m3: {} } })
+test.before(() => {
+  units = playUnits()
 })
 
 /** Each unit runs where it is bound, a moment later. */
 async function playUnits(): Promise<void> {
   while (!stop.signal.aborted) {
-    for (const { metadata, spec, status } of (await admin.list(Unit)).items) {
+    for (const { metadata, spec, status } of (await fleet.admin.list(Unit)).items) {
       const { name, generation = 0 } = metadata
       const machineName = spec.machineName || null
       if ((status?.machineName ?? null) === machineName && status?.observedGeneration === generation) continue
@@ -58,7 +46,7 @@ async function playUnits(): Promise<void> {
         metadata: { resourceVersion: metadata.resourceVersion },
         status: { machineName, observedGeneration: generation, conditions },
       }
-      await admin.patch(Unit, name, { type: 'merge', subresource: 'status', body }).catch(unlessMoved)
+      await fleet.admin.patch(Unit, name, { type: 'merge', subresource: 'status', body }).catch(unlessMoved)
     }
     await new Promise((resolve) => setTimeout(resolve, 25))
   }
@@ -98,27 +86,29 @@ function fewestHealthy(seen: readonly Seen[], from: bigint): number {
 }
 
 async function follow(kind: Kind, seen: Seen[], signal: AbortSignal): Promise<void> {
-  const { items, metadata } = await admin.list(kind)
+  const { items, metadata } = await fleet.admin.list(kind)
   for (const object of items as unknown as ApiObject[]) seen.push({ kind, isGone: false, object })
   const onEvent = ({ type, object }: { readonly type: string; readonly object: ApiObject }): void => {
     if (type !== 'BOOKMARK') seen.push({ kind, isGone: type === 'DELETED', object })
   }
-  void admin.watch(kind, { resourceVersion: metadata.resourceVersion, onEvent, signal }).catch(() => undefined)
+  void fleet.admin.watch(kind, { resourceVersion: metadata.resourceVersion, onEvent, signal }).catch(() => undefined)
 }
 
 const isOn = async (machine: string) =>
-  (await admin.list(Unit)).items.some(({ spec, status }) => [spec.machineName, status?.machineName].includes(machine))
+  (await fleet.admin.list(Unit)).items.some(({ spec, status }) =>
+    [spec.machineName, status?.machineName].includes(machine),
+  )
 
 /** Asks for every pod again and again, as `kubectl drain` does, but with pauses of ms. Returns how many went. */
 async function evictAll(signal: AbortSignal): Promise<number> {
   let count = 0
   while (!signal.aborted) {
     await new Promise((resolve) => setTimeout(resolve, 50))
-    for (const { metadata } of (await admin.list(Pod, NAMESPACE)).items) {
+    for (const { metadata } of (await fleet.admin.list(Pod, NAMESPACE)).items) {
       if (metadata.deletionTimestamp) continue
       const body = { apiVersion: 'policy/v1', kind: 'Eviction', metadata: { name: metadata.name, ...NAMESPACE } }
       const call = { ...NAMESPACE, subresource: 'eviction', body }
-      await admin.post(Pod, metadata.name, call).then(() => count++, unlessMoved)
+      await fleet.admin.post(Pod, metadata.name, call).then(() => count++, unlessMoved)
     }
   }
   return count
@@ -126,23 +116,23 @@ async function evictAll(signal: AbortSignal): Promise<number> {
 
 async function drain(machine: string): Promise<void> {
   const taints = [{ key: 'flotilla.dev/drain', effect: 'NoSchedule' }]
-  await admin.patch(Machine, machine, { type: 'merge', body: { spec: { unschedulable: true, taints } } })
+  await fleet.admin.patch(Machine, machine, { type: 'merge', body: { spec: { unschedulable: true, taints } } })
   await until(async () => !(await isOn(machine)), { what: `no unit is left on ${machine}`, timeoutMs: 30_000 })
-  await admin.patch(Machine, machine, { type: 'merge', body: { spec: { unschedulable: null, taints: null } } })
+  await fleet.admin.patch(Machine, machine, { type: 'merge', body: { spec: { unschedulable: null, taints: null } } })
 }
 
-test('drains and evictions at once never take more than it allows', async () => {
+test('concurrent drains and evictions never exceed the budget', async () => {
   const template = { metadata: { labels }, spec: { containers: [{ name: 'web', image: 'web:1' }] } }
   const spec = { replicas: COUNT, selector: { matchLabels: labels }, template } as ReplicaSet['spec']
-  await admin.create(ReplicaSet, { metadata: { name: 'web' }, spec }, NAMESPACE)
+  await fleet.admin.create(ReplicaSet, { metadata: { name: 'web' }, spec }, NAMESPACE)
   for (let at = 0; at < COUNT; at++)
-    await admin.create(Unit, {
+    await fleet.admin.create(Unit, {
       metadata: { name: `web${at}.service`, labels },
       spec: { content: '[Service]\nExecStart=/bin/true\n' },
     })
   const budget = { maxUnavailable: 1, selector: { matchLabels: labels } }
-  await admin.create(PodDisruptionBudget, { metadata: { name: 'web' }, spec: budget }, NAMESPACE)
-  const statusOf = async () => (await admin.get(PodDisruptionBudget, 'web', NAMESPACE)).status
+  await fleet.admin.create(PodDisruptionBudget, { metadata: { name: 'web' }, spec: budget }, NAMESPACE)
+  const statusOf = async () => (await fleet.admin.get(PodDisruptionBudget, 'web', NAMESPACE)).status
   await until(async () => (await statusOf())?.currentHealthy === 2 * COUNT, { what: 'all are healthy' })
   assert.equal([(await statusOf())?.expectedPods, (await statusOf())?.disruptionsAllowed], [2 * COUNT, 1])
 

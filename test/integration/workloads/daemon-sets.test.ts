@@ -1,36 +1,19 @@
-/** DaemonSets with the real kubectl: rolled out, back and away from a machine that is drained, which units and pods leave. */
+/** DaemonSets with the real kubectl: rollout, rollback and drain. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { DaemonSet, Pod, ReplicaSet } from '../../../crds/core/index.ts'
-import type { ApiClient } from '../../../lib/client.ts'
-import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { kubectls } from '../../support/kubectl.ts'
 import { bringUp } from '../../support/played-machine.ts'
-import { type PlayedPods, playPods } from '../../support/played-pods.ts'
 import { until } from '../../support/until.ts'
+import { NAMESPACE, useFleet } from './fleet.ts'
 
 const test = suite('daemon sets')
-const NAMESPACE = { namespace: 'default' }
 
-let plane: ControlPlane
-let admin: ApiClient
-let played: PlayedPods
-
-test.before(async () => {
-  plane = await startControlPlane(async (client) => {
-    for (const name of ['m1', 'm2']) await bringUp(client, name, {})
-  })
-  admin = plane.admin
-  played = playPods(admin)
-})
-test.after(async () => {
-  await played?.[Symbol.asyncDispose]()
-  await plane?.[Symbol.asyncDispose]()
-})
+const fleet = useFleet(test, { machines: { m1: {}, m2: {} } })
 
 async function kubectl(...args: readonly string[]): Promise<string> {
   const newest = (await kubectls()).at(-1)
-  const result = await newest?.run(args, { kubeconfig: plane.server.kubeconfigPath })
+  const result = await newest?.run(args, { kubeconfig: fleet.kubeconfig })
   assert.is(result?.code, 0, result?.stderr)
   return result?.stdout ?? ''
 }
@@ -43,13 +26,17 @@ const specOf = (app: string) => ({ selector: { matchLabels: { app } }, template:
 
 /** Machine and image. */
 async function running(app: string): Promise<string[]> {
-  const { items } = await admin.list(Pod, { ...NAMESPACE, labelSelector: `app=${app}` })
+  const { items } = await fleet.admin.list(Pod, { ...NAMESPACE, labelSelector: `app=${app}` })
   const own = items.filter(({ metadata }) => !metadata.deletionTimestamp)
   return own.map(({ spec }) => `${spec.nodeName} ${spec.containers[0]?.image}`).toSorted()
 }
 
-test('each machine has one, and a template rolls out and back', async () => {
-  await admin.create(DaemonSet, { metadata: { name: 'agent' }, spec: specOf('agent') as DaemonSet['spec'] }, NAMESPACE)
+test('each machine runs one pod, and a template rolls out and back', async () => {
+  await fleet.admin.create(
+    DaemonSet,
+    { metadata: { name: 'agent' }, spec: specOf('agent') as DaemonSet['spec'] },
+    NAMESPACE,
+  )
   await kubectl('rollout', 'status', 'ds/agent', '--timeout=20s')
   assert.equal(await running('agent'), ['m1 one', 'm2 one'])
   await kubectl('set', 'image', 'ds/agent', 'main=two')
@@ -62,8 +49,8 @@ test('each machine has one, and a template rolls out and back', async () => {
   assert.equal(revisions, ['2', '3'])
 })
 
-test('a machine that comes gets one; one that is drained keeps it, and all others leave', async () => {
-  await admin.create(
+test('a new machine gets a pod, and a drained machine keeps only that pod', async () => {
+  await fleet.admin.create(
     ReplicaSet,
     { metadata: { name: 'web' }, spec: { replicas: 2, ...specOf('web') } as ReplicaSet['spec'] },
     NAMESPACE,
@@ -71,7 +58,7 @@ test('a machine that comes gets one; one that is drained keeps it, and all other
   await until(async () => (await running('web')).join() === 'm1 one,m2 one', { what: 'one on each' })
   await kubectl('drain', 'm1', '--ignore-daemonsets', '--timeout=20s')
   await until(async () => (await running('web')).join() === 'm2 one,m2 one', { what: 'both on the other' })
-  await bringUp(admin, 'm3', {})
+  await bringUp(fleet.admin, 'm3', {})
   await until(async () => (await running('agent')).join() === 'm1 one,m2 one,m3 one', { what: 'one on the third' })
 })
 

@@ -2,27 +2,12 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Deployment, Pod, ReplicaSet, ReplicationController } from '../../../crds/core/index.ts'
-import type { ApiClient } from '../../../lib/client.ts'
-import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
-import { type PlayedPods, playPods } from '../../support/played-pods.ts'
 import { until } from '../../support/until.ts'
+import { NAMESPACE, useFleet } from './fleet.ts'
 
 const test = suite('deployments')
-const NAMESPACE = { namespace: 'default' }
 
-let plane: ControlPlane
-let admin: ApiClient
-let played: PlayedPods
-
-test.before(async () => {
-  plane = await startControlPlane()
-  admin = plane.admin
-  played = playPods(admin)
-})
-test.after(async () => {
-  await played?.[Symbol.asyncDispose]()
-  await plane?.[Symbol.asyncDispose]()
-})
+const fleet = useFleet(test)
 
 type Spec = Partial<Deployment['spec']>
 
@@ -34,16 +19,16 @@ const template = (app: string, image: string) => ({
 async function make(name: string, spec: Spec = {}): Promise<void> {
   const selector = { matchLabels: { app: name } }
   const whole = { replicas: 4, selector, template: template(name, 'web:1'), ...spec } as Deployment['spec']
-  await admin.create(Deployment, { metadata: { name }, spec: whole }, NAMESPACE)
+  await fleet.admin.create(Deployment, { metadata: { name }, spec: whole }, NAMESPACE)
 }
 
 const change = (name: string, spec: object) =>
-  admin.patch(Deployment, name, { ...NAMESPACE, type: 'merge', body: { spec } })
+  fleet.admin.patch(Deployment, name, { ...NAMESPACE, type: 'merge', body: { spec } })
 
 /** As `kubectl rollout status` sees it. */
 function rolledOut(name: string): Promise<Deployment> {
   const look = async () => {
-    const deployment = await admin.get(Deployment, name, NAMESPACE)
+    const deployment = await fleet.admin.get(Deployment, name, NAMESPACE)
     const { spec, status = {}, metadata } = deployment
     const { observedGeneration = 0, updatedReplicas = 0, replicas = 0, availableReplicas = 0 } = status
     const isDone =
@@ -54,28 +39,28 @@ function rolledOut(name: string): Promise<Deployment> {
 }
 
 async function imagesOf(name: string): Promise<string[]> {
-  const { items } = await admin.list(Pod, { ...NAMESPACE, labelSelector: `app=${name}` })
+  const { items } = await fleet.admin.list(Pod, { ...NAMESPACE, labelSelector: `app=${name}` })
   return items.filter(({ metadata }) => !metadata.deletionTimestamp).map(({ spec }) => spec.containers[0]?.image ?? '')
 }
 
 async function setsOf(name: string): Promise<ReplicaSet[]> {
-  const { items } = await admin.list(ReplicaSet, { ...NAMESPACE, labelSelector: `app=${name}` })
+  const { items } = await fleet.admin.list(ReplicaSet, { ...NAMESPACE, labelSelector: `app=${name}` })
   return [...items]
 }
 
-test('a Deployment has its pods, and what is lost comes back', async () => {
+test('a Deployment creates its pods and replaces lost ones', async () => {
   await make('web')
   const { status } = await rolledOut('web')
   assert.equal(
     status?.conditions?.map(({ type, status }) => `${type} ${status}`),
     ['Available True', 'Progressing True'],
   )
-  const [lost] = (await admin.list(Pod, { ...NAMESPACE, labelSelector: 'app=web' })).items
-  await admin.delete(Pod, lost?.metadata.name ?? '', { ...NAMESPACE, graceSeconds: 0 })
+  const [lost] = (await fleet.admin.list(Pod, { ...NAMESPACE, labelSelector: 'app=web' })).items
+  await fleet.admin.delete(Pod, lost?.metadata.name ?? '', { ...NAMESPACE, graceSeconds: 0 })
   await until(async () => (await imagesOf('web')).length === 4, { what: 'four again' })
 })
 
-test('another image: never fewer than may be missing, never more than may be too many', async () => {
+test('a rolling update respects maxUnavailable and maxSurge', async () => {
   await make('rolls', { strategy: { type: 'RollingUpdate', rollingUpdate: { maxSurge: 1, maxUnavailable: 0 } } })
   await rolledOut('rolls')
   const counts: number[] = []
@@ -90,10 +75,10 @@ test('another image: never fewer than may be missing, never more than may be too
   assert.ok(Math.min(...counts) >= 4 && Math.max(...counts) <= 5, counts.join(' '))
 })
 
-test('a rollout that cannot go on leaves the old pods, and going back is a new revision', async () => {
+test('a stalled rollout keeps the old pods, and a rollback is a new revision', async () => {
   await make('stuck')
   await rolledOut('stuck')
-  played.hold(({ spec }) => spec.containers[0]?.image === 'web:broken')
+  fleet.played.hold(({ spec }) => spec.containers[0]?.image === 'web:broken')
   await change('stuck', { template: template('stuck', 'web:broken') })
   const old = async () => (await imagesOf('stuck')).filter((image) => image === 'web:1').length
   await until(async () => (await imagesOf('stuck')).includes('web:broken'), { what: 'new pods' })
@@ -105,10 +90,10 @@ test('a rollout that cannot go on leaves the old pods, and going back is a new r
     ({ metadata }) => metadata.annotations?.['deployment.kubernetes.io/revision'],
   )
   assert.equal(revisions.toSorted(), ['2', '3'])
-  played.hold(() => false)
+  fleet.played.hold(() => false)
 })
 
-test('paused, nothing is exchanged; scaled, it follows', async () => {
+test('a paused Deployment scales but does not replace pods', async () => {
   await make('paused')
   await rolledOut('paused')
   await change('paused', { paused: true, template: template('paused', 'web:2') })
@@ -120,7 +105,7 @@ test('paused, nothing is exchanged; scaled, it follows', async () => {
   assert.equal(new Set(await imagesOf('paused')), new Set(['web:2']))
 })
 
-test('Recreate: no old pod beside a new one', async () => {
+test('Recreate never runs an old pod beside a new one', async () => {
   await make('anew', { strategy: { type: 'Recreate' } })
   await rolledOut('anew')
   await change('anew', { template: template('anew', 'web:2') })
@@ -139,20 +124,24 @@ test('Recreate: no old pod beside a new one', async () => {
   )
 })
 
-test('a ReplicationController counts the pods with its labels, whoever made them', async () => {
+test('a ReplicationController counts all pods with its labels, regardless of their creator', async () => {
   const spec = { containers: [{ name: 'web', image: 'web:1' }] } as Pod['spec']
-  await admin.create(Pod, { metadata: { name: 'found', labels: { app: 'rc' } }, spec }, NAMESPACE)
-  await admin.create(
+  await fleet.admin.create(Pod, { metadata: { name: 'found', labels: { app: 'rc' } }, spec }, NAMESPACE)
+  await fleet.admin.create(
     ReplicationController,
     { metadata: { name: 'rc' }, spec: { replicas: 2, template: template('rc', 'web:1') } } as never,
     NAMESPACE,
   )
   await until(async () => (await imagesOf('rc')).length === 2, { what: 'one more' })
-  const ownerOf = async () => (await admin.get(Pod, 'found', NAMESPACE)).metadata.ownerReferences?.[0]?.kind
+  const ownerOf = async () => (await fleet.admin.get(Pod, 'found', NAMESPACE)).metadata.ownerReferences?.[0]?.kind
   await until(async () => (await ownerOf()) === 'ReplicationController', { what: 'it has an owner' })
-  await admin.patch(Pod, 'found', { ...NAMESPACE, type: 'merge', body: { metadata: { labels: { app: 'looked-at' } } } })
+  await fleet.admin.patch(Pod, 'found', {
+    ...NAMESPACE,
+    type: 'merge',
+    body: { metadata: { labels: { app: 'looked-at' } } },
+  })
   await until(async () => (await imagesOf('rc')).length === 2, { what: 'another in its place' })
-  assert.not((await admin.get(Pod, 'found', NAMESPACE)).metadata.ownerReferences?.length)
+  assert.not((await fleet.admin.get(Pod, 'found', NAMESPACE)).metadata.ownerReferences?.length)
 })
 
 test.run()

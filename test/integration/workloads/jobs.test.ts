@@ -3,30 +3,17 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { CronJob, Event, Job, Pod } from '../../../crds/core/index.ts'
 import { isApiError } from '../../../lib/api-error.ts'
-import type { ApiClient } from '../../../lib/client.ts'
-import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { kubectls } from '../../support/kubectl.ts'
-import { type PlayedPods, playPods } from '../../support/played-pods.ts'
 import { until } from '../../support/until.ts'
+import { NAMESPACE, useFleet } from './fleet.ts'
 
 const test = suite('jobs')
-const NAMESPACE = { namespace: 'default' }
 
-let plane: ControlPlane
-let admin: ApiClient
-let played: PlayedPods
-
-test.before(async () => {
-  plane = await startControlPlane()
-  admin = plane.admin
-  played = playPods(admin)
-  played.end(({ metadata: { labels = {} } }) =>
+const fleet = useFleet(test)
+test.before(() => {
+  fleet.played.end(({ metadata: { labels = {} } }) =>
     labels.ends === undefined ? undefined : labels.ends === 'badly' ? 'Failed' : 'Succeeded',
   )
-})
-test.after(async () => {
-  await played?.[Symbol.asyncDispose]()
-  await plane?.[Symbol.asyncDispose]()
 })
 
 async function make(name: string, ends: string | undefined, spec: Partial<Job['spec']> = {}): Promise<void> {
@@ -34,19 +21,19 @@ async function make(name: string, ends: string | undefined, spec: Partial<Job['s
     metadata: { labels: { ...(ends && { ends }) } },
     spec: { restartPolicy: 'Never', containers: [{ name: 'main', image: 'work:1' }] },
   }
-  await admin.create(Job, { metadata: { name }, spec: { template, ...spec } as Job['spec'] }, NAMESPACE)
+  await fleet.admin.create(Job, { metadata: { name }, spec: { template, ...spec } as Job['spec'] }, NAMESPACE)
 }
 
 function says(name: string, type: string): Promise<Job> {
   const look = async () => {
-    const job = await admin.get(Job, name, NAMESPACE)
+    const job = await fleet.admin.get(Job, name, NAMESPACE)
     return job.status?.conditions?.some((one) => one.type === type && one.status === 'True') ? job : undefined
   }
   return until(look, { what: `${name} is ${type}`, timeoutMs: 20_000 })
 }
 
 const podsOf = async (name: string): Promise<Pod[]> => [
-  ...(await admin.list(Pod, { ...NAMESPACE, labelSelector: `job-name=${name}` })).items,
+  ...(await fleet.admin.list(Pod, { ...NAMESPACE, labelSelector: `job-name=${name}` })).items,
 ]
 
 test('a Job is complete when all its pods have succeeded, each counted once', async () => {
@@ -63,7 +50,7 @@ test('a Job is complete when all its pods have succeeded, each counted once', as
   assert.not(pods.some(({ metadata }) => metadata.finalizers?.length))
 })
 
-test('by index: every pod knows its own', async () => {
+test('each pod of an indexed Job gets its index', async () => {
   await make('indexed', 'well', { completions: 3, parallelism: 3, completionMode: 'Indexed' })
   assert.is((await says('indexed', 'Complete')).status?.completedIndexes, '0-2')
   const pods = await podsOf('indexed')
@@ -72,63 +59,63 @@ test('by index: every pod knows its own', async () => {
   assert.is(variable?.name, 'JOB_COMPLETION_INDEX')
 })
 
-test('it fails when its pods do, and says why', async () => {
+test('a Job fails when its pods fail, and reports why', async () => {
   await make('fails', 'badly', { backoffLimit: 0 })
   const { status } = await says('fails', 'Failed')
   assert.is(status?.failed, 1)
   assert.is(status?.conditions?.at(-1)?.reason, 'BackoffLimitExceeded')
 })
 
-test('suspended it has no pods, and goes on later', async () => {
+test('a suspended Job has no pods and can be resumed', async () => {
   await make('rests', undefined, { suspend: true })
   await says('rests', 'Suspended')
   assert.is((await podsOf('rests')).length, 0)
-  await admin.patch(Job, 'rests', { ...NAMESPACE, type: 'merge', body: { spec: { suspend: false } } })
+  await fleet.admin.patch(Job, 'rests', { ...NAMESPACE, type: 'merge', body: { spec: { suspend: false } } })
   await until(async () => (await podsOf('rests')).length === 1, { what: 'its pod' })
 })
 
-test('deleted, it leaves nothing; so does one whose time after the end has passed', async () => {
-  await admin.delete(Job, 'rests', NAMESPACE)
+test('a deleted or expired Job leaves no pods behind', async () => {
+  await fleet.admin.delete(Job, 'rests', NAMESPACE)
   await until(async () => (await podsOf('rests')).length === 0, { what: 'no pods of it' })
   await make('short', 'well', { ttlSecondsAfterFinished: 0 })
-  const isGone = async () => (await admin.get(Job, 'short', NAMESPACE).catch((error) => error)) as unknown
+  const isGone = async () => (await fleet.admin.get(Job, 'short', NAMESPACE).catch((error) => error)) as unknown
   await until(async () => isApiError(await isGone(), 404), { what: 'the Job is gone' })
   await until(async () => (await podsOf('short')).length === 0, { what: 'and its pods' })
 })
 
-test('a CronJob makes Jobs by the clock, and kubectl one by hand', async () => {
+test('a CronJob creates Jobs on schedule, and kubectl creates one manually', async () => {
   const template = {
     metadata: { labels: { ends: 'well' } },
     spec: { restartPolicy: 'Never', containers: [{ name: 'main', image: 'work:1' }] },
   }
   const spec = { schedule: '@every 1s', jobTemplate: { spec: { template } } } as CronJob['spec']
-  const made = await admin.create(CronJob, { metadata: { name: 'often' }, spec }, NAMESPACE)
+  const made = await fleet.admin.create(CronJob, { metadata: { name: 'often' }, spec }, NAMESPACE)
   const succeeded = async () => {
-    const { status } = await admin.get(CronJob, 'often', NAMESPACE)
+    const { status } = await fleet.admin.get(CronJob, 'often', NAMESPACE)
     return status?.lastSuccessfulTime === undefined ? undefined : status
   }
   const status = await until(succeeded, { what: 'a Job of it has ended well', timeoutMs: 20_000 })
   assert.ok(Date.parse(status.lastScheduleTime ?? '') > Date.parse(made.metadata.creationTimestamp ?? ''))
   const jobs = async () =>
-    (await admin.list(Job, NAMESPACE)).items.filter(({ metadata }) =>
+    (await fleet.admin.list(Job, NAMESPACE)).items.filter(({ metadata }) =>
       metadata.ownerReferences?.some(({ uid }) => uid === made.metadata.uid),
     )
   assert.match((await jobs())[0]?.metadata.name ?? '', /^often-\d{8}$/)
-  await admin.patch(CronJob, 'often', { ...NAMESPACE, type: 'merge', body: { spec: { suspend: true } } })
+  await fleet.admin.patch(CronJob, 'often', { ...NAMESPACE, type: 'merge', body: { spec: { suspend: true } } })
   const kubectl = (await kubectls()).at(-1)
   // 1.20 knows the older version alone, and newer ones the newer.
   const kind = kubectl?.version === '1.20' ? 'cronjobs.v1beta1.batch' : 'cronjob'
   const args = ['create', 'job', 'by-hand', `--from=${kind}/often`]
-  const byHand = await kubectl?.run(args, { kubeconfig: plane.server.kubeconfigPath })
+  const byHand = await kubectl?.run(args, { kubeconfig: fleet.kubeconfig })
   assert.is(byHand?.code, 0, byHand?.stderr)
   await says('by-hand', 'Complete')
   const reasons = async () => {
-    const { items } = await admin.list(Event, NAMESPACE)
+    const { items } = await fleet.admin.list(Event, NAMESPACE)
     return items.filter(({ involvedObject }) => involvedObject.name === 'often').map(({ reason }) => reason)
   }
   await until(async () => (await reasons()).includes('SawCompletedJob'), { what: 'it tells of the end' })
   assert.ok((await reasons()).includes('SuccessfulCreate'))
-  await admin.delete(CronJob, 'often', NAMESPACE)
+  await fleet.admin.delete(CronJob, 'often', NAMESPACE)
   await until(async () => (await jobs()).length === 0, { what: 'its Jobs are gone with it' })
 })
 

@@ -1,95 +1,127 @@
-/** Pods are placed by the rules of units, and beside them. */
+/** Pods and units are scheduled by the same rules. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Pod } from '../../../crds/core/index.ts'
 import { Machine } from '../../../crds/machine.ts'
 import { Unit } from '../../../crds/unit.ts'
 import { isApiError } from '../../../lib/api-error.ts'
-import type { ApiClient } from '../../../lib/client.ts'
-import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
+import { forEachConcurrently } from '../../../lib/controller.ts'
 import { bringUp } from '../../support/played-machine.ts'
 import { until } from '../../support/until.ts'
+import { NAMESPACE, useFleet } from './fleet.ts'
 
 const test = suite('placing pods')
-const NAMESPACE = { namespace: 'default' }
 
-let plane: ControlPlane
-let admin: ApiClient
-
-test.before(async () => {
-  plane = await startControlPlane(async (client) => {
-    for (const [name, zone] of Object.entries({ m1: 'a', m2: 'b', m3: 'b' })) await bringUp(client, name, { zone })
-  })
-  admin = plane.admin
-})
-test.after(async () => {
-  await plane?.[Symbol.asyncDispose]()
-})
+const fleet = useFleet(test, { machines: { m1: { zone: 'a' }, m2: { zone: 'b' }, m3: { zone: 'b' } }, runsPods: false })
 
 async function make(name: string, spec: Partial<Pod['spec']> = {}, annotations = {}): Promise<void> {
   const containers = [{ name: 'web', image: 'web:1' }] as Pod['spec']['containers']
-  await admin.create(Pod, { metadata: { name, annotations }, spec: { containers, ...spec } as Pod['spec'] }, NAMESPACE)
+  await fleet.admin.create(
+    Pod,
+    { metadata: { name, annotations }, spec: { containers, ...spec } as Pod['spec'] },
+    NAMESPACE,
+  )
 }
 
 async function machineOf(name: string): Promise<string> {
-  const placed = async () => (await admin.get(Pod, name, NAMESPACE)).spec.nodeName
+  const placed = async () => (await fleet.admin.get(Pod, name, NAMESPACE)).spec.nodeName
   return until(placed, { what: `${name} is placed` })
 }
 
-test('on machines with the labels that it wants', async () => {
+test('a pod is scheduled to a machine that matches its nodeSelector', async () => {
   await make('in-a', { nodeSelector: { zone: 'a' } })
   assert.is(await machineOf('in-a'), 'm1')
 })
 
-test('several go to different machines', async () => {
+test('pods are spread over the machines', async () => {
   await Promise.all(['one', 'two', 'three'].map((name) => make(name)))
   assert.is(new Set(await Promise.all(['one', 'two', 'three'].map(machineOf))).size, 3)
 })
 
-test('a unit goes where a pod is, and a pod where a unit is', async () => {
-  const placement = { machineOf: ['pod/default/in-a'] }
-  await admin.create(Unit, {
+test('a unit can follow a pod, and a pod can follow a unit', async () => {
+  const placement = { machineOf: ['pod/default/anchor'] }
+  await make('anchor', { nodeSelector: { zone: 'a' } })
+  await fleet.admin.create(Unit, {
     metadata: { name: 'helper.service' },
     spec: { content: '[Service]\nExecStart=/bin/true\n', placement },
   })
-  await until(async () => (await admin.get(Unit, 'helper.service')).spec.machineName === 'm1', {
+  await until(async () => (await fleet.admin.get(Unit, 'helper.service')).spec.machineName === 'm1', {
     what: 'beside the pod',
   })
   await make('follower', {}, { 'flotilla.dev/machine-of': 'helper.service' })
   assert.is(await machineOf('follower'), 'm1')
 })
 
-test('what finds no machine is told why, in the words of kubectl', async () => {
+test('an unschedulable pod gets a PodScheduled condition with the reasons', async () => {
   await make('nowhere', { nodeSelector: { zone: 'c' } })
   const condition = async () =>
-    (await admin.get(Pod, 'nowhere', NAMESPACE)).status?.conditions?.find(({ type }) => type === 'PodScheduled')
+    (await fleet.admin.get(Pod, 'nowhere', NAMESPACE)).status?.conditions?.find(({ type }) => type === 'PodScheduled')
   const told = await until(condition, { what: 'a condition' })
   assert.is(told.reason, 'Unschedulable')
-  assert.match(told.message ?? '', /^0 of 3 machines can take it: m1: /)
+  assert.match(told.message ?? '', /^0 of 3 machines are available: m1: /)
 })
 
-test('of three hundred pods a machine gets what it bears; the others wait, and say for what', async () => {
-  await bringUp(admin, 'm4', { zone: 'd' })
-  const body = { status: { allocatable: { pods: '110' } } }
-  await admin.patch(Machine, 'm4', { type: 'merge', subresource: 'status', body })
-  for (let at = 0; at < 300; at += 50)
-    await Promise.all(
-      Array.from({ length: 50 }, (_, more) => make(`many-${at + more}`, { nodeSelector: { zone: 'd' } })),
-    )
-  const told = /m4: bears no more pods/
+/** Adds a machine labeled `zone=NAME`. The label comes last, so pods that select it never find the machine unlimited. */
+async function addMachine(name: string, podLimit: number): Promise<void> {
+  await bringUp(fleet.admin, name, {})
+  const status = { allocatable: { pods: String(podLimit) } }
+  await fleet.admin.patch(Machine, name, { type: 'merge', subresource: 'status', body: { status } })
+  await fleet.admin.patch(Machine, name, { type: 'merge', body: { metadata: { labels: { zone: name } } } })
+}
+
+test('a machine gets no more of three hundred pods than its limit, and the others report why they wait', async () => {
+  await addMachine('m4', 110)
+  // The server shares this process with the scheduler: larger bursts make requests time out on a loaded host.
+  const names = Array.from({ length: 300 }, (_, at) => `many-${at}`)
+  await forEachConcurrently(names, 8, (name) => make(name, { nodeSelector: { zone: 'm4' } }))
+  const reason = /m4: has reached its pod limit/
   const counts = async () => {
-    const { items } = await admin.list(Pod, NAMESPACE)
+    const { items } = await fleet.admin.list(Pod, NAMESPACE)
     const bound = items.filter(({ spec }) => spec.nodeName === 'm4')
-    const waiting = items.filter(({ status }) => status?.conditions?.some(({ message = '' }) => told.test(message)))
-    if (bound.length + waiting.length < 300) throw new Error(`${bound.length} and ${waiting.length}`)
+    // No agent runs here to replace the PodScheduled condition of a bound pod.
+    const waiting = items.filter(
+      ({ spec, status }) => !spec.nodeName && status?.conditions?.some(({ message = '' }) => reason.test(message)),
+    )
+    if (bound.length < 110 || bound.length + waiting.length < 300)
+      throw new Error(`${bound.length} bound and ${waiting.length} waiting`)
     return [bound.length, waiting.length]
   }
-  assert.equal(await until(counts, { what: 'all have an answer', timeoutMs: 30_000 }), [110, 190])
+  assert.equal(await until(counts, { what: 'every pod is bound or unschedulable', timeoutMs: 30_000 }), [110, 190])
 })
 
-test('a binding is for once', async () => {
+test('a binding that times out keeps its capacity, because the server may still store it', async () => {
+  const { admin } = fleet
+  const { post } = admin
+  let storeLate: (() => Promise<unknown>) | undefined
+  // The scheduler shares this client. Its first binding of `slow` times out while `early`, which sorts first, waits.
+  admin.post = (async (...[kind, name, options]: Parameters<typeof post>) => {
+    if (name !== 'slow' || storeLate) return post(kind, name, options)
+    storeLate = () => post(kind, name, { ...NAMESPACE, subresource: 'binding', body: options.body })
+    await make('early', { nodeSelector: { zone: 'm5' } })
+    await until(async () => (await admin.get(Pod, 'early', NAMESPACE)).status?.conditions?.length, { what: 'it waits' })
+    throw new Error('the request timed out')
+  }) as typeof post
+  try {
+    await addMachine('m5', 1)
+    await make('slow', { nodeSelector: { zone: 'm5' } })
+    const bound = async () => (await admin.list(Pod, { ...NAMESPACE, fieldSelector: 'spec.nodeName=m5' })).items
+    await until(async () => (await bound()).length, { what: 'a pod is bound' })
+    await storeLate?.().catch((error: unknown) => assert.ok(isApiError(error, 409), String(error)))
+    assert.equal(
+      (await bound()).map(({ metadata }) => metadata.name),
+      ['slow'],
+    )
+  } finally {
+    admin.post = post
+  }
+})
+
+test('a pod can be bound only once', async () => {
+  await make('bound', { nodeName: 'm1' })
   const body = { target: { kind: 'Node', name: 'm2' } }
-  const again = await admin.post(Pod, 'in-a', { ...NAMESPACE, subresource: 'binding', body }).catch((error) => error)
+  const again = await fleet.admin
+    .post(Pod, 'bound', { ...NAMESPACE, subresource: 'binding', body })
+    .catch((error) => error)
   assert.ok(isApiError(again, 409), String(again))
 })
 

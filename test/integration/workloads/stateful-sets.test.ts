@@ -1,42 +1,21 @@
 // deadline: 90 s
-/** StatefulSets with the real kubectl: in order, by number, rolled out and back, and never two of a name. */
+/** StatefulSets with the real kubectl: ordering, rollout, rollback and unique pod names. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { PersistentVolumeClaim, Pod, StatefulSet } from '../../../crds/core/index.ts'
 import { Machine } from '../../../crds/machine.ts'
-import type { ApiClient } from '../../../lib/client.ts'
-import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { kubectls } from '../../support/kubectl.ts'
-import { bringUp, type Heartbeats, renewLeases } from '../../support/played-machine.ts'
-import { type PlayedPods, playPods } from '../../support/played-pods.ts'
 import { until } from '../../support/until.ts'
+import { NAMESPACE, useFleet } from './fleet.ts'
 
 const test = suite('stateful sets')
-const NAMESPACE = { namespace: 'default' }
 const LEASE_MS = 4_000
 
-let plane: ControlPlane
-let admin: ApiClient
-let played: PlayedPods
-let heartbeats: Heartbeats
-
-test.before(async () => {
-  plane = await startControlPlane(async (client) => {
-    for (const name of ['m1', 'm2']) await bringUp(client, name, {}, LEASE_MS)
-    heartbeats = renewLeases(client, LEASE_MS, 'm1', 'm2')
-  })
-  admin = plane.admin
-  played = playPods(admin)
-})
-test.after(async () => {
-  await heartbeats?.[Symbol.asyncDispose]()
-  await played?.[Symbol.asyncDispose]()
-  await plane?.[Symbol.asyncDispose]()
-})
+const fleet = useFleet(test, { machines: { m1: {}, m2: {} }, leaseMs: LEASE_MS })
 
 async function kubectl(...args: readonly string[]): Promise<string> {
   const newest = (await kubectls()).at(-1)
-  const result = await newest?.run(args, { kubeconfig: plane.server.kubeconfigPath })
+  const result = await newest?.run(args, { kubeconfig: fleet.kubeconfig })
   assert.is(result?.code, 0, result?.stderr)
   return result?.stdout ?? ''
 }
@@ -45,7 +24,7 @@ const template = { metadata: { labels: { app: 'db' } }, spec: { containers: [{ n
 const selector = { matchLabels: { app: 'db' } }
 
 async function members(): Promise<Pod[]> {
-  return [...(await admin.list(Pod, { ...NAMESPACE, labelSelector: 'app=db' })).items]
+  return [...(await fleet.admin.list(Pod, { ...NAMESPACE, labelSelector: 'app=db' })).items]
 }
 
 /** Name and image of those that are not going. */
@@ -57,8 +36,8 @@ async function running(): Promise<string> {
     .join()
 }
 
-test('members come one after the other, with claims of their own', async () => {
-  played.hold(({ metadata }) => metadata.name === 'db-1')
+test('pods are created in order, each with its own claims', async () => {
+  fleet.played.hold(({ metadata }) => metadata.name === 'db-1')
   const spec = {
     ...{ replicas: 3, serviceName: 'dbs', selector, template },
     persistentVolumeClaimRetentionPolicy: { whenScaled: 'Delete' },
@@ -69,13 +48,17 @@ test('members come one after the other, with claims of their own', async () => {
       },
     ],
   }
-  await admin.create(StatefulSet, { metadata: { name: 'db' }, spec: spec as unknown as StatefulSet['spec'] }, NAMESPACE)
+  await fleet.admin.create(
+    StatefulSet,
+    { metadata: { name: 'db' }, spec: spec as unknown as StatefulSet['spec'] },
+    NAMESPACE,
+  )
   await until(async () => (await running()) === 'db-0 one,db-1 one', { what: 'the second is made' })
-  await until(async () => (await admin.get(StatefulSet, 'db', NAMESPACE)).status?.readyReplicas === 1, {
+  await until(async () => (await fleet.admin.get(StatefulSet, 'db', NAMESPACE)).status?.readyReplicas === 1, {
     what: 'the third waits for it',
   })
   assert.is((await members()).length, 2)
-  played.hold(() => false)
+  fleet.played.hold(() => false)
   await kubectl('rollout', 'status', 'sts/db', '--timeout=20s')
   assert.is(await running(), 'db-0 one,db-1 one,db-2 one')
   assert.match(await kubectl('get', 'sts'), /db +3\/3/)
@@ -97,21 +80,21 @@ test('a template rolls out from the partition on, then to all, and back', async 
   assert.equal((await kubectl('rollout', 'history', 'sts/db')).match(/^\d+/gm), ['2', '3'])
 })
 
-test('fewer are wanted: the last goes, with its claim where that is said', async () => {
+test('scaling down removes the last pod, and its claim if the retention policy requires it', async () => {
   await kubectl('scale', 'sts/db', '--replicas=2')
   await until(async () => (await running()) === 'db-0 one,db-1 one', { what: 'the last is gone' })
   const claims = async () =>
-    (await admin.list(PersistentVolumeClaim, NAMESPACE)).items.map((each) => each.metadata.name)
+    (await fleet.admin.list(PersistentVolumeClaim, NAMESPACE)).items.map((each) => each.metadata.name)
   await until(async () => (await claims()).join() === 'data-db-0,data-db-1', { what: 'its claim too' })
 })
 
-test('a member on a silent machine is not replaced before that machine is removed, nor without its data', async () => {
+test('a pod on a lost machine is not replaced before the Machine is deleted, nor without its data', async () => {
   const find = async (name: string) => (await members()).find(({ metadata }) => metadata.name === name)
   const before = await find('db-1')
   const lost = before?.spec.nodeName ?? ''
   const other = lost === 'm1' ? 'm2' : 'm1'
-  played.silence(lost)
-  heartbeats.hear(other)
+  fleet.played.silence(lost)
+  fleet.heartbeats.hear(other)
   const left = await until(
     async () => {
       const pod = await find('db-1')
@@ -121,7 +104,7 @@ test('a member on a silent machine is not replaced before that machine is remove
   )
   assert.is(left.metadata.uid, before?.metadata.uid)
   assert.not(left.metadata.deletionTimestamp)
-  await admin.delete(Machine, lost)
+  await fleet.admin.delete(Machine, lost)
   const why = async () => (await find('db-1'))?.status?.conditions?.find(({ type }) => type === 'PodScheduled')?.message
   await until(
     async () => (await why())?.includes('the volume of PersistentVolumeClaim default/data-db-1 is on another'),

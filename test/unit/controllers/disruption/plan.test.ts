@@ -6,7 +6,7 @@ import type { ApiObject } from '../../../../crds/kind.ts'
 import type { Unit } from '../../../../crds/unit.ts'
 import { unit } from '../../../support/objects.ts'
 
-const test = suite('what a budget says')
+const test = suite('disruption budget status')
 const NOW = new Date('2031-01-01T00:10:00Z')
 
 function pod(name: string, ready: boolean): ApiObject {
@@ -161,14 +161,14 @@ for (const [title, spec, { pods = [], units = [], status }, expect] of COUNTS)
     )
   })
 
-test('what is said already is not said again', () => {
+test('an unchanged status is not written again', () => {
   const first = plan({ budget: budget({ minAvailable: 1 }), around: AROUND, now: NOW })
   const later = new Date(NOW.getTime() + 60_000)
   const again = plan({ budget: budget({ minAvailable: 1 }, first.report?.status ?? {}), around: AROUND, now: later })
   assert.is(again.report, undefined)
 })
 
-test('an eviction counts until it is seen, or given up after two minutes', () => {
+test('an eviction counts until it is observed, or for at most two minutes', () => {
   const known = { disruptedPods: { one: '2031-01-01T00:09:00Z' } }
   const { report, againAtMs } = plan({ budget: budget({ minAvailable: 1 }, known), around: AROUND, now: NOW })
   assert.is(report?.status?.disruptionsAllowed, 0)

@@ -7,7 +7,7 @@ import type { Machine } from '../../../../crds/machine.ts'
 import type { Unit } from '../../../../crds/unit.ts'
 import { machine, unit } from '../../../support/objects.ts'
 
-const test = suite('what leaves a machine that is drained')
+const test = suite('drain plan')
 const now = new Date(0)
 
 const ACTIVE = { type: 'Active', status: 'True', reason: 'Running', message: '', lastTransitionTime: '' } as const
@@ -116,14 +116,14 @@ const rows: readonly Row[] = [
     expect: [
       'off a.service',
       'off b.service',
-      'Draining: 3 units to go; moving: a.service (stopping), b.service (stopping); waiting: c.service (waits its turn)',
+      'Draining: 3 units to go; moving: a.service (stopping), b.service (stopping); waiting: c.service (queued behind other moves)',
     ],
   },
   {
     title: 'pods go too, but for those of its daemons and those that nobody would make anew',
     units: [],
     pods: [pod('a', 'ReplicaSet'), pod('b', 'DaemonSet'), pod('c')],
-    expect: ['evict 4 of a', 'Draining: 1 pod to go; staying: pod/default/c (nobody would make it anew)'],
+    expect: ['evict 4 of a', 'Draining: 1 pod to go; staying: pod/default/c (no controller would recreate it)'],
   },
   {
     title: 'units and pods share what may leave at once',
@@ -141,7 +141,9 @@ const rows: readonly Row[] = [
     title: 'the next go only when the earlier ones are well elsewhere',
     machines: [drained('1'), machine('m2')],
     units: [moved('a.service', { machineName: 'm2' }, { machineName: 'm2' }), runs('b.service', 'm1')],
-    expect: [/^Draining: 1 unit to go; moving: a.service \(starting on m2\); waiting: b.service \(waits its turn\)/],
+    expect: [
+      /^Draining: 1 unit to go; moving: a.service \(starting on m2\); waiting: b.service \(queued behind other moves\)/,
+    ],
   },
   {
     title: 'who is well elsewhere is no longer on its way',
@@ -184,7 +186,7 @@ const rows: readonly Row[] = [
       runs('c.service', 'm1'),
       runs('z.service', 'm1'),
     ],
-    expect: ['off z.service+a.timer+b.timer', /waiting: c.service \(waits its turn\)/],
+    expect: ['off z.service+a.timer+b.timer', /waiting: c.service \(queued behind other moves\)/],
   },
   {
     title: 'those that follow each other go together',
@@ -193,7 +195,7 @@ const rows: readonly Row[] = [
   },
   {
     title:
-      'failover: none, who tolerates it, and who is tied to such a one stay and are told; so do instances of Global ones',
+      'failover: none, who tolerates it, and who is tied to such a one stay and are told; so do instances of Global units',
     units: [
       runs('a.service', 'm1', { spec: { failover: 'none' } }),
       runs('b.service', 'm1', {
@@ -205,7 +207,7 @@ const rows: readonly Row[] = [
     ],
     expect: [
       'Drained: nothing is left to move; staying: a.service (its failover is none), b.service (it tolerates ' +
-        'flotilla.dev/drain), d.service + c.service (with d.service: its failover is none); staying: 1 unit of Global ones',
+        'flotilla.dev/drain), d.service + c.service (with d.service: its failover is none); staying: 1 unit of Global units',
     ],
   },
   {
@@ -221,7 +223,7 @@ const rows: readonly Row[] = [
       instance('web@2.service', 'm1', 'web@.service'),
       instance('web@3.service', 'm2', 'web@.service'),
     ],
-    expect: ['off web@1.service', /waiting: web@2.service \(web@.service may have 1 down and has 0\)/],
+    expect: ['off web@1.service', /waiting: web@2.service \(web@.service allows 1 unavailable and has 0\)/],
   },
   {
     title: 'one that is down elsewhere uses up the budget of its set',
@@ -230,7 +232,7 @@ const rows: readonly Row[] = [
       instance('web@1.service', 'm1', 'web@.service'),
       instance('web@2.service', 'm2', 'web@.service', { status: { machineName: '' } }),
     ],
-    expect: ['Held: 1 unit to go; waiting: web@1.service (web@.service may have 1 down and has 1)'],
+    expect: ['Held: 1 unit to go; waiting: web@1.service (web@.service allows 1 unavailable and has 1)'],
   },
   {
     title: 'what is down already costs its set nothing',
@@ -303,7 +305,7 @@ const rows: readonly Row[] = [
       runs('a.service', 'm1', { spec: { placement: { machineSelector: { matchLabels: { no: 'where' } } } } }),
       runs('b.service', 'm1'),
     ],
-    expect: ['off b.service', /waiting: a.service \(goes last: no other machine takes it\)/],
+    expect: ['off b.service', /waiting: a.service \(moves last: it fits on no other machine\)/],
   },
   {
     title: 'alone it is taken off: the machine is to be emptied',
@@ -348,7 +350,7 @@ for (const { title, expect, ...given } of rows)
       else assert.match(actions[at] ?? '', each)
   })
 
-test('what is said already is not said again', () => {
+test('an unchanged condition is not written again', () => {
   const units = [runs('a.service', 'm2')]
   const [report] = plan({ machines: [drained()], units, budgets: [], now })
   assert.ok(report?.do === 'report' && report.condition)

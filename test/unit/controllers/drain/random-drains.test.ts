@@ -135,7 +135,7 @@ function marked({ metadata }: Unit): boolean {
   return metadata.annotations !== undefined
 }
 
-test('no set loses more than it bears, no more are on their way than may be, and every drain ends', () => {
+test('every drain finishes within the maxUnavailable and concurrency limits', () => {
   for (let seed = 1; seed <= HISTORIES; seed++) {
     const world = begin(seeded(seed))
     let steps = 0

@@ -6,7 +6,7 @@ import { createMembers } from '../../../../controllers/endpoint-slices/members.t
 import type { Pod, Service } from '../../../../crds/core/index.ts'
 import type { Unit } from '../../../../crds/unit.ts'
 
-const test = suite('what is behind a Service')
+const test = suite('Service backends')
 
 const service = (spec: object = {}): Service => ({
   apiVersion: 'v1',
@@ -38,12 +38,12 @@ for (const [what, of, one, expected] of CONDITIONS)
     assert.is(said.join(' '), expected)
   })
 
-test('a port is found by its name in each pod, and a pod without it is not reached by it', () => {
+test('a named port is resolved per pod and omitted for pods that lack it', () => {
   assert.equal(backendOfPod(service(), pod())?.ports, [{ name: '', port: 8080, protocol: 'TCP' }])
   assert.equal(backendOfPod(service(), pod({}, { containers: [{}] }))?.ports, [])
 })
 
-test('a pod has a name of its own below the Service that it names', () => {
+test('a pod whose subdomain is the Service gets a hostname', () => {
   const named = (subdomain: string) => backendOfPod(service(), pod({}, { hostname: 'db-0', subdomain }))
   assert.equal([named('web')?.endpoint.hostname, named('other')?.endpoint.hostname], ['db-0', undefined])
 })
@@ -73,7 +73,7 @@ for (const [what, one, address, ready] of UNITS)
   test(`a unit that ${what}`, () =>
     assert.is(backendOfUnit(service(), one, address)?.endpoint.conditions?.ready, ready))
 
-test('old clients are told who is ready and who is not, and nothing of who ends', () => {
+test('Endpoints list ready and unready addresses, and omit terminating ones', () => {
   const backends = [
     backendOfPod(service(), pod({ podIP: '10.1.1.3' })),
     backendOfPod(service(), pod()),
@@ -93,7 +93,7 @@ test('old clients are told who is ready and who is not, and nothing of who ends'
   assert.equal(subset?.ports, [{ port: 8080, protocol: 'TCP' }])
 })
 
-test('a change of labels concerns the Services before and after it, and no others', () => {
+test('a label change affects only the Services that matched before or match now', () => {
   const members = createMembers()
   members.setService('default/a', { app: 'a' })
   members.setService('default/b', { app: 'b', tier: 'front' })

@@ -38,33 +38,33 @@ const step = (slices: readonly EndpointSlice[], ...groups: Group[]) => {
 }
 const sizes = (slices: readonly EndpointSlice[]) => slices.map(({ endpoints }) => endpoints.length)
 
-test('no slice has more than a hundred, and what is written needs no second look', () => {
+test('no slice exceeds a hundred endpoints, and a second plan is empty', () => {
   const first = step([], group(range(0, 250)))
   assert.equal(sizes(first.slices), [100, 100, 50])
   assert.equal(step(first.slices, group(range(0, 250))).done, [])
 })
 
-test('one change rewrites one slice, whatever the order in which all are told', () => {
+test('one change rewrites one slice, regardless of the input order', () => {
   const { slices } = step([], group(range(0, 250)))
   const changed = range(0, 250).toReversed()
   changed[100] = endpoint(149, false)
   assert.equal(step(slices, group(changed)).done, ['update'])
 })
 
-test('who comes fills the place of who went', () => {
+test('a new endpoint fills the slot of a removed one', () => {
   const { slices } = step([], group(range(0, 200)))
   const next = step(slices, group([...range(0, 50), ...range(51, 201)]))
   assert.equal([next.done, sizes(next.slices)], [['update'], [100, 100]])
 })
 
-test('other ports are written into the slice that is there: no moment without endpoints', () => {
+test('a port change updates the existing slice, so that endpoints never disappear', () => {
   const { slices } = step([], group(range(0, 3)))
   const other = [{ name: '', port: 81, protocol: 'TCP' }]
   const next = step(slices, group(range(0, 3), other))
   assert.equal([next.done, next.slices[0]?.ports], [['update'], other])
 })
 
-test('what has other ports has a slice of its own, and it goes with the last of them', () => {
+test('endpoints with different ports get their own slice, which is deleted with the last of them', () => {
   const other = [{ name: '', port: 81, protocol: 'TCP' }]
   const both = step([], group(range(0, 2)), group(range(2, 3), other))
   assert.equal(sizes(both.slices), [2, 1])
@@ -78,7 +78,7 @@ test('a Service without endpoints has one empty slice', () => {
   assert.equal(step(empty.slices, group([], [])).done, [])
 })
 
-test('nobody wants them any more: all go', () => {
+test('all slices are deleted when none is needed', () => {
   const { slices } = step([], group(range(0, 150)))
   assert.equal(step(slices).done, ['delete', 'delete'])
 })

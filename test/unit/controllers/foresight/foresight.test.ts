@@ -1,4 +1,4 @@
-/** What dry runs tell of what a write would lead to. */
+/** The effects that dry runs predict. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { createForesight } from '../../../../controllers/foresight/index.ts'
@@ -7,7 +7,7 @@ import type { ApiObject, Kind } from '../../../../crds/kind.ts'
 import type { Stock } from '../../../../lib/foresight.ts'
 import { machine, type UnitFacts, unit } from '../../../support/objects.ts'
 
-const test = suite('foresight')
+const test = suite('dry-run predictions')
 
 type Spec = UnitFacts['spec']
 const other = { content: '[Service]\nExecStart=/bin/false\n' }
@@ -102,7 +102,7 @@ const ROWS: readonly [what: string, kind: unknown, before: unknown, after: unkno
     undefined,
     unit('new.service', { spec: { placement: { machineSelector: { matchLabels: { disk: 'tape' } } } } }),
     [
-      'new.service would wait: 0 of 2 machines can take it: m1: lacks label disk=tape; m2: lacks label disk=tape; the smallest change: kubectl label --overwrite machine m1 disk=tape',
+      'new.service would wait: 0 of 2 machines are available: m1: lacks label disk=tape; m2: lacks label disk=tape; the smallest change: kubectl label --overwrite machine m1 disk=tape',
     ],
   ],
   ['an unchanged unit', Unit, web, web, []],

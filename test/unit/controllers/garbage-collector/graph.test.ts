@@ -39,13 +39,13 @@ function watched() {
   return { graph, doubted, take }
 }
 
-test('of what has no owner nothing is kept', () => {
+test('objects without owners are not stored', () => {
   const { graph, take } = watched()
   for (let at = 0; at < 100; at++) graph.put(resource, object(`free-${at}`))
   assert.equal([[...graph.items()], take()], [[], []])
 })
 
-test('dependents are looked at when their owner goes, and the owner is asked about anew', () => {
+test('deleting an owner enqueues its dependents and invalidates its cached state', () => {
   const { graph, doubted, take } = watched()
   graph.put(resource, owned('a', 'owner'))
   assert.equal(take(), ['a'])
@@ -53,7 +53,7 @@ test('dependents are looked at when their owner goes, and the owner is asked abo
   assert.equal([take(), [...doubted]], [['a'], ['uid-owner']])
 })
 
-test('an end that nobody was told of shows in the next list', () => {
+test('a missed deletion is detected by the next list', () => {
   const { graph, take } = watched()
   graph.replace(resource, [object('owner'), owned('a', 'owner'), owned('b', 'other')])
   take()
@@ -61,7 +61,7 @@ test('an end that nobody was told of shows in the next list', () => {
   assert.equal(take(), ['a'])
 })
 
-test('the same name once more is another owner', () => {
+test('an owner recreated under the same name is a different owner', () => {
   const { graph, take } = watched()
   graph.put(resource, owned('middle', 'top'))
   graph.put(resource, owned('leaf', 'middle'))
@@ -70,7 +70,7 @@ test('the same name once more is another owner', () => {
   assert.ok(take().includes('leaf'))
 })
 
-test('who waits is looked at with each dependent that goes', () => {
+test('a waiting owner is enqueued whenever a dependent is deleted', () => {
   const { graph, take } = watched()
   const waiting = { deletionTimestamp: '2031-01-01T00:00:00Z', finalizers: ['foregroundDeletion'] }
   graph.put(resource, owned('a', 'owner'))
@@ -81,7 +81,7 @@ test('who waits is looked at with each dependent that goes', () => {
   assert.equal(take(), ['owner'])
 })
 
-test('a change that is not about owners wakes nobody, but its version counts', () => {
+test('a change unrelated to ownership enqueues nothing but updates the version', () => {
   const { graph, take } = watched()
   graph.put(resource, owned('a', 'owner'))
   take()

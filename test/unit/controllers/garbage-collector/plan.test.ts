@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import type { Item } from '../../../../controllers/garbage-collector/graph.ts'
 import { type Action, type OwnerState, plan } from '../../../../controllers/garbage-collector/plan.ts'
 
-const test = suite('what becomes of an object')
+const test = suite('garbage collection plan')
 
 const resource = {
   group: '',

@@ -5,7 +5,7 @@ import type { Service } from '../../../../crds/core/index.ts'
 import type { Machine } from '../../../../crds/machine.ts'
 import { machine } from '../../../support/objects.ts'
 
-const test = suite('where load balancers are reached')
+const test = suite('load balancer ingress')
 
 const at = (addresses: Record<string, string>, isReady = true): Machine =>
   ({

@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { createJudge } from '../../../../controllers/machine-lifecycle/judge.ts'
 
-const test = suite('judge of leases')
+const test = suite('lease monitor')
 const LEASE_MS = 8_000
 const RENEW_MS = 2_000
 
@@ -12,7 +12,7 @@ function renew(judge: ReturnType<typeof createJudge>, machines: readonly string[
     for (const [i, machine] of machines.entries()) judge.heard(machine, `${atMs}`, atMs + i * 300)
 }
 
-test('a machine that stops renewing is lost when its lease runs out, while others are heard', () => {
+test('a machine that stops renewing is lost when its lease expires, as long as others renew', () => {
   const judge = createJudge(LEASE_MS)
   renew(judge, ['m1', 'm2'], 0, 0)
   for (let atMs = 2_000; atMs <= 8_000; atMs += RENEW_MS) judge.heard('m1', `${atMs}`, atMs)
@@ -20,14 +20,14 @@ test('a machine that stops renewing is lost when its lease runs out, while other
   assert.equal(judge.verdict(8_300), { stale: new Set(['m2']), trusted: true })
 })
 
-test('the same version seen again is no sign of life', () => {
+test('seeing the same version again is not a renewal', () => {
   const judge = createJudge(LEASE_MS)
   judge.heard('m1', '1', 0)
   judge.heard('m1', '1', 7_000)
   assert.equal([...judge.verdict(8_000).stale], ['m1'])
 })
 
-test('when nobody is heard nobody is moved', () => {
+test('nothing moves when no machine renews', () => {
   const judge = createJudge(LEASE_MS)
   renew(judge, ['m1', 'm2', 'm3'], 0, 20_000)
   for (const nowMs of [26_000, 28_000, 28_600, 100_000]) assert.is(judge.verdict(nowMs).trusted, false)
@@ -50,7 +50,7 @@ test('an outage shorter than a lease does not use up the lease either', () => {
   assert.equal([...judge.verdict(19_000).stale], [])
 })
 
-test('one late renewal of the only witness does not put off the judgement', () => {
+test('one late renewal by the only other machine does not delay the verdict', () => {
   const judge = createJudge(LEASE_MS)
   renew(judge, ['m1', 'm2'], 0, 0)
   judge.heard('m1', 'late', 4_100)
@@ -68,7 +68,7 @@ test('a machine that never renewed is given one lease from when it was seen', ()
   assert.equal([...judge.verdict(9_000).stale], ['m2'])
 })
 
-test('a lease lasts as long as its machine says', () => {
+test('each machine sets the duration of its lease', () => {
   const judge = createJudge(LEASE_MS)
   judge.heard('long', '1', 0, 20_000)
   judge.heard('short', '1', 0, 2_000)
@@ -79,7 +79,7 @@ test('a lease lasts as long as its machine says', () => {
   assert.ok(judge.verdict(20_000).stale.has('long'))
 })
 
-test('who renews seldom is a witness all the same', () => {
+test('a machine that renews rarely still shows that the observer is connected', () => {
   const judge = createJudge(LEASE_MS)
   judge.heard('long', '1', 0, 20_000)
   assert.is(judge.verdict(10_000).trusted, true)

@@ -4,7 +4,7 @@ import { type Action, type Observed, plan } from '../../../../controllers/machin
 import type { Unit } from '../../../../crds/unit.ts'
 import { machine, unit } from '../../../support/objects.ts'
 
-const test = suite('what follows when a machine is lost')
+const test = suite('machine lifecycle plan')
 
 const held = (name: string, machineName: string, spec: Partial<Unit['spec']> = {}) =>
   unit(name, { spec: { machineName, ...spec }, status: { machineName } })

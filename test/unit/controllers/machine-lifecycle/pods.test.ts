@@ -4,7 +4,7 @@ import { type ObservedPods, planPods } from '../../../../controllers/machine-lif
 import type { Pod } from '../../../../crds/core/index.ts'
 import { machine } from '../../../support/objects.ts'
 
-const test = suite('what becomes of the pods of a lost machine')
+const test = suite('pods of a lost machine')
 
 const LOST_AT_MS = Date.parse('2026-01-01T00:00:00Z')
 const MADE = {

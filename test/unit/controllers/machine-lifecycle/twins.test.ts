@@ -4,7 +4,7 @@ import { twins, UNIQUE } from '../../../../controllers/machine-lifecycle/plan.ts
 import type { Machine } from '../../../../crds/machine.ts'
 import { machine } from '../../../support/objects.ts'
 
-const test = suite('machines with one machine ID')
+const test = suite('duplicate machine IDs')
 
 /** `message`: what it says of a clash already. */
 function named(name: string, machineID?: string, message?: string): Machine {
@@ -20,18 +20,18 @@ const HOW = 'on the clone empty /etc/machine-id, run systemd-machine-id-setup an
 const told = (...machines: Machine[]) =>
   twins(machines).map(({ machine: { metadata }, status, reason }) => [metadata.name, status, reason])
 
-test('each has its own: nothing is said', () => {
+test('unique IDs produce no condition', () => {
   assert.equal(told(named('m1', 'a'), named('m2', 'b'), named('m3'), named('m4')), [])
 })
 
-test('two with one are both told of the other, and how to mend it', () => {
+test('two machines with one ID each get a condition that names the other and the fix', () => {
   assert.equal(told(named('m1', 'a'), named('m2', 'b'), named('m3', 'a')), [
     ['m1', 'False', `m3: the same machine ID; ${HOW}`],
     ['m3', 'False', `m1: the same machine ID; ${HOW}`],
   ])
 })
 
-test('what is said already is not said again, and taken back when it is over', () => {
+test('the condition is written once, and cleared when the duplicate is gone', () => {
   const clash = (other: string) => `${other}: the same machine ID; ${HOW}`
   assert.equal(told(named('m1', 'a', clash('m2')), named('m2', 'a', clash('m1'))), [])
   assert.equal(told(named('m1', 'a', clash('m2')), named('m2', 'b')), [['m1', 'True', 'no other has it']])

@@ -1,4 +1,4 @@
-/** The machine that is found without looking at all of them is the one that looking at all of them would find. */
+/** The heap-based search finds the same machine as a full scan. */
 import fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -98,7 +98,7 @@ test(`${RUNS} random rows of units with soft spread, preferences and requests go
   fc.assert(fc.property(places, wishes, check), { numRuns: RUNS, seed: SEED, includeErrorInReport: true })
 })
 
-test('nor does it make a difference that too many have to be passed over', () => {
+test('the result is the same when the search falls back to a scan', () => {
   // 600 machines of one zone are empty; those of the other are not, and evenness counts for more.
   const hosts = Array.from({ length: 900 }, (_, n) => {
     const object = machine(`m${1000 + n}`)

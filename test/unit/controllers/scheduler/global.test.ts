@@ -7,7 +7,7 @@ import type { Machine } from '../../../../crds/machine.ts'
 import type { Unit } from '../../../../crds/unit.ts'
 import { machine, unit } from '../../../support/objects.ts'
 
-const test = suite('where Global units are')
+const test = suite('placement of Global units')
 const content = (xFleet = '') => `[Service]\nExecStart=/bin/true\n[X-Fleet]\nGlobal=true\n${xFleet}\n`
 const parent = (name: string, xFleet?: string, spec: Partial<Unit['spec']> = {}) =>
   unit(`${name}.service`, { spec: { content: content(xFleet), ...spec }, metadata: { uid: name } })
@@ -220,7 +220,13 @@ const rows: readonly Row[] = [
 for (const { title, expect, dependsOnUnits = false, ...given } of rows)
   test(title, () => {
     const { parent: of = parent('g'), machines = [machine('m1')], units = [], present = [] } = given
-    const answer = machinesForGlobal({ parent: of, machines, units: [...units, of], present: new Set(present) })
+    const answer = machinesForGlobal({
+      parent: of,
+      machines,
+      units: [...units, of],
+      present: new Set(present),
+      now: new Date(),
+    })
     assert.equal(answer, { machines: expect, dependsOnUnits })
   })
 

@@ -1,5 +1,5 @@
 // deadline: 90 s
-/** What is kept between rounds answers as what is made anew, whatever happened in between. */
+/** The incrementally updated cache gives the same results as one built from scratch. */
 import fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -20,7 +20,7 @@ import {
   unitObject,
 } from './problem.ts'
 
-const test = suite('the cluster that is kept')
+const test = suite('scheduler cache')
 const HISTORIES = 200
 const SEED = 19
 const MACHINES = ['m0', 'm1', 'm2', 'm3']

@@ -121,11 +121,11 @@ function replaced(sight: Sight): Verdict {
 function resources(sight: Sight): Verdict {
   const { unit, machine } = sight
   const others = othersOn(sight)
-  if (others.length + 1 > machine.units) return 'has as many units as it can bear'
+  if (others.length + 1 > machine.units) return 'has reached its unit limit'
   if (unit.cpu === undefined) return undefined
   const used = others.reduce((sum, { cpu = 0 }) => sum + cpu, 0)
   const text = unit.cpu === 0.5 ? '500m' : String(unit.cpu)
-  return used + unit.cpu > machine.cpu ? `has not enough cpu for ${text}` : undefined
+  return used + unit.cpu > machine.cpu ? `has insufficient cpu for ${text}` : undefined
 }
 
 /** Who counts together with it, itself included. */
@@ -145,7 +145,7 @@ function spread(sight: Sight): Verdict {
   const eligible = machines.filter((each) => refuses({ ...sight, machine: each }, ({ fixed }) => fixed) === undefined)
   const fewest = Math.min(...eligible.flatMap(({ zone }) => (zone === undefined ? [] : [count(zone)])))
   return count(machine.zone) + 1 > fewest + unit.maxSkew
-    ? `zone=${machine.zone} would have more than ${unit.maxSkew} above the fewest`
+    ? `zone=${machine.zone} would have more than ${unit.maxSkew} above the smallest domain`
     : undefined
 }
 
@@ -173,7 +173,8 @@ export function refusesAll(problem: Problem, unit: ProblemUnit, machine: Problem
   for (const { name } of group) placement.set(name, machine.name)
   for (const each of [unit, ...group.filter((mate) => mate !== unit)]) {
     const verdict = refuses({ ...problem, unit: each, machine, placement })
-    if (verdict !== undefined) return each === unit ? verdict : `${each.name}, which must be there too: ${verdict}`
+    if (verdict !== undefined)
+      return each === unit ? verdict : `${each.name}, which must run on the same machine: ${verdict}`
   }
   return undefined
 }

@@ -6,7 +6,7 @@ import { setCondition } from '../../../../lib/conditions.ts'
 import { machine, unit } from '../../../support/objects.ts'
 import { ENDLESS_MS } from '../../../support/patience.ts'
 
-const test = suite('where units go')
+const test = suite('scheduler plan')
 const none: ReadonlyMap<string, string> = new Map()
 const bound = (name: string, machineName: string, spec: Partial<Unit['spec']> = {}) =>
   unit(name, { spec: { machineName, ...spec } })
@@ -174,13 +174,13 @@ const rows: readonly Row[] = [
 
 for (const { title, observed, expect } of rows) test(title, () => assert.equal(planned(observed), expect))
 
-test('a unit that fits nowhere hears a reason for each machine, once', () => {
+test('an unschedulable unit gets one condition with a reason for each machine', () => {
   const machines = [
     machine('m2', { spec: { unschedulable: true } }),
     machine('m1', { ready: 'False', reason: 'Draining' }),
   ]
   const [action] = plan({ machines, units: [unit('a.service')], assumed: none })
-  assert.is(action?.reason, '0 of 2 machines can take it: m1: not ready (Draining); m2: cordoned')
+  assert.is(action?.reason, '0 of 2 machines are available: m1: not ready (Draining); m2: cordoned')
   if (action?.do !== 'explain') throw new Error('expected an explanation')
   const [condition] = action.conditions
   if (!condition) throw new Error('expected a condition')
@@ -188,10 +188,10 @@ test('a unit that fits nowhere hears a reason for each machine, once', () => {
   assert.equal(plan({ machines, units: [told], assumed: none }), [])
 })
 
-test('of more than ten machines those with the same reason are counted', () => {
+test('with more than ten machines, equal reasons are counted', () => {
   const machines = Array.from({ length: 12 }, (_, i) => machine(`m${10 + i}`, { spec: { unschedulable: true } }))
   const [action] = plan({ machines, units: [unit('a.service')], assumed: none })
-  assert.is(action?.reason, '0 of 12 machines can take it: 12 of them: cordoned')
+  assert.is(action?.reason, '0 of 12 machines are available: 12 of them: cordoned')
 })
 
 test('5 000 units on 100 machines are spread evenly in one round', () => {

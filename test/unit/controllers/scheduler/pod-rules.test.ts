@@ -1,4 +1,4 @@
-/** What pods ask of machines and of each other, in Kubernetes' words; what units ask is in rules.test.ts. */
+/** Placement rules for Pods. The rules for Units are tested in rules.test.ts. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Storage } from '../../../../controllers/scheduler/claimed.ts'
@@ -9,7 +9,7 @@ import type { Machine } from '../../../../crds/machine.ts'
 import { FOLDERS, PROVISIONER } from '../../../../crds/volume-folders.ts'
 import { machine } from '../../../support/objects.ts'
 
-const test = suite('where pods go')
+const test = suite('placement of pods')
 
 interface Facts {
   readonly spec?: Machine['spec']
@@ -91,7 +91,7 @@ const rows: readonly Row[] = [
   [
     'it says what it lacks',
     [pod('p', nodes({ matchExpressions: [has('zone', 'In', 'b')], matchFields: [has('metadata.name', 'In', 'm1')] }))],
-    ['p: m1: lacks label zone=b; m2: it wants metadata.name=m1; m3: it wants metadata.name=m1'],
+    ['p: m1: lacks label zone=b; m2: its nodeAffinity requires metadata.name=m1; m3: its nodeAffinity requires metadata.name=m1'],
   ],
   [
     'preferred, the heavier term wins',
@@ -115,7 +115,7 @@ const rows: readonly Row[] = [
     'pods of another namespace are not meant',
     [pod('there', on('m3'), WEB, 'other'), pod('p', near(web))],
     [
-      'p: m1: has no pod that it wants to be near, by zone; m2: has no pod that it wants to be near, by zone; m3: has no pod that it wants to be near, by zone',
+      'p: m1: does not satisfy its podAffinity for topology key zone; m2: does not satisfy its podAffinity for topology key zone; m3: does not satisfy its podAffinity for topology key zone',
     ],
   ],
   [
@@ -159,7 +159,7 @@ const rows: readonly Row[] = [
     'too few places count as an empty one',
     [pod('x', on('m1'), WEB), pod('y', on('m3'), WEB), pod('p', spread({ minDomains: 3 }), WEB)],
     [
-      'p: m1: zone=a would have more than 1 above the fewest; m2: zone=a would have more than 1 above the fewest; m3: zone=b would have more than 1 above the fewest',
+      'p: m1: zone=a would have more than 1 above the smallest domain; m2: zone=a would have more than 1 above the smallest domain; m3: zone=b would have more than 1 above the smallest domain',
     ],
   ],
   [
@@ -170,10 +170,15 @@ const rows: readonly Row[] = [
   [
     'the more urgent goes first',
     [pod('a'), pod('b', { priority: 1 }), pod('c', { priority: 2 })],
-    ['a: m1: bears no more pods', 'b: m1: bears no more pods', 'c bind m1'],
+    ['a: m1: has reached its pod limit', 'b: m1: has reached its pod limit', 'c bind m1'],
     [host('m1', 'a', { pods: '1' })],
   ],
-  ['none without Docker', [pod('p')], ['p: m1: has no Docker that runs pods'], [host('m1', 'a', { hasDocker: false })]],
+  [
+    'none without Docker',
+    [pod('p')],
+    ['p: m1: has no working Docker to run pods'],
+    [host('m1', 'a', { hasDocker: false })],
+  ],
   ['none on a cordoned machine', [pod('p')], ['p: m1: cordoned'], [host('m1', 'a', CORDON)]],
   [
     'but those that bear it',

@@ -1,4 +1,4 @@
-/** The scheduler as it runs: fed by caches as informers have them, and an API that takes a while for each write. */
+/** The running scheduler, with fake informers and an API that delays each write. */
 import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -105,7 +105,7 @@ test('a thousand units on three machines are written once each, many at a time, 
   log.warn({ tookMs }, 'a thousand units')
 })
 
-test('one that comes while others are written is not kept waiting for all of them', async () => {
+test('a new unit does not wait for all earlier writes', async () => {
   const played = play()
   played.putMachine(machine('m1'))
   for (let n = 0; n < 200; n++) played.putUnit(unit(`u${n}.service`))
@@ -115,7 +115,7 @@ test('one that comes while others are written is not kept waiting for all of the
   await played.stop()
 })
 
-test('a write that fails, or comes too late, is decided again', async () => {
+test('a failed or conflicting write leads to a new decision', async () => {
   const played = play()
   played.putMachine(machine('m1'))
   const failures = [new ApiError(500, {}), new ApiError(409, {}), new Error('connection reset')]
@@ -129,7 +129,7 @@ test('a write that fails, or comes too late, is decided again', async () => {
   await played.stop()
 })
 
-test('a unit that fits nowhere is told so, and goes as soon as a machine comes that takes it', async () => {
+test('an unschedulable unit gets a condition, and is bound as soon as a suitable machine is added', async () => {
   const played = play()
   played.putMachine(machine('m1', { spec: { unschedulable: true } }))
   played.putUnit(unit('a.service'))
@@ -139,7 +139,7 @@ test('a unit that fits nowhere is told so, and goes as soon as a machine comes t
   await played.stop()
 })
 
-test('new words are limited, and everybody has a turn', () => {
+test('message-only updates are rate-limited and fair', () => {
   const rewording = createRewording()
   const names = Array.from({ length: 120 }, (_, n) => unit(`u${100 + n}.service`))
   const round = (units: readonly Unit[], second: number): Unit[] => {
@@ -157,7 +157,7 @@ test('new words are limited, and everybody has a turn', () => {
   assert.is(rewording.end(), undefined)
 })
 
-test('a planner that lost count is made anew', () => {
+test('an inconsistent cache is rebuilt', () => {
   const caches = { machines: createObjectCache(log), units: createObjectCache(log) }
   let listed: Unit[] = []
   const feed = createFeed({
@@ -176,7 +176,7 @@ test('a planner that lost count is made anew', () => {
   assert.is(second.drift([], listed), undefined)
 })
 
-test('what fails half-way leaves nothing behind', () => {
+test('a failed round leaves no partial state', () => {
   const cache = createObjectCache(log)
   const informer = { ...cache, get: () => undefined, list: () => [] }
   const feed = createFeed({ machines: informer, units: informer, clock: systemClock, log, checkEveryMs: 60_000 })

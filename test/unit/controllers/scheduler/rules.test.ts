@@ -70,7 +70,7 @@ const TABLES: Readonly<Record<string, readonly Row[]>> = {
       'MachineID may not be 7 of them',
       [file('a.service', 'MachineID=m2m2m2m')],
       [west],
-      ['a.service: 0 of 1 machines can take it: m2: not machine m2m2m2m'],
+      ['a.service: 0 of 1 machines are available: m2: not machine m2m2m2m'],
     ],
   ],
   machineMetadata: [
@@ -84,7 +84,7 @@ const TABLES: Readonly<Record<string, readonly Row[]>> = {
       'labels of a domain are no metadata',
       [file('a.service', 'MachineMetadata=kubernetes.io/os=linux')],
       [east],
-      ['a.service: 0 of 1 machines can take it: m1: has no metadata kubernetes.io/os=linux'],
+      ['a.service: 0 of 1 machines are available: m1: has no metadata kubernetes.io/os=linux'],
     ],
   ],
   machineSelector: [
@@ -201,7 +201,7 @@ const TABLES: Readonly<Record<string, readonly Row[]>> = {
         unit('b.service', { spec: { resources: { requests: { memory: '600Mi', cpu: '500m' } } } }),
       ],
       [east],
-      ['b.service: 0 of 1 machines can take it: m1: has not enough memory for 600Mi'],
+      ['b.service: 0 of 1 machines are available: m1: has insufficient memory for 600Mi'],
     ],
     [
       'a stored request below zero makes no room',
@@ -210,7 +210,7 @@ const TABLES: Readonly<Record<string, readonly Row[]>> = {
         unit('b.service', { spec: { resources: { requests: { memory: '900Gi' } } } }),
       ],
       [east],
-      ['b.service: 0 of 1 machines can take it: m1: has not enough memory for 900Gi'],
+      ['b.service: 0 of 1 machines are available: m1: has insufficient memory for 900Gi'],
     ],
     [
       'requests decide before the number of units',
@@ -259,7 +259,7 @@ const TABLES: Readonly<Record<string, readonly Row[]>> = {
         }),
       ],
       [west],
-      ['b.service: 0 of 1 machines can take it: m2: has 1 of these already'],
+      ['b.service: 0 of 1 machines are available: m2: has 1 of these already'],
     ],
   ],
   preferNoSchedule: [
@@ -302,7 +302,7 @@ test('every rule has a table', () => {
   assert.equal([...Object.keys(TABLES), ...OF_PODS].toSorted(), RULES.map(({ name }) => name).toSorted())
 })
 
-test('preferences about the machine alone come first: machines are kept in their order', () => {
+test('machine-only preferences come first, because machines are cached in their order', () => {
   const isFixed = PREFERENCES.map(({ fixed }) => fixed)
   assert.equal(
     isFixed,
@@ -322,47 +322,47 @@ const FIXES: readonly (readonly [title: string, unit: Unit, others: readonly Uni
     'what cannot be a label is not to be one',
     file('a.service', 'MachineMetadata=disk!=ssd'),
     [],
-    'take out MachineMetadata=disk!=ssd, which no machine can have; spec.placement.machineSelector knows "not" and labels with a domain',
+    'remove MachineMetadata=disk!=ssd, which is not a valid machine label; spec.placement.machineSelector supports negation and prefixed labels',
   ],
   [
     'a peer that nobody has applied is to be applied',
     file('a.service', 'MachineOf=b.service'),
     [],
-    'apply b.service, or take out MachineOf=b.service',
+    'apply b.service, or remove MachineOf=b.service',
   ],
   [
     'a peer that waits is asked about',
     file('a.service', 'MachineOf=b.service'),
     [file('b.service', 'MachineID=x')],
-    'have b.service placed: flotilla why unit/b.service',
+    'get b.service scheduled: flotilla why unit/b.service',
   ],
   [
     'a pattern is no peer',
     file('a.service', 'MachineOf=b@*.service'),
     [],
-    'name one unit in MachineOf= instead of b@*.service: it takes no patterns',
+    'name one unit in MachineOf= instead of b@*.service: patterns are not supported',
   ],
   [
     'a conflict is named by who has it',
     file('a.service', ''),
     [file('b.service', 'Conflicts=a*', on('m1'))],
-    'take b.service off m1, or a.service out of the Conflicts of b.service',
+    'move b.service off m1, or remove a.service from the Conflicts of b.service',
   ],
 ]
 
 for (const [title, asking, others, fix] of FIXES)
   test(title, () => {
-    const found = diagnose(asking, { machines: [east], units: [asking, ...others] })
+    const found = diagnose(asking, { machines: [east], units: [asking, ...others], now: new Date() })
     assert.equal(
       found?.smallest?.refusals.map((each) => each.fix),
       [fix],
     )
   })
 
-test('the smallest change is on the machine where least has to change, and it is enough', () => {
+test('the suggested change is the smallest one and is sufficient', () => {
   const asking = file('a.service', 'MachineMetadata=disk=nvme')
   const cordoned = host('m2', { region: 'west' }, { unschedulable: true })
-  const found = diagnose(asking, { machines: [cordoned, east], units: [asking] })
+  const found = diagnose(asking, { machines: [cordoned, east], units: [asking], now: new Date() })
   assert.equal(
     found?.machines.map(({ refusals }) => refusals.length),
     [1, 2],

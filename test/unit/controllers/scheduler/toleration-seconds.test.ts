@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Cache, createCache } from '../../../../controllers/scheduler/cache/index.ts'
 import { type Action, planRound } from '../../../../controllers/scheduler/plan.ts'
-import { diagnose } from '../../../../controllers/scheduler/simulate.ts'
+import { diagnose, machinesForGlobal, placesFor } from '../../../../controllers/scheduler/simulate.ts'
 import type { Machine } from '../../../../crds/machine.ts'
 import type { Unit } from '../../../../crds/unit.ts'
 import { machine, unit } from '../../../support/objects.ts'
@@ -34,7 +34,7 @@ function begin(...objects: readonly Unit[]): Cache {
   return cache
 }
 
-test('what tolerates a taint for some seconds leaves when they have passed, not before', () => {
+test('a unit is evicted when its tolerationSeconds have elapsed, not before', () => {
   const cache = begin(tolerant('a.service', [30]), tolerant('b.service', [undefined]))
   cache.putMachine(tainted('m1'))
   assert.equal(at(cache, 2_000), [])
@@ -44,14 +44,14 @@ test('what tolerates a taint for some seconds leaves when they have passed, not 
   assert.is(cache.dueAtMs, Number.POSITIVE_INFINITY)
 })
 
-test('the shortest of several tolerations counts, and none of that many seconds is at once', () => {
+test('the shortest toleration applies, and zero seconds evicts immediately', () => {
   const cache = begin(tolerant('a.service', [undefined, 5]), tolerant('b.service', [0]))
   cache.putMachine(tainted('m1'))
   assert.equal(at(cache, 1_000), ['bind b.service m2'])
   assert.equal(at(cache, 6_000), ['bind a.service m2'])
 })
 
-test('a taint that goes in time moves nothing, and one that comes back counts anew', () => {
+test('a taint that is removed in time evicts nothing, and adding it again restarts the timer', () => {
   const cache = begin(tolerant('a.service', [30]))
   cache.putMachine(tainted('m1'))
   assert.equal(at(cache, 20_000), [])
@@ -62,7 +62,7 @@ test('a taint that goes in time moves nothing, and one that comes back counts an
   assert.equal(at(cache, 70_000), ['bind a.service m2'])
 })
 
-test('timeAdded counts where it is given, so that a new leader gives no more time; one in the future counts as now', () => {
+test('timeAdded prevents a new leader from extending a toleration, and a future value counts as now', () => {
   const cache = begin(tolerant('a.service', [30]), tolerant('b.service', [30], 'm2'))
   cache.putMachine(tainted('m1', new Date(WALL_MS - 19_000).toISOString()))
   cache.putMachine(tainted('m2', new Date(WALL_MS + 99_000).toISOString()))
@@ -72,7 +72,7 @@ test('timeAdded counts where it is given, so that a new leader gives no more tim
   assert.equal(at(cache, 31_000), ['bind b.service m3'])
 })
 
-test('nothing comes to where its seconds have passed, and it is told so', () => {
+test('a machine rejects a new unit whose toleration has expired, with that reason', () => {
   const cache = begin()
   cache.dropMachine('m2')
   cache.putMachine(tainted('m1'))
@@ -81,7 +81,7 @@ test('nothing comes to where its seconds have passed, and it is told so', () => 
   assert.equal(at(cache, 1_000), ['bind a.service m1'])
   cache.putUnit(tolerant('b.service', [7], ''))
   assert.equal(at(cache, 9_000), [
-    'explain b.service 0 of 1 machines can take it: m1: tainted gpu:NoExecute for longer than the 7 s that it tolerates',
+    'explain b.service 0 of 1 machines are available: m1: tainted gpu:NoExecute for longer than the 7 s that it tolerates',
   ])
 })
 
@@ -91,13 +91,13 @@ const told = (untimed: Machine, now: Date) =>
     refusals.map(({ reason }) => reason),
   )
 
-test('who asks why is told that its seconds have passed, as the scheduler says it', () => {
+test('a diagnosis reports an expired toleration as the scheduler does', () => {
   const since = tainted('m1', new Date(WALL_MS).toISOString())
   assert.equal(told(since, AT_FIVE), [])
   assert.equal(told(since, AT_EIGHT), ['tainted gpu:NoExecute for longer than the 7 s that it tolerates'])
 })
 
-test('a taint that does not say since when counts from when somebody wrote the taints last', () => {
+test('a taint without timeAdded is dated by the last write of the taints', () => {
   const entry = (field: string, ms: number) => ({
     ...{ manager: 'kubectl', operation: 'Update', time: new Date(WALL_MS + ms).toISOString() },
     fieldsV1: { 'f:spec': { [field]: {} } },
@@ -108,6 +108,20 @@ test('a taint that does not say since when counts from when somebody wrote the t
   assert.equal(told(written, AT_FIVE), [])
   assert.equal(told(written, AT_EIGHT)?.length, 1)
   assert.equal(told(object, AT_EIGHT), [])
+})
+
+test('a DaemonSet loses a machine when its toleration expires', () => {
+  const machines = [tainted('m1', new Date(WALL_MS).toISOString())]
+  const wanted = (now: Date) => [...placesFor(tolerant('a.service', [7], ''), machines, now).wanted]
+  assert.equal([wanted(AT_FIVE), wanted(AT_EIGHT)], [['m1'], []])
+})
+
+test('a Global unit ignores tolerationSeconds, as its PlacementSupported condition reports', () => {
+  const base = tolerant('a.service', [7], '')
+  const parent = { ...base, spec: { ...base.spec, content: '[X-Fleet]\nGlobal=true\n' } }
+  const machines = [tainted('m1', new Date(WALL_MS).toISOString())]
+  const answer = machinesForGlobal({ parent, machines, units: [parent], present: new Set(['m1']), now: AT_EIGHT })
+  assert.equal(answer.machines, ['m1'])
 })
 
 test.run()

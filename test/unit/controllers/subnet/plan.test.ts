@@ -6,7 +6,7 @@ import type { Subnet } from '../../../../crds/subnet.ts'
 import { findCondition } from '../../../../lib/conditions.ts'
 import { machine } from '../../../support/objects.ts'
 
-const test = suite('the network as a whole')
+const test = suite('subnet plan')
 const NOW = new Date('2031-01-02T00:00:00Z')
 
 function subnet(name: string, spec: Subnet['spec'], status?: Subnet['status']): Subnet {
@@ -30,7 +30,7 @@ function said(actions: readonly Action[], name: string): string {
   return `${ready?.status} ${ready?.reason}: ${ready?.message}`
 }
 
-test('a network is made when it is needed, where no machine has one of its own', () => {
+test('the network is created on demand, in a range that no machine uses', () => {
   assert.equal(planned([]), [])
   for (const [networks, cidr] of [
     [[], '10.244.0.0/16'],
@@ -43,7 +43,7 @@ test('a network is made when it is needed, where no machine has one of its own',
   assert.not(planned([ROOT], [], true).some((action) => action.do === 'make'))
 })
 
-test('leases end when their time is over, reservations never', () => {
+test('leases expire, and reservations do not', () => {
   const over = { expiry: '2031-01-01T23:59:00Z' }
   const kept = subnet('db', { cidr: '10.1.9.0/24', parent: 'net', reservation: true }, over)
   const actions = planned([ROOT, lease(1), lease(2, over), lease(3, {}), kept])
@@ -51,7 +51,7 @@ test('leases end when their time is over, reservations never', () => {
   assert.equal(expired, ['10.1.2.0-24'])
 })
 
-test('the root tells how much is left, and once it has said all there is nothing to do', () => {
+test('the root reports its free capacity, and an unchanged status is not written again', () => {
   const [root] = planned([ROOT, lease(1), lease(2)])
     .filter((action) => action.do === 'tell')
     .filter((action) => action.subnet === ROOT)
@@ -65,11 +65,11 @@ test('the root tells how much is left, and once it has said all there is nothing
   assert.equal(planned(told), [])
 })
 
-test('who looks at the root sees what is wrong anywhere', () => {
+test('the root reports a problem on any machine or lease', () => {
   const moved = subnet('net', { cidr: '10.9.0.0/16' }, { ranges: ['10.1.0.0/16'] })
   assert.match(
     said(planned([moved, lease(1)]), 'net'),
-    /^False LeasesOfBefore: 10.1.1.0-24 stay as they are; delete them/,
+    /^False LeasesOfBefore: 10.1.1.0-24 keep their previous ranges; delete them/,
   )
   assert.match(said(planned([moved, lease(1)]), '10.1.1.0-24'), /^undefined|^True InUse/)
   const out = {

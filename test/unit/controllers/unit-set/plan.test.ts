@@ -10,7 +10,7 @@ import { INSTANCE_OF, isParent } from '../../../../crds/unit-set.ts'
 import { RESTED_BEFORE } from '../../../../lib/unit-state.ts'
 import { unit } from '../../../support/objects.ts'
 
-const test = suite('what becomes of the instances of a unit')
+const test = suite('unit set plan')
 const OLD = '[Service]\nExecStart=/bin/old\n'
 const NEW = '[Service]\nExecStart=/bin/new\n'
 const GLOBAL = `${NEW}[X-Fleet]\nGlobal=true\n`
@@ -380,7 +380,7 @@ const rows: readonly Row[] = [
     ['- web.1.service', '1 1 1 1 0 True RollingOut'],
   ],
   [
-    'what is no set any more has no instances',
+    'what not a unit set any more has no instances',
     observe(set({}, 'web.service'), [child('web.1.service')]),
     ['- web.1.service'],
   ],
@@ -389,7 +389,7 @@ const rows: readonly Row[] = [
 
 for (const [title, observed, expect] of rows) test(title, () => assert.equal(planned(observed), expect))
 
-test('an instance of a Global unit is called like its parent where it runs, and waits for its machine', () => {
+test('an instance of a Global unit has the name of its parent on the machine, and never fails over', () => {
   const [action] = plan(observe(everywhere(), [], { machines: ['m1'] }))
   if (action?.do !== 'create') throw new Error('nothing made')
   const { unitName, machineName, failover, content } = action.spec
@@ -402,7 +402,7 @@ test('a set with a name that is legal elsewhere has the instances of its unitNam
   assert.equal([action.name, action.spec.unitName], ['shop.1.service', 'web@1.service'])
 })
 
-test('what fields a parent has for itself no instance gets', () => {
+test('instances do not inherit the fields that describe the set', () => {
   const [action] = plan(
     observe(set({ replicas: 1, maxUnavailable: 1, machineName: 'm1', template: { labels: { a: 'b' } } })),
   )
@@ -411,19 +411,19 @@ test('what fields a parent has for itself no instance gets', () => {
   assert.equal(action.labels, { a: 'b' })
 })
 
-test('an instance that is orphaned stays what it is', () => {
+test('an orphaned instance is left unchanged', () => {
   const [action] = plan(observe(everywhere(), [], { machines: ['m1'] }))
   if (action?.do !== 'create') throw new Error('nothing made')
   const annotations = { ...action.annotations }
   assert.not(isParent(unit(action.name, { spec: action.spec, metadata: { annotations } })))
 })
 
-test('the reason names what failed and how far it came', () => {
+test('the message names the failed instance and the progress', () => {
   const action = plan(observe(set({ replicas: 2 }), [web(1, {}, failed), old(2)])).at(-1)
-  assert.is(action?.reason, 'web@1.service: said by a test; 1 of 2 have the newest content')
+  assert.is(action?.reason, 'web@1.service: said by a test; 1 of 2 instances updated')
 })
 
-test('what is said already is not said again', () => {
+test('an unchanged status is not written again', () => {
   const observed = observe(set({ replicas: 1 }), [web(1)])
   const [action] = plan(observed)
   if (action?.do !== 'report' || !action.report.condition) throw new Error('nothing said')
@@ -450,7 +450,7 @@ test('instances have the names that scripts know', () => {
   }
 })
 
-test('how many may be down', () => {
+test('maxUnavailable resolves to a number of instances', () => {
   for (const [asked, desired, expect] of [
     [undefined, 10, 1],
     [3, 10, 3],
@@ -463,7 +463,7 @@ test('how many may be down', () => {
     assert.is(maxUnavailableOf(asked, desired), expect, `${asked} of ${desired}`)
 })
 
-test('an instance is marked as resting before by its next content alone', () => {
+test('only a content update marks an instance as previously at rest', () => {
   const marks = plan(observe(set({ replicas: 2 }), [old(1, skipped), web(2)])).flatMap((action) =>
     action.do === 'update' ? action.annotations[RESTED_BEFORE] : [],
   )

@@ -37,7 +37,7 @@ function planned({ parent, units, machines }: World): Action[] {
   const all = [...units.values()]
   const children = all.filter((each) => parentUid(each) === 'p')
   const present = new Set(children.flatMap(({ spec }) => spec.machineName || []))
-  const sight = { parent, machines: [...machines.values()], units: all, present }
+  const sight = { parent, machines: [...machines.values()], units: all, present, now: new Date() }
   const isEverywhere = isParent(parent) && isGlobal(parent.spec)
   return plan({
     parent,

@@ -6,7 +6,7 @@ import type { Unit } from '../../../../crds/unit.ts'
 import { createFakeClock } from '../../../support/fake-clock.ts'
 import { unit } from '../../../support/objects.ts'
 
-const test = suite('how long instances have been well')
+const test = suite('healthy time of instances')
 const PARENT = unit('web@.service', { spec: { replicas: 1 } })
 
 function child(mainPID: number, active: 'True' | 'False' = 'True'): Unit {
@@ -20,7 +20,7 @@ function child(mainPID: number, active: 'True' | 'False' = 'True'): Unit {
   })
 }
 
-test('time counts from when it was first seen well, and anew with each run', async () => {
+test('the time starts when an instance is first seen healthy, and resets on each restart', async () => {
   const clock = createFakeClock()
   const steady = createSteady(clock)
   const wellForMs = (now: Unit) => steady.look('web@.service', [now])(now)
@@ -39,7 +39,7 @@ test('time counts from when it was first seen well, and anew with each run', asy
   assert.equal(seen, [0, 300, 600, 0, 100, 0, 0])
 })
 
-test('a look is due when the next one will have been well for long enough', () => {
+test('a reconcile is due when the next instance reaches minReadySeconds', () => {
   const children = [child(1)]
   const due = (ms: number) => untilSteadyMs({ parent: PARENT, children, wellForMs: () => ms })
   assert.equal([due(0), due(400), due(500), due(9_000)], [500, 100, undefined, undefined])

@@ -3,9 +3,9 @@ import * as assert from 'uvu/assert'
 import { movedAlong, watchClock } from '../../../../controllers/update/clock-set.ts'
 import { policyOf } from './fleet.ts'
 
-const test = suite('a clock that is set while machines are updated')
+const test = suite('clock steps during an update')
 
-test('it is told once, and small steps are not', () => {
+test('a step is reported once, and small steps are ignored', () => {
   let [wallMs, monotonicMs] = [1_000_000, 0]
   const setByMs = watchClock({ now: () => new Date(wallMs), monotonicMs: () => monotonicMs })
   const pass = (ms: number, byMs = 0): number => {
@@ -17,7 +17,7 @@ test('it is told once, and small steps are not', () => {
   assert.is(pass(1_000, -60_000), -60_000)
 })
 
-test('turns keep the time that they have', () => {
+test('reboot slots keep their remaining time', () => {
   const grant = { holder: 'a', grantedAt: '2026-05-01T12:00:00.000Z', deadline: '2026-05-01T13:00:00.000Z' }
   const status = { holders: ['a'], grants: [grant], wellSince: '2026-05-01T11:00:00.000Z' }
   assert.equal(movedAlong(policyOf({}, 'base', status), 3_600_000), {

@@ -8,7 +8,7 @@ import type { UpdatePolicy } from '../../../../crds/update-policy.ts'
 import { REBOOT_REQUEST } from '../../../../crds/update-turns.ts'
 import { Fleet, machineOf, policyOf, START } from './fleet.ts'
 
-const test = suite('who may be down for an update')
+const test = suite('update plan')
 
 const release = { version: '2.0' }
 const ALL = [{ name: 'all' }]
@@ -55,7 +55,7 @@ function allow(fleet: Fleet): string {
   return name
 }
 
-test('releases are staged at any time, and booted in a window alone', () => {
+test('releases are staged at any time, but booted only in a window', () => {
   const fleet = fleetOf({ windows: [{ start: '04:00', length: '1h' }], maxUnavailable: 3 })
   fleet.settle()
   const { spec, status } = get(fleet, 'a')
@@ -70,7 +70,7 @@ test('releases are staged at any time, and booted in a window alone', () => {
   assert.equal(fleet.versions(), { '2.0': 3 })
 })
 
-test('only so many fetch a release at once', () => {
+test('concurrent downloads are limited', () => {
   const fleet = fleetOf({ limits: { concurrentDownloads: 2 } }, ['a', 'b', 'c', 'd'])
   fleet.control()
   const told = () => [...fleet.machines.values()].filter(({ spec }) => spec?.desiredUpdate).length
@@ -82,7 +82,7 @@ test('only so many fetch a release at once', () => {
   assert.is(told(), 4)
 })
 
-test('a turn is for one boot and one release, and ends with the window', () => {
+test('a reboot slot covers one boot and one release, and ends with the window', () => {
   const sha256 = 'a'.repeat(64)
   const fleet = fleetOf({ release: { ...release, sha256 }, windows: [{ start: '11:00', length: '65m' }] })
   const name = allow(fleet)
@@ -96,7 +96,7 @@ test('a turn is for one boot and one release, and ends with the window', () => {
   assert.equal([allowReboot, bootID, until], [true, `${name}-1`, '2026-05-01T12:05:00.000Z'])
 })
 
-test('a window that closes during the drain ends the turn', () => {
+test('a window that closes during the drain revokes the slot', () => {
   const fleet = stage(fleetOf({ windows: [{ start: '11:00', length: '65m' }] }))
   const [name = ''] = turns(fleet)
   fleet.control()
@@ -106,7 +106,7 @@ test('a window that closes during the drain ends the turn', () => {
   assert.equal([turns(fleet), get(fleet, name).spec?.unschedulable, fleet.versions()], [[], false, { '1.0': 3 }])
 })
 
-test('no machine goes down too late to be back before the window closes', () => {
+test('no machine reboots too late to return before the window closes', () => {
   const fleet = fleetOf({ windows: [{ start: '11:00', length: '2h' }] })
   const first = allow(fleet)
   fleet.pass(10 * MINUTE_MS)
@@ -127,7 +127,7 @@ test('no machine goes down too late to be back before the window closes', () => 
   assert.equal(fleet.versions(), { '2.0': 3 })
 })
 
-test('a turn that was allowed is free again when the machine has heard that it is over', () => {
+test('a revoked slot is freed when the machine acknowledges the revocation', () => {
   const fleet = fleetOf({})
   const name = allow(fleet)
   edit(fleet, { paused: true })
@@ -137,7 +137,7 @@ test('a turn that was allowed is free again when the machine has heard that it i
   assert.equal([turns(fleet), fleet.policy.status?.phase, fleet.versions()], [[], 'Paused', { '1.0': 3 }])
 })
 
-test('a machine that is not heard of keeps its turn until it can use it no more', () => {
+test('an unreachable machine keeps its slot until the permission expires', () => {
   const fleet = fleetOf({})
   const name = allow(fleet)
   edit(fleet, { strategy: 'off' })
@@ -150,7 +150,7 @@ test('a machine that is not heard of keeps its turn until it can use it no more'
   assert.equal([turns(fleet), fleet.policy.status?.phase], [[], 'Off'])
 })
 
-test('a machine that does not return keeps its turn and halts the rollout; one that is deleted gives it back', () => {
+test('a machine that does not return keeps its slot and halts the rollout; deleting it frees the slot', () => {
   const fleet = fleetOf({})
   const name = allow(fleet)
   fleet.play(name)
@@ -161,7 +161,7 @@ test('a machine that does not return keeps its turn and halts the rollout; one t
   fleet.pass(60 * MINUTE_MS)
   fleet.control()
   assert.equal([turns(fleet), fleet.policy.status?.phase, fleet.policy.status?.failed], [[name], 'Halted', 1])
-  assert.match(fleet.policy.status?.haltedReason ?? '', /: it is not well again in time$/)
+  assert.match(fleet.policy.status?.haltedReason ?? '', /: it did not become healthy in time$/)
 
   fleet.machines.delete(name)
   fleet.settle()
@@ -171,7 +171,7 @@ test('a machine that does not return keeps its turn and halts the rollout; one t
   assert.equal([fleet.policy.status?.phase, fleet.policy.status?.blocked], ['Complete', []])
 })
 
-test('another machine of the same name does not inherit a turn', () => {
+test('another machine with the same name does not inherit a slot', () => {
   const fleet = fleetOf({})
   const name = allow(fleet)
   fleet.change(name, (machine) => ({ ...machine, status: { ...machine.status, machineID: 'new' } }))
@@ -180,7 +180,7 @@ test('another machine of the same name does not inherit a turn', () => {
   assert.is(fleet.policy.status?.holders?.includes(`id-${name}`), false)
 })
 
-test('what does not leave a machine ends its turn, or is left behind, as the policy says', () => {
+test('a drain timeout revokes the slot or forces the reboot, depending on the policy', () => {
   for (const [onTimeout, versions] of [
     ['abort', { '1.0': 1 }],
     ['force', { '2.0': 1 }],
@@ -201,7 +201,7 @@ test('what does not leave a machine ends its turn, or is left behind, as the pol
   }
 })
 
-test('what people have cordoned stays so', () => {
+test('a manually cordoned machine stays cordoned', () => {
   const fleet = fleetOf({}, ['a'])
   fleet.change('a', (machine) => ({ ...machine, spec: { unschedulable: true } }))
   fleet.settle()
@@ -212,7 +212,7 @@ test('what people have cordoned stays so', () => {
   )
 })
 
-test('who is down for another reason counts, and so does who holds a turn without a machine', () => {
+test('unplanned outages and holders without a Machine count as unavailable', () => {
   const fleet = fleetOf({ maxUnavailable: 2 }, ['a', 'b', 'c', 'd'])
   fleet.setReady('a', false)
   assert.is(turns(stage(fleet)).length, 1)
@@ -229,7 +229,7 @@ test('who is down for another reason counts, and so does who holds a turn withou
   assert.match(says(full), /\w waits: 1 may be down and 1 is$/)
 })
 
-test('turns that have not begun are taken back when others go down', () => {
+test('unused slots are revoked when other machines go down', () => {
   const fleet = stage(fleetOf({ maxUnavailable: 2 }, ['a', 'b', 'c', 'd']))
   const [first, second] = turns(fleet)
   const other = ['a', 'b', 'c', 'd'].find((name) => name !== first && name !== second) ?? ''
@@ -263,7 +263,7 @@ test('machines with different values of the spread key are never down together',
   assert.equal(fleet.versions(), { '2.0': 4 })
 })
 
-test('API servers go last, one at a time, and never where the others would have no majority', () => {
+test('API servers go last, one at a time, and never at the cost of quorum', () => {
   for (const [servers, versions] of [
     [1, { '2.0': 5 }],
     [2, { '2.0': 3, '1.0': 2 }],
@@ -282,7 +282,7 @@ test('API servers go last, one at a time, and never where the others would have 
   }
 })
 
-test('a stage opens when the one before it has been well for long enough, and somebody approves it', () => {
+test('a stage opens after the pause of the previous one and an approval', () => {
   const stages = [
     { name: 'lab', machineSelector: { matchLabels: { rack: 'a' } }, pause: '1h' },
     { name: 'half', percent: 50, approval: true },
@@ -304,7 +304,7 @@ test('a stage opens when the one before it has been well for long enough, and so
   )
 })
 
-test('a stage that selects nobody is not passed', () => {
+test('a stage that selects no machine blocks the rollout', () => {
   const stages = [{ name: 'canary', machineSelector: { matchLabels: { canray: 'yes' } } }]
   const fleet = fleetOf({ stages })
   fleet.settle()
@@ -312,7 +312,7 @@ test('a stage that selects nobody is not passed', () => {
   assert.match(says(fleet), /stage canary selects no machine/)
 })
 
-test('failures within the budget are borne; of one more the rollout halts until somebody says to go on', () => {
+test('failures within the budget are tolerated, and one more halts the rollout until it is approved', () => {
   const fleet = fleetOf({ failureBudget: 1 }, ['a', 'b', 'c', 'd'])
   fleet.settle({ bad: ['2.0'] })
   assert.equal([fleet.policy.status?.phase, fleet.policy.status?.failed], ['Halted', 2])
@@ -334,7 +334,7 @@ test('another release is rolled out in spite of a blocked one', () => {
   )
 })
 
-test('machines return to the previous release through the same turns', () => {
+test('a rollback uses the same reboot slots', () => {
   const fleet = fleetOf({}, ['a', 'b', 'c', 'd'])
   fleet.settle()
   edit(fleet, { approvals: [rollbackApproval('2.0')] })
@@ -350,7 +350,7 @@ test('machines return to the previous release through the same turns', () => {
   assert.equal([fleet.versions(), fleet.policy.status?.phase, most], [{ '1.0': 4 }, 'RolledBack', 1])
 })
 
-test('a fleet that rolls back leaves those alone whose probation is over', () => {
+test('a rollback skips machines whose probation has ended', () => {
   const fleet = fleetOf({ failureAction: 'rollback', probation: '1h', maxUnavailable: 1 }, ['a', 'b', 'c'])
   while ((fleet.versions()['2.0'] ?? 0) < 1 || fleet.down.length > 0) {
     fleet.control()
@@ -364,7 +364,7 @@ test('a fleet that rolls back leaves those alone whose probation is over', () =>
   assert.equal([fleet.versions(), fleet.policy.status?.failed], [{ '1.0': 2, '2.0': 1 }, 1])
 })
 
-test('without a release machines reboot for what their packages ask for', () => {
+test('without a release, machines reboot when their packages require it', () => {
   const { release: _, stages: __, ...spec } = policyOf({}).spec
   const fleet = new Fleet(
     [policyOf(spec)],
@@ -383,7 +383,7 @@ test('without a release machines reboot for what their packages ask for', () => 
   assert.equal([get(fleet, 'b').status?.bootID, fleet.policy.status?.phase], ['b-1', 'Complete'])
 })
 
-test('a machine that fails with its packages holds the others until it is mended, or somebody says to go on', () => {
+test('a failed package update halts the rollout until the machine is repaired or the failure is approved', () => {
   const { release: _, stages: __, ...spec } = policyOf({}).spec
   const fleet = new Fleet(
     [policyOf(spec)],
@@ -403,7 +403,7 @@ test('a machine that fails with its packages holds the others until it is mended
   say(name, { phase: 'Failed', message: 'web.service has failed' })
   fleet.control()
   assert.equal([fleet.policy.status?.phase, turns(fleet)], ['Halted', [name]])
-  assert.match(fleet.policy.status?.haltedReason ?? '', /has not come through its update: web\.service has failed$/)
+  assert.match(fleet.policy.status?.haltedReason ?? '', /its update failed: web\.service has failed$/)
   edit(fleet, { maxUnavailable: 2, approvals: [fleet.policy.status?.awaiting?.approval ?? ''] })
   fleet.control()
   assert.is(turns(fleet).length, 2)
@@ -416,7 +416,7 @@ test('a machine that fails with its packages holds the others until it is mended
   assert.equal([fleet.policy.status?.phase, boots], ['Complete', ['a-2', 'b-2']])
 })
 
-test('a machine that somebody wants to reboot waits for its turn like the others', () => {
+test('a manually requested reboot waits for a slot', () => {
   const fleet = fleetOf({})
   fleet.settle()
   for (const name of ['a', 'b'])
@@ -432,7 +432,7 @@ test('a machine that somebody wants to reboot waits for its turn like the others
   assert.equal([boots, fleet.versions(), fleet.policy.status?.phase], [['a-3', 'b-3', 'c-2'], { '2.0': 3 }, 'Complete'])
 })
 
-test('strategy immediate asks for neither turns nor a drain, off for nothing', () => {
+test('strategy immediate skips limits and drains, and strategy off reboots nothing', () => {
   const fleet = stage(fleetOf({ strategy: 'reboot' }))
   assert.is(turns(fleet).length, 3)
   fleet.control()
@@ -444,7 +444,7 @@ test('strategy immediate asks for neither turns nor a drain, off for nothing', (
   assert.equal([off.versions(), get(off, 'a').status?.update?.phase], [{ '1.0': 3 }, 'Staged'])
 })
 
-test('a machine follows the oldest policy that selects it, and the other one says so', () => {
+test('a machine follows the oldest policy that selects it, and the other policy reports the overlap', () => {
   const old = policyOf({ release, stages: ALL, machineSelector: { matchLabels: { rack: 'a' } } }, 'old')
   const young = policyOf({ release: { version: '3.0' }, stages: ALL }, 'young')
   young.metadata.creationTimestamp = new Date(START.getTime() + 1).toISOString()
@@ -458,14 +458,14 @@ test('a machine follows the oldest policy that selects it, and the other one say
   assert.is(says(fleet), 'a1 follows old')
 })
 
-test('a policy that cannot be followed gives no turn and says why', () => {
+test('an invalid policy grants no slot and reports why', () => {
   const fleet = fleetOf({ soak: 'a while' })
   fleet.settle()
   assert.equal([fleet.versions(), fleet.policy.status?.phase], [{ '1.0': 3 }, 'Invalid'])
   assert.match(condition(fleet, 'Accepted')?.message ?? '', /^spec\.soak: "a while" is no duration/)
 })
 
-test('machines of a deleted policy are let back', () => {
+test('the machines of a deleted policy are uncordoned', () => {
   const fleet = stage(fleetOf({}))
   const [name = ''] = turns(fleet)
   fleet.control()
@@ -476,7 +476,7 @@ test('machines of a deleted policy are let back', () => {
   assert.equal([metadata.annotations, spec], [{}, { unschedulable: false }])
 })
 
-test('a turn that a person takes away is not used', () => {
+test('a manually revoked slot is not used', () => {
   const fleet = fleetOf({ maxUnavailable: 0 })
   const { policy } = fleet
   edit(fleet, { maxUnavailable: 1 })

@@ -1,4 +1,4 @@
-/** Whole rollouts in memory: what holds at every step, whatever fails. */
+/** Invariants of complete in-memory rollouts, with failures. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Random, seeded } from '../../../support/random.ts'
@@ -11,7 +11,7 @@ const named = (count: number) => Array.from({ length: count }, (_, at) => machin
 
 const MOST = 20
 
-test('203 machines go to 2.0, one first, and never more are down than may be', () => {
+test('203 machines update to 2.0, canary first, within maxUnavailable', () => {
   const random = seeded(1)
   const fleet = new Fleet([policyOf({ release, maxUnavailable: MOST })], named(203))
   let [heard, steps, most] = [fleet.look(), 0, 0]
@@ -54,7 +54,7 @@ function isSilent({ status }: Snapshot['machines'][number]): boolean {
   return status?.conditions?.some(({ type, status: said }) => type === 'Ready' && said !== 'True') ?? false
 }
 
-test('a bad release halts on the first machine, and nobody else gets a turn', () => {
+test('a bad release halts on the first machine, and no other gets a slot', () => {
   const fleet = new Fleet([policyOf({ release, maxUnavailable: '20%' })], named(50))
   const turns = new Set<string>()
   for (let round = 0; round < 50; round++) {

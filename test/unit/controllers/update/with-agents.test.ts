@@ -1,4 +1,4 @@
-/** The controller's plan and those of the agents together: what becomes of a fleet when a release fails on its second machine. */
+/** The plans of the controller and the agents together, for a release that fails on the second machine. */
 import { isDeepStrictEqual } from 'node:util'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -136,7 +136,7 @@ for (const { action, ...end } of ROWS)
     assert.equal(await play({ failureAction: action }), end)
   })
 
-test('rollback: who was updated longer ago than the probation stays', async () => {
+test('rollback: a machine past its probation keeps the release', async () => {
   const stages = [{ name: 'canary', machines: 1, pause: '2h' }, { name: 'all' }]
   const { runs } = await play({ failureAction: 'rollback', probation: '1h', stages })
   assert.equal(runs, ['2.0', '1.0'])

@@ -150,7 +150,7 @@ for (const [title, spec, shouldRun, mayKeep] of [
   ['nodeName selects one machine', { nodeName: 'down' }, 'down', 'down'],
 ] as const)
   test(`eligibility: ${title}`, () => {
-    const eligible = eligibleMachines(setOf('a', spec), MACHINES)
+    const eligible = eligibleMachines(setOf('a', spec), MACHINES, new Date(NOW_MS))
     const names = [eligible.shouldRun, eligible.mayKeep].map((each) => [...each].toSorted().join(' '))
     assert.equal(names, [shouldRun, mayKeep])
   })
