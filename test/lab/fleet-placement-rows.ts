@@ -49,7 +49,12 @@ export type Row = readonly [
 export const ROWS: readonly Row[] = [
   ['MachineID pins to a machine by its whole ID', 'id-whole.service', (id) => x(`MachineID=${id('m2')}`), 'm2'],
   ['MachineID: eight characters are enough', 'id-8.service', (id) => x(`MachineID=${id('m3').slice(0, 8)}`), 'm3'],
-  ['MachineID: seven are nobody', 'id-7.service', (id) => x(`MachineID=${id('m3').slice(0, 7)}`), /not machine/],
+  [
+    'MachineID: seven characters match no machine',
+    'id-7.service',
+    (id) => x(`MachineID=${id('m3').slice(0, 7)}`),
+    /not machine/,
+  ],
   [
     'MachineID: given twice, the first counts',
     'id-twice.service',
@@ -170,7 +175,7 @@ export const ROWS: readonly Row[] = [
   ['and so is its other half', 'cycle-b.service', x('MachineOf=cycle-a.service', 'MachineMetadata=region=north'), 'm3'],
 
   [
-    'Conflicts keeps away from what it names',
+    'Conflicts avoids the units that it names',
     'c-name.service',
     x(WEST, 'Conflicts=base.service'),
     /m2: conflicts with base\.service/,
@@ -195,9 +200,9 @@ export const ROWS: readonly Row[] = [
   ],
   ['Conflicts: a bad pattern matches nothing', 'c-bad.service', x(WEST, 'Conflicts=base['), 'm2'],
   ['Conflicts never means the unit itself', 'c-own.service', x(WEST, 'Conflicts=c-own*'), 'm2'],
-  ['Conflicts holds the other way round as well', 'victim.service', x(WEST), /m2: conflicts with grim\.service/],
+  ['Conflicts is symmetric', 'victim.service', x(WEST), /m2: conflicts with grim\.service/],
   [
-    'what has somewhere else to go avoids those whose Conflicts name it',
+    'a unit with an alternative avoids units whose Conflicts name it',
     'victim2.service',
     x('MachineMetadata=disk=ssd'),
     'm1',
@@ -244,12 +249,12 @@ export const ROWS: readonly Row[] = [
   ],
 
   ['%i is the instance', 'at@m3.service', x('MachineMetadata=box=%i'), 'm3'],
-  ['%p is what stands before the @', 'm1@any.service', x('MachineMetadata=box=%p'), 'm1'],
+  ['%p is the part before the @', 'm1@any.service', x('MachineMetadata=box=%p'), 'm1'],
   ['%N is the name without its type', 'm2.service', x('MachineMetadata=box=%N'), 'm2'],
   ['%n is the whole name', 'full.service', x('MachineMetadata=whole=%n'), 'm2'],
   ['unknown options of [X-Fleet] are passed over', 'bogus.service', x('Bogus=1', EAST), 'm1'],
   [
-    'sections and options are told apart by case',
+    'sections and options are case-sensitive',
     'case.service',
     {
       spec: {
@@ -298,7 +303,7 @@ export const ROWS: readonly Row[] = [
     'm1',
   ],
   [
-    'machineSelector that nothing meets is waited for, and says what is missing',
+    'an unmatched machineSelector leaves the unit pending and reports the missing label',
     's-none.service',
     selecting({ key: 'cpus', operator: 'Gt', values: ['64'] }),
     /m1: lacks label cpus > 64|m1: lacks label .*64/,
@@ -323,7 +328,7 @@ export const ROWS: readonly Row[] = [
     'm1',
   ],
   [
-    'requests beyond any machine are waited for, and say how much is free',
+    'requests beyond any machine leave the unit pending and report the free amount',
     'r-cpu.service',
     { spec: { resources: { requests: { cpu: '4000' } } } },
     /has insufficient cpu for 4k?/,

@@ -101,7 +101,7 @@ const COUNTS: readonly [
     [3, 2, 2, 0],
   ],
   [
-    'units that nobody wants, that stand for others or that have other labels do not count',
+    'inactive units, parents and units with other labels do not count',
     ONE_AWAY,
     {
       units: [
@@ -113,7 +113,7 @@ const COUNTS: readonly [
     [0, 0, 0, 0],
   ],
   [
-    'a pod that is gone and not made anew yet is missed',
+    'a deleted pod that is not recreated yet counts as missing',
     ONE_AWAY,
     { pods: PODS.slice(0, 2).map((each) => made(each, NEW)) },
     [3, 2, 2, 0],
@@ -131,13 +131,13 @@ const COUNTS: readonly [
     [2, 1, 1, 0],
   ],
   [
-    'what its maker has no number for counts itself',
+    'a pod whose owner has no replica count counts as one',
     ONE_AWAY,
     { pods: PODS.slice(0, 2).map((each) => made(each, JOB)) },
     [2, 2, 1, 1],
   ],
   [
-    'a number that must stay is asked of those that are there',
+    'an absolute minAvailable applies to the existing pods',
     { minAvailable: 1 },
     { pods: [made(pod('one', true), NEW)] },
     [1, 1, 1, 0],

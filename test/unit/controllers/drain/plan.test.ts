@@ -110,7 +110,7 @@ const rows: readonly Row[] = [
     expect: ['Drained: nothing is left to move'],
   },
   {
-    title: 'so many go at once as the drain says, by name',
+    title: 'units move in name order, up to the concurrency limit',
     machines: [drained('2'), machine('m2')],
     units: [runs('c.service', 'm1'), runs('b.service', 'm1'), runs('a.service', 'm1')],
     expect: [
@@ -120,13 +120,13 @@ const rows: readonly Row[] = [
     ],
   },
   {
-    title: 'pods go too, but for those of its daemons and those that nobody would make anew',
+    title: 'pods are evicted too, except DaemonSet pods and pods without a controller',
     units: [],
     pods: [pod('a', 'ReplicaSet'), pod('b', 'DaemonSet'), pod('c')],
     expect: ['evict 4 of a', 'Draining: 1 pod to go; staying: pod/default/c (no controller would recreate it)'],
   },
   {
-    title: 'units and pods share what may leave at once',
+    title: 'units and pods share the concurrency limit',
     machines: [drained('3'), machine('m2')],
     units: [runs('a.service', 'm1')],
     pods: [pod('a', 'ReplicaSet'), pod('b', 'Job'), pod('c', 'Job', { deletionTimestamp: 'now' })],
@@ -138,7 +138,7 @@ const rows: readonly Row[] = [
     expect: ['off a.service', 'off b.service', 'off c.service', 'off d.service', /^Draining: 5 units/],
   },
   {
-    title: 'the next go only when the earlier ones are well elsewhere',
+    title: 'the next units move only when the earlier ones are healthy elsewhere',
     machines: [drained('1'), machine('m2')],
     units: [moved('a.service', { machineName: 'm2' }, { machineName: 'm2' }), runs('b.service', 'm1')],
     expect: [
@@ -146,7 +146,7 @@ const rows: readonly Row[] = [
     ],
   },
   {
-    title: 'who is well elsewhere is no longer on its way',
+    title: 'a unit that is healthy elsewhere no longer counts as moving',
     machines: [drained('1'), machine('m2')],
     units: [
       moved('a.service', { machineName: 'm2' }, { machineName: 'm2', conditions: [ACTIVE] }),
@@ -155,7 +155,7 @@ const rows: readonly Row[] = [
     expect: ['off b.service', 'forget a.service moved-from', /^Draining/],
   },
   {
-    title: 'who visibly has no place holds up nobody, and is told',
+    title: 'an unschedulable unit blocks no other and is reported',
     machines: [drained('1'), machine('m2')],
     units: [moved('a.service', {}, { conditions: [noPlace] }), runs('b.service', 'm1')],
     expect: ['off b.service', /^Draining: .*; on no machine: a.service \(no room\)$/],
@@ -194,8 +194,7 @@ const rows: readonly Row[] = [
     expect: [/^off (a.service\+b.service|b.service\+a.service)$/, /^Draining/],
   },
   {
-    title:
-      'failover: none, who tolerates it, and who is tied to such a one stay and are told; so do instances of Global units',
+    title: 'units with failover none or a toleration, their peers and Global instances stay and are reported',
     units: [
       runs('a.service', 'm1', { spec: { failover: 'none' } }),
       runs('b.service', 'm1', {
@@ -216,7 +215,7 @@ const rows: readonly Row[] = [
     expect: ['off a.service', /^Draining/],
   },
   {
-    title: 'of a set no more are down than it bears, over all machines',
+    title: 'the maxUnavailable of a set applies across all machines',
     units: [
       set('web@.service', 3),
       instance('web@1.service', 'm1', 'web@.service'),
@@ -235,7 +234,7 @@ const rows: readonly Row[] = [
     expect: ['Held: 1 unit to go; waiting: web@1.service (web@.service allows 1 unavailable and has 1)'],
   },
   {
-    title: 'what is down already costs its set nothing',
+    title: 'an instance that is already down uses no budget',
     units: [
       set('web@.service', 2, 1),
       instance('web@1.service', 'm1', 'web@.service', { status: { conditions: [] } }),
@@ -244,7 +243,7 @@ const rows: readonly Row[] = [
     expect: ['off web@1.service', /^Draining/],
   },
   {
-    title: 'while a set rolls out none of it is taken, also when nobody has looked at its newest content yet',
+    title: 'no instance is drained during a rollout, even before its new content is observed',
     units: [
       unit('web@.service', { metadata: { uid: 'web@.service', generation: 2 }, status: { observedGeneration: 1 } }),
       instance('web@1.service', 'm1', 'web@.service'),
@@ -288,7 +287,7 @@ const rows: readonly Row[] = [
     expect: ['evict 4 of p+q', 'Draining: 2 pods to go; waiting: pod/default/q (the disruption budget web needs 2)'],
   },
   {
-    title: 'what was taken out of the budget before a crash is taken off after it',
+    title: 'a disruption reserved before a crash is carried out after it',
     units: ['a', 'b'].map((name) => runs(`${name}.service`, 'm1', { metadata: { labels: { app: 'x' } } })),
     budgets: [
       {
@@ -299,7 +298,7 @@ const rows: readonly Row[] = [
     expect: ['off b.service', /waiting: a.service \(the disruption budget pdb needs 1 and has 1\)/],
   },
   {
-    title: 'what no other machine takes goes last, and then it goes',
+    title: 'a unit that fits no other machine moves last',
     machines: [drained('2'), machine('m2')],
     units: [
       runs('a.service', 'm1', { spec: { placement: { machineSelector: { matchLabels: { no: 'where' } } } } }),
@@ -313,7 +312,7 @@ const rows: readonly Row[] = [
     expect: ['off a.service', /^Draining/],
   },
   {
-    title: 'who was asked by name leaves a machine that is not drained, and only who was asked',
+    title: 'only individually evicted units leave a machine that is not draining',
     machines: [machine('m1'), machine('m2')],
     units: [runs('a.service', 'm1', { metadata: { annotations: { [EVICT_FROM]: 'm1' } } }), runs('b.service', 'm1')],
     expect: ['off a.service', 'Draining: 1 unit to go; moving: a.service (stopping)'],
@@ -325,13 +324,13 @@ const rows: readonly Row[] = [
     expect: ['forget a.service evict-from'],
   },
   {
-    title: 'whoever uncordons a machine ends its drain',
+    title: 'uncordoning a machine ends its drain',
     machines: [{ ...drained('1', { unschedulable: false }) }],
     units: [runs('a.service', 'm1')],
     expect: ['end m1'],
   },
   {
-    title: 'what was said of a drain goes with it',
+    title: 'the Drained condition is removed when the drain ends',
     machines: [machine('m1', { ready: 'True' })].map((each) => ({
       ...each,
       status: { conditions: [...(each.status?.conditions ?? []), { ...ACTIVE, type: 'Drained' }] },

@@ -162,7 +162,7 @@ const ROWS: readonly [what: string, kind: unknown, before: unknown, after: unkno
     ['would start 3 pods on m2'],
   ],
   [
-    'another image where only what goes makes room',
+    'a new image that fits only after the old pods stop',
     Deployment,
     deployment('shop:1'),
     deployment('shop:2', { template: onlyOn('m1') }),

@@ -57,7 +57,7 @@ const rows: readonly Row[] = [
     expect: ['unblock and delete x Foreground'],
   },
   {
-    title: 'a finalizer put on beforehand says how it goes',
+    title: 'an existing finalizer selects the propagation policy',
     owners: ['absent'],
     self: { finalizers: ['orphan'] },
     expect: ['delete x Orphan'],

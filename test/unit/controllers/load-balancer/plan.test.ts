@@ -30,7 +30,7 @@ const MACHINES = [
 
 const CASES: readonly [what: string, service: Service, machines: readonly Machine[], told: object | undefined][] = [
   [
-    'at machines that are ready, from outside where they say how',
+    'at ready machines, preferring their external addresses',
     service({}),
     MACHINES,
     { ingress: [{ ip: '192.0.2.3' }, { ip: '198.51.100.2' }] },

@@ -42,7 +42,7 @@ interface Row {
 const rows: readonly Row[] = [
   { title: 'while all renew nothing happens', units: [held('a.service', 'm1')], expect: [] },
   {
-    title: 'its units wait until everybody can see that it is lost',
+    title: 'its units move only after the machine shows Ready=Unknown',
     stale: ['m1'],
     units: [held('a.service', 'm1')],
     expect: ['mark m1'],
@@ -55,7 +55,7 @@ const rows: readonly Row[] = [
     expect: ['release a.service from m1', 'release b.service from m1'],
   },
   {
-    title: 'when nobody is heard machines are marked but nobody is moved',
+    title: 'when no machine renews, machines are marked but no unit moves',
     machines: [marked('m1'), machine('m2')],
     stale: ['m1', 'm2'],
     trusted: false,
@@ -63,19 +63,19 @@ const rows: readonly Row[] = [
     expect: ['mark m2'],
   },
   {
-    title: 'a machine that renews again keeps its units though its agent has not said Ready yet',
+    title: 'a machine that renews again keeps its units before its agent reports Ready',
     machines: [marked('m1'), machine('m2')],
     units: [held('a.service', 'm1')],
     expect: [],
   },
   {
-    title: 'unmovable units stay, as do exclusive ones that nobody fences; people are told when the machine is marked',
+    title: 'unmovable and unfenced exclusive units stay, with an Event when the machine is marked',
     stale: ['m1'],
     units: [single('a.service', 'm1', {}), held('b.service', 'm1', { failover: 'none' }), single('c.service', 'm1')],
     expect: ['mark m1', 'keep a.service from m1', 'keep b.service from m1'],
   },
   {
-    title: 'and they stay later; what its holder fences is moved',
+    title: 'they also stay later, while fenced units move',
     machines: [marked('m1'), machine('m2')],
     stale: ['m1'],
     units: [single('a.service', 'm1', {}), held('b.service', 'm1', { failover: 'none' }), single('c.service', 'm1')],
@@ -89,7 +89,7 @@ const rows: readonly Row[] = [
     expect: ['release a.service from m1'],
   },
   {
-    title: 'what stays with its lost machine is no longer said to be known',
+    title: 'the state of a unit that stays on a lost machine becomes unknown',
     machines: [marked('m1'), machine('m2')],
     stale: ['m1'],
     units: [said('a.service', 'True', { failover: 'none' }), said('b.service', 'False', { failover: 'none' })],
@@ -145,7 +145,7 @@ const rows: readonly Row[] = [
     expect: ['guard a.service from m1'],
   },
   {
-    title: 'a deleted exclusive unit goes when nobody holds it any more',
+    title: 'a deleted exclusive unit is removed when no machine holds it',
     units: [deleted('a.service', 'm1'), deleted('b.service')],
     expect: ['unguard b.service from '],
   },
@@ -157,7 +157,7 @@ const rows: readonly Row[] = [
     expect: ['release a.service from m1'],
   },
   {
-    title: 'what is no longer exclusive is kept until its holder says so',
+    title: 'a unit that is no longer exclusive keeps its finalizer until its holder confirms',
     units: [
       unit('a.service', { spec: { machineName: 'm1' }, metadata: KEPT, status: { machineName: 'm1' } }),
       unit('b.service', {

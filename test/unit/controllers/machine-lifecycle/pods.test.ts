@@ -53,12 +53,12 @@ const rows: readonly Row[] = [
     expect: '',
   },
   {
-    title: 'stays when it bears that for good',
+    title: 'stays if it tolerates the taint indefinitely',
     pod: pod({ spec: { tolerations: [FOR_GOOD] } }),
     expect: 'doubt',
   },
   {
-    title: 'stays for as long as it bears it',
+    title: 'stays for its tolerationSeconds',
     pod: pod({ spec: { tolerations: [{ ...FOR_GOOD, tolerationSeconds: 30 }] } }),
     nowMs: LOST_AT_MS + 29_000,
     expect: 'doubt',

@@ -54,7 +54,7 @@ const rows: readonly Row[] = [
     expect: ['unbind b.service m2', 'bind c.service m2'],
   },
   {
-    title: 'what was decided and is not visible yet counts, and is not decided again',
+    title: 'an assumed binding counts and is not decided again',
     observed: { units: [unit('a.service'), unit('b.service')], assumed: new Map([['a.service', 'm1']]) },
     expect: ['bind b.service m2'],
   },
@@ -88,7 +88,7 @@ const rows: readonly Row[] = [
     expect: ['bind a.service m5'],
   },
   {
-    title: 'without machines the unit says so',
+    title: 'a unit reports that there are no machines',
     observed: { units: [unit('a.service')], machines: [] },
     expect: ['a.service: Scheduled=False NoMachines'],
   },
@@ -104,7 +104,7 @@ const rows: readonly Row[] = [
     expect: ['bind a.service m2', 'b.service: Scheduled=False NoMachineFits'],
   },
   {
-    title: 'a parent is never bound, and what was bound before it became one is taken off',
+    title: 'a parent is never bound, and a unit that becomes one is unbound',
     observed: {
       units: [
         unit('b.service', { spec: { replicas: 3 } }),

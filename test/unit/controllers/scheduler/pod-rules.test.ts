@@ -81,7 +81,7 @@ const rows: readonly Row[] = [
     ],
     ['old bind m1', 'p bind m2'],
   ],
-  ['what is there stays when the labels change', [pod('p', { nodeSelector: { zone: 'c' }, ...on('m1') })], []],
+  ['a bound pod stays when the labels change', [pod('p', { nodeSelector: { zone: 'c' }, ...on('m1') })], []],
   [
     'nodeAffinity: any of its terms',
     [pod('p', nodes({ matchExpressions: [has('zone', 'In', 'c')] }, { matchExpressions: [has('cpus', 'Gt', '2')] }))],
@@ -91,7 +91,9 @@ const rows: readonly Row[] = [
   [
     'it says what it lacks',
     [pod('p', nodes({ matchExpressions: [has('zone', 'In', 'b')], matchFields: [has('metadata.name', 'In', 'm1')] }))],
-    ['p: m1: lacks label zone=b; m2: its nodeAffinity requires metadata.name=m1; m3: its nodeAffinity requires metadata.name=m1'],
+    [
+      'p: m1: lacks label zone=b; m2: its nodeAffinity requires metadata.name=m1; m3: its nodeAffinity requires metadata.name=m1',
+    ],
   ],
   [
     'preferred, the heavier term wins',
@@ -124,11 +126,7 @@ const rows: readonly Row[] = [
     ['p bind m3'],
   ],
   ['podAntiAffinity: where no such pod is', [pod('there', on('m1'), WEB), pod('p', apart(web))], ['p bind m3']],
-  [
-    'who wants to be apart keeps others away too',
-    [pod('there', { ...apart(web), ...on('m1') }), pod('p', {}, WEB)],
-    ['p bind m3'],
-  ],
+  ['anti-affinity is symmetric', [pod('there', { ...apart(web), ...on('m1') }), pod('p', {}, WEB)], ['p bind m3']],
   ['rather near', [pod('there', on('m3'), WEB), pod('p', rather('podAffinity'))], ['p bind m3']],
   [
     'rather apart',
@@ -151,7 +149,7 @@ const rows: readonly Row[] = [
     [host('m1', 'a')],
   ],
   [
-    'spread by labels, whoever made them',
+    'spreading counts pods by label, regardless of their owner',
     [pod('x', on('m1'), WEB), pod('y', on('m3'), WEB), pod('z', on('m2'), WEB), pod('p', spread(), WEB)],
     ['p bind m3'],
   ],

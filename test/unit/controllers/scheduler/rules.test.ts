@@ -107,7 +107,7 @@ const TABLES: Readonly<Record<string, readonly Row[]>> = {
   ],
   noSchedule: [
     [
-      'a NoSchedule taint leaves what is there',
+      'a NoSchedule taint evicts nothing',
       [unit('a.service', { spec: on('m1') })],
       [tainted('m1', 'NoSchedule'), west],
       [],
@@ -181,7 +181,7 @@ const TABLES: Readonly<Record<string, readonly Row[]>> = {
   ],
   replaces: [
     [
-      'what is replaced moves, its replacer stays',
+      'the replaced unit moves, and the replacing one stays',
       [unit('v.service', { spec: on('m1') }), file('k.service', 'Replaces=v*', on('m1'))],
       [east, west],
       ['v.service bind m2'],
@@ -226,7 +226,7 @@ const TABLES: Readonly<Record<string, readonly Row[]>> = {
   ],
   spread: [
     [
-      'DoNotSchedule refuses what is uneven',
+      'DoNotSchedule rejects a machine that would exceed the skew',
       [1, 2, 3].map((n) =>
         fields(
           `w@${n}.service`,
@@ -238,7 +238,7 @@ const TABLES: Readonly<Record<string, readonly Row[]>> = {
       ['w@3.service bind m2'],
     ],
     [
-      'ScheduleAnyway only prefers what is even',
+      'ScheduleAnyway only prefers an even spread',
       [1, 2, 3].map((n) =>
         fields(`w@${n}.service`, {
           spread: [{ topologyKey: 'region', maxSkew: 1, whenUnsatisfiable: 'ScheduleAnyway' }],
@@ -319,19 +319,19 @@ const FIXES: readonly (readonly [title: string, unit: Unit, others: readonly Uni
     'kubectl label --overwrite machine m1 region=north tier=gold',
   ],
   [
-    'what cannot be a label is not to be one',
+    'an invalid label is not suggested',
     file('a.service', 'MachineMetadata=disk!=ssd'),
     [],
     'remove MachineMetadata=disk!=ssd, which is not a valid machine label; spec.placement.machineSelector supports negation and prefixed labels',
   ],
   [
-    'a peer that nobody has applied is to be applied',
+    'the fix for a missing peer is to apply it',
     file('a.service', 'MachineOf=b.service'),
     [],
     'apply b.service, or remove MachineOf=b.service',
   ],
   [
-    'a peer that waits is asked about',
+    'the fix for a pending peer is to run why on it',
     file('a.service', 'MachineOf=b.service'),
     [file('b.service', 'MachineID=x')],
     'get b.service scheduled: flotilla why unit/b.service',
@@ -343,7 +343,7 @@ const FIXES: readonly (readonly [title: string, unit: Unit, others: readonly Uni
     'name one unit in MachineOf= instead of b@*.service: patterns are not supported',
   ],
   [
-    'a conflict is named by who has it',
+    'the fix for a conflict names the unit that declares it',
     file('a.service', ''),
     [file('b.service', 'Conflicts=a*', on('m1'))],
     'move b.service off m1, or remove a.service from the Conflicts of b.service',

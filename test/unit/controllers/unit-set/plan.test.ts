@@ -102,7 +102,7 @@ const rows: readonly Row[] = [
   ],
   ['no replicas are none', observe(set({ replicas: 0 })), ['0 0 0 0 0 True Complete']],
   [
-    'all there and as asked for: complete',
+    'a set whose instances are all up to date is complete',
     observe(set({ replicas: 2 }), [web(1), web(2)]),
     ['2 2 2 2 2 True Complete'],
   ],
@@ -120,7 +120,7 @@ const rows: readonly Row[] = [
     ['+ web@2.service', '3 2 2 2 2 True RollingOut'],
   ],
   [
-    'what is being deleted is waited for',
+    'an instance that is being deleted is waited for',
     observe(set({ replicas: 1 }), [child('web@1.service', {}, {}, deleting)]),
     ['1 0 0 0 0 True RollingOut'],
   ],
@@ -130,7 +130,7 @@ const rows: readonly Row[] = [
     ['0 0 0 0 0 True Complete'],
   ],
   [
-    'of a set that is being deleted nothing is made or changed',
+    'a set that is being deleted creates and changes nothing',
     observe(set({ replicas: 3 }, 'web@.service', { metadata: { name: 'web@.service', uid: 'p', ...deleting } }), [
       old(1),
     ]),
@@ -142,7 +142,7 @@ const rows: readonly Row[] = [
     ['~ web@1.service', '3 3 3 3 0 True RollingOut'],
   ],
   [
-    'one that a drain has just taken off is down, whatever is still said of it: it comes first, and uses up what may be down',
+    'a drained instance counts as down regardless of its status, and is updated first',
     observe(set({ replicas: 2 }), [
       old(1),
       child('web@2.service', { content: OLD, machineName: '' }, {}, { annotations: { [MOVED_FROM]: 'm1' } }),
@@ -155,7 +155,7 @@ const rows: readonly Row[] = [
     ['3 3 2 2 1 True RollingOut'],
   ],
   [
-    'and what is said of the spec before does not count',
+    'a status for the previous spec does not count',
     observe(set({ replicas: 3 }), [web(1, {}, { generation: 1 }), old(2), old(3)]),
     ['3 3 3 2 1 True RollingOut'],
   ],
@@ -165,12 +165,12 @@ const rows: readonly Row[] = [
     ['~ web@2.service', '3 3 3 3 1 True RollingOut'],
   ],
   [
-    'but not before it has been well for a while: a plain service is active before its program runs',
+    'an updated instance must stay healthy for a while, because a simple service is active before its program runs',
     observe(set({ replicas: 3 }), [web(1), old(2), old(3)], freshly('web@1.service')),
     ['3 3 3 3 1 True RollingOut'],
   ],
   [
-    'minReadySeconds says how long that is',
+    'minReadySeconds sets that time',
     observe(set({ replicas: 2, minReadySeconds: 0 }), [web(1), old(2)], freshly('web@1.service')),
     ['~ web@2.service', '2 2 2 2 1 True RollingOut'],
   ],
@@ -185,7 +185,7 @@ const rows: readonly Row[] = [
     ['2 2 2 2 2 True Complete'],
   ],
   [
-    'a service that ended well was active',
+    'a service that exited successfully counts as having been active',
     observe(set({ replicas: 2 }), [web(1, {}, { active: 'False', reason: 'Completed' }), old(2)]),
     ['~ web@2.service', '2 2 1 1 1 True RollingOut'],
   ],
@@ -220,12 +220,12 @@ const rows: readonly Row[] = [
     ['2 2 1 1 1 False InstanceFailed'],
   ],
   [
-    'a failure that is told of the spec before stops nothing',
+    'a failure of the previous spec does not stop the rollout',
     observe(set({ replicas: 2 }), [web(1, {}, { ...failed, generation: 1 }), old(2)]),
     ['2 2 1 1 1 True RollingOut'],
   ],
   [
-    'stopped, it still makes what is missing',
+    'a stopped rollout still creates missing instances',
     observe(set({ replicas: 3 }), [web(1, {}, failed), old(2)]),
     ['+ web@3.service', '3 2 1 1 1 False InstanceFailed'],
   ],
@@ -240,7 +240,7 @@ const rows: readonly Row[] = [
     ['~ web@2.service', '3 3 2 2 0 True RollingOut'],
   ],
   [
-    'what is down costs nothing',
+    'updating an instance that is down uses no budget',
     observe(set({ replicas: 3 }), [old(1, failed), old(2, failed), old(3)]),
     ['~ web@1.service', '~ web@2.service', '3 3 1 1 0 True RollingOut'],
   ],
@@ -261,13 +261,13 @@ const rows: readonly Row[] = [
     ['~ web@1.service', '~ web@2.service', '5 5 5 5 0 True RollingOut'],
   ],
   [
-    'what is down already counts',
+    'an instance that is already down counts as unavailable',
     observe(set({ replicas: 4, maxUnavailable: 2 }), [web(1, {}, starting), old(2), old(3), old(4)]),
     ['~ web@2.service', '4 4 3 3 1 True RollingOut'],
   ],
   ['0 holds it', observe(set({ replicas: 2, maxUnavailable: 0 }), [old(1), old(2, failed)]), ['2 2 1 1 0 False Held']],
   [
-    'an instance on no machine holds up nobody, and comes last',
+    'an unscheduled instance blocks no other and is updated last',
     observe(set({ replicas: 2 }), [old(1, null, { machineName: '' }), old(2)]),
     ['~ web@2.service', '2 2 1 1 0 True RollingOut'],
   ],
@@ -282,17 +282,17 @@ const rows: readonly Row[] = [
     ['2 2 2 2 1 True RollingOut'],
   ],
   [
-    'in the end what is on no machine gets it too',
+    'unscheduled instances are updated in the end',
     observe(set({ replicas: 2 }), [old(1, null, { machineName: '' }), web(2)]),
     ['~ web@1.service', '2 2 1 1 1 True RollingOut'],
   ],
   [
-    'a machine that goes away in its turn is waited for',
+    'a machine that becomes unreachable during its update is waited for',
     observe(set({ replicas: 2 }), [web(1, { machineName: 'm9' }, starting), old(2)], away('m9')),
     ['2 2 1 1 1 True RollingOut'],
   ],
   [
-    'what restarts nothing goes to all at once, and no content with it',
+    'fields that restart nothing change on all instances at once, without the content',
     observe(set({ replicas: 2, desiredState: 'loaded', maxUnavailable: 0 }), [old(1), old(2)]),
     ['~ web@1.service (not its content)', '~ web@2.service (not its content)', '2 2 2 2 0 False Held'],
   ],
@@ -305,7 +305,7 @@ const rows: readonly Row[] = [
     ['~ web@1.service', '~ web@2.service', '2 2 0 0 0 True RollingOut'],
   ],
   [
-    'an instance that somebody edited is put right',
+    'an edited instance is reverted',
     observe(set({ replicas: 1 }), [web(1, { failover: 'none' })]),
     ['~ web@1.service', '1 1 1 1 1 True RollingOut'],
   ],
@@ -325,7 +325,7 @@ const rows: readonly Row[] = [
     ['1 1 1 1 1 True Complete'],
   ],
   [
-    'a unit of that name that is not ours is left alone, and said',
+    'an unrelated unit with an instance name is left alone and reported',
     observe(set({ replicas: 2 }), [web(2)], taken('web@1.service')),
     ['2 1 1 1 1 False NameTaken'],
   ],
@@ -335,7 +335,7 @@ const rows: readonly Row[] = [
     ['~ web@2.service', '2 1 1 1 0 False NameTaken'],
   ],
   [
-    'a name that is too long is said',
+    'a name that is too long is reported',
     observe(set({ replicas: 1 }, `${'x'.repeat(244)}@.service`)),
     ['1 0 0 0 0 False NameInvalid'],
   ],
@@ -360,7 +360,7 @@ const rows: readonly Row[] = [
     ['- web.m1.service', '1 1 1 1 1 True Complete'],
   ],
   [
-    'an instance that somebody moved goes back',
+    'a manually moved instance is moved back',
     observe(everywhere(), [onMachine('m1', { machineName: 'm2' })], { machines: ['m1'] }),
     ['~ web.m1.service', '1 1 1 1 1 True RollingOut'],
   ],
@@ -380,7 +380,7 @@ const rows: readonly Row[] = [
     ['- web.1.service', '1 1 1 1 0 True RollingOut'],
   ],
   [
-    'what not a unit set any more has no instances',
+    'a unit that is no longer a set has no instances',
     observe(set({}, 'web.service'), [child('web.1.service')]),
     ['- web.1.service'],
   ],

@@ -57,7 +57,7 @@ const rows: readonly Row[] = [
     ...{ now: '00:15:00', spec: { startingDeadlineSeconds: 200 }, requeueAfterS: 300 },
   },
   {
-    title: 'but what is late and may be',
+    title: 'but a late start within the deadline',
     ...{ now: '00:13:00', spec: { startingDeadlineSeconds: 200 }, starts: '00:10', requeueAfterS: 420 },
   },
   { title: 'suspended it starts nothing and needs no timer', now: '00:10:00', spec: { suspend: true } },
@@ -78,12 +78,12 @@ const rows: readonly Row[] = [
     ...{ removes: ['j00:10'], requeueAfterS: 600 },
   },
   {
-    title: 'what people started by hand is in nobody’s way',
+    title: 'manually started Jobs block nothing',
     ...{ now: '00:10:00', spec: { concurrencyPolicy: 'Forbid' }, jobs: [job('00:05', { byHand: true })] },
     ...{ starts: '00:10', requeueAfterS: 600 },
   },
   {
-    title: 'keeps so many that ended well, and so many that did not',
+    title: 'keeps successful and failed Jobs up to their history limits',
     now: '00:41:00',
     spec: { successfulJobsHistoryLimit: 1, failedJobsHistoryLimit: 0 },
     jobs: [job('00:40', { end: 'Complete' }), job('00:10', { end: 'Complete' }), job('00:20', { end: 'Failed' })],

@@ -65,7 +65,7 @@ const rows: readonly Row[] = [
   },
   { title: 'several at once', spec: rolling({ maxUnavailable: '50%' }), pods: OLD, expect: '-m1 old -m2 old' },
   {
-    title: 'what cannot be used anyway first',
+    title: 'unavailable pods first',
     pods: [pod('m1', { old: true }), pod('m2', { old: true, ready: false }), pod('m3')],
     expect: '-m2 old',
   },

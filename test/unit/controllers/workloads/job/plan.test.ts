@@ -90,7 +90,7 @@ const rows: readonly Row[] = [
   },
   { title: 'replaces at once what somebody deleted', pods: [pod('Running', GOING)], expect: ['status', 'create'] },
   {
-    title: 'waits for it where it says so',
+    title: 'waits for it if the policy requires that',
     spec: { podReplacementPolicy: 'Failed' },
     pods: [pod('Running', GOING)],
     expect: ['status'],
@@ -124,7 +124,7 @@ const rows: readonly Row[] = [
     requeueAfterMs: 1_000,
   },
   {
-    title: 'says that it failed when nothing runs any more',
+    title: 'reports failure when no pod is running anymore',
     status: { conditions: [said('FailureTarget', 'Why', 9)] },
     expect: ['status Failed=Why'],
   },
@@ -140,7 +140,7 @@ const rows: readonly Row[] = [
     expect: ['status SuccessCriteriaMet=CompletionsReached Complete=CompletionsReached'],
   },
   {
-    title: 'writes down first who has succeeded',
+    title: 'records succeeded pods first',
     pods: [pod('Succeeded')],
     expect: ['status SuccessCriteriaMet=CompletionsReached'],
   },
@@ -170,13 +170,13 @@ const rows: readonly Row[] = [
     requeueAfterMs: 2_000,
   },
   {
-    title: 'fails by an exit code that says so',
+    title: 'fails on a matching exit code',
     spec: { podFailurePolicy: { rules: [{ action: 'FailJob', onExitCodes: { operator: 'In', values: [42] } }] } },
     pods: [pod('Failed', { exitCode: 42 })],
     expect: ['status FailureTarget=PodFailurePolicy'],
   },
   {
-    title: 'does not count what it is withVariable to ignore',
+    title: 'does not count failures that the policy ignores',
     spec: {
       backoffLimit: 0,
       podFailurePolicy: { rules: [{ action: 'Ignore', onExitCodes: { operator: 'In', values: [42] } }] },
