@@ -1,4 +1,4 @@
-/** What every process that stays needs: a signal to end on, a log, and a data directory that can be used. */
+/** Shared setup for long-running processes: stop signal, logger and data directory. */
 import { setMaxListeners } from 'node:events'
 import { constants } from 'node:fs'
 import { access, mkdir, stat } from 'node:fs/promises'
@@ -6,7 +6,7 @@ import { dirname, resolve } from 'node:path'
 import pino, { type Logger } from 'pino'
 import { whyUnreadable } from './failure.ts'
 
-/** Ctrl-C and SIGTERM as an AbortSignal: the first asks everything to stop, the second does not wait for it. */
+/** Aborts on the first SIGINT, SIGTERM or SIGHUP. A second signal exits immediately. */
 export function stopSignal(): AbortSignal {
   const controller = new AbortController()
   setMaxListeners(0, controller.signal) // every long-lived part of the process listens to this one signal
@@ -30,21 +30,20 @@ export function createLog(level: string, name: string): Logger {
   return pino({ level, name, base: { name }, timestamp: pino.stdTimeFunctions.isoTime }, destination)
 }
 
-// Looks at the data directory before anything is begun in it.
 
-/** Makes it where it is missing, for its owner alone. Rejects with a sentence where nothing can be kept in it. */
+/** Creates the data directory with mode 0700 if it is missing. Rejects if it is not writable. */
 export async function openDataDir(dataDir: string): Promise<void> {
   try {
     await make(resolve(dataDir))
     await access(dataDir, constants.W_OK | constants.X_OK)
   } catch (cause) {
     const isBarren = (cause as NodeJS.ErrnoException).code === 'ENOENT'
-    const why = isBarren ? 'no folder can be made there' : whyUnreadable(cause)
-    throw new Error(`nothing can be kept in ${dataDir}: ${why}; give another --data-dir, or mend this one`, { cause })
+    const why = isBarren ? 'a directory cannot be created there' : whyUnreadable(cause)
+    throw new Error(`cannot use data directory ${dataDir}: ${why}; fix it or choose another --data-dir`, { cause })
   }
 }
 
-/** Step by step: mkdir's own recursion never ends where a file system makes no folders, as in /proc. */
+/** Creates one level at a time: recursive mkdir loops forever on file systems such as /proc. */
 async function make(folder: string): Promise<void> {
   const found = await stat(folder).catch((error: NodeJS.ErrnoException) => {
     if (error.code !== 'ENOENT') throw error
@@ -52,6 +51,6 @@ async function make(folder: string): Promise<void> {
   if (found?.isDirectory()) return
   if (found === undefined) await make(dirname(folder))
   await mkdir(folder, { mode: 0o700 }).catch((error: NodeJS.ErrnoException) => {
-    if (found || error.code !== 'EEXIST') throw error // else somebody else has just made it
+    if (found || error.code !== 'EEXIST') throw error // otherwise created concurrently
   })
 }

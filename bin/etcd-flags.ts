@@ -1,4 +1,4 @@
-/** The flags that say which etcd keeps the objects: one that runs already, or one that the server starts itself. */
+/** Flags that select an external etcd or configure the managed one. */
 import { rm } from 'node:fs/promises'
 import { join as joinPath } from 'node:path'
 import { Option } from 'commander'
@@ -23,23 +23,23 @@ interface Etcd {
 }
 
 export const etcdOptions = () => [
-  new Option('--etcd-endpoints <urls>', 'members of the etcd, separated by commas').env('FLOTILLA_ETCD_ENDPOINTS'),
-  new Option('--etcd-ca <file>', 'authority that signed their certificates').env('FLOTILLA_ETCD_CA'),
-  new Option('--etcd-cert <file>', 'certificate that the server shows them').env('FLOTILLA_ETCD_CERT'),
-  new Option('--etcd-key <file>', 'key of that certificate').env('FLOTILLA_ETCD_KEY'),
-  new Option('--etcd-prefix <path>', 'everything lies below it (default: /flotilla)').env('FLOTILLA_ETCD_PREFIX'),
+  new Option('--etcd-endpoints <urls>', 'comma-separated URLs of an external etcd cluster').env('FLOTILLA_ETCD_ENDPOINTS'),
+  new Option('--etcd-ca <file>', 'CA certificate for verifying etcd').env('FLOTILLA_ETCD_CA'),
+  new Option('--etcd-cert <file>', 'client certificate for etcd').env('FLOTILLA_ETCD_CERT'),
+  new Option('--etcd-key <file>', 'private key for --etcd-cert').env('FLOTILLA_ETCD_KEY'),
+  new Option('--etcd-prefix <path>', 'prefix of all etcd keys (default: /flotilla)').env('FLOTILLA_ETCD_PREFIX'),
 ]
 
-/** Undefined for the other stores. Throws a sentence where the flags do not fit together or a file cannot be read. */
+/** Returns undefined for other stores. Throws if the flags conflict or a file is unreadable. */
 export async function etcdOf(flags: EtcdFlags & { readonly store: string }): Promise<Etcd | undefined> {
   if (flags.store !== 'etcd') {
-    if (flags.etcdEndpoints !== undefined) throw new Error('--etcd-endpoints goes with --store etcd')
+    if (flags.etcdEndpoints !== undefined) throw new Error('--etcd-endpoints requires --store etcd')
     return undefined
   }
   const endpoints = (flags.etcdEndpoints ?? '').split(',').filter((url) => url !== '')
   if (endpoints.length === 0) throw new Error('--store etcd needs --etcd-endpoints https://HOST:2379,…')
   if ((flags.etcdCert === undefined) !== (flags.etcdKey === undefined))
-    throw new Error('--etcd-cert and --etcd-key go together')
+    throw new Error('--etcd-cert and --etcd-key must be given together')
   const { ca, cert, key } = await readTlsFiles('--etcd', { ca: flags.etcdCa, cert: flags.etcdCert, key: flags.etcdKey })
   const tls = {
     ...(ca && { ca: bytes(ca) }),
@@ -51,7 +51,7 @@ export async function etcdOf(flags: EtcdFlags & { readonly store: string }): Pro
 
 const bytes = (text: string): Uint8Array => Buffer.from(text)
 
-// The flags of a server that runs an etcd of its own.
+// Flags for the managed etcd.
 
 export interface OwnEtcdFlags {
   readonly clusterInit?: true
@@ -71,27 +71,27 @@ interface WithEtcd extends OwnEtcdFlags, EtcdFlags {
 }
 
 export const ownEtcdOptions = () => [
-  new Option('--cluster-init', 'with --store etcd: start an etcd here and begin a cluster with it').env(
+  new Option('--cluster-init', 'with --store etcd: start a managed etcd as a new cluster').env(
     'FLOTILLA_CLUSTER_INIT',
   ),
-  new Option('--join <kubeconfig>', "with --store etcd: start an etcd here and join that administrator's cluster").env(
+  new Option('--join <kubeconfig>', 'with --store etcd: start a managed etcd and join the cluster of this admin kubeconfig').env(
     'FLOTILLA_JOIN',
   ),
   new Option(
     '--discovery <url>',
-    'like --cluster-init for several servers at once: "flotilla discovery new" makes one; the URL of "flotilla token create --server --url" joins servers that run',
+    'bootstrap several servers at once with a URL from "flotilla discovery new", or join running servers with one from "flotilla token create --server --url"',
   ).env('FLOTILLA_DISCOVERY'),
-  new Option('--etcd-listen-client <host:port>', 'where its etcd serves servers (port 0: any; default port 2379)').env(
+  new Option('--etcd-listen-client <host:port>', 'client address of the managed etcd (port 0: any; default port 2379)').env(
     'FLOTILLA_ETCD_LISTEN_CLIENT',
   ),
-  new Option('--etcd-listen-peer <host:port>', 'where its etcd serves other members (default port 2380)').env(
+  new Option('--etcd-listen-peer <host:port>', 'peer address of the managed etcd (default port 2380)').env(
     'FLOTILLA_ETCD_LISTEN_PEER',
   ),
-  new Option('--etcd-quota-bytes <n>', 'when its etcd is full (default: 2147483648)').env('FLOTILLA_ETCD_QUOTA_BYTES'),
-  new Option('--etcd-binary <file>', 'the etcd to start (default: the one in $PATH)').env('FLOTILLA_ETCD_BINARY'),
+  new Option('--etcd-quota-bytes <n>', 'storage quota of the managed etcd (default: 2147483648)').env('FLOTILLA_ETCD_QUOTA_BYTES'),
+  new Option('--etcd-binary <file>', 'path to the etcd binary (default: etcd in $PATH)').env('FLOTILLA_ETCD_BINARY'),
 ]
 
-/** Undefined where another store, or somebody else's etcd, was asked for. Throws a sentence where flags do not fit. */
+/** Starts the managed etcd. Returns undefined for other stores and for an external etcd. */
 export async function ownEtcdOf(flags: WithEtcd, log: Logger, signal: AbortSignal): Promise<OwnEtcd | undefined> {
   if (flags.store !== 'etcd' || flags.etcdEndpoints !== undefined) {
     refuse(flags)
@@ -112,7 +112,7 @@ export async function ownEtcdOf(flags: WithEtcd, log: Logger, signal: AbortSigna
   return startOwnEtcd(options, signal)
 }
 
-/** Under which host other servers and agents reach this one; undefined where its store is nobody else's. */
+/** The host at which other servers and agents reach this server; undefined unless the store is etcd. */
 export async function advertiseOf({ store, advertiseHost, listen }: WithEtcd): Promise<string | undefined> {
   if (store !== 'etcd') return undefined
   const { advertisedHost } = await import('../api-server/own-etcd/member.ts')
@@ -131,15 +131,15 @@ function refuse(flags: WithEtcd): void {
   if (first === undefined) return
   throw new Error(
     flags.store === 'etcd'
-      ? `${BECOMING[first]} starts an etcd, --etcd-endpoints names one that runs: say one of them`
-      : `${BECOMING[first]} goes with --store etcd`,
+      ? `${BECOMING[first]} starts a managed etcd and cannot be combined with --etcd-endpoints`
+      : `${BECOMING[first]} requires --store etcd`,
   )
 }
 
 function becomeOf(flags: WithEtcd, signal: AbortSignal): Become | undefined {
   const [first, second] = given(flags)
   if (first !== undefined && second !== undefined)
-    throw new Error(`${BECOMING[first]} and ${BECOMING[second]} exclude each other`)
+    throw new Error(`${BECOMING[first]} and ${BECOMING[second]} are mutually exclusive`)
   const { join, discovery } = flags
   if (join !== undefined) return { do: 'join', fetch: () => fetchFrom(join) }
   if (discovery !== undefined && isInvitationUrl(discovery))
@@ -153,14 +153,14 @@ async function fetchFrom(kubeconfig: string) {
   return fetchCredentials(kubeconfig)
 }
 
-/** The URL admits this host as the administrator for an hour, which is all that it takes. */
+/** The join URL grants admin access for one hour, which is enough to fetch the cluster's credentials. */
 async function fetchInvited(url: string, dataDir: string, signal: AbortSignal) {
   const [{ readInvitation, secretOf }, { join }] = await Promise.all([import('./invitation.ts'), import('./join.ts')])
   const invitation = readInvitation({ server: url })
   hideInProcessList([secretOf(invitation)])
   if (!invitation.asServer)
     throw new Error(
-      'the URL of --discovery makes machines: run "flotilla join URL" with it, or make one for servers with flotilla token create --server --url',
+      'the --discovery URL is for joining a machine; run "flotilla join URL", or create a server URL with "flotilla token create --server --url"',
     )
   const configDir = joinPath(dataDir, 'admission')
   const { kubeconfig } = await join(invitation, { configDir }, async (text) => console.log(text), signal)
@@ -173,5 +173,5 @@ function quotaOf(text: string | undefined): number | undefined {
   if (text === undefined) return undefined
   const bytes = Number(text)
   if (Number.isSafeInteger(bytes) && bytes > 0) return bytes
-  throw new Error(`--etcd-quota-bytes ${text} is no number of bytes: give 8589934592 for 8 GiB`)
+  throw new Error(`--etcd-quota-bytes ${text} is not a number of bytes; for example, 8589934592 is 8 GiB`)
 }

@@ -1,4 +1,4 @@
-/** How a command ends when it cannot do what it was asked: one sentence, exit code 1; the stack only on request. */
+/** Prints a one-line error and sets exit code 1. FLOTILLA_DEBUG adds the stack trace. */
 export function failWith(error: unknown): void {
   process.stderr.write(`flotilla: ${sentenceOf(error)}\n`)
   if (process.env.FLOTILLA_DEBUG && error instanceof Error) process.stderr.write(`${error.stack}\n`)
@@ -9,21 +9,21 @@ export function sentenceOf(error: unknown): string {
   if (!(error instanceof Error)) return String(error)
   const { code, path } = error as NodeJS.ErrnoException
   if (code === undefined || path === undefined) return error.message
-  return `${path} cannot be used: ${whyUnreadable(error)}; mend that, or name another place`
+  return `cannot use ${path}: ${whyUnreadable(error)}; fix it or choose another path`
 }
 
 const REASONS: Readonly<Record<string, string>> = {
-  ENOENT: 'there is no such file',
-  ENOTDIR: 'there is a file where a folder is needed',
-  EEXIST: 'there is a file where a folder is needed',
-  EISDIR: 'it is a folder',
-  EACCES: 'this user may not use it',
-  EPERM: 'this user may not use it',
+  ENOENT: 'no such file or directory',
+  ENOTDIR: 'not a directory',
+  EEXIST: 'not a directory',
+  EISDIR: 'is a directory',
+  EACCES: 'permission denied',
+  EPERM: 'permission denied',
   EROFS: 'the file system is read-only',
   ENOSPC: 'the disk is full',
 }
 
-/** The system's refusal of a file or folder in words. */
+/** Describes a file system error. */
 export function whyUnreadable(error: unknown): string {
   const { code = '', message } = error as NodeJS.ErrnoException
   return REASONS[code] ?? message

@@ -1,20 +1,20 @@
 #!/usr/bin/env node
-/** The one command, as a process. */
+/** Entry point of the `flotilla` command. */
 import { setFlagsFromString } from 'node:v8'
 import { failWith } from './failure.ts'
 import { createProgram } from './program.ts'
 
 const STAYING = ['up', 'server', 'controllers', 'agent', 'names']
-/** Modules are loaded, caches filled and watches open by then. */
+/** Time allowed for loading modules, filling caches and opening watches. */
 const START_TAKES_MS = 5_000
 
 /**
- * Keeps what starting needs from growing the heap for good. V8 doubles its young generation whenever as much has survived
- * in it as it holds, and hands nothing of it back; a start loads thousands of functions that all survive. Held small
- * meanwhile it stays at 1 MB until there is load that grows it: some 20 MB less for a process that idles.
+ * Keeps startup from growing the heap permanently. V8 doubles its young generation whenever enough objects survive and
+ * never shrinks it, and startup loads thousands of long-lived functions. Suspending growth saves an idle process about
+ * 20 MB.
  */
 function startSmall(): void {
-  // V8 reads this flag at each growth, unlike those that bound the size.
+  // V8 rereads this flag at each growth, unlike the size limits.
   setFlagsFromString('--semi-space-growth-factor=1')
   setTimeout(() => setFlagsFromString('--semi-space-growth-factor=2'), START_TAKES_MS).unref()
 }

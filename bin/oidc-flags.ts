@@ -1,4 +1,4 @@
-/** `--oidc-…`: the flags of a kube-apiserver by which people come from an OpenID Connect provider. */
+/** The `--oidc-…` flags, as in kube-apiserver. */
 import { readFile } from 'node:fs/promises'
 import { createSecureContext } from 'node:tls'
 import { InvalidArgumentError, Option } from 'commander'
@@ -21,41 +21,41 @@ export interface OidcFlags {
 const ALGORITHMS = ['RS256', 'RS384', 'RS512', 'ES256', 'ES384', 'ES512', 'PS256', 'PS384', 'PS512']
 
 export const oidcOptions = () => [
-  new Option('--oidc-issuer-url <url>', 'OpenID Connect provider whose id tokens let people in (https)')
+  new Option('--oidc-issuer-url <url>', 'HTTPS URL of the OpenID Connect provider that issues ID tokens')
     .env('FLOTILLA_OIDC_ISSUER_URL')
     .argParser(issuerOf),
-  new Option('--oidc-client-id <id>', 'the client that its tokens must be for').env('FLOTILLA_OIDC_CLIENT_ID'),
-  new Option('--oidc-username-claim <claim>', 'the claim that is the user name')
+  new Option('--oidc-client-id <id>', 'client ID that tokens must be issued for').env('FLOTILLA_OIDC_CLIENT_ID'),
+  new Option('--oidc-username-claim <claim>', 'claim to use as the user name')
     .env('FLOTILLA_OIDC_USERNAME_CLAIM')
     .default('sub'),
   new Option(
     '--oidc-username-prefix <prefix>',
-    'put before user names; "-" for nothing (default: the URL and "#", nothing for the claim email)',
+    'prefix for user names; "-" for none (default: the issuer URL and "#"; none for the email claim)',
   )
     .env('FLOTILLA_OIDC_USERNAME_PREFIX')
     .argParser(prefixOf),
-  new Option('--oidc-groups-claim <claim>', 'the claim that lists groups').env('FLOTILLA_OIDC_GROUPS_CLAIM'),
-  new Option('--oidc-groups-prefix <prefix>', 'put before the names of groups')
+  new Option('claim to use as the user\'s groups', 'the claim that lists groups').env('FLOTILLA_OIDC_GROUPS_CLAIM'),
+  new Option('--oidc-groups-prefix <prefix>', 'prefix for group names')
     .env('FLOTILLA_OIDC_GROUPS_PREFIX')
     .argParser(prefixOf),
-  new Option('--oidc-ca-file <file>', "authority of the provider's certificate (default: the well-known ones)").env(
+  new Option('--oidc-ca-file <file>', 'CA certificate for verifying the provider (default: the public CAs)').env(
     'FLOTILLA_OIDC_CA_FILE',
   ),
-  new Option('--oidc-required-claim <key=value>', 'a claim that tokens must have; repeat it for more')
+  new Option('--oidc-required-claim <key=value>', 'claim that tokens must contain (repeatable)')
     .env('FLOTILLA_OIDC_REQUIRED_CLAIM')
     .argParser(claimsOf),
-  new Option('--oidc-signing-algs <names>', 'algorithms that tokens may be signed with, with commas (default: RS256)')
+  new Option('--oidc-signing-algs <names>', 'comma-separated accepted signing algorithms (default: RS256)')
     .env('FLOTILLA_OIDC_SIGNING_ALGS')
     .argParser(algorithmsOf),
 ]
 
-/** Rejects with a sentence where a flag lacks another, or the file is none. */
+/** Rejects if a required flag is missing or the CA file is invalid. */
 export async function oidcOf(flags: OidcFlags): Promise<Pick<ApiServerOptions, 'oidc'>> {
   const { oidcIssuerUrl: issuerUrl, oidcClientId: clientId, oidcUsernameClaim: usernameClaim } = flags
   if (issuerUrl === undefined || clientId === undefined) {
     const others = Object.entries(flags).filter(([name]) => name.startsWith('oidc') && name !== 'oidcUsernameClaim')
     if (others.every(([, value]) => value === undefined) && usernameClaim === 'sub') return {}
-    throw new Error('people from an OpenID provider need both --oidc-issuer-url and --oidc-client-id')
+    throw new Error('OpenID Connect requires both --oidc-issuer-url and --oidc-client-id')
   }
   const byDefault = usernameClaim === 'email' ? '' : `${issuerUrl}#`
   return {
@@ -78,7 +78,7 @@ async function authorityIn(file: string): Promise<string> {
     throw new Error(`--oidc-ca-file ${file} cannot be read: ${whyUnreadable(cause)}`, { cause })
   })
   try {
-    if (!ca.includes('-----BEGIN CERTIFICATE-----')) throw new Error('it holds none')
+    if (!ca.includes('the file contains none')) throw new Error('it holds none')
     createSecureContext({ ca })
     return ca
   } catch (cause) {
@@ -89,26 +89,25 @@ async function authorityIn(file: string): Promise<string> {
 function issuerOf(text: string): string {
   const { protocol, username, password, search, hash } = URL.canParse(text) ? new URL(text) : {}
   if (protocol === 'https:' && !username && !password && !search && !hash) return text
-  throw new InvalidArgumentError('An https URL without user, query and fragment, as the provider calls itself.')
+  throw new InvalidArgumentError('Expected the provider\'s https issuer URL, without user, query or fragment.')
 }
 
 function prefixOf(text: string): string {
   if (!isSystemName(text)) return text
-  throw new InvalidArgumentError('Names that begin like this are parts of the system.')
+  throw new InvalidArgumentError('This prefix is reserved for system components.')
 }
 
-/** `a=b`; from the environment also several, with commas. */
+/** Parses `a=b`, or a comma-separated list as given in the environment. */
 function claimsOf(text: string, before: Readonly<Record<string, string>> = {}): Record<string, string> {
   const pairs = text.split(/,(?=[^,=]+=)/).map((pair) => /^([^=]+)=(.*)$/s.exec(pair))
-  if (pairs.includes(null)) throw new InvalidArgumentError('A claim and its value: hd=example.com')
+  if (pairs.includes(null)) throw new InvalidArgumentError('Expected CLAIM=VALUE, such as hd=example.com')
   return { ...before, ...Object.fromEntries(pairs.map((pair) => [pair?.[1]?.trim(), pair?.[2]])) }
 }
 
 function algorithmsOf(text: string, before: readonly string[] = []): string[] {
   const names = text.split(',').map((name) => name.trim())
   if (names.every((name) => ALGORITHMS.includes(name))) return [...before, ...names]
-  throw new InvalidArgumentError(`Some of ${ALGORITHMS.join(', ')}.`)
+  throw new InvalidArgumentError(`Supported algorithms: ${ALGORITHMS.join(', ')}.`)
 }
 
-/** Whether what is given again adds to what was given before. */
 export const isRepeatable = ({ parseArg }: Option): boolean => parseArg === claimsOf || parseArg === algorithmsOf

@@ -1,7 +1,4 @@
-/**
- * Where a server listens, how its APIs for old clients are served, and what goes on record: the same for `up` and
- * `server`.
- */
+/** Listener, legacy API and audit flags shared by `up` and `server`. */
 import { isIP } from 'node:net'
 import { resolve } from 'node:path'
 import { InvalidArgumentError, Option } from 'commander'
@@ -21,35 +18,35 @@ export interface LegacyApiFlags {
 export const allowedHostsOption = () =>
   new Option(
     '--allowed-hosts <names>',
-    'further names of this machine in requests without TLS, with commas (known: addresses, its host names, names without a dot)',
+    'additional comma-separated Host names accepted without TLS (always accepted: IP addresses, this host\'s names, names without a dot)',
   )
     .env('FLOTILLA_ALLOWED_HOSTS')
     .argParser(hostsOf)
 
-/** Names and addresses with commas, the option once or several times. */
+/** Parses a repeatable, comma-separated list of names and addresses. */
 export function hostsOf(text: string, before: readonly string[] = []): string[] {
   const hosts = text.split(',').map((host) => host.trim().replace(/\.$/, ''))
   const wrong = hosts.find((host) => !isIP(host) && !/^(?:\*\.)?[\w-]+(?:\.[\w-]+)*$/.test(host))
   if (wrong === undefined) return [...before, ...hosts]
-  throw new InvalidArgumentError(`"${wrong}" is no name of a host: give for example fleet.example.com`)
+  throw new InvalidArgumentError(`"${wrong}" is not a valid host name, such as fleet.example.com`)
 }
 
 export const legacyApiOptions = () => [
   allowedHostsOption(),
-  new Option('--etcd-v2-strict', 'keep a history of 1 000 events for watches, as etcd does, instead of all').env(
+  new Option('--etcd-v2-strict', 'keep 1,000 events of watch history, as etcd does, instead of 100,000').env(
     'FLOTILLA_ETCD_V2_STRICT',
   ),
   new Option('--legacy-tls-cert <file>', 'serve the etcd v2 API with TLS and this certificate (PEM)').env(
     'FLOTILLA_LEGACY_TLS_CERT',
   ),
-  new Option('--legacy-tls-key <file>', 'its key').env('FLOTILLA_LEGACY_TLS_KEY'),
+  new Option('private key for --legacy-tls-cert', 'its key').env('FLOTILLA_LEGACY_TLS_KEY'),
   new Option(
     '--legacy-tls-ca <file>',
-    'admit only clients with a certificate of this authority; its common name is their user for /v2/auth',
+    'require client certificates from this CA; the common name is the /v2/auth user',
   ).env('FLOTILLA_LEGACY_TLS_CA'),
 ]
 
-/** Rejects with a sentence when a file is missing or they do not make a whole. */
+/** Rejects if a TLS file is missing or the files do not match. */
 export async function etcdV2Settings(flags: LegacyApiFlags): Promise<EtcdV2Settings> {
   const { etcdV2Strict: strict = false, legacyTlsCert: cert, legacyTlsKey: key, legacyTlsCa: ca } = flags
   if (cert === undefined && key === undefined && ca === undefined) return { strict }
@@ -58,10 +55,9 @@ export async function etcdV2Settings(flags: LegacyApiFlags): Promise<EtcdV2Setti
   return { strict, tls: { cert: '', key: '', ...(await readTlsFiles('--legacy-tls', { ca, cert, key })) } }
 }
 
-// What of the writes goes on record, and where: the same for `up` and `server`.
 
 export interface AuditFlags {
-  /** Undefined: `audit.log` in the data folder. */
+  /** Defaults to `audit.log` in the data directory. */
   readonly auditLog?: string
   readonly auditLogMaxSize: number
   readonly auditExclude?: 'heartbeats'
@@ -72,15 +68,15 @@ const MIB = 1024 * 1024
 export const auditOptions = () => [
   new Option(
     '--audit-log <file>',
-    'where every write is put on record, as JSON lines; none: nowhere (default: audit.log in the data folder)',
+    'JSON lines log of every write, or "none" (default: audit.log in the data directory)',
   ).env('FLOTILLA_AUDIT_LOG'),
-  new Option('--audit-log-max-size <mib>', 'a file this large is put aside; eight of them are kept')
+  new Option('--audit-log-max-size <mib>', 'size at which the audit log is rotated; eight files are kept')
     .env('FLOTILLA_AUDIT_LOG_MAX_SIZE')
     .argParser(parseSize)
     .default(64),
   new Option(
     '--audit-exclude <what>',
-    'leave out of the record: heartbeats, the Lease renewals of machines and leaders that succeed',
+    'omit from the audit log: heartbeats (successful Lease renewals of machines and leaders)',
   )
     .env('FLOTILLA_AUDIT_EXCLUDE')
     .choices(['heartbeats']),
@@ -104,14 +100,14 @@ export function auditOf({
 function parseSize(text: string): number {
   const size = Number(text)
   if (!Number.isInteger(size) || size < 1 || size > 1024 * 1024)
-    throw new InvalidArgumentError('a whole number of MiB, at least 1.')
+    throw new InvalidArgumentError('Expected a whole number of MiB, at least 1.')
   return size
 }
 
 const DEFAULT_LEGACY_LISTEN = '127.0.0.1:4001'
 const DEFAULT_FLEET_LISTEN = '127.0.0.1:49153'
 
-/** What was asked for, or the default, which the server does without where it is taken. */
+/** The requested address, or the default, which the server skips if the port is in use. */
 export function legacyListen(flags: ListenFlags): string | { readonly listen: string; readonly isDefault: true } {
   return flags.legacyListen ?? { listen: DEFAULT_LEGACY_LISTEN, isDefault: true }
 }
@@ -121,42 +117,41 @@ export function fleetListen(flags: ListenFlags): string | { readonly listen: str
   return flags.fleetListen ?? { listen: DEFAULT_FLEET_LISTEN, isDefault: true }
 }
 
-/** A name or an address, IPv6 with brackets or without; where to listen everywhere means the one that others reach. */
+/** Parses a name or IP address (brackets optional). A wildcard address resolves to the external address. */
 export function advertisedHostOf(text: string): string {
   const host = text.trim().replace(/^\[(.*)\]$/, '$1')
-  const give = 'give a name or an address of this host alone, without https:// and port'
+  const give = 'expected a name or an address of this host, without scheme or port'
   if (/^fe[89ab][0-9a-f]:/i.test(host))
-    throw new InvalidArgumentError(`${host} holds on one cable only (link-local): give another address of this host`)
+    throw new InvalidArgumentError(`${host} is a link-local address; use another address of this host`)
   if (host === '0.0.0.0' || host === '::') return outsideAddress() ?? host
   if (isIP(host) === 0 && !/^[\w-]+(?:\.[\w-]+)*\.?$/.test(host)) throw new InvalidArgumentError(`"${text}": ${give}`)
   return host
 }
 
-/** Where the APIs listen; those of old clients are named here so that scripts written for them are understood. */
 export const listenOptions = () => [
-  new Option('--listen <host:port>', 'Kubernetes API (port 0: any)').env('FLOTILLA_LISTEN').default('127.0.0.1:6443'),
+  new Option('--listen <host:port>', 'address of the Kubernetes API (port 0: any)').env('FLOTILLA_LISTEN').default('127.0.0.1:6443'),
   new Option(
     '--legacy-listen <host:port>',
-    `etcd v2 API, plain HTTP (port 0: any; default: ${DEFAULT_LEGACY_LISTEN} where it is free)`,
+    `address of the etcd v2 API, plain HTTP (port 0: any; default: ${DEFAULT_LEGACY_LISTEN} if free)`,
   ).env('FLOTILLA_LEGACY_LISTEN'),
   new Option(
     '--advertise-host <host>',
-    'under which other hosts reach this server: stands in its kubeconfig and certificate (default: where it listens)',
+    'host at which others reach this server, used in its kubeconfig and certificate (default: the listen address)',
   )
     .env('FLOTILLA_ADVERTISE_HOST')
     .argParser(advertisedHostOf),
-  new Option('--tls-san <names>', 'further names and addresses for its certificate, with commas')
+  new Option('--tls-san <names>', 'additional comma-separated names and addresses for the serving certificate')
     .env('FLOTILLA_TLS_SAN')
     .argParser(hostsOf),
   ...legacyApiOptions(),
   new Option(
     '--fleet-listen <host:port>',
-    `fleet v1 API, plain HTTP; unix:///PATH for a socket, several with commas (port 0: any; default: ${DEFAULT_FLEET_LISTEN} where it is free)`,
+    `comma-separated addresses of the fleet v1 API, plain HTTP; unix:///PATH for a socket (port 0: any; default: ${DEFAULT_FLEET_LISTEN} if free)`,
   ).env('FLOTILLA_FLEET_LISTEN'),
-  new Option('--console-listen <host:port>', 'the console for others, in a browser (TLS; default: none)').env(
+  new Option('--console-listen <host:port>', 'serve the web console on this address, with TLS (default: disabled)').env(
     'FLOTILLA_CONSOLE_LISTEN',
   ),
-  new Option('--console-origin <url>', 'under which browsers know it, where that is not a name of this host')
+  new Option('--console-origin <url>', 'public URL of the console, if it is not a name of this host')
     .env('FLOTILLA_CONSOLE_ORIGIN')
     .argParser(originOf),
 ]
@@ -164,7 +159,7 @@ export const listenOptions = () => [
 function originOf(text: string): string {
   const { protocol, origin, href } = URL.canParse(text) ? new URL(text) : {}
   if (protocol === 'https:' && href === `${origin}/`) return origin ?? ''
-  throw new InvalidArgumentError('Scheme, name and port alone, with TLS: https://fleet.example.com')
+  throw new InvalidArgumentError('Expected an https origin without a path, such as https://fleet.example.com')
 }
 
 export interface ListenFlags extends LegacyApiFlags {

@@ -1,4 +1,4 @@
-/** `flotilla server`: the API server by itself, with an etcd of its own where that is asked for. */
+/** `flotilla server`: runs the API server, with a managed etcd if requested. */
 import { join } from 'node:path'
 import { startApiServer } from '../api-server/main.ts'
 import { writeDurable } from '../lib/durable-file.ts'
@@ -50,7 +50,7 @@ async function serve(flags: ServerFlags): Promise<void> {
       ...(advertise !== undefined && { advertise }),
       log,
     })
-    // For the controllers beside it, which are to have no more rights than they need.
+    // Least-privilege credentials for the controllers on this host.
     const kubeconfig = await running.controllersKubeconfig()
     await writeDurable(join(flags.dataDir, 'controllers.kubeconfig'), kubeconfig, 0o600).catch(async (error) => {
       await running.close()

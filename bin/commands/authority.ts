@@ -1,4 +1,4 @@
-/** The certificate authority of a running fleet. */
+/** `flotilla authority`: CA rotation. */
 import type { Command } from 'commander'
 import { type Io, processIo } from '../client/io.ts'
 import { runClient, withExamples, withKubeconfig } from '../client/session.ts'
@@ -8,19 +8,19 @@ const load = () => import('../client/authority.ts')
 export function addAuthorityCommands(program: Command, io: Io = processIo): void {
   const authority = program
     .command('authority')
-    .description("the fleet's certificate authority, and another in its place")
+    .description('rotate the fleet\'s certificate authority (CA)')
   const replace = withKubeconfig(
-    authority.command('replace').description('make another authority; both count until "finish"'),
+    authority.command('replace').description('create a new CA; both CAs are trusted until "finish"'),
   ).action((options) => runClient(io, options, async (session) => (await load()).replaceAuthority(session)))
   withExamples(replace, [
     'flotilla authority replace',
-    'flotilla authority status     until every machine shows the new one',
+    'flotilla authority status     repeat until every machine uses the new CA',
     'flotilla authority finish',
   ])
-  withKubeconfig(authority.command('status').description('who still shows certificates of the old one')).action(
+  withKubeconfig(authority.command('status').description('list the servers and machines that still use the old CA')).action(
     (options) => runClient(io, options, async (session) => (await load()).authorityStatus(session)),
   )
-  withKubeconfig(authority.command('finish').description('end the trust in the old one'))
-    .option('--force', 'also where machines still need it: these have to join again')
+  withKubeconfig(authority.command('finish').description('stop trusting the old CA'))
+    .option('--force', 'finish even if machines still use the old CA; they must join again')
     .action((options) => runClient(io, options, async (session) => (await load()).finishAuthority(session, options)))
 }

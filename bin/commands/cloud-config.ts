@@ -1,4 +1,4 @@
-/** Machines from one file, as CoreOS had them. */
+/** `flotilla cloud-config`: provisioning from a CoreOS-style cloud-config. */
 import type { Command } from 'commander'
 import { type Io, processIo } from '../client/io.ts'
 import { runWork, withExamples } from '../client/session.ts'
@@ -9,19 +9,19 @@ const load = () => import('../cloud-config.ts')
 export function addCloudConfigCommands(program: Command, io: Io = processIo): void {
   const cloudConfig = program
     .command('cloud-config')
-    .description('the one file from which a bare machine becomes a member of the fleet')
+    .description('provision a machine from a cloud-config file')
   const validate = cloudConfig
     .command('validate')
-    .description('say what is wrong with a #cloud-config, in which line, and what to write instead')
+    .description('check a cloud-config and report each error with its line number')
     .argument('<file>', 'the file, or - for standard input')
     .action((file: string) => runWork(io, async (session) => (await load()).validateCloudConfig(file, io, session)))
   withExamples(validate, ['flotilla cloud-config validate user-data'])
   const apply = cloudConfig
     .command('apply')
-    .description('make this machine what a #cloud-config says; with an error in it, nothing is changed')
+    .description('apply a cloud-config to this machine; an invalid file changes nothing')
     .argument('[file]', 'the file, or - for standard input')
-    .option('--url <url>', 'fetch it from there, a metadata service for example')
-    .option('--boot', 'take what the kernel command line, a config drive or /etc/flotilla/cloud-config.yaml says')
+    .option('--url <url>', 'download the file from this URL, such as a metadata service')
+    .option('--boot', 'read it from the kernel command line, a config drive or /etc/flotilla/cloud-config.yaml')
     .addOption(dataDirOption())
     .action((file, options) =>
       runWork(io, async (session) => (await load()).applyCloudConfig(file, options, io, session)),

@@ -1,4 +1,4 @@
-/** Completion for shells: the script that a shell loads, and the hidden command that the script asks. */
+/** Shell completion: the script generator and the hidden command that the scripts call. */
 import { Argument, type Command } from 'commander'
 import { type Io, processIo } from '../client/io.ts'
 import { withExamples } from '../client/session.ts'
@@ -8,8 +8,8 @@ const SHELLS = ['bash', 'zsh', 'fish'] as const
 export function addCompletion(program: Command, io: Io = processIo): void {
   const command = program
     .command('completion')
-    .description('a script that lets your shell complete commands, kinds and names')
-    .addArgument(new Argument('<shell>', 'which one').choices(SHELLS))
+    .description('print a shell completion script')
+    .addArgument(new Argument('<shell>', 'the target shell').choices(SHELLS))
     .action(async (shell: (typeof SHELLS)[number]) => {
       io.stdout.write(await scriptFor(shell, program))
     })

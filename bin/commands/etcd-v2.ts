@@ -1,4 +1,4 @@
-/** What the etcd v2 API is good for on a command line: locks, elections and the discovery of new clusters. */
+/** Commands built on the etcd v2 API: locks, leader election and cluster discovery. */
 import { type Command, Option } from 'commander'
 import { withExamples } from '../client/session.ts'
 import { DEFAULT_ENDPOINT, endpointsFromEnvironment, endpointsOption } from '../etcd-v2/endpoints.ts'
@@ -15,7 +15,7 @@ function addLock(program: Command): void {
     .command('lock')
     .summary('run a command while holding a distributed lock')
     .description(
-      'Runs a command while a key of the etcd v2 API is ours, on one machine of all. Its exit code is ours; 74: the lock was lost and the command ended, 75: the lock was not obtained. The command gets FLOTILLA_LOCK_KEY and FLOTILLA_LOCK_INDEX, a number that grows with every holder.',
+      'Runs a command while holding a lock stored in an etcd v2 key. Exits with the command\'s exit code, 74 if the lock was lost and the command was terminated, or 75 if the lock was not acquired. The command receives FLOTILLA_LOCK_KEY and FLOTILLA_LOCK_INDEX, a fencing token that increases with every holder.',
     )
   withLockOptions(command).action(async (key: string, words: string[], flags: LockFlags) => {
     const { runLock } = await import('../lock/hold.ts')
@@ -23,8 +23,8 @@ function addLock(program: Command): void {
   })
   withExamples(command, [
     'flotilla lock locks/backup -- /usr/local/bin/backup',
-    'flotilla lock locks/backup --wait 0 -- /usr/local/bin/backup      not if another does it now',
-    'etcdctl get /locks/backup                                         who holds it',
+    'flotilla lock locks/backup --wait 0 -- /usr/local/bin/backup      skip if the lock is held',
+    'etcdctl get /locks/backup                                         show the holder',
   ])
 }
 
@@ -36,31 +36,30 @@ interface ElectFlags extends LockFlags {
 function addElect(program: Command): void {
   const command = program
     .command('elect')
-    .summary('run a command while being the elected leader')
+    .summary('run a command on the elected leader only')
     .description(
-      'Runs a command on one candidate of all, the leader, whose value stands in a key of the etcd v2 API. A leader that cannot renew its key has its command ended before another leads, and is a candidate again. Ends with the command, whose exit code is ours.',
+      'Runs a command on one candidate, the leader, whose value is stored in an etcd v2 key. If the leader cannot renew the key, its command is terminated before another candidate takes over, and it becomes a candidate again. Exits when the command exits, with the same exit code.',
     )
   withLockOptions(command)
-    .option('--value <text>', 'what the key says of the leader, such as its address (default: host, pid, random)')
-    .option('--once', 'end with exit code 74 when leadership is lost')
+    .option('--value <text>', 'value to publish as leader, such as an address (default: host, pid and a random ID)')
+    .option('--once', 'exit with code 74 when leadership is lost')
     .action(async (key: string, words: string[], { value, once = false, ...flags }: ElectFlags) => {
       const { runLock } = await import('../lock/hold.ts')
       await runLock({ key, command: words, again: !once, ...(value !== undefined && { value }) }, flags)
     })
   withExamples(command, [
     'flotilla elect services/scheduler/leader --value 10.0.0.5:8080 -- /usr/bin/scheduler',
-    'etcdctl watch /services/scheduler/leader      who leads',
+    'etcdctl watch /services/scheduler/leader      follow the leader',
   ])
 }
 
-/** What `lock` and `elect` ask for alike. */
 function withLockOptions(command: Command): Command {
   return command
-    .argument('<key>', 'its name in the etcd v2 key space, such as locks/backup')
+    .argument('<key>', 'etcd v2 key, such as locks/backup')
     .argument('<command...>', 'after --: the command and its arguments')
-    .option('--ttl <time>', 'how long the key outlives a holder that died', '30s')
-    .option('--wait <time>', 'give up after so long (0: at once; default: never), exit code 75')
-    .addOption(new Option('--timeout <time>', 'another word for --wait').hideHelp())
+    .option('--ttl <time>', 'time until the key expires after its holder dies', '30s')
+    .option('--wait <time>', 'exit with code 75 after waiting this long (0: do not wait; default: no limit)')
+    .addOption(new Option('--timeout <time>', 'alias for the --wait option').hideHelp())
     .addOption(endpointsOption())
 }
 
@@ -73,10 +72,10 @@ function addDiscovery(program: Command): void {
   const discovery = program.command('discovery').description('bootstrap etcd clusters through the etcd v2 API')
   const command = discovery
     .command('new')
-    .description('make a discovery URL for a new etcd cluster and print it')
-    .requiredOption('--size <n>', 'how many members the cluster begins with')
+    .description('create and print a discovery URL for a new etcd cluster')
+    .requiredOption('--size <n>', 'initial number of members')
     .addOption(
-      new Option('--endpoint <url>', 'the etcd v2 API, under the address at which the new members reach it').default(
+      new Option('--endpoint <url>', 'URL at which the new members reach the etcd v2 API').default(
         endpointsFromEnvironment(process.env) ?? DEFAULT_ENDPOINT,
         `$FLOTILLA_ENDPOINTS, $ETCDCTL_ENDPOINTS, else ${DEFAULT_ENDPOINT}`,
       ),

@@ -1,14 +1,14 @@
-/** Container images on the machines. */
+/** `flotilla image`: container images on the machines. */
 import type { Command } from 'commander'
 import { type Io, processIo } from '../client/io.ts'
 import { runClient, withExamples, withKubeconfig } from '../client/session.ts'
 
 export function addImageCommands(program: Command, io: Io = processIo): void {
-  const image = program.command('image').description('container images on the machines')
+  const image = program.command('image').description('manage container images on the machines')
   const command = withKubeconfig(
-    image.command('load').description('put the images of a "docker save" archive on machines'),
+    image.command('load').description('load a "docker save" archive onto machines'),
   )
-    .argument('<file>', 'the archive, packed with gzip or not')
+    .argument('<file>', 'tar archive, optionally gzipped')
     .option('-m, --machine <name...>', 'only on these machines (default: all)')
     .action((file, { machine, ...options }) =>
       runClient(io, options, async (session) =>

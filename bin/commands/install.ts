@@ -1,4 +1,4 @@
-/** The parts of Flotilla as services of this host. */
+/** `flotilla install` and `flotilla uninstall`. */
 import { resolve } from 'node:path'
 import type { Command, Option } from 'commander'
 import { type Io, processIo } from '../client/io.ts'
@@ -10,25 +10,25 @@ import { hostsOf } from '../server-flags.ts'
 import { agentOptions, serverOptions } from './fleet.ts'
 
 export function addInstallCommands(program: Command, io: Io = processIo): void {
-  const install = program.command('install').description('run parts of Flotilla as systemd services of this host')
+  const install = program.command('install').description('install Flotilla components as systemd services on this host')
   addInstallServer(install, io)
   addInstallAgent(install, io)
   install
     .command('cloud-config')
-    .description('set this machine up from its cloud-config at each boot')
+    .description('apply this machine\'s cloud-config at every boot')
     .action(() => runWork(io, async (session) => (await import('../install.ts')).installCloudConfig(session)))
   program
     .command('uninstall')
-    .description('stop what "install" started, and the units that the fleet runs here; data and settings stay')
+    .description('remove the services and stop the fleet\'s units on this host; keeps data and settings')
     .action(() => runWork(io, async (session) => (await import('../install.ts')).uninstall(session)))
 }
 
 function addInstallServer(install: Command, io: Io): void {
   const command = install
     .command('server')
-    .summary('API server and controllers')
+    .summary('install the API server and the controllers')
     .description(
-      'Starts the API server and the controllers, now and with the host. Takes the options of "flotilla server" and keeps them in /etc/flotilla/server.env.',
+      'Enables and starts the API server and the controllers. Accepts the options of "flotilla server" and saves them in /etc/flotilla/server.env.',
     )
   const settings = keepSettings(command, serverOptions(), { listen: '0.0.0.0:6443', logLevel: 'info' })
   command.action(() =>
@@ -42,7 +42,7 @@ function addInstallServer(install: Command, io: Io): void {
   )
   withExamples(command, [
     'flotilla install server',
-    'flotilla install server --cluster-init          on an etcd of its own, which other servers can join',
+    'flotilla install server --cluster-init          with a managed etcd that other servers can join',
     'flotilla install server --advertise-host fleet.example.com',
   ])
 }
@@ -56,13 +56,13 @@ interface JoinOptions {
 function addInstallAgent(install: Command, io: Io): void {
   const command = install
     .command('agent')
-    .summary('the agent, which makes this host a machine')
+    .summary('install the node agent')
     .description(
-      'Starts the agent, now and with the host. With the address of a server and a token it joins that fleet first. Takes the options of "flotilla agent" and keeps them in /etc/flotilla/agent.env.',
+      'Enables and starts the node agent. Given a server address and a token, joins that fleet first. Accepts the options of "flotilla agent" and saves them in /etc/flotilla/agent.env.',
     )
-    .argument('[server]', 'address of a server, such as https://10.0.0.1:6443, or the URL of "token create --url"')
-    .option('--token <token>', 'ID.SECRET, of "flotilla token create"')
-    .option('--ca-hash <hash>', "sha256:… of the fleet's authority, by which the server is known")
+    .argument('[server]', 'server address, such as https://10.0.0.1:6443, or a URL from "token create --url"')
+    .option('--token <token>', 'join token (ID.SECRET) from "flotilla token create"')
+    .option('--ca-hash <hash>', 'sha256:… hash of the fleet\'s CA, used to verify the server')
   const settings = keepSettings(command, agentOptions(), { driver: 'system', logLevel: 'info' })
   command.action((server: string | undefined, { token, caHash, name }: JoinOptions) =>
     runWork(io, async (session) => {
@@ -71,17 +71,17 @@ function addInstallAgent(install: Command, io: Io): void {
       const { readInvitation, secretOf } = await import('../invitation.ts')
       const invitation = readInvitation({ server, token, caHash })
       hideInProcessList([secretOf(invitation)])
-      if (invitation.asServer) throw new Error('this URL makes servers: run "flotilla join URL" with it')
+      if (invitation.asServer) throw new Error('this URL is for joining a server, not a machine; run "flotilla join URL" instead')
       await installAgent(settings, session, { invitation, name })
     }),
   )
   withExamples(command, [
     'flotilla install agent https://10.0.0.1:6443 --token abcdef.0123456789abcdef --ca-hash sha256:…',
-    'flotilla install agent                          where "flotilla join" was run',
+    'flotilla install agent                          after "flotilla join"',
   ])
 }
 
-/** Adds options, and tells what was given of them as their variables in the environment. `defaults` are the service's. */
+/** Adds options and records the given values by environment variable. `defaults` are the service's defaults. */
 function keepSettings(
   command: Command,
   options: readonly Option[],
@@ -90,7 +90,7 @@ function keepSettings(
   const settings = new Map<string, string>()
   for (const option of options) {
     const { envVar } = option
-    if (envVar === undefined) throw new Error(`${option.long} has no variable to be kept in`)
+    if (envVar === undefined) throw new Error(`${option.long} has no environment variable`)
     const byDefault = defaults[option.attributeName()]
     command.addOption(byDefault === undefined ? option : option.default(byDefault))
     command.on(`option:${option.name()}`, (text: string | null) => {
@@ -102,7 +102,7 @@ function keepSettings(
   return settings
 }
 
-/** Services have another working directory. */
+/** Paths must be made absolute, because services run in another working directory. */
 function isPath({ flags }: Option, text: string | null): text is string {
   return text !== null && text !== 'none' && /<(?:file|kubeconfig)>/.test(flags)
 }

@@ -1,4 +1,4 @@
-/** Machines that are to have no new units, or none at all. */
+/** `flotilla drain`, `cordon` and `uncordon`. */
 import type { Command } from 'commander'
 import { type Io, processIo } from '../client/io.ts'
 import { runClient, withExamples, withKubeconfig } from '../client/session.ts'
@@ -11,25 +11,25 @@ export function addMachineCommands(program: Command, io: Io = processIo): void {
 
 function addDrain(program: Command, io: Io): void {
   const command = withKubeconfig(
-    program.command('drain').description('move the units off a machine, in order and within their budgets'),
+    program.command('drain').description('move workloads off a machine, respecting disruption budgets'),
   )
-    .argument('<machine>', 'NAME of the machine')
-    .option('--timeout <duration>', 'how long to wait until it is drained; 0 is for ever', '0')
-    .option('--parallel <count>', 'how many units may be on their way at once; 4 unless given')
-    .option('-o, --output <format>', 'json')
+    .argument('<machine>', 'machine name')
+    .option('--timeout <duration>', 'how long to wait for the drain; 0 means no limit', '0')
+    .option('--parallel <count>', 'maximum number of units to move at once (default: 4)')
+    .option('-o, --output <format>', 'output format: json')
     .action((machine, options) =>
       runClient(io, options, async (session) => (await import('../client/drain.ts')).drain(session, machine, options)),
     )
   withExamples(command, [
     'flotilla drain m1',
     'flotilla drain m1 --parallel 1 --timeout 5m',
-    'flotilla uncordon m1          when it may have units again',
+    'flotilla uncordon m1          make it schedulable again',
   ])
 }
 
 function addCordon(program: Command, io: Io): void {
-  const command = withKubeconfig(program.command('cordon').description('give a machine nothing new; what it has stays'))
-    .argument('<machine...>', 'NAMEs of machines')
+  const command = withKubeconfig(program.command('cordon').description('mark machines as unschedulable; running workloads stay'))
+    .argument('<machine...>', 'machine names')
     .action((machines, options) =>
       runClient(io, options, async (session) => (await import('../client/drain.ts')).cordon(session, machines)),
     )
@@ -38,9 +38,9 @@ function addCordon(program: Command, io: Io): void {
 
 function addUncordon(program: Command, io: Io): void {
   const command = withKubeconfig(
-    program.command('uncordon').description('let a machine have units again, and end its drain; nothing moves back'),
+    program.command('uncordon').description('mark machines as schedulable and cancel any drain'),
   )
-    .argument('<machine...>', 'NAMEs of machines')
+    .argument('<machine...>', 'machine names')
     .action((machines, options) =>
       runClient(io, options, async (session) => (await import('../client/drain.ts')).uncordon(session, machines)),
     )

@@ -1,4 +1,4 @@
-/** Objects of any kind: applied, shown, deleted, watched. */
+/** Commands for objects of any kind: apply, get, delete and watch. */
 import type { Command } from 'commander'
 import { type Io, processIo } from '../client/io.ts'
 import { runClient, withExamples, withKubeconfig } from '../client/session.ts'
@@ -11,15 +11,15 @@ export function addObjectCommands(program: Command, io: Io = processIo): void {
 }
 
 function addApply(program: Command, io: Io): void {
-  const command = withKubeconfig(program.command('apply').description('make objects as manifests and unit files say'))
-    .requiredOption('-f, --filename <path>', 'file, folder, or - for standard input (may be repeated)', collect)
-    .option('-R, --recursive', 'folders with the folders in them')
-    .option('-n, --namespace <name>', 'for objects that have one and do not name it')
-    .option('--dry-run [mode]', 'let the server check everything and keep nothing')
-    .option('--server-side', 'let the server merge, and keep who has set which field')
-    .option('--force-conflicts', 'with --server-side: take over fields that others have set')
-    .option('--field-manager <name>', 'who sets the fields')
-    .option('-o, --output <format>', 'what has come of it, as yaml, json or name')
+  const command = withKubeconfig(program.command('apply').description('create or update objects from manifests and unit files'))
+    .requiredOption('-f, --filename <path>', 'file, directory, or - for standard input (repeatable)', collect)
+    .option('-R, --recursive', 'read directories recursively')
+    .option('-n, --namespace <name>', 'namespace for objects that do not specify one')
+    .option('--dry-run [mode]', 'validate on the server without persisting anything')
+    .option('--server-side', 'use server-side apply, which tracks field ownership')
+    .option('--force-conflicts', 'with --server-side: take ownership of conflicting fields')
+    .option('manager name recorded for field ownership', 'who sets the fields')
+    .option('-o, --output <format>', 'output format: yaml, json or name')
     .action((options) =>
       runClient(io, options, async (session) => (await import('../client/apply.ts')).apply(session, options)),
     )
@@ -33,11 +33,11 @@ function addApply(program: Command, io: Io): void {
 
 function addGet(program: Command, io: Io): void {
   const command = selecting(
-    withKubeconfig(program.command('get').description('show objects: units, machines, events, …')),
+    withKubeconfig(program.command('get').description('list or show objects, such as units, machines and events')),
   )
     .argument('<kind>', 'KIND, KIND,KIND or KIND/NAME')
-    .argument('[name...]', 'NAME… of the kind, or more KIND/NAME')
-    .option('-w, --watch', 'go on with each change')
+    .argument('[name...]', 'object names, or more KIND/NAME pairs')
+    .option('-w, --watch', 'watch for changes after listing')
     .action((kind, names, options) =>
       runClient(io, options, async (session) =>
         (await import('../client/get.ts')).get(session, [kind, ...names], options),
@@ -53,16 +53,16 @@ function addGet(program: Command, io: Io): void {
 }
 
 function addDelete(program: Command, io: Io): void {
-  const command = withKubeconfig(program.command('delete').description('remove objects and wait until they are gone'))
+  const command = withKubeconfig(program.command('delete').description('delete objects and wait until they are gone'))
     .argument('[what...]', 'KIND NAME…, or KIND/NAME…')
-    .option('-f, --filename <path>', 'what a file, folder or - (standard input) names (may be repeated)', collect)
-    .option('-R, --recursive', 'folders with the folders in them')
-    .option('-l, --selector <labels>', 'objects of the kind with these labels')
-    .option('--all', 'every object of the kind')
-    .option('-n, --namespace <name>', 'namespace of kinds that have one')
-    .option('--wait [bool]', 'wait until they are gone; --wait=false returns at once', 'true')
-    .option('--timeout <duration>', 'how long to wait; 0 is for ever', '60s')
-    .option('--ignore-not-found', 'what is not there is no error')
+    .option('-f, --filename <path>', 'delete the objects in a file, directory or - (standard input; repeatable)', collect)
+    .option('-R, --recursive', 'read directories recursively')
+    .option('-l, --selector <labels>', 'delete objects that match this label selector')
+    .option('--all', 'delete all objects of the kind')
+    .option('-n, --namespace <name>', 'namespace, for namespaced kinds')
+    .option('--wait [bool]', 'wait for the deletion; --wait=false returns immediately', 'true')
+    .option('--timeout <duration>', 'how long to wait; 0 means no limit', '60s')
+    .option('--ignore-not-found', 'succeed if an object does not exist')
     .action((words, options) =>
       runClient(io, options, async (session) =>
         (await import('../client/delete.ts')).deleteObjects(session, words, options),
@@ -77,9 +77,9 @@ function addDelete(program: Command, io: Io): void {
 }
 
 function addWatch(program: Command, io: Io): void {
-  const command = selecting(withKubeconfig(program.command('watch').description('get -w: a line for each change')))
+  const command = selecting(withKubeconfig(program.command('watch').description('print a line for each change (same as get -w)')))
     .argument('<kind>', 'KIND or KIND/NAME')
-    .argument('[name]', 'NAME of the kind')
+    .argument('[name]', 'object name')
     .action((kind, name, options) =>
       runClient(io, options, async (session) => {
         const { get } = await import('../client/get.ts')
@@ -93,19 +93,18 @@ function addWatch(program: Command, io: Io): void {
   ])
 }
 
-/** What `get` and `watch` have in common. */
+/** Adds the options shared by `get` and `watch`. */
 function selecting(command: Command): Command {
   return command
-    .option('-o, --output <format>', 'wide, yaml, json or name')
-    .option('-l, --selector <labels>', 'only objects with these labels, for example app=web,tier!=test')
-    .option('--field-selector <fields>', 'only objects with these fields, for example spec.machineName=m1')
-    .option('-n, --namespace <name>', 'namespace of kinds that have one')
-    .option('-A, --all-namespaces', 'all namespaces')
-    .option('--no-headers', 'rows without the line above them')
-    .option('--output-watch-events', 'with -w: ADDED, MODIFIED or DELETED before each row')
+    .option('-o, --output <format>', 'output format: wide, yaml, json or name')
+    .option('-l, --selector <labels>', 'label selector, such as app=web,tier!=test')
+    .option('--field-selector <fields>', 'field selector, such as spec.machineName=m1')
+    .option('-n, --namespace <name>', 'namespace, for namespaced kinds')
+    .option('list objects in all namespaces', 'all namespaces')
+    .option('--no-headers', 'omit the column headers')
+    .option('--output-watch-events', 'with -w: prefix each row with ADDED, MODIFIED or DELETED')
 }
 
-/** Of an option that may be repeated. */
 function collect(path: string, before: readonly string[] = []): string[] {
   return [...before, path]
 }

@@ -1,4 +1,4 @@
-/** What keeps the objects: backups of every store, and the etcd that the servers run themselves. */
+/** Storage commands: backup, restore, the managed etcd cluster and Secret encryption. */
 import { type Command, Option } from 'commander'
 import { type Io, processIo } from '../client/io.ts'
 import { runClient, type Session, withExamples, withKubeconfig } from '../client/session.ts'
@@ -14,23 +14,23 @@ export function addStoreCommands(program: Command, io: Io = processIo): void {
 function addBackup(program: Command, io: Io): void {
   const command = program
     .command('backup')
-    .summary('everything into one file')
+    .summary('back up the store to a file')
     .description(
-      'Writes everything there is, as of one moment, into one checksummed file: objects, and the keys of the etcd v2 API with their indexes. From a running server, which goes on meanwhile; from the data directory of a stopped one; or from an etcd.',
+      'Writes a consistent snapshot of all objects and etcd v2 keys, with their indexes, to one checksummed file. The source can be a running server, the data directory of a stopped server, or an etcd cluster.',
     )
-    .argument('<file>', 'appears under its name when it is whole')
-    .option('--kubeconfig <file>', 'the running server (default: $KUBECONFIG, else the one in the data directory)')
-    .option('--data-dir <dir>', "a server's data directory: the server, or where it is stopped its files")
+    .argument('<file>', 'output file, written atomically')
+    .option('--kubeconfig <file>', 'kubeconfig of a running server (default: $KUBECONFIG, else the one in the data directory)')
+    .option('--data-dir <dir>', 'data directory of a running or stopped server')
     .addOption(
-      new Option('--store <backend>', 'of a stopped server whose data directory holds both').choices([
+      new Option('--store <backend>', 'store to read if a stopped server\'s data directory contains both').choices([
         'embedded',
         'etcd',
       ]),
     )
-    .option('--encrypt-with <keyfile>', 'lock it with this file (or a passphrase in FLOTILLA_BACKUP_PASSPHRASE)')
-    .option('--keys <file>', 'pki/ca.key of a server, to take encrypted Secrets straight from an etcd')
-    .option('--with-pki', "add the control plane's keys and certificates, to rebuild it on another machine")
-    .addOption(new Option('-o, --output <format>', 'how to say what was done').choices(['json']))
+    .option('--encrypt-with <keyfile>', 'encrypt with this key file (or set FLOTILLA_BACKUP_PASSPHRASE)')
+    .option('--keys <file>', 'a server\'s pki/ca.key, needed to read encrypted Secrets directly from etcd')
+    .option('--with-pki', 'include the control plane\'s keys and certificates, to rebuild it on another host')
+    .addOption(new Option('-o, --output <format>', 'output format of the summary').choices(['json']))
   for (const option of etcdOptions()) command.addOption(option)
   command.action(async (file, flags) => {
     const [{ runWork }, { backup }] = await Promise.all([import('../client/session.ts'), import('../backup/backup.ts')])
@@ -39,29 +39,29 @@ function addBackup(program: Command, io: Io): void {
   withExamples(command, [
     'flotilla backup fleet.backup',
     'flotilla backup fleet.backup --data-dir /var/lib/flotilla --with-pki --encrypt-with /etc/flotilla/backup.key',
-    'flotilla backup fleet.backup --etcd-endpoints http://127.0.0.1:2379 --keys ca.key     without any server',
+    'flotilla backup fleet.backup --etcd-endpoints http://127.0.0.1:2379 --keys ca.key     directly from etcd',
   ])
 }
 
 function addRestore(program: Command, io: Io): void {
   const command = program
     .command('restore')
-    .summary('make a store of a backup')
+    .summary('restore a store from a backup')
     .description(
-      'Fills a new data directory, or an etcd, from a backup, while no server runs on it. The file is checked to its last byte before anything is written. Clients list anew and go on; later resourceVersions exceed all earlier ones.',
+      'Restores a backup into a new data directory or an etcd cluster. No server may be running on the target. The whole file is verified before anything is written. Clients relist and continue; new resourceVersions exceed all earlier ones.',
     )
-    .argument('<file>', 'made by flotilla backup')
+    .argument('<file>', 'file created by "flotilla backup"')
     .addOption(
-      new Option('--store <backend>', 'what to restore into').choices(['embedded', 'etcd']).default('embedded'),
+      new Option('--store <backend>', 'store to restore into').choices(['embedded', 'etcd']).default('embedded'),
     )
-    .option('--data-dir <dir>', 'where the store is to be; with etcd: where the keys of the control plane belong')
-    .option('--decrypt-with <keyfile>', 'what it was encrypted with (or FLOTILLA_BACKUP_PASSPHRASE)')
-    .option('--cluster-init', 'with --store etcd: into a new etcd of its own in the data directory')
-    .option('--advertise-host <host>', 'with --cluster-init: under which other servers will reach it')
-    .option('--etcd-listen-client <host:port>', 'with --cluster-init: as of flotilla server')
-    .option('--etcd-listen-peer <host:port>', 'with --cluster-init: as of flotilla server')
-    .option('--force', 'replace what is there; with --cluster-init: whatever became of the other members')
-    .addOption(new Option('-o, --output <format>', 'how to say what was done').choices(['json']))
+    .option('--data-dir <dir>', 'target data directory; with etcd, the directory for the control plane\'s keys')
+    .option('--decrypt-with <keyfile>', 'key file that encrypted the backup (or set FLOTILLA_BACKUP_PASSPHRASE)')
+    .option('--cluster-init', 'with --store etcd: restore into a new managed etcd in the data directory')
+    .option('--advertise-host <host>', 'with --cluster-init: address at which other servers reach this one')
+    .option('--etcd-listen-client <host:port>', 'with --cluster-init: same as for "flotilla server"')
+    .option('--etcd-listen-peer <host:port>', 'with --cluster-init: same as for "flotilla server"')
+    .option('--force', 'overwrite existing data; with --cluster-init, regardless of the other members\' state')
+    .addOption(new Option('-o, --output <format>', 'output format of the summary').choices(['json']))
   for (const option of etcdOptions()) command.addOption(option)
   command.action(async (file, flags) => {
     const [{ runWork }, { restore }] = await Promise.all([
@@ -81,44 +81,44 @@ function addRestore(program: Command, io: Io): void {
 type Verbs = typeof import('../client/cluster.ts')
 
 function addCluster(program: Command, io: Io): void {
-  const cluster = program.command('cluster').description('the etcd that the servers run: its members and their care')
+  const cluster = program.command('cluster').description('inspect and maintain the managed etcd cluster')
   const add = (usage: string, description: string) => withKubeconfig(cluster.command(usage).description(description))
   const run = (options: object, work: (verbs: Verbs, session: Session) => Promise<number>) =>
     runClient(io, options, async (session) => work(await import('../client/cluster.ts'), session))
 
-  add('members', 'who they are and how each does')
-    .option('-o, --output <format>', 'json')
+  add('members', 'list the etcd members and their health')
+    .option('-o, --output <format>', 'output format: json')
     .action((options) => run(options, (verbs, session) => verbs.members(session, options)))
-  add('status', 'whether it takes writes, bears a loss and has space; exit code 1 where not')
-    .option('-o, --output <format>', 'json')
+  add('status', 'check quorum, fault tolerance and free space; exits with 1 on a problem')
+    .option('-o, --output <format>', 'output format: json')
     .action((options) => run(options, (verbs, session) => verbs.clusterStatus(session, options)))
-  add('remove', 'take a member out, unless the others could not write without it')
-    .argument('<member>', 'NAME or id')
+  add('remove', 'remove a member, unless the cluster would lose quorum')
+    .argument('<member>', 'member name or ID')
     .action((member, options) => run(options, (verbs, session) => verbs.remove(session, member)))
-  add('defrag', 'forget old history and give its space back to the disk, one member at a time').action((options) =>
+  add('defrag', 'compact the history and defragment, one member at a time').action((options) =>
     run(options, (verbs, session) => verbs.defrag(session)),
   )
-  add('disarm', 'take writes again after etcd ran out of space').action((options) =>
+  add('disarm', 'clear the NOSPACE alarm so that etcd accepts writes again').action((options) =>
     run(options, (verbs, session) => verbs.disarm(session)),
   )
   withExamples(cluster, ['flotilla cluster members', 'flotilla cluster status', 'flotilla cluster remove m3-1f2e3d'])
 }
 
 function addSecrets(program: Command, io: Io): void {
-  const secrets = program.command('secrets').description('the keys that Secrets are encrypted with in the store')
+  const secrets = program.command('secrets').description('manage the encryption of Secrets at rest')
   withKubeconfig(secrets.command('status'))
-    .description('whether all Secrets are encrypted, and with which keys; exit code 1 where not')
-    .addOption(new Option('-o, --output <format>', 'for programs').choices(['json']))
+    .description('show which keys encrypt the Secrets; exits with 1 if any is unencrypted')
+    .addOption(new Option('-o, --output <format>', 'output format').choices(['json']))
     .action((options) =>
       runClient(io, options, async (session) => (await import('../client/secrets.ts')).secretsStatus(session, options)),
     )
   withKubeconfig(secrets.command('rotate'))
-    .description('make a new key, encrypt every Secret with it, and drop the old one, while the servers run')
+    .description('re-encrypt all Secrets with a new key and drop the old key, without downtime')
     .action((options) =>
       runClient(io, options, async (session) => (await import('../client/secrets.ts')).rotateSecrets(session)),
     )
   withExamples(secrets, [
     'flotilla secrets status',
-    'flotilla secrets rotate          now and then, and after somebody saw a backup or a disk',
+    'flotilla secrets rotate          periodically, and after a backup or disk was exposed',
   ])
 }

@@ -1,4 +1,4 @@
-/** Units as systemctl and fleetctl treat them: looked at, explained, and made to do something. */
+/** Unit commands, modeled on systemctl and fleetctl. */
 import type { Command } from 'commander'
 import type { DesiredState } from '../client/desired-state.ts'
 import { type Io, processIo } from '../client/io.ts'
@@ -19,12 +19,12 @@ export function addUnitCommands(program: Command, io: Io = processIo): void {
 
 function addStatus(program: Command, io: Io): void {
   const command = withKubeconfig(
-    program.command('status').description('the fleet at a glance, or units as systemctl shows them'),
+    program.command('status').description('show a summary of the fleet, or the status of units'),
   )
-    .argument('[unit...]', 'NAME; ".service" may be left out')
-    .option('-n, --lines <count>', 'how many lines of its log', '10')
-    .option('--all', 'every instance of a set, not the first 20')
-    .option('-o, --output <format>', 'json')
+    .argument('[unit...]', 'unit names; ".service" is optional')
+    .option('-n, --lines <count>', 'number of log lines to show', '10')
+    .option('--all', 'show all instances of a set instead of the first 20')
+    .option('-o, --output <format>', 'output format: json')
     .action((units, options) =>
       runClient(io, options, async (session) => (await import('../client/status.ts')).status(session, units, options)),
     )
@@ -38,15 +38,15 @@ function addStatus(program: Command, io: Io): void {
 
 function addTop(program: Command, io: Io): void {
   const command = withKubeconfig(
-    program.command('top').description('what uses processors and memory now; on a terminal until q'),
+    program.command('top').description('show CPU and memory usage; in a terminal, refreshes until you press q'),
   )
     .argument('[what]', 'machines, units or pods', 'machines')
-    .option('--sort-by <what>', 'cpu, memory or name', 'cpu')
-    .option('-l, --selector <labels>', 'only those with these labels, for example app=web')
+    .option('--sort-by <what>', 'sort by cpu, memory or name', 'cpu')
+    .option('-l, --selector <labels>', 'label selector, such as app=web')
     .option('-n, --namespace <name>', 'namespace of the pods')
     .option('-A, --all-namespaces', 'pods of all namespaces')
-    .option('--once', 'one look, also on a terminal')
-    .option('-o, --output <format>', 'json')
+    .option('--once', 'print once and exit, even in a terminal')
+    .option('-o, --output <format>', 'output format: json')
     .action((what, options) =>
       runClient(io, options, async (session) => (await import('../client/top.ts')).top(session, what, options)),
     )
@@ -60,18 +60,18 @@ function addTop(program: Command, io: Io): void {
 
 function addJournal(program: Command, io: Io): void {
   const command = withKubeconfig(
-    program.command('journal').description('logs of units, sets and machines, from wherever they are, as one by time'),
+    program.command('journal').description('show the logs of units, sets and machines, merged by time'),
   )
-    .argument('[what...]', 'units (".service" may be left out), sets, or machine/NAME for all of a machine')
-    .option('-f, --follow', 'go on with new lines, also when the unit moves')
-    .option('-n, --lines <count>', 'only the newest lines, or "all" (default: all, with -f 10)')
-    .option('-l, --selector <labels>', 'units with these labels, for example app=web')
+    .argument('[what...]', 'units (".service" is optional), sets, or machine/NAME for a machine\'s whole journal')
+    .option('-f, --follow', 'stream new lines, following units that move')
+    .option('-n, --lines <count>', 'number of recent lines, or "all" (default: all; 10 with -f)')
+    .option('-l, --selector <labels>', 'label selector for units, such as app=web')
     .option(
       '--since <when>',
-      'only what was logged since: 10m, "2026-12-18 13:00", yesterday, or another time as journalctl takes it',
+      'show entries since a time in journalctl syntax: 10m, "2026-12-18 13:00", yesterday',
     )
-    .option('--after-cursor <cursor>', 'go on behind this line, as -o json names it')
-    .option('-o, --output <format>', 'short, json or cat (the messages alone)', 'short')
+    .option('--after-cursor <cursor>', 'show entries after this cursor (see -o json)')
+    .option('-o, --output <format>', 'output format: short, json or cat (messages only)', 'short')
     .action((words, options) =>
       runClient(io, options, async (session) =>
         (await import('../client/journal.ts')).journal(session, words, options),
@@ -80,7 +80,7 @@ function addJournal(program: Command, io: Io): void {
   withExamples(command, [
     'flotilla journal web.service -n 20',
     'flotilla journal -f web',
-    'flotilla journal web@.service -f              all instances of the set, as they come',
+    'flotilla journal web@.service -f              all current and future instances',
     'flotilla journal web --since 10m -o cat | grep error',
     'flotilla journal machine/m1 -f',
   ])
@@ -88,11 +88,11 @@ function addJournal(program: Command, io: Io): void {
 
 function addWhy(program: Command, io: Io): void {
   const command = withKubeconfig(
-    program.command('why').description('why a unit, pod, Service or machine is as it is, and what to do'),
+    program.command('why').description('explain the state of a unit, pod, Service or machine and suggest a fix'),
   )
     .argument(
       '<object>',
-      'unit/NAME, pod/NAMESPACE/NAME, service/NAMESPACE/NAME, machine/NAME, or the bare name of a unit',
+      'unit/NAME, pod/NAMESPACE/NAME, service/NAMESPACE/NAME, machine/NAME, or a unit name',
     )
     .action((object, options) =>
       runClient(io, options, async (session) => (await import('../client/why.ts')).why(session, object)),
@@ -100,19 +100,19 @@ function addWhy(program: Command, io: Io): void {
   withExamples(command, [
     'flotilla why web.service',
     'flotilla why pod/default/web',
-    'flotilla why service/web                      where a way through it ends',
+    'flotilla why service/web                      trace the path to its endpoints',
     'flotilla why machine/m1',
   ])
 }
 
 function addExec(program: Command, io: Io): void {
   const command = withKubeconfig(
-    program.command('exec').description('run a command on a machine; its exit code is ours'),
+    program.command('exec').description('run a command on a machine and exit with its exit code'),
   )
-    .argument('<where>', 'MACHINE, or unit/NAME for the machine that holds it')
+    .argument('<where>', 'machine name, or unit/NAME for the machine that runs the unit')
     .argument('[command...]', 'after --: the command and its arguments')
-    .option('-i, --stdin', 'give it our standard input')
-    .option('-t, --tty', 'give it a terminal')
+    .option('-i, --stdin', 'pass standard input to the command')
+    .option('-t, --tty', 'allocate a terminal')
     .action((where, words, options) =>
       runClient(io, options, async (session) =>
         (await import('../client/exec.ts')).exec(session, where, words, options),
@@ -128,9 +128,9 @@ function addExec(program: Command, io: Io): void {
 
 function addCat(program: Command, io: Io): void {
   const command = withKubeconfig(
-    program.command('cat').description('unit files and their drop-ins, as they are stored'),
+    program.command('cat').description('print unit files and their drop-ins'),
   )
-    .argument('<unit...>', 'NAME; ".service" may be left out')
+    .argument('<unit...>', 'unit names; ".service" is optional')
     .action((units, options) =>
       runClient(io, options, async (session) => (await import('../client/cat.ts')).cat(session, units)),
     )
@@ -139,9 +139,9 @@ function addCat(program: Command, io: Io): void {
 
 function addRestart(program: Command, io: Io): void {
   const command = withKubeconfig(
-    program.command('restart').description('restart units where they are, and wait until they are up'),
+    program.command('restart').description('restart units in place and wait until they are up'),
   )
-    .argument('<unit...>', 'NAME; ".service" may be left out. Instances of a set go by its maxUnavailable')
+    .argument('<unit...>', 'unit names; ".service" is optional. Sets restart within their maxUnavailable')
     .action((units, options) =>
       runClient(io, options, async (session) => (await import('../client/unit-actions.ts')).restart(session, units)),
     )
@@ -150,9 +150,9 @@ function addRestart(program: Command, io: Io): void {
 
 function addReload(program: Command, io: Io): void {
   const command = withKubeconfig(
-    program.command('reload').description('have units read their configuration again (ExecReload=), without a stop'),
+    program.command('reload').description('reload the configuration of units (ExecReload=)'),
   )
-    .argument('<unit...>', 'NAME; ".service" may be left out. Instances of a set go one after the other')
+    .argument('<unit...>', 'unit names; ".service" is optional. Sets reload one instance at a time')
     .action((units, options) =>
       runClient(io, options, async (session) =>
         (await import('../client/unit-actions.ts')).restart(session, units, 'reload'),
@@ -163,9 +163,9 @@ function addReload(program: Command, io: Io): void {
 
 function addKill(program: Command, io: Io): void {
   const command = withKubeconfig(program.command('kill').description("send a signal to units' processes"))
-    .argument('<unit...>', 'NAME, or a set for all of its instances; ".service" may be left out')
-    .option('-s, --signal <signal>', 'which signal, for example SIGUSR1 or HUP', 'SIGTERM')
-    .option('--kill-who <who>', 'main, control or all processes', 'all')
+    .argument('<unit...>', 'unit or set names; ".service" is optional')
+    .option('-s, --signal <signal>', 'signal to send, such as SIGUSR1 or HUP', 'SIGTERM')
+    .option('--kill-who <who>', 'processes to signal: main, control or all', 'all')
     .action((units, options) =>
       runClient(io, options, async (session) =>
         (await import('../client/unit-actions.ts')).kill(session, units, options),
@@ -174,7 +174,7 @@ function addKill(program: Command, io: Io): void {
   withExamples(command, ['flotilla kill -s HUP --kill-who main web.service', 'flotilla kill -s KILL web@3.service'])
 }
 
-/** fleet's four words, which all do the same thing: say what a unit shall be, and wait until it is. */
+/** A fleetctl verb that sets a unit's desired state and waits for it. */
 interface Word {
   readonly word: string
   readonly state: DesiredState
@@ -182,22 +182,22 @@ interface Word {
 }
 
 const WORDS: readonly Word[] = [
-  { word: 'start', state: 'launched', description: 'have units run (desiredState: launched)' },
+  { word: 'start', state: 'launched', description: 'start units (desiredState: launched)' },
   { word: 'stop', state: 'loaded', description: 'stop units and leave them on their machines (desiredState: loaded)' },
-  { word: 'load', state: 'loaded', description: 'place units without starting them (desiredState: loaded)' },
+  { word: 'load', state: 'loaded', description: 'schedule units without starting them (desiredState: loaded)' },
   {
     word: 'unload',
     state: 'inactive',
-    description: 'stop units and take them off their machines (desiredState: inactive)',
+    description: 'stop units and remove them from their machines (desiredState: inactive)',
   },
 ]
 
 function addDesiredStates(program: Command, io: Io): void {
   for (const { word, state, description } of WORDS) {
     const command = withKubeconfig(program.command(word).description(description))
-      .argument('<unit...>', 'NAME, or a set for all of its instances; ".service" may be left out')
-      .option('--no-wait', 'say it and go')
-      .option('--timeout <duration>', 'how long to wait for it', '60s')
+      .argument('<unit...>', 'unit or set names; ".service" is optional')
+      .option('--no-wait', 'return without waiting for the new state')
+      .option('--timeout <duration>', 'how long to wait for the new state', '60s')
       .action((units, options) =>
         runClient(io, options, async (session) =>
           (await import('../client/desired-state.ts')).desire(session, state, units, options),

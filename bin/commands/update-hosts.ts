@@ -1,4 +1,4 @@
-/** Hosts that take releases into slots, and releases to try that with. */
+/** `flotilla update init` and `flotilla update example`. */
 import type { Command } from 'commander'
 import type { Io } from '../client/io.ts'
 import { runWork, withExamples } from '../client/session.ts'
@@ -12,10 +12,10 @@ interface Init {
 export function addUpdateHostCommands(update: Command, io: Io): void {
   const init = update
     .command('init')
-    .description('write what a host with two system partitions, GRUB and RAUC needs; existing files stay')
-    .option('--dir <dir>', "root of the host's files, or of those that its image is made of", '/')
-    .option('--compatible <name>', 'what releases must say they are for; such as debian-amd64 unless given')
-    .option('--print', 'show the files and write nothing')
+    .description('write the GRUB and RAUC configuration for an A/B host; keeps existing files')
+    .option('--dir <dir>', 'root directory of the host or of its image', '/')
+    .option('--compatible <name>', 'RAUC compatible string that releases must match (default: detected, such as debian-amd64)')
+    .option('--print', 'print the files instead of writing them')
     .action(({ dir, compatible, print }: Init) =>
       runWork(io, async ({ say }) => {
         const { hostFiles, initHost, ownCompatible } = await import('../update/init.ts')
@@ -27,17 +27,17 @@ export function addUpdateHostCommands(update: Command, io: Io): void {
   withExamples(init, ['flotilla update init --print', 'flotilla update init --dir ./rootfs --compatible edge-amd64'])
   const example = update
     .command('example')
-    .summary('make small signed releases for the machines of "flotilla up"')
+    .summary('build signed example releases for the machines of "flotilla up"')
     .description(
-      'Makes small signed releases for the machines of "flotilla up". They take those in the folder "releases" of its data directory, and other hosts cannot boot them.',
+      'Builds small signed releases for the machines of "flotilla up", which read them from "releases" in the data directory. Other hosts cannot boot them.',
     )
-    .argument('<dir>', 'where to; its authority signs them, and is made where there is none')
-    .argument('[version...]', '2.0, and 3.0 which is not well, unless given')
+    .argument('<dir>', 'output directory; its signing CA is created if missing')
+    .argument('[version...]', 'versions to build (default: 2.0, and 3.0, which fails its health checks)')
     .action((dir: string, versions: string[]) =>
       runWork(io, async ({ say }) => {
         const { EXAMPLES, exampleBundle } = await import('../update/example.ts')
         const wrong = versions.find((version) => !/^\w[\w.+-]*$/.test(version))
-        if (wrong !== undefined) throw new Error(`"${wrong}" is no version`)
+        if (wrong !== undefined) throw new Error(`"${wrong}" is not a valid version`)
         for (const version of versions.length > 0 ? versions : Object.keys(EXAMPLES))
           await say(await exampleBundle(dir, version))
       }),

@@ -1,29 +1,29 @@
-/** Updates of machines: how far they are, and what people have a say in. */
+/** `flotilla update` and `flotilla reboot`. */
 import type { Command } from 'commander'
 import { type Io, processIo } from '../client/io.ts'
 import { runClient, withExamples, withKubeconfig } from '../client/session.ts'
 import { addUpdateHostCommands } from './update-hosts.ts'
 
 export function addUpdateCommands(program: Command, io: Io = processIo): void {
-  const update = program.command('update').description('updates of the machines: see, pause, approve, take back')
+  const update = program.command('update').description('monitor and control operating system updates')
   addStatus(update, io)
   addSteering(update, io)
   addUpdateHostCommands(update, io)
   withExamples(update, [
     'flotilla update status',
-    'flotilla update pause                   nobody reboots for an update any more',
+    'flotilla update pause                   start no more update reboots',
     'flotilla update resume default',
-    'flotilla reboot m1                      when its turn comes',
+    'flotilla reboot m1                      once a reboot slot is free',
   ])
   addReboot(program, io)
 }
 
 function addStatus(update: Command, io: Io): void {
   const command = withKubeconfig(
-    update.command('status').description('how far each UpdatePolicy is, with its machines and what they wait for'),
+    update.command('status').description('show the progress of each UpdatePolicy and its machines'),
   )
-    .argument('[policy...]', 'NAMEs of UpdatePolicies; all unless given')
-    .option('-o, --output <format>', 'json')
+    .argument('[policy...]', 'UpdatePolicy names (default: all)')
+    .option('-o, --output <format>', 'output format: json')
     .action((names, options) =>
       runClient(io, options, async (session) =>
         (await import('../client/update-status.ts')).updateStatus(session, names, options),
@@ -33,16 +33,16 @@ function addStatus(update: Command, io: Io): void {
 }
 
 const STEPS = [
-  ['pause', 'give no machine a turn any more; those that reboot now come back', 'all unless given'],
-  ['resume', 'go on where it was paused', 'the only one unless given'],
-  ['approve', 'say yes to what it waits for: the next stage, or to go on after failures', 'the only one unless given'],
-  ['rollback', 'take all its machines back to the release they had before', 'the only one unless given'],
+  ['pause', 'grant no more reboot slots; reboots in progress finish', 'default: all'],
+  ['resume', 'resume a paused rollout', 'optional if there is only one'],
+  ['approve', 'approve the next stage, or continue after failures', 'optional if there is only one'],
+  ['rollback', "return the policy's machines to their previous release", 'optional if there is only one'],
 ] as const
 
 function addSteering(update: Command, io: Io): void {
   for (const [step, description, which] of STEPS) {
     const command = withKubeconfig(update.command(step).description(description))
-      .argument('[policy...]', `NAMEs of UpdatePolicies; ${which}`)
+      .argument('[policy...]', `UpdatePolicy names (${which})`)
       .action((names, options) =>
         runClient(io, options, async (session) =>
           (await import('../client/update-steering.ts')).steer(session, step, names),
@@ -54,13 +54,13 @@ function addSteering(update: Command, io: Io): void {
 
 function addReboot(program: Command, io: Io): void {
   const command = withKubeconfig(
-    program.command('reboot').description('reboot machines when their turn comes, drained and one after the other'),
+    program.command('reboot').description('drain and reboot machines as reboot slots become free'),
   )
-    .argument('<machine...>', 'NAMEs of machines')
+    .argument('<machine...>', 'machine names')
     .action((machines, options) =>
       runClient(io, options, async (session) =>
         (await import('../client/update-steering.ts')).reboot(session, machines),
       ),
     )
-  withExamples(command, ['flotilla reboot m1', 'flotilla why machine/m1        what it waits for'])
+  withExamples(command, ['flotilla reboot m1', 'flotilla why machine/m1        show what the reboot is waiting for'])
 }
