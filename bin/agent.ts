@@ -1,4 +1,4 @@
-/** `flotilla agent`: credentials from the kubeconfig, a driver for this host, and the agent between them. */
+/** `flotilla agent`: loads credentials, selects a unit driver and runs the node agent. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { KubeConfig } from '@kubernetes/client-node'
@@ -40,7 +40,7 @@ export async function agent(flags: AgentFlags): Promise<void> {
   const log = createLog(flags.logLevel, 'agent')
   const kubeconfig = loadKubeconfig(flags.kubeconfig)
   await openDataDir(dataDir)
-  // The machine's units run on without a server, and start without one.
+  // Not fatal: units must start and keep running without a server.
   const outdated = whyOutdated(kubeconfig, flags.kubeconfig)
   if (outdated !== undefined) log.error(outdated)
   const file = join(dataDir, 'agent', 'servers.json')
@@ -50,7 +50,7 @@ export async function agent(flags: AgentFlags): Promise<void> {
   const serve = tls && { ...addressOf(flags.listen), tls }
   const etcdV2 = tls && etcdV2Of(servers.list, flags, tls)
   if (serve === undefined)
-    log.warn('the kubeconfig holds no certificate for this machine: logs, exec and etcd v2 are not served')
+    log.warn('the kubeconfig has no certificate for this machine; logs, exec and etcd v2 are disabled')
   const { driver, reason } = await openUnitDriver({ kind: flags.driver, dataDir, log })
   log.info({ name, driver: driver.kind, reason }, 'agent starts')
   const client = connect({ kubeconfig, servers: servers.list, userAgent: 'flotilla-agent' })
@@ -88,7 +88,7 @@ interface Renewable {
   readonly log: Logger
 }
 
-/** Undefined where the certificate lies in no file of its own: whoever wrote the kubeconfig renews it. */
+/** Undefined if the certificate is embedded in the kubeconfig, whose author must then renew it. */
 function renewalOf({ client, name, kubeconfig, path, tls, log }: Renewable): Renewal | undefined {
   const { certFile: certificateFile } = kubeconfig.getCurrentUser() ?? {}
   if (tls === undefined || !certificateFile) return undefined
@@ -97,7 +97,7 @@ function renewalOf({ client, name, kubeconfig, path, tls, log }: Renewable): Ren
   return certificateRenewal({ client, machineName: name, subject, tls, certificateFile, keepTrust: keep, log })
 }
 
-/** A machine's one certificate opens the API to it and its own endpoint to the API server; other users have no endpoint. */
+/** A machine's certificate is both its client and its serving certificate. Other users serve no endpoint. */
 function certificateOf(kubeconfig: KubeConfig): ServeSettings['tls'] | undefined {
   const user = kubeconfig.getCurrentUser()
   const cluster = kubeconfig.getCurrentCluster()
@@ -118,11 +118,11 @@ function etcdV2Of(
   return { listen: addresses.map((text) => addressOf(text.trim())), servers, tls, allowedHosts }
 }
 
-/** `127.0.0.1:4001` or `[::1]:4001`. Throws a sentence. */
+/** Parses `127.0.0.1:4001` or `[::1]:4001`. */
 function addressOf(listen: string): { readonly host: string; readonly port: number } {
   const [, host, port] = /^(.+):(\d{1,5})$/.exec(listen) ?? []
   if (host === undefined || Number(port) > 65_535)
-    throw new Error(`cannot listen on "${listen}": give HOST:PORT, for example 127.0.0.1:4001`)
+    throw new Error(`cannot listen on "${listen}": expected HOST:PORT, for example 127.0.0.1:4001`)
   return { host: host.replace(/^\[(.*)\]$/, '$1'), port: Number(port) }
 }
 

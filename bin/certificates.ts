@@ -1,4 +1,4 @@
-/** `flotilla certs`: the certificates that lie on this host, and when each ends. */
+/** `flotilla certs`: lists this host's certificates and their expiry dates. */
 import { X509Certificate } from 'node:crypto'
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -13,7 +13,7 @@ export interface CertificateFolders {
 const EXTENSION = '.crt'
 const COLUMNS = ['certificate', 'for', 'left', 'ends'].map((name) => ({ name }))
 
-/** A table. Throws a sentence where there is nothing to show. */
+/** Throws if there are no certificates. */
 export async function certificateTable(
   { dataDir, configDir }: CertificateFolders,
   nowMs = Date.now(),

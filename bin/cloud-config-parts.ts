@@ -1,4 +1,4 @@
-/** What a cloud-config says of etcd, fleet, flannel and locksmith, done with the parts of Flotilla: join, label, agree on what all share. */
+/** Maps the etcd, fleet, flannel and locksmith sections of a cloud-config to joining, labels and fleet-wide objects. */
 import { existsSync } from 'node:fs'
 import { networkInterfaces } from 'node:os'
 import { join as joinPath } from 'node:path'
@@ -17,18 +17,18 @@ import { type Invitation, isInvitationUrl, readInvitation } from './invitation.t
 import { join } from './join.ts'
 import { machineNameFor, machineNameOfHost } from './machine-name.ts'
 
-/** The machine itself is as it should be; its fleet did not answer, or did not admit it. */
+/** The machine is configured, but the fleet was unreachable or rejected it. */
 export class FleetAwayError extends Error {}
 
-/** Data of a server, and what a machine has once it joined. */
+/** The kubeconfigs of a server and of a joined machine. */
 const ADMINISTRATOR = '/var/lib/flotilla/kubeconfig'
 const MEMBER = joinPath(CONFIG_DIR, 'kubeconfig')
 const SERVER_TIMEOUT_MS = 60_000
 
-/** Why no machine can join with it; undefined where one can, as far as its text tells. */
+/** Checks the syntax of a join URL. Returns the problem, if any. */
 export function discoveryFault(url: string): string | undefined {
-  const make = 'write the URL that "flotilla token create --url" prints'
-  if (!isInvitationUrl(url)) return `this discovery URL admits no machine to a fleet: ${make}`
+  const make = 'use the URL that "flotilla token create --url" prints'
+  if (!isInvitationUrl(url)) return `a machine cannot join a fleet with this discovery URL: ${make}`
   try {
     readInvitation({ server: url })
     return undefined
@@ -37,7 +37,7 @@ export function discoveryFault(url: string): string | undefined {
   }
 }
 
-/** Does what is not done yet. Rejects with a FleetAwayError where a server is needed and does not help. */
+/** Idempotent. Rejects with `FleetAwayError` if a required server request fails. */
 export async function applyParts(parts: Parts, session: Surroundings): Promise<void> {
   try {
     await joinFleet(parts, session)
@@ -46,14 +46,16 @@ export async function applyParts(parts: Parts, session: Surroundings): Promise<v
     const labels = { ...parts.labels, ...(parts.reboots && !isServers ? labelsOfReboots(parts.reboots) : {}) }
     if (existsSync(MEMBER)) await labelMachine(labels, session)
     else if (Object.keys(labels).length > 0)
-      await session.say('this host belongs to no fleet, so it has no labels yet: apply this again once it has joined')
+      await session.say(
+        'labels not applied because this host has not joined a fleet: apply this file again after joining',
+      )
   } catch (cause) {
     if (session.signal.aborted) throw cause
     throw new FleetAwayError((cause as Error).message, { cause })
   }
 }
 
-/** Of this host: one that has just been started is waited for. */
+/** Whether this host runs a server. Waits for one that is starting. */
 async function hasServer(signal: AbortSignal): Promise<boolean> {
   const { stdout } = await run('systemctl', ['is-active', 'flotilla-server.service'], { signal })
   if (!/^(?:active|activating)$/m.test(stdout)) return false
@@ -72,25 +74,25 @@ async function joinFleet({ discovery, name, address, interface: named }: Parts, 
   const invitation = discovery === undefined ? undefined : readInvitation({ server: discovery })
   if (invitation?.asServer) return joinAsServer(invitation, name, session)
   if (invitation === undefined && (settings.size === 0 || !existsSync(MEMBER))) return
-  // A member keeps its name, whatever the host is called by now: under another one it would have to be admitted anew.
+  // A member keeps its name even if the host was renamed; a new name would require joining again.
   const present = existsSync(MEMBER) ? machineNameFor(loadKubeconfig(MEMBER)) : undefined
   const quiet = { ...session, say: sayingNews(session) }
   const fleet = invitation && { invitation, name: present ?? (name && machineNameOfHost(name)) }
   await installAgent(settings, quiet, fleet)
 }
 
-/** Once: what admits it counts for an hour. */
+/** Runs only once: the admission credentials expire after an hour. */
 async function joinAsServer(invitation: Invitation, name: string | undefined, session: Surroundings): Promise<void> {
   if (existsSync(ADMINISTRATOR)) return
   const { kubeconfig } = await join(invitation, { name, configDir: CONFIG_DIR }, session.say, session.signal)
   await installServer(new Map(Object.entries({ FLOTILLA_STORE: 'etcd', FLOTILLA_JOIN: kubeconfig })), session)
 }
 
-/** Applied again, a cloud-config has nothing to tell. */
+/** Suppresses the output of an installation that changed nothing. */
 function sayingNews({ say }: Surroundings): Surroundings['say'] {
   let isNews = false
   return async (text) => {
-    if (text.endsWith(': runs already')) return
+    if (text.endsWith(': already running')) return
     isNews ||= !text.startsWith('ready: ')
     if (isNews) await say(text)
   }
@@ -120,12 +122,12 @@ async function withApi<T>(kubeconfig: string, work: (api: Api) => Promise<T>): P
   return work(api).finally(() => api.close())
 }
 
-/** What all machines share is made where there is none: what people have decided since stays. */
+/** Creates missing fleet-wide objects and never overwrites existing ones. */
 async function agreeWithFleet({ reboots, network }: Parts, { say, signal }: Surroundings): Promise<void> {
   if (!reboots && !network) return
   await withApi(ADMINISTRATOR, async (api) => {
-    if (reboots && (await makePolicy(api, reboots, signal))) await say('updatepolicy/default: made, for all machines')
-    if (network && (await makeNetwork(api, network, signal))) await say('network of the fleet: made')
+    if (reboots && (await makePolicy(api, reboots, signal))) await say('updatepolicy/default: created for all machines')
+    if (network && (await makeNetwork(api, network, signal))) await say('fleet network: created')
   })
 }
 
@@ -139,7 +141,7 @@ async function makePolicy(api: Api, { strategy, window }: Reboots, signal: Abort
   return true
 }
 
-/** Through the door of old clients, which reads what flannel was configured with. */
+/** Writes through the etcd v2 API, which understands flannel's configuration format. */
 async function makeNetwork(api: Api, value: string, signal: AbortSignal): Promise<boolean> {
   try {
     await api.request('PUT', '/v2/keys/coreos.com/network/config', { query: { value, prevExist: 'false' }, signal })

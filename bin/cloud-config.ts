@@ -1,4 +1,4 @@
-/** `flotilla cloud-config`: finds the file, checks all of it, and only then changes the machine. */
+/** `flotilla cloud-config`: locates the file and validates all of it before changing the machine. */
 import { chmod, mkdir, readFile } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { join } from 'node:path'
@@ -25,7 +25,7 @@ import type { Surroundings } from './client/session.ts'
 import { applyParts, discoveryFault, FleetAwayError } from './cloud-config-parts.ts'
 import { whyUnreadable } from './failure.ts'
 
-/** Rejects with a sentence where the file has errors; it can be applied with warnings. */
+/** Rejects on errors. Warnings are only printed. */
 export async function validateCloudConfig(file: string, io: Io, { say }: Surroundings): Promise<void> {
   const { findings } = readUserData(await userDataOf(file, io), { discoveryFault })
   for (const finding of findings) await say(lineOf(file, finding))
@@ -40,7 +40,7 @@ export interface ApplyFlags {
   readonly dataDir: string
 }
 
-/** What a service manager takes for "try again" (EX_TEMPFAIL of sysexits.h). */
+/** EX_TEMPFAIL from sysexits.h, which makes the service manager retry. */
 const TRY_AGAIN = 75
 
 export async function applyCloudConfig(
@@ -50,7 +50,7 @@ export async function applyCloudConfig(
   session: Surroundings,
 ): Promise<void> {
   if ([file, flags.url, flags.boot].filter((each) => each !== undefined).length !== 1)
-    throw new Error('give one of FILE, --url and --boot')
+    throw new Error('specify exactly one of FILE, --url and --boot')
   if (process.getuid?.() !== 0) throw new Error('a cloud-config changes the whole machine: run this with sudo')
   try {
     const source = await sourceOf(file, flags, io, session.signal)
@@ -59,7 +59,7 @@ export async function applyCloudConfig(
   } catch (error) {
     const isForLater = error instanceof SourceAwayError || error instanceof FleetAwayError
     if (!isForLater || !flags.boot) throw error
-    session.note(`${error.message}; this is tried again`)
+    session.note(`${error.message}; will retry`)
     io.setExitCode(TRY_AGAIN)
   }
 }
@@ -99,10 +99,10 @@ async function applySource({ name, bytes, metadata }: Source, dataDir: string, s
   })
   await applyParts(partsOf(config), { ...session, say: tell })
   if (read.is === 'script' && !isRepeated) await startScript(read.script, dataDir, tell)
-  await say(changes === 0 ? `${name}: all is so already` : `${name}: applied`)
+  await say(changes === 0 ? `${name}: unchanged` : `${name}: applied`)
 }
 
-/** What the file itself says goes before what the platform says; keys of both count. */
+/** The file overrides the platform's metadata, except that SSH keys are merged. */
 function withMetadata(read: UserDataRead, { hostname: name, keys = [] }: Partial<Metadata> = {}): CloudConfig {
   const config = read.is === 'cloud-config' ? read.config : {}
   const all = [...keys, ...(config.ssh_authorized_keys ?? [])]
@@ -113,7 +113,7 @@ function withMetadata(read: UserDataRead, { hostname: name, keys = [] }: Partial
   }
 }
 
-/** In a unit of its own, so that it may take as long as it likes, and its journal can be read. */
+/** Runs the script in a transient unit, so that it has no time limit and has its own journal. */
 async function startScript(script: string, dataDir: string, say: Surroundings['say']): Promise<void> {
   const folder = join(dataDir, 'scripts')
   await mkdir(folder, { recursive: true, mode: 0o700 })
@@ -122,12 +122,12 @@ async function startScript(script: string, dataDir: string, say: Surroundings['s
   await writeDurable(file, script, 0o700)
   const unit = 'flotilla-user-script'
   await must('systemd-run', [`--unit=${unit}`, '--collect', '--no-block', '--quiet', file])
-  await say(`${unit}.service: started, and "journalctl -u ${unit}" shows what it says`)
+  await say(`${unit}.service: started; see "journalctl -u ${unit}" for its output`)
 }
 
 function refuseErrors(file: string, findings: readonly Finding[]): void {
   if (findings.some(({ severity }) => severity === 'error'))
-    throw new Error(`${file} has ${counted(findings, 'error')}: nothing of it is applied before that is mended`)
+    throw new Error(`${file} has ${counted(findings, 'error')}; nothing is applied until the file is fixed`)
 }
 
 function counted(findings: readonly Finding[], severity: Finding['severity']): string {
@@ -135,7 +135,7 @@ function counted(findings: readonly Finding[], severity: Finding['severity']): s
   return count === 1 ? `1 ${severity}` : `${count} ${severity}s`
 }
 
-/** As compilers write it, so that editors find the place. */
+/** Uses the compiler format, which editors can jump to. */
 function lineOf(file: string, { severity, line, column, message }: Finding): string {
   return `${file}:${line}:${column}: ${severity}: ${message}`
 }

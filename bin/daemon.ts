@@ -30,7 +30,6 @@ export function createLog(level: string, name: string): Logger {
   return pino({ level, name, base: { name }, timestamp: pino.stdTimeFunctions.isoTime }, destination)
 }
 
-
 /** Creates the data directory with mode 0700 if it is missing. Rejects if it is not writable. */
 export async function openDataDir(dataDir: string): Promise<void> {
   try {

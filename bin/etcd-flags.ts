@@ -23,7 +23,9 @@ interface Etcd {
 }
 
 export const etcdOptions = () => [
-  new Option('--etcd-endpoints <urls>', 'comma-separated URLs of an external etcd cluster').env('FLOTILLA_ETCD_ENDPOINTS'),
+  new Option('--etcd-endpoints <urls>', 'comma-separated URLs of an external etcd cluster').env(
+    'FLOTILLA_ETCD_ENDPOINTS',
+  ),
   new Option('--etcd-ca <file>', 'CA certificate for verifying etcd').env('FLOTILLA_ETCD_CA'),
   new Option('--etcd-cert <file>', 'client certificate for etcd').env('FLOTILLA_ETCD_CERT'),
   new Option('--etcd-key <file>', 'private key for --etcd-cert').env('FLOTILLA_ETCD_KEY'),
@@ -71,23 +73,25 @@ interface WithEtcd extends OwnEtcdFlags, EtcdFlags {
 }
 
 export const ownEtcdOptions = () => [
-  new Option('--cluster-init', 'with --store etcd: start a managed etcd as a new cluster').env(
-    'FLOTILLA_CLUSTER_INIT',
-  ),
-  new Option('--join <kubeconfig>', 'with --store etcd: start a managed etcd and join the cluster of this admin kubeconfig').env(
-    'FLOTILLA_JOIN',
-  ),
+  new Option('--cluster-init', 'with --store etcd: start a managed etcd as a new cluster').env('FLOTILLA_CLUSTER_INIT'),
+  new Option(
+    '--join <kubeconfig>',
+    'with --store etcd: start a managed etcd and join the cluster of this admin kubeconfig',
+  ).env('FLOTILLA_JOIN'),
   new Option(
     '--discovery <url>',
     'bootstrap several servers at once with a URL from "flotilla discovery new", or join running servers with one from "flotilla token create --server --url"',
   ).env('FLOTILLA_DISCOVERY'),
-  new Option('--etcd-listen-client <host:port>', 'client address of the managed etcd (port 0: any; default port 2379)').env(
-    'FLOTILLA_ETCD_LISTEN_CLIENT',
-  ),
+  new Option(
+    '--etcd-listen-client <host:port>',
+    'client address of the managed etcd (port 0: any; default port 2379)',
+  ).env('FLOTILLA_ETCD_LISTEN_CLIENT'),
   new Option('--etcd-listen-peer <host:port>', 'peer address of the managed etcd (default port 2380)').env(
     'FLOTILLA_ETCD_LISTEN_PEER',
   ),
-  new Option('--etcd-quota-bytes <n>', 'storage quota of the managed etcd (default: 2147483648)').env('FLOTILLA_ETCD_QUOTA_BYTES'),
+  new Option('--etcd-quota-bytes <n>', 'storage quota of the managed etcd (default: 2147483648)').env(
+    'FLOTILLA_ETCD_QUOTA_BYTES',
+  ),
   new Option('--etcd-binary <file>', 'path to the etcd binary (default: etcd in $PATH)').env('FLOTILLA_ETCD_BINARY'),
 ]
 

@@ -1,7 +1,4 @@
-/**
- * The first words with a server that is known by the hash of its authority's key alone: who answers there, and what time
- * it is. Nothing secret is said.
- */
+/** Verifies a server against a CA key hash and checks the clock skew, before any secret is sent. */
 import { X509Certificate } from 'node:crypto'
 import type { IncomingMessage } from 'node:http'
 import { request } from 'node:https'
@@ -11,10 +8,10 @@ import { DeadlineError, withDeadline } from '../lib/deadline.ts'
 import { COMMAND_TIMEOUT_MS, scaledTimeout } from '../lib/timeouts.ts'
 import type { Invitation } from './invitation.ts'
 
-/** Certificates count from so long before they were signed. */
+/** Certificates are backdated by this much. */
 const CLOCK_TOLERANCE_MS = 5 * 60_000
 
-/** Resolves with the server's authority, PEM, or two while one replaces the other. Rejects with a sentence. */
+/** Resolves to the server's CA certificate in PEM format, or to both CAs during a rotation. */
 export async function meetServer(
   { server, caHash }: Pick<Invitation, 'server' | 'caHash'>,
   signal: AbortSignal,
@@ -26,13 +23,13 @@ export async function meetServer(
   const asking = withDeadline(signal, scaledTimeout(COMMAND_TIMEOUT_MS), (deadline) => ask(server, onReached, deadline))
   const { chain, date } = await asking.catch((cause) => {
     if (signal.aborted) throw cause
-    throw new Error(`no server answers at ${server.host}: ${whySilent(server, cause, isReached)}`, { cause })
+    throw new Error(`cannot reach a server at ${server.host}: ${whySilent(server, cause, isReached)}`, { cause })
   })
-  // The certificates that it shows prove nothing until one has the expected key.
+  // The presented chain is untrusted until a certificate matches the pinned key.
   const authorities = trustedBy(caHash, chain)
   if (authorities.length === 0)
     throw new Error(
-      `another authority than --ca-hash says answers at ${server.host}: it is another fleet, or somebody in between. Make a new line with flotilla token create`,
+      `the CA of ${server.host} does not match --ca-hash: it belongs to another fleet, or the connection is intercepted. Get a new join command with flotilla token create`,
     )
   if (date !== undefined) requireSameTime(Date.parse(date), Date.now())
   return authorities.join('')
@@ -68,30 +65,30 @@ function chainOf(socket: TLSSocket): X509Certificate[] {
   return chain
 }
 
-/** Throws a sentence with both times: certificates, and what people read in logs, count on their being the same. */
+/** Throws on clock skew, which would break certificate validation and log timestamps. */
 export function requireSameTime(serverMs: number, hereMs: number): void {
   if (Number.isNaN(serverMs) || Math.abs(serverMs - hereMs) <= CLOCK_TOLERANCE_MS) return
   const [here, there] = [hereMs, serverMs].map((ms) => new Date(ms).toISOString().slice(0, 16))
   throw new Error(
-    `the clock of this host says ${here}Z and the server's ${there}Z: set the wrong one (timedatectl set-ntp true), then join again`,
+    `this host's clock reads ${here}Z but the server's reads ${there}Z: correct the wrong one (timedatectl set-ntp true), then join again`,
   )
 }
 
 const LOOPBACK = /^(?:127\..*|\[::1\]|localhost)$/
 const REASONS: readonly (readonly [code: RegExp, reason: string])[] = [
-  [/^ECONNREFUSED$/, 'nobody listens there (ECONNREFUSED). Does the server run, and on this port?'],
-  [/^(?:ENOTFOUND|EAI_AGAIN)$/, 'this host does not know the name. Give an address, or mend its DNS'],
-  [/^E(?:HOST|NET)UNREACH$/, 'no way leads there. Give an address in a network that both hosts share'],
+  [/^ECONNREFUSED$/, 'connection refused (ECONNREFUSED). Check that the server is running on this port'],
+  [/^(?:ENOTFOUND|EAI_AGAIN)$/, "the name does not resolve. Use an IP address, or fix this host's DNS"],
+  [/^E(?:HOST|NET)UNREACH$/, 'no route to host. Use an address in a network that both hosts share'],
 ]
-const WRONG_PORT = 'something else than a Flotilla server listens there. Check the port'
+const WRONG_PORT = 'the service on this port is not a Flotilla server. Check the port'
 const ITSELF =
-  'nobody listens there (ECONNREFUSED), and the address means this host itself. Start the server with --listen 0.0.0.0:6443, and make a new line there'
+  'connection refused (ECONNREFUSED), and this is a loopback address. Start the server with --listen 0.0.0.0:6443 and create a new token there'
 
 function whySilent({ hostname }: URL, cause: unknown, isReached: boolean): string {
   if (isReached && cause instanceof DeadlineError)
     return `${WRONG_PORT}. If the server is only overloaded (${cause.message}), pass a longer --lease-duration`
   if (isReached) return WRONG_PORT
-  if (cause instanceof DeadlineError) return `${cause.message}. Is a firewall between, or has the server moved?`
+  if (cause instanceof DeadlineError) return `${cause.message}. Check the address and any firewall in between`
   const { code = '', message = '' } = (cause ?? {}) as { code?: string; message?: string }
   if (code === 'ECONNREFUSED' && LOOPBACK.test(hostname)) return ITSELF
   return REASONS.find(([pattern]) => pattern.test(code))?.[1] ?? (message || code)

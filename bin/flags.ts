@@ -1,7 +1,4 @@
-/**
- * Flags that several commands share. A flag goes before the environment (FLOTILLA_*), which goes before the default
- * (docs/install.md).
- */
+/** Shared flags. A flag overrides the environment (FLOTILLA_*), which overrides the default. */
 import { readFile } from 'node:fs/promises'
 import { homedir } from 'node:os'
 import { join } from 'node:path'
@@ -11,7 +8,7 @@ import { parseDurationMs } from '../crds/duration.ts'
 import { DEFAULT_LEASE_DURATION_MS } from '../lib/timeouts.ts'
 import { whyUnreadable } from './failure.ts'
 
-// `--lease-duration`: how long a machine counts as alive after it was last heard.
+// `--lease-duration`: how long a machine is considered alive after its last heartbeat.
 
 const SHORTEST_MS = 2_000
 const LONGEST_MS = 300_000
@@ -26,7 +23,7 @@ export const leaseDurationOption = (what: string) =>
     .argParser(parseLeaseDuration)
     .default(DEFAULT_LEASE_DURATION_MS, '8s')
 
-/** In milliseconds, but whole seconds: a Lease object can say nothing else. */
+/** Returns milliseconds. Lease objects support only whole seconds. */
 export function parseLeaseDuration(text: string): number {
   const durationMs = parsed(text)
   if (durationMs % 1_000 !== 0 || durationMs < SHORTEST_MS || durationMs > LONGEST_MS)
@@ -59,25 +56,23 @@ const isRoot = process.getuid?.() === 0
 
 export const DEFAULT_DATA_DIR = isRoot ? '/var/lib/flotilla' : join(homedir(), '.local/share/flotilla')
 
-/** Where services keep their options, and hosts that joined their credentials. */
+/** Holds service settings and the credentials of a joined host. */
 export const CONFIG_DIR = '/etc/flotilla'
 
 export const configDirOption = () =>
-  new Option('--config-dir <dir>', "where a machine's credentials are kept").default(CONFIG_DIR)
+  new Option('--config-dir <dir>', "directory for the machine's credentials").default(CONFIG_DIR)
 
 export const dataDirOption = () =>
-  new Option('--data-dir <dir>', 'where everything is kept').env('FLOTILLA_DATA_DIR').default(DEFAULT_DATA_DIR)
+  new Option('--data-dir <dir>', 'data directory').env('FLOTILLA_DATA_DIR').default(DEFAULT_DATA_DIR)
 
 export const kubeconfigOption = () =>
   new Option('--kubeconfig <file>', 'credentials and address of the API server').env('FLOTILLA_KUBECONFIG')
 
 export const logLevelOption = () =>
-  new Option('--log-level <level>', 'how much the log on stderr says')
+  new Option('--log-level <level>', 'verbosity of the log on stderr')
     .env('FLOTILLA_LOG_LEVEL')
     .choices(['debug', 'info', 'warn', 'error', 'silent'])
     .default('warn')
-
-// Files that flags name: read, or told in a sentence why not.
 
 interface TlsFiles {
   readonly ca?: string | undefined
@@ -85,7 +80,9 @@ interface TlsFiles {
   readonly key?: string | undefined
 }
 
-/** The PEM files of `--etcd-cert` and its like. Rejects where one cannot be read, or where they do not belong together. */
+/**
+ * Reads the `-ca`, `-cert` and `-key` PEM files of a flag family. Rejects if one is unreadable or they do not match.
+ */
 export async function readTlsFiles(flag: '--etcd' | '--legacy-tls', files: TlsFiles) {
   const read = async (what: keyof TlsFiles): Promise<Partial<Record<keyof TlsFiles, string>>> => {
     const file = files[what]
@@ -102,7 +99,9 @@ export async function readTlsFiles(flag: '--etcd' | '--legacy-tls', files: TlsFi
     createSecureContext(all)
   } catch (cause) {
     const { message } = cause as Error
-    throw new Error(`${flag}-cert, -key and -ca need PEM files, a certificate and its own key: ${message}`, { cause })
+    throw new Error(`${flag}-cert, -key and -ca need PEM files, and the key must match the certificate: ${message}`, {
+      cause,
+    })
   }
   return all
 }

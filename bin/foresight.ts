@@ -1,4 +1,4 @@
-/** What dry runs tell, by the rules of the controllers; those are loaded with the first question. */
+/** Predicts the effects of a dry run. The controllers' rules are loaded on first use. */
 import type { Foresight } from '../lib/foresight.ts'
 
 let loading: Promise<Foresight> | undefined

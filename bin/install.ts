@@ -1,6 +1,6 @@
 /**
- * `flotilla install` and `uninstall`: the parts of Flotilla as systemd services of this host. The unit files are those of
- * manifests/install; where a package brought them they are left to it.
+ * `flotilla install` and `uninstall`: manages Flotilla's systemd services. Unit files come from manifests/install,
+ * unless a package provides them.
  */
 import { execFile } from 'node:child_process'
 import { existsSync } from 'node:fs'
@@ -21,7 +21,7 @@ import type { Invitation } from './invitation.ts'
 import { join } from './join.ts'
 import { machineNameFor } from './machine-name.ts'
 
-/** Options of a part by their names in the environment (FLOTILLA_*), as text. */
+/** Option values by environment variable name (FLOTILLA_*). */
 export type Settings = ReadonlyMap<string, string>
 
 export interface Surroundings {
@@ -35,25 +35,25 @@ const DATA_DIR = '/var/lib/flotilla'
 const KUBECONFIG = joinPath(CONFIG_DIR, 'kubeconfig')
 const PACKAGED = '/usr/lib/systemd/system'
 const WRITTEN = '/etc/systemd/system'
-/** What a unit file of ours says in its first line: others are their administrator's. */
+/** Marks the unit files that we wrote. Any other file belongs to the administrator. */
 const IS_OURS = /^# Settings: .* This file is replaced by upgrades\.$/m
 const SYSTEMCTL_TIMEOUT_MS = 120_000
-/** An etcd of its own takes a server some seconds, and a busy host much longer. A service that fails is noticed at once. */
+/** Generous, because a managed etcd starts slowly on a busy host. A failed service is detected without waiting. */
 const READY_TIMEOUT_MS = 180_000
 const PAUSE_MS = 50
-/** Asking systemd takes a process each time. */
+/** Each query spawns a process. */
 const ASK_SYSTEMD_EVERY_MS = 500
 const PRIVATE = 0o600
 
-/** Starts the API server and the controllers, now and with the host. Rejects with a sentence. */
+/** Enables and starts the API server and the controllers. */
 export async function installServer(settings: Settings, { say, signal }: Surroundings): Promise<void> {
   requireHost()
   const hidden = [...settings.values()].find((value) => /^\/(?:home|root|tmp|var\/tmp)\//.test(value))
   if (hidden !== undefined)
-    throw new Error(`the service sees no home and no temporary folders: put ${hidden} into ${CONFIG_DIR}`)
+    throw new Error(`the service cannot access home or temporary directories: move ${hidden} to ${CONFIG_DIR}`)
   if (settings.get('FLOTILLA_STORE') === 'etcd' && existsSync(joinPath(DATA_DIR, 'store')))
     throw new Error(
-      `the objects of this server are in its embedded store: stop it and move them with "flotilla backup FILE --data-dir ${DATA_DIR}" and "flotilla restore FILE --data-dir ${DATA_DIR} --store etcd --cluster-init", then run this again`,
+      `this server's data is in its embedded store: stop it, migrate with "flotilla backup FILE --data-dir ${DATA_DIR}" and "flotilla restore FILE --data-dir ${DATA_DIR} --store etcd --cluster-init", then run this again`,
     )
   const kubeconfig = joinPath(DATA_DIR, 'kubeconfig')
   const forControllers = joinPath(DATA_DIR, 'controllers.kubeconfig')
@@ -66,10 +66,10 @@ export async function installServer(settings: Settings, { say, signal }: Surroun
   const lease = new Map([...settings].filter(([name]) => name === 'FLOTILLA_LEASE_DURATION'))
   await install('controllers', { settings: lease }, say)
   await say(`ready: kubeconfig ${kubeconfig}`)
-  await say('next: "flotilla token create" prints the line that makes a host a machine of this fleet')
+  await say('next: run "flotilla token create" to get the command that joins a machine to this fleet')
 }
 
-/** Starts the agent, now and with the host, in the fleet that it is to join or has joined. Rejects with a sentence. */
+/** Enables and starts the agent, joining `fleet` first if given. */
 export async function installAgent(
   settings: Settings,
   { say, signal }: Surroundings,
@@ -79,12 +79,12 @@ export async function installAgent(
   const joined = fleet && (await join(fleet.invitation, { name: fleet.name, configDir: CONFIG_DIR }, say, signal))
   if (!existsSync(KUBECONFIG))
     throw new Error(
-      'this host belongs to no fleet yet: run "flotilla token create" on a server, and here the line that it prints; then this again',
+      'this host has not joined a fleet: run "flotilla token create" on a server, run the printed command here, then retry',
     )
-  // The agent starts it when there are names to resolve.
+  // Only installed here; the agent starts the DNS service on demand.
   if (!(await isAdministrators('names')) && (await writeUnit('names'))) await systemctl('daemon-reload')
   await install('agent', { settings, isOutdated: joined?.isNew === true }, say)
-  if (await isAdministrators('agent')) return // who knows under which name it runs
+  if (await isAdministrators('agent')) return // a custom unit may use any machine name
   const chosen = /^FLOTILLA_NAME="?([^"\n]+)/m.exec((await textOf(settingsOf('agent'))) ?? '')?.[1]
   const name = chosen ?? machineNameFor(loadKubeconfig(KUBECONFIG))
   const api = openApi({ kubeconfig: KUBECONFIG }, {})
@@ -95,15 +95,15 @@ export async function installAgent(
   await say(`ready: this host is machine ${name}`)
 }
 
-/** From the next boot on the machine is set up from its cloud-config. */
+/** Enables the service that applies the cloud-config at every boot. */
 export async function installCloudConfig({ say }: Pick<Surroundings, 'say'>): Promise<void> {
   requireHost()
   if (!(await isAdministrators('cloud-config')) && (await writeUnit('cloud-config'))) await systemctl('daemon-reload')
   await systemctl('enable', serviceOf('cloud-config'))
-  await say('flotilla-cloud-config.service: runs at each boot; "flotilla cloud-config apply --boot" does the same now')
+  await say('flotilla-cloud-config.service: runs at each boot; to apply now, run "flotilla cloud-config apply --boot"')
 }
 
-/** Ends all that runs here, units included, and what starts it. Data and settings stay. */
+/** Stops and removes the services and stops the fleet's units. Keeps data and settings. */
 export async function uninstall({ say }: Pick<Surroundings, 'say'>): Promise<void> {
   requireHost()
   for (const part of ['cloud-config', 'agent', 'names', 'controllers', 'server'] as const) {
@@ -117,33 +117,33 @@ export async function uninstall({ say }: Pick<Surroundings, 'say'>): Promise<voi
     const { openUnitDriver } = await import('../node-agent/units/open.ts')
     const { driver } = await openUnitDriver({ kind: 'system', dataDir: DATA_DIR, log: createLog('warn', 'uninstall') })
     await driver.close({ stopUnits: true })
-    await say('units of the fleet: stopped')
+    await say('fleet units: stopped')
   }
   const { leaveNetwork } = await import('../node-agent/network/take-down.ts')
-  if (await leaveNetwork(DATA_DIR)) await say('network of the fleet: taken down')
-  await say(`data and settings stay in ${DATA_DIR} and ${CONFIG_DIR}`)
+  if (await leaveNetwork(DATA_DIR)) await say('fleet network: removed')
+  await say(`data and settings are kept in ${DATA_DIR} and ${CONFIG_DIR}`)
 }
 
-/** Whether services can be installed here, by whoever runs this. */
+/** Whether the current user can install services on this host. */
 export function isHost(): boolean {
   return process.getuid?.() === 0 && existsSync('/run/systemd/system')
 }
 
 function requireHost(): void {
-  if (process.getuid?.() !== 0) throw new Error('services of the host are for root: run this with sudo')
+  if (process.getuid?.() !== 0) throw new Error('managing system services requires root: run this with sudo')
   if (!existsSync('/run/systemd/system'))
-    throw new Error('systemd does not run this host: start the parts by hand, see "flotilla server --help"')
+    throw new Error('this host does not run systemd: start the components manually, see "flotilla server --help"')
 }
 
 const serviceOf = (part: Part) => `flotilla-${part}.service`
 
 interface Wanted {
   readonly settings?: Settings
-  /** What runs knows less than there is by now. */
+  /** Forces a restart, for example to load new credentials. */
   readonly isOutdated?: boolean
 }
 
-/** Does what is not done yet; a part that runs so already is left alone. */
+/** Idempotent: a service that already runs with these settings is left alone. */
 async function install(
   part: Part,
   { settings = new Map(), isOutdated = false }: Wanted,
@@ -153,7 +153,7 @@ async function install(
   const isTheirs = await isAdministrators(part)
   if (isTheirs && settings.size > 0)
     throw new Error(
-      `${unitPath(part)} is not of this release and takes no settings: delete it and run this again, or write them there`,
+      `${unitPath(part)} was not written by this release and ignores settings: delete it and run this again, or add the settings to it`,
     )
   const hasNewUnit = !isTheirs && (await writeUnit(part))
   const hasNewSettings = await writeSettings(part, settings)
@@ -161,7 +161,7 @@ async function install(
   const isActive = (await property(part, 'ActiveState')) === 'active'
   const mustStart = !isActive || hasNewUnit || hasNewSettings || isOutdated
   await Promise.all([mustStart && systemctl('restart', service), systemctl('enable', service)])
-  await say(`${service}: ${mustStart ? (isActive ? 'restarted' : 'started') : 'runs already'}`)
+  await say(`${service}: ${mustStart ? (isActive ? 'restarted' : 'started') : 'already running'}`)
 }
 
 async function textOf(path: string): Promise<string | undefined> {
@@ -174,17 +174,17 @@ async function textOf(path: string): Promise<string | undefined> {
 const unitPath = (part: Part) => joinPath(WRITTEN, serviceOf(part))
 const settingsOf = (part: Part) => joinPath(CONFIG_DIR, `${part}.env`)
 
-/** Such as one of an earlier release: it runs on as it is. */
+/** Whether the unit file is custom or from an earlier release; such a file is left unchanged. */
 async function isAdministrators(part: Part): Promise<boolean> {
   const text = await textOf(unitPath(part))
   return text !== undefined && !IS_OURS.test(text)
 }
 
-/** True where systemd must read it anew. */
+/** Returns true if systemd needs a daemon-reload. */
 async function writeUnit(part: Part): Promise<boolean> {
   const present = await textOf(unitPath(part))
   if (existsSync(joinPath(PACKAGED, serviceOf(part)))) {
-    await rm(unitPath(part), { force: true }) // else it would hide the package's
+    await rm(unitPath(part), { force: true }) // it would shadow the packaged unit
     return present !== undefined
   }
   const wanted = await unitFile(part)
@@ -193,18 +193,22 @@ async function writeUnit(part: Part): Promise<boolean> {
   return true
 }
 
-/** As in manifests/install, for the place where this program lies. */
+/** Renders the template in manifests/install with this program's path. */
 async function unitFile(part: Part): Promise<string> {
   const template = await readFile(joinPath(import.meta.dirname, '../manifests/install', serviceOf(part)), 'utf8')
   const program = [process.execPath, await realpath(process.argv[1] ?? '')]
   const hidden = program.find((path) => /^\/(?:home|root)\//.test(path))
   if (hidden !== undefined)
-    throw new Error(`services see no home folders, and ${hidden} is in one: install the package, or move it below /opt`)
+    throw new Error(
+      `services cannot access home directories, and ${hidden} is in one: install the package, or move it under /opt`,
+    )
+  // The package's launcher passes this flag, and the service must trust the same CAs.
+  if (process.execArgv.includes('--use-bundled-ca')) program.splice(1, 0, '--use-bundled-ca')
   const command = program.map((path) => `"${path.replaceAll('%', '%%').replaceAll(/["\\$]/g, '\\$&')}"`).join(' ')
   return template.replace('/usr/bin/flotilla', () => command)
 }
 
-/** Keeps the lines of other settings. True where the service must hear of it. */
+/** Preserves other settings. Returns true if the file changed. */
 async function writeSettings(part: Part, settings: Settings): Promise<boolean> {
   if (settings.size === 0) return false
   const path = settingsOf(part)
@@ -230,7 +234,7 @@ async function systemctl(...argv: readonly string[]): Promise<string> {
 const property = (part: Part, name: string) => systemctl('show', '--property', name, '--value', serviceOf(part))
 const fragmentOf = (part: Part) => property(part, 'FragmentPath')
 
-/** Rejects with what the service itself said where it does not stay up; it is stopped then, and not tried for ever. */
+/** If the service crashes, disables it to stop the restart loop and rejects with its last error. */
 async function untilReady(part: Part, signal: AbortSignal, isReady: () => Promise<boolean>): Promise<void> {
   const restarts = await property(part, 'NRestarts')
   const endMs = performance.now() + scaledTimeout(READY_TIMEOUT_MS)
@@ -244,10 +248,10 @@ async function untilReady(part: Part, signal: AbortSignal, isReady: () => Promis
     if (await hasEnded()) {
       const why = await lastWords(part)
       await systemctl('disable', '--now', serviceOf(part))
-      throw new Error(`${serviceOf(part)} does not start: ${why}`)
+      throw new Error(`${serviceOf(part)} failed to start: ${why}`)
     }
     if (performance.now() > endMs)
-      throw new Error(`${serviceOf(part)} runs, but is not ready yet: "journalctl -fu flotilla-${part}" says why`)
+      throw new Error(`${serviceOf(part)} is running but not ready yet: see "journalctl -fu flotilla-${part}"`)
     await delay(PAUSE_MS, undefined, { signal })
   }
 }
@@ -255,5 +259,5 @@ async function untilReady(part: Part, signal: AbortSignal, isReady: () => Promis
 async function lastWords(part: Part): Promise<string> {
   const { stdout } = await promisify(execFile)('journalctl', ['-u', serviceOf(part), '-o', 'cat', '-n', '50'])
   const said = stdout.split('\n').findLast((line) => line.startsWith('flotilla: '))
-  return said?.replace('flotilla: ', '') ?? `"journalctl -u flotilla-${part}" says why`
+  return said?.replace('flotilla: ', '') ?? `see "journalctl -u flotilla-${part}"`
 }

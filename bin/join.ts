@@ -1,6 +1,6 @@
 /**
- * `flotilla join`: makes this host a machine of a fleet, or one more of its servers. The server is known by the hash of
- * its authority's key before it hears the token; the machine's key never leaves the host.
+ * `flotilla join`: adds this host to a fleet as a machine or a server. The server is verified against the CA hash
+ * before the token is sent, and the private key never leaves the host.
  */
 import { X509Certificate } from 'node:crypto'
 import { mkdir } from 'node:fs/promises'
@@ -23,7 +23,7 @@ import type { Invitation } from './invitation.ts'
 import { machineNameOfHost } from './machine-name.ts'
 
 export interface JoinOptions {
-  /** The machine's or server's; the host's unless given. */
+  /** Defaults to the host name. */
   readonly name?: string | undefined
   readonly configDir: string
 }
@@ -31,13 +31,13 @@ export interface JoinOptions {
 export interface Joined {
   readonly name: string
   readonly kubeconfig: string
-  /** False where it was a member already. */
+  /** False if the host was already a member. */
   readonly isNew: boolean
 }
 
 const USER_AGENT = 'flotilla-join'
 
-/** What a host becomes, and the names of its files. */
+/** The identity that a host joins with, and its file names. */
 interface Role {
   readonly signerName: string
   readonly group: string
@@ -60,13 +60,10 @@ const SERVER: Role = {
   pair: 'server',
   kubeconfig: 'server.kubeconfig',
 }
-/** In every server's certificate: it holds wherever the server is reached. */
+/** Present in every serving certificate, so verification works at any address. */
 const SERVER_NAME = 'flotilla'
 
-/**
- * Writes a kubeconfig into the folder, and the pair that it names. Safe to repeat, also where it was cut off: a host that
- * belongs to the fleet stays as it is. Rejects with a sentence.
- */
+/** Writes a kubeconfig and its key pair. Idempotent, even after an interrupted run. */
 export async function join(
   invitation: Invitation,
   { name = nameOfHost(invitation), configDir }: JoinOptions,
@@ -75,7 +72,7 @@ export async function join(
 ): Promise<Joined> {
   const wrong = checkSubdomain(name)
   if (wrong !== undefined)
-    throw new Error(`"${name}" cannot be a machine's name: give --name with small letters, digits, - and . only`)
+    throw new Error(`"${name}" is not a valid machine name: pass --name with only lowercase letters, digits, - and .`)
   const { server, asServer } = invitation
   const caCertificate = await meetServer(invitation, signal)
   const role = asServer ? SERVER : MACHINE
@@ -113,13 +110,13 @@ interface Host {
   }
 }
 
-/** On disk before anybody hears of it: the fleet knows a machine by its key, so one that asks again must have the same. */
+/** Persists the key before it is used: a machine is identified by its key, so a retry must present the same one. */
 async function makeKey({ folder, role }: Host): Promise<void> {
   await mkdir(folder, { recursive: true, mode: 0o700 })
   await writeKey(folder, role.pair, await newKey())
 }
 
-/** `unfinished`: its key is good, its certificate is missing, or counts no more. A key whose machine was removed is no good. */
+/** `unfinished`: the key is usable, but the certificate is missing or invalid. A removed machine's key is unusable. */
 async function standingOf(host: Host, signal: AbortSignal): Promise<'member' | 'unfinished' | 'stranger'> {
   const { name, role, folder, certificateFile, keyFile, context } = host
   if ((await readKey(folder, role.pair)) === undefined) return 'stranger'
@@ -128,7 +125,7 @@ async function standingOf(host: Host, signal: AbortSignal): Promise<'member' | '
   const certificate = new X509Certificate(pair.certificate)
   if (certificate.toLegacyObject().subject.CN !== context.user) return 'stranger'
   if (Date.parse(certificate.validTo) <= Date.now()) return 'unfinished'
-  // The fleet's authority was replaced while this host was away.
+  // The CA may have been rotated while this host was offline.
   const authorities = certificatesIn(context.caCertificate).map((one) => new X509Certificate(one))
   if (!authorities.some(({ publicKey }) => certificate.verify(publicKey))) return 'unfinished'
   const client = connectAs({ ...context, certificateFile, keyFile })
@@ -158,11 +155,11 @@ async function certify(
       subject: { commonName: context.user, organizations: [role.group] },
       key: (await readKey(folder, role.pair)) ?? '',
       signal,
-      onWaiting: (request) => void say(`waiting for somebody to run: kubectl certificate approve ${request}`),
+      onWaiting: (request) => void say(`waiting for an administrator to run: kubectl certificate approve ${request}`),
     })
   } catch (cause) {
     if (signal.aborted) throw cause
-    throw new Error(`${server.host} does not admit this host: ${whyRefused(cause)}`, { cause })
+    throw new Error(`${server.host} rejected this host: ${whyRefused(cause)}`, { cause })
   } finally {
     await client.close()
   }
@@ -175,24 +172,21 @@ function connectAs(content: KubeconfigContent): ApiClient {
   return connect({ kubeconfig: config, userAgent: USER_AGENT, timeoutMs, connectTimeoutMs: timeoutMs })
 }
 
-/** Many hosts are called localhost; a name of the fleet is for one machine. */
+/** Rejects "localhost", because machine names must be unique. */
 function nameOfHost({ asServer }: Invitation): string {
   const name = machineNameOfHost()
   if (asServer || !/^localhost\b/.test(name)) return name
-  throw new Error(`this host has no name but ${name}: join with --name NAME, or name it with hostnamectl first`)
+  throw new Error(`this host is named ${name}: join with --name NAME, or set a host name with hostnamectl first`)
 }
 
-/** Says in a sentence what the disk refuses. */
+/** Adds the path and the next step to a write error. */
 async function keep(write: () => Promise<void>): Promise<void> {
   await write().catch((error: Error) => {
     const cause = error.cause ?? error
     const path = /^writing (.+)$/.exec(error.message)?.[1] ?? (error as NodeJS.ErrnoException).path
-    throw new Error(
-      `${path} cannot be written: ${whyUnreadable(cause)}. Mend that, and join with the same line again`,
-      {
-        cause,
-      },
-    )
+    throw new Error(`${path} cannot be written: ${whyUnreadable(cause)}. Fix that and run the same command again`, {
+      cause,
+    })
   })
 }
 

@@ -1,4 +1,4 @@
-/** `flotilla names`: resolves names beside the agent, and outlives its restarts. */
+/** `flotilla names`: the DNS server. It is a separate process so that it survives agent restarts. */
 import { serveNames } from '../node-agent/names/server.ts'
 import { createLog, openDataDir, stopSignal } from './daemon.ts'
 

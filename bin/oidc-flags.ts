@@ -34,7 +34,7 @@ export const oidcOptions = () => [
   )
     .env('FLOTILLA_OIDC_USERNAME_PREFIX')
     .argParser(prefixOf),
-  new Option('claim to use as the user\'s groups', 'the claim that lists groups').env('FLOTILLA_OIDC_GROUPS_CLAIM'),
+  new Option("claim to use as the user's groups", 'the claim that lists groups').env('FLOTILLA_OIDC_GROUPS_CLAIM'),
   new Option('--oidc-groups-prefix <prefix>', 'prefix for group names')
     .env('FLOTILLA_OIDC_GROUPS_PREFIX')
     .argParser(prefixOf),
@@ -89,7 +89,7 @@ async function authorityIn(file: string): Promise<string> {
 function issuerOf(text: string): string {
   const { protocol, username, password, search, hash } = URL.canParse(text) ? new URL(text) : {}
   if (protocol === 'https:' && !username && !password && !search && !hash) return text
-  throw new InvalidArgumentError('Expected the provider\'s https issuer URL, without user, query or fragment.')
+  throw new InvalidArgumentError("Expected the provider's https issuer URL, without user, query or fragment.")
 }
 
 function prefixOf(text: string): string {

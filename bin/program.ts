@@ -1,4 +1,4 @@
-/** The command line as a whole: every family of commands, in the order of the help. What a command needs is loaded when it runs. */
+/** Defines every command. Implementations are imported only when they run, to keep startup fast. */
 import { Command } from 'commander'
 import { configureTimeouts } from '../lib/timeouts.ts'
 import packageFile from '../package.json' with { type: 'json' }
@@ -20,23 +20,38 @@ import { addUnitCommands } from './commands/units.ts'
 import { addUpdateCommands } from './commands/updates.ts'
 import { configuredLeaseMs } from './flags.ts'
 
+/** Sections of `flotilla --help`, in order. */
+const HELP_GROUPS: Readonly<Record<string, readonly string[]>> = {
+  'Getting started:': ['up', 'down', 'console'],
+  'Manage objects:': ['apply', 'get', 'watch', 'delete', 'image'],
+  'Control units:': ['start', 'stop', 'load', 'unload', 'restart', 'reload', 'kill', 'cat'],
+  'Inspect and troubleshoot:': ['status', 'why', 'journal', 'top', 'exec'],
+  'Maintain machines:': ['cordon', 'uncordon', 'drain', 'reboot', 'update', 'machine'],
+  'Set up hosts:': ['install', 'uninstall', 'token', 'join', 'cloud-config'],
+  'Access and security:': ['user', 'certs', 'authority', 'secrets'],
+  'Storage and backup:': ['backup', 'restore', 'cluster'],
+  'Coordinate through etcd v2:': ['lock', 'elect', 'discovery'],
+  'Run a single component:': ['server', 'controllers', 'agent', 'names'],
+}
+const OTHER_GROUP = 'Other commands:'
+
 export function createProgram(io: Io = processIo): Command {
   const program = acceptBeforeVerb(new Command('flotilla'))
-    .description('Runs a fleet of Linux machines like one: apply units, and real systemd on real machines runs them.')
+    .description('Runs systemd units and pods across a fleet of Linux machines, through the Kubernetes API.')
     .version(packageFile.version)
     .enablePositionalOptions()
     .hook('preAction', (_, command) => configureTimeouts(configuredLeaseMs(command.opts(), process.env)))
-    .showHelpAfterError('(add --help for what there is)')
+    .showHelpAfterError('(add --help for usage)')
     .addHelpText(
       'after',
       `
 Examples:
-  $ flotilla up                                 three machines on this box, until Ctrl-C
-  $ flotilla apply -f manifests/quickstart/     say what should run
-  $ flotilla watch units                        see it become so
-  $ flotilla why unit/web.service               ask why it is as it is
+  $ flotilla up                                 start three machines on this host
+  $ flotilla apply -f manifests/quickstart/     deploy the example units
+  $ flotilla watch units                        watch them start
+  $ flotilla why unit/web.service               explain the state of a unit
 
-kubectl works just as well: export KUBECONFIG as the ready line says.`,
+To use kubectl, set KUBECONFIG to the path that "flotilla up" prints.`,
     )
   addFleetCommands(program)
   addConsoleCommand(program, io)
@@ -52,5 +67,17 @@ kubectl works just as well: export KUBECONFIG as the ready line says.`,
   addEtcdV2Commands(program)
   addStoreCommands(program, io)
   addCompletion(program, io)
+  groupCommands(program)
   return program
+}
+
+/** Commander orders help groups by their first command, so the commands are sorted as well. */
+function groupCommands(program: Command): void {
+  const groups = Object.entries(HELP_GROUPS)
+  const order = groups.flatMap(([, names]) => names)
+  const rank = (command: Command) => (order.includes(command.name()) ? order.indexOf(command.name()) : order.length)
+  for (const command of program.commands)
+    command.helpGroup(groups.find(([, names]) => names.includes(command.name()))?.[0] ?? OTHER_GROUP)
+  ;(program.commands as Command[]).sort((a, b) => rank(a) - rank(b))
+  program.commandsGroup(OTHER_GROUP).helpCommand(true)
 }

@@ -18,7 +18,7 @@ export interface LegacyApiFlags {
 export const allowedHostsOption = () =>
   new Option(
     '--allowed-hosts <names>',
-    'additional comma-separated Host names accepted without TLS (always accepted: IP addresses, this host\'s names, names without a dot)',
+    "additional comma-separated Host names accepted without TLS (always accepted: IP addresses, this host's names, names without a dot)",
   )
     .env('FLOTILLA_ALLOWED_HOSTS')
     .argParser(hostsOf)
@@ -54,7 +54,6 @@ export async function etcdV2Settings(flags: LegacyApiFlags): Promise<EtcdV2Setti
     throw new Error('TLS for the etcd v2 API needs both --legacy-tls-cert and --legacy-tls-key')
   return { strict, tls: { cert: '', key: '', ...(await readTlsFiles('--legacy-tls', { ca, cert, key })) } }
 }
-
 
 export interface AuditFlags {
   /** Defaults to `audit.log` in the data directory. */
@@ -129,7 +128,9 @@ export function advertisedHostOf(text: string): string {
 }
 
 export const listenOptions = () => [
-  new Option('--listen <host:port>', 'address of the Kubernetes API (port 0: any)').env('FLOTILLA_LISTEN').default('127.0.0.1:6443'),
+  new Option('--listen <host:port>', 'address of the Kubernetes API (port 0: any)')
+    .env('FLOTILLA_LISTEN')
+    .default('127.0.0.1:6443'),
   new Option(
     '--legacy-listen <host:port>',
     `address of the etcd v2 API, plain HTTP (port 0: any; default: ${DEFAULT_LEGACY_LISTEN} if free)`,

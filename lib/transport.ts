@@ -1,4 +1,4 @@
-/** One JSON request to the API server: deadline, connection reuse, errors as ApiError. */
+/** HTTP requests to the API server: deadlines, connection reuse, and error responses as `ApiError`. */
 import { type Dispatcher, request as send } from 'undici'
 import { ApiError, isStranger } from './api-error.ts'
 import type { Access, Credentials } from './credentials.ts'
@@ -11,82 +11,121 @@ export interface RequestOptions {
   readonly query?: Query
   readonly body?: unknown
   readonly contentType?: string
-  /** application/json unless given. */
+  /** Defaults to application/json. */
   readonly accept?: string
   readonly timeoutMs?: number
   readonly signal?: AbortSignal
 }
+export interface StreamOptions extends Pick<RequestOptions, 'query' | 'accept' | 'signal'> {
+  /** Fails the stream after this long without data; 0 means no limit. */
+  readonly silenceMs: number
+}
+export interface ApiResponse {
+  readonly code: number
+  readonly value: unknown
+  /** The text of the `Warning` headers. */
+  readonly warnings: readonly string[]
+}
 export interface Transport {
+  /** Resolves to the response body. */
   request<T>(method: Dispatcher.HttpMethod, path: string, options?: RequestOptions): Promise<T>
+  /** Like `request`, with the status code and warnings. */
+  exchange(method: Dispatcher.HttpMethod, path: string, options?: RequestOptions): Promise<ApiResponse>
+  /** Resolves once the server has accepted a GET. The body is read as the caller iterates. */
+  stream(path: string, options: StreamOptions): Promise<AsyncIterable<Uint8Array>>
+}
+
+export interface JsonCodec {
+  parse(text: string): unknown
+  stringify(value: unknown): string
 }
 
 interface TransportOptions {
   readonly silenceMs?: number | undefined
   readonly timeoutMs?: number | undefined
+  readonly json?: JsonCodec
 }
 
 const TIMEOUT_MS = 5_000
-/** Two heartbeats of an agent and more: a server that stalls for a second must not be met by all its clients' handshakes. */
+/** More than two agent heartbeats, so that a one-second server stall does not make every client reconnect. */
 const SILENCE_MS = 4_000
 
 /**
- * When no call was answered for `silenceMs` and then one is, open watches are made anew: what was sent to them in the silence
- * is resent only after a pause as long as the silence itself (TCP's back-off), and until then they would miss everything.
+ * When a response arrives after `silenceMs` without any, open watches are reconnected. TCP would otherwise retransmit
+ * their pending data only after a backoff as long as the outage itself.
  */
 export function createTransport(
   credentials: Credentials,
   userAgent: string,
-  { silenceMs = scaledTimeout(SILENCE_MS), timeoutMs = scaledTimeout(TIMEOUT_MS) }: TransportOptions = {},
+  { silenceMs = scaledTimeout(SILENCE_MS), timeoutMs = scaledTimeout(TIMEOUT_MS), json = JSON }: TransportOptions = {},
 ): Transport {
   const silence = createSilence(silenceMs, credentials.reconnect)
-  const attempt = withNewest(credentials, async ({ dispatcher, headers }, method, path, options, signal) => {
-    const hasBody = options.body !== undefined
+  const dispatch = (
+    { dispatcher, headers }: Access,
+    method: Dispatcher.HttpMethod,
+    path: string,
+    { query, body, accept = 'application/json', contentType = 'application/json' }: RequestOptions,
+    limits: Pick<Dispatcher.RequestOptions, 'signal' | 'bodyTimeout' | 'headersTimeout'>,
+  ) =>
+    send(`${credentials.server}${path}${queryString(query)}`, {
+      ...limits,
+      dispatcher,
+      method,
+      headers: {
+        ...headers,
+        accept,
+        'user-agent': userAgent,
+        ...(body !== undefined && { 'content-type': contentType }),
+      },
+      body: body === undefined ? null : json.stringify(body),
+      // Otherwise undici closes the connection after a DELETE with a body, which costs a TLS handshake.
+      reset: false,
+    })
+  const attempt = withNewest(credentials, async (access, method, path, options, signal) => {
+    const { dispatcher } = access
     try {
-      const response = await send(`${credentials.server}${path}${queryString(options.query)}`, {
-        dispatcher,
-        method,
-        signal,
-        headers: {
-          ...headers,
-          accept: options.accept ?? 'application/json',
-          'user-agent': userAgent,
-          ...(hasBody ? { 'content-type': options.contentType ?? 'application/json' } : {}),
-        },
-        body: hasBody ? JSON.stringify(options.body) : null,
-        // A DELETE with a body would cost its connection, and the next request a TLS handshake of some milliseconds.
-        reset: false,
-      })
+      const response = await dispatch(access, method, path, options, { signal })
       silence.answered()
       if (response.statusCode === 401) credentials.refused()
-      // A server that has lost its store says so.
+      // A server that has lost its store responds with 503.
       if (response.statusCode === 503) credentials.silent(dispatcher)
-      return await answerOf(response)
+      if (response.statusCode >= 300) throw await readApiError(response)
+      const value = parseBody(await response.body.text(), json)
+      return { code: response.statusCode, value, warnings: parseWarnings(response.headers.warning) }
     } catch (error) {
       if (signal.aborted && !options.signal?.aborted) credentials.silent(dispatcher)
       throw error
     }
   })
+  const exchange: Transport['exchange'] = (method, path, options = {}) =>
+    withDeadline(options.signal, options.timeoutMs ?? timeoutMs, async (signal) => {
+      try {
+        return await attempt(method, path, options, signal)
+      } catch (error) {
+        if (signal.aborted && !options.signal?.aborted) silence.missed()
+        if (error instanceof ApiError || signal.aborted) throw error
+        // The server may close an idle connection just as it is reused; a GET is safe to retry.
+        if (method === 'GET' && isClosedSocket(error)) return await attempt(method, path, options, signal)
+        throw new Error(`${method} ${path}: ${messageOf(error)}`, { cause: error })
+      }
+    })
   return {
-    request: <T>(method: Dispatcher.HttpMethod, path: string, options: RequestOptions = {}) =>
-      withDeadline(options.signal, options.timeoutMs ?? timeoutMs, async (signal) => {
-        try {
-          return (await attempt(method, path, options, signal)) as T
-        } catch (error) {
-          if (signal.aborted && !options.signal?.aborted) silence.missed()
-          if (error instanceof ApiError || signal.aborted) throw error
-          // The server may close an idle connection just as it is used again; reading once more is harmless.
-          if (method === 'GET' && isClosedSocket(error)) return (await attempt(method, path, options, signal)) as T
-          throw new Error(`${method} ${path}: ${messageOf(error)}`, { cause: error })
-        }
-      }),
+    exchange,
+    request: async <T>(...call: Parameters<Transport['exchange']>) => (await exchange(...call)).value as T,
+    stream: async (path, options) => {
+      const limits = { signal: options.signal, bodyTimeout: options.silenceMs, headersTimeout: timeoutMs }
+      const response = await dispatch(await credentials.access(), 'GET', path, options, limits)
+      if (response.statusCode >= 300) throw await readApiError(response)
+      return response.body
+    },
   }
 }
 
 type Attempt = [method: Dispatcher.HttpMethod, path: string, options: RequestOptions, signal: AbortSignal]
 
-/** Certificates are renewed, and authorities replaced, in files that are read now and then: who is refused reads them at once. */
-function withNewest(credentials: Credentials, attempt: (access: Access, ...call: Attempt) => Promise<unknown>) {
-  return async (...call: Attempt): Promise<unknown> => {
+/** Certificate files are reread only periodically, so after an authentication or TLS failure, reread them and retry. */
+function withNewest(credentials: Credentials, attempt: (access: Access, ...call: Attempt) => Promise<ApiResponse>) {
+  return async (...call: Attempt): Promise<ApiResponse> => {
     const access = await credentials.access()
     try {
       return await attempt(access, ...call)
@@ -100,7 +139,7 @@ function withNewest(credentials: Credentials, attempt: (access: Access, ...call:
   }
 }
 
-/** Calls `onEnd` when an answer ends a silence: nothing was answered for so long, though something was asked. */
+/** Calls `onEnd` on the first response after `longMs` in which requests timed out and none was answered. */
 function createSilence(longMs: number, onEnd: () => void) {
   let answeredMs = performance.now()
   let hasMissed = false
@@ -118,21 +157,26 @@ function createSilence(longMs: number, onEnd: () => void) {
   }
 }
 
-async function answerOf(response: Dispatcher.ResponseData): Promise<unknown> {
-  const text = await response.body.text()
-  const answer = parseAnswer(text)
-  if (response.statusCode < 300) return answer
+export async function readApiError(response: Dispatcher.ResponseData): Promise<ApiError> {
+  const status = parseBody(await response.body.text(), JSON)
   const retryAfter = Number(response.headers['retry-after'])
-  throw new ApiError(response.statusCode, answer, retryAfter > 0 ? retryAfter * 1_000 : undefined)
+  return new ApiError(response.statusCode, status, retryAfter > 0 ? retryAfter * 1_000 : undefined)
 }
 
-export function parseAnswer(text: string): unknown {
+function parseBody(text: string, json: JsonCodec): unknown {
   try {
-    return JSON.parse(text)
+    return json.parse(text)
   } catch {
-    // Not from our server (a proxy's error page): the text itself is all there is to tell.
+    // Plain text, or a proxy's error page.
     return { message: text.slice(0, 1_000) }
   }
+}
+
+function parseWarnings(header: string | string[] | undefined): string[] {
+  if (header === undefined) return []
+  return [...String(header).matchAll(/299 \S+ "((?:[^"\\]|\\.)*)"/g)].map(([, text = '']) =>
+    text.replace(/\\(.)/g, '$1'),
+  )
 }
 
 function isClosedSocket(error: unknown): boolean {

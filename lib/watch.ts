@@ -1,15 +1,15 @@
 /**
- * One watch connection. client-node's Watch is not used: its web streams and readline cost several times the memory, and
- * whoever follows every kind there is has some dozens of watches.
+ * One watch connection. client-node's Watch is not used: its web streams and readline need several times the memory,
+ * and a process that watches every kind has dozens of watches.
  */
-import { StringDecoder } from 'node:string_decoder'
 import { request as send } from 'undici'
 import type { ApiObject } from '../crds/kind.ts'
 import { ApiError } from './api-error.ts'
 import type { Credentials } from './credentials.ts'
 import { DeadlineError, withDeadline } from './deadline.ts'
+import { lineBatches } from './lines.ts'
 import { DEFAULT_LEASE_DURATION_MS, scaledTimeout } from './timeouts.ts'
-import { parseAnswer, type Query, queryString } from './transport.ts'
+import { type Query, queryString, readApiError } from './transport.ts'
 
 export interface WatchEvent {
   readonly type: 'ADDED' | 'MODIFIED' | 'DELETED' | 'BOOKMARK'
@@ -18,31 +18,31 @@ export interface WatchEvent {
 }
 
 export interface WatchOptions {
-  /** Everything after this version is delivered, once, in order. */
+  /** Every change after this version is delivered once, in order. */
   readonly resourceVersion: string
-  /** Must not throw and must be quick: the connection waits for it. */
+  /** Must not throw or block: it runs in the read loop. */
   readonly onEvent: (event: WatchEvent) => void
-  /** The server accepted the watch. */
+  /** Called once the server has accepted the watch. */
   readonly onOpen?: () => void
-  /** Ends the watch when nothing, not even a bookmark, came for so long; 25 000 or one lease unless given. */
+  /** Fails the watch after this long without an event or bookmark. Default: 25 s or one lease, whichever is longer. */
   readonly silenceMs?: number
   readonly signal?: AbortSignal
 }
 
 interface WatchRequest extends WatchOptions {
   readonly query: Query
-  /** application/json unless given. */
+  /** Defaults to application/json. */
   readonly accept?: string
 }
 
 const CONNECT_TIMEOUT_MS = 5_000
 const SILENCE_MS = 25_000
-/** No object is that large; what is, is no watch. */
-const MAX_LINE_LENGTH = 16 * 1024 * 1024
+/** Far above the largest object (1.5 MB), or a Table row that embeds one. */
+const MAX_LINE_BYTES = 16 * 1024 * 1024
 
 /**
- * Resolves when the server ended the watch or `signal` fired. Rejects with ApiError (refused, or ended by an ERROR
- * event), DeadlineError (silence), or the network's error. Nothing is delivered after its end.
+ * Resolves when the server closes the watch or `signal` aborts. Rejects with `ApiError` (error response or ERROR event),
+ * `DeadlineError` (idle too long) or a network error. No event is delivered after it settles.
  */
 export async function watchOnce(credentials: Credentials, path: string, options: WatchRequest): Promise<void> {
   const { signal, silenceMs = Math.max(SILENCE_MS, scaledTimeout(DEFAULT_LEASE_DURATION_MS)) } = options
@@ -57,11 +57,11 @@ export async function watchOnce(credentials: Credentials, path: string, options:
     )
     silence = setTimeout(() => end.abort(new DeadlineError(silenceMs)), silenceMs)
     options.onOpen?.()
-    for await (const lines of linesOf(response.body)) {
+    for await (const lines of readWatchLines(response.body)) {
       silence.refresh()
       for (const line of lines) {
         if (end.signal.aborted) break
-        options.onEvent(eventIn(line))
+        if (line !== '') options.onEvent(parseWatchEvent(line))
       }
     }
   } catch (error) {
@@ -81,32 +81,29 @@ async function open(
   signal: AbortSignal,
 ) {
   const { dispatcher, headers } = await credentials.watchAccess()
-  const parameters = queryString({ ...query, watch: 'true', resourceVersion, allowWatchBookmarks: 'true' })
+  const parameters = queryString({ ...query, ...watchQuery(resourceVersion) })
   const response = await send(`${credentials.server}${path}${parameters}`, {
     dispatcher,
     signal,
     headers: { ...headers, accept },
   })
   if (response.statusCode === 200) return response
-  throw new ApiError(response.statusCode, parseAnswer(await response.body.text()))
+  throw await readApiError(response)
 }
 
-/** The whole lines of each chunk. */
-async function* linesOf(chunks: AsyncIterable<Buffer>): AsyncIterable<readonly string[]> {
-  const decoder = new StringDecoder('utf8')
-  let rest = ''
-  for await (const chunk of chunks) {
-    // Only the new text is searched: a long line arrives in hundreds of chunks.
-    const lines = decoder.write(chunk).split('\n')
-    lines[0] = rest + lines[0]
-    rest = lines.pop() ?? ''
-    if (rest.length > MAX_LINE_LENGTH) throw new Error('the watch sent a line without end')
-    yield lines.filter((line) => line !== '')
-  }
+export function watchQuery(resourceVersion: string): Query {
+  return { watch: 'true', resourceVersion, allowWatchBookmarks: 'true' }
 }
 
-function eventIn(line: string): WatchEvent {
-  const { type, object } = JSON.parse(line) as { type: string; object: ApiObject }
+export function readWatchLines(body: AsyncIterable<Uint8Array>): AsyncIterable<readonly string[]> {
+  return lineBatches(body, MAX_LINE_BYTES, () => {
+    throw new Error(`the watch sent a line of more than ${MAX_LINE_BYTES} bytes`)
+  })
+}
+
+/** Throws an ERROR event as `ApiError`. */
+export function parseWatchEvent(line: string, parse: (text: string) => unknown = JSON.parse): WatchEvent {
+  const { type, object } = parse(line) as { type: WatchEvent['type'] | 'ERROR'; object: ApiObject }
   if (type === 'ERROR') throw new ApiError(Number(object.code), object)
-  return { type: type as WatchEvent['type'], object }
+  return { type, object }
 }

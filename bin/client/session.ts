@@ -20,8 +20,8 @@ export type Work = (session: Session) => Promise<number | undefined> | Promise<v
 /** `--kubeconfig` and `--data-dir`, on every command that talks to a server. */
 export function withKubeconfig(command: Command): Command {
   return command
-    .option('--kubeconfig <file>', 'who to be and where (default: $KUBECONFIG, else the one in the data directory)')
-    .option('--data-dir <dir>', 'data directory of the "flotilla up" to talk to (default: $FLOTILLA_DATA_DIR)')
+    .option('--kubeconfig <file>', 'path to the kubeconfig (default: $KUBECONFIG, else the one in the data directory)')
+    .option('--data-dir <dir>', 'data directory of the "flotilla up" fleet to connect to (default: $FLOTILLA_DATA_DIR)')
 }
 
 /** The same before the verb, as kubectl takes them: `flotilla --kubeconfig FILE get units`. What stands behind it wins. */

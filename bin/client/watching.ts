@@ -1,24 +1,17 @@
-/**
- * Changes of a collection, told for as long as somebody listens: over ends of the watch, restarts of the server and
- * histories that are gone, each object's newest state once.
- */
-
-import { ApiError, isApiError } from '../../lib/api-error.ts'
+/** Follows a collection across closed watches, server restarts and expired resource versions. */
+import { isApiError } from '../../lib/api-error.ts'
 import { sleep, systemClock } from '../../lib/clock.ts'
 import { parseJson } from '../../lib/json.ts'
 import { createBackoff } from '../../lib/queue.ts'
-import { type Api, splitLines, UnreachableError } from './api.ts'
+import { parseWatchEvent, readWatchLines, type WatchEvent, watchQuery } from '../../lib/watch.ts'
+import { type Api, UnreachableError } from './api.ts'
 import type { Selection } from './objects.ts'
 import { collectionPath, type ResourceType } from './resources.ts'
 
 export type ChangeType = 'ADDED' | 'MODIFIED' | 'DELETED'
 export interface Change {
   readonly type: ChangeType
-  /** The object, or a Table with one row, by what was asked for. */
-  readonly object: Readonly<Record<string, unknown>>
-}
-interface WatchLine {
-  readonly type: ChangeType | 'BOOKMARK' | 'ERROR'
+  /** The object, or a Table with one row, depending on `accept`. */
   readonly object: Readonly<Record<string, unknown>>
 }
 
@@ -26,18 +19,16 @@ export interface FollowOptions extends Omit<Selection, 'signal'> {
   readonly accept: string
   readonly resourceVersion: string
   readonly signal: AbortSignal
-  /** The history after our version is gone: reads the collection anew and returns its version. */
+  /** Called when the resource version has expired: lists again and returns the new version. */
   readonly relist: () => Promise<string>
-  /** The server went away (false), or came back. */
+  /** Called when the connection is lost (false) or restored (true). */
   readonly onConnection: (isUp: boolean) => void
 }
 
-/** Objects are at most 1.5 MB; a table with the whole object in a row twice that. */
-const MAX_LINE_BYTES = 16 * 1024 * 1024
 /** Bookmarks come every 10 s from our server, once a minute from others. */
 const SILENCE_MS = 90_000
 
-/** Ends when the signal fires. Rejects with ApiError where the server refuses for good. */
+/** Runs until the signal aborts. Rejects with `ApiError` on a permanent error. */
 export async function* followChanges(api: Api, type: ResourceType, options: FollowOptions): AsyncGenerator<Change> {
   const { signal, onConnection, relist } = options
   const backoff = createBackoff({ firstMs: 100, maxMs: 3_000 })
@@ -52,7 +43,7 @@ export async function* followChanges(api: Api, type: ResourceType, options: Foll
       for await (const line of openWatch(api, type, options, version, onOpen)) {
         backoff.reset()
         version = versionOf(line.object) ?? version
-        if (line.type !== 'BOOKMARK' && line.type !== 'ERROR') yield { type: line.type, object: line.object }
+        if (line.type !== 'BOOKMARK') yield { type: line.type, object: line.object }
       }
     } catch (error) {
       if (signal.aborted) return
@@ -63,14 +54,14 @@ export async function* followChanges(api: Api, type: ResourceType, options: Foll
   }
 }
 
-/** A server that stops or starts; anything else would be the same the next time, and is thrown. */
+/** Reports a transient failure once; rethrows any other error. */
 function wentAway(error: unknown, wasAway: boolean, tell: (isUp: boolean) => void): true {
   if (!isPassing(error)) throw error
   if (!wasAway) tell(false)
   return true
 }
 
-/** Worth trying again: nobody answers, or the server says that it cannot just now. */
+/** Whether a retry may succeed: the server is unreachable or temporarily unavailable. */
 export function isPassing(error: unknown): boolean {
   return error instanceof UnreachableError || isApiError(error, 429, 500, 503, 504)
 }
@@ -81,15 +72,12 @@ async function* openWatch(
   { accept, namespace, labelSelector, fieldSelector, signal }: FollowOptions,
   resourceVersion: string,
   onOpen: () => void,
-): AsyncGenerator<WatchLine> {
-  const query = { watch: 'true', allowWatchBookmarks: 'true', resourceVersion, labelSelector, fieldSelector }
+): AsyncGenerator<WatchEvent> {
+  const query = { ...watchQuery(resourceVersion), labelSelector, fieldSelector }
   const body = await api.stream(collectionPath(type, namespace), { query, accept, signal, silenceMs: SILENCE_MS })
   onOpen()
-  for await (const text of splitLines(body, MAX_LINE_BYTES)) {
-    const line = parseJson(text) as WatchLine
-    if (line.type === 'ERROR') throw new ApiError(Number(line.object.code), line.object)
-    yield line
-  }
+  for await (const lines of readWatchLines(body))
+    for (const line of lines) if (line !== '') yield parseWatchEvent(line, parseJson)
 }
 
 interface Versioned {

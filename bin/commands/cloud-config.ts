@@ -7,9 +7,7 @@ import { dataDirOption } from '../flags.ts'
 const load = () => import('../cloud-config.ts')
 
 export function addCloudConfigCommands(program: Command, io: Io = processIo): void {
-  const cloudConfig = program
-    .command('cloud-config')
-    .description('provision a machine from a cloud-config file')
+  const cloudConfig = program.command('cloud-config').description('provision a machine from a cloud-config file')
   const validate = cloudConfig
     .command('validate')
     .description('check a cloud-config and report each error with its line number')

@@ -15,7 +15,7 @@ function addLock(program: Command): void {
     .command('lock')
     .summary('run a command while holding a distributed lock')
     .description(
-      'Runs a command while holding a lock stored in an etcd v2 key. Exits with the command\'s exit code, 74 if the lock was lost and the command was terminated, or 75 if the lock was not acquired. The command receives FLOTILLA_LOCK_KEY and FLOTILLA_LOCK_INDEX, a fencing token that increases with every holder.',
+      "Runs a command while holding a lock stored in an etcd v2 key. Exits with the command's exit code, 74 if the lock was lost and the command was terminated, or 75 if the lock was not acquired. The command receives FLOTILLA_LOCK_KEY and FLOTILLA_LOCK_INDEX, a fencing token that increases with every holder.",
     )
   withLockOptions(command).action(async (key: string, words: string[], flags: LockFlags) => {
     const { runLock } = await import('../lock/hold.ts')

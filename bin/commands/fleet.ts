@@ -1,4 +1,4 @@
-/** The processes of a fleet: all of them on one box (`up`), or each by itself. */
+/** Commands that run the fleet's components, together (`up`) or individually. */
 import { availableParallelism } from 'node:os'
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import type { AgentFlags } from '../agent.ts'
@@ -23,17 +23,21 @@ export function addFleetCommands(program: Command): void {
 function addUp(program: Command): void {
   const command = program
     .command('up')
-    .summary('API server, controllers and machines on this one box, until Ctrl-C')
+    .summary('run a complete fleet on this host until Ctrl-C')
     .description(
-      'Brings up a whole fleet on this box: the API server on its embedded store, the controllers, and isolated machines, each with a real systemd. Prints `ready: kubeconfig <path>` when it may be used.',
+      'Runs a complete fleet on this host: the API server with its embedded store, the controllers, and isolated machines that each run systemd. Prints `ready: kubeconfig <path>` when the fleet is ready.',
     )
-    .option('--machines <n>', 'how many isolated machines (default 3 as root with systemd installed)', parseCount)
-    .option('--here', 'make this host itself a machine too')
+    .option(
+      '--machines <n>',
+      'number of isolated machines (default: 3 if run as root with systemd installed)',
+      parseCount,
+    )
+    .option('--here', 'also register this host as a machine')
     .addOption(controllersOption())
     .addOption(dataDirOption())
     .addOption(
       leaseDurationOption(
-        'how long a machine may be silent before its units are moved; timeouts scale with it (2s to 5m)',
+        "time without a heartbeat before a machine's units are moved; timeouts scale with it (2s to 5m)",
       ),
     )
     .addOption(logLevelOption())
@@ -44,9 +48,9 @@ function addUp(program: Command): void {
       `
 Examples:
   $ flotilla up                                   three machines
-  $ flotilla up --machines 5                      five
-  $ flotilla up --here                            units run on this host as well
-  $ flotilla up --machines 0 --listen 127.0.0.1:0 --data-dir /tmp/f    the control plane alone, beside another`,
+  $ flotilla up --machines 5                      five machines
+  $ flotilla up --here                            also run units on this host
+  $ flotilla up --machines 0 --listen 127.0.0.1:0 --data-dir /tmp/f    a second control plane, without machines`,
     )
     .action(async (flags: UpFlags) => {
       const { up } = await import('../up/up.ts')
@@ -54,31 +58,31 @@ Examples:
     })
 }
 
-/** With fewer processors a second process would only cost memory. */
+/** With fewer cores, a second process only costs memory. */
 const PROCESSORS_FOR_APART = 4
 
 const controllersOption = () =>
-  new Option('--controllers <where>', 'inside the process of the API server, or apart in one of their own')
+  new Option('--controllers <where>', 'run the controllers inside the API server process, or apart in their own')
     .env('FLOTILLA_CONTROLLERS')
     .choices(['inside', 'apart'])
     .default(
       availableParallelism() < PROCESSORS_FOR_APART ? 'inside' : 'apart',
-      `apart from ${PROCESSORS_FOR_APART} processors on`,
+      `apart with ${PROCESSORS_FOR_APART} or more cores`,
     )
 
 function parseCount(text: string): number {
   const count = Number(text)
   if (!Number.isInteger(count) || count < 0 || count > 50)
-    throw new InvalidArgumentError('a whole number from 0 to 50.')
+    throw new InvalidArgumentError('Expected a whole number from 0 to 50.')
   return count
 }
 
 function addDown(program: Command): void {
   program
     .command('down')
-    .summary('remove what a crashed up left behind')
+    .summary('clean up after a crashed "flotilla up"')
     .description(
-      'Removes processes, mounts, namespaces, cgroups and interfaces that a crashed `up` left behind. Data stays. Safe to call twice.',
+      'Removes the processes, mounts, namespaces, cgroups and interfaces that a crashed `up` left behind. Keeps the data. Safe to repeat.',
     )
     .addOption(dataDirOption())
     .addHelpText('after', '\nExamples:\n  $ flotilla down\n  $ flotilla down --data-dir /tmp/f')
@@ -88,9 +92,9 @@ function addDown(program: Command): void {
     })
 }
 
-/** All but where its data lies. */
+/** All server options except --data-dir. */
 export const serverOptions = () => [
-  new Option('--store <backend>', 'where objects are kept; memory forgets them')
+  new Option('--store <backend>', 'storage backend; memory does not persist')
     .env('FLOTILLA_STORE')
     .choices(['embedded', 'etcd', 'memory'])
     .default('embedded'),
@@ -106,7 +110,7 @@ export const serverOptions = () => [
 function addServer(program: Command): void {
   const command = program
     .command('server')
-    .summary('the API server alone')
+    .summary('run the API server')
     .description('Runs the API server. Prints `ready: kubeconfig <path>` and writes the same files as `up`.')
     .addOption(dataDirOption())
   for (const option of serverOptions()) command.addOption(option)
@@ -124,8 +128,10 @@ function addServer(program: Command): void {
 function addControllers(program: Command): void {
   program
     .command('controllers')
-    .summary('the controllers alone')
-    .description('Runs the scheduler and the other controllers against an API server. Several may run; one leads.')
+    .summary('run the controllers')
+    .description(
+      'Runs the scheduler and the other controllers against an API server. Multiple replicas elect a leader.',
+    )
     .addOption(kubeconfigOption().makeOptionMandatory())
     .addOption(dataDirOption())
     .addOption(leaseDurationOption("the fleet's machine lease; the leader lease and timeouts scale with it (2s to 5m)"))
@@ -137,27 +143,27 @@ function addControllers(program: Command): void {
     })
 }
 
-/** All but its credentials and where its data lies. */
+/** All agent options except --kubeconfig and --data-dir. */
 export const agentOptions = () => [
   new Option('--name <name>', "the machine's name (default: the host name)").env('FLOTILLA_NAME'),
-  new Option('--driver <driver>', 'what runs units here')
+  new Option('--driver <driver>', 'how units are run on this machine')
     .env('FLOTILLA_DRIVER')
     .choices(['auto', 'system', 'user', 'process'])
     .default('auto'),
-  new Option('--listen <host:port>', 'where logs and commands are served to the API server')
+  new Option('--listen <host:port>', 'address on which logs and exec are served to the API server')
     .env('FLOTILLA_LISTEN')
     .default('0.0.0.0:10250'),
   new Option(
     '--etcd-v2-listen <host:port>',
-    "etcd v2 for this machine's own programs, several with commas (the container bridge's address, say); empty: none",
+    "comma-separated addresses of the local etcd v2 proxy, such as the container bridge's; empty disables it",
   )
     .env('FLOTILLA_ETCD_V2_LISTEN')
     .default('127.0.0.1:4001'),
   allowedHostsOption(),
-  new Option('--address <ip>', 'where others reach this machine (default: its first outside address)').env(
+  new Option('--address <ip>', 'address at which others reach this machine (default: its first external address)').env(
     'FLOTILLA_ADDRESS',
   ),
-  new Option('--manifests <dir>', 'Pods and Units in files that this machine runs without any server')
+  new Option('--manifests <dir>', 'directory of static Pods and Units, which run without an API server')
     .env('FLOTILLA_MANIFESTS')
     .default(`${CONFIG_DIR}/manifests`),
   new Option(
@@ -177,9 +183,9 @@ export const agentOptions = () => [
 function addAgent(program: Command): void {
   const command = program
     .command('agent')
-    .summary('the agent of this machine')
+    .summary('run the node agent')
     .description(
-      'Makes this host a machine of the fleet: registers it, runs the units placed on it. Units keep running when it stops.',
+      'Registers this host as a machine and runs the units and pods scheduled to it. They keep running when the agent stops.',
     )
     .addOption(kubeconfigOption().makeOptionMandatory())
     .addOption(dataDirOption())
@@ -195,9 +201,9 @@ function addAgent(program: Command): void {
 function addNames(program: Command): void {
   program
     .command('names')
-    .summary("resolves names for this machine's pods")
+    .summary("run the DNS server for this machine's pods")
     .description(
-      'Answers DNS at 10.96.0.53, an address that each machine has for itself: names of Services, their endpoints and machines, by what the agent of this machine has written last. The name servers of /etc/resolv.conf are asked for all others. Where systemd has flotilla-names.service the agent starts it.',
+      'Serves DNS on the machine-local address 10.96.0.53. Resolves Services, endpoints and machines from the records that the local agent last wrote, and forwards other queries to the servers in /etc/resolv.conf. The agent starts it if flotilla-names.service is installed.',
     )
     .addOption(dataDirOption())
     .addOption(logLevelOption())

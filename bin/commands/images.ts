@@ -5,9 +5,7 @@ import { runClient, withExamples, withKubeconfig } from '../client/session.ts'
 
 export function addImageCommands(program: Command, io: Io = processIo): void {
   const image = program.command('image').description('manage container images on the machines')
-  const command = withKubeconfig(
-    image.command('load').description('load a "docker save" archive onto machines'),
-  )
+  const command = withKubeconfig(image.command('load').description('load a "docker save" archive onto machines'))
     .argument('<file>', 'tar archive, optionally gzipped')
     .option('-m, --machine <name...>', 'only on these machines (default: all)')
     .action((file, { machine, ...options }) =>

@@ -15,11 +15,11 @@ export function addInstallCommands(program: Command, io: Io = processIo): void {
   addInstallAgent(install, io)
   install
     .command('cloud-config')
-    .description('apply this machine\'s cloud-config at every boot')
+    .description("apply this machine's cloud-config at every boot")
     .action(() => runWork(io, async (session) => (await import('../install.ts')).installCloudConfig(session)))
   program
     .command('uninstall')
-    .description('remove the services and stop the fleet\'s units on this host; keeps data and settings')
+    .description("remove the services and stop the fleet's units on this host; keeps data and settings")
     .action(() => runWork(io, async (session) => (await import('../install.ts')).uninstall(session)))
 }
 
@@ -62,7 +62,7 @@ function addInstallAgent(install: Command, io: Io): void {
     )
     .argument('[server]', 'server address, such as https://10.0.0.1:6443, or a URL from "token create --url"')
     .option('--token <token>', 'join token (ID.SECRET) from "flotilla token create"')
-    .option('--ca-hash <hash>', 'sha256:… hash of the fleet\'s CA, used to verify the server')
+    .option('--ca-hash <hash>', "sha256:… hash of the fleet's CA, used to verify the server")
   const settings = keepSettings(command, agentOptions(), { driver: 'system', logLevel: 'info' })
   command.action((server: string | undefined, { token, caHash, name }: JoinOptions) =>
     runWork(io, async (session) => {
@@ -71,7 +71,8 @@ function addInstallAgent(install: Command, io: Io): void {
       const { readInvitation, secretOf } = await import('../invitation.ts')
       const invitation = readInvitation({ server, token, caHash })
       hideInProcessList([secretOf(invitation)])
-      if (invitation.asServer) throw new Error('this URL is for joining a server, not a machine; run "flotilla join URL" instead')
+      if (invitation.asServer)
+        throw new Error('this URL is for joining a server, not a machine; run "flotilla join URL" instead')
       await installAgent(settings, session, { invitation, name })
     }),
   )

@@ -28,7 +28,9 @@ function addDrain(program: Command, io: Io): void {
 }
 
 function addCordon(program: Command, io: Io): void {
-  const command = withKubeconfig(program.command('cordon').description('mark machines as unschedulable; running workloads stay'))
+  const command = withKubeconfig(
+    program.command('cordon').description('mark machines as unschedulable; running workloads stay'),
+  )
     .argument('<machine...>', 'machine names')
     .action((machines, options) =>
       runClient(io, options, async (session) => (await import('../client/drain.ts')).cordon(session, machines)),

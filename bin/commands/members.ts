@@ -1,4 +1,4 @@
-/** Who belongs to the fleet: how hosts join it, and how machines leave it. */
+/** Membership commands: join tokens, users, certificates, and adding and removing machines. */
 import type { Command } from 'commander'
 import { DEFAULT_LEASE_DURATION_MS } from '../../lib/timeouts.ts'
 import { type Io, processIo } from '../client/io.ts'
@@ -15,13 +15,13 @@ export function addMemberCommands(program: Command, io: Io = processIo): void {
 }
 
 function addToken(program: Command, io: Io): void {
-  const token = program.command('token').description('tokens with which other hosts join the fleet')
-  const create = withKubeconfig(token.command('create').description('print the line that makes another host join'))
-    .option('--ttl <duration>', 'how long it counts; 0 is for ever', '1h')
-    .option('--uses <count>', 'how many hosts may join with it; any number unless given')
-    .option('--server', 'the host becomes one more server, not a machine')
-    .option('--url', 'print one URL that says it all, for "flotilla join URL" and for cloud-configs')
-    .option('--description <text>', 'what it is for')
+  const token = program.command('token').description('manage the tokens that hosts use to join the fleet')
+  const create = withKubeconfig(token.command('create').description('create a token and print the join command'))
+    .option('--ttl <duration>', 'lifetime of the token; 0 means it never expires', '1h')
+    .option('--uses <count>', 'maximum number of hosts that can join with it (default: unlimited)')
+    .option('--server', 'create a token for joining a server instead of a machine')
+    .option('--url', 'print a single URL for "flotilla join URL" and cloud-configs')
+    .option('purpose of the token', 'what it is for')
     .action((options) =>
       runClient(io, options, async (session) => (await import('../client/tokens.ts')).createToken(session, options)),
     )
@@ -31,10 +31,10 @@ function addToken(program: Command, io: Io): void {
     'flotilla token create --server          for a second and third server',
     'flotilla token create --url             https://10.0.0.1:6443/#machine:…',
   ])
-  withKubeconfig(token.command('list').description('the tokens that there are, without their secrets')).action(
-    (options) => runClient(io, options, async (session) => (await import('../client/tokens.ts')).listTokens(session)),
+  withKubeconfig(token.command('list').description('list tokens, without their secrets')).action((options) =>
+    runClient(io, options, async (session) => (await import('../client/tokens.ts')).listTokens(session)),
   )
-  withKubeconfig(token.command('delete').description('end a token; machines that joined with it stay'))
+  withKubeconfig(token.command('delete').description('revoke a token; machines that joined with it are unaffected'))
     .argument('<id>', 'ID of the token')
     .action((id, options) =>
       runClient(io, options, async (session) => (await import('../client/tokens.ts')).deleteToken(session, id)),
@@ -42,8 +42,8 @@ function addToken(program: Command, io: Io): void {
 }
 
 function addUser(program: Command, io: Io): void {
-  const user = program.command('user').description('people with an access of their own')
-  const create = withKubeconfig(user.command('create').description('print a kubeconfig for somebody'))
+  const user = program.command('user').description('manage users and their credentials')
+  const create = withKubeconfig(user.command('create').description('create a user and print their kubeconfig'))
     .argument('<name>', 'letters, digits, and . _ @ + -')
     .requiredOption('--role <role>', 'a ClusterRole: view, edit, admin, cluster-admin, or one of your own')
     .action((name, options) =>
@@ -52,11 +52,11 @@ function addUser(program: Command, io: Io): void {
       ),
     )
   withExamples(create, ['flotilla user create anna --role edit > anna.kubeconfig'])
-  withKubeconfig(user.command('list').description('who has an access of their own, and their roles')).action(
-    (options) => runClient(io, options, async (session) => (await import('../client/users.ts')).listUsers(session)),
+  withKubeconfig(user.command('list').description('list users and their roles')).action((options) =>
+    runClient(io, options, async (session) => (await import('../client/users.ts')).listUsers(session)),
   )
-  withKubeconfig(user.command('remove').description("take somebody's access back"))
-    .argument('<name>', 'NAME of the user')
+  withKubeconfig(user.command('remove').description("revoke a user's access"))
+    .argument('<name>', 'user name')
     .action((name, options) =>
       runClient(io, options, async (session) => (await import('../client/users.ts')).removeUser(session, name)),
     )
@@ -65,7 +65,7 @@ function addUser(program: Command, io: Io): void {
 function addCerts(program: Command, io: Io): void {
   program
     .command('certs')
-    .description('the certificates that lie on this host, and when each ends')
+    .description("list this host's certificates and their expiry dates")
     .addOption(dataDirOption())
     .addOption(configDirOption())
     .action((options) =>
@@ -77,15 +77,13 @@ function addCerts(program: Command, io: Io): void {
 }
 
 function addMachine(program: Command, io: Io): void {
-  const machine = program.command('machine').description('machines of the fleet, by name')
+  const machine = program.command('machine').description('remove machines from the fleet')
   const remove = withKubeconfig(
-    machine
-      .command('remove')
-      .description('drain a machine and take its rights; it can come back only with a new token'),
+    machine.command('remove').description('drain a machine and revoke its credentials; rejoining requires a new token'),
   )
-    .argument('<machine>', 'NAME of the machine')
-    .option('--timeout <duration>', 'how long the drain may take; 0 is for ever', '5m')
-    .option('--force', 'without a drain: for a machine that is gone for good')
+    .argument('<machine>', 'machine name')
+    .option('--timeout <duration>', 'how long to wait for the drain; 0 means no limit', '5m')
+    .option('--force', 'skip the drain, for a machine that is permanently gone')
     .action((name, options) =>
       runClient(io, options, async (session) =>
         (await import('../client/drain.ts')).removeMachine(session, name, options),
@@ -97,17 +95,19 @@ function addMachine(program: Command, io: Io): void {
 function addJoin(program: Command, io: Io): void {
   const command = program
     .command('join')
-    .description('make this host a member of a fleet; "flotilla token create" prints the whole line')
-    .argument('[server]', 'address of a server, such as https://10.0.0.1:6443, or the URL of "token create --url"')
-    .option('--token <token>', 'ID.SECRET')
-    .option('--ca-hash <hash>', "sha256:… of the fleet's authority, by which the server is known")
-    .option('--server', 'become one more server; the line of a token made with --server says so')
+    .description('join this host to a fleet with the command from "flotilla token create"')
+    .argument('[server]', 'server address, such as https://10.0.0.1:6443, or a URL from "token create --url"')
+    .option('--token <token>', 'join token (ID.SECRET)')
+    .option('--ca-hash <hash>', "sha256:… hash of the fleet's CA, used to verify the server")
+    .option('--server', 'join as a server; requires a token created with --server')
     .option('--name <name>', "the machine's name (default: the host name)")
     .addOption(configDirOption())
     .addOption(
-      leaseDurationOption('for this command and the service that it starts; timeouts scale with it (2s to 5m)'),
+      leaseDurationOption(
+        'machine lease for this command and the service it starts; timeouts scale with it (2s to 5m)',
+      ),
     )
-    .option('--no-start', 'fetch the credentials alone; else root also starts the service, where systemd runs the host')
+    .option('--no-start', 'only fetch credentials (by default, root on a systemd host also starts the service)')
     .allowExcessArguments()
     .action((server, options, { args }) =>
       runWork(io, (session) => joinFleet([server, ...args.slice(1)], options, session)),

@@ -11,7 +11,9 @@ export function addObjectCommands(program: Command, io: Io = processIo): void {
 }
 
 function addApply(program: Command, io: Io): void {
-  const command = withKubeconfig(program.command('apply').description('create or update objects from manifests and unit files'))
+  const command = withKubeconfig(
+    program.command('apply').description('create or update objects from manifests and unit files'),
+  )
     .requiredOption('-f, --filename <path>', 'file, directory, or - for standard input (repeatable)', collect)
     .option('-R, --recursive', 'read directories recursively')
     .option('-n, --namespace <name>', 'namespace for objects that do not specify one')
@@ -55,7 +57,11 @@ function addGet(program: Command, io: Io): void {
 function addDelete(program: Command, io: Io): void {
   const command = withKubeconfig(program.command('delete').description('delete objects and wait until they are gone'))
     .argument('[what...]', 'KIND NAME…, or KIND/NAME…')
-    .option('-f, --filename <path>', 'delete the objects in a file, directory or - (standard input; repeatable)', collect)
+    .option(
+      '-f, --filename <path>',
+      'delete the objects in a file, directory or - (standard input; repeatable)',
+      collect,
+    )
     .option('-R, --recursive', 'read directories recursively')
     .option('-l, --selector <labels>', 'delete objects that match this label selector')
     .option('--all', 'delete all objects of the kind')
@@ -77,7 +83,9 @@ function addDelete(program: Command, io: Io): void {
 }
 
 function addWatch(program: Command, io: Io): void {
-  const command = selecting(withKubeconfig(program.command('watch').description('print a line for each change (same as get -w)')))
+  const command = selecting(
+    withKubeconfig(program.command('watch').description('print a line for each change (same as get -w)')),
+  )
     .argument('<kind>', 'KIND or KIND/NAME')
     .argument('[name]', 'object name')
     .action((kind, name, options) =>

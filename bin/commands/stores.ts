@@ -19,17 +19,20 @@ function addBackup(program: Command, io: Io): void {
       'Writes a consistent snapshot of all objects and etcd v2 keys, with their indexes, to one checksummed file. The source can be a running server, the data directory of a stopped server, or an etcd cluster.',
     )
     .argument('<file>', 'output file, written atomically')
-    .option('--kubeconfig <file>', 'kubeconfig of a running server (default: $KUBECONFIG, else the one in the data directory)')
+    .option(
+      '--kubeconfig <file>',
+      'kubeconfig of a running server (default: $KUBECONFIG, else the one in the data directory)',
+    )
     .option('--data-dir <dir>', 'data directory of a running or stopped server')
     .addOption(
-      new Option('--store <backend>', 'store to read if a stopped server\'s data directory contains both').choices([
+      new Option('--store <backend>', "store to read if a stopped server's data directory contains both").choices([
         'embedded',
         'etcd',
       ]),
     )
     .option('--encrypt-with <keyfile>', 'encrypt with this key file (or set FLOTILLA_BACKUP_PASSPHRASE)')
-    .option('--keys <file>', 'a server\'s pki/ca.key, needed to read encrypted Secrets directly from etcd')
-    .option('--with-pki', 'include the control plane\'s keys and certificates, to rebuild it on another host')
+    .option('--keys <file>', "a server's pki/ca.key, needed to read encrypted Secrets directly from etcd")
+    .option('--with-pki', "include the control plane's keys and certificates, to rebuild it on another host")
     .addOption(new Option('-o, --output <format>', 'output format of the summary').choices(['json']))
   for (const option of etcdOptions()) command.addOption(option)
   command.action(async (file, flags) => {
@@ -54,13 +57,13 @@ function addRestore(program: Command, io: Io): void {
     .addOption(
       new Option('--store <backend>', 'store to restore into').choices(['embedded', 'etcd']).default('embedded'),
     )
-    .option('--data-dir <dir>', 'target data directory; with etcd, the directory for the control plane\'s keys')
+    .option('--data-dir <dir>', "target data directory; with etcd, the directory for the control plane's keys")
     .option('--decrypt-with <keyfile>', 'key file that encrypted the backup (or set FLOTILLA_BACKUP_PASSPHRASE)')
     .option('--cluster-init', 'with --store etcd: restore into a new managed etcd in the data directory')
     .option('--advertise-host <host>', 'with --cluster-init: address at which other servers reach this one')
     .option('--etcd-listen-client <host:port>', 'with --cluster-init: same as for "flotilla server"')
     .option('--etcd-listen-peer <host:port>', 'with --cluster-init: same as for "flotilla server"')
-    .option('--force', 'overwrite existing data; with --cluster-init, regardless of the other members\' state')
+    .option('--force', "overwrite existing data; with --cluster-init, regardless of the other members' state")
     .addOption(new Option('-o, --output <format>', 'output format of the summary').choices(['json']))
   for (const option of etcdOptions()) command.addOption(option)
   command.action(async (file, flags) => {

@@ -66,10 +66,7 @@ function addJournal(program: Command, io: Io): void {
     .option('-f, --follow', 'stream new lines, following units that move')
     .option('-n, --lines <count>', 'number of recent lines, or "all" (default: all; 10 with -f)')
     .option('-l, --selector <labels>', 'label selector for units, such as app=web')
-    .option(
-      '--since <when>',
-      'show entries since a time in journalctl syntax: 10m, "2026-12-18 13:00", yesterday',
-    )
+    .option('--since <when>', 'show entries since a time in journalctl syntax: 10m, "2026-12-18 13:00", yesterday')
     .option('--after-cursor <cursor>', 'show entries after this cursor (see -o json)')
     .option('-o, --output <format>', 'output format: short, json or cat (messages only)', 'short')
     .action((words, options) =>
@@ -90,10 +87,7 @@ function addWhy(program: Command, io: Io): void {
   const command = withKubeconfig(
     program.command('why').description('explain the state of a unit, pod, Service or machine and suggest a fix'),
   )
-    .argument(
-      '<object>',
-      'unit/NAME, pod/NAMESPACE/NAME, service/NAMESPACE/NAME, machine/NAME, or a unit name',
-    )
+    .argument('<object>', 'unit/NAME, pod/NAMESPACE/NAME, service/NAMESPACE/NAME, machine/NAME, or a unit name')
     .action((object, options) =>
       runClient(io, options, async (session) => (await import('../client/why.ts')).why(session, object)),
     )
@@ -127,9 +121,7 @@ function addExec(program: Command, io: Io): void {
 }
 
 function addCat(program: Command, io: Io): void {
-  const command = withKubeconfig(
-    program.command('cat').description('print unit files and their drop-ins'),
-  )
+  const command = withKubeconfig(program.command('cat').description('print unit files and their drop-ins'))
     .argument('<unit...>', 'unit names; ".service" is optional')
     .action((units, options) =>
       runClient(io, options, async (session) => (await import('../client/cat.ts')).cat(session, units)),

@@ -14,7 +14,10 @@ export function addUpdateHostCommands(update: Command, io: Io): void {
     .command('init')
     .description('write the GRUB and RAUC configuration for an A/B host; keeps existing files')
     .option('--dir <dir>', 'root directory of the host or of its image', '/')
-    .option('--compatible <name>', 'RAUC compatible string that releases must match (default: detected, such as debian-amd64)')
+    .option(
+      '--compatible <name>',
+      'RAUC compatible string that releases must match (default: detected, such as debian-amd64)',
+    )
     .option('--print', 'print the files instead of writing them')
     .action(({ dir, compatible, print }: Init) =>
       runWork(io, async ({ say }) => {

@@ -1,9 +1,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { lineBatches } from '../../../../bin/client/api.ts'
 import { fileTexts } from '../../../../bin/client/cat.ts'
 import { createLiveMerge, mergeByTime, newestLines } from '../../../../bin/client/journal-merge.ts'
 import { type JournalLine, lineRenderer } from '../../../../bin/client/journal-source.ts'
+import { lineBatches } from '../../../../lib/lines.ts'
 import { entryJson, parseEntry } from '../../../../node-agent/units/journal-entry.ts'
 import { unit } from '../../../support/objects.ts'
 

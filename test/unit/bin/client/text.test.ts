@@ -1,9 +1,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { splitLines } from '../../../../bin/client/api.ts'
 import { LAST_APPLIED, lastApplied, withLastApplied } from '../../../../bin/client/apply-object.ts'
 import { inOrder, paintFor, printable } from '../../../../bin/client/output.ts'
 import { tablePrinter } from '../../../../bin/client/table.ts'
+import { readWatchLines } from '../../../../lib/watch.ts'
 
 const test = suite('text of the command')
 const ESC = String.fromCharCode(27)
@@ -60,16 +60,16 @@ test('a memory that was damaged is none', () => {
 test('lines are cut where they end, whatever the pieces, and a cut-off last line is none', async () => {
   const pieces = ['on', 'e\ntw', 'o\n', '\nhal'].map((text) => Buffer.from(text))
   const lines: string[] = []
-  for await (const line of splitLines(from(pieces), 100)) lines.push(line)
+  for await (const batch of readWatchLines(from(pieces))) lines.push(...batch)
   assert.equal(lines, ['one', 'two', ''])
 })
 
 test('a line without end is refused before it fills the memory', async () => {
   try {
-    for await (const _ of splitLines(from(Array.from({ length: 10 }, () => Buffer.alloc(60))), 100));
+    for await (const _ of readWatchLines(from(Array(20).fill(Buffer.alloc(1024 * 1024)))));
     assert.unreachable()
   } catch (error) {
-    assert.match((error as Error).message, /a line of more than 100 bytes/)
+    assert.match((error as Error).message, /a line of more than 16777216 bytes/)
   }
 })
 
