@@ -1,14 +1,14 @@
-/** What it means that the API server said no, or nothing. */
+/** API errors and their user-facing explanations. */
 import { DeadlineError } from './deadline.ts'
 
-/** The server said no: a Kubernetes `Status`. Branch on `code` (404, 409, 410, 422, …) or `reason`. */
+/** An error response, normally a Kubernetes `Status`. Branch on `code` or `reason`. */
 export class ApiError extends Error {
   readonly code: number
   /** NotFound, AlreadyExists, Conflict, Expired, Invalid, …; '' when the server gave none. */
   readonly reason: string
-  /** The whole Status, or what came instead of one. */
+  /** The response body. */
   readonly status: unknown
-  /** What the server asked us to wait before trying again (429, 503). */
+  /** From the Retry-After header (429, 503). */
   readonly retryAfterMs: number | undefined
 
   constructor(code: number, status: unknown, retryAfterMs?: number) {
@@ -28,8 +28,8 @@ export function isApiError(error: unknown, ...codes: readonly number[]): error i
 }
 
 /**
- * Runs a write that is guarded by the version it was decided on. False when the object changed or went meanwhile: it is
- * looked at again in the next run. Anything else is thrown.
+ * Runs a write with a version precondition. Returns false if the object changed or was deleted; the next reconcile
+ * retries.
  */
 export async function unlessChanged(write: () => Promise<void>): Promise<boolean> {
   try {
@@ -41,18 +41,18 @@ export async function unlessChanged(write: () => Promise<void>): Promise<boolean
   }
 }
 
-/** Why no API server answers, or does not accept us, in a sentence with the next step. `server`: its URL or address. */
+/** Explains why a request to `server` (a URL or address) failed, with the next step. */
 export function whyRefused(server: string, error: unknown): string {
-  // The server tells a machine what to do; the kubeconfig in its data directory is the administrator's.
+  // A machine gets its instructions from the server; it must not use the admin kubeconfig.
   if (error instanceof ApiError && error.code === 401 && !error.message.includes('flotilla token create'))
-    return `The API server at ${server} does not accept the certificate of this kubeconfig (${error.message}). Take a new kubeconfig from the server's data directory; a machine joins again with "flotilla token create" instead.`
-  if (error instanceof ApiError) return `The API server at ${server} refuses: ${error.message}`
+    return `The API server at ${server} does not accept the certificate of this kubeconfig (${error.message}). Use a new kubeconfig from the server's data directory; for a machine, join again with "flotilla token create".`
+  if (error instanceof ApiError) return `The API server at ${server} rejected the request: ${error.message}`
   if (error instanceof DeadlineError)
-    return `The API server at ${server} does not answer: ${error.message}. Does it run?`
+    return `The API server at ${server} does not answer: ${error.message}. Check that it is running.`
   return whyUnreachable(server, error)
 }
 
-/** Whether the two did not trust each other, so that nothing was done: who knows better credentials may try again. */
+/** Whether authentication or TLS verification failed. The request had no effect and can be retried. */
 export function isStranger(error: unknown): boolean {
   return isApiError(error, 401) || UNTRUSTED.test(innermost(error).code)
 }
@@ -62,14 +62,14 @@ const UNTRUSTED = /CERT|SIGNATURE|ERR_TLS|SELF_SIGNED/
 export function whyUnreachable(server: string, cause: unknown): string {
   const { code, message } = innermost(cause)
   if (code === 'CERT_HAS_EXPIRED')
-    return `The certificate of the API server at ${server} has ended. Start that server again: it renews its own.`
+    return `The certificate of the API server at ${server} has expired. Restart the server to renew it.`
   if (UNTRUSTED.test(code))
-    return `The server at ${server} is not the one this kubeconfig is for (${code}). Was its authority replaced, or its data directory made anew? Take the kubeconfig that lies there now; a machine joins again with the line of "flotilla token create".`
-  const why = code === 'ECONNREFUSED' ? 'nobody listens there' : message || code || 'no answer'
+    return `The server at ${server} is not the one this kubeconfig is for (${code}). Its CA may have been rotated or its data directory recreated. Use its current kubeconfig; for a machine, join again with "flotilla token create".`
+  const why = code === 'ECONNREFUSED' ? 'connection refused' : message || code || 'no answer'
   return `The API server at ${server} does not answer: ${why}. Is "flotilla up" running?`
 }
 
-/** An attempt on several addresses ends in an AggregateError whose own message is empty. */
+/** Unwraps causes, including the message-less AggregateError of a multi-address connect. */
 function innermost(error: unknown): { readonly code: string; readonly message: string } {
   const { code, message, cause, errors } = (error ?? {}) as Record<string, unknown>
   const inner = cause ?? (Array.isArray(errors) ? errors[0] : undefined)

@@ -1,4 +1,4 @@
-/** Keys and certificates: made, named, signed, and kept as files. */
+/** Generates, signs and stores keys and certificates. */
 import {
   createHash,
   createPrivateKey,
@@ -36,19 +36,19 @@ export function publicKeyOf(key: string): KeyObject {
   return createPublicKey(createPrivateKey(key))
 }
 
-/** The key of `<folder>/<name>.key`, or undefined when there is none that can be read as one. */
+/** Reads `<folder>/<name>.key`. Undefined if it is missing or invalid. */
 export async function readKey(folder: string, name: string): Promise<string | undefined> {
   const text = await readText(join(folder, `${name}.key`))
   return text !== undefined && parses(() => createPrivateKey(text)) ? text : undefined
 }
 
-/** The certificate of `<folder>/<name>.crt` (its chain included), or undefined when there is none that can be read. */
+/** Reads `<folder>/<name>.crt`, including its chain. Undefined if it is missing or invalid. */
 export async function readCertificate(folder: string, name: string): Promise<string | undefined> {
   const text = await readText(join(folder, `${name}.crt`))
   return text !== undefined && parses(() => new X509Certificate(text)) ? text : undefined
 }
 
-/** The pair on disk, or undefined unless both halves are there and belong together (a crash may have split them). */
+/** Undefined unless both files exist and match; a crash may have updated only one. */
 export async function readPair(folder: string, name: string): Promise<KeyPair | undefined> {
   const [key, certificate] = await Promise.all([readKey(folder, name), readCertificate(folder, name)])
   if (key === undefined || certificate === undefined || !belongTogether({ certificate, key })) return undefined
@@ -81,13 +81,13 @@ function parses(parse: () => unknown): boolean {
     parse()
     return true
   } catch {
-    return false // the question was whether it can be read; why not is of no use to the caller
+    return false
   }
 }
 
 /**
- * How we name a public key: `sha256:<hex>` over its SubjectPublicKeyInfo. Used for the authority (`--ca-hash`) and for
- * machines (`status.keyHashes`); it names the key, so it outlives every renewal of the certificate around it.
+ * `sha256:<hex>` of the SubjectPublicKeyInfo, as in `--ca-hash` and `status.keyHashes`. It identifies the key, so it
+ * survives certificate renewal.
  */
 export function keyHash(publicKey: KeyObject): string {
   const spki = publicKey.export({ type: 'spki', format: 'der' })
@@ -95,34 +95,31 @@ export function keyHash(publicKey: KeyObject): string {
 }
 
 const DAY_MS = 86_400_000
-const CLOCK_SKEW_MS = 5 * 60_000 // a machine whose clock is a little behind must not call a new certificate "not yet valid"
+const CLOCK_SKEW_MS = 5 * 60_000 // backdating, for machines whose clocks are behind
 
 /** From a little before now until `days` from now. */
 export function validity(days: number, nowMs: number): { readonly notBefore: Date; readonly notAfter: Date } {
   return { notBefore: new Date(nowMs - CLOCK_SKEW_MS), notAfter: new Date(nowMs + days * DAY_MS) }
 }
 
-/** True when the certificate ends within `days`, or its time has not come (the clock was set back). */
+/** True if the certificate expires within `days` or is not yet valid (the clock was set back). */
 export function expiresWithin(certificate: X509Certificate, days: number, nowMs: number): boolean {
   return Date.parse(certificate.validTo) - nowMs < days * DAY_MS || Date.parse(certificate.validFrom) > nowMs
 }
 
-/** When two thirds of its life are over: early enough to learn that a renewal fails, and to mend it. */
+/** At two thirds of the lifetime, which leaves time to notice and fix a failing renewal. */
 export function renewalDueMs({ validFrom, validTo }: Pick<X509Certificate, 'validFrom' | 'validTo'>): number {
   const [fromMs, toMs] = [Date.parse(validFrom), Date.parse(validTo)]
   return fromMs + ((toMs - fromMs) * 2) / 3
 }
 
-/** Who and what a certificate speaks for. Names are data: they are never joined into one string and parsed again. */
+/** A certificate subject. Kept structured, so that names are never concatenated and reparsed. */
 export interface Subject {
   readonly commonName: string
   readonly organizations?: readonly string[]
 }
 
-/**
- * What to sign. `serverAuth` / `clientAuth`: may answer TLS connections / may open them. `codeSigning`: signs releases of a
- * system. `names`: DNS names and IP addresses.
- */
+/** A leaf certificate to sign. `names` are DNS names and IP addresses; `codeSigning` is for OS releases. */
 export interface CertificateTemplate {
   readonly subject: Subject
   readonly publicKey: KeyObject
@@ -134,7 +131,7 @@ export interface CertificateTemplate {
   readonly notAfter: Date
 }
 
-/** An authority: its subject and its private key, PEM (PKCS #8). Only ECDSA P-256 keys are used. */
+/** A CA's subject and its ECDSA P-256 private key in PEM format (PKCS #8). */
 export interface Issuer {
   readonly subject: Subject
   readonly key: string
@@ -150,7 +147,7 @@ export async function signLeaf(issuer: Issuer, template: CertificateTemplate): P
   const uses = [
     ...(template.serverAuth ? [x509.ExtendedKeyUsage.serverAuth] : []),
     ...(template.clientAuth ? [x509.ExtendedKeyUsage.clientAuth] : []),
-    // Signatures are CMS, as of e-mail: OpenSSL asks for both.
+    // OpenSSL requires both usages to verify CMS signatures.
     ...(template.codeSigning ? [x509.ExtendedKeyUsage.codeSigning, x509.ExtendedKeyUsage.emailProtection] : []),
   ]
   const publicKey = spki(template.publicKey)
@@ -187,13 +184,13 @@ export async function newRequest(key: string, subject: Subject): Promise<string>
   return `${request.toString('pem')}\n`
 }
 
-/** What a PKCS #10 request (PEM) says, its own signature checked. Throws a sentence for one that does not count. */
+/** Parses a PKCS #10 request (PEM) and verifies its signature. Throws if it is invalid. */
 export async function readRequest(pem: string): Promise<{ readonly subject: Subject; readonly publicKey: KeyObject }> {
   const x509 = await loadX509()
   const request = new x509.Pkcs10CertificateRequest(pem)
   const publicKey = createPublicKey({ key: Buffer.from(request.publicKey.rawData), format: 'der', type: 'spki' })
   if (publicKey.asymmetricKeyDetails?.namedCurve !== 'prime256v1')
-    throw new Error('the key is of another kind than ECDSA P-256')
+    throw new Error('the key is not an ECDSA P-256 key')
   if (!(await request.verify())) throw new Error('the request is not signed by its own key')
   const subject = request.subjectName
   const [commonName = '', ...more] = subject.getField('CN')
@@ -202,8 +199,8 @@ export async function readRequest(pem: string): Promise<{ readonly subject: Subj
 }
 
 /**
- * Signs an authority's own certificate; PEM. Signing the same key again gives a certificate old leaves still verify with.
- * With `other` it is that one's which is signed: whoever trusts `issuer` then knows that the other is trusted, too.
+ * Self-signs a CA certificate; re-signing the same key keeps existing leaves valid. With `other`, cross-signs that CA
+ * instead, so that clients that trust `issuer` can trust it too.
  */
 export async function signAuthority(issuer: Issuer, notBefore: Date, notAfter: Date, other = issuer): Promise<string> {
   const x509 = await loadX509()
@@ -218,7 +215,7 @@ export async function signAuthority(issuer: Issuer, notBefore: Date, notAfter: D
     publicKey,
     signingKey: keys.privateKey,
     extensions: [
-      new x509.BasicConstraintsExtension(true, 0, true), // signs machines and servers, never another authority
+      new x509.BasicConstraintsExtension(true, 0, true), // path length 0: no intermediate CAs
       new x509.KeyUsagesExtension(keyCertSign | cRLSign, true),
       await x509.SubjectKeyIdentifierExtension.create(publicKey),
       await x509.AuthorityKeyIdentifierExtension.create(keys.publicKey),
@@ -235,8 +232,8 @@ export function certificatesIn(pem: string): string[] {
 }
 
 /**
- * The authorities to trust for somebody who knows one of them by its key's hash: that one, and those that it vouches for.
- * A server shows both beside its certificate while one replaces the other. Empty where none has that hash.
+ * Returns the CA with this key hash and any CA that it cross-signed; servers present both during a rotation. Empty if
+ * no certificate matches the hash.
  */
 export function trustedBy(hash: string, shown: readonly X509Certificate[]): X509Certificate[] {
   const all = shown.filter(({ ca }) => ca)
@@ -246,7 +243,7 @@ export function trustedBy(hash: string, shown: readonly X509Certificate[]): X509
   return all.filter((one) => hashes.has(keyHash(one.publicKey)) && one.checkIssued(one) && one.verify(one.publicKey))
 }
 
-/** Loaded only when something must be signed: a start that finds everything on disk saves the quarter of a second. */
+/** Loaded on demand, which saves a quarter of a second when nothing needs signing. */
 async function loadX509(): Promise<typeof import('@peculiar/x509')> {
   await import('reflect-metadata') // x509's decorators read it while they load, so it goes first
   return import('@peculiar/x509')

@@ -1,10 +1,9 @@
 /**
- * The one way to the API for controllers and agents: objects of a kind by `ApiReader` and `ApiWriter`, and objects of
- * whatever kind the server has by their metadata alone (`MetadataClient`).
+ * The typed API client of controllers and agents. `MetadataClient` covers arbitrary kinds by their metadata.
  *
- * Credentials, TLS and `tls-server-name` come from client-node's KubeConfig; requests go straight to undici. client-node's
- * own REST layer builds a new connection pool (so a TLS handshake) for every call, turns timestamps into Date on lists but
- * not on watches, and always names JSON Patch as content type; a placement is one small request and 200 come at once.
+ * Credentials and TLS settings come from client-node's KubeConfig, but requests use undici directly. client-node's REST
+ * layer performs a TLS handshake for every call, converts timestamps on lists but not on watches, and sends every patch
+ * as JSON Patch.
  */
 import * as z from 'zod'
 import { ServiceAccount } from '../crds/core/index.ts'
@@ -25,7 +24,7 @@ export interface ObjectOptions extends CallOptions {
 export interface ListOptions extends ObjectOptions {
   readonly fieldSelector?: string
   readonly labelSelector?: string
-  /** '0': whatever the server has at hand; absent: the newest. */
+  /** '0' accepts any cached version; absent means the newest. */
   readonly resourceVersion?: string
 }
 export interface WriteOptions extends ObjectOptions {
@@ -41,9 +40,9 @@ export interface PatchOptions extends WriteOptions {
   readonly body: unknown
 }
 export interface DeleteOptions extends ObjectOptions {
-  /** 0: what held it has let go of it already. The object's own unless given. */
+  /** Defaults to the object's own grace period; 0 deletes immediately. */
   readonly graceSeconds?: number
-  /** Deletes only this incarnation; another one is ApiError 409. */
+  /** A precondition; a mismatch is a 409. */
   readonly uid?: string
   readonly resourceVersion?: string
 }
@@ -58,23 +57,23 @@ export type Draft<K extends Kind> = Omit<z.input<K['schema']>, 'apiVersion' | 'k
   metadata: Partial<Metadata>
 }
 
-/** Every call rejects with ApiError (the server said no), DeadlineError, or an Error that says what was tried. */
+/** Calls reject with `ApiError`, `DeadlineError`, or an Error that names the request. */
 export interface ApiReader {
   get<K extends Kind>(kind: K, name: string, options?: ObjectOptions): Promise<ObjectOf<K>>
   list<K extends Kind>(kind: K, options?: ListOptions): Promise<List<ObjectOf<K>>>
-  /** One watch from `resourceVersion` on; see `watch.ts`. Informers are the usual way. */
+  /** A single watch. Most callers should use an informer. */
   watch<K extends Kind>(kind: K, options: ListOptions & WatchOptions): Promise<void>
 }
 export interface ApiWriter {
   create<K extends Kind>(kind: K, object: Draft<K>, options?: ObjectOptions): Promise<ObjectOf<K>>
-  /** Replaces the object; its metadata.resourceVersion is the guard (ApiError 409). */
-  /** What a subresource does that is no part of the object: `binding`, `eviction`. */
+  /** Posts to an action subresource, such as `binding` or `eviction`. */
   post(kind: Kind, name: string, options: PostOptions): Promise<void>
+  /** Replaces the object. Fails with 409 if metadata.resourceVersion is stale. */
   update<K extends Kind>(kind: K, object: ObjectOf<K>, options?: WriteOptions): Promise<ObjectOf<K>>
   patch<K extends Kind>(kind: K, name: string, options: PatchOptions): Promise<ObjectOf<K>>
   delete(kind: Kind, name: string, options?: DeleteOptions): Promise<void>
 }
-/** As much of a kind as its paths need; users' own kinds are known by no more. */
+/** The fields of a kind that determine its paths. */
 export type Addressed = Pick<Kind, 'group' | 'version' | 'plural' | 'scope'>
 
 export interface Resource extends Addressed {
@@ -83,19 +82,19 @@ export interface Resource extends Addressed {
 }
 
 export interface MetadataPatch extends ObjectOptions {
-  /** A merge patch of the metadata; with `uid` and `resourceVersion` it is for that incarnation in that version only. */
+  /** A merge patch of the metadata. `uid` and `resourceVersion` act as preconditions. */
   readonly metadata: Readonly<Record<string, unknown>>
 }
 export interface Removal extends DeleteOptions {
   readonly propagationPolicy?: 'Background' | 'Foreground' | 'Orphan'
 }
 
-/** For those who deal with names, owners and finalizers. Every call rejects as those of `ApiReader` and `ApiWriter` do. */
+/** Accesses only names, owners and finalizers. Calls reject like those of `ApiReader`. */
 export interface MetadataClient {
   /** Every resource the server has, each once, in the version it prefers. */
   resources(options?: Pick<ObjectOptions, 'signal'>): Promise<Resource[]>
   get(resource: Resource, name: string, options?: ObjectOptions): Promise<{ readonly metadata: Metadata }>
-  /** Page by page; what `keep` makes of an object is all that is held of it. */
+  /** Lists in pages and retains only the result of `keep` for each object. */
   list(resource: Resource, options: ListOptions & { readonly keep: Keep }): Promise<List<ApiObject>>
   watch(resource: Resource, options: Pick<ListOptions, 'fieldSelector'> & WatchOptions): Promise<void>
   patch(resource: Resource, name: string, options: MetadataPatch): Promise<{ readonly metadata: Metadata }>
@@ -105,10 +104,10 @@ export interface MetadataClient {
 export type Keep = (object: ApiObject) => ApiObject
 
 export interface TokenOptions extends ObjectOptions {
-  /** Those of the API itself where none are given. */
+  /** Defaults to the API server's audiences if empty. */
   readonly audiences: readonly string[]
   readonly expirationSeconds: number
-  /** The token ends with it. */
+  /** The token is invalidated when this object is deleted. */
   readonly boundObjectRef: Readonly<Record<'apiVersion' | 'kind' | 'name' | 'uid', string>>
 }
 
@@ -120,9 +119,8 @@ export interface IssuedToken {
 export interface ApiClient extends ApiReader, ApiWriter {
   /** A token of a ServiceAccount. */
   createToken(account: string, options: TokenOptions): Promise<IssuedToken>
-  /** Objects of every kind there is, by their metadata alone. */
   readonly metadata: MetadataClient
-  /** Breaks what is in flight and closes the connections. */
+  /** Aborts in-flight requests and closes the connections. */
   close(): Promise<void>
 }
 
@@ -130,14 +128,14 @@ export type ConnectOptions = CredentialsSource & {
   readonly userAgent?: string
   /** Replaces the default timeout of a call. */
   readonly timeoutMs?: number
-  /** After so long without any answer the next one has open watches made anew; 4 000 unless given. */
+  /** After an outage of this length, open watches are reconnected. Default 4 000. */
   readonly silenceMs?: number
 }
 
 const LIST_TIMEOUT_MS = 30_000
 const PATCH_TYPES = { merge: 'application/merge-patch+json', json: 'application/json-patch+json' } as const
 
-/** Reads the kubeconfig at once (throws when it cannot be read); connects with the first call. */
+/** Reads the kubeconfig, throwing if it is unreadable. Connects on the first call. */
 export function connect(options: ConnectOptions): ApiClient {
   const credentials = createCredentials(options)
   const { request } = createTransport(credentials, options.userAgent ?? 'flotilla', options)
@@ -262,7 +260,7 @@ const Discovery = z.object({
   ),
 })
 
-/** Throws where the answer is no discovery document. A resource in several versions appears once, in the first. */
+/** Throws unless given a discovery document. Each resource is listed once, in its first version. */
 function resourcesIn(document: unknown): Resource[] {
   const found = new Map<string, Resource>()
   for (const { metadata, versions } of Discovery.parse(document).items)
@@ -281,7 +279,7 @@ interface Place {
   readonly subresource?: string
 }
 
-/** Without a namespace: the objects of all of them. */
+/** Without a namespace, the path covers all namespaces. */
 export function collectionPath(kind: Addressed, { namespace }: Place = {}): string {
   const root = kind.group === '' ? `/api/${kind.version}` : `/apis/${kind.group}/${kind.version}`
   const inside = kind.scope === 'Namespaced' && namespace !== undefined

@@ -1,4 +1,4 @@
-/** Time as an argument: the monotonic clock for intervals and judgement, the wall clock only for timestamps. */
+/** An injectable clock. Use monotonic time for intervals and decisions, and wall time only for timestamps. */
 export interface Clock {
   /** Milliseconds that never jump; comparable within one process only. */
   monotonicMs(): number
@@ -17,10 +17,10 @@ export const systemClock: Clock = {
   },
 }
 
-/** Clocks are set, and timers reach no further than 24 days. */
+/** The wall clock can be adjusted, and timers are limited to 24 days. */
 const LOOK_EVERY_MS = 3_600_000
 
-/** Calls `fn` when the wall clock says `timeMs`, now if that is over; the returned function cancels it. Keeps no process alive. */
+/** Calls `fn` at wall time `timeMs`, or now if that has passed. Returns a cancel function. The timer is unref'd. */
 export function atTime(timeMs: number, fn: () => void): () => void {
   let timer: NodeJS.Timeout | undefined
   const look = (): void => {
@@ -54,7 +54,7 @@ export function aborted(signal: AbortSignal): Promise<void> {
   return new Promise((resolve) => signal.addEventListener('abort', () => resolve(), { once: true }))
 }
 
-/** CLOCK_MONOTONIC in µs: what the machine's own systemd counts by. Never jumps; stands still while the machine sleeps. */
+/** CLOCK_MONOTONIC in µs, as systemd uses it. Does not advance during suspend. */
 export function monotonicUs(): number {
   return Number(process.hrtime.bigint() / 1_000n)
 }

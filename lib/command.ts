@@ -1,10 +1,10 @@
-/** Runs the machine's own tools (ip, nsenter, systemctl): always with a deadline, an output bound and a way to stop. */
+/** Runs system tools (ip, nsenter, systemctl) with a deadline, an output limit and cancellation. */
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
 import { setTimeout as delay } from 'node:timers/promises'
 import { scaledTimeout } from './timeouts.ts'
 
 export interface CommandResult {
-  /** Exit status; 128 + n where signal n ended it, as a shell would say. */
+  /** The exit status, or 128 + n for signal n. */
   readonly code: number
   readonly stdout: string
   readonly stderr: string
@@ -19,7 +19,7 @@ export interface CommandOptions {
   readonly maxOutputBytes?: number
   readonly env?: NodeJS.ProcessEnv
   readonly cwd?: string
-  /** What the error messages call it; the program's path when absent. */
+  /** The name to use in errors. Defaults to the program's path. */
   readonly what?: string
   readonly signal?: AbortSignal
 }
@@ -28,12 +28,12 @@ const DEFAULT_TIMEOUT_MS = 10_000
 const DEFAULT_MAX_OUTPUT_BYTES = 4 * 1024 * 1024
 const SYSTEM_PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
 
-/** Environment for tools: nothing of the caller's but a path on which the system's tools are always found. */
+/** A minimal environment that inherits nothing from the caller. */
 export const toolEnv: NodeJS.ProcessEnv = { PATH: SYSTEM_PATH, LANG: 'C.UTF-8' }
 
 /**
- * Resolves with the exit status whatever it is. Rejects when the command cannot be started, is still running at its
- * deadline, says more than the bound, or `signal` aborts; its whole process group is then killed.
+ * Resolves with any exit status. Rejects if the command cannot start, times out, exceeds the output limit or is
+ * aborted; its process group is then killed.
  */
 export function run(file: string, args: readonly string[], options: CommandOptions = {}): Promise<CommandResult> {
   const timeoutMs = scaledTimeout(options.timeoutMs ?? DEFAULT_TIMEOUT_MS)
@@ -43,9 +43,9 @@ export function run(file: string, args: readonly string[], options: CommandOptio
     // Its own process group, so that what it forked (nsenter does) is killed with it.
     const child = spawn(file, [...args], { env, cwd, detached: true, stdio: 'pipe' })
     const output = collect(child, options.maxOutputBytes ?? DEFAULT_MAX_OUTPUT_BYTES, () =>
-      stop(new Error(`${what} said more than it may`)),
+      stop(new Error(`${what} exceeded its output limit`)),
     )
-    const timer = setTimeout(() => stop(new Error(`${what}: no end after ${Math.round(timeoutMs)} ms`)), timeoutMs)
+    const timer = setTimeout(() => stop(new Error(`${what}: timed out after ${Math.round(timeoutMs)} ms`)), timeoutMs)
     const onAbort = (): void => stop(signal?.reason)
     const stopWaiting = (): void => {
       clearTimeout(timer)
@@ -66,12 +66,12 @@ export function run(file: string, args: readonly string[], options: CommandOptio
       stopWaiting()
       resolve({ code: code ?? 128 + signalNumber(signalName), ...output() })
     })
-    child.stdin.on('error', () => {}) // EPIPE: it ended without reading; its status tells why
+    child.stdin.on('error', () => {}) // EPIPE: the exit status reports the cause
     child.stdin.end(input)
   })
 }
 
-/** Like `run`, but a status other than 0 rejects with what the command said. Resolves with its stdout. */
+/** Like `run`, but rejects on a nonzero exit status. Resolves with stdout. */
 export async function must(file: string, args: readonly string[], options: CommandOptions = {}): Promise<string> {
   const { code, stdout, stderr } = await run(file, args, options)
   if (code !== 0) throw new Error(`${file} ${args.join(' ')} failed (${code}): ${(stderr || stdout).trim()}`)
@@ -110,7 +110,7 @@ function signalNumber(name: NodeJS.Signals | null): number {
   return { SIGHUP: 1, SIGINT: 2, SIGKILL: 9, SIGTERM: 15 }[name as string] ?? 0
 }
 
-/** Waiting for what the kernel tells nobody about (a frozen cgroup, a socket that appears): short looks, one deadline. */
+/** Options for polling a condition that has no notification, such as a frozen cgroup or a new socket. */
 interface WaitOptions {
   readonly timeoutMs: number
   /** What is awaited, for the error. */
@@ -129,7 +129,7 @@ export async function waitFor<T>(
     signal?.throwIfAborted()
     const seen = await look()
     if (seen !== undefined) return seen
-    if (performance.now() >= deadline) throw new Error(`${what}: not within ${timeoutMs} ms`)
+    if (performance.now() >= deadline) throw new Error(`${what}: timed out after ${timeoutMs} ms`)
     await delay(everyMs, undefined, { signal })
   }
 }

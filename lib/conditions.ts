@@ -1,6 +1,5 @@
 import type { Condition } from '../crds/metadata.ts'
 
-/** What is to be said; the time is added when the status turns. */
 export type NewCondition = Omit<Condition, 'lastTransitionTime'>
 
 /** The list with `condition` in it. `lastTransitionTime` moves only when the status does; other types stay as they are. */
@@ -16,7 +15,7 @@ export function findCondition(list: readonly Condition[] | undefined, type: stri
   return list?.find((condition) => condition.type === type)
 }
 
-/** True when saying `condition` again would change nothing that people see. */
+/** True if setting `condition` would not change its status, reason or message. */
 export function saysAlready(list: readonly Condition[] | undefined, condition: NewCondition): boolean {
   const before = findCondition(list, condition.type)
   return (

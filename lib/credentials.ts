@@ -1,6 +1,6 @@
 /**
- * Who we are towards the API server. client-node's KubeConfig knows every way of saying so (certificates, tokens, exec
- * plug-ins, proxies), but it makes a new connection pool for every request, so a view of it with our pools is used.
+ * Client credentials. client-node's KubeConfig supports every method (certificates, tokens, exec plugins, proxies) but
+ * creates a connection pool per request, so it is wrapped to use our pools.
  */
 import { createSecureContext, type SecureContextOptions } from 'node:tls'
 import { type DispatcherOptions, HttpMethod, KubeConfig, RequestContext } from '@kubernetes/client-node'
@@ -17,25 +17,25 @@ export interface Access {
 export interface Credentials {
   /** Scheme, host, port and path prefix, without a slash at the end. */
   readonly server: string
-  /** What to send requests with; read again from the kubeconfig's files once a minute, unless told otherwise. */
+  /** The dispatcher and headers for requests. Credential files are reread after `maxAgeMs`. */
   access(): Promise<Access>
-  /** The server did not accept us: read them again with the next call. */
+  /** Reports an authentication failure, so that the next call rereads the credentials. */
   refused(): void
-  /** For a watch: with pools of its own, since every watch keeps a connection; read anew for each. */
+  /** Uses a separate pool, because each watch holds a connection. Rereads the credentials every time. */
   watchAccess(): Promise<Access>
-  /** Nothing came back in time from where `dispatcher` is connected: where other servers are known, calls go to them. */
+  /** Reports a timeout on `dispatcher`, so that calls fail over to another server if one is known. */
   silent(dispatcher: Dispatcher): void
-  /** Open watches end, and whatever comes next connects anew; calls in flight may still be answered. */
+  /** Closes open watches and uses new connections for later calls. In-flight calls may complete. */
   reconnect(): void
   close(): Promise<void>
 }
 
 export type CredentialsSource = ({ readonly kubeconfigPath: string } | { readonly kubeconfig: KubeConfig }) & {
-  /** Connections for requests, 16 unless given; each open watch has one more of its own. */
+  /** Connections for requests, not counting watches. Default 16. */
   readonly maxConnections?: number
-  /** How old what was read from the kubeconfig's files may be; 60 000 unless given. */
+  /** How long credential files are cached. Default 60 000. */
   readonly maxAgeMs?: number
-  /** Where else the API is; only the kubeconfig's server unless given. */
+  /** Servers to fail over to. Defaults to the kubeconfig's server alone. */
   readonly servers?: ServerList
   /** For the TCP and TLS handshakes together. Default 3 000, scaled by the lease. */
   readonly connectTimeoutMs?: number
@@ -72,7 +72,7 @@ export function createCredentials(source: CredentialsSource): Credentials {
       if (first === undefined || second === undefined || !calls.isCurrent(dispatcher)) return
       servers?.failed(first)
       known = undefined
-      // Its idle connections would each cost another call its deadline.
+      // Each of its idle connections would otherwise time out another call.
       calls
         .leave()
         ?.close()
@@ -80,7 +80,7 @@ export function createCredentials(source: CredentialsSource): Credentials {
     },
     reconnect: () => {
       known = undefined
-      // Calls go on to their answer or their deadline; a watch has neither.
+      // Calls end by response or deadline, but watches must be destroyed.
       calls
         .leave()
         ?.close()
@@ -106,7 +106,7 @@ async function readAccess(kubeconfig: KubeConfig, server: string): Promise<Acces
   const context = new RequestContext(server, HttpMethod.GET)
   await kubeconfig.applySecurityAuthentication(context)
   const dispatcher = context.getDispatcher()
-  if (!dispatcher) throw new Error('the kubeconfig gave no way to connect')
+  if (!dispatcher) throw new Error('the kubeconfig does not specify how to connect')
   return { dispatcher, headers: context.getHeaders() }
 }
 
@@ -129,7 +129,7 @@ function pooled(kubeconfig: KubeConfig, limits: Agent.Options, dialing: Dialing)
     const options = original.createDispatcherOptions(cluster, tls)
     const key = JSON.stringify(options)
     if (pool?.key === key) return pool.dispatcher
-    // What is in flight on the old pool ends there; it closes behind the last one.
+    // The old pool closes after its in-flight requests finish.
     pool?.dispatcher.close().catch(() => {})
     pool = {
       key,
@@ -140,7 +140,7 @@ function pooled(kubeconfig: KubeConfig, limits: Agent.Options, dialing: Dialing)
   return {
     kubeconfig: Object.assign(Object.create(kubeconfig), { createDispatcher }) as KubeConfig,
     isCurrent: (dispatcher: Dispatcher) => pool?.dispatcher === dispatcher,
-    /** The next use opens another pool; what becomes of this one is the caller's. */
+    /** Detaches the pool, which the caller must close. The next use opens a new one. */
     leave: (): Dispatcher | undefined => {
       const left = pool?.dispatcher
       pool = undefined
@@ -150,7 +150,7 @@ function pooled(kubeconfig: KubeConfig, limits: Agent.Options, dialing: Dialing)
   }
 }
 
-/** Our own pool where the way is direct; undefined for proxies, which client-node builds itself. */
+/** Creates the pool for direct connections. Undefined for proxies, which client-node handles. */
 function open(
   options: DispatcherOptions,
   limits: Agent.Options,
@@ -158,11 +158,11 @@ function open(
 ): Dispatcher | undefined {
   if (options.type !== 'agent' && options.type !== 'none') return undefined
   const tls = options.type === 'agent' ? options.connect : {}
-  // Made anew for each connection it is most of a handshake's work, and memory that two dozen watches keep.
+  // Shared, because a context per connection dominates the handshake cost and the memory of each watch.
   const secureContext = createSecureContext(tls as SecureContextOptions)
   const connect = { ...tls, secureContext, timeout: timeoutMs } as buildConnector.BuildOptions
   if (servers === undefined) return new Agent({ ...limits, keepAliveTimeout: 30_000, connect })
-  // A watch says nothing by itself: only TCP finds out that its server lost power.
+  // A watch sends nothing, so only TCP keepalive detects a server that lost power.
   const dial = buildConnector({ ...connect, keepAliveInitialDelay: KEEP_ALIVE_MS })
   return new Agent({ ...limits, keepAliveTimeout: 30_000, connect: failOver(dial, servers) })
 }

@@ -1,7 +1,4 @@
-/**
- * A deadline for a call that somebody may also cancel. `AbortSignal.any` is not used: on Node 20 every call of it leaks.
- * The listener on the parent and the timer are both gone when the promise settles.
- */
+/** Deadlines for cancelable calls. Avoids `AbortSignal.any`, which leaks on Node 20. */
 
 /** The call took longer than it was allowed to. A cancelled call rejects with the parent's reason instead. */
 export class DeadlineError extends Error {
@@ -30,7 +27,7 @@ export async function withDeadline<T>(
   try {
     return await Promise.race([fn(child.signal), rejectOnAbort(child.signal)])
   } catch (error) {
-    // Libraries wrap the reason in errors of their own; the caller asked for the reason.
+    // Libraries wrap the abort reason in their own errors.
     throw child.signal.aborted ? child.signal.reason : error
   } finally {
     clearTimeout(timer)

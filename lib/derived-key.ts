@@ -1,9 +1,9 @@
-/** Keys for further purposes out of a private key that every server has already, so that nothing more is to be handed out. */
+/** Derives keys from a private key that all servers share, so that no other secret must be distributed. */
 import { createPrivateKey, hkdfSync } from 'node:crypto'
 
-/** The same bytes for the same EC key (PEM) and purpose; they tell nothing of the key, nor of those for other purposes. */
+/** HKDF over an EC key (PEM). The output reveals nothing about the key or about other purposes. */
 export function derivedBytes(privateKey: string, purpose: string, length: number): Buffer {
-  // The number alone: the file around it may be written in several ways.
+  // Use the raw scalar, because the PEM encoding can vary.
   const { d = '' } = createPrivateKey(privateKey).export({ format: 'jwk' })
   return Buffer.from(hkdfSync('sha256', Buffer.from(d, 'base64url'), '', purpose, length))
 }

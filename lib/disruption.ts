@@ -1,7 +1,6 @@
 /**
- * What PodDisruptionBudgets allow: one count of pods and units, by which the server judges evictions and the controllers
- * their drains. Whoever takes something writes it into the budget first, for the version that was judged by: of two at
- * once the second sees the first. Pure.
+ * PodDisruptionBudget accounting for pods and units, shared by evictions and drains. Each disruption is first recorded
+ * in the budget with a version precondition, so concurrent disruptions see each other.
  */
 import { isRecord, recordAt, recordsAt } from '../crds/core/built-in.ts'
 import { Deployment, ReplicaSet, ReplicationController, StatefulSet } from '../crds/core/index.ts'
@@ -11,38 +10,38 @@ import { Unit } from '../crds/unit.ts'
 import { isParent } from '../crds/unit-set.ts'
 import { isWell } from './unit-state.ts'
 
-/** Units lie in no namespace; to budgets they are in this one. */
+/** Units are cluster-scoped; budgets in this namespace cover them. */
 export const UNITS_NAMESPACE = 'default'
 
-/** What a budget is judged by. */
+/** The objects that a budget is evaluated against. */
 export interface Around extends Pick<Beside, 'find'> {
-  /** Of its namespace. */
+  /** Pods in the budget's namespace. */
   readonly pods: readonly ApiObject[]
-  /** None where the namespace is not theirs. */
+  /** Empty outside `UNITS_NAMESPACE`. */
   readonly units: readonly Readonly<Unit>[]
 }
 
-/** A budget's status, as far as others decide it. */
+/** The computed fields of a budget's status. */
 export interface Observed {
   readonly expectedPods: number
   readonly desiredHealthy: number
   readonly currentHealthy: number
   readonly disruptionsAllowed: number
-  /** Evictions that were allowed and are not yet to be seen: name to time. */
+  /** Evictions that were granted but not yet observed, by name, with their times. */
   readonly disruptedPods?: Readonly<Record<string, string>>
   readonly observedGeneration?: number
 }
 
-/** An eviction that is not to be seen after so long did not happen. */
+/** A granted eviction that is not observed within this time is forgotten. */
 const SEEN_WITHIN_MS = 120_000
 
-/** Whether taking the pod away costs nobody anything: no budget is asked. */
+/** Whether the pod can be evicted without checking a budget. */
 export function isDisposable(pod: ApiObject): boolean {
   const phase = recordAt(pod, 'status')?.phase
   return pod.metadata.deletionTimestamp !== undefined || ['Succeeded', 'Failed', 'Pending'].includes(String(phase))
 }
 
-/** Whether a budget is about it: by its selector, where an absent one selects nothing and an empty one everything. */
+/** An absent selector matches nothing; an empty one matches everything. */
 export function covers(budget: ApiObject, { metadata }: Pick<ApiObject, 'metadata'>): boolean {
   const selector = recordAt(recordAt(budget, 'spec'), 'selector')
   return selector !== undefined && selects(selector, metadata.labels)
@@ -66,7 +65,7 @@ function hasEnded(pod: ApiObject): boolean {
   return ['Succeeded', 'Failed'].includes(String(recordAt(pod, 'status')?.phase))
 }
 
-/** No pod has such a name. What has left the machine is another member, so that its move is seen to be done. */
+/** Cannot collide with a pod name. Includes the machine, so that a moved unit is a new member. */
 export function memberName({ metadata, spec }: Readonly<Unit>): string {
   return `${metadata.name}@${spec.machineName ?? ''}`
 }
@@ -102,15 +101,15 @@ export function observeBudget(budget: ApiObject, around: Around, now: Date): Obs
   }
 }
 
-/** What was allowed to go so lately that it may not be seen yet. */
+/** Recently granted evictions, which may not be observed yet. */
 function claimsOf(budget: ApiObject, now: Date): [name: string, at: string][] {
   const known = (recordAt(recordAt(budget, 'status'), 'disruptedPods') ?? {}) as Record<string, string>
   return Object.entries(known).filter(([, at]) => now.getTime() - Date.parse(at) < SEEN_WITHIN_MS)
 }
 
 /**
- * How many there are to be. A number that must stay is asked of those that are there, as in Kubernetes; else what made them
- * says how many it wants, so that one that is gone and not made anew yet is missed.
+ * The expected number of members. With an integer minAvailable it is the current count, as in Kubernetes. Otherwise it
+ * is the owners' replica count, so that a member awaiting replacement counts as missing.
  */
 function expected(budget: ApiObject, members: readonly Member[], around: Around): number {
   const { minAvailable, maxUnavailable } = recordAt(budget, 'spec') ?? {}
@@ -137,7 +136,7 @@ const SCALED: ReadonlyMap<string, Kind> = new Map(
   ]),
 )
 
-/** Of the topmost that made it and has a number: a Deployment, not its ReplicaSets. */
+/** The scale of the topmost owner that has one: a Deployment, not its ReplicaSets. */
 function scaleFor({ ownerReferences = [] }: ApiObject['metadata'], around: Around): Scale | undefined {
   const owner = ownerReferences.find(({ controller }) => controller)
   const kind = owner && SCALED.get(`${owner.apiVersion} ${owner.kind}`)
@@ -159,21 +158,21 @@ function amount(value: unknown, expected: number): number {
   return percent === undefined ? Number(value) : Math.ceil((percent * expected) / 100)
 }
 
-/** A pod that runs and is not ready adds nothing to the healthy ones; whether it may go is the budget's policy. */
+/** Whether an unready pod may be evicted regardless of the budget, by `unhealthyPodEvictionPolicy`. */
 export function mayIgnore(budget: ApiObject, pod: ApiObject, status: Observed): boolean {
   if (isReady(pod)) return false
   if (recordAt(budget, 'spec')?.unhealthyPodEvictionPolicy === 'AlwaysAllow') return true
   return status.desiredHealthy > 0 && status.currentHealthy >= status.desiredHealthy
 }
 
-/** The budget with what was observed written down. */
+/** The budget with its status set to `observed`. */
 export function reported(budget: ApiObject, observed: Observed, now: Date): ApiObject {
   return { ...budget, status: { ...observed, conditions: conditionsOf(budget, observed, now) } }
 }
 
 /**
- * The budget after these were taken out of it. What others took stays written down until the disruption controller has seen
- * it go: it and the drain look with the same eyes, which may be behind the server's.
+ * The budget after granting these disruptions. Earlier grants are kept until the disruption controller observes them,
+ * because its cache, which drains share, may lag behind the server.
  */
 export function claimed(budget: ApiObject, observed: Observed, names: readonly string[], now: Date): ApiObject {
   const at = `${now.toISOString().slice(0, 19)}Z`
@@ -182,7 +181,7 @@ export function claimed(budget: ApiObject, observed: Observed, names: readonly s
   return reported(budget, { ...observed, disruptionsAllowed, disruptedPods }, now)
 }
 
-/** The condition DisruptionAllowed beside the others; its time moves when its status does. */
+/** Sets the DisruptionAllowed condition and keeps the others. */
 function conditionsOf(budget: ApiObject, { disruptionsAllowed }: Observed, now: Date): Record<string, unknown>[] {
   const type = 'DisruptionAllowed'
   const known = recordsAt(recordAt(budget, 'status'), 'conditions')
@@ -200,7 +199,7 @@ function conditionsOf(budget: ApiObject, { disruptionsAllowed }: Observed, now: 
   return [...known.filter((one) => one.type !== type), condition]
 }
 
-/** When the next of the evictions that are not to be seen is given up; undefined where there is none. */
+/** When the next unobserved eviction expires, if any. */
 export function nextGivenUpMs({ disruptedPods = {} }: Pick<Observed, 'disruptedPods'>): number | undefined {
   const times = Object.values(disruptedPods).map((at) => Date.parse(at) + SEEN_WITHIN_MS)
   return times.length === 0 ? undefined : Math.min(...times)

@@ -1,4 +1,4 @@
-/** Files that outlive a power loss: written beside their place, synced, renamed. One cut short never has the final name. */
+/** Crash-safe file writes: write a temporary file, sync it, then rename it. */
 import { randomBytes } from 'node:crypto'
 import { open, readdir, rename, stat, unlink } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
@@ -21,13 +21,13 @@ export async function writeDurable(
     await writeSynced(temporary, bytes, { mode, flags: 'wx', owner })
     await rename(temporary, path)
   } catch (cause) {
-    await unlink(temporary).catch(() => undefined) // never created, or already renamed: nothing to tidy
+    await unlink(temporary).catch(() => undefined) // it may not exist
     throw new Error(`writing ${path}`, { cause })
   }
   await syncFolder(dirname(path))
 }
 
-/** Removes what killed writers left in a folder. Younger leftovers stay: their writer may be alive. */
+/** Removes temporary files left by killed writers. Recent ones are kept, because their writer may be alive. */
 export async function sweepTemporaries(folder: string, nowMs: number): Promise<void> {
   for (const name of await readdir(folder)) {
     if (!TEMPORARY.test(name)) continue
@@ -36,17 +36,14 @@ export async function sweepTemporaries(folder: string, nowMs: number): Promise<v
   }
 }
 
-/**
- * For many files of one folder that one process alone writes, readable by their owner: each is on disk once `syncFolder`
- * of the folder has resolved too, which serves them all.
- */
+/** Replaces a private file that has a single writer. It is durable after `syncFolder`, which can cover many files. */
 export async function replaceSynced(path: string, content: string): Promise<void> {
   const beside = `${path}.new`
   await writeSynced(beside, content, { mode: 0o600, flags: 'w' })
   await rename(beside, path)
 }
 
-/** A new or renamed file survives a power loss only once the folder that names it is synced, too. */
+/** A new or renamed file survives a power loss only after its directory is synced. */
 export async function syncFolder(folder: string): Promise<void> {
   const handle = await open(folder, 'r')
   try {
@@ -71,7 +68,7 @@ async function writeSynced(path: string, bytes: string | Uint8Array, { mode, fla
   const file = await open(path, flags, mode)
   try {
     if (owner) await file.chown(owner.uid, owner.gid)
-    await file.chmod(mode) // the umask may have taken bits away
+    await file.chmod(mode) // the umask may have cleared bits
     await file.writeFile(bytes)
     await file.sync()
   } finally {

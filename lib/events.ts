@@ -1,6 +1,6 @@
 /**
- * Tells people what happened, as Event objects. Never blocks or fails its caller: what cannot be sent in time is dropped
- * and counted. The same thing said again raises the count of its Event; an object that talks too much is cut short.
+ * Records Events without blocking or failing the caller. Repeats increment an Event's count; excess Events are
+ * rate-limited per object, dropped and counted.
  */
 import { randomBytes } from 'node:crypto'
 import type { Logger } from 'pino'
@@ -24,31 +24,31 @@ export interface Saying {
   /** One CamelCase word. */
   readonly reason: string
   readonly message: string
-  /** What was done, where somebody did it. */
+  /** The user's action, if any. */
   readonly action?: string
   readonly annotations?: Readonly<Record<string, string>>
 }
 
 export interface EventRecorder extends Runnable {
   record(subject: Subject, saying: Saying): void
-  /** Sayings that were never sent: too many at once, or from one object. */
+  /** The number of Events dropped by the queue limit or the rate limit. */
   readonly dropped: number
 }
 
 export interface RecorderOptions {
   readonly client: Pick<ApiWriter, 'create' | 'patch'>
-  /** Who says it, for example `scheduler`. */
+  /** The reporting component, such as `scheduler`. */
   readonly component: string
   readonly host?: string
   readonly log: Logger
   readonly clock?: Clock
 }
 
-/** Different sayings remembered for counting; the oldest is forgotten first. */
+/** Distinct Events remembered for deduplication; the oldest is evicted first. */
 const MAX_KNOWN = 2_048
 const MAX_WAITING = 1_000
 const SENDERS = 4
-/** Per object: so many at once, then one every REFILL_MS (client-go: 25 and 5 minutes). */
+/** Per-object burst, refilled by one every `REFILL_MS` (client-go: 25 and 5 minutes). */
 const BURST = 25
 const REFILL_MS = 30_000
 const MAX_MESSAGE_LENGTH = 1_024
@@ -90,7 +90,7 @@ export function createRecorder(options: RecorderOptions): EventRecorder {
       try {
         if (event) await sendEvent(options, event, signal)
       } catch (error) {
-        // People can do without; trying again would only add to what is wrong already.
+        // Events are best effort, and retries would add load during an outage.
         if (!signal.aborted) log.debug({ component, err: error }, 'event not sent')
       }
       queue.done(key)
@@ -150,7 +150,7 @@ function eventObject({ component, host }: RecorderOptions, event: Known, namespa
   }
 }
 
-/** Unit names may hold what names of Events may not. */
+/** Unit names allow characters that Event names do not. */
 function eventName(name: string): string {
   const legal = name
     .toLowerCase()
@@ -186,7 +186,7 @@ function createBounded<T>(max: number) {
   }
 }
 
-/** One token bucket a subject, in monotonic time: so many at once, then one every `refillMs`. */
+/** A token bucket per subject. */
 export function createLimiter(clock: Clock, burst = BURST, refillMs = REFILL_MS): (subject: string) => boolean {
   const buckets = createBounded<{ tokens: number; atMs: number }>(MAX_KNOWN)
   return (subject) => {

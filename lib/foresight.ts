@@ -1,18 +1,18 @@
-/** What a write would lead to, told before it is made: the API server asks, and whoever knows what controllers do answers. */
+/** The interface through which the API server asks the controllers' rules to predict the effects of a dry run. */
 import type { ApiObject, Change, Kind } from '../crds/kind.ts'
 
-/** One version of an object; another version is another one. */
+/** A handle to one version of an object. */
 export interface Stored {
   readonly name: string
   readonly namespace: string | undefined
 }
 
-/** What is stored, as the API server has it at hand. */
+/** A read-only view of the API server's cache. */
 export interface Stock {
   list(kind: Kind): Iterable<Stored>
   find(kind: Kind, namespace: string | undefined, name: string): Stored | undefined
   read(stored: Stored): ApiObject
 }
 
-/** In sentences without a full stop; none where nothing would start, stop or move. */
+/** Returns sentences without final periods; empty if nothing would start, stop or move. */
 export type Foresight = (change: Change, stock: Stock) => Promise<readonly string[]>

@@ -1,9 +1,9 @@
 /**
- * A local, always current copy of one kind (or of a selection of it). Handlers get keys, never events: what the object is
- * now is asked from `get`. Survives restarts of the server without losing or doubling anything.
+ * A list-and-watch cache of one kind. Handlers receive keys and read the current object with `get`. Survives server
+ * restarts without losing or duplicating changes.
  *
- * client-node's own informer is not used: it stops for good at the first error, sleeps up to 30 s after a clean close,
- * and leaves a watch open when it is stopped while it lists.
+ * client-node's informer is not used: it stops permanently at the first error, sleeps up to 30 s after a clean close,
+ * and leaks a watch if stopped during a list.
  */
 import type { Logger } from 'pino'
 import type { ApiObject, Kind, ObjectOf } from '../crds/kind.ts'
@@ -24,11 +24,11 @@ export interface InformerOptions<K extends Kind> {
   readonly labelSelector?: string
   /** The same as a first `subscribe`. */
   readonly onChange?: (key: string) => void
-  /** The server was heard: a list, an accepted watch, an event, a bookmark. */
+  /** Called on every list, accepted watch, event and bookmark. */
   readonly onContact?: () => void
   readonly clock?: Clock
   readonly backoff?: BackoffOptions
-  /** How long the server may be silent, bookmarks included, before the watch is opened anew. */
+  /** Idle time, without even a bookmark, after which the watch is reopened. */
   readonly silenceMs?: number
 }
 
@@ -39,18 +39,18 @@ export interface Informer<T> extends Runnable {
   get(key: string): Readonly<T> | undefined
   list(): Readonly<T>[]
   /**
-   * Those for which `groupOf` gives `group`, without a look at the others. The first question makes an index, which every
-   * change keeps: ask with the same function each time.
+   * Indexed lookup of the objects that `groupOf` maps to `group`. The index is built on first use and keyed by the
+   * function, so always pass the same one.
    */
   inGroup(groupOf: (object: Readonly<T>) => string | undefined, group: string): Readonly<T>[]
   /** `onChange` is called with a key after the copy of it changed; it must only enqueue. A throw is logged, never fatal. */
   subscribe(onChange: (key: string) => void): () => void
-  /** Monotonic time (of the clock) at which the server was last heard here; -Infinity before. */
+  /** Monotonic time of the last contact with the server; -Infinity before the first. */
   lastContact(): number
 }
 
 const BACKOFF: BackoffOptions = { firstMs: 100, maxMs: 3_000, jitter: 0.5 }
-/** A watch that lasted so long was no failure to connect, whatever ended it. */
+/** A watch that lasted this long resets the backoff, however it ended. */
 const STEADY_MS = 5_000
 
 export function createInformer<K extends Kind>(options: InformerOptions<K>): Informer<ObjectOf<K>> {
@@ -89,7 +89,6 @@ function sourceOf<K extends Kind>(options: InformerOptions<K>): Source {
   }
 }
 
-/** What is followed: one list, and watches from its version on. */
 export interface Source {
   /** For the log. */
   readonly name: string
@@ -104,7 +103,7 @@ export interface Parts {
   readonly clock: Clock
 }
 
-/** The list-and-watch loop: until `signal` fires, whatever the server does. */
+/** The list-and-watch loop. Retries all errors until `signal` aborts. */
 export function createFollower(
   source: Source,
   options: Pick<InformerOptions<Kind>, 'log' | 'backoff' | 'silenceMs'>,
@@ -158,35 +157,34 @@ function selectionOf({ namespace, fieldSelector, labelSelector }: ListOptions): 
   }
 }
 
-/** The server will never serve this version again (410, or one it does not know): list anew. Else the version is kept. */
+/** Whether the resource version is expired or unknown to the server, which requires a relist. */
 function cannotResume(error: unknown): boolean {
   return isApiError(error) && !isApiError(error, 401, 403, 429, 500, 502, 503)
 }
 
-/** The objects of an informer by key, and who wants to hear that one changed. */
+/** An informer's objects by key, with change subscriptions. */
 export interface ObjectCache {
   get(key: string): ApiObject | undefined
   list(): ApiObject[]
   inGroup(groupOf: GroupOf, group: string): ApiObject[]
   put(object: ApiObject): void
   remove(object: ApiObject): void
-  /** What a complete list says: tells of what is new, changed and gone. */
+  /** Replaces the contents and notifies of added, changed and removed keys. */
   replace(objects: readonly ApiObject[]): void
   subscribe(onChange: (key: string) => void): () => void
 }
 
-/** Revisions are decimal numbers here and in Kubernetes; anything else counts as oldest, so that the informer wins. */
+/** Resource versions are decimal here and in Kubernetes. Anything else sorts as oldest, so that the cache wins. */
 export function versionOf({ metadata }: Pick<ApiObject, 'metadata'>): bigint {
   const text = metadata.resourceVersion ?? ''
   return /^\d+$/.test(text) ? BigInt(text) : -1n
 }
 
-/** By which an informer knows it. */
 export function keyOf({ metadata }: Pick<ApiObject, 'metadata'>): string {
   return metadata.namespace === undefined ? metadata.name : `${metadata.namespace}/${metadata.name}`
 }
 
-/** To ask an informer for one namespace. */
+/** A grouping function for `inGroup`. */
 export function namespaceOf({ metadata }: Pick<ApiObject, 'metadata'>): string | undefined {
   return metadata.namespace
 }
@@ -234,7 +232,7 @@ export function createObjectCache(log: Logger): ObjectCache {
     replace: (list) => {
       const before = objects
       objects = new Map(list.map((object) => [keyOf(object), lean(object)]))
-      // Made anew by the next question.
+      // Rebuilt on next use.
       indexes.clear()
       for (const key of before.keys()) if (!objects.has(key)) tell(key)
       for (const [key, object] of objects) if (!isSame(before.get(key), object)) tell(key)
@@ -246,7 +244,7 @@ export function createObjectCache(log: Logger): ObjectCache {
   }
 }
 
-/** Nobody here asks who manages which field; kept, it would be the larger half of many objects. */
+/** Drops managedFields, which no informer needs and which often make up most of an object. */
 function lean(object: ApiObject): ApiObject {
   delete object.metadata.managedFields
   return object

@@ -1,17 +1,16 @@
 /**
- * JSON as Kubernetes reads and writes it. There, a number without fraction and exponent is a 64-bit integer and every
- * other a double; JavaScript has doubles alone, which change integers beyond 2^53. Here such an integer is a bigint, and
- * every other number a number: one value has one form, so that `===` and deep equality hold.
+ * JSON with Kubernetes' 64-bit integers. Integers beyond 2^53 become bigints and all other numbers stay numbers, so
+ * each value has one representation and equality works.
  *
- * Whatever may hold a user's numbers is read by `parseJson` and written by `toJson`. Where no such integer is in it, they
- * are JSON.parse and JSON.stringify.
+ * Use `parseJson` and `toJson` for anything that may contain users' numbers. Without such integers they behave like
+ * JSON.parse and JSON.stringify.
  */
 
 /** Every integer beyond 2^53 has at least so many digits. */
 const LONG = 16
 const INTEGER = new RegExp(String.raw`(?<![\w.+-])-?[1-9]\d{${LONG - 1},}(?![\w.+]|\s*:)`, 'g')
 
-/** Stands before an integer's digits while it passes through JSON as text. Nobody else can know it. */
+/** An unguessable prefix that marks an integer while it passes through JSON as a string. */
 const MARK = `int64 ${crypto.randomUUID()} `
 const MARKED = new RegExp(`"${MARK}(-?\\d+)"`, 'g')
 
@@ -22,11 +21,11 @@ export function parseJson(text: string): unknown {
   try {
     return unmarked(JSON.parse(marked))
   } catch {
-    return JSON.parse(text) // whose error tells the place in the text itself
+    return JSON.parse(text) // throws with the position in the original text
   }
 }
 
-/** Whether `LONG` digits stand in a row, or more: one of them lies at a multiple of `LONG`. */
+/** Checks every `LONG`th character, since any run of `LONG` digits must include one. */
 function hasLongNumber(text: string): boolean {
   for (let at = 0; at < text.length; at += LONG) {
     if (!isDigit(text, at)) continue
@@ -59,7 +58,7 @@ function markIntegers(text: string): string {
   return pieces.join('') + text.slice(done)
 }
 
-/** Where the string that begins at `start` has its closing quote; the text's length where it has none. */
+/** The index of the closing quote of the string at `start`, or the text's length if unterminated. */
 export function endOfString(text: string, start: number): number {
   let end = text.indexOf('"', start + 1)
   while (end > 0 && isEscaped(text, end)) end = text.indexOf('"', end + 1)
@@ -72,7 +71,7 @@ function isEscaped(text: string, at: number): boolean {
   return backslashes % 2 === 1
 }
 
-/** Changes what JSON.parse has made in place, which is much quicker than having it ask for every value. */
+/** Mutates the parsed value in place, which is much faster than a reviver. */
 function unmarked(value: unknown): unknown {
   if (typeof value === 'string') return value.startsWith(MARK) ? BigInt(value.slice(MARK.length)) : value
   if (value === null || typeof value !== 'object') return value
@@ -85,7 +84,7 @@ function unmarked(value: unknown): unknown {
   return value
 }
 
-/** The value of a number as JSON writes it. */
+/** Parses a JSON number. */
 export function numberOf(text: string): number | bigint {
   const value = Number(text)
   if (Number.isSafeInteger(value) || !/^-?\d{16,19}$/.test(text)) return value
@@ -93,19 +92,19 @@ export function numberOf(text: string): number | bigint {
   return BigInt.asIntN(64, integer) === integer ? integer : value
 }
 
-/** What JSON.stringify gives. */
+/** JSON.stringify with bigint support. */
 export function toJson(value: unknown, indent?: number): string {
   try {
     return JSON.stringify(value, undefined, indent)
   } catch (error) {
-    // A bigint makes JSON.stringify throw this; where it was something else, that is thrown again.
+    // A bigint causes a TypeError. Any other cause throws again below.
     if (!(error instanceof TypeError)) throw error
     const mark = (_: string, inside: unknown) => (typeof inside === 'bigint' ? `${MARK}${inside}` : inside)
     return JSON.stringify(value, mark, indent).replace(MARKED, '$1')
   }
 }
 
-/** One text for equal values: keys in order. */
+/** Serializes with sorted keys, so that equal values give equal text. */
 export function canonicalJson(value: unknown): string {
   return toJson(inOrder(value))
 }
@@ -117,12 +116,12 @@ function inOrder(value: unknown): unknown {
   return Object.fromEntries(entries.map(([key, inside]) => [key, inOrder(inside)]))
 }
 
-/** Whether a value is a 64-bit integer. A double may stand for one as long as it is exact: `1.0`, `1e3`, not `1e17`. */
+/** Whether a value is a 64-bit integer. Exact doubles qualify: `1.0` and `1e3`, but not `1e17`. */
 export function isInteger(value: unknown): value is number | bigint {
   return typeof value === 'bigint' || Number.isSafeInteger(value)
 }
 
-/** Whether both say the same once a server has stored them: it keeps no members that are null. */
+/** Deep equality that ignores null members, which the server does not store. */
 export function isSameStored(one: unknown, other: unknown): boolean {
   if (one === other) return true
   if (one === null || other === null || typeof one !== 'object' || typeof other !== 'object')

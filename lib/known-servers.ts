@@ -1,8 +1,7 @@
 /**
- * Which API servers there are: the kubeconfig's one, and those that the servers announce in EndpointSlices. They are
- * asked for now and then, and kept on disk for a start without the kubeconfig's server.
+ * Discovers API servers from EndpointSlices, and caches them on disk for starts without the kubeconfig's server.
  *
- * Asked, not watched: servers come and go about never, and a watch from every machine would be one more for each.
+ * The list is polled, because it rarely changes and a watch would cost one more connection per machine.
  */
 import { readFileSync } from 'node:fs'
 import { mkdir, rename, writeFile } from 'node:fs/promises'
@@ -20,26 +19,25 @@ import type { Runnable } from './runnable.ts'
 import { createServerList, type ServerAddress, type ServerList } from './server-list.ts'
 
 export interface KnownServersOptions {
-  /** Always among them, and asked first at the start. */
+  /** Always included, and tried first at startup. */
   readonly configured: ServerAddress
-  /** Where the last list is kept. */
+  /** The cache file. */
   readonly file: string
   readonly log: Logger
-  /** 30 000 unless given. */
+  /** Default 30 000. */
   readonly askEveryMs?: number
 }
 
 export interface KnownServers {
-  /** For the client, and whoever else connects to them. */
   readonly list: ServerList
-  /** Keeps the list current, and says in the log why nobody answers. */
+  /** Keeps the list current and logs why the servers are unreachable. */
   follow(client: Pick<ApiReader, 'list'>): Runnable
 }
 
 /** The name in every server's certificate. */
 const SERVER_NAME = 'flotilla'
 const ASK_EVERY_MS = 30_000
-/** After a start, a failure or a change, more is to come soon. */
+/** The first poll interval after a start, failure or change. */
 const ASK_AGAIN_MS = 2_000
 const HTTPS_PORT = 6443
 
@@ -52,12 +50,12 @@ export function knownServers({ configured, file, log, askEveryMs = ASK_EVERY_MS 
   const ask = async (client: Pick<ApiReader, 'list'>, signal: AbortSignal): Promise<void> => {
     const { items } = await client.list(EndpointSlice, { namespace: 'default', signal })
     const now = addressesOf(items)
-    // A list that is empty is that of a server which has yet to announce itself.
+    // An empty list means that the server has not registered yet.
     if (now.length === 0 || isDeepStrictEqual(now, found)) return
     found = now
     pause.reset()
     list.replace([configured, ...found])
-    await write(file, found).catch((err: unknown) => log.warn({ err, file }, 'the list of API servers cannot be kept'))
+    await write(file, found).catch((err: unknown) => log.warn({ err, file }, 'cannot save the list of API servers'))
   }
   const start = async (client: Pick<ApiReader, 'list'>, signal: AbortSignal): Promise<void> => {
     let said: string | undefined
@@ -68,7 +66,7 @@ export function knownServers({ configured, file, log, askEveryMs = ASK_EVERY_MS 
       )
       if (signal.aborted) return
       if (why !== undefined && why !== said) log.warn(why)
-      if (why === undefined && said !== undefined) log.warn('an API server answers')
+      if (why === undefined && said !== undefined) log.warn('an API server is reachable again')
       if (why !== said) pause.reset()
       said = why
     } while (await sleep(systemClock, pause.nextMs(), signal))
@@ -76,7 +74,7 @@ export function knownServers({ configured, file, log, askEveryMs = ASK_EVERY_MS 
   return { list, follow: (client) => ({ name: 'API servers', start: (signal) => start(client, signal) }) }
 }
 
-/** Throws a sentence where the kubeconfig names none. */
+/** Throws if the kubeconfig has no current cluster. */
 export function serverOf(kubeconfig: KubeConfig): ServerAddress {
   const cluster = kubeconfig.getCurrentCluster()
   if (!cluster) throw new Error('the kubeconfig names no current cluster')
@@ -105,7 +103,7 @@ export function addressesOf(slices: readonly Slice[]): ServerAddress[] {
   return all.toSorted((one, other) => Number(other.isReady) - Number(one.isReady)).map(({ address }) => address)
 }
 
-/** Nothing where there is no list, or none that can be read: the configured server is known all the same. */
+/** Empty if the file is missing or invalid; the configured server is still known. */
 function read(file: string): ServerAddress[] {
   try {
     const found: unknown = JSON.parse(readFileSync(file, 'utf8'))

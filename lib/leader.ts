@@ -156,7 +156,7 @@ interface LeaderLease {
   renew(signal: AbortSignal, timeoutMs: number): Promise<'renewed' | 'unanswered' | 'outdated' | 'taken'>
   /** Gives it back so that the next leader need not wait; a failure only costs that wait. */
   release(): Promise<void>
-  /** Monotonic time at which the last answered write was sent: the term counts from there. */
+  /** Monotonic time at which the last acknowledged write was sent. */
   renewedAtMs(): number
 }
 
@@ -248,7 +248,7 @@ async function write(
   state.sentAtMs = startedMs
 }
 
-/** True when its holder gave it back, is us, or made no change for its whole duration while we looked. */
+/** True if the lease was released, is ours, or was observed unchanged for its whole duration. */
 function isFree(state: LeaseState, { spec, metadata }: Lease): boolean {
   const { clock, identity } = state.settings
   const nowMs = clock.monotonicMs()

@@ -1,11 +1,11 @@
-/** Two texts line by line: what goes, what comes and what stays. Pure. */
+/** A line-based diff. */
 
 export interface DiffLine {
   readonly sign: ' ' | '-' | '+'
   readonly text: string
 }
 
-/** Where more than `maxCells` pairs of lines would have to be compared, the changed part is told as replaced as a whole. */
+/** If more than `maxCells` comparisons are needed, the changed region is reported as replaced in full. */
 export function diffLines(before: string, after: string, maxCells: number): DiffLine[] {
   const [old, fresh] = [linesOf(before), linesOf(after)]
   const top = commonLines(old, fresh)
@@ -53,7 +53,7 @@ function middle(old: readonly string[], fresh: readonly string[], maxCells: numb
   return lines
 }
 
-/** For each pair of places: how many lines both have in common from there on. */
+/** The table of longest common subsequence lengths for each pair of suffixes. */
 function commonLengths(old: readonly string[], fresh: readonly string[]): Uint32Array {
   const width = fresh.length + 1
   const lengths = new Uint32Array((old.length + 1) * width)

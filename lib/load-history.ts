@@ -1,4 +1,4 @@
-/** What an agent remembers of its machine's load, as it tells it at `/stats/history`; `?unit=NAME` or `?pod=UID` for one of them. */
+/** The usage history that agents serve at `/stats/history`, optionally for `?unit=NAME` or `?pod=UID`. */
 
 export const STATS_HISTORY = '/stats/history'
 
@@ -6,8 +6,8 @@ export interface LoadSeries {
   readonly stepSeconds: number
   /** When the last point was measured. RFC 3339. */
   readonly end: string
-  /** Of the machine alone: processors and bytes. */
+  /** In cores and bytes; only for the machine itself. */
   readonly capacity?: { readonly cpu: number; readonly memory: number; readonly disk?: number }
-  /** Oldest first; null where nothing was measured. Processors, bytes, and bytes a second. */
+  /** Oldest first; null for missing samples. In cores, bytes and bytes per second. */
   readonly series: Readonly<Record<string, readonly (number | null)[]>>
 }

@@ -1,12 +1,12 @@
-/** Finds objects of a cache by something that they say, such as their owner, without a look at all of them. */
+/** A secondary index over cached objects, for example by owner. */
 import type { ApiObject } from '../crds/kind.ts'
 
-/** Undefined: it is in no group. */
+/** Returns undefined for an object that is not indexed. */
 export type GroupOf = (object: ApiObject) => string | undefined
 
 export interface ObjectIndex {
   keysIn(group: string): Iterable<string>
-  /** The object with this key is another one than before; undefined: none. */
+  /** Updates the index for one key; undefined means absent. */
   change(key: string, before: ApiObject | undefined, now: ApiObject | undefined): void
 }
 

@@ -1,15 +1,15 @@
-/** Under which address other hosts reach this one, as far as it can know. */
+/** Determines this host's external address. */
 import { readFileSync } from 'node:fs'
 import { type NetworkInterfaceInfo, networkInterfaces } from 'node:os'
 
 type Interfaces = NodeJS.Dict<NetworkInterfaceInfo[]>
 
-/** Networks of containers and virtual machines, which end at this host. */
+/** Host-local container and VM interfaces. */
 const INNER = /^(?:flotilla|docker|br-|veth|virbr|podman|lxc|lxd|cni|cali|flannel)/
 
 /**
- * Of the interface that leads out rather than of another, IPv4 rather than IPv6, and of an inner network only where there
- * is no other. Never a link-local one: that means another host on every cable.
+ * Prefers the default-route interface and IPv4, and uses container interfaces only as a last resort. Never returns a
+ * link-local address.
  */
 export function outsideAddress(
   interfaces: Interfaces = networkInterfaces(),
@@ -26,7 +26,6 @@ export function outsideAddress(
   return found.toSorted((one, other) => one.rank - other.rank)[0]?.address
 }
 
-/** Those with a default route. */
 function interfacesLeadingOut(): ReadonlySet<string> {
   const v4 = linesOf('/proc/net/route').filter(([, destination, , , , , , mask]) => isZero(destination) && isZero(mask))
   const v6 = linesOf('/proc/net/ipv6_route').filter(([destination, prefix]) => isZero(destination) && isZero(prefix))
@@ -41,6 +40,6 @@ function linesOf(file: string): string[][] {
       .split('\n')
       .map((line) => line.trim().split(/\s+/))
   } catch {
-    return [] // a kernel without IPv6, or no Linux: every interface counts alike
+    return [] // no IPv6, or not Linux
   }
 }

@@ -4,8 +4,8 @@ import { setMaxListeners } from 'node:events'
 export interface Runnable {
   readonly name: string
   /**
-   * Runs until `signal` fires and settles only when it has really stopped. A rejection means it cannot go on; settling
-   * before the signal counts as a failure too.
+   * Runs until `signal` aborts and settles only after it has stopped. Rejecting, or resolving before the abort, is a
+   * failure.
    */
   start(signal: AbortSignal): Promise<void>
   /** When later members of a group may start; absent: at once. Never rejects. */
@@ -45,7 +45,7 @@ async function runAll(members: readonly Runnable[], signal: AbortSignal, markRea
   if (end.failure) throw end.failure
 }
 
-/** What ends the group: the caller's signal, or the first member that fails. */
+/** Tracks the end of a group: the caller's abort, or the first failure. */
 interface End {
   readonly signal: AbortSignal
   readonly reached: Promise<void>
@@ -73,11 +73,11 @@ function endOf(parent: AbortSignal): End {
 
 function startOne(member: Runnable, end: End): Started {
   const stopping = new AbortController()
-  // Every waiting worker of the member listens; that many is no leak.
+  // Each of the member's workers adds a listener.
   setMaxListeners(0, stopping.signal)
   const fail = (cause?: unknown): void => {
     if (stopping.signal.aborted && cause === undefined) return
-    end.failure ??= new Error(cause === undefined ? `${member.name} ended by itself` : `running ${member.name}`, {
+    end.failure ??= new Error(cause === undefined ? `${member.name} stopped unexpectedly` : `running ${member.name}`, {
       cause,
     })
     end.reach()

@@ -1,7 +1,4 @@
-/**
- * What all servers here have in common: a guard against web pages where there is no TLS, connections that end with the
- * client's certificate, and why an address cannot be listened on.
- */
+/** Shared server helpers: a browser guard for plain HTTP, certificate expiry for connections, and listen errors. */
 import { readFileSync } from 'node:fs'
 import { createServer, type RequestListener, type Server, type ServerOptions, type ServerResponse } from 'node:http'
 import { isIP } from 'node:net'
@@ -10,11 +7,8 @@ import type { TLSSocket, Server as TlsServer } from 'node:tls'
 import { atTime } from './clock.ts'
 
 /**
- * Keeps web pages away from APIs that ask nobody who they are. A browser on this machine, or near it, can be led there in
- * two ways: by a name whose owner points it at 127.0.0.1, so that page and API seem to be one site; and by a plain form,
- * whose answer its sender need not see. Browsers give both away: `Host` is that name, and `Origin` is the page's site.
- *
- * Says why a request is not let in, in a sentence; undefined where it is.
+ * Protects unauthenticated APIs from DNS rebinding and cross-site request forgery by checking `Host` and `Origin`.
+ * Returns the reason for rejecting a request, or undefined to allow it.
  */
 export type PageGuard = (headers: {
   readonly host?: string | undefined
@@ -22,14 +16,14 @@ export type PageGuard = (headers: {
 }) => string | undefined
 
 export interface PlainApi {
-  /** Further names of this machine, without ports, also `*.example.com`; `any` where no browser can come, as on a unix socket. */
+  /** Additional host names, without ports; `*.example.com` is allowed. `any` if browsers cannot connect. */
   readonly allowedHosts: readonly string[] | 'any'
   readonly serve: RequestListener
-  /** Says `why` as a 403 in the API's own words. */
+  /** Sends `why` as a 403 in the API's error format. */
   readonly refuse: (response: ServerResponse, why: string) => void
 }
 
-/** The one way to serve HTTP without TLS (`npm run check` sees to it): whatever passes the guard is served. */
+/** The only permitted way to serve HTTP without TLS, as enforced by `npm run check`. */
 export function createPlainServer(options: ServerOptions, { allowedHosts, serve, refuse }: PlainApi): Server {
   return createServer(options, guarded(createPageGuard(allowedHosts), serve, refuse))
 }
@@ -45,8 +39,8 @@ export function guarded(guard: PageGuard, serve: RequestListener, refuse: PlainA
 }
 
 /**
- * Lets in addresses, names without a dot (no page's owner has one), names of this machine and `allowedHosts`. With `any`,
- * for where TLS or the file system says who is meant, every `Host`. Programs send no `Origin`; pages only their own site's.
+ * Allows IP addresses, names without a dot (which cannot be registered), this machine's names and `allowedHosts`. With
+ * `any`, for TLS and Unix sockets, allows every `Host`. `Origin` must be absent or match `Host`.
  */
 export function createPageGuard(allowedHosts: readonly string[] | 'any'): PageGuard {
   const allowed = new Set(allowedHosts === 'any' ? [] : allowedHosts.map(canonical))
@@ -63,11 +57,11 @@ export function createPageGuard(allowedHosts: readonly string[] | 'any'): PageGu
     if (!isAllowed(host))
       return `${shown(host)} is not known as a name of this machine: use its address, or add the name with --allowed-hosts`
     if (origin === undefined || (siteOf(origin) ?? 'none') === siteOf(`http://${host}`)) return undefined
-    return `the request comes from a web page of another site, ${shown(origin)}: only pages of this address itself may ask (--allowed-hosts gives it more names)`
+    return `cross-origin request from ${shown(origin)} denied: only pages served from this address are allowed (--allowed-hosts adds more names)`
   }
 }
 
-/** Without port and last dot, as browsers spell it (`127.1` is 127.0.0.1); undefined for what is no host. */
+/** Normalizes a host as browsers do (`127.1` is 127.0.0.1), without port or trailing dot. Undefined if invalid. */
 function canonical(host: string): string | undefined {
   if (host === '' || isIP(host)) return host
   const [, address, name = ''] = /^(?:\[([^\]]+)\]|([^\s:@/?#\\[\]]+))(?::\d*)?$/.exec(host) ?? []
@@ -83,7 +77,7 @@ function siteOf(url: string): string | undefined {
 
 const shown = (text: string): string => JSON.stringify(text.slice(0, 100))
 
-/** The host name alone, within the domains that are searched, and what /etc/hosts calls it. Read each time: it may change. */
+/** The host name, with each search domain, and its /etc/hosts aliases. Not cached, because they can change. */
 function ownNames(): ReadonlySet<string> {
   const own = hostname().toLowerCase()
   const domains = wordsOf('/etc/resolv.conf').flatMap(([key = '', ...values]) =>
@@ -104,38 +98,37 @@ function wordsOf(file: string): string[][] {
 }
 
 interface Place {
-  /** What is to be served there: `the Kubernetes API`. */
+  /** The API's name, such as `the Kubernetes API`. */
   readonly api: string
   /** The address as it was given. */
   readonly where: string
-  /** `--listen HOST:PORT`: what moves it elsewhere. */
+  /** The flag that sets the address, such as `--listen HOST:PORT`. */
   readonly flag: string
 }
 
 const REASONS: Readonly<Record<string, string>> = {
-  EADDRINUSE: 'the address is taken by another program (ss -ltnp shows which)',
-  EADDRNOTAVAIL: 'this machine has no such address (ip address shows those it has)',
-  EACCES: 'this user may not have it (ports below 1024 are for root)',
-  ENOTFOUND: 'the name has no address',
-  EAI_AGAIN: 'the name has no address that could be found now',
+  EADDRINUSE: 'the address is already in use (see ss -ltnp)',
+  EADDRNOTAVAIL: 'this machine has no such address (see ip address)',
+  EACCES: 'permission denied (ports below 1024 require root)',
+  ENOTFOUND: 'the name does not resolve',
+  EAI_AGAIN: 'name resolution failed temporarily',
 }
 
-/** An address that cannot be had, in a sentence with the next step. */
+/** Explains a listen error, with the next step. */
 export function cannotListen({ api, where, flag }: Place, cause: unknown): Error {
   const { code = '', message } = cause as NodeJS.ErrnoException
-  return new Error(`${api} cannot listen on ${where}: ${REASONS[code] ?? message}; give another ${flag}`, {
+  return new Error(`${api} cannot listen on ${where}: ${REASONS[code] ?? message}; choose another ${flag}`, {
     cause,
   })
 }
 
 /**
- * The end of a client's certificate counts for as long as it is used. TLS looks at it once, when a connection is made,
- * and not at all when a session is resumed; connections, watches and sessions may outlive it by days.
- * A certificate never changes while its connection lasts.
+ * Client certificate expiry, cached per connection. TLS checks expiry only during a full handshake, and connections and
+ * resumed sessions can outlive the certificate by days.
  */
 const endsMs = new WeakMap<TLSSocket, number>()
 
-/** When the certificate that the other side showed ends, in ms since 1970; `Infinity` where it showed none. */
+/** When the peer's certificate expires, in epoch milliseconds; `Infinity` if it presented none. */
 function certificateEndMs(socket: TLSSocket): number {
   let endMs = endsMs.get(socket)
   if (endMs === undefined) {
@@ -150,13 +143,13 @@ export function hasEnded(socket: TLSSocket): boolean {
   return certificateEndMs(socket) <= Date.now()
 }
 
-/** For answers on their way. What is asked after the end is refused by whoever serves it. */
+/** Lets in-flight responses finish. New requests after expiry are rejected by authentication. */
 const GRACE_MS = 1_000
 
-/** Cuts each connection behind the end of its certificate: watches and streams end there too. */
+/** Closes each connection, including watches and streams, when its client certificate expires. */
 export function cutAtCertificateEnd(server: TlsServer): void {
   server.on('secureConnection', (socket) => {
-    // One that was made after the end gets its refusal in words.
+    // A connection with an already expired certificate stays open to receive the error response.
     if (certificateEndMs(socket) === Number.POSITIVE_INFINITY || hasEnded(socket)) return
     const cancel = atTime(certificateEndMs(socket) + GRACE_MS, () => socket.destroy())
     socket.once('close', cancel)

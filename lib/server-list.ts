@@ -1,6 +1,6 @@
 /**
- * The API servers in the order in which they are asked: the one that answered last first, those that failed just now
- * last. None is ever left out: a list of servers that all failed is all there is.
+ * Orders API servers for failover: the last one that responded first, recently failed ones last. No server is ever
+ * excluded.
  */
 
 import type { buildConnector } from 'undici'
@@ -9,23 +9,23 @@ import { type Clock, systemClock } from './clock.ts'
 export interface ServerAddress {
   readonly host: string
   readonly port: number
-  /** The name its certificate carries, where that is not `host`. */
+  /** The TLS server name, if different from `host`. */
   readonly serverName?: string
 }
 
 export interface ServerList {
   /** What is there now, in order. A snapshot: at most `MAX_SERVERS`. */
   inOrder(): readonly ServerAddress[]
-  /** The list as found; who answered or failed is kept for those that stay. */
+  /** Replaces the list and keeps the state of the remaining servers. */
   replace(servers: readonly ServerAddress[]): void
   answered(server: ServerAddress): void
   failed(server: ServerAddress): void
 }
 
-/** How long a server that failed comes after those that did not. */
+/** How long a failed server is tried last. */
 const SHUNNED_MS = 5_000
 const MAX_SERVERS = 16
-/** Long for a handshake in a local network, short beside a heartbeat. */
+/** Longer than a LAN handshake, but much shorter than a heartbeat. */
 const NEXT_AFTER_MS = 300
 
 type Connector = buildConnector.connector
@@ -66,8 +66,8 @@ function unique(servers: readonly ServerAddress[]): ServerAddress[] {
 }
 
 /**
- * Connects to whichever server can be had. They are tried in the order of the list; one that is slow does not hold up the
- * next, for a host that lost power refuses nothing and says nothing.
+ * Connects to the first reachable server. Attempts are staggered rather than sequential, because a host that lost power
+ * never refuses the connection.
  */
 export function failOver(dial: Connector, servers: ServerList): Connector {
   return (target, callback) => new Race(dial, servers, target, callback).next()
@@ -123,7 +123,7 @@ class Race {
   }
 }
 
-/** The name of its certificate goes with the address; the kubeconfig's own server is as the kubeconfig says. */
+/** Overrides the TLS server name only if the address has one. */
 function at({ host, port, serverName }: ServerAddress, target: Target): Target {
   return { ...target, hostname: host, port: String(port), ...(serverName !== undefined && { servername: serverName }) }
 }

@@ -1,6 +1,6 @@
 /**
- * Locks between processes that the kernel releases when their holder dies, however it dies: the exclusive right to
- * listen on an abstract unix socket. (Node has no flock, and a lock file outlives a SIGKILL.)
+ * Interprocess locks, implemented as abstract Unix sockets so that the kernel releases them when the holder dies. Node
+ * has no flock, and a lock file would survive SIGKILL.
  */
 import { createServer, type Server } from 'node:net'
 import { waitFor } from './command.ts'

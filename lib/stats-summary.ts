@@ -1,7 +1,4 @@
-/**
- * What an agent tells of its machine's load at `/stats/summary`, in the words of a kubelet; `units` and `windowMs` are ours.
- * Times are RFC 3339.
- */
+/** The kubelet's `/stats/summary` format, extended with `units` and `windowMs`. Times are RFC 3339. */
 
 export const STATS_SUMMARY = '/stats/summary'
 
@@ -9,13 +6,12 @@ export interface StatsSummary {
   readonly node: NodeStats
   readonly pods: readonly PodStats[]
   readonly units: readonly UnitStats[]
-  /** Over which the processors' nanocores are a mean. */
+  /** The window over which CPU usage is averaged. */
   readonly windowMs: number
 }
 
 export interface CpuStats {
   readonly time: string
-  /** A billionth of a processor. */
   readonly usageNanoCores: number
   readonly usageCoreNanoSeconds: number
 }
@@ -28,7 +24,7 @@ export interface MemoryStats {
   readonly rssBytes: number
 }
 
-/** Absent is what nobody counts there. */
+/** Fields are absent if accounting is unavailable. */
 export interface Stats {
   readonly cpu?: CpuStats
   readonly memory?: MemoryStats
@@ -58,7 +54,7 @@ export interface InterfaceStats {
   readonly txErrors: number
 }
 
-/** The fields beside `interfaces` are those of the one that leads outside. */
+/** The top-level fields describe the external interface. */
 export interface NetworkStats extends Partial<InterfaceStats> {
   readonly time: string
   readonly interfaces: readonly InterfaceStats[]
@@ -78,7 +74,7 @@ export interface ContainerStats extends Stats {
 }
 
 export interface UnitStats extends Stats {
-  /** As the machine's unit manager calls it. */
+  /** The systemd unit name. */
   readonly name: string
   readonly tasks?: number
 }

@@ -1,16 +1,16 @@
-/** Bytes of a manifest to text: UTF-8, and UTF-16 as PowerShell and Notepad save it. Older code pages are refused, never guessed. */
+/** Decodes manifests from UTF-8, or from UTF-16 as PowerShell and Notepad write it. Legacy code pages are rejected. */
 
-/** Throws a sentence that names the line, what it seems to say, and the way out. */
+/** Throws with the offending line and a suggested fix. */
 export function decodeText(bytes: Uint8Array): string {
   const utf16 = utf16Of(bytes)
   if (utf16 !== undefined) return decodeUtf16(bytes, utf16)
-  if (bytes.includes(0)) throw new Error('it holds binary data, no text')
+  if (bytes.includes(0)) throw new Error('the file contains binary data, not text')
   const text = decodeUtf8(bytes)
   if (text === undefined) throw new Error(notUtf8(bytes))
   return text
 }
 
-/** By its byte-order mark, or by the zero beside its first letter: manifests begin with ASCII. */
+/** Detects UTF-16 by its byte order mark, or by the zero byte next to the first character, which is ASCII. */
 function utf16Of(bytes: Uint8Array): 'utf-16le' | 'utf-16be' | undefined {
   const [first, second] = bytes
   if (first === undefined || second === undefined) return undefined
@@ -22,13 +22,12 @@ function decodeUtf16(bytes: Uint8Array, encoding: 'utf-16le' | 'utf-16be'): stri
   try {
     return new TextDecoder(encoding, { fatal: true }).decode(bytes)
   } catch {
-    throw new Error(`it is neither UTF-8 nor whole ${encoding.toUpperCase()}: save it as UTF-8, if it is text`)
+    throw new Error(`the file is neither UTF-8 nor valid ${encoding.toUpperCase()}: save it as UTF-8`)
   }
 }
 
 const STRICT = new TextDecoder('utf-8', { fatal: true })
 
-/** Undefined for what is none. */
 function decodeUtf8(bytes: Uint8Array): string | undefined {
   try {
     return STRICT.decode(bytes)
@@ -51,5 +50,5 @@ function notUtf8(bytes: Uint8Array): string {
 function codePageHint(line: number, bytes: Uint8Array): string {
   const text = new TextDecoder('windows-1252').decode(bytes)
   const seems = /.{0,20}[^ -~\t].{0,20}/.exec(text)?.[0].trim()
-  return `line ${line} is in an older code page, not in UTF-8. In Windows-1252 it says "${seems}": where that is right, iconv -f WINDOWS-1252 -t UTF-8 converts the file; else save it anew as UTF-8`
+  return `line ${line} is not valid UTF-8. In Windows-1252 it reads "${seems}": if that is correct, convert the file with iconv -f WINDOWS-1252 -t UTF-8; otherwise save it again as UTF-8`
 }

@@ -1,12 +1,15 @@
 /**
- * Three questions about a unit's files, three answers. Pure.
+ * Hashes of a unit's files.
  *
- * - `contentHash`: which content is this? SHA-1 of the unit file alone, as fleet's; what status.hash reports.
- * - `filesHash`: is what is installed what should be? Of the file and all drop-ins, the generated ones too; the agent's.
- * - `restartHash`: is it another unit than the one that was started? Of what a person wrote: the file, drop-ins, literal
- *   values and the names of ConfigMaps and Secrets, but not what is in those (0022).
+ * `contentHash` is the SHA-1 of the unit file alone, as in fleet, and is reported in status.hash.
  *
- * Of a unit that is a file and nothing else the three are equal: records of earlier agents stay true.
+ * `filesHash`, in the agent, covers the file and all drop-ins, including generated ones, and decides whether to
+ * reinstall.
+ *
+ * `restartHash` covers the file, drop-ins, literal values and the names (not contents) of ConfigMaps and Secrets, and
+ * decides whether to restart (decision 0022).
+ *
+ * For a unit that is only a file, all three are equal, so records of earlier agents remain valid.
  */
 import { createHash } from 'node:crypto'
 import type { Unit } from '../crds/unit.ts'
@@ -22,7 +25,7 @@ export function restartHash({ spec }: Readonly<Unit>): string {
     ...environment.map(({ name, value, configMapKeyRef: ref }) => ['environment', name, value, ref?.name, ref?.key]),
     ...credentials.map(({ name, secretKeyRef: ref }) => ['credential', name, ref.name, ref.key]),
   ]
-  // By name, since they are lists by name: an apply may hand them over in another order.
+  // Sorted, because these are keyed lists that an apply may reorder.
   return hashTogether(content, parts.map((part) => JSON.stringify(part)).toSorted())
 }
 
@@ -31,7 +34,7 @@ export function hashTogether(content: string, parts: readonly unknown[]): string
 }
 
 /**
- * Types of units that new files do not restart: that would stop everything that is in them, or that belongs to them. Changed
- * settings are in force since the reload, and a start reaches what a target has come to want. A device cannot be stopped at all.
+ * Unit types that a change does not restart, because that would stop all their members. A reload applies new settings,
+ * and a start pulls in a target's new dependencies. Devices cannot be stopped.
  */
 export const ONLY_STARTED: ReadonlySet<string> = new Set(['slice', 'target', 'device'])

@@ -1,16 +1,16 @@
-/** What a unit's object says of how it is: whether it does what it is asked for, and how far a move to another machine is. */
+/** Predicates over a Unit's status: health, and the progress of a move. */
 import { MOVED_FROM } from '../crds/drain.ts'
 import type { Unit } from '../crds/unit.ts'
 import { ACTIVE, type ActiveReason, READY, SCHEDULED } from '../crds/unit-conditions.ts'
 import { findCondition } from './conditions.ts'
 
-/** Active reasons of what neither runs nor has failed: time does not mend them either. */
+/** Reasons for a unit that is neither running nor failed, and will stay so. */
 const AT_REST = new Set<string>(['Skipped', 'Exited'] satisfies ActiveReason[])
 const BROKEN = new Set<string>(['Failed', 'Refused', 'NotSupported'] satisfies ActiveReason[])
 
 /**
- * On an instance that was at rest already when it got its content: on a machine that has no such disk, say, the new content is
- * skipped as the old one was, and that is no reason to keep it from the others.
+ * Marks an instance that was already skipped or exited before its update, for example on a machine without a required
+ * disk. The same result afterward does not block the rollout.
  */
 export const RESTED_BEFORE = 'flotilla.dev/rested-before'
 
@@ -23,7 +23,7 @@ function restsAsBefore(unit: Readonly<Unit>): boolean {
   return isAtRest(unit) && unit.metadata.annotations?.[RESTED_BEFORE] === 'true'
 }
 
-/** It does what is asked for, as far as anybody has said; of which spec does not matter. */
+/** Whether the unit is in its desired state, in any generation. */
 export function isUp({ spec, status }: Readonly<Unit>): boolean {
   if (spec.desiredState === 'inactive') return true
   if (spec.desiredState === 'loaded') return status?.currentState === 'loaded'
@@ -31,23 +31,23 @@ export function isUp({ spec, status }: Readonly<Unit>): boolean {
   return active?.status === 'True' || (active?.status === 'False' && active.reason === 'Completed')
 }
 
-/** What is said is said about the spec of now. */
+/** Whether the status describes the current generation. */
 function isCurrent({ metadata, status }: Readonly<Unit>): boolean {
   const said = findCondition(status?.conditions, ACTIVE)?.observedGeneration ?? status?.observedGeneration
   return said === metadata.generation
 }
 
-/** It does what its present spec asks for. */
+/** Whether the unit is in its desired state in the current generation. */
 export function isSettled(unit: Readonly<Unit>): boolean {
   return unit.spec.desiredState === 'inactive' || (isCurrent(unit) && (isUp(unit) || restsAsBefore(unit)))
 }
 
-/** Why it does not run with its present spec, and will not by waiting; undefined when nothing says so. */
+/** The message of a persistent failure in the current generation, if any. */
 export function failure(unit: Readonly<Unit>): string | undefined {
   const active = findCondition(unit.status?.conditions, ACTIVE)
   if (unit.spec.desiredState === 'inactive' || active?.status !== 'False' || !isCurrent(unit)) return undefined
   if (restsAsBefore(unit)) return undefined
-  // A service that is started again and again never says failed.
+  // A crash-looping service never reaches the failed state.
   const isRestarting = unit.status?.systemd?.subState === 'auto-restart'
   return BROKEN.has(active.reason) || AT_REST.has(active.reason) || isRestarting ? active.message : undefined
 }
@@ -56,18 +56,18 @@ export function isActive({ status }: Readonly<Unit>): boolean {
   return findCondition(status?.conditions, ACTIVE)?.status === 'True'
 }
 
-/** It wants callers: with a probe when that succeeds, else when it runs. */
+/** Whether the unit should receive traffic: active, and ready if it has a probe. */
 export function isServing(unit: Readonly<Unit>): boolean {
   const isProbed = unit.spec.readinessProbe !== undefined
   return isActive(unit) && (!isProbed || findCondition(unit.status?.conditions, READY)?.status === 'True')
 }
 
-/** It is where it is to be and does what it is asked for. */
+/** Whether the unit is settled on its scheduled machine. */
 export function isWell(unit: Readonly<Unit>): boolean {
   return isAtHome(unit) && isSettled(unit)
 }
 
-/** Its move is over: it does what it is asked for elsewhere, or has failed there and will not by waiting. */
+/** Whether the unit has settled or failed on its new machine. */
 export function isMoveOver(unit: Readonly<Unit>): boolean {
   if (unit.metadata.deletionTimestamp || unit.spec.desiredState === 'inactive') return true
   return isAtHome(unit) && (isSettled(unit) || failure(unit) !== undefined)
@@ -77,7 +77,7 @@ function isAtHome({ spec, status }: Readonly<Unit>): boolean {
   return Boolean(spec.machineName) && status?.machineName === spec.machineName
 }
 
-/** What the scheduler says of it as it is now: no machine takes it. */
+/** The scheduler's reason why the current generation is unschedulable, if it is. */
 export function whyUnplaced({ metadata, spec, status }: Readonly<Unit>): string | undefined {
   if (spec.machineName || status?.machineName) return undefined
   const scheduled = findCondition(status?.conditions, SCHEDULED)
@@ -85,7 +85,6 @@ export function whyUnplaced({ metadata, spec, status }: Readonly<Unit>): string 
   return scheduled.message
 }
 
-/** It is on its way from that machine to another. */
 export function isMovingFrom(unit: Readonly<Unit>, from: string): boolean {
   return unit.metadata.annotations?.[MOVED_FROM] === from && !isMoveOver(unit) && whyUnplaced(unit) === undefined
 }

@@ -1,4 +1,4 @@
-/** Finds the documents of a YAML text, and what is in what, as Kubernetes' own parser does; yaml.ts tells what a scalar means. */
+/** Parses the structure of YAML documents as Kubernetes does. yaml.ts resolves the scalars. */
 import {
   Composer,
   type CST,
@@ -26,31 +26,30 @@ export interface Budget {
   readonly tokens: number
   /** Tags, anchors and aliases: the package's time grows with their square. */
   readonly marks: number
-  /** Characters of JSON, with every alias written out. */
+  /** Characters of JSON after alias expansion. */
   readonly characters: number
 }
 
-/** The part of the package's lexer that is replaced here, which its types keep to themselves. */
+/** The overridden part of the package's lexer, which its types do not expose. */
 interface LexerInside {
-  /** How far the next line must be indented to belong to what has begun. */
+  /** The indentation that the next line needs to continue the current node. */
   indentNext: number
   flowLevel: number
   lex(text: string): Generator<string, void>
-  /** What comes next. */
   peek(characters: number): string
   pushIndicators(): Generator<string, number>
   parseFlowCollection(): Generator<string, string>
   parseQuotedScalar(): Generator<string, string>
 }
 
-/** To Kubernetes' parser the lines inside brackets and quotes may begin anywhere, and \' may stand in double quotes. */
+/** Kubernetes allows any indentation inside brackets and quotes, and \' inside double quotes. */
 class KubernetesLexer extends (Lexer as unknown as new () => LexerInside) {
   override *parseFlowCollection(): Generator<string, string> {
     this.indentNext = 0
     return yield* super.parseFlowCollection()
   }
 
-  /** [-] holds the text that stands for standard input, and begins no list. */
+  /** In `[-]`, the dash is a scalar, not a sequence indicator. */
   override *pushIndicators(): Generator<string, number> {
     return this.flowLevel > 0 && /^-[,[\]{}]/.test(this.peek(2)) ? 0 : yield* super.pushIndicators()
   }
@@ -68,7 +67,7 @@ function unescapeApostrophes(lexeme: string): string {
   return lexeme.startsWith('"') ? lexeme.replace(/\\./gs, (pair) => (pair === "\\'" ? "'" : pair)) : lexeme
 }
 
-/** Throws at the first mistake, and tells line and column. */
+/** Throws at the first error, with line and column. */
 export function parseDocuments(written: string, budget: Budget): Document.Parsed[] {
   const { text, documents, lines } = composeDocuments(written, budget)
   const error = documents.flatMap(({ errors }) => errors)[0]
@@ -77,17 +76,16 @@ export function parseDocuments(written: string, budget: Budget): Document.Parsed
 }
 
 export interface Composed {
-  /** As it was read: with \n alone at the end of lines. */
+  /** With line endings normalized to \n. */
   readonly text: string
-  /** Their mistakes stand in `errors`. */
+  /** Parse errors are in each document's `errors`. */
   readonly documents: Document.Parsed[]
   readonly lines: LineCounter
 }
 
 /**
- * The documents of a stream. Throws for control characters, for nesting on which the package would recurse until the stack
- * ends, and with it the process: where a regular expression is compiled on the last of the stack, V8 gives up instead of
- * throwing (yaml 2.9, Node 20.20: 10 KB of `[`). And for what would take long.
+ * Throws on control characters, on input over budget, and on deep nesting. A stack overflow during regular expression
+ * compilation aborts V8 instead of throwing (yaml 2.9, Node 20.20: 10 KB of `[`).
  */
 export function composeDocuments(written: string, budget: Budget): Composed {
   const text = written.replace(/\r\n?/g, '\n').replace(MARK_OF_JOINED_FILE, '$1')
@@ -114,24 +112,24 @@ export function composeDocuments(written: string, budget: Budget): Composed {
 const MARK = /^[!&*]/
 const SHOWN_CHARACTERS = 80
 
-/** The place, and the line that is there with a pointer to it. */
+/** Formats the position and the offending line with a caret. */
 function whereabouts(text: string, { line, col }: { line: number; col: number }): string {
   const from = col > SHOWN_CHARACTERS ? col - SHOWN_CHARACTERS / 2 : 0
   const shown = (text.split('\n')[line - 1] ?? '').slice(from, from + SHOWN_CHARACTERS)
   return ` at line ${line}, column ${col}:\n\n${shown}\n${' '.repeat(col - from - 1)}^\n`
 }
 
-/** A byte-order mark in the middle, as joining files leaves it. */
+/** A byte order mark left in the middle by concatenating files. */
 const MARK_OF_JOINED_FILE = /^(---.*\n)\ufeff/gm
-// biome-ignore lint/suspicious/noControlCharactersInRegex: these are what it is about
+// biome-ignore lint/suspicious/noControlCharactersInRegex: matching them is the purpose
 export const CONTROL = /[\0-\x08\x0b\x0c\x0e-\x1f\x7f-\x84\x86-\x9f]/
 
 function lineOf(text: string, at: number): number {
   return text.slice(0, at).split('\n').length
 }
 
-/** What is copied from a web page may hold blanks that look like any other, and are none to YAML. */
+/** Text copied from a web page may contain spaces that YAML does not treat as whitespace. */
 function oddBlank(text: string): string {
   const at = text.search(/[\u00a0\u2007\u202f\u3000\u200b]/)
-  return at < 0 ? '' : `line ${lineOf(text, at)} holds a no-break or other special space; type it anew. `
+  return at < 0 ? '' : `line ${lineOf(text, at)} holds a no-break or other special space; retype it. `
 }

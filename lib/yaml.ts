@@ -1,9 +1,9 @@
-/** YAML as Kubernetes' own parser reads it, turned into JSON text first as there, with bombs refused; and YAML that it can read. */
+/** Converts YAML to JSON as Kubernetes does, with limits against expansion bombs, and writes compatible YAML. */
 import { Document, isAlias, isMap, isScalar, isSeq, type Scalar, type ScalarTag, type YAMLMap } from 'yaml'
 import { trimEnd } from './trim.ts'
 import { type Budget, parseDocuments } from './yaml-documents.ts'
 
-/** Some 3 000 lines: a tenth of a second, in which nobody else is served. A long text in one block is a few tokens. */
+/** About 3,000 lines, which block the event loop for a tenth of a second. A block scalar is only a few tokens. */
 const BODY_BUDGET: Budget = { tokens: 15_000, marks: 500, characters: 3 * 1024 * 1024 }
 const FILE_BUDGET: Budget = {
   tokens: Number.POSITIVE_INFINITY,
@@ -12,8 +12,8 @@ const FILE_BUDGET: Budget = {
 }
 
 /**
- * Every document of a stream that is not empty, as JSON text. A field that stands there twice does so in the JSON, too.
- * Throws with line and column on the first mistake.
+ * Converts each nonempty document to JSON text, preserving duplicate fields. Throws with line and column on the first
+ * error.
  */
 export function yamlToJson(text: string, budget = FILE_BUDGET): string[] {
   return parseDocuments(text, budget)
@@ -21,7 +21,7 @@ export function yamlToJson(text: string, budget = FILE_BUDGET): string[] {
     .filter((json) => json !== 'null')
 }
 
-/** Of a document without mistakes. */
+/** The document must have no parse errors. */
 export function documentToJson({ contents }: Document.Parsed, { characters }: Budget): string {
   return new Writer(characters).write(contents).json
 }
@@ -35,11 +35,11 @@ export function bodyToJson(text: string, tokens = BODY_BUDGET.tokens): string {
 
 interface Written {
   readonly json: string
-  /** Of a mapping: field → JSON, for those that merge it. */
+  /** For a mapping: the JSON of each field, for merge keys. */
   readonly fields?: ReadonlyMap<string, string>
 }
 
-/** One document. What an anchor names is written once and shared; only its length counts again. */
+/** Serializes one document. Anchored nodes are serialized once, but each alias counts toward the limit. */
 class Writer {
   readonly #anchors = new Map<string, Written | undefined>()
   readonly #maxCharacters: number
@@ -61,7 +61,7 @@ class Writer {
 
   #bound(characters: number): void {
     if (characters > this.#maxCharacters)
-      throw new Error(`with its aliases written out it has more than ${this.#maxCharacters} characters`)
+      throw new Error(`the document exceeds ${this.#maxCharacters} characters after alias expansion`)
   }
 
   /** Checks the length first: joining copies every expanded alias. */
@@ -100,12 +100,12 @@ class Writer {
     return { json: `{${this.#join([...repeated, ...pairs])}}`, fields }
   }
 
-  /** Of several mappings the first one that has a field counts. */
+  /** With several merged mappings, the first that has a field wins. */
   #merged(node: unknown): Iterable<[string, string]> {
     const sources = isSeq(node) ? node.items.map((item) => this.write(item)).toReversed() : [this.write(node)]
     return sources.flatMap(({ fields, json }) => {
       if (!fields) throw new Error('<< takes a mapping, or a list of mappings')
-      this.#merging += json.length // work, even where the same fields come again and again
+      this.#merging += json.length // counts the work, even for repeated fields
       this.#bound(this.#merging)
       return [...fields]
     })
@@ -138,13 +138,13 @@ function scalarValue(node: Scalar): string | number | bigint | boolean | null {
   if (!node.tag.startsWith(STANDARD) || wanted === undefined) return text
   const value = resolveScalar(text)
   if (wanted.includes(value === null ? 'null' : typeof value)) return value
-  throw new Error(`"${text}" is no ${node.tag.slice(STANDARD.length)}, as its tag says`)
+  throw new Error(`"${text}" is not a valid ${node.tag.slice(STANDARD.length)}, as its tag requires`)
 }
 
 function decodeBinary(text: string): string {
   if (BASE64.test(text.replaceAll('\n', '')))
     return UTF8.decode(Uint8Array.from(atob(text), (byte) => byte.charCodeAt(0)))
-  throw new Error(`"${text}" is no base64, as its tag says`)
+  throw new Error(`"${text}" is not valid base64, as its tag requires`)
 }
 
 const UTF8 = new TextDecoder('utf-8', { ignoreBOM: true })

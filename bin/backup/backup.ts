@@ -1,7 +1,4 @@
-/**
- * `flotilla backup`: everything there is, from a running server, a stopped one's files or an etcd, counted into one
- * file.
- */
+/** `flotilla backup`: writes a snapshot from a running server, a stopped server's files or an etcd cluster. */
 import { existsSync } from 'node:fs'
 import { stat } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
@@ -43,9 +40,9 @@ export interface BackupFlags extends SourceFlags {
 interface Summary extends Tally {
   readonly file: string
   readonly from: string
-  /** Its store's name, made when that was begun. */
+  /** The store's identifier, assigned when it was created. */
   readonly store?: string | undefined
-  /** Of the store; a decimal. */
+  /** The store revision, in decimal. */
   readonly revision: string
   readonly bytes: number
   readonly encrypted: boolean
@@ -58,7 +55,7 @@ export async function backup(
   { env, signal, say, note }: Surroundings,
 ): Promise<void> {
   const folder = dirname(resolve(file))
-  if (!existsSync(folder)) throw new Error(`there is no folder ${folder} for the backup`)
+  if (!existsSync(folder)) throw new Error(`cannot write the backup: directory ${folder} does not exist`)
   const secret = await secretOf(flags.encryptWith, env)
   const dataDir = flags.dataDir || env.FLOTILLA_DATA_DIR || DEFAULT_DATA_DIR
   const files = flags.withPki ? await readPki(dataDir) : []
@@ -80,7 +77,7 @@ export async function backup(
     const keys = [source.content.hasSecretKeys && 'its Secrets', summary.pki && 'the control plane'].filter(Boolean)
     if (keys.length > 0 && !summary.encrypted)
       note(
-        `it holds the keys of ${keys.join(' and of ')}, and is not encrypted: keep it as you would keep them, or use --encrypt-with`,
+        `the backup is not encrypted and contains the keys of ${keys.join(' and of ')}: store it securely, or use --encrypt-with`,
       )
   } finally {
     await source.close()
@@ -97,22 +94,22 @@ function sentence({ file, from, revision, bytes, encrypted, pki, objects, v2Keys
 }
 
 interface SourceFlags extends KubeconfigChoice, EtcdFlags {
-  /** Of a data directory that holds both. */
+  /** Selects the store if the data directory contains both. */
   readonly store?: 'embedded' | 'etcd'
-  /** The authority's key, where the store is read without a server. */
+  /** Path to the CA key, for reading a store without its server. */
   readonly keys?: string
 }
 
 interface Source {
   readonly content: SnapshotContent
-  /** "the server at https://…", for people. */
+  /** A description for messages, such as "the server at https://…". */
   readonly from: string
   /** Read from the files in `--data-dir`. */
   readonly isInDataDir?: boolean
   close(): Promise<void>
 }
 
-/** The server sends nothing while it reads a large value, and etcd may think for some seconds. */
+/** The server is silent while it reads a large value or waits for etcd. */
 const SILENCE_MS = 60_000
 
 type Environment = Readonly<Record<string, string | undefined>>
@@ -122,7 +119,7 @@ interface Context extends Pick<Surroundings, 'env' | 'signal' | 'note'> {
   readonly spare: string
 }
 
-/** A server that answers knows best what is current; what lies on the disk is taken only where it does not. */
+/** Prefers a running server, which has the newest data, and falls back to the files on disk. */
 async function openSource(flags: SourceFlags, context: Context): Promise<Source> {
   const { env, signal } = context
   if (flags.etcdEndpoints) return fromEtcd(flags, signal)
@@ -133,22 +130,22 @@ async function openSource(flags: SourceFlags, context: Context): Promise<Source>
     return await fromServer(flags, env, signal)
   } catch (error) {
     if (isApiError(error, 503, 504))
-      throw new Error(`${error.message}. Stop that server and run this again: then its files in ${dataDir} are read`)
+      throw new Error(`${error.message}. Stop that server and run this again to back up its files in ${dataDir}`)
     if (!(error instanceof UnreachableError)) throw error
     return fromDisk(dataDir, flags, context)
   }
 }
 
-/** Throws a sentence where both kinds of store lie there: one of them is a stage that was left behind. */
+/** Refuses to guess if both kinds of store are present, because one of them is stale. */
 async function fromDisk(dataDir: string, flags: SourceFlags, context: Context): Promise<Source> {
   const { store } = flags
   const found = { embedded: existsSync(storeFolder(dataDir)), etcd: hasOwnEtcd(dataDir) }
   if (found.embedded && found.etcd && store === undefined)
-    throw new Error(`${dataDir} holds an embedded store and an etcd: say which with --store embedded or --store etcd`)
+    throw new Error(`${dataDir} contains both an embedded store and an etcd: choose with --store embedded or --store etcd`)
   const chosen = store ?? (found.etcd ? 'etcd' : 'embedded')
   if (!found[chosen])
     throw new Error(
-      `no server answers for ${dataDir} and there is no store in it; is it in an etcd elsewhere? Then say --etcd-endpoints`,
+      `no server is running for ${dataDir} and it contains no store; for an external etcd, pass --etcd-endpoints`,
     )
   const source =
     chosen === 'etcd'
@@ -210,17 +207,17 @@ async function fromServer(flags: KubeconfigChoice, env: Environment, signal: Abo
   }
 }
 
-/** A stream that has begun and breaks is no server that is not there. */
+/** Distinguishes an interrupted stream from an unreachable server. */
 async function* unlessBroken(stream: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
   try {
     yield* stream
   } catch (error) {
     if (!(error instanceof UnreachableError)) throw error
-    throw new Error('the backup broke off before its end, and nothing was written: run it again', { cause: error })
+    throw new Error('the backup was interrupted and no file was written: run it again', { cause: error })
   }
 }
 
-// What goes by while a backup is written: counted for its owner, who knows the numbers of things, not of store keys.
+// The summary counts objects and v2 keys, which mean more to users than store keys.
 
 interface Tally {
   /** Kubernetes and Flotilla objects. */
@@ -231,7 +228,7 @@ interface Tally {
   readonly v2Index: number
 }
 
-/** Passes items on and counts them; ask when all have passed. */
+/** Counts items as they pass through. Call `tally` after the last one. */
 function tallying(items: Iterable<KeyValue> | AsyncIterable<KeyValue>): {
   readonly items: AsyncIterable<KeyValue>
   tally(): Tally
@@ -249,14 +246,14 @@ function tallying(items: Iterable<KeyValue> | AsyncIterable<KeyValue>): {
 }
 
 /**
- * The nodes in the store lag behind the log, so what the log's newest records say goes before what the nodes say. The
- * order of the store's keys (checkpoint, index, log, nodes) lets one look at each suffice.
+ * Counts etcd v2 keys. Stored nodes lag behind the log, so newer log records take precedence. The key order
+ * (checkpoint, index, log, nodes) makes one pass sufficient.
  */
 class V2Keys {
   index = 0
   #checkpoint = 0
   #count = 0
-  /** Keys that the log knows better: whether they have a value. */
+  /** Keys changed since the checkpoint, and whether each has a value. */
   readonly #newer = new Map<string, boolean>()
   readonly #removed = new Set<string>()
 

@@ -1,13 +1,13 @@
-/** The etcd that a server runs by itself, started for as long as a backup or a restore takes: its server is stopped. */
+/** Runs a stopped server's managed etcd for the duration of a backup or restore. */
 import { existsSync } from 'node:fs'
 import { readdir, stat, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { OpenOptions } from '../../api-server/store/open.ts'
 
 export interface OwnEtcdFlags {
-  /** Begin a cluster here. */
+  /** Start a new cluster. */
   readonly clusterInit?: true
-  /** Also in place of one that is there. */
+  /** Replace an existing cluster. */
   readonly force?: boolean
   readonly advertiseHost?: string
   readonly etcdListenClient?: string
@@ -15,7 +15,7 @@ export interface OwnEtcdFlags {
   readonly etcdBinary?: string
 }
 
-/** A command ends: by then an etcd that can serve alone does so, on a slow disk, too. */
+/** Long enough for a single member to start on a slow disk. */
 const PATIENCE_MS = 60_000
 
 export interface OwnEtcd {
@@ -23,7 +23,6 @@ export interface OwnEtcd {
   stop(): Promise<void>
 }
 
-/** Whether a server with this data directory runs an etcd of its own. */
 export function hasOwnEtcd(dataDir: string): boolean {
   return existsSync(join(dataDir, 'etcd-member.json'))
 }
@@ -52,7 +51,7 @@ async function sizeOf(folder: string): Promise<number> {
 
 const modules = () => Promise.all([import('../../api-server/own-etcd/index.ts'), import('../daemon.ts')])
 
-/** Rejects with a sentence where there is none and none is to be begun, and where a server runs on it. */
+/** Rejects if a server is running, or if there is no etcd and `clusterInit` is not set. */
 export async function startedOwnEtcd(dataDir: string, flags: OwnEtcdFlags, signal: AbortSignal): Promise<OwnEtcd> {
   const [{ startOwnEtcd }, { createLog }] = await modules()
   const { etcdListenClient: client, etcdListenPeer: peer, advertiseHost: advertise = '127.0.0.1' } = flags

@@ -1,4 +1,4 @@
-/** `flotilla restore`: a backup becomes the store of a server that is not running. */
+/** `flotilla restore`: restores a backup into the store of a stopped server. */
 import { existsSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { movedFolder, storeFolder } from '../../api-server/store/embedded/embedded.ts'
@@ -34,7 +34,7 @@ export async function restore(
   const { storedFiles, isEncrypted } = verified
   if (dataDir) await checkPki(storedFiles, dataDir, force)
   else if (storedFiles.length > 0)
-    note('the backup holds the keys of the control plane, which stay where they are: --data-dir says where they belong')
+    note('the control plane keys in the backup are not restored: pass --data-dir to restore them')
   const onFiles = async (files: readonly StoredFile[]) => {
     if (dataDir) await writePki(files, dataDir)
   }
@@ -47,7 +47,7 @@ export async function restore(
   await say(flags.output === 'json' ? JSON.stringify(summary) : sentence(summary, flags))
 }
 
-/** With etcd, what the data directory held before is put aside. */
+/** When restoring into etcd, moves any embedded store aside. */
 async function inPlace<T>(
   { store, dataDir }: RestoreFlags,
   note: (text: string) => void,
@@ -55,7 +55,7 @@ async function inPlace<T>(
 ): Promise<T> {
   if (store !== 'etcd' || !dataDir) return run()
   const { done, aside } = await puttingAside(dataDir, run)
-  if (aside) note(`the store that was in ${dataDir} is now ${aside}: remove it when all is well`)
+  if (aside) note(`moved the old store in ${dataDir} to ${aside}: delete it once the restore is verified`)
   return done
 }
 
@@ -63,14 +63,14 @@ async function verify(file: string, options: RestoreOptions) {
   try {
     return await verifySnapshot(file, options)
   } catch (error) {
-    const hint = `: give --decrypt-with KEYFILE, or the passphrase in ${PASSPHRASE_VARIABLE}`
+    const hint = `: pass --decrypt-with KEYFILE, or set the passphrase in ${PASSPHRASE_VARIABLE}`
     const isLocked = error instanceof Error && error.message.includes('is encrypted')
     throw isLocked ? new Error(`${error.message}${hint}`, { cause: error }) : error
   }
 }
 
 interface Target {
-  /** For people. */
+  /** A description for messages. */
   readonly into: string
   run(file: string, options: RestoreOptions): Promise<{ readonly revision: bigint; readonly keys: number }>
 }
@@ -84,15 +84,15 @@ async function targetOf(flags: RestoreFlags): Promise<Target> {
       run: (file, options) => restoreIntoEtcd(file, etcd, options),
     }
   const { dataDir } = flags
-  if (!dataDir) throw new Error('say where to: --data-dir DIR, or --store etcd --etcd-endpoints URL,…')
+  if (!dataDir) throw new Error('specify the target: --data-dir DIR, or --store etcd --etcd-endpoints URL,…')
   return { into: dataDir, run: (file, options) => restoreSnapshot(file, dataDir, options) }
 }
 
-/** Its certificates are of the control plane's authority, so the keys go before everything else here. */
+/** Restores the keys first, because etcd's certificates are issued by the control plane's CA. */
 function ownEtcdTarget(dataDir: string, flags: RestoreFlags): Target {
   if (!flags.clusterInit && !hasOwnEtcd(dataDir))
     throw new Error(
-      'which etcd? Say --etcd-endpoints URL,… for one that runs, or --cluster-init to begin one in the --data-dir',
+      'specify the etcd: --etcd-endpoints URL,… for a running one, or --cluster-init to create one in the --data-dir',
     )
   return {
     into: `the etcd in ${dataDir}`,
@@ -118,13 +118,13 @@ function sentence(
       : `flotilla server --data-dir ${dataDir}`
   const identity =
     pki || (dataDir && existsSync(join(dataDir, 'pki')))
-      ? 'machines and kubeconfigs go on as they are'
-      : 'the backup holds no keys of the control plane: the server makes new ones where it has none, and machines and kubeconfigs then have to be given them'
-  return `restored ${keys} keys into ${into}; it goes on at revision ${revision}\n${identity}\nnext: ${server}`
+      ? 'existing machines and kubeconfigs remain valid'
+      : 'the backup contains no control plane keys: a server without keys creates new ones, and machines and users then need new credentials'
+  return `restored ${keys} keys into ${into}; the store resumes at revision ${revision}\n${identity}\nnext: ${server}`
 }
 
-// The embedded store of a control plane that has moved to an etcd. It is put aside: a server started without `--store etcd`
-// would serve it, older than what clients have seen, and a backup would take it for the present.
+// After a move to etcd, the embedded store is renamed. Otherwise a server started without `--store etcd` would serve
+// stale data, and a backup would treat it as current.
 
 interface Moved<T> {
   readonly done: T
@@ -151,12 +151,12 @@ async function puttingAside<T>(dataDir: string, move: () => Promise<T>): Promise
 
 const SILENT_MS = 2_000
 
-/** Says how far a restore has come, where it takes so long that somebody may wonder. */
+/** Reports progress during a long restore. */
 function reporting(note: (text: string) => void): (progress: Progress) => void {
   let saidMs = performance.now()
   return ({ written, keys }) => {
     if (performance.now() - saidMs < SILENT_MS || written >= keys) return
     saidMs = performance.now()
-    note(`${written} of ${keys} keys are written`)
+    note(`restored ${written} of ${keys} keys`)
   }
 }

@@ -1,9 +1,8 @@
 /**
- * Keys around a backup: those of the control plane, which it may hold, and the one that it is locked with.
+ * Keys involved in a backup: the control plane's keys, which it may contain, and its encryption key.
  *
- * The control plane's keys and certificates (`<data-dir>/pki`) let another machine take over: agents and kubeconfigs go on as
- * they are. They never travel through the API: whoever has the authority's key can be anybody, so only who can read them on
- * the server's own disk can take them along.
+ * `<data-dir>/pki` lets another host take over without new credentials for agents and users. The CA key can impersonate
+ * anyone, so it is read only from the server's disk, never through the API.
  */
 import { createPrivateKey } from 'node:crypto'
 import { existsSync } from 'node:fs'
@@ -23,22 +22,22 @@ import { writeDurable } from '../../lib/durable-file.ts'
 
 const FOLDER = 'pki'
 const AUTHORITY = 'ca.key'
-/** While the authority is being replaced there are two. */
+/** There are two during a CA rotation. */
 const AUTHORITIES = [AUTHORITY, 'old-ca.key']
 const NAME = /^[\w.-]+\.(?:key|crt)$/
 
-/** Throws a sentence where there are none, or none that may be read. */
+/** Throws if the keys are missing or unreadable. */
 export async function readPki(dataDir: string): Promise<StoredFile[]> {
   const folder = join(dataDir, FOLDER)
   try {
     const names = (await readdir(folder)).filter((name) => NAME.test(name)).sort()
-    if (!names.includes(AUTHORITY)) throw new Error(`${join(folder, AUTHORITY)} is not there`)
+    if (!names.includes(AUTHORITY)) throw new Error(`${join(folder, AUTHORITY)} does not exist`)
     return await Promise.all(
       names.map(async (name) => ({ path: `${FOLDER}/${name}`, content: await readFile(join(folder, name)) })),
     )
   } catch (error) {
     throw new Error(
-      `the keys of the control plane cannot be read (${messageOf(error)}): --with-pki works on the server's own machine, as its user, with its --data-dir`,
+      `cannot read the control plane keys (${messageOf(error)}): run --with-pki on the server's host, as its user, with its --data-dir`,
       { cause: error },
     )
   }
@@ -50,14 +49,14 @@ export function authorityKeysIn(files: readonly StoredFile[]): string[] {
   return found.map(({ content }) => Buffer.from(content).toString())
 }
 
-/** Throws where other keys are there already, which agents and kubeconfigs may rely on, unless they may be replaced. */
+/** Refuses to replace different keys, which agents and kubeconfigs may rely on, unless forced. */
 export async function checkPki(files: readonly StoredFile[], dataDir: string, force: boolean): Promise<void> {
   const authority = files.find(({ path }) => path === `${FOLDER}/${AUTHORITY}`)
   const present = join(dataDir, FOLDER, AUTHORITY)
   if (authority === undefined || force || !existsSync(present)) return
   if (!(await readFile(present)).equals(authority.content))
     throw new Error(
-      `${join(dataDir, FOLDER)} holds the keys of another control plane: restore into another --data-dir, or give --force to replace them`,
+      `${join(dataDir, FOLDER)} contains the keys of another control plane: restore into another --data-dir, or pass --force to replace them`,
     )
 }
 
@@ -66,21 +65,21 @@ export async function writePki(files: readonly StoredFile[], dataDir: string): P
   if (files.length === 0) return
   await mkdir(folder, { recursive: true, mode: 0o700 })
   await chmod(folder, 0o700)
-  // The authority comes last: with it the rest is believed.
+  // Write the CA key last, because its presence marks the directory as complete.
   const ordered = files.toSorted((a, b) => Number(a.path.endsWith(AUTHORITY)) - Number(b.path.endsWith(AUTHORITY)))
   for (const { path, content } of ordered) {
     const name = path.slice(FOLDER.length + 1)
     if (!path.startsWith(`${FOLDER}/`) || !NAME.test(name))
-      throw new Error(`the backup holds a file that none should: ${path}`)
+      throw new Error(`the backup contains an unexpected file: ${path}`)
     await writeDurable(join(folder, name), Buffer.from(content).toString(), 0o600)
   }
 }
 
-// The keys that Secrets are encrypted with lie in the store, locked with the authority's key; in a backup they lie open.
+// The data keys for Secrets are wrapped with the CA key in the store, but unwrapped in a backup.
 
 /**
- * Everything in a store that is read without its server. `keysFile` is the authority's key, which is looked for in the data
- * directory unless given. Throws a sentence where it is needed and is not the right one.
+ * Reads a whole store without its server. `keysFile` is the CA key and defaults to the one in the data directory.
+ * Throws if it cannot unwrap the data keys.
  */
 export async function everythingOf(
   store: SnapshotSource,
@@ -91,12 +90,12 @@ export async function everythingOf(
   const files = keysFile === undefined ? own : [keysFile]
   const authorityKeys = await Promise.all(files.map((file) => readFile(file, 'utf8')))
   const wrong = files.find((_, at) => !isPrivateKey(authorityKeys[at]))
-  if (wrong !== undefined) throw new Error(`${wrong} is no private key in PEM`)
+  if (wrong !== undefined) throw new Error(`${wrong} is not a PEM private key`)
   return withSecretKeys(store, () => authorityKeys, { signal }).catch((error: unknown) => {
     if (!(error instanceof ForeignAuthorityError)) throw error
-    const tried = files.length === 0 ? '' : `, and ${files.join(' and ')} cannot open them`
+    const tried = files.length === 0 ? '' : `, and ${files.join(' and ')} cannot decrypt them`
     const what = `the Secrets in this store are encrypted${tried}`
-    throw new Error(`${what}: give --keys FILE, the pki/ca.key of a server that uses this store`, { cause: error })
+    throw new Error(`${what}: pass --keys FILE, the pki/ca.key of a server that uses this store`, { cause: error })
   })
 }
 
@@ -104,11 +103,11 @@ function isPrivateKey(pem = ''): boolean {
   try {
     return createPrivateKey(pem).asymmetricKeyType === 'ec'
   } catch {
-    return false // the question was whether it is one
+    return false
   }
 }
 
-/** Locks the keys in a backup for the authority that the data directory has, or will have by the backup's own files. */
+/** Wraps a backup's data keys with the CA key that the data directory will have after the restore. */
 export async function relocking(dataDir: string, files: readonly StoredFile[]): Promise<(item: KeyValue) => KeyValue> {
   const restored = authorityKeysIn(files)
   const authorityKeys = restored.length > 0 ? restored : (await openPki(dataDir)).authorityKeys()
@@ -122,13 +121,13 @@ function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error)
 }
 
-// What backups are locked with: a file's bytes, or a passphrase from the environment (never an argument, which `ps` shows).
+// The backup key comes from a file or the environment, never from an argument, which `ps` would show.
 
 export const PASSPHRASE_VARIABLE = 'FLOTILLA_BACKUP_PASSPHRASE'
 
 const MIN_BYTES = 12
 
-/** Undefined where there is neither. Throws a sentence for a key that protects nothing. */
+/** Undefined if neither is set. Throws if the key is too short. */
 export async function secretOf(
   keyFile: string | undefined,
   env: Readonly<Record<string, string | undefined>>,
@@ -139,11 +138,11 @@ export async function secretOf(
   const secret = withoutLineEnd(bytes)
   if (secret.length >= MIN_BYTES) return secret
   throw new Error(
-    `${keyFile ?? PASSPHRASE_VARIABLE} is too short for a key (${secret.length} of at least ${MIN_BYTES} bytes): openssl rand -base64 32 > key makes a good one`,
+    `${keyFile ?? PASSPHRASE_VARIABLE} is too short for a key (${secret.length} of at least ${MIN_BYTES} bytes): generate one with openssl rand -base64 32 > key`,
   )
 }
 
-/** So that `echo` and an editor make the same key as the variable. */
+/** Makes a file written by `echo` or an editor equivalent to the variable. */
 function withoutLineEnd(bytes: Buffer): Buffer {
   const end = bytes.at(-1) === 0x0a ? (bytes.at(-2) === 0x0d ? 2 : 1) : 0
   return bytes.subarray(0, bytes.length - end)

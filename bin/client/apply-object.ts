@@ -1,4 +1,4 @@
-/** One object made so: created, patched by the difference to what was applied last, or found as it should be. */
+/** Applies one object: creates it, patches it with a three-way merge, or leaves it unchanged. */
 import type { ApiObject } from '../../crds/kind.ts'
 import { isApiError } from '../../lib/api-error.ts'
 import { isSameStored, parseJson, toJson } from '../../lib/json.ts'
@@ -6,24 +6,24 @@ import type { Requests } from './api.ts'
 import { collectionPath, objectPath, type ResourceType } from './resources.ts'
 
 export interface ApplyOptions {
-  /** The server checks everything and keeps nothing. */
+  /** Validate on the server without persisting. */
   readonly dryRun: boolean
-  /** kubectl's own name unless given: who mixes the tools sees one manager, not two in conflict. */
+  /** Defaults to kubectl's manager name, so that mixing the two tools causes no conflicts. */
   readonly fieldManager?: string | undefined
-  /** The server merges, and keeps who set which field; absent, the difference is made here. */
+  /** Use server-side apply instead of computing the patch here. */
   readonly serverSide?: { readonly force: boolean } | undefined
   readonly signal: AbortSignal
 }
 export interface Applied {
   readonly outcome: 'created' | 'configured' | 'unchanged' | 'serverside-applied'
-  /** As the server has it now, or would have it. */
+  /** The server's current object, or the dry-run result. */
   readonly object: ApiObject
   readonly warnings: readonly string[]
 }
 
 const MAX_ATTEMPTS = 5
 
-/** Rejects with ApiError where the server refuses. Safe to repeat. */
+/** Idempotent. Rejects with `ApiError`. */
 export async function applyObject(
   api: Requests,
   type: ResourceType,
@@ -35,14 +35,14 @@ export async function applyObject(
     try {
       return await applyOnce(api, type, withLastApplied(object), options)
     } catch (error) {
-      // Somebody created, changed or removed it between our look and our write: look again.
+      // Retry if another client created, changed or deleted the object between the read and the write.
       const isRace = isApiError(error, 409) || (isApiError(error, 404) && error.reason === 'NotFound')
       if (!isRace || attempt === MAX_ATTEMPTS || isNamespaceMissing(error, object)) throw error
     }
   }
 }
 
-/** Namespaced objects name their namespace, in the memory of what was applied too: kubectl does the same. */
+/** Fills in the namespace, so that it also appears in the last-applied annotation, as with kubectl. */
 export function placed(object: ApiObject, type: ResourceType, wanted: string | undefined, usual: string): ApiObject {
   if (!type.namespaced) return object
   const { namespace } = object.metadata
@@ -98,7 +98,7 @@ async function applyOnce(
   }
 }
 
-const MADE_OTHERWISE = 'it was not made by apply: fields that the manifest does not name stay as they are'
+const MADE_OTHERWISE = 'the object was not created by apply; fields missing from the manifest are left unchanged'
 
 async function find(
   api: Requests,
@@ -132,12 +132,10 @@ function writeQuery({ dryRun, fieldManager }: ApplyOptions, usual = 'kubectl-cli
   return { fieldManager: fieldManager ?? usual, fieldValidation: 'Strict', ...(dryRun && { dryRun: 'All' }) }
 }
 
-// The annotation in which kubectl remembers what was applied. Ours is the same to the byte, so that an object may be
-// applied with either tool and the other one still finds it unchanged.
+// The last-applied annotation matches kubectl's byte for byte, so either tool sees the other's object as unchanged.
 
 export const LAST_APPLIED = 'kubectl.kubernetes.io/last-applied-configuration'
 
-/** The object as it is to be, carrying the memory of itself. */
 export function withLastApplied(object: ApiObject): ApiObject {
   const { [LAST_APPLIED]: _, ...annotations } = object.metadata.annotations ?? {}
   const bare = { ...object, metadata: { ...object.metadata, annotations } }
@@ -145,7 +143,7 @@ export function withLastApplied(object: ApiObject): ApiObject {
   return { ...bare, metadata: { ...bare.metadata, annotations: { ...annotations, [LAST_APPLIED]: memory } } }
 }
 
-/** Undefined where the object was made by other means than apply, or the memory is damaged. */
+/** Undefined if the annotation is missing or malformed. */
 export function lastApplied(object: ApiObject): Json | undefined {
   const text = object.metadata.annotations?.[LAST_APPLIED]
   if (text === undefined) return undefined
@@ -153,12 +151,11 @@ export function lastApplied(object: ApiObject): Json | undefined {
     const value = parseJson(text)
     return typeof value === 'object' && value !== null ? (value as Json) : undefined
   } catch {
-    // Edited by hand: as good as none.
     return undefined
   }
 }
 
-/** As Go writes JSON: keys sorted, and the characters escaped that mean something to HTML or JavaScript. */
+/** Serializes like Go: sorted keys, and HTML and JavaScript special characters escaped. */
 function goJson(value: unknown): string {
   if (Array.isArray(value)) return `[${value.map((item) => goJson(item ?? null)).join(',')}]`
   if (typeof value !== 'object' || value === null) return escapeForHtml(toJson(value))
@@ -173,16 +170,15 @@ function escapeForHtml(json: string): string {
   return json.replace(/[<>&\u2028\u2029]/g, (it) => `\\u${it.charCodeAt(0).toString(16).padStart(4, '0')}`)
 }
 
-// The difference between what was applied last, what is there, and what is wanted now, as a JSON merge patch. Fields
-// that somebody else has set stay; fields that were applied before and are wanted no more go. Pure.
+// Three-way JSON merge patch. Fields set by others are kept; fields dropped since the last apply are removed.
 
 export type Json = Readonly<Record<string, unknown>>
 
-/** Undefined when nothing has to change. Lists are values: they are replaced as a whole. */
+/** Undefined if nothing changes. Lists are replaced as a whole. */
 export function threeWayPatch(last: Json, current: Json, wanted: Json): Record<string, unknown> | undefined {
   const patch: Record<string, unknown> = {}
   for (const [key, value] of Object.entries(wanted)) {
-    // In a merge patch null means "remove": a wanted null is the same as nothing wanted.
+    // In a merge patch null means "remove", so a null in the manifest is treated as absent.
     if (value === null) continue
     const change = difference(ownField(last, key), ownField(current, key), value)
     if (change !== undefined) put(patch, key, change)

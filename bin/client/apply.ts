@@ -1,4 +1,4 @@
-/** `flotilla apply`: every manifest in order, several at a time where order cannot matter. */
+/** `flotilla apply`: applies manifests in order, concurrently where order cannot matter. */
 import type { ApiObject } from '../../crds/kind.ts'
 import { isApiError } from '../../lib/api-error.ts'
 import { describeFailure } from './api.ts'
@@ -30,9 +30,9 @@ interface Told {
   readonly isFailed: boolean
 }
 
-/** Enough to fill the server's group commit, few enough to keep a wrong file's noise short. */
+/** Enough to fill the server's group commit, but few enough to limit the errors from a bad file. */
 const AT_ONCE = 16
-/** What others need before they can be created. */
+/** Kinds that other objects depend on. */
 const FIRST = new Set(['Namespace', 'CustomResourceDefinition'])
 
 export async function apply(session: Session, options: ApplyCommandOptions): Promise<number> {
@@ -64,11 +64,11 @@ export async function apply(session: Session, options: ApplyCommandOptions): Pro
 
 function checkOptions({ output, serverSide, forceConflicts }: ApplyCommandOptions): void {
   if (output !== undefined && !isObjectFormat(output))
-    throw new Error(`-o ${output} is unknown; there are yaml, json and name`)
+    throw new Error(`unknown output format "${output}"; use yaml, json or name`)
   if (forceConflicts && !serverSide) throw new Error('--force-conflicts only works with --server-side')
 }
 
-/** Cuts the list where an object must wait for those before it: after what others need, and before a repetition. */
+/** Splits the list into sequential batches: around dependencies, and before a repeated object. */
 export function wavesOf(items: readonly Item[]): Item[][] {
   const waves: Item[][] = [[]]
   let seen = new Set<string>()
@@ -95,7 +95,7 @@ function keyOf(item: Item): string {
 
 type TypeLookup = (apiVersion: string, kind: string) => Promise<ResourceType>
 
-/** Asks anew where a kind is missing: a manifest before may just have defined it. Rejects when nobody answers at all. */
+/** Repeats discovery for an unknown kind, because an earlier manifest may have just defined it. */
 async function createTypeLookup({ api, signal }: Session, items: readonly Item[]): Promise<TypeLookup> {
   const isNeeded = items.some((item) => 'object' in item)
   let types = isNeeded ? await discover(api, { signal }) : []
@@ -130,14 +130,14 @@ async function applyItem(
     } = await applyObject(api, type, object, {
       ...{ dryRun, fieldManager, serverSide, signal },
     })
-    const repeated = item.repeated.map((field) => `${field} stands there twice in ${item.source}: the last one counts`)
+    const repeated = item.repeated.map((field) => `duplicate field ${field} in ${item.source}; the last value is used`)
     const notes = [...repeated, ...warnings].map((warning) => `Warning: ${name}: ${warning}`)
     const line = `${name} ${outcome}${dryRun ? ' (server dry run)' : ''}`
     return { line, type, object: now, notes, isFailed: false }
   } catch (error) {
     signal.throwIfAborted()
     const isConflict = options.serverSide && !options.forceConflicts && isApiError(error, 409)
-    const hint = isConflict ? '\n  --force-conflicts takes these fields over' : ''
+    const hint = isConflict ? '\n  --force-conflicts takes ownership of these fields' : ''
     return { notes: [`${describeFailure(error)}${hint}\n  (${item.source})`], isFailed: true }
   }
 }
@@ -145,5 +145,5 @@ async function applyItem(
 function isDryRun(value: string | boolean | undefined): boolean {
   if (value === undefined || value === false || value === 'none') return false
   if (value === true || value === 'server' || value === 'client') return true
-  throw new Error('--dry-run is server or none')
+  throw new Error('--dry-run must be server or none')
 }

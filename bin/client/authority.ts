@@ -1,4 +1,4 @@
-/** `flotilla authority …`: another certificate authority for the fleet, while it runs. */
+/** `flotilla authority`: online CA rotation. */
 import { setTimeout as delay } from 'node:timers/promises'
 import { humanDuration } from '../../crds/age.ts'
 import {
@@ -24,9 +24,9 @@ const LOOK_EVERY_MS = 200
 const TELL_AFTER_MS = 5_000
 const MAX_SILENCE_MS = 30_000
 const PEOPLE =
-  'kubeconfigs that people carry know the old one alone: before you finish, give each the new ca.crt (kubectl config set-cluster flotilla --certificate-authority ca.crt --embed-certs)'
+  'users\' kubeconfigs trust only the old CA: before you finish, add the new ca.crt to each (kubectl config set-cluster flotilla --certificate-authority ca.crt --embed-certs)'
 
-/** Resolves when the next authority signs, and both are trusted. */
+/** Resolves when the new CA signs certificates and both CAs are trusted. */
 export async function replaceAuthority(session: Session): Promise<void> {
   const { api, out, signal } = session
   const body = replacementSecret(NEW_REPLACEMENT)
@@ -34,45 +34,44 @@ export async function replaceAuthority(session: Session): Promise<void> {
     if (!isApiError(error, 409)) throw error
   })
   const replacement = await followed(session, (now) => now === undefined || hasReached(now.stage, 'signing'))
-  if (replacement === undefined) return out.line('the old authority counts no more')
+  if (replacement === undefined) return out.line('the old CA is no longer trusted')
   await out.line(
-    `the authority ${replacement.authorities[0]} signs from now on; the one before counts until "flotilla authority finish"`,
+    `CA ${replacement.authorities[0]} now signs certificates; the old CA is trusted until "flotilla authority finish"`,
   )
-  out.note('machines renew their certificates by themselves: flotilla authority status')
+  out.note('machines renew their certificates automatically; check with: flotilla authority status')
   out.note(PEOPLE)
 }
 
-/** Ends the trust in the old one. Rejects with a sentence while machines would be lost by it. */
+/** Stops trusting the old CA. Rejects if that would lock out a machine, unless forced. */
 export async function finishAuthority(
   session: Session,
   { force = false }: { readonly force?: boolean },
 ): Promise<void> {
   const { api, out, signal } = session
   const secret = await secretOf(session)
-  if (secret === undefined) throw new Error('there is nothing to finish: flotilla authority replace begins')
+  if (secret === undefined) throw new Error('no CA rotation is in progress; start one with: flotilla authority replace')
   const replacement = readReplacement(secret)
   if (!hasReached(replacement.stage, 'signing'))
     throw new Error(
-      `not all servers know the next authority yet: ${late(replacement).join(', ') || 'ask again in a moment'}`,
+      `not all servers trust the new CA yet: ${late(replacement).join(', ') || 'retry shortly'}`,
     )
   if (replacement.stage === 'signing') {
     const behind = (await machinesOf(session)).filter((machine) => !isRenewed(machine, replacement))
     if (behind.length > 0 && !force)
       throw new Error(
-        `${behind.map(({ metadata }) => metadata.name).join(', ')} still ${behind.length === 1 ? 'shows a certificate' : 'show certificates'} of the old authority: start the agent there and ask again, or give --force, after which such a machine has to join again`,
+        `${behind.map(({ metadata }) => metadata.name).join(', ')} still ${behind.length === 1 ? 'uses a certificate' : 'use certificates'} from the old CA: start the agent there and retry, or pass --force and join the machine again`,
       )
     const body = { ...secret, data: replacementData({ ...replacement, stage: 'serving' }) }
     await api.request('PUT', SECRET, { body, signal })
   }
   await followed(session, (now) => now === undefined)
-  await out.line('the old authority counts no more')
+  await out.line('the old CA is no longer trusted')
 }
 
-/** Who has come how far. */
 export async function authorityStatus(session: Session): Promise<void> {
   const { out } = session
   const secret = await secretOf(session)
-  if (secret === undefined) return out.line('one authority counts, and nothing replaces it')
+  if (secret === undefined) return out.line('no CA rotation is in progress')
   const replacement = readReplacement(secret)
   const { stage, servers, clients } = replacement
   const shown = (isNew: boolean) => (isNew ? 'new' : 'old')
@@ -84,7 +83,7 @@ export async function authorityStatus(session: Session): Promise<void> {
     ]),
     ...machines.map((machine) => [`machine/${machine.metadata.name}`, shown(isRenewed(machine, replacement))]),
   ]
-  // Machines and the fleet's own parts see to themselves.
+  // Machines and system components renew their own certificates.
   const people = Object.entries(clients).filter(([name]) => !name.includes(':'))
   for (const [name, at] of people) rows.push([`user/${name}`, `old, ${humanDuration(Date.now() - Date.parse(at))} ago`])
   const columns = ['who', 'authority'].map((name) => ({ name }))
@@ -93,11 +92,11 @@ export async function authorityStatus(session: Session): Promise<void> {
 }
 
 const NEXT: Readonly<Record<Replacement['stage'], string>> = {
-  wanted: 'the next authority is being made',
-  trusted: 'the next authority signs as soon as every server follows',
-  signing: `both authorities count. ${PEOPLE[0]?.toUpperCase()}${PEOPLE.slice(1)}. Then: flotilla authority finish`,
-  serving: 'the old authority ends as soon as every server follows',
-  alone: 'the old authority ends as soon as every server follows',
+  wanted: 'the new CA is being created',
+  trusted: 'the new CA starts signing once every server trusts it',
+  signing: `both CAs are trusted. ${PEOPLE[0]?.toUpperCase()}${PEOPLE.slice(1)}. Then: flotilla authority finish`,
+  serving: 'the old CA is dropped once every server has switched',
+  alone: 'the old CA is dropped once every server has switched',
 }
 
 async function secretOf({ api, signal }: Session): Promise<ApiObject | undefined> {
@@ -120,8 +119,8 @@ const late = ({ servers, stage }: Replacement): string[] =>
   Object.entries(servers).flatMap(([name, reached]) => (hasReached(reached, stage) ? [] : name))
 
 /**
- * Waits until the servers have taken it so far, and says whom they wait for. Their etcds start anew meanwhile, so one that does
- * not answer is asked again. Whom they do not know any more has seen the end of the old authority.
+ * Polls until the rotation reaches a stage. Tolerates outages, because etcd restarts during a rotation. An
+ * authentication failure means that the old CA has been dropped.
  */
 async function followed(
   session: Session,
@@ -143,7 +142,7 @@ async function followed(
     const now = answer?.now
     if (now && performance.now() > tellAtMs) {
       tellAtMs = Number.POSITIVE_INFINITY
-      session.out.note(`waiting for ${late(now).join(', ') || 'the servers'}; Ctrl-C leaves it to them`)
+      session.out.note(`waiting for ${late(now).join(', ') || 'the servers'}; the rotation continues after Ctrl-C`)
     }
     await delay(LOOK_EVERY_MS, undefined, { signal: session.signal })
   }

@@ -1,4 +1,4 @@
-/** `flotilla cat`: units as they are stored, in the form of `systemctl cat`. The machines are not asked. */
+/** `flotilla cat`: prints stored units in the format of `systemctl cat`, without contacting machines. */
 import type { Unit } from '../../crds/unit.ts'
 import { readObject } from './objects.ts'
 import { UNITS } from './resources.ts'
@@ -14,7 +14,7 @@ export async function cat({ api, out, signal }: Session, words: readonly string[
   return 0
 }
 
-/** The unit file, then its drop-ins in the order in which they count; each under its name. */
+/** The unit file, then its drop-ins in the order that systemd applies them. */
 export function fileTexts({ metadata, spec }: Readonly<Unit>): string[] {
   const { name } = metadata
   const file = spec.unitName ?? name

@@ -12,7 +12,7 @@ import { listObjects, readObject } from './objects.ts'
 import { CLAIMS, MACHINES, PODS, type ResourceType, VOLUMES } from './resources.ts'
 import type { Session } from './session.ts'
 
-/** Undefined for who may not see it: the rules do not ask about it then. */
+/** Undefined if the user may not read them; the storage rules are then skipped. */
 export async function readStorage(
   { api, signal }: Pick<Session, 'api' | 'signal'>,
   pod: Readonly<Pod>,

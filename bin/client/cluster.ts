@@ -1,7 +1,4 @@
-/**
- * `flotilla cluster …`: the etcd behind the servers, asked of whichever server the kubeconfig names; and what a
- * server that joins asks.
- */
+/** `flotilla cluster`: administers the managed etcd through a server, and fetches credentials for a joining server. */
 import * as z from 'zod'
 import type { ControlPlaneCredentials } from '../../api-server/http/control-plane.ts'
 import type { Condition, MemberReport } from '../../api-server/own-etcd/administration.ts'
@@ -21,11 +18,11 @@ interface Cluster {
 
 interface Defragmented {
   readonly members: readonly { readonly name: string; readonly bytesBefore: number; readonly bytesAfter: number }[]
-  /** An alarm of etcd's still refuses writes. */
+  /** An etcd alarm still blocks writes. */
   readonly isFull?: boolean
 }
 
-/** A member's file may be gigabytes, and is written anew. */
+/** Defragmentation rewrites each member's database, which can be gigabytes. */
 const DEFRAG_TIMEOUT_MS = 900_000
 const COLUMNS = ['name', 'id', 'role', 'status', 'version', 'size', 'in use', 'address'].map((name) => ({ name }))
 
@@ -44,7 +41,7 @@ export async function members(session: Session, { output }: ClusterOptions): Pro
   return 0
 }
 
-/** Ends with 1 where something is wrong, so that scripts can ask. */
+/** Exits with 1 if the cluster is unhealthy. */
 export async function clusterStatus(session: Session, { output }: ClusterOptions): Promise<number> {
   requireKnown(output)
   const { out } = session
@@ -71,18 +68,18 @@ export async function defrag(session: Session): Promise<number> {
   const { members: done, isFull } = (await ask(session, 'POST', 'defrag', DEFRAG_TIMEOUT_MS)) as Defragmented
   for (const { name, bytesBefore, bytesAfter } of done)
     await session.out.line(`${name}: ${sizeOf(bytesBefore)} before, ${sizeOf(bytesAfter)} now`)
-  if (isFull) await session.out.line('writes are still refused: run "flotilla cluster disarm" to take them again')
+  if (isFull) await session.out.line('writes are still rejected: run "flotilla cluster disarm" to clear the alarm')
   return 0
 }
 
 export async function disarm(session: Session): Promise<number> {
   const { disarmed } = (await ask(session, 'POST', 'disarm')) as { disarmed: number }
-  await session.out.line(disarmed === 0 ? 'no alarm was on' : 'writes are taken again, until a member is full again')
+  await session.out.line(disarmed === 0 ? 'no alarm was active' : 'alarm cleared: etcd accepts writes again')
   return 0
 }
 
 function requireKnown(output: string | undefined): void {
-  if (output !== undefined && output !== 'json') throw new Error(`-o ${output} is unknown; there is json`)
+  if (output !== undefined && output !== 'json') throw new Error(`unknown output format "${output}"; use json`)
 }
 
 function tableOf(listed: readonly MemberReport[], paint: Session['out']['paint']): string {
@@ -120,13 +117,13 @@ const Credentials = z.object({
   endpoints: z.array(z.string()).min(1),
 })
 
-/** As the administrator of `kubeconfig`. Throws a sentence; never one with what was answered. */
+/** Requires an admin kubeconfig. Errors never include the response, which contains keys. */
 export async function fetchCredentials(kubeconfig: string): Promise<ControlPlaneCredentials> {
   const api = openApi({ kubeconfig }, process.env)
   try {
     const { value } = await api.request('GET', `${CONTROL_PLANE}/credentials`)
     const parsed = Credentials.safeParse(value)
-    if (!parsed.success) throw new Error('its answer is not that of a Flotilla server')
+    if (!parsed.success) throw new Error('the response is not from a Flotilla server')
     return parsed.data
   } catch (cause) {
     throw new Error(`cannot join ${api.server}: ${describeFailure(cause)}`, { cause })

@@ -1,4 +1,4 @@
-/** `flotilla delete`: asks for the removal of objects and waits until they are really gone. */
+/** `flotilla delete`: deletes objects and waits until they are gone. */
 
 import { parseDurationMs } from '../../crds/duration.ts'
 import type { ApiObject } from '../../crds/kind.ts'
@@ -73,12 +73,12 @@ async function selectTargets(
   const namespace = options.namespace ?? api.namespace
   const within = (type: ResourceType): string | undefined => (type.namespaced ? namespace : undefined)
   if (options.filename) return await fromFiles(session, types, options)
-  if (words.length === 0) throw new Error('say what to delete: KIND NAME, KIND/NAME, -f FILE, or KIND with -l or --all')
+  if (words.length === 0) throw new Error('specify what to delete: KIND NAME, KIND/NAME, -f FILE, or KIND with -l or --all')
   const targets = parseTargets(types, words)
   const isWhole = targets.every(({ name }) => name === undefined)
   if (isWhole && !options.selector && !options.all)
-    throw new Error('name what to delete, choose with -l, or say --all for every object of the kind')
-  if (!isWhole && (options.selector || options.all)) throw new Error('give names, -l or --all: one of them')
+    throw new Error('specify names, a selector with -l, or --all to delete every object of the kind')
+  if (!isWhole && (options.selector || options.all)) throw new Error('specify only one of names, -l and --all')
   const found = await Promise.all(
     targets.map(async ({ type, name }): Promise<DeleteTarget[]> => {
       if (name !== undefined) return [{ type, name, namespace: within(type) }]
@@ -90,7 +90,7 @@ async function selectTargets(
   return found.flat()
 }
 
-/** In reverse: what was created first is often needed by what came after. */
+/** Returns the objects in reverse order, because later ones often depend on earlier ones. */
 async function fromFiles(
   { api, io }: Session,
   types: readonly ResourceType[],
@@ -119,13 +119,13 @@ async function deleteOne({ api, signal }: Session, target: DeleteTarget): Promis
   }
 }
 
-/** How many are still there when the time is up; each is told with what holds it. */
+/** Returns the number of objects left at the timeout, and prints the finalizers of each. */
 async function waitForAll(
   session: Session,
   going: readonly { readonly target: DeleteTarget; readonly uid?: string | undefined }[],
   timeoutMs: number,
 ): Promise<number> {
-  // kubectl's 0 means "for as long as it takes".
+  // As in kubectl, 0 means no limit.
   const endMs = timeoutMs === 0 ? Number.POSITIVE_INFINITY : performance.now() + timeoutMs
   let remaining = 0
   await inOrder(
@@ -170,5 +170,5 @@ function ignoreNotFound(error: unknown): undefined {
 function stillThere(type: ResourceType, { metadata }: ApiObject): string {
   const { finalizers = [], name } = metadata
   const why = finalizers.length > 0 ? `; it is held by ${finalizers.join(', ')}` : ''
-  return `error: ${qualifiedName(type, name)} is marked for deletion and still there${why}`
+  return `error: ${qualifiedName(type, name)} is marked for deletion but still exists${why}`
 }

@@ -1,7 +1,4 @@
-/**
- * `flotilla start`, `stop`, `load`, `unload`: fleet's words for spec.desiredState, which is all that is written. Then it is
- * waited for that the machine has made it so.
- */
+/** `flotilla start`, `stop`, `load` and `unload`: set spec.desiredState and wait for the machine to reach it. */
 
 import { parseDurationMs } from '../../crds/duration.ts'
 import { isMirror } from '../../crds/mirror.ts'
@@ -29,12 +26,12 @@ const LOOK_MS = 150
 const MERGE = 'application/merge-patch+json'
 const FINISHED = 'has finished'
 const DONE: Readonly<Record<DesiredState, string>> = { launched: 'runs', loaded: 'is loaded', inactive: 'is unloaded' }
-/** Nothing comes of waiting on. */
+/** Reasons that further waiting cannot change. */
 const HOPELESS = new Set(['Failed', 'Refused', 'NotSupported', 'Skipped', 'Exited'])
-/** How long a start is waited for with `--no-wait`: that it has begun is enough. */
+/** With `--no-wait`, the time allowed for a start request to be sent. */
 const BEGIN_MS = 1_000
 
-/** 1 when one of them did not get there in time, or cannot. */
+/** Returns 1 if a unit failed or timed out. */
 export async function desire(
   session: Session,
   state: DesiredState,
@@ -73,8 +70,8 @@ interface Result {
 }
 
 /**
- * Who wants to run already and does not is started by hand, as `systemctl start` would: there is nothing to write that
- * would say so. Answers what came of each unit that was; a set is followed as ever, whichever of its instances were.
+ * Starts units that are already launched but not running, as `systemctl start` would; no spec change can express that.
+ * Returns the results by unit name. Sets are still awaited as a whole.
  */
 async function startAgain(
   { api, signal }: Session,
@@ -95,7 +92,7 @@ async function startAgain(
   return wait ? new Map(await starts) : new Map()
 }
 
-/** Nobody is about to do anything about it: all that is said is said of the present spec. */
+/** Whether the unit is stopped with an up-to-date status, so that the agent will not start it. */
 function isDead({ metadata, spec, status }: Readonly<Unit>): boolean {
   const active = findCondition(status?.conditions, 'Active')
   const isCurrent = active?.observedGeneration === metadata.generation && status?.machineName === spec.machineName
@@ -110,13 +107,13 @@ async function follow(api: Api, patched: Readonly<Unit>, untilMs: number, signal
     const verdict = verdictOf(unit, generation)
     if (verdict !== undefined) return { name, ...verdict }
     if (performance.now() > untilMs)
-      return { name, isThere: false, text: `${name} is not there yet: ${lastWord(unit)}` }
+      return { name, isThere: false, text: `timed out waiting for ${name}: ${lastWord(unit)}` }
     await sleep(systemClock, LOOK_MS, signal)
     signal.throwIfAborted()
   }
 }
 
-/** Undefined while it is on its way. What was said of an older spec does not count. */
+/** Undefined while the unit is converging. Status from an older generation is ignored. */
 export function verdictOf(unit: Readonly<Unit>, generation: number): Omit<Result, 'name'> | undefined {
   const { desiredState } = unit.spec
   const done = { isThere: true, text: `${unit.metadata.name} ${DONE[desiredState]}${whereText(unit)}` }
@@ -146,5 +143,5 @@ function whereText({ spec, status }: Readonly<Unit>): string {
 function lastWord({ status }: Readonly<Unit>): string {
   const conditions = status?.conditions ?? []
   const wrong = conditions.find(({ status: is }) => is === 'False') ?? conditions[0]
-  return wrong ? printable(`${wrong.reason}: ${wrong.message}`) : 'nobody has looked at it'
+  return wrong ? printable(`${wrong.reason}: ${wrong.message}`) : 'no status has been reported'
 }

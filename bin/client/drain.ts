@@ -1,6 +1,5 @@
 /**
- * `flotilla drain`, `cordon`, `uncordon` and `machine remove`: they set a wish on the Machine and show how the controllers
- * fulfil it.
+ * `flotilla drain`, `cordon`, `uncordon` and `machine remove`: update the Machine and report the controllers' progress.
  */
 import { DRAIN_TAINT, DRAINED, drainTaint, isDraining, withoutDrain } from '../../crds/drain.ts'
 import { parseDurationMs } from '../../crds/duration.ts'
@@ -26,13 +25,13 @@ export interface DrainOptions {
 }
 
 type Spec = NonNullable<Machine['spec']>
-/** Undefined: it is so already. */
+/** Returns undefined if no change is needed. */
 type Change = (machine: Readonly<Machine>) => Partial<Spec> | undefined
 
 const LOOK_MS = 200
 const TRIES = 5
 
-/** 0 when nothing is left to move, 1 when that takes longer than it may. Ctrl-C leaves the wish as it is. */
+/** Returns 0 when drained and 1 on timeout. The drain continues after Ctrl-C. */
 export async function drain(session: Session, word: string, options: DrainOptions): Promise<number> {
   const { out, signal } = session
   const name = machineNameOf(word)
@@ -70,7 +69,7 @@ function warnOfVolumes({ out }: Session, machine: string, volumes: readonly Loca
 }
 
 function goesOn(name: string): string {
-  return `the drain of ${name} goes on; to end it: flotilla uncordon ${name}`
+  return `the drain of ${name} continues; to cancel it: flotilla uncordon ${name}`
 }
 
 async function follow({ signal }: Session, progress: DrainProgress, endMs: number): Promise<boolean> {
@@ -78,7 +77,7 @@ async function follow({ signal }: Session, progress: DrainProgress, endMs: numbe
     try {
       if (await progress.look()) return true
     } catch (error) {
-      // A server that restarts is asked again: the drain goes on without us.
+      // The drain continues while the server restarts, so keep polling.
       if (signal.aborted || !isPassing(error)) throw error
     }
     const leftMs = endMs - performance.now()
@@ -95,7 +94,7 @@ export async function cordon(session: Session, words: readonly string[]): Promis
   }
 }
 
-/** Ends a drain as well; nothing moves back. */
+/** Also cancels a drain. Moved workloads do not return. */
 export async function uncordon(session: Session, words: readonly string[]): Promise<void> {
   for (const name of words.map(machineNameOf)) {
     const isNew = await change(session, name, letBack)
@@ -114,7 +113,9 @@ export interface RemoveOptions {
   readonly force?: boolean
 }
 
-/** Without its Machine nobody trusts its certificate; a lease that stays would speak for the next of that name. */
+/**
+ * Deleting the Machine revokes its certificate. The Lease is deleted too, so that a later machine cannot inherit it.
+ */
 export async function removeMachine(
   session: Session,
   word: string,
@@ -123,7 +124,7 @@ export async function removeMachine(
   const { api, out, signal } = session
   const name = machineNameOf(word)
   if (!force && (await drain(session, name, { timeout })) !== 0) {
-    out.note(`to remove it all the same, with what runs on it: flotilla machine remove ${name} --force`)
+    out.note(`to remove it anyway, with its workloads: flotilla machine remove ${name} --force`)
     return 1
   }
   if (force) warnOfVolumes(session, name, await volumesOnlyOn(session, name))
@@ -132,11 +133,11 @@ export async function removeMachine(
   await api.request('DELETE', lease, { signal }).catch((error: unknown) => {
     if (!isApiError(error, 404)) throw error
   })
-  await out.line(`machine/${name} removed: its certificate counts no more, and its name is free`)
+  await out.line(`machine/${name} removed: its certificate is revoked and its name can be reused`)
   return 0
 }
 
-/** A drain that is under way keeps its number unless another is given. */
+/** A drain in progress keeps its parallelism unless a new value is given. */
 function wish(parallel: string | undefined): Change {
   return (machine) => {
     if (isDraining(machine) && (parallel === undefined || drainTaint(machine)?.value === parallel)) return undefined
@@ -149,7 +150,7 @@ function wish(parallel: string | undefined): Change {
   }
 }
 
-/** Guarded by the version it was decided on: taints are one list, and others may be putting theirs. */
+/** Uses optimistic concurrency, because the taints are one list that other clients also write. */
 async function change({ api, signal }: Session, name: string, next: Change): Promise<boolean> {
   for (let left = TRIES; ; left--) {
     const machine = (await readObject(api, MACHINES, name, { signal })) as unknown as Readonly<Machine>
@@ -172,33 +173,32 @@ export function machineNameOf(word: string): string {
 
 function parallelOf(text: string | undefined): string | undefined {
   if (text === undefined || /^[1-9]\d{0,3}$/.test(text)) return text
-  throw new Error(`--parallel takes a number from 1 on, not "${text}"`)
+  throw new Error(`--parallel must be a positive number, not "${text}"`)
 }
 
-// What of a machine's drain is to be seen: who has left for where, and what holds up the rest.
 
 interface DrainResult {
   readonly machine: string
   readonly drained: boolean
   readonly message: string
-  /** Units that left while we looked, and where they went; '' is nowhere yet. */
+  /** Units that left during the drain, and their new machines; '' if not yet scheduled. */
   readonly moved: Readonly<Record<string, string>>
-  /** Units that are there. */
+  /** Units still on the machine. */
   readonly left: readonly string[]
 }
 
 interface DrainProgress {
-  /** Sees who is there before the drain begins: they may leave faster than one looks. */
+  /** Lists the units before starting the drain, because they may leave before the first poll. */
   begin(setWish: () => Promise<unknown>): Promise<void>
-  /** Says what is new; true when nothing is left to move. */
+  /** Polls once and prints changes. Returns true when the machine is drained. */
   look(): Promise<boolean>
-  /** As of the last look. */
+  /** The result of the last poll. */
   result(): DrainResult
 }
 
-/** Controllers that are there answer within milliseconds. */
+/** Running controllers respond within milliseconds. */
 const UNHEARD_MS = 5_000
-const UNHEARD = 'no controller has taken it up: see that "flotilla controllers" runs'
+const UNHEARD = 'no controller has started the drain: check that "flotilla controllers" is running'
 
 function createDrainProgress(session: Session, name: string, talks: boolean): DrainProgress {
   const { out } = session
@@ -211,7 +211,7 @@ function createDrainProgress(session: Session, name: string, talks: boolean): Dr
   const say = async (text: string): Promise<void> => {
     if (talks) await out.line(printable(text))
   }
-  /** Once each: what stands still says so with every look. */
+  /** Suppresses repeats of the same message. */
   const sayOnce = async (text: string): Promise<void> => {
     if (text !== told) await say(text)
     told = text
@@ -219,7 +219,7 @@ function createDrainProgress(session: Session, name: string, talks: boolean): Dr
   const tellLeft = async (unit: string): Promise<void> => {
     const found = await placeOf(session, unit)
     moved.set(unit, found ?? '')
-    const where = found === undefined ? ': it is gone' : found === '' ? ', for no machine yet' : ` for ${found}`
+    const where = found === undefined ? ': it is gone' : found === '' ? ' and is not scheduled yet' : ` for ${found}`
     await say(`unit/${unit} left ${name}${where}`)
   }
   return {
@@ -229,7 +229,7 @@ function createDrainProgress(session: Session, name: string, talks: boolean): Dr
       await say(`machine/${name} cordoned, ${here.size} units on it`)
     },
     look: async () => {
-      // The machine first: what it says of its units is then no newer than they are.
+      // Read the machine first, so that its condition is no newer than the unit list.
       const machine = await readMachine(session, name)
       const before = here
       here = await unitsOn(session, name)
@@ -253,13 +253,13 @@ async function readMachine({ api, signal }: Session, name: string): Promise<Read
   return (await readObject(api, MACHINES, name, { signal })) as unknown as Readonly<Machine>
 }
 
-/** What is said of the machine as it is now, not of an earlier drain. */
+/** The Drained condition, unless it is left over from an earlier drain. */
 function saidNow({ metadata, status }: Readonly<Machine>): Condition | undefined {
   const said = findCondition(status?.conditions, DRAINED)
   return said?.observedGeneration === metadata.generation ? said : undefined
 }
 
-/** Placed there, or still held there. */
+/** Units scheduled to the machine or still running on it. */
 async function unitsOn({ api, signal }: Session, machine: string): Promise<Set<string>> {
   const names = new Set<string>()
   for (const path of ['spec.machineName', 'status.machineName']) {
@@ -269,7 +269,7 @@ async function unitsOn({ api, signal }: Session, machine: string): Promise<Set<s
   return names
 }
 
-/** Undefined: there is no such unit any more. */
+/** Undefined if the unit was deleted. */
 async function placeOf({ api, signal }: Session, name: string): Promise<string | undefined> {
   try {
     const unit = (await readObject(api, UNITS, name, { signal })) as unknown as Readonly<Unit>

@@ -1,4 +1,4 @@
-/** `flotilla exec`: a command on a machine, over Kubernetes' framing (v5.channel.k8s.io) on a WebSocket. */
+/** `flotilla exec`: runs a command on a machine over the v5.channel.k8s.io WebSocket protocol. */
 import { once } from 'node:events'
 import type { IncomingMessage } from 'node:http'
 import type { Readable } from 'node:stream'
@@ -24,18 +24,18 @@ const RESIZE = 4
 const CLOSE = 255
 const HANDSHAKE_TIMEOUT_MS = 15_000
 const MAX_MESSAGE_BYTES = 16 * 1024 * 1024
-/** What kubectl sends at a time; agents refuse messages that are much larger. */
+/** The chunk size of kubectl; agents reject much larger messages. */
 const PIECE_BYTES = 32 * 1024
 const MAX_REFUSAL_BYTES = 64 * 1024
 
-/** The command's own exit code. Rejects when it could not be run, or the connection broke before it ended. */
+/** Returns the command's exit code. Rejects if it could not start or the connection was lost. */
 export async function exec(
   session: Session,
   target: string,
   command: readonly string[],
   options: ExecOptions,
 ): Promise<number> {
-  if (command.length === 0) throw new Error('say what to run, after --: flotilla exec m1 -- uptime')
+  if (command.length === 0) throw new Error('specify a command after --: flotilla exec m1 -- uptime')
   const socket = await openSocket(session, pathOf(session, target, command, options))
   const restore = options.tty ? enterRawMode(session, socket) : () => {}
   const onAbort = (): void => socket.terminate()
@@ -55,7 +55,7 @@ export async function exec(
 
 const MAX_OUTPUT_BYTES = 64 * 1024
 
-/** What a command prints on a machine, its errors left out; cut where it is more than a short answer. */
+/** Returns a command's standard output, truncated to `MAX_OUTPUT_BYTES`. */
 export async function outputOn(session: Session, machine: string, command: readonly string[]): Promise<string> {
   const socket = await openSocket(session, pathOf(session, machine, command, {}))
   const onAbort = (): void => socket.terminate()
@@ -122,7 +122,7 @@ export async function openSocket({ api, signal }: Session, path: string): Promis
   }
 }
 
-/** What the server said instead of opening the connection. */
+/** Converts a rejected upgrade to an error. */
 async function refusalOf(response: IncomingMessage): Promise<ApiError> {
   let text = ''
   for await (const chunk of response) if (text.length < MAX_REFUSAL_BYTES) text += chunk
@@ -164,7 +164,7 @@ export async function receive({ out, signal }: Receiver, socket: WebSocket): Pro
   await once(socket, 'close')
   await writing
   signal.throwIfAborted()
-  if (ended === undefined) throw new Error(`the connection ${isLost ? 'broke' : 'ended'} before the command did`)
+  if (ended === undefined) throw new Error(`the connection ${isLost ? 'was lost' : 'closed'} before the command exited`)
   return exitCodeOf(ended)
 }
 
@@ -184,7 +184,7 @@ export function sendInput(stdin: Readable, socket: WebSocket): void {
     }
     await send(socket, CLOSE, Buffer.from([STDIN]))
   }
-  // The command may end before its input does; its status says how.
+  // The command may exit without reading all input; its status reports the outcome.
   pump().catch(() => {})
 }
 
@@ -195,7 +195,7 @@ function send(socket: WebSocket, channel: number, payload: Uint8Array): Promise<
   })
 }
 
-/** Keys go to the command as they are, and it learns how large the window is. */
+/** Forwards raw keystrokes and window size changes. Returns a function that restores the terminal. */
 function enterRawMode({ io }: Session, socket: WebSocket): () => void {
   const { stdin, stdout } = io
   if (!stdin.isTTY) return () => {}

@@ -1,4 +1,4 @@
-/** `flotilla get`: what is there, as tables, names or whole objects; `-w` goes on with what changes. */
+/** `flotilla get`: prints objects as tables, names, YAML or JSON, and optionally watches them. */
 
 import type { ApiObject, Metadata } from '../../crds/kind.ts'
 import { fieldEquals } from '../../lib/query.ts'
@@ -46,26 +46,26 @@ export async function get(session: Session, words: readonly string[], options: G
 
 function checkOutput(output: string | undefined): void {
   if (output === undefined || output === 'wide' || isObjectFormat(output)) return
-  throw new Error(`-o ${output} is unknown; there are wide, yaml, json and name`)
+  throw new Error(`unknown output format "${output}"; use wide, yaml, json or name`)
 }
 
 function selectionOf({ api, signal }: Session, targets: readonly Target[], options: GetOptions): Selection {
   const { selector, fieldSelector, allNamespaces, namespace } = options
   const named = targets.find(({ name }) => name !== undefined)
-  if (named && (selector || fieldSelector)) throw new Error('give names or a selector, not both')
+  if (named && (selector || fieldSelector)) throw new Error('specify names or a selector, not both')
   if (named?.type.namespaced && allNamespaces)
-    throw new Error('a name is in one namespace: leave out -A, or leave out the name')
+    throw new Error('a name cannot be combined with -A; omit one of them')
   const where = allNamespaces ? undefined : (namespace ?? api.namespace)
   return { labelSelector: selector, fieldSelector, namespace: where, signal }
 }
 
 function onlyOne(targets: readonly Target[]): Target {
   const [target, ...others] = targets
-  if (target === undefined || others.length > 0) throw new Error('one kind or one object can be watched at a time')
+  if (target === undefined || others.length > 0) throw new Error('only one kind or object can be watched at a time')
   return target
 }
 
-/** Several reads of which some may fail: the failures are told, the rest is used. */
+/** Prints the failures and returns the successful results. */
 async function settle<T>({ out, signal }: Session, reads: readonly Promise<T>[]): Promise<T[]> {
   const results = await Promise.allSettled(reads)
   signal.throwIfAborted()
@@ -115,7 +115,7 @@ async function printRows(
   return found.length === targets.length ? 0 : 1
 }
 
-/** Rows of one type under one header, however they were asked for. */
+/** Groups rows by type, so that each type has one header. */
 function byType(found: readonly Found[]): Found[] {
   const groups = new Map<ResourceType, Found>()
   for (const { type, table } of found) {
@@ -162,7 +162,7 @@ interface WatchTargetOptions {
   readonly headers?: boolean
 }
 
-/** One object as it is to be shown: a row, or the whole. */
+/** An object to print, as a table row or in full. */
 interface Item {
   readonly metadata: Metadata
   readonly row?: Row
@@ -172,7 +172,7 @@ interface Listing {
   readonly items: readonly Item[]
   readonly version: string
 }
-/** How a listing is read and an item shown. */
+/** Lists and renders items in one output format. */
 interface Form {
   readonly accept: string
   list(): Promise<Listing>
@@ -180,7 +180,7 @@ interface Form {
   show(items: readonly Item[], change: ChangeType): string
 }
 
-/** Ends with 0 on Ctrl-C. Rejects where the first look fails or the server refuses for good. */
+/** Exits with 0 on Ctrl-C. Rejects if the first list fails, or on a permanent error. */
 async function watchTarget(
   session: Session,
   { type, name }: Target,
@@ -188,7 +188,7 @@ async function watchTarget(
   options: WatchTargetOptions,
 ): Promise<number> {
   const { api, out, signal } = session
-  // A name that is not there is refused at once, not waited for.
+  // Fail immediately if the named object does not exist.
   if (name !== undefined) await readObject(api, type, name, selection)
   const selected = name === undefined ? selection : { ...selection, fieldSelector: fieldEquals('metadata.name', name) }
   const form = formOf(session, type, selected, options)
@@ -207,7 +207,7 @@ async function watchTarget(
   return 0
 }
 
-const AWAY = 'the server is away: waiting for it'
+const AWAY = 'lost the connection to the server; retrying'
 
 function keyOf({ metadata }: Item): string {
   return `${metadata.namespace ?? ''}/${metadata.name}`
@@ -217,7 +217,7 @@ function isKnown(known: ReadonlyMap<string, Item>, item: Item, change: ChangeTyp
   return change !== 'DELETED' && known.get(keyOf(item))?.metadata.resourceVersion === item.metadata.resourceVersion
 }
 
-/** What has been shown of each object; `catchUp` reads all anew, shows the differences, and returns the version. */
+/** Tracks the printed objects. `catchUp` relists, prints the differences and returns the resource version. */
 function createMemory(form: Form, write: (text: string) => Promise<void>) {
   const known = new Map<string, Item>()
   const catchUp = async (): Promise<string> => {

@@ -1,4 +1,4 @@
-/** `flotilla image load`: an archive of `docker save` to the machines, each through the server to its agent. */
+/** `flotilla image load`: streams a `docker save` archive through the API server to each agent. */
 import { createReadStream } from 'node:fs'
 import { stat } from 'node:fs/promises'
 import { Readable } from 'node:stream'
@@ -9,11 +9,11 @@ import { inOrder } from './output.ts'
 import { MACHINES, objectPath } from './resources.ts'
 import type { Session } from './session.ts'
 
-/** Each is sent the whole archive. */
+/** Each machine receives the whole archive. */
 const AT_ONCE = 4
 const SHOW_EVERY_MS = 200
 
-/** 1 when a machine did not take it; the others have it then. */
+/** Returns 1 if any machine failed; the others still load the archive. */
 export async function loadImages(session: Session, file: string, machines: readonly string[] = []): Promise<number> {
   const { size } = await stat(file)
   const { api, signal, out } = session
@@ -21,7 +21,7 @@ export async function loadImages(session: Session, file: string, machines: reado
     machines.length > 0
       ? machines
       : (await listObjects(api, MACHINES, { signal })).items.map((one) => one.metadata.name)
-  if (names.length === 0) throw new Error('there is no machine to load it on')
+  if (names.length === 0) throw new Error('there are no machines to load the archive on')
   const sent = new Map<string, number>()
   const stopShowing = showProgress(session, sent, size)
   let code = 0
@@ -77,7 +77,7 @@ async function* counted(archive: Readable, onSent: (bytes: number) => void): Asy
   }
 }
 
-/** One line on a terminal, written anew; nothing elsewhere. */
+/** Shows a progress line, on terminals only. */
 function showProgress({ io }: Session, sent: ReadonlyMap<string, number>, size: number): () => void {
   const { stderr } = io
   if (!stderr.isTTY) return () => {}

@@ -1,4 +1,4 @@
-/** What a command touches of its process: one argument, so that a test is a command with other streams. */
+/** A command's access to its process, injected so that tests can substitute streams. */
 import type { Readable, Writable } from 'node:stream'
 
 export interface OutputStream extends Writable {
@@ -11,7 +11,7 @@ export interface InputStream extends Readable {
   setRawMode?(isRaw: boolean): unknown
 }
 
-/** Fires on Ctrl-C or a request to end; `release` lets the process have its signals back. */
+/** Aborts on Ctrl-C or a termination signal. `release` removes the signal handlers. */
 export interface Interruption {
   readonly signal: AbortSignal
   release(): void
@@ -22,12 +22,11 @@ export interface Io {
   readonly stdout: OutputStream
   readonly stderr: OutputStream
   readonly env: Readonly<Record<string, string | undefined>>
-  /** The code the process ends with, once nothing is left to do. */
   setExitCode(code: number): void
   interruption(): Interruption
 }
 
-/** What a shell says of a command that Ctrl-C ended. */
+/** The shell convention for a command terminated by SIGINT. */
 export const INTERRUPTED_EXIT_CODE = 130
 
 export const processIo: Io = {
@@ -48,7 +47,7 @@ export const processIo: Io = {
   interruption: () => {
     const stop = new AbortController()
     const interrupt = (): void => {
-      // A second Ctrl-C means now.
+      // A second Ctrl-C exits immediately.
       if (stop.signal.aborted) process.exit(INTERRUPTED_EXIT_CODE)
       stop.abort(new Error('interrupted'))
     }

@@ -1,7 +1,4 @@
-/**
- * Logs that go on: of every unit that was asked for, by name, set or label, on whichever machine it is. Units that come are
- * read too, one that moves is read where it went, one that vanishes is let go.
- */
+/** Follows the logs of units selected by name, set or label, as the units appear, move and disappear. */
 
 import type { Unit } from '../../crds/unit.ts'
 import { isParent } from '../../crds/unit-set.ts'
@@ -18,14 +15,14 @@ import { followChanges } from './watching.ts'
 
 /** Each open log is a connection here and a process on its machine. */
 export const MAX_OPEN = 96
-/** What a unit says at its end still comes after the object is gone. */
+/** A unit's last lines can arrive after its object is deleted. */
 const LINGER_MS = 700
-/** The new machine may log before we hear of the move, and its clock may be a little behind. */
+/** The new machine may log before the move is observed, and its clock may be slightly behind. */
 const MOVE_SLACK_US = 5_000_000
 
 export interface FollowRequest {
   readonly subjects: Subjects
-  /** Where the watch of each selection begins. */
+  /** The resource version at which each selection's watch starts. */
   readonly versions: readonly string[]
   /** Already read up to their cursors. */
   readonly sources: readonly Source[]
@@ -44,15 +41,15 @@ interface Following {
   readonly merge: ReturnType<typeof createLiveMerge>
   /** By the unit's name; by `machine/NAME` for machines. */
   readonly readers: Map<string, Reader>
-  /** Beyond what may be open at once. */
+  /** Sources beyond `MAX_OPEN`. */
   readonly waiting: Map<string, Source>
-  /** A unit may come back to a machine: what was shown of it there. */
+  /** The last cursor per unit and machine, in case a unit moves back. */
   readonly cursors: Map<string, string>
   readonly done: AbortController
   hasWarned: boolean
 }
 
-/** Ends with the signal, and when every unit that was named is gone. Rejects when the server refuses for good. */
+/** Ends on abort, or when all named units are deleted. Rejects on a permanent error. */
 export async function* followLogs(api: Api, request: FollowRequest): AsyncGenerator<readonly JournalLine[]> {
   const done = new AbortController()
   const onStop = (): void => done.abort(request.signal.reason)
@@ -144,7 +141,7 @@ function open(following: Following, source: Source): void {
     waiting.set(key, source)
     if (!following.hasWarned)
       request.onNotice(
-        `only ${MAX_OPEN} logs are followed at a time; the others wait until one of them ends: name fewer`,
+        `only ${MAX_OPEN} logs are followed at a time; the others are queued. Select fewer units`,
       )
     following.hasWarned = true
     return
@@ -154,7 +151,7 @@ function open(following: Following, source: Source): void {
   void pump(following, reader)
 }
 
-/** One log's trouble is told, and ends that log alone. */
+/** An error is reported and stops only this log. */
 async function pump({ api, merge, request: { onNotice } }: Following, { source, stop }: Reader): Promise<void> {
   try {
     for await (const lines of readSource(api, source, { follow: true, signal: stop.signal, onNotice })) {
@@ -168,16 +165,15 @@ async function pump({ api, merge, request: { onNotice } }: Following, { source, 
 
 function tellTrouble(source: Source, error: unknown): string {
   const why = isApiError(error, 404) ? 'it is gone' : describeFailure(error)
-  return `the log of ${sourceName(source)} is not followed any more: ${why}`
+  return `stopped following the log of ${sourceName(source)}: ${why}`
 }
 
-// Whose log is asked for: units by name, the instances of sets, units by label, whole machines.
 
-/** Units that are looked for together, and watched together. */
+/** Units that share one list and watch. */
 interface UnitSelection {
   readonly query: { readonly fieldSelector?: string; readonly labelSelector?: string }
   readonly matches: (unit: Readonly<Unit>) => boolean
-  /** One unit by name: with it all is over. */
+  /** Set if the selection is a single named unit. */
   readonly single?: string
 }
 
@@ -188,7 +184,7 @@ export interface Subjects {
 
 const MACHINE = /^(?:machines?|ma)(?:\.flotilla\.dev)?\/(.+)$/i
 
-/** Rejects with ApiError for a unit that there is not, in a sentence for words that make no sense. */
+/** Rejects if an argument is invalid or a named unit does not exist. */
 export async function subjectsOf(
   api: Api,
   words: readonly string[],
@@ -196,7 +192,7 @@ export async function subjectsOf(
   signal: AbortSignal,
 ): Promise<Subjects> {
   if (words.length === 0 && labelSelector === undefined)
-    throw new Error('name a unit, machine/NAME, or give -l: flotilla journal web -f')
+    throw new Error('specify a unit, machine/NAME or -l, for example: flotilla journal web -f')
   const machines = words.flatMap((word) => MACHINE.exec(word)?.[1] ?? [])
   const names = words.filter((word) => !MACHINE.test(word)).map(unitNameOf)
   const selections = await Promise.all(
@@ -206,7 +202,7 @@ export async function subjectsOf(
   return { machines, selections: [...selections, ...labelled] }
 }
 
-/** Nothing but the reference to its set tells an instance, and no selector knows that: all units are looked at. */
+/** Instances are identified only by owner reference, which no selector matches, so sets list all units. */
 function selectionOf(unit: Readonly<Unit>): UnitSelection {
   const { name } = unit.metadata
   if (isParent(unit)) return { query: {}, matches: (other) => isInstanceOf(other, unit) }
@@ -218,9 +214,9 @@ function isNoSet(unit: Readonly<Unit>): boolean {
 }
 
 interface Found {
-  /** In the order of their names, each once. */
+  /** Sorted by name, without duplicates. */
   readonly units: readonly Readonly<Unit>[]
-  /** Of each selection, where its watch begins. */
+  /** The resource version at which each selection's watch starts. */
   readonly versions: readonly string[]
 }
 
@@ -240,7 +236,7 @@ interface UnitListener {
   readonly gone: (name: string, selection: UnitSelection) => void
 }
 
-/** Tells what becomes of a selection until the signal fires; rejects where the server refuses for good. */
+/** Reports changes to a selection until aborted. Rejects on a permanent error. */
 async function watchSelection(
   api: Api,
   selection: UnitSelection,

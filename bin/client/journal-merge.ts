@@ -1,4 +1,4 @@
-/** Many logs as one, by time. Each of them keeps its own order, whatever the clocks of the machines say. */
+/** Merges logs by time. Each log keeps its own order, regardless of clock skew. */
 import { sleep, systemClock } from '../../lib/clock.ts'
 import type { JournalLine } from './journal-source.ts'
 
@@ -10,7 +10,7 @@ interface Head {
   at: number
 }
 
-/** Logs that end. Of each no more than one batch is held, however long it is. */
+/** Merges finite logs, buffering at most one batch of each. */
 export async function* mergeByTime(logs: readonly AsyncIterable<Batch>[]): AsyncGenerator<Batch> {
   const opening = logs.map(async (log) => await openHead(log[Symbol.asyncIterator]()))
   const heads = (await Promise.all(opening)).filter((head) => head !== undefined)
@@ -43,7 +43,7 @@ async function advance(head: Head): Promise<boolean> {
   return true
 }
 
-/** The one that goes first, and until when none of the others has anything. */
+/** The log with the earliest line, and the timestamp of the next line in any other log. */
 function earliest(heads: readonly Head[]): [Head, number] {
   let first = heads[0] as Head
   let untilUs = Number.POSITIVE_INFINITY
@@ -61,7 +61,7 @@ function timeOf(batch: Batch, at: number): number {
   return batch[at]?.timestampUs ?? 0
 }
 
-/** The newest lines of several logs: holds `count`, and what is added at a time. */
+/** Keeps the newest `count` lines of several logs. */
 export function newestLines(count: number) {
   let kept: JournalLine[] = []
   return {
@@ -73,18 +73,18 @@ export function newestLines(count: number) {
 }
 
 export interface LiveMerge {
-  /** Resolves when the batch has been taken: whoever reads a log reads no further before. */
+  /** Resolves when the batch is consumed, which provides backpressure. */
   put(batch: Batch): Promise<void>
-  /** What has come, by time. Ends with the signal. */
+  /** Yields received lines by time until aborted. */
   take(signal: AbortSignal): AsyncGenerator<Batch>
 }
 
-/** Lines that come from several machines within this are put in order. */
+/** Lines that arrive within this window are sorted. */
 const WINDOW_MS = 40
-/** So many lines at once are a flood, and a flood does not wait. */
+/** A backlog of this size is flushed without waiting for the window. */
 const FLOOD_LINES = 100
 
-/** Logs that go on: in order as far as they arrive together. Holds one batch of each log at most. */
+/** Merges followed logs, buffering at most one batch of each. */
 export function createLiveMerge(): LiveMerge {
   let waiting: { readonly batch: Batch; readonly onTaken: () => void }[] = []
   let wake = (): void => {}
@@ -126,7 +126,7 @@ export function inTime<T extends Pick<JournalLine, 'timestampUs'>>(batches: read
   const keyed = batches.flatMap((batch) => {
     let untilUs = 0
     return batch.map((line) => {
-      // A machine whose clock was set back does not thereby say things in another order.
+      // Preserve a log's order even if its machine's clock was set back.
       untilUs = Math.max(untilUs, line.timestampUs)
       return { line, untilUs }
     })

@@ -1,7 +1,5 @@
 /**
- * One log on one machine, of a unit there or of the machine, read and put into lines for people. Each line has a cursor, so
- * after any break (a server that restarts, an agent, the machine itself) reading goes on exactly behind the last line that
- * was handed on.
+ * Reads and formats the log of one unit or machine. After any disconnect, reading resumes from the last line's cursor.
  */
 import type { Unit } from '../../crds/unit.ts'
 import { isApiError } from '../../lib/api-error.ts'
@@ -23,10 +21,10 @@ export interface JournalLine extends JournalEntry {
 }
 
 export interface Source {
-  /** Absent: the whole machine. */
+  /** Absent for a machine's whole journal. */
   readonly unit?: string
   readonly machine: string
-  /** Of the last line handed on. */
+  /** The cursor of the last line returned. */
   cursor: string | undefined
   /** Older lines are not shown, µs since the epoch. */
   readonly notBeforeUs: number
@@ -34,27 +32,27 @@ export interface Source {
 
 export interface ReadOptions {
   readonly follow: boolean
-  /** Only the newest so many; all unless given. Not when followed: read first, then follow behind the cursor. */
+  /** Limits the output to the newest lines. To follow, read these first and then follow from the cursor. */
   readonly lines?: number | undefined
   readonly signal: AbortSignal
-  /** Breaks and returns, for people. */
+  /** Reports disconnects and reconnects to the user. */
   readonly onNotice: (text: string) => void
 }
 
 /** The agent reads entries of at most 1 MB; as JSON that is up to six times as much. */
 const MAX_LINE_BYTES = 8 * 1024 * 1024
-/** Without `follow` a log that breaks so often in a row is given up. */
+/** Without `follow`, give up after this many consecutive disconnects. */
 const MAX_BREAKS = 5
-/** One break alone is healed before anybody could read of it. */
+/** A single disconnect is not worth reporting. */
 const NOTED_BREAK = 2
-/** A followed log gives a sign of life each 10 s; one that is not may be searched for a while first. */
+/** A followed log sends a keepalive every 10 s; a plain read may first search for a while. */
 const SILENCE_MS = { followed: 45_000, read: 180_000 }
 
 export function sourceName({ unit, machine }: Source): string {
   return unit === undefined ? machine : `${unit} on ${machine}`
 }
 
-/** Lines in batches, as they come. Ends with the log, or with the signal. Rejects where trying again cannot mend it. */
+/** Yields batches of lines until the log ends or the signal aborts. Rejects on a permanent error. */
 export async function* readSource(
   api: Api,
   source: Source,
@@ -77,7 +75,7 @@ export async function* readSource(
       if (signal.aborted) return
       noteBreak(source, error, options, state)
     }
-    if (state.breaks === NOTED_BREAK) onNotice(`the log of ${sourceName(source)} cannot be reached: waiting for it`)
+    if (state.breaks === NOTED_BREAK) onNotice(`the log of ${sourceName(source)} is unavailable; retrying`)
     await sleep(systemClock, backoff.nextMs(), signal)
   }
 }
@@ -105,7 +103,7 @@ async function* openLog(
   const body = await api.stream(`${path}/log`, { query, signal, silenceMs })
   if (state.breaks >= NOTED_BREAK) onNotice('connected again')
   Object.assign(state, { breaks: 0, hasOpened: true })
-  yield* lineBatches(body, MAX_LINE_BYTES, () => onNotice(`a line of more than ${MAX_LINE_BYTES} bytes is left out`))
+  yield* lineBatches(body, MAX_LINE_BYTES, () => onNotice(`skipped a line of more than ${MAX_LINE_BYTES} bytes`))
 }
 
 function handOn(source: Source, texts: readonly string[]): JournalLine[] {
@@ -121,9 +119,9 @@ function handOn(source: Source, texts: readonly string[]): JournalLine[] {
   return shown
 }
 
-/** Throws what trying again cannot mend. What is followed was read before, or has just come: it is worth waiting for. */
+/** Rethrows permanent errors. Retries only logs that are followed or were readable before. */
 function noteBreak(source: Source, error: unknown, { follow }: ReadOptions, state: State): void {
-  // While a unit moves it is for a moment on no machine, or on one that has not told its address.
+  // A moving unit is briefly on no machine, or on one that has not reported its address.
   const isMoving = follow && isApiError(error, 400, 404)
   const isKnown = follow || state.hasOpened || source.cursor !== undefined
   if (!isKnown || !(isPassing(error) || isMoving)) throw error
@@ -131,7 +129,6 @@ function noteBreak(source: Source, error: unknown, { follow }: ReadOptions, stat
   if (!follow && state.breaks > MAX_BREAKS) throw error
 }
 
-// Lines of logs as people read them: which machine, which unit if there are several, each in a colour of its own.
 
 interface RenderOptions {
   readonly output: string
@@ -141,10 +138,10 @@ interface RenderOptions {
   readonly isMixed: boolean
 }
 
-/** Cyan, yellow, magenta, green, blue, and their bright kind; red is for what is bad. */
+/** Cyan, yellow, magenta, green, blue and their bright variants. Red is reserved for errors. */
 const COLOURS = [36, 33, 35, 32, 34, 96, 93, 95, 92, 94]
 
-/** Throws a sentence for an output that there is not. */
+/** Throws on an unknown output format. */
 export function lineRenderer({
   output,
   isTerminal,
@@ -164,11 +161,11 @@ export function lineRenderer({
         return renderLine(clean(line), source, (host) => colour(line, host))
       }
     default:
-      throw new Error(`-o ${output} is unknown; there are short, json and cat`)
+      throw new Error(`unknown output format "${output}"; use short, json or cat`)
   }
 }
 
-/** As many as there are; the one after the last begins anew. */
+/** Assigns each source a color, cycling through the palette. */
 function colours(): (line: JournalLine, text: string) => string {
   const given = new Map<string, number>()
   return ({ machine, unit = '' }, text) => {
@@ -181,18 +178,18 @@ function colours(): (line: JournalLine, text: string) => string {
 
 const MAX_REMEMBERED = 10_000
 
-/** Lines of a message stay lines. */
+/** Sanitizes a message but keeps its line breaks. */
 function shown(message: string): string {
   return message.includes('\n') ? message.split('\n').map(printable).join('\n') : printable(message)
 }
 
 interface UnitLog {
   readonly lines: readonly JournalLine[]
-  /** Why there are none, or not all. */
+  /** Why the lines are missing or incomplete. */
   readonly problem?: string
 }
 
-/** A status without its log is still one: the machine may be what is wrong. Rejects with the signal's reason alone. */
+/** Rejects only on abort: status must be shown even if the machine is unreachable. */
 export async function newestOf(api: Api, unit: Readonly<Unit>, lines: number, signal: AbortSignal): Promise<UnitLog> {
   const machine = holderOf(unit)
   const found: JournalLine[] = []

@@ -1,4 +1,4 @@
-/** `flotilla journal`: first what is kept, by time, then what comes. */
+/** `flotilla journal`: prints stored lines by time, then optionally follows. */
 import { type Api, describeFailure } from './api.ts'
 import { findUnits, followLogs, MAX_OPEN, type Subjects, subjectsOf } from './journal-follow.ts'
 import { mergeByTime, newestLines } from './journal-merge.ts'
@@ -17,14 +17,14 @@ export interface JournalOptions {
   readonly output: string
 }
 
-/** What journalctl -f begins with. */
+/** The default of journalctl -f. */
 const FOLLOW_LINES = 10
 const TAILS_AT_ONCE = 16
 
 export async function journal(session: Session, words: readonly string[], options: JournalOptions): Promise<number> {
   const { api, out, signal } = session
   if (options.afterCursor !== undefined && (options.since ?? options.lines) !== undefined)
-    throw new Error('--after-cursor says where to begin: leave out --since and -n')
+    throw new Error('--after-cursor cannot be combined with --since or -n')
   const lines = linesOf(options)
   const notBeforeUs = options.since === undefined ? 0 : parseSinceMs(options.since, Date.now()) * 1_000
   const subjects = await subjectsOf(api, words, options.selector, signal)
@@ -49,7 +49,7 @@ export async function journal(session: Session, words: readonly string[], option
 
 function nothingRuns(words: readonly string[]): string {
   const [word] = words
-  return word ? `nothing of ${words.join(', ')} is on any machine: flotilla why ${word}` : 'no unit has such labels'
+  return word ? `${words.join(', ')} is not on any machine: flotilla why ${word}` : 'no unit matches the selector'
 }
 
 function isMixed({ selections, machines }: Subjects, sources: readonly Source[]): boolean {
@@ -62,7 +62,7 @@ function isMixed({ selections, machines }: Subjects, sources: readonly Source[])
 
 type Print = (lines: readonly JournalLine[]) => Promise<void>
 
-/** One write a batch: waiting for a slow reader here is what slows the machines down. */
+/** Writes once per batch. Awaiting the write propagates backpressure to the machines. */
 function printer({ out }: Session, output: string, isMixed: boolean): Print {
   const isColoured = out.paint !== plain
   const render = lineRenderer({ output, isTerminal: out.isTerminal, isColoured, isMixed })
@@ -84,23 +84,23 @@ interface Reading {
   readonly lines: number | undefined
   readonly signal: AbortSignal
   readonly onNotice: (text: string) => void
-  /** There is nothing else to show: what cannot be read is an error. */
+  /** With a single source, a read failure is an error instead of a notice. */
   readonly isStrict: boolean
 }
 
-/** False when something of it could not be read. */
+/** Returns false if any log could not be read. */
 async function readKept(reading: Reading, print: Print): Promise<boolean> {
   const { sources, lines } = reading
   if (lines !== undefined && sources.length > 1) return await readTails(reading, lines, print)
   if (sources.length > MAX_OPEN)
-    throw new Error(`these are ${sources.length} logs; give -n, or name fewer (${MAX_OPEN} are read whole at a time)`)
+    throw new Error(`${sources.length} logs selected; pass -n or select fewer (at most ${MAX_OPEN} can be read in full)`)
   const trouble = { count: 0 }
   const logs = sources.map((source) => orNotice(reading, source, trouble))
   for await (const batch of mergeByTime(logs)) await print(batch)
   return trouble.count === 0
 }
 
-/** Of however many logs, no more than the newest lines are held. */
+/** Keeps only the newest lines in memory, however many logs there are. */
 async function readTails(reading: Reading, lines: number, print: Print): Promise<boolean> {
   const trouble = { count: 0 }
   const newest = newestLines(lines)
@@ -119,7 +119,7 @@ async function* orNotice(
   source: Source,
   trouble: { count: number },
 ): AsyncGenerator<readonly JournalLine[]> {
-  // With no line there would be no cursor to follow behind.
+  // At least one line is needed to obtain a cursor for following.
   const asked = lines === undefined ? undefined : Math.max(1, lines)
   try {
     for await (const batch of readSource(api, source, { follow: false, lines: asked, signal, onNotice }))

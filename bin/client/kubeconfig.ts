@@ -1,4 +1,4 @@
-/** Which kubeconfig a command uses, and the sentence for when there is none, or one that is of no use. */
+/** Locates and validates the kubeconfig. */
 import { X509Certificate } from 'node:crypto'
 import { existsSync, readFileSync } from 'node:fs'
 import { readFile, stat } from 'node:fs/promises'
@@ -16,8 +16,8 @@ export interface KubeconfigChoice {
 }
 
 /**
- * The files to read, first one first: `--kubeconfig`, `--data-dir`, $FLOTILLA_KUBECONFIG, $KUBECONFIG (a list), then the
- * data directory. Throws a sentence with the next step where there is no such file.
+ * Returns the files to read. Precedence: `--kubeconfig`, `--data-dir`, $FLOTILLA_KUBECONFIG, $KUBECONFIG (a list), the
+ * default data directory. Throws if none exists.
  */
 export function kubeconfigPaths(
   { kubeconfig, dataDir }: KubeconfigChoice,
@@ -41,7 +41,7 @@ function missing(wanted: readonly string[], named: string | undefined, listed: r
 
 const NEXT = "copy one from a server's data directory, or name another with --kubeconfig FILE"
 
-/** For what runs by itself: reads all that the kubeconfig says, the files that it names too. Throws a sentence. */
+/** Loads a daemon's kubeconfig and checks that the files it references are readable. */
 export function loadKubeconfig(path: string): KubeConfig {
   const config = new KubeConfig()
   try {
@@ -49,7 +49,7 @@ export function loadKubeconfig(path: string): KubeConfig {
   } catch (cause) {
     if ((cause as NodeJS.ErrnoException).code === 'ENOENT')
       throw new Error(`there is no kubeconfig at ${path}: ${NEXT}`, { cause })
-    throw new Error(`${path} is no kubeconfig: ${whyUnreadable(cause).split('\n')[0]}; ${NEXT}`, { cause })
+    throw new Error(`${path} is not a valid kubeconfig: ${whyUnreadable(cause).split('\n')[0]}; ${NEXT}`, { cause })
   }
   const [cluster, user] = [config.getCurrentCluster(), config.getCurrentUser()]
   if (!cluster || !URL.canParse(cluster.server)) throw new Error(`${path} names no API server: ${NEXT}`)
@@ -65,10 +65,7 @@ function readNamed(file: string, by: string): Buffer {
   }
 }
 
-/**
- * From now on the kubeconfig's cluster is known by `ca` (PEM): in the file, which stays as it is otherwise, and for whoever uses
- * `config` already.
- */
+/** Replaces the cluster's CA with `ca` (PEM), both on disk and in the live `config`. */
 export async function keepTrust(config: KubeConfig, path: string, ca: string): Promise<void> {
   const cluster = config.getCurrentCluster()
   if (cluster?.caFile) return writeDurable(cluster.caFile, ca, 0o644)
@@ -79,7 +76,7 @@ export async function keepTrust(config: KubeConfig, path: string, ca: string): P
   config.clusters = config.clusters.map((one) => (one === cluster ? { ...one, caData } : one))
 }
 
-/** A sentence where the kubeconfig's certificate does not count now. */
+/** Returns a message if the client certificate has expired or is not yet valid. */
 export function whyOutdated(config: KubeConfig, path: string): string | undefined {
   const { certData, certFile } = config.getCurrentUser() ?? {}
   const pem = certData ? Buffer.from(certData, 'base64') : certFile && readFileSync(certFile)
@@ -87,8 +84,8 @@ export function whyOutdated(config: KubeConfig, path: string): string | undefine
   const { validFrom, validTo, subject } = new X509Certificate(pem)
   // A server's data directory holds the administrator's kubeconfig, which a machine must not be given.
   const next = subject.split('\n').some((part) => part.startsWith(`CN=${machineUser('')}`)) ? JOIN_AGAIN : NEXT
-  if (Date.parse(validTo) <= Date.now()) return `the certificate in ${path} ended on ${validTo}: ${next}`
+  if (Date.parse(validTo) <= Date.now()) return `the certificate in ${path} expired on ${validTo}: ${next}`
   if (Date.parse(validFrom) > Date.now())
-    return `the certificate in ${path} counts from ${validFrom} on: set the clock of this machine, or ${next}`
+    return `the certificate in ${path} is not valid until ${validFrom}: correct this machine's clock, or ${next}`
   return undefined
 }

@@ -1,4 +1,4 @@
-/** A picture on the terminal that is drawn anew over itself until `q` or Ctrl-C; the last one stays. */
+/** A terminal view that refreshes until `q` or Ctrl-C. The last frame stays on screen. */
 import { sleep, systemClock } from '../../lib/clock.ts'
 import { describeFailure } from './api.ts'
 import type { Session } from './session.ts'
@@ -9,11 +9,11 @@ const CLEAR = '\u001b[2J'
 const HOME = '\u001b[H'
 const REST_OF_LINE = '\u001b[K'
 const REST_OF_SCREEN = '\u001b[J'
-/** A long line is cut, not folded: the next picture would not cover it. */
+/** Long lines are truncated, because the next frame would not overwrite wrapped text. */
 const CUT_LINES = '\u001b[?7l'
 const FOLD_LINES = '\u001b[?7h'
 
-/** Rejects when the first picture cannot be had; later a server that is away is said and waited for. */
+/** Rejects if the first frame fails. Later transient errors are displayed and retried. */
 export async function keepShowing(session: Session, picture: (signal: AbortSignal) => Promise<string>): Promise<void> {
   const { out } = session
   const { signal, release } = listenForEnd(session)
@@ -40,7 +40,7 @@ export async function keepShowing(session: Session, picture: (signal: AbortSigna
 
 async function draw({ io, out }: Session, picture: string, trouble: string): Promise<void> {
   const [time] = new Date().toTimeString().split(' ')
-  const head = trouble ? out.paint('bad', trouble) : out.paint('dim', `${time}   q: end`)
+  const head = trouble ? out.paint('bad', trouble) : out.paint('dim', `${time}   q: quit`)
   const lines = [head, ...picture.trimEnd().split('\n')]
   // The cursor needs the last line.
   const room = (io.stdout.rows ?? 24) - 1
@@ -51,7 +51,7 @@ async function draw({ io, out }: Session, picture: string, trouble: string): Pro
 const CTRL_C = '\u0003'
 
 interface End {
-  /** Fires with the session's, and when a key says so. */
+  /** Aborts with the session, or on a quit key. */
   readonly signal: AbortSignal
   release(): void
 }

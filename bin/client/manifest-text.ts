@@ -1,4 +1,4 @@
-/** The objects that a text holds: YAML with one or several documents, JSON, lists of objects. Pure. */
+/** Parses objects from multi-document YAML, JSON and lists. */
 import { scanJson } from '../../api-server/registry/json-scan.ts'
 import type { ApiObject } from '../../crds/kind.ts'
 import { parseJson } from '../../lib/json.ts'
@@ -8,27 +8,27 @@ export interface Manifest {
   readonly object: ApiObject
   /** File it came from, for messages. */
   readonly source: string
-  /** Fields that stand there twice: the last one counts, as with kubectl. */
+  /** Duplicate fields. The last value wins, as with kubectl. */
   readonly repeated: readonly string[]
 }
-/** A document that cannot be used, beside those that can. */
+/** An invalid document. */
 export interface Mistake {
   readonly source: string
   readonly error: Error
 }
 
-/** Throws where the text as a whole cannot be read. */
+/** Throws if the text cannot be parsed at all. */
 export function manifestsIn(text: string, source: string): (Manifest | Mistake)[] {
   return documentsOf(text).flatMap((json) => objectsIn(json, source))
 }
 
-/** Of one document. */
+/** Parses one document. */
 export function objectsIn(json: string, source: string): (Manifest | Mistake)[] {
   const repeated = scanJson(json).duplicates
   return expandList(parseJson(json)).map((document, at) => check(document, source, at === 0 ? repeated : []))
 }
 
-/** Each document as JSON text: one JSON object after the other, as `jq` prints them, or YAML. */
+/** Splits YAML, or concatenated JSON objects as `jq` prints them, into JSON documents. */
 function documentsOf(text: string): string[] {
   try {
     return jsonStream(text) ?? yamlToJson(text)
@@ -38,9 +38,9 @@ function documentsOf(text: string): string[] {
 }
 
 const NEITHER =
-  'it is neither a manifest, which names its apiVersion and kind, nor a unit file, which begins with [Unit]'
+  'not a manifest (no apiVersion and kind) or a unit file (no section such as [Unit])'
 
-/** Undefined where it is something else than JSON objects, or one of them is broken: YAML's message names the line. */
+/** Undefined unless the text is a valid stream of JSON objects. The YAML parser then reports the faulty line. */
 function jsonStream(text: string): string[] | undefined {
   if (!text.trimStart().startsWith('{')) return undefined
   const objects: string[] = []
@@ -65,7 +65,7 @@ function isJson(text: string): boolean {
   }
 }
 
-/** What `get -o yaml` prints of several objects can be applied again. What a ConfigMapList holds need not say that it is a ConfigMap. */
+/** Expands lists such as the output of `get -o yaml`. Items of a typed list may omit their kind. */
 function expandList(document: unknown): unknown[] {
   const { apiVersion, kind, items } = (document ?? {}) as { apiVersion?: unknown; kind?: unknown; items?: unknown }
   if (typeof kind !== 'string' || !kind.endsWith('List') || items === undefined) return [document]
@@ -84,9 +84,9 @@ function problemOf(document: unknown): string | undefined {
   const { apiVersion, kind, metadata } = document as Partial<ApiObject>
   if (apiVersion === undefined && kind === undefined) return NEITHER
   if (typeof apiVersion !== 'string' || apiVersion === '') return 'apiVersion is missing'
-  if (typeof kind !== 'string' || kind === '') return 'kind is missing, or no text'
+  if (typeof kind !== 'string' || kind === '') return 'kind is missing or not a string'
   if (typeof metadata?.name === 'string' && metadata.name !== '') return undefined
   return metadata?.generateName
     ? `${kind}: needs metadata.name, generateName is not enough`
-    : `${kind}: metadata.name is missing, or no text`
+    : `${kind}: metadata.name is missing or not a string`
 }

@@ -1,4 +1,4 @@
-/** Objects from files, folders and standard input, in the order given. */
+/** Reads objects from files, directories and standard input, in the order given. */
 import { readdir, readFile, stat } from 'node:fs/promises'
 import { extname, join } from 'node:path'
 import type { Readable } from 'node:stream'
@@ -13,12 +13,12 @@ export interface ReadOptions {
   readonly stdin: Readable
 }
 
-/** What a folder is searched for, beside unit files. */
+/** Extensions read from a directory, in addition to unit files. */
 const EXTENSIONS = new Set(['.yaml', '.yml', '.json'])
-/** Far beyond any manifest; a wrong file (a disk image, a device) is refused instead of read. */
+/** Guards against reading a wrong file, such as a disk image. */
 const MAX_FILE_BYTES = 64 * 1024 * 1024
 
-/** Never rejects for what is in a file: that is a mistake in the list, and the rest goes on. */
+/** An invalid file becomes an entry in the result instead of a rejection. */
 export async function readManifests(
   paths: readonly string[],
   { recursive, stdin }: ReadOptions,
@@ -34,13 +34,13 @@ export async function readManifests(
   return found
 }
 
-/** What the system refuses is told in words, with what to give instead. */
+/** Adds the next step to a file system error. */
 function mistake(source: string, cause: unknown): Mistake {
   const error = cause as NodeJS.ErrnoException
   if (error.syscall === undefined) return { source, error }
   const next = /^https?:\/\//.test(source)
-    ? `addresses are not fetched: put "curl -fsSL ${source} |" before the command, and give -f -`
-    : `${whyUnreadable(error)}; -f takes a file or folder that this user can read, or - for standard input`
+    ? `URLs are not supported: pipe "curl -fsSL ${source} |" into the command and pass -f -`
+    : `${whyUnreadable(error)}; -f takes a readable file or directory, or - for standard input`
   return { source, error: new Error(next, { cause }) }
 }
 
@@ -48,10 +48,10 @@ async function filesAt(path: string, recursive: boolean): Promise<string[]> {
   if (path === '-') return [path]
   if (!(await stat(path)).isDirectory()) return [path]
   const entries = await readdir(path, { withFileTypes: true, recursive })
-  // Mounted ConfigMaps and systemd's own folders hold links.
+  // Symlinks are included, because mounted ConfigMaps and systemd's directories use them.
   const files = entries.filter((entry) => !entry.isDirectory() && isManifestName(entry.name))
   if (files.length === 0)
-    throw new Error(`no .yaml, .yml or .json and no unit file in it${recursive ? '' : '; -R looks in its folders too'}`)
+    throw new Error(`no .yaml, .yml, .json or unit files found${recursive ? '' : '; use -R to search subdirectories'}`)
   return files.map((entry) => join(entry.parentPath, entry.name)).toSorted()
 }
 
@@ -70,7 +70,7 @@ async function readOne(path: string, stdin: Readable): Promise<(Manifest | Mista
   }
 }
 
-/** Of `web.service` the files `web.service.d/*.conf`, as systemd takes them. */
+/** Reads `web.service.d/*.conf` for `web.service`, as systemd does. */
 async function readDropIns(path: string): Promise<DropIn[]> {
   const folder = `${path}.d`
   const names = await readdir(folder).catch((error: NodeJS.ErrnoException) => {
@@ -85,7 +85,7 @@ async function readDropIns(path: string): Promise<DropIn[]> {
 
 async function readBytes(path: string): Promise<Buffer> {
   const { size } = await stat(path)
-  if (size > MAX_FILE_BYTES) throw new Error(`${size} bytes are too many for a manifest`)
+  if (size > MAX_FILE_BYTES) throw new Error(`the file is too large for a manifest (${size} bytes)`)
   return await readFile(path)
 }
 
@@ -94,7 +94,7 @@ async function readStream(stream: Readable): Promise<Buffer> {
   let bytes = 0
   for await (const chunk of stream) {
     bytes += chunk.length
-    if (bytes > MAX_FILE_BYTES) throw new Error(`more than ${MAX_FILE_BYTES} bytes are too many for a manifest`)
+    if (bytes > MAX_FILE_BYTES) throw new Error(`the input is too large for a manifest (more than ${MAX_FILE_BYTES} bytes)`)
     chunks.push(Buffer.from(chunk))
   }
   return Buffer.concat(chunks)

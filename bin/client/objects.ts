@@ -1,4 +1,4 @@
-/** Objects of the API: read one by one or as lists, as tables or whole, and written as YAML, JSON or names. */
+/** Reads objects and tables from the API and renders them as YAML, JSON or names. */
 
 import type { ApiObject } from '../../crds/kind.ts'
 import { toJson } from '../../lib/json.ts'
@@ -43,7 +43,7 @@ export async function listObjects(
 ): Promise<{ readonly items: readonly ApiObject[]; readonly resourceVersion: string }> {
   const { value } = await api.request('GET', collectionPath(type, selection.namespace), listCall(selection))
   const { items = [], metadata } = value as ListAnswer
-  // Items of Kubernetes' own kinds do not say what they are.
+  // List items of built-in Kubernetes kinds omit apiVersion and kind.
   const apiVersion = type.group === '' ? type.version : `${type.group}/${type.version}`
   return {
     items: items.map((item) => ({ ...item, apiVersion, kind: type.kind })),
@@ -72,7 +72,7 @@ function listCall({ labelSelector, fieldSelector, signal }: Selection) {
   return { query: { labelSelector, fieldSelector }, ...(signal && { signal }) }
 }
 
-/** A server may know no tables and answer with the objects themselves. */
+/** A server without Table support returns plain objects. */
 export function tableOf(value: unknown): VersionedTable {
   const answer = value as ListAnswer & Partial<Table> & { readonly metadata?: ApiObject['metadata'] }
   const resourceVersion = answer.metadata?.resourceVersion ?? ''
@@ -97,13 +97,12 @@ export function isObjectFormat(format: string | undefined): format is ObjectForm
   return format === 'yaml' || format === 'json' || format === 'name'
 }
 
-/** Who owns which field is bookkeeping between tools; nobody reads it. */
 function withoutManagedFields(object: ApiObject): ApiObject {
   const { managedFields: _, ...metadata } = object.metadata
   return { ...object, metadata }
 }
 
-/** Several objects become one `List`, as kubectl has it. */
+/** Wraps multiple objects in a `List`, as kubectl does. */
 export function renderObjects(objects: readonly ApiObject[], format: 'yaml' | 'json', isList: boolean): string {
   const [first] = objects
   if (!isList && first) return renderObject(first, format)

@@ -1,17 +1,14 @@
-/**
- * Where a command's words go, coloured for a terminal and in the order of what was asked. A reader that has seen enough
- * (`| head`) ends the command without a complaint.
- */
+/** Command output with colors and backpressure. A closed pipe (`| head`) ends the command silently. */
 import { once } from 'node:events'
 import type { Io, OutputStream } from './io.ts'
 
 export interface Output {
   readonly isTerminal: boolean
   readonly paint: Paint
-  /** Waits for a slow reader. After the reader has gone nothing is written and nothing fails. */
+  /** Waits for a slow reader. Does nothing once the pipe is closed. */
   write(text: string | Uint8Array): Promise<void>
   line(text: string): Promise<void>
-  /** To stderr: what is no part of the answer. */
+  /** Writes a diagnostic line to stderr. */
   note(text: string): void
   errorBytes(bytes: Uint8Array): Promise<void>
   readonly isBroken: boolean
@@ -28,7 +25,7 @@ export function createOutput(io: Io, onBroken: () => void): Output {
   }
   const { stdout, stderr } = io
   stdout.on('error', breakOff)
-  // Whoever closed stderr does not want to hear that it is closed.
+  // A closed stderr cannot be reported anywhere.
   stderr.on('error', ignore)
   const write = async (stream: OutputStream, data: string | Uint8Array): Promise<void> => {
     if (isBroken || stream.destroyed || stream.write(data)) return
@@ -45,7 +42,7 @@ export function createOutput(io: Io, onBroken: () => void): Output {
       return isBroken
     },
     release: () => {
-      // The last write may still fail after we have stopped caring.
+      // The last write may still fail after release.
       stdout.on('error', ignore).off('error', breakOff)
     },
   }
@@ -53,7 +50,7 @@ export function createOutput(io: Io, onBroken: () => void): Output {
 
 function ignore(): void {}
 
-// Colours where somebody looks at them, plain text elsewhere (NO_COLOR and TERM=dumb count as elsewhere).
+// Colors are used only on terminals, and not with NO_COLOR or TERM=dumb.
 
 export type Tone = 'good' | 'bad' | 'warn' | 'dim' | 'bold'
 export type Paint = (tone: Tone | undefined, text: string) => string
@@ -68,7 +65,7 @@ export function paintFor(stream: OutputStream, env: Io['env']): Paint {
   return (tone, text) => (tone === undefined || text === '' ? text : `\u001b[${CODES[tone]}m${text}\u001b[0m`)
 }
 
-/** Words of systemd and of conditions whose meaning is plain; others have no colour. */
+/** Colors for well-known systemd and condition states. */
 const TONES: Readonly<Record<string, Tone>> = {
   active: 'good',
   running: 'good',
@@ -90,9 +87,9 @@ export function toneOf(word: string): Tone | undefined {
   return Object.hasOwn(TONES, word) ? TONES[word] : undefined
 }
 
-/** Text of others on one line, without the control characters that would drive a terminal. */
+/** Replaces control characters in untrusted text, so that it cannot manipulate the terminal. */
 export function printable(text: string): string {
-  // biome-ignore lint/suspicious/noControlCharactersInRegex: they are what is looked for
+  // biome-ignore lint/suspicious/noControlCharactersInRegex: matching them is the purpose
   return text.replace(/\u001b\[[0-9;]*m/g, '').replace(/[\u0000-\u0008\u000a-\u001f\u007f-\u009f]/g, '?')
 }
 
@@ -109,7 +106,7 @@ export async function inOrder<T, R>(
   const running: Promise<R>[] = []
   let next = 0
   for (let told = 0; told < items.length; told++) {
-    // Items are begun only that far ahead of the telling: what waits to be told is bounded too.
+    // Limiting the lookahead also bounds the buffered results.
     for (; next < items.length && next < told + limit; next++) running.push(work(items[next] as T))
     await tell(await (running.shift() as Promise<R>))
   }

@@ -1,6 +1,6 @@
 /**
- * Has machines try to connect to endpoints of a Service, as `flotilla exec` would: it takes the same right, and is in the
- * audit log. A connection is closed at once, and nothing is sent.
+ * Probes Service endpoints from the machines through exec, so it needs that permission and is audited. Connections are
+ * closed immediately, without sending data.
  */
 import { isApiError } from '../../lib/api-error.ts'
 import { withDeadline } from '../../lib/deadline.ts'
@@ -10,10 +10,10 @@ import type { Attempt, ReadyEndpoint } from './why-service.ts'
 
 const MAX_MACHINES = 16
 const MAX_ENDPOINTS = 16
-/** Of a machine's whole answer. */
+/** Per machine. */
 const TIMEOUT_MS = 5_000
 
-/** One line for each `ADDRESS PORT`: how the attempt ended, and in which words. */
+/** Prints the exit code and error text for each `ADDRESS PORT`. */
 const SCRIPT = `
 while [ $# -gt 0 ]; do
   (said=$(LC_ALL=C timeout 2 bash -c 'exec 3<>"/dev/tcp/$0/$1"' "$1" "$2" 2>&1); echo "$1 $2 $?" $said) &
@@ -23,7 +23,7 @@ wait`
 const LINE = /^(\S+) (\d+) (\d+)(.*)/
 const TIMED_OUT = 124
 
-/** Undefined where the caller may not run commands on machines. Those that do not answer have tried nothing. */
+/** Undefined if the caller may not exec on machines. Unreachable machines contribute no attempts. */
 export async function tryToConnect(
   session: Session,
   machines: readonly string[],
@@ -38,7 +38,7 @@ async function askOne(
   machine: string,
   endpoints: readonly ReadyEndpoint[],
 ): Promise<Attempt[] | undefined> {
-  // What a unit serves on the loopback alone is reached from outside its machine, but not by the machine itself.
+  // A unit that listens only on loopback is reachable from other machines, but not from its own.
   const tried = endpoints.filter((each) => !each.target.startsWith('unit/') || each.machine !== machine)
   if (tried.length === 0) return []
   const ways = tried.slice(0, MAX_ENDPOINTS).flatMap(({ address, port }) => [address, String(port)])

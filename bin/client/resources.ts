@@ -1,7 +1,4 @@
-/**
- * What kinds the server has, from its own discovery (ours, Kubernetes', those that users have added), and which of
- * them a word means.
- */
+/** API discovery, and resolution of command-line arguments to resource types. */
 import type { Requests } from './api.ts'
 
 export interface ResourceType {
@@ -75,8 +72,8 @@ export function typesOf({ metadata, versions = [] }: GroupDiscovery): ResourceTy
 }
 
 /**
- * The type that a person means: plural, singular, kind or short name in any case, with `.group` where that is needed;
- * or the types of a category. Throws a sentence that lists what there is.
+ * Resolves a plural, singular, kind, short name or category, ignoring case and with an optional `.group`. Throws with
+ * the list of known types.
  */
 export function resolveTypes(types: readonly ResourceType[], word: string): ResourceType[] {
   const wanted = word.toLowerCase()
@@ -88,7 +85,7 @@ export function resolveTypes(types: readonly ResourceType[], word: string): Reso
   const members = types.filter((type) => type.categories.includes(wanted))
   if (members.length > 0) return members
   const known = [...new Set(types.map(({ plural }) => plural))].toSorted().join(', ')
-  throw new Error(`the server has no kind "${word}"; it has ${known}`)
+  throw new Error(`the server has no kind "${word}"; available: ${known}`)
 }
 
 function namesOf({ group, kind, plural, singular, shortNames }: ResourceType): string[] {
@@ -101,7 +98,7 @@ function versionedNamesOf({ group, kind, plural, singular }: ResourceType, versi
   return group === '' ? [] : [plural, singular, kind.toLowerCase()].map((name) => `${name}.${version}.${group}`)
 }
 
-/** The type of a manifest's object. Throws a sentence where the server does not have it. */
+/** Throws if the server does not serve the kind in this version. */
 export function typeOfObject(types: readonly ResourceType[], apiVersion: string, kind: string): ResourceType {
   for (const type of types)
     for (const version of type.kind === kind ? type.versions : [])
@@ -120,7 +117,7 @@ export function qualifiedName({ group, singular }: ResourceType, name: string): 
   return `${group === '' ? singular : `${singular}.${group}`}/${name}`
 }
 
-/** Without a namespace: the collection over all of them. */
+/** Without a namespace, the path covers all namespaces. */
 export function collectionPath(type: ResourceType, namespace?: string): string {
   const root = type.group === '' ? `/api/${type.version}` : `/apis/${type.group}/${type.version}`
   const inside = type.namespaced && namespace !== undefined ? `/namespaces/${encodeURIComponent(namespace)}` : ''
@@ -131,7 +128,7 @@ export function objectPath(type: ResourceType, name: string, namespace?: string)
   return `${collectionPath(type, namespace)}/${encodeURIComponent(name)}`
 }
 
-// Our own kinds as resource types: what `status`, `journal` and `why` read needs no discovery.
+// Built-in resource types, so that `status`, `journal` and `why` can skip discovery.
 
 const OURS = {
   group: 'flotilla.dev',
@@ -189,25 +186,25 @@ export const EVENTS: ResourceType = {
   ...{ kind: 'Event', plural: 'events', singular: 'event' },
 }
 
-// What the words after a verb mean: `units`, `unit a b`, `unit/a machine/m1`, `units,machines`.
+// Argument forms: `units`, `unit a b`, `unit/a machine/m1`, `units,machines`.
 
 export interface Target {
   readonly type: ResourceType
-  /** Every object of the type when there is none. */
+  /** Absent for all objects of the type. */
   readonly name?: string
 }
 
-const MIXED = 'give either KIND NAME… or KIND/NAME…, not both'
+const MIXED = 'use either KIND NAME… or KIND/NAME…, not both'
 
-/** Throws a sentence where the words make no sense or the server has no such kind. */
+/** Throws on invalid arguments or an unknown kind. */
 export function parseTargets(types: readonly ResourceType[], words: readonly string[]): Target[] {
   const [first = '', ...rest] = words
   if (words.some((word) => word.includes('/'))) return words.map((word) => pairOf(types, word))
   const kinds = first.split(',').filter((word) => word !== '')
-  if (kinds.length === 0) throw new Error('name a kind, for example "units"')
+  if (kinds.length === 0) throw new Error('specify a kind, for example "units"')
   const found = kinds.flatMap((word) => resolveTypes(types, word))
   if (rest.length === 0) return found.map((type) => ({ type }))
-  if (found.length > 1) throw new Error(`names belong to one kind, and "${first}" is ${found.length}`)
+  if (found.length > 1) throw new Error(`names require a single kind, but "${first}" matches ${found.length}`)
   return found.flatMap((type) => rest.map((name) => ({ type, name })))
 }
 

@@ -1,4 +1,4 @@
-/** `flotilla secrets …`: the keys that Secrets are encrypted with in the store. */
+/** `flotilla secrets`: status and rotation of the keys that encrypt Secrets at rest. */
 import { SECRET_KEYS_PATH } from '../../api-server/http/secret-keys.ts'
 import type { SecretsReport } from '../../api-server/store/sealed/rotation.ts'
 import { sleep, systemClock } from '../../lib/clock.ts'
@@ -6,7 +6,7 @@ import type { Session } from './session.ts'
 import { tablePrinter } from './table.ts'
 
 const LOOK_EVERY_MS = 250
-/** All Secrets are counted for an answer. */
+/** The server scans all Secrets to answer. */
 const TIMEOUT_MS = 60_000
 const COLUMNS = ['key', 'created', 'secrets'].map((name) => ({ name }))
 
@@ -17,7 +17,7 @@ async function ask({ api, signal }: Session, method: 'GET' | 'POST'): Promise<Se
 const countOf = ({ keys, unencrypted }: SecretsReport): number =>
   keys.reduce((sum, { secrets }) => sum + secrets, unencrypted)
 
-/** Ends with 1 where a Secret lies in the store as it is, so that scripts can ask. */
+/** Exits with 1 if any Secret is stored unencrypted. */
 export async function secretsStatus(session: Session, { output }: { readonly output?: string }): Promise<number> {
   const { out } = session
   const report = await ask(session, 'GET')
@@ -31,26 +31,26 @@ export async function secretsStatus(session: Session, { output }: { readonly out
         : out.paint('good', keys.length > 0 ? 'all Secrets are encrypted' : 'there are no Secrets yet'),
     )
     if (obstacle !== undefined) await out.line(obstacle)
-    if (isRotating) await out.line('a new key is being brought in')
+    if (isRotating) await out.line('a key rotation is in progress')
     const rows = keys.map(({ name, createdAt, secrets }) => ({ cells: [name, createdAt, secrets] }))
     if (rows.length > 0) await out.write(`\n${tablePrinter(COLUMNS, { paint: out.paint }).print(rows)}`)
   }
   return report.unencrypted > 0 ? 1 : 0
 }
 
-/** Resolves when the old keys are gone. Ctrl-C ends only the looking on. */
+/** Resolves when the old keys are dropped. The rotation continues after Ctrl-C. */
 export async function rotateSecrets(session: Session): Promise<void> {
   const { out, signal } = session
   let report = await ask(session, 'POST')
   let pauseMs = LOOK_EVERY_MS
-  await out.line(`new key ${report.keys[0]?.name}: Secrets are encrypted with it from now on, older ones anew`)
+  await out.line(`new key ${report.keys[0]?.name}: re-encrypting all Secrets`)
   while (report.isRotating && (await sleep(systemClock, pauseMs, signal))) {
     const askedMs = performance.now()
     report = await ask(session, 'GET')
-    // Counting many Secrets must not slow down what is waited for.
+    // Back off so that polling does not slow down the rotation.
     pauseMs = Math.max(LOOK_EVERY_MS, 4 * (performance.now() - askedMs))
     if (out.isTerminal) await out.write(`\r${report.keys[0]?.secrets} of ${countOf(report)} `)
   }
   signal.throwIfAborted()
-  await out.line(`${out.isTerminal ? '\r' : ''}all Secrets are under the new key, and the old one is gone`)
+  await out.line(`${out.isTerminal ? '\r' : ''}all Secrets are encrypted with the new key; the old key is deleted`)
 }

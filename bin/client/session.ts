@@ -1,4 +1,4 @@
-/** The frame of every command: options in, exit code out, errors as sentences. */
+/** Runs a command: sets up the client and output, prints errors and sets the exit code. */
 import { setMaxListeners } from 'node:events'
 import type { Command } from 'commander'
 import type { Api } from './api.ts'
@@ -10,11 +10,11 @@ export interface Session {
   readonly io: Io
   readonly out: Output
   readonly api: Api
-  /** Fires on Ctrl-C, and when nobody reads our output any more. */
+  /** Aborts on Ctrl-C, or when standard output is closed. */
   readonly signal: AbortSignal
 }
 
-/** Says how a command ended; nothing is 0. */
+/** Resolves to the exit code; undefined means 0. */
 export type Work = (session: Session) => Promise<number | undefined> | Promise<void>
 
 /** `--kubeconfig` and `--data-dir`, on every command that talks to a server. */
@@ -24,7 +24,7 @@ export function withKubeconfig(command: Command): Command {
     .option('--data-dir <dir>', 'data directory of the "flotilla up" fleet to connect to (default: $FLOTILLA_DATA_DIR)')
 }
 
-/** The same before the verb, as kubectl takes them: `flotilla --kubeconfig FILE get units`. What stands behind it wins. */
+/** Accepts the same flags before the verb, as kubectl does. A flag after the verb takes precedence. */
 export function acceptBeforeVerb(program: Command): Command {
   withKubeconfig(program).hook('preAction', (_, action) => {
     for (const [name, value] of Object.entries(program.opts())) {
@@ -40,15 +40,15 @@ export function withExamples(command: Command, examples: readonly string[]): Com
   return command.addHelpText('after', `\nExamples:\n${examples.map((example) => `  ${example}`).join('\n')}`)
 }
 
-/** Runs `work` and never rejects: what goes wrong is said on stderr and in the exit code. */
+/** Never rejects: errors go to stderr and the exit code. */
 export async function runClient(io: Io, choice: KubeconfigChoice, work: Work): Promise<void> {
   const interruption = io.interruption()
   const stop = new AbortController()
-  // One listener for each request under way; how many those are is bounded where they are made.
+  // Each in-flight request adds a listener; callers bound their own concurrency.
   setMaxListeners(0, stop.signal)
   const onInterrupt = (): void => stop.abort(interruption.signal.reason)
   interruption.signal.addEventListener('abort', onInterrupt, { once: true })
-  const out = createOutput(io, () => stop.abort(new Error('nobody reads the output any more')))
+  const out = createOutput(io, () => stop.abort(new Error('standard output was closed')))
   let api: Api | undefined
   try {
     const { openApi } = await import('./api.ts')
@@ -72,7 +72,7 @@ async function exitCodeOf(error: unknown, out: Output, interrupted: AbortSignal)
   return 1
 }
 
-// The frame of the commands that work on whole stores: they need no server, so theirs is not the clients'.
+// The equivalent for commands that need no API client.
 
 export interface Surroundings {
   readonly env: Readonly<Record<string, string | undefined>>
@@ -83,7 +83,7 @@ export interface Surroundings {
   note(text: string): void
 }
 
-/** Never rejects: what goes wrong is said on stderr and in the exit code. */
+/** Never rejects: errors go to stderr and the exit code. */
 export async function runWork(io: Io, work: (surroundings: Surroundings) => Promise<void>): Promise<void> {
   const { signal, release } = io.interruption()
   const out = createOutput(io, () => undefined)

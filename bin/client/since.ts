@@ -1,4 +1,4 @@
-/** Since when, as people type it. */
+/** Parses `--since`. */
 
 /** Time spans and their names as journalctl and systemd.time(7) know them, in milliseconds. */
 const SPANS_MS: readonly (readonly [RegExp, number])[] = [
@@ -14,16 +14,15 @@ const SPANS_MS: readonly (readonly [RegExp, number])[] = [
 const DAYS: Readonly<Record<string, number>> = { yesterday: -1, today: 0, tomorrow: 1 }
 const MONTHS = ['jan', 'feb', 'mar', 'apr', 'may', 'jun', 'jul', 'aug', 'sep', 'oct', 'nov', 'dec']
 const CLOCK = '(\\d{1,2}):(\\d{2})(?::(\\d{2})(\\.\\d{1,6})?)?'
-/** `Fri 2026-12-18 01:53:59 UTC`: all but one of day and time of day may be left out. */
+/** `Fri 2026-12-18 01:53:59 UTC`. Either the date or the time is required; the rest is optional. */
 const MOMENT = new RegExp(
   `^(?:(?:mon|tue|wed|thu|fri|sat|sun)[a-z]* )?(?:(\\d{4}|\\d{2})-(\\d{1,2})-(\\d{1,2}))?(?:(?:^|[ t])${CLOCK})? ?(utc|z|[+-]\\d{2}:?\\d{2})?$`,
 )
-/** `Dec 18 01:53:59`, with which the journal's own lines begin. */
+/** `Dec 18 01:53:59`, the prefix of journal lines. */
 const LOGGED = new RegExp(`^(${MONTHS.join('|')}) +(\\d{1,2}) ${CLOCK}$`)
 
 /**
- * The moment that `--since` names, in journalctl's spellings: a span ago, a date, a time of today, or the time that a line of
- * the journal shows. Anything else throws a sentence; nothing is guessed.
+ * Accepts journalctl's formats: a time span, a date, a time of day, or a journal timestamp. Throws on anything else.
  */
 export function parseSinceMs(text: string, nowMs: number): number {
   const spaced = text.trim().replace(/\s+/g, ' ')
@@ -31,7 +30,7 @@ export function parseSinceMs(text: string, nowMs: number): number {
   const found = spanMs(spaced, nowMs) ?? dayMs(words, nowMs) ?? momentMs(words, nowMs) ?? loggedMs(words, nowMs)
   if (found !== undefined) return found
   throw new Error(
-    `"${text}" is no time that can be told for certain: give a span (10m, "2 hours ago"), a date ("2026-11-21 13:00", 2026-11-21T13:00:00Z), or a time of today (13:00)`,
+    `"${text}" is not a valid time: use a span (10m, "2 hours ago"), a date ("2026-11-21 13:00", 2026-11-21T13:00:00Z), or a time of day (13:00)`,
   )
 }
 
@@ -67,7 +66,7 @@ function momentMs(words: string, nowMs: number): number | undefined {
   return timeOf(date, [Number(hour ?? 0), Number(minute ?? 0), Number(second ?? 0), Number(fraction ?? 0)], zone)
 }
 
-/** These lines show no year: it is the last time that this was the date. */
+/** Journal timestamps have no year, so the most recent occurrence is used. */
 function loggedMs(words: string, nowMs: number): number | undefined {
   const [, month, day, hour, minute, second] = LOGGED.exec(words) ?? []
   if (month === undefined) return undefined
@@ -81,7 +80,7 @@ function loggedMs(words: string, nowMs: number): number | undefined {
 type Day = readonly [year: number, month: number, day: number]
 type Clock = readonly [hour: number, minute: number, second: number, fraction: number]
 
-/** Undefined for what no calendar or clock shows, such as 30 February. */
+/** Undefined for an impossible date or time, such as February 30. */
 function timeOf([year, month, day]: Day, [hour, minute, second, fraction]: Clock, zone: string | undefined) {
   const utc = new Date(Date.UTC(year, month - 1, day, hour, minute, second))
   const isReal = utc.getUTCMonth() === month - 1 && utc.getUTCDate() === day && hour < 24 && minute < 60 && second < 60

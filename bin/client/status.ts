@@ -1,7 +1,8 @@
-/** `flotilla status`: the fleet at a glance, or units and sets as `systemctl status` shows them. */
+/** `flotilla status`: a fleet summary, or units and sets in the style of `systemctl status`. */
 import type { Machine } from '../../crds/machine.ts'
 import type { Unit } from '../../crds/unit.ts'
 import { isParent } from '../../crds/unit-set.ts'
+import { isPressure } from '../../crds/machine-pressure.ts'
 import { findCondition } from '../../lib/conditions.ts'
 import { renderLine } from '../../node-agent/serve/log-text.ts'
 import type { Api } from './api.ts'
@@ -25,13 +26,13 @@ export interface StatusOptions {
 
 const SHOWN_TROUBLE = 20
 
-/** What systemctl status says of units of which one is not active. */
+/** The exit code of `systemctl status` for an inactive unit. */
 const NOT_ACTIVE = 3
 
-/** 0 when all that was asked for is active, 3 when not, as systemctl has it; of the fleet always 0. */
+/** Returns 3 if a named unit is not active, as systemctl does. The fleet summary always returns 0. */
 export async function status(session: Session, words: readonly string[], options: StatusOptions): Promise<number> {
   const { output, lines } = options
-  if (output !== undefined && output !== 'json') throw new Error(`-o ${output} is unknown; there is json`)
+  if (output !== undefined && output !== 'json') throw new Error(`unknown output format "${output}"; use json`)
   if (!/^\d{1,6}$/.test(lines)) throw new Error(`-n takes a whole number, not "${lines}"`)
   if (words.length > 0) return await unitsStatus(session, words.map(unitNameOf), options)
   await fleetStatus(session, options)
@@ -73,8 +74,8 @@ function renderSummary(
   for (const { object, text, look } of shown) lines.push('', paint('bad', `${object}: ${printable(text)}`), `  ${look}`)
   if (trouble.length > shown.length) lines.push('', `and ${trouble.length - shown.length} more: flotilla get units`)
   for (const { object, text, activate } of inactive) lines.push('', `${object}: ${text}`, `  ${activate}`)
-  if (machines.total === 0) lines.push('', 'no machine has joined: "flotilla agent" makes a host one')
-  else if (trouble.length + inactive.length === 0) lines.push('', paint('good', 'nothing is wrong'))
+  if (machines.total === 0) lines.push('', 'no machine has joined: run "flotilla token create" to add one')
+  else if (trouble.length + inactive.length === 0) lines.push('', paint('good', 'no problems found'))
   return `${lines.join('\n')}\n`
 }
 
@@ -103,7 +104,7 @@ async function unitsStatus(
   return isAllActive ? 0 : NOT_ACTIVE
 }
 
-/** What -o json says of it; in words it is written here. */
+/** Returns the JSON form, and prints the text form unless -o json is set. */
 async function tellSet(
   { api, out, signal }: Session,
   set: Readonly<Unit>,
@@ -126,11 +127,11 @@ async function tellUnit(
   const shown = log.lines.map((line) => renderLine({ ...line, message: printable(line.message) }, line.machine))
   const text = renderUnitStatus({ unit, machineText }, out.paint, new Date())
   await out.write(text + (shown.length > 0 ? `\n${shown.join('')}` : ''))
-  if (log.problem) out.note(`the machine does not answer; this is what it said last: ${log.problem}`)
+  if (log.problem) out.note(`the machine is unreachable; showing its last reported status: ${log.problem}`)
   return {}
 }
 
-/** Undefined where the machine cannot be asked: the log's reading says why. */
+/** Undefined if the machine is unreachable; the log request reports the cause. */
 async function textOf(api: Api, unit: Readonly<Unit>, signal: AbortSignal): Promise<string | undefined> {
   if (!unit.status?.machineName) return undefined
   const pieces: Uint8Array[] = []
@@ -151,14 +152,14 @@ interface Trouble {
   /** `unit/web.service` */
   readonly object: string
   readonly text: string
-  /** The command that says more. */
+  /** The command that shows details. */
   readonly look: string
 }
 interface FleetSummary {
   readonly server: string
   readonly version: string
   readonly machines: { readonly total: number; readonly ready: number; readonly cordoned: number }
-  /** `byState` counts systemd's active states, `not placed` and `inactive by wish`. */
+  /** `byState` is keyed by the values of `stateOf`. */
   readonly units: { readonly total: number; readonly byState: Readonly<Record<string, number>> }
   readonly trouble: readonly Trouble[]
   /** Absent if there are none. */
@@ -204,8 +205,11 @@ function stateOf(unit: Readonly<Unit>): string {
 
 function machineTrouble(machine: Readonly<Machine>): Trouble[] {
   const ready = readyOf(machine)
-  if (ready?.status === 'True') return []
   const object = `machine/${machine.metadata.name}`
+  if (ready?.status === 'True')
+    return (machine.status?.conditions ?? [])
+      .filter(({ type, status }) => isPressure(type) && status === 'True')
+      .map(({ type, message }) => ({ object, text: `${type}: ${message}`, look: `flotilla why ${object}` }))
   const text = ready ? `not ready: ${ready.message}` : 'its agent has never reported'
   return [{ object, text, look: `flotilla why ${object}` }]
 }

@@ -1,4 +1,4 @@
-/** Tables for people: columns as wide as their widest cell, three spaces apart, like kubectl's. */
+/** Renders tables in kubectl's layout. */
 import { type Paint, plain, printable, type Tone, toneOf } from './output.ts'
 
 export interface ColumnDefinition {
@@ -20,19 +20,19 @@ export interface TableOptions {
   readonly noHeaders?: boolean
   /** A first column with each row's namespace. */
   readonly withNamespace?: boolean
-  /** Put before each name: `unit.flotilla.dev/`. */
+  /** A prefix for each name, such as `unit.flotilla.dev/`. */
   readonly namePrefix?: string
   readonly paint?: Paint
 }
 
-/** Remembers its widths, so that rows that come later stand under those that came before. */
+/** Remembers column widths, so that later rows align with earlier ones. */
 export interface TablePrinter {
-  /** With the header line when it is due. */
+  /** Includes the header on the first call. */
   print(rows: readonly Row[], first?: readonly string[]): string
 }
 
 const GAP = '   '
-/** Columns whose words have colours. */
+/** Columns whose values are colored. */
 const STATE_COLUMNS = new Set(['ACTIVE', 'SUB', 'READY', 'STATUS', 'TYPE'])
 
 /** `leading` names columns in front of the server's, filled from `print`'s second argument. */

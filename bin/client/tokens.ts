@@ -1,4 +1,4 @@
-/** `flotilla token …`: what other hosts join with. */
+/** `flotilla token`: manages join tokens. */
 import { X509Certificate } from 'node:crypto'
 import { humanDuration } from '../../crds/age.ts'
 import {
@@ -31,11 +31,11 @@ export interface TokenOptions {
 
 const SECRETS = `/api/v1/namespaces/${TOKEN_NAMESPACE}/secrets`
 const SLICES = '/apis/discovery.k8s.io/v1/namespaces/default/endpointslices'
-/** The Service that every server announces itself in, whatever its store. */
+/** Every server registers in this Service, whatever its store. */
 const OUR_SLICES = 'kubernetes.io/service-name=kubernetes'
 const LOOPBACK = /^(?:127\.|::1$|localhost$)/
 
-/** Prints the line that makes another host a member. */
+/** Creates a token and prints the join command. */
 export async function createToken(session: Session, options: TokenOptions): Promise<void> {
   const { api, out, signal } = session
   const ttlMs = parseDurationMs(options.ttl)
@@ -56,9 +56,9 @@ export async function createToken(session: Session, options: TokenOptions): Prom
   const token = `${parts.id}.${parts.secret}`
   const invitation = { server: new URL(server), token, caHash, asServer: options.server === true }
   await out.line(options.url ? urlOf(invitation) : lineOf(invitation))
-  const times = uses === undefined ? '' : uses === 1 ? ', once' : `, ${uses} times`
+  const times = uses === undefined ? '' : uses === 1 ? ', single use' : `, ${uses} uses`
   out.note(
-    `${options.url ? 'run "flotilla join URL" with it' : 'run it'} as root on the new ${options.server ? 'server' : 'machine'}; it counts ${ttlMs === 0 ? 'until flotilla token delete' : `for ${options.ttl}`}${times}`,
+    `${options.url ? 'run "flotilla join URL" with it' : 'run it'} as root on the new ${options.server ? 'server' : 'machine'}; valid ${ttlMs === 0 ? 'until deleted' : `for ${options.ttl}`}${times}`,
   )
 }
 
@@ -66,7 +66,7 @@ async function requireOwnEtcd({ api, signal }: Session): Promise<void> {
   await api.request('GET', '/flotilla.dev/control-plane/members', { signal }).catch((error: unknown) => {
     if (!isApiError(error, 404)) throw error
     throw new Error(
-      'no server can join this one, which runs no etcd of its own. To move an embedded store there: stop the server, flotilla backup FILE, flotilla restore FILE --store etcd --cluster-init, and start it with --store etcd --cluster-init',
+      'servers cannot join this one, because it runs no managed etcd. To migrate an embedded store: stop the server, flotilla backup FILE, flotilla restore FILE --store etcd --cluster-init, and start it with --store etcd --cluster-init',
       { cause: error },
     )
   })
@@ -75,14 +75,14 @@ async function requireOwnEtcd({ api, signal }: Session): Promise<void> {
 function usesIn(text: string | undefined): number | undefined {
   if (text === undefined) return undefined
   const uses = Number(text)
-  if (!Number.isInteger(uses) || uses < 1) throw new Error(`--uses ${text}: give a whole number, at least 1`)
+  if (!Number.isInteger(uses) || uses < 1) throw new Error(`--uses ${text}: expected a whole number, at least 1`)
   return uses
 }
 
-/** PEM, of the server's authority. Throws a sentence where the kubeconfig does not hold it. */
+/** The server's CA certificate in PEM format. Throws if the kubeconfig has none. */
 export function authorityOf({ api }: Session): string {
   if (api.caCertificate !== undefined) return api.caCertificate
-  throw new Error('the kubeconfig does not hold the authority of its server: use the one in the data directory')
+  throw new Error('the kubeconfig has no CA certificate: use the one in the server\'s data directory')
 }
 
 interface Slice {
@@ -90,7 +90,7 @@ interface Slice {
   readonly ports?: readonly { readonly port?: number }[]
 }
 
-/** Where other hosts reach a server, as the servers announce it; told where that is none. */
+/** An advertised server address that other hosts can reach. Warns if there is only loopback. */
 export async function reachableServer({ api, out, signal }: Session): Promise<string> {
   const { value } = await api.request('GET', SLICES, { query: { labelSelector: OUR_SLICES }, signal })
   const urls = ((value as { items?: readonly Slice[] }).items ?? []).flatMap(({ endpoints = [], ports = [] }) =>
@@ -99,14 +99,14 @@ export async function reachableServer({ api, out, signal }: Session): Promise<st
   const found = urls.find(({ host }) => !LOOPBACK.test(host))
   if (found) return `https://${found.host.includes(':') ? `[${found.host}]` : found.host}:${found.port}`
   if (LOOPBACK.test(new URL(api.server).hostname.replace(/^\[(.*)\]$/, '$1')))
-    out.note('the server listens on this host alone: start it with --listen 0.0.0.0:6443 before other hosts join')
+    out.note('the server listens only on loopback: start it with --listen 0.0.0.0:6443 before other hosts join')
   return api.server
 }
 
 export async function listTokens({ api, out, signal }: Session): Promise<void> {
   const { value } = await api.request('GET', SECRETS, { query: { fieldSelector: `type=${TOKEN_TYPE}` }, signal })
   const tokens = ((value as { items?: readonly ApiObject[] }).items ?? []).flatMap((one) => readTokenSecret(one) ?? [])
-  if (tokens.length === 0) return out.note('there are no tokens: make one with flotilla token create')
+  if (tokens.length === 0) return out.note('there are no tokens: create one with flotilla token create')
   const columns = ['id', 'ends in', 'used', 'admits', 'description'].map((name) => ({ name }))
   await out.write(tablePrinter(columns, { paint: out.paint }).print(tokens.map((token) => ({ cells: cellsOf(token) }))))
 }
@@ -130,5 +130,5 @@ export async function deleteToken({ api, out, signal }: Session, token: string):
   await api.request('DELETE', `${SECRETS}/${encodeURIComponent(tokenSecretName(id))}`, { signal }).catch((error) => {
     throw isApiError(error, 404) ? new Error(`there is no token ${id}`) : error
   })
-  await out.line(`token ${id} deleted: nobody joins with it any more`)
+  await out.line(`token ${id} deleted`)
 }

@@ -1,4 +1,4 @@
-/** `flotilla top`: who uses the fleet's processors and memory now. On a terminal it goes on until `q` or Ctrl-C. */
+/** `flotilla top`: current CPU and memory usage. */
 import type { ApiObject } from '../../crds/kind.ts'
 import type { NodeMetrics, PodMetrics, UnitMetrics } from '../../crds/load.ts'
 import type { Machine } from '../../crds/machine.ts'
@@ -18,15 +18,15 @@ interface TopOptions {
   readonly output?: string
 }
 
-/** What one of them uses; absent is what its machine does not tell. */
+/** Fields that the machine does not report are absent. */
 interface Used {
   readonly name: string
   readonly namespace?: string
   readonly machine?: string
-  /** Processors. */
+  /** In cores. */
   readonly cpu?: number
   readonly memoryBytes?: number
-  /** Of what the machine has, in percent. */
+  /** Percent of the machine's capacity. */
   readonly cpuPercent?: number
   readonly memoryPercent?: number
   readonly tasks?: number
@@ -41,9 +41,9 @@ interface Subject {
 export async function top(session: Session, word: string, options: TopOptions): Promise<number> {
   const subject = subjectOf(word)
   const compare = ORDERS.get(options.sortBy)
-  if (compare === undefined) throw new Error(`--sort-by ${options.sortBy} is unknown; there are cpu, memory and name`)
+  if (compare === undefined) throw new Error(`unknown --sort-by value "${options.sortBy}"; use cpu, memory or name`)
   if (options.output !== undefined && options.output !== 'json')
-    throw new Error(`-o ${options.output} is unknown; there is json`)
+    throw new Error(`unknown output format "${options.output}"; use json`)
   const { out, api } = session
   const namespace = options.allNamespaces ? undefined : (options.namespace ?? api.namespace)
   const look = async (signal: AbortSignal) =>
@@ -116,7 +116,7 @@ const SUBJECTS: Readonly<Record<string, Subject>> = {
 function subjectOf(word: string): Subject {
   const plural = word.replace(/s?$/, 's').replace(/^nodes$/, 'machines')
   const subject = Object.hasOwn(SUBJECTS, plural) ? SUBJECTS[plural] : undefined
-  if (subject === undefined) throw new Error(`there is no load of "${word}": give machines, units or pods`)
+  if (subject === undefined) throw new Error(`cannot show usage of "${word}"; use machines, units or pods`)
   return subject
 }
 
@@ -179,7 +179,7 @@ function given<T extends object>(fields: T): { [Name in keyof T]?: Exclude<T[Nam
 
 const UNKNOWN = '<unknown>'
 
-/** As kubectl top writes them. */
+/** Formatted as in kubectl top. */
 const cpuText = ({ cpu }: Used): string => (cpu === undefined ? UNKNOWN : `${Math.ceil(cpu * 1_000)}m`)
 const memoryText = ({ memoryBytes }: Used): string =>
   memoryBytes === undefined ? UNKNOWN : `${Math.round(memoryBytes / 2 ** 20)}Mi`

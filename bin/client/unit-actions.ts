@@ -1,6 +1,6 @@
 /**
- * What the machine of a unit does to it by hand: `flotilla restart`, `reload` and `kill`. The command ends when the unit is up
- * again. A set goes as its rolls do: no more than maxUnavailable at a time, and no further once one has not come up.
+ * `flotilla restart`, `reload` and `kill`. A set restarts like a rollout: at most maxUnavailable at a time, stopping at
+ * the first failure.
  */
 import { maxUnavailableOf } from '../../crds/max-unavailable.ts'
 import type { Unit } from '../../crds/unit.ts'
@@ -17,7 +17,7 @@ import { asUnit, holderOf, instancesOf, unitNameOf } from './units.ts'
 
 export type Verb = 'restart' | 'reload'
 
-/** 1 when something did not come up, or did not reload. */
+/** Returns 1 if a unit failed to restart or reload. */
 export async function restart(session: Session, words: readonly string[], verb: Verb = 'restart'): Promise<number> {
   const { api, signal } = session
   for (const name of words.map(unitNameOf)) {
@@ -30,11 +30,11 @@ export async function restart(session: Session, words: readonly string[], verb: 
   return 0
 }
 
-/** What nobody wants to run is not started behind their back. Who cannot reload says so itself. */
+/** Refuses to restart a unit that is meant to be stopped. Reloads are validated by the machine. */
 function checked(unit: Readonly<Unit>, verb: Verb): Readonly<Unit> {
   const { name } = unit.metadata
   if (verb === 'reload' || unit.spec.desiredState === 'launched' || isActive(unit)) return unit
-  throw new Error(`${name} is not to run (desiredState ${unit.spec.desiredState}): flotilla start ${name}`)
+  throw new Error(`${name} is not launched (desiredState ${unit.spec.desiredState}): flotilla start ${name}`)
 }
 
 async function restartSet(session: Session, set: Readonly<Unit>, verb: Verb): Promise<boolean> {
@@ -44,8 +44,8 @@ async function restartSet(session: Session, set: Readonly<Unit>, verb: Verb): Pr
   const placed = instances.filter((unit) => holderOf(unit) !== undefined)
   if (placed.length === 0) throw new Error(`no instance of ${name} is on any machine: flotilla why ${name}`)
   const atOnce = verb === 'reload' ? 1 : maxUnavailableOf(set.spec.maxUnavailable, instances.length)
-  if (atOnce === 0) throw new Error(`${name} has maxUnavailable 0, which holds it: restart its instances by name`)
-  if (placed.length < instances.length) out.note(`${instances.length - placed.length} instances are on no machine`)
+  if (atOnce === 0) throw new Error(`${name} has maxUnavailable 0, which blocks restarts: restart its instances by name`)
+  if (placed.length < instances.length) out.note(`${instances.length - placed.length} instances are not scheduled`)
   const units = placed.map((unit) => checked(unit, verb))
   return await restartAll(session, units, atOnce, verb)
 }
@@ -71,12 +71,12 @@ async function restartAll(
   } catch (error) {
     signal.throwIfAborted()
     if (!(error instanceof NotUpError)) throw error
-    if (told < units.length) out.note(`stopped there: ${units.length - told} of ${units.length} were not ${verb}ed`)
+    if (told < units.length) out.note(`aborted: ${units.length - told} of ${units.length} were not ${verb}ed`)
     return false
   }
 }
 
-/** Never rejects: one that cannot be asked has not been restarted, and that is its answer. */
+/** Never rejects: a failed request becomes a refusal in the answer. */
 async function restartOne(api: Api, unit: Readonly<Unit>, verb: Verb, signal: AbortSignal): Promise<ActionAnswer> {
   try {
     const answer = await actOn(api, unit.metadata.name, { do: verb }, signal)
@@ -86,7 +86,7 @@ async function restartOne(api: Api, unit: Readonly<Unit>, verb: Verb, signal: Ab
   }
 }
 
-/** Nothing for what runs, and for a service that does its work and ends. Older agents do not tell how it came to rest. */
+/** Empty if the unit runs or completed successfully. Older agents do not report why a unit stopped. */
 export function whyNotUp({ refused, after }: ActionAnswer): Pick<ActionAnswer, 'refused'> {
   const { activeState = '', subState = '', result, rest } = after ?? {}
   if (refused !== undefined || activeState === 'active') return {}
@@ -106,12 +106,11 @@ function downText(unit: Readonly<Unit>, why: string, verb: Verb): string {
   return `${name} was not ${verb}ed on ${holderOf(unit)}: ${printable(why)}\n  flotilla journal ${name} -n 50`
 }
 
-// Asks the machine of a unit to do something to it by hand (`units/NAME/action`).
 
-/** A little longer than the machine itself waits for a unit to stop and start. */
+/** Slightly longer than the agent waits for a unit to stop and start. */
 const TIMEOUT_MS = 220_000
 
-/** Resolves when it is done. Rejects with ApiError, or the signal's reason; a refusal of systemd's is in the answer. */
+/** Calls `units/NAME/action` and waits for it. A systemd failure is returned in the answer, not thrown. */
 export async function actOn(
   api: Api,
   unit: string,

@@ -1,4 +1,4 @@
-/** Plain systemd unit files: one becomes a Unit of the same name, as `fleetctl submit` had it. Pure. */
+/** Converts a plain systemd unit file to a Unit of the same name, like `fleetctl submit`. */
 import type { ApiObject } from '../../crds/kind.ts'
 import { checkUnitName } from '../../crds/unit-name.ts'
 
@@ -13,13 +13,13 @@ export interface DropIn {
   readonly content: string
 }
 
-/** Throws where the file's name is no unit's. */
+/** Throws if the file name is not a valid unit name. */
 export function unitOfFile(path: string, text: string, dropIns: readonly DropIn[]): ApiObject {
   const name = path === '-' ? '' : lastOf(path)
   const wrong = checkUnitName(name)
   if (wrong !== undefined)
     throw new Error(
-      dropInHint(path) ?? `it is a unit file, and a Unit takes its name from the file's: ${hint(name, wrong)}`,
+      dropInHint(path) ?? `a unit file's name is used as the Unit's name: ${hint(name, wrong)}`,
     )
   const spec = {
     content: linesOf(text),
@@ -32,7 +32,7 @@ function lastOf(path: string): string {
   return path.slice(path.lastIndexOf('/') + 1)
 }
 
-/** Line ends are those of Linux, whichever editor wrote the file. */
+/** Normalizes line endings to LF. */
 function linesOf(text: string): string {
   return withNewline(text.replace(/\r\n?/g, '\n'))
 }
@@ -40,13 +40,13 @@ function linesOf(text: string): string {
 function dropInHint(path: string): string | undefined {
   const unit = /(?:^|\/)([^/]+)\.d\/[^/]*$/.exec(path)?.[1]
   return unit !== undefined && path.endsWith('.conf') && checkUnitName(unit) === undefined
-    ? `it is a drop-in: apply ${unit} from the folder above, and its drop-ins come along`
+    ? `this is a drop-in: apply ${unit} from the parent directory, which includes its drop-ins`
     : undefined
 }
 
 function hint(name: string, wrong: string): string {
-  if (name === '') return 'give it as a file, such as -f web.service, or put it under spec.content of a manifest'
-  return `${wrong}; call it web.service, for example, or put it under spec.content of a manifest`
+  if (name === '') return 'pass it as a file, such as -f web.service, or put it under spec.content of a manifest'
+  return `${wrong}; rename it, for example to web.service, or put it under spec.content of a manifest`
 }
 
 export function withNewline(text: string): string {

@@ -1,6 +1,6 @@
 /**
- * One unit in the shape of `systemctl status`: the machine's own words about it where the machine answers, what the API
- * knows where it does not, and around them what systemd cannot know; or a set in a few lines. Pure.
+ * Renders a unit in the style of `systemctl status`, from the machine's own output if available and otherwise from the
+ * API, with fleet-level rows added. Also renders sets.
  */
 import { age } from '../../crds/age.ts'
 import type { Unit } from '../../crds/unit.ts'
@@ -11,7 +11,7 @@ import { holderOf } from './units.ts'
 
 export interface UnitView {
   readonly unit: Readonly<Unit>
-  /** What `systemctl status` says on its machine; undefined when it was not asked or did not answer. */
+  /** The output of `systemctl status` on the machine, if available. */
   readonly machineText: string | undefined
 }
 
@@ -42,7 +42,7 @@ function headLine(head: string, unit: Readonly<Unit>, paint: Paint): string {
 
 function fleetRows({ metadata, spec, status }: Readonly<Unit>): string[] {
   const machine = status?.machineName || spec.machineName
-  const holds = status?.machineName ? '' : ' (has not taken it yet)'
+  const holds = status?.machineName ? '' : ' (not yet claimed by its agent)'
   const set = metadata.annotations?.[INSTANCE_OF]
   return [
     row('Machine', machine ? `${machine}${holds}` : 'none'),
@@ -55,7 +55,7 @@ function row(label: string, text: string): string {
   return `${label.padStart(11)}: ${text}`
 }
 
-/** What is known without the machine. */
+/** Rows derived from the API object alone. */
 function knownRows(unit: Readonly<Unit>, now: Date): string[] {
   const { loadState, mainPID = 0, restarts = 0, exitStatus = 0 } = unit.status?.systemd ?? {}
   return [
@@ -68,7 +68,7 @@ function knownRows(unit: Readonly<Unit>, now: Date): string[] {
   ]
 }
 
-/** Only those that say something is not as it should be, and that the rows above do not say. */
+/** False conditions that the other rows do not already show. */
 function conditionRows({ status }: Readonly<Unit>): string[] {
   const wrong = (status?.conditions ?? []).filter((each) => each.status === 'False' && !TOLD_ABOVE.has(each.reason))
   return wrong.map(({ type, reason, message }) => row(type, printable(`${reason}: ${message}`)))
@@ -107,9 +107,8 @@ export function since({ status }: Readonly<Unit>, now: Date): string {
   return active ? ` since ${active.lastTransitionTime}; ${age(active.lastTransitionTime, now)} ago` : ''
 }
 
-// A set in a few lines: how many of it run, how its roll goes, and an instance a line. Pure.
 
-/** Those that do not run come first: a long set is looked at because of them. */
+/** Instances shown without --all. Inactive ones are listed first. */
 const SHOWN = 20
 
 interface SetView {
@@ -145,8 +144,8 @@ function counts({ status, spec }: Readonly<Unit>): string {
   const { replicas = 0, activeReplicas = 0, readyReplicas = 0, updatedReplicas = 0 } = status ?? {}
   const desired = status?.desiredReplicas ?? spec.replicas ?? 0
   const parts = [`${readyReplicas} of ${desired} ready`, `${activeReplicas} active`]
-  if (updatedReplicas < desired) parts.push(`${updatedReplicas} with the newest content`)
-  if (replicas !== desired) parts.push(`${replicas} there`)
+  if (updatedReplicas < desired) parts.push(`${updatedReplicas} up to date`)
+  if (replicas !== desired) parts.push(`${replicas} existing`)
   return parts.join(', ')
 }
 
@@ -157,7 +156,7 @@ function rollRow({ status }: Readonly<Unit>): string[] {
 
 function instanceLine(unit: Readonly<Unit>, width: number, paint: Paint, now: Date): string {
   const { tone, mark } = markOf(unit)
-  const where = holderOf(unit) ?? 'on no machine'
+  const where = holderOf(unit) ?? 'not scheduled'
   const state = `${paint(tone, activeText(unit))}${since(unit, now)}`
   return `  ${paint(tone, mark)} ${unit.metadata.name.padEnd(width)}  ${where}  ${printable(state)}`
 }

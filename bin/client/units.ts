@@ -1,4 +1,4 @@
-/** Units as commands take them: the name that is meant, where it is, and which units are the instances of a set. */
+/** Unit name resolution, location and set membership. */
 import type { ApiObject } from '../../crds/kind.ts'
 import type { Unit } from '../../crds/unit.ts'
 import { checkUnitName } from '../../crds/unit-name.ts'
@@ -7,7 +7,7 @@ import type { Api } from './api.ts'
 import { listObjects } from './objects.ts'
 import { UNITS } from './resources.ts'
 
-/** The machine that holds it, else the one that should; undefined while it is on none. */
+/** The machine that holds the unit, else the one it is scheduled to. */
 export function holderOf({ spec, status }: Readonly<Unit>): string | undefined {
   return status?.machineName || spec.machineName || undefined
 }
@@ -33,9 +33,9 @@ export function byName(one: Readonly<Unit>, other: Readonly<Unit>): number {
   return one.metadata.name.localeCompare(other.metadata.name, 'en', { numeric: true })
 }
 
-/** `web`, `unit/web.service` or `units/web.service` to the name of a Unit; `.service` is understood, as systemctl does. */
+/** Converts `web`, `unit/web.service` or `units/web.service` to a Unit name. As in systemctl, `.service` is implied. */
 export function unitNameOf(word: string): string {
   const name = word.replace(/^(units?|un)(\.flotilla\.dev)?\//i, '')
-  if (name.includes('/')) throw new Error(`"${word}" is no unit`)
+  if (name.includes('/')) throw new Error(`"${word}" is not a unit; run "flotilla get units" to list them`)
   return checkUnitName(name) === undefined ? name : `${name}.service`
 }

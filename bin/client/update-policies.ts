@@ -1,4 +1,4 @@
-/** UpdatePolicies by the names that people give, or all. */
+/** Looks up UpdatePolicies. */
 import type { UpdatePolicy } from '../../crds/update-policy.ts'
 import { isApiError } from '../../lib/api-error.ts'
 import { listObjects, readObject } from './objects.ts'
@@ -8,15 +8,14 @@ import type { Session } from './session.ts'
 export type Policy = Readonly<UpdatePolicy>
 type Asking = Pick<Session, 'api' | 'signal'>
 
-/** With the smallest one that works. */
-export const NO_POLICY = `there is no UpdatePolicy, so nobody updates the machines. This makes one that lets them reboot one at a time:
+export const NO_POLICY = `there is no UpdatePolicy, so machines are not updated. To create one that reboots them one at a time:
   echo '{apiVersion: flotilla.dev/v1, kind: UpdatePolicy, metadata: {name: default}, spec: {}}' | flotilla apply -f -`
 
 export async function allPolicies({ api, signal }: Asking): Promise<Policy[]> {
   return (await listObjects(api, UPDATE_POLICIES, { signal })).items as unknown as Policy[]
 }
 
-/** None for those who may not see them, and where the server has no such kind. */
+/** Empty if the user may not list policies or the server lacks the kind. */
 export async function visiblePolicies(asking: Asking): Promise<Policy[]> {
   try {
     return await allPolicies(asking)
@@ -26,7 +25,7 @@ export async function visiblePolicies(asking: Asking): Promise<Policy[]> {
   }
 }
 
-/** All where none is named. */
+/** Returns all policies if none is named. */
 export async function namedPolicies(asking: Asking, words: readonly string[]): Promise<Policy[]> {
   const names = words.map((word) => word.replace(/^(?:updatepolic(?:y|ies)|up)(?:\.flotilla\.dev)?\//i, ''))
   if (names.length === 0) return allPolicies(asking)

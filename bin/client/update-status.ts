@@ -1,4 +1,4 @@
-/** `flotilla update status`: each UpdatePolicy in a sentence, and its machines with what they wait for. */
+/** `flotilla update status`: summarizes each UpdatePolicy and its machines. */
 import { shareOut } from '../../controllers/update/members.ts'
 import type { Machine } from '../../crds/machine.ts'
 import { findCondition } from '../../lib/conditions.ts'
@@ -18,7 +18,7 @@ interface MachineLine {
   readonly name: string
   readonly phase: string
   readonly version: string
-  /** What it waits for, or why it stands still. */
+  /** Why the machine is waiting. */
   readonly message: string
 }
 
@@ -30,7 +30,7 @@ interface PolicyStatus {
   readonly updated: number
   readonly failed: number
   readonly holders: readonly string[]
-  /** The command that leads on, where it waits for somebody. */
+  /** The command that unblocks the rollout, if it needs user action. */
   readonly next?: string
   readonly machines: readonly MachineLine[]
 }
@@ -64,7 +64,7 @@ function statusOf(policy: Policy, own: readonly Readonly<Machine>[], now: Date):
   return {
     name: metadata.name,
     phase: spec.paused ? 'Paused' : phase,
-    message: said ?? 'no controller has looked at it yet: see that "flotilla controllers" runs',
+    message: said ?? 'no status yet: check that "flotilla controllers" is running',
     ...{ total, updated, failed, holders },
     ...(next && { next: `flotilla update ${next} ${metadata.name}` }),
     machines: own.map((machine) => ({

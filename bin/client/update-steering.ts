@@ -1,4 +1,4 @@
-/** `flotilla update pause|resume|approve|rollback` and `flotilla reboot`: each sets a wish that the update controller heeds. */
+/** `flotilla update pause|resume|approve|rollback` and `flotilla reboot`: record requests for the update controller. */
 import type { ApiObject } from '../../crds/kind.ts'
 import type { Machine } from '../../crds/machine.ts'
 import { REBOOT_REQUEST, wantsReboot } from '../../crds/update-turns.ts'
@@ -15,7 +15,7 @@ export async function steer(session: Session, step: Step, words: readonly string
   const policies = await namedPolicies(session, words)
   if (policies.length === 0) throw new Error(NO_POLICY)
   if (words.length === 0 && step !== 'pause' && policies.length > 1)
-    throw new Error(`say which: ${policies.map(({ metadata }) => metadata.name).join(', ')}`)
+    throw new Error(`specify a policy: ${policies.map(({ metadata }) => metadata.name).join(', ')}`)
   for (const { metadata } of policies) {
     const { name } = metadata
     const said = await change(session, UPDATE_POLICIES, name, (object) => WISHES[step](object as unknown as Policy))
@@ -26,7 +26,7 @@ export async function steer(session: Session, step: Step, words: readonly string
 
 async function tellIfPaused({ api, signal, out }: Session, name: string): Promise<void> {
   const { spec } = (await readObject(api, UPDATE_POLICIES, name, { signal })) as unknown as Policy
-  if (spec.paused) out.note(`it is paused: flotilla update resume ${name}`)
+  if (spec.paused) out.note(`the policy is paused: flotilla update resume ${name}`)
 }
 
 export async function reboot(session: Session, words: readonly string[]): Promise<void> {
@@ -42,17 +42,17 @@ function wishToReboot(machine: Readonly<Machine>, policies: readonly Policy[]): 
   const policy = policyOf(machine, policies)
   if (policy === undefined)
     throw new Error(
-      `no UpdatePolicy is about ${name}, so it gets no turn: flotilla drain ${name}, then flotilla exec ${name} -- systemctl reboot`,
+      `no UpdatePolicy selects ${name}, so it cannot get a reboot slot: flotilla drain ${name}, then flotilla exec ${name} -- systemctl reboot`,
     )
   const { bootID } = machine.status ?? {}
-  if (bootID === undefined) throw new Error(`the agent of ${name} has not said yet which boot it is`)
-  const said = `reboots when its turn by updatepolicy/${policy.metadata.name} comes; flotilla why machine/${name} says what it waits for`
+  if (bootID === undefined) throw new Error(`the agent on ${name} has not reported its boot ID yet`)
+  const said = `will reboot when updatepolicy/${policy.metadata.name} grants it a slot; for details: flotilla why machine/${name}`
   return wantsReboot(machine) ? { said } : { patch: { metadata: { annotations: { [REBOOT_REQUEST]: bootID } } }, said }
 }
 
 const TRIES = 5
 
-/** Guarded by the version it was decided on: lists are written whole, and others may be writing theirs. */
+/** Uses optimistic concurrency, because lists are replaced whole and other clients also write them. */
 async function change(
   { api, signal }: Session,
   type: ResourceType,

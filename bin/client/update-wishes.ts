@@ -1,11 +1,11 @@
-/** What `flotilla update pause|resume|approve|rollback` asks of a policy. Pure. */
+/** The policy patches for `flotilla update pause|resume|approve|rollback`. */
 import { rollbackApproval } from '../../crds/update-approvals.ts'
 import type { UpdatePolicy } from '../../crds/update-policy.ts'
 
 export type Step = 'pause' | 'resume' | 'approve' | 'rollback'
 
 export interface Wish {
-  /** A merge patch; undefined: it is so already. */
+  /** A merge patch; absent if nothing needs to change. */
   readonly patch?: object
   readonly said: string
 }
@@ -14,21 +14,21 @@ export const WISHES: Readonly<Record<Step, (policy: Readonly<UpdatePolicy>) => W
   pause: ({ spec }) =>
     spec.paused
       ? { said: 'was paused already' }
-      : { patch: { spec: { paused: true } }, said: 'paused: no machine gets a turn' },
+      : { patch: { spec: { paused: true } }, said: 'paused: no more reboot slots are granted' },
   resume: ({ spec }) =>
     spec.paused ? { patch: { spec: { paused: false } }, said: 'resumed' } : { said: 'was not paused' },
   approve: ({ spec, status }) => {
     const { awaiting } = status ?? {}
-    if (awaiting === undefined || spec.approvals?.includes(awaiting.approval)) return { said: 'waits for no approval' }
+    if (awaiting === undefined || spec.approvals?.includes(awaiting.approval)) return { said: 'is not waiting for approval' }
     return { ...approving(spec, awaiting.approval), said: `approved: ${awaiting.message}` }
   },
   rollback: ({ metadata, spec }) => {
     if (spec.release === undefined)
-      throw new Error(`updatepolicy/${metadata.name} has no spec.release: updates of packages cannot be taken back`)
+      throw new Error(`updatepolicy/${metadata.name} has no spec.release: package updates cannot be rolled back`)
     const { version } = spec.release
     const word = rollbackApproval(version)
-    if (spec.approvals?.includes(word)) return { said: `goes back from ${version} already` }
-    return { ...approving(spec, word), said: `its machines go back from ${version}, each in its turn` }
+    if (spec.approvals?.includes(word)) return { said: `is already rolling back from ${version}` }
+    return { ...approving(spec, word), said: `is rolling back from ${version} as reboot slots become free` }
   },
 }
 

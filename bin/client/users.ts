@@ -1,4 +1,4 @@
-/** `flotilla user …`: people with an access of their own. */
+/** `flotilla user`: manages users and their tokens. */
 import { renderKubeconfig } from '../../api-server/auth/kubeconfig.ts'
 import { TOKEN_NAMESPACE } from '../../crds/bootstrap-token.ts'
 import type { ApiObject } from '../../crds/kind.ts'
@@ -13,13 +13,13 @@ const RBAC = '/apis/rbac.authorization.k8s.io/v1'
 const BINDINGS = `${RBAC}/clusterrolebindings`
 const USER_LABEL = 'flotilla.dev/user'
 
-/** Prints a kubeconfig for `name`, who may from then on do what the role gives. */
+/** Creates a user bound to `role` and prints their kubeconfig. */
 export async function createUser(session: Session, name: string, { role }: { readonly role: string }): Promise<void> {
   const { api, out, signal } = session
-  if (!isUserName(name)) throw new Error(`"${name}" cannot be a user's name: use letters, digits, and . _ @ + -`)
+  if (!isUserName(name)) throw new Error(`"${name}" is not a valid user name: use letters, digits, and . _ @ + -`)
   const caCertificate = authorityOf(session)
   if ((await tokensOf(session, name)).length > 0)
-    throw new Error(`there is a user ${name} already: flotilla user remove ${name} takes the old access back`)
+    throw new Error(`user ${name} already exists: revoke the old credentials with flotilla user remove ${name}`)
   await api.request('GET', `${RBAC}/clusterroles/${encodeURIComponent(role)}`, { signal }).catch((error) => {
     throw isApiError(error, 404) ? new Error(`there is no role ${role}: see kubectl get clusterroles`) : error
   })
@@ -45,7 +45,7 @@ async function bind({ api, signal }: Session, name: string, role: string): Promi
     subjects: [{ apiGroup: 'rbac.authorization.k8s.io', kind: 'User', name }],
   }
   const path = `${BINDINGS}/${encodeURIComponent(bindingOf(name))}`
-  await api.request('DELETE', path, { signal }).catch(unlessMissing) // left by a create or remove that was cut off
+  await api.request('DELETE', path, { signal }).catch(unlessMissing) // left by an interrupted create or remove
   await api.request('POST', BINDINGS, { body, signal })
 }
 
@@ -75,7 +75,7 @@ export async function listUsers(session: Session): Promise<void> {
       ? []
       : [{ cells: [name, roles.get(bindingOf(name)) ?? '', secret.metadata.creationTimestamp] }]
   })
-  if (rows.length === 0) return out.note('there are no users: make one with flotilla user create NAME --role edit')
+  if (rows.length === 0) return out.note('there are no users: create one with flotilla user create NAME --role edit')
   const columns = ['name', 'role', 'since'].map((name) => ({ name }))
   await out.write(tablePrinter(columns, { paint: out.paint }).print(rows))
 }
@@ -87,7 +87,7 @@ export async function removeUser(session: Session, name: string): Promise<void> 
   for (const { metadata } of tokens)
     await api.request('DELETE', `${SECRETS}/${metadata.name}`, { signal }).catch(unlessMissing)
   await api.request('DELETE', `${BINDINGS}/${encodeURIComponent(bindingOf(name))}`, { signal }).catch(unlessMissing)
-  await out.line(`user ${name} removed: the kubeconfig counts no more`)
+  await out.line(`user ${name} removed: their kubeconfig is revoked`)
 }
 
 function unlessMissing(error: unknown): void {

@@ -1,4 +1,4 @@
-/** Why a machine does or does not take units. Pure. */
+/** Explains whether a machine accepts workloads. */
 import { TURN } from '../../controllers/update/turn.ts'
 import type { Pod } from '../../crds/core/index.ts'
 import { DRAINED, isDraining } from '../../crds/drain.ts'
@@ -15,10 +15,10 @@ import { nextOfUpdate, whyUpdate } from './why-update.ts'
 
 interface MachineSight {
   readonly machine: Readonly<Machine>
-  /** Those bound to it. */
+  /** Units bound to the machine. */
   readonly units: readonly Readonly<Unit>[]
   readonly pods?: readonly Readonly<Pod>[]
-  /** The one that it follows. */
+  /** The policy that selects the machine. */
   readonly policy?: Readonly<UpdatePolicy> | undefined
 }
 
@@ -40,14 +40,14 @@ export function whyMachine({ machine, units, pods = [], policy }: MachineSight):
       verdict: 'is not ready: its agent has never reported',
       tone: 'bad',
       because: facts,
-      next: [`see on ${name} whether "flotilla agent" runs and reaches this server`],
+      next: [`check that "flotilla agent" is running on ${name} and can reach this server`],
     }
   const because = [`${ready.reason}: ${ready.message}`, ...facts]
   if (ready.status === 'True') {
     const { next, ...rest } = availability(machine)
     return { ...rest, because, next: [...next, ...nextOfUpdate(machine, policy)] }
   }
-  const verdict = isSilent ? 'is not heard of any more' : 'is not ready'
+  const verdict = isSilent ? 'has stopped sending heartbeats' : 'is not ready'
   return { verdict, tone: 'bad', because, next: nextFor(name, ready) }
 }
 
@@ -56,20 +56,20 @@ function availability({ metadata, spec, status }: Readonly<Machine>): Omit<Expla
   const drained = findCondition(status?.conditions, DRAINED)
   const drain = drained?.status === 'True' ? 'is ready, and drained' : 'is ready, and being drained'
   const isBudgetShort = drained?.status !== 'True' && drained?.message.includes('disruption budget')
-  const ofBudget = isBudgetShort ? ['start more of what the budget is about, or ask less of it: kubectl edit pdb'] : []
+  const ofBudget = isBudgetShort ? ['scale up the workload or relax its disruption budget: kubectl edit pdb'] : []
   const isForUpdate = metadata.annotations?.[TURN] !== undefined
   if (isDraining({ spec }) && isForUpdate) return { verdict: `${drain} for its update`, tone: 'warn', next: ofBudget }
   if (isDraining({ spec })) return { verdict: drain, tone: 'warn', next: [...ofBudget, uncordon] }
   if (spec?.unschedulable) return { verdict: 'is ready, and takes no new units', tone: 'warn', next: [uncordon] }
   const isTainted = spec?.taints?.some(({ effect }) => effect !== 'PreferNoSchedule')
-  if (isTainted) return { verdict: 'is ready, and tainted', tone: 'warn', next: ['take spec.taints away to use it'] }
+  if (isTainted) return { verdict: 'is ready, and tainted', tone: 'warn', next: ['remove spec.taints to use it'] }
   return { verdict: 'is ready', tone: 'good', next: [] }
 }
 
 function nextFor(name: string, { status, reason }: Condition): string[] {
   if (reason === CERTIFICATE_EXPIRED) return [`on ${name}, ${JOIN_AGAIN}`]
   if (status === 'Unknown')
-    return [`see whether ${name} is up, whether its agent runs there, and whether it reaches this server`]
+    return [`check that ${name} is up and that its agent is running and can reach this server`]
   return [`flotilla exec ${name} -- systemctl --failed`, `flotilla get machine ${name} -o yaml`]
 }
 
@@ -92,7 +92,7 @@ function otherConditions({ status }: Readonly<Machine>): string[] {
 function unitCount({ length }: readonly unknown[], active: number | undefined): string {
   if (length === 0) return 'no units are placed on it'
   const placed = length === 1 ? '1 unit is placed on it' : `${length} units are placed on it`
-  return active === undefined ? `${placed}, and nobody knows how they are` : `${placed}, ${active} of them active`
+  return active === undefined ? `${placed}, status unknown` : `${placed}, ${active} of them active`
 }
 
 function podCount({ length }: readonly unknown[]): string[] {

@@ -1,4 +1,4 @@
-/** Why a pod does or does not run: on no machine, on one that is silent, or what its containers say. Pure. */
+/** Explains a pod's state from its scheduling, its machine and its containers. */
 import { controllerKind } from '../../controllers/owner-references.ts'
 import type { Diagnosis } from '../../controllers/scheduler/simulate.ts'
 import type { Pod } from '../../crds/core/index.ts'
@@ -8,9 +8,9 @@ import { type Explanation, machinesSay } from './why-unit.ts'
 
 export interface PodSight {
   readonly pod: Readonly<Pod>
-  /** The one it is on; undefined where that does not exist. */
+  /** Undefined if the pod is unscheduled or its machine does not exist. */
   readonly machine: Readonly<Machine> | undefined
-  /** What each machine says to it; only of one that is on none. */
+  /** Per-machine scheduling results; only for an unscheduled pod. */
   readonly diagnosis: Diagnosis | undefined
 }
 
@@ -22,7 +22,7 @@ export function whyPod({ pod, machine, diagnosis }: PodSight): Explanation {
   const isWell = ready?.status === 'True'
   if (metadata.deletionTimestamp) {
     const holders = (metadata.finalizers ?? []).map((finalizer) => `held by the finalizer ${finalizer}`)
-    const because = [...holders, ...(spec.nodeName ? [`${spec.nodeName} ends it`] : [])]
+    const because = [...holders, ...(spec.nodeName ? [`${spec.nodeName} is terminating it`] : [])]
     const next = spec.nodeName && !isWell ? waysToFree(pod) : []
     return { verdict: `is being deleted since ${metadata.deletionTimestamp}`, tone: 'warn', because, next }
   }
@@ -30,11 +30,11 @@ export function whyPod({ pod, machine, diagnosis }: PodSight): Explanation {
   if (!isWell) {
     const isMember = controllerKind(pod) === 'StatefulSet'
     return {
-      verdict: `nobody knows whether it runs: its machine ${spec.nodeName} is ${machine ? 'not ready' : 'gone'}`,
+      verdict: `is in an unknown state: its machine ${spec.nodeName} is ${machine ? 'not ready' : 'gone'}`,
       tone: 'bad',
       because: [
         ...(ready ? [`${ready.reason}: ${ready.message}`] : []),
-        ...(isMember ? ['its StatefulSet makes no other before this one is gone, so that no two run'] : []),
+        ...(isMember ? ['its StatefulSet creates no replacement until this pod is deleted, so that two never run at once'] : []),
       ],
       next: [
         machine ? `flotilla why machine/${spec.nodeName}` : 'flotilla get machines',
@@ -49,10 +49,10 @@ export function whyPod({ pod, machine, diagnosis }: PodSight): Explanation {
   ])
 }
 
-/** Of a machine that does not come back. */
+/** How to release a pod from a machine that will not return. */
 function waysToFree({ metadata, spec }: Readonly<Pod>): string[] {
   const pod = `kubectl delete pod ${metadata.name} -n ${metadata.namespace ?? 'default'} --force`
-  return [`if ${spec.nodeName} is off for good: kubectl delete machine ${spec.nodeName}, or ${pod}`]
+  return [`if ${spec.nodeName} is permanently down: kubectl delete machine ${spec.nodeName}, or ${pod}`]
 }
 
 function onMachine(pod: Readonly<Pod>, next: readonly string[]): Explanation {
@@ -68,14 +68,14 @@ function onMachine(pod: Readonly<Pod>, next: readonly string[]): Explanation {
   }
 }
 
-/** By the reason for which a container waits. */
+/** Keyed by the container's waiting reason. */
 const REMEDIES: Readonly<Record<string, string>> = {
-  ErrImagePull: 'correct the name of the image, or bring it: flotilla image load FILE.tar',
-  ImagePullBackOff: 'correct the name of the image, or bring it: flotilla image load FILE.tar',
-  ErrImageNeverPull: 'bring the image to the machine: flotilla image load FILE.tar',
-  CreateContainerConfigError: 'make the ConfigMap or Secret that it names; the container starts as soon as it is there',
-  FailedMount: 'make what the volume names, or use one of another type: emptyDir, hostPath, configMap, secret',
-  CrashLoopBackOff: 'see what it wrote before it ended: kubectl logs --previous',
+  ErrImagePull: 'correct the image name, or load the image: flotilla image load FILE.tar',
+  ImagePullBackOff: 'correct the image name, or load the image: flotilla image load FILE.tar',
+  ErrImageNeverPull: 'load the image onto the machine: flotilla image load FILE.tar',
+  CreateContainerConfigError: 'create the missing ConfigMap or Secret; the container then starts automatically',
+  FailedMount: 'create the object that the volume references, or use another type: emptyDir, hostPath, configMap, secret',
+  CrashLoopBackOff: 'read the logs of the crashed container: kubectl logs --previous',
 }
 
 function remedies({ status }: Readonly<Pod>): string[] {
@@ -85,14 +85,14 @@ function remedies({ status }: Readonly<Pod>): string[] {
 
 const VERDICTS: Readonly<Record<string, string>> = {
   Running: 'runs',
-  Succeeded: 'has done its work',
+  Succeeded: 'has completed',
   Failed: 'has failed',
 }
 
 function notPlaced({ spec }: Readonly<Pod>, diagnosis: Diagnosis | undefined, describe: string): Explanation {
-  const verdict = 'does not run: it is on no machine'
+  const verdict = 'does not run: it is not scheduled'
   const gates = (spec.schedulingGates ?? []).map(({ name }) => `waits for its scheduling gate ${name}`)
-  if (gates.length > 0) return { verdict, tone: 'warn', because: gates, next: ['whoever set the gate takes it away'] }
+  if (gates.length > 0) return { verdict, tone: 'warn', because: gates, next: ['remove the gate, or wait for the controller that set it'] }
   const said = diagnosis && machinesSay(diagnosis)
   if (said) {
     const because = [...said.because, ...(lacksRoom(diagnosis) && (spec.priority ?? 0) > 0 ? [NO_PREEMPTION] : [])]
@@ -100,10 +100,10 @@ function notPlaced({ spec }: Readonly<Pod>, diagnosis: Diagnosis | undefined, de
   }
   if (diagnosis)
     return { verdict, tone: 'bad', because: ['there are no machines'], next: ['start an agent: "flotilla up"'] }
-  return { verdict, tone: 'warn', because: [`scheduler ${spec.schedulerName} is to place it`], next: [describe] }
+  return { verdict, tone: 'warn', because: [`waiting for scheduler ${spec.schedulerName}`], next: [describe] }
 }
 
-const NO_PREEMPTION = 'its priority places it before others that wait; nothing that runs is taken off a machine for it'
+const NO_PREEMPTION = 'its priority puts it ahead of other pending pods, but running workloads are not preempted'
 
 function lacksRoom({ machines }: Diagnosis): boolean {
   return machines.some(({ refusals }) => refusals.some(({ rule }) => rule === 'resources'))
@@ -113,11 +113,11 @@ function containersSay({ status }: Readonly<Pod>): string[] {
   return [...(status?.initContainerStatuses ?? []), ...(status?.containerStatuses ?? [])].flatMap((container) => {
     const { name, state, restartCount } = container
     const { waiting, terminated } = state ?? {}
-    const restarts = restartCount > 0 ? [`${name}: started again ${restartCount} times`] : []
+    const restarts = restartCount > 0 ? [`${name}: restarted ${restartCount} times`] : []
     if (waiting) return [`${name}: ${[waiting.reason, waiting.message].filter(Boolean).join(': ')}`, ...restarts]
     if (terminated)
       return [
-        `${name}: ended with ${terminated.exitCode}${terminated.reason ? ` (${terminated.reason})` : ''}`,
+        `${name}: exited with code ${terminated.exitCode}${terminated.reason ? ` (${terminated.reason})` : ''}`,
         ...restarts,
       ]
     return restarts

@@ -1,11 +1,11 @@
-/** What NetworkPolicies say to those who want to reach a pod. Pure. */
+/** Evaluates NetworkPolicy ingress rules for `flotilla why`. */
 import type { NetworkPolicy } from '../../crds/core/network.ts'
 import type { ObjectOf } from '../../crds/kind.ts'
 import { selects } from '../../crds/label-selector.ts'
 
 export type Policy = ObjectOf<typeof NetworkPolicy>
 
-/** Those that decide who gets in to a pod with these labels. */
+/** The ingress policies that select a pod with these labels. */
 export function policiesOn(
   policies: readonly Readonly<Policy>[],
   labels: Readonly<Record<string, string>>,
@@ -18,11 +18,11 @@ export function policiesOn(
 interface Door {
   readonly port: number
   readonly protocol: string
-  /** What its pod calls its ports. */
+  /** The pod's named ports. */
   readonly names: readonly { readonly name?: string | undefined; readonly port: number }[]
 }
 
-/** Whether they let nobody in at all: each rule of any of them opens what it names. */
+/** Whether the policies deny all traffic to the port. */
 export function closedBy(policies: readonly Readonly<Policy>[], door: Door): boolean {
   const rules = policies.flatMap(({ spec }) => spec?.ingress ?? [])
   return policies.length > 0 && !rules.some(({ ports = [] }) => ports.length === 0 || ports.some(opens(door)))

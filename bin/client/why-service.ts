@@ -1,4 +1,4 @@
-/** Where the way through a Service ends: at its selector, at who is behind it, at a port, a policy or a machine. Pure. */
+/** Explains where traffic to a Service fails: selector, backends, ports, policies or machines. */
 import { backendOfPod, backendOfUnit } from '../../controllers/endpoint-slices/backends.ts'
 import { isReady, isTerminal } from '../../controllers/pod-state.ts'
 import type { EndpointSlice, Pod, Service } from '../../crds/core/index.ts'
@@ -14,7 +14,7 @@ import { whyPod } from './why-pod.ts'
 import { closedBy, type Policy, policiesOn } from './why-policy.ts'
 import type { Explanation } from './why-unit.ts'
 
-/** What a machine got that tried to connect: by its own words where it was refused. */
+/** The result of a connection attempt from one machine. */
 export interface Attempt {
   readonly machine: string
   readonly address: string
@@ -24,26 +24,26 @@ export interface Attempt {
 
 export interface ServiceSight {
   readonly service: Readonly<Service>
-  /** Those of its namespace. */
+  /** Pods in the Service's namespace. */
   readonly pods: readonly Readonly<Pod>[]
   readonly policies: readonly Readonly<Policy>[]
-  /** Those that it may find. */
+  /** Units that the Service can select. */
   readonly units: readonly Readonly<Unit>[]
   readonly slices: readonly Readonly<EndpointSlice>[]
   readonly machines: readonly Readonly<Machine>[]
-  /** Undefined where the machines could not be asked. */
+  /** Undefined if the machines could not be probed. */
   readonly attempts: readonly Attempt[] | undefined
 }
 
-/** Somebody with the labels that the Service asks for. */
+/** A pod or unit that matches the selector. */
 interface Member {
   readonly name: string
   readonly labels: Readonly<Record<string, string>>
   readonly isUnit: boolean
-  /** Why nobody is sent to it, before its ports are looked at. */
+  /** Why it receives no traffic, regardless of ports. */
   readonly trouble: Trouble | undefined
   readonly ports: readonly NamedPort[]
-  /** Names of those ports of the Service that lead to it. */
+  /** Names of the Service ports that resolve to it. */
   readonly reached: readonly string[]
 }
 
@@ -65,38 +65,37 @@ export function whyService(sight: ServiceSight): Explanation {
     return { verdict: `is being deleted since ${metadata.deletionTimestamp}`, tone: 'warn', because: [], next: [] }
   if (spec.type === 'ExternalName')
     return {
-      verdict: `is another name for ${spec.externalName}`,
+      verdict: `is an alias for ${spec.externalName}`,
       tone: 'good',
-      because: ['it has no address and no endpoints of its own: whoever looks it up goes there'],
+      because: ['it has no address or endpoints; DNS resolves it to the external name'],
       next: [],
     }
   if (!spec.ports?.length && spec.clusterIP !== 'None')
-    return { ...NOWHERE, because: ['it has no ports'], next: ['give it spec.ports'] }
+    return { ...NOWHERE, because: ['it has no ports'], next: ['set spec.ports'] }
   if (Object.keys(spec.selector ?? {}).length === 0) return ofWritten(sight)
   const members = membersOf(sight)
   return members.length === 0 ? ofNobody(sight) : ofMembers(sight, members)
 }
 
-const NOWHERE = { verdict: 'leads nowhere', tone: 'bad' } as const
+const NOWHERE = { verdict: 'has no working endpoints', tone: 'bad' } as const
 
 function ofWritten({ service, slices, machines }: ServiceSight): Explanation {
   const { name, namespace = 'default' } = service.metadata
   const count = endpointsIn(slices).length
   if (count > 0)
     return {
-      verdict: `leads to ${countOf(count, 'endpoint')}`,
+      verdict: `routes to ${countOf(count, 'endpoint')}`,
       tone: 'good',
-      because: ['it has no selector: somebody wrote its endpoints', ...outsiders(machines).map(({ fact }) => fact)],
+      because: ['it has no selector; its endpoints are managed manually', ...outsiders(machines).map(({ fact }) => fact)],
       next: [],
     }
   return {
     ...NOWHERE,
-    because: ['it has no selector, and nobody wrote endpoints for it'],
-    next: [`give it spec.selector, or write Endpoints of the name ${name} in the namespace ${namespace}`],
+    because: ['it has no selector and no manually created endpoints'],
+    next: [`set spec.selector, or create Endpoints named ${name} in the namespace ${namespace}`],
   }
 }
 
-// Nobody has the labels
 
 function ofNobody({ service, pods, units }: ServiceSight): Explanation {
   const { metadata, spec } = service
@@ -117,7 +116,7 @@ function ofNobody({ service, pods, units }: ServiceSight): Explanation {
     ...NOWHERE,
     because: [
       ...because,
-      `the nearest is ${nearest.name}: it has ${own === undefined ? 'no' : `${key}=${own}, not`} ${missing}`,
+      `the closest match is ${nearest.name}: it has ${own === undefined ? 'no' : `${key}=${own}, not`} ${missing}`,
     ],
     next: [
       ...select,
@@ -137,7 +136,7 @@ const unitMember = ({ metadata }: Readonly<Unit>): Labelled => ({
   labels: metadata.labels ?? {},
 })
 
-/** Who meets most of it; where nobody meets any, who has a value that may have been meant. */
+/** The candidate that matches the most labels, or else has the most similar value. */
 function nearestOf(selector: Readonly<Record<string, string>>, candidates: readonly Labelled[]): Labelled | undefined {
   const wanted = Object.entries(selector)
   const points = ({ labels }: Labelled): number =>
@@ -150,7 +149,6 @@ function nearestOf(selector: Readonly<Record<string, string>>, candidates: reado
   return best && best.points > 0 ? best.each : undefined
 }
 
-// Somebody has
 
 function membersOf({ service, pods, units, machines }: ServiceSight): Member[] {
   const isBehind = ({ metadata }: Readonly<Pod | Unit>) =>
@@ -179,7 +177,7 @@ function membersOf({ service, pods, units, machines }: ServiceSight): Member[] {
   ]
 }
 
-/** A set stands for itself only where none of its instances is there to do so. */
+/** A set is listed only if none of its instances match. */
 function withoutSets(units: readonly Readonly<Unit>[]): readonly Readonly<Unit>[] {
   const sets = new Set(units.map(({ metadata }) => metadata.annotations?.[INSTANCE_OF]))
   return units.filter((unit) => !isParent(unit) || !sets.has(unit.metadata.name))
@@ -204,7 +202,7 @@ function unitTrouble(unit: Readonly<Unit>): Trouble | undefined {
     }
   if (!spec.ports?.length)
     return {
-      fact: 'does not say where it listens',
+      fact: 'declares no ports',
       next: `give unit/${metadata.name} spec.ports, such as [{name: web, port: 80}]`,
     }
   if (!isActive(unit) || status?.currentState !== 'launched') return { fact: 'does not run', next }
@@ -227,7 +225,7 @@ function ofMembers(sight: ServiceSight, members: readonly Member[]): Explanation
   const verdict = troubles.length === 0 ? countOf(through, 'endpoint') : `${through} of ${members.length} endpoints`
   const rest = found.length - MAX_SHOWN
   return {
-    verdict: isLost ? NOWHERE.verdict : `leads to ${verdict}`,
+    verdict: isLost ? NOWHERE.verdict : `routes to ${verdict}`,
     tone: isLost ? 'bad' : found.length > 0 ? 'warn' : 'good',
     because: [
       ...found.slice(0, MAX_SHOWN).map(({ fact }) => fact),
@@ -238,10 +236,10 @@ function ofMembers(sight: ServiceSight, members: readonly Member[]): Explanation
   }
 }
 
-const NOT_TRIED = 'no machine was asked to connect: that takes the right to run commands on machines'
+const NOT_TRIED = 'connectivity was not tested, because that requires permission to exec on machines'
 const NOT_WRITTEN: Trouble = {
-  fact: 'its endpoints are not written yet',
-  next: 'see whether "flotilla up" or "flotilla controllers" runs, and whether there is a network: flotilla get subnets',
+  fact: 'its endpoints have not been created yet',
+  next: 'check that "flotilla up" or "flotilla controllers" is running and that a network exists: flotilla get subnets',
 }
 
 /** The Service targets a port name that the member lacks, or a port number that a unit does not declare. */
@@ -256,7 +254,7 @@ function lostPort({ service }: ServiceSight, { name, ports, reached, isUnit }: M
     return isUnit ? { fact, next } : undefined
   }
   return {
-    fact: `has no ${lost.protocol} port of the name ${lost.targetPort}; it has ${own.join(', ') || 'none'}`,
+    fact: `has no ${lost.protocol} port named ${lost.targetPort}; it has ${own.join(', ') || 'none'}`,
     next: `set targetPort of port ${lost.port} to one that ${name} has, or name its port ${lost.targetPort}`,
   }
 }
@@ -270,7 +268,7 @@ function policyTrouble(sight: ServiceSight, member: Member): Trouble | undefined
   const names = about.map(({ metadata }) => metadata.name)
   const namespace = sight.service.metadata.namespace ?? 'default'
   return {
-    fact: `lets nobody in at port ${shut.port}: so says NetworkPolicy ${names.join(', ')}`,
+    fact: `denies all traffic to port ${shut.port} because of NetworkPolicy ${names.join(', ')}`,
     next: `allow it in spec.ingress: kubectl edit networkpolicy ${names[0]} -n ${namespace}`,
   }
 }
@@ -280,7 +278,7 @@ function deaf({ slices, attempts = [] }: ServiceSight, { name, isUnit, ports }: 
   for (const { target, address, port } of endpointsIn(slices)) {
     const tried = attempts.filter((attempt) => attempt.address === address && attempt.port === port)
     if (target !== name || tried.length === 0 || tried.some(({ answer }) => answer !== 'refused')) continue
-    const named = isUnit || ports.length === 0 ? '' : `; it names ${ports.map((each) => each.port).join(', ')}`
+    const named = isUnit || ports.length === 0 ? '' : `; it declares ${ports.map((each) => each.port).join(', ')}`
     return {
       fact: `does not listen on port ${port}${named}`,
       next: `set targetPort to the port on which ${name} listens, or have it listen on ${port} at all addresses`,
@@ -299,7 +297,7 @@ function outsiders(machines: readonly Readonly<Machine>[]): Trouble[] {
 
 const whyMachine = (name: string) => `flotilla why machine/${name}`
 
-/** Others get there, or nobody does: one line for each machine that gets no answer. */
+/** One finding for each machine whose connection attempts timed out. */
 function missingRoutes({ slices, attempts = [] }: ServiceSight): Trouble[] {
   const silent = attempts.filter(({ answer }) => answer === 'silent')
   return [...new Set(silent.map(({ machine }) => machine))].map((machine) => {
@@ -312,7 +310,7 @@ function missingRoutes({ slices, attempts = [] }: ServiceSight): Trouble[] {
   })
 }
 
-/** Those of which a machine can tell something: who reaches the others is for the policies to say. */
+/** TCP endpoints without a NetworkPolicy; a policy would make the probe's result meaningless. */
 export function endpointsToTry({ slices, pods, policies }: Omit<ServiceSight, 'attempts'>): ReadyEndpoint[] {
   const guarded = new Set(
     pods

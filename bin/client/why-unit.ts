@@ -1,7 +1,4 @@
-/**
- * Why a unit does or does not run: the first thing on its way that is not as it should be, and who changed it last.
- * Pure.
- */
+/** Explains a unit's state: the first lifecycle step that has not completed, and who last changed the unit. */
 
 import type { Refusal } from '../../controllers/scheduler/rules/rule.ts'
 import type { Diagnosis, MachineAnswer } from '../../controllers/scheduler/simulate.ts'
@@ -16,18 +13,18 @@ import { findCondition } from '../../lib/conditions.ts'
 
 export interface UnitSight {
   readonly unit: Readonly<Unit>
-  /** The one it is bound to; undefined when it is bound to none, or that one does not exist. */
+  /** Undefined if the unit is unscheduled or its machine does not exist. */
   readonly machine: Readonly<Machine> | undefined
-  /** What each machine says to it; only of one that is on none. */
+  /** Per-machine scheduling results; only for an unscheduled unit. */
   readonly diagnosis?: Diagnosis | undefined
   readonly now: Date
 }
 
 type Step = (sight: UnitSight) => Explanation | undefined
 
-/** A unit's way: wanted, placed, its machine there, taken, accepted, started. */
+/** The checks, in lifecycle order. */
 const STEPS: readonly Step[] = [deleted, notWanted, parent, notPlaced, machineGone, machineNotReady, notTaken, state]
-/** How long an agent or scheduler may take before its silence is worth a word. */
+/** How long the scheduler may take before its silence is reported. */
 const PATIENCE_MS = 10_000
 
 export function whyUnit(sight: UnitSight): Explanation {
@@ -52,11 +49,11 @@ function notWanted({ unit }: UnitSight): Explanation | undefined {
     return {
       verdict: 'does not run: it is a template',
       tone: 'warn',
-      because: ['a template is there to be instantiated, it never runs itself'],
+      because: ['templates are only instantiated, never started'],
       next: [`give it spec.replicas, or apply instances such as ${name.replace('@.', '@1.')}`],
     }
   return {
-    verdict: 'does not run: nobody wants it to',
+    verdict: 'does not run: it is set to inactive',
     tone: 'warn',
     because: ['spec.desiredState is inactive'],
     next: ['set spec.desiredState to launched and apply it'],
@@ -72,7 +69,7 @@ function parent({ unit }: UnitSight): Explanation | undefined {
   return {
     verdict: `${readyReplicas} of ${desiredReplicas} instances run`,
     tone: isWell ? 'good' : 'warn',
-    because: ['its instances are units of their own', ...(progressing && !isWell ? [progressing.message] : [])],
+    because: ['each instance is a separate unit', ...(progressing && !isWell ? [progressing.message] : [])],
     next: isWell ? [] : ['flotilla get units', 'flotilla why unit/INSTANCE'],
   }
 }
@@ -85,7 +82,7 @@ function notPlaced(sight: UnitSight): Explanation | undefined {
   const { unit, now } = sight
   if (unit.spec.machineName) return undefined
   const scheduled = scheduledOf(unit)
-  const verdict = 'does not run: it is on no machine'
+  const verdict = 'does not run: it is not scheduled'
   const asked = sight.diagnosis && machinesSay(sight.diagnosis)
   if (asked && (scheduled || asked.isRefused)) return { verdict, tone: 'bad', because: asked.because, next: asked.next }
   if (scheduled?.status === 'False')
@@ -94,10 +91,10 @@ function notPlaced(sight: UnitSight): Explanation | undefined {
     return {
       verdict,
       tone: 'bad',
-      because: ['the scheduler has said nothing about it'],
-      next: ['see whether "flotilla up" or "flotilla controllers" runs'],
+      because: ['the scheduler has reported no status for it'],
+      next: ['check that "flotilla up" or "flotilla controllers" is running'],
     }
-  return { verdict, tone: 'warn', because: ['the scheduler has not looked at it yet'], next: [again(sight)] }
+  return { verdict, tone: 'warn', because: ['the scheduler has not processed it yet'], next: [again(sight)] }
 }
 
 function nextForPlacement({ reason, message }: Condition): string[] {
@@ -126,7 +123,7 @@ function machineNotReady({ unit, machine }: UnitSight): Explanation | undefined 
   if (!machine || ready?.status === 'True') return undefined
   const { name } = machine.metadata
   return {
-    verdict: `nobody knows whether it runs: its machine ${name} is not ready`,
+    verdict: `is in an unknown state: its machine ${name} is not ready`,
     tone: 'bad',
     because: [
       ready ? `${ready.reason}: ${ready.message}` : `the agent of ${name} has not reported yet`,
@@ -137,7 +134,7 @@ function machineNotReady({ unit, machine }: UnitSight): Explanation | undefined 
 }
 
 const FAILOVER: Readonly<Record<Unit['spec']['failover'], string>> = {
-  reschedule: 'it is started elsewhere once the machine counts as lost',
+  reschedule: 'it is started elsewhere once the machine is considered lost',
   exclusive: 'it is moved only where it can never run twice',
   none: 'it stays with its machine',
 }
@@ -149,8 +146,8 @@ function notTaken(sight: UnitSight): Explanation | undefined {
   if (holder === wanted) return undefined
   const because = holder
     ? [`${holder} still holds it and has to stop it first`]
-    : [`${wanted} was chosen, its agent has not taken the unit yet`]
-  return { verdict: `does not run yet: it is on its way to ${wanted}`, tone: 'warn', because, next: [again(sight)] }
+    : [`it is scheduled to ${wanted}, whose agent has not claimed it yet`]
+  return { verdict: `does not run yet: it is moving to ${wanted}`, tone: 'warn', because, next: [again(sight)] }
 }
 
 function state(sight: UnitSight): Explanation | undefined {
@@ -165,14 +162,14 @@ function state(sight: UnitSight): Explanation | undefined {
 
 const VERDICTS: Readonly<Record<string, { readonly tone: Explanation['tone']; readonly text: string }>> = {
   Running: { tone: 'good', text: 'runs' },
-  Completed: { tone: 'good', text: 'has done its work' },
-  Exited: { tone: 'warn', text: 'has ended' },
+  Completed: { tone: 'good', text: 'has completed' },
+  Exited: { tone: 'warn', text: 'has exited' },
   Skipped: { tone: 'warn', text: 'was skipped' },
   Starting: { tone: 'warn', text: 'is being started' },
   Failed: { tone: 'bad', text: 'has failed' },
   Refused: { tone: 'bad', text: 'was refused by systemd' },
   Stopped: { tone: 'warn', text: 'is stopped' },
-  NotSupported: { tone: 'bad', text: 'asks for what cannot be done' },
+  NotSupported: { tone: 'bad', text: 'requires an unsupported feature' },
 }
 
 function systemdWords({ status }: Readonly<Unit>): string[] {
@@ -196,13 +193,13 @@ function nextFor(reason: string, { unit }: UnitSight): string[] {
     case 'Refused':
       return [...afterRefusal(unit), `flotilla get unit ${name} -o yaml`]
     case 'NotSupported':
-      return ['leave out the option it names, or run the unit on a machine with systemd']
+      return ['remove the unsupported option, or run the unit on a machine with systemd']
     case 'Skipped':
-      return [`make the condition true on ${machine}, or take it out of spec.content; then: flotilla start ${name}`]
+      return [`satisfy the condition on ${machine}, or remove it from spec.content; then: flotilla start ${name}`]
     case 'Exited':
       return [
         `flotilla journal ${name} -n 50`,
-        'in spec.content, Type=oneshot says that it is to do its work and end, Restart=always that it is to go on',
+        'in spec.content, set Type=oneshot for a task that exits, or Restart=always to keep it running',
       ]
     case 'Stopped':
       return [`flotilla start ${name}`]
@@ -211,7 +208,7 @@ function nextFor(reason: string, { unit }: UnitSight): string[] {
   }
 }
 
-/** By what systemd or the agent said: the content is not always what is wrong. */
+/** Chooses a remedy from the error message, since the unit's content is not always at fault. */
 function afterRefusal(unit: Readonly<Unit>): string[] {
   const { name } = unit.metadata
   const machine = unit.status?.machineName
@@ -225,10 +222,10 @@ function afterRefusal(unit: Readonly<Unit>): string[] {
     ]
   if (/ masked/.test(message)) return [`flotilla exec ${machine} -- systemctl unmask ${unit.spec.unitName ?? name}`]
   if (/cannot keep a copy/.test(message))
-    return [`make room on the disk of ${machine}: flotilla exec ${machine} -- df -h`]
-  if (/outranks any link/.test(message)) return [`apply it under another name, or take that file off ${machine}`]
-  if (/could not be verified/.test(message)) return [`nothing: ${machine} tries again by itself`]
-  return ['correct in spec.content what systemd names, and apply it again']
+    return [`free disk space on ${machine}: flotilla exec ${machine} -- df -h`]
+  if (/outranks any link/.test(message)) return [`apply it under another name, or remove that file from ${machine}`]
+  if (/could not be verified/.test(message)) return [`no action needed: ${machine} retries automatically`]
+  return ['fix the reported error in spec.content and apply it again']
 }
 
 function withSupport(explanation: Explanation, unit: Readonly<Unit>): Explanation {
@@ -238,7 +235,7 @@ function withSupport(explanation: Explanation, unit: Readonly<Unit>): Explanatio
   return { ...explanation, because: [...new Set(because)] }
 }
 
-/** In its machine's own words where that has been asked about this content. */
+/** Prefers the machine's own report if it covers the current generation. */
 function ignoredIn({ metadata, spec, status }: Readonly<Unit>): readonly string[] {
   const said = findCondition(status?.conditions, 'ContentUnderstood')
   if (said?.observedGeneration === metadata.generation && said !== undefined)
@@ -254,7 +251,6 @@ function olderThan(timestamp: string | null | undefined, now: Date, ageMs: numbe
   return now.getTime() - Date.parse(timestamp ?? '') > ageMs
 }
 
-// What each machine says to a unit that is on none, and the least that would place it. Pure.
 
 interface MachinesSay {
   readonly isRefused: boolean
@@ -271,13 +267,13 @@ export function machinesSay({ machines, smallest }: Diagnosis): MachinesSay | un
   return {
     isRefused: free.length === 0,
     because: [
-      `${free.length} of ${machines.length} machines can take it`,
+      `${free.length} of ${machines.length} machines are available`,
       ...machines.slice(0, MAX_SHOWN).map(lineOf),
       ...(rest > 0 ? [`  and ${rest} more: flotilla get machines -o wide`] : []),
     ],
     next: smallest
       ? [`the smallest change that would place it, on ${smallest.machine}:`, ...fixesOf(smallest)]
-      : ['a machine can take it: see whether "flotilla up" or "flotilla controllers" runs'],
+      : ['a machine can take it: check that "flotilla up" or "flotilla controllers" is running'],
   }
 }
 
@@ -293,7 +289,7 @@ function fixesOf({ refusals }: MachineAnswer): string[] {
   return [...new Set(refusals.map(({ fix }) => `  ${fix}`))]
 }
 
-// Who changed last what decides about a unit, and when: from managedFields, which outlive Events. Pure.
+// Recent changes come from managedFields, which outlive Events.
 
 interface Entry {
   readonly manager: string
@@ -301,7 +297,7 @@ interface Entry {
   readonly fields: Readonly<Record<string, unknown>>
 }
 
-/** Fields of the spec, and what it means that somebody set them. */
+/** The spec fields to report, with their descriptions. */
 const TOLD: Readonly<Record<string, string>> = {
   machineName: 'placed there',
   content: 'content set',
@@ -335,14 +331,14 @@ function entryOf(entry: unknown): Entry[] {
   return subresource ? [] : [{ manager, time, fields: fields as Readonly<Record<string, unknown>> }]
 }
 
-/** What `why` answers, before it is laid out. */
+/** The result of `why`, before formatting. */
 export interface Explanation {
-  /** One sentence: how it is. */
+  /** A one-sentence summary of the state. */
   readonly verdict: string
   readonly tone: 'good' | 'warn' | 'bad'
-  /** Why, one fact a line. */
+  /** The causes, one per line. */
   readonly because: readonly string[]
-  /** Commands or actions that lead on. */
+  /** Suggested commands or actions. */
   readonly next: readonly string[]
 }
 

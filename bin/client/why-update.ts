@@ -1,4 +1,4 @@
-/** What a machine waits for before it reboots into its update. Pure. */
+/** Explains what a machine is waiting for before it reboots into an update. */
 import { shareOut } from '../../controllers/update/members.ts'
 import type { Machine } from '../../crds/machine.ts'
 import type { UpdatePolicy } from '../../crds/update-policy.ts'
@@ -12,26 +12,25 @@ export function policyOf(
   return policies.find(({ metadata }) => (shares.get(metadata.name)?.machines.length ?? 0) > 0)
 }
 
-/** Phases in which a machine is done, or has nothing to do. */
 const AT_REST: ReadonlySet<string> = new Set(['Idle', 'Confirmed'])
 const WAITING: ReadonlySet<string> = new Set(['Staged', 'Queued'])
 
-/** One fact a line; none where the machine has no update before it. */
+/** One fact per line; empty if no update is pending. */
 export function whyUpdate(machine: Readonly<Machine>, policy: Readonly<UpdatePolicy> | undefined, now: Date): string[] {
   const { phase = 'Idle', staged, message } = machine.status?.update ?? {}
   const isAsked = wantsReboot(machine)
   const isAtRest = AT_REST.has(phase)
-  // Nobody asks a machine that cannot update itself to do so.
+  // A machine that cannot update is not a problem unless a policy selects it.
   const isBeside = isAtRest || (phase === 'Unable' && policy === undefined)
   if (isBeside && !isAsked) return []
   const what = staged ? `${phase} ${staged.version}` : phase
-  const own = isAtRest ? 'somebody has asked for a reboot' : `update: ${what}${message ? `: ${message}` : ''}`
+  const own = isAtRest ? 'a reboot was requested' : `update: ${what}${message ? `: ${message}` : ''}`
   if (!isAsked && !WAITING.has(phase)) return [own]
-  // A release that has failed, or waits for a person, is no reason to refuse a reboot.
+  // A halted or unapproved release does not block a requested reboot.
   return [own, waitsFor(machine, policy && isAsked ? regardless(policy) : policy, now)]
 }
 
-/** The same in one line: who has a turn and stays says itself why. */
+/** A one-line version. A machine that holds a reboot slot reports its own reason. */
 export function inBrief(machine: Readonly<Machine>, policy: Readonly<UpdatePolicy>, now: Date): string {
   const hasTurn = turnsOf(policy).holders.includes(holderOf(machine))
   const said = hasTurn ? machine.status?.update?.message : undefined
@@ -44,23 +43,22 @@ function regardless({ status, ...policy }: Readonly<UpdatePolicy>): Readonly<Upd
 }
 
 function waitsFor(machine: Readonly<Machine>, policy: Readonly<UpdatePolicy> | undefined, now: Date): string {
-  if (policy === undefined) return 'no UpdatePolicy is about it, so nobody lets it reboot'
+  if (policy === undefined) return 'no UpdatePolicy selects it, so it cannot get a reboot slot'
   const { name } = policy.metadata
   const { holders, grants } = turnsOf(policy)
-  if (holders.includes(holderOf(machine))) return `it has its turn by UpdatePolicy ${name}`
-  if (strategyOf(policy) === 'off') return `UpdatePolicy ${name} is off: people reboot its machines`
+  if (holders.includes(holderOf(machine))) return `it holds a reboot slot of UpdatePolicy ${name}`
+  if (strategyOf(policy) === 'off') return `UpdatePolicy ${name} is off: its machines are rebooted manually`
   const closed = whyClosed(policy, now)
-  if (closed) return `UpdatePolicy ${name} gives no turns: ${closed}`
+  if (closed) return `UpdatePolicy ${name} grants no reboot slots: ${closed}`
   const { awaiting } = policy.status ?? {}
-  if (awaiting) return `UpdatePolicy ${name} waits for somebody: ${awaiting.message}`
-  // Hosts with locksmith have no Machine: they are known by their id alone.
+  if (awaiting) return `UpdatePolicy ${name} is waiting for approval: ${awaiting.message}`
+  // Hosts that run locksmith have no Machine, only an ID.
   const names = holders.map((holder) => grants.find((grant) => grant.holder === holder)?.machine ?? holder)
   if (freeTurns(policy) <= 0)
-    return `it waits for its turn by UpdatePolicy ${name}: ${names.join(', ')} may be down now`
-  return `it waits for its turn by UpdatePolicy ${name}`
+    return `it is waiting for a reboot slot of UpdatePolicy ${name}, held by ${names.join(', ')}`
+  return `it is waiting for a reboot slot of UpdatePolicy ${name}`
 }
 
-/** Commands that lead on. */
 export function nextOfUpdate(machine: Readonly<Machine>, policy: Readonly<UpdatePolicy> | undefined): string[] {
   const phase = machine.status?.update?.phase ?? 'Idle'
   if (!WAITING.has(phase) && !wantsReboot(machine)) return []

@@ -1,4 +1,4 @@
-/** `flotilla why`: reads what belongs to the question about a unit, a pod, a Service or a machine, and lays the answer out. */
+/** `flotilla why`: gathers the objects related to a unit, pod, Service or machine and prints the explanation. */
 import type { Storage } from '../../controllers/scheduler/claimed.ts'
 import { asUnits } from '../../controllers/scheduler/pods.ts'
 import { diagnose } from '../../controllers/scheduler/simulate.ts'
@@ -41,7 +41,7 @@ import { type Explanation, whyUnit } from './why-unit.ts'
 import { policyOf } from './why-update.ts'
 
 const SHOWN_EVENTS = 8
-/** Beside them: what people did days ago would never be among the newest. */
+/** User actions have their own quota, or newer Events would always displace them. */
 const SHOWN_DEEDS = 4
 
 export async function why(session: Session, word: string): Promise<number> {
@@ -88,7 +88,7 @@ async function aboutPod({ api, signal }: Session, namespace: string, name: strin
   return { object, explanation: whyPod({ pod, machine, diagnosis }) }
 }
 
-/** The scheduler's own rules, over everything there is: its condition has room for a summary only. */
+/** Runs the scheduler's rules locally, because the Scheduled condition holds only a summary. */
 async function askMachines(
   { api, signal }: Pick<Session, 'api' | 'signal'>,
   unit: Readonly<Unit>,
@@ -107,7 +107,7 @@ async function askMachines(
   })
 }
 
-/** Pods take room too; who may not see them is answered without. */
+/** Empty if the user may not list pods. */
 async function listPods(
   api: Api,
   signal: AbortSignal,
@@ -153,7 +153,7 @@ async function aboutService(session: Session, namespace: string, name: string): 
     (await listObjects(api, type, { ...selection, signal })).items as unknown as readonly Readonly<T>[]
   const [pods, units, machines, slices, policies, subnets] = await Promise.all([
     list<Pod>(PODS, { namespace }),
-    // Units are in no namespace; Services of this one find them.
+    // Units are cluster-scoped and are selected only by Services in this namespace.
     namespace === NAMESPACE ? list<Unit>(UNITS) : [],
     list<Machine>(MACHINES),
     list<EndpointSlice>(ENDPOINT_SLICES, { namespace, labelSelector: `kubernetes.io/service-name=${name}` }),
@@ -161,7 +161,7 @@ async function aboutService(session: Session, namespace: string, name: string): 
     list<Subnet>(SUBNETS),
   ])
   const sight = { service: object as unknown as Readonly<Service>, pods, units, machines, slices, policies }
-  // Anybody may write an address into a slice: machines try none but those of the fleet's own network.
+  // EndpointSlices can contain arbitrary addresses, so probe only those inside the fleet's network.
   const { network } = readSubnets(subnets)
   const isInside = ({ address }: ReadyEndpoint) => {
     const range = parseRange(`${address}/32`)
@@ -184,7 +184,7 @@ function layOut(
   const lines = [
     paint(tone, `${kind.toLowerCase()}/${metadata.name} ${verdict}`),
     ...because.map((fact) => `  ${printable(fact)}`),
-    ...(shown.length > 0 ? ['', paint('bold', 'What happened (newest last)')] : []),
+    ...(shown.length > 0 ? ['', paint('bold', 'Events (newest last)')] : []),
     ...shown.map((event) => `  ${eventLine(event, now)}`),
     ...(next.length > 0 ? ['', paint('bold', 'Next')] : []),
     ...next.map((step) => `  ${step}`),
@@ -218,7 +218,7 @@ async function eventsOf(api: Api, object: ApiObject, signal: AbortSignal): Promi
   const namespace = metadata.namespace ?? NAMESPACE
   const { items } = await listObjects(api, EVENTS, { fieldSelector, namespace, signal })
   const events = items as unknown as readonly Readonly<Event>[]
-  // An earlier object of the same name has nothing to do with this one.
+  // Skip Events of an earlier object with the same name.
   const own = events.filter(({ involvedObject: { uid } }) => uid === undefined || uid === metadata.uid)
   return own.toSorted((a, b) => lastSeenMs(a) - lastSeenMs(b))
 }

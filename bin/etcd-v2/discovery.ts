@@ -1,6 +1,6 @@
 /**
- * etcd's discovery protocol, the operator's half: a fresh folder in the key space, and how many members it waits for.
- * The members register below it (etcd documentation, "Discovery service protocol").
+ * Creates a directory for etcd's discovery protocol and records the cluster size. Members register under it (etcd
+ * documentation, "Discovery service protocol").
  */
 import { randomBytes } from 'node:crypto'
 import { scaledTimeout } from '../../lib/timeouts.ts'
@@ -8,21 +8,20 @@ import { parseEndpoints } from './endpoints.ts'
 import { createKeysClient, pathOf, UnavailableError } from './keys-client.ts'
 
 export interface DiscoveryRequest {
-  /** As typed. */
   readonly size: string
-  /** With commas; the first that answers goes into the URL. */
+  /** Comma-separated; the first reachable one is used in the URL. */
   readonly endpoints: string
 }
 
 const REGISTRY = '/_etcd/registry'
 const TIMEOUT_MS = 5_000
-/** etcd advises against more than seven; nothing beyond this is meant. */
+/** A sanity limit; etcd recommends at most seven members. */
 const MAX_SIZE = 1_000
 
-/** The URL for `etcd --discovery`. Rejects with a sentence. */
+/** Returns the URL for `etcd --discovery`. */
 export async function newDiscoveryUrl({ size, endpoints }: DiscoveryRequest): Promise<string> {
   if (!/^[1-9]\d{0,3}$/.test(size) || Number(size) > MAX_SIZE)
-    throw new Error(`--size ${size}: give a whole number from 1 to ${MAX_SIZE}`)
+    throw new Error(`--size ${size}: expected a whole number from 1 to ${MAX_SIZE}`)
   const folder = `${REGISTRY}/${randomBytes(16).toString('hex')}`
   const { signal } = new AbortController()
   let trouble: unknown
@@ -38,5 +37,5 @@ export async function newDiscoveryUrl({ size, endpoints }: DiscoveryRequest): Pr
       await keys.close()
     }
   }
-  throw trouble ?? new Error('--endpoint is empty: give for example http://10.0.0.1:4001')
+  throw trouble ?? new Error('--endpoint is empty: expected a URL such as http://10.0.0.1:4001')
 }

@@ -1,4 +1,4 @@
-/** Where etcd's v2 API is reached by commands: any server of it will do, Flotilla's or etcd itself. */
+/** Endpoints of an etcd v2 API, served by Flotilla or by etcd itself. */
 import { Option } from 'commander'
 import { trimEnd } from '../../lib/trim.ts'
 
@@ -11,9 +11,9 @@ export interface Endpoint {
 
 export const DEFAULT_ENDPOINT = 'http://127.0.0.1:4001'
 
-/** `--endpoints`, with etcdctl's own variables honoured, so that both commands mean the same cluster in one shell. */
+/** Honors etcdctl's variables, so that both tools use the same cluster in one shell. */
 export const endpointsOption = (): Option =>
-  new Option('--endpoints <urls>', 'servers of the etcd v2 API, with commas').default(
+  new Option('--endpoints <urls>', 'comma-separated URLs of the etcd v2 API').default(
     endpointsFromEnvironment(process.env) ?? DEFAULT_ENDPOINT,
     `$FLOTILLA_ENDPOINTS, $ETCDCTL_ENDPOINTS, else ${DEFAULT_ENDPOINT}`,
   )
@@ -23,7 +23,7 @@ export function endpointsFromEnvironment(env: Readonly<Record<string, string | u
   return env.FLOTILLA_ENDPOINTS || env.ETCDCTL_ENDPOINTS || env.ETCDCTL_ENDPOINT || undefined
 }
 
-/** `http://a:4001,https://user:password@b:2379`; a bare `host:port` is http. Throws a sentence. */
+/** Parses `http://a:4001,https://user:password@b:2379`. A bare `host:port` means http. */
 export function parseEndpoints(text: string): Endpoint[] {
   const urls = text.split(',').map((part) => part.trim())
   return urls.filter((url) => url !== '').map(parseEndpoint)
@@ -31,7 +31,7 @@ export function parseEndpoints(text: string): Endpoint[] {
 
 const PASSWORD = /(?<=\/\/[^/@:]*:)[^/]+(?=@)/g
 
-/** As they are spelled there. */
+/** Returns the passwords as written, without URL decoding. */
 export function passwordsIn(endpoints: string): string[] {
   return endpoints.match(PASSWORD) ?? []
 }
@@ -39,10 +39,10 @@ export function passwordsIn(endpoints: string): string[] {
 function parseEndpoint(text: string): Endpoint {
   const spelled = text.includes('://') ? text : `http://${text}`
   const shown = text.replace(PASSWORD, '…')
-  if (!URL.canParse(spelled)) throw new Error(`"${shown}" is no endpoint: give for example ${DEFAULT_ENDPOINT}`)
+  if (!URL.canParse(spelled)) throw new Error(`"${shown}" is not a valid endpoint, such as ${DEFAULT_ENDPOINT}`)
   const url = new URL(spelled)
   if (url.protocol !== 'http:' && url.protocol !== 'https:')
-    throw new Error(`"${shown}" is no endpoint: its scheme must be http or https`)
+    throw new Error(`"${shown}" is not a valid endpoint: its scheme must be http or https`)
   const { username, password } = url
   const user = `${decodeURIComponent(username)}:${decodeURIComponent(password)}`
   return {

@@ -1,9 +1,9 @@
 /**
- * The part of etcd's v2 API that locks, elections and discovery need, over plain HTTP. Rules and error codes are those of
- * etcd's "v2 API" and "v2 error code" documents, checked against etcd 2.3.8 and 3.4.23.
+ * The subset of the etcd v2 API that locks, elections and discovery need. Follows etcd's "v2 API" and "v2 error code"
+ * documents, checked against etcd 2.3.8 and 3.4.23.
  *
- * A call goes to one server. When that one does not answer, the next call goes to the next server: callers retry, and
- * only they know whether a write may be sent twice.
+ * Each call goes to one server; after a failure, the next call goes to the next server. Retrying is left to callers,
+ * which know whether a write is idempotent.
  */
 import { Agent, type Dispatcher, request } from 'undici'
 import { DeadlineError, withDeadline } from '../../lib/deadline.ts'
@@ -25,7 +25,7 @@ export interface KeyNode {
 export interface Answer {
   readonly action: string
   readonly node: KeyNode
-  /** The store's index when the answer was made. */
+  /** The X-Etcd-Index of the response. */
   readonly etcdIndex: number
 }
 
@@ -36,15 +36,15 @@ export interface Call {
 
 /** Every call rejects with KeysError (refused), UnavailableError (no answer in time, or 5xx), or the signal's reason. */
 export interface KeysClient {
-  /** PUT with prevExist=false: 105 where the key exists. Without `ttlSeconds` the key stays for good. */
+  /** PUT with prevExist=false; error 105 if the key exists. Without `ttlSeconds` the key never expires. */
   create(key: string, value: string, call: Call & { readonly ttlSeconds?: number }): Promise<Answer>
-  /** A new TTL for a key that still has `value`: 101 or 100 where it has not. Wakes no watcher. May be sent twice. */
+  /** Resets the TTL if the key still has `value`, else error 100 or 101. Idempotent, and wakes no watcher. */
   refresh(key: string, value: string, call: Call & { readonly ttlSeconds: number }): Promise<Answer>
-  /** What the cluster agrees on, not what one member remembers. */
+  /** A quorum read. */
   get(key: string, call: Call): Promise<Answer>
   /** compareAndDelete: 101 where the key was changed after `modifiedIndex`. */
   deleteAt(key: string, modifiedIndex: number, call: Call): Promise<Answer>
-  /** The first event of the key at `index` or after; undefined when the server let the watcher go. 401: index too old. */
+  /** The key's first event at or after `index`; undefined if the server closed the watch. Error 401: index too old. */
   nextEvent(key: string, index: number, call: Call): Promise<Answer | undefined>
   close(): Promise<void>
 }
@@ -59,13 +59,13 @@ interface Sent {
   readonly form?: Readonly<Record<string, string>>
 }
 
-/** `endpoints` in order of preference; at least one. Throws a sentence when there is none. */
+/** `endpoints` are in order of preference. Throws if there are none. */
 export function createKeysClient(endpoints: readonly Endpoint[]): KeysClient {
   const [first] = endpoints
-  if (first === undefined) throw new Error('no endpoint of an etcd v2 API is given')
+  if (first === undefined) throw new Error('no etcd v2 endpoint was specified')
   const agent = new Agent({
     connect: { timeout: scaledTimeout(CONNECT_TIMEOUT_MS) },
-    // Waits are long and silent; every call has a deadline of its own.
+    // Watches are long and idle, so each call has its own deadline instead.
     ...{ headersTimeout: 0, bodyTimeout: 0, maxResponseSize: MAX_ANSWER_BYTES },
   })
   let preferred = 0
@@ -81,7 +81,7 @@ export function createKeysClient(endpoints: readonly Endpoint[]): KeysClient {
   }
   const must = async (sent: Sent, how: Call): Promise<Answer> => {
     const answer = await call(sent, how)
-    if (answer === undefined) throw new UnavailableError(sent.path, 'answered with nothing')
+    if (answer === undefined) throw new UnavailableError(sent.path, 'returned an empty response')
     return answer
   }
   const put = (key: string, query: Sent['query'], form: Record<string, string>, how: Call) =>
@@ -131,9 +131,9 @@ async function exchange(
 function read(url: string, status: number, text: string, etcdIndex: number): Answer {
   const body = parse(text)
   if (body?.node !== undefined && status < 300) return { ...(body as unknown as Answer), etcdIndex }
-  if (status >= 500) throw new UnavailableError(url, `cannot serve now: ${body?.message ?? `HTTP ${status}`}`)
+  if (status >= 500) throw new UnavailableError(url, `is unavailable: ${body?.message ?? `HTTP ${status}`}`)
   if (typeof body?.errorCode === 'number') throw new KeysError(body as unknown as ErrorBody)
-  throw new Error(`${url} does not speak etcd's v2 API (HTTP ${status}); etcd 3 does with --enable-v2`)
+  throw new Error(`${url} does not serve the etcd v2 API (HTTP ${status}); etcd 3 needs --enable-v2`)
 }
 
 function parse(text: string): Record<string, unknown> | undefined {
@@ -141,7 +141,7 @@ function parse(text: string): Record<string, unknown> | undefined {
     const value: unknown = JSON.parse(text)
     return typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : undefined
   } catch {
-    return undefined // not JSON: the caller says what that means
+    return undefined // reported by the caller
   }
 }
 
@@ -152,7 +152,6 @@ function unavailable({ url }: Endpoint, error: unknown): Error {
   return new UnavailableError(url, `does not answer: ${String(code ?? message)}`, error)
 }
 
-// etcd's own refusals and the lack of an answer, as callers tell them apart.
 
 /** Codes of etcd's v2 API, as its error bodies carry them. */
 export const CODE = {
@@ -164,10 +163,9 @@ export const CODE = {
   eventIndexCleared: 401,
 } as const
 
-/** The server understood and said no. Codes of 300 and above but 401 are its troubles: see `UnavailableError`. */
+/** An etcd v2 error response. Server-side failures are `UnavailableError` instead. */
 export class KeysError extends Error {
   readonly code: number
-  /** The store's index when it said so. */
   readonly index: number
 
   constructor({ errorCode, message, cause, index }: ErrorBody) {
@@ -185,7 +183,7 @@ interface ErrorBody {
   readonly index: number
 }
 
-/** Nobody answered, or a server that cannot serve now. A write may have been made all the same. */
+/** The server was unreachable or unavailable. A write may still have been applied. */
 export class UnavailableError extends Error {
   constructor(endpoint: string, why: string, cause?: unknown) {
     super(`${endpoint} ${why}`, { cause })

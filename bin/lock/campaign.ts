@@ -1,6 +1,6 @@
 /**
- * Taking a key that others want too, and giving it back: whoever creates it first has it, the others watch it go and try
- * again. A plain race, without a queue: any client of etcd's v2 API takes part with one request, and there is one key to look at.
+ * Acquires and releases a lock key. The first client to create it wins; the others watch it and retry. There is no
+ * queue, so any etcd v2 client can take part with one request.
  */
 
 import { type Clock, sleep, systemClock } from '../../lib/clock.ts'
@@ -20,24 +20,24 @@ export interface Candidate {
   readonly keys: KeysClient
   readonly key: string
   readonly value: string
-  /** No other process writes this value: a key that holds it is ours, whoever got the answer. */
+  /** No other process writes this value, so a key that holds it is ours even if the response was lost. */
   readonly isValueUnique: boolean
   readonly ttlSeconds: number
-  /** Told each time that another is found to hold the key. */
+  /** Called each time another holder is observed. */
   readonly onHeldByOther: (node: KeyNode) => void
-  /** Told when nobody answers. */
+  /** Called when the server is unavailable. */
   readonly onTrouble: (error: Error) => void
   readonly clock?: Clock
 }
 
 const REQUEST_TIMEOUT_MS = 5_000
-/** A watch on a dead connection is as silent as one on a held key: look again now and then. */
+/** A watch on a dead connection looks like an idle one, so poll at least this often. */
 const MAX_WATCH_MS = 15_000
 /** etcd removes expired keys every half second. */
 const EXPIRY_SLACK_MS = 700
 const BACKOFF: BackoffOptions = { firstMs: 100, maxMs: 2_000, jitter: 0.5 }
 
-/** Resolves once the key is ours. Rejects with `signal.reason`, or with the server's refusal (a directory, no rights). */
+/** Resolves once the key is acquired. Rejects on abort or a permanent error, such as permission denied. */
 export async function acquire(candidate: Candidate, signal: AbortSignal): Promise<HeldKey> {
   const { clock = systemClock, onTrouble } = candidate
   const backoff = createBackoff(BACKOFF)
@@ -58,7 +58,7 @@ export async function acquire(candidate: Candidate, signal: AbortSignal): Promis
   }
 }
 
-/** One try: the key as ours, or the other's that is there. Rejects with UnavailableError when nobody answers. */
+/** Tries once, and returns the acquired key or the current holder's. Rejects with `UnavailableError`. */
 export async function attempt(candidate: Candidate, clock: Clock, signal: AbortSignal): Promise<HeldKey | Answer> {
   const { keys, key, value, ttlSeconds, isValueUnique } = candidate
   const how = { signal, timeoutMs: REQUEST_TIMEOUT_MS }
@@ -66,8 +66,8 @@ export async function attempt(candidate: Candidate, clock: Clock, signal: AbortS
     const sentMs = clock.monotonicMs()
     const made = await tryCreate(keys, key, value, { ...how, ttlSeconds })
     const found = made ?? (await whatIsThere(keys, key, how))
-    if (found?.node.dir) throw new Error(`${key} is a directory: a lock is a key`)
-    // An earlier request of ours may have been carried out though its answer was lost.
+    if (found?.node.dir) throw new Error(`${key} is a directory, not a key`)
+    // An earlier request may have succeeded although its response was lost.
     const isOurs = made !== undefined || (isValueUnique && found?.node.value === value)
     const held = found && isOurs && (await fresh(candidate, found.node, made ? sentMs : undefined, clock, signal))
     if (held) return held
@@ -75,7 +75,7 @@ export async function attempt(candidate: Candidate, clock: Clock, signal: AbortS
   }
 }
 
-/** Undefined where the key is there already. */
+/** Undefined if the key exists. */
 async function tryCreate(
   keys: KeysClient,
   key: string,
@@ -103,7 +103,7 @@ async function whatIsThere(
   }
 }
 
-/** Our key with most of its TTL still to come: an answer that took long is followed by a renewal. Undefined: it is gone. */
+/** Renews the key if a slow response used up much of its TTL. Undefined if the key was lost. */
 async function fresh(
   { keys, key, value, ttlSeconds }: Candidate,
   { createdIndex }: KeyNode,
@@ -126,42 +126,41 @@ async function fresh(
   }
 }
 
-/** True when there is reason to try at once; false when the watch ended without one. */
+/** Waits for the key to change. True means retry immediately; false means back off. */
 async function released({ keys, key }: Candidate, { node, etcdIndex }: Answer, signal: AbortSignal): Promise<boolean> {
   const leftMs = node.ttl === undefined ? MAX_WATCH_MS : node.ttl * 1_000 + EXPIRY_SLACK_MS
   const timeoutMs = Math.min(MAX_WATCH_MS, leftMs)
   try {
     return (await keys.nextEvent(key, etcdIndex + 1, { signal, timeoutMs })) !== undefined
   } catch (error) {
-    // The history no longer holds that moment: look at the key itself again.
+    // The index was compacted, so read the key again.
     if (isKeysError(error, CODE.eventIndexCleared, CODE.watcherCleared)) return true
-    // Nothing happened for as long as the watch was meant to last.
+    // The watch timed out without an event.
     if (error instanceof UnavailableError && error.cause instanceof DeadlineError) return true
     throw error
   }
 }
 
-// Giving a key back, so that the next one need not wait for its TTL.
 
 interface Mine {
   readonly key: string
-  /** Whether what is there is what we made. */
+  /** Whether the node is the one that this process created. */
   readonly isOurs: (node: KeyNode) => boolean
-  /** For all of it. */
+  /** For the whole release. */
   readonly timeoutMs: number
 }
 
-/** A renewal that was on its way may come between the reading and the deleting. */
+/** An in-flight renewal can land between the read and the delete. */
 const TRIES = 3
 
-/** Deletes the key if it is still ours, and never another's. Rejects when that cannot be told or done in time. */
+/** Deletes the key if it is still ours, so that the next holder need not wait for the TTL. Rejects on timeout. */
 export function releaseKey(keys: KeysClient, mine: Mine): Promise<void> {
   return withDeadline(undefined, mine.timeoutMs, async (signal) => {
     for (let tries = 1; tries <= TRIES; tries++) if (await tryRelease(keys, mine, signal)) return
   })
 }
 
-/** False when the key was changed while we looked. */
+/** False if the key changed concurrently. */
 async function tryRelease(keys: KeysClient, { key, isOurs, timeoutMs }: Mine, signal: AbortSignal): Promise<boolean> {
   const how = { signal, timeoutMs }
   try {

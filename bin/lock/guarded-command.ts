@@ -1,28 +1,28 @@
 /**
- * A command that must not outlive what guards it: a process group of its own, ended as a whole.
+ * Runs a command in its own process group, which is killed if this process dies.
  *
- * Nothing that runs in this process can end the command once this process was killed. So a shell of its own, outside
- * both groups, reads a pipe that only this process holds open: when it ends, however that came, the group is killed.
+ * A killed process cannot clean up, so a separate watchdog shell reads a pipe that only this process holds open, and
+ * kills the group at end of file.
  */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { constants } from 'node:os'
 
 export interface GuardedCommand {
-  /** The command's exit code as a shell tells it: 128 + n for signal n. Its group may still hold others. */
+  /** The exit code, or 128 + n for signal n. Other processes of the group may still be running. */
   readonly exited: Promise<number>
-  /** To every process of the command. Does nothing when all have ended. */
+  /** Signals the whole process group, if it still exists. */
   signal(name: NodeJS.Signals): void
-  /** Lets the guard go; call it when nothing of the command is to be ended any more. */
+  /** Stops the watchdog. */
   release(): void
 }
 
 /** Exit codes of a shell for a command that could not be run. */
 const NOT_FOUND = 127
 const NOT_EXECUTABLE = 126
-/** `-s`: dash takes no `--` after `-KILL`. */
+/** Uses `-s` because dash rejects `--` after `-KILL`. */
 const KILL_ON_END = 'while read -r _; do :; done; kill -s KILL -- "-$1"'
 
-/** Could not be started: `exitCode` is the one a shell would give. */
+/** The command could not be started. `exitCode` follows the shell convention. */
 export class CannotRunError extends Error {
   readonly exitCode: number
   constructor(command: string, cause: NodeJS.ErrnoException) {
@@ -44,7 +44,7 @@ export async function runGuarded(argv: readonly string[], env: NodeJS.ProcessEnv
   })
   const exited = exitOf(child)
   const signal = (name: NodeJS.Signals): void => signalGroup(group, name)
-  // A guard that could not be started guards nothing: the command goes on no longer than this process.
+  // Without a watchdog the command could outlive this process, so kill it.
   guard.once('error', () => signal('SIGKILL'))
   guard.stdin?.on('error', () => {})
   return { exited, signal, release: () => void guard.kill('SIGKILL') }
@@ -71,16 +71,16 @@ function signalGroup(group: number, name: NodeJS.Signals): void {
   }
 }
 
-// Signals of a command that runs another: passed on while that one runs, a wish to end before and after.
+// Signals are forwarded while the command runs; before and after, they stop this process.
 
 export interface Signals {
-  /** What a shell says of a command that the first signal to end it ended; undefined while none came. */
+  /** 128 + n for the first terminating signal received, if any. */
   endedCode(): number | undefined
-  /** Called at a signal to end; at once where one has come already. One listener at a time. */
+  /** Sets the one listener for terminating signals. Fires immediately if one was already received. */
   onEnding(fn: (() => void) | undefined): void
   /** Called at every signal. One listener at a time. */
   onSignal(fn: ((name: NodeJS.Signals) => void) | undefined): void
-  /** The process has its signals back. */
+  /** Removes the signal handlers. */
   close(): void
 }
 
@@ -114,5 +114,5 @@ export function listenForSignals(): Signals {
   }
 }
 
-/** Ctrl-Z would stop the renewing and not the command, which is in a group of its own. */
+/** Ctrl-Z would suspend renewals but not the command, which has its own process group. */
 function ignore(): void {}

@@ -1,8 +1,8 @@
 /**
- * `flotilla lock` and `flotilla elect`: a command that runs while a key is ours and at no other time.
+ * `flotilla lock` and `flotilla elect`: run a command only while holding a key.
  *
- * What it promises it promises by time: two commands never run at once, however slow or unreachable the servers are, as
- * long as this process is scheduled. Whoever fears a frozen machine checks FLOTILLA_LOCK_INDEX at the resource.
+ * Mutual exclusion is time-based. It holds however slow or unreachable the servers are, provided that this process is
+ * scheduled. To guard against a frozen machine, check FLOTILLA_LOCK_INDEX at the resource.
  */
 import { randomBytes } from 'node:crypto'
 import { setMaxListeners } from 'node:events'
@@ -23,19 +23,19 @@ export interface Hold extends TermOptions {
   /** See Candidate. */
   readonly isValueUnique: boolean
   readonly ttlSeconds: number
-  /** How long to wait for the key; absent: for ever; 0: one try. */
+  /** How long to wait for the key. Absent means no limit; 0 means one attempt. */
   readonly waitMs?: number
   /** After a loss: wait for the key and run the command again. */
   readonly again: boolean
 }
 
-/** What scripts can tell apart; otherwise the command's own exit code is passed on. */
+/** Exit codes for lock failures. Otherwise the command's exit code is passed on. */
 export const EXIT = { lost: 74, notObtained: 75 } as const
 
 const WITHDRAW_TIMEOUT_MS = 2_000
 const MAX_SHOWN = 80
 
-/** The exit code. Rejects with what keeps the key from being taken at all: no rights, a directory in its place. */
+/** Returns the exit code. Rejects on a permanent error, such as permission denied. */
 export async function hold(options: Hold): Promise<number> {
   const signals = listenForSignals()
   try {
@@ -55,7 +55,6 @@ export async function hold(options: Hold): Promise<number> {
   }
 }
 
-/** The time to wait is over, or was none. */
 class NotObtainedError extends Error {}
 
 /** The key, or the code to exit with. */
@@ -63,7 +62,7 @@ async function take(options: Hold, signals: Signals): Promise<HeldKey | number> 
   const { key, waitMs, say } = options
   const stop = new AbortController()
   setMaxListeners(0, stop.signal)
-  const obstacle = { text: 'no answer came' }
+  const obstacle = { text: 'no response' }
   const candidate = candidateOf(options, obstacle)
   const timer = waitMs ? setTimeout(() => stop.abort(new NotObtainedError()), waitMs) : undefined
   signals.onEnding(() => stop.abort(new Error('interrupted')))
@@ -82,7 +81,7 @@ async function take(options: Hold, signals: Signals): Promise<HeldKey | number> 
   }
 }
 
-/** Says what is waited for whenever that changes; `obstacle` keeps what stood in the way last. */
+/** Logs each change of the reason for waiting, and records the last one in `obstacle`. */
 function candidateOf(options: Hold, obstacle: { text: string }): Candidate {
   const meet = (text: string): void => {
     if (options.waitMs !== 0 && obstacle.text !== text) options.say(`waiting for ${options.key}: ${text}`)
@@ -112,47 +111,47 @@ async function tryOnce(candidate: Candidate, signal: AbortSignal): Promise<HeldK
   throw new NotObtainedError()
 }
 
-/** A request whose answer was not awaited may have made the key: it is not to stand in others' way for its whole TTL. */
+/** An abandoned request may have created the key; delete it so that it does not block others for its TTL. */
 async function withdraw({ keys, key, value, isValueUnique }: Hold): Promise<void> {
   if (!isValueUnique) return
   const isOurs = (node: KeyNode): boolean => node.value === value
   await releaseKey(keys, { key, isOurs, timeoutMs: WITHDRAW_TIMEOUT_MS }).catch(() => {
-    // Nobody answers: then the TTL ends it.
+    // The TTL removes the key if the server is unreachable.
   })
 }
 
-// One term of holding a key: the command runs, the key is renewed, and the one ends before the other does.
+// One term: the key is renewed while the command runs, and the command stops before the key expires.
 
 interface TermOptions {
   readonly keys: KeysClient
   readonly command: readonly string[]
-  /** One line for people. */
+  /** Prints a message for the user. */
   readonly say: (line: string) => void
 }
 
 interface Term {
   /** The command's exit code. */
   readonly code: number
-  /** What became of the key, where the command was ended for it. */
+  /** Why the key was lost, if that stopped the command. */
   readonly lost: string | undefined
 }
 
 const RELEASE_TIMEOUT_MS = 3_000
-/** After a loss there is rarely something to give back, or somebody who takes it. */
+/** After a loss, the key is usually gone or the server unreachable. */
 const RELEASE_AFTER_LOSS_MS = 500
 
-/** Resolves once nothing of the command runs and the key is given back. Rejects when the command cannot be started. */
+/** Resolves once the command has exited and the key is released. Rejects if the command cannot start. */
 async function runTerm({ keys, command, say }: TermOptions, held: HeldKey, signals: Signals): Promise<Term> {
   let running: GuardedCommand | undefined
   const keeper = keep({
     keys,
     held,
     onTerminate: (reason) => {
-      say(`${held.key} ${reason}: the command is asked to end`)
+      say(`${held.key} ${reason}: terminating the command`)
       running?.signal('SIGTERM')
     },
     onKill: (reason) => {
-      say(`${held.key} ${reason}: the command is killed`)
+      say(`${held.key} ${reason}: killing the command`)
       running?.signal('SIGKILL')
     },
   })
@@ -160,12 +159,12 @@ async function runTerm({ keys, command, say }: TermOptions, held: HeldKey, signa
     // This process may have been frozen since the key was taken.
     if (keeper.lost() !== undefined) return { code: 0, lost: keeper.lost() }
     running = await runGuarded(command, environmentOf(held))
-    // Lost while it was being started.
+    // The key was lost while the command was starting.
     if (keeper.lost() !== undefined) running.signal('SIGKILL')
     signals.onSignal(running.signal)
     const code = await running.exited
     const lost = keeper.lost()
-    // What it leaves behind may go on after its own end, but not after the loss of the key.
+    // Child processes may outlive the command, but not the loss of the key.
     if (lost !== undefined) running.signal('SIGKILL')
     return { code, lost }
   } finally {
@@ -180,40 +179,40 @@ function environmentOf({ key, createdIndex }: HeldKey): NodeJS.ProcessEnv {
   return { ...process.env, FLOTILLA_LOCK_KEY: key, FLOTILLA_LOCK_INDEX: String(createdIndex) }
 }
 
-/** `say` is absent after a loss, when a failure is no news. */
+/** `say` is absent after a loss, when a failure is expected. */
 async function giveBack(keys: KeysClient, { key, createdIndex }: HeldKey, say?: TermOptions['say']): Promise<void> {
   const isOurs = (node: KeyNode): boolean => node.createdIndex === createdIndex
   try {
     await releaseKey(keys, { key, isOurs, timeoutMs: say ? RELEASE_TIMEOUT_MS : RELEASE_AFTER_LOSS_MS })
   } catch (error) {
     const why = error instanceof Error ? error.message : String(error)
-    say?.(`${key} could not be released: ${why}; it goes when its TTL runs out`)
+    say?.(`${key} could not be released: ${why}; it expires with its TTL`)
   }
 }
 
 export interface LockFlags {
   readonly ttl: string
   readonly wait?: string
-  /** What other tools call `wait`. */
+  /** An alias for `wait`. */
   readonly timeout?: string
   readonly endpoints: string
 }
 
-/** Shorter and a slow disk under the server would look like a loss. */
+/** With a shorter TTL, a slow disk on the server would look like a loss. */
 const MIN_TTL_SECONDS = 2
 const MAX_TTL_SECONDS = 24 * 3_600
-/** Longest time of a timer. */
+/** The maximum delay of `setTimeout`. */
 const MAX_WAIT_MS = 2 ** 31 - 1
 
 export interface LockRequest {
   readonly key: string
   readonly command: readonly string[]
-  /** What the key holds; unless given, a text that no other process uses. */
+  /** The key's value. Defaults to a unique string. */
   readonly value?: string
   readonly again: boolean
 }
 
-/** Sets the exit code. Throws a sentence for what cannot be meant. */
+/** Sets the exit code. Throws on invalid flags. */
 export async function runLock({ value, ...request }: LockRequest, flags: LockFlags): Promise<void> {
   const wait = flags.wait ?? flags.timeout
   const waitMs = wait === undefined ? undefined : Math.min(MAX_WAIT_MS, parseDurationMs(wait))
@@ -226,7 +225,7 @@ export async function runLock({ value, ...request }: LockRequest, flags: LockFla
     ...(waitMs !== undefined && { waitMs }),
     say: (line: string) => void process.stderr.write(`flotilla: ${line}\n`),
   } satisfies Omit<Hold, 'keys'>
-  if (value === '') throw new Error('--value may not be empty: it tells who leads')
+  if (value === '') throw new Error('--value must not be empty: it identifies the leader')
   hideInProcessList(passwordsIn(flags.endpoints))
   const keys = createKeysClient(parseEndpoints(flags.endpoints))
   try {
@@ -238,15 +237,15 @@ export async function runLock({ value, ...request }: LockRequest, flags: LockFla
 
 function absoluteKey(text: string): string {
   const segments = text.split('/').filter((segment) => segment !== '')
-  if (segments.length === 0) throw new Error(`"${text}" is no key: give for example locks/backup`)
+  if (segments.length === 0) throw new Error(`"${text}" is not a valid key, such as locks/backup`)
   if (segments.some((segment) => segment === '.' || segment === '..'))
-    throw new Error(`"${text}" is no key: "." and ".." are no names`)
+    throw new Error(`"${text}" is not a valid key: "." and ".." are not allowed`)
   return `/${segments.join('/')}`
 }
 
-/** etcd counts a TTL in whole seconds. */
+/** etcd TTLs are whole seconds. */
 function ttlSecondsOf(text: string): number {
   const seconds = Math.ceil(parseDurationMs(text) / 1_000)
   if (seconds >= MIN_TTL_SECONDS && seconds <= MAX_TTL_SECONDS) return seconds
-  throw new Error(`--ttl ${text}: give between ${MIN_TTL_SECONDS}s and 24h`)
+  throw new Error(`--ttl ${text}: must be between ${MIN_TTL_SECONDS}s and 24h`)
 }

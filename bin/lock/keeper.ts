@@ -1,14 +1,14 @@
 /**
- * Keeps a key that was taken: a pure state machine says when it is renewed and when what it guards must end, `keep` carries
- * that out with one timer and one renewal at a time.
+ * Renews a held key. A pure state machine decides when to renew and when to stop the command; `keep` drives it with one
+ * timer and one renewal at a time.
  *
- * A server counts a key's TTL from when a request arrives, which is never before it was sent. So whoever counts from the
- * sending, on a clock that never jumps, stops no later than the server lets the next one in.
+ * The server starts the TTL when a request arrives. Measuring from when it was sent, on a monotonic clock, therefore
+ * stops the command before the server admits another holder.
  */
 import { type Clock, systemClock } from '../../lib/clock.ts'
 import { CODE, isKeysError, type KeysClient } from '../etcd-v2/keys-client.ts'
 
-/** Milliseconds; the last three are counted from when the request that last renewed the key was sent. */
+/** `terminateMs` and `killMs` are measured from when the last successful renewal was sent. */
 interface Terms {
   /** Between two renewals. */
   readonly renewEveryMs: number
@@ -16,9 +16,9 @@ interface Terms {
   readonly attemptMs: number
   /** After a failed attempt. */
   readonly retryMs: number
-  /** Not renewed by then: the command is asked to end. */
+  /** Deadline for SIGTERM. */
   readonly terminateMs: number
-  /** Not ended by then: the command is killed. Before the TTL, by what the killing may take. */
+  /** Deadline for SIGKILL, early enough to take effect before the TTL. */
   readonly killMs: number
 }
 
@@ -36,7 +36,7 @@ export type State =
   | {
       readonly at: 'held'
       readonly renewedMs: number
-      /** When the attempt under way was sent. */
+      /** When the in-flight renewal was sent. */
       readonly askedMs: number | undefined
       readonly nextMs: number
     }
@@ -45,9 +45,9 @@ export type State =
 
 export type Input =
   | { readonly got: 'time' }
-  /** The server confirms that the key is still the one we made. */
+  /** The server confirmed that the key is still ours. */
   | { readonly got: 'renewed' }
-  /** No answer; it may have been renewed or not. */
+  /** No response; the renewal may or may not have been applied. */
   | { readonly got: 'failed' }
   | { readonly got: 'lost'; readonly reason: string }
 
@@ -63,7 +63,7 @@ export function held(terms: Terms, sentMs: number): State {
   return { at: 'held', renewedMs: sentMs, askedMs: undefined, nextMs: sentMs + terms.renewEveryMs }
 }
 
-/** When time must be told again; undefined when no more is awaited. */
+/** When the next `time` input is due, if any. */
 export function wakeAtMs(terms: Terms, state: State): number | undefined {
   if (state.at === 'killed') return undefined
   if (state.at === 'ending') return state.killAtMs
@@ -71,7 +71,7 @@ export function wakeAtMs(terms: Terms, state: State): number | undefined {
   return state.askedMs === undefined ? Math.min(state.nextMs, terminateAtMs) : terminateAtMs
 }
 
-/** Nothing brings a lease back that has begun to end: what it guarded has been told to stop. */
+/** Termination is irreversible, because the command has already been signaled. */
 export function step(terms: Terms, state: State, input: Input, nowMs: number): Step {
   if (state.at === 'killed') return { state, effects: [] }
   if (state.at === 'ending') return nowMs < state.killAtMs ? { state, effects: [] } : kill(state.reason)
@@ -107,12 +107,11 @@ function kill(reason: string): Step {
   return { state: { at: 'killed', reason }, effects: ['kill'] }
 }
 
-/** A key that we made, as the server named it. */
 export interface HeldKey {
   readonly key: string
   readonly value: string
   readonly ttlSeconds: number
-  /** Grows with every holder: the fencing token. */
+  /** The fencing token, which increases with every holder. */
   readonly createdIndex: number
   /** On the monotonic clock: when the request that took or last renewed it was sent. */
   readonly sentMs: number
@@ -121,17 +120,17 @@ export interface HeldKey {
 export interface KeeperOptions {
   readonly keys: Pick<KeysClient, 'refresh'>
   readonly held: HeldKey
-  /** Called at most once: end what the key guards. `killMs` from now it must be gone. */
+  /** Called at most once, to stop the command gracefully. */
   readonly onTerminate: (reason: string) => void
-  /** Called at most once, also without `onTerminate` where there is no time left for it. */
+  /** Called at most once; without `onTerminate` if there is no time for a graceful stop. */
   readonly onKill: (reason: string) => void
   readonly clock?: Clock
 }
 
 export interface Keeper {
-  /** Why what the key guards was ended; undefined while it is held. */
+  /** Why the key was lost; undefined while it is held. */
   lost(): string | undefined
-  /** No more renewals; resolves when none is under way. The key itself stays. */
+  /** Stops renewing and waits for an in-flight renewal. Does not delete the key. */
   stop(): Promise<void>
 }
 
@@ -172,17 +171,17 @@ function reasonOf(state: State): string {
   return state.at === 'held' ? '' : state.reason
 }
 
-/** Never rejects. A key with our value that was made by another request is another's: values may be shared, indices not. */
+/** Never rejects. Ownership is checked by index, because several holders may use the same value. */
 async function renewOnce({ keys, held }: KeeperOptions, terms: Terms, signal: AbortSignal): Promise<Input> {
   const { key, value, ttlSeconds, createdIndex } = held
   try {
     const { node } = await keys.refresh(key, value, { ttlSeconds, timeoutMs: terms.attemptMs, signal })
     if (node.createdIndex === createdIndex) return { got: 'renewed' }
-    return { got: 'lost', reason: 'is another one by now' }
+    return { got: 'lost', reason: 'was recreated by another holder' }
   } catch (error) {
     if (isKeysError(error, CODE.keyNotFound)) return { got: 'lost', reason: 'is gone' }
     if (isKeysError(error, CODE.compareFailed)) return { got: 'lost', reason: 'was taken by another' }
-    // No answer, or a refusal that says nothing of the key: it is ours for as long as its TTL lasts.
+    // The key's state is unknown, so it remains ours until its TTL runs out.
     return { got: 'failed' }
   }
 }

@@ -1,9 +1,9 @@
 /**
- * How a machine with two slots picks the one to boot: a script that GRUB runs on real hosts and a POSIX shell runs for the
- * isolated machines of `flotilla up`, word for word. So it keeps to what both have, and GRUB has no arithmetic.
+ * Selects the A/B slot to boot. GRUB runs this script on real hosts and a POSIX shell runs it in `flotilla up`, so it
+ * uses only their common syntax, which has no arithmetic.
  *
- * RAUC writes ORDER, X_OK and X_TRY. PROVEN is the slot whose release was confirmed: its boots are not counted, so power
- * cuts never bring an older release back. Around it are `load_env` and `save_env`; it answers with BOOT.
+ * RAUC writes ORDER, X_OK and X_TRY. PROVEN is the slot with a confirmed release; its boots are not counted, so power
+ * loss never causes a rollback. The script needs `load_env` and `save_env`, and sets BOOT.
  */
 export const bootChoice = `ORDER="A B"
 A_OK=0

@@ -1,15 +1,15 @@
-/** Units that end a boot which leads nowhere: the boot loader then counts it, and goes back to the other slot in the end. */
+/** Units that reboot after a failed boot, so that the boot loader counts it and eventually falls back. */
 import { GRUBENV } from './system-conf.ts'
 
 export interface BootUnit {
   /** Below /etc/systemd/system. */
   readonly name: string
   readonly content: string
-  /** The folder that has to hold a link to it. */
+  /** The `.wants` directory that links to the unit. */
   readonly wantedBy?: string
 }
 
-/** The boots of the running slot are counted. A dollar is written twice in a unit. */
+/** True while boots of the running slot are counted. Unit files escape `$` as `$$`. */
 const IS_ON_TRIAL = `slot=$$(grep -o "rauc.slot=[^ ]*" /proc/cmdline); grep -q "^$\${slot#rauc.slot=}_TRY=[1-9]" ${GRUBENV}`
 
 export const bootUnits: readonly BootUnit[] = [

@@ -1,4 +1,4 @@
-/** Releases for trying: an authority, somebody who signs for it, and small images in RAUC's bundles. */
+/** Builds example releases: a CA, a signing certificate and small RAUC bundles. */
 import { mkdir, mkdtemp, rename, rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import {
@@ -17,7 +17,7 @@ import { must } from '../../lib/command.ts'
 const DAYS = 3650
 const TOOL_TIMEOUT_MS = 60_000
 
-/** Where the files of a signer lie: `authority.crt` is what machines have to trust. */
+/** A signer's files. Machines must trust `authority.crt`. */
 export interface Signer {
   readonly authority: string
   readonly certificateFile: string
@@ -25,7 +25,7 @@ export interface Signer {
   readonly authorityFile: string
 }
 
-/** The signer of a folder, made where there is none. */
+/** Loads the signer in a directory, creating it if missing. */
 export async function openSigner(folder: string): Promise<Signer> {
   const [kept, signer] = await Promise.all([readPair(folder, 'authority'), readPair(folder, 'signer')])
   const authority = kept && signer ? kept.certificate : await newSigner(folder)
@@ -62,7 +62,7 @@ export interface BundleContent {
   readonly files: Readonly<Record<string, string>>
 }
 
-/** Writes a signed release to `path`, as a whole or not at all. */
+/** Writes a signed release to `path` atomically. */
 export async function buildBundle(path: string, { compatible, version, files }: BundleContent, signer: Signer) {
   const work = await mkdtemp(join(dirname(path), '.bundle-'))
   try {

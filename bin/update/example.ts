@@ -1,4 +1,4 @@
-/** The releases of manifests/examples/update: 2.0, which is well, and 3.0, which boots and is not. */
+/** The releases of manifests/examples/update: 2.0 is healthy, and 3.0 boots but fails its health checks. */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { type BundleContent, buildBundle, openSigner } from './bundle.ts'
@@ -33,7 +33,7 @@ IMAGE_VERSION=${version}
   return { compatible: EXAMPLE_COMPATIBLE, version, files: { 'usr/lib/os-release': osRelease, ...files } }
 }
 
-/** Makes `<version>.raucb` in the folder unless it is there, signed by the folder's authority. Resolves with its path. */
+/** Builds `<version>.raucb` unless it exists, signed by the directory's CA. Returns its path. */
 export async function exampleBundle(folder: string, version: string): Promise<string> {
   const path = join(folder, `${version}.raucb`)
   if (existsSync(path)) return path

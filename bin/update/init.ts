@@ -1,4 +1,4 @@
-/** `flotilla update init`: what a host with two slots, GRUB and RAUC needs, so that the fleet can update it. */
+/** `flotilla update init`: writes the GRUB and RAUC configuration for an A/B host. */
 import { existsSync } from 'node:fs'
 import { mkdir, readFile, symlink, writeFile } from 'node:fs/promises'
 import { arch } from 'node:os'
@@ -27,7 +27,7 @@ menuentry "Slot B" --id B {
 `
 
 export interface InitOptions {
-  /** The root of the host's files, or of those that its image is made of. */
+  /** The root directory of the host or of its image. */
   readonly dir: string
   readonly compatible?: string | undefined
 }
@@ -42,7 +42,7 @@ export function hostFiles(compatible: string): ReadonlyMap<string, string> {
   ])
 }
 
-/** Writes what is missing, and tells of each file what became of it. What somebody has changed stays. */
+/** Writes the missing files and reports on each. Existing files are never overwritten. */
 export async function initHost({ dir, compatible }: InitOptions, say: (text: string) => Promise<void>): Promise<void> {
   for (const [path, text] of hostFiles(compatible ?? (await ownCompatible(dir)))) {
     const place = join(dir, path)
@@ -52,7 +52,7 @@ export async function initHost({ dir, compatible }: InitOptions, say: (text: str
       await writeFile(place, text)
     }
     await say(
-      `${place} ${there === undefined ? 'written' : there === text ? 'is there' : 'kept, though it says something else'}`,
+      `${place} ${there === undefined ? 'written' : there === text ? 'unchanged' : 'kept, but differs from the default'}`,
     )
   }
   await enable(dir)
@@ -75,9 +75,9 @@ export async function ownCompatible(dir: string): Promise<string> {
 }
 
 const nextSteps = `
-Left to do:
-  1. two partitions of one size, labelled system-a and system-b; the host runs from the first
-  2. the authority of your releases in ${KEYRING}
+Next steps:
+  1. create two equal partitions labeled system-a and system-b; the host boots from the first
+  2. install the CA certificate of your releases as ${KEYRING}
   3. grub-editenv ${GRUBENV} create
      grub-editenv ${GRUBENV} set ORDER="A B" A_OK=1 A_TRY=0 B_OK=0 B_TRY=0 PROVEN=A
-  4. a reboot; "rauc status" then names the booted slot`
+  4. reboot; "rauc status" then shows the booted slot`

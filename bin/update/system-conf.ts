@@ -1,9 +1,9 @@
 /** RAUC's configuration of a host with two slots, started by GRUB. */
 export interface RaucHost {
-  /** What releases must say they are for. */
+  /** The compatible string that releases must match. */
   readonly compatible: string
   readonly devices: { readonly A: string; readonly B: string }
-  /** `verity` where the kernel has device-mapper; `plain` releases are read as a whole before they are written. */
+  /** `verity` needs device-mapper; `plain` bundles are verified in full before installation. */
   readonly format: 'plain' | 'verity'
 }
 

@@ -1,7 +1,4 @@
-/**
- * The hidden `__complete` command: kinds and names for the word that is being typed. A shell waits for it: it is
- * quick, or it says nothing.
- */
+/** The hidden `__complete` command. A shell blocks on it, so it prints nothing if the server is slow. */
 import type { Command } from 'commander'
 import { withDeadline } from '../../../lib/deadline.ts'
 import { type Api, openApi } from '../api.ts'
@@ -38,7 +35,7 @@ export async function complete(program: Command, io: Io, words: readonly string[
     )
     for (const word of found) io.stdout.write(`${word}\n`)
   } catch {
-    // No kubeconfig, no server, no such kind: whoever presses Enter will be told.
+    // The command itself reports the error when it is run.
   }
 }
 
@@ -50,7 +47,7 @@ function subcommandsOf(program: Command, name: string): string[] {
 const MAX_NAMES = 500
 const ACCEPT = 'application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io,application/json'
 
-/** Those that begin with what is typed. Rejects when the server does not answer before `signal` fires. */
+/** Returns the candidates that start with the current word. */
 async function candidates(api: Api, { command, before, current }: TypedLine, signal: AbortSignal): Promise<string[]> {
   const all = await candidatesOf({ api, signal }, command, before, current)
   return all.filter((word) => word.startsWith(current))
@@ -124,7 +121,7 @@ async function pairs(asking: Asking, current: string, kinds: readonly string[], 
 const DEFAULT_NAMESPACE = 'default'
 const EXPLAINED = [UNITS, MACHINES, PODS, SERVICES]
 
-/** What `why` takes: a unit's bare name, `kind/name`, or `kind/namespace/name` for pods and Services of other namespaces. */
+/** Arguments of `why`: a unit name, `kind/name`, or `kind/namespace/name`. */
 async function explained(asking: Asking, current: string): Promise<string[]> {
   const [kind = '', ...rest] = current.split('/')
   if (rest.length === 0) return [...(await namesOf(asking, UNITS)), ...EXPLAINED.map(({ singular }) => `${singular}/`)]
@@ -134,7 +131,7 @@ async function explained(asking: Asking, current: string): Promise<string[]> {
   if (rest.length > 1) return await prefixedNames(asking, type, `${kind}/${namespace}`, namespace)
   const [names, namespaces] = await Promise.all([
     prefixedNames(asking, type, kind, DEFAULT_NAMESPACE),
-    // Who may not list them still gets the names.
+    // Users who may not list namespaces still get the names.
     namesOf(asking, NAMESPACES).catch(() => []),
   ])
   return [...names, ...namespaces.filter((each) => each !== DEFAULT_NAMESPACE).map((each) => `${kind}/${each}/`)]
@@ -161,7 +158,6 @@ async function namesOf({ api, signal }: Asking, type: ResourceType, namespace = 
   return items.map(({ metadata }) => metadata.name)
 }
 
-// What stands on a command line that is being completed: the arguments without options, and the options that matter.
 
 interface TypedLine {
   readonly command: string

@@ -1,21 +1,20 @@
-/** Completion scripts for bash, zsh and fish, made from the program's own commands and options. */
+/** Generates bash, zsh and fish completion scripts from the command definitions. */
 import type { Command } from 'commander'
 
-// The program's commands and options as data: what the completion scripts are made from.
 
 export interface OptionDescription {
   readonly long: string
   readonly short: string | undefined
   readonly description: string
   readonly takesValue: boolean
-  /** Its value is a file or folder. */
+  /** The value is a file or directory. */
   readonly isPath: boolean
 }
 export interface CommandDescription {
   readonly name: string
   readonly description: string
   readonly options: readonly OptionDescription[]
-  /** Words that its first argument may be, where they are fixed. */
+  /** The fixed choices of the first argument, if any. */
   readonly choices: readonly string[]
 }
 
@@ -43,8 +42,8 @@ function describeCommand(command: Command): CommandDescription {
 }
 
 /**
- * No help of the bash-completion package is needed. Names such as `web@1.service` hold characters at which readline cuts
- * words, so words are taken from the line itself and the part before the last cut is left out of the answers.
+ * Does not depend on the bash-completion package. Readline splits names such as `web@1.service`, so the script parses
+ * the line itself and strips the part before the last split from its results.
  */
 export function bashScript(program: string, commands: readonly CommandDescription[]): string {
   const options = commands.map(({ name, options }) => {

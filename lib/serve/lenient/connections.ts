@@ -4,12 +4,11 @@ import type { Socket } from 'node:net'
 import { MAX_REWRITTEN_BYTES, RequestReader } from './reader.ts'
 
 /**
- * Connections of old clients to a server of node:http. As with etcd they may be opened long before the first request, and
- * idle for as long as they like: one costs a few kilobytes. Only when there are as many as may be, those that have been
- * idle for longest make room. TCP finds out which clients are gone.
+ * Connection handling for legacy clients. As with etcd, a connection may stay idle indefinitely, even before its first
+ * request. The longest-idle ones are closed only at the connection limit; TCP keepalive detects dead peers.
  */
 
-/** For a request that has begun to arrive; people type them. */
+/** For a partially received request, which may be typed by hand. */
 const REQUEST_TIMEOUT_MS = 300_000
 const TCP_KEEP_ALIVE_MS = 30_000
 const CLOSING_MS = 2_000
@@ -26,9 +25,9 @@ export const LENIENT: ServerOptions = {
 }
 
 export interface ConnectionOptions {
-  /** Those beyond are closed as they come, where nobody makes room. */
+  /** Connections beyond this are closed on arrival unless an idle one can be evicted. */
   readonly max: number
-  /** Who has been idle for less keeps its place; 120 000 unless given. */
+  /** Minimum idle time before eviction. Default 120 000. */
   readonly idleMs?: number
   /** Serves a new connection until it calls `handOver`, with what it read emitted again as `data`. */
   readonly begin?: (socket: Socket, handOver: () => void) => void
@@ -36,8 +35,8 @@ export interface ConnectionOptions {
 
 export interface Connections {
   /**
-   * Closes the server and the connections on which nothing is asked; answers under way have two seconds to end. Who
-   * serves connections by `begin` gives `endIdle`: they count as idle here.
+   * Closes the server and idle connections, and gives in-flight responses two seconds. A caller that uses `begin` must
+   * pass `endIdle`, because its connections look idle here.
    */
   close(endIdle?: () => void): Promise<void>
   destroy(): void
@@ -53,7 +52,7 @@ export function keepConnections(server: Server | TlsServer, options: ConnectionO
   const open = new Set<Socket>()
   const makeRoom = () => idle.end(idleMs)
   server.maxConnections = max
-  // The bytes are bounded; Node would leave out what comes after the first two thousand.
+  // The size is bounded instead; Node would drop all headers after the first 2,000.
   server.maxHeadersCount = 0
   server.on(event, (socket: Socket) => {
     open.add(socket)
@@ -90,7 +89,7 @@ export function keepConnections(server: Server | TlsServer, options: ConnectionO
   }
 }
 
-/** node:http gives a client little time from the moment that it knows the connection. */
+/** Delays the handover, because node:http starts its timeouts as soon as it sees a connection. */
 function awaitFirstBytes(socket: Socket, handOver: () => void): void {
   const onError = () => socket.destroy()
   const onEnd = () => socket.end()
@@ -102,7 +101,7 @@ function awaitFirstBytes(socket: Socket, handOver: () => void): void {
   })
 }
 
-/** Puts the reader between the connection and the parser that node:http has just hung on it. */
+/** Inserts the lenient reader in front of node:http's parser. */
 function readLeniently(socket: Socket): void {
   const parse = socket.listeners('data').at(-1)
   if (parse === undefined) return
@@ -123,10 +122,10 @@ function readLeniently(socket: Socket): void {
   })
 }
 
-/** Since when each has been idle, the longest first. */
+/** Idle connections, oldest first. */
 class IdleConnections {
   readonly #since = new Map<Socket, number>()
-  /** Requests under way; a client may send some ahead. */
+  /** In-flight requests per connection, which may be pipelined. */
   readonly #working = new WeakMap<Socket, number>()
 
   rests(socket: Socket): void {
@@ -158,12 +157,12 @@ class IdleConnections {
   }
 }
 
-/** So many requests are taken ahead of their answers; what a client sends beyond waits in its connection. */
+/** Pipelined requests beyond this pause the socket. */
 const MAX_AHEAD = 1_000
 
 /**
- * Requests that come on one connection are carried out one after the other: a client that sends a write and a read behind
- * it, without waiting for the answer, means this order. node:http begins with all of them at once.
+ * Serves pipelined requests sequentially, so that a read sees the preceding write. node:http would run them
+ * concurrently.
  */
 export function inTurn(serve: RequestListener): RequestListener {
   const queues = new WeakMap<Socket, (() => void)[]>()

@@ -1,22 +1,22 @@
 /**
- * The bytes of one connection, message by message: heads are rewritten for node:http, bodies pass. It sees nothing that was
- * not understood here, so both always agree where a message ends.
+ * Rewrites request heads for node:http and passes bodies through. node:http receives only what was parsed here, so both
+ * parsers agree on message boundaries.
  */
 
 import { trim } from '../../trim.ts'
 
 /** As in Go's servers. */
 const MAX_HEAD_BYTES = 1024 * 1024 + 4096
-/** Heads up to this size are everybody's right; what larger ones hold is bounded for all connections together. */
+/** Heads up to this size are always accepted; larger ones share a global memory limit. */
 const SMALL_BYTES = 64 * 1024
 const MAX_SIZE_LINE_BYTES = 4096
 const MAX_TOGETHER_BYTES = 128 * 1024 * 1024
 let heldTogether = 0
 
 const NONE = Buffer.alloc(0)
-/** For node:http: a byte beyond ASCII becomes three. */
+/** Percent-encoding triples each non-ASCII byte. */
 export const MAX_REWRITTEN_BYTES = 3 * MAX_HEAD_BYTES
-/** node:http answers 400 to the one and 431 to the other, and ends the connection. */
+/** Inputs that make node:http respond with 400 and 431 and close the connection. */
 const WRONG = Buffer.from('\0')
 const tooLong = () => Buffer.concat([Buffer.from('GET /'), Buffer.alloc(MAX_REWRITTEN_BYTES, 'x')])
 
@@ -26,7 +26,7 @@ export class RequestReader {
   #next: Next = 'head'
   /** Bytes of a body that pass as they are. */
   #passing = 0
-  /** What is not whole yet. It grows by doubling: bytes that come one by one are not copied over and over. */
+  /** Buffers incomplete input. Grows by doubling, so that trickled bytes are not copied repeatedly. */
   #room = NONE
   #held = 0
 
@@ -35,7 +35,7 @@ export class RequestReader {
     return this.#held > 0
   }
 
-  /** What node:http is to read next; empty while a head goes on. */
+  /** Returns the bytes for node:http; empty while a head is incomplete. */
   push(chunk: Buffer): Buffer {
     const out: Buffer[] = []
     const searched = this.#held
@@ -54,7 +54,7 @@ export class RequestReader {
     return out.length === 1 ? (out[0] ?? NONE) : Buffer.concat(out)
   }
 
-  /** Lets go of what is held. What was passed on still lies in the old room, which is never written to again. */
+  /** Releases the buffer. It is never reused, because emitted slices still reference it. */
   close(): void {
     heldTogether -= Math.max(0, this.#room.length - SMALL_BYTES)
     this.#room = NONE
@@ -74,7 +74,7 @@ export class RequestReader {
     return this.#room.subarray(0, held)
   }
 
-  /** How many bytes were used; 0: more must come. Nothing ends before `searched`. */
+  /** Returns the bytes consumed, or 0 if more input is needed. The first `searched` bytes hold no terminator. */
   #step(bytes: Buffer, searched: number, out: Buffer[]): number {
     if (this.#passing > 0) {
       const passed = bytes.subarray(0, this.#passing)
@@ -93,7 +93,7 @@ export class RequestReader {
   }
 
   #head(bytes: Buffer, end: number, out: Buffer[]): number {
-    // Old browsers, and people, send an empty line behind a body.
+    // Some clients send an empty line after a body.
     if (end <= 2) return end
     const head = readHead(bytes.toString('latin1', 0, end))
     if (head === undefined) return this.#refuse(WRONG, out)
@@ -122,7 +122,7 @@ export class RequestReader {
     return 2
   }
 
-  /** Nobody reads them. */
+  /** Trailers are validated and discarded. */
   #trailers(bytes: Buffer, end: number, out: Buffer[]): number {
     const text = bytes.toString('latin1', 0, end)
     if (text !== '\r\n' && !(text.endsWith('\r\n') && linesOf(text))) return this.#refuse(WRONG, out)
@@ -140,7 +140,7 @@ export class RequestReader {
 
 const [CR, LF] = [13, 10]
 
-/** Behind the first empty line, whichever way lines end; -1: there is none yet. */
+/** The offset after the first empty line, with either line ending; -1 if there is none. */
 function endOfBlock(bytes: Buffer, from: number): number {
   for (let at = bytes.indexOf(LF, from); at >= 0; at = bytes.indexOf(LF, at + 1)) {
     const before = bytes[at - 1] === CR ? at - 2 : at - 1
@@ -150,43 +150,42 @@ function endOfBlock(bytes: Buffer, from: number): number {
 }
 
 /**
- * The head of a request as small clients write it, turned into the one that node:http reads: Go's servers, etcd's among
- * them, take raw UTF-8 in the request line, lines that end in LF, folded headers and a length said twice; node:http
- * refuses them before any handler runs. What two readers could take for different requests is refused here as well.
+ * Go's servers, including etcd, accept raw UTF-8 in the request line, LF line endings, folded headers and repeated
+ * lengths, all of which node:http rejects. These are normalized here. Ambiguous framing is still rejected.
  */
 
 interface Head {
   /** A byte string, in HTTP's strict form. */
   readonly text: string
-  /** Bytes that follow it, or that they come in chunks. */
+  /** The body length, or chunked encoding. */
   readonly body: number | 'chunks'
 }
 
 const LINE = /^([!#$%&'*+.^_`|~\w-]+) ([!-~\x80-\xff]+) HTTP\/1\.(\d)$/
 const HEADER = /^([!#$%&'*+.^_`|~\w-]*):([\t -~\x80-\xff]*)$/
 const METHODS: ReadonlySet<string> = new Set(['GET', 'HEAD', 'PUT', 'POST', 'DELETE', 'OPTIONS', 'PATCH'])
-/** They say where the message ends and whom it is for. A proxy that does not unfold lines would miss them. */
+/** Framing and routing headers. A proxy that does not unfold lines would misread them. */
 const NEVER_FOLDED = /^(?:content-length|transfer-encoding|host):/i
 const LENGTH = /^\d{1,15}$/
 
-/** `block` is a byte string with its empty last line. Undefined: it is to be refused. */
+/** `block` is a byte string including the final empty line. Undefined if the request is invalid. */
 function readHead(block: string): Head | undefined {
   const lines = linesOf(block)
   const [, method = '', target = '', minor] = LINE.exec(lines?.[0] ?? '') ?? []
   const headers = lines && readHeaders(lines.slice(1))
   const body = headers && bodyOf(headers, minor)
   if (minor === undefined || headers === undefined || body === undefined) return undefined
-  // node:http knows some methods only; to an API that has no use for them all others are alike.
+  // node:http rejects unknown methods, so map them to one that the API also rejects.
   const line = `${METHODS.has(method) ? method : 'PATCH'} ${escapeRaw(target)} HTTP/1.${minor === '0' ? 0 : 1}`
   const length = typeof body === 'number' && body > 0 ? [`Content-Length: ${body}`] : []
   const rest = headers.filter(([name]) => !REPLACED.has(name.toLowerCase())).map(([name, value]) => `${name}: ${value}`)
   return { text: `${[line, ...rest, ...length].join('\r\n')}\r\n\r\n`, body }
 }
 
-/** Nobody here speaks another protocol on the same connection. */
+/** Content-Length is regenerated, and protocol upgrades are not supported. */
 const REPLACED: ReadonlySet<string> = new Set(['content-length', 'upgrade', 'http2-settings'])
 
-/** Undefined where line ends are mixed: what one reader takes for a header's value is a new request to another. */
+/** Undefined for mixed line endings, which enable request smuggling. */
 function linesOf(block: string): string[] | undefined {
   const end = block.includes('\r') ? '\r\n' : '\n'
   const lines = block.slice(0, -2 * end.length).split(end)
@@ -213,7 +212,7 @@ function readHeaders(lines: readonly string[]): Header[] | undefined {
   return headers
 }
 
-/** `trim` would take a byte of UTF-8 for a space. */
+/** `String.trim` would strip some UTF-8 bytes as whitespace. */
 const trimmed = (text: string) => trim(text, '\t ')
 
 function bodyOf(headers: readonly Header[], minor: string | undefined): Head['body'] | undefined {

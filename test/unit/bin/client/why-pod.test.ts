@@ -91,7 +91,7 @@ for (const [title, subject, because, next, machines = [host('m1')]] of ROWS)
   test(title, () => {
     const others = [pod('there', { ...asking('700m'), nodeName: 'm1' }), pod('waits')]
     const [unit] = asUnits([subject])
-    const diagnosis = unit && diagnose(unit, { machines, units: asUnits(others) })
+    const diagnosis = unit && diagnose(unit, { machines, units: asUnits(others), now: new Date() })
     const found = whyPod({ pod: subject, machine: undefined, diagnosis })
     assert.match(found.because.join('\n'), because)
     assert.match(found.next.join('\n'), next)
