@@ -189,8 +189,7 @@ export async function readRequest(pem: string): Promise<{ readonly subject: Subj
   const x509 = await loadX509()
   const request = new x509.Pkcs10CertificateRequest(pem)
   const publicKey = createPublicKey({ key: Buffer.from(request.publicKey.rawData), format: 'der', type: 'spki' })
-  if (publicKey.asymmetricKeyDetails?.namedCurve !== 'prime256v1')
-    throw new Error('the key is not an ECDSA P-256 key')
+  if (publicKey.asymmetricKeyDetails?.namedCurve !== 'prime256v1') throw new Error('the key is not an ECDSA P-256 key')
   if (!(await request.verify())) throw new Error('the request is not signed by its own key')
   const subject = request.subjectName
   const [commonName = '', ...more] = subject.getField('CN')

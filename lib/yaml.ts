@@ -161,7 +161,7 @@ function scalarToJson(node: Scalar): string {
   const value = scalarValue(node)
   if (typeof value === 'bigint') return value.toString()
   if (typeof value === 'number' && !Number.isFinite(value))
-    throw new Error(`${node.value} is a number that JSON does not have: put quotes around it if it is text`)
+    throw new Error(`${node.value} cannot be represented in JSON: quote it if it is a string`)
   return JSON.stringify(value)
 }
 
@@ -177,12 +177,12 @@ const TEXT: ScalarTag = {
   },
 }
 
-/** Several lines, of which the first one shows how far they are indented, and the last one holds something. */
+/** Multiline text whose first line sets the indentation and whose last line is not empty. */
 const BLOCK = /^\S.*\n/
-/** Signs that mean something at the beginning, at the end or in the middle of a word. */
+/** Indicator characters at the start, end or middle of a plain scalar. */
 const SPECIAL = /^[\s,[\]{}#&*!|>'"%@`]|^[-?:](\s|$)|^(---|\.\.\.)|:(\s|$)|\s#|\s$|\n/
-/** What Kubernetes' parser refuses, takes for the end of a line, or leaves out. */
-// biome-ignore lint/suspicious/noControlCharactersInRegex: these are what it is about
+/** Characters that Kubernetes' parser rejects, treats as line breaks, or drops. */
+// biome-ignore lint/suspicious/noControlCharactersInRegex: matching them is the purpose
 const UNPRINTABLE = /[\0-\x08\x0b-\x1f\x7f-\x9f\u2028\u2029\ufeff\ufffe\uffff]|\p{Surrogate}/u
 
 function block(text: string, indent: string): string {
@@ -207,7 +207,7 @@ export function toYaml(value: unknown): string {
   return document.toString({ lineWidth: 0 })
 }
 
-/** Integers are exact, floats may be infinite or NaN, which JSON cannot say. */
+/** Integers are exact. Floats may be infinite or NaN, which JSON cannot represent. */
 type ScalarValue = string | number | bigint | boolean | null
 
 const spellings = (...words: readonly string[]): string[] =>
@@ -226,8 +226,8 @@ const WORDS: ReadonlyMap<string, ScalarValue> = new Map<string, ScalarValue>([
 ])
 
 /**
- * What an unquoted word means to Kubernetes' clients and servers, whose parser mixes YAML 1.1 and 1.2: `no` is false,
- * `0644` and `0o644` are 420, `1_000` is 1000; times of day, dates and what is no number after all are text.
+ * Resolves a plain scalar as Kubernetes does, mixing YAML 1.1 and 1.2: `no` is false, `0644` and `0o644` are 420, and
+ * `1_000` is 1000. Times, dates and malformed numbers are strings.
  */
 function resolveScalar(text: string): ScalarValue {
   const word = WORDS.get(text)
@@ -243,13 +243,13 @@ const DATE = /^\d{4}-\d{1,2}-\d{1,2}([Tt ]|$)/
 const DECIMAL = /^[-+]?(\.\d+|\d+(\.\d*)?)([eE][-+]?\d+)?$/
 const SHORT_INTEGER = /^(0|-?[1-9]\d{0,17})$/
 const INTEGER = /^([-+]?)(?:0[xX]([\da-fA-F]+)|0[oO]?([0-7]+)|0[bB]([01]+)|(0|[1-9]\d*))$/
-/** A sign behind the base is an oddity of that parser. */
+/** That parser accepts a sign after the base prefix. */
 const SIGN_INSIDE = /^0b([-+])([01]+)$/
 
 const MAX_SIGNED = 2n ** 63n - 1n
 const MAX_UNSIGNED = 2n ** 64n - 1n
 
-/** Undefined: no integer, or none that 64 bits hold. */
+/** Undefined unless the text is a 64-bit integer. */
 function integer(plain: string): bigint | undefined {
   if (SHORT_INTEGER.test(plain)) return BigInt(plain)
   const inside = SIGN_INSIDE.exec(plain)
@@ -262,13 +262,13 @@ function integer(plain: string): bigint | undefined {
   return size <= (sign === '+' ? MAX_SIGNED : MAX_UNSIGNED) ? size : undefined
 }
 
-/** What is too large for a float is text: `12e999` is rather a commit than a number. */
+/** A float that overflows is a string: `12e999` is more likely a commit hash. */
 function finite(digits: string, text: string): number | string {
   const value = Number(digits)
   return Number.isFinite(value) ? value : text
 }
 
-/** Numbers of any size, times of day, dates and the words of other YAML parsers: text that looks so is written in quotes. */
+/** Strings that some YAML parser would read as a number, time, date or keyword, and that must be quoted. */
 const AMBIGUOUS = [
   /^[-+]?(0[xX][\da-fA-F_]+|0[oO]?[0-7_]+|0[bB][01_]+)$/,
   /^[-+]?(\d[\d_]*(\.[\d_]*)?|[._][\d_]*)?([eE][-+]?\d+)?$/,
@@ -277,12 +277,12 @@ const AMBIGUOUS = [
   /^(<<|=)$/,
 ]
 
-/** Whether text stays text, for every reader, when it stands without quotes. */
+/** Whether every parser reads the unquoted text as a string. */
 function isPlainText(text: string): boolean {
   return typeof resolveScalar(text) === 'string' && !AMBIGUOUS.some((pattern) => pattern.test(text))
 }
 
-/** A number as the name of a field: Kubernetes writes floats with the digits of a single, `1.10` as `1.1`, `1e7` as `1e+07`. */
+/** Formats a numeric key as Kubernetes does, in single precision: `1.10` as `1.1`, `1e7` as `1e+07`. */
 function numberAsKey(value: number): string {
   const single = Math.fround(value)
   if (Number.isNaN(single)) return '.nan'

@@ -141,7 +141,9 @@ async function fromDisk(dataDir: string, flags: SourceFlags, context: Context): 
   const { store } = flags
   const found = { embedded: existsSync(storeFolder(dataDir)), etcd: hasOwnEtcd(dataDir) }
   if (found.embedded && found.etcd && store === undefined)
-    throw new Error(`${dataDir} contains both an embedded store and an etcd: choose with --store embedded or --store etcd`)
+    throw new Error(
+      `${dataDir} contains both an embedded store and an etcd: choose with --store embedded or --store etcd`,
+    )
   const chosen = store ?? (found.etcd ? 'etcd' : 'embedded')
   if (!found[chosen])
     throw new Error(

@@ -24,7 +24,7 @@ const LOOK_EVERY_MS = 200
 const TELL_AFTER_MS = 5_000
 const MAX_SILENCE_MS = 30_000
 const PEOPLE =
-  'users\' kubeconfigs trust only the old CA: before you finish, add the new ca.crt to each (kubectl config set-cluster flotilla --certificate-authority ca.crt --embed-certs)'
+  "users' kubeconfigs trust only the old CA: before you finish, add the new ca.crt to each (kubectl config set-cluster flotilla --certificate-authority ca.crt --embed-certs)"
 
 /** Resolves when the new CA signs certificates and both CAs are trusted. */
 export async function replaceAuthority(session: Session): Promise<void> {
@@ -52,9 +52,7 @@ export async function finishAuthority(
   if (secret === undefined) throw new Error('no CA rotation is in progress; start one with: flotilla authority replace')
   const replacement = readReplacement(secret)
   if (!hasReached(replacement.stage, 'signing'))
-    throw new Error(
-      `not all servers trust the new CA yet: ${late(replacement).join(', ') || 'retry shortly'}`,
-    )
+    throw new Error(`not all servers trust the new CA yet: ${late(replacement).join(', ') || 'retry shortly'}`)
   if (replacement.stage === 'signing') {
     const behind = (await machinesOf(session)).filter((machine) => !isRenewed(machine, replacement))
     if (behind.length > 0 && !force)

@@ -73,7 +73,8 @@ async function selectTargets(
   const namespace = options.namespace ?? api.namespace
   const within = (type: ResourceType): string | undefined => (type.namespaced ? namespace : undefined)
   if (options.filename) return await fromFiles(session, types, options)
-  if (words.length === 0) throw new Error('specify what to delete: KIND NAME, KIND/NAME, -f FILE, or KIND with -l or --all')
+  if (words.length === 0)
+    throw new Error('specify what to delete: KIND NAME, KIND/NAME, -f FILE, or KIND with -l or --all')
   const targets = parseTargets(types, words)
   const isWhole = targets.every(({ name }) => name === undefined)
   if (isWhole && !options.selector && !options.all)

@@ -176,7 +176,6 @@ function parallelOf(text: string | undefined): string | undefined {
   throw new Error(`--parallel must be a positive number, not "${text}"`)
 }
 
-
 interface DrainResult {
   readonly machine: string
   readonly drained: boolean

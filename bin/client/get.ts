@@ -53,8 +53,7 @@ function selectionOf({ api, signal }: Session, targets: readonly Target[], optio
   const { selector, fieldSelector, allNamespaces, namespace } = options
   const named = targets.find(({ name }) => name !== undefined)
   if (named && (selector || fieldSelector)) throw new Error('specify names or a selector, not both')
-  if (named?.type.namespaced && allNamespaces)
-    throw new Error('a name cannot be combined with -A; omit one of them')
+  if (named?.type.namespaced && allNamespaces) throw new Error('a name cannot be combined with -A; omit one of them')
   const where = allNamespaces ? undefined : (namespace ?? api.namespace)
   return { labelSelector: selector, fieldSelector, namespace: where, signal }
 }

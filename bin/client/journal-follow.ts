@@ -140,9 +140,7 @@ function open(following: Following, source: Source): void {
   if (readers.size >= MAX_OPEN) {
     waiting.set(key, source)
     if (!following.hasWarned)
-      request.onNotice(
-        `only ${MAX_OPEN} logs are followed at a time; the others are queued. Select fewer units`,
-      )
+      request.onNotice(`only ${MAX_OPEN} logs are followed at a time; the others are queued. Select fewer units`)
     following.hasWarned = true
     return
   }
@@ -167,7 +165,6 @@ function tellTrouble(source: Source, error: unknown): string {
   const why = isApiError(error, 404) ? 'it is gone' : describeFailure(error)
   return `stopped following the log of ${sourceName(source)}: ${why}`
 }
-
 
 /** Units that share one list and watch. */
 interface UnitSelection {

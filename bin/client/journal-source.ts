@@ -129,7 +129,6 @@ function noteBreak(source: Source, error: unknown, { follow }: ReadOptions, stat
   if (!follow && state.breaks > MAX_BREAKS) throw error
 }
 
-
 interface RenderOptions {
   readonly output: string
   readonly isTerminal: boolean

@@ -93,7 +93,9 @@ async function readKept(reading: Reading, print: Print): Promise<boolean> {
   const { sources, lines } = reading
   if (lines !== undefined && sources.length > 1) return await readTails(reading, lines, print)
   if (sources.length > MAX_OPEN)
-    throw new Error(`${sources.length} logs selected; pass -n or select fewer (at most ${MAX_OPEN} can be read in full)`)
+    throw new Error(
+      `${sources.length} logs selected; pass -n or select fewer (at most ${MAX_OPEN} can be read in full)`,
+    )
   const trouble = { count: 0 }
   const logs = sources.map((source) => orNotice(reading, source, trouble))
   for await (const batch of mergeByTime(logs)) await print(batch)

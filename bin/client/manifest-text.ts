@@ -37,8 +37,7 @@ function documentsOf(text: string): string[] {
   }
 }
 
-const NEITHER =
-  'not a manifest (no apiVersion and kind) or a unit file (no section such as [Unit])'
+const NEITHER = 'not a manifest (no apiVersion and kind) or a unit file (no section such as [Unit])'
 
 /** Undefined unless the text is a valid stream of JSON objects. The YAML parser then reports the faulty line. */
 function jsonStream(text: string): string[] | undefined {

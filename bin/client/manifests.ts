@@ -94,7 +94,8 @@ async function readStream(stream: Readable): Promise<Buffer> {
   let bytes = 0
   for await (const chunk of stream) {
     bytes += chunk.length
-    if (bytes > MAX_FILE_BYTES) throw new Error(`the input is too large for a manifest (more than ${MAX_FILE_BYTES} bytes)`)
+    if (bytes > MAX_FILE_BYTES)
+      throw new Error(`the input is too large for a manifest (more than ${MAX_FILE_BYTES} bytes)`)
     chunks.push(Buffer.from(chunk))
   }
   return Buffer.concat(chunks)

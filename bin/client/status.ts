@@ -1,8 +1,8 @@
 /** `flotilla status`: a fleet summary, or units and sets in the style of `systemctl status`. */
 import type { Machine } from '../../crds/machine.ts'
+import { isPressure } from '../../crds/machine-pressure.ts'
 import type { Unit } from '../../crds/unit.ts'
 import { isParent } from '../../crds/unit-set.ts'
-import { isPressure } from '../../crds/machine-pressure.ts'
 import { findCondition } from '../../lib/conditions.ts'
 import { renderLine } from '../../node-agent/serve/log-text.ts'
 import type { Api } from './api.ts'

@@ -82,7 +82,7 @@ function usesIn(text: string | undefined): number | undefined {
 /** The server's CA certificate in PEM format. Throws if the kubeconfig has none. */
 export function authorityOf({ api }: Session): string {
   if (api.caCertificate !== undefined) return api.caCertificate
-  throw new Error('the kubeconfig has no CA certificate: use the one in the server\'s data directory')
+  throw new Error("the kubeconfig has no CA certificate: use the one in the server's data directory")
 }
 
 interface Slice {

@@ -44,7 +44,8 @@ async function restartSet(session: Session, set: Readonly<Unit>, verb: Verb): Pr
   const placed = instances.filter((unit) => holderOf(unit) !== undefined)
   if (placed.length === 0) throw new Error(`no instance of ${name} is on any machine: flotilla why ${name}`)
   const atOnce = verb === 'reload' ? 1 : maxUnavailableOf(set.spec.maxUnavailable, instances.length)
-  if (atOnce === 0) throw new Error(`${name} has maxUnavailable 0, which blocks restarts: restart its instances by name`)
+  if (atOnce === 0)
+    throw new Error(`${name} has maxUnavailable 0, which blocks restarts: restart its instances by name`)
   if (placed.length < instances.length) out.note(`${instances.length - placed.length} instances are not scheduled`)
   const units = placed.map((unit) => checked(unit, verb))
   return await restartAll(session, units, atOnce, verb)
@@ -105,7 +106,6 @@ function downText(unit: Readonly<Unit>, why: string, verb: Verb): string {
   const { name } = unit.metadata
   return `${name} was not ${verb}ed on ${holderOf(unit)}: ${printable(why)}\n  flotilla journal ${name} -n 50`
 }
-
 
 /** Slightly longer than the agent waits for a unit to stop and start. */
 const TIMEOUT_MS = 220_000

@@ -18,9 +18,7 @@ export function unitOfFile(path: string, text: string, dropIns: readonly DropIn[
   const name = path === '-' ? '' : lastOf(path)
   const wrong = checkUnitName(name)
   if (wrong !== undefined)
-    throw new Error(
-      dropInHint(path) ?? `a unit file's name is used as the Unit's name: ${hint(name, wrong)}`,
-    )
+    throw new Error(dropInHint(path) ?? `a unit file's name is used as the Unit's name: ${hint(name, wrong)}`)
   const spec = {
     content: linesOf(text),
     ...(dropIns.length > 0 && { dropIns: dropIns.map((one) => ({ ...one, content: linesOf(one.content) })) }),

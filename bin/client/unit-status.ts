@@ -107,7 +107,6 @@ export function since({ status }: Readonly<Unit>, now: Date): string {
   return active ? ` since ${active.lastTransitionTime}; ${age(active.lastTransitionTime, now)} ago` : ''
 }
 
-
 /** Instances shown without --all. Inactive ones are listed first. */
 const SHOWN = 20
 

@@ -19,7 +19,8 @@ export const WISHES: Readonly<Record<Step, (policy: Readonly<UpdatePolicy>) => W
     spec.paused ? { patch: { spec: { paused: false } }, said: 'resumed' } : { said: 'was not paused' },
   approve: ({ spec, status }) => {
     const { awaiting } = status ?? {}
-    if (awaiting === undefined || spec.approvals?.includes(awaiting.approval)) return { said: 'is not waiting for approval' }
+    if (awaiting === undefined || spec.approvals?.includes(awaiting.approval))
+      return { said: 'is not waiting for approval' }
     return { ...approving(spec, awaiting.approval), said: `approved: ${awaiting.message}` }
   },
   rollback: ({ metadata, spec }) => {

@@ -68,8 +68,7 @@ function availability({ metadata, spec, status }: Readonly<Machine>): Omit<Expla
 
 function nextFor(name: string, { status, reason }: Condition): string[] {
   if (reason === CERTIFICATE_EXPIRED) return [`on ${name}, ${JOIN_AGAIN}`]
-  if (status === 'Unknown')
-    return [`check that ${name} is up and that its agent is running and can reach this server`]
+  if (status === 'Unknown') return [`check that ${name} is up and that its agent is running and can reach this server`]
   return [`flotilla exec ${name} -- systemctl --failed`, `flotilla get machine ${name} -o yaml`]
 }
 

@@ -34,7 +34,9 @@ export function whyPod({ pod, machine, diagnosis }: PodSight): Explanation {
       tone: 'bad',
       because: [
         ...(ready ? [`${ready.reason}: ${ready.message}`] : []),
-        ...(isMember ? ['its StatefulSet creates no replacement until this pod is deleted, so that two never run at once'] : []),
+        ...(isMember
+          ? ['its StatefulSet creates no replacement until this pod is deleted, so that two never run at once']
+          : []),
       ],
       next: [
         machine ? `flotilla why machine/${spec.nodeName}` : 'flotilla get machines',
@@ -74,7 +76,8 @@ const REMEDIES: Readonly<Record<string, string>> = {
   ImagePullBackOff: 'correct the image name, or load the image: flotilla image load FILE.tar',
   ErrImageNeverPull: 'load the image onto the machine: flotilla image load FILE.tar',
   CreateContainerConfigError: 'create the missing ConfigMap or Secret; the container then starts automatically',
-  FailedMount: 'create the object that the volume references, or use another type: emptyDir, hostPath, configMap, secret',
+  FailedMount:
+    'create the object that the volume references, or use another type: emptyDir, hostPath, configMap, secret',
   CrashLoopBackOff: 'read the logs of the crashed container: kubectl logs --previous',
 }
 
@@ -92,7 +95,8 @@ const VERDICTS: Readonly<Record<string, string>> = {
 function notPlaced({ spec }: Readonly<Pod>, diagnosis: Diagnosis | undefined, describe: string): Explanation {
   const verdict = 'does not run: it is not scheduled'
   const gates = (spec.schedulingGates ?? []).map(({ name }) => `waits for its scheduling gate ${name}`)
-  if (gates.length > 0) return { verdict, tone: 'warn', because: gates, next: ['remove the gate, or wait for the controller that set it'] }
+  if (gates.length > 0)
+    return { verdict, tone: 'warn', because: gates, next: ['remove the gate, or wait for the controller that set it'] }
   const said = diagnosis && machinesSay(diagnosis)
   if (said) {
     const because = [...said.because, ...(lacksRoom(diagnosis) && (spec.priority ?? 0) > 0 ? [NO_PREEMPTION] : [])]

@@ -86,7 +86,10 @@ function ofWritten({ service, slices, machines }: ServiceSight): Explanation {
     return {
       verdict: `routes to ${countOf(count, 'endpoint')}`,
       tone: 'good',
-      because: ['it has no selector; its endpoints are managed manually', ...outsiders(machines).map(({ fact }) => fact)],
+      because: [
+        'it has no selector; its endpoints are managed manually',
+        ...outsiders(machines).map(({ fact }) => fact),
+      ],
       next: [],
     }
   return {
@@ -95,7 +98,6 @@ function ofWritten({ service, slices, machines }: ServiceSight): Explanation {
     next: [`set spec.selector, or create Endpoints named ${name} in the namespace ${namespace}`],
   }
 }
-
 
 function ofNobody({ service, pods, units }: ServiceSight): Explanation {
   const { metadata, spec } = service
@@ -148,7 +150,6 @@ function nearestOf(selector: Readonly<Record<string, string>>, candidates: reado
   const [best] = candidates.map((each) => ({ each, points: points(each) })).toSorted((a, b) => b.points - a.points)
   return best && best.points > 0 ? best.each : undefined
 }
-
 
 function membersOf({ service, pods, units, machines }: ServiceSight): Member[] {
   const isBehind = ({ metadata }: Readonly<Pod | Unit>) =>

@@ -221,8 +221,7 @@ function afterRefusal(unit: Readonly<Unit>): string[] {
       `put MachineOf=${needed} under [X-Fleet] in spec.content, and apply ${needed} too if the fleet does not have it`,
     ]
   if (/ masked/.test(message)) return [`flotilla exec ${machine} -- systemctl unmask ${unit.spec.unitName ?? name}`]
-  if (/cannot keep a copy/.test(message))
-    return [`free disk space on ${machine}: flotilla exec ${machine} -- df -h`]
+  if (/cannot keep a copy/.test(message)) return [`free disk space on ${machine}: flotilla exec ${machine} -- df -h`]
   if (/outranks any link/.test(message)) return [`apply it under another name, or remove that file from ${machine}`]
   if (/could not be verified/.test(message)) return [`no action needed: ${machine} retries automatically`]
   return ['fix the reported error in spec.content and apply it again']
@@ -250,7 +249,6 @@ function again({ unit }: UnitSight): string {
 function olderThan(timestamp: string | null | undefined, now: Date, ageMs: number): boolean {
   return now.getTime() - Date.parse(timestamp ?? '') > ageMs
 }
-
 
 interface MachinesSay {
   readonly isRefused: boolean

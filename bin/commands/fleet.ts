@@ -136,7 +136,10 @@ function addControllers(program: Command): void {
     .addOption(dataDirOption())
     .addOption(leaseDurationOption("the fleet's machine lease; the leader lease and timeouts scale with it (2s to 5m)"))
     .addOption(logLevelOption())
-    .option('--metrics-listen <host:port>', 'serve Prometheus metrics at /metrics, over plain HTTP without authentication (default: off)')
+    .option(
+      '--metrics-listen <host:port>',
+      'serve Prometheus metrics at /metrics, over plain HTTP without authentication (default: off)',
+    )
     .addHelpText('after', '\nExample:\n  $ flotilla controllers --kubeconfig /etc/flotilla/controllers.kubeconfig')
     .action(async (flags: ControllersFlags) => {
       const { controllers } = await import('../controllers.ts')

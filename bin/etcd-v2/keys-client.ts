@@ -152,7 +152,6 @@ function unavailable({ url }: Endpoint, error: unknown): Error {
   return new UnavailableError(url, `does not answer: ${String(code ?? message)}`, error)
 }
 
-
 /** Codes of etcd's v2 API, as its error bodies carry them. */
 export const CODE = {
   keyNotFound: 100,

@@ -141,7 +141,6 @@ async function released({ keys, key }: Candidate, { node, etcdIndex }: Answer, s
   }
 }
 
-
 interface Mine {
   readonly key: string
   /** Whether the node is the one that this process created. */

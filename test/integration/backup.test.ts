@@ -148,8 +148,8 @@ test('a stopped server is backed up from its files, and commands that cannot wor
   await product.stop()
   assert.match((await summaryOf(['backup', file, '--data-dir', product.dataDir])).from, /the files in/)
   assert.match((await run(['backup', file], product.kubeconfig)).stderr, /does not answer/)
-  assert.match((await run(['backup', file, '--with-pki', '--data-dir', tempDir()])).stderr, /server's own machine/)
-  assert.match((await run(['restore', file])).stderr, /say where to: --data-dir/)
+  assert.match((await run(['backup', file, '--with-pki', '--data-dir', tempDir()])).stderr, /on the server's host/)
+  assert.match((await run(['restore', file])).stderr, /specify the target: --data-dir/)
 })
 
 test.run()

@@ -85,12 +85,12 @@ test('apply reads folders, with -R the folders in them, in JSON and YAML, and sa
 const UNREADABLE: readonly (readonly [path: string, why: RegExp])[] = [
   [
     'missing.yaml',
-    /^error: missing\.yaml: there is no such file; -f takes a file or folder .+, or - for standard input$/,
+    /^error: missing\.yaml: no such file or directory; -f takes a readable file or directory, or - for standard input$/,
   ],
-  ['/dev/null/x.yaml', /: there is a file where a folder is needed; -f takes /],
+  ['/dev/null/x.yaml', /: not a directory; -f takes /],
   [
     'https://example.com/a.yaml',
-    /: addresses are not fetched: put "curl -fsSL https:\/\/example\.com\/a\.yaml \|" before /,
+    /: URLs are not supported: pipe "curl -fsSL https:\/\/example\.com\/a\.yaml \|" into /,
   ],
 ]
 
@@ -167,10 +167,7 @@ test('a manifest is the same however an editor saved it', async () => {
 test('a manifest in an older code page is refused, with its line', async () => {
   const { code, stderr } = await applyFile('old.yaml', Buffer.from(CONFIG, 'latin1'))
   assert.is(code, 1)
-  assert.match(
-    stderr,
-    /old\.yaml: line 6 is in an older code page, not in UTF-8\. In Windows-1252 it says "city: Zürich"/,
-  )
+  assert.match(stderr, /old\.yaml: line 6 is not valid UTF-8\. In Windows-1252 it reads "city: Zürich"/)
 })
 
 test('several JSON objects may follow each other in a file', async () => {
@@ -193,7 +190,7 @@ test('text that looks like a number stays text, integers keep all digits, and ge
 test('a field that is there twice is told, and the last one counts', async () => {
   const { code, stderr } = await applyFile('t.yaml', `${CONFIG.replace('saved', 'twice')}  city: Bern\n`)
   assert.is(code, 0)
-  assert.match(stderr, /^Warning: configmap\/twice: data\.city stands there twice in .*t\.yaml: the last one counts\n/)
+  assert.match(stderr, /^Warning: configmap\/twice: duplicate field data\.city in .*t\.yaml; the last value is used\n/)
   assert.is(((await dataOf('twice')) as { city: string }).city, 'Bern')
 })
 
@@ -215,15 +212,14 @@ test('a plain unit file becomes the Unit of its name', async () => {
 test('what is neither a manifest nor a unit file is told what it lacks', async () => {
   assert.match(
     (await flotilla('apply -f -', { stdin: SERVICE })).stderr,
-    /takes its name from the file's: give it as a file/,
+    /is used as the Unit's name: pass it as a file/,
   )
-  assert.match((await applyFile('10-more.conf', SERVICE)).stderr, /invalid unit type: "conf"; call it web\.service/)
+  assert.match(
+    (await applyFile('10-more.conf', SERVICE)).stderr,
+    /invalid unit type: "conf"; rename it, for example to web\.service/,
+  )
   for (const text of ['hello', 'int main() { return 0; }', '- a\n- b\n', 'services:\n  web: {image: nginx}\n'])
-    assert.match(
-      (await applyFile('x.yaml', text)).stderr,
-      /x\.yaml: it is neither a manifest, .* nor a unit file/,
-      text,
-    )
+    assert.match((await applyFile('x.yaml', text)).stderr, /x\.yaml: not a manifest .* or a unit file/, text)
   assert.match((await applyFile('x.yaml', Buffer.from('89504e470d0a1a0a0000000d', 'hex'))).stderr, /binary data/)
 })
 
@@ -233,7 +229,7 @@ test('on the server’s side, fields that others have set are taken over by forc
   const other = CONFIG.replace('saved', 'shared').replace('Zürich', 'Bern')
   const refused = await applyFile('s.yaml', other, ' --server-side')
   assert.is(refused.code, 1)
-  assert.match(refused.stderr, /conflict with "me".*\n(.*\n)*? *--force-conflicts takes these fields over/)
+  assert.match(refused.stderr, /conflict with "me".*\n(.*\n)*? *--force-conflicts takes ownership of these fields/)
   const forced = await applyFile('s.yaml', other, ' --server-side --force-conflicts -o json')
   assert.is(JSON.parse(forced.stdout).data.city, 'Bern')
   assert.match((await applyFile('s.yaml', other, ' --force-conflicts')).stderr, /only works with --server-side/)

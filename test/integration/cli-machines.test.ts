@@ -71,7 +71,7 @@ test('top shows the busiest first, and how much of a machine is in use', async (
     ['burns.service', 'ticks.service'],
   )
   assert.equal(Object.keys(first), ['name', 'machine', 'cpu', 'memoryBytes', 'tasks'])
-  assert.match((await flotilla('top disks')).stderr, /there is no load of "disks": give machines, units or pods/)
+  assert.match((await flotilla('top disks')).stderr, /cannot show usage of "disks"; use machines, units or pods/)
   await flotilla('delete unit burns.service')
 })
 
@@ -105,13 +105,13 @@ test('why names each machine that cannot take a unit', async () => {
   const answer = await until(
     async () => {
       const { stdout } = await flotilla('why nowhere')
-      return stdout.includes('machines can take it') ? stdout : undefined
+      return stdout.includes('machines are available') ? stdout : undefined
     },
     { what: 'the scheduler to explain' },
   )
   assert.match(
     answer,
-    /^unit\/nowhere\.service does not run: it is on no machine\n {2}0 of 1 machines can take it\n {4}m1: /,
+    /^unit\/nowhere\.service does not run: it is not scheduled\n {2}0 of 1 machines are available\n {4}m1: /,
   )
   assert.is((await flotilla('delete unit nowhere.service')).code, 0)
 })
@@ -195,7 +195,7 @@ test('restart, kill, stop and start do what they say, and cat shows the file', a
   assert.match((await flotilla('cat hands')).stdout, /^# hands\.service\n\[Service\]\nExecStart=/)
   assert.is((await flotilla('stop hands')).stdout, `hands.service is loaded on ${status?.machineName}\n`)
   assert.is((await flotilla('status hands')).code, 3)
-  assert.match((await flotilla('restart hands')).stderr, /is not to run .*: flotilla start hands\.service/)
+  assert.match((await flotilla('restart hands')).stderr, /is not launched .*: flotilla start hands\.service/)
   assert.is((await flotilla('start hands')).stdout, `hands.service runs on ${status?.machineName}\n`)
   const told = async () => (await flotilla('why hands')).stdout
   await until(async () => /RestartedByHand: restarted by hand, by "admin"/.test(await told()), { what: 'why to tell' })
@@ -226,7 +226,7 @@ test('exec says what cannot be run, and where', async () => {
   assert.is.not(noCommand.code, 0)
   const noMachine = await flotilla('exec m9 -- true')
   assert.is(noMachine.stderr, 'Error from server (NotFound): machines.flotilla.dev "m9" not found\n')
-  assert.match((await flotilla('exec m1')).stderr, /^error: say what to run, after --/)
+  assert.match((await flotilla('exec m1')).stderr, /^error: specify a command after --/)
   const terminal = await flotilla('exec -t m1 -- tty')
   assert.is(terminal.code, 0)
   assert.match(terminal.stdout, /^\/dev\/pts\/\d+\r\n$/)

@@ -33,7 +33,7 @@ test('kinds are found by plural, singular, short name and qualified, in any case
   await flotilla('apply -f -', { stdin: manifest('web.service') })
   for (const kind of ['units', 'unit', 'un', 'Units', 'UNIT', 'units.flotilla.dev', 'unit.v1.flotilla.dev'])
     assert.is((await flotilla(`get ${kind} -o name`)).stdout, 'unit.flotilla.dev/web.service\n', kind)
-  assert.match((await flotilla('get gadgets')).stderr, /^error: the server has no kind "gadgets"; it has .*units/)
+  assert.match((await flotilla('get gadgets')).stderr, /^error: the server has no kind "gadgets"; available: .*units/)
 })
 
 test('get shows tables, wide ones, names and whole objects', async () => {
@@ -67,7 +67,7 @@ test('why tells where the way through a Service ends, and what would lead on', a
   const [said, ...others] = await Promise.all(
     ['service/db', 'svc/default/db'].map(async (word) => (await flotilla(`why ${word}`)).stdout),
   )
-  assert.match(said ?? '', /^service\/db leads nowhere\n.*app=database\n.*unit\/a\.service: it has app=db, not /)
+  assert.match(said ?? '', /^service\/db has no working endpoints\n.*app=database\n.*unit\/a\.service: it has app=db, not /)
   assert.match(said ?? '', /\nNext\n {2}kubectl patch service db -n default /)
   assert.equal(others, [said])
   assert.match((await flotilla('why service/none')).stderr, /services "none" not found/)
@@ -92,7 +92,7 @@ test('delete removes by name, file and label, waits, and knows what is not there
   assert.is((await flotilla('get units')).stderr, 'No resources found\n')
   assert.is((await flotilla('delete unit a.service')).code, 1)
   assert.is((await flotilla('delete unit a.service --ignore-not-found')).code, 0)
-  assert.match((await flotilla('delete units')).stderr, /^error: name what to delete/)
+  assert.match((await flotilla('delete units')).stderr, /^error: specify names/)
 })
 
 test('delete says what holds an object that does not go', async () => {
@@ -100,7 +100,7 @@ test('delete says what holds an object that does not go', async () => {
   await flotilla('apply -f -', { stdin: held })
   const { code, stderr } = await flotilla('delete unit held.service --timeout 100ms')
   assert.is(code, 1)
-  assert.match(stderr, /still there; it is held by example\.org\/hold\n$/)
+  assert.match(stderr, /still exists; it is held by example\.org\/hold\n$/)
   await fleet.client.patch(Unit, 'held.service', { type: 'merge', body: { metadata: { finalizers: null } } })
 })
 
@@ -155,11 +155,8 @@ test('updates are seen and steered', async () => {
   await fleet.client.create(Machine, { metadata: { name: 'm1' } })
   const staged = { bootID: 'b1', update: { phase: 'Staged', version: '1.0', staged: { version: '2.0' } } }
   await fleet.client.patch(Machine, 'm1', { type: 'merge', subresource: 'status', body: { status: staged } })
-  assert.match((await flotilla('why machine/m1')).stdout, /update: Staged 2\.0\n.*no UpdatePolicy is about it/)
-  assert.match(
-    (await flotilla('reboot m1')).stderr,
-    /no UpdatePolicy is about m1.*flotilla exec m1 -- systemctl reboot/,
-  )
+  assert.match((await flotilla('why machine/m1')).stdout, /update: Staged 2\.0\n.*no UpdatePolicy selects it/)
+  assert.match((await flotilla('reboot m1')).stderr, /no UpdatePolicy selects m1.*flotilla exec m1 -- systemctl reboot/)
   for (const name of ['web', 'db'])
     await fleet.client.create(UpdatePolicy, {
       metadata: { name },
@@ -169,16 +166,16 @@ test('updates are seen and steered', async () => {
       } as never,
     })
   const spec = async () => (await fleet.client.get(UpdatePolicy, 'web')).spec
-  assert.is((await flotilla('update pause')).stdout.match(/paused: no machine gets a turn/g)?.length, 2)
+  assert.is((await flotilla('update pause')).stdout.match(/paused: no more reboot slots are granted/g)?.length, 2)
   assert.match(
     (await flotilla('update status web')).stdout,
     /^updatepolicy\/web Paused: .*\n {2}flotilla update resume web\nMACHINE/,
   )
-  assert.match((await flotilla('why machine/m1')).stdout, /UpdatePolicy web gives no turns: it is paused\n/)
-  assert.is((await flotilla('update resume')).stderr, 'error: say which: db, web\n')
+  assert.match((await flotilla('why machine/m1')).stdout, /UpdatePolicy web grants no reboot slots: it is paused\n/)
+  assert.is((await flotilla('update resume')).stderr, 'error: specify a policy: db, web\n')
   assert.is((await flotilla('update resume web')).stdout, 'updatepolicy/web resumed\n')
   assert.is((await spec()).paused, false)
-  assert.is((await flotilla('update approve web')).stdout, 'updatepolicy/web waits for no approval\n')
+  assert.is((await flotilla('update approve web')).stdout, 'updatepolicy/web is not waiting for approval\n')
   const awaiting = { approval: '2.0/stage/all', message: 'stage all of 2.0' }
   await fleet.client.patch(UpdatePolicy, 'web', {
     type: 'merge',
@@ -186,12 +183,12 @@ test('updates are seen and steered', async () => {
     body: { status: { awaiting } },
   })
   assert.is((await flotilla('update approve updatepolicy/web')).stdout, 'updatepolicy/web approved: stage all of 2.0\n')
-  assert.match((await flotilla('update rollback web')).stdout, /its machines go back from 2\.0/)
+  assert.match((await flotilla('update rollback web')).stdout, /is rolling back from 2\.0/)
   assert.equal((await spec()).approvals, ['2.0/stage/all', '2.0/rollback'])
 })
 
 test('a machine is asked to reboot in its turn, and names are completed', async () => {
-  assert.match((await flotilla('reboot m1')).stdout, /^machine\/m1 reboots when its turn by updatepolicy\/web comes/)
+  assert.match((await flotilla('reboot m1')).stdout, /^machine\/m1 will reboot when updatepolicy\/web grants it a slot/)
   assert.is((await fleet.client.get(Machine, 'm1')).metadata.annotations?.[REBOOT_REQUEST], 'b1')
   const [status] = JSON.parse((await flotilla('update status web -o json')).stdout)
   assert.equal([status.name, status.machines[0].phase], ['web', 'Staged'])
@@ -221,7 +218,7 @@ test('who finds no kubeconfig or no server is told the next step', async () => {
   assert.is(away.code, 1)
   assert.is(
     away.stderr,
-    'The API server at https://127.0.0.1:1 does not answer: nobody listens there. Is "flotilla up" running?\n',
+    'The API server at https://127.0.0.1:1 does not answer: connection refused. Is "flotilla up" running?\n',
   )
 })
 
@@ -234,7 +231,7 @@ test('a watch goes on over a restart of the server, without a change lost', asyn
   await runCommand(['apply', '-f', '-'], { ...options, stdin: manifest('first.service') })
   await watch.see(/first\.service/)
   await before.close()
-  await watch.see(/the server is away/)
+  await watch.see(/lost the connection to the server/)
   const after = await startApiServer({ dataDir, listen: new URL(before.url).host, log })
   await runCommand(['apply', '-f', '-'], { ...options, stdin: manifest('second.service') })
   await watch.see(/second\.service/, { timeoutMs: 10_000 })

@@ -35,7 +35,7 @@ await using disk = await smallTmpfs(1)
 disk.fill()
 const line = ['join', url, '--name', 'full', '--config-dir', join(disk.folder, 'flotilla')]
 const refused = await flotilla(line, server)
-assert.match(refused.stderr, /the disk is full\. Mend that, and join with the same line again\n$/)
+assert.match(refused.stderr, /the disk is full\. Fix that and run the same command again\n$/)
 disk.free()
 const again = await flotilla(line, server)
 assert.is(again.code, 0, again.stderr)

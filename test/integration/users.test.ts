@@ -29,7 +29,7 @@ test('a user has the role that was given, until the user is removed', async () =
   assert.match((await kubectl('create', 'configmap', 'hers')).stdout, /configmap\/hers created/)
   assert.match((await kubectl('get', 'clusterrolebindings')).stderr, /User "anna" cannot list .*clusterrolebindings/)
   assert.match((await admin('user', 'list')).stdout, /^NAME +ROLE +SINCE\nanna +edit +20\S+\n$/)
-  assert.match((await admin('user', 'create', 'anna', '--role', 'view')).stderr, /there is a user anna already/)
+  assert.match((await admin('user', 'create', 'anna', '--role', 'view')).stderr, /user anna already exists/)
   assert.match((await admin('user', 'remove', 'anna')).stdout, /^user anna removed/)
   assert.match((await kubectl('get', 'configmaps')).stderr, /this access was taken back|must be logged in/)
   assert.is((await admin('user', 'create', 'anna', '--role', 'view')).code, 0, 'the name is free again')
@@ -37,7 +37,7 @@ test('a user has the role that was given, until the user is removed', async () =
 
 test('what cannot be is told in a sentence', async () => {
   const of = async (...args: readonly string[]) => (await admin('user', ...args)).stderr
-  assert.match(await of('create', 'system:masters', '--role', 'edit'), /"system:masters" cannot be a user's name: use/)
+  assert.match(await of('create', 'system:masters', '--role', 'edit'), /"system:masters" is not a valid user name: use/)
   assert.match(await of('create', 'bob', '--role', 'boss'), /there is no role boss: see kubectl get clusterroles/)
   assert.match(await of('remove', 'bob'), /there is no user bob/)
 })

@@ -29,9 +29,9 @@ test('a package brings the command and its licences, and starts nothing by itsel
 })
 
 test('what stands in the way is told with the next step', async () => {
-  assert.match(await refused('first', 'flotilla install agent'), /belongs to no fleet yet: run "flotilla token create"/)
+  assert.match(await refused('first', 'flotilla install agent'), /has not joined a fleet: run "flotilla token create"/)
   const asNobody = 'setpriv --reuid=65534 --clear-groups env -C / flotilla install server'
-  assert.match(await refused('first', asNobody), /for root: run this with sudo/)
+  assert.match(await refused('first', asNobody), /requires root: run this with sudo/)
   await on('first', 'systemd-run --unit=other /usr/lib/flotilla/node -e "net.createServer().listen(6443)"')
   await until(async () => (await on('first', 'ss -ltnH sport = 6443')) !== '', { what: 'another program to listen' })
   const taken = /cannot listen on 0\.0\.0\.0:6443: .*--listen HOST:PORT/
@@ -39,12 +39,15 @@ test('what stands in the way is told with the next step', async () => {
   assert.is(await on('first', 'systemctl is-enabled flotilla-server || true'), 'disabled')
   await on('first', 'systemctl stop other && flotilla install server')
   const said = await refused('first', 'flotilla install server --cluster-init')
-  assert.match(said, /in its embedded store: stop it and move them with "flotilla backup/)
+  assert.match(said, /in its embedded store: stop it, migrate with "flotilla backup/)
 })
 
 test('from the archive another host joins, with its settings; uninstall takes the services away', async () => {
   await on('other', 'tar -xzf /opt/packages/*.tar.gz -C /opt && cp -r /opt/flotilla /home/')
-  assert.match(await refused('other', '/home/flotilla/flotilla install server'), /see no home folders.* move it below/)
+  assert.match(
+    await refused('other', '/home/flotilla/flotilla install server'),
+    /cannot access home directories.* move it under/,
+  )
   const words = (await tokenLine()).replace('flotilla join ', '')
   const said = await on('other', `${FLOTILLA} install agent ${words} --name another --lease-duration 90s`)
   assert.match(said, /^ready: this host is machine another$/m)

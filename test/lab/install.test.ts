@@ -56,9 +56,9 @@ test('run again, the lines change nothing', async () => {
   const before = [await pidsOf('server', ...PARTS), await pidsOf('web-1', ...PARTS)]
   assert.match(
     await on('server', 'flotilla install server'),
-    /server\.service: runs already[\s\S]*controllers\.service: runs already/,
+    /server\.service: already running[\s\S]*controllers\.service: already running/,
   )
-  assert.match(await on('web-1', 'flotilla install agent'), /agent\.service: runs already/)
+  assert.match(await on('web-1', 'flotilla install agent'), /agent\.service: already running/)
   assert.equal([await pidsOf('server', ...PARTS), await pidsOf('web-1', ...PARTS)], before)
 })
 

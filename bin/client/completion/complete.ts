@@ -158,7 +158,6 @@ async function namesOf({ api, signal }: Asking, type: ResourceType, namespace = 
   return items.map(({ metadata }) => metadata.name)
 }
 
-
 interface TypedLine {
   readonly command: string
   /** Arguments before the one that is being typed. */

@@ -1,7 +1,6 @@
 /** Generates bash, zsh and fish completion scripts from the command definitions. */
 import type { Command } from 'commander'
 
-
 export interface OptionDescription {
   readonly long: string
   readonly short: string | undefined

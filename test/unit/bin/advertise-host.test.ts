@@ -15,9 +15,9 @@ for (const [given, host] of [
   test(`${given} is taken`, () => assert.is(advertisedHostOf(given), host))
 
 for (const [given, said] of [
-  ['fe80::1%eth0', /holds on one cable only \(link-local\): give another address/],
-  ['https://10.0.0.1', /give a name or an address of this host alone, without https/],
-  ['10.0.0.1:6443', /without https:\/\/ and port/],
+  ['fe80::1%eth0', /is a link-local address; use another address/],
+  ['https://10.0.0.1', /expected a name or an address of this host, without scheme/],
+  ['10.0.0.1:6443', /without scheme or port/],
 ] as const)
   test(`${given} is refused`, () => assert.throws(() => advertisedHostOf(given), said))
 

@@ -32,12 +32,12 @@ test("a token's URL admits a machine", async () => {
 
 test('one of another discovery service, or one that was cut off, is an error in its line', async () => {
   for (const [url, says] of [
-    ['https://discovery.etcd.io/3e86b59982e49066c5d813af1c2e2579cbf573de', /admits no machine .*token create --url/],
+    ['https://discovery.etcd.io/3e86b59982e49066c5d813af1c2e2579cbf573de', /cannot join a fleet .*token create --url/],
     ['https://10.0.0.1:6443/#machine:abc123.0123456789abcdef:sha256:0123', /hash has 4 digits/],
   ] as const) {
     const said = await validated(url)
     assert.match(said[0] ?? '', new RegExp(`^FILE:4:16: error: .*${says.source}`))
-    assert.is(said.at(-1), 'FILE has 1 error: nothing of it is applied before that is mended')
+    assert.is(said.at(-1), 'FILE has 1 error; nothing is applied until the file is fixed')
   }
 })
 

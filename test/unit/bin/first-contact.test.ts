@@ -9,8 +9,14 @@ const SERVER = '2030-01-01T12:00:00Z'
 const CASES: readonly (readonly [here: string, said: RegExp | undefined])[] = [
   ['2030-01-01T12:04:00Z', undefined],
   ['2030-01-01T11:56:00Z', undefined],
-  ['2030-01-01T09:00:00Z', /this host says 2030-01-01T09:00Z and the server's 2030-01-01T12:00Z: set the wrong one \(/],
-  ['2030-01-02T12:00:00Z', /this host says 2030-01-02T12:00Z and the server's 2030-01-01T12:00Z: .* then join again/],
+  [
+    '2030-01-01T09:00:00Z',
+    /this host's clock reads 2030-01-01T09:00Z but the server's reads 2030-01-01T12:00Z: correct the wrong one \(/,
+  ],
+  [
+    '2030-01-02T12:00:00Z',
+    /this host's clock reads 2030-01-02T12:00Z but the server's reads 2030-01-01T12:00Z: .* then join again/,
+  ],
 ]
 
 for (const [here, said] of CASES)

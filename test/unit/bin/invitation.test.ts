@@ -51,17 +51,25 @@ const ACCEPTED: readonly (readonly [string, InvitationWords])[] = [
 for (const [what, given] of ACCEPTED) test(`${what} does no harm`, () => assert.equal(readInvitation(given), WHOLE))
 
 const REFUSED: readonly (readonly [string, InvitationWords, RegExp])[] = [
-  ['nothing', {}, /^the server's address is missing: copy the whole line/],
-  ['http://', words('http://10.0.0.1:6443'), /^servers speak TLS alone: write https:\/\/10\.0\.0\.1:6443, not http:/],
-  ['no address', words('https://'), /^"https:\/\/" is no address of a server: give for example/],
-  ['a port that is none', words('10.0.0.1:99999'), /^"10\.0\.0\.1:99999" is no address of a server/],
-  ['a link-local address', words('https://[fe80::1%eth0]:6443'), /holds on one cable only .* --advertise-host/],
-  ['a discovery URL', words('https://discovery.etcd.io/3e86b5'), /admits no machine: join with what "flotilla token/],
-  ['no token', { server: '10.0.0.1', caHash: HASH }, /^the token is missing: copy the whole line/],
-  ['half a token', words('10.0.0.1', { token: 'abc123' }), /^"abc123…" is no token: copy the whole line/],
-  ['no hash', { server: '10.0.0.1', token: TOKEN }, /^the hash .* is missing: copy the whole line/],
-  ['half a hash', { server: URL_OF_IT.slice(0, -10) }, /^the hash has 54 digits, not 64: copy the whole line/],
-  ['a long dash', words('10.0.0.1', { stray: '—token' }), /^"—token" does not belong here: the line was changed/],
+  ['nothing', {}, /^the server's address is missing: copy the whole command/],
+  ['http://', words('http://10.0.0.1:6443'), /^the server requires TLS: use https:\/\/10\.0\.0\.1:6443, not http:/],
+  ['no address', words('https://'), /^"https:\/\/" is not a server address, such as/],
+  ['a port that is none', words('10.0.0.1:99999'), /^"10\.0\.0\.1:99999" is not a server address/],
+  ['a link-local address', words('https://[fe80::1%eth0]:6443'), /is a link-local address: .* --advertise-host/],
+  [
+    'a discovery URL',
+    words('https://discovery.etcd.io/3e86b5'),
+    /is not a join URL: use the output of "flotilla token/,
+  ],
+  ['no token', { server: '10.0.0.1', caHash: HASH }, /^the token is missing: copy the whole command/],
+  ['half a token', words('10.0.0.1', { token: 'abc123' }), /^"abc123…" is not a valid token: copy the whole command/],
+  ['no hash', { server: '10.0.0.1', token: TOKEN }, /^the CA hash .* is missing: copy the whole command/],
+  ['half a hash', { server: URL_OF_IT.slice(0, -10) }, /^the hash has 54 digits, not 64: copy the whole command/],
+  [
+    'a long dash',
+    words('10.0.0.1', { stray: '—token' }),
+    /^unexpected argument "—token": the command was probably altered/,
+  ],
 ]
 
 for (const [what, given, said] of REFUSED)

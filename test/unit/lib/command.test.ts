@@ -36,7 +36,7 @@ test('a status other than 0 is a result of run, and an error of must', async () 
 test('at its deadline a command is killed with all it started', async () => {
   const started = performance.now()
   const text = await message(run('sh', ['-c', 'sleep 300 & echo $!; wait'], { timeoutMs: 100, what: 'the sleeper' }))
-  assert.is(text, 'the sleeper: no end after 100 ms')
+  assert.is(text, 'the sleeper: timed out after 100 ms')
   assert.ok(performance.now() - started < ENDLESS_MS)
 })
 
@@ -49,7 +49,7 @@ test('an abort ends it with the reason given', async () => {
 })
 
 test('output beyond the bound ends it, and is not kept', async () => {
-  assert.match(await message(run('yes', [], { maxOutputBytes: 1_000 })), /yes said more than it may/)
+  assert.match(await message(run('yes', [], { maxOutputBytes: 1_000 })), /yes exceeded its output limit/)
   assert.is((await run('sh', ['-c', 'printf %01000d 0'], { maxOutputBytes: 1_000 })).stdout.length, 1_000)
 })
 
@@ -76,7 +76,7 @@ test('a lock has one holder, and passes on when it is released or its holder die
   const lock = await tryLock(name)
   assert.ok(lock)
   assert.is(await tryLock(name), undefined)
-  assert.match(await message(takeLock(name, 30)), /not within/)
+  assert.match(await message(takeLock(name, 30)), /timed out after/)
   const next = takeLock(name, 5_000)
   await lock?.release()
   await (await next).release()

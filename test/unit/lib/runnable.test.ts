@@ -53,7 +53,7 @@ test('a member that ends by itself counts as failed', async () => {
   const error = await group('all', [done])
     .start(new AbortController().signal)
     .catch((e) => e)
-  assert.is(error.message, 'done ended by itself')
+  assert.is(error.message, 'done stopped unexpectedly')
 })
 
 test('stopped before a member is ready, it starts no more of them', async () => {

@@ -66,15 +66,15 @@ test('pages of other sites, and of those who hide theirs, are refused', () => {
     'file://',
     'x, y',
   ])
-    assert.match(guard({ host: '127.0.0.1:4001', origin }) ?? '', /web page of another site/, origin)
-  assert.match(guard({ origin: 'null' }) ?? '', /another site/)
+    assert.match(guard({ host: '127.0.0.1:4001', origin }) ?? '', /cross-origin request/, origin)
+  assert.match(guard({ origin: 'null' }) ?? '', /cross-origin request/)
 })
 
 test('where TLS says who is meant, the name is free and the page still has to be its own', () => {
   const behindTls = createPageGuard('any')
   assert.is(behindTls({ host: 'etcd.corp.example' }), undefined)
   assert.is(behindTls({ host: 'etcd.corp.example', origin: 'https://etcd.corp.example' }), undefined)
-  assert.match(behindTls({ host: 'etcd.corp.example', origin: 'https://evil.example' }) ?? '', /another site/)
+  assert.match(behindTls({ host: 'etcd.corp.example', origin: 'https://evil.example' }) ?? '', /cross-origin request/)
 })
 
 test.run()

@@ -130,10 +130,10 @@ test('what JSON cannot say is refused by name', () => {
     'v: &a [*a]': /^anchor "a" contains itself/,
     'v: {<<: 1}': /^<< takes a mapping/,
     'v: !!int abc': /^"abc" is no int/,
-    'v: !!binary a_=': /^"a_=" is no base64/,
+    'v: !!binary a_=': /^"a_=" is not valid base64/,
     'a: 1\nb: c\x07': /^line 2 holds a control character/,
     'a: 1\nb: [\nc: d': /^Flow sequence .* at line 3, column 5/,
-    'a: 1\nb:\u00a02\nc: 3': /^line 2 holds a no-break or other special space; type it anew\. /,
+    'a: 1\nb:\u00a02\nc: 3': /^line 2 holds a no-break or other special space; retype it\. /,
     'v: a: b': /at line 1, column 4/,
   }
   for (const [yaml, message] of Object.entries(refused)) assert.throws(() => yamlToJson(yaml), message, yaml)
@@ -151,10 +151,10 @@ test('an anchor may be used ten thousand times; one that would fill the memory i
   const many = yamlToJson(`a: &a {app: web}\nv: [${'*a, '.repeat(10_000)}]`)[0] ?? ''
   assert.is(JSON.parse(many).v.length, 10_000)
   const lines = Array.from({ length: 30 }, (_, at) => `k${at + 1}: &k${at + 1} [${`*k${at}, `.repeat(10)}]`)
-  assert.throws(() => yamlToJson(['k0: &k0 [lol]', ...lines].join('\n')), /with its aliases written out/)
+  assert.throws(() => yamlToJson(['k0: &k0 [lol]', ...lines].join('\n')), /after alias expansion/)
   const fields = Array.from({ length: 1_500 }, (_, at) => `key-of-some-length-${at}: 1`)
   const merges = `a: &a {${fields.join(', ')}}\nb: {<<: [${'*a, '.repeat(400)}]}`
-  assert.throws(() => bodyToJson(merges), /with its aliases written out/)
+  assert.throws(() => bodyToJson(merges), /after alias expansion/)
 })
 
 const word = fc.oneof(

@@ -89,7 +89,7 @@ test('several units are told apart by machine and name, each in its colour', () 
   assert.is.not(coloured(line('m1', 0, 'x')), coloured(line('m2', 0, 'x')))
   assert.throws(
     () => lineRenderer({ output: 'xml', isTerminal: false, isColoured: false, isMixed: false }),
-    /short, json and cat/,
+    /short, json or cat/,
   )
 })
 

@@ -18,7 +18,7 @@ test('a list holds objects, which need not repeat the kind that the list names',
   const lists: Readonly<Record<string, readonly string[]>> = {
     'kind: ConfigMapList\nitems: [{metadata: {name: a}}, {metadata: {name: b}}]': ['ConfigMap/a', 'ConfigMap/b'],
     'kind: List\nitems: [{apiVersion: v1, kind: Secret, metadata: {name: a}}]': ['Secret/a'],
-    'kind: List\nitems: [{apiVersion: v1, metadata: {name: a}}]': ['kind is missing, or no text'],
+    'kind: List\nitems: [{apiVersion: v1, metadata: {name: a}}]': ['kind is missing or not a string'],
     'kind: List\nitems:': [],
     'kind: AllowList\nmetadata: {name: a}\nspec: {items: [b]}': ['AllowList/a'],
   }
@@ -45,7 +45,7 @@ test('a folder is read with its links, and a unit file with its drop-ins', async
     ],
   })
   const [alone] = await readManifests([join(dropIns, '10-a.conf')], { stdin: Readable.from([]) })
-  assert.match(alone && 'error' in alone ? alone.error.message : '', /^it is a drop-in: apply web\.service from/)
+  assert.match(alone && 'error' in alone ? alone.error.message : '', /^this is a drop-in: apply web\.service from/)
 })
 
 test.run()

@@ -44,12 +44,7 @@ const ROWS: readonly Row[] = [
     /^ *free some cpu on m1, or add a machine$/m,
     [host('m1', { pods: '9', cpu: '700m' })],
   ],
-  [
-    'priority',
-    pod('p', asking('3', { priority: 5 })),
-    /nothing that runs is taken off a machine for it/,
-    /free some on m1/,
-  ],
+  ['priority', pod('p', asking('3', { priority: 5 })), /running workloads are not preempted/, /free some on m1/],
   [
     'as many pods as there may be',
     pod('p'),
@@ -102,14 +97,14 @@ test('a member of a StatefulSet on a lost machine says how it is freed', () => {
   const subject = pod('db-1', { nodeName: 'm1' }, { ownerReferences: [owner] })
   const lost = machine('m1', { ready: 'Unknown', reason: 'LeaseExpired' })
   const { because, next } = whyPod({ pod: subject, machine: lost, diagnosis: undefined })
-  assert.match(because.join('\n'), /makes no other before this one is gone/)
+  assert.match(because.join('\n'), /creates no replacement until this pod is deleted/)
   assert.match(next.join('\n'), /kubectl delete machine m1, or kubectl delete pod db-1 -n default --force/)
 })
 
 const WAITING: readonly (readonly [reason: string, next: RegExp])[] = [
   ['ErrImagePull', /flotilla image load/],
-  ['CreateContainerConfigError', /make the ConfigMap or Secret/],
-  ['FailedMount', /make what the volume names/],
+  ['CreateContainerConfigError', /create the missing ConfigMap or Secret/],
+  ['FailedMount', /create the object that the volume references/],
   ['CrashLoopBackOff', /kubectl logs .*--previous/],
 ]
 for (const [reason, next] of WAITING)

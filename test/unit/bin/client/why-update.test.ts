@@ -51,29 +51,41 @@ const CASES: readonly (readonly [
   ['an agent that says nothing of updates', machine(), undefined, /^$/, /^$/],
   ['an engine that nobody needs', machine({ phase: 'Unable', message: 'no RAUC' }), undefined, /^$/, /^$/],
   ['an older reboot', machine(undefined, { [REBOOT_REQUEST]: 'b0' }), policy(), /^$/, /^$/],
-  ['no policy', STAGED, undefined, /^update: Staged 2\.0; no UpdatePolicy is about it/, /systemctl reboot$/],
-  ['another machine', STAGED, policy({}, { holders: ['id2'], grants: [SECOND] }), /all: m2 may be down now$/, /^$/],
+  ['no policy', STAGED, undefined, /^update: Staged 2\.0; no UpdatePolicy selects it/, /systemctl reboot$/],
+  ['another machine', STAGED, policy({}, { holders: ['id2'], grants: [SECOND] }), /all, held by m2$/, /^$/],
   [
     'a host that is no machine',
     STAGED,
     policy({}, { holders: ['id2'] }),
-    /waits for its turn .* all: id2 may be down now$/,
+    /waiting for a reboot slot .* all, held by id2$/,
     /^$/,
   ],
-  ['its turn', STAGED, policy({}, { holders: ['id1'] }), /it has its turn by UpdatePolicy all$/, /^$/],
-  ['the controller', STAGED, policy(), /it waits for its turn by UpdatePolicy all$/, /^$/],
-  ['a pause', STAGED, policy({ paused: true }), /all gives no turns: it is paused$/, /^flotilla update resume all$/],
+  ['its turn', STAGED, policy({}, { holders: ['id1'] }), /it holds a reboot slot of UpdatePolicy all$/, /^$/],
+  ['the controller', STAGED, policy(), /it is waiting for a reboot slot of UpdatePolicy all$/, /^$/],
+  [
+    'a pause',
+    STAGED,
+    policy({ paused: true }),
+    /all grants no reboot slots: it is paused$/,
+    /^flotilla update resume all$/,
+  ],
   ['a window', STAGED, policy({ windows: [WINDOW] }), /no window is open before 2026-05-02T04:00/, /^$/],
   [
     'a person',
     STAGED,
     policy({}, AWAITING),
-    /waits for somebody: stage half of 2\.0$/,
+    /is waiting for approval: stage half of 2\.0$/,
     /^flotilla update approve all$/,
   ],
-  ['a policy that is off', STAGED, policy({ strategy: 'off' }), /all is off: people reboot its machines$/, /^$/],
-  ['a reboot that was asked for', ASKED, policy(), /^somebody has asked for a reboot; it waits for its turn/, /^$/],
-  ['a reboot, whatever has failed', ASKED, policy({}, { haltedReason: 'm2' }), /it waits for its turn/, /^$/],
+  [
+    'a policy that is off',
+    STAGED,
+    policy({ strategy: 'off' }),
+    /all is off: its machines are rebooted manually$/,
+    /^$/,
+  ],
+  ['a reboot that was asked for', ASKED, policy(), /^a reboot was requested; it is waiting for a reboot slot/, /^$/],
+  ['a reboot, whatever has failed', ASKED, policy({}, { haltedReason: 'm2' }), /it is waiting for a reboot slot/, /^$/],
   [
     'nothing: it has failed',
     machine({ phase: 'FellBack', message: 'no boot' }),
@@ -92,7 +104,7 @@ for (const [what, asked, known, answer, next] of CASES)
 test('a machine that has its turn and stays says why in the table', () => {
   const held = machine({ phase: 'Staged', message: 'anna logged in, and given 10 minutes' })
   assert.is(inBrief(held, policy({}, { holders: ['id1'] }), NOW), 'anna logged in, and given 10 minutes')
-  assert.is(inBrief(held, policy({ paused: true }), NOW), 'UpdatePolicy all gives no turns: it is paused')
+  assert.is(inBrief(held, policy({ paused: true }), NOW), 'UpdatePolicy all grants no reboot slots: it is paused')
   assert.is(inBrief(machine({ phase: 'Idle', message: '1.0 runs' }), policy(), NOW), '')
 })
 
@@ -109,7 +121,7 @@ test('it is part of the answer about a machine, with the command that leads on',
   const ready = { type: 'Ready', status: 'True', reason: 'AgentReady', message: '', lastTransitionTime: '' } as const
   const up = { ...STAGED, status: { ...STAGED.status, conditions: [ready] } }
   const { because, next } = whyMachine({ machine: up, units: [], policy: policy({ paused: true }) })
-  assert.ok(because.includes('UpdatePolicy all gives no turns: it is paused'), because.join('; '))
+  assert.ok(because.includes('UpdatePolicy all grants no reboot slots: it is paused'), because.join('; '))
   assert.equal(next, ['flotilla update resume all'])
 })
 

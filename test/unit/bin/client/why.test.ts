@@ -51,7 +51,7 @@ const CASES: readonly (readonly [
     /is being deleted since T/,
     /^$/,
   ],
-  ['not wanted', unit({ desiredState: 'inactive' }), undefined, /nobody wants it to/, /desiredState to launched/],
+  ['not wanted', unit({ desiredState: 'inactive' }), undefined, /it is set to inactive/, /desiredState to launched/],
   [
     'a template',
     unit({ desiredState: 'inactive', unitName: 'web@.service' }),
@@ -59,7 +59,7 @@ const CASES: readonly (readonly [
     /is a template/,
     /spec.replicas/,
   ],
-  ['no scheduler', unit(), undefined, /on no machine/, /flotilla controllers/],
+  ['no scheduler', unit(), undefined, /not scheduled/, /flotilla controllers/],
   [
     'no machine fits',
     unit(
@@ -71,14 +71,14 @@ const CASES: readonly (readonly [
       },
     ),
     undefined,
-    /on no machine/,
+    /not scheduled/,
     /flotilla why machine\/m1/,
   ],
   ['its machine does not exist', unit({ machineName: 'm9' }), undefined, /m9 does not exist/, /flotilla get machines/],
   ['its machine is lost', unit({ machineName: 'm1' }), LOST, /m1 is not ready/, /why machine\/m1/],
-  ['on its way', unit({ machineName: 'm1' }), READY, /on its way to m1/, /watch unit\/web\.service/],
+  ['on its way', unit({ machineName: 'm1' }), READY, /moving to m1/, /watch unit\/web\.service/],
   ['failed', onM1('Failed'), READY, /^has failed on m1/, /flotilla journal web\.service -n 50/],
-  ['refused', onM1('Refused'), READY, /refused by systemd/, /correct in spec\.content/],
+  ['refused', onM1('Refused'), READY, /refused by systemd/, /fix the reported error in spec\.content/],
   [
     'what it requires is elsewhere',
     onM1('Refused', 'False', 'Unit db.service not found here: if the fleet has it, …'),
@@ -93,7 +93,7 @@ const CASES: readonly (readonly [
     /refused/,
     /^delete one of the two: flotilla delete unit old, or flotilla delete unit web\.service/,
   ],
-  ['skipped', onM1('Skipped'), READY, /^was skipped on m1/, /make the condition true on m1.*flotilla start web/],
+  ['skipped', onM1('Skipped'), READY, /^was skipped on m1/, /satisfy the condition on m1.*flotilla start web/],
   ['stopped', onM1('Stopped'), READY, /^is stopped on m1/, /^flotilla start web\.service$/],
   ['running', onM1('Running', 'True'), READY, /^runs on m1/, /^$/],
   ['unknown words of a newer agent', onM1('Meditating', 'True'), READY, / on m1/, /^$/],
@@ -135,8 +135,8 @@ test('a machine: ready, cordoned, silent, never heard of', () => {
   assert.equal([verdict, next], ['is ready, and being drained for its update', []])
   const held = condition('Drained', 'False', 'Held', 'waiting: pod/default/a (The disruption budget b needs 2 …)')
   const waiting = { ...draining, status: { conditions: [...(draining.status?.conditions ?? []), held] } }
-  assert.match(whyMachine({ machine: waiting, units: [] }).next[0] ?? '', /start more of what the budget is about/)
-  assert.match(whyMachine({ machine: LOST, units: [] }).verdict, /not heard of/)
+  assert.match(whyMachine({ machine: waiting, units: [] }).next[0] ?? '', /relax its disruption budget/)
+  assert.match(whyMachine({ machine: LOST, units: [] }).verdict, /stopped sending heartbeats/)
   assert.match(whyMachine({ machine: machine(undefined), units: [] }).verdict, /never reported/)
 })
 

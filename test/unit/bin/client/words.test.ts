@@ -63,7 +63,7 @@ test("--since takes journalctl's spellings, and what cannot be told for certain 
     '',
     '5 apples ago',
   ])
-    assert.throws(() => parseSinceMs(text, now.getTime()), /no time that can be told for certain/, text)
+    assert.throws(() => parseSinceMs(text, now.getTime()), /is not a valid time/, text)
 })
 
 test('a unit may be named without its type, and with its kind', () => {
@@ -72,7 +72,7 @@ test('a unit may be named without its type, and with its kind', () => {
   assert.is(unitNameOf('my.app'), 'my.app.service')
   assert.is(unitNameOf('web.timer'), 'web.timer')
   assert.is(unitNameOf('Unit/web'), 'web.service')
-  assert.throws(() => unitNameOf('machine/m1'), /is no unit/)
+  assert.throws(() => unitNameOf('machine/m1'), /is not a unit/)
 })
 
 test('targets are kinds, kinds with names, or pairs', () => {

@@ -13,9 +13,9 @@ test('a list of URLs, with or without scheme, path and user', () => {
   ])
 })
 
-test('what is no endpoint is said in a sentence', () => {
+test('what is not a valid endpoint is said in a sentence', () => {
   assert.throws(() => parseEndpoints('ftp://a'), /scheme must be http or https/)
-  assert.throws(() => parseEndpoints('http://'), /"http:\/\/" is no endpoint/)
+  assert.throws(() => parseEndpoints('http://'), /"http:\/\/" is not a valid endpoint/)
 })
 
 test("our own variable goes before etcdctl's", () => {
@@ -33,7 +33,7 @@ test('a key is a path, whatever it is made of', () => {
 
 test('a password is known as one, and no message repeats it', () => {
   assert.equal(passwordsIn('http://a:4001,http://root:p%40ss@c/etcd/,https://x:y:z@d:1'), ['p%40ss', 'y:z'])
-  assert.throws(() => parseEndpoints('ftp://root:secret@a'), /^"ftp:\/\/root:…@a" is no endpoint/)
+  assert.throws(() => parseEndpoints('ftp://root:secret@a'), /^"ftp:\/\/root:…@a" is not a valid endpoint/)
 })
 
 test.run()

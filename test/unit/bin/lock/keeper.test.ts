@@ -55,7 +55,7 @@ test('a server that does not answer is asked until the end, which comes in time'
 const LOSSES: readonly (readonly [string, string, () => Promise<Answer>])[] = [
   ['gone', 'is gone', async () => Promise.reject(refusal(100))],
   ["another's", 'was taken by another', async () => Promise.reject(refusal(101))],
-  ['made anew with the same value', 'is another one by now', async () => answer(9)],
+  ['made anew with the same value', 'was recreated by another holder', async () => answer(9)],
 ]
 
 function refusal(errorCode: number): KeysError {

@@ -20,14 +20,14 @@ test('writes what is missing, and keeps what somebody has changed', async () => 
   mkdirSync(join(dir, 'etc/rauc'), { recursive: true })
   writeFileSync(join(dir, 'etc/rauc/system.conf'), 'my own')
   const said = await init(dir)
-  assert.ok(said[0]?.endsWith('/etc/rauc/system.conf kept, though it says something else'), said[0])
+  assert.ok(said[0]?.endsWith('/etc/rauc/system.conf kept, but differs from the default'), said[0])
   assert.is(readFileSync(join(dir, 'etc/rauc/system.conf'), 'utf8'), 'my own')
   assert.is(
     readlinkSync(join(dir, 'etc/systemd/system/timers.target.wants/flotilla-trial.timer')),
     '../flotilla-trial.timer',
   )
   assert.equal(
-    (await init(dir)).slice(1, -1).filter((line) => !line.endsWith(' is there')),
+    (await init(dir)).slice(1, -1).filter((line) => !line.endsWith(' unchanged')),
     [],
   )
 })
