@@ -1,7 +1,7 @@
 // ci, deadline: 90 s
 /**
- * From one machine to a cluster and back: a server moves from the embedded store to etcd and home again, under writers
- * that pause only while it moves. Real processes; the clients are those that controllers and agents use.
+ * Migrates a server from the embedded store to etcd and back, with real processes and writers that pause only during
+ * the move.
  */
 import { join } from 'node:path'
 import pino from 'pino'
@@ -41,7 +41,7 @@ async function run(...args: string[]): Promise<string> {
   return stdout
 }
 
-/** What a client can see, without the versions, which rise. */
+/** The state visible to clients, without resource versions. */
 async function objectsOf(client: ApiClient): Promise<Map<string, string>> {
   const { items } = await client.list(ConfigMap, {})
   const shown = ({ metadata: { resourceVersion: _, ...metadata }, ...rest }: (typeof items)[number]) =>
@@ -85,7 +85,7 @@ async function move(from: Product, { client, load, informer }: Moved, carry: () 
   return next
 }
 
-/** An informer, and each version at which it told of a change. */
+/** An informer, and each version at which it reported a change. */
 async function following(
   client: ApiClient,
   use: (informer: Maps, told: ReadonlyMap<string, bigint[]>) => Promise<void>,
@@ -140,7 +140,7 @@ async function growAndReturn(stage: Stage, first: Product, client: ApiClient): P
   return product
 }
 
-test('embedded to etcd and back: object for object, index for index, and informers carry on', async () => {
+test('a migration to etcd and back preserves objects and indexes, and informers continue', async () => {
   await using etcd = await startEtcd()
   const dataDir = tempDir()
   let product = await startProduct(['server'], { dataDir })
@@ -155,7 +155,7 @@ test('embedded to etcd and back: object for object, index for index, and informe
   }
 })
 
-test('a backup becomes the etcd that a server runs by itself, and is taken from it again while that server is stopped', async () => {
+test('a backup restores into a managed etcd, which can be backed up while its server is stopped', async () => {
   const [file, back, dataDir] = [join(tempDir(), 'backup'), join(tempDir(), 'back'), tempDir()]
   await using store = openMemoryStore()
   await write(store, ...Array.from({ length: 100 }, (_, i) => put(`/r/core/configmaps/default/${i}`, `${i}`)))
@@ -167,7 +167,7 @@ test('a backup becomes the etcd that a server runs by itself, and is taken from 
   assert.ok(BigInt(summary.revision) > 1_000_000_000n)
 })
 
-test('a store that a server writes to is not replaced; one that is replaced all the same ends its server with a sentence', async () => {
+test('a store in use is not replaced; a forced restore stops its server with an error', async () => {
   await using etcd = await startEtcd()
   const stage: Stage = { dataDir: tempDir(), etcd, listen: [] }
   const file = join(tempDir(), 'backup')

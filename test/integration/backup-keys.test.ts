@@ -1,5 +1,5 @@
 // deadline: 120 s
-/** `backup --with-pki` packs the keys of the fleet whose objects it holds, or nothing. */
+/** `backup --with-pki` includes only keys that belong to the fleet being backed up. */
 import { cpSync, readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'

@@ -1,4 +1,4 @@
-/** Writers of objects and of etcd v2 keys that know what was acknowledged, and can be paused. */
+/** Pausable writers of objects and etcd v2 keys that track acknowledged writes. */
 
 import { ConfigMap } from '../../crds/index.ts'
 import type { ApiClient } from '../../lib/client.ts'

@@ -1,5 +1,5 @@
 // ci, deadline: 90 s
-/** `flotilla backup` and `flotilla restore` as their users run them: real processes, killed and refused. */
+/** `flotilla backup` and `flotilla restore` as real processes, including kills and errors. */
 import { existsSync, readFileSync, statSync } from 'node:fs'
 import { request } from 'node:https'
 import { join } from 'node:path'
@@ -49,7 +49,7 @@ async function counters({ admin }: Product): Promise<number[]> {
   return items.filter(({ metadata }) => /^c\d$/.test(metadata.name)).map(({ data }) => Number(data?.value))
 }
 
-test('a backup of a busy server is one moment of it, holds all that was acknowledged, and rebuilds it elsewhere', async () => {
+test('a backup of a busy server is consistent, contains all acknowledged writes and restores elsewhere', async () => {
   await using product = await startProduct(['server'])
   for (let i = 0; i < COUNTERS; i++)
     await product.admin.create(ConfigMap, { metadata: { name: `c${i}`, namespace: 'default' }, data: { value: '0' } })
@@ -82,7 +82,7 @@ test('a backup of a busy server is one moment of it, holds all that was acknowle
   assert.equal(readFileSync(join(dataDir, 'pki/ca.key')), readFileSync(join(product.dataDir, 'pki/ca.key')))
 })
 
-/** What the server answers to who shows this certificate of its own. */
+/** The server's response to a client with this certificate. */
 function ask(
   { dataDir, endpoints }: Product,
   certificate: string | undefined,
@@ -121,7 +121,7 @@ async function largeBackup(): Promise<string> {
   return file
 }
 
-test('a restore that is killed half way leaves a data directory that says so, and the next one finishes it', async () => {
+test('a killed restore marks the data directory as incomplete, and the next restore finishes it', async () => {
   const [file, dataDir] = [await largeBackup(), tempDir()]
   const restoring = await startFlotilla(['restore', file, '--data-dir', dataDir], '/nowhere')
   await until(() => existsSync(join(dataDir, 'store.restoring', 'data.mdb')), {
@@ -137,7 +137,7 @@ test('a restore that is killed half way leaves a data directory that says so, an
   assert.match((await run(['restore', file, '--data-dir', dataDir])).stderr, /already holds a store: .*--force/)
 })
 
-test('a stopped server is backed up from its files, and commands that cannot work say what to do', async () => {
+test('a stopped server is backed up from its files, and errors name the next step', async () => {
   const file = join(tempDir(), 'backup')
   const product = await startProduct(['server'])
   const used = await run(['restore', '/etc/hostname', '--data-dir', product.dataDir, '--force'])

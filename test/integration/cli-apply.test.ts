@@ -36,7 +36,7 @@ test('apply creates, then finds unchanged, then configures', async () => {
   assert.is((await fleet.client.get(Unit, 'web.service')).metadata.labels?.app, 'shop')
 })
 
-test('apply keeps what others have set and removes what it had set itself', async () => {
+test('apply keeps fields set by others and removes fields that it set before', async () => {
   await flotilla('apply -f -', { stdin: manifest('web.service') })
   const body = { metadata: { labels: { theirs: 'stays' } }, spec: { machineName: 'm1' } }
   await fleet.client.patch(Unit, 'web.service', { type: 'merge', body })
@@ -46,7 +46,7 @@ test('apply keeps what others have set and removes what it had set itself', asyn
   assert.is(spec.machineName, 'm1')
 })
 
-test('a dry run tells what would be and keeps nothing', async () => {
+test('a dry run reports the result and persists nothing', async () => {
   const { stdout } = await flotilla('apply --dry-run -f -', { stdin: manifest('web.service') })
   assert.is(stdout, 'unit.flotilla.dev/web.service created (server dry run)\n')
   assert.is((await flotilla('get units')).stderr, 'No resources found\n')
@@ -69,7 +69,7 @@ test('one bad object does not keep the others from being applied', async () => {
   assert.match(stderr, /the server has no kind "Gadget" in version "x\/v1"/)
 })
 
-test('apply reads folders, with -R the folders in them, in JSON and YAML, and says where it finds nothing', async () => {
+test('apply reads JSON and YAML from directories, recurses with -R, and reports empty ones', async () => {
   const folder = tempDir()
   mkdirSync(join(folder, 'inner'))
   writeFileSync(join(folder, 'a.yaml'), manifest('a.service'))
@@ -103,7 +103,7 @@ for (const [path, why] of UNREADABLE)
     }
   })
 
-test('a namespace and what is in it are applied in one go, hundreds of units in order', async () => {
+test('a namespace and hundreds of objects are applied in order by one command', async () => {
   const names = Array.from({ length: 200 }, (_, at) => `u${String(at).padStart(3, '0')}.service`)
   const stdin = [
     'apiVersion: v1\nkind: Namespace\nmetadata: {name: extra}\n',
@@ -125,7 +125,7 @@ test('a namespace and what is in it are applied in one go, hundreds of units in 
 const LEASE =
   'apiVersion: coordination.k8s.io/v1\nkind: Lease\nmetadata: {name: one, namespace: extra}\nspec: {holderIdentity: me}\n'
 
-test('what get prints can be applied again', async () => {
+test('the output of get can be applied again', async () => {
   await flotilla('apply -f -', { stdin: `${manifest('a.service')}---\n${manifest('b.service')}` })
   const { stdout } = await flotilla('get units -o yaml')
   assert.is((await flotilla('apply -f -', { stdin: stdout })).code, 0)
@@ -146,7 +146,7 @@ const CONFIG =
   'apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: saved\ndata:\n  city: Zürich\n  rows: |\n    a\tb\n    c\n'
 const utf16 = (text: string): Buffer => Buffer.from(text, 'utf16le')
 
-test('a manifest is the same however an editor saved it', async () => {
+test('encoding and line endings do not change a manifest', async () => {
   const ways: Readonly<Record<string, string | Buffer>> = {
     'as it is': CONFIG,
     'with a byte-order mark': `\ufeff${CONFIG}`,
@@ -164,7 +164,7 @@ test('a manifest is the same however an editor saved it', async () => {
   }
 })
 
-test('a manifest in an older code page is refused, with its line', async () => {
+test('a manifest in a legacy code page is rejected with its line number', async () => {
   const { code, stderr } = await applyFile('old.yaml', Buffer.from(CONFIG, 'latin1'))
   assert.is(code, 1)
   assert.match(stderr, /old\.yaml: line 6 is not valid UTF-8\. In Windows-1252 it reads "city: Zürich"/)
@@ -187,7 +187,7 @@ test('text that looks like a number stays text, integers keep all digits, and ge
   assert.equal(await dataOf('numbers'), expected)
 })
 
-test('a field that is there twice is told, and the last one counts', async () => {
+test('a duplicate field causes a warning, and the last value wins', async () => {
   const { code, stderr } = await applyFile('t.yaml', `${CONFIG.replace('saved', 'twice')}  city: Bern\n`)
   assert.is(code, 0)
   assert.match(stderr, /^Warning: configmap\/twice: duplicate field data\.city in .*t\.yaml; the last value is used\n/)
@@ -209,7 +209,7 @@ test('a plain unit file becomes the Unit of its name', async () => {
   assert.is((await flotilla(`delete -R -f ${folder}`)).stdout, 'unit.flotilla.dev "tick.timer" deleted\n')
 })
 
-test('what is neither a manifest nor a unit file is told what it lacks', async () => {
+test('a file that is neither a manifest nor a unit file gets a specific error', async () => {
   assert.match(
     (await flotilla('apply -f -', { stdin: SERVICE })).stderr,
     /is used as the Unit's name: pass it as a file/,
@@ -223,7 +223,7 @@ test('what is neither a manifest nor a unit file is told what it lacks', async (
   assert.match((await applyFile('x.yaml', Buffer.from('89504e470d0a1a0a0000000d', 'hex'))).stderr, /binary data/)
 })
 
-test('on the server’s side, fields that others have set are taken over by force alone', async () => {
+test('server-side apply takes over fields of other managers only when forced', async () => {
   const made = await applyFile('s.yaml', CONFIG.replace('saved', 'shared'), ' --server-side --field-manager me')
   assert.is(made.stdout, 'configmap/shared serverside-applied\n')
   const other = CONFIG.replace('saved', 'shared').replace('Zürich', 'Bern')
@@ -268,9 +268,9 @@ test('--kubeconfig may stand before the verb', async () => {
 
 test.run()
 
-const mixed = suiteOf('the command beside kubectl', { needs: ['kubectl'] })
+const mixed = suiteOf('the CLI together with kubectl', { needs: ['kubectl'] })
 
-mixed('either tool finds unchanged what the other has applied', async () => {
+mixed('each tool reports objects applied by the other as unchanged', async () => {
   const { kubeconfig, close } = await startFleet()
   for (const [at, kubectl] of (await kubectls()).entries()) {
     const [ours, theirs] = [manifest(`ours-${at}.service`), manifest(`theirs-${at}.service`)]

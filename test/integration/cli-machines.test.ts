@@ -43,7 +43,7 @@ test.before(async () => {
 
 test.after(() => fleet.close())
 
-test('status counts the fleet and names what is wrong with the command that looks at it', async () => {
+test('status summarizes the fleet and lists problems with a command for details', async () => {
   const { code, stdout } = await flotilla('status')
   assert.is(code, 0)
   assert.match(stdout, /^Server {4}https:\/\/127\.0\.0\.1:\d+ \(v/m)
@@ -88,7 +88,7 @@ test('the status of a unit shows its state, machine, process and newest lines', 
   assert.ok(log.length > 0)
 })
 
-test('why tells the reason, what happened and what to do', async () => {
+test('why prints the reason, the Events and the next step', async () => {
   const failed = await flotilla('why broken')
   assert.match(failed.stdout, /^unit\/broken\.service has failed on m1\n {2}Failed: exit-code: .*status=7\n/)
   assert.match(failed.stdout, /Next\n {2}flotilla journal broken\.service -n 50\n/)
@@ -128,7 +128,7 @@ test('journal shows the newest lines in three forms', async () => {
   assert.match((await flotilla('journal ticks -n many')).stderr, /^error: -n takes a whole number or "all"/)
 })
 
-test('journal -f goes on, and Ctrl-C ends it quietly', async () => {
+test('journal -f streams new lines and exits quietly on Ctrl-C', async () => {
   const journal = startCommand(['journal', '-f', 'ticks', '-o', 'cat'], { kubeconfig: fleet.kubeconfig })
   await until(() => journal.lines().length > 20, { what: 'new lines' })
   const { code, stderr } = await journal.interrupt()
@@ -146,7 +146,7 @@ function assertConsecutive(lines: readonly string[]): void {
   )
 }
 
-test('a journal that is followed over broken connections loses no line and doubles none', async () => {
+test('journal -f neither loses nor repeats lines across disconnects', async () => {
   const endpoint = await openBreakableEndpoint(fleet.kubeconfig)
   const journal = startCommand(['journal', '-f', 'ticks', '-o', 'cat'], { kubeconfig: endpoint.kubeconfig })
   for (let cuts = 0; cuts < 4; cuts++) {
@@ -161,7 +161,7 @@ test('a journal that is followed over broken connections loses no line and doubl
   assertConsecutive(journal.lines())
 })
 
-test('a journal that is followed goes on where the unit moves, and ends with the unit', async () => {
+test('journal -f follows a unit that moves and exits when it is deleted', async () => {
   const second = await fleet.startMachine('m2')
   await apply('mover.service', 'while :; do echo here; sleep 0.05; done')
   const { spec } = await becomes('mover.service', 'Running')
@@ -179,7 +179,7 @@ test('a journal that is followed goes on where the unit moves, and ends with the
   await second.stop()
 })
 
-test('restart, kill, stop and start do what they say, and cat shows the file', async () => {
+test('restart, kill, stop and start act on the unit, and cat prints its file', async () => {
   await apply('hands.service', 'trap "echo got it" USR1; while :; do sleep 0.05; done')
   const { status } = await becomes('hands.service', 'Running')
   const pid = status?.systemd?.mainPID
@@ -221,7 +221,7 @@ test('exec carries megabytes both ways unchanged', async () => {
   assert.ok(stdout === text)
 })
 
-test('exec says what cannot be run, and where', async () => {
+test('exec reports an invalid command or target', async () => {
   const noCommand = await flotilla('exec m1 -- /no/such/command')
   assert.is.not(noCommand.code, 0)
   const noMachine = await flotilla('exec m9 -- true')
@@ -232,7 +232,7 @@ test('exec says what cannot be run, and where', async () => {
   assert.match(terminal.stdout, /^\/dev\/pts\/\d+\r\n$/)
 })
 
-test('Ctrl-C ends an exec and the command with it', async () => {
+test('Ctrl-C terminates exec and the remote command', async () => {
   const running = startCommand(['exec', 'm1', '--', 'sh', '-c', 'echo begun $$; exec sleep 300'], {
     kubeconfig: fleet.kubeconfig,
   })

@@ -58,7 +58,7 @@ test('get shows tables, wide ones, names and whole objects', async () => {
   assert.is(one.metadata.managedFields, undefined)
 })
 
-test('why tells where the way through a Service ends, and what would lead on', async () => {
+test('why explains where traffic to a Service fails and suggests a fix', async () => {
   const service = JSON.stringify({
     ...{ apiVersion: 'v1', kind: 'Service', metadata: { name: 'db', namespace: 'default' } },
     spec: { selector: { app: 'database' }, ports: [{ port: 5432 }] },
@@ -67,13 +67,16 @@ test('why tells where the way through a Service ends, and what would lead on', a
   const [said, ...others] = await Promise.all(
     ['service/db', 'svc/default/db'].map(async (word) => (await flotilla(`why ${word}`)).stdout),
   )
-  assert.match(said ?? '', /^service\/db has no working endpoints\n.*app=database\n.*unit\/a\.service: it has app=db, not /)
+  assert.match(
+    said ?? '',
+    /^service\/db has no working endpoints\n.*app=database\n.*unit\/a\.service: it has app=db, not /,
+  )
   assert.match(said ?? '', /\nNext\n {2}kubectl patch service db -n default /)
   assert.equal(others, [said])
   assert.match((await flotilla('why service/none')).stderr, /services "none" not found/)
 })
 
-test('get shows what is there beside what is not, and fails', async () => {
+test('get prints the existing objects and fails for the missing ones', async () => {
   await flotilla('apply -f -', { stdin: manifest('a.service') })
   const { code, stdout, stderr } = await flotilla('get unit a.service z.service')
   assert.is(code, 1)
@@ -82,7 +85,7 @@ test('get shows what is there beside what is not, and fails', async () => {
   assert.match((await flotilla('get unit/a.service namespace/default')).stdout, /^unit\.flotilla\.dev\/a\.service/m)
 })
 
-test('delete removes by name, file and label, waits, and knows what is not there', async () => {
+test('delete removes by name, file and label, waits, and reports missing objects', async () => {
   const all = ['a', 'b', 'c', 'd'].map((name) => manifest(`${name}.service`, { app: name }))
   await flotilla('apply -f -', { stdin: all.join('---\n') })
   assert.is((await flotilla('delete unit a.service')).stdout, 'unit.flotilla.dev "a.service" deleted\n')
@@ -95,7 +98,7 @@ test('delete removes by name, file and label, waits, and knows what is not there
   assert.match((await flotilla('delete units')).stderr, /^error: specify names/)
 })
 
-test('delete says what holds an object that does not go', async () => {
+test('delete names the finalizers of an object that remains', async () => {
   const held = manifest('held.service').replace('metadata:', 'metadata:\n  finalizers: [example.org/hold]')
   await flotilla('apply -f -', { stdin: held })
   const { code, stderr } = await flotilla('delete unit held.service --timeout 100ms')
@@ -104,7 +107,7 @@ test('delete says what holds an object that does not go', async () => {
   await fleet.client.patch(Unit, 'held.service', { type: 'merge', body: { metadata: { finalizers: null } } })
 })
 
-test('watch prints a line a change, with what happened where that is asked for', async () => {
+test('watch prints a line per change, with the event type on request', async () => {
   const rows = startCommand(['watch', 'units'], { kubeconfig: fleet.kubeconfig })
   const events = startCommand(['get', 'units', '-w', '--output-watch-events', '--no-headers'], {
     kubeconfig: fleet.kubeconfig,
@@ -121,7 +124,7 @@ test('watch prints a line a change, with what happened where that is asked for',
   }
 })
 
-test('a watch of one object shows that one alone, and refuses one that is not there', async () => {
+test('a watch of one object shows only that object and rejects a missing one', async () => {
   await flotilla('apply -f -', { stdin: `${manifest('a.service')}---\n${manifest('b.service')}` })
   const watch = startCommand(['watch', 'unit', 'a.service', '-o', 'name'], { kubeconfig: fleet.kubeconfig })
   await watch.see(/a\.service/)
@@ -132,7 +135,7 @@ test('a watch of one object shows that one alone, and refuses one that is not th
   assert.is((await flotilla('watch unit z.service')).code, 1)
 })
 
-test('completion offers kinds and names, and nothing where nothing can be known', async () => {
+test('completion offers kinds and names, and nothing on failure', async () => {
   await flotilla('apply -f -', { stdin: manifest('web.service') })
   const complete = async (...words: string[]): Promise<string> =>
     (await runCommand(['__complete', '--', ...words], { kubeconfig: fleet.kubeconfig })).stdout
@@ -150,7 +153,7 @@ test('completion offers kinds and names, and nothing where nothing can be known'
   assert.equal(away, { code: 0, stdout: '', stderr: '' })
 })
 
-test('updates are seen and steered', async () => {
+test('update commands show and control rollouts', async () => {
   assert.match((await flotilla('update status')).stderr, /^there is no UpdatePolicy/)
   await fleet.client.create(Machine, { metadata: { name: 'm1' } })
   const staged = { bootID: 'b1', update: { phase: 'Staged', version: '1.0', staged: { version: '2.0' } } }
@@ -187,7 +190,7 @@ test('updates are seen and steered', async () => {
   assert.equal((await spec()).approvals, ['2.0/stage/all', '2.0/rollback'])
 })
 
-test('a machine is asked to reboot in its turn, and names are completed', async () => {
+test('reboot requests a reboot slot, and names are completed', async () => {
   assert.match((await flotilla('reboot m1')).stdout, /^machine\/m1 will reboot when updatepolicy\/web grants it a slot/)
   assert.is((await fleet.client.get(Machine, 'm1')).metadata.annotations?.[REBOOT_REQUEST], 'b1')
   const [status] = JSON.parse((await flotilla('update status web -o json')).stdout)
@@ -201,7 +204,7 @@ test('a machine is asked to reboot in its turn, and names are completed', async 
   await flotilla('delete machine m1')
 })
 
-test('who finds no kubeconfig or no server is told the next step', async () => {
+test('a missing kubeconfig or server is reported with the next step', async () => {
   const empty = tempDir()
   const none = await runCommand(['get', 'units', '--data-dir', empty], {})
   assert.is(none.code, 1)
@@ -222,7 +225,7 @@ test('who finds no kubeconfig or no server is told the next step', async () => {
   )
 })
 
-test('a watch goes on over a restart of the server, without a change lost', async () => {
+test('a watch continues across a server restart without losing changes', async () => {
   const log = pino({ level: 'silent' })
   const dataDir = tempDir()
   const before = await startApiServer({ dataDir, listen: '127.0.0.1:0', log })

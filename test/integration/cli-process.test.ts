@@ -7,7 +7,7 @@ import { type Finished, runProcess, startProcess } from '../support/process.ts'
 import { until } from '../support/until.ts'
 import { startFleet, type TestFleet } from './cli/fleet.ts'
 
-/** What users run: the bundle, in processes of its own. */
+/** Runs the bundled CLI as separate processes. */
 const test = suite('the command as a process')
 const BUNDLE = join(import.meta.dirname, '../../dist/flotilla.js')
 let fleet: TestFleet
@@ -30,7 +30,7 @@ test('every command explains itself with examples', async () => {
   }
 })
 
-test('a reader that has seen enough is no error', async () => {
+test('a closed output pipe is not an error', async () => {
   const { stdout, stderr } = await shell(
     '"$NODE" "$FLOTILLA" get namespaces -o yaml | true; "$NODE" "$FLOTILLA" get namespaces | head -1; echo $PIPESTATUS',
   )
@@ -38,7 +38,7 @@ test('a reader that has seen enough is no error', async () => {
   assert.is(stderr, '')
 })
 
-test('a watch whose reader leaves ends by itself', async () => {
+test('a watch exits when its output pipe closes', async () => {
   let isOver = false
   const watching = shell('"$NODE" "$FLOTILLA" get namespaces -w | head -1').finally(() => {
     isOver = true
@@ -84,7 +84,7 @@ test('bash completes commands, options, kinds and names with the generated scrip
   assert.equal(await completed('flotilla apply -f /etc/hostn'), ['/etc/hostname'])
 })
 
-test('bash completes a name from behind the character at which it cuts words', async () => {
+test('bash completes a name that contains a word-break character', async () => {
   const { stdout } = await shell(`
     flotilla() { [[ $1 == __complete ]] && echo web@1.service || "$NODE" "$FLOTILLA" "$@"; }
     source <(flotilla completion bash)

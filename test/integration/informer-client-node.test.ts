@@ -1,8 +1,8 @@
 // ci, deadline: 60 s
 /**
- * client-node's own informer, and ours, against the product as a process of its own that is stopped, killed and cut off:
- * what each of them has told in the end is what the acknowledged writes made, nothing lost and nothing doubled.
- * client-node's stops at every error but 410: its users start it again, as its documentation says, and so do we.
+ * Runs client-node's informer and ours against a server that is stopped, killed and disconnected. Both must report
+ * exactly the acknowledged writes. client-node's stops at every error except 410, so the test restarts it as its
+ * documentation advises.
  */
 import type { makeInformer, V1ConfigMap } from '@kubernetes/client-node'
 import pino from 'pino'
@@ -90,7 +90,7 @@ async function erase({ writer, written }: World, name: string): Promise<void> {
   written.set(name, [...(written.get(name) ?? []), 'gone'])
 }
 
-/** Writes go on until the server takes them again: only those that it acknowledged count. */
+/** Retries until the server accepts writes again; only acknowledged writes are expected. */
 const written = (world: World, name: string, value: number) =>
   until(
     async () => {
@@ -100,7 +100,7 @@ const written = (world: World, name: string, value: number) =>
     { what: `${name} written`, timeoutMs: CAUGHT_UP_MS },
   )
 
-/** Both hold what was written last; nothing came twice, nothing came in another order. */
+/** Both hold the last written state, without duplicates or reordering. */
 async function caughtUp(world: World): Promise<void> {
   const { theirs, ours, told, written } = world
   const lastOf = (name: string) => written.get(name)?.at(-1)
@@ -127,7 +127,7 @@ async function caughtUp(world: World): Promise<void> {
   }
 }
 
-test('follow every write while nothing happens', async ({ world }) => {
+test('both observe every write without faults', async ({ world }) => {
   for (let at = 0; at < 20; at++) await write(world, `steady-${at % 5}`, at)
   await erase(world, 'steady-0')
   await caughtUp(world)
@@ -142,7 +142,7 @@ for (const how of ['SIGTERM', 'SIGKILL'] as const)
     await caughtUp(world)
   })
 
-test('miss nothing and double nothing when connections are reset in the middle of writes', async ({ world }) => {
+test('both see each write once when connections are reset during writes', async ({ world }) => {
   for (let round = 0; round < 4; round++) {
     for (let at = 0; at < 5; at++) await written(world, `reset-${at}`, round * 5 + at)
     world.relay.cut()
@@ -151,7 +151,7 @@ test('miss nothing and double nothing when connections are reset in the middle o
   await caughtUp(world)
 })
 
-test('start over where the server has forgotten what they missed', () =>
+test('both relist when their resource version has expired', () =>
   apart(async ({ api, relay, told, sees }) => {
     const { store, feed } = api.server.registry
     const put = (name: string) => api.ask('POST', PATH, { body: { metadata: { name } } })

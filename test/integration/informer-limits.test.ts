@@ -1,5 +1,5 @@
 // ci, deadline: 60 s
-/** What informers meet rarely: an answer of 410, a server that cuts them for being slow, a list of 10 000. */
+/** Informer edge cases: a 410 response, a disconnect for being slow, and a list of 10,000 objects. */
 
 import pino from 'pino'
 import { suite } from 'uvu'
@@ -25,7 +25,7 @@ const object = (name: string, resourceVersion: string) => ({
   metadata: { name, namespace: 'default', uid: name, resourceVersion },
 })
 
-test('an answer of 410 to a watch makes both list anew', async () => {
+test('a 410 response to a watch makes both relist', async () => {
   const server = await startListWatchServer()
   server.items = [object('goes', '1'), object('stays', '1')] as never
   const { theirs, told, end } = await followWithClientNode(server.kubeconfig)
@@ -61,7 +61,7 @@ test('an answer of 410 to a watch makes both list anew', async () => {
   }
 })
 
-test('a reader that is too slow is cut, and misses and doubles nothing', () =>
+test('a slow reader is disconnected and neither misses nor repeats changes', () =>
   apart(async ({ api, relay, told, versions, sees }) => {
     const { registry } = api.server
     const kind = ConfigMap as Kind
@@ -95,7 +95,7 @@ test('a reader that is too slow is cut, and misses and doubles nothing', () =>
 /** Every namespace has one. */
 const OWN = ['kube-root-ca.crt'].length
 
-test('a list of 10 000 after the history is gone: what went is told once, what stayed not again', () =>
+test('a relist of 10,000 objects reports each deletion once and no unchanged object', () =>
   apart(async ({ api, relay, told, sizes, sees }) => {
     const { registry } = api.server
     const { store, feed } = registry

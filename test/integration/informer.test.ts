@@ -1,4 +1,4 @@
-/** The informer against the real API server and its restarts: no change is lost and none is told twice. */
+/** The informer sees each change exactly once across restarts of a real API server. */
 import { KubeConfig } from '@kubernetes/client-node'
 import pino from 'pino'
 import { suite } from 'uvu'
@@ -55,7 +55,7 @@ async function withInformer(client: ApiClient, use: (informer: Informer<Machine>
   }
 }
 
-test('after restarts of the server every change is there once', () =>
+test('every change is observed once across server restarts', () =>
   withServer(async ({ client, stopServer }) => {
     await client.create(Machine, { metadata: { name: 'm0' } })
     await withInformer(client, async (informer, told) => {
@@ -74,7 +74,7 @@ test('after restarts of the server every change is there once', () =>
     })
   }))
 
-test('a leader that dies without a word is followed within five seconds', () =>
+test('a crashed leader is replaced within five seconds', () =>
   withServer(async ({ server, client }) => {
     const kubeconfig = new KubeConfig()
     kubeconfig.loadFromFile(server.kubeconfigPath)

@@ -13,7 +13,7 @@ const AGAIN_MS = 50
 const WHOLE_LIBRARY: string = '@kubernetes/client-node'
 const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
 
-/** What an informer was told of each object: versions in order, and whether it went. */
+/** The versions that an informer reported for each object, and whether it was deleted. */
 export type Told = Map<string, string[]>
 
 function note(told: Told, object: KubernetesObject | undefined, type: string): void {

@@ -1,5 +1,5 @@
 // ci, deadline: 180 s
-/** What npm installs from an archive or a git URL is the whole command: nothing else is needed to run units. */
+/** An npm installation from an archive or a git URL is complete enough to run units. */
 import { readdirSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { suite } from 'uvu'

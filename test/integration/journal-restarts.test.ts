@@ -1,5 +1,5 @@
 // ci
-/** A log that is followed while the server, and then the agent, is killed: no line is lost, none comes twice. */
+/** A followed log survives kills of the server and the agent. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
@@ -60,7 +60,7 @@ test.after(async () => {
   await server?.stop()
 })
 
-test('no line is lost, none comes twice', async () => {
+test('no line is lost or repeated', async () => {
   await using journal = await startFlotilla(['journal', '-f', NAME, '-o', 'cat'], server.kubeconfig)
   await journal.waitForLine(/^tick \d+$/)
   await server.process.crash()

@@ -1,4 +1,4 @@
-/** Somebody gets a kubeconfig of their own, may do what their role gives, and nothing once they are removed. */
+/** A user's kubeconfig grants their role until the user is removed. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
@@ -35,7 +35,7 @@ test('a user has the role that was given, until the user is removed', async () =
   assert.is((await admin('user', 'create', 'anna', '--role', 'view')).code, 0, 'the name is free again')
 })
 
-test('what cannot be is told in a sentence', async () => {
+test('invalid requests are reported', async () => {
   const of = async (...args: readonly string[]) => (await admin('user', ...args)).stderr
   assert.match(await of('create', 'system:masters', '--role', 'edit'), /"system:masters" is not a valid user name: use/)
   assert.match(await of('create', 'bob', '--role', 'boss'), /there is no role boss: see kubectl get clusterroles/)

@@ -1,10 +1,10 @@
-/** Installations that are not as the manual's first page tells them: what stands in the way, an archive, old service files. */
+/** Nonstandard installations: error cases, the tar archive and old service files. */
 import * as assert from 'uvu/assert'
 import { type DebianHosts, openDebianHosts } from '../support/debian-hosts.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 
-const test = suiteOf('installed otherwise', { needs: ['lab', 'mmdebstrap'] })
+const test = suiteOf('nonstandard installations', { needs: ['lab', 'mmdebstrap'] })
 /** Where the archive is unpacked. */
 const FLOTILLA = '/opt/flotilla/flotilla'
 let hosts: DebianHosts
@@ -28,7 +28,7 @@ test('a package brings the command and its licences, and starts nothing by itsel
   assert.is(await on('first', 'systemctl list-units --plain --no-legend "flotilla*"'), '')
 })
 
-test('what stands in the way is told with the next step', async () => {
+test('installation errors name the next step', async () => {
   assert.match(await refused('first', 'flotilla install agent'), /has not joined a fleet: run "flotilla token create"/)
   const asNobody = 'setpriv --reuid=65534 --clear-groups env -C / flotilla install server'
   assert.match(await refused('first', asNobody), /requires root: run this with sudo/)
@@ -42,7 +42,7 @@ test('what stands in the way is told with the next step', async () => {
   assert.match(said, /in its embedded store: stop it, migrate with "flotilla backup/)
 })
 
-test('from the archive another host joins, with its settings; uninstall takes the services away', async () => {
+test('a host joins from the archive with its settings, and uninstall removes the services', async () => {
   await on('other', 'tar -xzf /opt/packages/*.tar.gz -C /opt && cp -r /opt/flotilla /home/')
   assert.match(
     await refused('other', '/home/flotilla/flotilla install server'),
@@ -69,7 +69,7 @@ test('a service file of an earlier release is left as it is', async () => {
   assert.is(await pid(), before)
 })
 
-test('a removal ends units and leaves the data; a purge takes it', async () => {
+test('removal stops units and keeps the data; a purge deletes it', async () => {
   await on('first', await tokenLine())
   await on('first', 'flotilla apply -f /usr/lib/flotilla/manifests/quickstart/web.yaml')
   const state = () => on('first', 'systemctl is-active web flotilla-server || true')

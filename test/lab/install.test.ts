@@ -1,7 +1,7 @@
 // deadline: 400 s
 /**
- * The manual, followed on plain Debian hosts that share nothing but the network, and what it promises besides: which ports
- * answer, what an upgrade and a removal leave, who is refused.
+ * Follows the manual on plain Debian hosts that share only a network, and checks open ports, upgrades, removal and
+ * revocation.
  */
 import { X509Certificate } from 'node:crypto'
 import { readFileSync, writeFileSync } from 'node:fs'
@@ -47,12 +47,12 @@ test.after(async () => {
   await hosts?.[Symbol.asyncDispose]()
 })
 
-test('three plain hosts are a fleet that runs a unit, by the lines of the manual', async () => {
+test('the commands in the manual turn three hosts into a fleet that runs a unit', async () => {
   await follow('install.md', 'On several hosts')
   assert.is(await isActive(await holder(), 'web'), 'active')
 })
 
-test('run again, the lines change nothing', async () => {
+test('the commands are idempotent', async () => {
   const before = [await pidsOf('server', ...PARTS), await pidsOf('web-1', ...PARTS)]
   assert.match(
     await on('server', 'flotilla install server'),
@@ -69,7 +69,7 @@ test('from a neighbour only the documented ports answer', async () => {
   for (const name of FIRST) assert.is(await on(name, 'ss -lunH'), '', `${name} listens on no UDP port`)
 })
 
-test('an upgrade restarts the parts and leaves a unit its process', async () => {
+test('an upgrade restarts the services but not the units', async () => {
   const web = await holder()
   const [unit, server] = [await pidsOf(web, 'web'), await pidsOf('server', 'flotilla-server')]
   await hosts.repack('0.2.1')
@@ -79,7 +79,7 @@ test('an upgrade restarts the parts and leaves a unit its process', async () => 
   assert.is(await pidsOf(web, 'web'), unit)
 })
 
-test('a machine replaces its certificate before that ends', async () => {
+test('a machine renews its certificate before it expires', async () => {
   const file = filesOf('web-1', 'etc/flotilla/pki/machine.crt')
   const pki = await openPki(filesOf('server', 'var/lib/flotilla'))
   const subject = { commonName: 'machine:web-1', organizations: ['flotilla:machines'], dnsNames: ['machine-web-1'] }
@@ -90,7 +90,7 @@ test('a machine replaces its certificate before that ends', async () => {
   await until(() => endsMs() > Date.now() + 86_400_000, { what: 'a certificate for longer', timeoutMs: 20_000 })
 })
 
-test('a new host under the old address brings a lost server back from its backup', async () => {
+test('a new host at the old address restores a lost server from its backup', async () => {
   const [web, unit] = [await holder(), await pidsOf(await holder(), 'web')]
   await follow('install.md', 'Backups')
   const backup = readFileSync(filesOf('server', 'root/fleet.backup'))
@@ -110,7 +110,7 @@ test('a machine that was removed leaves nothing behind, and its name joins again
   await on('web-2', `apt install ./flotilla_0.2.0_amd64.deb && flotilla ${await joinLine('server')}`)
 })
 
-test('a machine that comes back after its removal is refused, and says why', async () => {
+test('a removed machine is rejected and logs the reason', async () => {
   await on('web-2', 'systemctl stop flotilla-agent')
   await on('server', 'flotilla machine remove web-2 --force')
   await on('web-2', 'systemctl start flotilla-agent')
@@ -123,7 +123,7 @@ test('a machine that comes back after its removal is refused, and says why', asy
   assert.match(await on('web-2', `flotilla ${await joinLine('server')}`), /^ready: this host is machine web-2$/m)
 })
 
-test('one server becomes three, more machines and people come, and units do not notice', async () => {
+test('growing to three servers and adding machines and users does not disturb units', async () => {
   const [web] = await Promise.all([holder(), ...LATER.map(hosts.create)])
   const unit = await pidsOf(web, 'web')
   await follow('stores.md', 'From one server to three')
@@ -135,7 +135,7 @@ test('one server becomes three, more machines and people come, and units do not 
   assert.is(await pidsOf(web, 'web'), unit)
 })
 
-test('a server leaves with all that it started, and the others go on', async () => {
+test('a server is removed with all its services, and the others continue', async () => {
   await on('server', 'apt remove flotilla')
   assert.is(await on('server', 'ss -ltnH'), '')
   assert.is(await on('server', 'ls /var/lib/flotilla/kubeconfig'), '/var/lib/flotilla/kubeconfig', 'the data stays')

@@ -1,4 +1,4 @@
-/** A TCP relay before a server, whose connections can be cut: the network between a person and the fleet. */
+/** A TCP proxy in front of a server, whose connections can be cut. */
 import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net'

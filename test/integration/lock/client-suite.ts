@@ -1,7 +1,4 @@
-/**
- * What `flotilla lock` and `flotilla elect` promise in the company of other clients, before any server of etcd's v2 API.
- * One list of promises, longer than a function is otherwise: each is a few lines.
- */
+/** Behavior of `flotilla lock` and `flotilla elect` alongside other clients, against any etcd v2 server. */
 import * as assert from 'uvu/assert'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
@@ -16,11 +13,11 @@ let server: V2Server
 const lock = (...args: string[]) => startLock(['lock', '--endpoints', server.url, ...args])
 const elect = (...args: string[]) => startLock(['elect', '--endpoints', server.url, ...args])
 const exists = async (key: string) => (await etcdctl(server.url, 'get', key)).code === 0
-/** Runs until it is told to end. */
+/** Runs until it is signaled. */
 const FOREVER = 'echo begun; while :; do sleep 0.05; done'
 
 const PROMISES: Readonly<Record<string, () => Promise<void>>> = {
-  'etcdctl takes the lock like anybody, and is told from others by its value': async () => {
+  'etcdctl can take the lock and is identified by its value': async () => {
     await etcdctl(server.url, 'mk', '/backup', 'an-operator')
     const hasty = await lock('backup', '--wait', '2s', '--', 'true')
     assert.is((await hasty.exited).code, 75)
@@ -34,13 +31,13 @@ const PROMISES: Readonly<Record<string, () => Promise<void>>> = {
     assert.ok(patient.lines.includes('my turn'))
   },
 
-  'who waits gets the lock the moment its TTL runs out': async () => {
+  'a waiter acquires the lock as soon as its TTL expires': async () => {
     await etcdctl(server.url, 'mk', '/expiring', 'somebody', '--ttl', '1')
     const waiting = await lock('expiring', '--', 'true')
     assert.is((await waiting.exited).code, 0)
   },
 
-  'the history is cleared under a waiter, which looks again': async () => {
+  'a waiter rereads the key after the history is cleared': async () => {
     await etcdctl(server.url, 'mk', '/busy', 'somebody')
     const waiting = await lock('busy', '--', 'true')
     await waiting.waitForLine(/waiting/)
@@ -50,7 +47,7 @@ const PROMISES: Readonly<Record<string, () => Promise<void>>> = {
     assert.is((await waiting.exited).code, 0)
   },
 
-  'the command knows its key and its fencing token, others see the holder, and its exit code is ours': async () => {
+  'the command receives its key and fencing token, others see the holder, and the exit code is passed on': async () => {
     const script = 'echo "$FLOTILLA_LOCK_KEY $FLOTILLA_LOCK_INDEX"; read -r _; exit 7'
     const holder = await lock('a/b c', '--', 'sh', '-c', script)
     const [, token] = await holder.waitForLine(/^\/a\/b c (\d+)$/)
@@ -59,7 +56,7 @@ const PROMISES: Readonly<Record<string, () => Promise<void>>> = {
     assert.not(await exists('/a/b c'), 'released at the end')
   },
 
-  'a signal goes to the command, and the lock is released behind it': async () => {
+  'a signal is forwarded to the command, and the lock is then released': async () => {
     const holder = await lock('signalled', '--', 'sh', '-c', `trap 'exit 5' TERM; ${FOREVER}`)
     await holder.waitForLine(/begun/)
     assert.ok(await exists('/signalled'))
@@ -70,7 +67,7 @@ const PROMISES: Readonly<Record<string, () => Promise<void>>> = {
     assert.is((await waiter.stop('SIGINT')).code, 130)
   },
 
-  'Ctrl-Z stops no renewing, since it would not stop the command': async () => {
+  'Ctrl-Z does not suspend renewals': async () => {
     const holder = await lock('stopped', '--ttl', '2s', '--', 'sh', '-c', FOREVER)
     await holder.waitForLine(/begun/)
     process.kill(holder.pid, 'SIGTSTP')
@@ -85,7 +82,7 @@ const PROMISES: Readonly<Record<string, () => Promise<void>>> = {
     await holder.stop('SIGTERM')
   },
 
-  'a waiter that is told to end leaves nothing behind': async () => {
+  'a terminated waiter leaves no key': async () => {
     await etcdctl(server.url, 'mk', '/left', 'somebody')
     const waiter = await lock('left', '--', 'true')
     await waiter.waitForLine(/waiting/)
@@ -93,7 +90,7 @@ const PROMISES: Readonly<Record<string, () => Promise<void>>> = {
     assert.ok(await exists('/left'), "another's key is not touched")
   },
 
-  'what cannot be run, and what is no lock, is said in a sentence': async () => {
+  'an invalid command or key is reported': async () => {
     const missing = await lock('m', '--', 'no-such-command')
     assert.is((await missing.exited).code, 127)
     assert.not(await exists('/m'))
@@ -103,7 +100,7 @@ const PROMISES: Readonly<Record<string, () => Promise<void>>> = {
     assert.match(folder.lines.join('\n'), /\/folder is a directory/)
   },
 
-  'a leader that is deposed ends its command and is a candidate again': async () => {
+  'a deposed leader stops its command and becomes a candidate again': async () => {
     const leader = await elect('leader', '--ttl', '3s', '--value', '10.0.0.5:80', '--', 'sh', '-c', FOREVER)
     await leader.waitForLine(/begun/)
     assert.match((await etcdctl(server.url, 'get', '/leader')).stdout, /^10\.0\.0\.5:80$/m)
@@ -116,14 +113,14 @@ const PROMISES: Readonly<Record<string, () => Promise<void>>> = {
     await leader.stop('SIGTERM')
   },
 
-  'with --once a deposed leader ends': async () => {
+  'with --once a deposed leader exits': async () => {
     const leader = await elect('once', '--ttl', '2s', '--once', '--', 'sh', '-c', FOREVER)
     await leader.waitForLine(/begun/)
     await etcdctl(server.url, 'rm', '/once')
     assert.is((await leader.exited).code, 74)
   },
 
-  'a key that another made with the same value is not taken for ours': async () => {
+  'a key recreated by another client with the same value is treated as lost': async () => {
     const leader = await elect('same', '--ttl', '2s', '--once', '--value', 'twin', '--', 'sh', '-c', FOREVER)
     await leader.waitForLine(/begun/)
     await etcdctl(server.url, 'rm', '/same')

@@ -1,10 +1,10 @@
-/** A contender for a lock, as a process of its own, whose command writes down when it ran. */
+/** A lock contender in its own process, whose command records when it ran. */
 import { existsSync, readFileSync } from 'node:fs'
 import { type RunningProcess, runProcess, startProcess } from '../../support/process.ts'
 import { BUNDLE } from '../../support/product.ts'
 import { commandPath } from '../../support/requirements.ts'
 
-/** Not what a developer's shell says. */
+/** Ignores the developer's environment. */
 const ENV = { FLOTILLA_ENDPOINTS: undefined, ETCDCTL_ENDPOINTS: undefined, ETCDCTL_ENDPOINT: undefined }
 
 /** `flotilla <args>` */

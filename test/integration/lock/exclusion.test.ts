@@ -24,7 +24,7 @@ test.after(async () => {
 const contend = (key: string, file: string, entries: number, url = etcd.url) =>
   startLock(['lock', key, ...TTL, '--endpoints', url, '--', ...diary(file, entries)])
 
-test('six contenders never run at once, though etcd stands still for longer than the TTL', async () => {
+test('six contenders never overlap, even if etcd freezes for longer than the TTL', async () => {
   const file = join(tempDir(), 'diary')
   const holder = await contend('six', file, LONG)
   await until(() => runsOf(file).length === 1, { what: 'the first run' })
@@ -56,7 +56,7 @@ test('the command of a holder that was killed is dead before the next one begins
   mustNotOverlap(runs)
 })
 
-test('a holder whose network is gone has ended its command before the next one begins', async () => {
+test('a partitioned holder stops its command before the next one starts', async () => {
   const file = join(tempDir(), 'diary')
   await using network = await openFaultyNetwork(Number(new URL(etcd.url).port))
   const holder = await contend('cut-off', file, LONG, `http://127.0.0.1:${network.port}`)

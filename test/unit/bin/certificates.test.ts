@@ -10,7 +10,7 @@ import { tempDir } from '../../support/temp-dir.ts'
 const test = suite('certificates of a host')
 const DAY_MS = 86_400_000
 
-test('each has a line that says whose it is and how long it lasts', async () => {
+test('each certificate is listed with its subject and remaining lifetime', async () => {
   const dataDir = tempDir()
   const pki = await openPki(dataDir)
   await pki.adminCredentials()
@@ -22,7 +22,7 @@ test('each has a line that says whose it is and how long it lasts', async () => 
   assert.match(await certificateTable(folders, Date.now() + 366 * DAY_MS), /admin +ended /)
 })
 
-test('while one authority replaces another, both have a line', async () => {
+test('both CAs are listed during a rotation', async () => {
   const dataDir = tempDir()
   const pki = await openPki(dataDir)
   await pki.turn({ next: await newAuthority(Date.now()), signs: 'nothing', isAlone: false })
@@ -30,7 +30,7 @@ test('while one authority replaces another, both have a line', async () => {
   assert.is(new Set(lines.map((line) => line.split(' ').at(-1))).size, 2)
 })
 
-test('a host without any is told where to look', async () => {
+test('a host without certificates gets a hint', async () => {
   const folders = { dataDir: tempDir(), configDir: tempDir() }
   const failure = await certificateTable(folders).catch((error: unknown) => String(error))
   assert.match(failure, /there are no certificates in .*: run this as root on a server or machine/)

@@ -30,7 +30,7 @@ test("a token's URL admits a machine", async () => {
   ])
 })
 
-test('one of another discovery service, or one that was cut off, is an error in its line', async () => {
+test('a foreign or truncated discovery URL is an error with its line number', async () => {
   for (const [url, says] of [
     ['https://discovery.etcd.io/3e86b59982e49066c5d813af1c2e2579cbf573de', /cannot join a fleet .*token create --url/],
     ['https://10.0.0.1:6443/#machine:abc123.0123456789abcdef:sha256:0123', /hash has 4 digits/],

@@ -1,4 +1,4 @@
-/** A clock that is wrong is told before anything else fails because of it. */
+/** Clock skew is reported before it causes other failures. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { requireSameTime } from '../../../bin/first-contact.ts'

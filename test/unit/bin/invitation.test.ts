@@ -1,17 +1,17 @@
-/** What people paste: the line or the URL, whole, with traces of its way, or damaged. */
+/** Parsing of pasted join commands and URLs, whether intact, altered or truncated. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { parse } from 'yaml'
 import { type InvitationWords, isInvitationUrl, lineOf, readInvitation, urlOf } from '../../../bin/invitation.ts'
 
-const test = suite('invitations')
+const test = suite('join credentials')
 const TOKEN = 'abc123.0123456789abcdef'
 const HASH = `sha256:${'0123456789abcdef'.repeat(4)}`
 const WHOLE = { server: new URL('https://10.0.0.1:6443'), token: TOKEN, caHash: HASH, asServer: false }
 const URL_OF_IT = `https://10.0.0.1:6443/#machine:${TOKEN}:${HASH}`
 const words = (server: string, more: Partial<InvitationWords> = {}) => ({ server, token: TOKEN, caHash: HASH, ...more })
 
-test('the line and the URL say the same', () => {
+test('the command and the URL are equivalent', () => {
   for (const [address, asServer] of [
     ['https://10.0.0.1:6443', false],
     ['https://fleet.example.com:443', true],
@@ -26,7 +26,7 @@ test('the line and the URL say the same', () => {
   assert.is(urlOf(WHOLE), URL_OF_IT)
 })
 
-test('a cloud-config holds the URL without quotes, and what is sent to a server lacks the secret', () => {
+test('the URL needs no quotes in a cloud-config, and requests omit its secret', () => {
   for (const version of ['1.1', '1.2'] as const) {
     const text = `#cloud-config\ncoreos:\n  etcd2:\n    discovery: ${URL_OF_IT}\n    name: a\n`
     assert.equal(parse(text, { version }).coreos.etcd2, { discovery: URL_OF_IT, name: 'a' })

@@ -20,7 +20,7 @@ interface Answer {
   readonly cut?: boolean
 }
 
-/** Answers in order, but never watches and `silent.service`; notes what was asked and over how many connections. */
+/** Replies in order, except to watches and `silent.service`, and records requests and connections. */
 async function withServer(
   answers: Answer[],
   use: (client: ApiClient, asked: string[], sockets: () => number) => Promise<void>,
@@ -79,7 +79,7 @@ test('paths come from the kind, its scope and the name, whatever the name holds'
     ])
   }))
 
-test('an answer that says no becomes an ApiError with code, reason and message', () => {
+test('an error response becomes an ApiError with code, reason and message', () => {
   const status = { kind: 'Status', code: 409, reason: 'Conflict', message: 'changed meanwhile' }
   return withServer(
     [
@@ -96,7 +96,7 @@ test('an answer that says no becomes an ApiError with code, reason and message',
   )
 })
 
-test('a call that is not answered ends at its deadline, a cancelled one with the reason', () =>
+test('a call rejects at its deadline, or with the abort reason', () =>
   withServer([{ silent: true }, { silent: true }], async (client) => {
     assert.instance(await rejection(client.get(Unit, 'a.service', { timeoutMs: 20 })), DeadlineError)
     const stop = new AbortController()
@@ -112,7 +112,7 @@ test('calls one after the other share connections', () =>
     assert.ok(sockets() <= 2, `${sockets()} connections`)
   }))
 
-test('a read whose connection was closed is asked once more, a write is not', () =>
+test('a read on a closed connection is retried once, and a write is not', () =>
   withServer([{ cut: true }, {}, { cut: true }], async (client, asked) => {
     await client.get(Unit, 'a.service')
     const error = (await rejection(client.patch(Unit, 'a.service', { type: 'merge', body: {} }))) as Error
@@ -120,7 +120,7 @@ test('a read whose connection was closed is asked once more, a write is not', ()
     assert.is(asked.length, 3)
   }))
 
-test('an answer after a long silence ends open watches, which may have missed what was sent in it', () =>
+test('a response after a long outage reconnects open watches', () =>
   withServer(
     [],
     async (client) => {
@@ -133,7 +133,7 @@ test('an answer after a long silence ends open watches, which may have missed wh
     { silenceMs: 50 },
   ))
 
-test('a call that is late while others are answered ends no watch', () =>
+test('a single slow call does not reconnect watches', () =>
   withServer(
     [],
     async (client) => {

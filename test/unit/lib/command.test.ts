@@ -53,7 +53,7 @@ test('output beyond the bound ends it, and is not kept', async () => {
   assert.is((await run('sh', ['-c', 'printf %01000d 0'], { maxOutputBytes: 1_000 })).stdout.length, 1_000)
 })
 
-test('a command that ends without reading its input is no error', async () => {
+test('a command may exit without reading its input', async () => {
   assert.is((await run('true', [], { input: 'x'.repeat(1_000_000) })).code, 0)
 })
 

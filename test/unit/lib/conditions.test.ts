@@ -7,7 +7,7 @@ const noon = new Date('2026-01-01T12:00:00.123Z')
 const later = new Date('2026-01-01T13:00:00Z')
 const ready = { type: 'Ready', status: 'True', reason: 'AgentReady', message: 'fine' } as const
 
-test('a new condition gets the time it was said', () => {
+test('a new condition gets the current time', () => {
   assert.equal(setCondition(undefined, ready, noon), [{ ...ready, lastTransitionTime: '2026-01-01T12:00:00Z' }])
 })
 
@@ -21,7 +21,7 @@ test('the transition time moves only when the status does', () => {
   assert.is(before[0]?.status, 'True', 'the list that was given stays as it was')
 })
 
-test('saying the same again changes nothing', () => {
+test('setting the same condition changes nothing', () => {
   const list = setCondition(undefined, ready, noon)
   assert.ok(saysAlready(list, ready))
   assert.not.ok(saysAlready(list, { ...ready, message: 'other' }))

@@ -20,7 +20,7 @@ test('rejects with DeadlineError even when the call ignores its signal', async (
   assert.is((error as DeadlineError).timeoutMs, 5)
 })
 
-test('rejects with the reason of the parent, not with what the library makes of it', async () => {
+test('rejects with the abort reason, even if a library wraps it', async () => {
   const parent = new AbortController()
   const call = withDeadline(
     parent.signal,

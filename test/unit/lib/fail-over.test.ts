@@ -30,7 +30,7 @@ test.after(() => {
   server.close()
 })
 
-/** Two ways to one server: to the client they are two. */
+/** Two proxies to one server, which the client sees as two servers. */
 async function withTwo(use: (client: ApiClient, ways: [FaultyNetwork, FaultyNetwork]) => Promise<void>): Promise<void> {
   const { port } = server.address() as AddressInfo
   const ways: [FaultyNetwork, FaultyNetwork] = [await openFaultyNetwork(port), await openFaultyNetwork(port)]
@@ -49,7 +49,7 @@ async function withTwo(use: (client: ApiClient, ways: [FaultyNetwork, FaultyNetw
   }
 }
 
-test('when one is gone, calls and watches go on with the other', () =>
+test('calls and watches fail over when a server is down', () =>
   withTwo(async (client, [first]) => {
     await first.shut()
     await client.patch(Machine, 'm1', { type: 'merge', body: {} })
@@ -60,7 +60,7 @@ test('when one is gone, calls and watches go on with the other', () =>
     await watching
   }))
 
-test('one that is silent costs one call its deadline, whatever connections to it are open', () =>
+test('an unresponsive server times out only one call, however many connections are open', () =>
   withTwo(async (client, [first, second]) => {
     await Promise.all(Array.from({ length: 5 }, () => client.get(Machine, 'm1')))
     first.swallow()
@@ -70,7 +70,7 @@ test('one that is silent costs one call its deadline, whatever connections to it
     assert.ok(second.open > 0)
   }))
 
-test('one that has lost its store is left for the other', () =>
+test('calls fail over from a server that has lost its store', () =>
   withTwo(async (client, [, second]) => {
     code = 503
     await client.get(Machine, 'm1').catch(() => undefined)
@@ -78,7 +78,7 @@ test('one that has lost its store is left for the other', () =>
     assert.ok(second.open > 0)
   }))
 
-test('one that does not even refuse does not hold up the next, and its late connection is closed', async () => {
+test('a hanging connect does not delay the next server, and its late connection is closed', async () => {
   const servers = createServerList([
     { host: 'slow', port: 1 },
     { host: 'quick', port: 1, serverName: 'flotilla' },
@@ -102,7 +102,7 @@ test('one that does not even refuse does not hold up the next, and its late conn
   ])
 })
 
-test('when none can be had, the error says why', async () => {
+test('the error names the cause when no server is reachable', async () => {
   const servers = createServerList([
     { host: 'a', port: 1 },
     { host: 'b', port: 1 },

@@ -67,7 +67,7 @@ test('lists once, then follows the watch from the version of the list, with book
     },
   ))
 
-test('asked for a group it gives what is in it now, also after changes and a new list', () => {
+test('a group lookup stays current after changes and a relist', () => {
   const cache = createObjectCache(log)
   const zoneOf = ({ metadata }: ApiObject) => metadata.labels?.zone
   const inA = () => cache.inGroup(zoneOf, 'a').map(({ metadata }) => metadata.name)
@@ -83,7 +83,7 @@ test('asked for a group it gives what is in it now, also after changes and a new
   assert.equal(inA(), ['m3'])
 })
 
-test('after a clean end or a cut it goes on from the last version, without a new list and without doubles', () =>
+test('resumes from the last version after a close or disconnect, without relisting or duplicates', () =>
   withInformer(
     (server) => {
       server.items = [machine('m1', '4')]
@@ -139,7 +139,7 @@ for (const [how, expire] of [
       },
     ))
 
-test('another error in the stream ends the watch, and it goes on from the last version', () =>
+test('resumes from the last version after another stream error', () =>
   withInformer(
     () => {},
     async ({ server }) => {
@@ -167,7 +167,7 @@ test('survives lists and watches that fail in every way', () =>
     },
   ))
 
-test('a silent connection is given up and opened anew', () =>
+test('an idle connection is reopened', () =>
   withInformer(
     () => {},
     async ({ server, informer }) => {
@@ -179,7 +179,7 @@ test('a silent connection is given up and opened anew', () =>
     },
   ))
 
-test('a handler that throws disturbs nobody', () =>
+test('a throwing handler does not affect others', () =>
   withInformer(
     (server) => {
       server.items = [machine('m1', '4')]

@@ -6,7 +6,7 @@ import { isSameStored, numberOf, parseJson, toJson } from '../../../lib/json.ts'
 
 const test = suite('JSON with 64-bit integers')
 
-/** What is read from a text, and what is then written where that is another text. */
+/** Input text, its parsed value, and its serialization if that differs. */
 const ROWS: readonly (readonly [text: string, value: unknown, written?: string])[] = [
   ['9007199254740991', 9007199254740991],
   ['9007199254740992', 9007199254740992n],
@@ -38,7 +38,7 @@ for (const [text, value, written = text] of ROWS)
     assert.is(toJson(read), written)
   })
 
-test('whatever JSON can say with 64-bit integers comes back as it was', () => {
+test('JSON with 64-bit integers survives a round trip', () => {
   const integer = fc.bigInt({ min: -(2n ** 63n), max: 2n ** 63n - 1n }).map((value) => numberOf(String(value)))
   const text = fc.oneof(fc.string({ unit: 'binary' }), fc.constantFrom('"', '\\', '12345678901234567890', '__proto__'))
   const { value } = fc.letrec((tie) => ({
@@ -55,7 +55,7 @@ test('whatever JSON can say with 64-bit integers comes back as it was', () => {
   )
 })
 
-test('what is no JSON is refused with the place of the mistake', () => {
+test('invalid JSON is rejected with the position of the error', () => {
   for (const text of [
     '[9007199254740993,]',
     '{9007199254740993:1}',
@@ -77,13 +77,13 @@ test('what is no JSON is refused with the place of the mistake', () => {
     )
 })
 
-test('a value that JSON cannot hold is refused as ever', () => {
+test('an unserializable value still throws', () => {
   const ring: unknown[] = [2n ** 60n]
   ring.push(ring)
   assert.throws(() => toJson(ring), /circular/)
 })
 
-test('what a server leaves out makes no difference', () => {
+test('null members do not affect equality', () => {
   const stored = (value: unknown) => JSON.parse(JSON.stringify({ value }, (_, inside) => inside ?? undefined))
   const some = fc.letrec((tie) => ({
     value: fc.oneof(fc.constantFrom(null, undefined, 0, 1, ''), tie('list'), tie('members')),

@@ -1,4 +1,4 @@
-/** Which of a host's addresses others are told. */
+/** Selection of the address that a host advertises. */
 import type { NetworkInterfaceInfo } from 'node:os'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'

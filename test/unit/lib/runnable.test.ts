@@ -48,7 +48,7 @@ test('a member that fails stops the others and its error is thrown', async () =>
   assert.equal(trace, ['+a', '-a'])
 })
 
-test('a member that ends by itself counts as failed', async () => {
+test('a member that stops on its own is a failure', async () => {
   const done: Runnable = { name: 'done', start: async () => {} }
   const error = await group('all', [done])
     .start(new AbortController().signal)

@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { createPageGuard } from '../../../lib/serve.ts'
 
-const test = suite('web pages before listeners without TLS')
+const test = suite('the browser guard of plain HTTP listeners')
 const guard = createPageGuard(['etcd.example.com', 'Flotilla.Example.', '*.svc.example'])
 
 const PROGRAMS = [
@@ -49,14 +49,14 @@ for (const host of PAGES)
   test(`Host: ${host} is refused with the flag for more names`, () =>
     assert.match(guard({ host }) ?? '', /is not known as a name of this machine.*--allowed-hosts/))
 
-test('a page of this very address may ask, where its host may', () => {
+test('same-origin requests are allowed for an allowed host', () => {
   const may = (host: string, origin: string) => guard({ host, origin }) === undefined
   assert.ok(may('127.0.0.1:4001', 'http://127.0.0.1:4001'))
   assert.ok(may('etcd.example.com', 'http://etcd.example.com'))
   assert.not(may('evil.example:4001', 'http://evil.example:4001'), 'its name was made to point here')
 })
 
-test('pages of other sites, and of those who hide theirs, are refused', () => {
+test('cross-origin and opaque-origin requests are rejected', () => {
   for (const origin of [
     'http://evil.example',
     'http://127.0.0.1:8080',
@@ -70,7 +70,7 @@ test('pages of other sites, and of those who hide theirs, are refused', () => {
   assert.match(guard({ origin: 'null' }) ?? '', /cross-origin request/)
 })
 
-test('where TLS says who is meant, the name is free and the page still has to be its own', () => {
+test('with TLS any host is allowed, but the origin must still match', () => {
   const behindTls = createPageGuard('any')
   assert.is(behindTls({ host: 'etcd.corp.example' }), undefined)
   assert.is(behindTls({ host: 'etcd.corp.example', origin: 'https://etcd.corp.example' }), undefined)

@@ -14,7 +14,7 @@ const order = (list: { inOrder(): readonly Server[] }) =>
     .map(({ host }) => host)
     .join('')
 
-test('the one that answered last is asked first, one that failed last', async () => {
+test('the last server that responded is tried first, and a failed one last', async () => {
   const clock = createFakeClock()
   const list = createServerList([a, b, c], clock)
   assert.is(order(list), 'abc')
@@ -26,14 +26,14 @@ test('the one that answered last is asked first, one that failed last', async ()
   assert.is(order(list), 'cab', 'after a while it is as good as before')
 })
 
-test('servers that all failed are still asked', () => {
+test('servers are still tried when all have failed', () => {
   const list = createServerList([a, b], createFakeClock())
   list.failed(a)
   list.failed(b)
   assert.is(order(list), 'ab')
 })
 
-test('a new list keeps what is known of those that stay, and none comes twice', () => {
+test('a new list keeps the state of remaining servers and has no duplicates', () => {
   const list = createServerList([a, b], createFakeClock())
   list.failed(a)
   list.replace([a, c, c, b])
@@ -52,7 +52,7 @@ test('addresses come from the EndpointSlice, those that are not ready last', () 
   )
 })
 
-test("a Service called flotilla is its user's, and names no API servers", () => {
+test("a user's Service named flotilla provides no API servers", () => {
   const slice = (name: string, labels: Readonly<Record<string, string>>, host: string) => {
     const metadata = { name, namespace: 'default', labels } as unknown as Metadata
     return {

@@ -5,12 +5,12 @@ import { ApiError, unlessChanged } from '../../../lib/api-error.ts'
 const test = suite('a guarded write')
 const failing = (error: Error) => unlessChanged(() => Promise.reject(error))
 
-test('is told apart from one that came too late', async () => {
+test('returns false on a conflict', async () => {
   assert.is(await unlessChanged(async () => {}), true)
   for (const code of [404, 409]) assert.is(await failing(new ApiError(code, {})), false)
 })
 
-test('does not hide what else went wrong', async () => {
+test('rethrows other errors', async () => {
   for (const error of [new ApiError(403, {}), new Error('away')])
     assert.is(await failing(error).catch((thrown: unknown) => thrown), error)
 })

@@ -111,15 +111,15 @@ const TEXTS: readonly (readonly [yaml: string, json: string])[] = [
   ['v: [cat, -]\nw: !!binary "aGFs\\\n  bG9="', '{"v":["cat","-"],"w":"hallo"}'],
 ]
 
-test('an unquoted word means what it means to kubectl', () => {
+test('plain scalars resolve as in kubectl', () => {
   for (const [word, json] of Object.entries(WORDS)) assert.is(yamlToJson(`v: ${word}`)[0], `{"v":${json}}`, word)
 })
 
-test('the ways to write a structure mean what they mean to kubectl', () => {
+test('structures parse as in kubectl', () => {
   for (const [yaml, json] of TEXTS) assert.equal(JSON.parse(yamlToJson(yaml)[0] ?? ''), JSON.parse(json), yaml)
 })
 
-test('what JSON cannot say is refused by name', () => {
+test('values that JSON cannot represent are rejected by name', () => {
   const refused: Readonly<Record<string, RegExp>> = {
     'v: .inf': /^\.inf is a number that JSON does not have/,
     'v: -.Inf': /^-\.Inf is/,
@@ -143,7 +143,7 @@ test('files joined one after the other keep their byte-order marks', () => {
   assert.equal(yamlToJson('\ufeffv: 1\n---\n\ufeffv: 2'), ['{"v":1}', '{"v":2}'])
 })
 
-test('a field that stands there twice does so in the JSON: the last one counts, and it can be told', () => {
+test('a duplicate field is preserved in the JSON, and the last value wins', () => {
   assert.is(yamlToJson('v: {a: 1, b: 2, a: 3}')[0], '{"v":{"a":1,"a":3,"b":2}}')
 })
 
@@ -209,7 +209,7 @@ const { value: anyJson } = fc.letrec<{ value: unknown }>((tie) => ({
 /** Minus zero is zero in JSON. */
 const asJson = (value: unknown): unknown => JSON.parse(JSON.stringify(value))
 
-test('what is written reads back the same, whatever it holds', () => {
+test('any written value reads back unchanged', () => {
   fc.assert(
     fc.property(anyJson, (value) => {
       const yaml = toYaml({ v: value })
@@ -234,7 +234,7 @@ async function readByKubectl(...texts: readonly string[]): Promise<Record<string
   return JSON.parse(`[${stdout.replace(/^\}\n\{/gm, '},{')}]`)
 }
 
-beside('kubectl reads the table of words, and the structures, as it says here', async () => {
+beside('kubectl agrees with the tables of scalars and structures', async () => {
   const words = Object.entries(WORDS)
   const [{ v } = {}] = await readByKubectl(`v:\n${words.map(([word]) => `- k: ${word}\n`).join('')}`)
   assert.equal(
@@ -248,7 +248,7 @@ beside('kubectl reads the table of words, and the structures, as it says here', 
   }
 })
 
-beside('kubectl reads what is written here, whatever it holds', async () => {
+beside('kubectl reads any value that is written here', async () => {
   const many = fc.array(anyJson, { minLength: 300, maxLength: 300 })
   await fc.assert(
     fc.asyncProperty(many, async (values) => {

@@ -7,7 +7,7 @@ import { lineBatches } from '../../../../lib/lines.ts'
 import { entryJson, parseEntry } from '../../../../node-agent/units/journal-entry.ts'
 import { unit } from '../../../support/objects.ts'
 
-const test = suite('journals as one')
+const test = suite('merging journals')
 
 function line(machine: string, timestampUs: number, message = `${machine} ${timestampUs}`): JournalLine {
   return { machine, unit: `web.${machine}.service`, timestampUs, message, cursor: '', identifier: 'sh', priority: 6 }
@@ -29,7 +29,7 @@ test('logs are merged by time, whatever batches they come in', async () => {
   assert.equal(await messages(mergeByTime([one, log(), other])), ['a 1', 'b 2', 'b 3', 'a 4', 'a 5', 'b 6'])
 })
 
-test('a machine whose clock was set back says things in the order in which it said them', async () => {
+test("lines keep their order when a machine's clock is set back", async () => {
   const odd = log([line('a', 9, 'first'), line('a', 1, 'second')])
   assert.equal(await messages(mergeByTime([odd, log([line('b', 5, 'other')])])), ['other', 'first', 'second'])
 })
@@ -44,7 +44,7 @@ test('of many logs only the newest lines are held', () => {
   )
 })
 
-test('what comes together is put in order, and nobody reads on before it is taken', async () => {
+test('lines that arrive together are sorted, with backpressure', async () => {
   const merge = createLiveMerge()
   const stop = new AbortController()
   let isTaken = false
@@ -62,7 +62,7 @@ test('what comes together is put in order, and nobody reads on before it is take
   }
 })
 
-test('lines of a stream come in batches; one that is too long is left out and told', async () => {
+test('lines are batched, and an oversized line is skipped and reported', async () => {
   const pieces = ['one\ntw', 'o\n', 'x'.repeat(60), 'x\nthree\nfo', 'ur\n', 'cut off'].map((text) => Buffer.from(text))
   const told: string[] = []
   const found: string[] = []
@@ -74,7 +74,7 @@ test('lines of a stream come in batches; one that is too long is left out and to
   assert.equal(told, ['too long'])
 })
 
-test('an entry is the same after its way, and what is none is nothing', () => {
+test('an entry survives a round trip, and invalid input is ignored', () => {
   const entry = { cursor: 'c', timestampUs: 12, message: 'text "ü"', identifier: 'sh', pid: 7, priority: 6 }
   assert.equal(parseEntry(entryJson(entry)), entry)
   assert.is(parseEntry(''), undefined)
@@ -93,7 +93,7 @@ test('several units are told apart by machine and name, each in its colour', () 
   )
 })
 
-test('cat names the file and its drop-ins, in the order in which they count', () => {
+test('cat prints the file and its drop-ins in order of application', () => {
   const dropIns = [
     { name: '20-b.conf', content: '[Service]\nNice=2' },
     { name: '10-a.conf', content: '[Service]\nNice=1\n' },

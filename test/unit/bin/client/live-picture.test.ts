@@ -8,7 +8,7 @@ import { createOutput } from '../../../../bin/client/output.ts'
 import type { Session } from '../../../../bin/client/session.ts'
 import { until } from '../../../support/until.ts'
 
-const test = suite('a picture that is kept new')
+const test = suite('the live terminal view')
 
 function terminal(rows: number) {
   const stdin = Object.assign(new PassThrough(), { isTTY: true, setRawMode: (on: boolean) => void raw.push(on) })
@@ -23,7 +23,7 @@ function terminal(rows: number) {
   return { session, stdin, raw, text: () => text }
 }
 
-test('it fits on the terminal, and q gives that back as it was', async () => {
+test('the view fits the terminal, and q restores it', async () => {
   const { session, stdin, raw, text } = terminal(5)
   const showing = keepShowing(session, async () => 'NAME\na\nb\nc\nd\n')
   await until(() => text().includes('more'), { what: 'the picture' })
@@ -31,12 +31,12 @@ test('it fits on the terminal, and q gives that back as it was', async () => {
   await showing
   const lines = stripVTControlCharacters(text()).split('\n')
   assert.equal(lines.slice(1), ['NAME', 'a', 'and 3 more', ''])
-  assert.match(lines[0] ?? '', /^\d\d:\d\d:\d\d {3}q: end$/)
+  assert.match(lines[0] ?? '', /^\d\d:\d\d:\d\d {3}q: quit$/)
   assert.equal(raw, [true, false])
   assert.ok(text().endsWith('\u001b[?7h'))
 })
 
-test('what is refused at first is an error, not a picture', async () => {
+test('a failure of the first frame is an error', async () => {
   const { session, raw, text } = terminal(5)
   const refused = await keepShowing(session, () => Promise.reject(new Error('no'))).catch((error: Error) => error)
   assert.is((refused as Error).message, 'no')

@@ -5,10 +5,10 @@ import { inOrder, paintFor, printable } from '../../../../bin/client/output.ts'
 import { tablePrinter } from '../../../../bin/client/table.ts'
 import { readWatchLines } from '../../../../lib/watch.ts'
 
-const test = suite('text of the command')
+const test = suite('CLI text handling')
 const ESC = String.fromCharCode(27)
 
-test('columns stand under each other, those for wide tables apart', () => {
+test('columns are aligned, and wide columns are optional', () => {
   const columns = [{ name: 'Name' }, { name: 'Active' }, { name: 'Hash', priority: 1 }]
   const rows = [{ cells: ['web.service', 'active', 'abc'] }, { cells: ['a', null, 'def'] }]
   assert.is(tablePrinter(columns).print(rows), 'NAME          ACTIVE\nweb.service   active\na\n')
@@ -18,7 +18,7 @@ test('columns stand under each other, those for wide tables apart', () => {
   )
 })
 
-test('rows that come later have no second header, and stand under the first', () => {
+test('later rows align with earlier ones and repeat no header', () => {
   const printer = tablePrinter([{ name: 'Name' }, { name: 'Sub' }])
   printer.print([{ cells: ['long-name', 'x'] }])
   assert.is(printer.print([{ cells: ['a', 'y'] }]), 'a           y\n')
@@ -32,11 +32,11 @@ test('colours are for terminals, and not where NO_COLOR or TERM=dumb say otherwi
   assert.is(paintFor({} as NodeJS.WriteStream, {})('good', 'x'), 'x')
 })
 
-test('what others wrote cannot drive the terminal', () => {
+test('untrusted text cannot control the terminal', () => {
   assert.is(printable(`a${ESC}[31mred${ESC}[0m${ESC}]0;title\u0007\tb`), 'ared?]0;title?\tb')
 })
 
-test('the memory of apply is what kubectl writes', () => {
+test('the last-applied annotation matches that of kubectl', () => {
   const object = {
     apiVersion: 'v1',
     kind: 'K',
@@ -52,19 +52,19 @@ test('the memory of apply is what kubectl writes', () => {
   assert.equal((lastApplied(annotated) as typeof object).spec, object.spec)
 })
 
-test('a memory that was damaged is none', () => {
+test('a malformed last-applied annotation is ignored', () => {
   const object = { apiVersion: 'v1', kind: 'K', metadata: { name: 'n', annotations: { [LAST_APPLIED]: '{' } } }
   assert.is(lastApplied(object), undefined)
 })
 
-test('lines are cut where they end, whatever the pieces, and a cut-off last line is none', async () => {
+test('lines are split across chunks, and an unterminated last line is dropped', async () => {
   const pieces = ['on', 'e\ntw', 'o\n', '\nhal'].map((text) => Buffer.from(text))
   const lines: string[] = []
   for await (const batch of readWatchLines(from(pieces))) lines.push(...batch)
   assert.equal(lines, ['one', 'two', ''])
 })
 
-test('a line without end is refused before it fills the memory', async () => {
+test('an oversized watch line is rejected', async () => {
   try {
     for await (const _ of readWatchLines(from(Array(20).fill(Buffer.alloc(1024 * 1024)))));
     assert.unreachable()
@@ -77,7 +77,7 @@ async function* from(pieces: readonly Buffer[]): AsyncGenerator<Buffer> {
   yield* pieces
 }
 
-test('results are told in order, and no more is begun than may wait', async () => {
+test('results are delivered in order with bounded lookahead', async () => {
   const told: number[] = []
   let running = 0
   let most = 0

@@ -71,7 +71,7 @@ const objects = fc.object({
   key: fc.constantFrom('a', 'b', 'c', '__proto__'),
 })
 
-test('applied to what is there, the patch leaves nothing more to do', () => {
+test('applying the patch leaves no further difference', () => {
   fc.assert(
     fc.property(objects, objects, objects, (last, current, wanted) => {
       const [before, now, next] = [last, current, wanted].map((each) => JSON.parse(JSON.stringify(each)) as Json)

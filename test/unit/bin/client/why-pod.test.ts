@@ -92,7 +92,7 @@ for (const [title, subject, because, next, machines = [host('m1')]] of ROWS)
     assert.match(found.next.join('\n'), next)
   })
 
-test('a member of a StatefulSet on a lost machine says how it is freed', () => {
+test('a StatefulSet pod on a lost machine explains how to release it', () => {
   const owner = { apiVersion: 'apps/v1', kind: 'StatefulSet', name: 'db', uid: 'u', controller: true }
   const subject = pod('db-1', { nodeName: 'm1' }, { ownerReferences: [owner] })
   const lost = machine('m1', { ready: 'Unknown', reason: 'LeaseExpired' })

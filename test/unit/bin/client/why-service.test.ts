@@ -1,11 +1,11 @@
-/** `flotilla why service/…`: where the way through a Service ends, and the next step. */
+/** `flotilla why service/…` finds where traffic fails and suggests the next step. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Attempt, endpointsToTry, type ServiceSight, whyService } from '../../../../bin/client/why-service.ts'
 import type { Machine } from '../../../../crds/machine.ts'
 import { machine, unit } from '../../../support/objects.ts'
 
-const test = suite('why a Service leads nowhere')
+const test = suite('why for Services')
 
 type Objects = { readonly [K in keyof ServiceSight]?: unknown }
 
@@ -207,7 +207,7 @@ for (const [title, objects, verdict, because, next] of ROWS)
     assert.match(found.next.join('\n'), next)
   })
 
-test('machines try what is ready and no policy guards', () => {
+test('only ready endpoints without a NetworkPolicy are probed', () => {
   const tried = (policies: readonly object[]) => endpointsToTry(sightOf({ ...served, policies }))
   assert.equal(
     tried([]).map(({ address, port }) => `${address}:${port}`),

@@ -6,7 +6,7 @@ import type { Machine } from '../../../../crds/machine.ts'
 import type { UpdatePolicy } from '../../../../crds/update-policy.ts'
 import { REBOOT_REQUEST } from '../../../../crds/update-turns.ts'
 
-const test = suite('what a machine waits for before its update')
+const test = suite('why for pending updates')
 const NOW = new Date('2026-05-01T10:00:00Z')
 
 type Update = NonNullable<NonNullable<Machine['status']>['update']>
@@ -101,14 +101,14 @@ for (const [what, asked, known, answer, next] of CASES)
     assert.match(nextOfUpdate(asked, known).join('; '), next)
   })
 
-test('a machine that has its turn and stays says why in the table', () => {
+test('a machine that holds a reboot slot shows its own reason', () => {
   const held = machine({ phase: 'Staged', message: 'anna logged in, and given 10 minutes' })
   assert.is(inBrief(held, policy({}, { holders: ['id1'] }), NOW), 'anna logged in, and given 10 minutes')
   assert.is(inBrief(held, policy({ paused: true }), NOW), 'UpdatePolicy all grants no reboot slots: it is paused')
   assert.is(inBrief(machine({ phase: 'Idle', message: '1.0 runs' }), policy(), NOW), '')
 })
 
-test('a machine is that of the oldest policy that selects it, or of the one that gave it a turn', () => {
+test('a machine belongs to the oldest matching policy, or to the one that granted its slot', () => {
   const select = (rack: string) => ({ machineSelector: { matchLabels: { rack } } })
   const [other, own, late] = [policy(select('b'), {}, 'a'), policy(select('a'), {}, 'b'), policy({}, {}, 'c')]
   assert.is(policyOf(STAGED, [late, own, other])?.metadata.name, 'b')
@@ -117,7 +117,7 @@ test('a machine is that of the oldest policy that selects it, or of the one that
   assert.is(policyOf(STAGED, [other]), undefined)
 })
 
-test('it is part of the answer about a machine, with the command that leads on', () => {
+test('the explanation of a machine includes its update and the next command', () => {
   const ready = { type: 'Ready', status: 'True', reason: 'AgentReady', message: '', lastTransitionTime: '' } as const
   const up = { ...STAGED, status: { ...STAGED.status, conditions: [ready] } }
   const { because, next } = whyMachine({ machine: up, units: [], policy: policy({ paused: true }) })

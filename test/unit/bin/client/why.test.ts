@@ -113,7 +113,7 @@ test('each machine that cannot take a unit has a line of its own', () => {
   assert.equal(because, ['0 of 2 machines can take it', '  m1: not ready (X)', '  m2: tainted gpu:NoSchedule'])
 })
 
-test('a machine: ready, cordoned, silent, never heard of', () => {
+test('machines are explained as ready, cordoned, silent or never seen', () => {
   assert.is(whyMachine({ machine: READY, units: [] }).verdict, 'is ready')
   const cordoned = machine(condition('Ready', 'True', 'AgentReady'), { unschedulable: true })
   assert.match(whyMachine({ machine: cordoned, units: [] }).verdict, /takes no new units/)

@@ -6,7 +6,7 @@ import { parseSinceMs } from '../../../../bin/client/since.ts'
 import { unitNameOf } from '../../../../bin/client/units.ts'
 import { parseDurationMs } from '../../../../crds/duration.ts'
 
-const test = suite('what the words of a command mean')
+const test = suite('argument parsing')
 
 const of = (kind: string, plural: string, more: Partial<ResourceType> = {}): ResourceType => ({
   ...{ group: 'flotilla.dev', version: 'v1', versions: ['v1'], shortNames: [], categories: [], namespaced: false },
@@ -26,7 +26,7 @@ test('durations are read as Go and systemd write them', () => {
     assert.throws(() => parseDurationMs(wrong), /is no duration/)
 })
 
-test("--since takes journalctl's spellings, and what cannot be told for certain is refused", () => {
+test('--since accepts the formats of journalctl and rejects ambiguous ones', () => {
   const now = new Date(2026, 11, 18, 1, 54, 19)
   const local = (...parts: [number, number, number, number?, number?, number?]) => new Date(...parts).getTime()
   const ago = (seconds: number) => now.getTime() - seconds * 1_000
@@ -91,12 +91,12 @@ test('targets are kinds, kinds with names, or pairs', () => {
     assert.throws(() => parseTargets(TYPES, wrong), undefined, wrong.join(' '))
 })
 
-test('a kind that the server lacks is answered with those it has', () => {
+test('an unknown kind is reported with the available ones', () => {
   assert.throws(() => resolveTypes(TYPES, 'pods'), 'the server has no kind "pods"; it has events, machines, units')
   assert.throws(() => typeOfObject(TYPES, 'v1', 'Unit'), /"Unit" is in flotilla\.dev\/v1/)
 })
 
-test('a line that is being typed is read without its options', () => {
+test('completion ignores the options on the line', () => {
   const option = { short: '-l', description: '', takesValue: true, isPath: false }
   const commands = [
     {

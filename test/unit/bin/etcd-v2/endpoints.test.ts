@@ -13,12 +13,12 @@ test('a list of URLs, with or without scheme, path and user', () => {
   ])
 })
 
-test('what is not a valid endpoint is said in a sentence', () => {
+test('an invalid endpoint is reported', () => {
   assert.throws(() => parseEndpoints('ftp://a'), /scheme must be http or https/)
   assert.throws(() => parseEndpoints('http://'), /"http:\/\/" is not a valid endpoint/)
 })
 
-test("our own variable goes before etcdctl's", () => {
+test('FLOTILLA_ENDPOINTS overrides the variables of etcdctl', () => {
   const all = { FLOTILLA_ENDPOINTS: 'f', ETCDCTL_ENDPOINTS: 'e', ETCDCTL_ENDPOINT: 'old' }
   assert.is(endpointsFromEnvironment(all), 'f')
   assert.is(endpointsFromEnvironment({ ...all, FLOTILLA_ENDPOINTS: '' }), 'e')
@@ -26,12 +26,12 @@ test("our own variable goes before etcdctl's", () => {
   assert.is(endpointsFromEnvironment({}), undefined)
 })
 
-test('a key is a path, whatever it is made of', () => {
+test('any key is encoded as a path', () => {
   assert.is(pathOf('/a b/c%/ü'), '/v2/keys/a%20b/c%25/%C3%BC')
   assert.is(pathOf('a//b/'), '/v2/keys/a/b')
 })
 
-test('a password is known as one, and no message repeats it', () => {
+test('passwords are detected and never appear in messages', () => {
   assert.equal(passwordsIn('http://a:4001,http://root:p%40ss@c/etcd/,https://x:y:z@d:1'), ['p%40ss', 'y:z'])
   assert.throws(() => parseEndpoints('ftp://root:secret@a'), /^"ftp:\/\/root:…@a" is not a valid endpoint/)
 })

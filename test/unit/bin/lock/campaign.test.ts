@@ -11,7 +11,7 @@ import { acquire } from '../../../../bin/lock/campaign.ts'
 import type { HeldKey } from '../../../../bin/lock/keeper.ts'
 import { createFakeClock, type FakeClock } from '../../../support/fake-clock.ts'
 
-const test = suite('taking a key that others want')
+const test = suite('acquiring a contended key')
 
 const refusal = (errorCode: number) => new KeysError({ errorCode, message: 'no', index: 9 })
 const away = () => new UnavailableError('http://a', 'does not answer')
@@ -41,7 +41,7 @@ interface Outcome {
   readonly calls: readonly string[]
 }
 
-/** Campaigns before a server that gives these replies, in this order, and says what was asked of it. */
+/** Campaigns against a server with scripted replies and returns the requests. */
 async function campaign(replies: readonly Reply[], { isValueUnique = true } = {}): Promise<Outcome> {
   const clock = createFakeClock()
   const calls: string[] = []
@@ -69,26 +69,26 @@ async function campaign(replies: readonly Reply[], { isValueUnique = true } = {}
   return settled
 }
 
-test('a free key is taken, and its TTL counts from the sending', async () => {
+test('a free key is acquired, and its TTL is measured from the request', async () => {
   const { held, calls } = await campaign([after(2_000, says(answer(7, 'me')))])
   assert.equal(calls, ['create'])
   assert.equal(held, { key: '/k', value: 'me', ttlSeconds: 30, createdIndex: 7, sentMs: 0 })
 })
 
-test('a key whose making was answered late is renewed before it counts', async () => {
+test('a key whose creation was acknowledged late is renewed before use', async () => {
   const { held, calls } = await campaign([after(12_000, says(answer(7, 'me'))), says(answer(7, 'me'))])
   assert.equal(calls, ['create', 'refresh'])
   assert.is(held?.sentMs, 12_000)
 })
 
-test('a key that ran out before its late answer is asked for anew', async () => {
+test('a key that expired before its late response is requested again', async () => {
   const late = [after(31_000, says(answer(7, 'me'))), fails(refusal(100)), says(answer(9, 'me'))]
   const { held, calls } = await campaign(late)
   assert.equal(calls, ['create', 'refresh', 'create'])
   assert.is(held?.createdIndex, 9)
 })
 
-test('a key that holds our value is ours, though the answer to its making was lost', async () => {
+test('a key with our unique value is ours even if the response was lost', async () => {
   const { held, calls } = await campaign([
     ...[fails(away()), fails(refusal(105)), says(answer(7, 'me')), says(answer(7, 'me'))],
   ])
@@ -96,26 +96,26 @@ test('a key that holds our value is ours, though the answer to its making was lo
   assert.is(held?.createdIndex, 7)
 })
 
-test('where others may write the same value, only an answered making counts', async () => {
+test('with a shared value, only an acknowledged creation acquires the key', async () => {
   const replies = [fails(refusal(105)), says(answer(7, 'me')), says(answer(8, '')), says(answer(9, 'me'))]
   const { held, calls } = await campaign(replies, { isValueUnique: false })
   assert.equal(calls, ['create', 'get', 'nextEvent 21', 'create'])
   assert.is(held?.createdIndex, 9)
 })
 
-test('a cleared history, a cleared watcher and an empty end all mean: look again', async () => {
+test('a cleared history, a cleared watcher and an empty response each cause a reread', async () => {
   for (const end of [fails(refusal(401)), fails(refusal(400)), says(undefined)]) {
     const { calls } = await campaign([...[fails(refusal(105)), says(answer(7, 'other')), end, says(answer(9, 'me'))]])
     assert.equal(calls, ['create', 'get', 'nextEvent 21', 'create'])
   }
 })
 
-test('a key that goes between the refusal and the look is asked for at once', async () => {
+test('a key deleted between the conflict and the read is requested immediately', async () => {
   const { calls } = await campaign([fails(refusal(105)), fails(refusal(100)), says(answer(9, 'me'))])
   assert.equal(calls, ['create', 'get', 'create'])
 })
 
-test('what waiting cannot mend ends the campaign', async () => {
+test('a permanent error ends the campaign', async () => {
   assert.is(((await campaign([fails(refusal(110))])).error as KeysError).code, 110)
   const folder = await campaign([fails(refusal(105)), says(answer(7, '', { dir: true }))])
   assert.match(String(folder.error), /is a directory/)

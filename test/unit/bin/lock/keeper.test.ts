@@ -13,7 +13,7 @@ const answer = (createdIndex: number): Answer => ({
   etcdIndex: createdIndex + 1,
 })
 
-/** A keeper of `HELD` before a server that answers with what `refresh` says, and everything that happened, in order. */
+/** Renews `HELD` against a server that replies with `refresh`, and records the events. */
 function scene(refresh: () => Promise<Answer>) {
   const clock = createFakeClock()
   const happened: string[] = []
@@ -41,7 +41,7 @@ test('a key is renewed three times within its TTL, for as long as the server agr
   assert.is(clock.pending, 0)
 })
 
-test('a server that does not answer is asked until the end, which comes in time', async () => {
+test('renewals are retried until the deadline, and the command stops before the TTL', async () => {
   const { clock, happened, keeper } = scene(async () => {
     throw new UnavailableError('http://a', 'does not answer')
   })
@@ -71,7 +71,7 @@ for (const [what, reason, refresh] of LOSSES)
     await keeper.stop()
   })
 
-test('a refusal that says nothing of the key is no loss while the TTL lasts', async () => {
+test('an unrelated error does not lose the key before its TTL', async () => {
   let refused = true
   const { clock, happened, keeper } = scene(async () => {
     if (refused) throw refusal(110)

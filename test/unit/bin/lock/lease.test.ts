@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { type Effect, held, type Input, type State, step, termsOf, wakeAtMs } from '../../../../bin/lock/keeper.ts'
 
 const test = suite('lease of a held key')
-/** TTL 30 s: renewed every 10, asked to end at 22.5, killed at 28.5, counted from the sending. */
+/** TTL 30 s: renewed every 10, terminated at 22.5 and killed at 28.5, measured from the request. */
 const TERMS = termsOf(30_000)
 
 /** Inputs at times, and every effect with the time it came at. */
@@ -48,7 +48,7 @@ const SCENES: readonly {
     effects: [[10_000, 'renew']],
   },
   {
-    promise: 'the next renewal counts from when the last was sent, not from its answer',
+    promise: 'the next renewal is timed from the last request, not its response',
     inputs: [
       [10_000, time],
       [14_000, renewed],
@@ -74,7 +74,7 @@ const SCENES: readonly {
     ],
   },
   {
-    promise: 'never renewed: asked to end at three quarters, killed before the TTL',
+    promise: 'without renewal, the command is terminated at three quarters of the TTL and killed before it',
     inputs: [
       [10_000, time],
       [22_500, time],
@@ -88,7 +88,7 @@ const SCENES: readonly {
     ],
   },
   {
-    promise: 'an answer that comes after the end has begun changes nothing',
+    promise: 'a response after termination has begun changes nothing',
     inputs: [
       [10_000, time],
       [22_500, time],
@@ -130,12 +130,12 @@ const SCENES: readonly {
     ],
   },
   {
-    promise: 'a process that was frozen past the TTL kills without asking',
+    promise: 'a process frozen past the TTL kills immediately',
     inputs: [[40_000, time]],
     effects: [[40_000, 'kill']],
   },
   {
-    promise: 'an answer told too late to a process that was frozen meanwhile does not save it',
+    promise: 'a late response does not save a process that was frozen',
     inputs: [
       [10_000, time],
       [40_000, renewed],
@@ -149,7 +149,7 @@ const SCENES: readonly {
 
 for (const { promise, inputs, effects } of SCENES) test(promise, () => assert.equal(play(inputs).effects, effects))
 
-test('time is asked for when something is due, and no more once it is over', () => {
+test('a timer is requested only while something is due', () => {
   assert.is(wakeAtMs(TERMS, held(TERMS, 0)), 10_000)
   const asked = play([[10_000, time]]).state
   assert.is(wakeAtMs(TERMS, asked), 22_500)

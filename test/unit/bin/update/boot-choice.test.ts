@@ -1,4 +1,4 @@
-/** GRUB's script is run by a shell, with the two commands that GRUB adds; the agent foretells what it will choose. */
+/** Runs GRUB's script in a shell, with GRUB's two extra commands, and checks the agent's prediction of the result. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'

@@ -15,7 +15,7 @@ async function init(dir: string): Promise<string[]> {
   return said
 }
 
-test('writes what is missing, and keeps what somebody has changed', async () => {
+test('writes missing files and keeps modified ones', async () => {
   const dir = tempDir()
   mkdirSync(join(dir, 'etc/rauc'), { recursive: true })
   writeFileSync(join(dir, 'etc/rauc/system.conf'), 'my own')
@@ -32,7 +32,7 @@ test('writes what is missing, and keeps what somebody has changed', async () => 
   )
 })
 
-test('a boot without an agent is ended only where the running slot is on trial', async () => {
+test('a boot without an agent is aborted only while the slot is on trial', async () => {
   const dir = tempDir()
   const [cmdline, grubenv] = [join(dir, 'cmdline'), join(dir, 'grubenv')]
   const { content = '' } = bootUnits.find(({ name }) => name === 'flotilla-trial.service') ?? {}
@@ -50,7 +50,7 @@ test.run()
 
 const tools = suiteOf('files of update init', { needs: ['rauc', 'systemd'] })
 
-tools('are what GRUB and systemd understand', async () => {
+tools('are accepted by GRUB and systemd', async () => {
   const dir = tempDir()
   await init(dir)
   await must('grub-script-check', [join(dir, 'boot/grub/custom.cfg')])

@@ -6,7 +6,7 @@ import * as assert from 'uvu/assert'
 import { keepConnections, LENIENT } from '../../../../../lib/serve/lenient/connections.ts'
 import { until } from '../../../../support/until.ts'
 
-const test = suite('connections of old clients')
+const test = suite('connections of legacy clients')
 
 /** Answers at once, but for /wait. */
 async function serve(max: number, idleMs: number) {
@@ -35,11 +35,11 @@ async function ask(socket: Socket, path: string): Promise<string> {
   return String(chunk)
 }
 
-test('there is no end of patience where there is room', () => {
+test('idle connections stay open below the limit', () => {
   assert.equal([LENIENT.headersTimeout, LENIENT.keepAliveTimeout], [0, 0])
 })
 
-test('when all places are taken the idle ones are given away, and no answer under way is cut', async () => {
+test('at the limit, idle connections are evicted and active responses are kept', async () => {
   await using it = await serve(3, 0)
   const [waiting, silent] = [await it.open(), await it.open()]
   assert.match(await ask(waiting, '/wait'), /^HTTP\/1.1 200 /)
@@ -51,7 +51,7 @@ test('when all places are taken the idle ones are given away, and no answer unde
   assert.not(waiting.closed)
 })
 
-test('who was active lately keeps its place', async () => {
+test('a recently active connection is not evicted', async () => {
   await using it = await serve(1, 60_000)
   const first = await it.open()
   assert.match(await ask(first, '/'), /^HTTP\/1.1 200 /)

@@ -21,12 +21,12 @@ function rewritten(text: string, pieceBytes: number): string {
   return Buffer.concat(pieces).toString('latin1')
 }
 
-test('the same comes out however the bytes are cut', () => {
+test('the output does not depend on chunk boundaries', () => {
   for (let bytes = 1; bytes <= ASKED.length; bytes += 1)
     assert.is(rewritten(ASKED, bytes), READ, `in pieces of ${bytes}`)
 })
 
-test('after what is wrong nothing is read any more', () => {
+test('nothing is read after invalid input', () => {
   for (const text of [
     'GET / HTTP/1.1\r\nHost: x\nY: z\r\n\r\n',
     'POST / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\nx\r\n',
