@@ -121,7 +121,7 @@ test('structures parse as in kubectl', () => {
 
 test('values that JSON cannot represent are rejected by name', () => {
   const refused: Readonly<Record<string, RegExp>> = {
-    'v: .inf': /^\.inf is a number that JSON does not have/,
+    'v: .inf': /^\.inf cannot be represented in JSON/,
     'v: -.Inf': /^-\.Inf is/,
     'v: .nan': /^\.nan is/,
     '~: a': /^the name of a field must be text, not null/,
