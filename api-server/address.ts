@@ -15,9 +15,9 @@ export function addressText({ host, port }: Address): string {
   return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`
 }
 
-/** Throws a sentence that shows the form. */
 export function parseListen(listen: string): Address {
   const address = parseAddress(listen)
-  if (address === undefined) throw new Error(`cannot listen on "${listen}": give HOST:PORT, for example 127.0.0.1:6443`)
+  if (address === undefined)
+    throw new Error(`cannot listen on "${listen}": expected HOST:PORT, for example 127.0.0.1:6443`)
   return address
 }

@@ -1,11 +1,10 @@
 /**
- * Where API servers are, said in EndpointSlices: `default/flotilla` is what agents balance over, and `default/kubernetes`,
- * with its Service, is how clients know the API in every cluster.
+ * Publishes the API servers' addresses in EndpointSlices: `default/flotilla`, which agents load-balance over, and
+ * `default/kubernetes` with its Service, for Kubernetes clients.
  *
- * Servers that share a store tell each other of themselves: each renews a Lease `flotilla-server-<id>` in kube-system and
- * writes the EndpointSlices from the Leases that it sees renewed. A server that fails is removed from them within
- * LEASE_DURATION_MS and a round, by whoever notices first. A Lease counts by when this server last saw it change, on its
- * own monotonic clock: clocks of servers may differ.
+ * Each server that shares the store renews a Lease `flotilla-server-<id>` in kube-system and writes the EndpointSlices
+ * from the unexpired Leases. Any other server removes a failed one within LEASE_DURATION_MS plus one sync. Expiry is
+ * measured on the local monotonic clock from the last observed change, because server clocks may differ.
  */
 import { createHash } from 'node:crypto'
 import { isIP } from 'node:net'
@@ -28,7 +27,7 @@ const LEASES_NAMESPACE = 'kube-system'
 const LEASE_PREFIX = 'flotilla-server-'
 const RENEW_EVERY_MS = 3_000
 const LEASE_DURATION_MS = 10_000
-/** A Lease so old is of nobody who would come back under it soon. */
+/** Age at which an expired Lease is deleted. */
 const DELETED_AFTER_MS = 60_000
 const WITHDRAW_TIMEOUT_MS = 1_500
 
@@ -39,21 +38,20 @@ interface Renewal {
   readonly address: Address
 }
 
-/** By the Lease's name. */
+/** Keyed by Lease name. */
 type Renewals = Map<string, Renewal>
 
 interface Announced extends Address {
-  /** Names its certificate authority, which says whose encrypted Secrets it can read. */
+  /** Identifies the server's CA, which determines the encrypted Secrets that it can read. */
   readonly authority: () => string
 }
 
-/** Addresses of the servers that share the store, as far as they are announced. */
 export function announcedServers(registry: Registry): string[] {
   const leases = [...registry.feed.cache(LEASE).entries.from('', `${LEASES_NAMESPACE}/${LEASE_PREFIX}`)]
   return leases.map((entry) => (objectOf(entry) as { spec?: { holderIdentity?: string } }).spec?.holderIdentity ?? '')
 }
 
-/** Announces the server at `url`, which others reach at `host`, until the returned function is called. */
+/** Announces `host` with the port of `url` until the returned function is called. */
 export function startAnnouncing(
   registry: Registry,
   { host, url, authority }: { readonly host: string; readonly url: string; readonly authority: () => string },
@@ -68,14 +66,14 @@ export function startAnnouncing(
   }
 }
 
-/** Withdraws in the end. Failures are met again by the next round. */
+/** Withdraws the announcement on abort. The next sync retries failures. */
 async function announce(registry: Registry, self: Announced, log: Logger, signal: AbortSignal): Promise<void> {
   const text = addressText(self)
   const name = LEASE_PREFIX + createHash('sha256').update(text).digest('hex').slice(0, 12)
   const renewals: Renewals = new Map()
   while (!signal.aborted) {
     await round(registry, name, self, renewals).catch((error: unknown) => {
-      if (!signal.aborted) log.warn({ err: error }, 'API servers not announced, will retry')
+      if (!signal.aborted) log.warn({ err: error }, 'failed to publish the API server endpoints, will retry')
     })
     await delay(RENEW_EVERY_MS, undefined, { signal }).catch(() => undefined)
   }
@@ -83,8 +81,10 @@ async function announce(registry: Registry, self: Announced, log: Logger, signal
   const gone = registry
     .delete(leaseAt(name))
     .then(() => publish(registry, unexpired(renewals)))
-    .catch((err: unknown) => log.debug({ err }, 'this server stays announced until its Lease runs out'))
-  // A store without a majority must not hold up the end.
+    .catch((err: unknown) =>
+      log.debug({ err }, 'failed to delete the Lease of this server; it stays published until it expires'),
+    )
+  // A store without quorum must not block shutdown.
   await Promise.race([gone, delay(WITHDRAW_TIMEOUT_MS, undefined, { ref: false })])
 }
 
@@ -95,7 +95,7 @@ async function round(registry: Registry, name: string, self: Announced, renewals
   await publish(registry, unexpired(renewals))
 }
 
-/** Another server was faster. */
+/** Ignores a race lost to another server. */
 const ignoreRace = ignoreStatus(404, 409)
 
 const leaseAt = (name: string): Place => ({ kind: LEASE, namespace: LEASES_NAMESPACE, name })
@@ -120,10 +120,10 @@ async function renew(registry: Registry, name: string, { authority, ...address }
 
 const AUTHORITY = 'flotilla.dev/authority'
 
-/** Holds for one renewal: a server of an earlier release renews the Lease and leaves the annotation as it was. */
+/** Valid for one renewal only, because an older server renews the Lease without updating the annotation. */
 const authorityMark = (authority: string, renewTime: string) => `${renewTime} ${authority}`
 
-/** Addresses of the servers on this store that do not say that they can read what is encrypted under `authority`. */
+/** Addresses of the servers that do not report being able to read Secrets encrypted under `authority`. */
 export async function serversWithout(authority: string, store: Pick<Store, 'list'>): Promise<string[]> {
   const { items } = await store.list(prefixRange(storeKey(LEASE, LEASES_NAMESPACE, LEASE_PREFIX)))
   return items.flatMap(({ value }) => {
@@ -138,7 +138,10 @@ interface StoredLease {
   readonly spec: { readonly holderIdentity: string; readonly renewTime: string }
 }
 
-/** Notes what has changed since the last look. Ours counts at once; another one that nobody announces must move first. */
+/**
+ * Records the renewals since the last sync. An unpublished Lease of another server is valid only after it is seen to
+ * change.
+ */
 function noteRenewals(registry: Registry, own: string, renewals: Renewals): void {
   const nowMs = performance.now()
   const entries = [...registry.feed.cache(LEASE).entries.from('', `${LEASES_NAMESPACE}/${LEASE_PREFIX}`)]
@@ -159,7 +162,7 @@ function unexpired(renewals: Renewals): Address[] {
   return [...renewals.values()].filter(({ atMs }) => atMs > since).map(({ address }) => address)
 }
 
-/** Deletes are guarded by the version that was seen to stand still. */
+/** The resourceVersion precondition protects a Lease that was just renewed. */
 async function deleteStale(registry: Registry, renewals: Renewals): Promise<void> {
   const before = performance.now() - DELETED_AFTER_MS
   for (const [name, { atMs, version }] of [...renewals]) {
@@ -169,7 +172,10 @@ async function deleteStale(registry: Registry, renewals: Renewals): Promise<void
   }
 }
 
-/** For a server that has its store to itself: the Service is there when this resolves, and until the returned function is called. */
+/**
+ * Maintains the `kubernetes` Service for a single server. Resolves after the first sync; the returned function stops
+ * it.
+ */
 export async function keepKubernetesService(
   registry: Registry,
   server: Address,
@@ -180,7 +186,7 @@ export async function keepKubernetesService(
   const look = async () => {
     changes.seen()
     await publishKubernetesService(registry, [server]).catch((err: unknown) =>
-      log.warn({ err }, 'the Service kubernetes is not up to date, will retry'),
+      log.warn({ err }, 'failed to update the kubernetes Service, will retry'),
     )
   }
   const keep = async () => {
@@ -210,12 +216,15 @@ const SLICE = EndpointSlice as Kind
 const SERVICES_NAMESPACE = 'default'
 const FOR_AGENTS = SERVER_SLICES
 const FOR_CLIENTS = 'kubernetes'
-/** As often as a kube-apiserver sees to its Service. */
+/** The same interval as in kube-apiserver. */
 const LOOK_EVERY_MS = 10_000
 
 const SERVICE_NAME = 'kubernetes.io/service-name'
 
-/** Undefined: not to be there. A Service called `flotilla` is a user's, and has nothing to do with these. */
+/**
+ * An undefined value means that the label must be absent. A user's Service named `flotilla` must not select these
+ * slices.
+ */
 type Labels = Readonly<Record<string, string | undefined>>
 
 const labelsOf = (service: string): Labels => ({
@@ -232,8 +241,8 @@ function withLabels(there: Readonly<Record<string, string>> | undefined, labels:
 }
 
 /**
- * One slice has one port and one type of addresses: most servers are in the one that is called as the
- * service, any others in slices of their own. Sorted, so that two servers that see the same write the same.
+ * Groups servers into slices, each with one port and address type. The largest group takes the Service's name. The
+ * result is sorted so that all servers write the same content.
  */
 export function slicesOf(servers: readonly Address[], service = FOR_AGENTS): Map<string, SliceContent> {
   const groups = new Map<string, Address[]>()
@@ -262,7 +271,6 @@ function addressTypeOf(host: string): SliceContent['addressType'] {
   return version === 0 ? 'FQDN' : version === 6 ? 'IPv6' : 'IPv4'
 }
 
-/** Whether agents are told of `server` now. */
 function isPublished(registry: Registry, { host, port }: Address): boolean {
   return [...managedSlices(registry, FOR_AGENTS).values()].some(
     ({ endpoints, ports }) =>
@@ -270,7 +278,7 @@ function isPublished(registry: Registry, { host, port }: Address): boolean {
   )
 }
 
-/** Makes the slices say exactly `servers`. What another server has written meanwhile is met by the next call. */
+/** Sets the slices to exactly `servers`. The next call corrects concurrent writes. */
 async function publish(registry: Registry, servers: readonly Address[]): Promise<void> {
   await publishAs(FOR_AGENTS, registry, servers)
   await publishKubernetesService(registry, servers)
@@ -301,7 +309,7 @@ async function publishKubernetesService(registry: Registry, servers: readonly Ad
     const service = { apiVersion: kind.apiVersion, kind: kind.kind, metadata, spec: { ...address, ports } }
     await registry.create(kind, SERVICES_NAMESPACE, service).catch(ignoreRace)
   } else if ((objectOf(entry) as Service).spec.clusterIP !== CLUSTER_ADDRESS) {
-    // Earlier releases made it without one.
+    // Earlier releases created the Service without a cluster IP.
     const families = { ipFamilies: ['IPv4'], ipFamilyPolicy: 'SingleStack' }
     const change = (current: ApiObject): ApiObject => ({
       ...current,
@@ -311,7 +319,7 @@ async function publishKubernetesService(registry: Registry, servers: readonly Ad
   }
 }
 
-/** The older form of the slices, which old clients read. It has no place for names. */
+/** Writes the Endpoints object for older clients. It cannot hold host names. */
 async function publishEndpoints(registry: Registry, servers: readonly Address[]): Promise<void> {
   const subsets = [...slicesOf(servers).values()]
     .filter(({ addressType }) => addressType !== 'FQDN')
@@ -332,12 +340,12 @@ const sliceAt = (name: string): Place => ({ kind: SLICE, namespace: SERVICES_NAM
 async function writeSlice(registry: Registry, service: string, name: string, content: SliceContent): Promise<void> {
   const entry = registry.find(sliceAt(name))
   const before = entry && (objectOf(entry) as unknown as SliceContent)
-  // Its type of addresses cannot change: another one is another object.
+  // addressType is immutable, so the next sync recreates the slice.
   if (before && before.addressType !== content.addressType) await deleteSlice(registry, name)
   else await write(registry, sliceAt(name), labelsOf(service), content)
 }
 
-/** Makes the object say `content`, and have these labels among others. */
+/** Creates or updates the object, keeping any other labels. */
 async function write(registry: Registry, place: Place, labels: Labels, content: object): Promise<void> {
   const { kind, namespace = '', name } = place
   const entry = registry.find(place)

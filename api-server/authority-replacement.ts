@@ -1,6 +1,6 @@
 /**
- * Follows the replacement of the fleet's authority, and drives it. Level-triggered: each round does what the Secret asks for,
- * notes that this server is there, and takes the next step once all servers are, whichever of them began.
+ * Drives CA rotation. Level-triggered: each sync applies the stage in the rotation Secret, records this server's
+ * progress, and advances the stage once all servers have reached it.
  */
 import { createCipheriv, createDecipheriv, randomBytes, X509Certificate } from 'node:crypto'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -28,13 +28,13 @@ import { ignoreStatus } from './registry/errors.ts'
 import { changesOf } from './registry/kind-cache.ts'
 import type { Place, Registry } from './registry/registry.ts'
 
-/** Who has to follow before the next step is taken. */
+/** The servers that must reach a stage before the rotation advances. */
 export interface Servers {
-  /** This one's name among them. */
+  /** The name of this server. */
   readonly own: string
-  /** Those that are away among them, where that is known. */
+  /** Includes unreachable servers, if they are known. */
   all(): Promise<readonly string[]>
-  /** For a server that runs an etcd, which reads whom to trust at its start alone: sees to it that it knows. */
+  /** Restarts a managed etcd member, which reads its trusted CAs only at startup. */
   reload?(): Promise<void>
 }
 
@@ -42,7 +42,7 @@ interface Deps {
   readonly registry: Registry
   readonly pki: Pki
   readonly servers: Servers
-  /** When each user last came here with a certificate of the old authority, in ms since 1970. */
+  /** When each user last connected with a certificate from the old CA, in Unix milliseconds. */
   readonly oldClients: ReadonlyMap<string, number>
   readonly log: Logger
 }
@@ -54,14 +54,14 @@ const TURNS: Readonly<Record<Exclude<Stage, 'wanted'>, Omit<Turn, 'next'>>> = {
   serving: { signs: 'everything', isAlone: false },
   alone: { signs: 'everything', isAlone: true },
 }
-/** The step after `signing` is for people to take. */
+/** An administrator advances the rotation past `signing`. */
 const NEXT: Readonly<Partial<Record<Stage, Stage>>> = { trusted: 'signing', serving: 'alone' }
-/** Other servers come and go, and machines join, without a word here. */
+/** Servers and machines are not watched, so they are polled. */
 const LOOK_EVERY_MS = 2_000
 const RETRY_AFTER_MS = 1_000
 const NOTED_EVERY_MS = 60_000
 
-/** A server that was away goes as far as the others before it serves anybody. */
+/** Applies the current stage before the server starts serving, in case it was down during a rotation. */
 export async function catchUpWithAuthority({
   registry,
   pki,
@@ -71,11 +71,11 @@ export async function catchUpWithAuthority({
     const replacement = read(registry)
     if (replacement !== undefined) await turnTo(replacement, pki)
   } catch (error) {
-    log.error({ err: error }, 'this server does not follow the authority that replaces its own')
+    log.error({ err: error }, 'failed to apply the CA rotation to this server')
   }
 }
 
-/** What it returns ends it. */
+/** The returned function stops the loop. */
 export function followAuthority(deps: Deps): () => Promise<void> {
   const stop = new AbortController()
   const following = follow(deps, stop.signal)
@@ -95,7 +95,7 @@ async function follow(deps: Deps, signal: AbortSignal): Promise<void> {
       await changes.next(read(deps.registry) && LOOK_EVERY_MS)
     } catch (error) {
       if (signal.aborted) return
-      if (String(error) !== said) deps.log.warn({ err: error }, "the authority's replacement waits")
+      if (String(error) !== said) deps.log.warn({ err: error }, 'CA rotation is blocked, will retry')
       said = String(error)
       await delay(RETRY_AFTER_MS, undefined, { signal }).catch(() => undefined)
     }
@@ -117,7 +117,7 @@ async function round({ registry, pki, servers, oldClients, log }: Deps): Promise
   if (!hasReached(replacement.servers[servers.own], stage)) {
     if (servers.reload !== undefined && !isTurnOf(servers.own, all, replacement)) return
     await servers.reload?.()
-    log.info({ stage }, "this server follows the authority's replacement")
+    log.info({ stage }, 'applied a CA rotation stage')
     const known = (now: Replacement) => all.map((name) => [name, now.servers[name] ?? 'wanted'] as const)
     await change(registry, stage, (now) => ({
       ...now,
@@ -133,10 +133,10 @@ async function round({ registry, pki, servers, oldClients, log }: Deps): Promise
   if (stage !== 'alone') return
   await tellMachines(registry, authorities.slice(0, 1))
   await registry.delete(PLACE).catch(ignoreStatus(404))
-  log.info({ authority: authorities[0] }, 'the old authority counts no more')
+  log.info({ authority: authorities[0] }, 'CA rotation is complete; the old CA is no longer trusted')
 }
 
-/** For people, who decide when to finish: to the minute is near enough. */
+/** Records the users of old certificates, to the minute, so that an administrator can decide when to finish. */
 async function noteClients(registry: Registry, { clients }: Replacement, seen: Deps['oldClients']): Promise<void> {
   const isNews = ([user, atMs]: readonly [string, number]) =>
     atMs - Date.parse(clients[user] ?? '1970') > NOTED_EVERY_MS
@@ -145,7 +145,7 @@ async function noteClients(registry: Registry, { clients }: Replacement, seen: D
   await change(registry, 'signing', (now) => ({ ...now, clients: { ...now.clients, ...Object.fromEntries(news) } }))
 }
 
-/** An etcd that starts anew is away for a moment: one after another, in the same order everywhere. */
+/** etcd members restart one at a time, in an order that all servers agree on, to preserve quorum. */
 function isTurnOf(own: string, all: readonly string[], { stage, servers }: Replacement): boolean {
   return all.toSorted().find((name) => !hasReached(servers[name], stage)) === own
 }
@@ -162,14 +162,14 @@ async function begin(registry: Registry, pki: Pki): Promise<void> {
   await change(registry, 'wanted', await drawnUp(pki, underWay(pki) ?? (await newAuthority(Date.now()))))
 }
 
-/** The authority that replaces another one on this server already. */
+/** The new CA, if a rotation is already in progress on this server. */
 function underWay(pki: Pki): KeyPair | undefined {
   const [key, old] = pki.authorityKeys()
   const [certificate] = certificatesIn(pki.caCertificate)
   return key === undefined || certificate === undefined || old === undefined ? undefined : { key, certificate }
 }
 
-/** Somebody has deleted the Secret half-way: what the servers have is taken up again. */
+/** Recreates the Secret from this server's state if it was deleted during a rotation. */
 async function begunAnew(registry: Registry, pki: Pki): Promise<void> {
   const next = underWay(pki)
   if (next === undefined) return
@@ -192,7 +192,7 @@ async function drawnUp(pki: Pki, next: KeyPair): Promise<(now: Replacement) => R
   })
 }
 
-/** Nothing where another server has taken it further meanwhile. */
+/** Does nothing if another server has already advanced the stage. */
 async function change(registry: Registry, from: Stage, changed: (now: Replacement) => Replacement): Promise<void> {
   const update = (secret: ApiObject): ApiObject => {
     const now = readReplacement(secret)
@@ -201,7 +201,10 @@ async function change(registry: Registry, from: Stage, changed: (now: Replacemen
   await registry.update(PLACE, update, undefined).catch(ignoreStatus(404))
 }
 
-/** Their agents watch their own Machine, and get what it asks for. Those that are away find it when they are back. */
+/**
+ * Annotates each Machine with the CAs to trust. Agents watch their Machine; an offline agent catches up when it
+ * returns.
+ */
 async function tellMachines(registry: Registry, authorities: readonly string[]): Promise<void> {
   const annotations = { [AUTHORITIES_ANNOTATION]: authorities.join(',') }
   const isTold = ({ metadata }: ApiObject) =>
@@ -223,7 +226,9 @@ const PURPOSE = 'flotilla next authority'
 const CIPHER = 'aes-256-gcm'
 const [KEY_BYTES, NONCE_BYTES, TAG_BYTES] = [32, 12, 16]
 
-/** For those who have the authority's key, which every server has: whoever may read Secrets is not yet the authority. */
+/**
+ * Encrypts with a key derived from the old CA key, so that permission to read Secrets does not reveal the new CA key.
+ */
 function sealed(text: string, authorityKey: string): string {
   const nonce = randomBytes(NONCE_BYTES)
   const cipher = createCipheriv(CIPHER, derivedBytes(authorityKey, PURPOSE, KEY_BYTES), nonce)
@@ -231,7 +236,7 @@ function sealed(text: string, authorityKey: string): string {
   return Buffer.concat([nonce, cipher.getAuthTag(), ...bytes]).toString('base64')
 }
 
-/** Throws a sentence where none of the keys opens it. */
+/** Throws if none of the keys decrypts the text. */
 function unsealed(text: string, authorityKeys: readonly string[]): string {
   const bytes = Buffer.from(text, 'base64')
   const [nonce, tag] = [bytes.subarray(0, NONCE_BYTES), bytes.subarray(NONCE_BYTES, NONCE_BYTES + TAG_BYTES)]
@@ -240,10 +245,10 @@ function unsealed(text: string, authorityKeys: readonly string[]): string {
       const decipher = createDecipheriv(CIPHER, derivedBytes(key, PURPOSE, KEY_BYTES), nonce).setAuthTag(tag)
       return Buffer.concat([decipher.update(bytes.subarray(NONCE_BYTES + TAG_BYTES)), decipher.final()]).toString()
     } catch {
-      // It was sealed with another one.
+      // Encrypted with another key.
     }
   }
   throw new Error(
-    `this server has another authority than the fleet: copy ca.key and ca.crt from the pki folder of another server, or where there is none, kubectl delete -n ${AUTHORITY_NAMESPACE} secret/${AUTHORITY_SECRET}`,
+    `the CA of this server differs from the CA of the fleet; copy ca.key and ca.crt from the pki directory of another server or, if there is none, run kubectl delete -n ${AUTHORITY_NAMESPACE} secret/${AUTHORITY_SECRET}`,
   )
 }

@@ -1,4 +1,4 @@
-/** How long Events are kept: an hour, and a week where they tell what people did. */
+/** Deletes Events after an hour, or after a week if they record user actions. */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Logger } from 'pino'
 import { PEOPLE } from '../crds/group.ts'
@@ -10,36 +10,36 @@ import type { Registry } from './registry/registry.ts'
 
 const HOUR_MS = 3_600_000
 const WEEK_MS = 7 * 24 * HOUR_MS
-/** Of what people did; the oldest go first. */
+/** Maximum number of user action Events. The oldest are deleted first. */
 const MAX_DEEDS = 10_000
 const EXPIRE_EVERY_MS = 2_000
 
 export async function expireForever(registry: Registry, log: Logger, signal: AbortSignal): Promise<void> {
   while (!signal.aborted) {
     await expireEvents(registry, new Date()).catch((error: unknown) =>
-      log.warn({ err: error }, 'events not expired, will retry'),
+      log.warn({ err: error }, 'failed to delete expired Events, will retry'),
     )
     await delay(EXPIRE_EVERY_MS, undefined, { signal }).catch(() => undefined)
   }
 }
 
 interface Seen {
-  /** From when on its time is counted. */
+  /** Start of the retention period. */
   readonly atMs: number
   readonly isDeed: boolean
 }
 
-/** Read once an entry: each round goes through all of them. */
+/** Cached because every pass visits all Events. */
 const seen = new WeakMap<Entry, Seen>()
 
-/** The later of when it was made here and when it was last seen: one that is brought along from elsewhere has its time too. */
+/** Retention starts at the later of creation and last occurrence, so an imported Event is kept for the full period. */
 function seenOf(entry: Entry, nowMs: number): Seen {
   let known = seen.get(entry)
   if (known === undefined) {
     const event = objectOf(entry) as unknown as Event
     const made = Date.parse(String(event.metadata.creationTimestamp))
     const told = Date.parse(String(event.lastTimestamp ?? event.eventTime))
-    // What cannot be read as a time, or is far ahead, would otherwise stay for ever.
+    // An invalid or future timestamp must not keep the Event forever.
     const atMs = Number.isNaN(told) ? made : Math.max(made, Math.min(told, nowMs))
     known = { atMs, isDeed: event.source?.component === PEOPLE }
     seen.set(entry, known)
@@ -47,7 +47,7 @@ function seenOf(entry: Entry, nowMs: number): Seen {
   return known
 }
 
-/** Deletes are guarded by the version looked at, so an Event that was counted up meanwhile stays. */
+/** The resourceVersion precondition keeps an Event that recurred in the meantime. */
 export async function expireEvents(registry: Registry, now: Date, maxDeeds = MAX_DEEDS): Promise<number> {
   let expired = 0
   for (const entry of due(registry, now.getTime(), maxDeeds)) {

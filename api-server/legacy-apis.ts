@@ -1,4 +1,4 @@
-/** The APIs for old clients, with the listeners of their own that were asked for. */
+/** Opens the etcd v2 and fleet v1 APIs and their optional dedicated listeners. */
 import type { Logger } from 'pino'
 import { cannotListen } from '../lib/serve.ts'
 import { parseListen } from './address.ts'
@@ -13,16 +13,16 @@ import type { Registry } from './registry/registry.ts'
 import type { Cleanup, RunningRegistry } from './running-registry.ts'
 import type { Store } from './store/store.ts'
 
-/** `isDefault`: nobody chose it, so the server does without where it is taken. */
+/** With `isDefault`, the listener is skipped if the address is in use. */
 type Listen = string | { readonly listen: string; readonly isDefault: true }
 
 export interface LegacyApiOptions {
   /** A plain listener for the etcd v2 API; without it only the TLS ports serve `/v2`. */
   readonly legacyListen?: Listen
   readonly etcdV2?: EtcdV2Settings
-  /** `HOST:PORT` or `unix:///PATH`, several with commas; without any only the TLS ports serve `/fleet/v1`. */
+  /** Comma-separated `HOST:PORT` or `unix:///PATH`. If unset, only the TLS ports serve `/fleet/v1`. */
   readonly fleetListen?: Listen
-  /** Names by which programs call this machine on the plain listeners, beside those it knows itself. */
+  /** Additional host names that the plain listeners accept. */
   readonly allowedHosts?: readonly string[]
 }
 
@@ -31,7 +31,7 @@ interface LegacyApis {
   readonly apis: readonly LegacyApi[]
   readonly etcdV2Url: string | undefined
   readonly fleetV1Url: string | undefined
-  /** What people should be told, in sentences. */
+  /** Warnings for the user. */
   readonly notices: readonly string[]
 }
 
@@ -41,7 +41,7 @@ interface Above {
   readonly log: Logger
 }
 
-/** Rejects with a sentence when an address that was asked for cannot be had; `cleanups` gets what closes the APIs. */
+/** Rejects if an explicitly requested address is unavailable. Adds the close functions to `cleanups`. */
 export async function openLegacyApis(
   options: LegacyApiOptions,
   { store, running, log }: Above,
@@ -77,23 +77,23 @@ function fleetAddresses(listen: Listen | undefined): FleetV1Listen | undefined {
 interface EtcdV2Listen {
   readonly host: string
   readonly port: number
-  /** Nobody asked for this very address: where it is taken, the server does without, and says so. */
+  /** If true, the listener is skipped with a notice when the address is in use. */
   readonly isDefault: boolean
 }
 
 interface OpenedEtcdV2 {
   readonly api: EtcdV2Api
-  /** `http://127.0.0.1:4001`, where the API has a listener of its own. */
+  /** URL of the dedicated listener, such as `http://127.0.0.1:4001`. */
   readonly url: string | undefined
-  /** A sentence for people when it has none although it should. */
+  /** Set if the default listener was skipped. */
   readonly notice: string | undefined
   close(): Promise<void>
 }
 
 export interface EtcdV2Settings {
-  /** The window of a thousand events, as etcd has it; else all kept history is served. */
+  /** Limits watch history to 1,000 events, as etcd does. */
   readonly strict?: boolean
-  /** For the API's own listener, PEM. With `ca` clients must show a certificate. */
+  /** PEM files for the dedicated listener. With `ca`, clients must present a certificate. */
   readonly tls?: ListenerTls
 }
 
@@ -105,7 +105,6 @@ interface EtcdV2ServerOptions extends EtcdV2Settings {
   readonly log: Logger
 }
 
-/** Rejects with a sentence when an address that was asked for cannot be had. */
 async function openEtcdV2(options: EtcdV2ServerOptions): Promise<OpenedEtcdV2> {
   const { store, listen, objects, log, strict = false, tls, allowedHosts = [] } = options
   let url: string | undefined
@@ -136,15 +135,15 @@ async function openEtcdV2(options: EtcdV2ServerOptions): Promise<OpenedEtcdV2> {
 
 interface FleetV1Listen {
   readonly at: readonly ListenAt[]
-  /** Nobody asked for these very addresses: where one is taken, the server does without, and says so. */
+  /** If true, a listener is skipped with a notice when its address is in use. */
   readonly isDefault: boolean
 }
 
 interface OpenedFleetV1 {
   readonly api: FleetV1Api
-  /** `http://127.0.0.1:49153` or `unix:///run/fleet.sock`: the first of the API's own listeners. */
+  /** URL of the first dedicated listener, such as `http://127.0.0.1:49153` or `unix:///run/fleet.sock`. */
   readonly url: string | undefined
-  /** Sentences for people about those it has not, although it should. */
+  /** One for each default listener that was skipped. */
   readonly notices: readonly string[]
   close(): Promise<void>
 }
@@ -157,7 +156,6 @@ interface FleetV1ServerOptions {
   readonly log: Logger
 }
 
-/** Rejects with a sentence when an address that was asked for cannot be had. */
 async function openFleetV1({ listen, allowedHosts, ...above }: FleetV1ServerOptions): Promise<OpenedFleetV1> {
   const api = createFleetV1Api(above)
   const listeners: FleetV1Listener[] = []
@@ -189,38 +187,36 @@ function openOne(
 
 const UNIX = 'unix://'
 
-/** `127.0.0.1:49153`, `unix:///run/fleet.sock`, or several of them with commas. Throws a sentence that shows the form. */
+/** Parses a comma-separated list of addresses such as `127.0.0.1:49153` and `unix:///run/fleet.sock`. */
 function parseFleetListen(listen: string): ListenAt[] {
   return listen.split(',').map((text) => {
     if (!text.startsWith(UNIX)) return parseListen(text.trim())
     const socket = text.slice(UNIX.length).trim()
-    if (!socket.startsWith('/')) throw new Error(`cannot listen on "${text}": give unix:///run/fleet.sock`)
+    if (!socket.startsWith('/'))
+      throw new Error(`cannot listen on "${text}": expected an absolute path, for example unix:///run/fleet.sock`)
     return { socket }
   })
 }
 
-/** Opening a listener for an old API: what is to be told to people when its address is not to be had. */
-
 interface WantedListener<T> {
-  /** `etcd v2`, for sentences. */
+  /** Name for messages, such as `etcd v2`. */
   readonly api: string
-  /** `--legacy-listen HOST:PORT`: what moves it elsewhere. */
+  /** The flag that sets the address, such as `--legacy-listen HOST:PORT`. */
   readonly flag: string
-  /** The address, for sentences. */
   readonly where: string
-  /** Nobody asked for this very address: where it is taken, the server does without, and says so. */
   readonly isDefault: boolean
   open(): Promise<T>
 }
 
-/** A sentence instead of the listener where the server does without; rejects with one where the address was asked for. */
+/** Returns a notice in place of the listener if a default address is in use. */
 async function openListener<T extends object>(wanted: WantedListener<T>): Promise<T | string> {
   const { api, flag, where, isDefault, open } = wanted
   try {
     return await open()
   } catch (cause) {
     const isTaken = (cause as NodeJS.ErrnoException).code === 'EADDRINUSE'
-    if (isTaken && isDefault) return `the ${api} API is not on ${where}, which is taken; ${flag} puts it elsewhere`
+    if (isTaken && isDefault)
+      return `the ${api} API is not listening on ${where} because the address is in use; choose another with ${flag}`
     throw cannotListen({ api: `the ${api} API`, where, flag }, cause)
   }
 }

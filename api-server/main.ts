@@ -1,6 +1,6 @@
 /**
- * Assembles an API server: store, registry, identities, HTTP. `startApiServer` returns once the server answers;
- * nothing below it knows where the configuration came from.
+ * Assembles an API server from its store, registry, credentials and listeners. `startApiServer` resolves once it is
+ * serving.
  */
 
 import { mkdir } from 'node:fs/promises'
@@ -43,34 +43,33 @@ import { openSealedStore, type SealedStore } from './store/sealed/sealed.ts'
 
 export interface ApiServerOptions extends LegacyApiOptions {
   readonly dataDir: string
-  /** `HOST:PORT`; port 0 takes any free one. */
+  /** `HOST:PORT`. Port 0 selects a free port. */
   readonly listen: string
-  /** Further addresses that get TLS listeners on the same port rules, for example the machines' underlay. */
+  /** Additional TLS listen addresses, for example on the machines' underlay network. */
   readonly alsoListen?: readonly string[]
   readonly store?: 'embedded' | 'etcd' | 'memory'
-  /** Where the store `etcd` is. */
+  /** Connection settings for the `etcd` store. */
   readonly etcd?: OpenOptions['etcd']
-  /** The etcd that runs beside this server, for its operators. */
+  /** Administration of the etcd member that this server manages. */
   readonly controlPlane?: ControlPlane
-  /** Host under which others reach this server: it is then announced to them, and they to it. */
+  /** Host to announce to the other servers and the agents. Enables announcing. */
   readonly advertise?: string
-  /** Host that the administrator's kubeconfig names; where the server listens unless given. */
+  /** Host in the admin kubeconfig. Defaults to the listen address. */
   readonly advertiseHost?: string
-  /** Further names and addresses for the certificate. */
+  /** Additional subject alternative names for the serving certificate. */
   readonly tlsSan?: readonly string[]
-  /** The provider whose id tokens let people in. */
   readonly oidc?: OidcOptions
-  /** Where writes are put on record; `false` for nowhere. Default: `audit.log` in the data folder. */
+  /** `false` disables the audit log. Defaults to `audit.log` in the data directory. */
   readonly audit?: Partial<AuditOptions> | false
-  /** Who follows when the authority is replaced, where the servers run an etcd of their own. */
+  /** The participants of a CA rotation, if the servers manage their own etcd. */
   readonly servers?: Servers
-  /** The keys and certificates, where they are open already; else those in the data folder are opened. */
+  /** An already opened PKI. Defaults to the one in the data directory. */
   readonly pki?: Pki
-  /** How long the certificates of its authority last; a year suits everybody but tests. */
+  /** Lifetime of issued certificates, for tests. Defaults to one year. */
   readonly certificateDays?: number
-  /** What dry runs tell of what a write would lead to; nothing unless given. */
+  /** Predicts the effects of a dry run. Without it, dry runs report none. */
   readonly foresight?: Foresight
-  /** How long clients may take; the defaults suit everybody but tests. */
+  /** Client timeouts, for tests. */
   readonly limits?: Partial<Limits>
   readonly log: Logger
 }
@@ -80,23 +79,23 @@ export interface ApiServer {
   readonly url: string
   /** One for each of `alsoListen`. */
   readonly otherUrls: readonly string[]
-  /** Where the etcd v2 API is served without TLS. */
+  /** URL of the dedicated etcd v2 listener. */
   readonly etcdV2Url: string | undefined
-  /** Where fleetctl finds its API without TLS: `http://127.0.0.1:49153` or `unix:///run/fleet.sock`. */
+  /** URL of the dedicated fleet v1 listener: `http://127.0.0.1:49153` or `unix:///run/fleet.sock`. */
   readonly fleetV1Url: string | undefined
-  /** What people should be told, in sentences. */
+  /** Warnings for the user. */
   readonly notices: readonly string[]
   readonly kubeconfigPath: string
   readonly pki: Pki
   readonly registry: Registry
-  /** Resolves, if ever, with why this server can go on no more and must be started anew. */
+  /** Resolves with the cause if the server fails and must be restarted. */
   readonly failed: Promise<Error>
-  /** Credentials of the controllers, as a kubeconfig's text. */
+  /** Returns the text of the controllers' kubeconfig. */
   controllersKubeconfig(): Promise<string>
   close(): Promise<void>
 }
 
-/** Rejects, with everything closed that was opened, when any part cannot be had. */
+/** If startup fails, closes everything that was opened and rejects. */
 export async function startApiServer(options: ApiServerOptions): Promise<ApiServer> {
   const addresses = [options.listen, ...(options.alsoListen ?? [])].map(parseListen)
   const dataDir = resolve(options.dataDir)
@@ -110,7 +109,6 @@ export async function startApiServer(options: ApiServerOptions): Promise<ApiServ
   }
 }
 
-/** What was opened last is closed first. */
 async function closeAll(cleanups: Cleanup[]): Promise<void> {
   for (const close of cleanups.splice(0).toReversed()) await close()
 }
@@ -156,7 +154,7 @@ async function assemble(
   }
 }
 
-/** Those of the administrator and the controllers, for other processes on this host. Returns the administrator's kubeconfig. */
+/** Keeps the admin and controller credentials on disk renewed. Returns the path of the admin kubeconfig. */
 async function keepCredentials(
   { dataDir, log }: ApiServerOptions,
   pki: Pki,
@@ -180,7 +178,7 @@ interface Opened {
   readonly pki: Pki
 }
 
-/** The store, whose Secrets are encrypted with what comes from the keys of the installation. */
+/** Opens the store, with Secrets encrypted under keys derived from the CA key. */
 async function openSealed(options: ApiServerOptions, metrics: Metrics, cleanups: Cleanup[]): Promise<Opened> {
   const { dataDir, log } = options
   const opening = pkiOf(options)
@@ -218,7 +216,7 @@ async function announce(
   return await keepKubernetesService(registry, reachedAt(addresses, urls, advertiseHost), log)
 }
 
-/** A server that is not announced has its store to itself. */
+/** A server without an advertise address is the only user of its store. */
 function serversOf(registry: Registry, advertise: string | undefined, url: string): Servers {
   const port = Number(new URL(url).port || 443)
   const own = addressText({ host: advertise ?? hostname(), port })
@@ -238,7 +236,7 @@ async function openAudit(
   return opened
 }
 
-/** Where the provider is away, its people are refused and everybody else is served. */
+/** An unreachable OIDC provider affects only its own users. */
 function issuersOf({ oidc, log }: ApiServerOptions, pki: Pki): Issuers {
   const people = oidc && createIdTokens(oidc, { log })
   people?.provider.start()
@@ -279,12 +277,12 @@ interface Serving {
   readonly issuers: Issuers
   readonly log: Logger
   readonly limits?: Partial<Limits> | undefined
-  /** Beside those of the addresses. */
+  /** Certificate names in addition to the listen addresses. */
   readonly names: readonly string[]
   readonly oldClients: OldClients
 }
 
-/** The URLs, in the order of the addresses. */
+/** Returns the URLs in the order of `addresses`. */
 async function listenAll(addresses: readonly Address[], serving: Serving, cleanups: Cleanup[]): Promise<string[]> {
   const { registry, services, legacyApis, pki, issuers, log, limits, names, oldClients } = serving
   const hosts = addresses.map(({ host }) => host)
@@ -320,7 +318,7 @@ function controllersPair(pki: Pki): Promise<unknown> {
   return pki.storedClient('controllers', { commonName: CONTROLLERS_USER })
 }
 
-/** Names files, so that controllers which run for long go on with what is renewed there. */
+/** References the certificate files, so that long-running controllers pick up renewals. */
 async function controllersKubeconfig(pki: Pki, dataDir: string, server: string): Promise<string> {
   await controllersPair(pki)
   const file = (name: string) => join(dataDir, 'pki', name)
@@ -330,7 +328,6 @@ async function controllersKubeconfig(pki: Pki, dataDir: string, server: string):
 
 interface Endpoints {
   readonly api: string
-  /** Left out of the file where there is none. */
   readonly etcdV2: string | undefined
   readonly fleetV1: string | undefined
 }
@@ -344,7 +341,7 @@ async function adminKubeconfig(pki: Pki, server: string): Promise<KubeconfigCont
   return { server, caCertificate: pki.caCertificate, certificate, key, user: 'admin' }
 }
 
-/** Where most can reach this server: the first address that is more than this host's own. */
+/** The address to publish: `advertiseHost`, or else the first non-loopback listen address. */
 function reachedAt(addresses: readonly Address[], urls: readonly string[], advertiseHost?: string): Address {
   const hosts = addresses.map(({ host }) => advertisedHost(host))
   const found = hosts.findIndex((host) => !/^(?:127\..*|::1|localhost)$/.test(host))
@@ -352,7 +349,7 @@ function reachedAt(addresses: readonly Address[], urls: readonly string[], adver
   return { host: advertiseHost ?? hosts[at] ?? '', port: Number(new URL(urls[at] ?? '').port || 443) }
 }
 
-/** The same port on another host. */
+/** Replaces the host of `url`. */
 function at(host: string | undefined, url: string): string {
   return host === undefined ? url : urlOf(host, { port: Number(new URL(url).port || 443) })
 }

@@ -1,6 +1,6 @@
 /**
- * ConfigMap `kube-root-ca.crt` of every namespace: whom programs trust that show a ServiceAccount's token. Level-triggered, so
- * one that was changed or deleted comes back, and all follow when the authority is replaced.
+ * Publishes the CA bundle as ConfigMap `kube-root-ca.crt` in every namespace, for in-cluster clients. Level-triggered:
+ * a modified or deleted ConfigMap is restored, and all are updated during CA rotation.
  */
 import type { Logger } from 'pino'
 import { ConfigMap, Namespace } from '../crds/index.ts'
@@ -18,7 +18,7 @@ const KIND = ConfigMap as Kind
 const KEY = 'ca.crt'
 const LOOK_EVERY_MS = 5_000
 
-/** Until the returned function is called. */
+/** Runs until the returned function is called. */
 export function keepRootCertificates(registry: Registry, pki: Pki, log: Logger): () => Promise<void> {
   const stop = new AbortController()
   const changes = changesOf(registry.feed.cache(Namespace), stop.signal)
@@ -27,7 +27,7 @@ export function keepRootCertificates(registry: Registry, pki: Pki, log: Logger):
     while (!stop.signal.aborted) {
       changes.seen()
       await writeAll(registry, pki.caCertificate, told).catch((err: unknown) => {
-        if (!stop.signal.aborted) log.warn({ err }, `${ROOT_CERTIFICATES} is not in every namespace, will retry`)
+        if (!stop.signal.aborted) log.warn({ err }, `failed to publish ${ROOT_CERTIFICATES}, will retry`)
       })
       await changes.next(LOOK_EVERY_MS)
     }
@@ -39,7 +39,7 @@ export function keepRootCertificates(registry: Registry, pki: Pki, log: Logger):
   }
 }
 
-/** `told`: what each namespace was given by this server. */
+/** `told` holds the bundle that this server last wrote to each namespace. */
 async function writeAll(registry: Registry, certificates: string, told: Map<string, string>): Promise<void> {
   for (const entry of [...registry.feed.cache(Namespace).entries.from('')]) {
     if (isDeleting(entry)) continue
@@ -49,7 +49,7 @@ async function writeAll(registry: Registry, certificates: string, told: Map<stri
   }
 }
 
-/** Another server may be faster, with the same. */
+/** Ignores races with other servers, which write the same data. */
 async function write(
   registry: Registry,
   namespace: string,
@@ -60,7 +60,7 @@ async function write(
   const found = registry.find(place)
   const now = found && (objectOf(found).data as typeof data | undefined)?.[KEY]
   if (now === data[KEY]) return
-  // Other certificates are those of a server with another authority: two would overwrite each other for ever.
+  // A different bundle comes from a server at another rotation stage. Overwriting it would start a write loop.
   if (wasTold && now?.startsWith('-----BEGIN CERTIFICATE-----')) return
   const object = { apiVersion: 'v1', kind: KIND.kind, metadata: { name: place.name, namespace }, data }
   const writing = found

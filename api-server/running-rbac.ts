@@ -1,7 +1,6 @@
 /**
- * Running RBAC: the grants follow the cache, the built-in roles are there, and every aggregated cluster role has the
- * rules of the roles that it gathers. Level-triggered: each pass looks at all of them, so what a crash or a lost write
- * left behind is found by the next.
+ * Runs RBAC: keeps the authorizer in sync with the cache, reconciles the built-in roles, and aggregates ClusterRoles.
+ * Level-triggered: each pass covers all roles, so it repairs the effects of a crash or a lost write.
  */
 
 import { setTimeout as delay } from 'node:timers/promises'
@@ -23,14 +22,14 @@ import type { Registry } from './registry/registry.ts'
 
 export interface Rbac {
   readonly authorizer: Authorizer
-  /** Settles after `signal` has aborted, when nothing is written any more. */
+  /** Resolves after `signal` aborts and the last write has finished. */
   readonly ended: Promise<void>
 }
 
-/** `view` is gathered by `edit`, and that by `admin`. */
+/** `view` aggregates into `edit`, and `edit` into `admin`. */
 const MAX_DEPTH = 3
 
-/** Resolves when the built-in roles can be relied on, or when the store takes no writes: reads go on then. */
+/** Resolves when the built-in roles are in effect. A store that rejects writes does not prevent startup. */
 export async function startRbac(registry: Registry, log: Logger, signal: AbortSignal): Promise<Rbac> {
   const grants = liveGrants(registry.feed)
   const authorizer = createAuthorizer(grants, liveSources(registry.feed))
@@ -43,13 +42,13 @@ export async function startRbac(registry: Registry, log: Logger, signal: AbortSi
   try {
     for (let depth = 0; depth < MAX_DEPTH; depth++) if (!(await pass())) break
   } catch (error) {
-    log.warn({ err: error }, 'built-in roles not written, will retry')
+    log.warn({ err: error }, 'failed to write the built-in roles, will retry')
     supplement(grants, registry)
   }
   return { authorizer, ended: keepCurrent(registry, pass, log, signal) }
 }
 
-/** What a store that takes no writes lacks holds none the less, such as everybody's right to ask how the server does. */
+/** Applies missing built-in roles in memory when the store rejects writes, so that health checks stay accessible. */
 function supplement(grants: Grants, registry: Registry): void {
   const isMissing = (kind: Kind, { metadata: { name } }: RoleObject | BindingObject) =>
     registry.find({ kind, namespace: undefined, name }) === undefined
@@ -77,13 +76,13 @@ async function ensure<T extends RoleObject | BindingObject>(
   const object = { apiVersion: kind.apiVersion, kind: kind.kind, ...structuredClone(wanted) } as unknown as ApiObject
   const change = (current: ApiObject) => (updated(current as unknown as T, wanted) as unknown as ApiObject) ?? current
   const write = existing ? registry.update(place, change, undefined) : registry.create(kind, undefined, object)
-  // Another server of the same store may have been faster, with the same.
+  // Another server may have written the same object first.
   await write.catch(ignoreStatus(409))
 }
 
 const RETRY_AFTER_MS = 1_000
 
-/** Makes a `pass` whenever a cluster role changed, and again after one that failed. Ends when `signal` aborts. */
+/** Runs `pass` whenever a ClusterRole changes and after a failure, until `signal` aborts. */
 async function keepCurrent(
   registry: Registry,
   pass: () => Promise<unknown>,
@@ -98,13 +97,13 @@ async function keepCurrent(
       await changes.next()
     } catch (error) {
       if (signal.aborted) return
-      log.warn({ err: error }, 'cluster roles not aggregated, will retry')
+      log.warn({ err: error }, 'failed to aggregate ClusterRoles, will retry')
       await delay(RETRY_AFTER_MS, undefined, { signal }).catch(() => undefined)
     }
   }
 }
 
-/** One pass, true if it wrote. A role that gathers from one that gathers takes as many passes as they are deep. */
+/** Returns whether any role was updated. Nested aggregation needs one pass per level. */
 async function aggregateRoles(registry: Registry): Promise<boolean> {
   let wrote = false
   const cache = registry.feed.cache(ClusterRole)
@@ -122,7 +121,7 @@ async function aggregateRoles(registry: Registry): Promise<boolean> {
   return wrote
 }
 
-/** `feed` must be loaded. The grants live as long as it does. */
+/** `feed` must be loaded. The result stays in sync with it. */
 function liveGrants(feed: Feed): Grants {
   const grants = new Grants()
   for (const kind of [Role, ClusterRole])
@@ -158,7 +157,7 @@ function follow(cache: KindCache, { put, remove }: Follower): void {
   cache.watchers.add({ deliver }, undefined)
 }
 
-/** `feed` must be loaded. The answer lives as long as it does. */
+/** `feed` must be loaded. The result stays in sync with it. */
 function liveSources(feed: Feed): MachineSources {
   const sources = new MachineSources()
   const remove = ({ key }: Entry): void => sources.remove(key)
@@ -176,7 +175,7 @@ function liveSources(feed: Feed): MachineSources {
   return sources
 }
 
-/** Most units name nothing, and each of their heartbeats comes through here: only the others are parsed. */
+/** Avoids parsing on every status update of a Unit that references no ConfigMap or Secret. */
 function mayName({ bytes }: Entry): boolean {
   return bytes.includes('"configMapKeyRef"') || bytes.includes('"secretKeyRef"')
 }

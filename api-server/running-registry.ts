@@ -1,4 +1,4 @@
-/** A running registry: its caches follow the store, users' own kinds their definitions, and Events expire. */
+/** Starts the registry and its background loops: the store watch, CRDs, migrations, RBAC and Event expiry. */
 import type { Logger } from 'pino'
 import { KINDS } from '../crds/index.ts'
 import { startAdmission } from './admission/index.ts'
@@ -17,7 +17,6 @@ import { startRbac } from './running-rbac.ts'
 import { addressStoredServices } from './service-addresses.ts'
 import type { Store } from './store/store.ts'
 
-/** Closes what was opened. */
 export type Cleanup = () => Promise<unknown>
 
 export interface RunningRegistry {
@@ -25,13 +24,13 @@ export interface RunningRegistry {
   readonly authorizer: Authorizer
   readonly people: People
   readonly checks: readonly HealthCheck[]
-  /** Resolves, if ever, with why nothing that is served can become any newer; only a restart helps. */
+  /** Resolves with the cause if the store watch fails. The caches are then stale until a restart. */
   readonly failed: Promise<Error>
-  /** From now on the server is shutting down, and `/readyz` says so. */
+  /** Makes `/readyz` fail during shutdown. */
   closing(): void
 }
 
-/** Resolves when everything that is stored can be served; `cleanups` gets what ends it. */
+/** Resolves when all stored objects can be served. Adds the stop function to `cleanups`. */
 export async function startRegistry(store: Store, log: Logger, cleanups: Cleanup[]): Promise<RunningRegistry> {
   const feed = new Feed(store, withDefinitions(KINDS), log)
   const registry = new Registry(store, feed)

@@ -1,7 +1,7 @@
 /**
- * Earlier releases stored Services without giving them anything. At every start those that do not hold what they have, or
- * lack, are given it; where two have the same, or it lies outside the range, whoever comes second gets another. In a fleet
- * of several servers the last one to be upgraded finds what earlier releases wrote meanwhile.
+ * Allocates cluster IPs and node ports for Services that earlier releases stored without allocations. A duplicate or
+ * out-of-range value is replaced. Runs at every start, so the last server to be upgraded covers the Services that older
+ * servers wrote in the meantime.
  */
 import type { Logger } from 'pino'
 import { Service } from '../crds/index.ts'
@@ -12,10 +12,10 @@ import { StatusError } from './registry/errors.ts'
 import type { Place, Registry } from './registry/registry.ts'
 
 const SERVICE = Service as Kind
-/** How many wait for the disk together. */
+/** Number of concurrent writes. */
 const TOGETHER = 64
 
-/** Resolves when every stored Service holds its address; what could not be written is logged and met by the next start. */
+/** Failures are logged and retried at the next start. */
 export async function addressStoredServices(registry: Registry, log: Logger): Promise<void> {
   const entries = [...registry.feed.cache(SERVICE).entries.from('')]
   for (let at = 0; at < entries.length; at += TOGETHER)
@@ -28,11 +28,14 @@ async function address(registry: Registry, entry: Entry, log: Logger): Promise<v
     for (let current: Entry | undefined = entry; current; current = registry.find(place))
       if (await give(registry, place, current)) return
   } catch (error) {
-    log.warn({ err: error, service: entry.key }, 'a stored Service has no address, will retry at the next start')
+    log.warn(
+      { err: error, service: entry.key },
+      'failed to allocate an address for a stored Service, will retry at the next start',
+    )
   }
 }
 
-/** False when somebody else was faster. */
+/** Returns false on a write conflict. */
 async function give(registry: Registry, place: Place, entry: Entry): Promise<boolean> {
   const stored = managedAsIn(entry, objectOf(entry))
   const { object, isWhole, compare, operations } = await allot(registry, place, stored, stored, false)
@@ -50,7 +53,7 @@ async function give(registry: Registry, place: Place, entry: Entry): Promise<boo
   return result.ok
 }
 
-/** For `catch`: what a Service cannot have is left out, and it is given something else. */
+/** A `catch` handler that tries `next` if the requested value cannot be allocated. */
 function unlessTaken(next: () => Promise<Allotted>): (error: unknown) => Promise<Allotted> {
   return (error) => {
     if (!(error instanceof StatusError && error.status.code === 422)) throw error

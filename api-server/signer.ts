@@ -1,8 +1,7 @@
 /**
- * Answers requests for certificates of machines (`flotilla.dev/machine`) and of hosts that become servers
- * (`flotilla.dev/server`): approves what a token or a certificate stands for, admits the machine and signs.
- * Level-triggered: each pass looks at every request, so it does not matter which server began with one, or where it
- * stopped.
+ * Approves and signs CertificateSigningRequests of machines (`flotilla.dev/machine`) and joining servers
+ * (`flotilla.dev/server`), and registers the machines. Level-triggered: each pass covers every request, so any server
+ * can resume one that another left unfinished.
  */
 import type { KeyObject } from 'node:crypto'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -30,19 +29,17 @@ import { checkSubdomain } from './registry/names.ts'
 import { timestamp } from './registry/prepare.ts'
 import type { Place, Registry } from './registry/registry.ts'
 
-/** What a request asks for, as far as it can be read. */
 export interface Wanted {
-  /** Of the machine or the server. */
+  /** The machine or server name. */
   readonly name: string
   readonly keyHash: string
 }
 
-/** What is known when a request is judged. */
 export interface Circumstances {
   readonly wanted: Wanted | { readonly wrong: string }
-  /** `status.keyHashes` of the Machine of that name; undefined where there is none. */
+  /** `status.keyHashes` of the Machine with that name, if it exists. */
   readonly keyHashes: readonly string[] | undefined
-  /** The token that the request was made with, where it was made with one that still exists. */
+  /** The join token that created the request, if it still exists. */
   readonly token: Pick<StoredToken, 'uses' | 'usedBy'> | undefined
   readonly nowMs: number
 }
@@ -57,7 +54,7 @@ export type Verdict =
   | { readonly do: 'wait' }
   | { readonly do: 'delete' }
   | Denial
-  /** `counts`: it is one of the token's uses. */
+  /** `counts` is true if signing consumes one use of the token. */
   | { readonly do: 'sign'; readonly because?: string; readonly counts: boolean }
 
 interface Condition {
@@ -90,7 +87,6 @@ const LONGEST_DAYS = 365
 const LOOK_EVERY_MS = 60_000
 const RETRY_AFTER_MS = 1_000
 
-/** Pure. */
 export function judge({ metadata, spec, status }: Request, seen: Circumstances): Verdict {
   const { wanted, keyHashes, token, nowMs } = seen
   const conditions = status?.conditions ?? []
@@ -103,23 +99,24 @@ export function judge({ metadata, spec, status }: Request, seen: Circumstances):
   const { username = '', groups = [] } = spec
   if (spec.signerName === SERVER_SIGNER) {
     if (groups.includes(JOINS_AS_SERVER)) return judgeToken(metadata.uid ?? '', token)
-    const message = 'a server joins with a token of its own: make one with flotilla token create --server'
+    const message = 'joining as a server requires a server token; create one with flotilla token create --server'
     return { do: 'deny', reason: 'NoServerToken', message }
   }
   const taken = nameTaken(wanted, keyHashes)
   if (taken) return taken
   if (conditions.some(({ type }) => type === 'Approved')) return { do: 'sign', counts: false }
   if (username === machineUser(name) && groups.includes(MACHINES_GROUP) && keyHashes?.includes(wanted.keyHash))
-    return { do: 'sign', because: 'the machine renews its own certificate', counts: false }
+    return { do: 'sign', because: 'the machine is renewing its own certificate', counts: false }
   if (groups.includes(JOINS_AS_MACHINE)) return judgeToken(metadata.uid ?? '', token)
   if (!groups.includes(JOINS_AS_SERVER)) return { do: 'wait' }
-  const message = 'this token makes servers: paste its whole line, or make another with flotilla token create'
+  const message =
+    'this is a server token; run the full command that was printed with it, or create a machine token with flotilla token create'
   return { do: 'deny', reason: 'ServerToken', message }
 }
 
 function nameTaken({ name, keyHash: own }: Wanted, keyHashes: readonly string[] = []): Denial | undefined {
   if (keyHashes.length === 0 || keyHashes.includes(own)) return undefined
-  const message = `another machine is called ${name}: join with --name NAME, or remove the other first: flotilla machine remove ${name}`
+  const message = `a machine named ${name} already exists; join with --name NAME, or remove it first with flotilla machine remove ${name}`
   return { do: 'deny', reason: 'NameTaken', message }
 }
 
@@ -128,19 +125,19 @@ function judgeToken(uid: string, token: Circumstances['token']): Verdict {
     return {
       do: 'deny',
       reason: 'TokenRevoked',
-      message: 'the token was revoked: make another with flotilla token create',
+      message: 'the token was revoked; create another with flotilla token create',
     }
   const { uses, usedBy } = token
   const counts = !usedBy.includes(uid)
   if (counts && uses !== undefined && !(usedBy.length < uses)) {
     const times = uses === 1 ? 'once' : `${uses} times`
-    const message = `the token could be used ${times} and has been: make another with flotilla token create`
+    const message = `the token has already been used ${times}, which is its limit; create another with flotilla token create`
     return { do: 'deny', reason: 'TokenUsedUp', message }
   }
-  return { do: 'sign', because: 'made with a token that admits it', counts }
+  return { do: 'sign', because: 'requested with a valid join token', counts }
 }
 
-/** What it returns ends it. */
+/** The returned function stops the signer. */
 export function startSigner(registry: Registry, pki: Pki, log: Logger): () => Promise<void> {
   const stop = new AbortController()
   const signing = signForever(registry, pki, log, stop.signal)
@@ -162,7 +159,7 @@ async function signForever(registry: Registry, pki: Pki, log: Logger, signal: Ab
       await changes.next(requests.length > 0 ? LOOK_EVERY_MS : undefined)
     } catch (error) {
       if (signal.aborted) return
-      log.warn({ err: error }, 'requests for certificates not answered, will retry')
+      log.warn({ err: error }, 'failed to process certificate signing requests, will retry')
       await delay(RETRY_AFTER_MS, undefined, { signal }).catch(() => undefined)
     }
   }
@@ -210,7 +207,6 @@ function certificateFor(name: string, { signerName, expirationSeconds }: Request
   }
 }
 
-/** Of a request that can be signed. */
 interface RequestedKey extends Wanted {
   readonly publicKey: KeyObject
 }
@@ -222,9 +218,9 @@ async function keyOf({ spec }: Request): Promise<RequestedKey | { readonly wrong
     const identity = { user: commonName, groups: organizations }
     const name = spec.signerName === SERVER_SIGNER ? serverOf(identity) : machineOf(identity)
     if (name === undefined || organizations.length > 1)
-      return { wrong: `the request is for ${JSON.stringify(commonName)}, for whom ${spec.signerName} does not sign` }
+      return { wrong: `the request is for ${JSON.stringify(commonName)}, which ${spec.signerName} does not sign` }
     const wrong = checkSubdomain(name)
-    if (wrong) return { wrong: `${JSON.stringify(name)} cannot be a machine's name: ${wrong}` }
+    if (wrong) return { wrong: `${JSON.stringify(name)} is not a valid machine name: ${wrong}` }
     return { name, publicKey, keyHash: keyHash(publicKey) }
   } catch (error) {
     return { wrong: `the request cannot be read: ${error instanceof Error ? error.message : String(error)}` }
@@ -249,7 +245,7 @@ function tokenOf(registry: Registry, request: Request): StoredToken | undefined 
   return entry && readTokenSecret(objectOf(entry))
 }
 
-/** Another server has given away meanwhile what was still to be had when the request was judged. */
+/** Another server took the name or the token's last use after the request was evaluated. */
 class TooLate extends Error {
   readonly denial: Denial
 
@@ -259,7 +255,7 @@ class TooLate extends Error {
   }
 }
 
-/** Safe to repeat: a use is known by the request that it was for. */
+/** Idempotent: each use is recorded under the UID of its request. */
 async function countUse(registry: Registry, request: Request): Promise<void> {
   const place = tokenPlace(request)
   const { uid = '' } = request.metadata
@@ -271,7 +267,7 @@ async function countUse(registry: Registry, request: Request): Promise<void> {
   if (place) await registry.update(place, count, undefined)
 }
 
-/** The machine's certificate counts as long as its key's hash stands here. */
+/** Registers the key. The machine's certificate is valid only while its key hash is in the Machine's status. */
 async function admit(registry: Registry, wanted: Wanted): Promise<void> {
   const { name, keyHash: hash } = wanted
   const place = { kind: Machine as Kind, namespace: undefined, name }
@@ -291,7 +287,7 @@ async function admit(registry: Registry, wanted: Wanted): Promise<void> {
 
 type Decision = Pick<Condition, 'type' | 'reason' | 'message'>
 
-/** What is decided once stays; a second certificate is not kept. */
+/** A denial or an issued certificate is never overwritten. */
 async function decide(
   registry: Registry,
   place: Place,

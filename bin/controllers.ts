@@ -1,6 +1,5 @@
 /**
- * The controllers: `flotilla controllers` by themselves, against whichever API server answers, or inside the process
- * of `up`.
+ * Runs the controllers, either as `flotilla controllers` against any reachable API server, or in the process of `up`.
  */
 import { hostname } from 'node:os'
 import { join } from 'node:path'
@@ -33,7 +32,7 @@ export async function controllers(flags: ControllersFlags): Promise<void> {
   const servers = knownServers({ configured: serverOf(kubeconfig), file, log })
   const connection = { userAgent: 'flotilla-controllers', maxConnections: CONTROLLER_CONNECTIONS }
   const client = connect({ kubeconfig, servers: servers.list, ...connection })
-  // Those that `up` starts go by its number: the next ones have the lease at once.
+  // Controllers started by `up` use its PID, so that a restarted process resumes the leader lease immediately.
   const identity = `${hostname()}-${process.connected ? process.ppid : process.pid}`
   endWithStarter()
   try {
@@ -54,7 +53,7 @@ async function listenForMetrics(listen: string, log: Logger): Promise<{ close():
 
 const SECOND_SIGNAL_MS = 5_000
 
-/** `up` holds a channel to the controllers that it starts. Once it is closed they end, soon even if a call still waits. */
+/** Exits when the IPC channel from `up` closes. A second SIGTERM forces the exit if a request is still pending. */
 function endWithStarter(): void {
   const end = () => process.kill(process.pid, 'SIGTERM')
   const endSoon = () => {
@@ -78,7 +77,7 @@ export async function startControllers(
   const stop = new AbortController()
   const identity = `${hostname()}-${process.pid}`
   const running = runControllers({ client, identity, leaseDurationMs, log, signal: stop.signal }).catch(
-    (error: unknown) => log.error({ err: error }, 'the controllers ended'),
+    (error: unknown) => log.error({ err: error }, 'the controllers stopped unexpectedly'),
   )
   return {
     close: async () => {

@@ -1,4 +1,6 @@
-/** The controllers of one process: informers observe from the start, controllers act while this process leads. */
+/**
+ * Assembles the controllers of one process. Informers always run; controllers run only while the process is the leader.
+ */
 import type { Logger } from 'pino'
 import {
   ControllerRevision,
@@ -51,21 +53,21 @@ import { createStatefulSets } from './workloads/stateful-set/index.ts'
 
 export interface ControllersOptions {
   readonly client: ApiClient
-  /** Unique among the processes that run controllers, for example host name and process id. */
+  /** Unique among the processes that run controllers, for example host name and PID. */
   readonly identity: string
   readonly log: Logger
-  /** Kept current meanwhile; `client` has their list. Without them it has one server. */
+  /** The API server list that `client` uses, which is kept up to date. Omit it for a single server. */
   readonly servers?: KnownServers
-  /** Silence after which a machine counts as lost; the leader lease scales with it. Default 8 000. */
+  /** Time without a heartbeat after which a machine is lost. The leader lease scales with it. Defaults to 8,000. */
   readonly leaseDurationMs?: number
 }
 
-/** For the client that is handed in: as many as the scheduler writes at once. */
+/** Connection pool size for `client`, equal to the scheduler's write concurrency. */
 export const CONTROLLER_CONNECTIONS = 32
 
 const LEADER_LEASE = 'flotilla-controllers'
 
-/** Settles when `signal` has fired and everything has stopped, the leader lease given back. */
+/** Resolves after `signal` aborts, all controllers have stopped and the leader lease is released. */
 export function runControllers(options: ControllersOptions & { readonly signal: AbortSignal }): Promise<void> {
   return createControllers(options).start(options.signal)
 }
@@ -132,7 +134,7 @@ function actingParts(shared: Shared, workloads: Workloads, lifecycle: MachineLif
     ...[createGarbageCollector(shared), createDrain(all), createDisruption(all), createPersistentVolumes(all)],
     createUpdates(shared),
   ]
-  // Callers wait for the ways, people for the pods; the others may take a moment longer.
+  // Start order follows latency sensitivity: networking, then workloads, then the rest.
   return group('controllers', [
     ...ofOurs,
     ...waysToPods(shared, workloads),
@@ -179,7 +181,7 @@ function makersOfPods(
   ]
 }
 
-/** Agents need the namespace for their leases; on a foreign API server nobody else makes it. */
+/** Creates the namespace of the machine Leases, which does not exist on a third-party API server. */
 function leaseNamespace(client: ApiClient, log: Logger): Runnable {
   const ensure = async (signal: AbortSignal): Promise<void> => {
     const backoff = createBackoff({ firstMs: 100, maxMs: 5_000 })
@@ -188,9 +190,9 @@ function leaseNamespace(client: ApiClient, log: Logger): Runnable {
         await client.create(Namespace, { metadata: { name: MACHINE_LEASES } }, { signal })
         return
       } catch (error) {
-        // Ours has it from the start and lets nobody but its owner make namespaces.
+        // Flotilla's API server already has it and does not allow controllers to create namespaces.
         if (isApiError(error, 403, 409)) return
-        if (!signal.aborted) log.debug({ err: error }, 'could not make the namespace of machine leases')
+        if (!signal.aborted) log.debug({ err: error }, 'failed to create the namespace of machine leases')
       }
     } while (await sleep(systemClock, backoff.nextMs(), signal))
   }

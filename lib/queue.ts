@@ -1,14 +1,14 @@
 /**
- * The work queue of client-go in three sets: `waiting` in order, `dirty` (wants work), `working`. A key is never worked
- * twice at once; added while it is being worked it runs again afterwards; added ten times while waiting it runs once.
- * It holds keys only, so it is bounded by the number of objects. Its delays are there for other retries as well: `createBackoff`.
+ * A work queue with client-go's semantics, and exponential backoff. A key is never processed concurrently. Adding a
+ * waiting key has no effect; adding a key that is being processed queues it again afterward. The queue holds only keys,
+ * so the number of objects bounds its size.
  */
 import { type Clock, systemClock } from './clock.ts'
 
 export interface BackoffOptions {
   readonly firstMs: number
   readonly maxMs: number
-  /** Share of the delay that is random, 0 to 1: keeps many clients from coming back in the same instant. */
+  /** Random fraction of the delay, from 0 to 1, which keeps clients from retrying in lockstep. */
   readonly jitter?: number
   /** Between 0 and 1; injected by tests. */
   readonly random?: () => number
@@ -21,18 +21,20 @@ interface Backoff {
 }
 
 export interface WorkQueue {
-  /** Wants `key` worked; with `afterMs` not before that, unless another add comes first. */
+  /** Queues `key`, optionally after a delay. An earlier add overrides the delay. */
   add(key: string, options?: { readonly afterMs?: number }): void
-  /** Wants `key` worked again after its own backoff, which doubles until `forget`. Returns the delay. */
+  /** Requeues `key` with its own backoff, which doubles until `forget`. Returns the delay. */
   retry(key: string): number
-  /** `key` went well: its backoff starts anew. */
+  /** Resets the backoff of `key`. */
   forget(key: string): void
-  /** The next key, or undefined once `signal` has fired. The caller must `done` every key it took. */
+  /**
+   * Waits for the next key, or resolves to undefined when `signal` aborts. The caller must call `done` for each key.
+   */
   take(signal: AbortSignal): Promise<string | undefined>
   done(key: string): void
-  /** Keys that wait to be taken; delayed ones do not count. */
+  /** Number of waiting keys, excluding delayed ones. */
   readonly size: number
-  /** Drops everything that waits, timers too. */
+  /** Drops all waiting and delayed keys. */
   clear(): void
 }
 
@@ -58,10 +60,10 @@ interface State {
   /** Keys in insertion order, with the time each was added. Combines client-go's queue and dirty set. */
   readonly waiting: Map<string, number>
   readonly working: Set<string>
-  /** Added while being worked. */
+  /** Keys that were added while being processed. */
   readonly again: Set<string>
   readonly delayed: Map<string, Delayed>
-  /** One for each worker that has nothing to do. */
+  /** Wake-up callbacks of the idle workers. */
   readonly takers: Set<() => void>
 }
 
@@ -170,7 +172,7 @@ export function createBackoff(options: BackoffOptions): Backoff {
   }
 }
 
-/** The delay after so many earlier failures (0: the first). */
+/** The delay after `failures` earlier failures. */
 export function backoffMs({ firstMs, maxMs, jitter = 0.2, random = Math.random }: BackoffOptions, failures: number) {
   // 2^30 is beyond any maxMs; without the bound a long outage would overflow to Infinity × 0.
   const fullMs = Math.min(maxMs, firstMs * 2 ** Math.min(failures, 30))

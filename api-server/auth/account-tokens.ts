@@ -1,7 +1,7 @@
 /**
- * Tokens of ServiceAccounts, which programs show: JWTs as Kubernetes makes them. To check a signature takes a while, so
- * tokens that were checked are remembered until they end. What they stand for is looked up each time: a token counts as
- * long as its ServiceAccount and what it is bound to exist.
+ * ServiceAccount tokens, as Kubernetes-compatible JWTs. Verified tokens are cached until they expire, because signature
+ * checks are slow. The ServiceAccount and the bound object are looked up on every use, so deleting either revokes the
+ * token.
  */
 import { createHash, createPublicKey, type KeyObject, randomUUID } from 'node:crypto'
 import { TokenRefusal } from './bearer.ts'
@@ -9,7 +9,7 @@ import { AUTHENTICATED_GROUP, type Credential } from './identity.ts'
 import { serviceAccountGroups } from './rbac/policy.ts'
 import { TokenMemory } from './token-memory.ts'
 
-/** Who issues the tokens and, unless they say otherwise, whom they are for: Kubernetes' name for its API. */
+/** The issuer and the default audience, as in Kubernetes. */
 export const API_AUDIENCE = 'https://kubernetes.default.svc.cluster.local'
 
 export interface ObjectId {
@@ -17,18 +17,18 @@ export interface ObjectId {
   readonly uid: string
 }
 
-/** What a token stands for, as its claim `kubernetes.io` says it. */
+/** The `kubernetes.io` claim. */
 export interface Holder {
   readonly namespace: string
   readonly serviceaccount: ObjectId
-  /** The token is bound to one of these, or to none. */
+  /** A token is bound to at most one object. */
   readonly pod?: ObjectId
   readonly secret?: ObjectId
 }
 
 export interface TokenClaims {
   readonly aud: readonly string[]
-  /** Seconds since 1970, as all times in a JWT. */
+  /** Unix time in seconds. */
   readonly exp: number
   readonly jti: string
   readonly 'kubernetes.io': Holder
@@ -42,22 +42,21 @@ export interface TokenTerms {
 
 export interface AccountTokens {
   sign(holder: Holder, terms: TokenTerms): Promise<string>
-  /** At once for a token that was read before. Rejects with a TokenRefusal. */
+  /** Synchronous for a cached token. Rejects with a TokenRefusal. */
   read(token: string, nowMs: number): TokenClaims | Promise<TokenClaims>
 }
 
 const ALGORITHM = 'ES256'
-/** The clocks of two servers may differ by so much; the same as in Kubernetes. */
+/** Tolerated clock skew, as in Kubernetes. */
 const LEEWAY_SECONDS = 60
-/** The signature is empty where there is none. */
+/** Also matches unsigned tokens. */
 const JWT = /^[\w-]+\.[\w-]+\.[\w-]*$/
 
 export const isJwt = (token: string): boolean => JWT.test(token)
 
-/** From then on the token does not count. */
 const endMsOf = ({ exp }: TokenClaims): number => (exp + LEEWAY_SECONDS) * 1000
 
-/** The first of `signingKeys` signs, all count; the same list is given until they change. */
+/** The first key signs, and all keys verify. `signingKeys` must return the same array until the keys change. */
 export function createAccountTokens(signingKeys: () => readonly KeyObject[]): AccountTokens {
   const remembered = new TokenMemory<TokenClaims>()
   const opened = openKeys(signingKeys, () => remembered.clear())
@@ -134,31 +133,32 @@ function keysOf(privateKey: KeyObject): Keys {
 
 const userOf = (namespace: string, name: string): string => `system:serviceaccount:${namespace}:${name}`
 
-const AGAIN = 'make another with kubectl create token'
+const AGAIN = 'create another with kubectl create token'
 
-/** What jose says is told by its codes; anything else is no refusal, but a fault. */
+/** Converts jose's validation errors to a TokenRefusal. Other errors pass through. */
 function refusalOf(error: unknown): unknown {
   const { code, claim, payload } = error as { code?: string; claim?: string; payload?: { exp?: number; nbf?: number } }
   const time = (seconds = 0) => new Date(seconds * 1000).toISOString()
   if (!code?.startsWith('ERR_J')) return error
-  if (code === 'ERR_JWT_EXPIRED') return refuse(`the token ended at ${time(payload?.exp)}: ${AGAIN}`)
-  if (claim === 'nbf') return refuse(`the token counts from ${time(payload?.nbf)} on: compare the clocks of the hosts`)
-  if (code === 'ERR_JOSE_ALG_NOT_ALLOWED') return refuse(`only tokens signed with ${ALGORITHM} count here: ${AGAIN}`)
-  return refuse(`the token was not signed by this installation: ${AGAIN}`)
+  if (code === 'ERR_JWT_EXPIRED') return refuse(`the token expired at ${time(payload?.exp)}; ${AGAIN}`)
+  if (claim === 'nbf')
+    return refuse(`the token is not valid before ${time(payload?.nbf)}; check the clocks of the hosts`)
+  if (code === 'ERR_JOSE_ALG_NOT_ALLOWED') return refuse(`only tokens signed with ${ALGORITHM} are accepted; ${AGAIN}`)
+  return refuse(`the token was not signed by this installation; ${AGAIN}`)
 }
 
 const refuse = (why: string): TokenRefusal => new TokenRefusal(`Unauthorized: ${why}`)
 
-/** What is known of an object that a token names. */
+/** An object that a token references. */
 export interface Found {
   readonly uid: string
-  /** When it has to be gone; undefined where nobody deletes it. */
+  /** The deletionTimestamp, if set. */
   readonly deletedMs: number | undefined
 }
 
 export type FindHeld = (kind: 'ServiceAccount' | 'Pod' | 'Secret', namespace: string, name: string) => Found | undefined
 
-/** Who shows the token, and which of `audiences` it is for. Throws a TokenRefusal. */
+/** Returns the token's identity and which of `audiences` it is valid for. Throws a TokenRefusal. */
 export function identifyAccount(
   claims: TokenClaims,
   find: FindHeld,

@@ -1,9 +1,8 @@
 /**
- * Turns a TLS connection into an identity. What the certificate says is worked out once a connection; whether a
- * machine's key is still wanted is asked again for every request, so that removing a key hash from its Machine cuts
- * it off at once, connections already open included; so does the end of a certificate.
+ * Client certificate authentication. The certificate is parsed once per connection. Its expiry and a machine's key hash
+ * are checked on every request, so revocation also affects open connections.
  *
- * The server is to be created with `requestCert: true, rejectUnauthorized: false` and the authority as its `ca`.
+ * The server must be created with `requestCert: true, rejectUnauthorized: false` and the CA as `ca`.
  */
 import type { PeerCertificate, TLSSocket } from 'node:tls'
 import { keyHash } from '../../lib/certificates.ts'
@@ -11,22 +10,22 @@ import { hasEnded } from '../../lib/serve.ts'
 import { ANONYMOUS, AUTHENTICATED_GROUP, claimsToBeMachine, type Identity, machineOf } from './identity.ts'
 
 export interface AuthenticationDeps {
-  /** `status.keyHashes` of the Machine of that name; undefined or empty when there is none. Must answer at once. */
+  /** `status.keyHashes` of the named Machine, or undefined if it does not exist. Must not block. */
   readonly machineKeyHashes: (name: string) => readonly string[] | undefined
 }
 
 interface Credential {
   readonly identity: Identity
-  /** Set for machines: counts only while the machine lists this hash. */
+  /** Set for machines. The credential is valid only while the Machine lists this hash. */
   readonly machine?: { readonly name: string; readonly keyHash: string }
 }
 
-/** A memo, not state: a socket's certificate never changes, and the entry goes with the socket. */
+/** Cached per socket, whose certificate never changes. */
 const known = new WeakMap<TLSSocket, Credential | 'refused'>()
 
 /**
- * The identity behind a connection: `system:anonymous` when it showed no certificate; undefined, to be answered with
- * 401, when it showed one that does not count (not ours, ended, ambiguous, or a machine's that was removed).
+ * Returns `system:anonymous` if there is no client certificate, and undefined (401) if it is untrusted, expired,
+ * ambiguous or belongs to a removed machine.
  */
 export function identify(socket: TLSSocket, deps: AuthenticationDeps): Identity | undefined {
   const credential = known.get(socket) ?? examine(socket)
@@ -37,14 +36,14 @@ export function identify(socket: TLSSocket, deps: AuthenticationDeps): Identity 
   return identity
 }
 
-/** What the connection showed counts no more. */
+/** Revokes the connection's certificate. */
 export function disown(socket: TLSSocket): void {
   known.set(socket, 'refused')
 }
 
 function examine(socket: TLSSocket): Credential | 'refused' {
   const certificate = socket.getPeerX509Certificate()
-  // Asked before `authorized`, which Node also sets on a resumed TLS 1.3 session that never showed a certificate.
+  // Checked before `authorized`, which Node.js also sets on a resumed TLS 1.3 session without a certificate.
   if (!certificate) return { identity: ANONYMOUS }
   if (!socket.authorized) return 'refused'
   const identity = identityOf(socket.getPeerCertificate().subject)
@@ -54,7 +53,7 @@ function examine(socket: TLSSocket): Credential | 'refused' {
   return name === undefined ? 'refused' : { identity, machine: { name, keyHash: keyHash(certificate.publicKey) } }
 }
 
-/** Common name = user, organizations = groups, as in Kubernetes. Several common names would be a choice: refused. */
+/** As in Kubernetes, CN is the user and O the groups. Multiple common names are ambiguous and rejected. */
 function identityOf(subject: PeerCertificate['subject']): Identity | undefined {
   const { CN, O }: { CN?: string | readonly string[]; O?: string | readonly string[] } = subject
   if (typeof CN !== 'string' || CN === '') return undefined

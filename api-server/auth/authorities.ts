@@ -1,6 +1,6 @@
 /**
- * The installation's authority on disk, `ca.key` and `ca.crt`, and while it is being replaced also the one before, `old-ca.…`.
- * `ca.crt` then holds both certificates, the newest first: whoever reads that file trusts both.
+ * The CA on disk: `ca.key` and `ca.crt`, plus `old-ca.…` during a rotation. `ca.crt` then holds both certificates,
+ * newest first, so that its readers trust both.
  */
 import { X509Certificate } from 'node:crypto'
 import { rm } from 'node:fs/promises'
@@ -24,38 +24,38 @@ import {
 } from '../../lib/certificates.ts'
 
 export interface Authority extends Issuer {
-  /** Its own certificate, PEM. */
+  /** PEM. */
   readonly certificate: string
   /** `sha256:<hex>` of its public key: what `--ca-hash` pins. */
   readonly hash: string
-  /** Whom to trust, PEM: all that count. */
+  /** The PEM bundle of all trusted CAs. */
   readonly trusted: string
-  /** What a server shows behind a certificate that this one signed, PEM: whoever trusts one of the authorities finds it there. */
+  /** The PEM chain that a server sends after a leaf from this CA. It validates against either CA. */
   readonly chain: string
 }
 
-/** The newest first; the second is the one that it replaces. */
+/** The newest CA and, during a rotation, the old one. */
 export type Authorities = readonly [Authority, Authority?]
 
 const NEWEST = 'ca'
-/** Name of the files of the one that is being replaced. */
+/** Base name of the old CA's files. */
 export const OLD = 'old-ca'
 const AUTHORITY_DAYS = 3650
-const RENEW_AUTHORITY_DAYS = 400 // longer than anything it signs, so a leaf never outlives the authority above it
+const RENEW_AUTHORITY_DAYS = 400 // longer than any leaf's lifetime, so that no leaf outlives its CA
 
-/** Reads them, making or mending the newest first. Throws when its certificate is there but its key is not. */
+/** Loads the CAs, creating or repairing the newest if needed. Throws if its certificate exists without its key. */
 export async function openAuthorities(folder: string, nowMs: number): Promise<Authorities> {
   const [storedKey, text, old] = await Promise.all([
     readKey(folder, NEWEST),
     readCertificate(folder, NEWEST),
     readPair(folder, OLD),
   ])
-  // Whoever stopped while the next one was written left the old certificate beside the new key.
+  // A crash during `addAuthority` can leave the old certificate with the new key.
   const isHalfWritten = text !== undefined && old !== undefined && belongTogether({ certificate: text, key: old.key })
   const stored = isHalfWritten ? undefined : text
   if (stored !== undefined && (storedKey === undefined || !belongTogether({ certificate: stored, key: storedKey })))
     throw new Error(
-      `${folder}/ca.crt is there without the ca.key that belongs to it: put the key back from a backup, or remove ca.crt and ca.key to start a new authority, which every machine then has to join again`,
+      `${folder}/ca.crt has no matching ca.key; restore the key from a backup, or remove ca.crt and ca.key to create a new CA, after which every machine must join again`,
     )
   const key = storedKey ?? (await makeKey(folder))
   const issuer = issuerOf(key)
@@ -76,13 +76,13 @@ export async function openAuthorities(folder: string, nowMs: number): Promise<Au
   ]
 }
 
-/** An authority that nobody knows yet. */
+/** Generates a CA without storing it. */
 export async function newAuthority(nowMs: number): Promise<KeyPair> {
   const key = await newKey()
   return { key, certificate: await certify(issuerOf(key), nowMs) }
 }
 
-/** From now on `next` is the newest. A crash leaves what `openAuthorities` mends. */
+/** Makes `next` the newest CA. `openAuthorities` repairs the files after a crash. */
 export async function addAuthority(folder: string, [current]: Authorities, next: KeyPair, nowMs: number) {
   const { notBefore, notAfter } = validity(AUTHORITY_DAYS, nowMs)
   const vouched = await signAuthority(issuerOf(next.key), notBefore, notAfter, current)
@@ -93,7 +93,6 @@ export async function addAuthority(folder: string, [current]: Authorities, next:
   return openAuthorities(folder, nowMs)
 }
 
-/** The newest alone counts from now on. */
 export async function dropOldAuthority(folder: string, [{ certificate }]: Authorities, nowMs: number) {
   await writeCertificate(folder, NEWEST, certificate)
   for (const extension of ['key', 'crt']) await rm(join(folder, `${OLD}.${extension}`), { force: true })

@@ -1,10 +1,10 @@
 /**
- * May this caller do that? A pure decision over the fixed roles of our own parts, in Kubernetes' words and with its
- * texts. Where the answer depends on the object (a machine may report only on units it holds), the decision carries a
- * condition that the registry checks with `meetsCondition` inside its read-modify-write, on the object it is about to
- * change. A machine may see every flotilla.dev object and write only what is its own; of ConfigMaps and Secrets it may
- * read those that its units name (unit-sources.ts). Nobody but people (and the API server itself) reaches log, exec and
- * action, which would let one machine command another.
+ * The fixed roles of Flotilla's components, with Kubernetes' attributes and messages. If a decision depends on the
+ * object, it carries a condition, which the registry checks with `meetsCondition` inside its read-modify-write.
+ *
+ * A machine can read every flotilla.dev object but write only its own, and can read only the ConfigMaps and Secrets
+ * that its workloads reference (machine-sources.ts). Only users and the API server can use log, exec and action, which
+ * would let one machine control another.
  */
 import { BOOTSTRAPPERS_GROUP } from '../../crds/bootstrap-token.ts'
 import { changesOnlyDirectoryState, FOLDER_ON } from '../../crds/volume-folders.ts'
@@ -34,17 +34,17 @@ export interface PathAttributes {
 
 export type Attributes = ResourceAttributes | PathAttributes
 
-/** `condition` must still be met where it is set; `reason` may be empty. */
+/** If `condition` is set, the object must also meet it. `reason` may be empty. */
 export interface Allowed {
   readonly allowed: true
   readonly reason: string
   readonly condition?: Condition
 }
 
-/** `reason` of a denial is the 403's whole message. */
+/** The `reason` of a denial is the full message of the 403. */
 export type Decision = Allowed | { readonly allowed: false; readonly reason: string }
 
-/** The parts of a stored object that conditions look at. */
+/** The fields that conditions read. */
 export interface ConditionSubject {
   readonly metadata?:
     | {
@@ -71,7 +71,7 @@ export function authorize(identity: Identity, attributes: Attributes): Decision 
   return decideByRole(identity, attributes) ?? { allowed: false, reason: forbiddenMessage(identity, attributes) }
 }
 
-/** What the fixed roles say; undefined where none of them allows it. */
+/** Returns undefined if no fixed role allows the request. */
 export function decideByRole(identity: Identity, attributes: Attributes): Allowed | undefined {
   const roles = rolesOf(identity)
   if (attributes.path !== undefined) {
@@ -89,8 +89,8 @@ export function decideByRole(identity: Identity, attributes: Attributes): Allowe
 }
 
 /**
- * Whether an object is one the caller may act on: for an update or patch the object as it is stored (never as the
- * request would make it), for a create the object as sent. Throws nothing; not met = 403 with `forbiddenMessage`.
+ * Whether the caller may act on `object`: the stored object for an update or patch (never the submitted one), and the
+ * submitted object for a create.
  */
 export function meetsCondition(identity: Identity, condition: Condition, object: ConditionSubject): boolean {
   if (condition === 'holds-unit') return ownsUnit(identity, object)
@@ -100,11 +100,11 @@ export function meetsCondition(identity: Identity, condition: Condition, object:
   if (machine === undefined) return false
   if (condition === 'holds-pod') return spec?.nodeName === machine
   if (condition === 'own-mirror') return isMirrorOn(machine, object)
-  // Somebody wanted its end: the machine says that it has come.
+  // A machine may only confirm a requested deletion, or delete its own mirror pod.
   if (condition === 'ends-pod')
     return spec?.nodeName === machine && (metadata?.deletionTimestamp !== undefined || isMirrorOn(machine, object))
   if (condition === 'holds-volume') return metadata?.annotations?.[FOLDER_ON] === machine
-  // Nobody wants what is in it: the machine says that the folder is gone.
+  // A machine confirms that it removed the directory of a released volume.
   if (condition === 'ends-volume')
     return (
       metadata?.annotations?.[FOLDER_ON] === machine &&
@@ -115,8 +115,8 @@ export function meetsCondition(identity: Identity, condition: Condition, object:
 }
 
 /**
- * Whether it may make this of an object that meets the condition: no machine gives away its range, or takes another's. A
- * new lease is called by its range, so that nobody has one twice; `current` is the object itself there.
+ * Whether the caller may change `current` to `next`; both are the same object for a create. A machine cannot give away
+ * its subnet or take another's. A new subnet lease must be named after its CIDR, which prevents duplicates.
  */
 export function mayBecome(
   identity: Identity,
@@ -131,18 +131,18 @@ export function mayBecome(
   return isCalledRight && ownsSubnet(identity, next) && next.spec?.cidr === current.spec?.cidr
 }
 
-/** A machine's units: those it should run and those it still holds. */
+/** Whether the unit is assigned to the machine or still runs on it. */
 export function ownsUnit(identity: Identity, unit: ConditionSubject): boolean {
   const machine = machineOf(identity)
   return machine !== undefined && (unit.spec?.machineName === machine || unit.status?.machineName === machine)
 }
 
-/** The range that a machine leases; a root is nobody's. */
+/** Only leased subnets have an owner; root subnets do not. */
 function ownsSubnet(identity: Identity, { spec }: ConditionSubject): boolean {
   return spec?.parent !== undefined && spec.machineName === machineOf(identity)
 }
 
-/** The text of a 403, as a kube-apiserver words it. */
+/** The message of a 403, worded as in kube-apiserver. */
 export function forbiddenMessage(identity: Identity, attributes: Attributes): string {
   const user = `User ${JSON.stringify(identity.user)}`
   if ('path' in attributes)
@@ -155,7 +155,7 @@ export function forbiddenMessage(identity: Identity, attributes: Attributes): st
   return `${what} is forbidden: ${user} cannot ${verb} resource ${full} in API group ${JSON.stringify(group)} ${where}`
 }
 
-/** Of those who may do everything it is no use to say why. */
+/** Superusers get no reason. */
 function allow(identity: Identity, condition?: Condition): Allowed {
   const reason = rolesOf(identity).includes(EVERYTHING) ? '' : `the role of ${identity.user} allows it`
   return condition ? { allowed: true, reason: `${reason} if ${condition}`, condition } : { allowed: true, reason }
@@ -168,7 +168,7 @@ function resourceMatches(rule: ResourceRule, asked: ResourceAttributes): boolean
     matches(rule.resources, asked.resource) &&
     matches(rule.subresources, asked.subresource ?? '') &&
     matches(rule.namespaces, asked.namespace ?? '') &&
-    (rule.names === undefined || rule.names.includes(asked.name ?? '')) // no '*' here: it could be somebody's name
+    (rule.names === undefined || rule.names.includes(asked.name ?? '')) // no '*' here: it could be an object's name
   )
 }
 
@@ -184,7 +184,7 @@ function matches(allowed: readonly string[] | undefined, value: string): boolean
   return allowed === undefined || allowed.includes('*') || allowed.includes(value)
 }
 
-/** What cannot be told from the request alone; see `meetsCondition`. */
+/** A check that needs the object; see `meetsCondition`. */
 type Condition =
   | 'holds-unit'
   | 'holds-pod'
@@ -195,7 +195,7 @@ type Condition =
   | 'own-name'
   | 'own-subnet'
 
-/** Every listed field must match; '*' in a list matches anything (not in `names`); a field left out is not looked at. */
+/** Every field that is set must match. '*' matches anything, except in `names`. */
 export interface ResourceRule {
   readonly verbs: readonly string[]
   readonly groups: readonly string[]
@@ -207,7 +207,7 @@ export interface ResourceRule {
   readonly condition?: Condition
 }
 
-/** A path ending in '*' matches every path that begins with what is before it. */
+/** A trailing '*' matches any suffix. */
 interface PathRule {
   readonly verbs: readonly string[]
   readonly paths: readonly string[]
@@ -223,10 +223,10 @@ const MACHINE_LEASES = 'flotilla-machines'
 const ALL = ['*']
 const OBJECT = ['']
 const READ = ['get', 'list', 'watch']
-/** What is stored, as against log, exec and action, which reach into a machine. */
+/** Excludes log, exec and action, which access a machine. */
 const STORED = ['', 'status', 'scale']
 
-/** Our own parts find their way whatever becomes of the roles that give people the same. */
+/** Components keep access to discovery even if the RBAC roles that grant it are changed. */
 const WAY: readonly PathRule[] = [
   { verbs: ['get'], paths: ['/api', '/api/*', '/apis', '/apis/*', '/openapi', '/openapi/*', '/readyz', '/version'] },
 ]
@@ -248,7 +248,7 @@ const CONTROLLERS: Role = {
     { verbs: ALL, groups: [FLOTILLA], resources: ALL, subresources: STORED },
     { verbs: ALL, groups: ['coordination.k8s.io'], resources: ['leases'], subresources: OBJECT },
     { verbs: ALL, groups: ['', 'events.k8s.io'], resources: ['events'], subresources: OBJECT },
-    // The garbage collector follows whatever has owners, and deletes it or takes its references and finalizers off.
+    // The garbage collector watches all kinds, deletes dependents, and removes owner references and finalizers.
     { verbs: [...READ, 'patch', 'delete'], groups: ALL, resources: ALL, subresources: OBJECT },
     { verbs: ['update'], groups: ['policy'], resources: ['poddisruptionbudgets'], subresources: ['status'] },
     {
@@ -273,13 +273,13 @@ const CERTIFICATES = {
   subresources: OBJECT,
 }
 
-/** Who holds a token may ask for a certificate, and see what becomes of it. */
+/** A join token allows creating and reading certificate signing requests. */
 const BOOTSTRAPPERS: Role = { resources: [{ verbs: ['create', ...READ], ...CERTIFICATES }], paths: [] }
 
-/** A memo, not state: an identity lives as long as its connection, and its roles follow from it alone. */
+/** Cached because the fixed roles depend only on the identity. */
 const known = new WeakMap<Identity, readonly Role[]>()
 
-/** Every fixed role an identity has; RBAC may add to them. */
+/** The fixed roles of an identity. RBAC can grant more. */
 export function rolesOf(identity: Identity): readonly Role[] {
   let roles = known.get(identity)
   if (roles === undefined) {

@@ -1,4 +1,4 @@
-/** Who is behind an `Authorization: Bearer` header, where no certificate says who is calling. */
+/** Authenticates join tokens and user tokens, which are stored in Secrets. */
 import {
   BOOTSTRAPPERS_GROUP,
   hasExpired,
@@ -12,16 +12,15 @@ import { parseUserToken, userOf, userTokenName } from '../../crds/user-token.ts'
 import { AUTHENTICATED_GROUP, type Credential } from './identity.ts'
 
 export interface BearerDeps {
-  /** The Secret of that name; must answer at once. */
+  /** Looks up a Secret. Must not block. */
   readonly secret: (namespace: string, name: string) => ApiObject | undefined
 }
 
-/** Why a token does not count, in a sentence for whoever holds it. */
+/** A rejected token. The message is sent to the client. */
 export class TokenRefusal extends Error {}
 
 const BEARER = /^Bearer +(\S+) *$/i
 
-/** The header's token, or undefined where there is none. */
 export function bearerToken(authorization: string | undefined): string | undefined {
   return authorization === undefined ? undefined : BEARER.exec(authorization)?.[1]
 }
@@ -34,16 +33,18 @@ export function identifyToken(token: string, { secret }: BearerDeps, nowMs: numb
     const user = held && userOf(held, person.secret)
     if (user !== undefined)
       return { identity: { user, groups: [AUTHENTICATED_GROUP] }, endMs: Number.POSITIVE_INFINITY }
-    throw new TokenRefusal('Unauthorized: this access was taken back, ask for another: flotilla user create')
+    throw new TokenRefusal(
+      'Unauthorized: this user token is not valid or was revoked; ask an administrator to run flotilla user create',
+    )
   }
   const parts = parseToken(token)
-  if (parts === undefined) throw new TokenRefusal('Unauthorized: the token is none that is known here')
+  if (parts === undefined) throw new TokenRefusal('Unauthorized: the token format is not recognized')
   const { id } = parts
   const found = secret(TOKEN_NAMESPACE, tokenSecretName(id))
   const stored = found && readTokenSecret(found)
   if (!stored?.authenticates || !stored.isRight(parts.secret))
     throw new TokenRefusal(
-      `Unauthorized: no token ${id} with this secret is known here: it was mistyped or revoked, make another with flotilla token create`,
+      `Unauthorized: the token ${id} is not valid: it was mistyped or revoked; create another with flotilla token create`,
     )
   if (hasExpired(stored, nowMs)) throw new TokenRefusal(whyExpired(id, stored.expiresAt))
   const groups = [BOOTSTRAPPERS_GROUP, ...stored.groups, AUTHENTICATED_GROUP]
@@ -53,5 +54,5 @@ export function identifyToken(token: string, { secret }: BearerDeps, nowMs: numb
 
 function whyExpired(id: string, expiresAt: Date | undefined): string {
   const since = expiresAt && !Number.isNaN(expiresAt.getTime()) ? ` at ${expiresAt.toISOString()}` : ''
-  return `Unauthorized: the token ${id} has ended${since}: make another with flotilla token create`
+  return `Unauthorized: the token ${id} expired${since}; create another with flotilla token create`
 }

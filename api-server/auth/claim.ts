@@ -1,6 +1,6 @@
 /**
- * What a caller who was refused said of themselves, for the record. None of it was proved, and none of it lets anybody in:
- * of a token no more is told than its public parts.
+ * Extracts the unverified identity of a rejected client for the audit log. Only the public parts of a token are
+ * included.
  */
 import type { IncomingMessage } from 'node:http'
 import { TLSSocket } from 'node:tls'
@@ -12,7 +12,7 @@ const MAX_LENGTH = 200
 
 export type Claim = Readonly<Record<string, string>>
 
-/** Undefined where nothing was shown. */
+/** Returns undefined if the client presented no credential. */
 export function claimOf({ socket, headers }: Pick<IncomingMessage, 'socket' | 'headers'>): Claim | undefined {
   const certificate = socket instanceof TLSSocket ? socket.getPeerX509Certificate() : undefined
   if (certificate) {

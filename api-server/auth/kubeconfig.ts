@@ -1,18 +1,18 @@
 import { writeDurable } from '../../lib/durable-file.ts'
 
-/** What a kubeconfig says; certificates and key are PEM. `cluster` names its cluster and context. */
+/** Certificates and keys are PEM. `cluster` names both the cluster and the context. */
 export type KubeconfigContent = Context & Trust & (Contained | Named | Bearer)
 
-/** Whom to trust stands in the kubeconfig, or in a file that may change beside it. */
+/** The CA bundle, embedded or in a file that can be updated separately. */
 type Trust = { readonly caCertificate: string } | { readonly caFile: string }
 
-/** The pair stands in the kubeconfig. */
+/** An embedded client certificate. */
 interface Contained {
   readonly certificate: string
   readonly key: string
 }
 
-/** The kubeconfig names files, so that the pair can be renewed beside it. */
+/** A client certificate in files, which can be renewed without rewriting the kubeconfig. */
 interface Named {
   readonly certificateFile: string
   readonly keyFile: string
@@ -26,11 +26,11 @@ interface Context {
   readonly server: string
   readonly user: string
   readonly cluster?: string
-  /** The name the server's certificate is checked against, where it is not the one in the URL. */
+  /** The name to verify the server's certificate against, if it differs from the URL's host. */
   readonly tlsServerName?: string
 }
 
-/** The file's text. Scalars are JSON strings, which YAML reads as they are: no name can break out of its place. */
+/** Scalars are written as JSON strings, which are valid YAML and prevent injection. */
 export function renderKubeconfig(content: KubeconfigContent): string {
   const cluster = quote(content.cluster ?? 'flotilla')
   const user = quote(content.user)
@@ -66,7 +66,7 @@ function proofOf(content: Contained | Named | Bearer): string[] {
     : [`    client-certificate: ${quote(content.certificateFile)}`, `    client-key: ${quote(content.keyFile)}`]
 }
 
-/** Writes it for its owner alone (0600), atomically. */
+/** Writes the file atomically with mode 0600. */
 export function writeKubeconfig(path: string, content: KubeconfigContent): Promise<void> {
   return writeDurable(path, renderKubeconfig(content), 0o600)
 }

@@ -1,8 +1,7 @@
 /**
- * What machines may have because of what runs on them, as Kubernetes' node authorizer has it: a machine reads a ConfigMap,
- * a Secret or a PersistentVolumeClaim exactly while a Unit or Pod that is placed on it or held by it takes something from there, and has tokens made of
- * the ServiceAccounts that its pods run as. Mirrors, which machines make themselves, give them nothing. A watch that was allowed
- * runs to its end.
+ * The equivalent of Kubernetes' node authorizer. A machine can read a ConfigMap, Secret or PersistentVolumeClaim only
+ * while a Unit or Pod that is assigned to it or runs on it references that object, and can request tokens for its pods'
+ * ServiceAccounts. Mirrors grant nothing, because machines create them. An authorized watch is not rechecked.
  */
 import { podSources } from '../../crds/core/pod/sources.ts'
 import { isMirror } from '../../crds/mirror.ts'
@@ -12,7 +11,6 @@ import { SOURCES_NAMESPACE, secretsNamedBy, type UnitWithSources } from './unit-
 
 const READ = new Set(['get', 'list', 'watch'])
 
-/** The parts of a Pod that are looked at. */
 export interface PodWithSources {
   readonly metadata: { readonly namespace?: string; readonly annotations?: Record<string, string> }
   readonly spec?: { readonly nodeName?: string; readonly serviceAccountName?: string }
@@ -21,7 +19,7 @@ export interface PodWithSources {
 type Holders = Pick<UnitWithSources, 'spec' | 'status'> & { readonly isUnit?: true }
 
 export class MachineSources {
-  /** `NAMESPACE/RESOURCE/NAME` to where those are that name it, by their keys. */
+  /** Maps `NAMESPACE/RESOURCE/NAME` to the placement of each workload that references it, by workload key. */
   readonly #takers = new Map<string, Map<string, Holders>>()
   readonly #named = new Map<string, readonly string[]>()
 
@@ -35,7 +33,7 @@ export class MachineSources {
     this.#note(key, isMirror({ metadata }) ? [] : namedByUnit(unit), where)
   }
 
-  /** Keys of pods and of units are never the same: units have no namespace. */
+  /** Pod and Unit keys cannot collide, because Units have no namespace. */
   putPod(key: string, { metadata, spec = {} }: PodWithSources): void {
     this.remove(key)
     if (spec.nodeName === undefined || isMirror({ metadata })) return
@@ -59,7 +57,7 @@ export class MachineSources {
     this.#named.delete(key)
   }
 
-  /** Whether the caller is a machine that asks for one object which a unit or a pod of its own names. */
+  /** Whether a machine requests a single object that one of its workloads references. */
   allows(identity: Identity, asked: Attributes): boolean {
     if (asked.path !== undefined || machineOf(identity) === undefined) return false
     const { verb, group, resource, subresource, namespace, name } = asked

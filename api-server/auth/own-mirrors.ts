@@ -1,12 +1,12 @@
 /**
- * Which mirrors a machine may make of what it runs from its own files. They say nothing that others act on: each is bound to the
- * machine and bears its name, so that none stands where others look for a unit or a template, and needs nothing of the API.
+ * Restricts the mirrors that a machine can create for its static pods and units. A mirror must be bound to the machine,
+ * carry its name so that it cannot shadow another unit or template, and reference no other API objects.
  */
 import { recordsAt } from '../../crds/core/built-in.ts'
 import { podSources } from '../../crds/core/pod/sources.ts'
 import { isMirror } from '../../crds/mirror.ts'
 
-/** The parts of a Pod or a Unit that are looked at. */
+/** The fields of a Pod or Unit that the checks read. */
 interface Subject {
   readonly metadata?:
     | {

@@ -1,7 +1,7 @@
 /**
- * Every key and certificate of one installation, under `<data-dir>/pki` (0700): ca, server, and one pair for each
- * stored client. Opening it again finds the same ones; what is torn, about to end, signed by another authority or
- * lacking a name is issued anew. One process at a time writes here: the one that holds the data directory.
+ * The installation's keys and certificates in `<data-dir>/pki` (0700): the CA, the serving pair, and one pair per
+ * stored client. A certificate is reissued if it is corrupt, about to expire, signed by another CA or missing a name.
+ * Only the process that holds the data directory writes here.
  */
 import { type KeyObject, X509Certificate } from 'node:crypto'
 import { mkdir } from 'node:fs/promises'
@@ -31,70 +31,69 @@ import { tokenKeyOf } from './token-key.ts'
 export interface ClientRequest {
   readonly commonName: string
   readonly organizations?: readonly string[]
-  /** Days until it ends; 365 by default. */
+  /** Lifetime in days. Defaults to 365. */
   readonly days?: number
-  /** With any name, the certificate also serves TLS under it: a machine's one certificate does both. */
+  /** With any name, the certificate is also a serving certificate, as a machine's is. */
   readonly dnsNames?: readonly string[]
   readonly ipAddresses?: readonly string[]
-  /** It is shown to those who may know the old authority alone, as a server's is: the next one signs it last. */
+  /** Presented to peers that may trust only the old CA, so it moves to the new CA last during a rotation. */
   readonly isShownToAll?: boolean
 }
 
 export interface ClientCredentials extends KeyPair {
-  /** `sha256:<hex>` of the public key, as it stands in a Machine's `status.keyHashes`. */
+  /** `sha256:<hex>` of the public key, as listed in a Machine's `status.keyHashes`. */
   readonly keyHash: string
 }
 
-/** What an authority that replaces another one signs so far. */
+/** Which certificates the new CA signs at the current rotation stage. */
 export type Signs = 'nothing' | 'clients' | 'everything'
 
-/** How far the replacement of the authority is. */
+/** A stage of CA rotation. */
 export interface Turn {
   readonly next: KeyPair
   readonly signs: Signs
-  /** The old one counts no more. */
+  /** Whether the old CA is no longer trusted. */
   readonly isAlone: boolean
 }
 
 export interface Pki {
-  /** Whom to trust: the authority's certificate, PEM, and behind it the one that it replaces, while that counts. */
+  /** The PEM trust bundle: the CA, followed by the old CA during a rotation. */
   readonly caCertificate: string
-  /** `sha256:<hex>` of the newest authority's public key. */
+  /** `sha256:<hex>` of the newest CA's public key. */
   readonly caHash: string
   /**
-   * The authorities' keys, PEM, the newest first. Whatever is locked with a key that comes from them is to be opened by any of
-   * them, and locked with all: a server that was away may know the old one alone.
+   * The CA keys in PEM, newest first. Data encrypted under derived keys must be readable with each of them, because a
+   * server that was down may have only the old one.
    */
   authorityKeys(): readonly string[]
-  /** Goes as far as `turn` says: resolves when all that is kept renewed here goes by it. Safe to repeat. */
+  /** Applies a rotation stage and resolves after all managed certificates are renewed for it. Idempotent. */
   turn(turn: Turn): Promise<void>
   /**
-   * The API server's pair, its chain ending in the authority (a joining machine checks the chain against
-   * `--ca-hash`). Kept on disk; signed anew when a wanted name is missing or two thirds of its life are over, so a
-   * long-lived server asks again now and then.
+   * The serving pair, stored on disk. Its chain ends in the CA, which a joining machine checks against `--ca-hash`. It
+   * is reissued if a name is missing or two thirds of its lifetime have passed, so call this periodically.
    */
   serverCredentials(names: readonly string[]): Promise<KeyPair>
-  /** A new pair for a client; nothing is kept. */
+  /** Issues a client pair without storing it. */
   issueClient(request: ClientRequest): Promise<ClientCredentials>
-  /** A certificate, with the authority's behind it, for a key that somebody else keeps. Only ECDSA P-256 keys count. */
+  /** Signs a client's public key, which must be ECDSA P-256. */
   certify(publicKey: KeyObject, request: ClientRequest): Promise<string>
-  /** The same, kept as `<file>.key` and `<file>.crt` and renewed like the server's pair. */
+  /** A client pair that is stored as `<file>.key` and `<file>.crt` and renewed like the serving pair. */
   storedClient(file: string, request: ClientRequest): Promise<ClientCredentials>
   /** The administrator's stored pair: `CN=admin, O=system:masters`. */
   adminCredentials(): Promise<ClientCredentials>
-  /** For tokens of ServiceAccounts: the first signs, all count. The same on every server with these authorities. */
+  /** Keys for ServiceAccount tokens: the first signs, and all verify. Identical on all servers with the same CAs. */
   tokenKeys(): readonly KeyObject[]
   /**
-   * For a server that runs for years: calls `renew`, which asks for stored pairs again, so often that none ends unnoticed, and
-   * whenever the authorities change. It must be safe to repeat, and cheap while nothing is due. What is returned ends it.
+   * Calls `renew` periodically, well before certificates expire, and whenever the CAs change. `renew` must be
+   * idempotent and cheap when nothing is due. The returned function stops it.
    */
   keepRenewed(renew: () => Promise<unknown>, log: Logger): () => Promise<void>
 }
 
 export interface PkiOptions {
-  /** The clock, milliseconds since 1970. */
+  /** Returns Unix milliseconds. */
   readonly now?: () => number
-  /** How long its certificates last; a year suits everybody but tests. */
+  /** Lifetime of leaf certificates, for tests. Defaults to one year. */
   readonly leafDays?: number
 }
 
@@ -109,7 +108,7 @@ const SERVER = 'server'
 const SERVER_SUBJECT: Subject = { commonName: 'flotilla' }
 const ADMIN: ClientRequest = { commonName: 'admin', organizations: ['system:masters'] }
 
-/** Opens the installation's keys, making the authority on the first start. Throws when a file cannot be read or mended. */
+/** Opens the PKI and creates the CA on first start. Throws if a file cannot be read or repaired. */
 export async function openPki(dataDir: string, options: PkiOptions = {}): Promise<Pki> {
   const { now = Date.now, leafDays = LEAF_DAYS } = options
   const folder = join(dataDir, 'pki')
@@ -128,7 +127,7 @@ export async function openPki(dataDir: string, options: PkiOptions = {}): Promis
       const found = await readPair(folder, file)
       const signer = signerOf(state, template)
       if (found && isCurrent(found, template, [signer, state.authorities[0]], now())) return found
-      // The key stays: whoever reads both files meanwhile gets two that belong together.
+      // Reuse the key, so that a concurrent reader always gets a matching pair.
       const key = found?.key ?? (await newKey())
       return writePair(folder, file, { key, certificate: await certify(publicKeyOf(key), template, days) })
     })
@@ -162,7 +161,7 @@ export async function openPki(dataDir: string, options: PkiOptions = {}): Promis
   }
 }
 
-/** The key first: a certificate without its key is made anew, and so is its key. */
+/** Writes the key first, because a certificate without its key is unusable. */
 async function writePair(folder: string, file: string, pair: KeyPair): Promise<KeyPair> {
   if ((await readKey(folder, file)) !== pair.key) await writeKey(folder, file, pair.key)
   await writeCertificate(folder, file, pair.certificate)
@@ -171,7 +170,7 @@ async function writePair(folder: string, file: string, pair: KeyPair): Promise<K
 
 interface State {
   readonly authorities: Authorities
-  /** Of the newest. */
+  /** Applies to the newest CA. */
   readonly signs: Signs
 }
 
@@ -184,19 +183,19 @@ async function turned(folder: string, state: State, { next, signs, isAlone }: Tu
 
 const all = (authorities: Authorities): readonly Authority[] => authorities.filter((one) => one !== undefined)
 
-/** The old one as long as somebody may know no other. */
+/** Uses the old CA while any peer may trust only that one. */
 function signerOf({ authorities, signs }: State, { isShownToAll }: Pick<Template, 'isShownToAll'>): Authority {
   const [newest, old = newest] = authorities
   return signs === 'everything' || (signs === 'clients' && !isShownToAll) ? newest : old
 }
 
-/** The authorities' keys, beginning with the one that signs for clients. */
+/** The CA keys, starting with the one that signs client certificates. */
 function signingFirst(state: State): string[] {
   const { key } = signerOf(state, { isShownToAll: false })
   return [key, ...all(state.authorities).flatMap((one) => (one.key === key ? [] : one.key))]
 }
 
-/** Calls what is to be kept renewed now and then, one after another, and all of it when asked to. */
+/** Runs the registered renewals serially, on a timer and on demand. */
 function renewalsEvery(everyMs: number) {
   const kept = new Set<() => Promise<unknown>>()
   const inTurn = oneAtATime()
@@ -219,10 +218,10 @@ function renewalsEvery(everyMs: number) {
 
 async function repeat(renew: () => Promise<unknown>, everyMs: number, log: Logger, signal: AbortSignal): Promise<void> {
   while (await sleep(systemClock, everyMs, signal))
-    await renew().catch((error: unknown) => log.error({ err: error }, 'a certificate is not renewed, will retry'))
+    await renew().catch((error: unknown) => log.error({ err: error }, 'failed to renew a certificate, will retry'))
 }
 
-/** Works it out again only for other keys: who compares the answers sees when they changed. */
+/** Returns the same result until the keys change, so that callers can detect a change by identity. */
 function memoized<T>(make: (keys: readonly string[]) => T): (keys: readonly string[]) => T {
   let last: { readonly of: string; readonly made: T } | undefined
   return (keys) => {
@@ -249,7 +248,7 @@ function withKeyHash(pair: KeyPair): ClientCredentials {
 
 const FIRST_END = '-----END CERTIFICATE-----\n'
 
-/** Whether a stored pair still says what is wanted, signed by one of `signers`, for long enough. */
+/** Whether a stored pair matches the template, is signed by one of `signers`, and is not due for renewal. */
 function isCurrent(pair: KeyPair, template: Template, signers: readonly Authority[], nowMs: number): boolean {
   const leaf = new X509Certificate(pair.certificate)
   const signer = signers.find(({ certificate }) => isSignedBy(leaf, new X509Certificate(certificate)))
@@ -258,7 +257,7 @@ function isCurrent(pair: KeyPair, template: Template, signers: readonly Authorit
     signer !== undefined &&
     chain === (template.serverAuth ? signer.chain : '') &&
     nowMs < renewalDueMs(leaf) &&
-    nowMs >= Date.parse(leaf.validFrom) && // else the clock was set back
+    nowMs >= Date.parse(leaf.validFrom) && // false if the clock was set back
     hasSubject(leaf, template.subject) &&
     template.names.every((name) => covers(leaf, name))
   )
@@ -278,12 +277,12 @@ function hasSubject(leaf: X509Certificate, { commonName, organizations = [] }: S
   return JSON.stringify([CN, [O ?? []].flat()]) === JSON.stringify([commonName, organizations])
 }
 
-/** Runs what it is given one after another, so that two callers never interleave the two files of a pair. */
+/** Serializes tasks, so that two callers never interleave writes to the files of a pair. */
 function oneAtATime(): <T>(run: () => Promise<T>) => Promise<T> {
   let last: Promise<unknown> = Promise.resolve()
   return (run) => {
     const next = last.then(run, run)
-    last = next.catch(() => undefined) // the caller sees the failure; the next in turn does not
+    last = next.catch(() => undefined) // a failure must not affect the next task
     return next
   }
 }

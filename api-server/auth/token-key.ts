@@ -1,18 +1,18 @@
 /**
- * The key that ServiceAccounts' tokens are signed with: derived from the authority's, which every server of the
- * installation has. Nothing is stored, and its public half can be shown without telling anything of the authority.
+ * Derives the ServiceAccount token signing key from the CA key, which every server has. Nothing is stored, and the
+ * public key reveals nothing about the CA key.
  */
 import { createECDH, createPrivateKey, type KeyObject } from 'node:crypto'
 import { derivedBytes } from '../../lib/derived-key.ts'
 
 const PURPOSE = 'flotilla serviceaccount tokens'
-/** How many keys P-256 has, and one more. */
+/** The order of the P-256 group. */
 const ORDER = 0xffffffff00000000ffffffffffffffffbce6faada7179e84f3b9cac2fc632551n
 const SCALAR_BYTES = 32
-/** More than a scalar has, so that no scalar is likelier than another once it is cut to size. */
+/** Longer than a scalar, to avoid modulo bias. */
 const DERIVED_BYTES = 48
 
-/** An ECDSA P-256 key; the same for the same authority (PEM). */
+/** Deterministically derives an ECDSA P-256 key from a PEM CA key. */
 export function tokenKeyOf(authorityKey: string): KeyObject {
   const derived = derivedBytes(authorityKey, PURPOSE, DERIVED_BYTES)
   const number = (BigInt(`0x${derived.toString('hex')}`) % (ORDER - 1n)) + 1n

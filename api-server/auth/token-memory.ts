@@ -1,10 +1,10 @@
-/** Tokens whose signature was found right, so that it is checked once; the oldest go where there are too many. */
+/** Capacity of the cache of verified tokens. The oldest entry is evicted first. */
 const MAX_REMEMBERED = 1_000
 
 export class TokenMemory<T> {
   readonly #known = new Map<string, { readonly value: T; readonly untilMs: number }>()
 
-  /** Undefined for a token that was not seen, or whose time is over. */
+  /** Returns undefined for an unknown or expired token. */
   get(token: string, nowMs: number): T | undefined {
     const known = this.#known.get(token)
     if (known === undefined || nowMs < known.untilMs) return known?.value

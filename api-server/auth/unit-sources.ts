@@ -1,21 +1,19 @@
 /**
- * ConfigMaps and Secrets that units name, and who may name them. Whoever writes a Unit must be allowed to read the Secrets
- * that it names, since what a unit runs can print them. That is held on every change of what runs or where, whoever wrote the
- * reference: new content reads an old reference's Secret just as well. Starting, stopping and scaling what is written already
- * shows nothing to anybody.
+ * The writer of a Unit must be allowed to read the Secrets that it references, because the unit can print them. This
+ * applies to every change of its content or placement, even if another user added the reference. Starting, stopping and
+ * scaling are exempt, because they reveal nothing.
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { Attributes, Decision } from './authorize.ts'
 import type { Identity } from './identity.ts'
 
-/** Units are cluster-scoped; what they read lies here. */
+/** Units are cluster-scoped; their ConfigMaps and Secrets are in this namespace. */
 export const SOURCES_NAMESPACE = 'default'
 
 interface Reference {
   readonly name?: string
 }
 
-/** The parts of a Unit that are looked at. */
 export interface UnitWithSources {
   readonly metadata?: { readonly annotations?: Record<string, string> }
   readonly spec?: {
@@ -26,18 +24,17 @@ export interface UnitWithSources {
   readonly status?: { readonly machineName?: string }
 }
 
-/** The Secrets that it takes something from, in its own order, repeated where it repeats them. */
+/** The referenced Secrets, in order and including duplicates. */
 export function secretsNamedBy({ spec }: UnitWithSources): readonly string[] {
   return (spec?.credentials ?? []).flatMap(({ secretKeyRef: ref }) => ref?.name ?? [])
 }
 
-/** The parts of a Unit that are looked at. */
 export interface UnitWithSecrets {
   readonly metadata?: unknown
   readonly spec?: unknown
 }
 
-/** RBAC's sentence about the first Secret that `next` names and the caller may not get; undefined where all is well. */
+/** Returns the denial for the first Secret that `next` references and the caller cannot get, if any. */
 export function secretRefusal(
   authorizer: { decide(identity: Identity, attributes: Attributes): Decision },
   identity: Identity,

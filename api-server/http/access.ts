@@ -1,6 +1,4 @@
-/**
- * Who is calling, on whose behalf (`kubectl --as`), and may they: the one place where http asks auth.
- */
+/** Authentication, impersonation (`kubectl --as`) and authorization of HTTP requests. */
 import type { IncomingMessage } from 'node:http'
 import { TLSSocket } from 'node:tls'
 import { Machine, Unit } from '../../crds/index.ts'
@@ -30,32 +28,32 @@ import { Grounds } from './grounds.ts'
 import type { Caller, ResourceRequest, Verb } from './request.ts'
 
 /**
- * May refuse by throwing: asked about the object that is to be changed, and again with what it would become (`next`).
- * For a create both are the object as sent.
+ * An authorization check that depends on the object; throws to deny. It is called with the current object and again
+ * with the result (`next`). For a create, both are the submitted object.
  */
 export type Guard = (object: ApiObject, next?: ApiObject) => void
 
 export interface Access {
   readonly authorizer: Authorizer
-  /** To be asked first about each request, and awaited where it returns a promise. */
+  /** Must be called first for each request, and awaited if it returns a promise. */
   readonly prepare: Bearers['prepare']
-  /** Throws 401, and 403 where the request would be somebody else and may not. */
+  /** Throws 401, or 403 if impersonation is not allowed. */
   caller(request: IncomingMessage): Caller
-  /** Calls `end`, once, when who sent the request counts no more: see grounds.ts. The result has it forgotten. */
+  /** Calls `end` once when the request's credential is revoked or expires. Returns a cancel function. */
   whenGone(request: IncomingMessage, end: (why: unknown) => void): () => void
-  /** Whose a bearer token is. Rejects with 401 where it does not count. */
+  /** Authenticates a bearer token. Rejects with 401. */
   readonly ownerOfToken: Bearers['ownerOf']
-  /** Throws 401 or 403; the result, if any, must be asked before anything is written. */
+  /** Throws 401 or 403. A returned guard must be called before any write. */
   authorize(request: IncomingMessage, verb: Verb, target: ResourceRequest, query?: URLSearchParams): Guard | undefined
-  /** The same for paths that are no resource, and for resources that have no kind. Throws 401 or 403. */
+  /** Authorizes a non-resource URL. Throws 401 or 403. */
   authorizePath(request: IncomingMessage, method: string, path: string): Identity
-  /** For resources that no kind stands behind. Throws 401 or 403. */
+  /** Authorizes a resource that has no stored kind, such as a review. Throws 401 or 403. */
   authorizeVirtual(request: IncomingMessage, attributes: ResourceAttributes): Caller
 }
 
-/** Of a certificate that is ours and has not ended: its machine's key stands nowhere any more. */
+/** For a valid certificate whose key is not listed in any Machine. */
 const REMOVED = 'Unauthorized: this machine was removed from the fleet, join it again: flotilla token create'
-const ENDED = 'Unauthorized: the client certificate has ended, use a new kubeconfig'
+const ENDED = 'Unauthorized: the client certificate has expired; use a new kubeconfig'
 
 const ONE_CHECK = /^\/(?:livez|readyz)\/[^/]+$/
 
@@ -89,7 +87,7 @@ export function createAccess(registry: Registry, authorizer: Authorizer, issuers
     },
     authorizePath: (request, method, path) => {
       const verb = method === 'HEAD' ? 'get' : method.toLowerCase()
-      // Probes have no name. The roles give what Kubernetes' do: the checks as a whole.
+      // Probes are anonymous, and Kubernetes' built-in roles cover only the aggregate health paths.
       if (verb === 'get' && ONE_CHECK.test(path)) return caller(request).identity
       return requireAllowed(authorizer, caller(request), { verb, path }).identity
     },
@@ -120,7 +118,7 @@ function unitSecretGuard(
   }
 }
 
-/** Who sent a request, whomever they act as. What it returns throws 401. */
+/** Returns a function that authenticates a request, ignoring impersonation, or throws 401. */
 function senders(registry: Registry, grounds: Grounds, bearers: Bearers): (request: IncomingMessage) => Credential {
   const keyHashes = machineKeyHashes(grounds)
   return (request) => {
@@ -132,15 +130,15 @@ function senders(registry: Registry, grounds: Grounds, bearers: Bearers): (reque
         machineRejection(registry, socket) ??
         unauthorized(hasEnded(socket) ? ENDED : socket.authorized ? REMOVED : undefined)
       )
-    // A token counts for those alone who showed no certificate.
+    // A client certificate takes precedence over a token.
     return (shown === ANONYMOUS ? bearers.ownerIn(request) : undefined) ?? lasting(shown)
   }
 }
 
-/** The end of a certificate cuts its connection, whatever is open there. */
+/** Certificates need no expiry here: the connection is closed when its certificate expires. */
 const lasting = (identity: Identity): Credential => ({ identity, endMs: Number.POSITIVE_INFINITY })
 
-/** Who the request would be, if it may; itself where it does not say. */
+/** Applies the impersonation headers, if any. Throws 403 if they are not allowed. */
 function actingAs(authorizer: Authorizer, identity: Identity, request: IncomingMessage): Caller {
   const impersonation = impersonationOf(request)
   if (impersonation === undefined) return { identity }
@@ -156,7 +154,7 @@ function requireAllowed(authorizer: Authorizer, caller: Caller, attributes: Attr
   throw refusal(identity, decision.reason, kind, attributes.path === undefined ? attributes.name : undefined)
 }
 
-/** Who did not say who they are is asked to (401), not told that they may not (403). */
+/** Anonymous requests get 401 instead of 403. */
 function refusal(
   identity: Identity,
   message: string,
@@ -172,20 +170,22 @@ function attributesOf(
   query: URLSearchParams | undefined,
 ): ResourceAttributes {
   const selected = name ?? (query && selectedName(query))
-  // A namespace lies in itself, as in Kubernetes: who was given it in a RoleBinding there may get it.
+  // As in Kubernetes, a Namespace is in its own namespace, so a RoleBinding there can grant access to it.
   const within = kind.group === '' && kind.plural === 'namespaces' ? name : namespace
-  // What is asked of a proxy is no part of the right to it.
+  // The path below a proxy subresource is not part of the permission.
   const part = subresource?.split('/', 1)[0]
   return { verb, group: kind.group, resource: kind.plural, subresource: part, namespace: within, name: selected }
 }
 
-/** A collection narrowed to one name is asked about as that object, so that a rule with names allows watching it. */
+/**
+ * A request that selects one name is authorized as that object, so that a rule with resourceNames allows watching it.
+ */
 function selectedName(query: URLSearchParams): string | undefined {
   const selector = query.size === 0 ? null : query.get('fieldSelector')
   return selector ? /(?:^|,)metadata\.name==?([^,=!]+)(?:,|$)/.exec(selector)?.[1] : undefined
 }
 
-/** Asked for every request of a machine, so the answer is remembered as long as the Machine's entry is the same. */
+/** Cached per Machine entry, because every request of a machine needs it. */
 function machineKeyHashes(registry: Pick<Registry, 'find'>): (name: string) => readonly string[] | undefined {
   const remembered = new WeakMap<Entry, readonly string[]>()
   return (name) => {
@@ -202,7 +202,7 @@ function machineKeyHashes(registry: Pick<Registry, 'find'>): (name: string) => r
 
 interface Impersonation {
   readonly identity: Identity
-  /** Each of these must be allowed to who really asks. */
+  /** The permissions that the authenticated user needs. */
   readonly needs: readonly ResourceAttributes[]
 }
 
@@ -211,13 +211,13 @@ const EXTRA = 'impersonate-extra-'
 const AUTHENTICATION = 'authentication.k8s.io'
 const MAX_VALUES = 500
 
-/** Undefined for almost every request, after a look at the names of its headers. Throws 400. */
+/** Returns undefined if there are no impersonation headers. Throws 400. */
 function impersonationOf({ headers, rawHeaders }: IncomingMessage): Impersonation | undefined {
   for (const name in headers) if (name.startsWith(PREFIX)) return parse(rawHeaders)
   return undefined
 }
 
-/** The raw list, because values may hold commas, by which the parsed form joins several headers. */
+/** Uses the raw headers, because Node.js joins repeated headers with commas, which values may also contain. */
 function parse(rawHeaders: readonly string[]): Impersonation {
   const values = new Map<string, string[]>()
   for (let at = 0, count = 0; at + 1 < rawHeaders.length; at += 2) {
@@ -248,7 +248,7 @@ function extraOf(values: ReadonlyMap<string, readonly string[]>): Record<string,
   return Object.fromEntries(extra)
 }
 
-/** Upstream takes a key that is not valid percent-encoding as it is. */
+/** Like Kubernetes, keeps a key with invalid percent-encoding unchanged. */
 function decode(key: string): string {
   try {
     return decodeURIComponent(key)

@@ -1,7 +1,7 @@
 /**
- * Reaching into a machine: `units/NAME/{log,status-text,exec,action}`, `machines/NAME/{log,exec,images}`,
- * `nodes/NAME/proxy/stats/summary` and `pods/NAME/{log,exec,attach,portforward}` go on to the agent over mTLS. The server stands in between and copies bytes: no
- * framing is taken apart here, so back-pressure and half-open ends are the sockets' own.
+ * Proxies to a machine's agent over mTLS: `units/NAME/{log,status-text,exec,action}`,
+ * `machines/NAME/{log,exec,images}`, `nodes/NAME/proxy/stats/summary` and `pods/NAME/{log,exec,attach,portforward}`.
+ * Bytes are copied without parsing, so the sockets provide backpressure and half-close.
  */
 import type { IncomingMessage } from 'node:http'
 import { Agent, request as httpsRequest } from 'node:https'
@@ -26,9 +26,8 @@ const CONNECT_TIMEOUT_MS = 5_000
 const NO_QUERY = new URLSearchParams()
 
 export interface AgentProxy {
-  /** Whether a resource request is one that is answered by an agent. */
   handles(target: ResourceRequest): boolean
-  /** `user` is in whose name; the agent records it with what is done. */
+  /** The agent records `user` with the action. */
   forward(
     target: ResourceRequest,
     query: URLSearchParams,
@@ -36,9 +35,9 @@ export interface AgentProxy {
     user: string,
     reply: FastifyReply,
   ): Promise<void>
-  /** The agent's answer to a GET, as JSON. Rejects where there is none in time, or another than 200. */
+  /** GETs JSON from an agent. Rejects on a timeout or a status other than 200. */
   ask(machine: string, path: string, timeoutMs: number): Promise<unknown>
-  /** What a caller must be allowed to have a connection handed over. */
+  /** The verb that an upgrade request is authorized as. */
   upgradeVerb(target: ResourceRequest, query: URLSearchParams, request: IncomingMessage): Verb
   upgrade(
     target: ResourceRequest,
@@ -47,7 +46,7 @@ export interface AgentProxy {
     socket: Duplex,
     head: Buffer,
   ): Promise<void>
-  /** Ends every session that is open: the server would wait for them, and a shell may stay open for days. */
+  /** Closes all open sessions, which would otherwise block shutdown. */
   end(): void
 }
 
@@ -60,9 +59,9 @@ interface Route {
 
 type Reach = Pick<Route, 'machine' | 'path' | 'headers'>
 
-/** Nothing is answered: the connection itself is handed over. */
+/** Marks a subresource that requires a connection upgrade. */
 const UPGRADE = 'upgrade'
-/** What is served of each kind, and with which method. */
+/** The proxied subresources of each kind, with their methods. */
 const STREAMS = new Map<Kind, ReadonlyMap<string, string>>([
   [Machine, streams({ log: 'GET', exec: 'GET', images: UPGRADE })],
   [Node, streams({ proxy: 'GET', [`proxy${STATS_SUMMARY}`]: 'GET' })],
@@ -70,7 +69,7 @@ const STREAMS = new Map<Kind, ReadonlyMap<string, string>>([
   [Pod, streams({ log: 'GET', exec: UPGRADE, attach: UPGRADE, portforward: UPGRADE })],
 ])
 
-/** A map, because a URL may ask for what every object has. */
+/** A Map, so that a subresource such as `constructor` does not match a prototype property. */
 function streams(methods: Readonly<Record<string, string>>): ReadonlyMap<string, string> {
   return new Map(Object.entries(methods))
 }
@@ -78,7 +77,7 @@ function streams(methods: Readonly<Record<string, string>>): ReadonlyMap<string,
 type Credentials = () => KeyPair & { readonly ca: string }
 
 function dialler(registry: Registry, credentials: Credentials): (route: Route, query: URLSearchParams) => Outgoing {
-  // A connection for each request: one that is kept may end just as it is used again, and an action is not sent twice.
+  // No keep-alive: a pooled connection can close just as it is reused, and actions must not be retried.
   const agent = new Agent({ maxSockets: 256 })
   return (route, query) => {
     const { address, port } = agentOf(registry, route.machine)
@@ -100,7 +99,7 @@ function dialler(registry: Registry, credentials: Credentials): (route: Route, q
   }
 }
 
-/** `credentials`: what the server shows to agents, and whom they must come from. */
+/** `credentials` returns the server's client certificate and the CA that verifies agents. */
 export function createAgentProxy(registry: Registry, credentials: Credentials): AgentProxy {
   const dial = dialler(registry, credentials)
   const sessions = new Set<Duplex>()
@@ -143,7 +142,7 @@ function isUpgradeHeader(name: string): boolean {
   return /^(?:connection|upgrade|sec-websocket-.*|x-stream-protocol-version)$/.test(name)
 }
 
-/** A unit is reached where it is held, or else where it should be. */
+/** A unit is routed to the machine that runs it, or else to the one that it is assigned to. */
 function routeOf(registry: Registry, target: ResourceRequest, query: URLSearchParams): Reach {
   const { kind, namespace, name = '', subresource = '' } = target
   if (kind === Machine) return { machine: name, path: `/${subresource}`, headers: {} }
@@ -167,24 +166,24 @@ function routeOf(registry: Registry, target: ResourceRequest, query: URLSearchPa
 function nowhere(unit: ApiObject): string {
   const { name } = unit.metadata
   return isParent(unit as Readonly<UnitObject>)
-    ? `unit "${name}" is a set: its instances are what runs; flotilla journal, status and restart go to each of them`
-    : `unit "${name}" is not on any machine: flotilla why unit/${name} says what it waits for`
+    ? `unit "${name}" is a set, and only its instances run; flotilla journal, status and restart act on each instance`
+    : `unit "${name}" is not on any machine; run "flotilla why unit/${name}" to see why`
 }
 
 function agentOf(registry: Registry, name: string): { readonly address: string; readonly port: number } {
   const machine: ApiObject = objectOf(registry.get({ kind: Machine, namespace: undefined, name }))
   const endpoint = (machine.status as { agent?: { address: string; port: number } } | undefined)?.agent
   if (endpoint === undefined)
-    throw unavailable(`machine "${name}" has not told where its agent listens; is the agent running there?`)
+    throw unavailable(`machine "${name}" has not reported an agent address; check that its agent is running`)
   return endpoint
 }
 
 type Outgoing = ReturnType<typeof httpsRequest>
 
-/** Until the agent answers, a failure is a 503 that names it; afterwards the stream just ends. */
+/** A failure before the agent responds becomes a 503. After that, the stream just ends. */
 function whileDialling(outgoing: Outgoing, reject: (error: Error) => void): void {
   outgoing.once('timeout', () =>
-    outgoing.destroy(new Error(`no answer within ${scaledTimeout(CONNECT_TIMEOUT_MS)} ms`)),
+    outgoing.destroy(new Error(`no response within ${scaledTimeout(CONNECT_TIMEOUT_MS)} ms`)),
   )
   outgoing.on('error', (error) => reject(unavailable(`the agent cannot be reached: ${error.message}`)))
 }
@@ -200,10 +199,10 @@ async function answerOf(outgoing: Outgoing, signal: AbortSignal): Promise<unknow
   let bytes = 0
   for await (const piece of incoming as AsyncIterable<Buffer>) {
     bytes += piece.length
-    if (bytes > MAX_ANSWER_BYTES) throw unavailable('the agent says more than can be meant')
+    if (bytes > MAX_ANSWER_BYTES) throw unavailable('the response from the agent is too large')
     pieces.push(piece)
   }
-  if (incoming.statusCode !== 200) throw unavailable(`the agent answers with ${incoming.statusCode}`)
+  if (incoming.statusCode !== 200) throw unavailable(`the agent responded with status ${incoming.statusCode}`)
   return JSON.parse(Buffer.concat(pieces).toString())
 }
 
@@ -228,7 +227,7 @@ async function forward(outgoing: Outgoing, reply: FastifyReply): Promise<void> {
 const MAX_ANSWER_BYTES = 8 * 1024 * 1024
 const MAX_REFUSAL_BYTES = 16 * 1024
 
-/** The agent's own Status, so that its sentence reaches the user; a 503 where it sent none. */
+/** Returns the agent's own Status, so that its message reaches the user, or else a 503. */
 async function refusalOf(incoming: IncomingMessage): Promise<Error> {
   const pieces: Buffer[] = []
   let bytes = 0
@@ -241,7 +240,7 @@ async function refusalOf(incoming: IncomingMessage): Promise<Error> {
     const { code, reason, message } = JSON.parse(Buffer.concat(pieces).toString()) as Partial<Status>
     if (code && reason && message) return new StatusError(code, reason, message)
   } catch {
-    // Not a Status: what is known is the code.
+    // The body is not a Status.
   }
   return unavailable(`the agent refused the connection with ${incoming.statusCode}`)
 }

@@ -1,8 +1,7 @@
 /**
- * The audit log: one JSON line for each write that was asked for, allowed or not, and for each caller who was refused,
- * to a file that is rotated by size.
- * Requests never wait for it. Lines are written together within FLUSH_AFTER_MS; what does not fit into the bound while
- * the disk is slow or full is dropped and counted, and the log says how many.
+ * The audit log: one JSON line for each attempted write and each rejected client, in a file rotated by size. Requests
+ * never wait for it. Lines are batched for FLUSH_AFTER_MS. If the buffer fills while the disk is slow or full, lines
+ * are dropped and the log reports their number.
  */
 
 import { type FileHandle, open, rename, rm } from 'node:fs/promises'
@@ -14,7 +13,7 @@ import type { RequestRecord } from './request.ts'
 
 const WRITES: ReadonlySet<string> = new Set(['create', 'update', 'patch', 'delete', 'deletecollection'])
 
-/** Reviews ask and change nothing: they have no target and are no writes. */
+/** Reviews have no target, so they are not writes. */
 export function isWrite({ target, verb }: RequestRecord): boolean {
   return target !== undefined && WRITES.has(verb)
 }
@@ -25,7 +24,7 @@ const MAX_PATH_LENGTH = 200
 const PROCESS = `${Date.now().toString(36)}-${process.pid.toString(36)}`
 let count = 0
 
-/** Unlike any other of this installation: when the process started, which process, and a number. */
+/** Returns a unique ID made of the process start time, the PID and a counter. */
 export function nextRequestId(): string {
   count++
   return `${PROCESS}-${count.toString(36)}`
@@ -62,48 +61,48 @@ export function auditRecordOf(
 }
 
 export interface AuditOptions {
-  /** Default: `audit.log` in the data folder. */
+  /** Defaults to `audit.log` in the data directory. */
   readonly file: string
-  /** A file this large is put aside as `<file>.1`. */
+  /** Size at which the file is rotated to `<file>.1`. */
   readonly maxBytes?: number
-  /** How many are kept aside. */
+  /** Number of rotated files to keep. */
   readonly keep?: number
-  /** Lines that wait for the disk, at most. */
+  /** Size limit of the write buffer. */
   readonly maxWaitingBytes?: number
-  /** Whether renewals of Leases are told of too, which are most of what a quiet fleet writes; true unless given. */
+  /** Whether to log Lease renewals, which are most of an idle fleet's writes. Defaults to true. */
   readonly withHeartbeats?: boolean
 }
 
-/** Fields without a value are left out of the line. */
+/** Undefined fields are omitted from the line. */
 export interface AuditRecord {
   readonly time: string
-  /** Of writes. */
+  /** Set for writes. */
   readonly requestId?: string | undefined
-  /** Undefined: not known, the request was answered 401. */
+  /** Undefined if authentication failed. */
   readonly user?: string | undefined
   readonly groups?: readonly string[] | undefined
-  /** Who really asked, where `user` is somebody else. */
+  /** The authenticated user, if `user` is impersonated. */
   readonly impersonatedBy?: string | undefined
-  /** Undefined where nobody knows what was asked for. */
+  /** Undefined if the request could not be parsed. */
   readonly verb?: string | undefined
-  /** Of what is no resource. */
+  /** Set for non-resource URLs. */
   readonly path?: string | undefined
   readonly group?: string | undefined
   readonly resource?: string | undefined
   readonly subresource?: string | undefined
   readonly namespace?: string | undefined
   readonly name?: string | undefined
-  /** Of a collection that was deleted: what was in it, the first hundred. */
+  /** The first 100 names removed by a deletecollection. */
   readonly deleted?: readonly string[] | undefined
   readonly deletedCount?: number | undefined
   readonly dryRun?: true | undefined
   readonly code: number | undefined
-  /** Of who was refused: the reason, and what they said of themselves, of which nothing was proved. */
+  /** The reason for a rejection. `claimed` is the client's unverified identity. */
   readonly why?: string | undefined
   readonly claimed?: Claim | undefined
   /** Set by admission plugins, for example `pod-security.kubernetes.io/audit-violations`. */
   readonly annotations?: Readonly<Record<string, string>> | undefined
-  /** The line stands for so many refusals of one address, of which this is the last. */
+  /** Number of rejections from one address that this line summarizes. */
   readonly repeated?: number
   readonly resourceVersion?: string | undefined
   readonly latencyMs?: number
@@ -112,9 +111,9 @@ export interface AuditRecord {
 
 export interface AuditLog {
   write(record: AuditRecord): void
-  /** Lines that were lost since the start. */
+  /** Number of lines dropped since startup. */
   readonly dropped: number
-  /** Writes what is waiting and closes the file. */
+  /** Flushes the buffer and closes the file. */
   close(): Promise<void>
 }
 
@@ -146,7 +145,7 @@ export async function openAuditLog(options: AuditOptions, log: Logger): Promise<
       bytes = 0
       await target.append(batch.join('')).catch((error: unknown) => {
         dropped += batch.length
-        log.warn({ err: error, dropped }, 'audit lines lost')
+        log.warn({ err: error, dropped }, 'failed to write the audit log; lines were dropped')
       })
     }
     writing = undefined
@@ -174,7 +173,7 @@ export async function openAuditLog(options: AuditOptions, log: Logger): Promise<
   }
 }
 
-/** One that was refused is news. */
+/** A failed renewal is always logged. */
 function isHeartbeat({ group, resource, verb, code }: AuditRecord): boolean {
   return (
     group === 'coordination.k8s.io' &&

@@ -1,6 +1,6 @@
 /**
- * `GET /flotilla.dev/backup`: everything the store holds as of one revision, as one stream in the form of a backup file
- * (store/snapshot). It names every Secret, so only `system:masters` get it, whatever else a role may allow.
+ * `GET /flotilla.dev/backup` streams a snapshot of the store at one revision, in the backup file format
+ * (store/snapshot). It contains every Secret, so it is restricted to `system:masters` regardless of RBAC.
  */
 import type { ServerResponse } from 'node:http'
 import type { FastifyInstance, FastifyReply } from 'fastify'
@@ -13,9 +13,9 @@ import { addRoute } from './route.ts'
 
 export const BACKUP_PATH = '/flotilla.dev/backup'
 
-/** The store keeps an older state for as long as one of them is read. */
+/** Each running backup makes the store retain an old revision. */
 const MAX_AT_ONCE = 2
-/** A client that takes nothing for so long is gone. */
+/** Disconnects a client that stops reading. */
 const STALLED_MS = 60_000
 
 export async function backupRoutes(
@@ -45,7 +45,7 @@ export class Backups {
     this.#registry = registry
   }
 
-  /** Breaks off what is being sent. Resolves when nothing reads the store any more. */
+  /** Aborts the running backups. Resolves when they no longer read the store. */
   async end(): Promise<void> {
     for (const response of this.#running.keys()) response.destroy()
     await Promise.all(this.#running.values())
@@ -78,7 +78,7 @@ async function stream(registry: Registry, reply: FastifyReply): Promise<void> {
     }
     response.end()
   } catch (error) {
-    // What has been sent cannot be taken back; that its end is missing tells the client.
+    // The status was already sent. The client detects the failure by the truncated stream.
     response.destroy()
     throw error
   }

@@ -1,4 +1,4 @@
-/** Whose the token in an `Authorization` header is: a host's that joins, a person's or a program's. */
+/** Authenticates bearer tokens: join tokens, user tokens, OIDC ID tokens and ServiceAccount tokens. */
 import type { IncomingMessage } from 'node:http'
 import { Pod, Secret, ServiceAccount } from '../../crds/index.ts'
 import type { Kind } from '../../crds/kind.ts'
@@ -18,30 +18,32 @@ import { unauthorized } from '../registry/errors.ts'
 import type { Registry } from '../registry/registry.ts'
 
 export interface TokenOwner extends Credential {
-  /** Which of those asked about the token is for; undefined for tokens that are for this API alone. */
+  /** The requested audiences that the token is valid for. Undefined for tokens that are valid only for this API. */
   readonly audiences?: readonly string[]
 }
 
 export interface Bearers {
-  /** Checks the signature of a token that has one. Where it returns a promise, that comes before `ownerIn`. */
+  /** Verifies the signature of a JWT. A returned promise must be awaited before `ownerIn`. */
   prepare(request: IncomingMessage): Promise<void> | undefined
-  /** Undefined where the request shows no token. Throws 401. */
+  /** Returns undefined if the request has no token. Throws 401. */
   ownerIn(request: IncomingMessage): TokenOwner | undefined
   /** Rejects with 401. */
   ownerOf(token: string, audiences?: readonly string[]): Promise<TokenOwner>
 }
 
-/** Who makes the tokens that have a signature. */
+/** The issuers of signed tokens. */
 export interface Issuers {
   readonly accounts: AccountTokens
-  /** Undefined where people come from no OpenID provider. */
+  /** Undefined unless an OIDC provider is configured. */
   readonly people: IdTokens | undefined
 }
 
-/** Of a token whose signature is right. Asked for each request: what it stands for may be gone. Throws a TokenRefusal. */
+/**
+ * Resolves a verified token. Called for each request, because its bound objects may be deleted. Throws a TokenRefusal.
+ */
 type FindOwner = (audiences?: readonly string[]) => TokenOwner
 
-/** `registry` is asked for nothing but what identities rest on. */
+/** Only reads objects that credentials depend on, because `Grounds` watches every object that is read. */
 export function createBearers(registry: Pick<Registry, 'find'>, { accounts, people }: Issuers): Bearers {
   const find = finder(registry)
   const prepared = new WeakMap<IncomingMessage, FindOwner | TokenRefusal>()
@@ -96,7 +98,7 @@ export function createBearers(registry: Pick<Registry, 'find'>, { accounts, peop
   }
 }
 
-/** At once where there is nothing to wait for. */
+/** Like `Promise.then`, but synchronous for a plain value. */
 function then<T, U>(value: T | Promise<T>, turn: (value: T) => U): U | Promise<U> {
   return value instanceof Promise ? value.then(turn) : turn(value)
 }
@@ -112,7 +114,7 @@ function asStatus(error: unknown): unknown {
 
 const HELD = { ServiceAccount, Pod, Secret }
 
-/** Asked for every request of a program, so the answer is remembered as long as the entry is the same. */
+/** Cached per entry, because every request of a ServiceAccount needs it. */
 function finder(registry: Pick<Registry, 'find'>): FindHeld {
   const remembered = new WeakMap<Entry, Found>()
   return (kind, namespace, name) => {

@@ -1,4 +1,4 @@
-/** `POST pods/NAME/binding`: gives a pod its machine, once. */
+/** `POST pods/NAME/binding`: assigns an unscheduled pod to a machine. */
 import { isRecord } from '../../crds/core/built-in.ts'
 import type { ApiObject } from '../../crds/kind.ts'
 import { badRequest, StatusError } from '../registry/errors.ts'

@@ -1,4 +1,4 @@
-/** Request bodies: JSON, YAML or protobuf to a value, with its duplicate fields. */
+/** Decodes JSON, YAML and protobuf request bodies and reports duplicate fields. */
 import type { IncomingMessage } from 'node:http'
 import { parseJson } from '../../lib/json.ts'
 import { decodeText } from '../../lib/text-encoding.ts'
@@ -15,7 +15,7 @@ export interface Body {
 
 export const ACCEPTED = ['application/json', 'application/yaml', PROTOBUF]
 
-/** `application/json; charset=utf-8` → `application/json`; no type at all means JSON (kubectl scale sends none). */
+/** Strips the parameters of a content type. A missing type means JSON; kubectl scale sends none. */
 export function mediaTypeOf(contentType: string | undefined): string {
   const type = (contentType ?? '').split(';')[0]?.trim().toLowerCase() ?? ''
   return type === '' || type === '*/*' ? 'application/json' : type
@@ -69,7 +69,7 @@ export async function decodeBody(
 
 function decodeJson(text: string, type: string, limits: BodyLimits, maxDepth = MAX_DEPTH): Body {
   try {
-    // First the scan: JSON.parse takes a third of a second for three megabytes of brackets.
+    // Scan first: JSON.parse takes 300 ms for 3 MB of brackets.
     const { duplicates, tooDeep, tooMany } = scanJson(text, limits.values, maxDepth)
     if (tooDeep) throw new Error(`nested deeper than ${MAX_DEPTH} levels`)
     if (tooMany) throw new Error(`more than ${limits.values} values`)
@@ -96,7 +96,7 @@ function reading(type: string, read: () => string): string {
   }
 }
 
-/** kubectl applies in JSON, which is YAML, too, but read a hundred times as fast. */
+/** kubectl sends apply patches as JSON, which parses a hundred times faster than YAML. */
 function isJson(text: string, limits: BodyLimits): boolean {
   try {
     const { tooDeep, tooMany } = scanJson(text, limits.values)

@@ -1,4 +1,4 @@
-/** One request as a verb's handler has it. */
+/** The context that a verb handler receives. */
 import type { FastifyReply, FastifyRequest } from 'fastify'
 import type { Author } from '../../crds/kind.ts'
 import type { AccountTokens } from '../auth/account-tokens.ts'
@@ -33,7 +33,7 @@ export function placeOf({ target: { kind, namespace, name = '' } }: Call): Place
   return { kind, namespace, name }
 }
 
-/** In whose name it is written. */
+/** The user that a write is attributed to. */
 export function authorOf({ request }: Pick<Call, 'request'>): Author | undefined {
   const { identity, impersonatedBy } = request.record.caller ?? {}
   return identity && impersonatedBy ? { ...identity, impersonatedBy: impersonatedBy.user } : identity

@@ -1,9 +1,6 @@
 /**
- * `/flotilla.dev/control-plane/…`: the servers' own etcd, for its operators and for servers that join. No objects, so no
- * kinds: a handful of calls, by the verbs of HTTP. Where the server runs no etcd of its own, all of it is 404.
- *
- *     GET credentials   what a server needs to become one of us, the authority's key among it: system:masters alone
- *     GET members · DELETE members/NAME · POST defrag · POST disarm
+ * `/flotilla.dev/control-plane/…`: administration of the managed etcd cluster, and credentials for joining servers. All
+ * paths return 404 if the server does not manage etcd.
  */
 import type { FastifyInstance, FastifyRequest } from 'fastify'
 import type { Logger } from 'pino'
@@ -16,21 +13,21 @@ import { sendBytes } from './reply.ts'
 import type { Caller } from './request.ts'
 import { addRoute } from './route.ts'
 
-/** PEM, and where etcd's members answer. */
+/** The CA in PEM format, and the endpoints of the etcd members. */
 export interface ControlPlaneCredentials {
   readonly caCertificate: string
   readonly caKey: string
-  /** The authority that this one replaces, while both count. */
+  /** The old CA, during a rotation. */
   readonly old?: KeyPair | undefined
   readonly endpoints: readonly string[]
 }
 
-/** Answers are JSON as they are. Calls reject with StatusError for what the caller can mend. */
+/** Results are sent as JSON. Calls reject with a StatusError for errors that the client can correct. */
 export interface ControlPlane {
   readonly check: HealthCheck
   credentials(): Promise<ControlPlaneCredentials>
   members(): Promise<object>
-  /** By name, or by id. */
+  /** `member` is a name or an ID. */
   remove(member: string): Promise<object>
   defragment(): Promise<object>
   disarm(): Promise<object>
@@ -64,7 +61,7 @@ export async function controlPlaneRoutes(app: FastifyInstance, { access, plane, 
         sendBytes(reply, 200, JSON.stringify(await call(plane, request)), { 'cache-control': 'no-store' }),
     })
   add('GET', 'credentials', (plane, { record: { caller, source } }) => {
-    log.warn({ user: caller?.identity.user, source }, "the authority's key is handed out")
+    log.warn({ user: caller?.identity.user, source }, 'sending the CA key to a client')
     return plane.credentials()
   })
   add('GET', 'members', (plane) => plane.members())
@@ -82,7 +79,7 @@ export async function controlPlaneRoutes(app: FastifyInstance, { access, plane, 
   })
 }
 
-/** RBAC could give the path to others; a key that signs anything is more than a path. Nor does it go by impersonation. */
+/** Restricts key material to `system:masters`. Neither RBAC rules nor impersonation can grant access. */
 export function requireMaster({ identity, impersonatedBy }: Caller, path: string): void {
   if (impersonatedBy === undefined && identity.groups.includes(MASTERS_GROUP)) return
   throw forbidden(`forbidden: only members of ${MASTERS_GROUP} may get path "${path}"`)

@@ -1,13 +1,13 @@
-/** Discovery, aggregated and legacy, from the table of kinds. Rendered once at start. */
+/** Aggregated and legacy discovery documents, rendered once for each set of served kinds. */
 import { createHash } from 'node:crypto'
 import type { Kind, KindOptions, Subresource, Verb } from '../../crds/kind.ts'
 
 const AGGREGATED = 'apidiscovery.k8s.io'
-/** What `/` lists beside the paths of discovery. */
+/** Paths that `/` lists in addition to the discovery paths. */
 const OTHER_PATHS = ['/healthz', '/livez', '/metrics', '/openapi/v2', '/openapi/v3', '/readyz', '/version']
 const SUB_VERBS: readonly Verb[] = ['get', 'patch', 'update']
 
-/** What discovery tells of a resource: a kind, or what has no kind and is only asked, as reviews are. */
+/** A kind, or a virtual resource such as a review. */
 export type Discoverable = Pick<
   Kind,
   | 'group'
@@ -152,13 +152,13 @@ function legacyResources(kind: Discoverable): Record<string, unknown>[] {
   ]
 }
 
-/** Changes when objects come to be stored in another version, so that clients can tell. */
+/** Changes with the storage version, so that clients can detect a migration. */
 function storageVersionHash({ group, kind, version, storedAs = version }: Discoverable): string {
   const stored = `${group}/${storedAs.slice(storedAs.indexOf('/') + 1)}/${kind}`
   return createHash('sha256').update(stored).digest().subarray(0, 8).toString('base64')
 }
 
-/** Each version of the aggregated form is its own document, because it names itself. */
+/** Each version of aggregated discovery needs its own document, because the body contains its apiVersion. */
 function discoveryList(
   groups: readonly (readonly [string, readonly Discoverable[]])[],
 ): (version: 'v2' | 'v2beta1') => Document {

@@ -73,11 +73,11 @@ export async function healthRoutes(app: FastifyInstance, { checks }: { readonly 
 
 export interface HealthCheck {
   readonly name: string
-  /** A failure means that only a restart helps; others just mean: not now. */
+  /** Whether the check is part of liveness, meaning that only a restart fixes a failure. */
   readonly live: boolean
-  /** Why it fails, or undefined. Answers at once. */
+  /** Returns the cause of a failure, or undefined. Must not block. */
   failing(): string | undefined
-  /** What is amiss without keeping the server from serving: said to who asks verbosely. */
+  /** Returns a degradation that does not fail the check. Shown in verbose output. */
   lacking?(): string | undefined
 }
 
@@ -88,7 +88,7 @@ interface HealthAnswer {
 
 const PATH = /^\/(livez|readyz|healthz)(?:\/(.+))?$/
 
-/** Undefined where the path asks for no health. Throws 404 for a check that there is not. */
+/** Returns undefined for other paths. Throws 404 for an unknown check. */
 export function healthOf(
   checks: readonly HealthCheck[],
   path: string,
@@ -129,7 +129,9 @@ function quoted(names: readonly string[]): string {
   return names.map((name) => JSON.stringify(name)).join(', ')
 }
 
-/** kubectl's dispatcher picks its own version by ours, and warns when they are more than one minor apart. */
+/**
+ * kubectl's dispatcher selects its version by this one, and kubectl warns about a skew of more than one minor version.
+ */
 const KUBERNETES_VERSION = {
   major: '1',
   minor: '32',

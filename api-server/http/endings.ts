@@ -1,7 +1,4 @@
-/**
- * What is counted and put on record when a request has ended: each write, and each caller who was refused or cut off,
- * with what they said of themselves.
- */
+/** Records completed requests in the metrics, and writes and rejected clients in the audit log. */
 
 import { EventEmitter, once } from 'node:events'
 import type { IncomingMessage, ServerResponse } from 'node:http'
@@ -13,12 +10,12 @@ import type { Metrics } from './metrics.ts'
 import { Repeats } from './repeats.ts'
 import type { RequestRecord } from './request.ts'
 
-/** What a client that left before its answer is counted as. */
+/** Status code recorded when the client disconnects before the response. */
 const CLIENT_GONE = 499
 const REFUSED: ReadonlySet<number> = new Set([401, 403, 408, 413, 431])
 
 export interface Refusal {
-  /** Undefined where it never came to HTTP. */
+  /** Undefined if the connection failed before HTTP. */
   readonly code: number | undefined
   readonly why: string
 }
@@ -26,7 +23,7 @@ export interface Refusal {
 export class Endings {
   readonly #metrics: Pick<Metrics, 'requestEnded'>
   readonly #audit: AuditLog | undefined
-  /** Anybody can cause refusals, so many of one address become one line. */
+  /** Unauthenticated clients can cause rejections, so these are rate-limited per address. */
   readonly #refusals = new Repeats<AuditRecord>((record) => this.#audit?.write(record))
   readonly #open = new WeakMap<Duplex, RequestRecord>()
 
@@ -57,12 +54,12 @@ export class Endings {
       this.#refusals.add({ ...auditRecordOf(record, request, code), claimed: isKnown ? undefined : claimOf(request) })
   }
 
-  /** Writes what is summed up until now. */
+  /** Flushes the pending summaries. */
   close(): void {
     this.#refusals.close()
   }
 
-  /** The server ends a connection by itself: there was no request yet, or its body does not come. */
+  /** Records that the server closed a connection, before a request arrived or while waiting for its body. */
   cutOff(socket: Duplex & { readonly remoteAddress?: string | undefined }, refusal: Refusal): void {
     const record = this.#open.get(socket)
     if (record) record.cutOff ??= refusal
@@ -70,14 +67,14 @@ export class Endings {
   }
 }
 
-/** To be called when it is known what the request is, before it is answered. */
+/** Sets the `audit-id` header of a write. Call it after the verb is known and before responding. */
 export function identifyWrite(record: RequestRecord, response: ServerResponse): void {
   if (!isWrite(record)) return
   record.id = nextRequestId()
   response.setHeader('audit-id', record.id)
 }
 
-/** Answers that have not left yet. */
+/** Counts unfinished responses, for graceful shutdown. */
 export class InFlight {
   readonly #settled = new EventEmitter()
   #count = 0

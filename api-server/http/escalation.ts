@@ -67,7 +67,7 @@ function checkBinding(asker: Asker, next: ApiObject): void {
   const bind = { verb: 'bind', group: RBAC_GROUP, resource: plural, namespace, name: roleRef.name }
   if (authorizer.decide(identity, bind).allowed) return
   const rules = authorizer.rulesOf(namespace, roleRef)
-  // Kubernetes, too, names the binding's kind here.
+  // Kubernetes also reports the binding's kind here.
   if (rules === undefined) throw notFound(target.kind, roleRef.name)
   requireHeld(asker, metadata.name, rules)
 }
@@ -110,7 +110,7 @@ function refuse({ target: { kind } }: Asker, name: string, why: string): StatusE
   return forbidden(`${kind.plural}.${kind.group} ${JSON.stringify(name)} is forbidden: ${why}`, kind, name)
 }
 
-/** Finalizers and owners alone: whoever cleans up need not hold what the role gives. */
+/** Whether only finalizers and owner references differ. Garbage collection does not need the role's permissions. */
 function differsInLifeOnly(next: ApiObject, previous: ApiObject): boolean {
   const rest = ({ metadata, ...object }: ApiObject) => {
     const { ownerReferences: _o, finalizers: _f, managedFields: _m, resourceVersion: _r, ...meta } = metadata

@@ -1,4 +1,4 @@
-/** Evictions of pods (kubectl drain), within the budgets that bound them: each is written into its budget first. */
+/** Pod eviction. Each eviction is recorded in the status of the PodDisruptionBudget before the pod is deleted. */
 import { isRecord } from '../../crds/core/built-in.ts'
 import { Pod, PodDisruptionBudget } from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind.ts'
@@ -51,7 +51,7 @@ const BUDGET = PodDisruptionBudget as unknown as Kind
 const POD = Pod as unknown as Kind
 const UNIT = Unit as unknown as Kind
 
-/** Makes room for the eviction of `pod`, or throws 429 naming the budget that does not allow it now. */
+/** Reserves a disruption for `pod`, or throws 429 naming the budget that forbids it. */
 export async function claimDisruption(registry: Registry, pod: ApiObject, dryRun: boolean): Promise<void> {
   const { namespace = '' } = pod.metadata
   if (isDisposable(pod)) return
@@ -78,7 +78,7 @@ function claimOne(registry: Registry, budget: ApiObject, pod: ApiObject): ApiObj
   return claimed(budget, status, [pod.metadata.name], now)
 }
 
-/** Only what it is about is read: there may be thousands of others. */
+/** Parses only the objects that the budget selects; the namespace may hold thousands of others. */
 function aroundBudget(registry: Registry, budget: ApiObject): Around {
   const { namespace = '' } = budget.metadata
   const { find, list } = beside(registry, namespace)

@@ -1,4 +1,4 @@
-/** What a dry run tells besides whether the object is valid: what the write would lead to, as warnings. */
+/** Reports the predicted effects of a dry run as warnings. */
 import type { Logger } from 'pino'
 import type { ApiObject, Change } from '../../crds/kind.ts'
 import { withDeadline } from '../../lib/deadline.ts'
@@ -9,7 +9,7 @@ import type { Registry } from '../registry/registry.ts'
 
 const DEADLINE_MS = 5_000
 
-/** Never rejects: an object is as valid without it. */
+/** Never rejects: a failed prediction must not fail the dry run. */
 export type Foretell = (change: Change) => Promise<readonly string[]>
 
 export function createForetelling(registry: Registry, foresight: Foresight | undefined, log: Logger): Foretell {
@@ -17,19 +17,19 @@ export function createForetelling(registry: Registry, foresight: Foresight | und
   const stock: Stock = {
     list: (kind) => registry.feed.cache(kind).entries.from(''),
     find: (kind, namespace, name) => registry.find({ kind, namespace, name }),
-    // Every one of them was an entry when it was handed out.
+    // `list` and `find` return only entries.
     read: (stored): ApiObject => objectOf(stored as Entry),
   }
   return (change) =>
     withDeadline(undefined, scaledTimeout(DEADLINE_MS), () => foresight(behind(registry, change), stock)).catch(
       (error: unknown) => {
-        log.warn({ err: error, kind: change.kind.kind }, 'a dry run does not tell what it would lead to')
+        log.warn({ err: error, kind: change.kind.kind }, 'failed to predict the effects of a dry run')
         return []
       },
     )
 }
 
-/** What is written to a view is written to the object behind it: a node is a machine. */
+/** Converts a change to a view into the change to its source, such as Node to Machine. */
 function behind(registry: Registry, change: Change): Change {
   const { kind, before, after } = change
   if (kind.view === undefined || before === undefined) return change

@@ -1,7 +1,7 @@
 /**
- * What somebody's right to be here rests on. A watch, a log or a shell may stay open for days, and ends when its caller
- * was removed: a user, a machine, a ServiceAccount or what its token is bound to; and with a token that ends. Nothing is
- * asked meanwhile. Whoever calls is known by a few objects, and the watch cache tells when one of them changes.
+ * Ends long-running requests when their credential is revoked or expires. A watch, log or shell can stay open for days.
+ * Each credential depends on a few objects (a user, a Machine, a ServiceAccount, a bound object), which are watched in
+ * the cache instead of being polled.
  */
 import type { Kind } from '../../crds/kind.ts'
 import { atTime } from '../../lib/clock.ts'
@@ -12,23 +12,20 @@ import type { Place, Registry } from '../registry/registry.ts'
 
 export class Grounds {
   readonly #registry: Registry
-  /** Of the question that is being answered, where somebody wants to know. */
+  /** Collects the objects that are read while `#placesOf` runs. */
   #looked: Place[] | undefined
 
   constructor(registry: Registry) {
     this.#registry = registry
   }
 
-  /** For those who say who is calling: they ask for no object elsewhere. */
+  /** Authenticators must read all objects through this method, so that their dependencies are tracked. */
   find(place: Place): Entry | undefined {
     this.#looked?.push(place)
     return this.#registry.find(place)
   }
 
-  /**
-   * Calls `end`, once, as soon as `identify` throws, with what it throws, or when what it returned has ended.
-   * The returned function has it forgotten.
-   */
+  /** Calls `end` once, when `identify` throws or its credential expires. Returns a cancel function. */
   follow(identify: () => Credential, end: (why: unknown) => void): () => void {
     let cancelTimer = (): void => {}
     const cancels = this.#placesOf(identify).map((place) => this.#whenChanged(place, () => look()))
@@ -59,7 +56,7 @@ export class Grounds {
     try {
       identify()
     } catch {
-      // Asked again once its places are watched.
+      // `follow` calls it again once the watches are set up.
     } finally {
       this.#looked = undefined
     }
@@ -75,4 +72,4 @@ export class Grounds {
   }
 }
 
-const ENDED = 'Unauthorized: the token has ended'
+const ENDED = 'Unauthorized: the token has expired'

@@ -1,4 +1,4 @@
-/** `nodes/NAME/history` and the like in `metrics.k8s.io`: what an agent remembers of the last quarter of an hour. */
+/** The `history` subresource in `metrics.k8s.io`: the last 15 minutes of usage, from the agent. */
 import { HISTORY } from '../../crds/load.ts'
 import { badRequest } from '../registry/errors.ts'
 import { type Call, placeOf } from './call.ts'
@@ -11,7 +11,7 @@ export async function getHistory(call: Call): Promise<void> {
   const { kind, name, namespace } = placeOf(call)
   const since = query.get('since') || undefined
   if (since !== undefined && !(RFC_3339.test(since) && Date.parse(since)))
-    throw badRequest(`since=${since} is no time such as 2026-01-01T10:00:00Z`)
+    throw badRequest(`since=${since} is not an RFC 3339 time such as 2026-01-01T10:00:00Z`)
   await registry.fresh.ensure()
   const source = registry.get({ kind: kind.measures ?? kind, name, namespace })
   const told = await load.history(kind, source, since)

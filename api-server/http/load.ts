@@ -1,6 +1,6 @@
 /**
- * `metrics.k8s.io`: what machines, pods and units use now. The agents are asked when somebody reads it, side by side; who does
- * not answer in time is left out.
+ * `metrics.k8s.io`: the current resource usage of machines, pods and units. Agents are queried in parallel on each
+ * read, and those that time out are omitted.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { type ApiObject, type Kind, qualifiedResource } from '../../crds/kind.ts'
@@ -27,15 +27,15 @@ import type { AgentProxy } from './agent-proxy.ts'
 import { type Amounts, setAside } from './set-aside.ts'
 
 export interface Load {
-  /** What `sources` use, as objects of `kind`, which measures theirs. Those of which nothing is known are left out. */
+  /** Returns the usage of `sources` as objects of `kind`, omitting those without data. */
   measure(kind: Kind, sources: readonly Entry[]): Promise<readonly Rendered[]>
-  /** What its machine remembers of `source`. Rejects where that machine does not answer, or there is none. */
+  /** Returns the usage history of `source`. Rejects if it is unscheduled or its machine is unreachable. */
   history(kind: Kind, source: Entry, since: string | undefined): Promise<LoadSeries>
 }
 
 export function createLoad(registry: Pick<Registry, 'feed' | 'find'>, proxy: Pick<AgentProxy, 'ask'>): Load {
   const ask = remembering((machine) => proxy.ask(machine, STATS_SUMMARY, scaledTimeout(TIMEOUT_MS)))
-  /** As far as its conditions tell: nobody waits for one that is known to be silent. */
+  /** Uses the Machine's conditions to avoid waiting for an agent that is known to be down. */
   const answers = (machine: string): boolean => {
     const entry = registry.find({ kind: Machine, namespace: undefined, name: machine })
     const { agent, conditions } = (entry && (objectOf(entry) as unknown as Machine).status) ?? {}
@@ -46,11 +46,12 @@ export function createLoad(registry: Pick<Registry, 'feed' | 'find'>, proxy: Pic
     history: async (kind, source, since) => {
       const { subjectOf, machineOf } = measurementOf(kind)
       const machine = machineOf(source)
-      if (machine === '') throw notMeasured(`${qualifiedResource(kind)} "${source.name}" is on no machine`)
-      if (!answers(machine)) throw unavailable(`machine "${machine}" does not answer: its conditions say why`)
+      if (machine === '') throw notMeasured(`${qualifiedResource(kind)} "${source.name}" is not assigned to a machine`)
+      if (!answers(machine))
+        throw unavailable(`machine "${machine}" is not ready or not reachable; check its conditions`)
       const query = new URLSearchParams({ ...subjectOf(objectOf(source)), ...(since && { since }) })
       const told = proxy.ask(machine, `${STATS_HISTORY}?${query}`, scaledTimeout(TIMEOUT_MS)).catch((error: Error) => {
-        throw unavailable(`machine "${machine}" does not tell its load: ${error.message}`)
+        throw unavailable(`failed to get metrics from machine "${machine}": ${error.message}`)
       })
       return (await told) as LoadSeries
     },
@@ -75,7 +76,7 @@ export function createLoad(registry: Pick<Registry, 'feed' | 'find'>, proxy: Pic
   }
 }
 
-/** What a machine has, and what of it is spoken for: what it uses says little without. */
+/** A machine's capacity and total requests, which put its usage in context. */
 function roomOf({ status }: ApiObject, { cpu, memory }: Amounts = { cpu: 0, memory: 0 }) {
   const { capacity = {} } = status as NonNullable<Machine['status']>
   return {
@@ -85,35 +86,35 @@ function roomOf({ status }: ApiObject, { cpu, memory }: Amounts = { cpu: 0, memo
 }
 
 function notMeasured(why: string): StatusError {
-  return new StatusError(404, 'NotFound', `${why}: nothing is measured`)
+  return new StatusError(404, 'NotFound', `${why}, so it has no metrics`)
 }
 
-/** `machineOf`: '' of a source that is on none. */
+/** `machineOf` returns '' for an unscheduled source. */
 function measurementOf(kind: Kind): Measurement & { readonly machineOf: (source: Entry) => string } {
   const measurement = MEASUREMENTS[kind.kind] as Measurement
   const place = selectablePaths(kind.measures ?? kind).indexOf(measurement.machineAt)
   return { ...measurement, machineOf: ({ fields }) => fields[place] ?? '' }
 }
 
-/** What a machine has told, by what it is looked for. */
+/** A machine's stats summary, indexed for lookup. */
 interface MachineLoad {
   readonly node: NodeStats
   readonly time: string
   readonly windowMs: number
-  /** By uid. */
+  /** Keyed by UID. */
   readonly pods: ReadonlyMap<string, PodStats>
   readonly units: ReadonlyMap<string, UnitStats>
 }
 
 const TIMEOUT_MS = 2_000
-/** So many objects are turned before others are served. */
+/** Objects rendered before yielding to the event loop. */
 const AT_ONCE = 500
-/** So long an answer serves everybody. */
+/** Cache lifetime of a response. */
 const FRESH_MS = 1_500
-/** So long nobody waits again for an agent that did not answer. */
+/** Cache lifetime of a failure. */
 const SILENT_MS = 10_000
 
-/** Undefined of a machine that did not answer. Never rejects. */
+/** Caches the agents' responses. The result resolves to undefined on failure and never rejects. */
 function remembering(
   ask: (machine: string) => Promise<unknown>,
 ): (machine: string) => Promise<MachineLoad | undefined> {
@@ -125,7 +126,7 @@ function remembering(
       forgetAfter(machine, FRESH_MS)
       return load
     } catch {
-      // Whoever reads the list sees that the machine is not in it; why, its conditions say.
+      // The machine is omitted from the list; its conditions report the cause.
       forgetAfter(machine, SILENT_MS)
       return undefined
     }
@@ -148,9 +149,9 @@ function loadOf({ node, pods, units, windowMs }: StatsSummary): MachineLoad {
 interface Measurement {
   /** The selectable field of the source that names its machine. */
   readonly machineAt: string
-  /** Undefined where the machine has nothing of it. */
+  /** Returns undefined if the machine has no stats for the source. */
   usageOf(source: ApiObject, machine: MachineLoad): Readonly<Record<string, unknown>> | undefined
-  /** How the source's machine is asked for what it remembers of it. */
+  /** The query parameters that select the source's history on the agent. */
   subjectOf(source: ApiObject): Readonly<Record<string, string>>
 }
 

@@ -1,4 +1,6 @@
-/** Objects that a kind shows beside its stored ones (`Mirror` in crds/kind.ts): read, listed and evicted like them. */
+/**
+ * Get, list and eviction of mirrors, which are virtual objects served alongside stored ones (`Mirror` in crds/kind.ts).
+ */
 
 import type { ApiObject, Kind, Mirror, Stored } from '../../crds/kind.ts'
 import { toJson } from '../../lib/json.ts'
@@ -12,7 +14,7 @@ import { authorOf, type Call, placeOf } from './call.ts'
 import { parseFilter } from './parameters.ts'
 import type { Verb } from './request.ts'
 
-/** Undefined where the request is about no mirror. Throws 403, and 404 where there is nothing to mirror. */
+/** Returns undefined if the target is not a mirror. Throws 403, or 404 if the source does not exist. */
 export function getMirror(call: Call): Rendered | undefined {
   const mirror = mirrorMeant(call)
   if (mirror === undefined) return undefined
@@ -30,7 +32,7 @@ interface ListedMirrors {
   readonly warnings: readonly string[]
 }
 
-/** Undefined for a list that shows none. Throws 403. */
+/** Returns undefined if the list includes no mirrors. Throws 403. */
 export async function listMirrors(call: Call): Promise<ListedMirrors | undefined> {
   const { registry, target, query } = call
   const { mirror } = target.kind
@@ -46,8 +48,8 @@ export async function listMirrors(call: Call): Promise<ListedMirrors | undefined
 }
 
 /**
- * Asks the source to go: true when the request was about a mirror. Whoever does may change the source. Throws 403, 404,
- * and 429 for what stays.
+ * Requests eviction of a mirror's source, which needs permission to patch the source. Returns whether the target was a
+ * mirror. Throws 403, 404, or 429 if the source cannot be evicted.
  */
 export async function evictMirror(call: Call, dryRun: boolean): Promise<boolean> {
   const { registry, target } = call
@@ -73,7 +75,7 @@ export async function evictMirror(call: Call, dryRun: boolean): Promise<boolean>
   return true
 }
 
-/** Undefined for what is no mirror, or not shown to who asks. */
+/** Returns undefined if the target is not a mirror or is hidden from this client. */
 function mirrorMeant(call: Call): Mirror | undefined {
   const { kind, namespace, name } = call.target
   const { mirror } = kind
@@ -89,7 +91,7 @@ function sourceOf({ source }: Mirror, { target: { kind, name = '' } }: Call): Pl
   return typeof source === 'string' ? { kind, namespace: source, name } : { kind: source, namespace: undefined, name }
 }
 
-/** Another kind has rights of its own. Throws 403. */
+/** A source of another kind is authorized separately. Throws 403. */
 function authorize({ access, request, target }: Call, verb: Verb, { kind, name }: Place): Guard | undefined {
   if (kind === target.kind) return undefined
   const source = { kind, namespace: undefined, name: name || undefined, subresource: undefined, watchPath: false }

@@ -1,6 +1,6 @@
 /**
- * Clients whose certificate comes from an authority that is being replaced: who they are, while it counts, and their end when
- * it does no more. TLS asks who signed a certificate once alone, when a connection is made.
+ * Tracks clients that use certificates from the old CA during a rotation, and disconnects them when it is no longer
+ * trusted. TLS verifies the issuer only during the handshake.
  */
 import { type KeyObject, X509Certificate } from 'node:crypto'
 import type { Server, TLSSocket } from 'node:tls'
@@ -8,14 +8,14 @@ import { certificatesIn } from '../../lib/certificates.ts'
 import { disown } from '../auth/authenticate.ts'
 
 export interface OldClients {
-  /** When each user last came with such a certificate, in ms since 1970. */
+  /** When each user last connected with an old certificate, in Unix milliseconds. */
   readonly seen: ReadonlyMap<string, number>
   watch(server: Server): void
-  /** These authorities count from now on (PEM, the newest first). */
+  /** Sets the trusted CAs (PEM, newest first). */
   trust(authorities: string): void
 }
 
-/** For answers on their way, and for clients to come back with a newer certificate. */
+/** Time for responses to finish and for clients to reconnect with a new certificate. */
 const GRACE_MS = 5_000
 const MAX_SEEN = 1_000
 

@@ -1,8 +1,7 @@
 /**
- * The OpenAPI documents, made on the first request for them: most servers' clients never ask. A Swagger 2 document
- * leaves as the protobuf message `openapi.v2.Document` (gnostic's openapiv2/OpenAPIv2.proto, whose field numbers these
- * are): kubectl up to 1.23 accepts no other form. It explains, checks and decides about server-side dry runs from it;
- * newer ones ask here before they build a patch.
+ * The OpenAPI documents, built on first request. The Swagger 2 document is also encoded as the protobuf message
+ * `openapi.v2.Document`, with the field numbers of gnostic's openapiv2/OpenAPIv2.proto. kubectl up to 1.23 accepts no
+ * other form and uses it for explain, validation and dry-run detection; newer versions use it to build patches.
  */
 import { createHash } from 'node:crypto'
 import type { Kind } from '../../crds/kind.ts'
@@ -12,7 +11,7 @@ import type { ServedKinds } from '../registry/served-kinds.ts'
 
 export interface OpenApi {
   index(): string
-  /** `path` as in `apis/flotilla.dev/v1`; undefined where nothing is served. */
+  /** `path` is, for example, `apis/flotilla.dev/v1`. Returns undefined if it is not served. */
   v3(path: string): string | undefined
   v2(): Document
   v2Json(): Document
@@ -56,7 +55,7 @@ function documentWith(body: Buffer | string): Document {
   return { body, etag: `"${hash(body)}"` }
 }
 
-/** Outlives changes of the table that are not about its group and version. */
+/** Stays cached when kinds of other group versions change. */
 interface GroupDocument {
   readonly members: readonly Kind[]
   readonly text: string
@@ -71,12 +70,10 @@ function hash(data: string | Buffer): string {
   return createHash('sha256').update(data).digest('hex').toUpperCase().slice(0, 32)
 }
 
-/**
- * Just enough protobuf to write a message from plain JSON: a message is a table from property name to `Write`, which
- * turns the property's value into one or more encoded fields. Absent properties are not written, as in proto3.
- */
+// A minimal protobuf encoder for plain JSON. A message is a table from property name to `Write`. Absent properties are
+// omitted, as in proto3.
 
-/** Encodes a property's value as the field (tag included) it was made for. */
+/** Encodes a property's value as a field, including its tag. */
 export type Write = (value: unknown) => Buffer
 
 /** The content of a message, without tag or length. */
@@ -89,7 +86,7 @@ const FIXED64 = 1
 const DELIMITED = 2
 const NOTHING = Buffer.alloc(0)
 
-/** Non-negative integers up to 2^64 - 1, seven bits a byte, lowest first. */
+/** Encodes an unsigned 64-bit integer, seven bits per byte, least significant first. */
 function varint(value: bigint): Buffer {
   const bytes: number[] = []
   let rest = value
@@ -114,7 +111,7 @@ export const bool =
   (value) =>
     Buffer.concat([tag(field, VARINT), varint(value === true ? 1n : 0n)])
 
-/** Negative numbers are written as their 64-bit two's complement, fractions cut off. */
+/** Negative numbers are written as 64-bit two's complement. Fractions are truncated. */
 export const int64 =
   (field: number): Write =>
   (value) =>
@@ -128,55 +125,52 @@ export const double =
     return Buffer.concat([tag(field, FIXED64), bytes])
   }
 
-/** A nested message. */
 export const nested =
   (field: number, encode: Encode): Write =>
   (value) =>
     delimited(field, encode(value))
 
-/** A repeated field; a single value counts as a list of one. */
+/** A repeated field. A single value is treated as a list of one. */
 export const repeated =
   (write: Write): Write =>
   (value) =>
     Buffer.concat((Array.isArray(value) ? value : [value]).map((item: unknown) => write(item)))
 
-/** Encodes an object by its table; properties that the table does not know are left out. */
+/** Encodes an object, omitting properties that are not in the table. */
 export const message =
   (fields: Fields): Encode =>
   (value) =>
     Buffer.concat(entriesOf(value).map(([name, content]) => own(fields, name)?.(content) ?? NOTHING))
 
-/** A document may well have a property called `constructor`. */
+/** A document can have a property named `constructor`. */
 const own = (fields: Fields, name: string): Write | undefined =>
   Object.hasOwn(fields, name) ? fields[name] : undefined
 
-/** An object's properties that have a value, in their own order. */
+/** The entries whose value is neither null nor undefined. */
 export function entriesOf(value: unknown): [string, unknown][] {
   if (typeof value !== 'object' || value === null) return []
   return Object.entries(value).filter(([, content]) => content !== undefined && content !== null)
 }
 
 /**
- * The answer's media type. kubectl *asks* for `…spec.v2@v1.0+protobuf` but cannot read that in an answer: Go takes `@`
- * for no part of a media type ("mime: unexpected content after media subtype", every kubectl). With a dot it can.
+ * The response's media type. kubectl requests `…spec.v2@v1.0+protobuf`, but Go cannot parse `@` in the media type of a
+ * response ("mime: unexpected content after media subtype"), so a dot replaces it.
  */
 export const OPENAPI_V2_PROTOBUF = 'application/com.github.proto-openapi.spec.v2.v1.0+protobuf'
 
 /**
- * Encodes a document in Swagger 2's own words: swagger, info, paths, definitions. Keywords which that version does not
- * have are left out. Takes some 10 ms for our kinds, so encode once and keep the bytes. Throws on a parameter that is
- * neither in the body, the query nor the path.
+ * Encodes a Swagger 2 document, omitting unsupported keywords. Takes about 10 ms, so cache the result. Throws for a
+ * parameter that is not in the body, query or path.
  */
 export function encodeOpenApiV2(document: Readonly<Record<string, unknown>>): Buffer {
   return documentMessage(document)
 }
 
-/** The same document as JSON, for generators and whoever else does not read protobuf. */
 function openApiV2Json(document: Readonly<Record<string, unknown>>): string {
   return JSON.stringify({ ...document, definitions: eachOf(document.definitions, swaggerSchema) })
 }
 
-/** A schema with the keywords that Swagger 2 has, and extensions. */
+/** Keeps only Swagger 2 keywords and extensions. */
 function swaggerSchema(value: unknown): unknown {
   const known = entriesOf(published(value)).filter(([name]) => name in SCHEMA_FIELDS || name.startsWith('x-'))
   return Object.fromEntries(known.map(([name, content]) => [name, INNER_SCHEMAS[name]?.(content) ?? content]))
@@ -193,14 +187,14 @@ function eachOf(map: unknown, turn: (value: unknown) => unknown): Record<string,
   return Object.fromEntries(entriesOf(map).map(([name, value]) => [name, turn(value)]))
 }
 
-/** `Any`: a JSON value travels as text, which YAML, of which JSON is a part, reads back. */
+/** The `Any` message holds YAML text, and JSON is valid YAML. */
 const any = message({ json: text(2) })
 const anyValue =
   (field: number): Write =>
   (value) =>
     nested(field, any)({ json: toJson(value) })
 
-/** The `Named…` messages by which protobuf's OpenAPI spells a map: a name and the value in `encode`'s form. */
+/** Encodes a map as gnostic's repeated `Named…` messages. */
 const entries =
   (field: number, encode: Encode): Write =>
   (map) =>
@@ -212,7 +206,7 @@ const map = (field: number, encode: Encode): Write => nested(field, entries(1, e
 
 const extension = (field: number): Write => entries(field, (value) => any({ json: toJson(value) }))
 
-/** Adds the `x-…` properties of an object, which are fields of the same message, to what `encode` writes. */
+/** Extends `encode` with the object's `x-…` properties. */
 function withExtensions(field: number, encode: Encode): Encode {
   const write = extension(field)
   return (value) => {
@@ -221,7 +215,7 @@ function withExtensions(field: number, encode: Encode): Encode {
   }
 }
 
-/** Schemas nest, so the table below must be able to name its own encoder. */
+/** Indirection for recursive schemas. */
 const schema: Encode = (value) => schemaMessage(published(value))
 
 const additionalProperties = (value: unknown): Buffer =>
@@ -258,11 +252,11 @@ const SCHEMA_FIELDS: Readonly<Record<string, Write>> = {
 }
 const schemaMessage = withExtensions(31, message(SCHEMA_FIELDS))
 
-/** Under these, what the schema lists is not the whole truth. (A null needs no such care: kubectl lets it pass.) */
+/** Extensions that allow more than the schema lists. Nullable needs no handling, because kubectl accepts null. */
 const LOOSE = ['x-kubernetes-preserve-unknown-fields', 'x-kubernetes-int-or-string']
 const STRICT = new Set(['type', 'properties', 'additionalProperties', 'items', 'required'])
 
-/** A schema that is looser than Swagger 2 can say loses what would make a reader refuse good objects. */
+/** Drops the constraints that would make a Swagger 2 client reject valid objects. */
 function published(value: unknown): unknown {
   const keywords = entriesOf(value)
   const isLoose = keywords.some(([name, content]) => content === true && LOOSE.includes(name))

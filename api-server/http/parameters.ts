@@ -1,7 +1,4 @@
-/**
- * What accompanies a request: its query parameters, DeleteOptions (in the body, in the query, or both), and who the
- * write is by, as managedFields will name it. Each is checked once, with the wording of its 400 or 422.
- */
+/** Parses and validates query parameters, DeleteOptions (from the body, the query or both) and the field manager. */
 import { isRecord } from '../../crds/core/built-in.ts'
 import type { Kind } from '../../crds/kind.ts'
 import { isTrue } from '../../lib/query.ts'
@@ -25,14 +22,14 @@ import type { DeleteOptions } from '../registry/writes.ts'
 import type { Call } from './call.ts'
 import type { ResourceRequest } from './request.ts'
 
-/** Undefined for what means "any": absent, empty, 0. Throws 400. */
+/** Returns undefined for "any version": absent, empty or 0. Throws 400. */
 export function parseVersion(text: string | null): bigint | undefined {
   if (text === null || text === '' || text === '0') return undefined
   if (!/^\d{1,19}$/.test(text)) throw badRequest(`Invalid value: ${shown(text)}: resourceVersion must be a number`)
   return BigInt(text)
 }
 
-/** As Go reads a number of 64 bits, and in its words; what is below zero counts as none. */
+/** Parses an int64 with Go's error messages. Negative values become 0. */
 function parseCount(text: string | null): number | undefined {
   if (text === null || text === '') return undefined
   const wrong = (why: string) => badRequest(`strconv.ParseInt: parsing ${shown(text)}: ${why}`)
@@ -41,7 +38,7 @@ function parseCount(text: string | null): number | undefined {
   return Math.max(0, Number(text))
 }
 
-/** Longer ones are out of range, or nothing but zeros. */
+/** Longer numbers are out of range or zero-padded. */
 const MAX_DIGITS = 40
 
 export function parseFilter(query: URLSearchParams, kind: Kind, { namespace, name }: ResourceRequest): Filter {
@@ -94,7 +91,7 @@ function matchCauses(version: string | null, match: string | null, continueToken
 
 export interface WatchParameters {
   readonly filter: Filter
-  /** Changes after this version; `now`: from here on; undefined: what there is first. */
+  /** Start after this version. `now` sends only future changes; undefined sends the current objects first. */
   readonly after: bigint | 'now' | undefined
   readonly bookmarks: boolean
   readonly initialEventsEnd: boolean
@@ -102,7 +99,7 @@ export interface WatchParameters {
 }
 
 const MIN_WATCH_MS = 30 * 60_000
-/** Whoever asks for longer watches again after a day; a timer holds little more than three weeks. */
+/** Caps the requested timeout, because timers overflow after 24 days. */
 const MAX_WATCH_MS = 24 * 3_600_000
 
 export function parseWatch(query: URLSearchParams, request: ResourceRequest): WatchParameters {
@@ -130,7 +127,7 @@ function initialEventsCauses(initial: boolean | undefined, match: string | undef
   if (initial === undefined && match !== undefined)
     forbid(MATCH, 'resourceVersionMatch is forbidden for watch unless sendInitialEvents is provided')
   if (match !== undefined && match !== 'NotOlderThan') causes.push(unsupportedValue(MATCH, match, ['NotOlderThan']))
-  // Their end is told by a bookmark, which this watcher would never see.
+  // A bookmark marks the end of the initial events.
   if (initial && !bookmarks) forbid('sendInitialEvents', 'sendInitialEvents requires setting allowWatchBookmarks')
   return causes
 }
@@ -150,7 +147,7 @@ export function parseWrite(query: URLSearchParams, options: OptionsKind): WriteP
   return { dryRun: parseDryRun(query.getAll('dryRun'), options), fieldValidation }
 }
 
-/** `All` is the only dry run there is; it may be given more than once, in the query or in DeleteOptions. */
+/** `All` is the only valid value. It may be repeated, in the query or in DeleteOptions. */
 export function parseDryRun(values: readonly string[], options: OptionsKind): boolean {
   const isBad = values.some((value) => value !== 'All' && value !== '')
   if (isBad) throw invalidOptions(options, unsupportedValue('dryRun', values, ['All']))
@@ -163,7 +160,7 @@ function isFieldValidation(text: string): text is FieldValidation {
 
 const POLICIES: readonly Propagation[] = ['Foreground', 'Background', 'Orphan']
 
-/** Throws 400 for what has the wrong type, 422 for what has the wrong value: a precondition is never passed over. */
+/** Throws 400 for a wrong type and 422 for a wrong value, so that a malformed precondition is never ignored. */
 export function parseDeleteOptions(query: URLSearchParams, body: unknown): DeleteOptions {
   if (!isRecord(body)) throw badRequest('DeleteOptions must be an object')
   checkType(body)
@@ -183,7 +180,7 @@ function checkType({ kind = 'DeleteOptions', apiVersion = '' }: Record<string, u
     throw badRequest(`the object provided is unrecognized (must be of type DeleteOptions)`)
 }
 
-/** What becomes of dependents; undefined where the caller leaves it open. */
+/** Returns undefined if the client specifies no policy. */
 function propagationOf(query: URLSearchParams, body: Record<string, unknown>): Propagation | undefined {
   const field = 'propagationPolicy'
   const policy = body.propagationPolicy ?? query.get(field) ?? undefined
@@ -197,7 +194,7 @@ function propagationOf(query: URLSearchParams, body: Record<string, unknown>): P
   return orphan === undefined ? known : orphan ? 'Orphan' : 'Background'
 }
 
-/** The older way to say Orphan or Background. */
+/** The deprecated form of Orphan and Background. */
 function orphanDependents(query: URLSearchParams, body: Record<string, unknown>): boolean | undefined {
   const asked = query.get('orphanDependents')
   const said = body.orphanDependents ?? (asked === null ? undefined : isTrue(asked))
@@ -209,7 +206,7 @@ function gracePeriod(seconds: unknown): number | undefined {
   if (seconds === undefined) return undefined
   const count = typeof seconds === 'string' && /^-?\d{1,9}$/.test(seconds) ? Number(seconds) : seconds
   if (!Number.isInteger(count)) throw badRequest('DeleteOptions: gracePeriodSeconds must be a whole number')
-  // As in Kubernetes, whose clients once said -1 for "at once".
+  // As in Kubernetes, where older clients sent -1 for "immediately".
   return Number(count) < 0 ? 1 : Number(count)
 }
 
@@ -226,7 +223,7 @@ function strings(field: string, value: unknown): string[] {
 
 type Options = 'CreateOptions' | 'UpdateOptions' | 'PatchOptions'
 
-/** The ownership of a create, an update, or a patch but apply. Throws 422 for a name that cannot be one. */
+/** The field ownership of a create, update or non-apply patch. Throws 422 for an invalid manager name. */
 export function ownershipOf(call: Call, options: Options): Ownership {
   const manager = call.query.get('fieldManager')
   if (options === 'PatchOptions' && call.query.get('force') !== null)
@@ -237,7 +234,7 @@ export function ownershipOf(call: Call, options: Options): Ownership {
   })
 }
 
-/** Who applies. Throws 422 where nobody is named: an apply without a name could never be taken back. */
+/** The manager of a server-side apply. Throws 422 if it is missing: unowned fields could never be removed. */
 export function applierOf({ query, target }: Call): Writer {
   const manager = query.get('fieldManager')
   if (!manager)
@@ -258,13 +255,13 @@ const MAX_MANAGER_LENGTH = 128
 const UNPRINTABLE = /[^\p{L}\p{M}\p{N}\p{P}\p{S} ]/gu
 const UNKNOWN = 'unknown'
 
-/** The name of whoever does not name itself: what stands before the slash of its User-Agent. */
+/** The default field manager: the User-Agent up to its first slash. */
 export function managerOfUserAgent(userAgent: string | undefined): string {
   const name = (userAgent ?? '').split('/', 1)[0]?.replace(UNPRINTABLE, '') ?? ''
   return (name.length <= MAX_MANAGER_LENGTH ? name : [...name].slice(0, MAX_MANAGER_LENGTH).join('')) || UNKNOWN
 }
 
-/** Throws 422 for a name that nobody could read. */
+/** Throws 422 for a name that is too long or not printable. */
 export function checkManager(manager: string, options: OptionsKind): string {
   if (Buffer.byteLength(manager) > MAX_MANAGER_LENGTH)
     throw optionError(
@@ -283,7 +280,6 @@ export function checkManager(manager: string, options: OptionsKind): string {
   return manager
 }
 
-/** A 422 about a parameter of the request. */
 function optionError(options: OptionsKind, field: string, reason: string, message: string) {
   return invalidOptions(options, { reason, message, field })
 }

@@ -1,7 +1,6 @@
 /**
- * PATCH: what a body makes of an object, by its media type. `application/apply-patch+yaml` is server-side apply of a
- * configuration in YAML or JSON, on an object or a new one. A kind of our own accepts a strategic patch as a merge
- * patch: it has no merge keys.
+ * PATCH by media type. `application/apply-patch+yaml` is server-side apply, which can also create the object. Kinds
+ * that are not built into Kubernetes have no merge keys, so they treat a strategic merge patch as a merge patch.
  */
 import { isRecord } from '../../crds/core/built-in.ts'
 import type { ApiObject, Kind } from '../../crds/kind.ts'
@@ -43,7 +42,7 @@ export async function patch(call: Call): Promise<void> {
     }
     const given = current.metadata.resourceVersion
     const next = alignWithPath(kind, apply(current), namespace, name)
-    // A patch that leaves the version alone means "whatever it is now": it is worked out again if somebody is faster.
+    // A patch without a resourceVersion is unconditional and is reapplied after a conflict.
     if (next.metadata.resourceVersion === given && !namesVersion(value)) delete next.metadata.resourceVersion
     return writesPart?.(current, next) ?? next
   }
@@ -74,7 +73,7 @@ const PATCH_TYPES = [
   'application/apply-patch+yaml',
 ] as const
 
-/** Throws 400 for a body that is no patch of its type, and 415 for a type that is none. */
+/** Throws 400 for a malformed patch and 415 for an unknown patch type. */
 export function patchOf(kind: Kind, mediaType: string, body: unknown): (target: unknown) => unknown {
   switch (mediaType) {
     case 'application/json-patch+json':
@@ -92,19 +91,19 @@ export function patchOf(kind: Kind, mediaType: string, body: unknown): (target: 
 const APPLY_PATCH = 'application/apply-patch+yaml'
 
 interface AppliedPatch {
-  /** 201 when the object was made. */
+  /** 201 if the object was created. */
   readonly code: 200 | 201
   readonly written: Written
 }
 
-/** How often an object that comes or goes meanwhile is looked for again. */
+/** Attempts when the object is concurrently created or deleted. */
 const MAX_ATTEMPTS = 4
 
 async function applyPatch(call: Call, body: Body): Promise<AppliedPatch> {
   const { registry, target } = call
   if (target.subresource !== undefined && !SUBRESOURCES.has(target.subresource)) throw unsupportedMediaType(PATCH_TYPES)
   const apply = applying(call, body)
-  apply.request() // what is wrong with the request is wrong whether there is such an object or not
+  apply.request() // validates the request, whether or not the object exists
   for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
     const isNew = target.subresource === undefined && registry.find(placeOf(call)) === undefined
     const applied = await (isNew ? create(apply) : update(apply))
@@ -118,7 +117,7 @@ const SUBRESOURCES = new Set(['status', 'scale'])
 interface Applying {
   readonly call: Call
   readonly options: WriteOptions
-  /** The configuration anew for every attempt: what comes of it may be changed on its way to the store. */
+  /** Returns a fresh copy for each attempt, because the write path mutates it. */
   readonly request: () => ApplyRequest
 }
 
@@ -138,7 +137,7 @@ function applying(call: Call, body: Body): Applying {
   }
 }
 
-/** Undefined: the object has gone meanwhile. */
+/** Returns undefined if the object was concurrently deleted. */
 async function update({ call, options, request }: Applying): Promise<AppliedPatch | undefined> {
   const { registry, guard, target } = call
   const change = (live: ApiObject): ApiObject => applyTo(live, request())
@@ -151,7 +150,7 @@ async function update({ call, options, request }: Applying): Promise<AppliedPatc
   }
 }
 
-/** Undefined: somebody has made it meanwhile. */
+/** Returns undefined if the object was concurrently created. */
 async function create({ call, options, request }: Applying): Promise<AppliedPatch | undefined> {
   const { registry, target } = call
   const { kind, namespace, name = '' } = target
@@ -180,7 +179,7 @@ function configOf({ target }: Call, value: unknown): ApiObject {
   return configurationOf(kind, object, subresource)
 }
 
-/** A Scale says one thing of the object: how many. */
+/** Converts a Scale to an apply configuration that sets only the replica count. */
 function replicasOf(kind: Kind, namespace: string | undefined, name: string, value: unknown): ApiObject {
   const replicas = (value as { spec?: { replicas?: unknown } } | null)?.spec?.replicas
   if (!Number.isInteger(replicas)) throw badRequest('spec.replicas of a Scale must be a whole number')
@@ -189,7 +188,7 @@ function replicasOf(kind: Kind, namespace: string | undefined, name: string, val
   return { apiVersion: kind.apiVersion, kind: kind.kind, metadata, ...(fields as object) }
 }
 
-/** Who names an object's uid means that object, not a new one of its name. */
+/** A configuration with a UID refers to an existing object and must not create a new one. */
 function refuseIdentity(kind: Kind, { metadata: { name, uid } }: ApiObject): void {
   if (!uid) return
   const why = `uid mismatch: the provided object specified uid ${uid}, and no existing object was found`

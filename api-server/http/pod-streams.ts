@@ -1,4 +1,4 @@
-/** Which container a `log`, `exec`, `attach` or `port-forward` is about, and why there is none, in a kubelet's words. Pure. */
+/** Selects the container for `log`, `exec`, `attach` and `port-forward`. Errors use the kubelet's wording. */
 import type { Pod } from '../../crds/core/index.ts'
 import type { PodStatus } from '../../crds/core/pod/status.ts'
 import { isTrue } from '../../lib/query.ts'
@@ -6,13 +6,13 @@ import { badRequest, StatusError } from '../registry/errors.ts'
 
 type ContainerStatus = NonNullable<PodStatus['containerStatuses']>[number]
 
-/** The path of that container at the agent of its machine. Throws 400. */
+/** Returns the container's path on the agent. Throws 400 or 404. */
 export function containerPath(pod: Readonly<Pod>, verb: string, query: URLSearchParams): string {
   const id = verb === 'portforward' ? anyRunning(pod) : idOf(pod, verb, query)
   return `/containers/${id.replace('docker://', '')}/${verb}`
 }
 
-/** All containers of a pod have the same network. */
+/** All containers of a pod share one network namespace. */
 function anyRunning({ metadata, status }: Readonly<Pod>): string {
   const running = statusesOf(status).find(({ state, containerID }) => state?.running && containerID)
   if (running?.containerID) return running.containerID
@@ -43,7 +43,7 @@ function statusesOf(status: PodStatus | undefined): readonly ContainerStatus[] {
   return [...containerStatuses, ...initContainerStatuses, ...ephemeralContainerStatuses]
 }
 
-/** Of a container that waits for its next start, the log of its last one is shown. */
+/** For a container that is waiting to restart, selects the previous instance. */
 function loggedId({ state, lastState, containerID }: ContainerStatus, about: string, previous: boolean): string {
   const last = lastState?.terminated?.containerID
   if (previous) return last ?? refuse(`previous terminated ${about} not found`)

@@ -1,7 +1,7 @@
 /**
- * Which requests go first. What keeps the fleet running (a machine's heartbeat and reports, the controllers' work) has a
- * priority level of its own; everybody else shares the other one fairly, and it has so few seats that the event loop
- * keeps its turns short. Probes wait for nothing: a busy server has not failed.
+ * API priority and fairness. Machine heartbeats, status reports and controllers have their own priority level. All
+ * other users share the second level fairly, with few enough seats to keep event loop iterations short. Probes are
+ * exempt, so that a busy server is not reported as failed.
  */
 import type { Kind } from '../../crds/kind.ts'
 import { API_SERVER_USER, CONTROLLERS_USER, machineOf } from '../auth/identity.ts'
@@ -11,7 +11,7 @@ import type { RequestRecord } from './request.ts'
 
 export interface Priority {
   readonly levels: Readonly<Record<LevelName, PriorityLevel>>
-  /** Undefined for what passes without a seat. */
+  /** Returns undefined for exempt requests. */
   enter(record: RequestRecord, turn: Turn): QueuedRequest | undefined
 }
 
@@ -22,7 +22,7 @@ const LEVELS: Readonly<Record<LevelName, LevelOptions>> = {
   others: { seats: 256, seatsPerUser: 192, queuePerUser: 512, queueTotal: 8_192, waitMs: 15_000, holdMs: 1_000 },
 }
 
-/** A list is as much work as it has objects. */
+/** The cost of a list grows with its number of objects. */
 const OBJECTS_A_SEAT = 300
 const MAX_SEATS_A_REQUEST = 32
 
@@ -48,7 +48,7 @@ export function createPriority(
   }
 }
 
-/** By who really asks: acting as a machine does not make one's requests urgent. */
+/** Classifies by the authenticated user, so that impersonating a machine does not raise the priority. */
 export function levelOf({ caller, target, verb }: RequestRecord): LevelName {
   const identity = caller?.impersonatedBy ?? caller?.identity
   if (identity === undefined || target === undefined) return 'others'
@@ -66,7 +66,7 @@ function seatsOf(registry: Registry, { target, verb, query }: RequestRecord): nu
   return Math.min(MAX_SEATS_A_REQUEST, 1 + Math.floor(Math.min(entries.size, limit) / OBJECTS_A_SEAT))
 }
 
-/** Where what is listed comes from. */
+/** The kind whose cache serves the list. */
 function storedKindOf(kind: Kind): Kind {
   const listed = kind.measures ?? kind
   return listed.view?.of ?? listed
@@ -74,18 +74,18 @@ function storedKindOf(kind: Kind): Kind {
 
 export interface LevelOptions {
   readonly seats: number
-  /** Of one user at a time, so that another always finds some. */
+  /** Limit per user, which leaves seats for others. */
   readonly seatsPerUser: number
   readonly queuePerUser: number
   readonly queueTotal: number
-  /** Whoever has waited so long is refused. */
+  /** Maximum time in the queue before a request is rejected. */
   readonly waitMs: number
-  /** Seats held for longer are given to others, while the request goes on. */
+  /** After this time, a request's seats are freed while it continues to run. */
   readonly holdMs: number
 }
 
 interface Turn {
-  /** Called at once where there is room, else later. */
+  /** Called when seats are available, possibly synchronously. */
   start(): void
   /** Called with a 429 instead of `start`. */
   refuse(error: Error): void
@@ -93,10 +93,10 @@ interface Turn {
 
 const CHECK_EVERY_MS = 250
 
-/** One request's place; to be released whatever became of the request. Releasing again does nothing. */
+/** A request's place in a priority level. It must always be released; releasing is idempotent. */
 export class QueuedRequest {
   readonly user: string
-  /** How much work it is, in seats. */
+  /** The estimated cost. */
   readonly seats: number
   readonly turn: Turn
   readonly #level: { release(request: QueuedRequest): void }
@@ -117,7 +117,7 @@ export class QueuedRequest {
 
 export class PriorityLevel {
   readonly #options: LevelOptions
-  /** Only those who wait for their turn, in the order of turns. */
+  /** The non-empty queues by user, in round-robin order. */
   readonly #queues = new Map<string, QueuedRequest[]>()
   readonly #seated = new Set<QueuedRequest>()
   readonly #seatsOf = new Map<string, number>()
@@ -125,7 +125,7 @@ export class PriorityLevel {
   #overdue = 0
   #waiting = 0
   #timer: NodeJS.Timeout | undefined
-  /** Released in this turn. */
+  /** Released in this event loop iteration. */
   #leaving: QueuedRequest[] = []
   rejected = 0
 
@@ -141,7 +141,7 @@ export class PriorityLevel {
     return this.#waiting
   }
 
-  /** Before it returns, `turn` may have started or been refused. */
+  /** May start or reject `turn` synchronously. */
   enter(user: string, seats: number, turn: Turn): QueuedRequest {
     const request = new QueuedRequest(this, user, seats, turn)
     if (this.#waiting === 0 && this.#fits(request)) this.#seat(request)
@@ -180,7 +180,7 @@ export class PriorityLevel {
     this.#queues.set(user, queue)
     this.#waiting++
     this.#timer ??= setInterval(() => this.#check(), CHECK_EVERY_MS).unref()
-    this.#dispatch() // whoever waits may only wait for their own share
+    this.#dispatch() // the queued requests may be blocked only by their per-user limit
   }
 
   #refuse(request: QueuedRequest): void {
@@ -221,7 +221,10 @@ export class PriorityLevel {
     this.#waiting--
   }
 
-  /** Gives free seats to those who wait, one request a user and turn; who needs more than are free is waited for. */
+  /**
+   * Assigns free seats round-robin by user. A request that needs more seats than are free blocks the rest, so it cannot
+   * starve.
+   */
   #dispatch(): void {
     for (let passed = 0; passed < this.#queues.size; ) {
       const [next] = this.#queues

@@ -1,7 +1,6 @@
 /**
- * get, list, watch. Of kinds whose definition names a conversion webhook none is asked here: whatever can be done
- * without is done, and the rest is refused, which is showing an object in a version that it is not stored in, and
- * taking one in such a version.
+ * get, list and watch. Conversion webhooks are never called: a request that would read or write an object in a version
+ * other than its storage version is rejected.
  */
 
 import { type Kind, qualifiedResource } from '../../crds/kind.ts'
@@ -29,7 +28,10 @@ import {
 import type { ResourceRequest, Verb } from './request.ts'
 import type { WatchOutput } from './watches.ts'
 
-/** Without a resourceVersion the newest is meant, whichever server wrote it; a page goes on from its first one. */
+/**
+ * A read without a resourceVersion must include the writes of all servers. A continued list keeps the version of its
+ * first page.
+ */
 async function beFresh({ registry, query }: Pick<Call, 'registry' | 'query'>): Promise<void> {
   if (!query.get('resourceVersion') && !query.get('continue')) await registry.fresh.ensure()
 }
@@ -43,7 +45,7 @@ export async function get(call: Call): Promise<void> {
   else sendBytes(call.reply, 200, formatOf(call).render(entry))
 }
 
-/** What an object uses, where the request is about that. Throws 404 where its machine does not tell. */
+/** Serves a get in `metrics.k8s.io`; returns undefined for other kinds. Throws 404 if there are no metrics. */
 async function getMeasured(call: Call): Promise<Rendered | undefined> {
   const { kind } = call.target
   if (kind.measures === undefined) return undefined
@@ -90,7 +92,7 @@ export async function list(call: Call): Promise<void> {
 export function watch(call: Call): Promise<void> {
   const { raw } = call.reply
   return watchInto(call, call.request.headers.accept, () => {
-    // At once: clients wait for the head before anything else.
+    // Clients wait for the headers before they start reading events.
     call.reply.hijack()
     raw.writeHead(200, { 'content-type': JSON_TYPE, 'cache-control': CACHE_CONTROL })
     raw.flushHeaders()
@@ -98,7 +100,7 @@ export function watch(call: Call): Promise<void> {
   })
 }
 
-/** `open` is called once nothing can be refused any more: from then on errors are events. */
+/** `open` is called after validation. Later errors are sent as events. */
 export async function watchInto(
   call: Pick<Call, 'registry' | 'streams' | 'target' | 'query'>,
   accept: string | undefined,
@@ -117,7 +119,7 @@ export async function watchInto(
   try {
     const options = { ...parameters.filter, after, format, ended: () => stream.end() }
     const subscription = await watchEntries(registry, target.kind, options, (line) => {
-      // Nothing was there to be converted when it began.
+      // No object needed conversion when the watch started.
       if (needsConversion) stream.end(errorLine(conversionNeeded(target.kind, target.kind.storedAs)))
       else stream.send(line)
     })
@@ -125,7 +127,7 @@ export async function watchInto(
     await stream.begin(subscription.initial, subscription.version)
     if (parameters.initialEventsEnd) stream.bookmark({ 'k8s.io/initial-events-end': 'true' })
   } catch (error) {
-    // Once a watch has begun its errors are events; anything but 410 would stop a client-node informer for good.
+    // Errors are now events. Any code other than 410 permanently stops a client-node informer.
     if (!(error instanceof StatusError)) throw error
     stream.end(errorLine(error))
   }
@@ -135,7 +137,7 @@ export function errorLine({ status }: StatusError): Buffer {
   return Buffer.from(`${JSON.stringify({ type: 'ERROR', object: status })}\n`)
 }
 
-/** The request as it can be served. Throws 501 where it needs a conversion. */
+/** Returns a target that can be served without conversion, or throws 501. */
 export function withoutConversion(
   registry: Registry,
   verb: Verb,
@@ -144,7 +146,7 @@ export function withoutConversion(
 ): ResourceRequest {
   const { kind } = target
   if (!kind.needsWebhook) return target
-  // Metadata are the same in every version: whoever deletes, or asks for them alone, is served from the stored one.
+  // Metadata is the same in all versions, so deletes and metadata-only reads use the storage version.
   const isAboutMetadata = verb === 'delete' || verb === 'deletecollection' || negotiate(accept) === 'partial'
   const stored = isAboutMetadata ? storedKind(registry, kind) : undefined
   if (stored) return { ...target, kind: stored }
@@ -159,7 +161,7 @@ function storedKind({ feed }: Registry, { group, plural, storedAs }: Kind): Kind
   return feed.kinds.find(group, storedAs.slice(group.length + 1), plural)
 }
 
-/** The version of an object that the request is about and that is stored in another one than it asks for. */
+/** The stored version of a matching object, if it differs from the requested version. */
 function storedOtherwise({ feed }: Registry, { kind, namespace, name }: ResourceRequest): string | undefined {
   for (const entry of feed.cache(kind).entries.from(''))
     if (
@@ -172,6 +174,6 @@ function storedOtherwise({ feed }: Registry, { kind, namespace, name }: Resource
 }
 
 function conversionNeeded(kind: Kind, storedAs: string): StatusError {
-  const why = `${qualifiedResource(kind)} are stored as ${storedAs}: ${kind.apiVersion} would need their definition's conversion webhook, which is not asked here; use ${storedAs}`
+  const why = `${qualifiedResource(kind)} are stored as ${storedAs}: ${kind.apiVersion} requires a conversion webhook, which is not supported; use ${storedAs}`
   return new StatusError(501, 'NotImplemented', why)
 }

@@ -1,10 +1,10 @@
 /**
- * Keeps a flood of refusals from filling the disk. The first few from an address are told one by one; the rest are summed
- * up in one line each PERIOD_MS, until the address has been quiet for as long.
+ * Rate-limits audit records of rejections so that they cannot fill the disk. The first few from an address are logged
+ * individually. The rest are summarized once per PERIOD_MS, until the address has been quiet for that long.
  */
 const TOLD_SINGLY = 10
 const PERIOD_MS = 60_000
-/** Of addresses that are told apart; all others share their sum. */
+/** Addresses beyond this number share one summary. */
 const MAX_SOURCES = 100
 
 interface Refused {
@@ -12,13 +12,13 @@ interface Refused {
   readonly code: number | undefined
   readonly why?: string | undefined
   readonly source: string | undefined
-  /** The record stands for so many, of which this is the last. */
+  /** Number of rejections that this record summarizes. */
   readonly repeated?: number
 }
 
 interface Source<T> {
   told: number
-  /** Since the last sum. */
+  /** Rejections since the last summary. */
   more: number
   last: T
 }
@@ -47,7 +47,7 @@ export class Repeats<T extends Refused> {
     clearTimeout(this.#timer)
   }
 
-  /** Writes what is owed, and forgets who was quiet. */
+  /** Writes the pending summaries and drops idle addresses. */
   #sumUp(): void {
     for (const [address, source] of this.#sources) {
       if (source.more === 0) this.#sources.delete(address)

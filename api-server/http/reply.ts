@@ -1,6 +1,6 @@
 /**
- * How answers leave: in the form that the client asked for (the object, a Table, its metadata; JSON or YAML), head and
- * body in one write where they are small, in back-pressured pieces where they are not.
+ * Content negotiation and response encoding: object, Table or metadata, as JSON or YAML. Small responses are sent in
+ * one write, and large ones are streamed with backpressure.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Writable } from 'node:stream'
@@ -18,7 +18,7 @@ export const JSON_TYPE = 'application/json'
 
 type Headers = Record<string, string | string[]>
 
-/** `body` is JSON unless `headers` say otherwise; it leaves as YAML, or packed, where the client asked for that. */
+/** `body` is JSON unless `headers` set another type. It is converted to YAML or compressed if the client asks. */
 export function sendBytes(reply: FastifyReply, code: number, body: Buffer | string, headers: Headers = {}): void {
   if ((headers['content-type'] ?? JSON_TYPE) !== JSON_TYPE || !wantsYaml(reply.raw.req.headers.accept)) {
     sendAsIs(reply, code, body, headers)
@@ -41,7 +41,7 @@ function sendAsIs(reply: FastifyReply, code: number, bytes: Buffer | string, hea
   else reply.code(code).headers(all).send(body)
 }
 
-/** As kube-apiserver: below it, packing costs more than it saves. */
+/** The same threshold as in kube-apiserver. Below it, compression costs more than it saves. */
 const PACKED_BYTES = 128 * 1024
 
 function takesGzip({ req }: ServerResponse): boolean {
@@ -68,13 +68,13 @@ async function asYaml(json: string): Promise<string> {
   return toYaml(parseJson(json))
 }
 
-/** As Kubernetes: for `?pretty=true`, and for who reads it with their own eyes unless they say `?pretty=false`. */
+/** As in Kubernetes: indents for `?pretty=true`, and by default for curl, wget and browsers. */
 function wantsIndent({ url = '', headers }: IncomingMessage): boolean {
   const said = url.includes('pretty=') ? new URLSearchParams(url.slice(url.indexOf('?'))).get('pretty') : ''
   return said ? /^(1|t|true)$/i.test(said) : /^(curl|Wget|Mozilla\/5\.0)/.test(headers['user-agent'] ?? '')
 }
 
-/** Nobody reads so much, and others would wait for it. */
+/** Indenting a larger body would block other requests. */
 const MAX_INDENTED_BYTES = 256 * 1024
 
 function indented(json: Buffer | string): Buffer | string {
@@ -87,7 +87,7 @@ export function sendStatus(reply: FastifyReply, status: Status): void {
   sendBytes(reply, code, JSON.stringify(status), retry === undefined ? {} : { 'retry-after': String(retry) })
 }
 
-/** `299 - "unknown field \"spec.bogus\""`, one header a warning. */
+/** Formats one header per warning, such as `299 - "unknown field \"spec.bogus\""`. */
 export function warningHeaders(warnings: readonly string[]): Record<string, string[]> {
   if (warnings.length === 0) return {}
   // biome-ignore lint/suspicious/noControlCharactersInRegex: a header must not carry what a field's name may hold
@@ -103,18 +103,17 @@ export function warningHeaders(warnings: readonly string[]): Record<string, stri
   return { warning: headers }
 }
 
-/** Clients refuse an answer whose head is too long; what a body of 3 MiB can be warned of would be. */
+/** Clients reject oversized headers, and a 3 MiB body can produce many warnings. */
 const MAX_WARNING_LENGTH = 1_024
 const MAX_WARNINGS_BYTES = 4096
 
 const PIECE_BYTES = PACKED_BYTES
 
-/** A client that takes nothing for so long is gone. */
+/** Disconnects a client that stops reading. */
 const STALLED_MS = 60_000
 
 /**
- * Sends a list: `head`, which ends with the `[` of its last field, the pieces joined by commas, then `tail`. Never holds
- * much more than one piece of output.
+ * Sends `head`, which ends with `[`, then the comma-separated pieces, then `tail`. Buffers about PIECE_BYTES at most.
  */
 export async function sendPieces(
   reply: FastifyReply,
@@ -164,7 +163,7 @@ function* jsonParts(head: string, pieces: Iterable<Buffer | string>, tail: strin
   yield Buffer.from(tail)
 }
 
-/** One element after the other, others being served in between. */
+/** Yields to the event loop after each item. */
 async function* yamlParts(head: string, pieces: Iterable<Buffer | string>, tail: string): AsyncGenerator<Buffer> {
   const whole = await asYaml(head + tail)
   let isEmpty = true
@@ -178,7 +177,7 @@ async function* yamlParts(head: string, pieces: Iterable<Buffer | string>, tail:
   if (isEmpty) yield Buffer.from(whole)
 }
 
-/** Resolves when what was written has left, or never will. */
+/** Resolves when the stream drains or closes. */
 export function drained(stream: NodeJS.WritableStream): Promise<void> {
   return new Promise((resolve) => {
     const done = (): void => {
@@ -199,7 +198,7 @@ const AS: ReadonlyMap<string, Form> = new Map([
   ['partialobjectmetadatalist', 'partial'],
 ])
 
-/** What the client asked for. Throws 406 where we have nothing of it. */
+/** Throws 406 if no accepted media type is supported. */
 export function negotiate(accept: string | undefined): Form {
   const chosen = choose(accept)
   if (chosen === undefined) throw notAcceptable()
@@ -216,7 +215,6 @@ export function notAcceptable(): StatusError {
 
 const YAML_TYPE = 'application/yaml'
 
-/** Whether objects leave as YAML. */
 export function wantsYaml(accept: string | undefined): boolean {
   return accept !== undefined && /yaml/i.test(accept) && choose(accept)?.type === YAML_TYPE
 }
@@ -229,7 +227,7 @@ interface Chosen {
 const AS_IT_IS: Chosen = { type: 'application/json', form: 'object' }
 const SERVED = ['application/json', YAML_TYPE, '*/*', 'application/*']
 
-/** The media range that we can serve and the client likes best; JSON also answers who asked for protobuf. */
+/** Selects the client's most preferred supported media range. A request for protobuf gets JSON. */
 function choose(accept: string | undefined): Chosen | undefined {
   if (accept === undefined || accept === '') return AS_IT_IS
   for (const { type, parameters } of mediaRanges(accept)) {
@@ -247,7 +245,7 @@ interface MediaRange {
   readonly parameters: readonly string[]
 }
 
-/** What an Accept header lists, in lower case, what is liked best first. */
+/** Parses an Accept header into lowercase ranges, most preferred first. */
 export function mediaRanges(accept: string): MediaRange[] {
   const ranges = accept.toLowerCase().split(',').map(mediaRange)
   if (!accept.includes('q=')) return ranges

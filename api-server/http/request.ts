@@ -1,6 +1,6 @@
 /**
- * A request: what its URL says that it is about (kind, namespace, name, subresource, verb; no decoding happens
- * elsewhere), who asks, and what is known of it while it is served, for the audit log, the metrics and the queues.
+ * Parses a request URL into kind, namespace, name, subresource and verb, and defines the record that the audit log, the
+ * metrics and the priority queues share.
  */
 import type { Kind } from '../../crds/kind.ts'
 import { isTrue } from '../../lib/query.ts'
@@ -17,7 +17,7 @@ export interface ResourceRequest {
   readonly namespace: string | undefined
   readonly name: string | undefined
   readonly subresource: string | undefined
-  /** The legacy form `/watch/…` asks for a watch by its path. */
+  /** Whether the path has the deprecated `/watch/…` form. */
   readonly watchPath: boolean
 }
 
@@ -28,14 +28,14 @@ export function splitUrl(url: string): { path: string; query: URLSearchParams } 
     : { path: url.slice(0, at), query: new URLSearchParams(url.slice(at + 1)) }
 }
 
-/** Kubernetes answers the same with and without it; other APIs judge for themselves. */
+/** Kubernetes ignores trailing slashes. The legacy APIs receive the original path. */
 export function withoutLastSlash(path: string): string {
   return trimEnd(path, '/') || '/'
 }
 
 const NO_QUERY = new URLSearchParams()
 
-/** Undefined where the path names no resource that is served (404). Throws 400 for segments that can name nothing. */
+/** Returns undefined if the path names no served resource. Throws 400 for an invalid segment. */
 export function parseResourcePath(path: string, kinds: Pick<ServedKinds, 'find'>): ResourceRequest | undefined {
   const segments = path.split('/').slice(1).map(decodeSegment)
   const core = segments[0] === 'api'
@@ -53,7 +53,7 @@ export function parseResourcePath(path: string, kinds: Pick<ServedKinds, 'find'>
   return { kind, namespace, name, subresource: sub.length > 0 ? sub.join('/') : undefined, watchPath }
 }
 
-/** A namespaced object needs its namespace; collections may be asked for over all of them. */
+/** A namespaced object requires a namespace; a collection can span all namespaces. */
 function fits(kind: Kind, namespace: string | undefined, name: string | undefined): boolean {
   return kind.scope === 'Cluster' ? namespace === undefined : namespace !== undefined || name === undefined
 }
@@ -73,7 +73,7 @@ function decodeStrictly(segment: string): string {
   }
 }
 
-/** The verb that authorization and audit know. Throws 405 (400 for a PUT on a collection). */
+/** The verb for authorization and audit. Throws 405, or 400 for a PUT on a collection. */
 export function verbOf(method: string, target: ResourceRequest, query: URLSearchParams): Verb {
   const { name, subresource, watchPath } = target
   switch (method) {
@@ -88,7 +88,7 @@ export function verbOf(method: string, target: ResourceRequest, query: URLSearch
 }
 
 function writeVerbOf(method: string, { kind, namespace, name, subresource }: ResourceRequest): Verb {
-  // Nothing is written to all namespaces at once.
+  // Writes cannot span namespaces.
   const isEverywhere = kind.scope === 'Namespaced' && namespace === undefined
   switch (method) {
     case 'POST':
@@ -115,11 +115,10 @@ function refuseMethod(): never {
 
 export interface Caller {
   readonly identity: Identity
-  /** Who really asks, where `identity` is somebody else. */
+  /** The authenticated user, if `identity` is impersonated. */
   readonly impersonatedBy?: Identity
 }
 
-/** What a write left behind. */
 interface Wrote {
   readonly name: string
   readonly resourceVersion: string | undefined
@@ -127,31 +126,31 @@ interface Wrote {
 
 export class RequestRecord {
   readonly query: URLSearchParams
-  /** The caller's address: when the connection is gone, it does not say any more. */
+  /** The client's address, saved because a closed socket no longer reports it. */
   readonly source: string | undefined
-  /** Of the monotonic clock. */
+  /** Monotonic time. */
   readonly startedMs = performance.now()
-  /** As authorization knows it; empty where the request was refused before that was known. */
+  /** The authorization verb. Empty if the request was rejected before it was known. */
   verb = ''
-  /** Undefined for paths that are no resource. */
+  /** Undefined for non-resource URLs. */
   target: ResourceRequest | undefined
   caller: Caller | undefined
   wrote: Wrote | undefined
-  /** What a deletion of a collection took, as `name` or `namespace/name`. */
+  /** The objects removed by a deletecollection, as `name` or `namespace/name`. */
   deleted: readonly string[] | undefined
-  /** It is open as long as the client wants: a watch, a log that is followed. */
+  /** The client decides how long it stays open, as with a watch or a followed log. */
   isLongRunning = false
-  /** Health, version, metrics: asked for most when much is going on, so it waits for nothing. */
+  /** Health, version and metrics requests, which are exempt from queuing. */
   isProbe = false
-  /** Its seat; undefined before it has one, and for what needs none. */
+  /** Undefined before the request is queued, and for exempt requests. */
   seat: { release(): void } | undefined
-  /** Why it was refused, in a sentence. */
+  /** The error message, if the request failed. */
   refusal: string | undefined
-  /** Set where the server did not wait for the rest of it. */
+  /** Set if the server closed the connection before the request was complete. */
   cutOff: { readonly code: number | undefined; readonly why: string } | undefined
   /** Set by admission plugins, for the audit log. */
   annotations?: Record<string, string>
-  /** Set for writes: the answer's `audit-id`. */
+  /** The `audit-id` response header of a write. */
   id: string | undefined
 
   constructor(query: URLSearchParams, source?: string) {
@@ -162,7 +161,7 @@ export class RequestRecord {
 
 const VERSION = '"resourceVersion":"'
 
-/** An answer's object has its resourceVersion near its beginning (see entry.ts); nothing is parsed for it. */
+/** Extracts the resourceVersion without parsing. It is near the start of the encoded object; see entry.ts. */
 export function versionIn(bytes: Buffer): string | undefined {
   const at = bytes.indexOf(VERSION)
   if (at < 0) return undefined

@@ -1,4 +1,4 @@
-/** One handler for every verb on every kind: a new kind adds no route. */
+/** The routes of all resources, including `metrics.k8s.io`. Handlers are generic, so a new kind needs no new route. */
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify'
 import { HISTORY } from '../../crds/load.ts'
 import type { People } from '../people/index.ts'
@@ -29,7 +29,7 @@ const HANDLERS: Readonly<Record<Verb, (call: Call) => Promise<void> | void>> = {
   deletecollection: removeAll,
 }
 
-/** Of subresources that are no part of an object. */
+/** Handlers of subresources that are not part of the object. */
 const OWN_HANDLERS: ReadonlyMap<string | undefined, (call: Call) => Promise<void>> = new Map([
   ['binding', bind],
   ['eviction', evict],
@@ -117,7 +117,7 @@ async function serveResource(
   const target = withoutConversion(deps.registry, verb, plan.target, request.headers.accept)
   const { registry, access, accountTokens, streams, load, foretell } = deps
   const { query, guard } = plan
-  // Spelled out, because spreading both takes V8 longer than reading the body.
+  // Listed explicitly: spreading both objects takes V8 longer than reading the body.
   await handle({ registry, access, accountTokens, streams, load, foretell, target, query, guard, request, reply })
 }
 
@@ -134,7 +134,7 @@ function allows({ kind, subresource }: ResourceRequest, verb: Verb): boolean {
   return (own?.verbs ?? SUBRESOURCE_VERBS.get(subresource))?.includes(verb) ?? false
 }
 
-/** Kinds that nobody can make are named, because kubectl create does not say what it asked for. */
+/** Names the kind in the error, because kubectl create does not. */
 function whyNot({ kind, subresource }: ResourceRequest, verb: Verb): string | undefined {
   return verb === 'create' && subresource === undefined ? `no ${kind.kind} can be created here` : undefined
 }

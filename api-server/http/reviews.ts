@@ -1,7 +1,4 @@
-/**
- * Questions about rights, asked by POST and answered at once: nothing of them is stored. They have no kind in crds/,
- * only a place in discovery.
- */
+/** The access and token review APIs. Reviews are not stored, so they appear in discovery but have no kind in crds/. */
 import type { IncomingMessage } from 'node:http'
 import type { FastifyInstance } from 'fastify'
 import * as z from 'zod'
@@ -34,7 +31,7 @@ export async function reviewRoutes(app: FastifyInstance, { access }: { readonly 
 
 const PATH = /^\/apis\/(authorization\.k8s\.io|authentication\.k8s\.io)\/v1(?:\/namespaces\/([^/]+))?\/([a-z]+)$/
 
-/** What answers a request to `path`; undefined where it asks for no review. Throws 401, 403 or 405. */
+/** Authorizes a review request. Returns undefined if `path` names no review. Throws 401, 403 or 405. */
 export function planReview(access: Access, path: string, request: IncomingMessage): Review | undefined {
   const [, group, namespace, plural] = PATH.exec(path) ?? []
   const kind = REVIEW_KINDS.find((one) => one.group === group && one.plural === plural)
@@ -151,7 +148,7 @@ const ANSWERS: Readonly<Record<ReviewKind['kind'], (question: Question) => Answe
       return { authenticated: true, user: userInfo(identity), ...(audiences && { audiences }) }
     } catch (error) {
       if (!(error instanceof StatusError)) throw error
-      const others = isJwt(token) ? '' : '; client certificates count, too'
+      const others = isJwt(token) ? '' : '; client certificates are also accepted'
       return { authenticated: false, user: {}, error: error.message + others }
     }
   },
@@ -160,7 +157,7 @@ const ANSWERS: Readonly<Record<ReviewKind['kind'], (question: Question) => Answe
 function decide(authorizer: Authorizer, identity: Identity, attributes: Attributes): Record<string, unknown> {
   const { allowed, reason } = authorizer.decide(identity, attributes)
   if (allowed) return { allowed, ...(reason !== '' && { reason }) }
-  // Nothing was forbidden to who asks: of a 403's text only what it says of missing roles is a reason here.
+  // Keep only the part of the 403 message that names missing roles.
   const why = reason.slice(forbiddenMessage(identity, attributes).length).replace(/^: /, '')
   return { allowed, ...(why !== '' && { reason: why }) }
 }
@@ -217,7 +214,6 @@ function userInfo({ user, groups, uid, extra }: Identity): Record<string, unknow
   return { username: user, ...(uid && { uid }), groups, ...(extra && { extra }) }
 }
 
-/** The reviews as discovery tells of them. */
 const AUTHORIZATION = 'authorization.k8s.io'
 const AUTHENTICATION = 'authentication.k8s.io'
 

@@ -1,9 +1,6 @@
 /**
- * `/flotilla.dev/secret-keys`: the keys that Secrets are encrypted with, for administrators. Names and numbers alone: no
- * key leaves by it.
- *
- *     GET    which there are, and how many Secrets are under each
- *     POST   begins a rotation, which goes on by itself; answers as GET
+ * `/flotilla.dev/secret-keys`: administration of the Secret encryption keys. GET lists the keys and the number of
+ * Secrets under each. POST starts a background rotation and returns the same report. Key material is never returned.
  */
 import type { FastifyInstance } from 'fastify'
 import { methodNotAllowed, StatusError } from '../registry/errors.ts'
@@ -13,10 +10,9 @@ import { sendBytes } from './reply.ts'
 import { addRoute } from './route.ts'
 
 export interface SecretKeysPlane {
-  /** Why Secrets cannot be encrypted yet, in a sentence. */
+  /** The reason why Secrets cannot be encrypted yet, if any. */
   obstacle(): Promise<string | undefined>
   rotate(): Promise<void>
-  /** JSON as it is. */
   report(): Promise<object>
 }
 

@@ -1,4 +1,4 @@
-/** What placement has promised of each machine: what the units and pods that are bound to it ask for. */
+/** Sums the resource requests of the units and pods on each machine. */
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { requestsOf } from '../../crds/core/pod/requests.ts'
 import { Pod, Unit } from '../../crds/index.ts'
@@ -8,7 +8,7 @@ import { type Entry, objectOf } from '../registry/entry.ts'
 import type { Registry } from '../registry/registry.ts'
 import { selectablePaths } from '../registry/selectors.ts'
 
-/** Processors and bytes. */
+/** Cores and bytes. */
 export interface Amounts {
   readonly cpu: number
   readonly memory: number
@@ -18,7 +18,7 @@ interface Source {
   readonly kind: Kind
   /** The selectable field that names its machine. */
   readonly machineAt: string
-  /** Undefined once it needs no room any more. */
+  /** Returns undefined if the object no longer reserves resources. */
   requestsOf(object: ApiObject): Readonly<Record<string, string | number>> | undefined
 }
 
@@ -41,11 +41,11 @@ const SOURCES: readonly Source[] = [
   },
 ]
 
-/** So many objects are read before others are served. */
+/** Objects read before yielding to the event loop. */
 const AT_ONCE = 500
 const NOTHING: Amounts = { cpu: 0, memory: 0 }
 
-/** By the name of the machine. */
+/** Returns the totals by machine name. */
 export async function setAside({ feed }: Pick<Registry, 'feed'>): Promise<ReadonlyMap<string, Amounts>> {
   const sums = new Map<string, Amounts>()
   for (const source of SOURCES) {
@@ -62,7 +62,7 @@ export async function setAside({ feed }: Pick<Registry, 'feed'>): Promise<Readon
   return sums
 }
 
-/** Read once an object: each round goes through all of them, and most ask for nothing. */
+/** Cached because every call visits all objects. */
 const known = new WeakMap<Entry, Amounts>()
 
 function amountsOf(entry: Entry, source: Source): Amounts {

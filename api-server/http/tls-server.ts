@@ -1,6 +1,6 @@
 /**
- * The TLS server below the app: who may take how long, and what becomes of anything that goes wrong, bytes that are no
- * request among it: a Status. What is not ours is logged here and told to nobody.
+ * The TLS server: client timeouts, and the conversion of every error, including malformed HTTP, to a Status. Unexpected
+ * errors are logged and hidden from the client.
  */
 import { METHODS } from 'node:http'
 import type { ServerOptions } from 'node:https'
@@ -28,15 +28,15 @@ export interface TlsServerOptions {
   readonly log: Logger
 }
 
-/** How long a client may take; slower ones are an attack, or lost. */
+/** Timeouts that protect the server from slow or dead clients. */
 export interface Limits {
   readonly handshakeMs: number
   readonly headersMs: number
   readonly requestMs: number
-  /** How often the two before are looked at. */
+  /** How often `headersMs` and `requestMs` are checked. */
   readonly checkEveryMs: number
   readonly idleMs: number
-  /** How long answers may take to leave when the server stops. */
+  /** Time for responses to finish during shutdown. */
   readonly closingMs: number
 }
 
@@ -49,14 +49,14 @@ export const LIMITS: Limits = {
   closingMs: 2_000,
 }
 
-/** Who hangs up, or comes to no TLS, has asked nothing: there is no failure of ours to answer or to log. */
+/** Disconnects and TLS failures, which get no response and are not logged as errors. */
 const NO_REQUEST = /^(?:ECONNRESET|ERR_TLS_HANDSHAKE_TIMEOUT|ERR_SSL_.*)$/
 
-/** In the middle of a request. */
+/** The client disconnected in the middle of a request. */
 const HUNG_UP = 'HPE_INVALID_EOF_STATE'
 
 const MAX_HEADER_BYTES = 64 * 1024
-/** A peer that lost power says nothing; TCP finds out. */
+/** Detects peers that disappear without closing the connection. */
 const TCP_KEEP_ALIVE_MS = 30_000
 
 export function createTlsServer(
@@ -90,8 +90,7 @@ export function createTlsServer(
         if (status && name !== HUNG_UP) endings.cutOff(socket, { code: status.code, why: status.message ?? name })
         return
       }
-      if (name !== 'ECONNRESET')
-        endings.cutOff(socket, { code: undefined, why: `no TLS connection came about: ${name}` })
+      if (name !== 'ECONNRESET') endings.cutOff(socket, { code: undefined, why: `TLS handshake failed: ${name}` })
       socket.destroy()
     },
     frameworkErrors: (error, _request, reply) => void sendFailure(reply as unknown as FastifyReply, error, log),
@@ -101,7 +100,8 @@ export function createTlsServer(
     routerOptions: { maxParamLength: 3 * MAX_HEADER_BYTES },
   }) as unknown as FastifyInstance
   for (const method of METHODS) if (!app.supportedMethods.includes(method)) app.addHttpMethod(method)
-  // Node would leave out what comes after the first two thousand, `Impersonate-User` among it; the bytes are bounded.
+  // By default Node.js drops headers after the first 2,000, which could include `Impersonate-User`. MAX_HEADER_BYTES
+  // still applies.
   app.server.maxHeadersCount = 0
   return app
 }
@@ -148,20 +148,20 @@ function statusOf(log: Logger, error: unknown, about?: { readonly method: string
   return internal().status
 }
 
-/** What Node's parser makes of bytes that are no request. */
+/** Converts an error of the Node.js HTTP parser. */
 function brokenRequest(code: string): Status {
   if (code === 'ERR_HTTP_REQUEST_TIMEOUT')
     return new StatusError(408, 'Timeout', 'the request did not arrive in time').status
   if (code === 'HPE_HEADER_OVERFLOW')
-    return new StatusError(431, 'RequestHeaderFieldsTooLarge', 'the head of the request is too long').status
+    return new StatusError(431, 'RequestHeaderFieldsTooLarge', 'the request headers are too large').status
   return badRequest(`malformed HTTP request: ${code}`).status
 }
 
 const LINGER_MS = 2_000
 
-/** The same on a bare socket, which ends with it. */
+/** Sends the error as a Status on a raw socket and closes it. */
 export function endWithFailure(socket: Duplex, error: unknown, log: Logger): Status | undefined {
-  if (socket.writableEnded) return undefined // told already; what still comes in is more of the same
+  if (socket.writableEnded) return undefined // an error was already sent
   const status = statusOf(log, error)
   if (!socket.writable) {
     socket.destroy()
@@ -176,7 +176,7 @@ export function endWithFailure(socket: Duplex, error: unknown, log: Logger): Sta
     `content-length: ${Buffer.byteLength(body)}`,
   ]
   socket.end(`${head.join('\r\n')}\r\n\r\n${body}`)
-  // What was sent and not read would make the kernel reset the connection, and the answer would be lost with it.
+  // Unread input would make the kernel reset the connection and discard the response.
   socket.resume()
   const late = setTimeout(() => socket.destroy(), LINGER_MS)
   socket.once('close', () => clearTimeout(late))

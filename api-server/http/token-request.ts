@@ -1,4 +1,4 @@
-/** `kubectl create token`: a token of a ServiceAccount, which nothing stores. */
+/** The TokenRequest API (`kubectl create token`). Tokens are not stored. */
 import * as z from 'zod'
 import { Pod, Secret, ServiceAccount } from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind.ts'
@@ -79,7 +79,7 @@ interface Names {
   readonly namespace: string
 }
 
-/** Throws 422, in kube-apiserver's words. */
+/** Throws 422 with kube-apiserver's messages. */
 function checkRequest(account: Names, said: Names, seconds: number): void {
   const refuse = (field: string, value: unknown, why: string) => {
     throw invalidPart(GROUP, KIND, [invalidValue(field, value, why)])
@@ -93,7 +93,7 @@ function checkRequest(account: Names, said: Names, seconds: number): void {
     refuse('spec.expirationSeconds', seconds, 'may not specify a duration larger than 2^32 seconds')
 }
 
-/** A machine has tokens for the pods that are bound to it. Throws 403, in the words of Kubernetes' node restriction. */
+/** A machine may request tokens only for its own pods. Throws 403 with the messages of Kubernetes' NodeRestriction. */
 function requireOwnPod(
   registry: Registry,
   { metadata: { name, namespace } }: ApiObject,
@@ -108,7 +108,7 @@ function requireOwnPod(
   if (nodeName !== machine) throw refuse('node requested token bound to a pod scheduled on a different node')
 }
 
-/** The object with which the token ends. Throws 400, 404 or 409. */
+/** Resolves the object that the token is bound to. Throws 400, 404 or 409. */
 function boundTo(
   registry: Registry,
   { metadata: { name: account, namespace } }: ApiObject,

@@ -1,4 +1,4 @@
-/** Connections that are handed over: what an agent answers, and watches over a WebSocket. */
+/** Upgraded connections: sessions proxied to an agent, and watches over WebSocket. */
 import type { IncomingMessage } from 'node:http'
 import type { Duplex } from 'node:stream'
 import type { Logger } from 'pino'

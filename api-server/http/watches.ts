@@ -1,8 +1,8 @@
 /**
- * Open watches. What is due to one in a loop turn leaves in one write, framed once for all that get the same; a client
- * that does not read is cut, because what waits for it would grow without bound. Over WebSocket, which Java's clients
- * ask for first, an event is one text frame, as a kube-apiserver sends them; what such a client sends is passed over,
- * but for pings, which are answered.
+ * Open watch streams. Events are batched into one write per event loop iteration, and encoded once for all watchers
+ * that receive the same batch. A client that stops reading is disconnected, to bound its buffer. Over WebSocket, which
+ * Java clients try first, each event is one text frame, as in kube-apiserver; client messages other than pings are
+ * ignored.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { type Duplex, Writable } from 'node:stream'
@@ -11,7 +11,7 @@ import type { Kind } from '../../crds/kind.ts'
 import { badRequest } from '../registry/errors.ts'
 import { drained } from './reply.ts'
 
-/** Sending takes at most a fifth of the server's time, unless it then came later than anybody would like. */
+/** Limits sending to a fifth of the server's time, with at most MAX_PAUSE_MS of added latency. */
 const PAUSE_FACTOR = 4
 const MAX_PAUSE_MS = 50
 
@@ -35,7 +35,7 @@ export class WatchStreams {
     return stream
   }
 
-  /** Replaces what is to be done when the stream has closed; that it is forgotten here goes without saying. */
+  /** Replaces the stream's close callback. The stream is always unregistered first. */
   whenClosed(stream: WatchStream, run: () => void): void {
     stream.onClose(() => {
       this.#open.delete(stream)
@@ -44,7 +44,7 @@ export class WatchStreams {
     })
   }
 
-  /** The stream has lines to send. */
+  /** Schedules a flush of the stream. */
   due(stream: WatchStream): void {
     this.#due.add(stream)
     if (this.#scheduled) return
@@ -52,15 +52,15 @@ export class WatchStreams {
     setImmediate(() => this.#flush())
   }
 
-  /** Ends every stream cleanly, and each that is opened from now on as soon as it is. */
+  /** Ends all streams cleanly, including any that are opened later. */
   end(): void {
     this.#closing = true
     for (const stream of this.#open) stream.end()
   }
 
   /**
-   * Sends to everybody who is due something. Where that takes long, the next time comes later: a write costs the same
-   * for one change as for five, so a thousand watchers get several in one, and other requests get their turn.
+   * Flushes all pending streams. A slow flush delays the next one: a write costs about the same for one event as for
+   * five, so larger batches leave time for other requests.
    */
   #flush(): void {
     const start = performance.now()
@@ -79,7 +79,7 @@ export class WatchStreams {
   }
 }
 
-/** Joins lines, once for all who are due the same ones. */
+/** Returns a function that joins lines and reuses the result for identical batches. */
 function frames(): (lines: readonly Buffer[]) => Frame {
   const made = new Map<Buffer | undefined, Frame>()
   return (lines) => {
@@ -110,17 +110,17 @@ const BOOKMARK_EVERY_MS = 10_000
 
 interface WatchStreamOptions {
   readonly bookmarks: boolean
-  /** What bookmarks are said to be: the same as what the watch sends. */
+  /** The type of bookmark objects, which must match the watch's other events. */
   readonly kind: Pick<Kind, 'kind' | 'apiVersion'>
   readonly timeoutMs: number
   /** Newest version that was published to every watcher. */
   readonly version: () => bigint
 }
 
-/** An answer whose head has left, or what frames events in another way; it is only ever given whole lines. */
+/** A response whose headers were sent, or a WebSocket adapter. It receives only complete lines. */
 export type WatchOutput = Writable & Partial<Pick<ServerResponse, 'chunkedEncoding' | 'socket'>>
 
-/** Lines as they go over the wire: joined, and framed as one chunk of a chunked body. */
+/** A batch of lines, joined (`bytes`) and in chunked transfer encoding (`chunk`). */
 interface Frame {
   readonly lines: readonly Buffer[]
   readonly bytes: Buffer
@@ -135,7 +135,7 @@ class WatchStream {
   #lines: Buffer[] = []
   #waitingBytes = 0
   #onClose: () => void = () => {}
-  /** The version that its first lines brought it to; undefined while they are sent. */
+  /** The version of the initial events. Undefined until they have been sent. */
   #begun: bigint | undefined
 
   constructor(out: WatchOutput, options: WatchStreamOptions, streams: WatchStreams) {
@@ -151,15 +151,15 @@ class WatchStream {
     return this.#out.destroyed || this.#out.writableEnded
   }
 
-  /** Called once, when the client has gone or the stream has ended. */
+  /** `run` is called once, when the client disconnects or the stream ends. */
   onClose(run: () => void): void {
     this.#onClose = run
     if (this.closed) this.#release()
   }
 
   /**
-   * Sends `initial` as fast as the client takes it; what `send` gets meanwhile follows. `version` is where that brings
-   * the watcher: no bookmark is sent before, because who resumed from it would miss the rest.
+   * Sends `initial` with backpressure and buffers later events meanwhile. No bookmark is sent before `version` is
+   * reached, because a client that resumed from it would miss objects.
    */
   async begin(initial: Iterable<Buffer>, version: bigint): Promise<void> {
     let piece: Buffer[] = []
@@ -186,7 +186,6 @@ class WatchStream {
     if (this.#begun === undefined && this.#waitingBytes > MAX_WAITING_BYTES) this.#out.destroy()
   }
 
-  /** Writes what is due; `frame` joins lines, the same for every stream that is due the same. */
   flush(frame: (lines: readonly Buffer[]) => Frame): void {
     const lines = this.#lines
     if (lines.length === 0 || this.closed) return
@@ -195,7 +194,7 @@ class WatchStream {
     this.#streams.sent += lines.length
     const { socket, chunkedEncoding, writableLength } = this.#out
     if (writableLength > MAX_WAITING_BYTES) this.#out.destroy()
-    // Past the response, which would frame the same bytes anew for each of a thousand watchers, in four writes each.
+    // Bypasses the response, which would re-encode the chunk for every watcher, in four writes each.
     else if (chunkedEncoding && socket) socket.write(frame(lines).chunk)
     else this.#out.write(frame(lines).bytes)
   }
@@ -213,12 +212,12 @@ class WatchStream {
     this.send(Buffer.from(`${JSON.stringify({ type: 'BOOKMARK', object })}\n`))
   }
 
-  /** A clean end: clients take it as normal and watch again from where they are. */
+  /** Ends the stream cleanly, so that the client resumes from its last resourceVersion. */
   end(last?: Buffer): void {
     if (this.closed) return
     if (this.#options.bookmarks) this.bookmark()
     const lines = last === undefined ? this.#lines : [...this.#lines, last]
-    // Before the first lines are all out, later ones would come too early: their watcher resumes from what it has.
+    // Drop buffered events if the initial ones are incomplete; they would arrive out of order.
     const rest = this.#begun === undefined && last === undefined ? [] : lines
     this.#lines = []
     this.#out.end(Buffer.concat(rest))
@@ -233,24 +232,27 @@ class WatchStream {
   }
 }
 
-/** Nothing that a client has to say is longer. */
+/** Clients have no reason to send larger messages. */
 const MAX_PAYLOAD_BYTES = 64 * 1024
-/** From being told of the end to being cut. */
+/** Time allowed for the closing handshake. */
 const CLOSING_MS = 2_000
 const NORMAL = 1000
 
-/** Browsers can put a token nowhere else; it is no protocol. */
+/** Browsers pass bearer tokens as a subprotocol with this prefix. */
 const TOKEN = 'base64url.bearer.authorization.k8s.io.'
 
 export function isWebSocket({ headers, method }: IncomingMessage): boolean {
   return method === 'GET' && headers.upgrade?.toLowerCase() === 'websocket'
 }
 
-/** Shakes hands; whole lines written to what it resolves with leave as frames. Rejects with 400 for no good handshake. */
+/**
+ * Completes the handshake and returns a stream that sends each line as a frame. Rejects with 400 for an invalid
+ * handshake.
+ */
 export function acceptWebSocket(request: IncomingMessage, socket: Duplex, head: Buffer): Promise<WatchOutput> {
   const offered = String(request.headers['sec-websocket-protocol'] ?? '').split(',')
   const protocols = offered.map((one) => one.trim()).filter((one) => one !== '' && !one.startsWith(TOKEN))
-  if (protocols.length > 1) throw badRequest('a watch takes one WebSocket protocol at most')
+  if (protocols.length > 1) throw badRequest('a watch accepts at most one WebSocket subprotocol')
   const server = new WebSocketServer({
     noServer: true,
     clientTracking: false,
@@ -259,7 +261,7 @@ export function acceptWebSocket(request: IncomingMessage, socket: Duplex, head: 
     handleProtocols: () => protocols[0] ?? false,
   })
   return new Promise((resolve, reject) => {
-    server.on('wsClientError', (error) => reject(badRequest(`no WebSocket handshake: ${error.message}`)))
+    server.on('wsClientError', (error) => reject(badRequest(`invalid WebSocket handshake: ${error.message}`)))
     server.handleUpgrade(request, socket, head, (opened) => resolve(new EventFrames(opened)))
   })
 }
@@ -278,7 +280,7 @@ class EventFrames extends Writable {
     let from = 0
     for (let end = lines.indexOf(NEWLINE); end >= 0; end = lines.indexOf(NEWLINE, from)) {
       const isLast = end === lines.length - 1
-      // A client that has gone is told by 'close'.
+      // The 'close' event reports a disconnected client.
       this.#socket.send(lines.subarray(from, end + 1), { binary: false }, isLast ? () => done() : undefined)
       from = end + 1
     }

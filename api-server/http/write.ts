@@ -1,4 +1,4 @@
-/** create, update, delete and deletecollection; what every write reads and answers. */
+/** create, update, delete and deletecollection, and the request and response handling that all writes share. */
 import { recordAt } from '../../crds/core/built-in.ts'
 import { type ApiObject, type Kind, qualifiedResource } from '../../crds/kind.ts'
 import { CONTROLLERS_USER } from '../auth/identity.ts'
@@ -19,7 +19,7 @@ import { type ResourceRequest, versionIn } from './request.ts'
 
 export async function bodyOf({ request, target }: Call, type = target.kind.kind): Promise<Body> {
   const mediaType = mediaTypeOf(request.headers['content-type'])
-  // A patch is an object only where one is asked for.
+  // The patch handler checks its own media types.
   if (request.method !== 'PATCH' && !ACCEPTED.includes(mediaType)) throw unsupportedMediaType(ACCEPTED)
   return decodeBody(request.body, mediaType, type, request.limits)
 }
@@ -114,7 +114,7 @@ function needsVersion(kind: Kind, name = ''): StatusError {
     message: 'Invalid value: 0x0: must be specified for an update',
     field: 'metadata.resourceVersion',
   }
-  // The plural: Kubernetes says it so here, and nowhere else.
+  // Kubernetes uses the plural only in this error.
   const details = { name, ...(kind.group !== '' && { group: kind.group }), kind: kind.plural, causes: [cause] }
   return new StatusError(
     422,
@@ -128,7 +128,7 @@ export function subresourceOf(target: ResourceRequest): Subresource {
   return target.subresource === 'status' || partOf(target)?.within === 'status' ? 'status' : undefined
 }
 
-/** What a write to a subresource makes of the object, where it shows the object itself. */
+/** The merge function of a subresource that exposes the whole object, if the target is one. */
 export function partWriter(target: ResourceRequest) {
   return partOf(target)?.writes
 }
@@ -176,7 +176,7 @@ function appendWarnings({ reply }: Call, warnings: readonly string[]): void {
 
 export const SUCCESS: Status = { kind: 'Status', apiVersion: 'v1', metadata: {}, status: 'Success' }
 
-/** How many deletions of a collection wait for the disk together. */
+/** Number of concurrent deletes in a deletecollection. */
 const DELETE_TOGETHER = 64
 
 export async function removeAll(call: Call): Promise<void> {
@@ -227,7 +227,7 @@ export async function sendWritten(call: Call, code: 200 | 201, written: Written)
 
 const isDryRun = ({ query }: Call) => query.getAll('dryRun').includes('All')
 
-/** The object that is stored is what the dry run has gone by, unless somebody was faster. */
+/** Uses the currently stored object as the dry run's base, although a concurrent write may have changed it. */
 async function foretold(call: Call, code: 200 | 201, bytes: Buffer): Promise<readonly string[]> {
   const { registry, target, foretell } = call
   if (subresourceOf(target) === 'status') return []
@@ -236,7 +236,7 @@ async function foretold(call: Call, code: 200 | 201, bytes: Buffer): Promise<rea
   return await foretell({ kind: target.kind, before: stored && objectOf(stored), after })
 }
 
-/** The form that was asked for; the stored object unless the client wants something else. */
+/** Renders the object in the form that the client requested. */
 function shown(call: Call, bytes: Buffer): Buffer | string {
   const { kind, subresource } = call.target
   if (subresource === 'scale') return toScale(kind, bytes)

@@ -1,6 +1,6 @@
 /**
- * Keeps a program that writes thousands of objects from being told of thousands of times: the first few of a sort are
- * told singly, the rest in sums, which grow rarer the longer it goes on. Who is quiet for a while begins anew.
+ * Aggregates bursts of similar Events. The first few with the same key are recorded individually, and the rest in
+ * summaries at growing intervals. A quiet period resets the key.
  */
 import type { Clock } from '../../lib/clock.ts'
 
@@ -12,14 +12,14 @@ const MAX_NAMES = 10
 
 export interface Sum<T> {
   readonly count: number
-  /** The first of them. */
+  /** The first MAX_NAMES names. */
   readonly names: readonly string[]
   readonly last: T
 }
 
 interface Burst<T> {
   told: number
-  /** Since the last sum. */
+  /** Items since the last summary. */
   count: number
   names: string[]
   last: T
@@ -38,7 +38,10 @@ export class Bursts<T> {
     this.#tell = tell
   }
 
-  /** True where it is to be told singly, which `mayBe` may forbid; else it is in the next sum, if so many sorts can be told apart. */
+  /**
+   * Whether to record the item individually, which `mayBe` can veto. Otherwise it goes into the next summary, or is
+   * dropped if there are too many keys.
+   */
   isSingle(sort: string, name: string, what: T, mayBe = () => true): boolean {
     const burst = this.#bursts.get(sort) ?? this.#begin(sort, what)
     if (burst === undefined) return false
@@ -53,7 +56,7 @@ export class Bursts<T> {
     return false
   }
 
-  /** What is owed is not told any more. */
+  /** Discards the pending summaries. */
   close(): void {
     for (const { cancel } of this.#bursts.values()) cancel()
     this.#bursts.clear()

@@ -1,17 +1,17 @@
-/** What somebody did with a write, told from the object before and after it. Pure. */
+/** Classifies a user's write by comparing the object before and after it. */
 import { isRecord } from '../../crds/core/built-in.ts'
 import { EVICT_FROM, isDraining } from '../../crds/drain.ts'
 import { Machine, Unit } from '../../crds/index.ts'
 import type { ApiObject, Change, Kind } from '../../crds/kind.ts'
 import { replicaFields } from '../registry/scale.ts'
 
-/** The reason of the Event, and what its sentence says between the user and the object. */
+/** The Event's reason, and the verb of its message. */
 export interface Deed {
   readonly reason: string
   readonly did: string
 }
 
-/** One value that differs. */
+/** A changed field. */
 export interface Difference {
   /** `spec.template.spec.containers[0].image` */
   readonly field: string
@@ -23,7 +23,7 @@ const CREATED: Deed = { reason: 'Created', did: 'created' }
 const DELETED: Deed = { reason: 'Deleted', did: 'deleted' }
 const EDITED: Deed = { reason: 'Edited', did: 'edited' }
 
-/** Undefined where nothing was done: it was so already, or only the server's own notes differ. */
+/** Returns undefined if the write changed nothing but bookkeeping fields. */
 export function deedOf(change: Change, differences: readonly Difference[]): Deed | undefined {
   const { before, after } = change
   if (before === undefined) return CREATED
@@ -45,7 +45,7 @@ const EVICTED = `metadata.annotations.${EVICT_FROM}`
 const RESTARTED_AT = 'spec.template.metadata.annotations.kubectl.kubernetes.io/restartedAt'
 const PAUSES = ['spec.paused', 'spec.suspend']
 
-/** What stops, starts or empties something is called that whatever else was changed with it; the rest only by itself. */
+/** Stop, start, drain and cordon match regardless of other changes. The rest match only if nothing else changed. */
 const NAMED: readonly Named[] = [
   { reason: 'Stopped', did: 'stopped', isMeant: (all, { kind }) => kind.key === Unit.key && all.some(isStop) },
   { reason: 'Started', did: 'started', isMeant: (all, { kind }) => kind.key === Unit.key && all.some(isStart) },
@@ -79,7 +79,7 @@ const isCordon = (differences: readonly Difference[], kind: Kind, isShut: boolea
     ({ field, before, after }) => field === 'spec.unschedulable' && !before === isShut && !after !== isShut,
   )
 
-/** What the server and its clients note for themselves. */
+/** Bookkeeping fields, which are ignored. */
 const NOTES = new Set([
   'apiVersion',
   'status',
@@ -97,7 +97,7 @@ export function differencesOf({ before, after }: Change): Difference[] {
   return found
 }
 
-/** Lists of different lengths differ as a whole: nobody can tell which element became which. */
+/** Lists of different lengths are reported as one change, because their elements cannot be paired. */
 function compare(field: string, before: unknown, after: unknown, found: Difference[]): void {
   if (before === after || NOTES.has(field)) return
   if (Array.isArray(before) && Array.isArray(after) && before.length === after.length)

@@ -1,6 +1,6 @@
 /**
- * Records what people do to objects, as Events of the component `people`. A write is never delayed by it: what is to be
- * said is worked out once the write is answered, and of a burst only the beginning is told singly.
+ * Records user actions as Events of the component `people`. Messages are built after the response, so writes are not
+ * delayed, and bursts are summarized.
  */
 import { setImmediate } from 'node:timers'
 import type { Logger } from 'pino'
@@ -31,14 +31,14 @@ import { Bursts, type Sum } from './bursts.ts'
 import { type Deed, deedOf, differencesOf } from './deeds.ts'
 import { said, sayingOf } from './sayings.ts'
 
-/** What people run things with. */
+/** The built-in kinds whose changes are recorded. */
 const TOLD: ReadonlySet<Kind> = new Set([
   ...FLOTILLA_KINDS,
   ...APPS,
   ...BATCH,
   ...([Pod, Service, NetworkPolicy, ConfigMap, Secret] as unknown as Kind[]),
 ])
-/** Secrets that let somebody in: whoever gives them out is in the audit log. */
+/** Secret types that hold credentials. Their writes appear only in the audit log. */
 const TOKENS = /^(?:bootstrap\.kubernetes\.io\/token|flotilla\.dev\/user-token|kubernetes\.io\/service-account-token)$/
 
 const UNIT = Unit as unknown as Kind
@@ -49,15 +49,15 @@ const ACTIONS: ReadonlyMap<string, Deed> = new Map([
 ])
 
 export interface People {
-  /** Hears of every write that somebody asked for, once it is stored. */
+  /** Called after each client write is stored. */
   saw(author: Author, change: Change): void
-  /** Hears of what the agent of a unit has taken on: `restart`, `reload` or `kill`. */
+  /** Called after an agent accepts a unit action: `restart`, `reload` or `kill`. */
   acted(author: Author, unit: string, action: string): void
-  /** Until `signal` aborts, what is seen is recorded. */
+  /** Records Events until `signal` aborts. */
   run(signal: AbortSignal): Promise<void>
 }
 
-/** Of one user, whatever they do and wherever. */
+/** Rate limit per user, across all kinds and namespaces. */
 const TOLD_SINGLY = 200
 const TOLD_EVERY_MS = 1_000
 
@@ -90,7 +90,7 @@ export function createPeople(registry: Registry, log: Logger, clock: Clock = sys
       setImmediate(() => {
         sayingOf(author, deed, change, differences).then(
           (saying) => recorder.record(subjectOf(change), saying),
-          (error: unknown) => log.warn({ err: error }, 'what somebody did is not told'),
+          (error: unknown) => log.warn({ err: error }, 'failed to record a user action'),
         )
       })
     },
@@ -116,7 +116,7 @@ function isTold({ kind, before, after }: Change): boolean {
 
 function subjectOf({ before, after }: Change): ApiObject {
   const object = after ?? before
-  if (object === undefined) throw new Error('a change of nothing')
+  if (object === undefined) throw new Error('the change has neither an old nor a new object')
   return object
 }
 
@@ -124,7 +124,7 @@ const severalOf = ({ kind }: Kind) => (kind.endsWith('y') ? `${kind.slice(0, -1)
 
 const EVENT = Event as unknown as Kind
 
-/** The way of a client's Events, without the client. */
+/** An Event client that writes directly to the registry. */
 function eventsIn(registry: Registry): RecorderOptions['client'] {
   const written = ({ bytes }: { readonly bytes: Buffer }) => JSON.parse(bytes.toString())
   const create = async (_kind: Kind, draft: object, { namespace = '' }: { readonly namespace?: string } = {}) => {

@@ -1,17 +1,17 @@
-/** What changed in a text, line by line. Pure, and bounded however long the texts are. */
+/** A line diff with bounded cost and output size. */
 import { diffLines } from '../../lib/line-diff.ts'
 
 const MAX_BYTES = 4_096
 const MAX_LINE_LENGTH = 300
 const MAX_CELLS = 250_000
 
-/** The lines that went as `-…` and those that came as `+…`, in their order. */
+/** Returns removed lines as `-…` and added lines as `+…`, in order. */
 export function changedLines(before: string, after: string): string[] {
   const changed = diffLines(before, after, MAX_CELLS).filter(({ sign }) => sign !== ' ')
   return changed.map(({ sign, text }) => sign + text)
 }
 
-/** `lines` as one text, which ends with `…` where it is cut. */
+/** Joins the lines, marking truncation with `…`. */
 export function boundedText(lines: readonly string[]): string {
   const kept: string[] = []
   let bytes = Buffer.byteLength('…')

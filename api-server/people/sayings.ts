@@ -1,4 +1,4 @@
-/** How an Event tells what somebody did. Pure. */
+/** Builds the message and annotations of a user action Event. */
 import { isRecord } from '../../crds/core/built-in.ts'
 import type { ApiObject, Author, Change } from '../../crds/kind.ts'
 import type { Saying } from '../../lib/events.ts'
@@ -10,7 +10,7 @@ export const DIFF_ANNOTATION = 'flotilla.dev/diff'
 
 const MAX_DETAILS = 6
 const MAX_SCALAR_LENGTH = 60
-/** Of what is written as YAML to be compared: it takes time. */
+/** Larger values are not diffed, because rendering YAML is slow. */
 const MAX_STRUCTURE_LENGTH = 64 * 1024
 
 export async function sayingOf(
@@ -26,7 +26,6 @@ export async function sayingOf(
   return said(author, deed, `it${details && `: ${details}`}`, diff)
 }
 
-/** `did` alone, without what changed. */
 export function said(author: Author, { reason, did }: Deed, what: string, diff = ''): Saying {
   const { user, impersonatedBy } = author
   const who = impersonatedBy === undefined ? user : `${user} (impersonated by ${impersonatedBy})`
@@ -56,7 +55,7 @@ function isShort(value: unknown): boolean {
   return value === undefined || typeof value !== 'object'
 }
 
-/** Of each text and each structure below `spec`, `data` and their like. */
+/** Diffs the long strings and structures under `spec`, `data` and other top-level fields. */
 async function diffOf({ before, after }: Change): Promise<string> {
   if (before === undefined || after === undefined) return ''
   const lines: string[] = []
@@ -76,7 +75,7 @@ function* partsOf(before: ApiObject, after: ApiObject): Generator<readonly [unkn
   }
 }
 
-/** Undefined where it is too much to be compared. */
+/** Returns undefined if the value is too large to diff. */
 async function textOf(value: unknown): Promise<string | undefined> {
   if (value === undefined) return ''
   if (typeof value !== 'object') return String(value)

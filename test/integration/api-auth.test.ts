@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Answer, type Api, bindRole, type Caller, MERGE, RBAC, startApi, UNITS } from './api-raw.ts'
 
-const test = suite('rights and reviews, byte by byte')
+const test = suite('authorization and reviews')
 
 const AUTHORIZATION = '/apis/authorization.k8s.io/v1'
 const AUTHENTICATION = '/apis/authentication.k8s.io/v1'
@@ -21,7 +21,7 @@ const post = (path: string, body: unknown, rest: object = {}): Promise<Answer> =
 
 const bind = (name: string, role: string, user: string) => bindRole(api, name, role, user)
 
-test('reviews: what is wrong with a question is answered in detail', async () => {
+test('an invalid review gets a detailed error', async () => {
   const spec = { resourceAttributes: { verb: 'get', resource: 'pods', namespace: 'default' } }
   const rows: readonly [path: string, body: unknown, code: number, message: RegExp][] = [
     [
@@ -68,7 +68,7 @@ test('reviews: what is wrong with a question is answered in detail', async () =>
   assert.is((await api.ask('GET', `${AUTHORIZATION}/subjectaccessreviews`)).code, 405)
 })
 
-test('reviews answer with the question, a reason, and what upstream calls them', async () => {
+test('a review returns its spec, a reason and the Kubernetes kind', async () => {
   const spec = { resourceAttributes: { verb: 'list', resource: 'pods', namespace: 'default' }, user: 'carol' }
   const no = await post(`${AUTHORIZATION}/subjectaccessreviews`, { spec })
   assert.equal([no.code, no.body.status], [201, { allowed: false }])
@@ -80,7 +80,7 @@ test('reviews answer with the question, a reason, and what upstream calls them',
   assert.equal([body.kind, body.apiVersion], ['LocalSubjectAccessReview', 'authorization.k8s.io/v1'])
 })
 
-test('only who may ask about others does; about oneself everybody may', async () => {
+test('reviewing other users needs permission, and self-reviews do not', async () => {
   const spec = { resourceAttributes: { verb: 'get', resource: 'pods' } }
   const other = await post(`${AUTHORIZATION}/subjectaccessreviews`, { spec: { ...spec, user: 'x' } }, { as: alice })
   assert.is(other.code, 403)
@@ -92,13 +92,13 @@ test('only who may ask about others does; about oneself everybody may', async ()
   assert.is((await post(`${AUTHORIZATION}/selfsubjectaccessreviews`, { spec }, { as: api.anonymous })).code, 401)
 })
 
-test('a bearer token that nobody made is not known, and a token review says so', async () => {
+test('an unknown bearer token is rejected, also by a token review', async () => {
   const { body } = await post(`${AUTHENTICATION}/tokenreviews`, { spec: { token: 'abc' } })
   assert.is(body.status.authenticated, false)
   assert.match(body.status.error, /client certificates/)
 })
 
-test('impersonation: each header takes its right, and nothing of the real user is left', async () => {
+test('each impersonation header needs its own permission, and the real user is fully replaced', async () => {
   const whoami = (headers: Record<string, string>, as?: Caller) =>
     post(`${AUTHENTICATION}/selfsubjectreviews`, {}, { headers, ...(as && { as }) })
   const full = {
@@ -138,13 +138,13 @@ test('impersonation: each header takes its right, and nothing of the real user i
   assert.is((await whoami({ 'Impersonate-User': 'bob' }, api.anonymous)).code, 401)
 })
 
-test('who acts as somebody without rights has none', async () => {
+test('impersonating a user without permissions grants none', async () => {
   const headers = { 'Impersonate-User': 'nobody' }
   assert.is((await api.ask('GET', UNITS, { headers })).code, 403)
   assert.is((await api.ask('GET', '/metrics', { headers })).code, 403)
 })
 
-test('a rule that is taken back is refused with the next request', async () => {
+test('a removed rule takes effect on the next request', async () => {
   const path = `${RBAC}/clusterroles/look`
   await post(`${RBAC}/clusterroles`, {
     metadata: { name: 'look' },
@@ -188,7 +188,7 @@ test('server-side apply of a role is guarded like any other write of it', async 
   assert.equal([refused.code, /not currently held/.test(refused.body.message)], [403, true])
 })
 
-test('aggregation rules take all rights there are', async () => {
+test('an aggregation rule requires cluster-admin', async () => {
   const rules = [{ verbs: ['*'], apiGroups: ['rbac.authorization.k8s.io'], resources: ['clusterroles'] }]
   const role = {
     metadata: { name: 'gatherer' },

@@ -76,7 +76,7 @@ test('a path with trailing slashes names the same object, with and without keep-
     }
 })
 
-test('a request may be cut anywhere', async ({ api }) => {
+test('a request can be split at any byte', async ({ api }) => {
   const asked = textOf({ line: `${POST}?dryRun=All`, headers: json, body: unitBody('cut.service') })
   const whole = withoutMoments(await answerTo(api, [asked]))
   for (let at = 1; at < asked.length; at += 7)

@@ -1,4 +1,4 @@
-/** Discovery, OpenAPI and the forms of an answer, byte for byte where clients look at bytes. */
+/** Discovery, OpenAPI and response formats, byte for byte where clients depend on it. */
 import { gunzipSync } from 'node:zlib'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -6,7 +6,7 @@ import { parse } from 'yaml'
 import { KINDS } from '../../crds/index.ts'
 import { type Api, EVENTS, type Json, startApi, UNITS, unitBody } from './api-raw.ts'
 
-const test = suite<{ api: Api }>('documents and forms')
+const test = suite<{ api: Api }>('discovery and response formats')
 
 test.before(async (context) => {
   context.api = await startApi()
@@ -22,7 +22,7 @@ const TABLE =
   'application/json;as=Table;v=v1;g=meta.k8s.io,application/json;as=Table;v=v1beta1;g=meta.k8s.io,application/json'
 const PARTIAL = 'application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io,application/json'
 
-test('aggregated discovery says in its content type what it is', async ({ api }) => {
+test('aggregated discovery identifies itself in its content type', async ({ api }) => {
   for (const path of ['/api', '/apis']) {
     const { code, headers, body } = await api.ask('GET', path, { headers: { accept: AGGREGATED } })
     assert.is(code, 200)
@@ -33,7 +33,7 @@ test('aggregated discovery says in its content type what it is', async ({ api })
   }
 })
 
-test('aggregated discovery tells every kind, its verbs and its subresources', async ({ api }) => {
+test('aggregated discovery lists every kind with its verbs and subresources', async ({ api }) => {
   const { body } = await api.ask('GET', '/apis', { headers: { accept: AGGREGATED } })
   const group = body.items.find(({ metadata }: Json) => metadata.name === 'flotilla.dev')
   const units = group.versions[0].resources.find(({ resource }: Json) => resource === 'units')
@@ -47,7 +47,7 @@ test('aggregated discovery tells every kind, its verbs and its subresources', as
   assert.is(core.items[0].metadata.name, undefined)
 })
 
-test('who asks for v2beta1, or for nothing, gets that', async ({ api }) => {
+test('clients that request v2beta1 or the legacy format receive it', async ({ api }) => {
   const accept = 'application/json;g=apidiscovery.k8s.io;v=v2beta1;as=APIGroupDiscoveryList'
   const beta = await api.ask('GET', '/apis', { headers: { accept } })
   assert.is(beta.body.apiVersion, 'apidiscovery.k8s.io/v2beta1')
@@ -55,7 +55,7 @@ test('who asks for v2beta1, or for nothing, gets that', async ({ api }) => {
   assert.equal([plain.body.kind, plain.headers['content-type']], ['APIGroupList', 'application/json'])
 })
 
-test('legacy discovery stays, for every group and version', async ({ api }) => {
+test('legacy discovery is served for every group and version', async ({ api }) => {
   assert.equal((await api.ask('GET', '/api')).body.versions, ['v1'])
   const { groups } = (await api.ask('GET', '/apis')).body
   for (const { name, preferredVersion } of groups) {
@@ -94,7 +94,7 @@ test('the OpenAPI v3 index leads to one document a group, in which every kind ca
 /** What every kubectl sends. */
 const OPENAPI_PROTOBUF = 'application/com.github.proto-openapi.spec.v2@v1.0+protobuf'
 
-test('OpenAPI v2 comes as JSON, as protobuf for who asks for that, and not twice', async ({ api }) => {
+test('OpenAPI v2 is served as JSON or protobuf and supports ETags', async ({ api }) => {
   for (const accept of ['', 'application/json', '*/*', 'application/json, */*']) {
     const { code, headers, body } = await api.ask('GET', '/openapi/v2', { headers: { accept } })
     assert.equal([code, headers['content-type'], body.swagger], [200, 'application/json', '2.0'])
@@ -108,7 +108,7 @@ test('OpenAPI v2 comes as JSON, as protobuf for who asks for that, and not twice
   assert.equal([again.code, again.text, again.headers['cache-control']], [304, '', 'no-cache, private'])
 })
 
-test('`/` lists the paths, and a slash at the end changes nothing', async ({ api }) => {
+test('/ lists the paths, and trailing slashes are ignored', async ({ api }) => {
   const { paths } = (await api.ask('GET', '/')).body
   for (const path of ['/api/v1', '/apis/flotilla.dev/v1', '/version', '/openapi/v2', '/readyz'])
     assert.ok(paths.includes(path), path)
@@ -118,7 +118,7 @@ test('`/` lists the paths, and a slash at the end changes nothing', async ({ api
   }
 })
 
-test('objects, lists, tables and refusals come as YAML for who likes that best', async ({ api }) => {
+test('objects, lists, tables and errors are sent as YAML on request', async ({ api }) => {
   const ask = async (path: string, accept = 'application/json;q=0.5, application/yaml') => {
     const { code, headers, text } = await api.ask('GET', path, { headers: { accept } })
     assert.is(headers['content-type'], 'application/yaml')
@@ -137,7 +137,7 @@ test('objects, lists, tables and refusals come as YAML for who likes that best',
   assert.is(watch.code, 406)
 })
 
-test('what is long is packed for who can unpack it, and nothing else', async ({ api }) => {
+test('only large responses are compressed, and only if the client accepts gzip', async ({ api }) => {
   const configMaps = '/api/v1/namespaces/default/configmaps'
   const long = { metadata: { name: 'long' }, data: { text: 'x'.repeat(150_000) } }
   assert.is((await api.ask('POST', configMaps, { body: long })).code, 201)
@@ -168,7 +168,7 @@ test('version, health and readiness', async ({ api }) => {
   assert.match((await api.ask('GET', '/readyz?verbose')).text, /\[\+\]store ok/)
 })
 
-test('nothing may be kept by a cache, whatever is asked', async ({ api }) => {
+test('every response disables caching', async ({ api }) => {
   const paths = [
     '/version',
     '/healthz',
@@ -184,7 +184,7 @@ test('nothing may be kept by a cache, whatever is asked', async ({ api }) => {
   for (const path of paths) assert.is((await api.ask('GET', path)).headers['cache-control'], 'no-cache, private', path)
 })
 
-test('a table has rows with as much of the object as was asked for', async ({ api }) => {
+test('table rows include as much of the object as requested', async ({ api }) => {
   const ask = async (query: string) => (await api.ask('GET', `${UNITS}?${query}`, { headers: { accept: TABLE } })).body
   const table = await ask('limit=500')
   assert.equal([table.kind, table.apiVersion, table.rows.length], ['Table', 'meta.k8s.io/v1', 2])
@@ -197,7 +197,7 @@ test('a table has rows with as much of the object as was asked for', async ({ ap
   assert.ok((await ask('limit=1')).metadata.continue)
 })
 
-test('one object can be a table, too, and so can what a write answers', async ({ api }) => {
+test('single objects and write responses can be tables', async ({ api }) => {
   const headers = { accept: TABLE }
   const one = (await api.ask('GET', `${UNITS}/a.service`, { headers })).body
   assert.equal([one.kind, one.rows.length], ['Table', 1])
@@ -208,13 +208,13 @@ test('one object can be a table, too, and so can what a write answers', async ({
   assert.ok(Number(written.metadata.resourceVersion) > Number(one.metadata.resourceVersion))
 })
 
-test('metadata alone comes as a list of its own kind', async ({ api }) => {
+test('metadata-only lists have their own kind', async ({ api }) => {
   const { body } = await api.ask('GET', UNITS, { headers: { accept: PARTIAL } })
   assert.equal([body.kind, body.apiVersion], ['PartialObjectMetadataList', 'meta.k8s.io/v1'])
   assert.equal([body.items[0].kind, body.items[0].spec], ['PartialObjectMetadata', undefined])
 })
 
-test('who would take protobuf is answered in JSON', async ({ api }) => {
+test('a client that accepts protobuf gets JSON', async ({ api }) => {
   const headers = { accept: 'application/vnd.kubernetes.protobuf,application/json' }
   const { code, headers: sent } = await api.ask('GET', EVENTS, { headers })
   assert.equal([code, sent['content-type']], [200, 'application/json'])

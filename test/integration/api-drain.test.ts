@@ -1,9 +1,9 @@
-/** What the server tells a client that says it is `kubectl drain`, call by call; no controllers run, so nothing moves. */
+/** The API as `kubectl drain` sees it, request by request. No controllers run, so nothing is moved. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Answer, type Api, bindRole, type Caller, MACHINES, MERGE, startApi, UNITS } from './api-raw.ts'
 
-const test = suite('units in the eyes of kubectl drain')
+const test = suite('units as seen by kubectl drain')
 const ROLES = '/apis/rbac.authorization.k8s.io/v1/clusterroles'
 const PODS = '/api/v1/namespaces/flotilla-units/pods'
 const ON_M1 = '/api/v1/pods?fieldSelector=spec.nodeName%3Dm1'
@@ -43,7 +43,7 @@ async function wishOf(name: string): Promise<string | undefined> {
   return (await api.ask('GET', `${UNITS}/${name}`)).body.metadata.annotations?.['flotilla.dev/evict-from']
 }
 
-test('what a drain moves is among the pods of its node, and what stays is a warning', async () => {
+test('movable units are listed as pods of the node, and the others as warnings', async () => {
   const answer = await api.ask('GET', ON_M1, { headers })
   assert.equal(namesIn(answer).toSorted(), ['log.service', 'web.service'])
   assert.match(String(answer.headers.warning), /unit\/db\.service stays on m1: its failover is none/)
@@ -59,7 +59,7 @@ test('a label selector selects by the labels of the units', async () => {
   assert.equal(namesIn(await api.ask('GET', `${ON_M1}&labelSelector=app%3Dweb`, { headers })), ['web.service'])
 })
 
-test('nobody else sees any of it, and nobody sees it in other lists', async () => {
+test('mirror pods are hidden from other clients and other lists', async () => {
   for (const [path, given] of [
     [ON_M1, {}],
     [ON_M1, { 'kubectl-command': 'kubectl get' }],
@@ -71,14 +71,14 @@ test('nobody else sees any of it, and nobody sees it in other lists', async () =
   assert.is((await evict('web.service', '', { headers: {} })).code, 404)
 })
 
-test('such a pod is there while a machine has its unit', async () => {
+test('a mirror pod exists while a machine has its unit', async () => {
   const { code, body } = await api.ask('GET', `${PODS}/web.service`, { headers })
   assert.equal([code, body.spec.nodeName], [200, 'm1'])
   for (const name of ['nowhere.service', 'unknown.service'])
     assert.is((await api.ask('GET', `${PODS}/${name}`, { headers })).code, 404, name)
 })
 
-test('an eviction is a wish on the unit; a trial is none', async () => {
+test('an eviction is recorded on the unit, except in a dry run', async () => {
   assert.is((await evict('web.service', '?dryRun=All')).code, 201)
   assert.is(await wishOf('web.service'), undefined)
   assert.is((await evict('web.service')).code, 201)
@@ -87,7 +87,7 @@ test('an eviction is a wish on the unit; a trial is none', async () => {
   assert.is(await wishOf('log.service'), 'm1')
 })
 
-test('what stays is not evicted (429), and what is elsewhere by now is gone (404)', async () => {
+test('evicting an immovable unit is 429, and one that has moved is 404', async () => {
   const refused = await evict('db.service')
   assert.equal([refused.code, refused.body.message], [429, 'Cannot evict unit db.service: its failover is none'])
   assert.is((await evict('far.service')).code, 404)
@@ -95,7 +95,7 @@ test('what stays is not evicted (429), and what is elsewhere by now is gone (404
   assert.is((await evict('nowhere.service')).code, 201, 'it is on its way')
 })
 
-test('who may not list, get or change units is told so, also of units that are not there', async () => {
+test('a user without permissions on units is forbidden, even for units that do not exist', async () => {
   for (const answer of [
     await api.ask('GET', ON_M1, { headers, as: bob }),
     await api.ask('GET', `${PODS}/web.service`, { headers, as: bob }),

@@ -7,7 +7,7 @@ import type { Kind } from '../../crds/kind.ts'
 import { within } from '../support/within.ts'
 import { type Api, type Caller, LEASES, MERGE, startApi } from './api-raw.ts'
 
-const test = suite('a flood of lists and the heartbeats')
+const test = suite('priority and fairness')
 
 const OBJECTS = 10_000
 const LOOPS = 200
@@ -138,7 +138,7 @@ async function allAtOnce(): Promise<string> {
   return heard
 }
 
-test('who asks for more than may wait is told 429 and when to come again, in order, and the others are served', async () => {
+test('a user with a full queue gets 429 with Retry-After, and other users are served', async () => {
   const heard = await Promise.all(Array.from({ length: CONNECTIONS }, allAtOnce))
   const codes = heard.map((text) => [...text.matchAll(/HTTP\/1\.1 (\d{3}) /g)].map(([, code]) => Number(code)))
   assert.equal(

@@ -33,15 +33,15 @@ async function heardBy(socket: Socket): Promise<string> {
   return heard
 }
 
-test('a connection that never shakes hands is closed', async ({ api }) => {
+test('a connection without a TLS handshake is closed', async ({ api }) => {
   assert.is(await heardBy(connectTcp(api.port, '127.0.0.1')), '')
 })
 
-test('a connection that never asks is closed', async ({ api }) => {
+test('a connection without a request is closed', async ({ api }) => {
   await heardBy(await api.connect())
 })
 
-test('a head that trickles in is told that it is late', async ({ api }) => {
+test('slow headers time out', async ({ api }) => {
   const socket = await api.connect()
   socket.write('GET / HTTP/1.1\r\nhost: x\r\n')
   const trickle = setInterval(() => socket.writable && socket.write('x: y\r\n'), 50)
@@ -50,7 +50,7 @@ test('a head that trickles in is told that it is late', async ({ api }) => {
   assert.match(heard, /^HTTP\/1\.1 408 [\s\S]*"reason":"Timeout"/)
 })
 
-test('a body that trickles in is told that it is late, and is not stored', async ({ api }) => {
+test('a slow body times out and is not stored', async ({ api }) => {
   const socket = await api.connect()
   const body = JSON.stringify(unitBody('slow.service'))
   socket.write(`POST ${UNITS} HTTP/1.1\r\nhost: x\r\ncontent-length: ${body.length}\r\n\r\n${body.slice(0, -1)}`)
@@ -58,20 +58,20 @@ test('a body that trickles in is told that it is late, and is not stored', async
   assert.is((await api.ask('GET', `${UNITS}/slow.service`)).code, 404)
 })
 
-test('a connection that has been served and asks no more is closed', async ({ api }) => {
+test('an idle keep-alive connection is closed', async ({ api }) => {
   const socket = await api.connect()
   socket.write('GET /version HTTP/1.1\r\nhost: x\r\n\r\n')
   assert.match(await heardBy(socket), /^HTTP\/1\.1 200 /)
 })
 
-test('a watch may be silent for longer than any of these', async ({ api }) => {
+test('an idle watch outlasts these timeouts', async ({ api }) => {
   const watch = await watchOf(api, `${UNITS}?watch=1&timeoutSeconds=2`)
   const start = performance.now()
   assert.is(await within(5_000, watch.ended, 'the watch'), 'clean')
   assert.ok(performance.now() - start > 1_500)
 })
 
-test('two hundred connections that do nothing keep nobody out', async ({ api }) => {
+test('200 idle connections do not block other clients', async ({ api }) => {
   const { tls } = api.admin
   const lazy = Array.from({ length: 200 }, (_, n) => {
     const socket: Socket = n % 2 === 0 ? connectTcp(api.port, '127.0.0.1') : connectTls(tls as ConnectionOptions)
@@ -81,7 +81,7 @@ test('two hundred connections that do nothing keep nobody out', async ({ api }) 
   await within(5_000, Promise.all(lazy), 'all to be closed')
 })
 
-test('a request in flight is answered before the server has stopped', async () => {
+test('an in-flight request completes during shutdown', async () => {
   const api = await startApi({ limits })
   await api.ask('GET', '/version')
   const asked = Array.from({ length: 20 }, (_, n) => api.ask('POST', UNITS, { body: unitBody(`u${n}.service`) }))
@@ -96,7 +96,7 @@ test('a request in flight is answered before the server has stopped', async () =
   await within(3_000, closed, 'the stop')
 })
 
-test('a client that does not let go does not keep the server from stopping', async () => {
+test('a client that stays connected does not block shutdown', async () => {
   const api = await startApi({ limits })
   const socket = await api.connect()
   socket.on('error', () => undefined)

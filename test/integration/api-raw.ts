@@ -1,4 +1,4 @@
-/** A real API server on a free port of loopback, and requests to it byte by byte: no client library mends them. */
+/** A real API server on a free loopback port, and raw requests that no client library normalizes. */
 import { once } from 'node:events'
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
 import { Agent, type RequestOptions, request } from 'node:https'

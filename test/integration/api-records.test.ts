@@ -5,7 +5,7 @@ import * as assert from 'uvu/assert'
 import { until } from '../support/until.ts'
 import { type Answer, type Api, bindRole, type Caller, type Json, startApi, UNITS } from './api-raw.ts'
 
-const test = suite('what the server tells of itself')
+const test = suite('audit log, metrics and health')
 
 const CONFIG_MAPS = '/api/v1/namespaces/default/configmaps'
 
@@ -34,7 +34,7 @@ async function recorded(says: (line: Json) => boolean): Promise<Json> {
   return until(async () => read(), { what: 'the line of the audit log' })
 }
 
-test('every write is on record: who, for whom, what, with which result', async () => {
+test('every write is audited with its user, impersonator, object and result', async () => {
   const made = await post(
     CONFIG_MAPS,
     { metadata: { generateName: 'a-' } },
@@ -68,7 +68,7 @@ test('every write is on record: who, for whom, what, with which result', async (
   assert.is((await api.ask('GET', CONFIG_MAPS)).headers['audit-id'], undefined)
 })
 
-test('metrics count what was answered, and are for those who may read them', async () => {
+test('metrics count completed requests and require authorization', async () => {
   const total = async (labels: string) => {
     const { text } = await api.ask('GET', '/metrics')
     return Number(new RegExp(`^apiserver_request_total\\{${labels}\\} (\\d+)$`, 'm').exec(text)?.[1] ?? 0)

@@ -16,7 +16,7 @@ const test = suite('restarts')
 const made = async (api: Pick<Api, 'ask'>, name: string): Promise<Json> =>
   (await api.ask('POST', UNITS, { body: unitBody(name) })).body
 
-test('versions go on where they were, and a watch resumes from before the restart', async () => {
+test('resource versions continue after a restart, and a watch resumes across it', async () => {
   const dataDir = tempDir()
   const before = await startApi({ store: 'embedded', dataDir })
   const first = await made(before, 'a.service')
@@ -45,7 +45,7 @@ test('versions go on where they were, and a watch resumes from before the restar
   await after[Symbol.asyncDispose]()
 })
 
-test('pages begun before a restart end after it, all as of the first one’s version', async () => {
+test('a paginated list continues across a restart at the version of its first page', async () => {
   const dataDir = tempDir()
   const before = await startApi({ store: 'embedded', dataDir })
   for (const name of ['a', 'b', 'c', 'd', 'e']) await made(before, `${name}.service`)
@@ -83,7 +83,7 @@ test('UpdatePolicies of an earlier release are paused by the first start, and by
   assert.is(await isPaused(next), false)
 })
 
-test('what lies before the kept history is 410, for watches and for pages', async () => {
+test('watches and pages older than the retained history get 410', async () => {
   const dataDir = tempDir()
   const before = await startApi({ store: 'embedded', dataDir })
   for (const name of ['a', 'b', 'c']) await made(before, `${name}.service`)
@@ -124,7 +124,7 @@ async function startProcessServer(
   }
 }
 
-test('kill -9 under writes: every write that was acknowledged is there, as it was acknowledged', async () => {
+test('every acknowledged write survives kill -9', async () => {
   const dataDir = tempDir()
   const first = await startProcessServer(dataDir)
   const acknowledged = new Map<string, Json>()

@@ -10,7 +10,7 @@ import * as assert from 'uvu/assert'
 import { type Api, type Ask, JSON_PATCH, MERGE, STRATEGIC, startApi, UNITS, unitBody } from './api-raw.ts'
 import { APPLY, CONFIG_MAPS, POD, PODS, PROTOBUF, podBody, THERE } from './bad-requests/places.ts'
 
-const test = suite<{ api: Api }>('requests that keep busy')
+const test = suite<{ api: Api }>('expensive requests')
 
 /** Less than a machine's lease. Without their bounds these requests take minutes. */
 const LONGEST_STALL_MS = 5_000
@@ -192,7 +192,7 @@ async function stallOf(api: Api, { ask, with: sent, codes }: Busy): Promise<numb
 }
 
 for (const [title, request] of Object.entries(REQUESTS))
-  test(`${title}: it does not stop the others`, async ({ api }) => {
+  test(`${title}: other requests are not blocked`, async ({ api }) => {
     const stalls: number[] = []
     while (stalls.length < ATTEMPTS && !(Math.min(...stalls) < LONGEST_STALL_MS))
       stalls.push(await stallOf(api, request))

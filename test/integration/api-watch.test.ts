@@ -1,5 +1,5 @@
 /**
- * Watches over real TLS: what is told, when the head comes, how they end, and what a slow or lost client costs.
+ * Watches over TLS: events, response headers, termination, and slow or disconnected clients.
  */
 import { once } from 'node:events'
 import { connect } from 'node:tls'
@@ -31,7 +31,7 @@ const relabel = (api: Api, unit: Json, labels: Record<string, string | null>) =>
 const has = (reader: { events: readonly unknown[] }, events: number) =>
   until(() => reader.events.length >= events, { what: `${events} events` })
 
-test('the head comes at once, though nothing happens', async ({ api }) => {
+test('headers are sent before the first event', async ({ api }) => {
   const watch = await watchOf(api, `${UNITS}?watch=true&resourceVersion=999999`)
   const { statusCode, headers } = watch.response
   assert.equal(
@@ -42,7 +42,7 @@ test('the head comes at once, though nothing happens', async ({ api }) => {
   watch.close()
 })
 
-test('whatever is not "false" or "0" asks for a watch', async ({ api }) => {
+test('any watch value except "false" and "0" starts a watch', async ({ api }) => {
   const ask = async (value: string) => (await api.ask('GET', `${UNITS}?watch=${value}&timeoutSeconds=1`)).body?.kind
   const yes = ['true', 'True', 'TRUE', 't', '1', 'yes', '']
   assert.equal(
@@ -76,7 +76,7 @@ function socketOf(api: Api, query: string, protocols: string[] = []) {
   return { socket, told, ended }
 }
 
-test('a watch over WebSocket tells each event in a text frame of its own, and ends as it should', async ({ api }) => {
+test('a WebSocket watch sends one text frame per event and closes cleanly', async ({ api }) => {
   const unit = await made(api, { ws: 'x' })
   const watch = socketOf(api, 'watch=true&labelSelector=ws&timeoutSeconds=2')
   await until(() => watch.told.length === 1, { what: 'the first state' })
@@ -91,7 +91,7 @@ test('a watch over WebSocket tells each event in a text frame of its own, and en
   assert.equal(watch.told, [`ADDED ${name}`, `MODIFIED ${name}`, `DELETED ${name}`])
 })
 
-test('over WebSocket, too, what cannot be is refused, and one protocol is taken', async ({ api }) => {
+test('a WebSocket watch rejects invalid requests and accepts one subprotocol', async ({ api }) => {
   const one = socketOf(api, 'watch=1&timeoutSeconds=1', ['binary.k8s.io'])
   await once(one.socket, 'open')
   assert.is(one.socket.protocol, 'binary.k8s.io')
@@ -104,7 +104,7 @@ test('over WebSocket, too, what cannot be is refused, and one protocol is taken'
   assert.equal(await Promise.all(answers), ['closed 1000', 'refused 400', 'refused 400', 'refused 404'])
 })
 
-test('a version, zero and none: what came after it, or what there is first', async ({ api }) => {
+test('a watch starts after its resourceVersion, or with the current objects if it is 0 or unset', async ({ api }) => {
   const unit = await made(api, { rv: 'x' })
   const from = (version: string) => watchOf(api, `${UNITS}?watch=1&labelSelector=rv${version}`)
   const watches = await Promise.all([
@@ -131,7 +131,7 @@ test('a version, zero and none: what came after it, or what there is first', asy
   for (const watch of watches) watch.close()
 })
 
-test('objects come into a selection and leave it', async ({ api }) => {
+test('objects enter and leave a selector', async ({ api }) => {
   const unit = await made(api, { tier: 'fe' })
   const watch = await watchOf(
     api,
@@ -174,7 +174,7 @@ test('timeoutSeconds ends a watch cleanly, however large it is', async ({ api })
   long.close()
 })
 
-test('bookmarks come only if asked for, and one before the end', async ({ api }) => {
+test('bookmarks are sent only on request, including one before the end', async ({ api }) => {
   await made(api)
   const asked = await watchOf(
     api,
@@ -194,7 +194,7 @@ test('bookmarks come only if asked for, and one before the end', async ({ api })
   assert.is(bookmark?.object.metadata.resourceVersion, String(api.server.registry.feed.revision))
 })
 
-test('a list that streams says where its beginning ends', async ({ api }) => {
+test('a streaming list marks the end of its initial events', async ({ api }) => {
   await made(api)
   const watch = await watchOf(
     api,
@@ -206,7 +206,7 @@ test('a list that streams says where its beginning ends', async ({ api }) => {
   watch.close()
 })
 
-test('a version too old is told as an event, and the end is clean', async ({ api }) => {
+test('an expired resourceVersion is reported as an event before a clean end', async ({ api }) => {
   const unit = await made(api)
   for (let n = 0; n < 5; n++) await relabel(api, unit, { n: String(n) })
   const { registry } = api.server
@@ -224,7 +224,7 @@ test('a version too old is told as an event, and the end is clean', async ({ api
 
 const AS_TABLE = { headers: { accept: 'application/json;as=Table;v=v1;g=meta.k8s.io,application/json' } }
 
-test('a watch may be a Table: each event has one row, the first alone names the columns', async ({ api }) => {
+test('a Table watch has one row per event, and only the first defines the columns', async ({ api }) => {
   const unit = await made(api, { table: '1' })
   const { name, resourceVersion } = unit.metadata
   const from = (query: string) => watchOf(api, `${UNITS}?watch=1&labelSelector=table&${query}`, AS_TABLE)
@@ -264,7 +264,7 @@ test('HTTP/1.0 is served without chunks', async ({ api }) => {
   )
 })
 
-test('a first state of 30 MB reaches even a slow client whole, with what was written meanwhile', async () => {
+test('a slow client receives all 30 MB of initial events and the writes made meanwhile', async () => {
   const api = await startApi()
   const content = 'x'.repeat(250_000)
   for (let n = 0; n < 120; n++) await api.ask('POST', UNITS, { body: unitBody(`big${n}.service`, { content }) })
@@ -292,7 +292,7 @@ test('a first state of 30 MB reaches even a slow client whole, with what was wri
 /** The server itself follows Units, to know what machines may read and what is announced. */
 const OWN_WATCHERS = 2
 
-test('a watcher that reads nothing is cut, and costs no more than its bound until then', async () => {
+test('a watcher that stops reading is disconnected, and its buffer is bounded', async () => {
   const api = await startApi()
   const { cert, key } = api.admin.tls
   const socket = connect({ host: '127.0.0.1', port: api.port, ca: api.server.pki.caCertificate, cert, key })
@@ -312,7 +312,7 @@ test('a watcher that reads nothing is cut, and costs no more than its bound unti
   await api[Symbol.asyncDispose]()
 })
 
-test('a client that has gone is forgotten', async ({ api }) => {
+test('a disconnected watcher is removed', async ({ api }) => {
   const { watchers } = api.server.registry.feed.cache(Unit)
   await until(() => watchers.size === OWN_WATCHERS, { what: 'earlier watches to be forgotten' })
   const watches = await Promise.all(Array.from({ length: 20 }, () => watchOf(api, `${UNITS}?watch=1`)))
@@ -321,7 +321,7 @@ test('a client that has gone is forgotten', async ({ api }) => {
   await until(() => watchers.size === OWN_WATCHERS, { what: 'all to be forgotten' })
 })
 
-test('a hundred watchers hear every change, once, in order', async ({ api }) => {
+test('100 watchers receive every change once and in order', async ({ api }) => {
   const watches = await Promise.all(
     Array.from({ length: 100 }, () => watchOf(api, `${UNITS}?watch=1&labelSelector=crowd`)),
   )
@@ -337,7 +337,7 @@ test('a hundred watchers hear every change, once, in order', async ({ api }) => 
   }
 })
 
-test('when the server stops its watches end cleanly, with a bookmark for who asked', async () => {
+test('shutdown ends watches cleanly, with a bookmark if requested', async () => {
   const api = await startApi()
   const watch = await watchOf(api, `${UNITS}?watch=1`)
   const marked = await watchOf(api, `${UNITS}?watch=1&allowWatchBookmarks=true`)

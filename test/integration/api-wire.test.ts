@@ -1,13 +1,13 @@
 /**
- * What comes down the wire in shapes that proxies and servers have read differently before: each is refused as a whole, or
- * read in one way only. A second request hidden in the first is never carried out.
+ * Request smuggling: ambiguous framing is either rejected or has exactly one
+ * interpretation. A request hidden in another is never executed.
  */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { within } from '../support/within.ts'
 import { type Api, startApi } from './api-raw.ts'
 
-const test = suite<{ api: Api }>('on the wire')
+const test = suite<{ api: Api }>('HTTP framing')
 
 const PATH = '/api/v1/namespaces/default/configmaps'
 const BODY = '{"metadata":{"name":"smuggled"}}'
@@ -107,12 +107,12 @@ test('no host → 400', async ({ api }) => {
   assert.equal(codesIn(await spoken(api, 'GET /livez HTTP/1.1\r\n\r\n')), [400])
 })
 
-test('chunk extensions without end are refused', async ({ api }) => {
+test('unbounded chunk extensions are rejected', async ({ api }) => {
   const codes = codesIn(await spoken(api, chunked(`4;${'x'.repeat(100_000)}\r\nnull\r\n0\r\n\r\n`)))
   assert.equal(codes, [400])
 })
 
-test('the last of three thousand headers counts like the first', async ({ api }) => {
+test('the last of 3,000 headers is honored', async ({ api }) => {
   const many = Array.from({ length: 3_000 }, (_, at) => `x${at}: y`).join('\r\n')
   const heard = await spoken(
     api,
@@ -121,7 +121,7 @@ test('the last of three thousand headers counts like the first', async ({ api })
   assert.equal(codesIn(heard), [403])
 })
 
-test('requests in one piece are answered in their order, the slow and the quick', async ({ api }) => {
+test('pipelined requests are answered in order', async ({ api }) => {
   const names = Array.from({ length: 50 }, (_, at) => `p${at}`)
   const ask = (name: string): string[] => {
     const body = JSON.stringify({ metadata: { name } })
@@ -139,12 +139,12 @@ test('requests in one piece are answered in their order, the slow and the quick'
   )
 })
 
-test('requests in pieces of one byte are read as what they are', async ({ api }) => {
+test('requests sent one byte at a time are parsed correctly', async ({ api }) => {
   const text = `${post(`content-length: ${BODY.length}`, BODY)}${LAST}`
   assert.equal(codesIn(await spoken(api, ...text)), [201, 200])
 })
 
-test('at the end the server goes on', async ({ api }) => {
+test('the server is still healthy afterward', async ({ api }) => {
   assert.is((await api.ask('GET', '/livez')).code, 200)
 })
 

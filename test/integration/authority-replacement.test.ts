@@ -14,7 +14,7 @@ import { shownCertificate } from '../support/shown-certificate.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { until } from '../support/until.ts'
 
-const test = suite('replacing the authority of a fleet')
+const test = suite('CA rotation in a fleet')
 const CALLERS = 4
 const [configDir, agentDir, lateDir, newDir] = [tempDir(), tempDir(), tempDir(), tempDir()]
 /** The administrator's kubeconfig of before, as people carry it about. */
@@ -68,7 +68,7 @@ async function machineAs(kubeconfigPath: string, name: string): Promise<Machine>
 }
 const machineIssuer = () => new X509Certificate(readFileSync(join(configDir, 'pki/machine.crt'))).issuer
 
-test('both count from "replace" on: the machine renews, lines of before and after admit hosts', async () => {
+test('after "replace" both CAs are trusted: the machine renews, and old and new join commands work', async () => {
   copyFileSync(server.kubeconfig, carried)
   const [before, issuer] = [await run('token', 'create'), machineIssuer()]
   assert.match(await run('authority', 'replace'), /^the authority sha256:[0-9a-f]{64} signs from now on/)
@@ -80,19 +80,19 @@ test('both count from "replace" on: the machine renews, lines of before and afte
   await Promise.all([joinAs(before, 'm2', lateDir), joinAs(after, 'm3', newDir)])
 })
 
-test('who comes with a certificate of before is let in, and named', async () => {
+test('a client with an old certificate is accepted and reported', async () => {
   await machineAs(carried, 'm1')
   const isNamed = async () => /^user\/admin +old, \d+s ago$/m.test(await run('authority', 'status'))
   await until(isNamed, { what: 'the kubeconfig that was carried away', timeoutMs: 15_000 })
 })
 
-test('it is not finished while machines need the old one', async () => {
+test('the rotation cannot finish while machines need the old CA', async () => {
   const { code, stderr } = await flotilla(['authority', 'finish'], server)
   assert.is(code, 1)
   assert.match(stderr, /^error: m2, m3 still show certificates of the old authority: start the agent there/)
 })
 
-test('after "finish" the new one alone counts, the machine goes on, and no call has failed', async () => {
+test('after "finish" only the new CA is trusted, the machine keeps working, and no request has failed', async () => {
   const [issuer, old] = [machineIssuer(), readFileSync(server.kubeconfig, 'utf8')]
   assert.is(await run('authority', 'finish', '--force'), 'the old authority counts no more\n')
   assert.is(await issuerShown(), issuer)
@@ -116,7 +116,7 @@ test('after "finish" the new one alone counts, the machine goes on, and no call 
   )
 })
 
-test('a machine that missed it all joins again as it is; one that joined in between has nothing to do', async () => {
+test('a machine that missed the rotation can rejoin, and one that joined during it is unaffected', async () => {
   const machineOf = (folder: string, name: string) => machineAs(join(folder, 'kubeconfig'), name)
   assert.is((await machineOf(newDir, 'm3')).metadata.name, 'm3')
   const refusal = await machineOf(lateDir, 'm2').catch(String)

@@ -16,7 +16,7 @@ import { type FakeUnitDriver, openFakeDriver } from '../support/fake-driver.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { within } from '../support/within.ts'
 
-const test = suite('the end of a client certificate')
+const test = suite('client certificate expiry')
 const log = pino({ level: 'silent' })
 const LIFE_SECONDS = 3
 const stopping = new AbortController()
@@ -67,7 +67,7 @@ async function shortLived(): Promise<Agent> {
 }
 
 for (const [endpoint, port, stream, refusal] of ENDPOINTS)
-  test(`${endpoint}: an open stream ends with it, and a resumed session is refused`, async () => {
+  test(`${endpoint}: expiry closes an open stream and prevents session resumption`, async () => {
     const agent = await shortLived()
     const { answer } = await get(agent, port(), stream)
     assert.is(answer.statusCode, 200)

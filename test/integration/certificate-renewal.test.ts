@@ -1,4 +1,4 @@
-/** Certificates that last seconds are renewed while they are in use, and nobody notices. */
+/** Short-lived certificates are renewed while in use, without disruption. */
 import { KubeConfig } from '@kubernetes/client-node'
 import pino from 'pino'
 import { suite } from 'uvu'

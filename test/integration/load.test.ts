@@ -1,4 +1,4 @@
-/** `metrics.k8s.io`, made of what a real agent tells, beside one that is silent. */
+/** `metrics.k8s.io` with one real agent and one unresponsive agent. */
 import { once } from 'node:events'
 import { type AddressInfo, createServer, type Server } from 'node:net'
 import { suite } from 'uvu'
@@ -60,7 +60,7 @@ const refusalOf = (method: 'GET' | 'DELETE', path: string) =>
     (error: unknown) => (isApiError(error) ? error.code : error),
   )
 
-test('a machine that does not answer is left out, and not asked again at once', async () => {
+test('an unresponsive machine is omitted and not queried again immediately', async () => {
   assert.equal(await namesIn('nodes'), ['m1'])
   const asked = callers
   assert.equal(await namesIn('nodes'), ['m1'])
@@ -68,13 +68,13 @@ test('a machine that does not answer is left out, and not asked again at once', 
   assert.is(await refusalOf('GET', `${METRICS}/nodes/mute`), 404)
 })
 
-test('a machine tells what it has, and what of that is set aside', async () => {
+test('machine metrics include capacity and requests', async () => {
   const { usage, capacity, requests } = await get(`${METRICS}/nodes/m1`)
   assert.equal(requests, { cpu: '500m', memory: '128Mi' })
   assert.ok(quantityNumber(capacity.cpu) >= 1 && quantityNumber(capacity.memory) > quantityNumber(usage.memory))
 })
 
-test('units are selected, shown as rows, and only read', async () => {
+test('unit metrics support selectors and tables and are read-only', async () => {
   assert.equal(await namesIn('units?labelSelector=app%3Dweb'), ['web.service'])
   assert.equal(await namesIn('units?fieldSelector=metadata.name%3Ddb.service'), ['db.service'])
   const { columnDefinitions, rows } = await get(`${METRICS}/units/web.service`, TABLE_ACCEPT)
@@ -88,7 +88,7 @@ test('units are selected, shown as rows, and only read', async () => {
   assert.is(await refusalOf('GET', `${METRICS}/units/none.service`), 404)
 })
 
-test('the summary behind it has disk and network, and stands alone behind the proxy', async () => {
+test('the stats summary includes disk and network and is the only path that the proxy serves', async () => {
   const proxy = '/api/v1/nodes/m1/proxy'
   const { node, units }: StatsSummary = await get(`${proxy}/stats/summary`)
   assert.is(node.nodeName, 'm1')
@@ -98,7 +98,7 @@ test('the summary behind it has disk and network, and stands alone behind the pr
   for (const path of ['', '/log', '/units/web.service/action']) assert.is(await refusalOf('GET', proxy + path), 404)
 })
 
-test('a quarter of an hour is remembered of machines and units, and told from a moment on', async () => {
+test('machines and units have 15 minutes of history, which can be filtered by time', async () => {
   const path = `${METRICS}/units/web.service/history`
   await until(async () => (await get(path)).series.cpu.length > 0, { what: 'a point', timeoutMs: 40_000 })
   const { kind, metadata, stepSeconds, end, series } = await get(path)
@@ -110,14 +110,14 @@ test('a quarter of an hour is remembered of machines and units, and told from a 
   assert.ok(machine.capacity.memory > machine.series.memory.at(-1) && machine.capacity.disk > 0)
 })
 
-test('a history that cannot be had is refused with the reason', async () => {
+test('a request for unavailable history fails with the reason', async () => {
   assert.is(await refusalOf('GET', `${METRICS}/units/web.service/history?since=yesterday`), 400)
   assert.is(await refusalOf('GET', `${METRICS}/units/none.service/history`), 404)
   assert.is(await refusalOf('GET', `${METRICS}/nodes/mute/history`), 503)
   assert.is(await refusalOf('DELETE', `${METRICS}/nodes/m1/history`), 405)
 })
 
-test('who may look may see load, and reaches no agent', async () => {
+test('viewers can read metrics but cannot reach an agent', async () => {
   const roleRef = { apiGroup: 'rbac.authorization.k8s.io', kind: 'ClusterRole', name: 'view' }
   const subjects = [{ apiGroup: roleRef.apiGroup, kind: 'User', name: 'vera' }]
   await fleet.client.create(ClusterRoleBinding, { metadata: { name: 'vera' }, roleRef, subjects })

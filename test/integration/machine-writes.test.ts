@@ -1,10 +1,10 @@
-/** What a machine may write, row by row through each of the doors that it has: its own, and what runs on it. */
+/** Through each API, a machine can write only its own objects and those of its workloads. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MACHINES_GROUP } from '../../api-server/auth/identity.ts'
 import { type Api, type Caller, MACHINES, MERGE, RBAC, startApi, UNITS, unitBody } from './api-raw.ts'
 
-const test = suite('what a machine may write')
+const test = suite('write permissions of machines')
 
 const FLOTILLA = '/apis/flotilla.dev/v1'
 const SUBNETS = `${FLOTILLA}/subnets`
@@ -190,7 +190,7 @@ rows('fleet', [
   ['an end of a unit', `DELETE ${FLEET}/units/on-m2.service`, undefined, 403],
 ])
 
-test('a refusal through etcd v2 has its form, and says in a sentence why', async () => {
+test('a denial through etcd v2 uses the etcd format and gives the reason', async () => {
   const lease = await ask(`PUT ${NETWORK}/subnets/10.1.2.0-24`, LEASE)
   const { cause, ...rest } = lease.body
   assert.equal(rest, { errorCode: 110, message: 'The request requires user authentication', index: 0 })
@@ -199,19 +199,19 @@ test('a refusal through etcd v2 has its form, and says in a sentence why', async
   assert.is(turn.body.cause, 'machine m1 may only take and give back its own turn to reboot')
 })
 
-test("the end of a pod that somebody deletes is its machine's to say", async () => {
+test('a machine can confirm the deletion of its own pod', async () => {
   assert.is((await api.ask('DELETE', `${CORE}/pods/on-m1`)).code, 200)
   assert.is((await ask(`DELETE ${CORE}/pods/on-m1`, { gracePeriodSeconds: 0 })).code, 200)
   assert.is((await api.ask('GET', `${CORE}/pods/on-m1`)).code, 404)
 })
 
-test("a subnet that is leased through a key is known as that machine's", async () => {
+test('a subnet leased through an etcd key is attributed to the machine', async () => {
   await ask(`PUT ${NETWORK}/subnets/10.1.5.0-24?prevExist=false`, LEASE)
   const { spec } = (await api.ask('GET', `${SUBNETS}/10.1.5.0-24`)).body
   assert.equal(spec, { cidr: '10.1.5.0/24', parent: 'flannel', publicIP: '192.0.2.1', machineName: 'm1' })
 })
 
-test('what is bound to all machines they may do through every door', async () => {
+test('a role bound to all machines applies through every API', async () => {
   const role = (name: string, resource: string) => ({
     metadata: { name },
     rules: [{ verbs: ['create', 'update', 'delete', 'list'], apiGroups: ['flotilla.dev'], resources: [resource] }],

@@ -1,4 +1,4 @@
-/** People of an OpenID provider use kubectl: with a plugin that logs them in, and for as long as their id token counts. */
+/** OIDC users run kubectl through a login plugin, until their ID token expires. */
 import { chmodSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
@@ -9,7 +9,7 @@ import { flotilla, type Product, startProduct } from '../support/product.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { until } from '../support/until.ts'
 
-const test = suite('people of an OpenID provider')
+const test = suite('OIDC users')
 const folder = tempDir()
 const caFile = join(folder, 'provider.pem')
 let openId: OpenId
@@ -55,13 +55,13 @@ function loggedIn(name: string, token: string): string {
   return kubeconfig
 }
 
-test('while the provider is away everybody else is served, and the server says what is missing', async () => {
+test('a provider outage is reported and does not affect other users', async () => {
   const { code, stdout } = await kubectl(server.kubeconfig, 'get', '--raw', '/readyz?verbose')
   assert.is(code, 0)
   assert.match(stdout, /^\[\+\]oidc ok, but https:\S+openid-configuration: /m)
 })
 
-test('who logged in has the rights of their groups, and no group makes a master', async () => {
+test('a user has the permissions of their groups, but never system:masters', async () => {
   openId.away = false
   const anna = loggedIn('anna', await openId.login('anna'))
   const bind = ['create', 'clusterrolebinding', 'ops', '--clusterrole=edit', '--group=oidc:ops']
@@ -73,7 +73,7 @@ test('who logged in has the rights of their groups, and no group makes a master'
   assert.match((await kubectl(bob, 'get', 'configmaps')).stderr, /has not verified the address|must be logged in/)
 })
 
-test('flags that do not make a whole are told in a sentence', async () => {
+test('incomplete OIDC flags produce a clear error', async () => {
   const refused = async (...flags: readonly string[]) =>
     (await flotilla(['server', '--data-dir', tempDir(), '--listen', '127.0.0.1:0', ...flags], server)).stderr
   assert.match(await refused('--oidc-issuer-url=http://a.example'), /An https URL without user/)

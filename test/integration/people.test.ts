@@ -1,4 +1,4 @@
-/** What people do to objects, as kubectl shows it afterwards, and what it tells them before. */
+/** User action Events and dry-run predictions, as kubectl shows them. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import pino from 'pino'
@@ -15,7 +15,7 @@ import { tempDir } from '../support/temp-dir.ts'
 import { until } from '../support/until.ts'
 
 const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
-const test = suite('people')
+const test = suite('user actions')
 const [client] = await kubectls()
 if (!client) throw new Error('there is no kubectl')
 const kubectl = bindKubectl(client, () => server.kubeconfigPath)
@@ -53,7 +53,7 @@ async function told(count: number): Promise<string[]> {
   return lines.toSorted()
 }
 
-test('events tell who did what, and nothing of dry runs, of tokens and of what changed nothing', async () => {
+test('Events record user actions, except dry runs, tokens and no-op writes', async () => {
   await kubectl.given(WEB, 'apply', '-f', '-')
   await kubectl.given(WEB, 'apply', '-f', '-')
   await kubectl.given(WEB.replace('sleep 1', 'sleep 2'), 'apply', '--dry-run=server', '-f', '-')
@@ -79,7 +79,7 @@ test('events tell who did what, and nothing of dry runs, of tokens and of what c
   ])
 })
 
-test('a dry run tells what would start, restart and stop, and nothing else does', async () => {
+test('only a dry run reports what would start, restart and stop', async () => {
   const dry = async (...args: readonly string[]) => (await kubectl.ends(...args, '--dry-run=server')).stderr.trim()
   const file = join(tempDir(), 'web.yaml')
   const apply = (text: string, ...args: readonly string[]) => {

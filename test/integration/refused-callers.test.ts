@@ -1,4 +1,4 @@
-/** Whoever is refused or cut off is on record: when, from where, what they said of themselves, and why. Never their token. */
+/** The audit log records the time, address, claimed identity and reason of each rejection, but never the token. */
 import { generateKeyPairSync } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { connect as connectTcp } from 'node:net'
@@ -12,7 +12,7 @@ import { tempDir } from '../support/temp-dir.ts'
 import { until } from '../support/until.ts'
 import { type Answer, type Api, type Ask, type Json, LEASES, MACHINES, MERGE, startApi, UNITS } from './api-raw.ts'
 
-const test = suite('refused callers are on record')
+const test = suite('auditing of rejected clients')
 const ACCOUNTS = '/api/v1/namespaces/default/serviceaccounts'
 const limits = { headersMs: 300, requestMs: 600, checkEveryMs: 100 }
 let api: Api
@@ -54,7 +54,7 @@ async function forged(alg: string, key: Parameters<SignJWT['sign']>[0], kid = 't
 
 const TOKENS: Readonly<Record<string, readonly [token: () => Promise<string> | string, why: RegExp, claimed: object]>> =
   {
-    'a token that ended': [() => sign(holder, { issuedMs: 0 }), /the token ended at 1970/, { alg: 'ES256' }],
+    'a token that ended': [() => sign(holder, { issuedMs: 0 }), /the token expired at 1970/, { alg: 'ES256' }],
     'a token of an unknown key': [
       () => forged('ES256', generateKeyPairSync('ec', { namedCurve: 'P-256' }).privateKey),
       /was not signed by this installation/,
@@ -77,7 +77,7 @@ const TOKENS: Readonly<Record<string, readonly [token: () => Promise<string> | s
       { sub: 'system:serviceaccount:default:gone' },
     ],
     'a token that was revoked': [() => 'abcdef.0123456789abcdef', /mistyped or revoked/, { token: 'abcdef' }],
-    'what is no token': [() => 'secret-password', /none that is known here/, { token: 'of no known form' }],
+    'what is no token': [() => 'secret-password', /format is not recognized/, { token: 'of no known form' }],
   }
 
 for (const [what, [make, why, claimed]] of Object.entries(TOKENS))
@@ -103,7 +103,7 @@ function askWith(token: string, ask: Ask = {}): Promise<Answer> {
   return api.ask('GET', UNITS, { ...ask, as: caller, headers: { authorization: `Bearer ${token}` } })
 }
 
-test('a certificate of another authority, and one that has ended', async () => {
+test('foreign and expired certificates are audited', async () => {
   const stranger = await openPki(tempDir())
   const foreign = api.caller(await stranger.issueClient({ commonName: 'admin', organizations: ['system:masters'] }))
   assert.is((await api.ask('GET', UNITS, { as: foreign })).code, 401)
@@ -113,11 +113,11 @@ test('a certificate of another authority, and one that has ended', async () => {
   assert.is((await api.ask('GET', UNITS, { as: old })).code, 401)
   assert.match(
     (await recorded((each) => /CN=old/.test(each.claimed?.certificate ?? ''), 'the old one')).why,
-    /has ended/,
+    /has expired/,
   )
 })
 
-test("a machine that reaches for another's objects", async () => {
+test('a machine that accesses objects of another machine is audited', async () => {
   const admitted = await api.server.pki.issueClient({ commonName: 'machine:m1', organizations: ['flotilla:machines'] })
   await api.ask('POST', MACHINES, { body: { metadata: { name: 'm1' } } })
   const status = { status: { keyHashes: [admitted.keyHash] } }
@@ -133,7 +133,7 @@ test("a machine that reaches for another's objects", async () => {
   )
 })
 
-test('a body over the limit, a slow body, slow headers, and what is no TLS', async () => {
+test('oversized bodies, timeouts and TLS failures are audited', async () => {
   assert.is((await api.ask('POST', UNITS, { body: Buffer.alloc(4 * 1024 * 1024, ' ') })).code, 413)
   assert.is((await recorded((each) => each.code === 413, 'the large body')).user, 'admin')
   const slowBody = await api.connect()
@@ -149,7 +149,7 @@ test('a body over the limit, a slow body, slow headers, and what is no TLS', asy
   const plain = connectTcp(api.port, '127.0.0.1')
   plain.on('error', () => undefined).resume()
   plain.write('GET / HTTP/1.1\r\n\r\n')
-  assert.match((await recorded((each) => /no TLS/.test(each.why ?? ''), 'no TLS')).source, /^127\./)
+  assert.match((await recorded((each) => /TLS handshake failed/.test(each.why ?? ''), 'no TLS')).source, /^127\./)
 })
 
 test('a flood from one address becomes a few lines', async () => {

@@ -1,4 +1,4 @@
-/** Whoever is taken out of the fleet is out: what they hold open ends, and nobody else notices. */
+/** Revoking a credential closes its open streams and affects no other client. */
 import { once } from 'node:events'
 import type { IncomingMessage } from 'node:http'
 import { Agent, get, type RequestOptions } from 'node:https'
@@ -16,7 +16,7 @@ import { within } from '../support/within.ts'
 import { NAMESPACES, UNITS, WatchReader } from './api-raw.ts'
 import { startFleet, type TestFleet } from './cli/fleet.ts'
 
-const test = suite('removed callers')
+const test = suite('revoked clients')
 const WATCH = `${NAMESPACES}?watch=true`
 const MACHINE_WATCH = `${UNITS}?watch=true&allowWatchBookmarks=true`
 let fleet: TestFleet
@@ -66,7 +66,7 @@ async function program(serviceaccount: Bound, secret?: Bound): Promise<RequestOp
 const CALLERS: Readonly<
   Record<string, readonly [path: string, () => Promise<[RequestOptions, () => Promise<unknown>]>, RegExp]>
 > = {
-  'a user who is removed': [WATCH, anna, /this access was taken back/],
+  'a user who is removed': [WATCH, anna, /not valid or was revoked/],
   'a program whose account is deleted': [
     WATCH,
     async () => {
@@ -110,7 +110,7 @@ async function adminCertificate(): Promise<RequestOptions> {
   return { cert, key }
 }
 
-test('logs that a removed user follows, and commands that run for them, end too', async () => {
+test('the log and exec streams of a removed user are closed', async () => {
   const content = '[Service]\nExecStart=/bin/sh -c "echo here; sleep infinity"\n'
   await fleet.client.create(Unit, { metadata: { name: 'talks.service' }, spec: { content, machineName: 'm1' } })
   await until(async () => (await fleet.client.get(Unit, 'talks.service')).status?.systemd?.activeState === 'active', {

@@ -1,4 +1,4 @@
-/** A program's way in with a real kubectl: an account, a right, a token, and no way in once the account is gone. */
+/** ServiceAccount tokens with a real kubectl, from creation to revocation. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import pino from 'pino'
@@ -38,7 +38,7 @@ function showing(token: string): BoundKubectl {
   return bindKubectl(client, () => kubeconfig)
 }
 
-test('a program does what its account may, until the account is deleted', async () => {
+test('a token has the permissions of its ServiceAccount until that is deleted', async () => {
   await admin('create', 'serviceaccount', 'robot')
   await admin('create', 'rolebinding', 'robot-edits', '--clusterrole=edit', '--serviceaccount=default:robot')
   const robot = showing(await admin('create', 'token', 'robot', '--duration=1h'))
@@ -51,7 +51,7 @@ test('a program does what its account may, until the account is deleted', async 
   assert.match(stderr, /must be logged in|ServiceAccount default\/robot .* was deleted/)
 })
 
-test('a token that is bound to a Secret ends with it, and others can ask whose it is', async () => {
+test('a token bound to a Secret can be reviewed and is revoked with the Secret', async () => {
   await admin('create', 'serviceaccount', 'guest')
   await admin('create', 'secret', 'generic', 'door')
   const bound = ['--bound-object-kind=Secret', '--bound-object-name=door', '--audience=vault'] as const
@@ -90,7 +90,7 @@ test('a token is bound only to a Pod that runs as the account', async () => {
   assert.is((await program.ends('auth', 'whoami')).code, 1)
 })
 
-test('what cannot be is refused in the words of a kube-apiserver', async () => {
+test('invalid token requests get the errors of kube-apiserver', async () => {
   const refused = async (...args: readonly string[]) => (await admin.ends('create', 'token', ...args)).stderr
   assert.match(await refused('nobody'), 'serviceaccounts "nobody" not found')
   assert.match(

@@ -1,4 +1,4 @@
-/** What the checks of the Pod Security Standards share. Their messages are kube-apiserver's, which users search for. */
+/** Helpers for the Pod Security Standards checks. Messages match kube-apiserver's, which users search for. */
 import type { PodSpec } from '../../../crds/core/pod/spec.ts'
 
 export type Container = PodSpec['containers'][number]

@@ -1,4 +1,4 @@
-/** Questions to an OpenID provider: over TLS, with a deadline, and with answers of a bounded length. */
+/** HTTPS requests to an OpenID provider, with a deadline and a response size limit. */
 import type { IncomingMessage } from 'node:http'
 import { request } from 'node:https'
 
@@ -7,74 +7,49 @@ const MAX_DOCUMENT_BYTES = 1024 * 1024
 
 export interface ProviderPlace {
   readonly issuerUrl: string
-  /** Authorities (PEM) of its certificate; the well-known ones unless given. */
+  /** PEM CA bundle for the provider. Defaults to the public CAs. */
   readonly ca?: string | undefined
 }
 
-/** What it says of itself. Rejects where it calls itself something else. */
+/** Fetches the discovery document. Rejects if it names another issuer. */
 export async function discover({ issuerUrl, ca }: ProviderPlace): Promise<Readonly<Record<string, unknown>>> {
   const about = `${issuerUrl.replace(/\/$/, '')}/.well-known/openid-configuration`
   const found = await askProvider(about, ca)
   if (found.issuer === issuerUrl) return found
-  throw new Error(`it calls itself ${JSON.stringify(found.issuer)}: --oidc-issuer-url must say the same`)
+  throw new Error(`the provider reports the issuer ${JSON.stringify(found.issuer)}; --oidc-issuer-url must match it`)
 }
 
-/** One of the addresses that its description names. */
+/** Reads an HTTPS endpoint from the discovery document. */
 export function endpointIn(description: Readonly<Record<string, unknown>>, name: string): string {
   const url = description[name]
   if (typeof url === 'string' && url.startsWith('https://')) return url
-  throw new Error(`${String(description.issuer)} names no https address as its ${name}`)
+  throw new Error(`${String(description.issuer)} has no HTTPS URL as its ${name}`)
 }
 
-/** Posts `form` where there is one. Rejects, with the address, where no JSON object comes; with a ProviderRefusal for a no. */
-export async function askProvider(
-  url: string,
-  ca: string | undefined,
-  form?: Readonly<Record<string, string>>,
-): Promise<Readonly<Record<string, unknown>>> {
+/** GETs a JSON object. Errors include the URL. */
+export async function askProvider(url: string, ca: string | undefined): Promise<Readonly<Record<string, unknown>>> {
   const signal = AbortSignal.timeout(DEADLINE_MS)
   try {
-    const response = await send(new URL(url), { ca, signal }, form)
+    const response = await send(new URL(url), { ca, signal })
     const text = await textOf(response)
-    if (response.statusCode !== 200) throw new ProviderRefusal(response.statusCode ?? 0, text)
+    if (response.statusCode !== 200) throw new Error(`responded with status ${response.statusCode}`)
     const value: unknown = JSON.parse(text)
     if (typeof value === 'object' && value !== null) return value as Readonly<Record<string, unknown>>
-    throw new Error('answered with no JSON object')
+    throw new Error('the response is not a JSON object')
   } catch (cause) {
-    if (cause instanceof ProviderRefusal && form !== undefined) throw cause
-    const why = signal.aborted ? `no answer within ${DEADLINE_MS / 1000} s` : (cause as Error).message
+    const why = signal.aborted ? `no response within ${DEADLINE_MS / 1000} s` : (cause as Error).message
     throw new Error(`${url}: ${why}`, { cause })
-  }
-}
-
-export class ProviderRefusal extends Error {
-  constructor(code: number, text: string) {
-    super(`answered ${code}${reasonIn(text)}`)
-  }
-}
-
-/** As OAuth has it: `{"error":"invalid_grant","error_description":"…"}`. */
-function reasonIn(text: string): string {
-  try {
-    const { error, error_description: description = error } = JSON.parse(text) as Record<string, unknown>
-    return typeof description === 'string' ? `: ${description.slice(0, 200)}` : ''
-  } catch {
-    return ''
   }
 }
 
 function send(
   url: URL,
   options: { readonly ca: string | undefined; readonly signal: AbortSignal },
-  form: Readonly<Record<string, string>> | undefined,
 ): Promise<IncomingMessage> {
-  const headers = {
-    accept: 'application/json',
-    ...(form && { 'content-type': 'application/x-www-form-urlencoded' }),
-  }
   return new Promise((resolve, reject) => {
-    const asked = request(url, { agent: false, method: form ? 'POST' : 'GET', headers, ...options }, resolve)
-    asked.on('error', reject).end(form && new URLSearchParams(form).toString())
+    request(url, { agent: false, headers: { accept: 'application/json' }, ...options }, resolve)
+      .on('error', reject)
+      .end()
   })
 }
 
@@ -83,7 +58,7 @@ async function textOf(response: IncomingMessage): Promise<string> {
   let bytes = 0
   for await (const piece of response as AsyncIterable<Buffer>) {
     bytes += piece.length
-    if (bytes > MAX_DOCUMENT_BYTES) throw new Error(`answered with more than ${MAX_DOCUMENT_BYTES} bytes`)
+    if (bytes > MAX_DOCUMENT_BYTES) throw new Error(`the response is larger than ${MAX_DOCUMENT_BYTES} bytes`)
     pieces.push(piece)
   }
   return Buffer.concat(pieces).toString()

@@ -1,6 +1,6 @@
 /**
- * People whom an OpenID Connect provider vouches for: they show the id token that it signed for them. Read as a
- * kube-apiserver reads it, with one difference: nobody whom the provider names becomes a part of the system.
+ * Authenticates OpenID Connect ID tokens as kube-apiserver does, except that the provider cannot assert system users or
+ * groups.
  */
 import type { JWTPayload } from 'jose'
 import { TokenRefusal } from '../bearer.ts'
@@ -12,25 +12,25 @@ export interface OidcOptions extends Pick<ProviderOptions, 'issuerUrl' | 'ca'> {
   readonly clientId: string
   readonly usernameClaim: string
   readonly usernamePrefix: string
-  /** Undefined: the provider names no groups. */
+  /** If undefined, tokens carry no groups. */
   readonly groupsClaim: string | undefined
   readonly groupsPrefix: string
-  /** Claims that must be there, with these values. */
+  /** Claims that must be present with these values. */
   readonly requiredClaims: Readonly<Record<string, string>>
   readonly signingAlgs: readonly string[]
 }
 
 export interface IdTokens {
-  /** Whether a JWT says that it comes from the provider. */
+  /** Whether the JWT's unverified issuer is the provider. */
   isFromProvider(token: string): boolean
-  /** At once for a token that was read before. Rejects with a TokenRefusal. */
+  /** Synchronous for a cached token. Rejects with a TokenRefusal. */
   read(token: string, nowMs: number): Credential | Promise<Credential>
   readonly provider: Pick<Provider, 'start' | 'failure'>
 }
 
-/** The clocks of server and provider may differ by so much. */
+/** Tolerated clock skew between server and provider. */
 const LEEWAY_SECONDS = 60
-/** Some providers date tokens ahead, and Kubernetes bears with as much. */
+/** Some providers issue tokens that are not yet valid. Kubernetes has the same tolerance. */
 const EARLY_SECONDS = 300
 
 export function createIdTokens(options: OidcOptions, about: Pick<ProviderOptions, 'log' | 'nowMs'>): IdTokens {
@@ -62,7 +62,7 @@ export function createIdTokens(options: OidcOptions, about: Pick<ProviderOptions
   }
 }
 
-/** Not checked: who says something else than the truth here is refused by whoever checks. */
+/** Unverified. It only selects the verifier, which rejects a false issuer. */
 function issuerOf(token: string): unknown {
   try {
     return (JSON.parse(Buffer.from(token.split('.')[1] ?? '', 'base64url').toString()) as JWTPayload | null)?.iss
@@ -75,35 +75,35 @@ const refuse = (why: string): TokenRefusal => new TokenRefusal(`Unauthorized: ${
 const AGAIN = 'log in with your provider again'
 
 const hasEnded = ({ exp = 0 }: JWTPayload) =>
-  refuse(`the id token ended at ${new Date(exp * 1000).toISOString()}: ${AGAIN}`)
+  refuse(`the ID token expired at ${new Date(exp * 1000).toISOString()}; ${AGAIN}`)
 
-/** What jose says is told by its codes; anything else is no refusal, but a fault. */
+/** Converts jose's validation errors to a TokenRefusal. Other errors pass through. */
 function refusalOf(error: unknown, { clientId, signingAlgs }: OidcOptions): unknown {
   if (error instanceof ProviderAway)
-    return refuse(`the provider of this id token cannot be asked for its keys now (${error.message}): try again later`)
+    return refuse(`failed to fetch the keys of the OpenID provider (${error.message}); try again later`)
   const { code, claim, payload = {} } = error as { code?: string; claim?: string; payload?: JWTPayload }
   if (!code?.startsWith('ERR_J')) return error
   if (code === 'ERR_JWT_EXPIRED') return hasEnded(payload)
   if (code === 'ERR_JOSE_ALG_NOT_ALLOWED')
-    return refuse(`only id tokens signed with ${signingAlgs.join(', ')} count here (--oidc-signing-algs)`)
-  if (claim === 'aud') return refuse(`the id token is for ${[payload.aud].flat().join(', ')}, not for ${clientId}`)
-  if (claim === 'nbf') return refuse('the id token does not count yet: compare the clocks of the hosts')
-  if (claim !== undefined) return refuse(`the id token lacks a good claim "${claim}"`)
-  return refuse(`the id token was not signed with a key of its provider: ${AGAIN}`)
+    return refuse(`only ID tokens signed with ${signingAlgs.join(', ')} are accepted (--oidc-signing-algs)`)
+  if (claim === 'aud') return refuse(`the ID token is for ${[payload.aud].flat().join(', ')}, not for ${clientId}`)
+  if (claim === 'nbf') return refuse('the ID token is not valid yet; check the clocks of the hosts')
+  if (claim !== undefined) return refuse(`the ID token has a missing or invalid claim "${claim}"`)
+  return refuse(`the ID token was not signed with a key of its provider; ${AGAIN}`)
 }
 
 /** Throws a TokenRefusal. */
 export function identityOf(claims: JWTPayload, options: Omit<OidcOptions, 'issuerUrl' | 'clientId'>): Identity {
   const { usernameClaim, usernamePrefix, requiredClaims } = options
   const name = claims[usernameClaim]
-  if (typeof name !== 'string' || name === '') throw refuse(`the id token has no text as its claim "${usernameClaim}"`)
+  if (typeof name !== 'string' || name === '')
+    throw refuse(`the ID token's claim "${usernameClaim}" must be a non-empty string`)
   if (usernameClaim === 'email' && (claims.email_verified ?? true) !== true)
     throw refuse(`the provider has not verified the address ${JSON.stringify(name)} (email_verified)`)
   for (const [claim, value] of Object.entries(requiredClaims))
-    if (claims[claim] !== value) throw refuse(`the id token lacks the claim "${claim}" with the value that is required`)
+    if (claims[claim] !== value) throw refuse(`the ID token's claim "${claim}" does not have the required value`)
   const user = usernamePrefix + name
-  if (isSystemName(user))
-    throw refuse(`${JSON.stringify(user)} is a name of the system: it needs --oidc-username-prefix`)
+  if (isSystemName(user)) throw refuse(`${JSON.stringify(user)} is a reserved system name; set --oidc-username-prefix`)
   return {
     user,
     groups: [...groupsOf(claims, options), AUTHENTICATED_GROUP],
@@ -111,13 +111,13 @@ export function identityOf(claims: JWTPayload, options: Omit<OidcOptions, 'issue
   }
 }
 
-/** Groups with names of the system are left out. */
+/** Drops groups with reserved system names. */
 function groupsOf(
   claims: JWTPayload,
   { groupsClaim, groupsPrefix }: Pick<OidcOptions, 'groupsClaim' | 'groupsPrefix'>,
 ) {
   const groups = [(groupsClaim && claims[groupsClaim]) || []].flat()
   if (groups.some((group) => typeof group !== 'string'))
-    throw refuse(`the id token's claim "${groupsClaim}" is no list of names`)
+    throw refuse(`the ID token's claim "${groupsClaim}" must be a list of strings`)
   return (groups as string[]).map((group) => groupsPrefix + group).filter((group) => !isSystemName(group))
 }

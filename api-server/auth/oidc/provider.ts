@@ -1,14 +1,13 @@
 /**
- * The provider's public keys, as its discovery document names them. They are fetched when the server starts, when a token
- * names a key that is not known, and again after a while; but however many tokens come, not more often than every
- * RETRY_MS. While the provider is away its last keys go on counting.
+ * Caches the provider's public keys (JWKS). They are fetched at startup, when a token names an unknown key, and when
+ * they are stale, but at most once per RETRY_MS. The last keys stay valid while the provider is unreachable.
  */
 import type { JSONWebKeySet, JWTVerifyGetKey } from 'jose'
 import type { Logger } from 'pino'
 import { askProvider, discover, endpointIn, type ProviderPlace } from './ask-provider.ts'
 
 const RETRY_MS = 10_000
-/** A key that the provider takes back counts no longer than this. */
+/** Cache lifetime of the keys, which bounds how long a revoked key is accepted. */
 export const KEYS_LAST_MS = 600_000
 
 export interface ProviderOptions extends ProviderPlace {
@@ -18,7 +17,7 @@ export interface ProviderOptions extends ProviderPlace {
 }
 
 export class Provider {
-  /** For jose. Rejects, in a sentence, where the key cannot be had. */
+  /** The key resolver for jose. Rejects if the key is unavailable. */
   readonly keyOf: JWTVerifyGetKey = async (header, token) => {
     if (this.#keys === undefined) await this.#load()
     else if (this.#nowMs() - this.#loadedMs > KEYS_LAST_MS) void this.#load()
@@ -43,12 +42,12 @@ export class Provider {
     this.#nowMs = options.nowMs ?? (() => performance.now())
   }
 
-  /** Why its keys could not be fetched when that was last tried; undefined where they could. */
+  /** The error of the last fetch, if it failed. */
   get failure(): string | undefined {
     return this.#failure
   }
 
-  /** Fetches the keys before anybody needs them, so that a wrong option is told of when the server starts. */
+  /** Prefetches the keys, so that a misconfiguration is logged at startup. */
   start(): void {
     void this.#load()
   }
@@ -76,15 +75,12 @@ export class Provider {
       const { createLocalJWKSet } = await import('jose/jwks/local')
       this.#keys = createLocalJWKSet(jwks)
       this.#loadedMs = this.#nowMs()
-      if (this.#failure !== undefined) log.info({ issuerUrl }, 'the OpenID provider is there again')
+      if (this.#failure !== undefined) log.info({ issuerUrl }, 'the OpenID provider is reachable again')
       this.#failure = undefined
     } catch (error) {
       const why = (error as Error).message
       if (this.#failure === undefined)
-        log.warn(
-          { issuerUrl, why },
-          'the OpenID provider cannot be asked for its keys; will retry when they are needed',
-        )
+        log.warn({ issuerUrl, why }, 'failed to fetch the keys of the OpenID provider; will retry when they are needed')
       this.#failure = why
     }
   }

@@ -1,4 +1,4 @@
-/** All that decides together: the fixed roles of our own parts first, then what RBAC objects grant on top of them. */
+/** Combines the fixed component roles, the machine authorizer and RBAC, in that order. */
 import {
   type Attributes,
   type Decision,
@@ -14,22 +14,21 @@ import { compactRules, type PolicyRule, type RoleRef } from './policy.ts'
 
 export interface UserRules {
   readonly rules: readonly PolicyRule[]
-  /** Some of what is allowed depends on the object, which no rule can say. */
+  /** Whether some permissions depend on the object and cannot be expressed as rules. */
   readonly incomplete: boolean
-  /** Which bound roles are not there; empty when all are. */
+  /** Names the bound roles that do not exist, or is empty. */
   readonly missing: string
 }
 
 export interface Authorizer {
   decide(identity: Identity, attributes: Attributes): Decision
-  /** What `identity` may do in `namespace`, or everywhere where none is given. */
+  /** The permissions of `identity` in `namespace`, or cluster-wide if it is undefined. */
   rulesFor(identity: Identity, namespace: string | undefined): UserRules
-  /** Rules of the role that a binding in `namespace` names; undefined when there is none. */
+  /** The rules of the role that a binding in `namespace` references, or undefined if it does not exist. */
   rulesOf(namespace: string | undefined, ref: RoleRef): readonly PolicyRule[] | undefined
   readonly isUsedByUnit: MachineSources['isUsedByUnit']
 }
 
-/** `sources`: what machines may have because of what runs on them. */
 export function createAuthorizer(grants: Grants, sources: Pick<MachineSources, 'allows' | 'isUsedByUnit'>): Authorizer {
   return {
     decide: (identity, attributes) => {
@@ -54,7 +53,7 @@ export function createAuthorizer(grants: Grants, sources: Pick<MachineSources, '
   }
 }
 
-/** Whether nothing can be refused to `identity`, so that handing out rights needs no guard. */
+/** Superusers are exempt from the escalation check. */
 export function mayEverything({ user, groups }: Identity): boolean {
   return groups.includes(MASTERS_GROUP) || user === API_SERVER_USER
 }
@@ -63,7 +62,7 @@ function reasonOf({ binding, role, subject }: Grant): string {
   return `RBAC: allowed by ${binding} of ${role.kind} "${role.name}" to ${subject}`
 }
 
-/** A denial that would have been different, had a bound role existed, says so. */
+/** The denial message, which also names any bound roles that do not exist. */
 function refusal(grants: Grants, identity: Identity, attributes: Attributes): string {
   const namespace = attributes.path === undefined ? attributes.namespace : undefined
   const missing = missingText(grants, identity, namespace)
@@ -79,7 +78,7 @@ function notFound({ kind, name }: RoleRef): string {
   return `${kind.toLowerCase()}.rbac.authorization.k8s.io "${name}" not found`
 }
 
-/** `namespace` is where one asks; undefined for what holds everywhere. */
+/** An undefined `namespace` selects the cluster-wide rules. */
 function fixedRules(identity: Identity, namespace: string | undefined): Omit<UserRules, 'missing'> {
   const roles = rolesOf(identity)
   const resources = roles.flatMap((role) => role.resources)

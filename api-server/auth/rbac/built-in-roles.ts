@@ -1,7 +1,6 @@
 /**
- * The cluster roles and bindings that every installation has, under Kubernetes' names and with what they give there.
- * `admin`, `edit` and `view` are put together from others by label, so that users' own kinds join them by adding a
- * labelled cluster role. That is how the fleet's own kinds join them, too.
+ * The built-in ClusterRoles and ClusterRoleBindings, with Kubernetes' names and permissions. `admin`, `edit` and `view`
+ * are aggregated by label, which is how both custom resources and Flotilla's kinds extend them.
  */
 
 import { isDeepStrictEqual } from 'node:util'
@@ -40,7 +39,7 @@ const withScale = (...resources: readonly string[]) => resources.flatMap((one) =
 const SCALED = ['deployments', 'replicasets', 'statefulsets'] as const
 const CLAIMS = ['resourceclaims', 'resourceclaimtemplates'] as const
 const REACHED = ['pods/attach', 'pods/exec', 'pods/portforward', 'pods/proxy'] as const
-/** Where `apps` and `networking.k8s.io` have their beginnings. */
+/** Resources that moved from `extensions` to `apps`. */
 const EXTENSIONS = ['daemonsets', ...withScale('deployments', 'replicasets'), 'replicationcontrollers/scale'] as const
 
 const VIEW: readonly PolicyRule[] = [
@@ -83,13 +82,13 @@ const ADMIN: readonly PolicyRule[] = [
 
 const FLOTILLA = 'flotilla.dev'
 
-/** Who may write units is root on the machines that run them, so `edit` of units includes reaching into them. */
+/** Writing units gives root on their machines, so `edit` also includes exec and actions. */
 const FLEET: Readonly<Record<Level, readonly PolicyRule[]>> = {
   view: [
     rule(READ, FLOTILLA, 'machines', 'machines/status', 'subnets', 'subnets/status', 'units', 'units/status'),
     rule(READ, FLOTILLA, 'units/log', 'units/scale', 'units/status-text', 'updatepolicies', 'updatepolicies/status'),
     rule(READ, '', 'nodes', 'nodes/status'),
-    // They are the events of the core group, which Kubernetes shows to viewers under that name alone.
+    // The same Events as in the core group, the only one that Kubernetes' `view` role covers.
     rule(READ, 'events.k8s.io', 'events'),
   ],
   edit: [
@@ -104,7 +103,7 @@ const FLEET: Readonly<Record<Level, readonly PolicyRule[]>> = {
   ],
 }
 
-/** `admin` finds what is marked for itself, for `edit` and for `view`, each by way of the one below. */
+/** `admin` includes `edit`, which includes `view`. */
 function aggregated(name: Level, joins: Level | undefined, from: readonly string[]): RoleObject {
   return {
     metadata: { name, annotations: BUILT_IN.annotations, labels: { ...BUILT_IN.labels, ...joining(joins) } },
@@ -139,7 +138,7 @@ const KEYS = ['/.well-known/openid-configuration', '/openid/v1/jwks']
 
 const getting = (...paths: readonly string[]): PolicyRule => ({ verbs: ['get'], nonResourceURLs: paths })
 
-/** Kubernetes' roles for what is no work on objects. */
+/** Kubernetes' roles for discovery, health and reviews. */
 const BASICS: Readonly<Record<string, readonly PolicyRule[]>> = {
   'system:auth-delegator': [
     rule(['create'], 'authentication.k8s.io', 'tokenreviews'),
@@ -158,13 +157,16 @@ const BASICS: Readonly<Record<string, readonly PolicyRule[]>> = {
   'system:service-account-issuer-discovery': [getting(...KEYS.flatMap((path) => [path, `${path}/`]))],
 }
 
-/** Who reaches the etcd v2 API's own listener has these rights on the objects that its keys show. */
+/** Permissions of the dedicated etcd v2 listener on the objects that it exposes as keys. */
 const LEGACY_V2: RoleObject = {
   metadata: { name: ETCD_V2_USER, ...BUILT_IN },
   rules: [rule([...READ, 'create', 'delete', 'update'], FLOTILLA, 'subnets')],
 }
 
-/** Who reaches the fleet v1 API's own listener: fleetctl's verbs, and metadata of machines, which are labels. */
+/**
+ * Permissions of the dedicated fleet v1 listener: fleetctl's operations, and machine metadata, which is stored as
+ * labels.
+ */
 const LEGACY_FLEET: RoleObject = {
   metadata: { name: FLEET_V1_USER, ...BUILT_IN },
   rules: [rule([...READ, ...WRITE], FLOTILLA, 'units'), rule([...READ, 'patch'], FLOTILLA, 'machines')],
@@ -209,7 +211,7 @@ export const BUILT_IN_BINDINGS: readonly BindingObject[] = [
   bindingTo('system:service-account-issuer-discovery', 'Group', 'system:serviceaccounts'),
 ]
 
-/** `existing` with what it lacks of `wanted`; undefined when it lacks nothing. */
+/** Adds the missing parts of `wanted` to `existing`. Returns undefined if nothing is missing. */
 export function updatedRole<R extends RoleObject>(existing: R, wanted: RoleObject): R | undefined {
   if (isProtected(existing)) return undefined
   const missing = isAggregated(wanted) ? [] : missingRules(existing.rules ?? [], wanted.rules ?? [])
@@ -225,7 +227,7 @@ export function updatedRole<R extends RoleObject>(existing: R, wanted: RoleObjec
   })
 }
 
-/** The same for a binding. One that names another role is somebody's own by now and stays as it is. */
+/** Like `updatedRole`. A binding that references another role is treated as user-owned and left unchanged. */
 export function updatedBinding<B extends BindingObject>(existing: B, wanted: BindingObject): B | undefined {
   if (isProtected(existing) || existing.roleRef.name !== wanted.roleRef.name) return undefined
   const known = existing.subjects ?? []

@@ -1,8 +1,6 @@
 /**
- * Who was given what: the bindings, found by the user and the groups of whoever asks, so that a decision costs what the
- * asker's own bindings cost, however many others there are. Kept current object by object; asks nobody and never waits.
- *
- *     user or group ──► namespace ('' = everywhere) ──► role ──► the bindings that give it
+ * An in-memory index of RBAC bindings by subject, then namespace ('' for cluster-wide), then role. The cost of a
+ * decision depends only on the caller's own bindings. The index is updated incrementally and never blocks.
  */
 import { trimEnd } from '../../../lib/trim.ts'
 import type { Attributes } from '../authorize.ts'
@@ -16,7 +14,7 @@ import {
   serviceAccountUser,
 } from './policy.ts'
 
-/** A role that exists or that a binding names; it may come and go while bindings stay. */
+/** A role that exists or that a binding references. Bindings can outlive their role. */
 interface RoleSlot {
   readonly ref: RoleRef
   /** Empty for a ClusterRole. */
@@ -29,7 +27,7 @@ interface RoleSlot {
 interface BoundSubject {
   readonly kind: string
   readonly name: string
-  /** `ServiceAccount "robot/team"`: the binding's own words for it. */
+  /** The subject for messages, such as `ServiceAccount "robot/team"`. */
   readonly text: string
 }
 
@@ -43,7 +41,7 @@ interface Binding {
 type ByRole = Map<RoleSlot, Set<Binding>>
 type BySubject = Map<string, Map<string, ByRole>>
 
-/** Why something is allowed. */
+/** The binding that allows a request. */
 export interface Grant {
   /** `ClusterRoleBinding "admins"`, or `RoleBinding "dev/team"` in a namespace. */
   readonly binding: string
@@ -92,7 +90,7 @@ export class Grants {
     this.#unbind(namespace ?? '', name)
   }
 
-  /** The first grant that allows it. */
+  /** The first grant that allows the request. */
   find(identity: Identity, attributes: Attributes): Grant | undefined {
     const question = questionOf(attributes)
     const allows = (slot: RoleSlot): boolean => {
@@ -102,7 +100,7 @@ export class Grants {
     return this.#first(identity, '', allows) ?? this.#first(identity, placeOf(attributes), allows)
   }
 
-  /** Everything that was given to `identity` in `namespace` (undefined: cluster-wide things alone). */
+  /** All rules granted to `identity` in `namespace`, or only the cluster-wide ones if it is undefined. */
   rulesFor(identity: Identity, namespace: string | undefined): PolicyRule[] {
     return this.#slotsOf(identity, namespace).flatMap((slot) => slot.rules.map(({ rule }) => rule))
   }
@@ -175,7 +173,7 @@ export class Grants {
   }
 }
 
-/** A service account is a user of that name; one that names no namespace is of the binding's own. */
+/** Maps a ServiceAccount to its user name. Its namespace defaults to the binding's. */
 function boundSubject({ kind, name, namespace: own }: Subject, namespace: string): BoundSubject {
   if (kind !== 'ServiceAccount') return { kind, name, text: `${kind} "${name}"` }
   const home = own || namespace
@@ -210,7 +208,7 @@ const refOf = (namespace: string | undefined, name: string): RoleRef => ({
   name,
 })
 
-/** Neither a namespace nor a name holds a slash. */
+/** Unambiguous, because namespaces and names cannot contain a slash. */
 const bindingKey = (namespace: string, name: string) => `${namespace}/${name}`
 const slotKey = ({ kind, name }: RoleRef, namespace: string) => `${kind}/${namespace}/${name}`
 
@@ -231,10 +229,10 @@ interface CompiledRule {
   readonly anyGroup: boolean
   readonly resources: ReadonlySet<string>
   readonly anyResource: boolean
-  /** Undefined: every name, and no name. */
+  /** Undefined matches any name, and requests without a name. */
   readonly names: ReadonlySet<string> | undefined
   readonly paths: ReadonlySet<string>
-  /** Of the paths that end in a star, what stands before it. */
+  /** Prefixes of the paths that end in `*`. */
   readonly pathBeginnings: readonly string[]
 }
 
@@ -254,12 +252,12 @@ function compileRule(rule: PolicyRule): CompiledRule {
   }
 }
 
-/** What is asked of every rule in turn: the attributes, and the words that rules may use for them. */
+/** The request's attributes, with the resource strings that rules can match precomputed. */
 interface Question {
   readonly attributes: Attributes
   /** `pods/log`; the bare resource where there is no subresource. */
   readonly resource: string
-  /** Any resource's: `*`+`/log`. */
+  /** The wildcard form, such as `*`+`/log`. */
   readonly anyWithSubresource: string | undefined
 }
 

@@ -1,7 +1,6 @@
 /**
- * What RBAC objects say, as far as deciding needs it (lists left out are empty ones), which roles a role is put
- * together from, and whether some rules give at least what others give. The guard against escalation stands on that:
- * nobody may hand out what they do not have.
+ * RBAC object types, role aggregation, and the rule comparison that the escalation check uses. An omitted list is
+ * empty.
  */
 
 import type { Metadata } from '../../../crds/kind.ts'
@@ -13,7 +12,7 @@ export interface PolicyRule {
   readonly apiGroups?: readonly string[] | undefined
   /** `pods`, `pods/log`, `*` (with every subresource), `*`+`/scale`. */
   readonly resources?: readonly string[] | undefined
-  /** Only these objects; none given means all of them. */
+  /** An empty list matches all objects. */
   readonly resourceNames?: readonly string[] | undefined
   readonly nonResourceURLs?: readonly string[] | undefined
 }
@@ -47,12 +46,11 @@ export interface BindingObject {
 
 export const RBAC_GROUP = 'rbac.authorization.k8s.io'
 
-/** The user that a service account is, and the groups it is in by being one. */
 export function serviceAccountUser(namespace: string, name: string): string {
   return `system:serviceaccount:${namespace}:${name}`
 }
 
-/** Undefined for users who are no service account. */
+/** Returns undefined if the user is not a ServiceAccount. */
 export function serviceAccountOf(user: string): { readonly namespace: string; readonly name: string } | undefined {
   const [system, type, namespace, name, ...rest] = user.split(':')
   if (system !== 'system' || type !== 'serviceaccount' || !namespace || !name || rest.length > 0) return undefined
@@ -63,12 +61,11 @@ export function serviceAccountGroups(namespace: string): string[] {
   return ['system:serviceaccounts', `system:serviceaccounts:${namespace}`]
 }
 
-/** Whether a role's rules are made, not written by hand. */
 export function isAggregated({ aggregationRule }: RoleObject): boolean {
   return (aggregationRule?.clusterRoleSelectors?.length ?? 0) > 0
 }
 
-/** Every rule of the roles that a selector of `role` finds, in the order of selectors and names, each once. */
+/** The distinct rules of the roles that `role` selects, ordered by selector and then by role name. */
 export function aggregatedRules(role: RoleObject, all: Iterable<RoleObject>): PolicyRule[] {
   const others = [...all].filter(({ metadata }) => metadata.name !== role.metadata.name)
   others.sort((a, b) => (a.metadata.name < b.metadata.name ? -1 : 1))
@@ -83,12 +80,12 @@ export function aggregatedRules(role: RoleObject, all: Iterable<RoleObject>): Po
   return [...rules.values()]
 }
 
-/** The pieces of `wanted` that `held` does not give, put together where they differ in verbs alone. */
+/** The parts of `wanted` that `held` does not grant, merged where they differ only in verbs. */
 export function missingRules(held: readonly PolicyRule[], wanted: readonly PolicyRule[]): PolicyRule[] {
   return compactRules(wanted.flatMap(piecesOf).filter((piece) => !held.some((rule) => covers(rule, piece))))
 }
 
-/** Rules of one verb, one group, one resource and at most one name, or of one verb and one path. */
+/** Splits a rule into rules with one verb and either one group, one resource and at most one name, or one path. */
 export function piecesOf(rule: PolicyRule): PolicyRule[] {
   const { verbs, apiGroups = [], resources = [], resourceNames = [], nonResourceURLs = [] } = rule
   const names = resourceNames.length > 0 ? resourceNames.map((name) => ({ resourceNames: [name] })) : [{}]
@@ -105,7 +102,7 @@ export function piecesOf(rule: PolicyRule): PolicyRule[] {
   return [...aboutResources, ...aboutPaths]
 }
 
-/** Whether `rule` alone gives all that `piece` gives. */
+/** Whether `rule` grants everything that `piece` grants. */
 export function covers(rule: PolicyRule, piece: PolicyRule): boolean {
   const names = piece.resourceNames ?? []
   const held = rule.resourceNames ?? []
@@ -132,7 +129,7 @@ function coversPath(held: string, path: string): boolean {
   return held === path || (held.endsWith('*') && path.startsWith(trimEnd(held, '*')))
 }
 
-/** Joins the verbs of rules that are otherwise the same, where those have one group and one resource. */
+/** Merges the verbs of otherwise identical rules that have one group and one resource. */
 export function compactRules(rules: readonly PolicyRule[]): PolicyRule[] {
   const kept: PolicyRule[] = []
   const simple = new Map<string, { rule: PolicyRule; verbs: Set<string> }>()
@@ -153,7 +150,7 @@ function simpleKey({ apiGroups = [], resources = [], resourceNames = [], nonReso
   return single && nonResourceURLs.length === 0 ? JSON.stringify([apiGroups, resources, resourceNames]) : undefined
 }
 
-/** `{APIGroups:[""], Resources:["secrets"], Verbs:["get"]}`: how a refusal names a rule. */
+/** Formats a rule for an error message: `{APIGroups:[""], Resources:["secrets"], Verbs:["get"]}`. */
 export function ruleText(rule: PolicyRule): string {
   const parts: [string, readonly string[] | undefined][] = [
     ['APIGroups', rule.apiGroups],

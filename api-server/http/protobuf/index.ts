@@ -1,8 +1,7 @@
 /**
- * Protobuf request bodies, which Go clients send for built-in kinds whatever we answer in: the envelope and the
- * messages of `kubectl create …` and `kubectl auth …`, as the JSON that they stand for.
- *
- *     "k8s\0" { 1: { 1: apiVersion, 2: kind }, 2: the object's own message, 3: encoding, 4: content type }
+ * Decodes the protobuf request bodies that Go clients send for built-in kinds, as in `kubectl create …` and `kubectl
+ * auth …`, to their JSON form. The envelope is `"k8s\0" { 1: { 1: apiVersion, 2: kind }, 2: object, 3: encoding, 4:
+ * content type }`.
  */
 import { StatusError } from '../../registry/errors.ts'
 import { decodeMessage, type Json, type Message, malformed, nested, newBudget, readFields, text } from './message.ts'
@@ -76,7 +75,7 @@ interface Envelope {
   readonly content: Uint8Array
 }
 
-/** The object in a body, apiVersion and kind included. Throws 400 for what is no such body, 415 naming what cannot be read. */
+/** Returns the object with its apiVersion and kind. Throws 400 for a malformed body and 415 for an unsupported kind. */
 export function decodeProtobuf(body: Uint8Array, maxValues?: number): Json {
   const { apiVersion, kind, content } = openEnvelope(body)
   const message = MESSAGES.get(`${apiVersion} ${kind}`)
@@ -85,7 +84,7 @@ export function decodeProtobuf(body: Uint8Array, maxValues?: number): Json {
   return { apiVersion, kind, ...decodeMessage(message, content, newBudget(maxValues)) }
 }
 
-/** The refusal of a body for a path at which nothing is served: it names what was sent. */
+/** The error for a body sent to a path that is not served. It names the body's kind. */
 export function refuseProtobuf(body: Uint8Array): StatusError {
   return refuse(`${nameOf(openEnvelope(body))} is not a kind that this server serves`)
 }
@@ -103,12 +102,12 @@ function openEnvelope(body: Uint8Array): Envelope {
     else if (field === 3) encoding(envelope, raw, budget)
   })
   const { apiVersion = '', kind = '' } = (envelope.type ?? {}) as { apiVersion?: string; kind?: string }
-  if (apiVersion === '' || kind === '') throw malformed('it does not say its apiVersion and kind')
+  if (apiVersion === '' || kind === '') throw malformed('apiVersion or kind is missing')
   if (envelope.encoding !== undefined) throw malformed(`an object encoded as ${JSON.stringify(envelope.encoding)}`)
   return { apiVersion, kind, content }
 }
 
-/** Names come from the body, and a body may hold anything. */
+/** Names come from the untrusted body. */
 const MAX_SHOWN_LENGTH = 100
 
 function nameOf({ apiVersion, kind }: Pick<Envelope, 'apiVersion' | 'kind'>): string {

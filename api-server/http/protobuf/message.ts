@@ -1,6 +1,7 @@
 /**
- * Messages as tables: field number → what becomes of it in JSON. Go writes empty strings, zeros and empty messages for
- * what was never set, so those count as absent, except where the field is a pointer in Go: the `optional…` ones.
+ * A table-driven protobuf decoder: each message maps field numbers to JSON fields. Go encodes unset fields as empty
+ * strings, zeros and empty messages, so these are treated as absent, except in `optional…` fields, which are pointers
+ * in Go.
  */
 
 import { badRequest, StatusError } from '../../registry/errors.ts'
@@ -8,22 +9,19 @@ import { define } from '../../registry/patch/merge.ts'
 
 export type Json = Record<string, unknown>
 
-/** Puts one occurrence of a field into the object that is being made. */
+/** Decodes one occurrence of a field into `target`. */
 export type Field = (target: Json, raw: Raw, budget: Budget) => void
 
 export type Message = Readonly<Record<number, Field>>
 
-/**
- * Unknown fields are passed over, as everywhere in protobuf, unless the table says at 0 what becomes of them. Throws 400
- * for what is no message of this form.
- */
+/** Skips unknown fields, unless the table has a handler at number 0. Throws 400 for a malformed message. */
 export function decodeMessage(message: Message, raw: Raw, budget: Budget): Json {
   const target: Json = {}
   readFields(bytesOf(raw), budget, (number, content) => (message[number] ?? message[0])?.(target, content, budget))
   return target
 }
 
-/** Any field that a table does not name; 0 is no field's number. */
+/** Rejects any non-empty field that the table does not list. 0 is not a valid field number. */
 export const nothingElse: Message = {
   0: (_target, raw) => {
     if (raw === 0n || (typeof raw !== 'bigint' && raw.length === 0)) return
@@ -32,7 +30,7 @@ export const nothingElse: Message = {
   },
 }
 
-/** The fields of a message that JSON has in the one around it. */
+/** An embedded message, whose fields are in the parent object in JSON. */
 export const inline =
   (message: Message): Field =>
   (target, raw, budget) =>
@@ -96,7 +94,6 @@ export const optionalBool = (name: string): Field => set(name, (raw) => numberOf
 
 const isEmpty = (value: unknown) => Object.keys(value as Json).length === 0
 
-/** The table is asked for when it is needed, so that messages may contain each other. */
 const inner =
   (message: Message): Value =>
   (raw, budget) =>
@@ -114,7 +111,7 @@ const append =
     else target[name] = [found]
   }
 
-/** Elements stay as they are: in a rule, the empty API group is the core group. */
+/** Keeps empty elements: in an RBAC rule, the empty API group is the core group. */
 export const texts = (name: string): Field => append(name, textOf)
 export const integers = (name: string): Field => append(name, integerOf)
 export const list = (name: string, message: Message): Field => append(name, inner(message))
@@ -136,12 +133,12 @@ const map =
 export const textMap = (name: string): Field => map(name, textOf, '')
 export const bytesMap = (name: string): Field => map(name, (raw) => Buffer.from(bytesOf(raw)).toString('base64'), '')
 
-/** A map of messages of which JSON has one field alone. */
+/** A map whose values are messages that JSON represents by a single field. */
 export const messageMap = (name: string, message: Message, field: string): Field =>
   map(name, (raw, budget) => decodeMessage(message, raw, budget)[field], '')
 
 const TIME: Message = { 1: integer('seconds'), 2: integer('nanoseconds') }
-/** Of what a JavaScript date can hold. */
+/** The range of a JavaScript Date. */
 const MAX_SECONDS = 8.64e12
 
 /** RFC 3339, to the second; the zero time, which Go writes for "never", is absent. */
@@ -174,13 +171,13 @@ function intOrStringOf(raw: Raw, budget: Budget): string | number {
 export const intOrString = (name: string): Field => set(name, intOrStringOf, (value) => value === 0 || value === '')
 export const optionalIntOrString = (name: string): Field => set(name, intOrStringOf, never)
 
-/** What a message may hold at most, all its parts together: more is no object but an attack. */
+/** Limits for a whole body, including nested messages. */
 const MAX_FIELDS = 200_000
 const MAX_DEPTH = 32
 
 type Raw = bigint | Uint8Array
 
-/** Spent by every field that is read, so that nesting cannot multiply the work. */
+/** Shared by all nested messages, so that nesting cannot multiply the work. */
 interface Budget {
   fields: number
   depth: number
@@ -230,7 +227,7 @@ function varint(cursor: Cursor): bigint {
   throw malformed('a number longer than 64 bits')
 }
 
-/** Undefined for fixed-width content, which none of our messages has: it is an unknown field and passed over. */
+/** Skips fixed-width fields, which no supported message has, and returns undefined for them. */
 function content(cursor: Cursor, wire: number): Raw | undefined {
   switch (wire) {
     case 0:

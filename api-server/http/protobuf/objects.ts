@@ -29,7 +29,7 @@ const OwnerReference: Message = {
   7: optionalBool('blockOwnerDeletion'),
 }
 
-/** managedFields (17) is the server's own business and not read. */
+/** managedFields (17) is maintained by the server and is not decoded. */
 export const ObjectMeta: Message = {
   1: text('name'),
   2: text('generateName'),
@@ -70,7 +70,7 @@ export const DeleteOptions: Message = {
   6: bool('ignoreStoreReadErrorWithClusterBreakingPotential'),
 }
 
-/** Every object begins with its metadata. */
+/** A message with metadata as field 1. */
 export const object = (fields: Message): Message => ({ 1: nested('metadata', ObjectMeta), ...fields })
 
 const LocalObjectReference: Message = { 1: text('name') }
@@ -160,7 +160,7 @@ export const ClusterRole = object({
   2: list('rules', PolicyRule),
   3: optionalNested('aggregationRule', { 1: list('clusterRoleSelectors', LabelSelector) }),
 })
-/** RoleBinding and ClusterRoleBinding alike. */
+/** Both RoleBinding and ClusterRoleBinding. */
 export const Binding = object({ 2: list('subjects', Subject), 3: nested('roleRef', RoleRef) })
 
 const ResourceAttributes: Message = {

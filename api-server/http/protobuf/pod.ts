@@ -1,4 +1,6 @@
-/** A Pod's messages, of k8s.io.api.core.v1: all that crds/core/pod knows. What it does not know is refused, never dropped. */
+/**
+ * The Pod messages of k8s.io.api.core.v1 that crds/core/pod supports. Unsupported fields are rejected, never dropped.
+ */
 import {
   bool,
   decodeMessage,
@@ -35,7 +37,7 @@ const named = (...fields: Field[]): Message => ({
   1: text('name'),
   ...Object.fromEntries(fields.map((field, at) => [at + 2, field])),
 })
-/** The name of another object, with what is said of it. */
+/** An embedded LocalObjectReference. */
 const reference = inline(named())
 
 const fieldRef = optionalNested('fieldRef', { 1: text('apiVersion'), 2: text('fieldPath') })
@@ -329,5 +331,5 @@ const PodSpec: Message = {
 }
 
 export const PodTemplate: Message = { 1: nested('metadata', ObjectMeta), 2: nested('spec', PodSpec) }
-/** Its status is nobody's to send. */
+/** The status is ignored. */
 export const Pod = object({ 2: nested('spec', PodSpec) })

@@ -1,6 +1,6 @@
 /**
- * What `kubectl create deployment`, `job`, `cronjob`, `ingress`, `quota`, `priorityclass` and `kubectl autoscale` send. Go
- * programs may send more than is read here: that is refused, never dropped.
+ * The messages of `kubectl create deployment`, `job`, `cronjob`, `ingress`, `quota`, `priorityclass` and `kubectl
+ * autoscale`. Unsupported fields from other Go clients are rejected, never dropped.
  */
 import {
   bool,

@@ -1,4 +1,4 @@
-/** Puts the objects into an API server, asks it everything, and writes each answer down as one line of text. */
+/** Creates the objects in an API server, sends every query, and formats each result as one line. */
 import { join } from 'node:path'
 import { type KubeconfigContent, writeKubeconfig } from '../../../api-server/auth/kubeconfig.ts'
 import type { KeyPair } from '../../../lib/certificates.ts'

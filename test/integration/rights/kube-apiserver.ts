@@ -1,4 +1,4 @@
-/** Kubernetes' own API server on loopback, with an etcd of its own: what it answers is what we are measured by. */
+/** A real kube-apiserver and etcd on loopback, as the reference for the expected results. */
 import { generateKeyPairSync } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'

@@ -1,4 +1,4 @@
-/** Roles and bindings with something in every place where RBAC takes something: the questions are asked over them. */
+/** Roles and bindings that use every RBAC field. The queries run against them. */
 
 type Rule = Readonly<Record<string, readonly string[]>>
 

@@ -1,6 +1,6 @@
 /**
- * What is asked over the objects, in the words of `kubectl auth can-i`: `get pods/log.GROUP NAME -n NAMESPACE`, or
- * `get /path`. Who asks is a user and its groups, joined by `+`.
+ * Authorization queries in `kubectl auth can-i` syntax: `get pods/log.GROUP NAME -n NAMESPACE`, or
+ * `get /path`. The subject is a user and its groups, joined by `+`.
  */
 
 type Asked = readonly [who: string, ...questions: string[]]

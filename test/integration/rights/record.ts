@@ -1,5 +1,5 @@
 /**
- * Asks Kubernetes itself, and keeps what it says in test/fixtures/rights/kubernetes.json. Run it after a change of the
+ * Records the results of Kubernetes in test/fixtures/rights/kubernetes.json. Run it after changing the
  * objects or the questions, with kube-apiserver, kube-controller-manager, etcd and kubectl on the PATH:
  *
  *     npx tsx test/integration/rights/record.ts

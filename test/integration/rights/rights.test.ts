@@ -24,7 +24,7 @@ const MEANT: readonly (readonly [part: Part, question: RegExp, why: string])[] =
   ['impersonations', /^sven as (?:Group|Uid|Extra)/, 'headers without a user are a bad request, not an error of ours'],
 ]
 
-const test = suite(`rights are answered as by Kubernetes ${kubernetes.version}`)
+const test = suite(`authorization matches Kubernetes ${kubernetes.version}`)
 
 let api: Api
 let asked: Asked

@@ -1,4 +1,4 @@
-/** Who tries to hand out rights, or to be somebody else: only those who hold them may, and the refusal says what lacks. */
+/** Privilege escalation and impersonation attempts. A denial names the missing permissions. */
 
 interface Attempt {
   readonly who: string

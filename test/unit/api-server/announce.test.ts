@@ -1,4 +1,4 @@
-/** How servers say where they are, beside a user's Service that is called as their slices are. */
+/** API server EndpointSlices coexist with a user's Service of the same name. */
 import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -9,7 +9,7 @@ import type { Kind } from '../../../crds/kind.ts'
 import { until } from '../../support/until.ts'
 import { withRegistry } from './registry/with-registry.ts'
 
-const test = suite('servers announce themselves')
+const test = suite('API server endpoints')
 
 const SLICE = EndpointSlice as Kind
 const OF_SERVICE = { 'kubernetes.io/service-name': 'flotilla' }
@@ -25,7 +25,7 @@ const labelled = (registry: Registry) => {
   return entries.map(({ name, labels }) => `${name} ${labels?.['kubernetes.io/service-name']}`)
 }
 
-test('their slices belong to no Service, and a Service called flotilla keeps its own', () =>
+test('the server slices belong to no Service, and a Service named flotilla keeps its own', () =>
   withRegistry(async ({ registry }) => {
     const server = { host: '192.0.2.1', port: 6443 }
     // As earlier releases wrote it.

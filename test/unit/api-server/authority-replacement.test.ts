@@ -1,4 +1,4 @@
-/** Three servers on one store replace their authority: in step, one etcd after another, whoever is late or cut off. */
+/** Three servers on one store rotate their CA in step, restarting one etcd member at a time, even if a server lags. */
 import { cp, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import pino from 'pino'
@@ -24,7 +24,7 @@ import { Machine, Secret } from '../../../crds/index.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
-const test = suite('servers that replace their authority')
+const test = suite('CA rotation across servers')
 const log = pino({ level: 'silent' })
 const NAMES = ['s1', 's2', 's3']
 const PLACE = { kind: Secret, namespace: 'kube-system', name: AUTHORITY_SECRET }
@@ -89,7 +89,7 @@ test.after(async () => {
   await store[Symbol.asyncDispose]()
 })
 
-test('the next authority signs nothing until every server trusts it', async () => {
+test('the new CA signs nothing until every server trusts it', async () => {
   for (const begin of follow.slice(0, 2)) begin()
   await registry.create(Secret, 'kube-system', replacementSecret(NEW_REPLACEMENT))
   await until(() => String(restarts) === 's1,s2', { what: 'two servers that trust both' })
@@ -104,13 +104,13 @@ test('the next authority signs nothing until every server trusts it', async () =
   await until(() => replacement()?.clients.anna, { what: 'word of who is late' })
 })
 
-test('its key is not to be read from the Secret', async () => {
+test('the new CA key cannot be read from the Secret', async () => {
   const [key = ''] = pkis[0]?.authorityKeys() ?? []
   const text = JSON.stringify(replacement())
   for (const line of key.split('\n').slice(1, 3)) assert.not(text.includes(line))
 })
 
-test('deleting the Secret undoes nothing: the servers take it up where they are', async () => {
+test('the rotation resumes after its Secret is deleted', async () => {
   const hash = pkis[0]?.caHash
   await registry.delete(PLACE)
   await until(() => replacement()?.stage === 'signing', { what: 'the same again' })
@@ -118,7 +118,7 @@ test('deleting the Secret undoes nothing: the servers take it up where they are'
   assert.is(replacement()?.authorities[0], hash)
 })
 
-test('in the end the new one alone counts everywhere, and nothing is left of the replacement', async () => {
+test('after the rotation only the new CA is trusted, and the rotation state is removed', async () => {
   const finish = (secret: object) => ({
     ...secret,
     data: replacementData({ ...(replacement() ?? NEW_REPLACEMENT), stage: 'serving' }),

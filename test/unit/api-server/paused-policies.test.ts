@@ -39,7 +39,7 @@ const pausedOf = (registry: Registry) =>
     ]),
   )
 
-test('they are paused once, as they are otherwise; what is resumed or new is left alone', () =>
+test('stored policies are paused once, and resumed or new policies are not', () =>
   withRegistry(async ({ registry }) => {
     await create(registry, 'nightly', { strategy: 'reboot', maxUnavailable: '25%' })
     await create(registry, 'weekly', { paused: false })
@@ -69,7 +69,7 @@ function interrupted(store: Store, first: () => Promise<unknown>): Store {
   })
 }
 
-test('a server that is slower than another one takes back nothing that was resumed there', async () => {
+test('a slower server does not pause a policy that was resumed through another server', async () => {
   let faster = async (): Promise<unknown> => undefined
   const store = interrupted(openMemoryStore(), () => faster())
   await withRegistry(async ({ registry }) => {
@@ -84,7 +84,7 @@ test('a server that is slower than another one takes back nothing that was resum
   }, store)
 })
 
-test('a store that takes no writes at the start is asked again', async () => {
+test('the migration is retried if the store rejects writes at startup', async () => {
   const failing = async () => {
     throw new UnavailableError('the disk is full')
   }

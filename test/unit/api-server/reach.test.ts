@@ -1,4 +1,4 @@
-/** Which machines the server tries to reach now. */
+/** Which machines are due for a reachability probe. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { due } from '../../../api-server/reach.ts'

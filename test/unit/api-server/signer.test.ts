@@ -1,4 +1,4 @@
-/** What becomes of a request for a machine's certificate. */
+/** Decisions on certificate signing requests of machines. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Circumstances, judge, type Verdict } from '../../../api-server/signer.ts'
@@ -74,7 +74,7 @@ for (const [promise, spec, status, partly, expected] of CASES)
     assert.is(verdict.do === 'deny' ? verdict.reason : verdict.do, expected)
   })
 
-test('a request that nobody decides goes after a day', () => {
+test('an undecided request is deleted after a day', () => {
   const metadata = { name: 'm1-1', creationTimestamp: '2029-12-31T11:00:00Z' }
   const request = { apiVersion: '', kind: '', metadata, spec: { ...byHand, request: '', signerName: '' } }
   assert.is(judge(request, seen).do, 'delete')

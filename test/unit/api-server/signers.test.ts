@@ -1,4 +1,4 @@
-/** Several servers answer the same requests: together they give away no more than one would. */
+/** Concurrent signers never exceed a token's uses or assign a name twice. */
 
 import pino from 'pino'
 import { suite } from 'uvu'
@@ -23,7 +23,7 @@ import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 import { withRegistry } from './registry/with-registry.ts'
 
-const test = suite('two servers that sign')
+const test = suite('concurrent signers')
 const CSR = CertificateSigningRequest as unknown as Kind
 const REQUESTS = 6
 

@@ -1,4 +1,4 @@
-/** Whom a ServiceAccount's token lets in, and why it refuses each of the others. */
+/** ServiceAccount token authentication and rejection reasons. */
 import { createPublicKey, generateKeyPairSync, type KeyObject } from 'node:crypto'
 import { decodeJwt, SignJWT, UnsecuredJWT } from 'jose'
 import { suite } from 'uvu'
@@ -14,7 +14,7 @@ import { TokenRefusal } from '../../../../api-server/auth/bearer.ts'
 import { tokenKeyOf } from '../../../../api-server/auth/token-key.ts'
 import { newKey } from '../../../../lib/certificates.ts'
 
-const test = suite('tokens of ServiceAccounts')
+const test = suite('ServiceAccount tokens')
 
 const NOW_MS = Date.parse('2026-05-01T12:00:00Z')
 const HOUR_MS = 3_600_000
@@ -39,7 +39,7 @@ async function signed(alg: string, by: KeyObject | Uint8Array): Promise<string> 
   return new SignJWT(decodeJwt(await tokens.sign(HOLDER, TERMS))).setProtectedHeader({ alg }).sign(by)
 }
 
-test('a token has the claims that Kubernetes gives it, and stands for its account', async () => {
+test('a token has the Kubernetes claims and authenticates as its ServiceAccount', async () => {
   const token = await tokens.sign(HOLDER, TERMS)
   const { jti, ...claims } = decodeJwt(token)
   const iat = NOW_MS / 1000
@@ -62,7 +62,7 @@ test('a token has the claims that Kubernetes gives it, and stands for its accoun
   })
 })
 
-test('servers with the same authority have the same key, others have another', async () => {
+test('the signing key is determined by the CA', async () => {
   const jwk = (pem: string) => tokenKeyOf(pem).export({ format: 'jwk' })
   assert.equal(jwk(authority), jwk(authority))
   assert.is.not(jwk(authority).d, jwk(await newKey()).d)
@@ -70,7 +70,7 @@ test('servers with the same authority have the same key, others have another', a
   assert.is((await other.read(await tokens.sign(HOLDER, TERMS), NOW_MS)).exp, NOW_MS / 1000 + 3_600)
 })
 
-test('tokens count as long as the authority that they come from', async () => {
+test('tokens are valid while their CA is trusted', async () => {
   const next = tokenKeyOf(await newKey())
   let now: readonly KeyObject[] = [key]
   const server = createAccountTokens(() => now)
@@ -106,8 +106,14 @@ const REFUSED: Readonly<Record<string, readonly [token: () => Promise<string>, w
     /not signed by this installation/,
   ],
   'of nonsense': [async () => 'a.b.c', /not signed by this installation/],
-  'that ended': [() => sign(HOLDER, { issuedMs: NOW_MS - 2 * HOUR_MS }), /ended at 2026-05-01T11:00:00.000Z: make an/],
-  'that does not count yet': [() => sign(HOLDER, { issuedMs: NOW_MS + HOUR_MS }), /counts from 2026-05-01T13:00:00/],
+  'that ended': [
+    () => sign(HOLDER, { issuedMs: NOW_MS - 2 * HOUR_MS }),
+    /expired at 2026-05-01T11:00:00.000Z; create an/,
+  ],
+  'that does not count yet': [
+    () => sign(HOLDER, { issuedMs: NOW_MS + HOUR_MS }),
+    /not valid before 2026-05-01T13:00:00/,
+  ],
   'for somebody else': [() => sign(HOLDER, { audiences: ['vault'] }), /the token is for vault, not for https:/],
   'of an account that was deleted': [sign, /ServiceAccount team\/robot that the token belongs to was deleted/, {}],
   'of an account that was made anew': [
@@ -124,7 +130,7 @@ const REFUSED: Readonly<Record<string, readonly [token: () => Promise<string>, w
 }
 
 for (const [what, [token, why, objects]] of Object.entries(REFUSED))
-  test(`a token ${what} is refused in one sentence`, async () => {
+  test(`a token ${what} is rejected with a one-line message`, async () => {
     const error = await identify(await token(), objects).then(
       () => undefined,
       (reason: unknown) => reason,
@@ -134,21 +140,21 @@ for (const [what, [token, why, objects]] of Object.entries(REFUSED))
     assert.match((error as TokenRefusal).message, /^Unauthorized: [^\n]+$/)
   })
 
-test('a token is checked once, and refused when it ends all the same', async () => {
+test('a cached token is still rejected after it expires', async () => {
   const token = await sign()
   assert.instance(tokens.read(token, NOW_MS), Promise)
   await tokens.read(token, NOW_MS)
   assert.not.instance(tokens.read(token, NOW_MS), Promise)
   const late = await identify(token, ROBOT, NOW_MS + 2 * HOUR_MS).catch((error: Error) => error.message)
-  assert.match(String(late), /the token ended at/)
+  assert.match(String(late), /the token expired at/)
 })
 
-test('who asks for an audience is told whether the token is for it', async () => {
+test('requested audiences are checked against the token', async () => {
   const token = await sign(HOLDER, { audiences: ['vault', 'bank'] })
   assert.equal((await identify(token, ROBOT, NOW_MS, ['vault', 'post'])).audiences, ['vault'])
 })
 
-test('a token that is bound to a Secret or a Pod counts while that is there', async () => {
+test('a token bound to a Secret or Pod is valid while that object exists', async () => {
   const secret = { 'Secret team/door': { uid: 's1', deletedMs: undefined } }
   assert.is((await identify(await sign(bound), { ...ROBOT, ...secret })).identity.uid, 'u1')
   const pod = { 'Pod team/web': { uid: 'p1', deletedMs: NOW_MS + HOUR_MS } }

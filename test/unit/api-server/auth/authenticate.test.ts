@@ -77,25 +77,25 @@ test('the common name is the user and the organizations are the groups', async (
   assert.equal(await identityOf(admin), { user: 'admin', groups: ['system:masters', 'system:authenticated'] })
 })
 
-test('no certificate is the anonymous user', async () => {
+test('a client without a certificate is anonymous', async () => {
   assert.equal(await identityOf(), { user: 'system:anonymous', groups: ['system:unauthenticated'] })
 })
 
-test('another authority’s certificate is nobody, whatever it says', async () => {
+test('a certificate from another CA is rejected', async () => {
   const foreign = await openPki(join(folder, 'foreign'))
   assert.is(await identityOf(await foreign.adminCredentials()), undefined)
 })
 
-test('an ended certificate is nobody', async () => {
+test('an expired certificate is rejected', async () => {
   const past = await openPki(folder, { now: () => Date.now() - 10 * 86_400_000 })
   assert.is(await identityOf(await past.issueClient({ commonName: 'admin', days: 1 })), undefined)
 })
 
-test('the server’s own certificate does not let a client in', async () => {
+test('the serving certificate is not valid as a client certificate', async () => {
   assert.is(await identityOf(await pki.serverCredentials(['localhost'])), undefined)
 })
 
-test('a machine counts only while its Machine lists its key', async () => {
+test('a machine authenticates only while its Machine lists its key', async () => {
   const pair = await pki.issueClient(MACHINE)
   assert.is(await identityOf(pair), undefined)
   keyHashes.set('m1', [pair.keyHash])
@@ -114,7 +114,7 @@ test('removing a machine’s key cuts off the connections it already has', async
   client.destroy()
 })
 
-test('a machine’s name without its group, or its group without the name, is nobody', async () => {
+test('a machine user name without the group, or the group without the name, is rejected', async () => {
   const nameOnly = await pki.issueClient({ commonName: 'machine:m1' })
   const groupOnly = await pki.issueClient({ commonName: 'bob', organizations: ['flotilla:machines'] })
   keyHashes.set('m1', [nameOnly.keyHash, groupOnly.keyHash])
@@ -122,14 +122,14 @@ test('a machine’s name without its group, or its group without the name, is no
   assert.is(await identityOf(groupOnly), undefined)
 })
 
-test('a resumed session is who it was: with a certificate the same user', async () => {
+test('a resumed session with a certificate keeps its user', async () => {
   const { client, serverSide } = await resume(await pki.adminCredentials())
   assert.ok(serverSide.isSessionReused())
   assert.is(identify(serverSide, deps)?.user, 'admin')
   client.destroy()
 })
 
-test('a resumed session is who it was: without a certificate still anonymous', async () => {
+test('a resumed session without a certificate stays anonymous', async () => {
   const { client, serverSide } = await resume()
   assert.ok(serverSide.isSessionReused())
   assert.is(identify(serverSide, deps)?.user, 'system:anonymous')

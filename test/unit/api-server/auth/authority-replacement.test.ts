@@ -1,4 +1,4 @@
-/** One authority replaces another on a server: who gets in with what, at every step. */
+/** Which certificates a server accepts at each stage of CA rotation. */
 import { X509Certificate } from 'node:crypto'
 import { rm, writeFile } from 'node:fs/promises'
 import { createServer, get, type Server } from 'node:https'
@@ -14,7 +14,7 @@ import { meetServer } from '../../../../bin/first-contact.ts'
 import type { KeyPair } from '../../../../lib/certificates.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 
-const test = suite('replacing an authority')
+const test = suite('CA rotation')
 const signal = new AbortController().signal
 
 interface Client {
@@ -108,7 +108,7 @@ for (const [turn, expected] of STEPS)
     assert.is(pki.authorityKeys()[0], next.key)
   })
 
-test('a host that joins finds the server by the hash of either', async () => {
+test('a joining host can verify the server with the hash of either CA', async () => {
   const other = await newAuthority(Date.now())
   const before = pki.caHash
   await pki.turn({ next: other, signs: 'clients', isAlone: false })
@@ -121,7 +121,7 @@ test('a host that joins finds the server by the hash of either', async () => {
   assert.match(String(await authoritiesFor(old.hash).catch(String)), /another authority than --ca-hash says/)
 })
 
-test('a server that was killed between two files goes on with both authorities', async () => {
+test('a server that crashed between two file writes keeps both CAs', async () => {
   const both = pki.caCertificate
   const [newest = '', before = ''] = both.split(/(?<=END CERTIFICATE-----\n)/)
   await writeFile(join(dataDir, 'pki/ca.crt'), before)

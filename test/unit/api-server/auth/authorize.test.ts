@@ -111,7 +111,7 @@ for (const [identity, text, rest] of DENIED) {
   })
 }
 
-test('a machine reports only on the units it should run or still holds', () => {
+test('a machine reports only on units that are assigned to it or still run on it', () => {
   const decision = authorize(m1, asked('patch units/status.flotilla.dev', { name: 'web.service' }))
   assert.is(decision.allowed && decision.condition, 'holds-unit')
   assert.ok(ownsUnit(m1, { spec: { machineName: 'm1' } }))
@@ -121,7 +121,7 @@ test('a machine reports only on the units it should run or still holds', () => {
   assert.not(ownsUnit(alice, { spec: { machineName: 'alice' } }))
 })
 
-test('a machine creates the lease that bears its name and no other', () => {
+test('a machine can create only the Lease with its own name', () => {
   const decision = authorize(m1, asked(`create ${LEASES}`, { namespace: 'flotilla-machines' }))
   assert.is(decision.allowed && decision.condition, 'own-name')
   assert.ok(meetsCondition(m1, 'own-name', { metadata: { name: 'm1' } }))
@@ -129,7 +129,7 @@ test('a machine creates the lease that bears its name and no other', () => {
   assert.not(meetsCondition(m1, 'own-name', { metadata: {} }))
 })
 
-test('a machine writes the range it leases, and neither gives it away nor turns it into another', () => {
+test('a machine can write its own subnet but cannot change its owner or CIDR', () => {
   const decision = authorize(m1, asked('patch subnets.flotilla.dev', { name: '10.1.5.0-24' }))
   assert.is(decision.allowed && decision.condition, 'own-subnet')
   const own = { spec: { machineName: 'm1', parent: 'flannel', cidr: '10.1.5.0/24' } }
@@ -141,7 +141,7 @@ test('a machine writes the range it leases, and neither gives it away nor turns 
   assert.not(mayBecome(m1, 'own-subnet', own, { spec: { machineName: 'm1', cidr: '10.1.5.0/24' } }))
 })
 
-test('a condition binds only those whose role carries it', () => {
+test('a condition applies only to identities whose role has it', () => {
   const decision = authorize(controllers, asked('patch units/status.flotilla.dev', { name: 'web.service' }))
   assert.ok(decision.allowed)
   assert.not('condition' in decision)

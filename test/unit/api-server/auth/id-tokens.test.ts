@@ -1,4 +1,4 @@
-/** Whom an OpenID provider's id token lets in, and under which name; and what becomes of them while it is away. */
+/** OIDC ID token authentication, claim mapping and provider outages. */
 import { createPublicKey, generateKeyPairSync, type JsonWebKey } from 'node:crypto'
 import { get } from 'node:https'
 import { json } from 'node:stream/consumers'
@@ -10,7 +10,7 @@ import { TokenRefusal } from '../../../../api-server/auth/bearer.ts'
 import { createIdTokens, identityOf, type OidcOptions } from '../../../../api-server/auth/oidc/id-tokens.ts'
 import { CLIENT_ID, type OpenId, startOpenId } from '../../../support/openid.ts'
 
-const test = suite('id tokens')
+const test = suite('ID tokens')
 
 const OPTIONS: Omit<OidcOptions, 'issuerUrl' | 'ca'> = {
   clientId: CLIENT_ID,
@@ -37,7 +37,7 @@ const NAMED: Readonly<
     { groupsClaim: undefined },
     ['acme:anna', 'system:authenticated'],
   ],
-  'groups that are no names are refused': [{ groups: [{ a: 1 }] }, {}, /claim "groups" is no list of names/],
+  'groups that are no names are refused': [{ groups: [{ a: 1 }] }, {}, /claim "groups" must be a list of strings/],
   'nobody becomes a master': [
     { groups: ['system:masters', 'flotilla:machines', 'a'] },
     {},
@@ -46,17 +46,17 @@ const NAMED: Readonly<
   'nobody becomes a machine': [
     { sub: 'machine:web-1' },
     { usernamePrefix: '' },
-    /"machine:web-1" is a name of the system/,
+    /"machine:web-1" is a reserved system name/,
   ],
-  'nobody becomes a server': [{ sub: 'server:a' }, { usernamePrefix: '' }, /is a name of the system/],
-  'nobody becomes the system': [{ sub: 'system:admin' }, { usernamePrefix: '' }, /is a name of the system/],
+  'nobody becomes a server': [{ sub: 'server:a' }, { usernamePrefix: '' }, /is a reserved system name/],
+  'nobody becomes the system': [{ sub: 'system:admin' }, { usernamePrefix: '' }, /is a reserved system name/],
   'nobody becomes a part of Flotilla': [
     { sub: 'flotilla:controllers' },
     { usernamePrefix: '' },
-    /is a name of the system/,
+    /is a reserved system name/,
   ],
-  'a name is a text': [{ sub: 7 }, {}, /has no text as its claim "sub"/],
-  'a name is not empty': [{ sub: '' }, {}, /has no text as its claim "sub"/],
+  'a name is a text': [{ sub: 7 }, {}, /claim "sub" must be a non-empty string/],
+  'a name is not empty': [{ sub: '' }, {}, /claim "sub" must be a non-empty string/],
   'an address that was verified counts': [
     { email: 'a@b', email_verified: true },
     { usernameClaim: 'email' },
@@ -78,11 +78,15 @@ const NAMED: Readonly<
     { requiredClaims: { hd: 'acme' } },
     ['acme:anna', 'system:authenticated'],
   ],
-  'a claim that is required is missing': [{}, { requiredClaims: { hd: 'acme' } }, /lacks the claim "hd"/],
+  'a claim that is required is missing': [
+    {},
+    { requiredClaims: { hd: 'acme' } },
+    /claim "hd" does not have the required value/,
+  ],
   'a claim that is required has another value': [
     { hd: ['acme'] },
     { requiredClaims: { hd: 'acme' } },
-    /lacks the claim "hd"/,
+    /claim "hd" does not have the required value/,
   ],
 }
 
@@ -127,7 +131,7 @@ async function publicKey(): Promise<string> {
   return createPublicKey({ format: 'jwk', key: keys[0] ?? {} }).export({ type: 'spki', format: 'pem' }) as string
 }
 
-test('a token of the provider lets its owner in until it ends, whatever is a little wrong with the clocks', async () => {
+test('a token authenticates its user until it expires, with tolerance for clock skew', async () => {
   const token = await openId.login('anna', { seconds: 600 })
   const tokens = readers()
   assert.ok(tokens.isFromProvider(token))
@@ -138,17 +142,17 @@ test('a token of the provider lets its owner in until it ends, whatever is a lit
   assert.not.instance(tokens.read(token, Date.now()), Promise, 'its signature is checked once')
   assert.match(
     await whyNot(tokens.read(token, endMs)),
-    /the id token ended at 20\S+Z: log in with your provider again$/,
+    /the ID token expired at 20\S+Z; log in with your provider again$/,
   )
 })
 
 const FORGED: Readonly<Record<string, readonly [token: (good: string) => Promise<string> | string, why: RegExp]>> = {
   'for another client': [() => openId.login('anna', { clientId: 'another' }), /is for another, not for flotilla/],
-  'without a signature': [(good) => new UnsecuredJWT(decodeJwt(good)).encode(), /only id tokens signed with RS256/],
+  'without a signature': [(good) => new UnsecuredJWT(decodeJwt(good)).encode(), /only ID tokens signed with RS256/],
   'signed with the public key as a password': [
     async (good) =>
       new SignJWT(decodeJwt(good)).setProtectedHeader({ alg: 'HS256' }).sign(Buffer.from(await publicKey())),
-    /only id tokens signed with RS256/,
+    /only ID tokens signed with RS256/,
   ],
   'signed by somebody else under the name of its key': [
     (good) => {
@@ -176,7 +180,7 @@ for (const [what, [forge, why]] of Object.entries(FORGED))
     assert.match(await whyNot(readers().read(await forge(await openId.login('anna')), Date.now())), why)
   })
 
-test('a new key of the provider counts, and made-up ones do not become a flood of questions', async () => {
+test('a new provider key is accepted, and unknown keys do not cause a flood of fetches', async () => {
   const tokens = readers()
   await tokens.read(await openId.login('anna'), Date.now())
   const before = openId.asked
@@ -196,13 +200,13 @@ test('a new key of the provider counts, and made-up ones do not become a flood o
   assert.is((await tokens.read(renewed, Date.now())).identity.user, 'acme:anna')
 })
 
-test('while the provider is away its people are told so; its last keys go on counting', async () => {
+test('a provider outage is reported to its users, and cached keys stay valid', async () => {
   const [first, second] = [await openId.login('anna'), await openId.login('anna', { seconds: 1_000 })]
   const early = readers()
   await early.read(first, Date.now())
   openId.away = true
   const late = readers()
-  assert.match(await whyNot(late.read(first, Date.now())), /cannot be asked for its keys now .*: try again later$/)
+  assert.match(await whyNot(late.read(first, Date.now())), /failed to fetch the keys .*; try again later$/)
   assert.match(late.provider.failure ?? '', /openid-configuration: /)
   clockMs += 1_000_000
   assert.is((await early.read(second, Date.now())).identity.user, 'acme:anna')
@@ -212,7 +216,7 @@ test('while the provider is away its people are told so; its last keys go on cou
   assert.is(late.provider.failure, undefined)
 })
 
-test('a provider that calls itself otherwise is told of', async () => {
+test('an issuer mismatch is reported', async () => {
   const tokens = readers({ issuerUrl: `${openId.issuerUrl}/` })
   const token = new UnsecuredJWT({ iss: `${openId.issuerUrl}/` }).encode()
   await whyNot(tokens.read(token, Date.now()))
@@ -220,7 +224,7 @@ test('a provider that calls itself otherwise is told of', async () => {
   const signed = await new SignJWT({}).setProtectedHeader({ alg: 'RS256' }).sign(privateKey)
   assert.match(
     await whyNot(tokens.read(signed, Date.now())),
-    /it calls itself "https:\S+": --oidc-issuer-url must say the same/,
+    /reports the issuer "https:\S+"; --oidc-issuer-url must match it/,
   )
 })
 

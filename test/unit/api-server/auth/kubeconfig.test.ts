@@ -15,7 +15,7 @@ const CONTENT = {
 }
 const test = suite('kubeconfig')
 
-test('says where the server is and who we are, in the form kubectl reads', () => {
+test('the kubeconfig contains the server and credentials in the kubectl format', () => {
   const config = parse(renderKubeconfig({ ...CONTENT, tlsServerName: 'flotilla' }))
   assert.is(config['current-context'], 'flotilla')
   assert.equal(config.contexts, [{ name: 'flotilla', context: { cluster: 'flotilla', user: 'admin' } }])
@@ -27,12 +27,12 @@ test('says where the server is and who we are, in the form kubectl reads', () =>
   assert.is(Buffer.from(config.users[0].user['client-key-data'], 'base64').toString(), 'KEY')
 })
 
-test('a name cannot break out of its place', () => {
+test('names cannot inject YAML', () => {
   const user = 'a"\n- name: b # {x: "'
   assert.is(parse(renderKubeconfig({ ...CONTENT, user })).users[0].name, user)
 })
 
-test('the file is its owner’s alone, whole, and replaces the one before', async () => {
+test('the file is replaced atomically and readable only by its owner', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'kubeconfig-'))
   try {
     const path = join(folder, 'kubeconfig')

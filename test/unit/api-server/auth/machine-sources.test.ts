@@ -67,7 +67,7 @@ for (const [what, identity, asked, allowed] of ROWS)
     assert.is(sources().allows(identity, asked), allowed)
   })
 
-test('with the last unit that names it goes the right', () => {
+test('access ends when the last referencing unit is removed', () => {
   const all = sources()
   all.put('-/second.service', unit(['placed'], { machineName: 'm1' }))
   all.remove('-/placed.service')

@@ -20,7 +20,7 @@ test.after.each(({ dataDir }) => rm(dataDir, { recursive: true, force: true }))
 
 const dayOf = (pem: string): number => Date.parse(new X509Certificate(pem).validTo) / DAY_MS
 
-test('opening again finds the same authority, server and admin', async ({ dataDir }) => {
+test('reopening loads the same CA, server and admin certificates', async ({ dataDir }) => {
   const first = await openPki(dataDir)
   const server = await first.serverCredentials(NAMES)
   const admin = await first.adminCredentials()
@@ -41,7 +41,7 @@ test('private keys are readable by their owner alone', async ({ dataDir, pki }) 
   }
 })
 
-test('the served chain holds the authority whose key the hash pins', async ({ dataDir }) => {
+test('the served chain contains the CA that the hash pins', async ({ dataDir }) => {
   const pki = await openPki(dataDir)
   const { certificate } = await pki.serverCredentials(NAMES)
   const chain = certificate.split(/(?<=-----END CERTIFICATE-----\n)/)
@@ -51,7 +51,7 @@ test('the served chain holds the authority whose key the hash pins', async ({ da
   assert.ok(new X509Certificate(certificate).verify(new X509Certificate(pki.caCertificate).publicKey))
 })
 
-test('the server certificate answers to every wanted name and to no other', async ({ dataDir }) => {
+test('the server certificate covers exactly the requested names', async ({ dataDir }) => {
   const pki = await openPki(dataDir)
   const leaf = new X509Certificate((await pki.serverCredentials([...NAMES, '::1'])).certificate)
   assert.ok(leaf.checkHost('localhost'))
@@ -61,7 +61,7 @@ test('the server certificate answers to every wanted name and to no other', asyn
   assert.not(leaf.checkHost('example.org'))
 })
 
-test('a new listen address makes a new server certificate, a dropped one does not', async ({ dataDir }) => {
+test('adding a listen address reissues the server certificate, and removing one does not', async ({ dataDir }) => {
   const pki = await openPki(dataDir)
   const before = await pki.serverCredentials(NAMES)
   assert.equal(await pki.serverCredentials(['localhost']), before)
@@ -70,7 +70,7 @@ test('a new listen address makes a new server certificate, a dropped one does no
   assert.ok(new X509Certificate(after.certificate).checkIP('10.77.0.1'))
 })
 
-test('after two thirds of its life the server certificate is renewed, the authority stays', async ({ dataDir }) => {
+test('the server certificate is renewed after two thirds of its lifetime, with the same CA', async ({ dataDir }) => {
   const pki = await openPki(dataDir)
   const { certificate } = await pki.serverCredentials(NAMES)
   const laterMs = Date.now() + 244 * DAY_MS
@@ -80,7 +80,7 @@ test('after two thirds of its life the server certificate is renewed, the author
   assert.ok(dayOf(renewed.certificate) > dayOf(certificate) + 200)
 })
 
-test('an ageing authority is signed anew with the same key, and what it signed stays valid', async ({ dataDir }) => {
+test('an aging CA is reissued with the same key, and its certificates stay valid', async ({ dataDir }) => {
   const pki = await openPki(dataDir)
   const client = await pki.issueClient({ commonName: 'machine:m1', days: 5000 })
   const laterMs = Date.now() + 3300 * DAY_MS
@@ -92,13 +92,13 @@ test('an ageing authority is signed anew with the same key, and what it signed s
   assert.ok(leaf.verify(new X509Certificate(later.caCertificate).publicKey))
 })
 
-test('killed between key and certificate, the authority keeps its key', async ({ dataDir, pki }) => {
+test('a crash between writing key and certificate keeps the CA key', async ({ dataDir, pki }) => {
   const { caHash } = await openPki(dataDir)
   await rm(join(pki, 'ca.crt'))
   assert.is((await openPki(dataDir)).caHash, caHash)
 })
 
-test('a torn authority certificate is mended', async ({ dataDir, pki }) => {
+test('a corrupt CA certificate is repaired', async ({ dataDir, pki }) => {
   const { caHash } = await openPki(dataDir)
   await writeFile(join(pki, 'ca.crt'), '-----BEGIN CERT')
   const mended = await openPki(dataDir)
@@ -106,24 +106,24 @@ test('a torn authority certificate is mended', async ({ dataDir, pki }) => {
   assert.is(await readFile(join(pki, 'ca.crt'), 'utf8'), mended.caCertificate)
 })
 
-test('a key half written by a first start that died is no obstacle', async ({ dataDir, pki }) => {
+test('a partial key from a crashed first start is ignored', async ({ dataDir, pki }) => {
   await mkdir(pki)
   await writeFile(join(pki, 'ca.key'), '-----BEGIN PRIV')
   assert.match((await openPki(dataDir)).caHash, /^sha256:/)
 })
 
-test('a lost authority key is refused, never replaced in silence', async ({ dataDir, pki }) => {
+test('a missing CA key is an error and is never silently replaced', async ({ dataDir, pki }) => {
   await openPki(dataDir)
   await rm(join(pki, 'ca.key'))
   let message = ''
   await openPki(dataDir).catch((error: Error) => {
     message = error.message
   })
-  assert.match(message, /put the key back from a backup/)
+  assert.match(message, /restore the key from a backup/)
   assert.not((await readdir(pki)).includes('ca.key'))
 })
 
-test('a server key without its own certificate makes a new pair that fits', async ({ dataDir, pki }) => {
+test('a server key with a mismatched certificate gets a matching pair', async ({ dataDir, pki }) => {
   const opened = await openPki(dataDir)
   await opened.serverCredentials(NAMES)
   const other = await opened.issueClient({ commonName: 'x' })
@@ -133,7 +133,7 @@ test('a server key without its own certificate makes a new pair that fits', asyn
   assert.is.not(pair.key, other.key)
 })
 
-test('what a killed writer left is swept, what a living one is writing is not', async ({ dataDir, pki }) => {
+test('stale temporary files are removed, and recent ones are kept', async ({ dataDir, pki }) => {
   await openPki(dataDir)
   const [old, young] = ['ca.key.0123456789ab.tmp', 'ca.key.ba9876543210.tmp'].map((name) => join(pki, name))
   if (old === undefined || young === undefined) throw new Error('two paths')
@@ -147,20 +147,20 @@ test('what a killed writer left is swept, what a living one is writing is not', 
   )
 })
 
-test('callers at once get one and the same stored pair', async ({ dataDir }) => {
+test('concurrent callers get the same stored pair', async ({ dataDir }) => {
   const pki = await openPki(dataDir)
   const pairs = await Promise.all([1, 2, 3].map(() => pki.adminCredentials()))
   assert.is(new Set(pairs.map(({ key }) => key)).size, 1)
 })
 
-test('names with separators in them stay one name', async ({ dataDir }) => {
+test('a name that contains separators stays one name', async ({ dataDir }) => {
   const pki = await openPki(dataDir)
   const { certificate } = await pki.issueClient({ commonName: 'a, O=system:masters', organizations: ['b+CN=c', 'd'] })
   const { subject } = new X509Certificate(certificate).toLegacyObject()
   assert.equal(JSON.parse(JSON.stringify(subject)), { O: ['b+CN=c', 'd'], CN: 'a, O=system:masters' })
 })
 
-test('a machine certificate both dials and serves, under its own name', async ({ dataDir }) => {
+test('a machine certificate is valid for both client and server authentication', async ({ dataDir }) => {
   const pki = await openPki(dataDir)
   const machine = { commonName: 'machine:m1', organizations: ['flotilla:machines'], dnsNames: ['machine-m1'] }
   const { certificate, keyHash } = await pki.issueClient(machine)

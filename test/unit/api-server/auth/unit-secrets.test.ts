@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { secretRefusal } from '../../../../api-server/auth/unit-sources.ts'
 
-const test = suite('Secrets that a unit names')
+const test = suite('Secrets that a unit references')
 const ALICE = { user: 'alice', groups: [] }
 const reference = (name: string) => ({ name, secretKeyRef: { name, key: 'k' } })
 const unit = (spec: object, ...secrets: string[]) => ({

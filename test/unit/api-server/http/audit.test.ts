@@ -45,7 +45,7 @@ for (const [what, changed, isLeftOut] of [
   ['a Lease that goes', { verb: 'delete' }, false],
   ['a Lease of another group', { group: 'example.dev' }, false],
 ] as const)
-  test(`without heartbeats ${what} is ${isLeftOut ? 'left out' : 'told'}; by default it is told`, async () => {
+  test(`without heartbeats, ${what} is ${isLeftOut ? 'omitted' : 'logged'}; by default it is logged`, async () => {
     for (const withHeartbeats of [false, undefined]) {
       const file = join(tempDir(), 'audit.log')
       const audit = await openAuditLog({ file, ...(withHeartbeats === false && { withHeartbeats }) }, log)
@@ -57,7 +57,7 @@ for (const [what, changed, isLeftOut] of [
     }
   })
 
-test('what was written before it closes is in the file, in order', async () => {
+test('closing flushes all lines in order', async () => {
   const file = join(tempDir(), 'audit.log')
   const audit = await openAuditLog({ file }, log)
   for (let i = 0; i < 500; i++) audit.write(record(`p${i}`))
@@ -69,7 +69,7 @@ test('what was written before it closes is in the file, in order', async () => {
   assert.equal(Object.keys(linesOf(file)[0]).includes('subresource'), false)
 })
 
-test('it goes on in the same file after a restart, and only its owner may read it', async () => {
+test('a restart appends to the same file, which only its owner can read', async () => {
   const file = join(tempDir(), 'audit.log')
   for (const name of ['a', 'b']) {
     const audit = await openAuditLog({ file }, log)
@@ -82,7 +82,7 @@ test('it goes on in the same file after a restart, and only its owner may read i
   )
 })
 
-test('large files are put aside, and only so many are kept', async () => {
+test('large files are rotated, and a limited number is kept', async () => {
   const folder = tempDir()
   for (let i = 0; i < 6; i++) {
     const audit = await openAuditLog({ file: join(folder, 'audit.log'), maxBytes: 100, keep: 3 }, log)
@@ -96,7 +96,7 @@ test('large files are put aside, and only so many are kept', async () => {
   )
 })
 
-test('a flood beyond the bound is dropped and counted, and the log says so', async () => {
+test('lines beyond the buffer limit are dropped and reported', async () => {
   const file = join(tempDir(), 'audit.log')
   const audit = await openAuditLog({ file, maxWaitingBytes: 1_000 }, log)
   for (let i = 0; i < 100; i++) audit.write(record(`p${i}`))
@@ -105,7 +105,7 @@ test('a flood beyond the bound is dropped and counted, and the log says so', asy
   assert.is(linesOf(file).length + audit.dropped, 100)
 })
 
-test('while its folder is away lines are lost, never a request, and it goes on when the folder is back', async () => {
+test('a missing directory drops lines without failing requests, and logging resumes when it returns', async () => {
   const folder = join(tempDir(), 'gone')
   const file = join(folder, 'audit.log')
   mkdirSync(folder)

@@ -52,13 +52,13 @@ const statusOf = (registry: Registry) => objectOf(registry.get(at(BUDGET, 'keep'
 
 const test = suite('evictions')
 
-test('without a budget every pod may go', () =>
+test('a pod without a budget can be evicted', () =>
   withRegistry(async ({ registry }) => {
     await makePod(registry, 'a')
     assert.is(await evict(registry, 'a'), 201)
   }))
 
-test('of two evictions at once only the one that the budget allows passes', () =>
+test('of two concurrent evictions, only the one that the budget allows succeeds', () =>
   withRegistry(async ({ registry }) => {
     for (const name of ['a', 'b']) await makePod(registry, name)
     await makeBudget(registry, { minAvailable: 1 })
@@ -68,7 +68,7 @@ test('of two evictions at once only the one that the budget allows passes', () =
     assert.is(Object.keys(statusOf(registry).disruptedPods as object).length, 1)
   }))
 
-test('an empty selector is about every pod, an absent one about none', () =>
+test('an empty selector matches all pods, and a missing one matches none', () =>
   withRegistry(async ({ registry }) => {
     await makePod(registry, 'a')
     await makeBudget(registry, { minAvailable: 1, selector: {} })
@@ -78,14 +78,14 @@ test('an empty selector is about every pod, an absent one about none', () =>
     assert.is(await evict(registry, 'a'), 201)
   }))
 
-test('a budget without a bound allows no eviction', () =>
+test('a budget without minAvailable or maxUnavailable allows no eviction', () =>
   withRegistry(async ({ registry }) => {
     await makePod(registry, 'a')
     await makeBudget(registry, {})
     assert.is(await evict(registry, 'a'), 429)
   }))
 
-test('percentages round in favour of the pods', () =>
+test('percentages round in favor of the pods', () =>
   withRegistry(async ({ registry }) => {
     for (const name of ['a', 'b', 'c']) await makePod(registry, name)
     await makeBudget(registry, { minAvailable: '50%' })
@@ -94,7 +94,7 @@ test('percentages round in favour of the pods', () =>
     assert.is(statusOf(registry).desiredHealthy, 2)
   }))
 
-test('at most so many may be missing, whoever made them miss', () =>
+test('maxUnavailable counts all unavailable pods, regardless of the cause', () =>
   withRegistry(async ({ registry }) => {
     for (const name of ['a', 'b', 'c']) await makePod(registry, name)
     await makeBudget(registry, { maxUnavailable: 1 })
@@ -102,7 +102,7 @@ test('at most so many may be missing, whoever made them miss', () =>
     assert.is(await evict(registry, 'b'), 429)
   }))
 
-test('units of the same budget count with its pods, where it is in their namespace', () =>
+test('a budget in the units namespace counts both units and pods', () =>
   withRegistry(async ({ registry }) => {
     const metadata = { name: 'web.service', labels: { app: 'web' } }
     const spec = { content: '[Service]\nExecStart=/bin/true\n', machineName: 'm1' }
@@ -127,7 +127,7 @@ test('units of the same budget count with its pods, where it is in their namespa
     assert.is(statusOf(registry).expectedPods, 2)
   }))
 
-test('a pod that has ended, or not begun, costs no budget', () =>
+test('evicting a finished or pending pod does not use the budget', () =>
   withRegistry(async ({ registry }) => {
     await makePod(registry, 'done', { phase: 'Succeeded', ready: false })
     await makePod(registry, 'waiting', { phase: 'Pending', ready: false })
@@ -135,7 +135,7 @@ test('a pod that has ended, or not begun, costs no budget', () =>
     assert.equal([await evict(registry, 'done'), await evict(registry, 'waiting')], [201, 201])
   }))
 
-test('an unready pod may go where enough others are healthy, or where the policy says so', () =>
+test('an unready pod can be evicted if enough others are healthy or the policy allows it', () =>
   withRegistry(async ({ registry }) => {
     await makePod(registry, 'sick', { ready: false })
     await makeBudget(registry, { minAvailable: 1 })
@@ -148,7 +148,7 @@ test('an unready pod may go where enough others are healthy, or where the policy
     assert.is(await evict(registry, 'sick'), 201)
   }))
 
-test('two budgets over one pod are refused, as upstream', () =>
+test('a pod with two budgets cannot be evicted, as in Kubernetes', () =>
   withRegistry(async ({ registry }) => {
     await makePod(registry, 'a')
     await makeBudget(registry, { minAvailable: 0 })
@@ -156,7 +156,7 @@ test('two budgets over one pod are refused, as upstream', () =>
     assert.is(await evict(registry, 'a'), 500)
   }))
 
-test('a bound pod is marked first, with less time when asked again, and gone at zero', () =>
+test('a bound pod is deleted gracefully, and a repeated delete can shorten its grace period', () =>
   withRegistry(async ({ registry }) => {
     await makePod(registry, 'a')
     const marked = async (graceSeconds?: number) => {

@@ -1,4 +1,4 @@
-/** When somebody's right to be here ends, and when it does not. */
+/** Credential revocation for long-running requests. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Credential } from '../../../../api-server/auth/identity.ts'
@@ -10,7 +10,7 @@ import type { Kind } from '../../../../crds/kind.ts'
 import { within } from '../../../support/within.ts'
 import { withRegistry } from '../registry/with-registry.ts'
 
-const test = suite('what a right rests on')
+const test = suite('credential revocation')
 const KIND = Secret as Kind
 const identity = { user: 'anna', groups: [] }
 const place = (namespace: string) => ({ kind: KIND, namespace, name: 'key' })
@@ -25,7 +25,7 @@ function holder(grounds: Grounds): () => Credential {
   }
 }
 
-test('it ends with the object, not with another of the same name, and not for who has left', () =>
+test('only deleting the referenced object revokes, and a canceled request is not notified', () =>
   withRegistry(async ({ registry }) => {
     const grounds = new Grounds(registry)
     for (const namespace of ['default', 'kube-system']) await create(registry, namespace)
@@ -44,15 +44,15 @@ test('it ends with the object, not with another of the same name, and not for wh
     assert.is(registry.feed.cache(KIND).watchers.size, 0, 'nothing is left behind')
   }))
 
-test('it ends with the token', () =>
+test('a request ends when its token expires', () =>
   withRegistry(async ({ registry }) => {
     const credential = { identity, endMs: Date.now() + 20 }
     const ended = new Promise<unknown>((resolve) => new Grounds(registry).follow(() => credential, resolve))
     // The product's timer keeps no process alive; the one of `within` does.
-    assert.match(String(await within(5_000, ended, 'the end')), /the token has ended/)
+    assert.match(String(await within(5_000, ended, 'the end')), /the token has expired/)
   }))
 
-test('who counts no more when it begins is told at once', () =>
+test('an already revoked credential is reported immediately', () =>
   withRegistry(async ({ registry }) => {
     const grounds = new Grounds(registry)
     let why: unknown

@@ -37,12 +37,12 @@ const ROWS: readonly [checks: readonly HealthCheck[], url: string, code: number,
 ]
 
 for (const [checks, url, code, text] of ROWS)
-  test(`${url} with ${checks === BAD ? 'failures' : 'all well'}`, () => {
+  test(`${url} with ${checks === BAD ? 'failing' : 'passing'} checks`, () => {
     const [path = '', query] = url.split('?')
     assert.equal(healthOf(checks, path, new URLSearchParams(query)), { code, text })
   })
 
-test('a check that there is not is 404, and other paths are not for health', () => {
+test('an unknown check is 404, and other paths are not health endpoints', () => {
   assert.throws(() => healthOf(GOOD, '/livez/shutdown', new URLSearchParams()), /could not find/)
   assert.is(healthOf(GOOD, '/version', new URLSearchParams()), undefined)
 })

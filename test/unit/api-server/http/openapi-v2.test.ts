@@ -48,7 +48,7 @@ const TABLE: readonly (readonly [string, object, string])[] = [
 ]
 
 for (const [title, schema, content] of TABLE) {
-  test(`a schema says ${title}`, () => assert.is(encodeSchema(schema), FRAME_HEX + definition(content)))
+  test(`a schema encodes ${title}`, () => assert.is(encodeSchema(schema), FRAME_HEX + definition(content)))
 }
 
 test('a schema that keeps unknown fields does not list the known ones', () => {
@@ -67,7 +67,7 @@ test('an operation carries its query parameters and its kind', () => {
   assert.is(bytes, `${FRAME_HEX.slice(0, -4)}${expected}4a00`)
 })
 
-test('a parameter in a place that we do not serve is refused by name', () => {
+test('a parameter in an unsupported location is rejected by name', () => {
   const paths = { '/u': { get: { parameters: [{ name: 'x', in: 'header' }] } } }
   assert.throws(() => encodeOpenApiV2({ ...FRAME, paths, definitions: {} }), /a parameter in "header"/)
 })

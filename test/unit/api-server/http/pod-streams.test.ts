@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { containerPath } from '../../../../api-server/http/pod-streams.ts'
 import type { Pod } from '../../../../crds/core/index.ts'
 
-const test = suite('which container a stream goes to')
+const test = suite('container selection for streams')
 
 type Statuses = NonNullable<NonNullable<Pod['status']>['containerStatuses']>
 type State = Statuses[number]['state']

@@ -33,7 +33,7 @@ function run(options: Partial<LevelOptions> = {}): Run & { readonly level: Prior
   return { level, started, refused, enter }
 }
 
-test('who finds a seat starts at once', async () => {
+test('a request starts immediately if a seat is free', async () => {
   const { level, started, enter } = run()
   const places = ['a1', 'b1', 'c1'].map((name) => enter(name))
   assert.equal(started, ['a1', 'b1', 'c1'])
@@ -48,7 +48,7 @@ test('one user never takes all the seats', async () => {
   assert.equal(started, ['a1', 'a2', 'a3', 'b1'])
 })
 
-test('users take turns, however many requests each has waiting', async () => {
+test('users are served round-robin, regardless of their queue lengths', async () => {
   const { started, enter } = run({ seats: 1, seatsPerUser: 1 })
   const first = enter('x0')
   for (const name of ['a1', 'a2', 'a3', 'b1', 'c1', 'b2']) places.set(name, enter(name))
@@ -62,7 +62,7 @@ test('users take turns, however many requests each has waiting', async () => {
 })
 const places = new Map<string, QueuedRequest>()
 
-test('who needs many seats is waited for, not passed by', async () => {
+test('a request that needs many seats is not overtaken', async () => {
   const { started, enter } = run({ seatsPerUser: 4 })
   const held = [enter('a1'), enter('a2', 2)]
   enter('b1', 4)
@@ -73,7 +73,7 @@ test('who needs many seats is waited for, not passed by', async () => {
   assert.equal(started, ['a1', 'a2', 'b1'])
 })
 
-test('who needs more seats than there are starts alone', async () => {
+test('a request that needs more seats than exist runs alone', async () => {
   const { started, enter } = run()
   const place = enter('a1', 99)
   enter('b1')
@@ -83,7 +83,7 @@ test('who needs more seats than there are starts alone', async () => {
   assert.equal(started, ['a1', 'b1'])
 })
 
-test('a full queue refuses with 429, its own user first', async () => {
+test('a full queue rejects with 429, starting with the per-user limit', async () => {
   const { refused, started, enter } = run({ seats: 1, seatsPerUser: 1 })
   for (let i = 0; i < 7; i++) enter(`a${i}`)
   assert.is(refused.length, 1)
@@ -98,7 +98,7 @@ test('a full queue refuses with 429, its own user first', async () => {
   )
 })
 
-test('who leaves the queue is not started, and releasing twice frees one seat', async () => {
+test('a canceled request never starts, and releasing twice frees one seat', async () => {
   const { level, started, enter } = run({ seats: 1, seatsPerUser: 1 })
   const first = enter('a1')
   const second = enter('b1')
@@ -113,14 +113,14 @@ test('who leaves the queue is not started, and releasing twice frees one seat', 
   assert.equal([level.seatsTaken, level.waiting], [1, 0])
 })
 
-test('who waits too long is refused', async () => {
+test('a request that waits too long is rejected', async () => {
   const { refused, enter } = run({ seats: 1, seatsPerUser: 1, waitMs: 1 })
   enter('a1')
   enter('b1')
   await until(() => refused.length === 1, { what: 'the refusal' })
 })
 
-test('who takes long over their answer gives the seat back, within bounds', async () => {
+test('slow requests give up their seats, up to a limit', async () => {
   const { level, started, enter } = run({ seats: 1, seatsPerUser: 1, holdMs: 1 })
   const slow = ['a1', 'b1', 'c1'].map((name) => enter(name))
   await until(() => started.includes('b1'), { what: 'the second start' })
@@ -131,7 +131,7 @@ test('who takes long over their answer gives the seat back, within bounds', asyn
   assert.equal([started, level.seatsTaken, level.waiting], [['a1', 'b1'], 0, 0])
 })
 
-test('seats given back are free in the next turn, so that a run of quick requests lets others speak', async () => {
+test('released seats become free in the next event loop iteration', async () => {
   const { started, enter } = run({ seats: 1, seatsPerUser: 1 })
   const first = enter('a1')
   enter('b1')
@@ -141,7 +141,7 @@ test('seats given back are free in the next turn, so that a run of quick request
   assert.equal(started, ['a1', 'b1'])
 })
 
-test('nothing is lost over any number of requests', async () => {
+test('no seat leaks over many requests', async () => {
   const { level, started, refused, enter } = run({ queuePerUser: 1_000, queueTotal: 1_000 })
   const open: QueuedRequest[] = []
   for (let i = 0; i < 300; i++) {

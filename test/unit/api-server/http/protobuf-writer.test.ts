@@ -22,7 +22,8 @@ const GOLDEN: readonly (readonly [string, Buffer, string])[] = [
 ]
 
 for (const [title, bytes, hex] of GOLDEN) {
-  test(`${title} is written as protobuf has it`, () => assert.is(bytes.toString('hex'), hex.replaceAll(' ', '')))
+  test(`${title} is encoded in the protobuf wire format`, () =>
+    assert.is(bytes.toString('hex'), hex.replaceAll(' ', '')))
 }
 
 test.run()

@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Repeats } from '../../../../api-server/http/repeats.ts'
 
-const test = suite('refusals that repeat')
+const test = suite('repeated rejections')
 
 const refusal = (source: string) => ({ time: 't', code: 401, why: 'no', source })
 
@@ -16,7 +16,7 @@ function lines(sources: readonly string[]) {
 
 const times = <T>(count: number, make: (at: number) => T) => Array.from({ length: count }, (_, at) => make(at))
 
-test('a few are told one by one, and no sum is made', () => {
+test('a few rejections are logged individually, without a summary', () => {
   assert.equal(lines(['a', 'b', 'a']), [
     ['a', 0],
     ['b', 0],
@@ -24,12 +24,12 @@ test('a few are told one by one, and no sum is made', () => {
   ])
 })
 
-test('of ten thousand from one address eleven lines are left, and all are counted', () => {
+test('10,000 rejections from one address produce 11 lines that count them all', () => {
   const told = lines(times(10_000, () => 'a'))
   assert.equal([told.length, told.at(-1)], [11, ['a', 9_990]])
 })
 
-test('ten thousand addresses do not become ten thousand lines', () => {
+test('the number of lines is bounded for 10,000 addresses', () => {
   const told = lines(times(10_000, (at) => `a${at}`))
   assert.equal([told.length, told.at(-1)], [101, [undefined, 9_900]])
 })

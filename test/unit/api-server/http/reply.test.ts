@@ -13,7 +13,7 @@ import { UnavailableError, UnknownOutcomeError } from '../../../../api-server/st
 import { until } from '../../../support/until.ts'
 import { within } from '../../../support/within.ts'
 
-const test = suite('answers')
+const test = suite('responses')
 
 /** Runs `serve` for one request and gives the answer's beginning. */
 async function answered<T>(
@@ -41,7 +41,7 @@ async function textOf(answer: IncomingMessage): Promise<string> {
 }
 
 /** client-go makes a request again by itself where a 5xx carries Retry-After. */
-test('only a write that was surely not done is answered so that clients repeat it by themselves', async () => {
+test('only a write that definitely failed gets a Retry-After header', async () => {
   const cases = [
     [new UnavailableError('full'), 503, 'ServiceUnavailable', '1'],
     [new UnknownOutcomeError('no answer'), 504, 'Timeout', undefined],
@@ -61,7 +61,7 @@ test('only a write that was surely not done is answered so that clients repeat i
   }
 })
 
-test('a short list leaves in one piece and says how long it is', () =>
+test('a short list is sent in one write with a Content-Length', () =>
   answered(
     (reply) => sendPieces(reply, '[', ['1', Buffer.from('2'), '3'], ']'),
     async (answer) => {
@@ -70,7 +70,7 @@ test('a short list leaves in one piece and says how long it is', () =>
     },
   ))
 
-test('a long list leaves piece by piece, as fast as it is taken', async () => {
+test('a long list is streamed with backpressure', async () => {
   let made = 0
   function* pieces() {
     for (; made < 2_000; made++) yield JSON.stringify('x'.repeat(10_000))
@@ -87,7 +87,7 @@ test('a long list leaves piece by piece, as fast as it is taken', async () => {
   )
 })
 
-test('a list that fails midway is cut off, never ended as if it were whole', () => {
+test('a list that fails midway aborts the connection', () => {
   function* pieces() {
     for (let n = 0; n < 100; n++) yield 'x'.repeat(10_000)
     throw new Error('the last piece cannot be made')
@@ -101,7 +101,7 @@ test('a list that fails midway is cut off, never ended as if it were whole', () 
   )
 })
 
-test('whoever leaves in the middle of a list ends its making, and leaves no listeners behind', async () => {
+test('a client that disconnects stops the list and leaves no listeners behind', async () => {
   let made = 0
   let left: ServerResponse | undefined
   function* pieces() {
@@ -127,14 +127,14 @@ test('whoever leaves in the middle of a list ends its making, and leaves no list
   assert.ok((left?.listenerCount('close') ?? 0) <= 1)
 })
 
-test('warnings are quoted, and too many or too long ones are left out', () => {
+test('warnings are quoted and limited in number and length', () => {
   assert.equal(warningHeaders([]), {})
   assert.equal(warningHeaders(['unknown field "a\\b"\r\n\u00e9']).warning, ['299 - "unknown field \\"a\\\\b\\"???"'])
   const { warning = [] } = warningHeaders(Array.from({ length: 1_000 }, () => 'x'.repeat(1_000)))
   assert.ok(warning.length > 2 && warning.join('').length <= 4_096)
 })
 
-test('what is in flight is waited for, and not for ever', async () => {
+test('shutdown waits for in-flight requests, up to a timeout', async () => {
   const inFlight = new InFlight()
   await within(100, inFlight.settle(5_000), 'nothing')
   let end = (): void => {}

@@ -6,7 +6,7 @@ import { StatusError } from '../../../../api-server/registry/errors.ts'
 import { ServedKinds } from '../../../../api-server/registry/served-kinds.ts'
 import { KINDS } from '../../../../crds/index.ts'
 
-const test = suite('what a request is about')
+const test = suite('request parsing')
 
 const kinds = new ServedKinds(KINDS)
 
@@ -36,7 +36,7 @@ const PATHS: readonly (readonly [string, string | undefined])[] = [
 ]
 
 for (const [path, expected] of PATHS)
-  test(`${path} is ${expected ?? 'nothing that is served'}`, () => {
+  test(`${path} is ${expected ?? 'not served'}`, () => {
     const found = parseResourcePath(path, kinds)
     const { kind, namespace = '-', name = '-', subresource = '-', watchPath } = found ?? {}
     const told = kind && `${watchPath ? 'w ' : ''}${kind.kind} ${namespace} ${name} ${subresource}`

@@ -1,4 +1,4 @@
-/** What `kubectl auth can-i` and others are told of rights, as a kube-apiserver would tell them. */
+/** Access and token reviews return the same results as kube-apiserver. */
 import type { IncomingMessage } from 'node:http'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -75,7 +75,7 @@ const QUESTIONS: Readonly<Record<string, readonly [spec: object, allowed: boolea
 }
 
 for (const [what, [spec, allowed]] of Object.entries(QUESTIONS))
-  test(`${what}: ${allowed ? 'yes' : 'no'}, whoever asks`, async () => {
+  test(`${what}: ${allowed ? 'allowed' : 'denied'} for any reviewer`, async () => {
     const own = await review('SelfSubjectAccessReview', spec)
     assert.is(own.status.allowed, allowed)
     assert.equal([own.kind, own.spec], ['SelfSubjectAccessReview', spec])
@@ -83,14 +83,14 @@ for (const [what, [spec, allowed]] of Object.entries(QUESTIONS))
     assert.equal(status, own.status)
   })
 
-test('a no has no reason, unless a role that is bound does not exist', async () => {
+test('a denial has no reason unless a bound role is missing', async () => {
   const elsewhere = await review('SelfSubjectAccessReview', configMaps({ namespace: 'other' }), 'dan')
   assert.equal(elsewhere.status, { allowed: false })
   const { status } = await review('SelfSubjectAccessReview', configMaps({ namespace: 'team' }), 'dan')
   assert.equal(status, { allowed: false, reason: 'RBAC: role.rbac.authorization.k8s.io "none" not found' })
 })
 
-test('groups count as they are given, and none is added', async () => {
+test('groups are used as given, without additions', async () => {
   const spec = configMaps({ namespace: 'team' })
   const masters = await review('SubjectAccessReview', { ...spec, groups: ['system:masters'] })
   assert.is(masters.status.allowed, true)
@@ -100,7 +100,7 @@ test('groups count as they are given, and none is added', async () => {
   assert.equal([await allowed([]), await allowed(['keepers'])], [false, true])
 })
 
-test('the rules of a namespace are its own and those that hold everywhere', async () => {
+test('a rules review includes namespaced and cluster-wide rules', async () => {
   const { status } = await review('SelfSubjectRulesReview', { namespace: 'team' })
   const rules = status.resourceRules as { resources: string[] }[]
   const aboutConfigMaps = rules.filter(({ resources }) => resources.includes('configmaps'))
@@ -110,12 +110,12 @@ test('the rules of a namespace are its own and those that hold everywhere', asyn
   assert.equal([status.incomplete, status.evaluationError], [false, undefined])
 })
 
-test('rules that may not be all say so', async () => {
+test('a rules review reports when it is incomplete', async () => {
   const { status } = await review('SelfSubjectRulesReview', { namespace: 'team' }, 'dan')
   assert.equal([status.incomplete, status.evaluationError], [false, 'role.rbac.authorization.k8s.io "none" not found'])
 })
 
-test('a token review tells whose a token is, or why it does not count', async () => {
+test('a token review returns the user or the reason for the rejection', async () => {
   const { status } = await review('TokenReview', { token: 'good' })
   const user = { username: 'system:bootstrap:abcdef', groups: ['system:bootstrappers'] }
   assert.equal(status, { authenticated: true, user })

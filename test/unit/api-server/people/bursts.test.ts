@@ -3,9 +3,9 @@ import * as assert from 'uvu/assert'
 import { Bursts } from '../../../../api-server/people/bursts.ts'
 import { createFakeClock } from '../../../support/fake-clock.ts'
 
-const test = suite('bursts of deeds')
+const test = suite('Event bursts')
 
-test('the first are told singly, the rest in sums that grow rarer, and who was quiet begins anew', async () => {
+test('a burst is summarized at growing intervals, and a quiet period resets it', async () => {
   const clock = createFakeClock()
   const sums: string[] = []
   const bursts = new Bursts<number>(clock, ({ count, names, last }) =>

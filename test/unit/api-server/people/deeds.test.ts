@@ -1,4 +1,4 @@
-/** What the Events of people say, from the object before and after. */
+/** The Events that record user actions, derived from the object before and after a write. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { deedOf, differencesOf } from '../../../../api-server/people/deeds.ts'
@@ -7,7 +7,7 @@ import { DIFF_ANNOTATION, sayingOf } from '../../../../api-server/people/sayings
 import { Deployment, Machine, Secret, Unit, UpdatePolicy } from '../../../../crds/index.ts'
 import type { ApiObject, Kind } from '../../../../crds/kind.ts'
 
-const test = suite('deeds')
+const test = suite('user actions')
 
 type Fields = Readonly<Record<string, unknown>>
 const object = (kind: Kind, fields: Fields | undefined): ApiObject | undefined =>
@@ -107,7 +107,7 @@ for (const [kind, before, after, expected] of ROWS)
     assert.equal([first, ...diff], expected.split('\n'))
   })
 
-test('a diff has the lines that changed, in their order, however long the texts are', async () => {
+test('a diff lists the changed lines in order, for texts of any length', async () => {
   assert.equal(changedLines('a\nb\nc\nd', 'a\nc\nx\nd\n'), ['-b', '+x'])
   assert.equal(changedLines('', 'a\n'), ['+a'])
   const many = (word: string) => Array.from({ length: 3_000 }, (_, at) => `${word}${at}`).join('\n')

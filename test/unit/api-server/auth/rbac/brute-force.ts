@@ -1,4 +1,4 @@
-/** RBAC as its documentation reads, going through every binding and every rule: slow, and plainly right. */
+/** A slow reference implementation of RBAC that checks every binding and rule. */
 import type { Attributes } from '../../../../../api-server/auth/authorize.ts'
 import type { Identity } from '../../../../../api-server/auth/identity.ts'
 import type { BindingObject, PolicyRule, RoleObject, Subject } from '../../../../../api-server/auth/rbac/policy.ts'

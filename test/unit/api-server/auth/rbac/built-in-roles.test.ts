@@ -76,17 +76,17 @@ for (const [role, allowed, refused] of [
   ['admin', [...READS, ...EDITS, ...ADMINS], NOBODYS],
   ['cluster-admin', [...READS, ...EDITS, ...ADMINS, ...NOBODYS], []],
 ] as const)
-  test(`${role} may what its name says, and no more`, () => {
+  test(`${role} grants exactly its expected permissions`, () => {
     for (const text of allowed) assert.ok(may(role, text), text)
     for (const text of refused) assert.not.ok(may(role, text), text)
   })
 
-test('each level holds all of the one below', () => {
+test('each level includes the one below', () => {
   assert.equal(missingRules(rulesOf('edit'), rulesOf('view')), [])
   assert.equal(missingRules(rulesOf('admin'), rulesOf('edit')), [])
 })
 
-test('a labelled cluster role joins the roles that select it', () => {
+test('a labeled ClusterRole aggregates into the roles that select it', () => {
   const mine: RoleObject = {
     metadata: { name: 'mine', labels: { 'rbac.authorization.k8s.io/aggregate-to-view': 'true' } },
     rules: [{ verbs: ['get'], apiGroups: ['example.org'], resources: ['things'] }],
@@ -99,7 +99,7 @@ test('a labelled cluster role joins the roles that select it', () => {
   )
 })
 
-test('a start adds what is missing and keeps what somebody added', () => {
+test('startup adds missing rules and keeps user additions', () => {
   const [wanted] = BUILT_IN_ROLES.filter(({ metadata }) => metadata.name === 'system:aggregate-to-edit')
   assert.ok(wanted?.rules)
   const own: PolicyRule = { verbs: ['get'], apiGroups: ['mine'], resources: ['things'] }
@@ -109,14 +109,14 @@ test('a start adds what is missing and keeps what somebody added', () => {
   assert.is(updated && updatedRole(updated, wanted), undefined)
 })
 
-test('a start leaves alone what is annotated so', () => {
+test('startup does not modify a role with autoupdate disabled', () => {
   const [wanted] = BUILT_IN_ROLES
   assert.ok(wanted)
   const metadata = { ...wanted.metadata, annotations: { [AUTO_UPDATE]: 'false' } }
   assert.is(updatedRole({ ...wanted, metadata, rules: [] }, wanted), undefined)
 })
 
-test('a start gives a binding its subjects back, beside others', () => {
+test('startup restores the subjects of a binding and keeps others', () => {
   const [wanted] = BUILT_IN_BINDINGS
   assert.ok(wanted)
   const existing: BindingObject = { ...wanted, subjects: [{ kind: 'User', name: 'bob' }] }

@@ -9,7 +9,7 @@ import {
   ruleText,
 } from '../../../../../api-server/auth/rbac/policy.ts'
 
-const test = suite('what rules give beyond others')
+const test = suite('rule coverage')
 
 const rule = (verbs: string, groups: string, resources: string, names = ''): PolicyRule => ({
   verbs: verbs.split(' '),
@@ -74,7 +74,7 @@ const ROWS: readonly [title: string, held: readonly PolicyRule[], wanted: Policy
 for (const [title, held, wanted, missing] of ROWS)
   test(title, () => assert.equal(missingRules(held, [wanted]).map(ruleText), missing))
 
-test('whatever is missing, adding it makes nothing missing', () => {
+test('adding the missing rules completes the coverage', () => {
   const some = (...values: string[]) => fc.subarray(values, { minLength: 1 })
   const any = fc.record({
     verbs: some('get', 'list', '*'),

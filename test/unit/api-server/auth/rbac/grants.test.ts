@@ -7,7 +7,7 @@ import { Grants } from '../../../../../api-server/auth/rbac/grants.ts'
 import type { PolicyRule, Subject } from '../../../../../api-server/auth/rbac/policy.ts'
 import { type World, worldAllows } from './brute-force.ts'
 
-const test = suite('who was given what')
+const test = suite('RBAC grants')
 const alice: Identity = { user: 'alice', groups: ['devs', 'system:authenticated'] }
 
 /** `verb resource[/subresource][.group] [name] [@namespace]`, or `verb /path`. */
@@ -73,7 +73,7 @@ function podReader(subject: Subject, namespace?: string): Grants {
   return grants
 }
 
-test('a group is bound for all who are in it', () => {
+test('a group binding applies to all members', () => {
   const grants = podReader({ kind: 'Group', name: 'devs' })
   assert.ok(grants.find(alice, asked('get pods p @a')))
   assert.is(grants.find({ user: 'devs', groups: [] }, asked('get pods p @a')), undefined)
@@ -99,7 +99,7 @@ test('a role binding gives a cluster role in its own namespace only, and no path
     assert.not.ok(grants.find(alice, asked(text)), text)
 })
 
-test('a binding to a role that is not there allows nothing until it is, and is told of meanwhile', () => {
+test('a binding to a missing role grants nothing and is reported until the role exists', () => {
   const grants = new Grants()
   bind(grants, 'a', [{ kind: 'User', name: 'alice' }], 'Role')
   assert.equal(grants.missingRoles(alice, 'a'), [{ kind: 'Role', name: 'r' }])
@@ -110,7 +110,7 @@ test('a binding to a role that is not there allows nothing until it is, and is t
   assert.equal(grants.missingRoles(alice, 'a'), [])
 })
 
-test('what is taken away is refused from then on, and nothing of it is kept', () => {
+test('removing a role or binding revokes access and frees its index entries', () => {
   const grants = podReader({ kind: 'User', name: 'alice' })
   bind(grants, undefined, [{ kind: 'User', name: 'bob' }])
   assert.not.ok(grants.find(alice, asked('get pods p')))
@@ -120,7 +120,7 @@ test('what is taken away is refused from then on, and nothing of it is kept', ()
   assert.equal(grants.size, { roles: 0, bindings: 0 })
 })
 
-test('an allowance says which binding and which role it comes from', () => {
+test('a grant names its binding and role', () => {
   const grants = podReader({ kind: 'User', name: 'alice' }, 'a')
   assert.equal(grants.find(alice, asked('get pods p @a')), {
     binding: 'RoleBinding "b/a"',
@@ -129,7 +129,7 @@ test('an allowance says which binding and which role it comes from', () => {
   })
 })
 
-test('with any history of changes it decides as going through everything does', () => {
+test('decisions match the reference implementation after any sequence of changes', () => {
   const property = fc.property(fc.array(changeOf(), { maxLength: 40 }), questions(), (changes, asked) => {
     const grants = new Grants()
     const world: World = { roles: new Map(), bindings: new Map() }

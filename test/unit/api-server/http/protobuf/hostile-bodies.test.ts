@@ -51,7 +51,7 @@ function refusal(body: Uint8Array): string {
   return 'decoded'
 }
 
-const hostile = suite('protobuf that nobody meant')
+const hostile = suite('malformed protobuf bodies')
 
 hostile('random bytes never crash the decoder', () => {
   fc.assert(
@@ -79,7 +79,7 @@ hostile('a real body cut anywhere is decoded or refused', () => {
 
 hostile('what is no envelope is refused with the reason', () => {
   assert.match(refusal(Buffer.from('{}')), '400 protobuf parse error: it does not begin with "k8s\\0"')
-  assert.match(refusal(Buffer.from('k8s\0')), 'it does not say its apiVersion and kind')
+  assert.match(refusal(Buffer.from('k8s\0')), 'apiVersion or kind is missing')
   assert.match(refusal(configMap(Buffer.from([0x0a, 0x7f]))), 'it ends 127 bytes too early')
   assert.match(refusal(configMap(Buffer.from([0x0b]))), 'wire type 3')
   assert.match(refusal(configMap(Buffer.from([0x08, 0x01]))), 'a number where a message or text belongs')

@@ -194,7 +194,7 @@ const MEANT: Partial<Record<keyof typeof recorded, object>> = {
   },
 }
 
-const bodies = suite('what kubectl 1.32 sends as protobuf')
+const bodies = suite('protobuf bodies from kubectl 1.32')
 
 for (const [name, meant] of Object.entries(MEANT))
   bodies(`${recorded[name as keyof typeof recorded].command} is read as it was meant`, () => {
