@@ -1,4 +1,4 @@
-/** The files of a volume that is made from objects: configMap, secret, downwardAPI, projected. */
+/** The files of a volume that is built from API objects: configMap, secret, downwardAPI, projected. */
 import type { NamedObjects } from '../environment.ts'
 import { fieldOf, type PodFacts, resourceOf } from '../own-facts.ts'
 import { containersOf, type PodVolume } from '../plan.ts'
@@ -16,16 +16,7 @@ export interface FileSources {
   readonly token: (projection: TokenProjection) => Promise<string>
 }
 
-export function isMadeOfObjects({ configMap, secret, downwardAPI, projected }: PodVolume): boolean {
-  return Boolean(configMap ?? secret ?? downwardAPI ?? projected)
-}
-
-/** What may be secret never reaches a disk. */
-export function isSecret({ secret, projected }: PodVolume): boolean {
-  return Boolean(secret ?? projected)
-}
-
-/** Rejects with a sentence while something is missing that is not optional. */
+/** Rejects if a required object or key is missing. */
 export async function filesOf(volume: PodVolume, sources: FileSources): Promise<ProjectedFiles> {
   const { configMap, secret, downwardAPI, projected } = volume
   const files = new Map<string, ProjectedFile>()

@@ -11,11 +11,11 @@ import { uidOf } from '../../bound-objects.ts'
 import type { Engine } from '../engine.ts'
 import { ContainerError } from '../trouble.ts'
 import type { ClaimedVolumes } from './claimed.ts'
-import { type FileSources, isMadeOfObjects } from './files.ts'
-import { statOf } from './host-path.ts'
-import { removeMemory } from './in-memory.ts'
-import { directoryOf, type MountsRequest, podDirectory, prepareMounts, secretsDirectory, writeFiles } from './mounts.ts'
+import type { FileSources } from './files.ts'
+import { type MountsRequest, prepareMounts } from './mounts.ts'
+import { podDirectory } from './pod-directories.ts'
 import { unstageSubPaths } from './sub-path.ts'
+import { findVolumeType, VOLUME_TYPES } from './types/index.ts'
 
 export interface Volumes {
   /** Reports all pods on this machine. Those that have finished release their claims and subPath mounts. */
@@ -31,6 +31,7 @@ export interface Volumes {
 const isFinished = ({ status }: Readonly<Pod>) => status?.phase === 'Succeeded' || status?.phase === 'Failed'
 
 export function createVolumes(engine: Engine, dataDir: string, claimed: ClaimedVolumes): Volumes {
+  const host = { engine, dataDir, claimed }
   const inTurn = turnsByPod()
   const released = new Set<string>()
   let current: readonly Readonly<Pod>[] = []
@@ -54,7 +55,7 @@ export function createVolumes(engine: Engine, dataDir: string, claimed: ClaimedV
     mounts: async (request) => {
       const { pod } = request.sources.facts
       try {
-        return await inTurn(uidOf(pod), () => prepareMounts(request, { engine, dataDir, claimed }))
+        return await inTurn(uidOf(pod), () => prepareMounts(request, host))
       } catch (error) {
         if (!(error instanceof ContainerError)) throw error
         throw new ContainerError(error.reason, error.message, () => error.hasChanged?.() === true || isRelabeled(pod))
@@ -63,25 +64,21 @@ export function createVolumes(engine: Engine, dataDir: string, claimed: ClaimedV
     refresh: (sources) =>
       inTurn(uidOf(sources.facts.pod), async () => {
         const { pod } = sources.facts
-        for (const volume of (pod.spec.volumes ?? []).filter(isMadeOfObjects)) {
-          const directory = await directoryOf(dataDir, pod, volume)
-          if (await statOf(directory)) await writeFiles(directory, volume, sources)
-        }
+        for (const volume of pod.spec.volumes ?? [])
+          await findVolumeType(volume).refresh?.({ ...host, pod, volume, sources })
       }),
     forget: (uid) =>
       inTurn(uid, async () => {
         claimed.release(uid)
         released.delete(uid)
         await unstageSubPaths(uid)
-        await removeMemory(engine, uid)
-        const secrets = await secretsDirectory(uid).catch(() => undefined) // then nothing was ever stored there
-        if (secrets !== undefined) await rm(secrets, { recursive: true, force: true })
+        for (const type of VOLUME_TYPES) await type.tearDown?.(uid, host)
         await rm(podDirectory(dataDir, uid), { recursive: true, force: true })
       }),
   }
 }
 
-/** One thing at a time for each pod. */
+/** Serializes the operations of each pod. */
 function turnsByPod() {
   const turns = new Map<string, { readonly take: InOrder; waiting: number }>()
   return async <T>(uid: string, work: () => Promise<T>): Promise<T> => {

@@ -1,0 +1,45 @@
+/** A projected volume. A configMap, secret or downwardAPI volume is treated as a projection with one source. */
+import { rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { uidOf } from '../../../bound-objects.ts'
+import { filesOf } from '../files.ts'
+import { statOf } from '../host-path.ts'
+import { mountPointsIn } from '../mount-paths.ts'
+import { secretsDirectory, volumesDirectory } from '../pod-directories.ts'
+import { copySubPath, createMountPoint, keepFolder } from '../projected-folder.ts'
+import type { VolumeContext, VolumeType } from './volume-type.ts'
+
+export const projectedVolume: VolumeType = {
+  matches: ({ configMap, secret, downwardAPI, projected }) => Boolean(configMap ?? secret ?? downwardAPI ?? projected),
+  isReadOnly: () => true,
+  async setUp(context) {
+    const directory = await resolveDirectory(context)
+    await writeFiles(directory, context)
+    return directory
+  },
+  async prepareSubPath({ root, subPath, name }, { pod, volume, sources }) {
+    return copySubPath(`${root}.${name}`, await filesOf(volume, sources), subPath, pod.spec.securityContext?.fsGroup)
+  },
+  async createMountPoints({ source, subPath, nested }, context) {
+    for (const { path, isDirectory } of nested) await createMountPoint(source, path, isDirectory)
+    if (nested.length > 0 && subPath === '') await writeFiles(source, context)
+  },
+  async refresh(context) {
+    const directory = await resolveDirectory(context)
+    if (await statOf(directory)) await writeFiles(directory, context)
+  },
+  async tearDown(uid) {
+    const secrets = await secretsDirectory(uid).catch(() => undefined) // then nothing was ever stored there
+    if (secrets !== undefined) await rm(secrets, { recursive: true, force: true })
+  },
+}
+
+async function resolveDirectory({ pod, volume: { name, secret, projected }, dataDir }: VolumeContext): Promise<string> {
+  const mayHoldSecrets = Boolean(secret ?? projected)
+  return join(mayHoldSecrets ? await secretsDirectory(uidOf(pod)) : volumesDirectory(dataDir, uidOf(pod)), name)
+}
+
+async function writeFiles(directory: string, { pod, volume, sources }: VolumeContext): Promise<void> {
+  const options = { group: pod.spec.securityContext?.fsGroup, mountPoints: mountPointsIn(pod, volume.name) }
+  await keepFolder(directory, await filesOf(volume, sources), options)
+}
