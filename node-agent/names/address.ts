@@ -1,4 +1,4 @@
-/** Where this machine resolves names: an address that each machine has for itself, whatever network its pods are on. */
+/** The cluster DNS address, which every machine has on its loopback interface. */
 import { networkInterfaces } from 'node:os'
 import { NAMES_ADDRESS } from '../../crds/service-range.ts'
 import { must, run } from '../../lib/command.ts'

@@ -5,17 +5,17 @@ import { createNameServers, type NameServersOptions } from './name-servers.ts'
 import { isServerFailure, queryUpstreams } from './upstream-query.ts'
 
 export interface Forwarder {
-  /** Resolves with the answer as it came, under the question's id; with undefined where nobody has one. */
+  /** Resolves with the upstream response under the query's ID, or undefined if no server responded. */
   ask(packet: Buffer, transport: Transport): Promise<Buffer | undefined>
-  /** Whether a name that this machine is asked for was only sent out to see if it comes back. */
+  /** Whether a queried name is one of this machine's own loop-detection probes. */
   isProbe(name: string): boolean
-  /** Looks whom to ask before anybody has a question. */
+  /** Reads the upstream servers ahead of the first query. */
   prepare(): void
 }
 
 const MAX_PENDING = 1_024
 const MAX_CACHED = 1_024
-/** Not longer, for the times in an answer are passed on as they came. */
+/** Short, because cached responses keep their original TTLs. */
 const MAX_CACHED_S = 10
 
 interface Cached {
@@ -69,13 +69,13 @@ function keep(cache: Map<string, Cached>, key: string, answer: Buffer): void {
   if (cache.size > MAX_CACHED && oldest !== undefined) cache.delete(oldest)
 }
 
-/** For how long it holds. */
+/** The lowest TTL; 0 if the response must not be cached. */
 function secondsOf(answer: Buffer): number {
   try {
     const { answers = [], authorities = [], flag_tc: isCut } = dnsPacket.decode(answer)
     const times = [...answers, ...authorities].map((record) => ('ttl' in record ? (record.ttl ?? 0) : 0))
     return isCut || times.length === 0 ? 0 : Math.min(...times)
   } catch {
-    return 0 // of a kind that the library does not know
+    return 0 // a record type that dns-packet cannot decode
   }
 }

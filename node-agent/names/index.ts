@@ -1,6 +1,6 @@
 /**
- * The names of this machine as its agent sees them: it writes down what they stand for, and another process resolves them,
- * which goes on when the agent is restarted. Where systemd has no service for that, the agent does it itself.
+ * The agent's side of cluster DNS. It writes the records to disk, and a separate process serves them, so DNS survives
+ * agent restarts. Without a systemd service for that process, the agent serves DNS itself.
  */
 import { systemClock } from '../../lib/clock.ts'
 import { run } from '../../lib/command.ts'
@@ -18,14 +18,14 @@ export interface NamesKeeperOptions extends NamesOptions {
   readonly network: Pick<MachineNetwork, 'machines'>
   /** Whether this machine's systemd may have the service. */
   readonly hasNamesService: boolean
-  /** Called with each `keep`; undefined: there is nothing to tell. */
+  /** Called on each `keep`; undefined means that there is no problem to report. */
   readonly onState?: ((state: NamesState | undefined) => void) | undefined
 }
 
 export interface NamesKeeper {
-  /** Resolves once the names are on disk. */
+  /** Resolves once the records are on disk. */
   keep(objects: Objects): Promise<void>
-  /** After the signal. `isForGood`: there is no network any more. */
+  /** Call after the signal has fired. `isForGood` means that the pod network was removed. */
   end(isForGood: boolean): Promise<void>
 }
 
@@ -39,7 +39,7 @@ export function keepNames(options: NamesKeeperOptions, signal: AbortSignal): Nam
   let resolving: Promise<void> | undefined
   return {
     keep: async (objects) => {
-      resolving ??= resolve().catch((error: unknown) => log.error({ err: error }, 'nobody resolves names here'))
+      resolving ??= resolve().catch((error: unknown) => log.error({ err: error }, 'failed to start the DNS server'))
       await kept.keep([...recordsOf({ ...objects, machines: network.machines() })], true)
       await keepAddress()
       onState?.(await told.read())
@@ -54,7 +54,7 @@ export function keepNames(options: NamesKeeperOptions, signal: AbortSignal): Nam
   }
 }
 
-/** False where there is none. */
+/** Returns false if the service does not exist. */
 async function startService(): Promise<boolean> {
   const { code } = await run('systemctl', ['start', '--no-block', SERVICE])
   return code === 0

@@ -1,34 +1,34 @@
-/** What the machine itself knows of a name: pure. */
+/** Looks up names in the machine's own DNS records. Pure. */
 import type { Answer } from 'dns-packet'
 import { addressText, parseAddress } from '../../crds/ipv4-range.ts'
 import { CLUSTER_DOMAIN, MACHINES_DOMAIN, type NameRecord, type Records } from './records.ts'
 
-/** How long a client may keep an answer: endpoints come and go. */
+/** Short, because endpoints change often. */
 export const TTL_S = 5
 
 export const RCODE = { NOERROR: 0, FORMERR: 1, SERVFAIL: 2, NXDOMAIN: 3, NOTIMP: 4, REFUSED: 5 } as const
 
 export interface Names {
   readonly records: Records
-  /** All names that others end in: they exist, too. */
+  /** Empty non-terminals: parent domains exist even without records of their own. */
   readonly parents: ReadonlySet<string>
 }
 
 export interface Found {
   readonly rcode: number
   readonly answers: readonly Answer[]
-  /** The answer is that there is none. */
+  /** The SOA record of a negative response. */
   readonly authorities?: readonly Answer[]
-  /** What clients would ask next. */
+  /** The addresses of SRV targets. */
   readonly additionals?: readonly Answer[]
-  /** The name goes on as another one, which somebody else knows. */
+  /** A CNAME target that must be resolved upstream. */
   readonly next?: string
 }
 
-/** Nobody else is asked for names in these. The third are addresses of Services. */
+/** Zones that are never forwarded. The third is the reverse zone of Service addresses. */
 const DOMAINS = [CLUSTER_DOMAIN, MACHINES_DOMAIN, '96.10.in-addr.arpa']
 const POD = new RegExp(`^(\\d+)-(\\d+)-(\\d+)-(\\d+)\\.[^.]+\\.pod\\.${CLUSTER_DOMAIN.replace('.', '\\.')}$`)
-/** An ExternalName may lead to another, and that one back. */
+/** ExternalName Services can form a loop. */
 const MAX_HOPS = 8
 
 export function namesIn(records: Records): Names {
@@ -39,8 +39,8 @@ export function namesIn(records: Records): Names {
 }
 
 /**
- * Undefined: others know. `name` is in small letters; `turn` is any number, by which clients that take the first of several
- * answers are spread.
+ * Returns undefined for a name that must be forwarded. `name` is lowercase. `turn` rotates the answers, which spreads
+ * clients that use only the first.
  */
 export function lookUp(names: Names, name: string, type: string, turn = 0): Found | undefined {
   const answers: Answer[] = []
@@ -73,7 +73,7 @@ function recordsAt({ records }: Names, name: string): readonly NameRecord[] | un
   return address === undefined ? undefined : [{ type: 'A', data: addressText(address) }]
 }
 
-/** A name without a dot is nobody's: others take it for an offence, or long to find out. */
+/** Single-label names are not forwarded: upstream servers refuse or ignore them. */
 function isOurs(name: string): boolean {
   return !name.includes('.') || DOMAINS.some((domain) => name === domain || name.endsWith(`.${domain}`))
 }
@@ -94,7 +94,7 @@ function targetsOf(names: Names, records: readonly NameRecord[]): Answer[] {
   )
 }
 
-/** Says how long it may be remembered that there is no such name. */
+/** The SOA record, which sets the negative caching TTL. */
 function authorityOf(name: string): Answer {
   const domain = DOMAINS.find((each) => name === each || name.endsWith(`.${each}`)) ?? '.'
   const times = { serial: 1, refresh: 7_200, retry: 1_800, expire: 86_400, minimum: TTL_S }

@@ -1,4 +1,4 @@
-/** Questions and answers as bytes. dns-packet writes each name in full, so answers are put together here: pure. */
+/** Parses DNS queries and encodes responses, the latter by hand because dns-packet does not compress names. Pure. */
 import * as dnsPacket from 'dns-packet'
 import { type Found, RCODE } from './look-up.ts'
 
@@ -7,29 +7,29 @@ export type Transport = 'udp' | 'tcp'
 export interface Query {
   readonly id: number
   readonly flags: number
-  /** In small letters. */
+  /** Lowercase. */
   readonly name: string
   readonly type: string
-  /** As it came: clients compare it. */
+  /** Echoed byte for byte, because clients compare it. */
   readonly question: Buffer
-  /** Longest answer that the client takes. */
+  /** The largest response that the client accepts. */
   readonly maxBytes: number
   readonly hasEdns: boolean
-  /** Why there is no other answer than this; 0 where there may be one. */
+  /** The error to respond with; 0 for a valid query. */
   readonly rcode: number
 }
 
 export const HEADER_BYTES = 12
-/** What passes any network in one piece. */
+/** Avoids IP fragmentation on any network. */
 const MAX_UDP_BYTES = 1_232
 const PLAIN_UDP_BYTES = 512
 const MAX_TCP_BYTES = 65_535
 const MAX_QUERY_RECORDS = 8
 const RESPONSE = 0x8000
 const OPCODE = 0x7800
-/** Whole zones are not given away. */
+/** Zone transfers are refused. */
 const TRANSFERS = ['AXFR', 'IXFR']
-/** To the name of the question, which follows the header. */
+/** A compression pointer to the question's name, which follows the header. */
 const SAME_NAME = Buffer.from([0xc0, HEADER_BYTES])
 
 const bytesOf = (record: dnsPacket.Answer) =>
@@ -39,7 +39,7 @@ const EDNS = bytesOf({
   ...{ flags: 0, flag_do: false, options: [] },
 })
 
-/** Undefined for what is no question at all, and gets no answer. */
+/** Returns undefined for a packet that is not a query and gets no response. */
 export function readQuery(packet: Buffer, transport: Transport): Query | undefined {
   if (packet.length < HEADER_BYTES) return undefined
   const [id, flags] = [packet.readUInt16BE(0), packet.readUInt16BE(2)]
@@ -68,17 +68,17 @@ export function readQuery(packet: Buffer, transport: Transport): Query | undefin
   }
 }
 
-/** Throws where the name points elsewhere: before the first one there is nothing to point at. */
+/** Throws on a compression pointer: the first name has nothing to point to. */
 function questionEnd(packet: Buffer): number {
   let at = HEADER_BYTES
   for (let length = packet.readUInt8(at); length > 0; length = packet.readUInt8(at)) {
-    if (length > 63) throw new Error('no plain name')
+    if (length > 63) throw new Error('the question name is compressed')
     at += length + 1
   }
   return at + 5
 }
 
-/** As many answers as the client takes; where some are left out it is told to ask again by TCP. */
+/** Includes as many answers as fit, and otherwise sets the TC flag so that the client retries over TCP. */
 export function writeReply(query: Query, { rcode, answers, authorities = [], additionals = [] }: Found): Buffer {
   const { question, maxBytes, hasEdns } = query
   const edns = hasEdns ? [EDNS] : []
@@ -105,7 +105,7 @@ export function writeReply(query: Query, { rcode, answers, authorities = [], add
   return Buffer.concat([header, question, ...sections.flat(), ...edns])
 }
 
-/** Sixty addresses of one name fit where twenty would. */
+/** Compresses the record's name, which about triples the number of addresses that fit. */
 function recordBytes(record: dnsPacket.Answer, name: string): Buffer {
   const bytes = bytesOf(record)
   const isSame = record.name === name && name !== '.'

@@ -1,4 +1,4 @@
-/** The name servers of this machine, as its resolv.conf has them. */
+/** The upstream name servers from the machine's resolv.conf. */
 import { randomBytes } from 'node:crypto'
 import { readFile, stat } from 'node:fs/promises'
 import { networkInterfaces } from 'node:os'
@@ -9,7 +9,7 @@ import { exchange } from './exchange.ts'
 import { parseResolvConf, type ResolvConf } from './resolv-conf.ts'
 import type { Upstreams } from './upstream-query.ts'
 
-/** What users of the machine are to know of its name servers. */
+/** A problem with the upstream servers, for the Machine's status. */
 export interface NamesState {
   /** Whether names outside the fleet are resolved. */
   readonly isReady: boolean
@@ -18,13 +18,13 @@ export interface NamesState {
 
 export interface NameServersOptions {
   readonly resolvConf: string
-  /** Called after each look; undefined: there is nothing to tell. */
+  /** Called after each read of resolv.conf; undefined means that there is no problem. */
   readonly onState?: (state: NamesState | undefined) => void
   readonly log: Logger
 }
 
 export interface NameServers {
-  /** At most three, the one that answered last first, and none that would ask this machine again. */
+  /** At most three, starting with the last to respond. Excludes servers that forward back to this machine. */
   list(): Promise<Upstreams>
   prefer(server: string): void
   isProbe(name: string): boolean
@@ -32,7 +32,7 @@ export interface NameServers {
 
 const MAX_SERVERS = 3
 const LOOK_EVERY_MS = 1_000
-/** Somebody may have mended a server that asked back. */
+/** A forwarding loop may be fixed without a change to resolv.conf. */
 const PROBE_EVERY_MS = 60_000
 const PROBE_TIMEOUT_MS = 1_500
 const PROBE_DOMAIN = 'loop.flotilla'
@@ -59,7 +59,7 @@ export function createNameServers({ resolvConf, onState, log }: NameServersOptio
     const state = stateOf(resolvConf, listed, looping)
     onState?.(state)
     if (state) log.warn(state.message)
-    else if (listed.length === 0) log.warn(`${resolvConf} names no server to ask: only names of the fleet are resolved`)
+    else if (listed.length === 0) log.warn(`${resolvConf} lists no name server; only cluster names are resolved`)
   }
   let looking: Promise<void> | undefined
   return {
@@ -81,15 +81,15 @@ export function createNameServers({ resolvConf, onState, log }: NameServersOptio
   }
 }
 
-/** The machine's own address may stand before others: so its programs find the names of the fleet. */
+/** Listing the cluster DNS address along with other servers is fine: it lets host programs resolve cluster names. */
 function stateOf(resolvConf: string, asked: readonly string[], looping: readonly string[]): NamesState | undefined {
   const isReady = asked.length > 0
   const strange = isReady ? looping.filter((server) => server !== NAMES_ADDRESS) : looping
   if (strange.length === 0) return undefined
-  const why = `${strange.join(' and ')} in ${resolvConf} ${strange.length === 1 ? 'leads' : 'lead'} back to this machine`
+  const why = `${strange.join(' and ')} in ${resolvConf} ${strange.length === 1 ? 'forwards' : 'forward'} back to this machine`
   const message = isReady
-    ? `${why}, and ${strange.length === 1 ? 'is' : 'are'} passed over`
-    : `names outside the fleet are not resolved: ${why}, so name another server there`
+    ? `${why}, and ${strange.length === 1 ? 'is' : 'are'} skipped`
+    : `external names cannot be resolved: ${why}; add another name server to that file`
   return { isReady, message }
 }
 
@@ -102,9 +102,9 @@ function retriesOf(options: ResolvConf['options']): Omit<Upstreams, 'servers'> {
   return { timeoutMs: 1_000 * read('timeout', 5, 30), attempts: read('attempts', 2, 5) }
 }
 
-/** Finds out who asks this machine: sends a name that nobody else has, and listens whether it comes back. */
+/** Detects forwarding loops: queries a random name and checks whether the query comes back. */
 function createProber() {
-  /** Who was sent which name. */
+  /** The server that each probe name was sent to. */
   const probes = new Map<string, string>()
   const looping = new Set<string>()
   const probe = async (server: string): Promise<void> => {
@@ -112,7 +112,7 @@ function createProber() {
     probes.set(name, server)
     const flags = dnsPacket.RECURSION_DESIRED
     const question = dnsPacket.encode({ type: 'query', flags, questions: [{ name, type: 'A' }] })
-    await exchange(server, question, 'udp', AbortSignal.timeout(PROBE_TIMEOUT_MS)).catch(() => undefined) // it is away: nothing comes back
+    await exchange(server, question, 'udp', AbortSignal.timeout(PROBE_TIMEOUT_MS)).catch(() => undefined) // an unreachable server cannot loop
     probes.delete(name)
   }
   return {
@@ -121,7 +121,7 @@ function createProber() {
       if (server !== undefined) looping.add(server)
       return server !== undefined
     },
-    /** Only servers on this machine have a reason to ask it. */
+    /** Probes only local servers, since no others would forward to this machine. */
     loopingOf: async (servers: readonly string[]): Promise<readonly string[]> => {
       const own = Object.values(networkInterfaces()).flatMap((all = []) => all.map(({ address }) => address))
       const near = servers.filter((server) => server.startsWith('127.') || own.includes(server))

@@ -1,4 +1,4 @@
-/** What names stand for: those of Services, of their endpoints and of machines, as Kubernetes' DNS specification has them. Pure. */
+/** Builds the DNS records of Services, endpoints and machines, following the Kubernetes DNS specification. Pure. */
 import type { Answer, SrvAnswer, StringAnswer, TxtAnswer } from 'dns-packet'
 import type { EndpointSlice, Service } from '../../crds/core/index.ts'
 import { parseAddress } from '../../crds/ipv4-range.ts'
@@ -7,15 +7,15 @@ import { slicesByService } from '../services/endpoints.ts'
 
 export const CLUSTER_DOMAIN = 'cluster.local'
 export const MACHINES_DOMAIN = 'machines.flotilla'
-/** Whoever asks who resolves its names is told this one. */
+/** The DNS server's own name in reverse lookups. */
 const OWN_NAME = `kube-dns.kube-system.svc.${CLUSTER_DOMAIN}`
-/** Of the specification. */
+/** The version of the specification. */
 const VERSION = '1.1.0'
 
 type Own = Extract<Answer, StringAnswer | SrvAnswer | TxtAnswer>
-/** One answer, without the name that it is for. */
+/** A record without its owner name. */
 export type NameRecord = Own extends infer One ? (One extends Own ? Pick<One, 'type' | 'data'> : never) : never
-/** By name, in small letters and without a dot at the end. */
+/** By name, lowercase and without the trailing dot. */
 export type Records = ReadonlyMap<string, readonly NameRecord[]>
 
 interface Known {
@@ -79,7 +79,7 @@ function addPort(
   if (name) add(`_${name}._${(protocol ?? 'TCP').toLowerCase()}.${service}`, record)
 }
 
-/** Clients of a Service without an address of its own are told those of its endpoints. */
+/** A headless Service resolves to the addresses of its endpoints. */
 function addEndpoints(add: Add, service: string, { endpoints, ports = [] }: Readonly<EndpointSlice>): void {
   for (const { addresses, hostname, conditions } of endpoints) {
     const [address = ''] = addresses

@@ -1,11 +1,11 @@
-/** Answers a question by what the machine knows, or by what others say. */
+/** Answers DNS queries from local records or by forwarding them. */
 import { randomInt } from 'node:crypto'
 import * as dnsPacket from 'dns-packet'
 import type { Forwarder } from './forward.ts'
 import { type Found, lookUp, type Names, RCODE } from './look-up.ts'
 import { type Query, readQuery, type Transport, writeReply } from './message.ts'
 
-/** Answers at once what the machine knows itself; undefined: to this there is no answer. */
+/** Local names are answered synchronously. Undefined means that no response is sent. */
 export type Resolve = (packet: Buffer, transport: Transport) => Buffer | Promise<Buffer> | undefined
 
 const MANY = 2 ** 32
@@ -29,7 +29,7 @@ async function forward(query: Query, packet: Buffer, transport: Transport, { ask
   return answer ?? writeReply(query, { rcode: RCODE.SERVFAIL, answers: [] })
 }
 
-/** Clients do not ask for the other name themselves. */
+/** Resolves an external CNAME target, because stub resolvers do not follow it themselves. */
 async function goOn({ answers }: Found, name: string, query: Query, { ask }: Forwarder): Promise<Buffer> {
   const questions = [{ name, type: query.type as dnsPacket.RecordType }]
   const question = dnsPacket.encode({ type: 'query', flags: dnsPacket.RECURSION_DESIRED, questions })

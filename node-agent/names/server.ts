@@ -1,6 +1,6 @@
 /**
- * Resolves names for the pods of this machine, and for whoever else asks, at one address that every machine has for itself. It
- * knows what the agent has written last, so it goes on without the agent and without any server.
+ * The cluster DNS server of this machine. It serves the records that the agent last wrote, so it keeps working without
+ * the agent or an API server.
  */
 import { createSocket } from 'node:dgram'
 import { once } from 'node:events'
@@ -23,28 +23,28 @@ import type { Records } from './records.ts'
 import { createResolver, type Resolve } from './resolver.ts'
 
 export interface NamesOptions {
-  /** Of the agent. */
+  /** The agent's data directory. */
   readonly dataDir: string
-  /** Says who knows all other names. Default: that of the machine. */
+  /** Lists the upstream servers. Default: /etc/resolv.conf. */
   readonly resolvConf?: string | undefined
   readonly log: Logger
 }
 
-/** What the agent writes and this reads: the entries of `Records`. */
+/** The entries of `Records`, written by the agent and read by this server. */
 export type KeptRecords = readonly (readonly [name: string, records: NonNullable<ReturnType<Records['get']>>])[]
 export const RECORDS_FILE = 'names'
-/** What this writes and the agent reads, where there is something to tell. */
+/** Written by this server and read by the agent; exists only while there is a problem to report. */
 export const STATE_FILE = 'names-state'
 
 const PORT = 53
 const RETRY_MS = 1_000
-/** Changes are told; this is for what may have been missed. */
+/** A fallback for missed file system events. */
 const READ_EVERY_MS = 600_000
 const MAX_CLIENTS = 256
 const SILENT_CLIENT_MS = 10_000
 const LENGTH_BYTES = 2
 
-/** Until `signal` fires. Where another process of this machine has the address, it is waited for. */
+/** Runs until `signal` fires. Retries while another process holds the address. */
 export async function serveNames(
   { dataDir, resolvConf = '/etc/resolv.conf', log }: NamesOptions,
   signal: AbortSignal,
@@ -61,7 +61,7 @@ export async function serveNames(
       await listen(resolve, forwarder.prepare, signal)
     } catch (error) {
       const why = (error as Error).message
-      if (why !== said) log.warn({ err: error }, 'names are not resolved by this process')
+      if (why !== said) log.warn({ err: error }, 'the DNS server cannot listen; retrying')
       said = why
     }
   } while (await sleep(systemClock, RETRY_MS, signal))
@@ -73,7 +73,7 @@ function createTeller(dataDir: string, log: Logger): (state: NamesState | undefi
   const inTurn = inOrder()
   return (state) => {
     const telling = inTurn<unknown>(() => (state ? told.keep(state, true) : told.remove()))
-    telling.catch((error: unknown) => log.warn({ err: error }, 'the agent is not told'))
+    telling.catch((error: unknown) => log.warn({ err: error }, 'failed to write the DNS state for the agent'))
   }
 }
 
@@ -94,7 +94,7 @@ async function followRecords(dataDir: string, signal: AbortSignal, tell: (names:
   watcher.close()
 }
 
-/** Until `signal` fires; rejects when nobody can be heard any more. */
+/** Runs until `signal` fires; rejects if a listener fails. */
 async function listen(resolve: Resolve, onListening: () => void, signal: AbortSignal): Promise<void> {
   await keepAddress()
   const clients = new Set<Socket>()
@@ -106,7 +106,7 @@ async function listen(resolve: Resolve, onListening: () => void, signal: AbortSi
   })
   tcp.maxConnections = MAX_CLIENTS
   const udp = createSocket('udp4', (packet, { address, port }) => {
-    // A client that has gone is none of ours, nor is one that asked before the end.
+    // Send errors are ignored, and no reply is sent after the socket has closed.
     const reply = (answer: Buffer) => isOpen && udp.send(answer, port, address, () => undefined)
     const answer = resolve(packet, 'udp')
     if (answer instanceof Promise) void answer.then(reply)

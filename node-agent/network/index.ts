@@ -1,7 +1,7 @@
 /**
- * The machine's part in the fleet's network: takes a range once there is a root Subnet, and keeps the ways to all other
- * ranges in the kernel, whoever changes them there. Owns its lease, the VXLAN device, routes and nftables table that bear
- * its mark, and /run/flannel/subnet.env. Reads all Subnets.
+ * This machine's part of the pod network. Leases a range once a root Subnet exists, programs routes to all other
+ * ranges, and repairs outside changes. Owns the lease, /run/flannel/subnet.env, and the VXLAN device, routes and
+ * nftables table that carry its mark. Reads all Subnets.
  */
 import { randomInt } from 'node:crypto'
 import { isDeepStrictEqual } from 'node:util'
@@ -28,42 +28,42 @@ export interface NetworkOptions extends Pick<ProbeOptions, 'leaseDurationMs' | '
   readonly machineName: string
   readonly machineID: string
   readonly dataDir: string
-  /** Where others reach this machine, if it is not at the address of its default route. */
+  /** The address that other machines use. Default: that of the default route's interface. */
   readonly address?: string | undefined
-  /** Nothing of the network is left when it stops. */
+  /** Tears the network down on stop. */
   readonly isTemporary?: boolean | undefined
-  /** How long to wait for a server before what the disk says is taken for true. Default 5 000. */
+  /** How long to wait for the API server before using the checkpoint. Default 5,000. */
   readonly serverWaitMs?: number | undefined
   readonly log: Logger
-  /** Called when something else is to be said; undefined: the fleet has no network. */
+  /** Called when the state changes; undefined means that the fleet has no pod network. */
   readonly onState: (state: NetworkState | undefined) => void
 }
 
 export interface MachineNetwork extends Runnable {
-  /** Undefined until the machine has a range, and where the fleet has no network. */
+  /** Undefined until the machine has a range, or if the fleet has no pod network. */
   own(): OwnRange | undefined
   /** The ranges of the whole pod network. */
   ranges(): readonly Ipv4Range[]
-  /** Where others reach the machines of the network, by name. */
+  /** The public addresses of the network's machines, by name. */
   machines(): ReadonlyMap<string, string>
-  /** The agent has only just begun: a range may still come. */
+  /** True shortly after startup, while a range may still be assigned. */
   isAwaited(): boolean
-  /** Calls `told` whenever one of them changes, until the result is called. */
+  /** Calls `told` when `own` or `isAwaited` changes. Returns the unsubscribe function. */
   subscribe(told: () => void): () => void
-  /** For the Services' part of it. */
+  /** The nftables table, which also holds the elements of Services. */
   readonly table: Pick<Table, 'keepElements'>
-  /** Whatever is known of them. */
+  /** From the informer, or from the checkpoint until it has synced. */
   subnets(): readonly Readonly<Subnet>[]
-  /** Passes on what is heard of nftables, until the result is called; see `Table`. */
+  /** Subscribes to the output of `nft monitor`; see `Table`. Returns the unsubscribe function. */
   hearRules(hear: Table['hear']): () => void
   /** Why NetworkPolicies cannot be enforced, for the condition NetworkReady; undefined once they can. */
   reportPolicyError(error: unknown): void
 }
 
-/** Events tell of nearly everything; this is for what they do not. */
+/** Resync interval, for changes that raise no event. */
 const LOOK_EVERY_MS = 60_000
 const RETRY = { firstMs: 500, maxMs: LOOK_EVERY_MS }
-/** Changes that come within this, or within what the last round took, belong to one round. */
+/** Changes are batched for this long, or for as long as the last round took. */
 const COALESCE_MS = 50
 
 export function machineNetwork(options: NetworkOptions): MachineNetwork {
@@ -107,7 +107,7 @@ export function machineNetwork(options: NetworkOptions): MachineNetwork {
     const probing = probe.start(signal)
     void sleep(systemClock, 2 * serverWaitMs, signal).then(settle)
     copied = await copies.read()
-    // Without a copy nothing is known of any network.
+    // Without a checkpoint there is nothing to fall back on, so wait for the API server.
     await Promise.race([heard, copied ? sleep(systemClock, serverWaitMs, signal) : following])
     while (!signal.aborted) {
       const begunMs = systemClock.monotonicMs()
@@ -137,7 +137,7 @@ export function machineNetwork(options: NetworkOptions): MachineNetwork {
   }
 }
 
-/** All who keep tables hear the same. */
+/** Fans out `nft monitor` lines to the owner of each table. */
 function createEars({ hear }: Pick<Table, 'hear'>) {
   const all = new Set([hear])
   return {
@@ -156,7 +156,7 @@ function machinesIn(subnets: readonly Readonly<Subnet>[]): ReadonlyMap<string, s
   return new Map(held.map(({ name, address }) => [name, address]))
 }
 
-/** Those who want to hear of the machine's range, and whether anything can be said of it yet. */
+/** Tracks the subscribers to the machine's range, and whether a range is still expected. */
 function createListeners() {
   const all = new Set<() => void>()
   const tell = (): void => {
@@ -217,7 +217,7 @@ function createRound(
   }
 }
 
-/** In one line, as a condition has it. */
+/** Formats the error as a single line for a condition message. */
 function reasonOf(error: unknown): string {
   if (!(error instanceof Error)) return String(error)
   const isMissing = (error.cause as NodeJS.ErrnoException | undefined)?.code === 'ENOENT'

@@ -1,4 +1,4 @@
-/** The kernel's network state, read and written with iproute2: Node has no netlink. */
+/** Reads and writes the kernel's network state with iproute2, since Node.js has no netlink support. */
 import { spawn } from 'node:child_process'
 import { readdir, readFile, writeFile } from 'node:fs/promises'
 import { createInterface } from 'node:readline'
@@ -12,26 +12,27 @@ import { ALIAS, PROTOCOL, type Seen, type SeenDevice, type Steps } from './plan.
 export interface Kernel extends Seen {
   /** Undefined while the machine has no IPv4 network. */
   readonly uplink: Uplink | undefined
-  /** What this machine has beside the network. */
+  /** Ranges that the machine uses outside the pod network. */
   readonly used: readonly Used[]
 }
 
 const TIMEOUT_MS = 10_000
 const MAX_OUTPUT_BYTES = 64 * 1024 * 1024
 
-/** `device`: of which neighbours and forwarding entries are wanted. `address`: the machine's own, where it is known. */
+/** Reads the neighbor and FDB entries of `device`. `address` is the machine's own, if known. */
 export async function observe(device: string, address?: string): Promise<Kernel> {
   const looks = ['link show type vxlan', 'addr show', 'route show', `neigh show dev ${device} nud permanent`]
   const options = { timeoutMs: TIMEOUT_MS, maxOutputBytes: MAX_OUTPUT_BYTES }
   const [shown, forwarding] = await Promise.all([
-    // The last look fails where there is no such device, and then says nothing.
+    // The last command fails, and prints nothing, if the device does not exist.
     run('ip', ['-4', '-json', '-details', '-force', '-batch', '-'], { ...options, input: `${looks.join('\n')}\n` }),
     run('bridge', ['-json', 'fdb', 'show', 'dev', device], options),
   ])
   const [links, addresses, routes, neighbours = []] = shown.stdout
     .split('\n')
     .flatMap((line) => [listIn(line) ?? []].filter(() => line !== ''))
-  if (!links || !addresses || !routes) throw new Error(`ip does not show the network: ${shown.stderr.trim()}`)
+  if (!links || !addresses || !routes)
+    throw new Error(`failed to read the network state with ip: ${shown.stderr.trim()}`)
   const ours = routes.filter(({ protocol }) => protocol === PROTOCOL)
   return {
     devices: links.flatMap((link) => deviceIn(link, addresses) ?? []),
@@ -43,7 +44,7 @@ export async function observe(device: string, address?: string): Promise<Kernel>
   }
 }
 
-/** What `ip -json` says of links, addresses, routes and neighbours, as far as it is read here. */
+/** The fields of `ip -json` output that are read here. */
 interface Shown {
   readonly ifname?: string
   readonly ifalias?: string
@@ -70,7 +71,7 @@ interface Shown {
   readonly mac?: string
 }
 
-/** Some versions show what they leave out as `{}`. */
+/** Some versions print filtered entries as `{}`. */
 function listIn(text: string): Shown[] | undefined {
   const line = text.trim()
   if (!line.startsWith('[')) return undefined
@@ -130,7 +131,7 @@ function remote(routes: readonly Shown[]): Used[] {
   })
 }
 
-/** Resolves with how many lines it took. Rejects with what the kernel did not take; the rest is done all the same. */
+/** Resolves with the number of commands. If one fails, still runs the rest and then rejects with the first error. */
 export async function apply({ prepare, forward, finish }: Steps): Promise<number> {
   const refused: unknown[] = []
   for (const [tool, lines] of [
@@ -154,7 +155,7 @@ export async function allowForwarding(): Promise<void> {
 
 const SETTINGS = '/proc/sys/net/ipv4/conf'
 
-/** Whether packets of the network may be sent on to the machine's loopback. The table's chain `guard` keeps all others out. */
+/** Sets `route_localnet` on the pod network's links. The `guard` chain drops packets addressed directly to loopback. */
 export async function allowLoopback(isAllowed: boolean): Promise<void> {
   const wanted = isAllowed ? '1' : '0'
   for (const link of (await readdir(SETTINGS)).filter(isOfFleet)) {
@@ -165,8 +166,8 @@ export async function allowLoopback(isAllowed: boolean): Promise<void> {
 }
 
 /**
- * Who tells of changes, and which of its lines matter here. Neighbours of other links change all the time, and each container
- * comes and goes with a link of its own.
+ * The monitor commands and their relevant lines. Neighbor entries of other links and the veth devices of containers
+ * change constantly, and are ignored.
  */
 const MONITORS = [
   {
@@ -178,8 +179,8 @@ const MONITORS = [
 const RESTART_MS = 5_000
 
 /**
- * Calls `onChange` when something may have changed that is ours, until `signal` fires. `hearRules` gets each line about
- * nftables, undefined where some may be missing, and says whether that is so.
+ * Calls `onChange` when the agent's kernel state may have changed, until `signal` fires. `hearRules` receives each
+ * nftables line, or undefined if lines may have been lost, and returns whether it indicates such a change.
  */
 export async function followKernel(
   onChange: () => void,
@@ -193,13 +194,13 @@ export async function followKernel(
         await follow(argv, (line) => (isOurs(line) || matters.test(line)) && onChange(), signal)
         if (!(await sleep(systemClock, RESTART_MS, signal))) return
         isOurs(undefined)
-        onChange() // what nobody told meanwhile
+        onChange() // events may have been missed
       }
     }),
   )
 }
 
-/** Resolves when the program has ended, or could not be started: it is a hint that is missing then, nothing else. */
+/** Resolves when the monitor exits or fails to start. That is not an error: its events are only hints. */
 function follow(
   [file, ...args]: readonly [string, ...string[]],
   onLine: (line: string) => void,

@@ -1,6 +1,6 @@
 /**
- * The range that this machine holds, as flannel's daemon holds one: an object whose name is the range, so that whoever
- * creates it has it; renewed while the machine lives, and taken again after an absence where it is still free.
+ * This machine's subnet lease, compatible with flannel's. A lease is a Subnet named after its range, so creating it
+ * acquires the range. It is renewed while the machine runs, and reacquired after an absence if still free.
  */
 import { type Ipv4Range, parseRange, rangeText } from '../../crds/ipv4-range.ts'
 import { Machine } from '../../crds/machine.ts'
@@ -13,21 +13,21 @@ export interface LeaseDeps {
   readonly client: Pick<ApiClient, 'create' | 'delete' | 'get' | 'list' | 'patch'>
   readonly machineName: string
   readonly now: () => Date
-  /** 0 ≤ n < `count`, whole. */
+  /** Returns a random integer n with 0 ≤ n < `count`. */
   readonly below: (count: number) => number
 }
 
-/** What the lease tells the others. */
+/** The tunnel endpoint that the lease publishes. */
 export type Ends = Pick<Subnet['spec'], 'publicIP' | 'vtepMAC'>
 
-/** flannel's own times. */
+/** flannel's defaults. */
 export const LEASE_MS = 24 * 3_600_000
 const RENEW_BEFORE_MS = 3_600_000
 const TRIES = 10
-/** Enough that machines that come at once do not all want the same. */
+/** The number of free ranges to pick from at random, so that machines that join together rarely collide. */
 const CHOICE = 100
 
-/** The machine's own among those that are sound; `before` is the one it has used so far. */
+/** The machine's valid lease. Prefers `before`, the range that it has used so far. */
 export function leaseOf(read: SubnetsRead, machineName: string, before: string | undefined): Lease | undefined {
   const own = read.leases.filter(({ subnet }) => subnet.spec.machineName === machineName)
   return own.find(({ subnet }) => subnet.spec.cidr === before) ?? own.find(isReserved) ?? own[0]
@@ -35,7 +35,7 @@ export function leaseOf(read: SubnetsRead, machineName: string, before: string |
 
 const isReserved = ({ subnet }: Lease) => subnet.spec.reservation === true
 
-/** Resolves with the name of the lease, which comes by the watch like all others. Rejects where no range is free. */
+/** Resolves with the lease's name; the object arrives through the watch. Rejects if no range is free. */
 export async function takeLease(
   deps: LeaseDeps,
   ends: Ends,
@@ -52,7 +52,7 @@ export async function takeLease(
     const read = readSubnets(items)
     const mine = leaseOf(read, machineName, before)
     if (mine) return mine.subnet.metadata.name
-    if (read.network === undefined) throw new Error('there is no network any more')
+    if (read.network === undefined) throw new Error('cannot lease a range: the root Subnet is missing or invalid')
     await giveBack(deps, items, signal) // none of them can be used
     const range = chooseRange(read.network, [...read.taken, ...lost], before, deps.below)
     const name = rangeText(range, '-')
@@ -70,10 +70,10 @@ export async function takeLease(
       lost.push(range)
     }
   }
-  throw new Error(`others were faster ${TRIES} times`)
+  throw new Error(`cannot lease a range: other machines took the chosen range ${TRIES} times in a row`)
 }
 
-/** The one before where it is free, else any of the first free ones. */
+/** The previous range if it is free, otherwise a random one of the first free ranges. */
 export function chooseRange(
   network: Network,
   taken: readonly Ipv4Range[],
@@ -97,7 +97,7 @@ export function chooseRange(
 
 const isIn = (address: number, first: number, size: number) => address >= first && address < first + size
 
-/** Deletes what this machine took for itself; what people gave it stays. */
+/** Deletes the leases that this machine acquired. Those created by users are kept. */
 export async function giveBack(
   { client, machineName }: Pick<LeaseDeps, 'client' | 'machineName'>,
   subnets: readonly Readonly<Subnet>[],
@@ -113,7 +113,7 @@ export async function giveBack(
   }
 }
 
-/** What of the lease is to be written anew: undefined where it says all this already. */
+/** The patch for the lease's spec; undefined if it is up to date. */
 export function specChange({ subnet }: Lease, network: Network, ends: Ends): Partial<Subnet['spec']> | undefined {
   const { publicIP, vtepMAC, backend } = subnet.spec
   const { type } = network.backend
@@ -121,7 +121,7 @@ export function specChange({ subnet }: Lease, network: Network, ends: Ends): Par
   return { ...ends, backend: { type } }
 }
 
-/** The same for its status, once the machine works with the lease. */
+/** The patch for the lease's status, once the machine has programmed it. */
 export function statusChange({ subnet }: Lease, now: Date): Partial<NonNullable<Subnet['status']>> | undefined {
   const { metadata, spec, status } = subnet
   const isHeld = status?.programmedGeneration === metadata.generation

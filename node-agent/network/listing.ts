@@ -1,22 +1,22 @@
-/** What nft shows of our table, read back: pure. */
+/** Parses and diffs the output of `nft list table`. Pure. */
 import { createHash } from 'node:crypto'
 
 /**
- * Elements of one front, or those of the set `self`, by `SET KEY` in nft's own spelling: `eps 10.96.0.7 . tcp . 80 . 0` →
- * `10.244.1.2 . 80`. Of a set the values are empty.
+ * The elements of one frontend, or of the set `self`, keyed by `SET KEY` in nft syntax: `eps 10.96.0.7 . tcp . 80 . 0`
+ * → `10.244.1.2 . 80`. Set elements have empty values.
  */
 export type Group = ReadonlyMap<string, string>
 
-/** By front, `10.96.0.7 . tcp . 80`. Groups are never changed: one that is the same object has the same elements. */
+/** By frontend, such as `10.96.0.7 . tcp . 80`. Groups are immutable, so they can be compared by identity. */
 export type Elements = ReadonlyMap<string, Group>
 
 export const SELF = 'self'
 
 export interface Listing {
-  /** Without what remembers clients. */
+  /** Excludes the session affinity map. */
   readonly elements: Elements
   readonly chains: ReadonlySet<string>
-  /** Of everything but the elements. Chains that differ in nothing but their numbers count as one. */
+  /** Covers everything but the elements. Chains that differ only in their numbers count once. */
   readonly digest: string
   /** The one element of the set `stamp`, with its comment. */
   readonly stamp: string | undefined
@@ -57,7 +57,7 @@ function takeIn(elements: Map<string, Map<string, string>>, set: string, text: s
   }
 }
 
-/** `n3` becomes what `n1` becomes, unless one of the two is not as it was made. */
+/** Normalizes numbered chains: `n3` and `n1` give the same text unless one was modified. */
 function withoutNumbers(name: string, body: string): string {
   const [, kind, count] = /^([nxiam])(\d+)(?:t\d+)?$/.exec(name) ?? []
   if (kind === undefined) return `chain ${name} ${body}`
@@ -72,7 +72,7 @@ export function digestOf(text: string): string {
 }
 
 export interface Changes {
-  /** Keys, also of those that come again with another value. */
+  /** Keys to delete, including those that are added again with a new value. */
   readonly gone: readonly string[]
   readonly come: readonly (readonly [key: string, value: string])[]
 }
@@ -91,7 +91,7 @@ export function changesOf(before: Elements, after: Elements): Changes {
   return { gone, come }
 }
 
-/** For nft, those that take away first. */
+/** The nft commands, deletions first. */
 export function linesOf({ gone, come }: Changes, table: string): string[] {
   const added = come.map(([key, value]) => (value === '' ? key : `${key} : ${value}`))
   return [...linesFor('delete', gone, table), ...linesFor('add', added, table)]

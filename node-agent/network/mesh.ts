@@ -1,31 +1,31 @@
-/** What the kernel of this machine must have, so that it reaches the ranges of all others: pure. */
+/** Computes the kernel state that this machine needs to reach all other pod ranges. Pure. */
 import { createHash } from 'node:crypto'
 import { addressText, contains, type Ipv4Range, overlap, parseAddress, rangeText } from '../../crds/ipv4-range.ts'
 import { DEFAULT_PORT, DEFAULT_VNI, type Lease, type Network } from '../../crds/subnet-network.ts'
 import { deviceName } from './names.ts'
 import type { Ranges } from './rules.ts'
 
-/** Where this machine meets the others. */
+/** The interface that leads to the other machines. */
 export interface Uplink {
   readonly link: string
   readonly mtu: number
   readonly address: string
-  /** What is reached over it without a router. */
+  /** Directly connected ranges. */
   readonly ranges: readonly Ipv4Range[]
 }
 
-/** What no other device of the machine may have, too. */
+/** Must be unique among the machine's devices. */
 export interface Tunnel {
   readonly name: string
   readonly vni: number
   readonly port: number
 }
 
-/** The end of all tunnels to this machine. */
+/** The VXLAN tunnel endpoint (VTEP). */
 export interface Device extends Tunnel {
   readonly mac: string
   readonly mtu: number
-  /** Its own address in the network. */
+  /** Its address in the pod network. */
   readonly address: string
   readonly uplink: Pick<Uplink, 'link' | 'address'>
 }
@@ -33,7 +33,7 @@ export interface Device extends Tunnel {
 export interface Route {
   readonly via: string
   readonly link: string
-  /** `via` is believed to be there although no range of the link has it. */
+  /** Treats `via` as directly reachable although it is in none of the link's ranges. */
   readonly onlink: boolean
 }
 
@@ -41,11 +41,11 @@ export interface Mesh {
   readonly device: Device | undefined
   /** By range. */
   readonly routes: ReadonlyMap<string, Route>
-  /** MAC addresses at the other ends, by address in the network. */
+  /** The MAC addresses of remote VTEPs, by pod network address. */
   readonly neighbours: ReadonlyMap<string, string>
-  /** Which machine has a MAC address. */
+  /** FDB entries: the machine address for each MAC address. */
   readonly forwarding: ReadonlyMap<string, string>
-  /** Undefined where there is no network. */
+  /** Undefined if there is no pod network. */
   readonly ranges: Ranges | undefined
   /** Leases that cannot be reached, with the reason. */
   readonly unreachable: readonly string[]
@@ -60,7 +60,7 @@ export const NO_MESH: Mesh = {
   unreachable: [],
 }
 
-/** VXLAN's own header, and those of UDP, IP and Ethernet below it. */
+/** The VXLAN, UDP, IP and Ethernet headers. */
 const VXLAN_BYTES = 50
 const MAC = /^[0-9a-f]{2}(?::[0-9a-f]{2}){5}$/i
 
@@ -69,7 +69,7 @@ export interface MeshInput {
   readonly own: Lease
   readonly leases: readonly Lease[]
   readonly uplink: Uplink
-  /** Of the device; see `vtepMac`. */
+  /** The VTEP's MAC address; see `vtepMac`. */
   readonly mac: string
 }
 
@@ -85,16 +85,16 @@ export function meshOf(input: MeshInput): Mesh {
   for (const peer of peers) connect(peer, input, mesh)
   return {
     ...mesh,
-    // Alone, a machine needs no tunnel.
+    // A single machine needs no tunnel.
     device: network.backend.type === 'vxlan' && peers.length > 0 ? tunnelEnd(input) : undefined,
     ranges,
   }
 }
 
-/** Stable, and different on every machine: peers need not learn a new one when the device is made anew. */
+/** Stable and unique per machine, so peers need no update when the device is recreated. */
 export function vtepMac(machineName: string, machineID: string): string {
   const [first = 0, ...rest] = createHash('sha256').update(`${machineID} ${machineName}`).digest().subarray(0, 6)
-  const bytes = [(first & 0xfc) | 0x02, ...rest] // one machine's, and given by itself
+  const bytes = [(first & 0xfc) | 0x02, ...rest] // unicast, locally administered
   return bytes.map((byte) => byte.toString(16).padStart(2, '0')).join(':')
 }
 
@@ -120,7 +120,7 @@ interface Draft {
 
 function connect({ subnet, range }: Lease, { network, uplink }: MeshInput, mesh: Draft): void {
   const { publicIP, vtepMAC } = subnet.spec
-  if (publicIP === undefined) return // kept free, and nobody's yet
+  if (publicIP === undefined) return // reserved, but not assigned yet
   const address = parseAddress(publicIP)
   const { type, directRouting } = network.backend
   const isNear = address !== undefined && uplink.ranges.some((near) => contains(near, { first: address, length: 32 }))
@@ -146,25 +146,25 @@ function whyNoTunnel(
   mac: string | undefined,
   { forwarding }: Draft,
 ): string | undefined {
-  if (address === undefined) return 'this is no IPv4 address'
-  if (type === 'host-gw') return 'it is behind a router, and host-gw needs all machines in one network'
+  if (address === undefined) return 'not an IPv4 address'
+  if (type === 'host-gw') return 'it is behind a router, but host-gw requires all machines to be on one layer 2 network'
   if (mac === undefined || !MAC.test(mac)) return 'it has no vtepMAC'
-  return forwarding.has(mac.toLowerCase()) ? `another machine has ${mac}, too` : undefined
+  return forwarding.has(mac.toLowerCase()) ? `another machine also uses the vtepMAC ${mac}` : undefined
 }
 
-/** A range that this machine uses already, for something else. */
+/** A range that this machine already uses for another purpose. */
 export interface Used {
   readonly range: Ipv4Range
   readonly link: string
-  /** Reached through a router: a route to more than the network is none of its business. */
+  /** Reached through a router. Such a route conflicts only if it is inside the pod network. */
   readonly isRemote: boolean
 }
 
-/** Why the network cannot be had here; undefined where nothing is in its way. */
+/** Describes an overlap between the pod network and the machine's other ranges, if any. */
 export function conflict({ ranges }: Pick<Network, 'ranges'>, used: readonly Used[]): string | undefined {
   for (const range of ranges)
     for (const other of used)
       if (other.isRemote ? contains(range, other.range) : overlap(range, other.range))
-        return `${rangeText(range)} overlaps ${rangeText(other.range)}, which this machine has on ${other.link}`
+        return `${rangeText(range)} overlaps ${rangeText(other.range)}, which this machine uses on ${other.link}`
   return undefined
 }

@@ -1,11 +1,11 @@
-/** What makes up a machine's part of the network, by the names that the kernel has for it. */
+/** The names and addresses of the pod network's kernel objects. */
 import { addressText, parseRange, sizeOf } from '../../crds/ipv4-range.ts'
 import { gatewayOf } from '../../crds/subnet-network.ts'
 
 /** The nftables table of NetworkPolicies; that of the network itself is in rules.ts. */
 export const POLICIES_TABLE = 'ip flotilla-policies'
 
-/** Of the machine's own containers: whatever address is on it belongs to the network. */
+/** The pod bridge. Every address on it belongs to the pod network. */
 export const BRIDGE = 'flotilla-pods'
 
 /** The machine's end of the link to the probe's namespace. Network managers leave links named veth* alone. */
@@ -20,7 +20,7 @@ export function addressesIn(cidr: string): { readonly gateway: string; readonly 
   return { gateway: gatewayOf(range), probe: addressText(range.first + sizeOf(range) - 2) }
 }
 
-/** flannel's name for the end of a tunnel. */
+/** flannel's name for the VXLAN device. */
 export function deviceName(vni: number): string {
   return `flannel.${vni}`
 }

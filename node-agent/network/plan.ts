@@ -1,7 +1,7 @@
-/** The steps from what the kernel has to what it must have: pure. What is not ours is never touched. */
+/** Plans the commands that bring the kernel to the desired state, touching only the agent's own objects. Pure. */
 import type { Device, Mesh, Route, Tunnel } from './mesh.ts'
 
-/** Marks our device; the number marks our routes (`proto` of `ip route`). */
+/** The alias marks the agent's device, and the protocol number its routes (`proto` in `ip route`). */
 export const ALIAS = 'flotilla'
 export const PROTOCOL = '44'
 
@@ -9,11 +9,11 @@ export interface SeenDevice extends Device {
   readonly alias: string | undefined
   readonly isUp: boolean
   readonly learns: boolean
-  /** With its length, of all that it has. */
+  /** All of its addresses, in CIDR notation. */
   readonly addresses: readonly string[]
 }
 
-/** Of the kernel's state what is ours, and every VXLAN device. */
+/** The agent's own kernel state, and every VXLAN device. */
 export interface Seen {
   readonly devices: readonly SeenDevice[]
   readonly routes: ReadonlyMap<string, Route>
@@ -21,15 +21,15 @@ export interface Seen {
   readonly forwarding: ReadonlyMap<string, string>
 }
 
-/** Lines for `ip -batch` and `bridge -batch`, in the order in which they are due. */
+/** Lines for `ip -batch` and `bridge -batch`, in execution order. */
 export interface Steps {
-  /** Whoever is reached through the tunnel is known before packets are sent there, and forgotten after. */
+  /** A peer's neighbor entry is added before its route and removed after it. */
   readonly prepare: readonly string[]
   readonly forward: readonly string[]
   readonly finish: readonly string[]
 }
 
-/** Why this machine cannot have the tunnel; undefined where nothing is in its way. */
+/** Describes a foreign device that conflicts with the tunnel, if any. */
 export function obstacle(tunnel: Tunnel, { devices }: Pick<Seen, 'devices'>): string | undefined {
   const { name, vni, port } = tunnel
   const other = devices.find(
@@ -37,14 +37,14 @@ export function obstacle(tunnel: Tunnel, { devices }: Pick<Seen, 'devices'>): st
   )
   return (
     other &&
-    `${other.name} is there already, and not made by Flotilla: stop flanneld and delete it, or give the Subnet another backend.vni`
+    `${other.name} already exists and was not created by Flotilla; stop flanneld and delete the device, or change backend.vni of the Subnet`
   )
 }
 
 export function plan(mesh: Mesh, seen: Seen): Steps {
   const kept = mesh.device && seen.devices.find((each) => each.alias === ALIAS && isSameTunnel(each, mesh.device))
   const gone = seen.devices.filter((each) => each.alias === ALIAS && each !== kept)
-  // With a device go its neighbours, its forwarding entries and its routes.
+  // Deleting a device also deletes its neighbor entries, FDB entries and routes.
   const left = { ...seen, ...(kept === undefined && NOTHING), routes: without(seen.routes, gone) }
   const { device } = mesh
   const link = device?.name
@@ -104,7 +104,7 @@ function isSameRoute(one: Route, other: Route | undefined): boolean {
   return one.via === other?.via && one.link === other.link
 }
 
-/** What cannot be changed on a device that is there. */
+/** Compares the attributes that cannot be changed on an existing device. */
 function isSameTunnel(seen: SeenDevice, wanted: Device | undefined): boolean {
   return (
     seen.name === wanted?.name &&

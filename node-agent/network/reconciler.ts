@@ -19,7 +19,7 @@ import { keepSubnetEnv, rangeIn, readSubnetEnv, subnetEnvText } from './subnet-e
 import type { Table } from './table.ts'
 import { takeDown } from './take-down.ts'
 
-/** The range of this machine's own containers. */
+/** This machine's pod range. */
 export interface OwnRange {
   /** 10.244.34.0/24 */
   readonly range: string
@@ -30,7 +30,7 @@ export interface OwnRange {
 
 export interface NetworkState {
   readonly isReady: boolean
-  /** Of the condition NetworkReady; InNetwork or NotInNetwork unless given. */
+  /** The reason of the NetworkReady condition. Default: InNetwork or NotInNetwork. */
   readonly reason?: string
   readonly message: string
 }
@@ -45,12 +45,12 @@ export interface ReconcilerDeps extends LeaseDeps {
   readonly table: Table
   readonly subnets: () => readonly Readonly<Subnet>[]
   readonly onOwn: () => void
-  /** Something of ours may have changed in the kernel. */
+  /** Called when the agent's kernel state may have changed. */
   readonly onKernelChange: () => void
 }
 
 export interface Reconciler {
-  /** Undefined where the fleet has no network. Rejects with the reason where it cannot be had here. */
+  /** Resolves with undefined if the fleet has no pod network. Rejects if it cannot be set up on this machine. */
   round(signal: AbortSignal): Promise<NetworkState | undefined>
   own(): OwnRange | undefined
   /** The ranges of the whole pod network. */
@@ -66,7 +66,7 @@ export function createReconciler(deps: ReconcilerDeps): Reconciler {
   let state: NetworkState | undefined
   let probeTarget: ProbeTarget | undefined
   let ranges: readonly Ipv4Range[] = []
-  /** The last range that was its own: containers have addresses in it. */
+  /** The machine's last range, in which containers may still have addresses. */
   let before: string | undefined
   const setOwn = (next: OwnRange | undefined): void => {
     if (isDeepStrictEqual(own, next)) return
@@ -75,7 +75,7 @@ export function createReconciler(deps: ReconcilerDeps): Reconciler {
     deps.onOwn()
   }
   const leave = async (signal: AbortSignal): Promise<void> => {
-    // The copies outlive an agent that did not see the end of the network.
+    // A leftover checkpoint means that the network was removed while the agent was down.
     if (!membership.isHeld() && (await deps.copies.read()) === undefined) return
     probeTarget = undefined
     setOwn(undefined)
@@ -116,9 +116,11 @@ export function createReconciler(deps: ReconcilerDeps): Reconciler {
   }
 }
 
-/** The network works whether or not it succeeds; the next round tries again. */
+/** The network works even if this fails, and the next round retries. */
 async function attempt({ log }: ReconcilerDeps, work: Promise<unknown>): Promise<void> {
-  await work.catch((error: unknown) => log.debug({ err: error }, 'the lease was not renewed, or no copy kept'))
+  await work.catch((error: unknown) =>
+    log.debug({ err: error }, 'failed to renew the subnet lease or to checkpoint Subnets'),
+  )
 }
 
 function networkOf({ root, network, faults }: SubnetsRead): Network {
@@ -127,16 +129,16 @@ function networkOf({ root, network, faults }: SubnetsRead): Network {
   throw new Error(`Subnet ${name}: ${faults.get(name)?.message}`)
 }
 
-/** One agent alone keeps the network of a machine, and hears what becomes of it in the kernel. */
+/** Holds the lock that lets only one agent manage the machine's network, and monitors the kernel meanwhile. */
 function createMembership(onKernelChange: () => void, hearRules: Table['hear']) {
   let held: { readonly lock: Lock; readonly following: Promise<void>; readonly ending: AbortController } | undefined
   return {
     isHeld: () => held !== undefined,
     begin: async (): Promise<void> => {
       if (held) return
-      if (process.getuid?.() !== 0) throw new Error('the agent needs root to set up a network')
-      const lock = await tryLock('network') // the name is this network namespace's own
-      if (lock === undefined) throw new Error('another agent keeps the network of this machine')
+      if (process.getuid?.() !== 0) throw new Error('the agent must run as root to set up the pod network')
+      const lock = await tryLock('network') // scoped to the network namespace
+      if (lock === undefined) throw new Error('another agent already manages the pod network of this machine')
       const ending = new AbortController()
       held = { lock, ending, following: followKernel(onKernelChange, hearRules, ending.signal) }
     },
@@ -161,11 +163,11 @@ interface Joined {
   readonly own: OwnRange
   readonly state: NetworkState
   readonly probeTarget: ProbeTarget
-  /** Tells the others, and renews the lease, where that is due. */
+  /** Updates and renews the lease when due. */
   report(signal: AbortSignal): Promise<void>
 }
 
-/** Undefined while the machine has no range yet: the next change of a Subnet brings it. */
+/** Returns undefined while the machine has no range; the new Subnet triggers the next round. */
 async function keep({ deps, read, network, ...round }: Round, signal: AbortSignal): Promise<Joined | undefined> {
   const { machineName, machineID, address } = deps
   const kernel = await observe(tunnelOf(network).name, address)
@@ -192,7 +194,7 @@ async function keep({ deps, read, network, ...round }: Round, signal: AbortSigna
   }
 }
 
-/** The machines that there is a route to, in the order of their ranges, beginning after this one. */
+/** The machines with a route, ordered by range and starting after this one. */
 function peersOf(
   network: Network,
   own: Lease,
@@ -242,7 +244,7 @@ async function report(
   signal: AbortSignal,
 ): Promise<void> {
   const { name, resourceVersion } = lease.subnet.metadata
-  // Once its range is another's, the name is, too: only the version tells.
+  // If another machine has taken the range, its lease has the same name; the version guards against that.
   const metadata = { resourceVersion }
   if (spec) await client.patch(Subnet, name, { type: 'merge', body: { metadata, spec }, signal })
   const status = spec === undefined && statusChange(lease, now())

@@ -1,19 +1,19 @@
 /**
- * The text of our one nftables table: pure.
+ * Generates the nftables table for the pod network and Services. Pure.
  *
- * A front is an address, a protocol and a port where a Service answers. Fronts are elements of maps, not rules: `vip` says to
- * which chain a front's connections go, by the number of its endpoints, and `eps` has these by slot. So one endpoint's change
- * is two elements, however many Services there are. Who may hand in elements: `node-agent/services`.
+ * A frontend is an address, protocol and port of a Service. Frontends are map elements, not rules: `vip` selects a
+ * chain by the number of endpoints, and `eps` holds the endpoints by slot. Changing an endpoint thus changes two
+ * elements, however many Services exist. The elements come from `node-agent/services`.
  */
 import { rangeText } from '../../crds/ipv4-range.ts'
 import { NAMES_ADDRESS, SERVICE_RANGE } from '../../crds/service-range.ts'
 import { addressesIn, BRIDGE, PROBE_LINK, PROBE_PORT } from './names.ts'
 
-/** What holds for the machine as a part of the network. */
+/** The pod network settings that the rules depend on. */
 export interface Ranges {
-  /** Of this machine's containers. */
+  /** This machine's pod range. */
   readonly own: string
-  /** Of everybody's. */
+  /** The ranges of the whole pod network. */
   readonly all: readonly string[]
   /** Whether packets that leave the network get the machine's address. */
   readonly isMasqueraded: boolean
@@ -22,11 +22,11 @@ export interface Ranges {
 }
 
 export const TABLE = 'ip flotilla'
-/** On the first packet of a connection whose answers must come back by this machine. */
+/** Set on the first packet of a connection whose replies must return through this machine. */
 export const MASQUERADE_MARK = 0x2_0000
-/** Callers from inside find their endpoints from this slot on, where outsiders get others. */
+/** The first slot of the endpoints for internal clients, where they differ from those for external clients. */
 export const INSIDE_SLOT = 0x1_0000
-/** Longest that a client may stay with its endpoint. */
+/** The maximum session affinity timeout. */
 const MAX_AFFINITY_S = 86_400
 const MULTICAST = '224.0.0.0/4'
 
@@ -34,28 +34,28 @@ const FRONT = 'ip daddr . meta l4proto . th dport'
 const CLIENT = `ip saddr . ${FRONT}`
 const DNAT = `meta l4proto { tcp, udp } dnat ip to ${FRONT}`
 
-/** What a chain does with the first packet of a connection. */
+/** How a chain balances new connections. */
 export interface Way {
   readonly endpoints: number
   readonly isMasqueraded: boolean
-  /** A client's later connections go to the same endpoint; undefined: to any. */
+  /** The session affinity timeout; undefined disables affinity. */
   readonly affinityS?: number | undefined
 }
 
-/** `n2`, `x2` with masquerading, `a2t10800` and `m2t10800` with affinity; `i2` for callers from inside. */
+/** `n2`, `x2` with masquerading, `a2t10800` and `m2t10800` with affinity; `i2` for internal clients. */
 export function chainOf({ endpoints, isMasqueraded, affinityS }: Way): string {
   if (affinityS === undefined) return `${isMasqueraded ? 'x' : 'n'}${endpoints}`
   return `${isMasqueraded ? 'm' : 'a'}${endpoints}t${Math.min(affinityS, MAX_AFFINITY_S)}`
 }
 
-/** The mark by which a client's endpoint is remembered. */
+/** The mark that records a client's endpoint for session affinity. */
 export function slotMark(slot: number, isMasqueraded: boolean): string {
   return `0x${(slot + (isMasqueraded ? MASQUERADE_MARK : 0)).toString(16).padStart(8, '0')}`
 }
 
 /**
- * Chains for fronts with so many endpoints. They are made with the table: nft does not add a rule that asks `eps` to a table
- * that is there.
+ * The chains for frontends with `count` endpoints. They are created with the table, because nft cannot add a rule that
+ * uses `eps` to an existing table.
  */
 function spreading(count: number): string {
   const choice = `numgen random mod ${count}`
@@ -66,24 +66,24 @@ function spreading(count: number): string {
   ].join('')
 }
 
-/** Of a chain that remembers clients; undefined for all others. */
+/** The rules of a session affinity chain; undefined for other chains. */
 export function rememberingRules(name: string): readonly string[] | undefined {
   const [, kind, count, seconds] = /^([am])(\d+)t(\d+)$/.exec(name) ?? []
   if (kind === undefined) return undefined
   const [offset, otherwise] = kind === 'm' ? [` offset ${MASQUERADE_MARK}`, 'x'] : ['', 'n']
   return [
-    // Keeps what it has, and renews the time.
+    // Keeps an existing entry and renews its timeout.
     `update @aff { ${CLIENT} timeout ${seconds}s : numgen random mod ${count}${offset} }`,
     `meta mark set ${CLIENT} map @aff`,
     `${DNAT} . meta mark map @aeps`,
-    `goto ${otherwise}${count}`, // the one that was remembered has gone
+    `goto ${otherwise}${count}`, // the recorded endpoint was removed
   ]
 }
 
-/** One of each kind is always there, and tells what the others should look like. */
+/** One affinity chain of each kind always exists, as the reference for verifying the others. */
 const REMEMBERING = ['a1t1', 'm1t1']
 
-/** The table without what changes with Services, for fronts with up to `most` endpoints. */
+/** The static part of the table, for frontends with up to `most` endpoints. */
 export function tableText(ranges: Ranges, most: number): string {
   const { probe } = addressesIn(ranges.own)
   return `table ${TABLE} {
@@ -108,13 +108,13 @@ ${chain('pre', [
 ${chain('out', ['type nat hook output priority -101; policy accept;', `${FRONT} vmap @inside`, `${FRONT} vmap @vip`])}
 ${chain('post', ['type nat hook postrouting priority 99; policy accept;', ...postrouting(ranges)])}
 ${chain('guard', [
-  // Containers may be sent on to what listens on the machine's loopback; nobody gets there by its address.
+  // Pod traffic may be translated to a loopback listener, but must not address loopback directly.
   'type filter hook prerouting priority -300; policy accept;',
   'iifname != "lo" ip daddr 127.0.0.0/8 drop',
   ...(ranges.isTunneled ? [antiSpoofing(ranges)] : []),
 ])}
 ${chain('inward', [
-  // Only the network's own links lead to the loopback; the kernel would let all others wait.
+  // Only the pod network's links can reach loopback. Reject other clients, which would otherwise time out.
   'type filter hook prerouting priority -102; policy accept;',
   'iifname "lo" accept',
   'iifname "flannel.*" accept',
@@ -134,12 +134,12 @@ function antiSpoofing({ all }: Ranges): string {
   return `ip saddr ${setOf(all)} ${others.join(' ')} drop`
 }
 
-/** What is still sent to a Service has met no endpoint. */
+/** A packet that still has a Service address matched no endpoint. */
 const REFUSE = [`ip daddr ${rangeText(SERVICE_RANGE)} goto no`, `${FRONT} @refuse goto no`]
 
 /**
- * flannel's rules, after those of Services: packets between containers keep their addresses; what leaves the network, and
- * what enters it from outside by way of this machine, gets the machine's, so that the answers come back here.
+ * flannel's masquerading rules, after those of Services. Pod-to-pod traffic keeps its addresses. Traffic that leaves
+ * the pod network, or enters it through this machine, is masqueraded so that replies return here.
  */
 function postrouting({ own, all, isMasqueraded }: Ranges): string[] {
   const network = setOf(all)
@@ -147,7 +147,7 @@ function postrouting({ own, all, isMasqueraded }: Ranges): string[] {
   const { gateway, probe } = addressesIn(own)
   return [
     `ip saddr ${probe} ip daddr ${probe} snat to ${gateway}`,
-    'ip saddr . ip daddr @self masquerade fully-random', // else a container that calls itself by a Service answers itself
+    'ip saddr . ip daddr @self masquerade fully-random', // hairpin: a pod that reaches itself through a Service
     `${mark} masquerade fully-random`,
     `ip daddr ${own} return`,
     `ip saddr ${own} ip daddr ${network} return`,

@@ -1,4 +1,4 @@
-/** What flannel tells of the machine's range, in its file and its words, for scripts that start containers. */
+/** Writes flannel's subnet.env, for scripts that start containers. */
 import { mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { type Ipv4Range, rangeAround, rangeText } from '../../crds/ipv4-range.ts'
@@ -23,19 +23,18 @@ export function subnetEnvText({ network, own, mtu, isMasqueraded }: SubnetEnv): 
   return `${lines.join('\n')}\n`
 }
 
-/** The machine's range as the text names it. */
+/** The machine's range according to the file's text. */
 export function rangeIn(text: string | undefined): string | undefined {
   const [, subnet = ''] = /^FLANNEL_SUBNET=(\S+)$/m.exec(text ?? '') ?? []
   const range = rangeAround(subnet)
   return range && rangeText(range)
 }
 
-/** Undefined where there is none. */
 export async function readSubnetEnv(): Promise<string | undefined> {
   return readFile(FILE, 'utf8').catch(() => undefined)
 }
 
-/** Whoever reads it finds the old text or the new one. */
+/** Replaces the file atomically. */
 export async function keepSubnetEnv(text: string): Promise<void> {
   if ((await readSubnetEnv()) === text) return
   await mkdir(dirname(FILE), { recursive: true })

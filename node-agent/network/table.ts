@@ -1,10 +1,10 @@
 /**
- * Keeps our nftables table as it must be: the rules as the network wants them, the elements as Services do. What is there is
- * read once; from then on it is known, and each change is one small transaction.
+ * Reconciles the nftables table: rules from the pod network, elements from Services. The table is read once and then
+ * cached, and each change is one small transaction.
  *
- * Each transaction changes the element of the set `stamp`. So it is cheap to ask whether the table is still ours, and in what
- * `nft monitor` tells the changes of others have none. The stamp's comment says of which text the rules were made and how nft
- * showed them, which is how an agent that starts anew finds them right.
+ * Every transaction changes the element of the set `stamp`. That makes it cheap to verify the table, and identifies
+ * outside changes in `nft monitor`, which lack it. The stamp's comment holds digests of the source text and of nft's
+ * listing, so a restarted agent can verify the rules without rewriting them.
  */
 import { randomInt } from 'node:crypto'
 import { isDeepStrictEqual } from 'node:util'
@@ -13,24 +13,27 @@ import { type Changes, changesOf, digestOf, type Elements, type Listing, linesOf
 import { type Ranges, rememberingRules, TABLE, tableText } from './rules.ts'
 
 export interface Table {
-  /** Undefined: none. Resolves with what had to be written. */
+  /** Undefined removes the table. Resolves with the commands that were needed. */
   keepRules(ranges: Ranges | undefined): Promise<readonly string[]>
   /**
-   * Resolves with what `make` has made of the elements that are there, once it is so; with undefined where there is no table
-   * to have them.
+   * Applies the elements that `make` derives from the current ones, and resolves with them; with undefined if there is
+   * no table.
    */
   keepElements(make: (before: Elements) => Elements): Promise<Elements | undefined>
-  /** Takes in a line of `nft monitor`, undefined where some may be missing. True: somebody else may have changed the table. */
+  /**
+   * Processes a line of `nft monitor`; undefined means lost lines. Returns true if another process may have changed the
+   * table.
+   */
   hear(line: string | undefined): boolean
 }
 
 interface Seen extends Omit<Listing, 'digest'> {
-  /** The rules are as they must be. */
+  /** The rules match the desired state. */
   readonly isSound: boolean
 }
 
 const NOTHING: Seen = { elements: new Map(), chains: new Set(), stamp: undefined, isSound: false }
-/** Endpoints of one front that a new table has chains for, at least. */
+/** A new table has chains for at least this many endpoints per frontend. */
 const FEWEST = 64
 const OPTIONS = { timeoutMs: 30_000, maxOutputBytes: 256 * 1024 * 1024 }
 const SERIALS = 2 ** 32
@@ -38,7 +41,7 @@ const SERIALS = 2 ** 32
 export function createTable(): Table {
   const [inTurn, writer] = [inOrder(), createWriter()]
   let ranges: Ranges | undefined
-  /** Undefined until somebody has said: what is there stays. */
+  /** Undefined until first set; existing elements are kept until then. */
   let wanted: Elements | undefined
   let seen: Seen | undefined
   let [foreignChanges, lastUnread, lastMended] = [0, 0, 0]
@@ -78,7 +81,7 @@ export function createTable(): Table {
         if (own === undefined) return undefined
         seen ??= await look(own)
         wanted = change(seen.elements)
-        await settle(own, true).catch(() => settle(own, false)) // somebody may have changed it a moment ago
+        await settle(own, true).catch(() => settle(own, false)) // another process may just have changed it
         return wanted
       }),
   }
@@ -106,7 +109,7 @@ function createWriter() {
     makeAnew: (own: Ranges, elements: Elements, isWanted: boolean): Promise<Seen> =>
       make(own, elements).catch((error: unknown) => {
         if (isWanted) throw error
-        return make(own, new Map()) // what was there is of another release
+        return make(own, new Map()) // the existing elements are from another release
       }),
     change: async (before: Seen, elements: Elements, lines: readonly string[]): Promise<Seen> => {
       if (lines.length === 0) return before
@@ -118,8 +121,9 @@ function createWriter() {
 }
 
 /**
- * What a transaction did is told line by line; the last line has the number of its generation. `isUnread`: the change came
- * between the making of a table and the comment that tells how it was read back, which then takes it for right.
+ * Detects outside changes in `nft monitor`, which prints a transaction line by line and ends it with the generation
+ * number. `isUnread` means that the change came between creating the table and stamping its digest, so the digest may
+ * wrongly include it.
  */
 export function createEar(table: string, onForeign: (isUnread: boolean) => void): Table['hear'] {
   let [isTouched, isStamped, isUnread] = [false, false, false]
@@ -138,7 +142,7 @@ export function createEar(table: string, onForeign: (isUnread: boolean) => void)
   }
 }
 
-/** Resolves with what had to be done. */
+/** Resolves with the commands that were needed. */
 export async function removeTable(table: string): Promise<string[]> {
   const tables = await must('nft', ['list', 'tables', 'ip'])
   if (!tables.split('\n').includes(`table ${table}`)) return []
@@ -153,7 +157,7 @@ async function look(own: Ranges): Promise<Seen> {
   return { ...listing, isSound: commentIn(listing.stamp) === commentOf(own, listing) }
 }
 
-/** Empty where there is none. */
+/** Empty if the table does not exist. */
 async function show(): Promise<string> {
   const { code, stdout } = await run('nft', ['list', 'table', ...TABLE.split(' ')], OPTIONS)
   return code === 0 ? stdout : ''
@@ -172,17 +176,17 @@ function commentIn(stamp: string | undefined): string {
   return /comment "(.*)"/.exec(stamp ?? '')?.[1] ?? ''
 }
 
-/** To which new elements lead. */
+/** The chains that new elements refer to. */
 function chainsIn({ come }: Changes): Set<string> {
   return new Set(come.flatMap(([, value]) => (value.startsWith('goto ') ? [value.slice(5)] : [])))
 }
 
-/** Of the new front that has most endpoints; at least 1. */
+/** The largest endpoint count among the new frontends; at least 1. */
 function mostIn(changes: Changes): number {
   return Math.max(1, ...[...chainsIn(changes)].map((name) => Number(/\d+/.exec(name)?.[0])))
 }
 
-/** Twice as many when it is too small, so that it is seldom made anew. */
+/** Grows in powers of two, so that the table is rarely recreated. */
 function roomFor(changes: Changes): number {
   return Math.max(FEWEST, 2 ** Math.ceil(Math.log2(mostIn(changes))))
 }

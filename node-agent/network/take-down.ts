@@ -1,4 +1,4 @@
-/** Removes from the kernel what the network has there, and nothing else. */
+/** Removes the pod network's kernel state, and nothing else. */
 import { lastKnown } from '../last-known.ts'
 import { removeAddress } from '../names/address.ts'
 import { keepAccepts } from './firewall.ts'
@@ -10,7 +10,7 @@ import { plan } from './plan.ts'
 import { removeSubnetEnv } from './subnet-env.ts'
 import { createTable, removeTable, type Table } from './table.ts'
 
-/** In which an agent keeps what it knew of the network. */
+/** The agent's checkpoint of Subnets. */
 export const SUBNETS_FILE = 'subnets'
 
 export async function takeDown(table: Table): Promise<void> {
@@ -24,7 +24,7 @@ export async function takeDown(table: Table): Promise<void> {
   await removeAddress()
 }
 
-/** For a machine whose agent has gone. False where it was in no network. */
+/** For a machine whose agent has stopped. Returns false if it was not in a pod network. */
 export async function leaveNetwork(dataDir: string): Promise<boolean> {
   const copies = lastKnown(dataDir, SUBNETS_FILE, () => 0)
   if ((await copies.read()) === undefined) return false

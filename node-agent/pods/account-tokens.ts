@@ -1,12 +1,12 @@
-/** Tokens of the ServiceAccounts that pods run as: asked for when a container needs one, and again when most of its life is over. */
+/** Requests ServiceAccount tokens for pods on demand, and renews them after 80% of their lifetime. */
 import type { Pod } from '../../crds/core/index.ts'
 import type { ApiClient, IssuedToken } from '../../lib/client.ts'
 import type { TokenProjection } from './volumes/files.ts'
 
 export interface AccountTokens {
-  /** The same one as long as it is young. */
+  /** Returns the cached token until it is due for renewal. */
   of(pod: Readonly<Pod>, projection: TokenProjection): Promise<string>
-  /** Whether one of the pod's is to be replaced. */
+  /** Whether any of the pod's tokens is due for renewal. */
   areDue(uid: string): boolean
   forget(uid: string): void
 }

@@ -1,7 +1,7 @@
 /**
- * The API as programs in pods know it: what they send to its cluster address ends up at a server that lives. The address is the
- * machine's own while the agent runs, so pods reach it over their gateway, on whatever network they are. TLS passes through
- * untouched: the certificate has the address.
+ * Relays connections from pods to a reachable API server. The API's cluster IP is a local address while the agent runs,
+ * so pods on any network reach it through their gateway. TLS passes through; the server certificate includes that
+ * address.
  */
 import { connect, createServer, type Socket } from 'node:net'
 import { pipeline } from 'node:stream'
@@ -24,7 +24,7 @@ const KEEP_ALIVE_MS = 30_000
 const DEVICE = ['dev', 'lo']
 const ADDRESS = `${CLUSTER_ADDRESS}/32`
 
-/** Until `signal` fires; then the machine has the address no more. */
+/** Runs until `signal` fires, then removes the address. */
 export async function relayApi({ servers, log }: RelayOptions, signal: AbortSignal): Promise<void> {
   let said: string | undefined
   do {
@@ -32,16 +32,16 @@ export async function relayApi({ servers, log }: RelayOptions, signal: AbortSign
       await must('ip', ['address', 'replace', ADDRESS, ...DEVICE, 'scope', 'host'])
       await serve(servers, signal)
     } catch (error) {
-      // Another agent on this host may have the address; this one takes over after it.
+      // Another agent on this host may hold the address; keep retrying to take over.
       const why = error instanceof Error ? error.message : String(error)
       if (why !== said && !signal.aborted)
-        log.warn({ err: error }, 'programs in pods do not reach the API by this agent')
+        log.warn({ err: error }, 'API relay failed; pods cannot reach the API through this agent')
       said = why
     }
   } while (await sleep(systemClock, RETRY_MS, signal))
 }
 
-/** Resolves when `signal` has fired; rejects where the address is taken. */
+/** Resolves when `signal` fires; rejects if the address is in use. */
 function serve(servers: ServerList, signal: AbortSignal): Promise<void> {
   const open = new Set<Socket>()
   const dialServer = failOver(dial, servers)
@@ -64,7 +64,7 @@ function serve(servers: ServerList, signal: AbortSignal): Promise<void> {
   })
 }
 
-/** Each connection finds its own server. */
+/** Each connection fails over independently. */
 function passOn(client: Socket, dialServer: buildConnector.connector): void {
   dialServer({ hostname: CLUSTER_ADDRESS, protocol: 'https:', port: String(CLUSTER_PORT) }, (error, upstream) => {
     if (error) return void client.destroy()
@@ -73,11 +73,11 @@ function passOn(client: Socket, dialServer: buildConnector.connector): void {
   })
 }
 
-/** TCP alone: the handshake is the program's own with the server. */
+/** Plain TCP: the client performs the TLS handshake with the server. */
 const dial: buildConnector.connector = ({ hostname, port }, callback) => {
   const socket = connect({ host: hostname, port: Number(port), allowHalfOpen: true })
   const fail = (error: Error): void => callback(error, null)
-  socket.setTimeout(CONNECT_MS, () => socket.destroy(new Error(`${hostname} does not answer`)))
+  socket.setTimeout(CONNECT_MS, () => socket.destroy(new Error(`timed out connecting to ${hostname}`)))
   socket.once('error', fail).once('connect', () => {
     socket.setTimeout(0)
     socket.off('error', fail).on('error', () => socket.destroy())

@@ -13,9 +13,9 @@ import { SANDBOX_IMAGE } from './sandbox-image.ts'
 import { ContainerError } from './trouble.ts'
 import { heldBySandbox } from './volumes/in-memory.ts'
 
-/** The machine's network for pods: a Docker network of ours. */
+/** The Docker network that the agent creates for pods. */
 export const POD_NETWORK = 'flotilla'
-/** Docker's own, for what runs on a machine that is in no fleet yet. */
+/** Docker's default network, for static pods on a machine that has not joined a fleet. */
 export const LONE_NETWORK = 'bridge'
 
 /** Absent on sandboxes from agents before 0.2.0, which neither checked security fields nor wrote the DNS files. */
@@ -28,20 +28,20 @@ export interface HostSettings {
   readonly runtime: string | undefined
 }
 
-/** What a container gets besides its own description. */
+/** The resolved environment and mounts of a container. */
 export interface Contents {
   /** `NAME=value` */
   readonly environment: readonly string[]
   readonly mounts: readonly MountSettings[]
 }
 
-/** Threads count too. One container that forks without end must not take the machine's last. */
+/** Includes threads. Keeps a fork bomb from exhausting the machine's PIDs. */
 const MAX_PROCESSES = 16_384
 /** The kernel's limit for one argument or environment variable. */
 const MAX_ARGUMENT_LENGTH = 128 * 1_024
 /** The most that the kernel takes for all of them together, whatever the stack limit. */
 const MAX_EXEC_LENGTH = 6 * 2 ** 20
-/** As a kubelet keeps them: 10 MiB each. */
+/** The kubelet's log rotation defaults. */
 const LOG_FILES = { 'max-size': String(10 * 2 ** 20), 'max-file': '5' }
 
 /** `network` is the Docker network to join, unless the pod uses the host network. */
@@ -88,7 +88,7 @@ export interface ContainerRequest {
   readonly container: PodContainer
   readonly attempt: number
   readonly sandboxId: string
-  /** Another container, whose processes this one sees. */
+  /** The container whose PID namespace this one joins. */
   readonly targetId?: string | undefined
   readonly contents: Contents
   /** Empty for root. */
@@ -115,7 +115,7 @@ export function containerOptions(
     },
     Env: [...contents.environment],
     ...(command && command.length > 0 && { Entrypoint: expand(command) }),
-    // An image's own arguments belong to its own entry point.
+    // Overriding the entry point also drops the image's arguments.
     ...(args && args.length > 0 ? { Cmd: expand(args) } : command && command.length > 0 && { Cmd: [] }),
     ...(workingDir && { WorkingDir: workingDir }),
     ...userOf(pod, container, imageUser),
@@ -162,7 +162,7 @@ export function execSizeLimit(): (text: string) => string {
   }
 }
 
-/** Another group alone leaves the user of the image. */
+/** Keeps the image's user if only `runAsGroup` is set. */
 function userOf(
   { spec }: Readonly<Pod>,
   { securityContext: own }: PodContainer,
@@ -217,7 +217,7 @@ function labelsOf({ metadata }: Readonly<Pod>, attempt: number): Record<string, 
   }
 }
 
-/** One name for one start: made twice, it is the same container. */
+/** Deterministic, so that a repeated create finds the existing container. */
 function nameOf({ metadata }: Readonly<Pod>, part: string, attempt: number): string {
   return ['flotilla', part, metadata.name, metadata.namespace, metadata.uid, attempt].join('_')
 }

@@ -1,6 +1,6 @@
 /**
- * What a pod's containers get besides their images: environment, mounts, and logins at registries. What they take from
- * ConfigMaps and Secrets is followed as long as the pod is there, and its files change with them.
+ * Resolves the environment, mounts and registry credentials of a pod's containers. Referenced ConfigMaps and Secrets
+ * are watched while the pod exists, and volume files are updated with them.
  */
 
 import { statfsSync } from 'node:fs'
@@ -29,9 +29,9 @@ interface ContentsOptions extends SandboxesOptions {
   readonly client: ApiClient
   readonly claimed: ClaimedVolumes
   readonly services: Pick<MachineServices, 'inNamespace'>
-  /** The machine's. */
+  /** The machine's address. */
   readonly address: () => string
-  /** Something that pods name has become another. */
+  /** Called when an object that a pod references changes. */
   readonly onChange: () => void
 }
 
@@ -39,9 +39,9 @@ const SERVICES_MS = 10_000
 
 export interface PodContents {
   readonly sandboxes: Sandboxes
-  /** Follows what these pods name, and nothing else, and brings their volumes up to date. */
+  /** Watches exactly the objects that these pods reference, and refreshes their volumes. */
   keep(pods: readonly Readonly<Pod>[]): void
-  /** Rejects with a ContainerError, which is worth another try once something that the pod names has changed. */
+  /** Rejects with a ContainerError, which is worth retrying once a referenced object changes. */
   of(pod: Readonly<Pod>, container: PodContainer, sandbox: Sandbox): Promise<Contents>
   loginFor(pod: Readonly<Pod>, image: string): Promise<RegistryLogin | undefined>
   forget(uid: string): Promise<void>
@@ -103,7 +103,10 @@ async function servicesFor({ metadata, spec }: Readonly<Pod>, { services, signal
   if (spec.enableServiceLinks === false) return []
   const ask = (stop: AbortSignal) => services.inNamespace(metadata.namespace ?? '', stop)
   return withDeadline(signal, SERVICES_MS, ask).catch(() => {
-    throw new ContainerError('CreateContainerConfigError', 'the server has not told of the Services yet')
+    throw new ContainerError(
+      'CreateContainerConfigError',
+      'timed out waiting for the list of Services from the API server',
+    )
   })
 }
 
@@ -112,7 +115,7 @@ function wholeMachine(): PodFacts['machine'] {
   return { cpu: availableParallelism(), memory: totalmem(), 'ephemeral-storage': blocks * bsize }
 }
 
-/** Has the files of a pod written again when what they are made of is another, or a token has become old. */
+/** Rewrites a pod's volume files when their sources change or a token is due for renewal. */
 function createRefresher(
   objects: PodObjects,
   tokens: AccountTokens,
@@ -130,9 +133,9 @@ function createRefresher(
       try {
         await refresh(pod)
       } catch (error) {
-        // The files stay as they were, and the next round tries again.
+        // The old files stay, and the next round retries.
         written.delete(uid)
-        log.debug({ err: error, uid }, 'volumes not brought up to date')
+        log.debug({ err: error, uid }, 'failed to refresh volumes')
       }
     },
     forget: (uid: string) => void written.delete(uid),

@@ -1,9 +1,8 @@
 /**
- * Docker on this machine, as far as pods need it: containers with our labels, images, commands in containers, one network.
+ * The Docker operations that pods need: labeled containers, images and exec.
  *
- * Verbs are idempotent: "already so" is success. Every call has a deadline and rejects with `EngineUnavailableError` while
- * Docker is away. Docker's own restart policies, health checks and names are not used: what should run is decided by
- * plan.ts, from what is seen here.
+ * Operations are idempotent unless noted. Every call has a deadline and rejects with `EngineUnavailableError` while
+ * Docker is unreachable. Docker's restart policies, health checks and names are not used: plan.ts decides what runs.
  */
 import { existsSync } from 'node:fs'
 import { type Readable, Writable } from 'node:stream'
@@ -21,22 +20,22 @@ export const LABEL = {
   namespace: 'flotilla.dev/pod-namespace',
   /** Absent on a sandbox. */
   container: 'flotilla.dev/container',
-  /** Which start of it this is, from 0. */
+  /** The start attempt, counted from 0. */
   attempt: 'flotilla.dev/attempt',
-  /** The id of the sandbox whose network it is in. */
+  /** The ID of the sandbox whose network namespace it joins. */
   sandbox: 'flotilla.dev/sandbox',
-  /** Of what it was made from: another hash means another container. */
+  /** A change of the spec hash replaces the container. */
   hash: 'flotilla.dev/hash',
 } as const
 
 export type { EngineContainer }
 
-/** What the containers in it need to know; of one that does not run yet only the id. */
+/** Only the ID is meaningful until the sandbox is running. */
 export type Sandbox = Pick<EngineContainer, 'id' | 'address' | 'pid'>
 
 export interface CommandResult {
   readonly exitCode: number
-  /** Both streams, as far as the limit goes. */
+  /** stdout and stderr, truncated. */
   readonly output: string
 }
 
@@ -53,40 +52,40 @@ export interface RegistryLogin {
 }
 
 export interface Engine {
-  /** All of ours, ended ones too. */
+  /** All of the agent's containers, including exited ones. */
   containers(): Promise<readonly EngineContainer[]>
   /** Its current state; undefined if Docker does not have it. */
   inspect(id: string): Promise<EngineContainer | undefined>
-  /** Resolves with its id; one that has the name already is the same one, made before a crash. */
+  /** Resolves with the ID. An existing container of the same name was created before a crash, and is reused. */
   create(options: Dockerode.ContainerCreateOptions): Promise<string>
   /** Not idempotent: Docker runs an exited container again. */
   start(id: string): Promise<void>
-  /** Its stop signal, and after the grace SIGKILL; resolves when it has ended. */
+  /** Sends the stop signal, then SIGKILL after the grace period. Resolves when the container has exited. */
   stop(id: string, graceSeconds: number): Promise<void>
   remove(id: string): Promise<void>
-  /** Rejects with `DeadlineError` when it takes longer, or with the signal's reason; the command is killed then. */
+  /** Kills the command and rejects on timeout (`DeadlineError`) or abort (the signal's reason). */
   run(id: string, command: readonly string[], timeoutMs: number, signal?: AbortSignal): Promise<CommandResult>
-  /** The last lines that a container wrote, of both streams. */
+  /** The last lines of stdout and stderr. */
   output(id: string, lines: number): Promise<string>
   image(reference: string): Promise<ImageFacts | undefined>
-  /** Rejects with the registry's words. */
+  /** Rejects with the registry's error message. */
   pull(reference: string, login: RegistryLogin | undefined, signal: AbortSignal): Promise<void>
-  /** What `docker save` wrote; resolves with the names in it. */
+  /** Loads a `docker save` archive and resolves with its image names. */
   load(archive: Readable, signal: AbortSignal): Promise<readonly string[]>
-  /** Yields when something may have become different with a container of ours, until `signal` fires or Docker goes. */
+  /** Yields when a container may have changed, until `signal` fires or Docker disconnects. */
   changes(signal: AbortSignal): AsyncIterable<void>
-  /** Docker's own client, for streams in and out of containers. */
+  /** The underlying client, for streaming to and from containers. */
   readonly docker: Dockerode
 }
 
-/** Docker does not answer; nothing is known of containers then, and nothing is changed. */
+/** Docker is unreachable. Container state is unknown, so the agent changes nothing. */
 export class EngineUnavailableError extends Error {}
 
 /** Whether pods can run here. */
 export interface EngineState {
-  /** Only then has anybody asked it. */
+  /** False until the agent has contacted Docker. */
   readonly isUsed: boolean
-  /** Why they cannot. */
+  /** Why pods cannot run. */
   readonly trouble: string | undefined
 }
 
@@ -95,19 +94,21 @@ export const DOCKER_SOCKET = '/run/docker.sock'
 const CALL_MS = 30_000
 /** A create or start that is abandoned still takes effect, so waiting for a slow Docker is better than retrying. */
 const START_MS = 240_000
-/** What Docker needs itself when a container has used up its grace. */
+/** Time for Docker to kill a container after its grace period. */
 const STOP_MARGIN_MS = 20_000
 const MAX_OUTPUT_BYTES = 10_240
-/** Docker reports much more, such as every command that a probe runs. */
+/** Filters out other events, such as those of every exec probe. */
 const CHANGES = JSON.stringify({
   type: ['container'],
   label: [LABEL.uid],
   event: ['start', 'die', 'destroy', 'pause', 'unpause'],
 })
 
-/** Without waking it: a machine without pods does not start Docker. */
+/** Does not connect: that would activate Docker on a machine without pods. */
 export function unusedEngine(socketPath: string = DOCKER_SOCKET): EngineState {
-  const trouble = existsSync(socketPath) ? undefined : `no pods can run here without Docker: there is no ${socketPath}`
+  const trouble = existsSync(socketPath)
+    ? undefined
+    : `pods require Docker, but ${socketPath} does not exist; install Docker`
   return { isUsed: false, trouble }
 }
 
@@ -158,7 +159,7 @@ async function reachable<T>(fn: () => Promise<T>): Promise<T> {
     return await fn()
   } catch (cause) {
     const { code = '', message = '' } = cause as NodeJS.ErrnoException
-    if (AWAY.has(code)) throw new EngineUnavailableError(`Docker does not answer: ${message}`, { cause })
+    if (AWAY.has(code)) throw new EngineUnavailableError(`cannot connect to Docker: ${message}`, { cause })
     const { json } = cause as { json?: { message?: string } }
     throw json?.message === undefined ? cause : new Error(json.message.trim(), { cause })
   }
@@ -173,7 +174,7 @@ function isStatus(error: unknown, ...codes: readonly number[]): boolean {
   return codes.includes((error as { statusCode?: number }).statusCode ?? 0)
 }
 
-/** These answers say that it is so already. */
+/** Ignores the status codes that mean the operation is already done. */
 async function settled(work: Promise<unknown>, ...codes: readonly number[]): Promise<void> {
   try {
     await work
@@ -243,7 +244,7 @@ async function runIn(
 
 const FRAME_HEADER_BYTES = 8
 
-/** Without a terminal each piece has a header, whose last four bytes are its length. */
+/** Without a TTY, each frame has a header whose last four bytes are the length. */
 async function outputOf(docker: Dockerode, id: string, lines: number): Promise<string> {
   const container = docker.getContainer(id)
   const { Config } = await container.inspect()
@@ -258,7 +259,7 @@ async function outputOf(docker: Dockerode, id: string, lines: number): Promise<s
   return Buffer.concat(pieces).toString()
 }
 
-/** Docker cannot end a command that it has begun: its process is the machine's to end. */
+/** Docker has no API to stop an exec, so the agent kills the process itself. */
 async function kill(exec: Dockerode.Exec): Promise<void> {
   const { Running, Pid } = await exec.inspect()
   if (Running && Pid > 0) process.kill(Pid, 'SIGKILL')
@@ -301,7 +302,7 @@ interface ProgressLine {
   readonly error?: string
 }
 
-/** Docker answers 200 and tells of a failure in its last line. */
+/** Docker responds with 200 and reports a failure in the last line of the stream. */
 function lastWord(docker: Dockerode, stream: NodeJS.ReadableStream): Promise<readonly ProgressLine[]> {
   return new Promise((resolve, reject) => {
     docker.modem.followProgress(stream, (error: Error | null, lines: ProgressLine[]) => {

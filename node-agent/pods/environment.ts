@@ -1,4 +1,4 @@
-/** The environment of a container, as the kubelet puts it together. Pure. */
+/** Builds a container's environment by the kubelet's rules. Pure. */
 import type { ConfigMap, PersistentVolumeClaim, Secret, Service } from '../../crds/core/index.ts'
 import { environmentName } from '../../crds/core/names.ts'
 import { valueAt } from '../following.ts'
@@ -8,7 +8,7 @@ import { containersOf, type PodContainer } from './plan.ts'
 import { serviceLinks } from './service-links.ts'
 import { ContainerError } from './trouble.ts'
 
-/** Objects of the pod's namespace, undefined where there is none of the name. */
+/** Looks up objects in the pod's namespace; undefined if not found. */
 export interface NamedObjects {
   configMap(name: string): Readonly<ConfigMap> | undefined
   secret(name: string): Readonly<Secret> | undefined
@@ -16,11 +16,11 @@ export interface NamedObjects {
 }
 
 export interface Surroundings extends NamedObjects {
-  /** Those that the pod is to find by variables. */
+  /** The Services to expose as service link variables. */
   readonly services: readonly Readonly<Service>[]
 }
 
-/** `NAME=value`. Throws a ContainerError while something is missing that is not optional. */
+/** Returns `NAME=value` lines. Throws a ContainerError if a required object or key is missing. */
 export function environmentOf(container: PodContainer, facts: PodFacts, objects: Surroundings): string[] {
   const links = serviceLinks(objects.services)
   const count = execSizeLimit()
@@ -41,7 +41,7 @@ export function environmentOf(container: PodContainer, facts: PodFacts, objects:
 
 type EnvFrom = NonNullable<PodContainer['envFrom']>[number]
 
-/** Keys that cannot be names of variables are left out. */
+/** Skips keys that are not valid variable names. */
 function variablesFrom({ prefix = '', configMapRef, secretRef }: EnvFrom, objects: NamedObjects): [string, string][] {
   const ref = configMapRef ?? secretRef
   if (ref === undefined) return []
@@ -54,7 +54,7 @@ function variablesFrom({ prefix = '', configMapRef, secretRef }: EnvFrom, object
 
 type ValueFrom = NonNullable<NonNullable<PodContainer['env']>[number]['valueFrom']>
 
-/** Undefined where what is optional is missing: the variable is not set then. */
+/** Returns undefined if an optional source is missing, which leaves the variable unset. */
 function valueFrom(
   { fieldRef, resourceFieldRef, configMapKeyRef, secretKeyRef }: ValueFrom,
   container: PodContainer,
@@ -89,7 +89,6 @@ function containerOf(
 
 type Data = Readonly<Record<string, string>>
 
-/** Undefined where there is no such object. */
 function dataOfConfigMap(objects: NamedObjects, name: string): Data | undefined {
   const object = objects.configMap(name)
   return object && (object.data ?? {})

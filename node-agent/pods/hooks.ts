@@ -1,4 +1,4 @@
-/** What a container wants done right after its start and before its end. */
+/** Runs the postStart and preStop lifecycle hooks. */
 import type { Pod } from '../../crds/core/index.ts'
 import { sleep, systemClock } from '../../lib/clock.ts'
 import type { Engine } from './engine.ts'
@@ -10,19 +10,18 @@ type Hook = NonNullable<NonNullable<PodContainer['lifecycle']>['postStart']>
 
 interface HooksOptions {
   readonly engine: Pick<Engine, 'run' | 'stop'>
-  /** Told of a container that runs, whose hook only begins: that may take long. */
+  /** Called when the container is running and its postStart hook begins, since the hook may take long. */
   readonly onStarted: () => void
   readonly signal: AbortSignal
 }
 
 export interface Hooks {
-  /** Right after its start. Rejects with a ContainerError when the hook fails; the container has been ended then. */
+  /** Runs postStart. If the hook fails, stops the container and rejects with a ContainerError. */
   started(pod: Readonly<Pod>, target: Target): Promise<void>
-  /** Before it is told to end, within its grace. Rejects when the hook fails. */
+  /** Runs preStop within the grace period. Rejects if the hook fails. */
   stopping(target: Target, graceSeconds: number): Promise<void>
 }
 
-/** Nobody waits longer for a start. */
 const POST_START_MS = 3_600_000
 
 export function createHooks({ engine, onStarted, signal }: HooksOptions): Hooks {
@@ -43,7 +42,7 @@ export function createHooks({ engine, onStarted, signal }: HooksOptions): Hooks 
   }
 }
 
-/** Resolves with what went wrong. */
+/** Resolves with the failure message, if any. */
 async function run(
   { sleep: pause, ...handler }: Hook,
   target: Target,

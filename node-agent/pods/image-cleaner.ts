@@ -1,6 +1,6 @@
 /**
- * Removes images when the disk gets full: those that pods had pulled here and no container uses, the longest unused first.
- * What was there before, or was loaded by people, stays: nobody could say where to get it again.
+ * Image garbage collection. When the disk fills up, removes unused images that the agent pulled, least recently used
+ * first. Preexisting and manually loaded images are kept, because they may not be available from any registry.
  */
 import { mkdir, readFile, statfs } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
@@ -12,23 +12,25 @@ import { replaceSynced } from '../../lib/durable-file.ts'
 import type { Engine } from './engine.ts'
 
 export interface ImageCleaner {
-  /** An image that was not there before has been pulled. */
+  /** Records a newly pulled image. */
   pulled(id: string): void
-  /** Removes what may go if more than `most` of the disk is used, until no more than `enough` is. Resolves with their ids. */
+  /**
+   * If disk usage exceeds the fraction `most`, removes images until it is at most `enough`. Resolves with their IDs.
+   */
   clean(most: number, enough: number): Promise<readonly string[]>
-  /** Looks every few minutes until `signal` fires. */
+  /** Collects periodically until `signal` fires. */
   run(signal: AbortSignal): Promise<void>
 }
 
 const EVERY_MS = 300_000
 const CLEAN_MS = 120_000
-/** As the kubelet does. */
+/** The kubelet's default thresholds. */
 const MOST_USED = 0.85
 const ENOUGH_USED = 0.8
 
 export function createImageCleaner({ docker }: Pick<Engine, 'docker'>, dataDir: string, log: Logger): ImageCleaner {
   const file = join(dataDir, 'agent', 'pulled-images.json')
-  /** The longest unused first. */
+  /** Least recently used first. */
   let pulled: Promise<string[]> | undefined
   const known = () => (pulled ??= idsIn(file))
   const keep = async (ids: string[]) => {
@@ -53,22 +55,25 @@ export function createImageCleaner({ docker }: Pick<Engine, 'docker'>, dataDir: 
     for (const id of unused) if ((await usedPart()) > enough && (await remove(docker, id))) gone.push(id)
     if (gone.length > 0) await keep((await known()).filter((id) => !gone.includes(id)))
     const part = await usedPart()
-    if (part > enough) log.warn({ used: part, removed: gone.length }, 'the disk stays full: no more images may go')
+    if (part > enough)
+      log.warn({ used: part, removed: gone.length }, 'disk usage is still high, but no more images can be removed')
     return gone
   }
   return {
     pulled: (id) => {
       const add = async () => keep([...(await known()).filter((one) => one !== id), id])
-      inTurn(add).catch((error) => log.warn({ err: error, image: id }, 'image not noted: it will stay'))
+      inTurn(add).catch((error) =>
+        log.warn({ err: error, image: id }, 'failed to record the pulled image; it will not be garbage collected'),
+      )
     },
     clean: (most, enough) => inTurn(() => clean(most, enough)),
     run: async (signal) => {
       do {
         try {
           const gone = await withDeadline(signal, CLEAN_MS, () => inTurn(() => clean(MOST_USED, ENOUGH_USED)))
-          if (gone.length > 0) log.info({ images: gone }, 'images removed, as the disk was full')
+          if (gone.length > 0) log.info({ images: gone }, 'removed unused images to free disk space')
         } catch (error) {
-          if (!signal.aborted) log.warn({ err: error }, 'images not looked at')
+          if (!signal.aborted) log.warn({ err: error }, 'image garbage collection failed')
         }
       } while (await sleep(systemClock, EVERY_MS, signal))
     },
@@ -79,11 +84,11 @@ async function idsIn(file: string): Promise<string[]> {
   try {
     return JSON.parse(await readFile(file, 'utf8')) as string[]
   } catch {
-    return [] // none yet, or unreadable: then all of them stay
+    return [] // missing or unreadable: keep all images
   }
 }
 
-/** Without force, Docker keeps what a container uses or somebody has given another name. */
+/** Without `force`, Docker keeps an image that is in use or has another tag. */
 async function remove(docker: Engine['docker'], id: string): Promise<boolean> {
   try {
     await docker.getImage(id).remove()

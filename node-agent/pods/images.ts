@@ -1,10 +1,10 @@
-/** An image for a container: what is there, or what its registry has, as its pull policy says. */
+/** Makes a container's image available according to its pull policy. */
 import { withDeadline } from '../../lib/deadline.ts'
 import type { Engine, ImageFacts, RegistryLogin } from './engine.ts'
 import type { PodContainer } from './plan.ts'
 import { ContainerError } from './trouble.ts'
 
-/** An image that takes longer is given up, and asked for again later. */
+/** A pull that takes longer is canceled and retried later. */
 const PULL_MS = 20 * 60_000
 
 interface ImageNews {
@@ -42,7 +42,7 @@ export async function imageFor(
   return pulled
 }
 
-/** Docker cannot even look for one whose name is none. */
+/** Converts Docker's error for a malformed image reference into InvalidImageName. */
 function refuseName(image: string, error: Error): never {
   const [why] = /invalid reference format.*/.exec(error.message) ?? []
   if (why === undefined) throw error

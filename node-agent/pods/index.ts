@@ -1,4 +1,4 @@
-/** Pods on this machine: the informer of what is bound here, and the rounds that make it so. */
+/** Runs the informer of the pods bound to this machine, and their reconciler. */
 import { setMaxListeners } from 'node:events'
 import { Pod } from '../../crds/core/index.ts'
 import { sleep, systemClock } from '../../lib/clock.ts'
@@ -17,21 +17,21 @@ import { createPodStatusWriter } from './status-writer.ts'
 import { followClaimedVolumes } from './volumes/claimed.ts'
 
 export interface PodsOptions extends Omit<ReconcilerOptions, 'pods' | 'claimed' | 'records' | 'writer' | 'waker'> {
-  /** Run whatever servers say. */
+  /** Static pods, which run independently of the API server. */
   readonly own: FromFiles<Pod>
-  /** How long to wait for a server before starting from the copies. Default 5 000. */
+  /** How long to wait for the API server before starting from the checkpoints. Default 5,000. */
   readonly serverWaitMs?: number | undefined
 }
 
 const SERVER_WAIT_MS = 5_000
 
-/** The runnable; it stops nothing when it ends: pods outlive their agent. */
+/** Stopping the runnable leaves the pods running. */
 export function podsRunnable(options: PodsOptions): Runnable {
   return { name: 'pods', start: (signal) => run(options, signal) }
 }
 
 async function run(options: PodsOptions, signal: AbortSignal): Promise<void> {
-  // Every call under way listens to it: more than the ten that Node takes for a leak.
+  // Every call in flight listens to the signal, and Node.js warns of a leak above ten listeners.
   setMaxListeners(0, signal)
   const { client, machineName, dataDir, own, log } = options
   const waker = createWaker()

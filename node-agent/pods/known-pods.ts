@@ -1,6 +1,7 @@
 /**
- * The pods of this machine: those of its own files, and what servers have told, or before their first word the copies on
- * disk. A pod has its copy before anything of it is made, so without copies and pods there is nothing in Docker to look after.
+ * The pods of this machine: static pods, and those from the API server or, until the informer has synced, from
+ * checkpoints on disk. A pod is checkpointed before its sandbox is created, so without pods and checkpoints Docker
+ * holds nothing to manage.
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
@@ -15,17 +16,17 @@ import { ContainerError } from './trouble.ts'
 
 export interface KnownPods {
   list(): readonly Readonly<Pod>[]
-  /** Takes copies of those that are new, one call at a time. */
+  /** Checkpoints new and changed pods. Calls must not overlap. */
   keep(pods: readonly Readonly<Pod>[]): Promise<void>
-  /** Throws where there is no copy of it, as the disk takes none: nothing may be made of it yet. */
+  /** Throws if the pod could not be checkpointed; nothing may be created for it until then. */
   mustBeKept(uid: string): void
-  /** Whether a list that is asked for now has the server's word: what it lacks is to go. */
+  /** Whether the informer has synced, so that a pod missing from `list` may be removed. */
   areTold(): boolean
-  /** Uids of all copies. */
+  /** The UIDs of all checkpoints. */
   copied(): readonly string[]
-  /** Whether Docker may hold anything of ours. */
+  /** Whether Docker may hold any of the agent's containers. */
   areAny(): boolean
-  /** What has become of one: of those from files nobody else may know it. */
+  /** Remembers the status of a static pod, which may be stored nowhere else. */
   note(uid: string, status: PodStatus): void
   forget(uid: string): Promise<void>
 }
@@ -33,7 +34,7 @@ export interface KnownPods {
 interface Options {
   readonly bound: BoundObjects<Pod>
   readonly ready: Promise<void>
-  /** The server has been waited for: until it speaks, the copies have to do. */
+  /** True once the wait for the API server has timed out; checkpoints are used until the informer syncs. */
   readonly isLate: () => boolean
   readonly own: Pick<FromFiles<Pod>, 'list'>
   readonly copies: Copies<Pod>
@@ -44,7 +45,7 @@ const CANNOT = 'CreatePodSandboxError'
 
 export async function openKnownPods({ bound, ready, isLate, own, copies, log }: Options): Promise<KnownPods> {
   const kept = new Map(
-    await copies.load((file, error) => log.error({ file, err: error }, 'copy unreadable, left alone')),
+    await copies.load((file, error) => log.error({ file, err: error }, 'skipping unreadable pod checkpoint')),
   )
   let areTold = false
   let failure: unknown
@@ -54,7 +55,7 @@ export async function openKnownPods({ bound, ready, isLate, own, copies, log }: 
       failure = undefined
       return true
     } catch (error) {
-      if (failure === undefined) log.error({ err: error }, 'no copies of new pods: they are not started')
+      if (failure === undefined) log.error({ err: error }, 'failed to checkpoint new pods; they will not start')
       failure = error
       return false
     }
@@ -77,7 +78,7 @@ export async function openKnownPods({ bound, ready, isLate, own, copies, log }: 
     mustBeKept: (uid) => {
       const why = failure instanceof Error ? failure.message : String(failure)
       if (!kept.has(uid))
-        throw new ContainerError(CANNOT, `the machine cannot keep a copy of it: ${why}`, () => kept.has(uid))
+        throw new ContainerError(CANNOT, `failed to checkpoint the pod on the machine: ${why}`, () => kept.has(uid))
     },
     copied: () => [...kept.keys()],
     areTold: () => areTold,
@@ -95,7 +96,7 @@ function isSameSpec(copy: Readonly<Pod> | undefined, { spec }: Readonly<Pod>): b
   return copy?.spec === spec || isDeepStrictEqual(copy?.spec, spec)
 }
 
-/** Those that their file no longer asks for end as if they were deleted; what has their name now waits for that. */
+/** A static pod that leaves its manifest terminates as if deleted; a successor with the same name waits for it. */
 function podsOfFiles(
   own: Pick<FromFiles<Pod>, 'list'>,
   kept: ReadonlyMap<string, Readonly<Pod>>,
@@ -106,7 +107,7 @@ function podsOfFiles(
   const withStatus = (pod: Readonly<Pod>): Readonly<Pod> => {
     const uid = uidOf(pod)
     const shown = shownStatus(uid)
-    // A mirror that has only just been made knows nothing.
+    // A newly created mirror pod has no status yet.
     const status = shown?.startTime ? shown : statuses.get(uid)
     return status ? { ...pod, status } : pod
   }

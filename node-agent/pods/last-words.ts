@@ -1,4 +1,4 @@
-/** What a container says of its end: what it wrote to its termination log, or the end of its output. */
+/** Termination messages: the contents of a container's termination log, or the tail of its output. */
 import { chmod, mkdir, open, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import type { MountSettings } from 'dockerode'
@@ -11,16 +11,16 @@ import { containersOf, type PodContainer } from './plan.ts'
 type Words = ReadonlyMap<string, string>
 
 export interface LastWords {
-  /** Where the container of this start may write them. */
+  /** Creates the termination log for this attempt and returns its mount. */
   mounts(pod: Readonly<Pod>, container: PodContainer, attempt: number): Promise<MountSettings[]>
-  /** By the ids of those that have ended; only what `before` lacks is read. */
+  /** The messages of exited containers, by ID. Reads only those missing from `before`. */
   of(pod: Readonly<Pod>, observed: ObservedPod, before: Words): Promise<Words>
 }
 
 const MAX_BYTES = 4_096
 const MAX_OUTPUT_CHARACTERS = 2_048
 const MAX_OUTPUT_LINES = 80
-/** Files are used again: of each container only the newest starts are kept. */
+/** Files are reused in rotation, so only each container's latest attempts are kept. */
 const FILES = 4
 
 export function createLastWords(engine: Pick<Engine, 'output'>, dataDir: string): LastWords {
@@ -40,7 +40,7 @@ export function createLastWords(engine: Pick<Engine, 'output'>, dataDir: string)
       const file = fileOf(uidOf(pod), container.name, attempt)
       await mkdir(dirname(file), { recursive: true })
       await writeFile(file, '')
-      // Whoever runs in the container may write to it.
+      // The container may run as any user.
       await chmod(file, 0o666)
       return [{ Type: 'bind', Source: file, Target: path }]
     },

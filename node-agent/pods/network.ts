@@ -1,11 +1,11 @@
-/** The Docker network that the machine's pods live on: the machine's own range of the fleet's network. */
+/** The Docker network for pods, which uses the machine's range of the pod network. */
 import type { NetworkInspectInfo } from 'dockerode'
 import type { OwnRange } from '../network/index.ts'
 import { BRIDGE } from '../network/names.ts'
 import { POD_NETWORK } from './container-options.ts'
 import type { Engine } from './engine.ts'
 
-/** Rejects while pods still use another range, which the machine had before. */
+/** Rejects while pods still use the machine's previous range. */
 export async function ensureNetwork({ docker }: Engine, own: OwnRange): Promise<void> {
   const filters = JSON.stringify({ name: [`^${POD_NETWORK}$`] })
   const [found] = await docker.listNetworks({ filters })
@@ -19,7 +19,7 @@ export async function ensureNetwork({ docker }: Engine, own: OwnRange): Promise<
     Options: {
       'com.docker.network.bridge.name': BRIDGE,
       'com.docker.network.driver.mtu': String(own.mtu),
-      // The fleet's network does it, and leaves what stays inside alone.
+      // The agent's own rules masquerade, and exempt traffic within the pod network.
       'com.docker.network.bridge.enable_ip_masquerade': 'false',
     },
   })

@@ -37,7 +37,6 @@ export function nothingOf(uid: string): ObservedPod {
   return { uid, namespace: '', name: '', sandboxes: [], containers: new Map() }
 }
 
-/** Whether the container with this id of Docker's is one of the pod's. */
 export function hasContainer({ containers }: ObservedPod, id: string): boolean {
   return [...containers.values()].some((starts) => starts.some((one) => one.id === id))
 }

@@ -1,19 +1,18 @@
-/** What a pod may tell its containers of itself, the downward API. Pure. */
+/** The downward API. Pure. */
 import type { Pod } from '../../crds/core/index.ts'
 import { quantityNumber } from '../../crds/quantity.ts'
 import type { PodContainer } from './plan.ts'
 
 export interface PodFacts {
   readonly pod: Readonly<Pod>
-  /** The machine's. */
   readonly hostAddress: string
-  /** Undefined before it has one, which files never tell. */
+  /** Undefined until the sandbox has an address, and when volume files are refreshed. */
   readonly podAddress?: string | undefined
-  /** What a container without limits may use. */
+  /** The machine's capacity: the default for a container without limits. */
   readonly machine: Readonly<Record<'cpu' | 'memory' | 'ephemeral-storage', number>>
 }
 
-/** Throws for a path that is none. A label that the pod lacks is the empty text. */
+/** Throws for an unsupported path. A missing label or annotation yields ''. */
 export function fieldOf({ pod, hostAddress, podAddress }: PodFacts, path: string): string {
   const { metadata, spec } = pod
   const [, map, key] = /^metadata\.(labels|annotations)(?:\['([^']+)'\])?$/.exec(path) ?? []
@@ -47,7 +46,7 @@ export interface ResourceReference {
   readonly divisor?: unknown
 }
 
-/** In whole divisors, rounded up. Throws for a resource that is none. */
+/** In units of the divisor, rounded up. Throws for an unsupported resource. */
 export function resourceOf(
   { machine }: Pick<PodFacts, 'machine'>,
   { resources }: Pick<PodContainer, 'resources'>,
@@ -59,6 +58,6 @@ export function resourceOf(
   const all = list === 'limits' ? machine[name as keyof typeof machine] : 0
   const amount = given === undefined ? all : quantityNumber(given)
   const parts = amount / (quantityNumber(divisor ?? 1) || 1)
-  // 1.1 / 0.001 is a little more than 1100.
+  // In floating point, 1.1 / 0.001 is slightly more than 1100.
   return String(Math.ceil(Number(parts.toPrecision(12))))
 }

@@ -12,11 +12,11 @@ import { LABEL } from './engine.ts'
 import { attemptOf, hasEnded, hasStarted, hasSucceeded, isRunning, type ObservedPod } from './observed-pod.ts'
 import { nextLookAt, type Trouble } from './trouble.ts'
 
-/** Only ephemeral ones have a `targetContainerName`. */
+/** Only ephemeral containers have a `targetContainerName`. */
 export type PodContainer = NonNullable<Pod['spec']['ephemeralContainers']>[number]
 export type PodVolume = NonNullable<Pod['spec']['volumes']>[number]
 
-/** All that a pod names, in the order in which they come. */
+/** Init, app and ephemeral containers, in that order. */
 export function containersOf({
   initContainers = [],
   containers,
@@ -25,32 +25,32 @@ export function containersOf({
   return [...initContainers, ...containers, ...ephemeralContainers]
 }
 
-/** What probes have found out of a running container. */
+/** The probe results of a running container. */
 export interface Health {
   /** Its startup probe has succeeded, or there is none. */
   readonly isStarted: boolean
   readonly isReady: boolean
-  /** Why it must be started anew. */
+  /** Why it must be restarted. */
   readonly failure?: string
-  /** Its grace, where the probe that failed gives one of its own. */
+  /** The failed probe's own grace period, if it sets one. */
   readonly graceSeconds?: number | undefined
 }
 
 export interface PodView {
   readonly pod: Readonly<Pod>
   readonly observed: ObservedPod
-  /** By container name; that of the sandbox has the name ''. */
+  /** Start failures by container name; '' is the sandbox. */
   readonly troubles: ReadonlyMap<string, Trouble>
-  /** By container name: the pause after its last end. None before the second end. */
+  /** Restart backoff by container name. Absent until the second exit. */
   readonly pausesMs: ReadonlyMap<string, number>
   readonly health: (container: EngineContainer) => Health
-  /** What containers said of their end, by their ids. */
+  /** Termination messages by container ID. */
   readonly lastWords?: ReadonlyMap<string, string>
   /** Why the pod is being evicted. */
   readonly excess?: string | undefined
-  /** The eviction is for the machine's sake, not for a limit of the pod: it does not get its grace period. */
+  /** The eviction is due to machine pressure, not to the pod's own limit, so the grace period is cut short. */
   readonly isPressureVictim?: boolean | undefined
-  /** When the machine heard that the pod is to go. */
+  /** When the agent first saw the deletion. */
   readonly deletedAtMs?: number | undefined
   readonly nowMs: number
 }
@@ -62,7 +62,7 @@ export interface Start {
 }
 
 export type Step =
-  /** `first`: what will run in it first, and can be made while it starts. */
+  /** `first`: the first containers to run, which can be created while the sandbox starts. */
   | { readonly do: 'make sandbox'; readonly attempt: number; readonly first: readonly Start[] }
   | Start
   | {
@@ -70,24 +70,24 @@ export type Step =
       readonly id: string
       readonly name: string
       readonly graceSeconds: number
-      /** For people; nothing where it was asked for. */
+      /** The Event message; undefined for a requested stop. */
       readonly why: string | undefined
     }
   | { readonly do: 'remove'; readonly id: string; readonly name: string }
-  /** Nothing of it is left: its folders and its object may go. */
+  /** No container is left, so the pod's directories and API object can be deleted. */
   | { readonly do: 'forget' }
 
 export interface Plan {
   readonly steps: readonly Step[]
-  /** When to look again although nothing has changed. */
+  /** When to requeue the pod even if nothing changes. */
   readonly againAtMs?: number
 }
 
-/** A container that lasted so long has not fallen over at once: its pauses begin anew. */
+/** Running for this long resets a container's restart backoff. */
 export const STEADY_MS = 600_000
-/** What is told to end may end by itself, however late it is told. */
+/** Minimum grace period, applied even when the deadline has passed. */
 export const LEAST_GRACE_SECONDS = 2
-/** Of each container the newest ended one is kept, for its log. */
+/** The latest exited run of each container is kept for its log. */
 const KEPT_ENDED = 1
 const REMOVAL_POLL_MS = 1_000
 
@@ -101,13 +101,13 @@ export function planPod(view: PodView): Plan {
   return withTime(steps, [...plans.map(({ againAtMs }) => againAtMs), deadline])
 }
 
-/** Nothing of the pod is to run any more. */
+/** Whether none of the pod's containers should run again. */
 export function isOver(view: PodView): boolean {
   const { phase } = view.pod.status ?? {}
   return phase === 'Succeeded' || phase === 'Failed' || cutShort(view) !== undefined || hasFinished(view)
 }
 
-/** Why the machine ends it although it would go on; one that had ended before is not ended. */
+/** Why the agent terminates the pod early: eviction or deadline. Undefined for a pod that has already finished. */
 export function cutShort({ pod, excess, nowMs }: PodView): Pick<PodStatus, 'reason' | 'message'> | undefined {
   const { phase } = pod.status ?? {}
   if (phase === 'Succeeded' || phase === 'Failed') return undefined
@@ -173,12 +173,12 @@ function running(view: PodView): Plan {
   )
 }
 
-/** Of an earlier sandbox only the records are left: how often it was started, and its log. */
+/** Containers of an earlier sandbox are kept only for their restart count and logs. */
 function isInSandbox(container: EngineContainer | undefined, { sandboxes }: ObservedPod): boolean {
   return container !== undefined && container.labels[LABEL.sandbox] === sandboxes[0]?.id
 }
 
-/** Without its sandbox a container has lost its network: all are started anew, init containers first. */
+/** Containers lose their network with the sandbox, so all are restarted, init containers first. */
 function newSandbox({ pod, observed, troubles, nowMs }: PodView, last: EngineContainer | undefined): Plan {
   const strays = [...observed.containers.values()].flat().filter(isRunning)
   if (strays.length > 0)
@@ -214,7 +214,7 @@ function needsSandbox({ spec }: Readonly<Pod>): boolean {
   return hasSubPath || volumes.some(isInMemory) || [...files, ...variables].some(isOfAddress)
 }
 
-/** They join whatever runs, each once and never again. */
+/** Ephemeral containers join the running sandbox and are never restarted. */
 function ephemeral(view: PodView): Plan[] {
   const { pod, observed } = view
   if (!isRunning(observed.sandboxes[0])) return []
@@ -222,7 +222,6 @@ function ephemeral(view: PodView): Plan[] {
   return (pod.spec.ephemeralContainers ?? []).filter(isNew).map((container) => next(view, container, 'Never'))
 }
 
-/** One container on its way to running. */
 function next(view: PodView, container: PodContainer, policy: string): Plan {
   const { observed, nowMs } = view
   const [newest] = observed.containers.get(container.name) ?? []
@@ -258,7 +257,7 @@ function keepUp(view: PodView, container: PodContainer, current: EngineContainer
   return { steps: failure === undefined ? [] : [stop(current, ownGrace, failure)] }
 }
 
-/** Only the image may change in a pod that exists. */
+/** The image is the only mutable field of a container. */
 export function hashOf({ image = '' }: PodContainer): string {
   return image
 }

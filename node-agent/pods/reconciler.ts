@@ -1,6 +1,6 @@
 /**
- * Rounds of looking at Docker, planning and acting, one after the other; the acting goes on beside them. Docker is left
- * alone until there is a pod, so a machine without pods does not even start it.
+ * The pod reconcile loop. Each round lists Docker's containers, plans, and starts steps, which run in the background.
+ * Docker is not contacted until there is a pod, so a machine without pods does not activate it.
  */
 import { setMaxListeners } from 'node:events'
 import { availableParallelism } from 'node:os'
@@ -48,10 +48,10 @@ export interface ReconcilerOptions {
   readonly machineName: string
   readonly dataDir: string
   readonly address: () => string
-  /** The machine's part of the fleet's network, without which only pods of its files run, and those on its own network. */
+  /** The machine's range of the pod network. Without one, only static and host-network pods run. */
   readonly network: Pick<MachineNetwork, 'own' | 'isAwaited' | 'subscribe'>
   readonly services: Pick<MachineServices, 'inNamespace'>
-  /** Without them nobody keeps callers away. */
+  /** If absent, NetworkPolicies are not enforced. */
   readonly policies?: Pick<Policies, 'guard'>
   /** Without it, pods are evicted only for exceeding their own limits. */
   readonly pressure?: PressureMonitor
@@ -65,11 +65,11 @@ export interface ReconcilerOptions {
   readonly socketPath?: string
   /** Names and `prefix*` patterns that pods may set in addition to the safe sysctls. */
   readonly allowedUnsafeSysctls?: readonly string[] | undefined
-  /** Who answers programs in pods that ask the API; without them nobody does. */
+  /** The API servers to relay pods' requests to. If absent, there is no relay. */
   readonly servers?: ServerList
-  /** Told after each round, and before the first pod. */
+  /** Called after each round, and while there are no pods. */
   readonly onEngine?: (state: EngineState) => void
-  /** What Docker has of each pod, whenever it has been asked. */
+  /** Called with every listing of Docker's containers. */
   readonly onPods?: (pods: readonly ObservedPod[]) => void
 }
 
@@ -82,16 +82,16 @@ interface Tools extends StepTools {
   observed: ReadonlyMap<string, ObservedPod>
 }
 
-/** Nothing has changed as far as is known; it is looked all the same. */
+/** Resync interval. */
 const LOOK_ANYWAY_MS = 60_000
 const ENGINE_RETRY_MS = 1_000
-/** Half of the time at most is spent on looking: what changes meanwhile is seen at once, and containers need processors too. */
+/** The loop rests as long as a round took, up to this limit, to batch changes and leave CPU time to containers. */
 const LONGEST_REST_MS = 100
-/** Between two looks at whether the object of a pod that has ended may go. */
+/** The interval between checks of a terminated pod whose object is held by finalizers. */
 const HELD_MS = 2_000
-/** More would only share the processors: all pods would be up late, instead of the first ones early. */
+/** More would only compete for CPU and delay the first pods. */
 const SANDBOXES_AT_ONCE = 2 * availableParallelism()
-/** Pods that were deleted by force are not waited for. */
+/** For force-deleted pods. */
 const ORPHAN_GRACE_SECONDS = 1
 const REJECTIONS = ['OutOfpods', 'SysctlForbidden', 'NodePorts']
 
@@ -116,12 +116,12 @@ export async function reconcile(options: ReconcilerOptions, signal: AbortSignal)
 
 function reportFailure(error: unknown, { log, onEngine }: ReconcilerOptions): void {
   if (error instanceof EngineUnavailableError || error instanceof DeadlineError) {
-    log.warn({ err: error }, 'pods are left as they are')
+    log.warn({ err: error }, 'Docker is unavailable or slow; leaving pods unchanged')
     onEngine?.({ isUsed: true, trouble: error.message })
-  } else log.error({ err: error }, 'round failed')
+  } else log.error({ err: error }, 'pod reconcile round failed')
 }
 
-/** Until the last pod has gone, or Docker. */
+/** Runs until no pod is left or Docker becomes unavailable. */
 async function withEngine(engine: Engine, options: ReconcilerOptions, signal: AbortSignal): Promise<void> {
   const { pods, waker } = options
   const leaving = new AbortController()
@@ -161,23 +161,23 @@ async function withEngine(engine: Engine, options: ReconcilerOptions, signal: Ab
   }
 }
 
-/** Wakes the rounds with each change, and once when no more of them are told. */
+/** Wakes the loop on each Docker event, and when the event stream ends. */
 async function follow(engine: Engine, wake: () => void, signal: AbortSignal): Promise<void> {
   while (!signal.aborted) {
     try {
       for await (const _ of engine.changes(signal)) wake()
     } catch {
-      // The rounds find out whether Docker is away.
+      // The next round detects whether Docker is unavailable.
     }
     wake()
     await sleep(systemClock, ENGINE_RETRY_MS, signal)
   }
 }
 
-/** When to look again although nothing has changed. */
+/** Returns the time at which the next round is due even if nothing changes. */
 async function round(options: ReconcilerOptions, memories: Map<string, PodMemory>, tools: Tools): Promise<number> {
   const { pods, waker } = options
-  // What comes while the list is made, or while Docker is asked, is not in this list yet.
+  // Read before listing: pods that arrive during this round must not be mistaken for orphans.
   const [areTold, copied] = [pods.areTold(), pods.copied()]
   const listed = pods.list()
   await pods.keep(listed)
@@ -249,7 +249,7 @@ function look(
     nowMs,
   }
   const { steps, againAtMs } = planPod(view)
-  // What is being taken away has said its last word.
+  // The status is final once the containers are being removed.
   if (!steps.some((step) => step.do === 'forget' || (step.do === 'remove' && pod.metadata.deletionTimestamp)))
     tell(pod, statusOf(view, { address: address() }), pods, writer, tools)
   const isAlone = isFromFile(uidOf(pod)) && !network.isAwaited()
@@ -315,7 +315,7 @@ function toolsOf(
       const pod = pods.list().find((one) => uidOf(one) === uid)
       await contents.forget(uid)
       if (pod?.metadata.deletionTimestamp && !isFromFile(uid)) await removeObject(client, pod, signal)
-      // Others keep its object for a while: those who count its end, say.
+      // Finalizers, such as the Job controller's, keep the object for a while.
       if (pod?.metadata.finalizers?.length) await sleep(systemClock, HELD_MS, signal)
       await pods.forget(uid)
       await options.records.forget(uid)
@@ -327,7 +327,7 @@ function toolsOf(
   }
 }
 
-/** Pods come together: what one finds or makes is there for all. */
+/** Concurrent callers share one check or creation of the network. */
 function networkKeeper(engine: Engine, network: ReconcilerOptions['network']): StepTools['network'] {
   const keep = async () => {
     const own = network.own()

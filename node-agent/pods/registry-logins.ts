@@ -1,4 +1,4 @@
-/** Who a pod is to a registry, by its imagePullSecrets. Pure. */
+/** Selects registry credentials from a pod's imagePullSecrets. Pure. */
 import type { Secret } from '../../crds/core/index.ts'
 import { trimEnd } from '../../lib/trim.ts'
 import type { RegistryLogin } from './engine.ts'
@@ -11,11 +11,11 @@ interface Entry {
   readonly identitytoken?: string
 }
 
-/** Docker's own registry has several names. */
+/** Docker Hub has several host names. */
 const HUB = 'index.docker.io'
 const HUB_NAMES = new Set(['docker.io', 'registry-1.docker.io', HUB])
 
-/** Of all entries the one that says most of the image's place; the first of equals. */
+/** The most specific matching entry wins; on a tie, the first. */
 export function loginFor(image: string, secrets: readonly Readonly<Secret>[]): RegistryLogin | undefined {
   const place = placeOf(image)
   const entries = secrets.flatMap(entriesOf).map(([server, entry]) => ({ server, entry, parts: partsOf(server) }))
@@ -44,7 +44,7 @@ function parsed(base64: string | undefined): unknown {
   try {
     return JSON.parse(Buffer.from(base64 ?? '', 'base64').toString())
   } catch {
-    return undefined // the API server refuses them; an old one may still be stored
+    return undefined // validation rejects these, but an older Secret may still be stored
   }
 }
 
@@ -55,7 +55,7 @@ function placeOf(image: string): string[] {
   return isHost ? [canonical(first), ...rest] : [HUB, ...(rest.length > 0 ? [first, ...rest] : ['library', first])]
 }
 
-/** `https://index.docker.io/v1/` names the host alone. */
+/** `https://index.docker.io/v1/` matches the whole host. */
 function partsOf(server: string): string[] {
   const [host = '', ...path] = trimEnd(server.replace(/^https?:\/\//, ''), '/').split('/')
   return [canonical(host), ...(/^v[12]$/.test(path[0] ?? '') ? path.slice(1) : path)]
@@ -63,7 +63,7 @@ function partsOf(server: string): string[] {
 
 const canonical = (host: string) => (HUB_NAMES.has(host) ? HUB : host)
 
-/** `*` stands for one part of a host's name. */
+/** `*` matches one label of a host name. */
 function fits(part: string, actual: string | undefined, at: number): boolean {
   if (at > 0 || !part.includes('*')) return part === actual
   const [wanted, given] = [part.split('.'), (actual ?? '').split('.')]

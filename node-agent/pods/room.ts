@@ -1,14 +1,14 @@
-/** How many pods a machine bears. The scheduler counts them, too; but whoever names a machine for a pod has asked nobody. */
+/** Enforces the machine's pod limit. The scheduler does too, but `spec.nodeName` bypasses it. */
 import type { Pod } from '../../crds/core/index.ts'
 import type { PodStatus } from '../../crds/core/pod/status.ts'
 import { uidOf } from '../bound-objects.ts'
 
-/** As many as a Kubernetes node. */
+/** The kubelet's default. */
 export const MAX_PODS = 110
 
 const NO_ROOM = `Node didn't have enough resource: pods, requested: 1, used: ${MAX_PODS}, capacity: ${MAX_PODS}`
 
-/** Those that came when the machine was full. One that has been accepted stays so. Pure. */
+/** The pods that arrived when the machine was full. An admitted pod stays admitted. Pure. */
 export function withoutRoom(pods: readonly Readonly<Pod>[]): readonly Readonly<Pod>[] {
   const active = pods.filter(({ metadata, status }) => !metadata.deletionTimestamp && !hasEnded(status))
   if (active.length <= MAX_PODS) return []
@@ -23,7 +23,7 @@ export function refusal({ status }: Readonly<Pod>): PodStatus {
 
 const hasEnded = (status: PodStatus | undefined) => status?.phase === 'Succeeded' || status?.phase === 'Failed'
 
-/** The agent's first word on a pod says since when it is looked after. */
+/** The agent sets `startTime` when it admits a pod. */
 const isAccepted = ({ status }: Readonly<Pod>) => status?.startTime !== undefined
 
 function byAge(one: Readonly<Pod>, other: Readonly<Pod>): number {

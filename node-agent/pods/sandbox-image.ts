@@ -1,19 +1,18 @@
 /**
- * The image of a pod's sandbox: the container that holds the network which the others join, and does nothing else. Made
- * here, so that no registry is needed for it: one program of some 200 bytes, which leaves ended processes to the kernel
- * and waits.
+ * The image of the pause container, which holds a pod's network namespace. The agent builds it, so no registry is
+ * needed. It contains one program of about 200 bytes that lets the kernel reap child processes and sleeps.
  */
 export const SANDBOX_IMAGE = 'flotilla/sandbox:1'
 
 interface Processor {
-  /** As the ELF header names it. */
+  /** The ELF `e_machine` value. */
   readonly machine: number
   readonly code: string
 }
 
 /**
- * `rt_sigaction(SIGCHLD, SIG_IGN)`, then for ever `pause()`, or `ppoll()` where there is no pause. The last 32 bytes are the
- * action.
+ * `rt_sigaction(SIGCHLD, SIG_IGN)`, then `pause()` in a loop, or `ppoll()` on architectures without it. The last 32
+ * bytes are the sigaction struct.
  */
 const PROCESSORS: Readonly<Record<string, Processor>> = {
   x64: {
@@ -30,29 +29,29 @@ const IGNORE = `01${'00'.repeat(31)}`
 const BASE = 0x400000
 const HEADERS_BYTES = 64 + 56
 
-/** What `docker import` takes: a file system, and how it is started. */
+/** The arguments of `docker import`: a file system archive and the entry point. */
 export function sandboxImage(arch: string = process.arch): { readonly archive: Buffer; readonly changes: string[] } {
   const processor = PROCESSORS[arch]
-  if (processor === undefined) throw new Error(`pods do not run on this kind of processor (${arch})`)
+  if (processor === undefined) throw new Error(`pods are not supported on this CPU architecture (${arch})`)
   return { archive: tarOf('pause', program(processor)), changes: ['ENTRYPOINT ["/pause"]'] }
 }
 
-/** An ELF file with one segment, which is all of it. */
+/** An ELF executable with a single segment that covers the whole file. */
 export function program({ machine, code }: Processor): Buffer {
   const text = Buffer.from(code + IGNORE, 'hex')
   const size = HEADERS_BYTES + text.length
   const header = Buffer.alloc(HEADERS_BYTES)
   header.write('7f454c46020101', 0, 'hex')
-  header.writeUInt16LE(2, 16) // an executable
+  header.writeUInt16LE(2, 16) // ET_EXEC
   header.writeUInt16LE(machine, 18)
   header.writeUInt32LE(1, 20)
-  header.writeBigUInt64LE(BigInt(BASE + HEADERS_BYTES), 24) // where it begins
-  header.writeBigUInt64LE(64n, 32) // the segment's header follows
+  header.writeBigUInt64LE(BigInt(BASE + HEADERS_BYTES), 24) // entry point
+  header.writeBigUInt64LE(64n, 32) // program header offset
   header.writeUInt16LE(64, 52)
   header.writeUInt16LE(56, 54)
   header.writeUInt16LE(1, 56)
-  header.writeUInt32LE(1, 64) // to be loaded
-  header.writeUInt32LE(5, 68) // to be read and run
+  header.writeUInt32LE(1, 64) // PT_LOAD
+  header.writeUInt32LE(5, 68) // readable and executable
   header.writeBigUInt64LE(BigInt(BASE), 80)
   header.writeBigUInt64LE(BigInt(BASE), 88)
   header.writeBigUInt64LE(BigInt(size), 96)

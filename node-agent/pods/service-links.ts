@@ -1,4 +1,4 @@
-/** Variables by which programs find Services without asking for a name, as Docker's links had them. Pure. */
+/** Service environment variables in the format of Docker links. Pure. */
 import type { Service } from '../../crds/core/index.ts'
 import { CLUSTER_ADDRESS, CLUSTER_PORT } from '../../lib/cluster-address.ts'
 
@@ -6,13 +6,13 @@ type Linked = Pick<Service, 'metadata'> & {
   readonly spec: Pick<Service['spec'], 'clusterIP' | 'ports'>
 }
 
-/** Where every pod finds the API, whatever its namespace has. */
+/** Injected into every pod, in any namespace. */
 const API: Linked = {
   metadata: { name: 'kubernetes' },
   spec: { clusterIP: CLUSTER_ADDRESS, ports: [{ name: 'https', protocol: 'TCP', port: CLUSTER_PORT }] },
 }
 
-/** Those of the API, and of `services` where they have an address. */
+/** The variables of the API, and of each Service that has a cluster IP. */
 export function serviceLinks(services: readonly Linked[]): Map<string, string> {
   return new Map([API, ...services].flatMap(variablesOf))
 }

@@ -1,4 +1,4 @@
-/** ConfigMaps, Secrets and claims that the pods of this machine name: each followed by its name while a pod needs it. */
+/** Watches each ConfigMap, Secret and PersistentVolumeClaim by name while a pod on this machine references it. */
 import { EventEmitter, once } from 'node:events'
 import type { Logger } from 'pino'
 import { ConfigMap, PersistentVolumeClaim, type Pod, Secret } from '../../crds/core/index.ts'
@@ -12,18 +12,17 @@ import { ContainerError } from './trouble.ts'
 
 interface SourcesOptions {
   readonly client: ApiReader
-  /** Something is known now that was not before. */
   readonly onChange: () => void
   readonly log: Logger
   readonly signal: AbortSignal
 }
 
 export interface PodObjects {
-  /** Follows what these pods name and nothing else. */
+  /** Watches exactly the objects that these pods reference. */
   keepTo(pods: readonly Readonly<Pod>[]): void
-  /** Resolves when the server has told of all that the pod names. Rejects with a ContainerError when that takes too long. */
+  /** Resolves when all of the pod's references have synced. Rejects with a ContainerError on timeout. */
   of(pod: Readonly<Pod>): Promise<NamedObjects>
-  /** Another text whenever something that the pod names is another. */
+  /** Changes whenever a referenced object changes. */
   versionOf(pod: Readonly<Pod>): string
 }
 
@@ -85,7 +84,7 @@ export function followPodObjects(options: SourcesOptions): PodObjects {
   }
 }
 
-/** Begins with a namespace when it is first asked for. */
+/** Creates the watchers of a namespace on first use. */
 function followNamespaces(options: SourcesOptions) {
   const byNamespace = new Map<string, Followings>()
   const followingsIn = (namespace: string): Followings => {
@@ -108,7 +107,7 @@ interface Untold {
 
 function whyUntold(untold: Untold | undefined): string {
   if (untold === undefined || untold.known.told) return 'the agent was stopped'
-  return `${untold.what}: ${untold.known.why ?? 'the server has not told of it yet'}`
+  return `${untold.what}: ${untold.known.why ?? 'timed out waiting for the API server'}`
 }
 
 function objectIn<T>(following: Following<T>, name: string): Readonly<T> | undefined {

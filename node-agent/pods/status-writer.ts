@@ -1,4 +1,4 @@
-/** Tells the API what became of each pod: one write at a time for each, and none that would say nothing new. */
+/** Writes pod statuses to the API: one write at a time per pod, and only on change. */
 import type { Logger } from 'pino'
 import { Pod } from '../../crds/core/index.ts'
 import type { PodStatus } from '../../crds/core/pod/status.ts'
@@ -11,14 +11,14 @@ import { type BoundObjects, isFromFile, uidOf } from '../bound-objects.ts'
 interface StatusWriterOptions {
   readonly client: Pick<ApiClient, 'patch'>
   readonly pods: BoundObjects<Pod>
-  /** Something was written, or is to be tried again. */
+  /** Called after a write, and when a retry is due. */
   readonly wake: () => void
   readonly log: Logger
   readonly signal: AbortSignal
 }
 
 export interface PodStatusWriter {
-  /** False when there is nothing new to say, or the last word is still on its way. */
+  /** Returns false if the status is unchanged or the previous write is still in flight. */
   write(pod: Readonly<Pod>, status: PodStatus): boolean
   idle(): Promise<void>
 }
@@ -40,7 +40,7 @@ export function createPodStatusWriter({ client, pods, wake, log, signal }: Statu
       // After a conflict the informer delivers the newer object, and the next round reports what is left.
       if (isApiError(error, 404, 409, 422)) return void setTimeout(wake, RETRY_MS).unref()
       // The heartbeat reports rejected credentials.
-      log[isApiError(error, 401) ? 'debug' : 'warn']({ err: error, pod: name, namespace }, 'status not written')
+      log[isApiError(error, 401) ? 'debug' : 'warn']({ err: error, pod: name, namespace }, 'pod status not written')
       await sleep(systemClock, RETRY_MS, signal)
     }
   }

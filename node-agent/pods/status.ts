@@ -1,4 +1,4 @@
-/** What a pod's status says, in Kubernetes' words, from what Docker shows of it. Pure. */
+/** Computes a pod's status from its observed containers. Pure. */
 import type { PodStatus } from '../../crds/core/pod/status.ts'
 import type { EngineContainer } from './engine.ts'
 import { attemptOf, hasEnded, hasStarted, hasSucceeded, isExitUnknown, isRunning } from './observed-pod.ts'
@@ -8,7 +8,7 @@ import { shownAt } from './trouble.ts'
 type ContainerStatus = NonNullable<PodStatus['containerStatuses']>[number]
 type ContainerState = NonNullable<ContainerStatus['state']>
 type Phase = NonNullable<PodStatus['phase']>
-/** Of a container that could not be started. */
+/** The exit code of a container that could not be started. */
 const START_ERROR = 128
 /** What the kubelet reports for a container that vanished. */
 const UNKNOWN_EXIT = {
@@ -26,7 +26,7 @@ export interface Host {
   readonly address: string
 }
 
-/** What containers wait for now, and did not before, until they are tried again. */
+/** The messages of containers that have newly entered a backoff. */
 export function newPauses(before: PodStatus | undefined, now: PodStatus): string[] {
   const pauseIn = ({ state }: ContainerStatus) =>
     state?.waiting?.reason?.endsWith('BackOff') ? state.waiting : undefined
@@ -38,7 +38,7 @@ export function newPauses(before: PodStatus | undefined, now: PodStatus): string
   return all(now).flatMap((one) => (paused.has(one.name) ? [] : (pauseIn(one)?.message ?? [])))
 }
 
-/** The whole status; what others say in it (their conditions, say) stays. */
+/** The complete status. Fields and conditions set by other writers are preserved. */
 export function statusOf(view: PodView, { address }: Host): PodStatus {
   const { pod, observed, nowMs } = view
   const { phase: before } = pod.status ?? {}
@@ -49,7 +49,7 @@ export function statusOf(view: PodView, { address }: Host): PodStatus {
   if ((before === 'Succeeded' || before === 'Failed') && isGone && isSettled) return reported
   const init = (pod.spec.initContainers ?? []).map((container) => containerStatus(view, container, true))
   const main = pod.spec.containers.map((container) => containerStatus(view, container, false))
-  // Nothing waits for them to be ready, and Kubernetes never calls them so.
+  // Kubernetes never reports ephemeral containers as ready.
   const ephemeral = (pod.spec.ephemeralContainers ?? []).map((container) => ({
     ...containerStatus(view, container, false),
     ready: false,
@@ -80,7 +80,7 @@ function withoutNodeLost(status: PodStatus = {}): PodStatus {
   return reason === 'NodeLost' ? rest : status
 }
 
-/** Ended pods stay ended; a pod that is taken down ends as its containers did. */
+/** Terminal phases are final. A deleted pod's phase follows from its containers' exit codes. */
 function phaseOf(view: PodView, main: readonly ContainerStatus[]): Phase {
   const { pod, observed } = view
   const before = pod.status?.phase
@@ -88,7 +88,7 @@ function phaseOf(view: PodView, main: readonly ContainerStatus[]): Phase {
   const isDown = [...observed.containers.values()].flat().every((container) => !isRunning(container))
   if (cutShort(view)) return isDown ? 'Failed' : 'Running'
   const newest = pod.spec.containers.map(({ name }) => observed.containers.get(name)?.[0])
-  // What stays beside the others is ended after them, and belongs to the pod until then.
+  // Sidecars stop after the app containers, and the pod is not finished until they have.
   const isTakenDown = pod.metadata.deletionTimestamp !== undefined && newest.some((one) => one !== undefined)
   if (isDown && (hasFinished(view) || isTakenDown)) return newest.every(hasSucceeded) ? 'Succeeded' : 'Failed'
   const hasBegun = pod.spec.containers.every(({ name }) =>
@@ -104,7 +104,7 @@ function containerStatus(view: PodView, container: PodContainer, isInit: boolean
   const state = stateOf(view, container, newest)
   const isUp = newest !== undefined && isRunning(newest)
   const health = isUp ? view.health(newest) : undefined
-  // A container that waits for its next start shows its last end as the one before.
+  // A container that is waiting to restart reports its latest exit as `lastState`.
   const last = state.waiting && newest && hasEnded(newest) ? newest : previous
   const isDone = isInit && container.restartPolicy !== 'Always' && hasSucceeded(newest)
   return {
@@ -206,7 +206,7 @@ function conditionsOf(
   return [...all.map((one) => dated(one, before, now)), ...others]
 }
 
-/** The time is that of the last turn. */
+/** Keeps `lastTransitionTime` unless the status changed. */
 function dated(condition: Condition, before: readonly Condition[], now: Date): Condition {
   const last = before.find(({ type }) => type === condition.type)
   const turned = last?.status === condition.status ? last.lastTransitionTime : undefined
@@ -217,7 +217,7 @@ function seconds(time: string | undefined): string | undefined {
   return time?.replace(/\.\d+Z$/, 'Z')
 }
 
-/** As Go writes it: `10s`, `2m40s`, `5m0s`. */
+/** Go's duration format: `10s`, `2m40s`, `5m0s`. */
 function duration(ms: number): string {
   const all = Math.round(ms / 1_000)
   return all < 60 ? `${all}s` : `${Math.floor(all / 60)}m${all % 60}s`

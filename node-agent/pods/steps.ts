@@ -1,4 +1,4 @@
-/** Carries out what plan.ts found: each step once at a time, none holding up another pod. */
+/** Executes the steps from plan.ts in the background, one at a time per container. No pod blocks another. */
 import type { Logger } from 'pino'
 import type { Pod } from '../../crds/core/index.ts'
 import { sleep, systemClock } from '../../lib/clock.ts'
@@ -22,22 +22,22 @@ import type { Records } from './records.ts'
 import type { Sandboxes } from './sandbox/index.ts'
 import { ContainerError, longer, type Trouble, troubleOf } from './trouble.ts'
 
-/** What the agent remembers of a pod. Lost with the agent: then all is tried anew, at once. */
+/** In-memory state of a pod. An agent restart loses it, so failed steps are then retried immediately. */
 export interface PodMemory {
   readonly troubles: Map<string, Trouble>
   readonly pausesMs: Map<string, number>
-  /** What is being done, by the name of the container; '' is the sandbox. */
+  /** Steps in flight, by container name; '' is the sandbox. */
   readonly busy: Map<string, Work>
-  /** Containers that are made while the sandbox starts, by their names. */
+  /** Containers being created while the sandbox starts, by name. */
   readonly making: Map<string, Making>
-  /** What ended containers said of their end, by their ids. */
+  /** Termination messages by container ID. */
   lastWords: ReadonlyMap<string, string>
   /** Why the pod is being evicted. */
   excess?: string
   isPressureVictim?: boolean
-  /** When the machine heard that the pod is to go: its grace counts from then. */
+  /** When the agent first saw the deletion; the grace period starts then. */
   deletedAtMs?: number
-  /** The first observation that shows what has been done last; earlier ones would have it done again. */
+  /** The first observation that reflects the latest step. Planning from an earlier one would repeat the step. */
   shownFrom: number
 }
 
@@ -49,7 +49,7 @@ interface Making {
 
 interface Work {
   readonly do: Step['do']
-  /** When it will have ended at the latest, as far as that is known. */
+  /** The step's deadline, or infinity. */
   readonly untilMs: number
 }
 
@@ -64,31 +64,30 @@ export interface StepTools {
   readonly records: Records
   /** Throws a ContainerError while the machine accepts no new pod like this one. */
   readonly admit: (pod: Readonly<Pod>) => void
-  /** Throws where the machine would not know of the pod after a boot. */
+  /** Throws unless the pod is checkpointed, so that the agent knows it after a reboot. */
   readonly mustBeKept: (uid: string) => void
-  /** Makes sure that the machine's network for pods is there, and says which it is. */
+  /** Ensures that the Docker network for pods exists, and returns its name. */
   readonly network: () => Promise<string>
-  /** Resolves when NetworkPolicies hold for the pod at this address. */
+  /** Resolves when NetworkPolicies are enforced for the pod at this address. */
   readonly guard: (pod: Readonly<Pod>, address: string) => Promise<void>
-  /** Runs so many of these at the same time, the others after them. */
+  /** Limits the number of sandboxes that are created concurrently. */
   readonly sandboxInTurn: <T>(make: () => Promise<T>) => Promise<T>
   readonly contents: (pod: Readonly<Pod>, container: PodContainer, sandbox: Sandbox) => Promise<Contents>
   readonly login: (pod: Readonly<Pod>, image: string) => Promise<RegistryLogin | undefined>
-  /** An image has come to the machine. */
   readonly onPulled: (id: string) => void
   readonly sandboxes: Sandboxes
   readonly hooks: Hooks
   readonly lastWords: LastWords
-  /** Of the machine, where pods on its own network are reached. */
+  /** The machine's address, for pods on the host network. */
   readonly address: () => string
-  /** Removes what the machine keeps of a pod besides its containers. */
+  /** Removes the pod's remaining state on the machine. */
   readonly forget: (uid: string) => Promise<void>
   readonly onEvent: (pod: Readonly<Pod>, type: 'Normal' | 'Warning', reason: string, message: string) => void
   readonly log: Logger
   readonly signal: AbortSignal
 }
 
-/** What a step needs to know of its pod; without an object when the API has none any more. */
+/** The pod that a step acts on. `pod` is undefined if the API no longer has it. */
 export interface Subject {
   readonly uid: string
   readonly pod: Readonly<Pod> | undefined
@@ -111,7 +110,7 @@ export function createMemory(): PodMemory {
   }
 }
 
-/** Starts the steps that nothing stands in the way of; `onDone` is called after each. */
+/** Starts the steps that do not conflict with one in flight, and calls `onDone` after each. */
 export function begin(
   steps: readonly Step[],
   subject: Subject,
@@ -137,17 +136,17 @@ export function begin(
   }
 }
 
-/** A start ends with the container's hook, which may take as long as it likes. */
+/** A start has no deadline, because it includes the postStart hook. */
 function endOf(step: Step): number {
   return step.do === 'stop' ? Date.now() + step.graceSeconds * 1_000 : Number.POSITIVE_INFINITY
 }
 
-/** Nobody waits for a hook to end a container, nor for a long grace when a shorter one has been given since. */
+/** A stop preempts a running hook, or an earlier stop with a longer grace period. */
 function overtakes(work: Work, before: Work): boolean {
   return work.do === 'stop' && before.do !== 'remove' && work.untilMs + 1_000 < before.untilMs
 }
 
-/** Whether its hook is still at work: until then nothing counts on it. */
+/** Whether the postStart hook is still running; until it returns, the container is neither started nor ready. */
 export function isStarting({ spec }: Readonly<Pod>, { busy }: PodMemory, name: string): boolean {
   return busy.get(name)?.do === 'start' && containerOf(spec, name)?.lifecycle?.postStart !== undefined
 }
@@ -194,7 +193,7 @@ async function makeSandbox(
     const sandboxId = await engine.create(await tools.sandboxes.sandboxOptions(pod, attempt, network))
     for (const step of first) {
       const id = makeContainer(pod, step, { id: sandboxId, address: undefined, pid: 0 }, subject, tools)
-      id.catch(() => undefined) // its start tells
+      id.catch(() => undefined) // reported by the start step
       memory.making.set(step.container.name, { sandboxId, attempt: step.attempt, id })
     }
     await engine.start(sandboxId).catch(async (error: unknown) => {
@@ -258,7 +257,7 @@ function isAlwaysRestarted({ spec }: Readonly<Pod>, { name }: PodContainer): boo
   return spec.restartPolicy === 'Always' && spec.containers.some((one) => one.name === name)
 }
 
-/** Everything but its start. Resolves with its id. */
+/** Creates the container without starting it, and resolves with its ID. */
 async function makeContainer(
   pod: Readonly<Pod>,
   { container, attempt }: Start,
@@ -283,7 +282,7 @@ async function makeContainer(
   return id
 }
 
-/** Whose processes an ephemeral container sees. */
+/** The container whose PID namespace an ephemeral container joins. */
 function targetOf({ targetContainerName: name }: PodContainer, { last }: Subject): string | undefined {
   if (!name) return undefined
   const target = last(name)
@@ -291,7 +290,7 @@ function targetOf({ targetContainerName: name }: PodContainer, { last }: Subject
   throw new ContainerError('CreateContainerConfigError', `target container ${name} is not running`)
 }
 
-/** The first end is followed by a new start at once, the next ones by longer and longer pauses. */
+/** The first restart is immediate; later ones back off exponentially. */
 function rememberPause(name: string, last: EngineContainer | undefined, { pausesMs }: PodMemory): void {
   if (last === undefined || !hasEnded(last)) return
   const lastedMs = Date.parse(last.finishedAt ?? '') - Date.parse(last.startedAt ?? '')
@@ -328,14 +327,14 @@ export async function stopContainer(
     })
   }
   const usedSeconds = Math.round((performance.now() - begunMs) / 1_000)
-  // A hook that takes all of the grace leaves the container a moment to end by itself.
+  // The container gets a minimum grace period even if the hook used all of it.
   await tools.engine.stop(
     id,
     usedSeconds === 0 ? graceSeconds : Math.max(LEAST_GRACE_SECONDS, graceSeconds - usedSeconds),
   )
 }
 
-/** A container that cannot be started says why; everything else is looked at again in a second. */
+/** Records a failed start for the status and backoff. Other failed steps are retried by a later round. */
 function take(error: unknown, step: Step, { pod, uid }: Subject, memory: PodMemory, tools: StepTools): void {
   if (tools.signal.aborted) return
   tools.log.warn({ err: error, uid, step: step.do }, 'step failed')

@@ -1,9 +1,9 @@
-/** What keeps a container from being started, how its status tells it, and when it is tried again. */
+/** Container start failures: how the status reports them, and their backoff. */
 
-/** A container cannot be started, for a reason that its status gives. */
+/** A failure to start a container. `reason` appears in its status. */
 export class ContainerError extends Error {
   readonly reason: string
-  /** Whether what stood in the way has become another: it is tried again at once then. */
+  /** Whether the cause has changed, which triggers an immediate retry. */
   readonly hasChanged: (() => boolean) | undefined
   constructor(reason: string, message: string, hasChanged?: () => boolean) {
     super(message)
@@ -23,7 +23,7 @@ export interface Trouble {
 
 const FIRST_PAUSE_MS = 10_000
 export const LONGEST_PAUSE_MS = 300_000
-/** So long it is a failure, then a pause before the next try. */
+/** How long the status shows ErrImagePull before ImagePullBackOff. */
 const FRESH_MS = 2_000
 
 export function troubleOf(error: unknown, image: string, before: Trouble | undefined, nowMs: number): Trouble {
@@ -34,12 +34,12 @@ export function troubleOf(error: unknown, image: string, before: Trouble | undef
   return { reason, message, image, sinceMs: nowMs, retryAtMs: nowMs + pauseMs, hasChanged }
 }
 
-/** Those whose cause has become another are due now. */
+/** Ends the backoff of failures whose cause has changed. */
 export function noteChanges(troubles: Map<string, Trouble>): void {
   for (const [name, trouble] of troubles) if (trouble.hasChanged?.()) troubles.set(name, { ...trouble, retryAtMs: 0 })
 }
 
-/** Kubernetes' pauses: 10 s, twice that each time, never more than five minutes. */
+/** The kubelet's backoff: 10 s, doubling up to five minutes. */
 export function longer(pauseMs: number | undefined): number {
   return pauseMs === undefined ? FIRST_PAUSE_MS : Math.min(2 * pauseMs, LONGEST_PAUSE_MS)
 }
@@ -52,7 +52,7 @@ export function shownAt(
   return { reason: 'ImagePullBackOff', message: `Back-off pulling image "${image}": ErrImagePull: ${message}` }
 }
 
-/** When it is to be looked at again: to be told otherwise, or to be tried. */
+/** When the reported reason changes or the retry is due. */
 export function nextLookAt({ reason, sinceMs, retryAtMs }: Trouble, nowMs: number): number {
   return reason === 'ErrImagePull' && nowMs - sinceMs < FRESH_MS ? sinceMs + FRESH_MS : retryAtMs
 }

@@ -1,6 +1,6 @@
 /**
- * NetworkPolicies on this machine: follows them, and keeps an nftables table that lets pass what they allow. Without a policy
- * there is no table, and nobody else is followed.
+ * Enforces NetworkPolicies on this machine with an nftables table. Without policies there is no table, and no other
+ * objects are watched.
  */
 import type { Logger } from 'pino'
 import type { Pod } from '../../crds/core/index.ts'
@@ -24,7 +24,7 @@ export interface PoliciesOptions {
   readonly machineName: string
   readonly dataDir: string
   readonly network: Pick<MachineNetwork, 'own' | 'subscribe' | 'subnets' | 'hearRules' | 'reportPolicyError'>
-  /** Nothing of them is left when it stops. */
+  /** Removes the table on stop. */
   readonly isTemporary?: boolean | undefined
   readonly serverWaitMs?: number | undefined
   readonly log: Logger
@@ -38,16 +38,16 @@ export interface Policies extends Runnable {
   guard(pod: Readonly<Pod>, address: string): Promise<void>
 }
 
-/** Machines may have got other addresses meanwhile. */
+/** Resync interval, which picks up changed machine addresses. */
 const LOOK_EVERY_MS = 10_000
 const RETRY = { firstMs: 250, maxMs: LOOK_EVERY_MS }
-/** Changes that come within this, or within a few times what the last round took, belong to one round. */
+/** Changes are batched for this long, or for a multiple of the last round's duration. */
 const COALESCE_MS = 20
 const REST = 4
 /** For the first list of the fleet's pods, after which the container's start is retried. */
 const CATCH_UP_MS = 30_000
 
-/** What it has made stays when it ends: connections are filtered without an agent, too. */
+/** The rules stay when the agent stops, so traffic is still filtered. */
 export function createPolicies(options: PoliciesOptions): Policies {
   const { network } = options
   const waker = createWaker()
@@ -98,13 +98,13 @@ async function guard(options: PoliciesOptions, keeper: Keeper, pod: Readonly<Pod
 
 type Keeper = ReturnType<typeof createKeeper>
 
-/** Makes the table what is known, whoever asks for it. */
+/** Syncs the table with the known policies, for both the reconcile loop and container starts. */
 function createKeeper({ log, network }: PoliciesOptions) {
   const table = createPolicyTable()
   const starting = createStarting()
   const complain = complaints(log)
   let known: KnownPolicies | undefined
-  /** What the same scene came to. */
+  /** The last plan, memoized by its input. */
   let last: { readonly scene: Scene; readonly rules: Rules | undefined } | undefined
   let markBegun = (): void => {}
   const begun = new Promise<void>((resolve) => {
@@ -115,14 +115,14 @@ function createKeeper({ log, network }: PoliciesOptions) {
     starting,
     complain,
     known: () => known,
-    /** Takes the outcome of a round; undefined: it succeeded. */
+    /** Reports the outcome of a round; undefined means success. */
     report: (error: unknown): void => {
       if (error !== undefined) complain('cannot apply NetworkPolicies', error)
       network.reportPolicyError(error)
     },
-    /** Resolves when policies have been followed for the first time. */
+    /** Resolves once the first watch has been set up. */
     begun,
-    /** Undefined: nobody is to be asked any more. */
+    /** Undefined means that the watch has stopped. */
     follow: (next: KnownPolicies | undefined): void => {
       known = next
       markBegun()
@@ -140,7 +140,7 @@ function createKeeper({ log, network }: PoliciesOptions) {
   }
 }
 
-/** Until the machine is in no network any more. */
+/** Runs until the machine leaves the pod network. */
 async function serve(options: PoliciesOptions, keeper: Keeper, waker: Waker, signal: AbortSignal): Promise<void> {
   const { network, isTemporary } = options
   const leaving = new AbortController()
@@ -162,11 +162,11 @@ async function serve(options: PoliciesOptions, keeper: Keeper, waker: Waker, sig
   await known.ended
   if (!signal.aborted) keeper.report(undefined)
   keeper.follow(undefined)
-  if (!signal.aborted || isTemporary) await keeper.table.keep(undefined).catch(() => undefined) // went with the network
-  await (signal.aborted ? known.keep(true) : known.forget()).catch(() => undefined) // the next server tells
+  if (!signal.aborted || isTemporary) await keeper.table.keep(undefined).catch(() => undefined) // removed with the network
+  await (signal.aborted ? known.keep(true) : known.forget()).catch(() => undefined) // the API server is the source of truth
 }
 
-/** Resolves with how long to wait for the next one. */
+/** Resolves with the delay until the next round. */
 async function round(keeper: Keeper, known: KnownPolicies, pause: ReturnType<typeof createBackoff>): Promise<number> {
   try {
     await keeper.settle()
@@ -183,11 +183,11 @@ async function round(keeper: Keeper, known: KnownPolicies, pause: ReturnType<typ
 function hearingOf(table: PolicyTable, waker: Waker): PolicyTable['hear'] {
   return (line) => {
     if (table.hear(line)) waker.wake()
-    return false // nothing of the network itself
+    return false // the network's own table is unaffected
   }
 }
 
-/** Pods of this machine whose addresses the server does not tell yet, or never, while it is away. */
+/** Local pods whose addresses are not in the API yet, as while they start or the server is unreachable. */
 function createStarting() {
   const byAddress = new Map<string, Party>()
   return {

@@ -1,6 +1,6 @@
 /**
- * NetworkPolicies, and all that they may mean, as far as anybody has told: the server's word, or before its first one the copy
- * on disk. Only where there is a policy are the fleet's pods, units and namespaces followed.
+ * NetworkPolicies and the objects that they can select, from informers or, until those sync, from a checkpoint. Pods,
+ * Units and Namespaces are watched only while a policy exists.
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
@@ -15,19 +15,19 @@ import { labelsOf, type MachineAddresses, machineAddresses, type Party, partyOfP
 import type { Scene } from './plan.ts'
 
 export interface KnownPolicies {
-  /** Resolves when something is known, or `signal` fires. */
+  /** Resolves when the informers have synced, the wait has timed out, or `signal` fires. */
   readonly ready: Promise<void>
-  /** Undefined: nothing is known, and what is there stays. */
+  /** Undefined if nothing is known yet; the existing rules then stay. */
   scene(): Scene | undefined
   /** The latest policies. The scene lacks the first ones until the fleet's pods have been listed. */
   policies(): Scene['policies'] | undefined
   /** Resolves when the scene includes the latest policies. */
   caughtUp(): Promise<unknown>
-  /** Keeps a copy for a boot without any server: of other policies at once, of other pods now and then. */
+  /** Writes the checkpoint for a boot without a server: immediately for policy changes, throttled for pod changes. */
   keep(isLast?: boolean): Promise<void>
-  /** There is no network any more. */
+  /** Deletes the checkpoint when the pod network is removed. */
   forget(): Promise<void>
-  /** Resolves when nothing is followed any more. */
+  /** Resolves when all informers have stopped. */
   readonly ended: Promise<unknown>
 }
 
@@ -36,7 +36,7 @@ export interface KnownPoliciesOptions {
   readonly machineName: string
   readonly dataDir: string
   readonly subnets: () => readonly Readonly<Subnet>[]
-  /** How long to wait for a server before the copy is taken for true. Default 5 000. */
+  /** How long to wait for the API server before using the checkpoint. Default 5,000. */
   readonly serverWaitMs?: number | undefined
   readonly onChange: () => void
   readonly log: Logger
@@ -110,9 +110,9 @@ export function followPolicies(options: KnownPoliciesOptions, signal: AbortSigna
   }
 }
 
-/** Everybody who may be meant; followed from the first look on. */
+/** Watches the objects that policies can select, starting on first use. */
 function createFleet({ client, machineName, subnets, log, ...options }: KnownPoliciesOptions) {
-  /** While nothing has changed it is the same object: nobody works anything out again then. */
+  /** Keeps its identity while nothing changes, so that callers can skip planning. */
   let last: { readonly scene: Scene; readonly machines: MachineAddresses } | undefined
   const forgetLook = (): void => {
     last = undefined
@@ -128,7 +128,7 @@ function createFleet({ client, machineName, subnets, log, ...options }: KnownPol
       following ??= begin()
       return following.ready
     },
-    /** Undefined until all has been heard. */
+    /** Undefined until all informers have synced. */
     look: (policies: Scene['policies']): Scene | undefined => {
       following ??= begin()
       if (!following.isReady) return undefined

@@ -1,4 +1,4 @@
-/** Who takes part in the fleet's traffic, as NetworkPolicies see them: pods, and units, which stand for their machines. Pure. */
+/** The workloads that NetworkPolicies can select: pods, and Units, which have their machine's addresses. Pure. */
 import type { Namespace, Pod } from '../../crds/core/index.ts'
 import { parseAddress } from '../../crds/ipv4-range.ts'
 import type { Subnet } from '../../crds/subnet.ts'
@@ -23,12 +23,12 @@ export interface Party {
   readonly ports: readonly NamedPort[]
 }
 
-/** Units are in no namespace; policies find them in this one. */
+/** Units are not namespaced; policies treat them as part of this namespace. */
 const UNITS_NAMESPACE = 'default'
 const PROTOCOLS = new Set(['tcp', 'udp', 'sctp'])
 const MAX_PORT = 65_535
 
-/** By machine: who is there has one of these addresses when it calls pods of others, and is called at them. */
+/** By machine: the addresses that its host processes use for traffic with pods. */
 export type MachineAddresses = ReadonlyMap<string, readonly string[]>
 
 export function machineAddresses(subnets: readonly Readonly<Subnet>[]): MachineAddresses {
@@ -43,7 +43,7 @@ export function machineAddresses(subnets: readonly Readonly<Subnet>[]): MachineA
   return found
 }
 
-/** Undefined where it has no address, or has given it back. A pod on its machine's network cannot be told from the machine. */
+/** Undefined if the pod has no address or has released it. A host-network pod is indistinguishable from its machine. */
 export function partyOfPod(
   pod: Readonly<Pod>,
   machines: MachineAddresses,
@@ -76,7 +76,7 @@ export function partyOfUnit(unit: Readonly<Unit>, machines: MachineAddresses): P
   }
 }
 
-/** Others wrote it, and nft would look up any other word in DNS. */
+/** The text is untrusted, and nft would resolve anything but an address through DNS. */
 const isAddress = (text: string): boolean => parseAddress(text) !== undefined
 
 function namedPort(name: string | undefined, port: number, protocolName = 'TCP'): NamedPort[] {

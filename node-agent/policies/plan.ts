@@ -1,7 +1,7 @@
 /**
- * What NetworkPolicies come to on one machine: pure. Each pod that a policy selects has a chain for each direction that is
- * restricted; those that may do the same share it. Who is meant by a rule is a set, so that a pod that comes or goes
- * anywhere in the fleet is an element of it.
+ * Compiles NetworkPolicies into nftables rules for one machine. Pure. A selected pod has a chain for each restricted
+ * direction, shared by pods with the same rules. The peers of a rule are a set, so adding or removing a pod anywhere in
+ * the fleet changes only elements.
  */
 import type { NetworkPolicy } from '../../crds/core/index.ts'
 import { addressText, rangeAround, sizeOf } from '../../crds/ipv4-range.ts'
@@ -10,18 +10,18 @@ import { digestOf, type Elements, type Group } from '../network/listing.ts'
 import type { Labels, Party } from './parties.ts'
 import { merged, type Span, without } from './spans.ts'
 
-/** What is to be known of the fleet. */
+/** A snapshot of the objects that the rules depend on. */
 export interface Scene {
   readonly policies: readonly Readonly<NetworkPolicy>[]
   readonly parties: readonly Party[]
-  /** Of this machine's own pods, which have one address each. */
+  /** This machine's pods, which have one address each. */
   readonly own: readonly Party[]
   /** Labels, by namespace. */
   readonly namespaces: Readonly<Record<string, Labels>>
 }
 
 export interface Rules {
-  /** By name: its type. */
+  /** Set types by name. */
   readonly sets: ReadonlyMap<string, string>
   /** By name. */
   readonly chains: ReadonlyMap<string, readonly string[]>
@@ -45,7 +45,7 @@ const ADDRESSES = 'ipv4_addr'
 const ADDRESSES_AND_PORTS = 'ipv4_addr . inet_proto . inet_service'
 const MAX_PORT = 65_535
 
-/** Undefined where no policy is about a pod of this machine. */
+/** Undefined if no policy selects a pod on this machine. */
 export function plan(scene: Scene): Rules | undefined {
   const draft = createDraft(scene)
   for (const pod of scene.own) {
@@ -92,7 +92,7 @@ function createDraft(scene: Scene) {
     const group = (elements.get(set) as Map<string, string> | undefined) ?? new Map<string, string>()
     elements.set(set, group.set(`${set} ${key}`, value))
   }
-  /** Its name says what it holds, so that it stays while its elements change. */
+  /** A set is named after its definition, so the name is stable while its elements change. */
   const set = (
     type: string,
     what: unknown,
@@ -107,7 +107,7 @@ function createDraft(scene: Scene) {
   }
   return {
     rules: { sets, chains, elements },
-    /** Of all that the selectors of a rule find. */
+    /** The set of addresses that a rule's selectors match. */
     addresses: (namespace: string, peers: readonly Peer[]): string =>
       set(
         ADDRESSES,
@@ -115,7 +115,7 @@ function createDraft(scene: Scene) {
         ({ addresses }) => addresses,
         () => partiesOf(scene, namespace, peers),
       ),
-    /** Where they have a port of this name; without selectors everybody is meant. */
+    /** The set of matching addresses and ports with this port name. Without selectors, every workload matches. */
     namedPorts: (namespace: string, peers: readonly Peer[], name: string, protocol: string): string => {
       const keysOf = ({ addresses, ports }: Party) =>
         ports
@@ -140,7 +140,7 @@ function partiesOf({ parties, namespaces }: Scene, namespace: string, peers: rea
   return parties.filter((party) => peers.some((peer) => isMeant(party, peer)))
 }
 
-/** What one rule allows. None where it names only what is not there. */
+/** The nft rules for one policy rule; none if it refers only to ports or peers that do not exist. */
 function linesOf({ peers, ports }: Rule, direction: Direction, pod: Party, draft: Draft): string[] {
   const field = direction === 'ingress' ? 'ip saddr' : 'ip daddr'
   const selectors = peers.filter(({ ipBlock }) => ipBlock === undefined)
@@ -179,7 +179,7 @@ function portTexts(ports: readonly Port[]): string[] {
   return [...spans].map(([protocol, all]) => `${protocol} dport { ${spansText(merged(all), String)} } `)
 }
 
-/** Of all blocks together, without what is excepted from each. IPv6 is not served. */
+/** The union of all ipBlocks, each minus its exceptions. IPv6 is not supported. */
 function blockText(peers: readonly Peer[]): string {
   const spans = peers.flatMap(({ ipBlock }) => {
     const whole = spanOf(ipBlock?.cidr)

@@ -1,9 +1,9 @@
-/** Spans of whole numbers, as addresses and ports are: nft takes none that overlap. */
+/** Integer intervals for addresses and ports. nft rejects overlapping intervals. */
 
-/** First and last. */
+/** Both ends are inclusive. */
 export type Span = readonly [first: number, last: number]
 
-/** The same numbers in as few spans as can be, the lowest first. */
+/** Merges overlapping and adjacent intervals, in ascending order. */
 export function merged(spans: readonly Span[]): Span[] {
   const found: Span[] = []
   for (const [first, last] of spans.toSorted((one, other) => one[0] - other[0])) {

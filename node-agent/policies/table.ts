@@ -1,6 +1,6 @@
 /**
- * Keeps the nftables table of policies beside the network's own. Who comes and goes is an element; what else changes has the
- * whole table made anew, in one transaction, so that there is no moment without rules.
+ * Reconciles the nftables table of NetworkPolicies. A change of peers updates elements. Any other change replaces the
+ * table in one transaction, so that traffic is never unfiltered.
  */
 import { randomInt } from 'node:crypto'
 import { inOrder, must, run } from '../../lib/command.ts'
@@ -10,9 +10,9 @@ import { createEar, removeTable, type Table } from '../network/table.ts'
 import type { Rules } from './plan.ts'
 
 export interface PolicyTable {
-  /** Undefined: none. */
+  /** Undefined removes the table. */
   keep(rules: Rules | undefined): Promise<void>
-  /** As the network's own table has it. */
+  /** See `Table`. */
   readonly hear: Table['hear']
 }
 
@@ -27,7 +27,7 @@ const SERIALS = 2 ** 32
 
 export function createPolicyTable(): PolicyTable {
   const inTurn = inOrder()
-  /** What is there; undefined where that is not known. */
+  /** The table's contents; undefined if unknown. */
   let written: Written | undefined
   let isNone = false
   let foreignChanges = 0
@@ -38,7 +38,7 @@ export function createPolicyTable(): PolicyTable {
     const changes = linesOf(changesOf(before?.elements ?? new Map(), elements), TABLE)
     if (before && changes.length === 0) return
     const changesBefore = foreignChanges
-    written = undefined // until it is
+    written = undefined // unknown until the write succeeds
     const stamp = randomInt(SERIALS)
     const lines = [
       ...(before ? [] : [`add table ${TABLE}`, `delete table ${TABLE}`, text]),
@@ -72,7 +72,10 @@ async function isThere({ stamp }: Written): Promise<boolean> {
   return code === 0
 }
 
-/** Without elements. Both ends must allow: an accept ends a chain, so each direction has one of its own. */
+/**
+ * The table without its elements. Both ends must allow a connection, and an accept ends a chain, so each direction has
+ * its own.
+ */
 export function tableText(sets: Rules['sets'], chains: Rules['chains']): string {
   return `table ${TABLE} {
   set stamp { type mark; }

@@ -1,6 +1,6 @@
 /**
- * What people do to a unit by hand: restart it, reload it, send it a signal. Only what Flotilla has installed here can be reached so,
- * never a service of the host's own. Who asked is recorded, for `flotilla why`.
+ * Manual actions on a unit: restart, reload and kill. They apply only to units that Flotilla installed, never to the
+ * host's own services. The user is recorded for `flotilla why`.
  */
 import type { ServerResponse } from 'node:http'
 import { constants } from 'node:os'
@@ -12,7 +12,7 @@ type ActionRequest =
   | { readonly do: 'restart' | 'reload' }
   | { readonly do: 'kill'; readonly signal: NodeJS.Signals; readonly who: KillWho }
 
-/** For whom it is done, as the API server knows them. */
+/** The target unit, and the user as authenticated by the API server. */
 export interface ActionSubject {
   readonly unitName: string
   /** The Unit object's own name and uid. */
@@ -27,9 +27,9 @@ export interface ActionNews {
   readonly message: string
 }
 
-/** The answer's body: one line of JSON. */
+/** The response body: one line of JSON. */
 export interface ActionAnswer {
-  /** Why it was not done, or did not lead to a running unit. */
+  /** Why the action was refused or left the unit failed. */
   readonly refused?: string
   readonly before?: ObservedUnit
   readonly after?: ObservedUnit
@@ -37,22 +37,22 @@ export interface ActionAnswer {
 
 type Driver = Pick<UnitDriver, 'installed' | 'observe' | 'restart' | 'reload' | 'signal' | 'invocation' | 'explain'>
 
-/** Longer than systemd takes by default to stop a unit and to start it. */
+/** Longer than systemd's default stop and start timeouts combined. */
 const AT_REST_DEADLINE_MS = 200_000
 const LOOK_MS = 50
-/** A unit that did not even begin to start by then will not: what it requires has failed, or a condition does not hold. */
+/** A unit that has not begun to start by then has a failed dependency or an unmet condition. */
 const BEGIN_WITHIN_MS = 3_000
-/** Empty lines meanwhile, so that nobody on the way takes the wait for a dead connection. */
+/** Empty lines keep proxies from closing the idle connection. */
 const KEEP_ALIVE_MS = 3_000
 const CHANGING = new Set(['activating', 'deactivating', 'reloading', 'refreshing', 'maintenance'])
 
-/** What is wrong with the query, in a sentence; or the request. */
+/** Returns the request, or an error message. */
 export function parseAction(query: URLSearchParams): ActionRequest | string {
   const verb = query.get('do')
   if (verb === 'restart' || verb === 'reload') return { do: verb }
   if (verb !== 'kill') return 'do must be restart, reload or kill'
   const signal = signalOf(query.get('signal') ?? 'SIGTERM')
-  if (signal === undefined) return `there is no signal ${query.get('signal')}; give a name such as SIGUSR1`
+  if (signal === undefined) return `unknown signal ${query.get('signal')}; use a name such as SIGUSR1`
   const who = KILL_WHO.find((each) => each === (query.get('who') ?? 'all'))
   return who ? { do: verb, signal, who } : `who must be one of ${KILL_WHO.join(', ')}`
 }
@@ -64,13 +64,13 @@ function signalOf(word: string): NodeJS.Signals | undefined {
   return names.find(([name, number]) => name === upper || name === `SIG${upper}` || String(number) === word)?.[0]
 }
 
-/** Undefined where it may be done, else why not. */
+/** Returns why the action is not allowed, if so. */
 export async function whyNotHere(driver: Driver, unitName: string): Promise<string | undefined> {
   if ((await driver.installed()).has(unitName)) return undefined
   return `${unitName} is not installed on this machine by Flotilla`
 }
 
-/** Answers once the unit has come to rest in its new state. What it does outlives the client, the waiting does not. */
+/** Responds once the unit has settled. A client disconnect cancels the wait, but not the action. */
 export async function answerAction(
   driver: Driver,
   subject: ActionSubject,
@@ -109,7 +109,7 @@ async function reload(
   const { refused } = await driver.reload(subject.unitName)
   const after = await look(driver, subject.unitName)
   if (refused !== undefined) return { refused, ...(after && { after }) }
-  onDone({ subject, reason: 'ReloadedByHand', message: `reloaded by hand, by "${subject.actor}"` })
+  onDone({ subject, reason: 'ReloadedByHand', message: `reloaded manually by "${subject.actor}"` })
   return after ? { after } : {}
 }
 
@@ -122,7 +122,7 @@ async function kill(
   const { refused } = await driver.signal(subject.unitName, signal, who)
   if (refused !== undefined) return { refused }
   const whom = who === 'all' ? 'all of its processes' : `its ${who} process`
-  onDone({ subject, reason: 'SignalledByHand', message: `${signal} sent to ${whom} by hand, by "${subject.actor}"` })
+  onDone({ subject, reason: 'SignalledByHand', message: `${signal} sent to ${whom} manually by "${subject.actor}"` })
   return {}
 }
 
@@ -136,8 +136,8 @@ async function restart(
   const [before, run] = await Promise.all([look(driver, unitName), driver.invocation(unitName)])
   const [outcome] = await driver.restart([unitName])
   if (outcome?.refused !== undefined) return { refused: outcome.refused }
-  const was = before?.mainPID ? `its process was ${before.mainPID}` : `it was ${before?.activeState ?? 'unknown'}`
-  onDone({ subject, reason: 'RestartedByHand', message: `restarted by hand, by "${actor}"; ${was}` })
+  const was = before?.mainPID ? `its PID was ${before.mainPID}` : `it was ${before?.activeState ?? 'unknown'}`
+  onDone({ subject, reason: 'RestartedByHand', message: `restarted manually by "${actor}"; ${was}` })
   const after = await untilAtRest(driver, unitName, run, signal)
   const seen = { ...(before && { before }), ...(after && { after }) }
   if (after?.activeState !== 'failed') return seen
@@ -152,7 +152,7 @@ async function untilAtRest(
 ): Promise<ObservedUnit | undefined> {
   const begunMs = performance.now()
   for (;;) {
-    // In this order: what is seen is then no older than the run, not the moment between the old one and the new.
+    // Read the invocation first, so that the state is never older than it and never from between two runs.
     const now = await driver.invocation(unitName)
     const seen = await look(driver, unitName)
     const waitedMs = performance.now() - begunMs

@@ -1,6 +1,6 @@
 /**
- * Kubernetes' way to carry a command's streams over a WebSocket: the first byte of every message says what the rest is,
- * and the last one is a Status that tells how the command ended.
+ * The Kubernetes WebSocket channel protocol. The first byte of each message selects the stream, and the last message is
+ * a Status with the command's outcome.
  */
 import type { IncomingMessage } from 'node:http'
 import type { Duplex } from 'node:stream'
@@ -32,11 +32,11 @@ export async function openWebSocket(
     perMessageDeflate: false,
     maxPayload: MAX_MESSAGE_BYTES,
   })
-  // kubectl names a protocol with a slash in it, which ws takes for no name at all: we read and answer that header.
+  // ws rejects kubectl's protocol name, which contains a slash, so the header is handled here.
   delete request.headers['sec-websocket-protocol']
   server.on('headers', (headers) => headers.push(`Sec-WebSocket-Protocol: ${protocol}`))
   return await new Promise((resolve, reject) => {
-    // A handshake that ws refuses never calls back: the end of the connection is all there is.
+    // ws does not call back for a rejected handshake; it only closes the connection.
     socket.once('close', () => reject(new Error('the handshake was not completed')))
     server.handleUpgrade(request, socket, head, resolve)
   })
@@ -63,7 +63,7 @@ export function send(socket: WebSocket, message: Buffer): Promise<void> {
   })
 }
 
-/** How a command ended, as the Kubernetes Status that clients turn into their own exit code. */
+/** The Status from which clients derive their own exit code. */
 export function exitStatus(exitCode: number): Buffer {
   if (exitCode === 0) return Buffer.from(JSON.stringify({ metadata: {}, status: 'Success' }))
   return failure({
@@ -82,14 +82,14 @@ function failure(what: object): Buffer {
   return Buffer.from(JSON.stringify({ metadata: {}, status: 'Failure', ...what }))
 }
 
-/** A client whose machine lost power sends no close: after two unanswered pings it counts as gone. */
+/** Closes the socket after two unanswered pings, since a client that loses power sends no close frame. */
 export function endWhenSilent(socket: WebSocket): () => void {
   let unanswered = 0
   socket.on('pong', () => {
     unanswered = 0
   })
   const timer = setInterval(() => {
-    // While the command does not read its input, nothing is read from the socket either, answers included.
+    // Pongs cannot be read while the socket is paused by backpressure from the command.
     if (socket.isPaused) return
     if (unanswered >= MAX_UNANSWERED) socket.terminate()
     else socket.ping()

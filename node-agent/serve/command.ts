@@ -1,8 +1,8 @@
 /**
  * Runs a command on this machine for `exec`.
  *
- * Under systemd it becomes a transient service: a cgroup of its own, not the agent's memory limit, and nothing of it
- * outlives it. Elsewhere it is a child in its own process group, which is killed as a whole.
+ * Under systemd it runs as a transient service, so it has its own cgroup, is outside the agent's memory limit, and
+ * leaves no processes behind. Elsewhere it is a child in its own process group, which is killed as a whole.
  */
 import { type ChildProcess, execFile, spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
@@ -14,13 +14,13 @@ export interface CommandOptions {
   readonly kind: UnitDriver['kind']
   readonly command: readonly string[]
   readonly stdin: boolean
-  /** With a terminal around it, of this size where one is known. */
+  /** Allocates a pseudo-terminal, with this initial size if known. */
   readonly terminal?: { readonly size: WindowSize | undefined } | undefined
 }
 
 export interface RunningCommand {
   readonly child: ChildProcess
-  /** Ends it and everything it started; harmless when it is over. */
+  /** Kills the command and its descendants. Safe to call after it has exited. */
   kill(): void
 }
 
@@ -37,7 +37,7 @@ function runAsService({ kind, command, stdin }: CommandOptions): RunningCommand 
   const unit = `flotilla-exec-${randomBytes(6).toString('hex')}.service`
   const scope = kind === 'user' ? ['--user'] : []
   const options = ['--quiet', '--pipe', '--wait', '--collect', `--unit=${unit}`, `--setenv=HOME=${homedir()}`]
-  // An interactive shell ends with its terminal, and at nothing gentler than that.
+  // An interactive shell ignores SIGTERM but exits on SIGHUP.
   const stopping = ['--property=TimeoutStopSec=2s', '--property=SendSIGHUP=yes']
   const child = start('systemd-run', [...scope, ...options, ...stopping, '--', ...command], stdin)
   const kill = once(() => {
@@ -51,7 +51,7 @@ function runAsService({ kind, command, stdin }: CommandOptions): RunningCommand 
 function runAsChild({ command, stdin }: CommandOptions): RunningCommand {
   const [program = '', ...parameters] = command
   const child = start(program, parameters, stdin)
-  // What it left in its group would keep our pipes open for ever.
+  // Processes left in the group would hold the pipes open forever.
   child.once('exit', () => signalGroup(child, 'SIGKILL'))
   const kill = once(() => {
     signalGroup(child, 'SIGTERM')
@@ -75,7 +75,7 @@ function signalGroup(child: ChildProcess, signal: 'SIGTERM' | 'SIGKILL'): void {
   try {
     process.kill(-child.pid, signal)
   } catch {
-    // The group is gone already: what was to be reached.
+    // The group has already exited.
   }
 }
 

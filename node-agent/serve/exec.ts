@@ -1,6 +1,6 @@
 /**
- * `exec` over a WebSocket with Kubernetes' framing: one command, its three streams, its exit code at the end.
- * Each direction holds one chunk at a time: a slow client slows the command, it never fills the agent's memory.
+ * Serves `exec` on the machine over the Kubernetes WebSocket protocol. Each direction buffers one chunk, so a slow
+ * client slows the command instead of filling the agent's memory.
  */
 import type { ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
@@ -26,7 +26,7 @@ import { type RunningCommand, runCommand } from './command.ts'
 import { refuseUpgrade } from './reply.ts'
 import { createTerminal, parseSize, sizeOf, type Terminal, type WindowSize, whyNoTerminal } from './terminal.ts'
 
-/** From an HTTP upgrade to a running command. Settles when the session is over. */
+/** Handles the upgrade request. Settles when the session ends. */
 export async function acceptExec(
   request: IncomingMessage,
   socket: Duplex,
@@ -34,9 +34,9 @@ export async function acceptExec(
   kind: UnitDriver['kind'],
 ): Promise<void> {
   const url = new URL(request.url ?? '/', 'https://agent')
-  if (url.pathname !== '/exec') return refuseUpgrade(socket, 404, `nothing is served at ${url.pathname}`)
+  if (url.pathname !== '/exec') return refuseUpgrade(socket, 404, `unknown path ${url.pathname}`)
   if (!offeredProtocols(request).includes(EXEC_PROTOCOL))
-    return refuseUpgrade(socket, 400, `exec speaks ${EXEC_PROTOCOL} only`)
+    return refuseUpgrade(socket, 400, `exec requires the WebSocket protocol ${EXEC_PROTOCOL}`)
   const exec = parseExec(url.searchParams)
   if (typeof exec === 'string') return refuseUpgrade(socket, 400, exec)
   const without = exec.terminal && (await whyNoTerminal())
@@ -49,20 +49,20 @@ interface ExecRequest {
   readonly stdin: boolean
   readonly stdout: boolean
   readonly stderr: boolean
-  /** Its terminal, and how large that is at first, where the client said so. */
+  /** Set if the client requested a TTY, with its initial size if given. */
   readonly terminal: { readonly size: WindowSize | undefined } | undefined
 }
 
-/** So many messages wait for a terminal that is being made. */
+/** The number of messages buffered while the terminal is being created. */
 const MAX_EARLY = 8
-/** What a shell reports for a command ended by a signal, and for one that cannot be run. */
+/** As in a shell, a command killed by a signal exits with 128 plus the signal number. */
 const SIGNAL_EXIT_BASE = 128
 const SIGNAL_NUMBERS: Readonly<Record<string, number>> = { SIGHUP: 1, SIGINT: 2, SIGABRT: 6, SIGKILL: 9, SIGTERM: 15 }
 
-/** What is wrong with the query of an exec request, in a sentence; or the request. */
+/** Returns the request, or an error message. */
 function parseExec(query: URLSearchParams): ExecRequest | string {
   const command = query.getAll('command')
-  if (command.length === 0 || command[0] === '') return 'exec needs at least one command= in its query'
+  if (command.length === 0 || command[0] === '') return 'query parameter "command" is required'
   const isOn = (name: string): boolean => query.get(name) === 'true'
   const size = sizeOf(Number(query.get('rows')), Number(query.get('columns')))
   const terminal = isOn('tty') ? { size } : undefined
@@ -81,7 +81,7 @@ async function execOver(socket: WebSocket, request: ExecRequest, kind: UnitDrive
   try {
     await send(socket, frame(CHANNEL.status, await outcome(socket, running, request, screen)))
   } catch {
-    // The client left: its command is killed by the close handler, and nobody is there to be told.
+    // The client disconnected; the close handler kills the command.
   } finally {
     stopPings()
     socket.close(CLOSE_NORMAL)
@@ -109,7 +109,7 @@ async function outcome(
   }
 }
 
-/** Without a socket the output is read and dropped: the command must not block on a stream nobody asked for. */
+/** Without a socket the output is discarded, so that the command does not block on an unrequested stream. */
 async function pump(
   stream: Readable | null,
   channel: Channel,
@@ -124,7 +124,7 @@ async function pump(
 
 function listen(socket: WebSocket, child: ChildProcess, screen: Terminal | undefined): void {
   const { stdin } = child
-  // EPIPE: the command has closed its input and may well go on without it.
+  // EPIPE: the command closed its input and may keep running.
   stdin?.on('error', () => socket.resume())
   stdin?.on('drain', () => socket.resume())
   let isOpen = screen === undefined

@@ -1,10 +1,10 @@
-/** Journal lines as people and programs read them. */
+/** Formats journal entries as text. */
 import { hostname } from 'node:os'
 import type { LogLine } from '../units/driver.ts'
 
 const MONTHS = ['Jan', 'Feb', 'Mar', 'Apr', 'May', 'Jun', 'Jul', 'Aug', 'Sep', 'Oct', 'Nov', 'Dec']
 
-/** One line with its newline, as `journalctl --output=short` prints it; `decorate` may colour the host's name. */
+/** One line with its newline, as `journalctl --output=short` prints it. `decorate` may color the host name. */
 export function renderLine(line: LogLine, host = hostname(), decorate = (text: string) => text): string {
   const { pid, identifier, message } = line
   const time = shortTime(line.timestampUs)
@@ -18,7 +18,7 @@ export function renderLine(line: LogLine, host = hostname(), decorate = (text: s
 let lastSecond = -1
 let lastText = ''
 
-/** Most lines share their second with the one before. */
+/** Cached, because most lines have the same second as the previous one. */
 function shortTime(timestampUs: number): string {
   const second = Math.floor(timestampUs / 1e6)
   if (second !== lastSecond) {

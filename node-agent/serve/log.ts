@@ -1,4 +1,4 @@
-/** A unit's log over HTTP, or the whole machine's, read from the machine's own journal. */
+/** Serves the journal of a unit, or of the whole machine, over HTTP. */
 import { once } from 'node:events'
 import type { ServerResponse } from 'node:http'
 import { isTrue } from '../../lib/query.ts'
@@ -11,11 +11,11 @@ interface LogRequest extends Omit<JournalOptions, 'signal'> {
 }
 
 const MAX_LINES = 1_000_000
-/** A followed log says so often that it is alive: an empty line, which is no entry. */
+/** The interval of empty keepalive lines in a followed log. */
 const KEEP_ALIVE_MS = 10_000
 const NEWLINE = 10
 
-/** What is wrong with the query, in a sentence; or the request. */
+/** Returns the request, or an error message. */
 export function parseLog(query: URLSearchParams): LogRequest | string {
   const lines = query.get('lines')
   if (lines !== null && !(/^\d{1,7}$/.test(lines) && Number(lines) <= MAX_LINES))
@@ -34,7 +34,7 @@ export function parseLog(query: URLSearchParams): LogRequest | string {
   }
 }
 
-/** Streams until the log ends, or the client leaves (`signal`). Waits for the client rather than buffer. */
+/** Streams with backpressure until the log ends or the client disconnects (`signal`). */
 export async function sendLog(
   driver: Pick<UnitDriver, 'log' | 'journal'>,
   unitName: string | undefined,
@@ -67,7 +67,7 @@ async function* asText(
   for await (const line of driver.journal(unitName, options)) yield Buffer.from(renderLine(line))
 }
 
-/** What comes in one turn leaves in one: a TLS record for each small line would cost more than reading it. */
+/** Batches the writes of one event loop tick: a TLS record per line would cost more than reading it. */
 function writeTogether(response: ServerResponse, piece: Uint8Array): boolean {
   if (response.writableCorked === 0) {
     response.cork()
@@ -76,7 +76,7 @@ function writeTogether(response: ServerResponse, piece: Uint8Array): boolean {
   return response.write(piece)
 }
 
-/** By them both ends notice that the other one is gone; a quiet log would otherwise stay open for ever. */
+/** Keepalives let each end detect that the other is gone; an idle stream would otherwise stay open forever. */
 function keepAlive(response: ServerResponse, follow: boolean) {
   let isBetweenLines = true
   let isQuiet = true

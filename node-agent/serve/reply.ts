@@ -1,4 +1,4 @@
-/** Refusals as a Kubernetes Status, so that they reach the user's terminal in words. */
+/** Sends errors as a Kubernetes Status, so that clients print their message. */
 import { type ServerResponse, STATUS_CODES } from 'node:http'
 import type { Duplex } from 'node:stream'
 
@@ -16,7 +16,7 @@ export function sendStatus(response: ServerResponse, code: number, message: stri
   response.writeHead(code, { 'content-type': 'application/json' }).end(statusBody(code, message))
 }
 
-/** The same before an upgrade, where there is no response object yet. */
+/** Like `sendStatus`, for an upgrade request, which has no response object. */
 export function refuseUpgrade(socket: Duplex, code: number, message: string): void {
   const body = statusBody(code, message)
   const head = [

@@ -1,8 +1,8 @@
 /**
- * The agent's endpoint: logs, status and commands of this machine, for the API server alone.
+ * The agent's HTTPS endpoint for logs, status and commands.
  *
- * Mutual TLS decides who gets in: the certificate must come from our authority and carry the API server's name. Users
- * are authenticated and authorised there; nothing else may reach this endpoint.
+ * Only the API server may call it: mutual TLS requires a certificate from the fleet's CA with the API server's name.
+ * The API server authenticates and authorizes users.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { createServer, type Server } from 'node:https'
@@ -28,20 +28,20 @@ import { statusText } from './status-text.ts'
 
 export interface ServeSettings {
   readonly host: string
-  /** 0 is any free port. */
+  /** 0 selects a free port. */
   readonly port: number
-  /** PEM: own certificate and key, and the authority that callers must come from. */
+  /** PEM: the agent's certificate and key, and the CA for client certificates. */
   readonly tls: OwnTls
-  /** Where `tls` is renewed. */
+  /** Subscribes to renewals of `tls`. */
   readonly followTls?: Renewal['follow']
 }
 
 interface ServeOptions extends ServeSettings {
   readonly driver: UnitDriver
   readonly load: MachineLoad
-  /** Docker's socket; its usual place unless given. */
+  /** Default: /run/docker.sock. */
   readonly dockerSocket?: string | undefined
-  /** Something was done to a unit by hand. */
+  /** Called after a manual action on a unit. */
   readonly onAction?: (news: ActionNews) => void
   readonly log: Logger
   readonly signal: AbortSignal
@@ -67,7 +67,7 @@ const HANDSHAKE_TIMEOUT_MS = 5_000
 const NOT_YOU = [403, 'only the API server may call this agent'] as const
 const TOO_MANY = [503, `more than ${MAX_SESSIONS} sessions are open on this machine`] as const
 
-/** Resolves when it listens. Rejects when the address is taken or the certificates do not fit. */
+/** Resolves when listening. Rejects if the address is in use or the certificates are invalid. */
 export async function serveAgent(options: ServeOptions): Promise<AgentEndpoint> {
   const { host, port, tls, followTls, log, signal } = options
   const server = createServer({ ...tls, ...STRICT_TLS, handshakeTimeout: scaledTimeout(HANDSHAKE_TIMEOUT_MS) })
@@ -76,7 +76,7 @@ export async function serveAgent(options: ServeOptions): Promise<AgentEndpoint> 
   const endpoint: Endpoint = { ...options, containers, sessions: { open: 0 } }
   server.on('request', (request, response) => void answer(request, response, endpoint))
   server.on('upgrade', (request, socket, head) => void upgrade(request, socket, head, endpoint))
-  server.on('tlsClientError', (error) => log.debug({ err: error }, 'caller refused'))
+  server.on('tlsClientError', (error) => log.debug({ err: error }, 'TLS handshake failed'))
   followTls?.((renewed) => server.setSecureContext({ ...renewed, minVersion: STRICT_TLS.minVersion }))
   cutAtCertificateEnd(server)
   const closed = closeOn(signal, server)
@@ -87,7 +87,7 @@ export async function serveAgent(options: ServeOptions): Promise<AgentEndpoint> 
   return { host: address.address, port: address.port, closed }
 }
 
-/** Upgraded connections and half-made ones are none of http's any more, and would keep the endpoint open. */
+/** Tracks sockets itself: the HTTP server does not close upgraded connections or those still in the handshake. */
 function closeOn(signal: AbortSignal, server: Server): Promise<void> {
   const sockets = new Set<Duplex>()
   server.on('connection', (socket) => {
@@ -109,7 +109,7 @@ interface Endpoint extends ServeOptions {
   readonly sessions: { open: number }
 }
 
-/** Never rejects: what goes wrong is answered, or ends the connection. */
+/** Never rejects: an error is sent as the response or closes the connection. */
 async function answer(request: IncomingMessage, response: ServerResponse, endpoint: Endpoint): Promise<void> {
   const left = new AbortController()
   // Closing the endpoint destroys the connections, so this also fires when the agent stops.
@@ -154,7 +154,7 @@ function historyFor(load: MachineLoad, query: URLSearchParams): LoadSeries {
   return load.history(unit ? `unit/${unit}` : pod ? `pod/${pod}` : '', sinceMs)
 }
 
-/** Once the log has begun, a broken connection is the only honest way to say that it is not complete. */
+/** After the headers are sent, only a broken connection can signal that the response is incomplete. */
 function fail(response: ServerResponse, error: unknown, log: Logger): void {
   log.warn({ err: error }, 'request failed')
   if (response.headersSent) response.destroy()
@@ -190,7 +190,7 @@ interface Call {
   readonly onAction: (news: ActionNews) => void
   readonly request: IncomingMessage
   readonly response: ServerResponse
-  /** Fires when the client has left. */
+  /** Fires when the client disconnects. */
   readonly signal: AbortSignal
 }
 
@@ -204,12 +204,11 @@ interface Refusal {
 const METHODS: Readonly<Record<string, string>> = { log: 'GET', status: 'GET', action: 'POST' }
 const PATH = /^(?:\/units\/([^/]+))?\/(log|status|action)$/
 
-/** What the endpoint answers, by path: one handler a verb. */
 function handlerOf(method: string | undefined, { pathname, searchParams }: URL): Handler | Refusal {
   const [, name, verb = ''] = PATH.exec(pathname) ?? []
   if (METHODS[verb] === undefined || (name === undefined && verb !== 'log'))
-    return { code: 404, message: `nothing is served at ${pathname}` }
-  if (METHODS[verb] !== method) return { code: 405, message: `${verb} is asked for with ${METHODS[verb]}` }
+    return { code: 404, message: `unknown path ${pathname}` }
+  if (METHODS[verb] !== method) return { code: 405, message: `${verb} requires the method ${METHODS[verb]}` }
   const unitName = name === undefined ? undefined : decodeURIComponent(name)
   const wrongName = unitName === undefined ? undefined : checkUnitName(unitName)
   if (wrongName !== undefined) return { code: 400, message: wrongName }
@@ -221,7 +220,7 @@ function logHandler(unitName: string | undefined, query: URLSearchParams): Handl
   const which = parseLog(query)
   if (typeof which === 'string') return { code: 400, message: which }
   if (unitName === undefined && which.format !== 'json')
-    return { code: 400, message: "a machine's whole log is given with output=json" }
+    return { code: 400, message: 'the log of a whole machine requires output=json' }
   return ({ driver, response, signal }) => sendLog(driver, unitName, which, response, signal)
 }
 
@@ -242,13 +241,13 @@ function actionHandler(unitName: string, query: URLSearchParams): Handler | Refu
   }
 }
 
-/** Said by the API server, the only one who gets in. */
+/** The headers are trusted, because only the API server can connect. */
 function subjectOf({ headers }: IncomingMessage, unitName: string): ActionSubject {
   const header = (name: string): string => decodeURIComponent(String(headers[name] ?? ''))
   return {
     unitName,
     name: header('flotilla-unit') || unitName,
     uid: header('flotilla-unit-uid'),
-    actor: header('flotilla-user') || 'somebody',
+    actor: header('flotilla-user') || 'unknown',
   }
 }

@@ -1,14 +1,14 @@
-/** A unit's state as people read it: what `systemctl status` prints where there is systemd, the same in small elsewhere. */
+/** A unit's status as text: the output of `systemctl status`, or a short equivalent without systemd. */
 import { execFile } from 'node:child_process'
 import type { UnitDriver } from '../units/driver.ts'
 import type { ObservedUnit } from '../units/observed-unit.ts'
 
 const DEADLINE_MS = 5_000
 const MAX_BYTES = 256 * 1024
-/** systemctl's exit codes for a unit that is not active: an answer, not a failure. */
+/** Exit codes 3 and 4 mean an inactive or unknown unit, not a failure of systemctl. */
 const ANSWERS: ReadonlySet<unknown> = new Set([0, 3, 4])
 
-/** Without the log: that is asked for apart. Rejects with systemctl's words when it does not answer. */
+/** Excludes the log, which is requested separately. Rejects with systemctl's error message. */
 export async function statusText(driver: UnitDriver, unitName: string, signal: AbortSignal): Promise<string> {
   if (driver.kind === 'system' || driver.kind === 'user') return await askSystemctl(driver.kind, unitName, signal)
   const [observed, explanation] = await Promise.all([driver.observe([unitName]), driver.explain(unitName)])

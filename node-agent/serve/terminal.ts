@@ -1,7 +1,6 @@
 /**
- * A command's terminal, without a native module: script(1) of util-linux makes the pseudo-terminal. The first thing
- * written on it is its own name, by which its window is given its size later on; before that nothing else is let in or
- * out, since what is typed is echoed.
+ * Allocates a pseudo-terminal with script(1), which avoids a native module. The terminal first prints its device name,
+ * which is needed for resizing. Input and output are held until then, because input would be echoed.
  */
 import { execFile } from 'node:child_process'
 import { constants } from 'node:fs'
@@ -15,12 +14,12 @@ export interface WindowSize {
 
 const STTY_DEADLINE_MS = 5_000
 const MAX_SIDE = 10_000
-/** More than this before the name means that the name does not come. */
+/** Stop waiting for the device name after this much output. */
 const MAX_PREFACE_BYTES = 4_096
-// biome-ignore lint/suspicious/noControlCharactersInRegex: the mark is a control character, so that nobody types it
+// biome-ignore lint/suspicious/noControlCharactersInRegex: the mark is a control character, so that it cannot occur in typed text
 const NAME = /\u001e(\/dev\/[\w/]+)\r?\n/
 
-/** The command with a terminal around it, of that size from its start where it is known. */
+/** Wraps the command in a terminal, with the initial size if known. */
 export function withTerminal(command: readonly string[], size: WindowSize | undefined): readonly string[] {
   const words = command.map((word) => `'${word.replaceAll("'", "'\\''")}'`).join(' ')
   const sized = size === undefined ? '' : `stty rows ${size.rows} columns ${size.columns}; `
@@ -28,20 +27,20 @@ export function withTerminal(command: readonly string[], size: WindowSize | unde
   return ['script', '--quiet', '--return', '--flush', '--command', script, '/dev/null']
 }
 
-/** Why there is no terminal to be had, in a sentence; undefined where there is. */
+/** Returns an error message if no terminal can be allocated. */
 export async function whyNoTerminal(path = process.env.PATH ?? ''): Promise<string | undefined> {
   for (const folder of path.split(delimiter)) {
     try {
       await access(join(folder, 'script'), constants.X_OK)
       return undefined
     } catch {
-      // Not in this folder.
+      // Not in this directory.
     }
   }
-  return 'this machine gives no terminal: script(1) (package bsdutils or util-linux) is not installed; leave out -t'
+  return 'cannot allocate a terminal: script(1) (package bsdutils or util-linux) is not installed; install it or omit -t'
 }
 
-/** Kubernetes' resize message; undefined for what is none. */
+/** Parses a Kubernetes resize message; undefined if it is invalid. */
 export function parseSize(payload: Buffer): WindowSize | undefined {
   try {
     const { Width, Height } = JSON.parse(payload.toString('utf8')) as { Width?: unknown; Height?: unknown }
@@ -59,11 +58,11 @@ export function sizeOf(rows: unknown, columns: unknown): WindowSize | undefined 
 }
 
 export interface Terminal {
-  /** What of the output is for the client. The name is taken out. */
+  /** Returns the output for the client, without the device name. */
   take(chunk: Buffer): Buffer
-  /** Sizes come as they may, the newest counts. */
+  /** May be called at any time; the latest size wins. */
   resize(size: WindowSize): void
-  /** Settles once the terminal is known: from then on input may go in. */
+  /** Resolves once the terminal accepts input. */
   readonly ready: Promise<void>
 }
 
@@ -79,7 +78,7 @@ export function createTerminal(): Terminal {
   const begin = (): void => {
     isOpen = true
     preface = Buffer.alloc(0)
-    // What is typed comes after the size, if one has been told already.
+    // Apply a pending size before any input.
     void sizes.apply(device).then(open)
   }
   return {
@@ -101,7 +100,7 @@ export function createTerminal(): Terminal {
   }
 }
 
-/** One stty at a time; what is wanted meanwhile is done after it. */
+/** Runs one stty at a time, and applies the latest size afterward. */
 function sizer() {
   let wanted: WindowSize | undefined
   let running: Promise<void> | undefined
@@ -127,7 +126,7 @@ function sizer() {
   }
 }
 
-/** A terminal that is gone has no size; the command's end says the rest. */
+/** Ignores errors: they mean that the terminal has closed, which the command's exit reports. */
 function stty(device: string, { rows, columns }: WindowSize): Promise<void> {
   const args = ['-F', device, 'rows', String(rows), 'columns', String(columns)]
   return new Promise((resolve) => {

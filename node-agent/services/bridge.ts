@@ -1,14 +1,14 @@
-/** What the bridge of the machine's containers must do so that they reach each other, and themselves, by a Service. */
+/** Configures the pod bridge so that local pods reach each other, and themselves, through Services. */
 import { must, run } from '../../lib/command.ts'
 import { ensureBridgeFilter } from '../network/bridge-filter.ts'
 import { type Elements, SELF } from '../network/listing.ts'
 import { BRIDGE } from '../network/names.ts'
 
-/** A container that was started anew may have another port of the bridge and the same address. */
+/** A restarted pod may keep its address but get a new bridge port. */
 const LOOK_EVERY_MS = 10_000
 
 export interface Bridge {
-  /** For those of its containers that are endpoints. Rejects with what the kernel cannot do. */
+  /** Enables hairpin mode and bridge filtering if a local pod is an endpoint. Rejects if the kernel cannot. */
   keepOpen(before: Elements, after: Elements): Promise<void>
 }
 
@@ -33,12 +33,12 @@ interface Port {
   readonly hairpin?: boolean
 }
 
-/** Lets each container's packets return to it. */
+/** Enables hairpin mode on every port of the bridge. */
 async function returnToSender(): Promise<void> {
   const ports = JSON.parse((await must('bridge', ['-details', '-json', 'link', 'show'])) || '[]') as Port[]
   const lines = ports
     .filter(({ master, hairpin }) => master === BRIDGE && hairpin === false)
     .map(({ ifname }) => `link set dev ${ifname} hairpin on\n`)
-  // One that has gone meanwhile is nobody's loss.
+  // Errors are ignored: a port may have been removed meanwhile.
   if (lines.length > 0) await run('bridge', ['-force', '-batch', '-'], { input: lines.join('') })
 }

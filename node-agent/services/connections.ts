@@ -1,25 +1,25 @@
 /**
- * Connections that the kernel would go on sending to somebody who has gone: a connection has its endpoint for life. TCP ends
- * when the endpoint does, unless its whole machine was lost, and UDP ends never.
+ * Deletes conntrack entries that point to removed endpoints. The kernel keeps a connection's endpoint for its lifetime.
+ * A TCP connection closes with its endpoint unless the whole machine is lost, but a UDP flow never does.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { inOrder, run } from '../../lib/command.ts'
 import type { Elements, Group } from '../network/listing.ts'
 import type { Protocol } from './endpoints.ts'
 
-/** `10.96.0.7 . udp . 53`, and who answers there. */
+/** A frontend, such as `10.96.0.7 . udp . 53`, and the endpoint that it was translated to. */
 export interface Connection {
   readonly front: string
   readonly endpoint: string
 }
 
-/** Whether an endpoint went with its machine. Asked only where connections to it are open. */
+/** Whether the endpoint's machine was lost. Called only if connections to it are open. */
 type IsLost = (address: string) => Promise<boolean>
 
 export interface Connections {
-  /** Ends in the background what `after` has no endpoint for any more. */
+  /** In the background, deletes the connections to endpoints that are not in `after`. */
   follow(before: Elements, after: Elements, isLost: IsLost): void
-  /** Resolves when nothing is under way. */
+  /** Resolves when no cleanup is in progress. */
   idle(): Promise<void>
 }
 
@@ -27,7 +27,7 @@ const OPTIONS = { timeoutMs: 10_000, maxOutputBytes: 256 * 1024 * 1024 }
 
 export function createConnections(onTrouble: (error: unknown) => void): Connections {
   const inTurn = inOrder()
-  inTurn(() => run('conntrack', ['--version'])).catch(onTrouble) // it is a package of its own
+  inTurn(() => run('conntrack', ['--version'])).catch(onTrouble) // a separate package, which may be missing
   return {
     follow: (before, after, isLost) => {
       const udp = changed(before, after, 'udp')
@@ -44,7 +44,7 @@ interface Endpoints {
   readonly after: Set<string>
 }
 
-/** The endpoints of each front that has others than before. */
+/** The old and new endpoints of each frontend that changed. */
 export function changed(before: Elements, after: Elements, protocol: Protocol): ReadonlyMap<string, Endpoints> {
   const found = new Map<string, Endpoints>()
   for (const front of new Set([...before.keys(), ...after.keys()])) {
@@ -60,7 +60,7 @@ function endpointsIn(group: Group = new Map()): Set<string> {
   return new Set([...group].flatMap(([key, value]) => (key.startsWith('eps ') ? [value] : [])))
 }
 
-/** What is sent to a former endpoint, or to nobody where there is one now. */
+/** Flows to a removed endpoint, and untranslated flows to a frontend that now has endpoints. */
 export function strays(tracked: readonly Connection[], fronts: ReadonlyMap<string, Endpoints>): readonly Connection[] {
   const found = tracked.filter(({ front, endpoint }) => {
     const { before, after } = fronts.get(front) ?? { before: new Set(), after: new Set([endpoint]) }
@@ -72,7 +72,7 @@ export function strays(tracked: readonly Connection[], fronts: ReadonlyMap<strin
 // bounded input: one line of conntrack output
 const TRACKED = /^udp .*?dst=(\S+) sport=\d+ dport=(\d+) .*?src=(\S+) dst=\S+ sport=(\d+) /
 
-/** What `conntrack` shows of UDP. */
+/** Parses the UDP entries in `conntrack` output. */
 export function trackedIn(text: string): Connection[] {
   return text.split('\n').flatMap((line) => {
     const [, address, port, from, at] = TRACKED.exec(line) ?? []
@@ -90,7 +90,7 @@ async function endStrays(fronts: ReadonlyMap<string, Endpoints>): Promise<void> 
   }
 }
 
-/** Those that no front has any more. */
+/** The endpoint addresses that no frontend uses anymore. */
 function goneAddresses(fronts: ReadonlyMap<string, Endpoints>, after: Elements): string[] {
   const addressOf = (endpoint: string) => endpoint.slice(0, endpoint.indexOf(' '))
   const gone = new Set([...fronts.values()].flatMap((each) => [...each.before].map(addressOf)))
@@ -100,7 +100,7 @@ function goneAddresses(fronts: ReadonlyMap<string, Endpoints>, after: Elements):
   return [...gone]
 }
 
-/** The client's next packet meets whoever serves now, or nobody, and is told that the connection has ended. */
+/** The client's next packet then reaches another endpoint or none, and gets a TCP reset. */
 async function endLost(addresses: readonly string[], isLost: IsLost): Promise<void> {
   for (const address of addresses) {
     const which = ['-p', 'tcp', '--reply-src', address]

@@ -1,13 +1,13 @@
-/** Fronts as elements of our nftables table: pure. Endpoints keep their slots, so that clients keep their endpoints. */
+/** Converts frontends to nftables elements. Endpoints keep their slots, which preserves session affinity. Pure. */
 import { type Elements, type Group, SELF } from '../network/listing.ts'
 import { chainOf, INSIDE_SLOT, slotMark } from '../network/rules.ts'
 import { type Endpoint, isLoopback } from './endpoints.ts'
 import type { Front } from './fronts.ts'
 
-/** A memo, not state: what a front came to follows from it and from what was there. */
+/** Memoization only: a group is determined by its frontend and the previous elements. */
 const made = new WeakMap<Front, Group>()
 
-/** `before`: what is there. */
+/** `before` holds the table's current elements. */
 export function elementsOf(fronts: readonly Front[], before: Elements): Elements {
   const elements = new Map<string, Group>()
   const self = new Map<string, string>()
@@ -41,7 +41,7 @@ function groupOf(key: string, front: Front, before: Group | undefined): Group {
   return group
 }
 
-/** By slot. Whoever had one of the slots that are left has it again. */
+/** Assigns slots. An endpoint keeps its slot if that slot still exists. */
 function place(endpoints: readonly Endpoint[], before: (slot: number) => Endpoint | undefined): Endpoint[] {
   const waiting = new Set(endpoints)
   const slots = endpoints.map((_, slot) => {

@@ -1,4 +1,4 @@
-/** Who stands behind a Service, as EndpointSlices say it and as this machine reaches them: pure. */
+/** Derives the backends of a Service from its EndpointSlices, as reached from this machine. Pure. */
 import type { EndpointSlice } from '../../crds/core/index.ts'
 import { contains, type Ipv4Range, parseAddress } from '../../crds/ipv4-range.ts'
 import { SERVICE_RANGE } from '../../crds/service-range.ts'
@@ -17,27 +17,27 @@ export interface Backend {
   readonly endpoint: Endpoint
   /** On this machine. */
   readonly isLocal: boolean
-  /** Its address where it is a container of this machine. */
+  /** Its address, if it is a pod on this machine. */
   readonly container: string | undefined
 }
 
-/** A unit of this machine that others find at the machine's address in the network. */
+/** A local unit, which other machines reach at this machine's gateway address. */
 export interface OwnUnit extends Port {
-  /** Where it really takes connections. */
+  /** Where the unit actually listens. */
   readonly endpoint: Endpoint
 }
 
-/** At which address the machine takes connections, 0.0.0.0 for all; undefined where nobody does. */
+/** The local address that listens on a port: 0.0.0.0 for all, undefined for none. */
 export type ListensAt = (protocol: Protocol, port: number) => string | undefined
 
-/** What is to be known of the machine. What was made for a place is made anew for another object. */
+/** The machine's network facts. Results are memoized by the identity of this object. */
 export interface Place {
   readonly machineName: string
-  /** Of its containers. */
+  /** The machine's pod range. */
   readonly range: Ipv4Range
-  /** Its own address in the network, where everybody finds its units. */
+  /** Its address in the pod network, at which its units are reached. */
   readonly gateway: string
-  /** Where it is reached from outside, the usual one first. */
+  /** Its external addresses, the primary one first. */
   readonly addresses: readonly string[]
   /** The pod network, the addresses of the other machines, and this machine's internal addresses. */
   readonly fleet: { readonly ranges: readonly Ipv4Range[]; readonly addresses: ReadonlySet<string> }
@@ -70,10 +70,10 @@ export function endpointAt(address: string, port: number): Endpoint {
   return `${address} . ${port}`
 }
 
-/** Reached from this machine and by the links of the network, not from outside. */
+/** Such an endpoint is reachable from this machine and the pod network, but not from outside. */
 export const isLoopback = (endpoint: Endpoint): boolean => endpoint.startsWith('127.')
 
-/** Undefined where it is none that can be served: SCTP, or a number that is no port. */
+/** Returns undefined for SCTP, which is not supported, or an invalid port number. */
 export function portOf(protocol: string | undefined, port: number | undefined): Port | undefined {
   if (port === undefined || !Number.isInteger(port) || port < 1 || port > MAX_PORT) return undefined
   if (protocol === undefined || protocol === 'TCP') return { protocol: 'tcp', port }
@@ -93,7 +93,7 @@ export function slicesByService(slices: readonly Slice[]): ReadonlyMap<string, r
   return found
 }
 
-/** Those that are ready for a port of the Service; where none is, those that still serve while they end. */
+/** The ready backends of a Service port or, if there are none, those that are terminating but still serving. */
 export function backendsOf(slices: readonly Slice[], name: string, protocol: Protocol, place: Place): Backend[] {
   const ready = new Map<Endpoint, Backend>()
   const ending = new Map<Endpoint, Backend>()

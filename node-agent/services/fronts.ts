@@ -1,4 +1,4 @@
-/** Where this machine answers for Services, and who takes the connections: pure. */
+/** Computes the Service frontends of this machine and their endpoints. Pure. */
 import type { EndpointSlice, Service } from '../../crds/core/index.ts'
 import { contains, parseAddress } from '../../crds/ipv4-range.ts'
 import { namesServers } from '../../crds/server-slices.ts'
@@ -21,15 +21,15 @@ import {
 
 export interface Front extends Port {
   readonly address: string
-  /** None: connections are refused. */
+  /** If empty, connections are refused. */
   readonly endpoints: readonly Endpoint[]
-  /** For containers and for this machine, where outsiders have others. */
+  /** The endpoints for pods and this machine, if they differ from those for external clients. */
   readonly inside?: readonly Endpoint[]
-  /** Those of the endpoints that are containers of this machine. */
+  /** The addresses of the endpoints that are local pods. */
   readonly containers: readonly string[]
   /** The endpoint sees this machine instead of the client. */
   readonly isMasqueraded: boolean
-  /** How long a silent client keeps its endpoint; undefined: each connection has its own. */
+  /** The session affinity timeout; undefined disables affinity. */
   readonly affinityS?: number | undefined
 }
 
@@ -37,7 +37,7 @@ type Slice = Readonly<EndpointSlice>
 type Spec = Readonly<Service['spec']>
 type ServicePort = NonNullable<Spec['ports']>[number]
 
-/** No two for one address, protocol and port: the older Service has it. */
+/** If Services conflict on an address, protocol and port, the oldest wins. */
 export function frontsOf(
   services: readonly Readonly<Service>[],
   slices: readonly Slice[],
@@ -51,7 +51,7 @@ export function frontsOf(
   const add = (front: Front): void => {
     const endpoint = endpointAt(front.address, front.port)
     const key = `${front.protocol} ${endpoint}`
-    // No Service comes between a machine and its API servers.
+    // A Service must never intercept a machine's traffic to its API servers.
     if (!fronts.has(key) && !servers.includes(endpoint)) fronts.set(key, front)
   }
   for (const front of ownFronts(place)) add(front)
@@ -75,7 +75,7 @@ interface Made {
   readonly fronts: readonly Front[]
 }
 
-/** A memo, not state: of a thousand Services one changes. */
+/** Memoization only: most rounds change one Service out of many. */
 const made = new WeakMap<Readonly<Service>, Made>()
 
 function serviceFronts(service: Readonly<Service>, slices: readonly Slice[], place: Place): readonly Front[] {
@@ -93,7 +93,7 @@ function serviceFronts(service: Readonly<Service>, slices: readonly Slice[], pla
   return fronts
 }
 
-/** The same objects for the same place. */
+/** Memoized, so that the frontends keep their identity. */
 const own = new WeakMap<Place, readonly Front[]>()
 
 function ownFronts(place: Place): readonly Front[] {
@@ -102,7 +102,7 @@ function ownFronts(place: Place): readonly Front[] {
   return fronts
 }
 
-/** Where others send what is for this machine's units. One that waits there itself needs no front. */
+/** Translates the gateway address to local units. A unit that listens on that address needs no frontend. */
 function unitFronts({ units, gateway }: Place): Front[] {
   return units
     .filter(({ port, endpoint }) => endpoint !== endpointAt(gateway, port))
@@ -160,7 +160,7 @@ function outerFronts(
 
 const opensNodePorts = ({ type }: Spec) => type === 'NodePort' || type === 'LoadBalancer'
 
-/** Not what another balancer is asked for, nor what only some clients may use: nobody here asks who they are. */
+/** Excludes Services for another load balancer class, and those with source ranges, which are not enforced here. */
 function isBalanced({ type, loadBalancerClass, loadBalancerSourceRanges = [] }: Spec): boolean {
   return type === 'LoadBalancer' && loadBalancerClass === undefined && loadBalancerSourceRanges.length === 0
 }

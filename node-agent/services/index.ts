@@ -1,6 +1,6 @@
 /**
- * Services on this machine: follows Services and EndpointSlices, and keeps the machine's nftables table so that connections
- * find their endpoints. Where the machine is in no network nothing is followed, and nothing done.
+ * The Service proxy. Watches Services and EndpointSlices and programs the machine's nftables table. It is idle while
+ * the machine is not in a pod network.
  */
 import { EventEmitter, once } from 'node:events'
 import { networkInterfaces } from 'node:os'
@@ -37,30 +37,30 @@ export interface ServicesOptions {
   readonly machineName: string
   readonly dataDir: string
   readonly network: Pick<MachineNetwork, 'own' | 'subscribe' | 'table' | 'machines' | 'ranges'>
-  /** Whether systemd may have a service that resolves the names of Services. */
+  /** Whether systemd may have the service for the DNS server. */
   readonly hasNamesService: boolean
-  /** What is to be said of the machine's name servers; undefined: nothing. */
+  /** Reports a problem with the upstream name servers; undefined means none. */
   readonly onNames?: (state: NamesState | undefined) => void
   readonly serverWaitMs?: number | undefined
   readonly log: Logger
 }
 
-/** Nobody tells when a program begins to listen, or the machine has another address. */
+/** Resync interval: no event signals a new listener or a changed machine address. */
 const LOOK_EVERY_MS = 10_000
-/** Of changes that follow each other, not each has to look for itself. */
+/** How long the list of listening sockets is cached. */
 const LISTENERS_MS = 1_000
 /** For a unit that is ready and does not listen yet, and after a failure. */
 const RETRY = { firstMs: 250, maxMs: LOOK_EVERY_MS }
-/** Changes that come within this belong to one round. */
+/** Changes are batched for this long. */
 const COALESCE_MS = 20
 const ASK_MS = 5_000
 
 export interface MachineServices extends Runnable {
-  /** As far as anybody has told, which is waited for; none where the machine is in no network. */
+  /** Waits until Services are known. Empty if the machine is not in a pod network. */
   inNamespace(namespace: string, signal: AbortSignal): Promise<readonly Readonly<Service>[]>
 }
 
-/** What it has made stays when it ends: connections outlive the agent. */
+/** The rules stay when the agent stops, so connections outlive it. */
 export function servicesRunnable(options: ServicesOptions): MachineServices {
   const following = new EventEmitter().setMaxListeners(0)
   let known: KnownServices | undefined
@@ -91,7 +91,7 @@ async function run(options: RunOptions, signal: AbortSignal): Promise<void> {
   unsubscribe()
 }
 
-/** Until the machine is in no network any more. */
+/** Runs until the machine leaves the pod network. */
 async function serve(options: RunOptions, waker: Waker, signal: AbortSignal): Promise<void> {
   const leaving = new AbortController()
   const leave = () => leaving.abort()
@@ -105,15 +105,17 @@ async function serve(options: RunOptions, waker: Waker, signal: AbortSignal): Pr
   await known.ready
   for (let own = options.network.own(); own && !signal.aborted; own = options.network.own()) {
     let afterMs = failures.nextMs()
-    const naming = names.keep(known.objects()).catch((error: unknown) => complain('names are as they were', error))
+    const naming = names
+      .keep(known.objects())
+      .catch((error: unknown) => complain('failed to update DNS records', error))
     try {
       afterMs = await keeper.apply(known.objects(), own)
       failures.reset()
     } catch (error) {
-      complain('Services are as they were', error)
+      complain('failed to update Service rules', error)
     }
     await naming
-    await known.keep().catch((error: unknown) => complain('Services are not kept for a boot without a server', error))
+    await known.keep().catch((error: unknown) => complain('failed to checkpoint Services', error))
     await waker.wait(afterMs, signal)
     await sleep(systemClock, COALESCE_MS, signal)
   }
@@ -121,19 +123,22 @@ async function serve(options: RunOptions, waker: Waker, signal: AbortSignal): Pr
   options.onKnown(undefined)
   leave()
   await Promise.all([known.ended, keeper.idle(), names.end(!signal.aborted)])
-  await (signal.aborted ? known.keep(true) : known.forget()).catch(() => undefined) // the next server tells
+  await (signal.aborted ? known.keep(true) : known.forget()).catch(() => undefined) // the API server is the source of truth
 }
 
 function createKeeper({ client, machineName, network }: ServicesOptions, complain: Complain, signal: AbortSignal) {
   const pause = createBackoff(RETRY)
   const bridge = createBridge(systemClock.monotonicMs)
   const connections = createConnections((error) =>
-    complain('clients of endpoints that have gone may wait for them: is conntrack installed?', error),
+    complain(
+      'failed to clear connections to removed endpoints, so clients may hang; check that conntrack is installed',
+      error,
+    ),
   )
   let former: Objects['slices'] = []
   let place: Place | undefined
   let [listensAt, lookedAtMs, isAwaited] = [createListeners(), systemClock.monotonicMs(), false]
-  /** Resolves with how long to wait before the next look. */
+  /** Resolves with the delay until the next round. */
   const apply = async (objects: Objects, own: OwnRange): Promise<number> => {
     const { services, slices } = objects
     const nowMs = systemClock.monotonicMs()
@@ -146,11 +151,13 @@ function createKeeper({ client, machineName, network }: ServicesOptions, complai
       before = there
       return elementsOf(fronts, there)
     })
-    if (after === undefined) return RETRY.firstMs // the network is about to make the table, or has just removed it
+    if (after === undefined) return RETRY.firstMs // the network is about to create the table, or has just removed it
     await allowLoopback(place.units.some(({ endpoint }) => isLoopback(endpoint)))
     await bridge
       .keepOpen(before, after)
-      .catch((error: unknown) => complain('pods may not reach those of their own machine by a Service', error))
+      .catch((error: unknown) =>
+        complain('failed to configure the pod bridge; pods may not reach local endpoints through Services', error),
+      )
     const were = former
     connections.follow(before, after, (address) => isLost(client, machineOf(were, address), machineName, signal))
     former = slices
@@ -180,10 +187,10 @@ function placeOf(
   return { ...machine, units: unitsOf(slices, unitPorts, machine, listensAt) }
 }
 
-/** Docker's own bridges: what is behind them reaches the machine's other addresses as well. */
+/** Docker's own bridges. Their containers can reach the machine's other addresses anyway. */
 const DOCKERS = /^(?:docker0|br-[0-9a-f]{12})$/
 
-/** `outside`: those of the links that lead out of the machine. */
+/** `outside` holds the addresses of external interfaces. */
 function localAddresses(): { readonly outside: string[]; readonly all: string[] } {
   const found = Object.entries(networkInterfaces()).flatMap(([link, entries = []]) =>
     entries.filter(({ family }) => family === 'IPv4').map((entry) => ({ ...entry, link })),

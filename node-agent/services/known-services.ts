@@ -1,4 +1,4 @@
-/** All Services and EndpointSlices as far as anybody has told: the server's word, or before its first one the copy on disk. */
+/** All Services and EndpointSlices, from informers or, until those sync, from a checkpoint. */
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import { EndpointSlice, Service } from '../../crds/core/index.ts'
@@ -18,14 +18,14 @@ export interface Objects {
 }
 
 export interface KnownServices {
-  /** Resolves when something is known, or `signal` fires. */
+  /** Resolves when the informers have synced, the checkpoint is in use, or `signal` fires. */
   readonly ready: Promise<void>
   objects(): Objects
-  /** Keeps a copy for a boot without any server, now and then. */
+  /** Writes the checkpoint for a boot without a server. Throttled unless `isLast`. */
   keep(isLast?: boolean): Promise<void>
-  /** There is no network any more. */
+  /** Deletes the checkpoint when the pod network is removed. */
   forget(): Promise<void>
-  /** Resolves when nothing is followed any more. */
+  /** Resolves when all informers have stopped. */
   readonly ended: Promise<unknown>
 }
 
@@ -33,7 +33,7 @@ export interface KnownServicesOptions {
   readonly client: ApiReader
   readonly machineName: string
   readonly dataDir: string
-  /** How long to wait for a server before the copy is taken for true. Default 5 000. */
+  /** How long to wait for the API server before using the checkpoint. Default 5,000. */
   readonly serverWaitMs?: number | undefined
   readonly onChange: () => void
   readonly log: Logger

@@ -1,17 +1,17 @@
-/** On which ports this machine takes connections, and at which of its addresses, as /proc/net says. */
+/** Reads the machine's listening ports and their addresses from /proc/net. */
 import { closeSync, existsSync, openSync, readSync } from 'node:fs'
 import { ANY_ADDRESS, type ListensAt } from './endpoints.ts'
 
 const TABLES = ['tcp', 'tcp6', 'udp', 'udp6'] as const
 const CHUNK_BYTES = 65_536
-/** ` 0: 0100007F:1B59 00000000:0000 0A …`: address and port here, there, and the state. */
+/** ` 0: 0100007F:1B59 00000000:0000 0A …`: local address and port, remote address and port, and state. */
 const LINE = /^\s*\d+: ([0-9A-F]+):([0-9A-F]{4}) [0-9A-F]+:[0-9A-F]{4} ([0-9A-F]{2}) /
 const LISTENING = '0A'
 const UNCONNECTED = '07'
 const MAPPED = '0000000000000000FFFF0000'
 const ANY_V6 = '0'.repeat(32)
 
-/** As it is when somebody first asks: where no Service has to do with the machine itself, nobody does. */
+/** Takes a snapshot on first use, so /proc/net is not read unless a Service involves the machine's own ports. */
 export function createListeners(): ListensAt {
   let found: ReadonlyMap<string, string> | undefined
   return (protocol, port) => {
@@ -28,14 +28,14 @@ function readListeners(): ReadonlyMap<string, string> {
       const [, local = '', port = '', state] = LINE.exec(line) ?? []
       const address = state === LISTENING || state === UNCONNECTED ? addressOf(local) : undefined
       const key = `${protocol} ${Number.parseInt(port, 16)}`
-      // Of several the one that most can reach.
+      // Prefer the most widely reachable address.
       if (address !== undefined && rank(address) >= rank(found.get(key))) found.set(key, address)
     }
   }
   return found
 }
 
-/** The kernel names listening sockets first: connections, of which there may be very many, are not read. */
+/** The kernel lists listening sockets first, so reading stops before the possibly numerous connections. */
 function linesOf(file: string, isHeadOnly: boolean): string[] {
   if (!existsSync(file)) return [] // a kernel without IPv6
   const descriptor = openSync(file, 'r')
@@ -54,7 +54,7 @@ function linesOf(file: string, isHeadOnly: boolean): string[] {
   }
 }
 
-/** Undefined where IPv4 does not get there. Four bytes are written as one number of this machine's order. */
+/** Returns undefined for an IPv6-only address. The kernel prints each four bytes in host byte order. */
 function addressOf(hex: string): string | undefined {
   if (hex === ANY_V6) return ANY_ADDRESS
   if (hex.length === 32 && !hex.startsWith(MAPPED)) return undefined

@@ -1,5 +1,5 @@
 // deadline: 120 s
-/** The network between real machines: what each can reach, whoever breaks it, and what its users are told. */
+/** The pod network between real machines: reachability, repair of outside changes, and reported status. */
 import * as assert from 'uvu/assert'
 import { Subnet } from '../../crds/subnet.ts'
 import { findCondition } from '../../lib/conditions.ts'
@@ -97,7 +97,7 @@ async function told(name: string, pattern: RegExp): Promise<string> {
   return until(look, { what: `${name} says ${pattern}`, timeoutMs: HEALED_WITHIN_MS })
 }
 
-test('the first Pod brings a network, and every machine takes a range of it', async () => {
+test('the first Pod creates the network, and every machine leases a range', async () => {
   assert.equal((await fleet.product.admin.list(Subnet)).items, [])
   await fleet.kubectl.given(POD, 'apply', '-f', '-')
   await until(async () => Object.keys(await leases()).length === 3, { what: 'three ranges', timeoutMs: 15_000 })
@@ -120,14 +120,14 @@ test('over vxlan every machine reaches the addresses of all', async () => {
   )
 })
 
-test('what leaves the network does so under the address of its machine', async () => {
+test('traffic that leaves the pod network is masqueraded', async () => {
   // This box has no way back to the network: the API server answers only what comes from a machine.
   const kubeconfig = await fleet.on('m1', 'cat /etc/flotilla/kubeconfig')
   const [, host, port] = /server: "https:\/\/([\d.]+):(\d+)"/.exec(kubeconfig) ?? []
   await fleet.on('m1', `ip netns exec c timeout 3 bash -c "exec 3<>/dev/tcp/${host}/${port}"`)
 })
 
-test('what is deleted or changed behind our back is there again', async () => {
+test('outside deletions and changes are repaired', async () => {
   const look =
     "ip -o link show type vxlan | cut -d' ' -f2-9; ip route show proto 44; ip neigh show dev flannel.1 nud permanent | sort; bridge fdb show dev flannel.1 | sort; nft list chain ip flotilla post; nft list map ip flotilla vip; cat /run/flannel/subnet.env"
   const before = await fleet.on('m1', look)
@@ -160,7 +160,7 @@ test('what is deleted or changed behind our back is there again', async () => {
   await allReached('9 of 9 after all that')
 })
 
-test('what others have made stays as they made it', async () => {
+test('kernel state owned by others is left alone', async () => {
   const made = 'ip route add blackhole 198.51.100.0/24; nft add table ip theirs; ip link add theirs type bridge'
   await fleet.on('m2', made)
   await setRoot({ backend: { type: 'host-gw' } })
@@ -199,7 +199,7 @@ test("an old flanneld's lease joins the mesh", async () => {
   await until(async () => (await fleet.on('m3', 'ip route show 10.244.0.0/24')) === '', { what: 'no way to it' })
 })
 
-test('Subnets that cannot be used say why, and the network goes on', async () => {
+test('invalid Subnets report the reason, and the network keeps working', async () => {
   const subnet = (name: string, spec: object) => ({
     apiVersion: 'flotilla.dev/v1',
     kind: 'Subnet',
@@ -223,10 +223,10 @@ test('Subnets that cannot be used say why, and the network goes on', async () =>
   await told(ROOT, /^True/)
 })
 
-test('a network that a machine has for itself is left to it', async () => {
+test("a machine's own overlapping network is left alone", async () => {
   await fleet.on('m3', 'ip link add lan type bridge; ip addr add 10.246.3.1/24 dev lan; ip link set lan up')
   await setRoot({ cidr: '10.246.0.0/16' })
-  await told(ROOT, /m3: 10\.246\.0\.0\/16 overlaps 10\.246\.3\.0\/24, which this machine has on lan/)
+  await told(ROOT, /m3: 10\.246\.0\.0\/16 overlaps 10\.246\.3\.0\/24, which this machine uses on lan/)
   const ready = await fleet.kubectl(
     'get',
     'machine',
@@ -240,7 +240,7 @@ test('a network that a machine has for itself is left to it', async () => {
   await told(ROOT, /^True/)
 })
 
-test('with its root goes all of it, except what others made', async () => {
+test('deleting the root Subnet removes all network state except that owned by others', async () => {
   await fleet.kubectl('delete', 'pod', 'first', '--force', '--grace-period=0')
   await fleet.kubectl('delete', 'subnet', ROOT)
   const left = 'ip -o link show type vxlan; ip route show proto 44; nft list tables | grep flotilla; ls /run/flannel'

@@ -57,7 +57,7 @@ async function exitCodeOf(name: string): Promise<number> {
   return (await until(ended, { what: `${name} ends`, timeoutMs: 60_000 })).exitCode
 }
 
-test('a program in a pod finds the server, trusts it, and may do what its account may', async () => {
+test('a program in a pod finds and trusts the API server, and has the permissions of its ServiceAccount', async () => {
   const { admin } = fleet.product
   const roleRef = { apiGroup: 'rbac.authorization.k8s.io', kind: 'ClusterRole', name: 'view' }
   const subjects = [{ kind: 'ServiceAccount', name: 'default', namespace: 'default' }]
@@ -109,7 +109,7 @@ test('a Service serves from a pod and from a systemd unit, for pods and for the 
   await fleet.on('m1', `${node} -e "${BOTH.replaceAll('\n', ' ')}" ${clusterIP}`)
 })
 
-test('a program in a pod finds a Service by its name, and machines by theirs', async () => {
+test('a program in a pod resolves Services and machines by name', async () => {
   const lookUps = ['busybox nslookup kubernetes.default.svc.cluster.local', 'getent hosts m1.machines.flotilla']
   const script = ['PATH=/usr/bin', `${node} -e "${BOTH}" both`, ...lookUps].join(' && ')
   await run('finds', onFirst(['/usr/bin/sh', '-c', script]))
@@ -128,7 +128,7 @@ test("a pod's name does not take over the name of a Service", async () => {
   await fleet.product.admin.delete(Pod, name, { ...IN_DEFAULT, graceSeconds: 0 })
 })
 
-test('a pod and a unit that are not ready any more are nowhere to be found', async () => {
+test('an unready pod or unit is no longer reachable through its Service', async () => {
   const keys = etcdV2Client(fleet.product.endpoints.etcdV2 ?? '')
   const announced = async () => ((await keys.get('/services/both')).node?.nodes ?? []).length
   await until(async () => (await announced()) === 2, { what: 'two keys' })
@@ -140,7 +140,7 @@ test('a pod and a unit that are not ready any more are nowhere to be found', asy
   await until(async () => (await fleet.on('m1', `${node} -e '${call}'`)) === '', { what: 'callers are refused' })
 })
 
-test('connections and look-ups go on while agents start anew and no API server answers', () =>
+test('connections and DNS lookups continue while agents restart and no API server is reachable', () =>
   stayConnected(fleet, faults, { restarts: 3 }))
 
 /** Calls back whoever calls, every few milliseconds for a second, and tells it whether that ever went well. */
@@ -170,7 +170,7 @@ const ask = () => connect(8091, process.argv[1])
   .on('data', (said) => process.exit(String(said) === 'reached' ? 7 : 0)).on('error', () => setTimeout(ask, 20))
 createServer((socket) => socket.on('error', () => {}).end()).listen(8090, ask)`
 
-test('a pod that nobody may reach is reached by nobody, from the first moment of its program on', async () => {
+test('an isolated pod is unreachable from the moment its program starts', async () => {
   const { admin } = fleet.product
   const labels = { guarded: 'true' }
   const spec = { podSelector: { matchLabels: labels }, policyTypes: ['Ingress' as const] }

@@ -1,5 +1,5 @@
 // deadline: 120 s
-/** What people do to units without SSH, on three machines with systemds and journals of their own. */
+/** Operating units without SSH, on three machines that each have their own systemd and journal. */
 import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { readFileSync, statSync } from 'node:fs'
@@ -89,7 +89,7 @@ test("a machine's whole journal has its agent's lines and its units'", async () 
   assert.match(text, / m2 systemd\[1\]: Started flotilla-agent\.service/)
 })
 
-test('an instance that vanishes is let go, one that comes is read', async () => {
+test('a followed journal drops removed instances and picks up new ones', async () => {
   await using journal = await startFlotilla(['journal', 'web@.service', '-f'], product.kubeconfig)
   await journal.waitForLine(/web@3\.service sh/)
   await product.admin.patch(Unit, 'web@.service', { type: 'merge', body: { spec: { replicas: 2 } } })
@@ -98,7 +98,7 @@ test('an instance that vanishes is let go, one that comes is read', async () => 
   await journal.waitForLine(/web@4\.service sh.*: web 4 1$/)
 })
 
-test('an agent that is killed in mid-follow costs no line and doubles none', async () => {
+test('killing an agent during a follow loses and duplicates no line', async () => {
   await using journal = await startFlotilla(['journal', 'everywhere.m2.service', '-f', '-o', 'cat'], product.kubeconfig)
   await journal.waitForLine(/^tick \d+/)
   await run('exec', 'm2', '--', 'systemctl', 'kill', '--signal=KILL', 'flotilla-agent.service').catch(() => undefined)
@@ -164,7 +164,7 @@ async function memories(): Promise<number[]> {
   )
 }
 
-test('lines that journald dropped or removed are told, and none is skipped after a rotation', async () => {
+test('lines that journald dropped or removed are reported, and none is skipped after a rotation', async () => {
   const told = async (text: string) => (await run('journal', 'chatty.service')).includes(text)
   await until(() => told('Suppressed'), { what: "journald's word on what it dropped", timeoutMs: 20_000 })
   const newest = JSON.parse((await run('journal', 'chatty.service', '-n', '1', '-o', 'json')).trim())
@@ -201,11 +201,11 @@ test('exec -it is a terminal: its size, its changes, Ctrl-C, the exit code', asy
   assert.is(code, 5)
 })
 
-test('cat prints file and name, without asking the machine', async () => {
+test('cat prints the file and its name without contacting the machine', async () => {
   assert.is(await run('cat', 'nightly.timer'), '# nightly.timer\n[Timer]\nOnCalendar=daily\nUnit=careful.service\n')
 })
 
-test('restart gives a new process and says so; why tells who it was', async () => {
+test('restart reports the new process, and why shows the user', async () => {
   const pidOf = async () =>
     (await run('exec', 'unit/careful.service', '--', 'systemctl', 'show', '-P', 'MainPID', 'careful.service')).trim()
   const before = await pidOf()
@@ -214,7 +214,7 @@ test('restart gives a new process and says so; why tells who it was', async () =
     new RegExp(`restarted on m\\d: active \\(running\\), process ${before} -> \\d+\n`),
   )
   assert.is.not(await pidOf(), before)
-  await until(async () => /RestartedByHand: restarted by hand, by "admin"/.test(await run('why', 'careful')), {
+  await until(async () => /RestartedByHand: restarted manually by "admin"/.test(await run('why', 'careful')), {
     what: 'why to tell',
   })
 })
@@ -232,7 +232,7 @@ test('kill -s reaches the main process', async () => {
   await until(async () => (await run('journal', 'careful', '-o', 'cat')).includes('got it'), { what: 'the answer' })
 })
 
-test('status reads as systemctl does, and exits with 3 for what does not run', async () => {
+test('status has the format of systemctl, and exits with 3 for a unit that is not running', async () => {
   const service = await run('status', 'careful')
   assert.match(service, /^● careful\.service\n {4}Machine: m\d\n {4}Desired: launched\n {5}Loaded: loaded \(/)
   assert.match(service, /Active: active \(running\) since .*; .* ago\n/)
@@ -280,7 +280,7 @@ const AT_REST: readonly (readonly [
   ['bound.service', { ...beside, content: `[Unit]\nBindsTo=careful.service\n${SLEEP}` }, 0, 'runs on m', 'runs on m'],
 ]
 
-test('what is inactive without a failure is started by "start", and told as systemd tells it', async () => {
+test('an inactive unit that has not failed is started by "start", and reported as systemd reports it', async () => {
   const all = AT_REST.map(([name, spec]) => ({ apiVersion: Unit.apiVersion, kind: 'Unit', metadata: { name }, spec }))
   await Promise.all(all.map((unit) => product.admin.create(Unit, unit as Unit)))
   await flotilla(['start', ...AT_REST.map(([name]) => name)], product)
@@ -297,7 +297,7 @@ test('what is inactive without a failure is started by "start", and told as syst
   }
 })
 
-test('a roll whose new content is skipped stops at the first instance', async () => {
+test('a rollout whose new content is skipped stops at the first instance', async () => {
   const content = `[Unit]\n${ABSENT}\n${loop('true')}`
   await product.admin.patch(Unit, 'web@.service', { type: 'merge', body: { spec: { content } } })
   const said = async () => run('why', 'unit/web@.service')

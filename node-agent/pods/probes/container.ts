@@ -1,6 +1,6 @@
 /**
- * The probes of one running container, and what they mean together. Until a probe has said something, what the pod's status
- * says of the same container holds: an agent that starts anew changes nothing by it.
+ * Runs the probes of one container and combines their results. Until a probe has a result, the pod's status applies, so
+ * an agent restart does not change readiness.
  */
 import type { Pod } from '../../../crds/core/index.ts'
 import type { Health } from '../plan.ts'
@@ -68,7 +68,7 @@ function statusBefore({ pod: { status }, target }: ContainerProbesOptions) {
   return all.find(({ containerID }) => containerID === `docker://${target.id}`)
 }
 
-/** An agent that starts anew does not ask all that is well at once. */
+/** Jitters the first probe of a ready container, so that a restarted agent does not probe all of them at once. */
 function firstInMs(
   { initialDelaySeconds = 0, periodSeconds = 10 }: Settings,
   startedAt = '',

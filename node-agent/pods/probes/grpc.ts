@@ -1,12 +1,12 @@
-/** The health check that gRPC servers answer: `grpc.health.v1.Health/Check`. */
+/** A client for the gRPC health check, `grpc.health.v1.Health/Check`. */
 import { Client, credentials, type ServiceError } from '@grpc/grpc-js'
 import type { Outcome } from './probe.ts'
 
 const CHECK = '/grpc.health.v1.Health/Check'
-/** As health.proto numbers them. */
+/** Indexed by the enum values of health.proto. */
 const STATUSES = ['UNKNOWN', 'SERVING', 'NOT_SERVING', 'SERVICE_UNKNOWN']
 const UNIMPLEMENTED = 12
-/** One field each: the service's name, and the status that is the answer. */
+/** Protobuf tags of the only field of the request and of the response. */
 const SERVICE_FIELD = 0x0a
 const STATUS_FIELD = 0x08
 

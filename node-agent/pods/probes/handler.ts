@@ -1,4 +1,4 @@
-/** What probes and lifecycle hooks do: a command, a request, a connection or a health check, judged as the kubelet does. */
+/** The exec, httpGet, tcpSocket and grpc handlers of probes and lifecycle hooks, evaluated by the kubelet's rules. */
 import { connect, isIPv6 } from 'node:net'
 import { DeadlineError, withDeadline } from '../../../lib/deadline.ts'
 import { type Engine, EngineUnavailableError } from '../engine.ts'
@@ -8,7 +8,6 @@ import type { Outcome } from './probe.ts'
 
 export type Handler = Pick<NonNullable<PodContainer['livenessProbe']>, 'exec' | 'httpGet' | 'tcpSocket' | 'grpc'>
 
-/** What runs, and where its ports are. */
 export interface Place {
   readonly id: string
   readonly container: Pick<PodContainer, 'name' | 'ports'>
@@ -20,7 +19,10 @@ export interface Target extends Place {
   readonly container: PodContainer
 }
 
-/** Settles within the time; undefined when nothing was found out, as Docker is away or `signal` has fired. */
+/**
+ * Settles within the timeout. Returns undefined if the result is unknown because Docker is unavailable or `signal`
+ * fired.
+ */
 export async function carryOut(
   handler: Handler,
   target: Place,
@@ -33,7 +35,7 @@ export async function carryOut(
   } catch (error) {
     if (signal.aborted || error instanceof EngineUnavailableError) return undefined
     const seconds = timeoutMs / 1_000
-    if (error instanceof DeadlineError) return bad(`${whatOf(handler, target)}: no answer within ${seconds}s`)
+    if (error instanceof DeadlineError) return bad(`${whatOf(handler, target)}: timed out after ${seconds}s`)
     return bad(`${whatOf(handler, target)}: ${error instanceof Error ? error.message : error}`)
   }
 }
@@ -55,13 +57,13 @@ async function act(
   }
   if (httpGet) return get(urlOf(httpGet, target), httpGet.httpHeaders ?? [], signal)
   if (tcpSocket) return open(tcpSocket.host || target.address, portOf(tcpSocket.port, target), signal)
-  if (!grpc) throw new Error('it asks for nothing that is known here')
-  // Most machines never need it.
+  if (!grpc) throw new Error('no supported handler is set')
+  // Loaded lazily: most machines never need it.
   const { checkHealth } = await import('./grpc.ts')
   return checkHealth(`${bracketed(target.address)}:${grpc.port}`, grpc.service ?? '', timeoutMs, signal)
 }
 
-/** For messages. */
+/** Describes the handler for error messages. */
 function whatOf({ exec, httpGet, tcpSocket, grpc }: Handler, target: Place): string {
   if (exec) return `command ${JSON.stringify((exec.command ?? []).join(' '))}`
   if (httpGet)
@@ -82,7 +84,7 @@ function portOf(port: string | number, { container }: Place): number {
   const number = /^\d+$/.test(String(port))
     ? Number(port)
     : container.ports?.find(({ name }) => name === port)?.containerPort
-  if (number === undefined) throw new Error(`no port of ${container.name} is named ${port}`)
+  if (number === undefined) throw new Error(`container ${container.name} has no port named ${port}`)
   return number
 }
 

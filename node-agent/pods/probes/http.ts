@@ -1,4 +1,4 @@
-/** The request of a probe: certificates are not verified, redirects are followed while they lead to the same host. */
+/** The HTTP probe. It does not verify certificates, and follows redirects only to the same host. */
 import { request as plain } from 'node:http'
 import { request as secure } from 'node:https'
 import type { Outcome } from './probe.ts'
@@ -13,7 +13,7 @@ interface Answer {
 
 const MAX_REDIRECTS = 10
 const MAX_BODY_BYTES = 10_240
-/** Servers leave requests of `kube-probe` out of their logs. */
+/** Servers commonly exclude `kube-probe` from their access logs. */
 const USER_AGENT = 'kube-probe/1.32'
 
 export async function get(url: URL, headers: Headers, signal: AbortSignal): Promise<Outcome> {
@@ -21,7 +21,7 @@ export async function get(url: URL, headers: Headers, signal: AbortSignal): Prom
     const { status, location, body } = await ask(at, headers, signal)
     const isRedirect = status >= 300 && status < 400 && location !== undefined
     const next = isRedirect ? new URL(location, at) : undefined
-    // Elsewhere it is no longer this container that answers: that it did is enough.
+    // A redirect to another host counts as success.
     if (next === undefined || next.hostname !== url.hostname) {
       const isGood = status >= 200 && status < 400
       return { isGood, message: isGood ? body : `HTTP probe failed with statuscode: ${status}` }

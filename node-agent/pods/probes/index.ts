@@ -1,4 +1,4 @@
-/** What the probes of all running containers have found out. A container without probes costs nothing. */
+/** Manages the probes of all running containers. */
 import type { Pod } from '../../../crds/core/index.ts'
 import { uidOf } from '../../bound-objects.ts'
 import { type Engine, type EngineContainer, LABEL } from '../engine.ts'
@@ -9,25 +9,25 @@ import { carryOut } from './handler.ts'
 
 interface ProbesOptions {
   readonly engine: Pick<Engine, 'run'>
-  /** Of the machine, where pods on its own network are reached. */
+  /** The machine's address, for pods on the host network. */
   readonly address: () => string
   readonly onEvent: (pod: Readonly<Pod>, type: 'Warning', reason: string, message: string) => void
-  /** Something else is to be thought of a container. */
+  /** Called when a probe result changes. */
   readonly onChange: () => void
   readonly signal: AbortSignal
 }
 
 export interface Probes {
   /**
-   * Looks after the running containers of the pod, and no longer after others of it; tells what is known of each. Those
-   * that are still being started are not asked anything.
+   * Probes the pod's running containers, stops its other probes, and returns a lookup of each container's health.
+   * Containers that are still starting are not probed.
    */
   follow(
     pod: Readonly<Pod>,
     observed: ObservedPod,
     isStarting: (name: string) => boolean,
   ): (container: EngineContainer) => Health
-  /** Pods that are not among them are forgotten, and asked nothing more. */
+  /** Stops the probes of all other pods. */
   keepTo(uids: ReadonlySet<string>): void
 }
 
@@ -35,7 +35,7 @@ const WELL: Health = { isStarted: true, isReady: true }
 const STARTING: Health = { isStarted: false, isReady: false }
 
 export function createProbes(options: ProbesOptions): Probes {
-  /** By the pod's uid, then by the container's id. */
+  /** By pod UID, then by container ID. */
   const pods = new Map<string, ReadonlyMap<string, ContainerProbes>>()
   const keepTo: Probes['keepTo'] = (uids) => {
     for (const [uid, containers] of pods) {

@@ -1,4 +1,4 @@
-/** One probe of one container: asks again and again, and counts what it hears until that means something. */
+/** Runs one probe periodically and applies its success and failure thresholds. */
 
 export interface Outcome {
   readonly isGood: boolean
@@ -13,17 +13,17 @@ export interface ProbeSettings {
 }
 
 interface ProbeOptions extends ProbeSettings {
-  /** Undefined: nothing was found out, nothing is counted. */
+  /** An undefined outcome is inconclusive and is not counted. */
   readonly ask: () => Promise<Outcome | undefined>
   readonly onFailure: (message: string) => void
   readonly onResult: (isGood: boolean) => void
-  /** After such a result nothing more is asked. */
+  /** Whether probing stops after this result. */
   readonly isLast: (isGood: boolean) => boolean
   readonly firstInMs: number
 }
 
 export interface Probe {
-  /** Undefined until enough answers in a row say the same. */
+  /** Undefined until a threshold is reached. */
   readonly result: boolean | undefined
   stop(): void
 }

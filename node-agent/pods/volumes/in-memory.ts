@@ -1,6 +1,6 @@
 /**
- * An emptyDir in memory is a volume of Docker's. It is there as long as a container holds it, so the pod's sandbox does, while
- * the others come and go.
+ * An in-memory emptyDir is a Docker tmpfs volume. Its contents last only while a container mounts it, so the sandbox
+ * mounts it too.
  */
 import type { MountSettings } from 'dockerode'
 import type { Pod } from '../../../crds/core/index.ts'
@@ -28,7 +28,7 @@ export function memoryMount(pod: Readonly<Pod>, volume: PodVolume, target: strin
   }
 }
 
-/** All of the pod's, for its sandbox. */
+/** The sandbox's mounts of all in-memory volumes. */
 export function heldBySandbox(pod: Readonly<Pod>): MountSettings[] {
   return (pod.spec.volumes ?? []).filter(isInMemory).map((volume) => memoryMount(pod, volume, heldAt(volume)))
 }

@@ -1,4 +1,4 @@
-/** Whoever runs a command in a container: its streams, over a WebSocket or over SPDY. */
+/** The streams of an exec or attach client, over WebSocket or SPDY. */
 import type { IncomingMessage } from 'node:http'
 import { type Duplex, Readable, Writable } from 'node:stream'
 import type { WebSocket } from 'ws'
@@ -21,32 +21,32 @@ import { parseSize, type WindowSize } from '../terminal.ts'
 export interface Wanted {
   readonly stdin: boolean
   readonly stdout: boolean
-  /** Never with a terminal, which has one stream for both. */
+  /** Always false with a TTY, which merges stderr into stdout. */
   readonly stderr: boolean
   readonly tty: boolean
 }
 
 export interface CommandClient {
-  /** Ends when the client has no more to say. */
+  /** Ends when the client closes its input. */
   readonly stdin: Readable | undefined
   readonly stdout: Writable | undefined
   readonly stderr: Writable | undefined
-  /** Told of each size of the client's window, the last one before it asks included. */
+  /** Calls `listener` with the latest terminal size, if any, and on each resize. */
   onResize(listener: (size: WindowSize) => void): void
-  /** Says how the command ended, after all that it wrote; settles when the client has gone. */
+  /** Sends the exit status after all output. Settles when the client disconnects. */
   finish(status: Buffer): Promise<void>
-  /** Fires when the client has gone. */
+  /** Fires when the client disconnects. */
   readonly left: AbortSignal
 }
 
-/** The same messages; the later one can also say that there is no more input. */
+/** v5 differs from v4 only in that it can close stdin. */
 const WEBSOCKET_PROTOCOLS = [EXEC_PROTOCOL, 'v4.channel.k8s.io']
 const SPDY_PROTOCOL = 'v4.channel.k8s.io'
 const STREAMS_WITHIN_MS = 30_000
-/** Clients go by themselves when they have read everything. */
+/** Clients normally disconnect on their own once they have read everything. */
 const GOODBYE_MS = 5_000
 
-/** Undefined where the client was refused, or went before it was ready. */
+/** Returns undefined if the client was rejected or disconnected during setup. */
 export async function acceptClient(
   request: IncomingMessage,
   socket: Duplex,
@@ -56,17 +56,17 @@ export async function acceptClient(
   if (request.headers.upgrade?.toLowerCase() === 'websocket') {
     const protocol = WEBSOCKET_PROTOCOLS.find((one) => offeredProtocols(request).includes(one))
     if (protocol !== undefined) return overWebSocket(await openWebSocket(request, socket, head, protocol), wanted)
-    refuseUpgrade(socket, 400, `this needs one of the WebSocket protocols ${WEBSOCKET_PROTOCOLS.join(', ')}`)
+    refuseUpgrade(socket, 400, `the request must use one of the WebSocket protocols ${WEBSOCKET_PROTOCOLS.join(', ')}`)
     return undefined
   }
   return switchToSpdy(request, socket, head, SPDY_PROTOCOL) ? overSpdy(socket, wanted) : undefined
 }
 
-/** False where the client was refused. */
+/** Returns false if the client was rejected. */
 export function switchToSpdy({ headers }: IncomingMessage, socket: Duplex, head: Buffer, protocol: string): boolean {
   const offered = String(headers['x-stream-protocol-version'] ?? '').split(',')
   if (headers.upgrade?.toUpperCase() !== 'SPDY/3.1' || !offered.some((one) => one.trim() === protocol)) {
-    refuseUpgrade(socket, 400, `this needs a WebSocket, or SPDY/3.1 with ${protocol}`)
+    refuseUpgrade(socket, 400, `the request must upgrade to WebSocket, or to SPDY/3.1 with ${protocol}`)
     return false
   }
   const lines = ['Connection: Upgrade', 'Upgrade: SPDY/3.1', `X-Stream-Protocol-Version: ${protocol}`]
@@ -75,7 +75,7 @@ export function switchToSpdy({ headers }: IncomingMessage, socket: Duplex, head:
   return true
 }
 
-/** Sizes may come before anybody listens. */
+/** Remembers the latest size, which may arrive before the listener is registered. */
 function sizes() {
   let last: WindowSize | undefined
   let tell = (_size: WindowSize): void => {}
@@ -122,7 +122,7 @@ function overWebSocket(socket: WebSocket, wanted: Wanted): CommandClient {
     onResize,
     left: left.signal,
     finish: async (status) => {
-      // What is still typed is for nobody, but the client's goodbye stands behind it.
+      // Discard remaining input, because the client's close frame is queued behind it.
       stdin?.resume()
       await send(socket, frame(CHANNEL.status, status)).catch(() => undefined)
       socket.close(CLOSE_NORMAL)
@@ -131,7 +131,7 @@ function overWebSocket(socket: WebSocket, wanted: Wanted): CommandClient {
   }
 }
 
-/** Undefined where not all streams came. */
+/** Returns undefined if the client did not open all streams. */
 async function overSpdy(socket: Duplex, wanted: Wanted): Promise<CommandClient | undefined> {
   const names = ['error', ...(['stdin', 'stdout', 'stderr'] as const).filter((one) => wanted[one])]
   if (wanted.tty) names.push('resize')

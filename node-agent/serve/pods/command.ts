@@ -1,4 +1,4 @@
-/** `exec` and `attach`: a command in a container, or its first process, joined to a client's streams through Docker. */
+/** `exec` and `attach`: connects a client's streams to a container process through Docker. */
 import { once } from 'node:events'
 import { readFile } from 'node:fs/promises'
 import type { Duplex } from 'node:stream'
@@ -11,13 +11,13 @@ import { outputFrames } from './output-frames.ts'
 
 export type ContainerConfig = Pick<Dockerode.ContainerInspectInfo['Config'], 'Tty' | 'StdinOnce'>
 
-/** Docker would take these keys for itself, Ctrl-P of every shell among them; nobody types this. */
+/** Docker intercepts its detach keys, by default the shell's Ctrl-P. This sequence is unlikely to be typed. */
 const DETACH_KEYS = 'ctrl-@,ctrl-^,ctrl-@,ctrl-^'
 const LOOK_MS = 50
-/** A terminal that is only being made has no size yet. */
+/** A resize fails until the terminal has been created. */
 const SIZE_TRIES = 20
 
-/** Resolves with the Status that tells how it ended. */
+/** Resolves with the exit Status. */
 export async function execIn(
   container: Dockerode.Container,
   command: readonly string[],
@@ -41,7 +41,7 @@ export async function execIn(
   return exitStatus(await exitCodeOf(exec, client.left))
 }
 
-/** Ends with the container's process, or when the client leaves: the process goes on then. */
+/** Ends when the container's process exits or the client disconnects. A disconnect leaves the process running. */
 export async function attachTo(
   container: Dockerode.Container,
   { Tty: hasTerminal, StdinOnce: endsWithInput }: ContainerConfig,
@@ -51,7 +51,7 @@ export async function attachTo(
   const options = { stream: true, stdin, stdout: true, stderr: true, hijack: true, detachKeys: DETACH_KEYS }
   const stream = (await container.attach(options)) as Duplex
   if (hasTerminal) client.onResize((size) => void resize(container, size, client.left))
-  // Of other containers Docker would cut the output too, and their input stays open for the next client.
+  // Without StdinOnce, stdin stays open for the next client, and closing it would make Docker cut the output too.
   await join(stream, client, hasTerminal, endsWithInput)
   return exitStatus(0)
 }
@@ -61,7 +61,7 @@ async function join(stream: Duplex, client: CommandClient, isRaw: boolean, end =
   const { stdin, stdout, stderr, left } = client
   const stop = () => stream.destroy()
   left.addEventListener('abort', stop)
-  // It may end before its input does.
+  // The stream may close before stdin ends.
   stream.on('error', () => undefined)
   stdin?.on('error', () => undefined).pipe(stream, { end })
   const framed = outputFrames()
@@ -105,14 +105,14 @@ async function resize(
   }
 }
 
-/** Docker would let it run on without anybody, and has no word for ending it. */
+/** Docker has no API to stop an exec, and would leave it running after the client disconnects. */
 async function kill(exec: Dockerode.Exec, containerId: string): Promise<void> {
   try {
     const { Running, Pid } = await exec.inspect()
-    // The number may be another's by now.
+    // The PID may have been reused.
     if (Running && Pid > 0 && (await readFile(`/proc/${Pid}/cgroup`, 'utf8')).includes(containerId))
       process.kill(Pid, 'SIGKILL')
   } catch {
-    // It has ended, or Docker has.
+    // The process or Docker has already exited.
   }
 }

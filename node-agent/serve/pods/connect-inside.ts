@@ -1,18 +1,18 @@
 /**
- * Connections to what listens on localhost in a pod. Only a process in the pod's network can make them: a small one does,
- * and hands each over once it stands, so nothing that is sent passes through it.
+ * Connects to ports on a pod's localhost. A helper process in the pod's network namespace opens each connection and
+ * passes the socket to the agent, so no data flows through the helper.
  */
 import { spawn } from 'node:child_process'
 import type { Socket } from 'node:net'
 
 export interface Inside {
-  /** Rejects where nothing listens there. */
+  /** Rejects if nothing listens on the port. */
   connect(port: number): Promise<Socket>
   close(): void
 }
 
 const CONNECT_MS = 10_000
-/** It takes memory, and is started within a moment. */
+/** An idle helper is stopped, since it uses memory and restarts quickly. */
 const IDLE_MS = 5_000
 
 const CONNECTOR = `
@@ -20,7 +20,7 @@ const { connect } = require('node:net')
 const dial = (id, port, [host, ...others], reason) => {
   if (host === undefined) return process.send({ id, reason })
   const socket = connect({ host, port })
-  // What the other side says first is for whoever gets the connection.
+  // Leave any initial data for the process that receives the socket.
   socket.pause()
   socket.once('error', (error) => dial(id, port, others, reason ?? error.message))
   socket.once('connect', () => process.send({ id }, socket))
@@ -76,7 +76,7 @@ function startConnector(pid: number): Connector {
     else (socket as Socket | undefined)?.destroy()
   })
   const giveUp = () => {
-    for (const take of asked.values()) take({ reason: 'the network of the pod cannot be entered' })
+    for (const take of asked.values()) take({ reason: 'failed to enter the network namespace of the pod' })
   }
   child.on('error', giveUp).on('exit', giveUp)
   return {
@@ -87,7 +87,7 @@ function startConnector(pid: number): Connector {
     ask: async (port) => {
       last += 1
       const id = last
-      const late = setTimeout(() => asked.get(id)?.({ reason: 'no answer' }), CONNECT_MS)
+      const late = setTimeout(() => asked.get(id)?.({ reason: 'connection timed out' }), CONNECT_MS)
       try {
         return await new Promise<Socket>((resolve, reject) => {
           asked.set(id, ({ reason }, socket) => (socket ? resolve(socket) : reject(new Error(reason))))

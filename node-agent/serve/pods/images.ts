@@ -1,11 +1,11 @@
-/** Images from an archive of `docker save`, for machines that reach no registry. */
+/** Loads images from a `docker save` archive, for machines without access to a registry. */
 import type { IncomingMessage } from 'node:http'
 import type { Duplex } from 'node:stream'
 import { openEngine } from '../../pods/engine.ts'
 import { exitStatus, failureStatus } from '../channels.ts'
 import { acceptClient } from './client.ts'
 
-/** The archive is the client's input; the names of what was in it are the output, a line each. */
+/** Reads the archive from the client's stdin and writes the image names to its stdout, one per line. */
 export async function loadImages(
   socketPath: string | undefined,
   request: IncomingMessage,

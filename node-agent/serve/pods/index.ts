@@ -1,4 +1,4 @@
-/** What is done in containers of ours (log, exec, attach, port-forward), and images that are brought. */
+/** Routes requests for container logs, exec, attach, port-forward and image loading. */
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Duplex } from 'node:stream'
 import type Dockerode from 'dockerode'
@@ -16,13 +16,13 @@ import { forwardPorts } from './port-forward.ts'
 const PATH = /^\/containers\/([0-9a-f]{64})\/(log|exec|attach|portforward)$/
 
 export interface Containers {
-  /** Undefined for a path that is about no container. */
+  /** Returns undefined unless the path is a container's log. */
   logOf(url: URL): ((response: ServerResponse, signal: AbortSignal) => Promise<void>) | undefined
-  /** The same for what a connection is handed over for. Settles when the session is over. */
+  /** The handler for an upgrade request, if the path has one. It settles when the session ends. */
   sessionIn(url: URL): ((request: IncomingMessage, socket: Duplex, head: Buffer) => Promise<void>) | undefined
 }
 
-/** Docker is asked for nothing before somebody comes. */
+/** Docker is not contacted before the first request. */
 export function containersOf(socketPath: string | undefined): Containers {
   const find = async (id: string): Promise<Found | undefined> => {
     const container = (await openEngine(socketPath)).docker.getContainer(id)
@@ -72,13 +72,13 @@ export function containersOf(socketPath: string | undefined): Containers {
 interface Found {
   readonly container: Dockerode.Container
   readonly config: ContainerConfig
-  /** 0 where it does not run. */
+  /** 0 unless the container is running. */
   readonly pid: number
 }
 
 function absent(error: Error & { statusCode?: number }): Partial<Dockerode.ContainerInspectInfo> {
   if (error.statusCode === 404) return {}
-  throw new Error(`Docker does not answer: ${error.message}`, { cause: error })
+  throw new Error(`failed to inspect the container in Docker: ${error.message}`, { cause: error })
 }
 
 function notFound({ searchParams }: URL): string {

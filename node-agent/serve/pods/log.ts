@@ -1,4 +1,4 @@
-/** A container's log as it was written, read from Docker: `kubectl logs`. */
+/** Streams a container's log from Docker for `kubectl logs`. */
 import { once } from 'node:events'
 import type { ServerResponse } from 'node:http'
 import type { Readable } from 'node:stream'
@@ -11,11 +11,11 @@ export interface LogRequest {
   readonly timestamps: boolean
   readonly tail: number | undefined
   readonly limitBytes: number
-  /** Seconds since the epoch, as Docker reads them: a fraction has nine digits. */
+  /** Seconds since the epoch. Docker requires a fraction to have nine digits. */
   readonly since: string | undefined
 }
 
-/** What is wrong with the query, in a sentence; or the request. */
+/** Returns the request, or an error message. */
 export function parseLog(query: URLSearchParams, nowMs: number): LogRequest | string {
   const [tail, limitBytes, sinceSeconds] = ['tailLines', 'limitBytes', 'sinceSeconds'].map((name) => query.get(name))
   for (const [name, text, least] of [
@@ -24,11 +24,11 @@ export function parseLog(query: URLSearchParams, nowMs: number): LogRequest | st
     ['sinceSeconds', sinceSeconds, 1],
   ] as const)
     if (text && !(/^\d{1,15}$/.test(text) && Number(text) >= least))
-      return `${name} must be a whole number from ${least}`
+      return `${name} must be an integer of at least ${least}`
   const sinceTime = query.get('sinceTime')
   if (sinceTime && sinceSeconds) return 'at most one of `sinceTime` or `sinceSeconds` may be specified'
   const since = sinceTime ? secondsOf(sinceTime) : sinceSeconds && String(nowMs / 1_000 - Number(sinceSeconds))
-  if (sinceTime && since === undefined) return 'sinceTime must be a time as in RFC 3339'
+  if (sinceTime && since === undefined) return 'sinceTime must be an RFC 3339 timestamp'
   return {
     follow: isTrue(query.get('follow')),
     timestamps: isTrue(query.get('timestamps')),
@@ -44,7 +44,7 @@ function secondsOf(time: string): string | undefined {
   return Number.isNaN(ms) ? undefined : `${ms / 1_000}.${fraction.slice(0, 9).padEnd(9, '0')}`
 }
 
-/** Streams until the log ends, or the client leaves (`signal`). Waits for the client rather than buffer. */
+/** Streams with backpressure until the log ends or the client disconnects (`signal`). */
 export async function sendLog(
   container: Dockerode.Container,
   isRaw: boolean,
@@ -67,7 +67,7 @@ export async function sendLog(
   response.end()
 }
 
-/** dockerode would gather a log that is not followed in memory. */
+/** Bypasses dockerode, which would buffer the whole log unless it is followed. */
 function openLog(
   { id, modem }: Dockerode.Container,
   { follow, timestamps, tail, since }: LogRequest,

@@ -1,4 +1,4 @@
-/** How Docker joins a container's two streams into one: pieces, each after a head that names its stream and length. */
+/** Demultiplexes Docker's output stream, in which each frame has a header with its stream and length. */
 
 export interface Piece {
   readonly isError: boolean
@@ -8,7 +8,7 @@ export interface Piece {
 const HEAD_BYTES = 8
 const STDERR = 2
 
-/** Takes chunks as they come, cut anywhere; returns what is in each. Holds a piece of a head at most. */
+/** Accepts chunks split at any point and returns their payloads. Buffers at most a partial header. */
 export function outputFrames(): (chunk: Buffer) => readonly Piece[] {
   let head = Buffer.alloc(0)
   let left = 0

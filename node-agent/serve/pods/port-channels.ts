@@ -1,6 +1,6 @@
 /**
- * `port-forward` as client libraries ask for it, over a WebSocket: the ports stand in the URL, and each has one connection
- * and two channels, for its bytes and for what goes wrong. The first message of a channel is its port.
+ * `port-forward` over WebSocket channels, as used by client libraries. The URL lists the ports. Each port has one
+ * connection, a data channel and an error channel. The first message on a channel is its port number.
  */
 import type { Socket } from 'node:net'
 import { Readable } from 'node:stream'
@@ -17,7 +17,7 @@ export function failureOf(port: number, cause: unknown): string {
   return `error forwarding port ${port}: ${(cause as Error).message}`
 }
 
-/** What is wrong with the query, in a sentence; or the ports. */
+/** Returns the ports, or an error message. */
 export function portsIn(query: URLSearchParams): readonly number[] | string {
   const ports = query
     .getAll('ports')
@@ -27,7 +27,7 @@ export function portsIn(query: URLSearchParams): readonly number[] | string {
   return ports.every(isPort) ? ports : 'query parameter "ports" must be port numbers'
 }
 
-/** Settles when all connections have ended, or the client has gone. */
+/** Settles when all connections have closed or the client disconnects. */
 export async function forwardChannels(
   socket: WebSocket,
   ports: readonly number[],
@@ -64,7 +64,7 @@ async function carry(
   try {
     for (const one of [channel, channel + 1]) await send(socket, frame(one, name))
     const connection = await connect(port)
-    // What is sent to one that has just ended is lost, as on any wire.
+    // Data sent to a connection that has just closed is dropped.
     connection.on('error', () => undefined)
     input.once('close', () => connection.destroy())
     input.pipe(connection)

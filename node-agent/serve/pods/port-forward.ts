@@ -1,6 +1,6 @@
 /**
- * `port-forward`: for each connection that kubectl takes it opens two SPDY streams, one for the bytes and one for what goes
- * wrong. SPDY comes by itself or inside WebSocket messages. Client libraries do without it, see port-channels.ts.
+ * `port-forward` for kubectl, which opens a data stream and an error stream per connection. It uses SPDY, directly or
+ * tunneled through WebSocket. For client libraries, see port-channels.ts.
  */
 import type { IncomingMessage } from 'node:http'
 import type { Socket } from 'node:net'
@@ -15,7 +15,7 @@ import { failureOf, forwardChannels, isPort, PORT_CHANNELS, portsIn } from './po
 const PROTOCOL = 'portforward.k8s.io'
 const TUNNEL = `SPDY/3.1+${PROTOCOL}`
 
-/** Settles when the client has gone. */
+/** Settles when the client disconnects. */
 export async function forwardPorts(
   request: IncomingMessage,
   socket: Duplex,
@@ -53,7 +53,7 @@ async function transportOf(request: IncomingMessage, socket: Duplex, head: Buffe
     const { createWebSocketStream } = await import('ws')
     return createWebSocketStream(await openWebSocket(request, socket, head, TUNNEL))
   }
-  refuseUpgrade(socket, 400, `this needs one of the WebSocket protocols ${TUNNEL}, ${PORT_CHANNELS}`)
+  refuseUpgrade(socket, 400, `the request must use one of the WebSocket protocols ${TUNNEL}, ${PORT_CHANNELS}`)
   return undefined
 }
 
@@ -61,11 +61,11 @@ async function forward(data: SpdyStream, error: SpdyStream, connect: (port: numb
   error.resume()
   const port = Number(data.headers.get('port'))
   try {
-    if (!isPort(port)) throw new Error('there is no such port')
+    if (!isPort(port)) throw new Error('invalid port number')
     const socket = await connect(port)
     socket.allowHalfOpen = true
     await Promise.all([pipeline(data, socket), pipeline(socket, data)]).catch(() => {
-      // Either end may break; the other one learns it by the same.
+      // If either end fails, close both.
       socket.destroy()
       data.destroy()
     })

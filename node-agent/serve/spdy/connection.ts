@@ -1,7 +1,7 @@
 /**
- * The server's side of SPDY/3.1, as far as kubectl speaks it: older ones carry exec, attach and port-forward so, and all of
- * them put it into WebSocket messages for port-forward. Kubernetes' clients know no window of SPDY: who is slow holds up the
- * connection, and TCP tells the other end. A stream takes in a megabyte before it does.
+ * The server side of the SPDY/3.1 subset that kubectl uses: older versions for exec, attach and port-forward, and newer
+ * ones inside WebSocket for port-forward. Kubernetes clients do not implement SPDY flow control, so a slow stream
+ * blocks the connection through TCP backpressure once it has buffered 1 MiB.
  */
 import { Duplex } from 'node:stream'
 import { createHeaderReader, emptyBlock, type Headers } from './headers.ts'
@@ -20,16 +20,13 @@ export interface SpdyStream extends Duplex {
   readonly headers: Headers
 }
 
-/**
- * Settles when the transport has ended, for whatever reason, and all streams with it. `onStream` is told of each stream
- * that the client opens.
- */
+/** Calls `onStream` for each stream that the client opens. Settles when the transport and all streams have closed. */
 export async function acceptSpdy(transport: Duplex, onStream: (stream: SpdyStream) => void): Promise<void> {
   const connection = new Connection(transport, onStream)
   try {
     for await (const chunk of transport) await connection.take(chunk as Buffer)
   } catch {
-    // Broken by the network or by the client: the same end.
+    // Network and protocol errors both close the connection.
   } finally {
     connection.close()
     transport.destroy()
@@ -43,7 +40,7 @@ class Connection {
   readonly #headers = createHeaderReader()
   #hasReplied = false
   #waiting: Buffer = Buffer.alloc(0)
-  /** What is left of the data frame under way. */
+  /** The remainder of the current data frame. */
   #data: { readonly id: number; left: number; readonly isLast: boolean } | undefined
 
   constructor(transport: Duplex, onStream: (stream: SpdyStream) => void) {
@@ -61,7 +58,7 @@ class Connection {
     this.#waiting = bytes
   }
 
-  /** Data is passed on as it comes, however long its frame is. */
+  /** Streams the payload without waiting for the whole frame. */
   async #takeData(bytes: Buffer): Promise<number> {
     const { id, left, isLast } = this.#data ?? { id: 0, left: 0, isLast: false }
     const payload = bytes.subarray(0, left)
@@ -72,7 +69,7 @@ class Connection {
     return payload.length
   }
 
-  /** 0 where it is not whole yet. */
+  /** Returns the bytes consumed; 0 if the frame is incomplete. */
   async #takeFrame(bytes: Buffer): Promise<number> {
     if (bytes.length < HEAD_BYTES) return 0
     const length = bytes.readUIntBE(5, 3)
@@ -84,7 +81,8 @@ class Connection {
       else if (flags & FIN) this.#streams.get(id)?.receiveEnd()
       return HEAD_BYTES
     }
-    if (length > MAX_CONTROL_BYTES || bytes.readUInt16BE(0) !== CONTROL) throw new Error('this is not SPDY/3.1')
+    if (length > MAX_CONTROL_BYTES || bytes.readUInt16BE(0) !== CONTROL)
+      throw new Error('invalid SPDY/3.1 control frame')
     if (bytes.length < HEAD_BYTES + length) return 0
     await this.#control(bytes.readUInt16BE(2), flags, bytes.subarray(HEAD_BYTES, HEAD_BYTES + length))
     return HEAD_BYTES + length
@@ -113,7 +111,7 @@ class Connection {
 
   send(bytes: Buffer, sent?: (error?: Error | null) => void): void {
     if (this.#transport.writable) this.#transport.write(bytes, sent)
-    else sent?.(new Error('the connection has ended'))
+    else sent?.(new Error('the connection is closed'))
   }
 
   close(): void {
@@ -135,7 +133,7 @@ class Stream extends Duplex implements SpdyStream {
     this.#id = id
     this.headers = headers
     this.#connection = connection
-    // Told by 'close' to whoever is concerned.
+    // Consumers observe failures through 'close'.
     this.on('error', () => undefined)
   }
 
@@ -152,7 +150,7 @@ class Stream extends Duplex implements SpdyStream {
     if (!this.destroyed) this.push(null)
   }
 
-  /** The client has given it up. */
+  /** The client reset the stream or disconnected. */
   cut(): void {
     this.#isCut = true
     this.destroy()

@@ -1,7 +1,7 @@
-/** SPDY's header blocks: names and values, compressed with one dictionary and one history for the whole connection. */
+/** SPDY header blocks, which share one zlib dictionary and compression state per connection. */
 import { constants, createInflate } from 'node:zlib'
 
-/** The dictionary of SPDY/3: words, each after its length, and a run of text. */
+/** The SPDY/3 dictionary: length-prefixed words, followed by plain text. */
 const WORDS =
   'options head post put delete trace accept accept-charset accept-encoding accept-language accept-ranges age allow authorization cache-control connection content-base content-encoding content-language content-length content-location content-md5 content-range content-type date etag expect expires from host if-match if-modified-since if-none-match if-range if-unmodified-since last-modified location max-forwards pragma proxy-authenticate proxy-authorization range referer retry-after server te trailer transfer-encoding upgrade user-agent vary via warning www-authenticate method get status'
 const MORE_WORDS = ['200 OK', 'version', 'HTTP/1.1', 'url', 'public', 'set-cookie', 'keep-alive', 'origin']
@@ -22,7 +22,7 @@ function counted(word: string): Buffer {
 export type Headers = ReadonlyMap<string, string>
 
 export interface HeaderReader {
-  /** Every block must pass, in order: later ones refer to what earlier ones said. Rejects for what is no header block. */
+  /** Every block must be read, in order, because later blocks refer to earlier ones. Rejects for a malformed block. */
   read(block: Buffer): Promise<Headers>
   close(): void
 }
@@ -62,7 +62,7 @@ function parse(bytes: Buffer): Headers {
   }
   const text = (): string => {
     const length = number()
-    if (at + length > bytes.length) throw new Error('a SPDY header block ends too early')
+    if (at + length > bytes.length) throw new Error('a SPDY header block is truncated')
     at += length
     return bytes.toString('utf8', at - length, at)
   }
@@ -75,10 +75,10 @@ function parse(bytes: Buffer): Headers {
 }
 
 const ZLIB_BEGINS = [0x78, 0x01]
-/** A count of zero, as it is, and an empty piece, which makes the reader take note of it. */
+/** A stored deflate block with a header count of zero, followed by a sync flush. */
 const NOTHING = [0, 4, 0, 0xfb, 0xff, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff]
 
-/** A block without headers: the only one that is ever answered. Nothing is compressed in it, so it needs no history. */
+/** An empty header block, the only one that the server sends. It is uncompressed, so it needs no deflate state. */
 export function emptyBlock(isFirst: boolean): Buffer {
   return Buffer.from(isFirst ? [...ZLIB_BEGINS, ...NOTHING] : NOTHING)
 }

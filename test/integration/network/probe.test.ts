@@ -1,5 +1,5 @@
 // ci, deadline: 240 s
-/** The condition NetworkReady on two machines with real firewall rules: what the probe detects, and whom it blames. */
+/** The NetworkReady condition on two machines with real firewall rules: what the probe detects, and on which machine. */
 import * as assert from 'uvu/assert'
 import { Lease, NetworkPolicy } from '../../../crds/core/index.ts'
 import { MACHINE_LEASES } from '../../../crds/group.ts'
@@ -84,7 +84,7 @@ test('blocked DNS and blocked Service addresses are reported with the next step'
   await reports(m2, /^false ServiceUnreachable: .*allow forwarding to and from 10\.244\.2\.0\/24/)
 })
 
-test('a machine that lets only replies in finds that out itself, and its peer gets no reply', async () => {
+test('a machine that admits only replies detects that itself, and its peer gets no reply', async () => {
   const [m1, m2] = fleet.machines
   await block(m1, 'forward', 'iifname flannel.1 ct state new')
   await reports(m1, /^false InboundBlocked: /)

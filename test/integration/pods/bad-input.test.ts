@@ -1,5 +1,5 @@
 // deadline: 180 s
-/** Pods that would take all of a machine: each gets its bound or a reason, and the others go on. */
+/** Pods that would exhaust a machine are limited or report a reason, and other pods keep running. */
 import { readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
@@ -11,7 +11,7 @@ import { type SmallDisk, smallTmpfs } from '../../support/small-disk.ts'
 import { until } from '../../support/until.ts'
 
 moveToOwnNetwork()
-const test = suiteOf('pods that would take a whole machine', { needs: ['root', 'docker', 'namespaces', 'iproute2'] })
+const test = suiteOf('pods that would exhaust a machine', { needs: ['root', 'docker', 'namespaces', 'iproute2'] })
 const NAMESPACE = { namespace: 'default' }
 const STAYS = 'trap "exit 0" TERM; sleep 1000 & wait'
 const never = { restartPolicy: 'Never' as const }
@@ -45,7 +45,7 @@ const end = async (name: string, graceSeconds = 1) => {
   await machine.gone(name)
 }
 
-test('who logs without end keeps the last 50 MiB, which can be read', async () => {
+test('an endless log is capped at the last 50 MiB and stays readable', async () => {
   const line = 'x'.repeat(1_000)
   await machine.make('talks', { ...never, containers: [shell(`yes ${line} | head -c 80000000; echo last`)] })
   await machine.seen('talks', ({ status }) => status?.phase === 'Succeeded')
@@ -59,7 +59,7 @@ test('who logs without end keeps the last 50 MiB, which can be read', async () =
   await end('talks')
 })
 
-test('who forks without end stops at its limit, and can be ended', async () => {
+test('a fork bomb stops at the PID limit and can be terminated', async () => {
   const forks = 'until [ -e /go ]; do sleep 0.1; done; (while true; do sleep 1000 & done); exec sleep 1000'
   await machine.make('forks', { containers: [shell(forks)] })
   await machine.seen('forks', isReady)
@@ -75,13 +75,13 @@ test('who forks without end stops at its limit, and can be ended', async () => {
   await end('forks')
 })
 
-test('who does not listen is killed after the grace', async () => {
+test('a container that ignores SIGTERM is killed after the grace period', async () => {
   await machine.make('deaf', { containers: [shell('trap "" TERM; while true; do sleep 1; done')] })
   await machine.seen('deaf', isReady)
   await end('deaf')
 })
 
-test('a full disk is a reason of the new pod; the others are looked after; it starts once there is room', async () => {
+test('a new pod reports a full disk and starts once there is space, while other pods stay managed', async () => {
   const probe = { exec: { command: ['test', '-e', '/tmp/ready'] }, periodSeconds: 1, failureThreshold: 1 }
   await machine.make('probed', { containers: [shell(`touch /tmp/ready; ${STAYS}`, { readinessProbe: probe })] })
   await machine.seen('probed', isReady)

@@ -1,5 +1,5 @@
 // deadline: 240 s
-/** What containers find, case by case, as they tell it themselves: one engine, all pods at once. */
+/** Table-driven checks from inside containers. All pods run concurrently on one Docker engine. */
 import { mkdirSync, readdirSync, rmSync, symlinkSync } from 'node:fs'
 import { createServer } from 'node:net'
 import { join } from 'node:path'
@@ -17,7 +17,7 @@ import { COMMANDS, ENVIRONMENT } from './cases/environment.ts'
 import { VOLUMES } from './cases/volumes.ts'
 
 moveToOwnNetwork()
-const test = suiteOf('what containers find', { needs: ['root', 'docker', 'namespaces', 'iproute2'] })
+const test = suiteOf('the environment inside containers', { needs: ['root', 'docker', 'namespaces', 'iproute2'] })
 const NAMESPACE = { namespace: 'default' }
 const TABLES = {
   environment: ENVIRONMENT,
@@ -141,7 +141,7 @@ for (const [at, [promise, { is, change }]] of Object.entries(ENDS).entries())
     await comesTo(pod, is)
   })
 
-test('whatever they do, they go when they are deleted, and leave nothing', async () => {
+test('all pods can be deleted and leave nothing behind', async () => {
   const { admin, dockerd, dataDir } = machine
   const { items } = await admin.list(Pod, NAMESPACE)
   for (const { metadata } of items) await admin.delete(Pod, metadata.name, { ...NAMESPACE, graceSeconds: 1 })

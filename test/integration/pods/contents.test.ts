@@ -1,4 +1,4 @@
-/** What containers get: environment, files and logins, as the program in the container sees them. */
+/** The environment, volumes and registry credentials of containers, checked from the inside. */
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { KubeConfig } from '@kubernetes/client-node'
@@ -12,7 +12,7 @@ import { startProcess } from '../../support/process.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
 
-const test = suiteOf('what the containers of a pod get', { needs: ['root', 'docker', 'namespaces'] })
+const test = suiteOf('container environment, volumes and credentials', { needs: ['root', 'docker', 'namespaces'] })
 const IN_DEFAULT = { namespace: 'default' }
 
 let machine: PodMachine
@@ -72,7 +72,7 @@ test('the environment comes from values, objects and the pod itself', async () =
   assert.equal(said.split('\n'), ['one|one and $(FIRST) and $(NOBODY)|red|hunter2||500|red|10.96.0.1', status?.podIP])
 })
 
-test('a container waits for what is missing, says so, and starts once it is there', async () => {
+test('a container reports a missing object and starts once it exists', async () => {
   const env = [{ name: 'A', valueFrom: { configMapKeyRef: { name: 'late', key: 'a' } } }]
   await machine.make('waits', { containers: [container({ env })] })
   const pod = await machine.seen('waits', waiting)
@@ -87,7 +87,7 @@ test('a container waits for what is missing, says so, and starts once it is ther
   assert.is(await inside('waits', 'echo $A'), 'there')
 })
 
-test('files come from objects and follow them', async () => {
+test('volume files are built from objects and updated with them', async () => {
   const volumes = [
     { name: 'config', configMap: { name: 'settings', items: [{ key: 'color', path: 'a/color', mode: 0o600 }] } },
     { name: 'secret', secret: { secretName: 'login', defaultMode: 0o400 } },
@@ -106,7 +106,7 @@ test('files come from objects and follow them', async () => {
   await until(async () => (await now()) === 'bluechangedtier="web"red', { what: 'the new content', timeoutMs: 20_000 })
 })
 
-test('each container finds a token of its account, and whom to trust with it', async () => {
+test('each container gets a ServiceAccount token and the CA certificate', async () => {
   await run('token', { containers: [container()] })
   const folder = '/var/run/secrets/kubernetes.io/serviceaccount'
   const token = await inside('token', `cat ${folder}/token`)
@@ -141,7 +141,7 @@ test('an emptyDir is shared, outlives a container, and may be in memory with a l
   assert.match(await inside('empty', 'dd if=/dev/zero of=/memory/big bs=1k count=2000 2>&1'), /No space left/)
 })
 
-test('a hostPath is of the type that was asked for; subPath does not lead out of a volume', async () => {
+test('the type of a hostPath is checked, and a subPath cannot escape its volume', async () => {
   const path = join(machine.dataDir, 'host')
   const mounts = (type: string, more: object = {}): PodSpec => ({
     volumes: [{ name: 'v', hostPath: { path, type } }],
@@ -161,7 +161,7 @@ test('a hostPath is of the type that was asked for; subPath does not lead out of
   )
 })
 
-test('what cannot be mounted here is refused with the reason, as an Event too', async () => {
+test('a volume that cannot be mounted is reported in the status and as an Event', async () => {
   const volumes = [{ name: 'data', nfs: { server: 'files', path: '/' } }] as unknown as PodSpec['volumes']
   await machine.make('far', {
     volumes,
@@ -185,7 +185,7 @@ const REGISTRY = `require('node:http').createServer(({ headers: { authorization 
   answer.writeHead(authorization ? 404 : 401, { 'WWW-Authenticate': 'Basic realm="r"' }).end('{}')
 }).listen(5000, '127.0.0.1', () => console.log('ready'))`
 
-test("an image is asked for with the login of the pod's account", async () => {
+test("an image is pulled with the credentials of the pod's ServiceAccount", async () => {
   const { admin, dockerd } = machine
   const inNetwork = ['nsenter', `--net=/proc/${dockerd.pid}/ns/net`, '--']
   await using registry = await startProcess([...inNetwork, process.execPath, '-e', REGISTRY])
@@ -204,7 +204,7 @@ test("an image is asked for with the login of the pod's account", async () => {
   await machine.seen('pulls', (pod) => /^(ErrImagePull|ImagePullBackOff)$/.test(waiting(pod)?.reason ?? ''))
 })
 
-test('nothing is left of a pod that is gone', async () => {
+test('a deleted pod leaves nothing behind', async () => {
   const { admin, dockerd, dataDir } = machine
   const { items } = await admin.list(Pod, IN_DEFAULT)
   for (const { metadata } of items) await admin.delete(Pod, metadata.name, { ...IN_DEFAULT, graceSeconds: 1 })

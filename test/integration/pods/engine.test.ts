@@ -28,7 +28,7 @@ async function seen(id: string) {
   return (await dockerd.engine.containers()).find((one) => one.id === id)
 }
 
-test('the sandbox needs no registry, holds nothing but itself, and is made once', async () => {
+test('the sandbox image needs no registry, contains only its program, and is built once', async () => {
   const { engine } = dockerd
   const options = { name: 'sandbox', Image: SANDBOX_IMAGE, Labels: labels(''), HostConfig: { NetworkMode: 'none' } }
   const id = await engine.create(options)
@@ -45,7 +45,7 @@ test('the sandbox needs no registry, holds nothing but itself, and is made once'
   assert.is(await seen(id), undefined)
 })
 
-test('how a container ended is known', async () => {
+test('the exit state of a container is reported', async () => {
   const { engine } = dockerd
   const id = await engine.create(shell('ends', 'echo told; exit 3'))
   assert.is((await seen(id))?.state, 'created')
@@ -56,7 +56,7 @@ test('how a container ended is known', async () => {
   assert.ok(ended.startedAt)
 })
 
-test('containers can be looked at while one of them is started', async () => {
+test('containers can be listed while one is starting', async () => {
   const { engine } = dockerd
   const id = await engine.create(shell('starts', 'sleep 1000'))
   const first = await Promise.race([engine.start(id).then(() => 'started'), seen(id)])
@@ -79,7 +79,7 @@ test('a command in a container gives its output and its exit code', async () => 
   assert.instance(late, DeadlineError)
 })
 
-test('changes are told, commands in containers are none', async () => {
+test('state changes raise events, but execs do not', async () => {
   const { engine } = dockerd
   const stop = new AbortController()
   const told: number[] = []
@@ -106,7 +106,7 @@ test('an archive of docker save is loaded, with its names', async () => {
   assert.is(await engine.image('nobody:1'), undefined)
 })
 
-test('without Docker every call says so', async () => {
+test('every call fails with a clear error without Docker', async () => {
   const nobody = await openEngine('/nowhere/docker.sock')
   const error = await nobody.containers().catch((caught) => caught)
   assert.instance(error, EngineUnavailableError)

@@ -31,7 +31,7 @@ async function inContainer(name: string, ...command: string[]) {
   return machine.dockerd.engine.run(containerID.replace('docker://', ''), command, 10_000)
 }
 
-test('a pod is ready while its probe succeeds, and is not started anew for it', async () => {
+test('a pod is ready while its readiness probe succeeds, and is not restarted when it fails', async () => {
   const ports = [{ name: 'web', containerPort: 8080, protocol: 'TCP' as const }]
   const httpGet = { path: '/ready', port: 'web' }
   const server = shell('httpd -f -p 8080 -h /tmp', { ports, readinessProbe: { httpGet, ...OFTEN } })
@@ -46,7 +46,7 @@ test('a pod is ready while its probe succeeds, and is not started anew for it', 
   await untilTold('web', 'Unhealthy: Readiness probe failed: HTTP probe failed with statuscode: 404')
 })
 
-test('the startup probe goes first; a container that no longer lives is started anew', async () => {
+test('the startup probe runs first, and a failed liveness probe restarts the container', async () => {
   const exec = (...command: string[]) => ({ exec: { command }, ...OFTEN })
   const container = shell(`touch /tmp/alive; ${STAYS}`, {
     startupProbe: { ...exec('test', '-e', '/tmp/started'), failureThreshold: 1_000 },
@@ -65,7 +65,7 @@ test('the startup probe goes first; a container that no longer lives is started 
   assert.ok(events.includes('Killing: Container c failed liveness probe, will be restarted'), events.join('\n'))
 })
 
-test('a container that does not get through its startup probe is ended, with the grace of that probe', async () => {
+test('a failed startup probe stops the container with the grace period of the probe', async () => {
   const startupProbe = { exec: { command: ['false'] }, ...OFTEN, failureThreshold: 2, terminationGracePeriodSeconds: 1 }
   const deaf = shell('trap "" TERM; while true; do sleep 1; done', { startupProbe })
   await machine.make('never-up', { terminationGracePeriodSeconds: 3_600, containers: [deaf] })
@@ -74,7 +74,7 @@ test('a container that does not get through its startup probe is ended, with the
   await machine.admin.delete(Pod, 'never-up', { ...NAMESPACE, graceSeconds: 0 })
 })
 
-test('a program is asked for its health by gRPC', async () => {
+test('a gRPC probe checks the health service', async () => {
   using health = await startGrpcHealth()
   const probe = (service: string) => ({ readinessProbe: { grpc: { port: health.port, service }, ...OFTEN } })
   await machine.make('serves', { hostNetwork: true, containers: [shell(STAYS, probe(''))] })
@@ -84,7 +84,7 @@ test('a program is asked for its health by gRPC', async () => {
   assert.is(isReady(await machine.admin.get(Pod, 'tired', NAMESPACE)), false)
 })
 
-test('others may have a say in whether a pod is ready', async () => {
+test('readiness gates affect readiness', async () => {
   const gate = 'example.com/open'
   await machine.make('gated', { readinessGates: [{ conditionType: gate }], containers: [shell(STAYS)] })
   const ready = ({ status }: Pod) => status?.conditions?.find(({ type }) => type === 'Ready')
@@ -95,7 +95,7 @@ test('others may have a say in whether a pod is ready', async () => {
   await machine.seen('gated', isReady)
 })
 
-test('a sidecar is there before the others and after them', async () => {
+test('a sidecar starts before the app containers and stops after them', async () => {
   const ask = (path: string) => `wget -q -O - http://127.0.0.1:8080/${path}`
   const startupProbe = { tcpSocket: { port: 8080 }, ...OFTEN, failureThreshold: 100 }
   const side = { name: 'side', restartPolicy: 'Always', startupProbe }
@@ -115,14 +115,14 @@ test('a sidecar is there before the others and after them', async () => {
   assert.is(readFileSync(join(folder, 'last'), 'utf8'), 'still\n')
 })
 
-test('a port of the machine leads to the pod', async () => {
+test('a host port reaches the pod', async () => {
   const ports = [{ containerPort: 8080, hostPort: 18_080, protocol: 'TCP' }]
   await machine.make('port', { containers: [shell('echo hello > /www/x; exec httpd -f -p 8080 -h /www', { ports })] })
   const answer = () => fetch('http://127.0.0.1:18080/x').then((it) => it.text())
   assert.is(await until(answer, { what: 'an answer', timeoutMs: 20_000 }), 'hello\n')
 })
 
-test('hooks run after the start and before the end, within the grace', async () => {
+test('postStart runs after the start, and preStop within the grace period', async () => {
   const lifecycle = {
     postStart: { exec: { command: ['sh', '-c', 'while ! test -e /tmp/go; do sleep 0.1; done'] } },
     preStop: { exec: { command: ['sh', '-c', 'echo bye > /proc/1/fd/1; sleep 1000'] } },
@@ -141,7 +141,7 @@ test('hooks run after the start and before the end, within the grace', async () 
   )
 })
 
-test('a pod can be deleted while its first hook hangs', async () => {
+test('a pod can be deleted while its postStart hook hangs', async () => {
   const lifecycle = { postStart: { exec: { command: ['sleep', '1000'] } } }
   await machine.make('hangs', { containers: [shell(STAYS, { lifecycle })] })
   await machine.seen('hangs', (pod) => containerOf(pod)?.state?.running)
@@ -149,7 +149,7 @@ test('a pod can be deleted while its first hook hangs', async () => {
   await machine.gone('hangs')
 })
 
-test('a container whose first hook fails is ended, and says why', async () => {
+test('a failed postStart hook stops the container and is reported', async () => {
   const lifecycle = { postStart: { exec: { command: ['sh', '-c', 'echo no luck; exit 3'] } } }
   await machine.make('unhooked', { containers: [shell(STAYS, { lifecycle })] })
   const { status } = await machine.seen('unhooked', (pod) => containerOf(pod)?.state?.waiting?.message)
@@ -159,7 +159,7 @@ test('a container whose first hook fails is ended, and says why', async () => {
   })
 })
 
-test('whoever has no patience is not kept waiting', async () => {
+test('a second deletion shortens the grace period', async () => {
   const lifecycle = { preStop: { sleep: { seconds: 1_000 } } }
   await machine.make('long', { terminationGracePeriodSeconds: 3_600, containers: [shell(STAYS, { lifecycle })] })
   await machine.seen('long', isReady)
@@ -171,7 +171,7 @@ test('whoever has no patience is not kept waiting', async () => {
   await machine.gone('long')
 })
 
-test('a container says why it ended, in its last words or in its last lines', async () => {
+test('the termination message comes from the termination log or the last log lines', async () => {
   const never = { restartPolicy: 'Never' as const }
   await machine.make('says', { ...never, containers: [shell('echo no room > /dev/termination-log; exit 3')] })
   const policy = { terminationMessagePolicy: 'FallbackToLogsOnError' }
@@ -185,7 +185,7 @@ test('a container says why it ended, in its last words or in its last lines', as
   assert.equal((await wordsOf('logs'))?.split('\n').toSorted(), ['', 'first', 'no key'])
 })
 
-test('what takes more memory than it may is ended, and nothing else', async () => {
+test('only the container that exceeds its memory limit is killed', async () => {
   const limits = { memory: '16Mi' }
   const greedy = shell('x=0123456789abcdef; while true; do x=$x$x; done', { resources: { limits } })
   await machine.make('greedy', { restartPolicy: 'Never', containers: [greedy] })

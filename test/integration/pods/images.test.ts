@@ -1,4 +1,4 @@
-/** How images come to a machine, and which of them go when its disk is full. */
+/** Image pulls, and image garbage collection on a full disk. */
 import pino from 'pino'
 import * as assert from 'uvu/assert'
 import { Pod } from '../../../crds/core/index.ts'
@@ -29,7 +29,7 @@ const told = (name: string, event: string) =>
   until(async () => (await machine.events(name)).some((one) => one.startsWith(event)), { what: `${name}: ${event}` })
 const waits = (image: string) => ({ containers: [{ name: 'c', image: `${registry.host}/${image}` }] as never })
 
-test('a full disk costs the images that pods had pulled and no longer use, and no others', async () => {
+test('a full disk removes only unused images that were pulled for pods', async () => {
   const { engine } = machine.dockerd
   const [ours, theirs] = [`${registry.host}/ours:1`, `${registry.host}/theirs:1`]
   await engine.pull(theirs, undefined, new AbortController().signal)
@@ -48,7 +48,7 @@ test('a full disk costs the images that pods had pulled and no longer use, and n
   assert.ok(await engine.image(BUSYBOX))
 })
 
-test('an image that its registry does not have is told, and tried again later and later', async () => {
+test('an image missing from its registry is reported and retried with backoff', async () => {
   await machine.make('missing', waits('missing:1'))
   const waitingFor = (reason: string) =>
     machine.seen('missing', ({ status }) => status?.containerStatuses?.[0]?.state?.waiting?.reason === reason)
@@ -56,7 +56,7 @@ test('an image that its registry does not have is told, and tried again later an
   await told('missing', 'BackOff: Back-off pulling image')
 })
 
-test('a registry that says nothing holds up its own pod alone, which can be deleted', async () => {
+test('an unresponsive registry blocks only its own pod, which can still be deleted', async () => {
   await machine.make('waits', waits('silent:1'))
   await told('waits', 'Pulling')
   await machine.make('other', { containers: [shell('exec sleep 1000')] })

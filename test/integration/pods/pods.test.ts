@@ -66,7 +66,7 @@ function seen(name: string, holds: (pod: Pod) => unknown): Promise<Pod> {
 const isReady = ({ status }: Pod) =>
   status?.conditions?.some(({ type, status }) => type === 'Ready' && status === 'True')
 
-test('the first pods of a machine come together, and none waits for another', async () => {
+test('the first pods of a machine start concurrently', async () => {
   const names = ['first', 'second', 'third']
   await Promise.all(names.map((name) => makePod(name, { restartPolicy: 'Never', containers: [shell('exit 0')] })))
   for (const name of names) await seen(name, ({ status }) => status?.phase === 'Succeeded')
@@ -96,14 +96,14 @@ test('a pod runs, has an address, and is gone when it is deleted', async () => {
   assert.equal(await dockerd.engine.containers(), [])
 })
 
-test('nothing is left of the last pod, even when it is deleted without any grace', async () => {
+test('the last pod leaves nothing behind, even when it is force-deleted', async () => {
   await makePod('last', { containers: [shell('sleep 1000')], terminationGracePeriodSeconds: 0 })
   await seen('last', isReady)
   await admin.delete(Pod, 'last', NAMESPACE)
   await until(async () => (await dockerd.engine.containers()).length === 0, { what: 'it goes', timeoutMs: 20_000 })
 })
 
-test('a pod that ends says how', async () => {
+test('a finished pod reports its exit', async () => {
   await makePod('good', { restartPolicy: 'Never', containers: [shell('exit 0')] })
   await makePod('bad', { restartPolicy: 'Never', containers: [shell('exit 3')] })
   assert.is(
@@ -118,7 +118,7 @@ test('a pod that ends says how', async () => {
   )
 })
 
-test('init containers go first, in order', async () => {
+test('init containers run first, in order', async () => {
   const init = ['one', 'two'].map((name) => shell('true', { name }))
   await makePod('init', { initContainers: init, containers: [shell('sleep 1000')] })
   const { status } = await seen('init', isReady)
@@ -131,7 +131,7 @@ test('init containers go first, in order', async () => {
   )
 })
 
-test('what falls over is started again, the second time after a pause', async () => {
+test('a crashed container is restarted, the second time after a backoff', async () => {
   await makePod('falls', { containers: [shell('exit 1')] })
   const { status } = await seen(
     'falls',
@@ -141,7 +141,7 @@ test('what falls over is started again, the second time after a pause', async ()
   assert.is(status?.containerStatuses?.[0]?.lastState?.terminated?.exitCode, 1)
 })
 
-test('an image that is nowhere is told', async () => {
+test('a missing image is reported', async () => {
   await makePod('nowhere', { containers: [shell('true', { image: 'nobody/nothing:1', imagePullPolicy: 'Never' })] })
   const { status } = await seen('nowhere', ({ status }) => status?.containerStatuses?.[0]?.state?.waiting?.message)
   assert.is(status?.containerStatuses?.[0]?.state?.waiting?.reason, 'ErrImageNeverPull')

@@ -1,4 +1,4 @@
-/** Pods that a machine runs from its own files: the real agent with a real Docker engine, before and after a server comes. */
+/** Static pods with the real agent and Docker, before and after an API server is available. */
 import { mkdirSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { KubeConfig } from '@kubernetes/client-node'
@@ -19,7 +19,7 @@ import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
 const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
-const test = suiteOf('pods of files', { needs: ['root', 'docker', 'namespaces'] })
+const test = suiteOf('static pods', { needs: ['root', 'docker', 'namespaces'] })
 const [kubectl] = await kubectls()
 const IN_DEFAULT = { namespace: 'default' }
 const dataDir = tempDir()
@@ -101,7 +101,7 @@ test('a pod runs without any server', async () => {
   first = await container()
 })
 
-test('a server that comes shows it, and kubectl reaches into it', async () => {
+test('a mirror pod appears once a server is available, and kubectl can reach into it', async () => {
   server = await startApiServer({ ...options, listen: new URL(server.url).host })
   admin = connect({ kubeconfigPath: server.kubeconfigPath })
   const { metadata, spec } = await mirror(isReady)
@@ -116,7 +116,7 @@ test('a server that comes shows it, and kubectl reaches into it', async () => {
   assert.match(await ask('drain', 'm1'), /node\/m1 (?:drained|evicted)/)
 })
 
-test('neither its deletion nor a new agent changes anything on the machine', async () => {
+test('neither deleting the mirror pod nor restarting the agent affects the pod', async () => {
   const before = await mirror(isReady)
   await admin.delete(Pod, 'web-m1', IN_DEFAULT)
   const after = await mirror((pod) => pod.metadata.uid !== before.metadata.uid && isReady(pod))
@@ -128,7 +128,7 @@ test('neither its deletion nor a new agent changes anything on the machine', asy
   assert.is((await container()).id, first.id)
 })
 
-test('another spec is another pod, and without its file nothing is left', async () => {
+test('a changed manifest replaces the pod, and a removed one leaves nothing behind', async () => {
   save('trap "exit 0" TERM; sleep 2000 & wait')
   const second = await container(({ id }) => id !== first.id)
   await mirror((pod) => pod.status?.containerStatuses?.[0]?.containerID === `docker://${second.id}`)
@@ -139,7 +139,7 @@ test('another spec is another pod, and without its file nothing is left', async 
   await until(areNone, { what: 'its containers go', timeoutMs: 40_000 })
 })
 
-test('a pod that was placed here starts again without a server', async () => {
+test('a scheduled pod restarts without a server', async () => {
   const plain = { name: 'c', image: BUSYBOX, command: ['sleep', '1000'] } as Pod['spec']['containers'][number]
   const spec = { nodeName: 'm1', hostNetwork: true, automountServiceAccountToken: false, containers: [plain] }
   await admin.create(Pod, { metadata: { name: 'plain' }, spec: spec as Pod['spec'] }, IN_DEFAULT)

@@ -1,5 +1,5 @@
 // deadline: 240 s
-/** What kubectl does inside of pods, old ones by SPDY and new ones by WebSocket, with a real Docker engine. */
+/** kubectl's streaming commands against real Docker: older versions over SPDY, newer ones over WebSocket. */
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { createWriteStream, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
@@ -24,7 +24,7 @@ import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 import { runCommand } from '../cli/run.ts'
 
-const test = suiteOf('kubectl reaches into pods', { needs: ['root', 'docker', 'namespaces'] })
+const test = suiteOf('kubectl streams to pods', { needs: ['root', 'docker', 'namespaces'] })
 const clients = await kubectls()
 const NAMESPACE = { namespace: 'default' }
 let machine: PodMachine
@@ -102,7 +102,7 @@ const COMMANDS: Readonly<Record<string, Row>> = {
   'exec web -c side -- nothing': { code: 126, stdout: /"nothing": executable file not found/ },
 }
 
-test('logs --previous of a container that falls again and again, and is replaced meanwhile', async () => {
+test('logs --previous works while a crash-looping container is replaced', async () => {
   const options = { kubeconfig: machine.server.kubeconfigPath }
   const previous = async () => (await clients[0]?.run(['logs', 'falls', '--previous'], options))?.stdout
   await until(async () => (await previous()) === 'again\n', { what: 'what it said before', timeoutMs: 20_000 })
@@ -123,7 +123,7 @@ for (const { path, version, run, start } of clients) {
       assert.match(ended.stderr, stderr)
     })
 
-  test(`${version}: cp there and back`, async () => {
+  test(`${version}: cp copies in both directions`, async () => {
     const dir = tempDir()
     const bytes = randomBytes(3_000_000)
     writeFileSync(join(dir, 'there'), bytes)
@@ -136,7 +136,7 @@ for (const { path, version, run, start } of clients) {
     assert.ok(readFileSync(join(dir, 'back/file')).equals(bytes))
   })
 
-  test(`${version}: run -i --rm ends as its command did`, async () => {
+  test(`${version}: run -i --rm exits with the code of its command`, async () => {
     const overrides = JSON.stringify({ spec: { nodeName: 'm1' } })
     const words = ['run', '-i', '--rm', '--restart=Never', 'once', `--image=${BUSYBOX}`, `--overrides=${overrides}`]
     const ended = await kubectl([...words, '--', 'sh'], { input: 'echo hello; exit 3' })
@@ -144,7 +144,7 @@ for (const { path, version, run, start } of clients) {
     assert.match(ended.stdout, /^hello$/m)
   })
 
-  test(`${version}: a terminal is as large as the client's`, async () => {
+  test(`${version}: the terminal has the client's size`, async () => {
     const script = 'until stty size | grep -v "^0 0"; do sleep 0.05; done'
     const line = `exec web -c side -it -- sh -c '${script}'`
     const command = `stty rows 33 cols 99; ${path} --kubeconfig ${machine.server.kubeconfigPath} ${line}`
@@ -152,7 +152,7 @@ for (const { path, version, run, start } of clients) {
     assert.match(stdout, /^33 99\r?$/m)
   })
 
-  test(`${version}: port-forward reaches what listens on localhost alone`, async () => {
+  test(`${version}: port-forward reaches a listener on localhost`, async () => {
     await using forward = await start(['port-forward', 'pod/web', ':8080', ':9'], {
       kubeconfig: machine.server.kubeconfigPath,
     })
@@ -167,7 +167,7 @@ for (const { path, version, run, start } of clients) {
     await forward.waitForLine(/error forwarding port 9: connect ECONNREFUSED/)
   })
 
-  test(`${version}: top tells what pods and machines use`, async () => {
+  test(`${version}: top reports the usage of pods and machines`, async () => {
     const rows = async (...words: readonly string[]) => {
       const { stdout, stderr } = await kubectl(['top', ...words, '--no-headers'])
       return [stderr, ...stdout.trimEnd().split('\n')].filter(Boolean).map((row) => row.split(/ +/))
@@ -189,7 +189,7 @@ for (const { path, version, run, start } of clients) {
     assert.match((await rows('nodes')).join('\n'), /^m1,\d+m,\d+%,\d+Mi,\d+%$/)
   })
 
-  test(`${version}: a command ends with its client`, async () => {
+  test(`${version}: a command is killed when its client disconnects`, async () => {
     const seconds = `12${version.slice(2)}`
     const running = await start(['exec', 'web', '-c', 'side', '--', 'sleep', seconds], {
       kubeconfig: machine.server.kubeconfigPath,
@@ -234,7 +234,7 @@ for (const { run } of clients.filter(({ version }) => version === '1.32')) {
     assert.match(await debug(LOOK, 'web', '-c', 'looks', '--target=side'), SEEN)
   })
 
-  test('debug looks at a copy of a pod', async () => {
+  test('debug runs in a copy of a pod', async () => {
     assert.match(await debug('echo up', 'falls', '--copy-to=copy', '--same-node', '-c', 'c'), /^up$/m)
   })
 }
@@ -254,7 +254,7 @@ test('a log is followed until its container ends', async () => {
   assert.is((await following.exited).code, 0)
 })
 
-test('attach speaks with the first process of a container', async () => {
+test('attach connects to the main process of a container', async () => {
   const [client] = clients
   assert.ok(client)
   const ended = await client.run(['attach', '-i', 'talks'], {
@@ -265,7 +265,7 @@ test('attach speaks with the first process of a container', async () => {
   assert.match(ended.stdout, /^got hello$/m)
 })
 
-test('flotilla image load brings the images of an archive', async () => {
+test('flotilla image load imports the images of an archive', async () => {
   const { docker } = machine.dockerd.engine
   const file = join(tempDir(), 'image.tar')
   await docker.getImage(BUSYBOX).tag({ repo: 'brought', tag: '1' })

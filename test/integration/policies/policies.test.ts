@@ -1,5 +1,5 @@
 // deadline: 120 s
-/** NetworkPolicies between two machines, over the real table in the real kernel: who still gets through. */
+/** NetworkPolicy enforcement between two machines, with real nftables. */
 import * as assert from 'uvu/assert'
 import { EndpointSlice, Namespace, NetworkPolicy, Pod, Service } from '../../../crds/core/index.ts'
 import { Unit } from '../../../crds/unit.ts'
@@ -101,13 +101,13 @@ const everybody = { podSelector: {} }
 /** Those of the manuals among them, word by word. */
 const CASES: readonly (readonly [what: string, specs: readonly Spec[], passing: string, refused: string])[] = [
   [
-    'deny all that comes in',
+    'deny all ingress',
     [{ ...everybody, policyTypes: ['Ingress'] }],
     'web>unit:7000 far>spy m1>web web>web',
     'web>db far>web spy>web far>web/udp web>db/udp web>far web>service:80 outside>web m2>web',
   ],
   [
-    'deny all that goes out',
+    'deny all egress',
     [{ ...everybody, policyTypes: ['Egress'] }],
     'spy>web m1>web outside>web web>m1:53',
     'web>db web>far far>web web>unit:7000 web>service:80 far>web/udp',
@@ -135,13 +135,13 @@ const CASES: readonly (readonly [what: string, specs: readonly Spec[], passing: 
     'far>web db>web spy>web/udp',
   ],
   [
-    'allow a block without a part of it',
+    'allow an ipBlock with an exception',
     [{ ...select('web'), ingress: [{ from: [{ ipBlock: { cidr: '10.244.0.0/16', except: ['10.244.2.3/32'] } }] }] }],
     'far>web db>web far>web/udp',
     'spy>web spy>web/udp outside>web',
   ],
   [
-    'allow names only, and an app by the name of its port',
+    'allow only DNS, and an app by its named port',
     [
       {
         ...select('web'),
@@ -156,7 +156,7 @@ const CASES: readonly (readonly [what: string, specs: readonly Spec[], passing: 
     'web>db web>far/udp web>spy web>unit:7000',
   ],
   [
-    'a unit as a peer stands for its machine',
+    'a unit as a peer has the addresses of its machine',
     [
       {
         ...select('web'),
@@ -170,7 +170,7 @@ const CASES: readonly (readonly [what: string, specs: readonly Spec[], passing: 
   ],
 ]
 
-test('each policy lets through whom it allows, over TCP and UDP, and refuses all others at once', async () => {
+test('each policy admits the allowed peers over TCP and UDP, and rejects all others immediately', async () => {
   const content = '[Service]\nExecStart=/bin/true'
   await fleet.admin.create(Unit, { metadata: { name: 'unit.service', labels: { app: 'unit' } }, spec: { content } })
   const body = { status: { machineName: 'm2', currentState: 'launched' as const } }
@@ -194,7 +194,7 @@ test('without a policy there is no table', async () => {
     await until(async () => !(await tables(machine)).includes('flotilla-policies'), { what: 'it has gone' })
 })
 
-test('what is open goes on when a policy comes, when its agent starts anew and when somebody deletes the rules', async () => {
+test('open connections survive a new policy, an agent restart and deletion of the rules', async () => {
   const [m1] = fleet.machines
   const talk = await fleet.talk(spots.far as Spot, 'tcp', ADDRESSES.web ?? '', PORT)
   await fleet.admin.create(NetworkPolicy, { metadata: { name: 'deny' }, spec: everybody }, IN)
@@ -214,7 +214,7 @@ test('what is open goes on when a policy comes, when its agent starts anew and w
   await talk.stop('SIGKILL')
 })
 
-test('a machine that boots without a server refuses whom it refused before', async () => {
+test('a machine that boots without a server enforces its previous policies', async () => {
   const [m1] = fleet.machines
   await m1.stopAgent()
   await fleet.stopServer()

@@ -1,4 +1,4 @@
-/** Addresses and node ports of Services: no two have the same, whoever gives them out and whatever was stored before. */
+/** Cluster IPs and node ports are unique, across servers and with data from earlier releases. */
 
 import pino from 'pino'
 import { suite } from 'uvu'
@@ -41,7 +41,7 @@ const why = (error: unknown) => (error instanceof Error ? error.message : String
 
 const one = suite('addresses of Services')
 
-one('what an earlier release stored is given an address at the next start, and keeps the one it named', async () => {
+one('a Service from an earlier release gets an address at the next start, or keeps the one it requested', async () => {
   const dataDir = tempDir()
   const wanted = '10.96.4.4'
   {
@@ -79,7 +79,7 @@ one('what an earlier release stored is given an address at the next start, and k
   assert.match(await third.then(() => 'created', why), 'already allocated')
 })
 
-one('a port that a pod or a unit has on its machine is no node port', async () => {
+one('a host port of a pod or unit is not allocated as a node port', async () => {
   await using running = await start({ dataDir: tempDir(), store: 'memory' })
   const { admin } = running
   const container = { name: 'a', image: 'a:1', ports: [{ containerPort: 80, hostPort: 30_080 }] }
@@ -111,7 +111,7 @@ two.after(async () => {
   await etcd?.[Symbol.asyncDispose]()
 })
 
-two('who wants the same address or port at the same time: one has it, and the others are told', async () => {
+two('of concurrent requests for one address or port, one succeeds and the others get an error', async () => {
   const spec = { type: 'NodePort', clusterIP: '10.96.5.5', ports: [{ port: 80, nodePort: 30_500 }] }
   const wishes = Array.from({ length: 8 }, (_, at) => at)
   const answers = await Promise.all(
@@ -121,7 +121,7 @@ two('who wants the same address or port at the same time: one has it, and the ot
   for (const answer of answers) assert.match(answer, /^created$|provided IP is already allocated/)
 })
 
-two('all that is given out at once differs, and what is deleted is free again', async () => {
+two('concurrent allocations are distinct, and deletion frees them', async () => {
   const spec = { type: 'NodePort', ports }
   const made = await Promise.all(
     Array.from({ length: 60 }, (_, at) => create((servers[at % 2] as Running).admin, `many-${at}`, spec)),

@@ -1,4 +1,4 @@
-/** What is behind Services, as the controllers write it: with machines that run every pod at once, and units by their word. */
+/** The endpoints that the controllers write for Services, with simulated machines. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Deployment, EndpointSlice, Endpoints, Pod, Service } from '../../../crds/core/index.ts'
@@ -51,7 +51,7 @@ async function readyOf(name: string): Promise<string[]> {
 const readyAre = (name: string, count: number) =>
   until(async () => (await readyOf(name)).length === count, { what: `${count} ready endpoints of ${name}` })
 
-test('ready pods are behind their Service, by the port that they name, in slices and in Endpoints', async () => {
+test('ready pods are listed in EndpointSlices and Endpoints, with named ports resolved', async () => {
   await run('web', 3)
   await serve('web', { ports: [{ port: 80, targetPort: 'http' }] })
   await readyAre('web', 3)
@@ -62,7 +62,7 @@ test('ready pods are behind their Service, by the port that they name, in slices
   assert.is(classic.subsets?.[0]?.addresses?.length, 3)
 })
 
-test('a pod that is not ready any more is in its slice, but not for new callers', async () => {
+test('an unready pod stays in its slice, marked as not ready', async () => {
   const [name = ''] = await readyOf('web')
   const status = { conditions: [{ type: 'Ready', status: 'False' }] }
   await admin.patch(Pod, name, { ...IN, type: 'merge', subresource: 'status', body: { status } })
@@ -80,7 +80,7 @@ test('a pod that is not ready any more is in its slice, but not for new callers'
   assert.is(subsets[0]?.addresses?.length, 2)
 })
 
-test('a unit is behind the Service that selects it, at the address of its machine', async () => {
+test('a selected unit is an endpoint at the address of its machine', async () => {
   await bringUp(admin, 'm1', {})
   await admin.create(Subnet, {
     metadata: { name: '10.244.7.0-24' },
@@ -112,7 +112,7 @@ test('a unit is behind the Service that selects it, at the address of its machin
   await readyAre('old', 0)
 })
 
-test('what a user wrote for a Service without a selector stays, and is mirrored', async () => {
+test("the user's endpoints of a Service without a selector are kept and mirrored", async () => {
   await serve('outside', { selector: undefined })
   const subsets = [{ addresses: [{ ip: '192.0.2.7' }], ports: [{ port: 5432, protocol: 'TCP' }] }]
   await admin.create(Endpoints, { metadata: { name: 'outside' }, subsets }, IN)
@@ -121,7 +121,7 @@ test('what a user wrote for a Service without a selector stays, and is mirrored'
   assert.equal((await admin.get(Endpoints, 'outside', IN)).subsets, subsets)
 })
 
-test('a load balancer is reached at the machines, and a slice that somebody deletes comes back', async () => {
+test('a LoadBalancer gets the addresses of the machines, and a deleted slice is recreated', async () => {
   await admin.patch(Service, 'web', { ...IN, type: 'merge', body: { spec: { type: 'LoadBalancer' } } })
   const body = { status: { addresses: [{ type: 'InternalIP', address: '192.0.2.1' }] } }
   await bringUp(admin, 'm2', {})
@@ -133,7 +133,7 @@ test('a load balancer is reached at the machines, and a slice that somebody dele
   await readyAre('web', 2)
 })
 
-test('a Service that is made anew has its endpoints at once, and nothing of the one before', async () => {
+test('a recreated Service gets its endpoints immediately, and none from its predecessor', async () => {
   await admin.delete(Service, 'web', IN)
   const { metadata } = await serve('web', { ports: [{ port: 80, targetPort: 'http' }] })
   await until(

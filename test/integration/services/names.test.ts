@@ -1,4 +1,4 @@
-/** Names as a machine resolves them, over UDP and TCP and with other name servers beside it. */
+/** A machine's DNS server, over UDP and TCP and with upstream servers. */
 import { createSocket } from 'node:dgram'
 import { Resolver } from 'node:dns/promises'
 import { once } from 'node:events'
@@ -20,7 +20,7 @@ import { until } from '../../support/until.ts'
 
 moveToOwnNetwork()
 
-const test = suiteOf('a machine resolves names', { needs: [...NAMESPACES_NEED, 'kubectl'] })
+const test = suiteOf('the DNS server of a machine', { needs: [...NAMESPACES_NEED, 'kubectl'] })
 const ADDRESS = '10.96.0.53'
 const WEB = 'web.default.svc.cluster.local'
 /** One that answers, one that nobody is at, one that asks the machine in turn. */
@@ -129,7 +129,7 @@ test.after(async () => {
 const EDNS = { type: 'OPT', name: '.', udpPayloadSize: 1_232, flags: 0, options: [] } as unknown as dnsPacket.Answer
 const flags = dnsPacket.RECURSION_DESIRED
 
-test('it answers each C library and runtime as these ask', async () => {
+test('the server answers the queries of each C library and runtime', async () => {
   const both = (name: string, more: dnsPacket.Packet = {}) => [
     { id: 1, flags, questions: [{ name, type: 'A' as const }], ...more },
     { id: 2, flags, questions: [{ name, type: 'AAAA' as const }], ...more },
@@ -169,14 +169,14 @@ const ASKERS: Readonly<Record<string, readonly [argvFor: (name: string) => reado
 const NAMES = { web: '10.96.1.1', 'web.default.svc': '10.96.1.1', 'mirror.example.com': '192.0.2.7', nobody: '' }
 
 for (const [asker, [argvFor, ways]] of Object.entries(ASKERS))
-  test(`${asker} finds names by its search list, in all the ways in which it may ask`, async () => {
+  test(`${asker} resolves names through its search list, in every query mode`, async () => {
     for (const options of ways) {
       const seen = Object.keys(NAMES).map(async (name) => [name, await found(argvFor(name), options)])
       assert.equal(Object.fromEntries(await Promise.all(seen)), NAMES, options)
     }
   })
 
-test('several questions come in by one connection', async () => {
+test('one connection carries several queries', async () => {
   const client = connect(53, ADDRESS)
   const question = (id: number) =>
     framed(dnsPacket.encode({ type: 'query', id, flags, questions: [{ name: WEB, type: 'A' }] }))
@@ -190,7 +190,7 @@ test('several questions come in by one connection', async () => {
   assert.equal(packets.map(shown), ['1 0 10.96.1.1', '2 0 10.96.1.1'])
 })
 
-test('others are asked for what it does not know, once, and never for a name without a dot', async () => {
+test('unknown names are forwarded once, and single-label names never', async () => {
   heard.length = 0
   assert.equal(await resolver.resolve4('www.example.com'), ['192.0.2.7'])
   assert.equal(await resolver.resolve4('www.example.com'), ['192.0.2.7'])
@@ -205,7 +205,7 @@ test('others are asked for what it does not know, once, and never for a name wit
   )
 })
 
-test('it goes on without the agent, and the next agent tells it more', async () => {
+test('the server runs without the agent, and the next agent updates its records', async () => {
   agent.stopping.abort()
   await agent.names.end(false)
   assert.equal(await resolver.resolve4(WEB), ['10.96.1.1'])
@@ -226,16 +226,16 @@ async function told(isReady: boolean | undefined, message: RegExp): Promise<void
 }
 let count = 0
 
-test('a server that asks this machine in turn is passed over, and its users are told', async () => {
+test('an upstream server that forwards back to this machine is skipped and reported', async () => {
   assert.is(state, undefined)
   await writeFile(resolvConf, `nameserver ${ADDRESS}\nnameserver ${LOOPING}\nnameserver ${GOOD}\n`)
   const isProbed = async () => (await resolver.resolve4(`n${count++}.example.com`)) && rounds > 0
   await until(isProbed, { what: 'it has read the file anew', timeoutMs: 10_000 })
   assert.equal(await resolver.resolve4('last.example.com'), ['192.0.2.7'])
   assert.is(rounds, 1)
-  await told(true, /^127\.0\.0\.4 in \S+ leads back to this machine, and is passed over$/)
+  await told(true, /^127\.0\.0\.4 in \S+ forwards back to this machine, and is skipped$/)
   await writeFile(resolvConf, `nameserver ${LOOPING}\n`)
-  await told(false, /^names outside the fleet are not resolved: 127\.0\.0\.4 in /)
+  await told(false, /^external names cannot be resolved: 127\.0\.0\.4 in /)
   await writeFile(resolvConf, `nameserver ${ADDRESS}\nnameserver ${GOOD}\n`)
   await told(undefined, /^$/)
 })

@@ -1,5 +1,5 @@
 // deadline: 120 s
-/** Connections to Services between two machines, over the real table in the real kernel: who is reached, and who is not. */
+/** Connections to Services between two machines, with real nftables. */
 import * as assert from 'uvu/assert'
 import { EndpointSlice, Service } from '../../../crds/core/index.ts'
 import { Subnet } from '../../../crds/subnet.ts'
@@ -180,7 +180,7 @@ const [M1, M2] = ['10.77.0.11', '10.77.0.12']
 
 /** Who calls what, who answers, and whom that one sees. */
 const CALLS: Readonly<Record<string, readonly (readonly [Caller, string, number, RegExp, 'udp'?])[]>> = {
-  'a ClusterIP is reached from everywhere, and containers are seen as who they are': [
+  'a ClusterIP is reachable from everywhere and preserves pod source addresses': [
     ['one', '10.96.1.1', 80, /^10\.244\.2\.2 10\.244\.1\.2$/],
     ['far', '10.96.1.2', 80, /^10\.244\.1\.3 10\.244\.2\.2$/],
     ['m1', '10.96.1.1', 80, /^10\.244\.2\.2 /],
@@ -189,11 +189,11 @@ const CALLS: Readonly<Record<string, readonly (readonly [Caller, string, number,
     ['one', '10.96.1.1', 53, /^10\.244\.2\.2 10\.244\.1\.2$/, 'udp'],
     ['m1', '10.96.1.1', 53, /^10\.244\.2\.2 /, 'udp'],
   ],
-  'a container reaches one beside it, and itself': [
+  'a pod reaches a pod on the same machine, and itself': [
     ['one', '10.96.1.2', 80, /^10\.244\.1\.3 10\.244\.1\.2$/],
     ['one', '10.96.1.3', 80, /^10\.244\.1\.2 /],
   ],
-  'where nobody serves, callers are refused at once': [
+  'a Service without endpoints refuses connections immediately': [
     ['one', '10.96.1.4', 80, /^refused$/],
     ['m1', '10.96.1.4', 80, /^refused$/],
     ['outside', '10.96.1.4', 80, /^refused$/],
@@ -205,7 +205,7 @@ const CALLS: Readonly<Record<string, readonly (readonly [Caller, string, number,
     ['outside', M1, 30_004, /^refused$/],
     ['one', '10.96.1.11', 80, /^refused$/],
   ],
-  'a node port, an external address and a balanced port are reached on every machine': [
+  'node ports, external IPs and load balancer ports are reachable on every machine': [
     ...(['one', 'far', 'm1', 'm2', 'outside'] as const).flatMap((caller) => [
       [caller, M1, 30_005, /^10\.244\.2\.2 /] as const,
       [caller, M2, 30_005, /^10\.244\.2\.2 /] as const,
@@ -213,21 +213,22 @@ const CALLS: Readonly<Record<string, readonly (readonly [Caller, string, number,
       [caller, EXTERNAL, 80, /^10\.244\.2\.2 /] as const,
     ]),
   ],
-  'externalTrafficPolicy Local shows the client, and machines without an endpoint refuse, but not those inside': [
-    ['outside', M1, 30_007, new RegExp(`^10\\.244\\.1\\.2 ${OUTSIDE}$`)],
-    ['outside', M2, 30_007, /^refused$/],
-    ['far', M2, 30_007, /^10\.244\.1\.2 10\.244\.2\.2$/],
-    ['m2', M2, 30_007, /^10\.244\.1\.2 /],
-  ],
-  'a pod on the network of its machine is reached, too': [
+  'externalTrafficPolicy Local preserves the client address, and machines without an endpoint refuse only external clients':
+    [
+      ['outside', M1, 30_007, new RegExp(`^10\\.244\\.1\\.2 ${OUTSIDE}$`)],
+      ['outside', M2, 30_007, /^refused$/],
+      ['far', M2, 30_007, /^10\.244\.1\.2 10\.244\.2\.2$/],
+      ['m2', M2, 30_007, /^10\.244\.1\.2 /],
+    ],
+  'a host-network pod is reachable': [
     ...(['one', 'm1', 'm2', 'outside'] as const).map((caller) => [caller, M1, 30_016, /^host /] as const),
     ...(['one', 'm1', 'far'] as const).map((caller) => [caller, '10.96.1.16', 80, /^host /] as const),
   ],
-  'internalTrafficPolicy Local keeps to the machine': [
+  'internalTrafficPolicy Local uses only local endpoints': [
     ['two', '10.96.1.8', 80, /^10\.244\.1\.2 10\.244\.1\.3$/],
     ['far', '10.96.1.8', 80, /^refused$/],
   ],
-  'a unit is reached wherever it listens, and containers are seen as who they are': [
+  'a unit is reachable on any listen address, and sees pod source addresses': [
     ...(['loopback', 'address', 'anywhere'] as const).flatMap((unit, number) => [
       ['one', `10.96.1.${13 + number}`, 80, new RegExp(`^${unit} 10\\.244\\.1\\.2$`)] as const,
       ['far', `10.96.1.${13 + number}`, 80, new RegExp(`^${unit} 10\\.244\\.2\\.2$`)] as const,
@@ -246,11 +247,11 @@ const CALLS: Readonly<Record<string, readonly (readonly [Caller, string, number,
     ['outside', M1, 30_017, /^refused$/],
     ['outside', M2, 30_017, /^refused$/],
   ],
-  'the API is answered by the machine itself': [
+  "the API's address is served by the machine itself": [
     ['one', '10.96.0.1', 443, /^api 10\.244\.1\.2$/],
     ['m1', '10.96.0.1', 443, /^api /],
   ],
-  'a port on which the machine itself listens stays its own': [
+  'a Service does not take over a port on which the machine listens': [
     ['outside', M1, 7_000, /^own /],
     ['outside', M2, 7_000, /^10\.244\.2\.2 /],
   ],
@@ -276,7 +277,7 @@ async function goesOn(talk: RunningProcess): Promise<void> {
   assert.not(talk.lines.includes('cut'))
 }
 
-test('a client stays with its endpoint where that is asked for, as long as there is one', async () => {
+test('session affinity keeps a client on its endpoint while that exists', async () => {
   for (const [caller, address, port] of [
     [spots.one, '10.96.1.12', 80],
     [undefined, M1, 30_012],
@@ -293,7 +294,7 @@ test('a client stays with its endpoint where that is asked for, as long as there
   }
 })
 
-test('an agent that starts anew writes nothing that is right, and no connection is cut by what others do', async () => {
+test('a restarted agent rewrites no correct rules, and unrelated changes break no connection', async () => {
   const [m1] = fleet.machines
   const talk = await fleet.talk(m1, 'tcp', '10.96.1.1', 80)
   const before = await stampOf(m1)
@@ -311,7 +312,7 @@ test('an agent that starts anew writes nothing that is right, and no connection 
   await change('both', at(FAR))
 })
 
-test('what somebody else deletes is there again', async () => {
+test('deleted rules are restored', async () => {
   const [m1] = fleet.machines
   for (const harm of [
     'flush ruleset',
@@ -325,7 +326,7 @@ test('what somebody else deletes is there again', async () => {
   }
 })
 
-test('who sends over UDP from one port is heard by those who serve now', async () => {
+test('a UDP client with a fixed source port reaches the current endpoints', async () => {
   const talk = await fleet.talk(fleet.machines[0], 'udp', '10.96.1.1', 53)
   assert.match(talk.lines.at(-1) ?? '', FAR)
   await change('both', at(TWO))
@@ -334,7 +335,7 @@ test('who sends over UDP from one port is heard by those who serve now', async (
   await change('both', at(FAR))
 })
 
-test('who was connected to a lost machine is told', async () => {
+test('connections to a lost machine are reset', async () => {
   const [m1, m2] = fleet.machines
   const { address } = await fleet.addContainer(m2, 3, 8080)
   await change('node', [{ addresses: [address], nodeName: 'm2' }])
@@ -346,7 +347,7 @@ test('who was connected to a lost machine is told', async () => {
   await m2.run(`ip link set eth0 up; ip route add default via ${OUTSIDE}`)
 })
 
-test('without a tunnel those of other machines are refused by a unit that listens on the loopback alone', async () => {
+test('without a tunnel, a unit that listens only on loopback refuses clients on other machines', async () => {
   await fleet.admin.patch(Subnet, 'net', { type: 'merge', body: { spec: { backend: { type: 'host-gw' } } } })
   const isRefused = async () => (await call(spots.far, 'tcp', UNITS, 7_001)) === 'refused'
   await until(isRefused, { what: 'a refusal', timeoutMs: 10_000 })
@@ -354,7 +355,7 @@ test('without a tunnel those of other machines are refused by a unit that listen
   assert.match(await call(spots.one, 'tcp', UNITS, 7_001), /^loopback /)
 })
 
-test('without any server a machine that has lost all goes on by what it knew', async () => {
+test('a machine that has lost its rules restores them from its checkpoint without a server', async () => {
   const [m1] = fleet.machines
   await fleet.stopServer()
   await m1.stopAgent()

@@ -1,4 +1,4 @@
-/** A promise to a container, as it tells itself that it is kept. */
+/** A test case that a container verifies from the inside. */
 import { join } from 'node:path'
 import type { Pod } from '../../../../crds/core/index.ts'
 import { TEMP_ROOT } from '../../../support/temp-dir.ts'

@@ -1,4 +1,4 @@
-/** Who a container is, what it may do, and what it sees of the machine and of the others in its pod. */
+/** A container's user, privileges, limits and namespaces. */
 import { readFileSync, readlinkSync } from 'node:fs'
 import { hostname } from 'node:os'
 import { BUSYBOX } from '../../../support/dockerd.ts'
@@ -14,17 +14,17 @@ const QUOTA = 'cd /sys/fs/cgroup; cat cpu/cpu.cfs_quota_us 2>/dev/null || cat cp
 const WHO = ['sh', '-c', 'echo $(id -u) $(id -g)']
 
 export const CONFINEMENT: Readonly<Record<string, Case>> = {
-  'a user and a group of its own': {
+  'runAsUser and runAsGroup of the container': {
     ...may({ runAsUser: 1000, runAsGroup: 3000 }),
     script: 'id -u; id -g',
     says: '1000\n3000\n',
   },
-  "the pod's user, with further groups": {
+  "the pod's user, with supplemental groups": {
     pod: { securityContext: { runAsUser: 1000, runAsGroup: 3000, supplementalGroups: [4000], fsGroup: 5000 } },
     script: 'echo $(id -u) $(id -G)',
     says: '1000 3000 4000 5000\n',
   },
-  "its own user goes before the pod's": {
+  "the container's user overrides the pod's": {
     container: { securityContext: { runAsUser: 7 } },
     pod: { securityContext: { runAsUser: 1000 } },
     script: 'id -u',
@@ -43,7 +43,7 @@ export const CONFINEMENT: Readonly<Record<string, Case>> = {
     ...may({ runAsNonRoot: true }),
     says: 'CreateContainerConfigError: container has runAsNonRoot and image will run as root',
   },
-  'the usual capabilities': { script: status('CapEff'), says: '00000000a80425fb\n' },
+  'default capabilities': { script: status('CapEff'), says: '00000000a80425fb\n' },
   'no capability': {
     ...may({ capabilities: { drop: ['ALL'] } }),
     script: status('CapEff'),
@@ -54,7 +54,7 @@ export const CONFINEMENT: Readonly<Record<string, Case>> = {
     script: status('CapEff'),
     says: '0000000000000400\n',
   },
-  'one more capability': {
+  'an added capability': {
     ...may({ capabilities: { add: ['NET_ADMIN'] } }),
     script: status('CapEff'),
     says: '00000000a80435fb\n',
@@ -66,27 +66,27 @@ export const CONFINEMENT: Readonly<Record<string, Case>> = {
       says: `${ofRoot}\nkmsg\n`,
     },
   }),
-  'no more rights than at the start': {
+  'privilege escalation is disabled': {
     ...may({ allowPrivilegeEscalation: false }),
     script: status('NoNewPrivs'),
     says: '1\n',
   },
-  'the usual system calls': {
+  'the default seccomp profile': {
     ...may({ seccompProfile: { type: 'RuntimeDefault' } }),
     script: status('Seccomp:'),
     says: '2\n',
   },
-  'all system calls': { ...may({ seccompProfile: { type: 'Unconfined' } }), script: status('Seccomp:'), says: '0\n' },
-  'system calls by a file of the machine are not known here': {
+  'unconfined seccomp': { ...may({ seccompProfile: { type: 'Unconfined' } }), script: status('Seccomp:'), says: '0\n' },
+  'Localhost seccomp profiles are not supported': {
     ...may({ seccompProfile: { type: 'Localhost', localhostProfile: 'x.json' } }),
     says: 'CreateContainerConfigError: seccompProfile of type Localhost is not supported yet',
   },
-  'an image that cannot be written to': {
+  'a read-only root file system': {
     ...may({ readOnlyRootFilesystem: true }),
     script: 'touch /x 2>&1; echo x > /dev/termination-log && echo but this',
     says: /Read-only file system\nbut this\n/,
   },
-  'limits are those of its cgroup': {
+  'limits are applied to the cgroup': {
     container: { resources: { requests: { cpu: '250m' }, limits: { cpu: '500m', memory: '32Mi' } } },
     script:
       'cd /sys/fs/cgroup; cat memory/memory.limit_in_bytes cpu/cpu.cfs_quota_us cpu/cpu.shares pids/pids.max 2>/dev/null || cat memory.max cpu.max pids.max',
@@ -107,7 +107,7 @@ export const CONFINEMENT: Readonly<Record<string, Case>> = {
     script: 'echo runs',
     says: 'runs\n',
   },
-  'a kernel setting of the pod': {
+  'a pod sysctl': {
     pod: { securityContext: { sysctls: [{ name: 'net.ipv4.ip_unprivileged_port_start', value: '80' }] } },
     script: 'cat /proc/sys/net/ipv4/ip_unprivileged_port_start',
     says: '80\n',
@@ -117,23 +117,27 @@ export const CONFINEMENT: Readonly<Record<string, Case>> = {
 const pause = { name: COMPANION, image: BUSYBOX, command: ['sh', '-c', 'exec sleep 1234'] } as Container
 
 export const SURROUNDINGS: Readonly<Record<string, Case>> = {
-  'its name is that of the pod': { pod: {}, script: 'hostname; hostname -i | wc -w', says: /^surroundings-\d+\n1\n$/ },
-  'a name and a domain of its own': {
+  'the host name is the pod name': {
+    pod: {},
+    script: 'hostname; hostname -i | wc -w',
+    says: /^surroundings-\d+\n1\n$/,
+  },
+  'hostname and subdomain': {
     pod: { hostname: 'web', subdomain: 'sites' },
     script: 'hostname; hostname -f',
     says: 'web\nweb.sites.default.svc.cluster.local\n',
   },
-  'a name with its domain': {
+  'the FQDN as host name': {
     pod: { hostname: 'web', subdomain: 'sites', setHostnameAsFQDN: true },
     script: 'hostname',
     says: 'web.sites.default.svc.cluster.local\n',
   },
-  'more names for addresses': {
+  'host aliases': {
     pod: { hostAliases: [{ ip: '10.1.2.3', hostnames: ['a.example', 'b.example'] }] },
     script: 'grep -c "^10.1.2.3.*[ab].example" /etc/hosts; ping -c 1 -W 1 b.example | head -n 1',
     says: /^[12]\nPING b.example \(10.1.2.3\)/,
   },
-  'where names are looked up': {
+  'DNS configuration': {
     pod: {
       dnsPolicy: 'None',
       dnsConfig: { nameservers: ['10.1.2.3'], searches: ['a.example'], options: [{ name: 'ndots', value: '2' }] },
@@ -141,34 +145,34 @@ export const SURROUNDINGS: Readonly<Record<string, Case>> = {
     script: 'cat /etc/resolv.conf',
     says: 'search a.example\nnameserver 10.1.2.3\noptions ndots:2\n',
   },
-  'the others of the pod have the same address': {
+  'containers of a pod share an address': {
     pod: {
       containers: [{ ...pause, command: ['sh', '-c', 'exec httpd -f -p 127.0.0.1:8080 -h /etc'] }],
     },
     script: 'until wget -q -O - http://127.0.0.1:8080/hostname; do sleep 0.1; done',
     says: /surroundings-\d+\n$/,
   },
-  'processes are its own': {
+  'a private PID namespace': {
     pod: { containers: [pause] },
     script: 'ps | grep -c "sleep 123[4]"; echo $$$$',
     says: '0\n1\n',
   },
-  'processes are those of the pod': {
+  'a PID namespace shared within the pod': {
     pod: { shareProcessNamespace: true, containers: [pause] },
     script: 'until ps | grep -q "sleep 123[4]"; do sleep 0.1; done; [ $$$$ -gt 1 ] && echo all',
     says: 'all\n',
   },
-  "processes are the machine's": {
+  'the host PID namespace': {
     pod: { hostPID: true },
     script: '[ $$$$ -gt 1 ] && ps | grep -c "[d]ockerd --host\\|[d]ockerd.*--host"',
     says: /^[1-9]/,
   },
-  "the machine's network and name": {
+  'the host network and host name': {
     pod: { hostNetwork: true },
     script: 'hostname; ip link show dev flotilla-pods > /dev/null && echo network',
     says: `${hostname()}\nnetwork\n`,
   },
-  "the machine's shared memory": {
+  'the host IPC namespace': {
     pod: { hostIPC: true },
     script: 'readlink /proc/self/ns/ipc',
     says: `${readlinkSync('/proc/self/ns/ipc')}\n`,

@@ -1,4 +1,4 @@
-/** What `kubectl get` and the status say of a pod, by what its containers do. */
+/** The pod status and `kubectl get` output for each way that containers can exit. */
 import type { Pod } from '../../../../crds/core/index.ts'
 import { POD_COLUMNS } from '../../../../crds/core/pod/status.ts'
 import { shell } from '../../../support/pods-machine.ts'
@@ -45,27 +45,27 @@ export const ENDS: Readonly<Record<string, End>> = {
     spec: { ...never, containers: [shell('exit 0'), shell('exit 2', { name: 'd' })] },
     is: 'Failed Completed c:0 d:2',
   },
-  'one of two goes on': {
+  'one of two keeps running': {
     spec: { ...never, containers: [shell('exit 2'), shell(STAYS, { name: 'd' })] },
     is: 'Running Error c:2 d:running',
   },
-  'an init container fails for good': {
+  'an init container fails permanently': {
     spec: { ...never, ...init('exit 1'), containers: [shell(STAYS)] },
     is: 'Failed Init:Error i:1 c:PodInitializing',
   },
-  'an init container fails again and again': {
+  'an init container fails repeatedly': {
     spec: { ...init('exit 1'), containers: [shell(STAYS)] },
     is: 'Pending Init:CrashLoopBackOff i:CrashLoopBackOff c:PodInitializing',
   },
-  'an init container takes its time': {
+  'an init container is still running': {
     spec: { ...init(STAYS), containers: [shell(STAYS)] },
     is: 'Pending Init:0/1 i:running c:PodInitializing',
   },
-  'a sidecar keeps no pod from ending': {
+  'a sidecar does not keep a pod from completing': {
     spec: { ...never, ...init(STAYS, { restartPolicy: 'Always' }), containers: [shell('exit 0')] },
     is: 'Succeeded Completed i:0 c:0',
   },
-  'a sidecar that fails is started again beside the others': {
+  'a failed sidecar is restarted while the other containers run': {
     spec: {
       ...never,
       ...init('sleep 1; exit 1', { restartPolicy: 'Always' }),
@@ -73,13 +73,13 @@ export const ENDS: Readonly<Record<string, End>> = {
     },
     is: 'Running Init:CrashLoopBackOff i:CrashLoopBackOff c:running',
   },
-  'it takes longer than it may': {
+  'the active deadline is exceeded': {
     spec: { containers: [shell(STAYS)] },
     // It counts from the start of the pod, whose image may take long.
     change: { activeDeadlineSeconds: 1 },
     is: 'Failed Completed c:0',
   },
-  'a folder has grown larger than it may': {
+  'an emptyDir exceeds its size limit': {
     spec: {
       ...never,
       volumes: [{ name: 'v', emptyDir: { sizeLimit: '1Mi' } }],
@@ -89,23 +89,23 @@ export const ENDS: Readonly<Record<string, End>> = {
     },
     is: 'Failed Completed c:0',
   },
-  'there is no such command': {
+  'the command does not exist': {
     spec: { ...never, containers: [shell('', { command: ['nothing'] })] },
     is: 'Failed StartError c:128',
   },
-  'there is no such command, again and again': {
+  'the command does not exist, with restarts': {
     spec: { containers: [shell('', { command: ['nothing'] })] },
     is: 'Pending RunContainerError c:RunContainerError',
   },
-  'its image has no name that can be': {
+  'the image name is invalid': {
     spec: { containers: [shell('', { image: 'Nobody/Web:1' })] },
     is: 'Pending InvalidImageName c:InvalidImageName',
   },
-  'its image is not there, and none is to be pulled': {
+  'the image is absent and the pull policy is Never': {
     spec: { containers: [shell('', { image: 'nobody/web:1', imagePullPolicy: 'Never' })] },
     is: 'Pending ErrImageNeverPull c:ErrImageNeverPull',
   },
-  'its image is there, but is always to be pulled': {
+  'the image is present and the pull policy is Always': {
     spec: { containers: [shell('', { image: '127.0.0.1:9/web:1', imagePullPolicy: 'Always' })] },
     is: 'Pending ImagePullBackOff c:ImagePullBackOff',
   },

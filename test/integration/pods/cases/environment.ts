@@ -1,4 +1,4 @@
-/** What a container finds in its environment, and how it is started. */
+/** A container's environment variables, command and working directory. */
 import { BUSYBOX } from '../../../support/dockerd.ts'
 import { type Case, ENTRY_IMAGE } from './case.ts'
 
@@ -10,7 +10,7 @@ const amount = (resource: string, divisor = '0', containerName?: string) => ({
 const resources = { requests: { cpu: '100m' }, limits: { cpu: '1500m', memory: '64Mi' } }
 
 export const ENVIRONMENT: Readonly<Record<string, Case>> = {
-  'a variable names earlier ones, not later ones': {
+  'a variable can refer to earlier variables, but not to later ones': {
     container: {
       env: [
         { name: 'A', value: '1' },
@@ -21,7 +21,7 @@ export const ENVIRONMENT: Readonly<Record<string, Case>> = {
     script: 'echo "$B"',
     says: '1$(C)\n',
   },
-  'two dollars are one, and no reference': {
+  '$$ escapes a reference': {
     container: {
       env: [
         { name: 'A', value: '1' },
@@ -31,17 +31,17 @@ export const ENVIRONMENT: Readonly<Record<string, Case>> = {
     script: 'echo "$B"',
     says: '$(A) $1 $A $(A $\n',
   },
-  'text stays text': {
+  'values are passed literally': {
     container: { env: [{ name: 'A', value: 'ä "b"\n`c` \\ =d' }] },
     script: 'echo -n "$A"',
     says: 'ä "b"\n`c` \\ =d',
   },
-  'an empty value is there': {
+  'an empty value is set': {
     container: { env: [{ name: 'A', value: '' }] },
     script: 'env | grep "^[AB]="',
     says: 'A=\n',
   },
-  'of whole objects the last one counts, and a variable more than all': {
+  'the last envFrom source wins, and env overrides them all': {
     container: {
       envFrom: [
         { configMapRef: { name: 'first' } },
@@ -53,11 +53,11 @@ export const ENVIRONMENT: Readonly<Record<string, Case>> = {
     script: 'echo "$both $only $own"',
     says: 'second first second, not first\n',
   },
-  'a prefix is put before each name of an object': {
+  'an envFrom prefix applies to every key': {
     container: { command: ['env'], envFrom: [{ prefix: 'P_', configMapRef: { name: 'first' } }] },
     says: /\nP_dotted.key=yes\n/,
   },
-  'what is optional may be missing': {
+  'optional sources may be missing': {
     container: {
       env: [
         { name: 'A', valueFrom: configMap('nobody', 'a', true) },
@@ -67,7 +67,7 @@ export const ENVIRONMENT: Readonly<Record<string, Case>> = {
     script: 'env | grep -c "^[AB]="',
     says: '0\n',
   },
-  'the pod tells of itself': {
+  'the downward API exposes pod fields': {
     container: {
       env: [
         { name: 'NAME', valueFrom: field('metadata.name') },
@@ -82,7 +82,7 @@ export const ENVIRONMENT: Readonly<Record<string, Case>> = {
     script: 'echo "$NAME $SPACE $LABEL $NOTE $NODE $ACCOUNT $HOST"',
     says: 'environment default environment  m1 default 127.0.0.1\n',
   },
-  'and of its resources, in whole parts': {
+  'the downward API exposes resources, rounded up': {
     container: {
       resources,
       env: [
@@ -97,17 +97,17 @@ export const ENVIRONMENT: Readonly<Record<string, Case>> = {
     script: 'echo $A $B $C $D $E $F',
     says: '2 1 100 67108864 64 64\n',
   },
-  'without a limit it may use the whole machine': {
+  'a missing limit defaults to the capacity of the machine': {
     container: { env: [{ name: 'A', valueFrom: amount('limits.cpu') }] },
     script: '[ "$A" = "$(nproc)" ] && echo all',
     says: 'all\n',
   },
-  'a variable of the pod goes before the same one of the API': {
+  'a variable of the pod overrides a service link': {
     container: { env: [{ name: 'KUBERNETES_SERVICE_HOST', value: 'mine' }] },
     script: 'echo $KUBERNETES_SERVICE_HOST $KUBERNETES_SERVICE_PORT',
     says: 'mine 443\n',
   },
-  "the image's variables are there, but cannot be named": {
+  "the image's variables are set, but cannot be referenced": {
     container: {
       image: ENTRY_IMAGE,
       command: ['sh', '-c', 'echo $COLOR "$A"'],
@@ -121,7 +121,7 @@ const env = [{ name: 'WHO', value: 'you' }]
 
 /** The image's own: `echo entry`, with `word`. */
 export const COMMANDS: Readonly<Record<string, Case>> = {
-  'neither command nor args: as the image says': { container: { image: ENTRY_IMAGE }, says: 'entry word\n' },
+  'without command and args, the image defaults apply': { container: { image: ENTRY_IMAGE }, says: 'entry word\n' },
   'args alone go to the entry point of the image': {
     container: { image: ENTRY_IMAGE, args: ['$(WHO)', '$$(WHO)', '$(NOBODY)'], env },
     says: 'entry you $(WHO) $(NOBODY)\n',
@@ -134,11 +134,11 @@ export const COMMANDS: Readonly<Record<string, Case>> = {
     container: { image: ENTRY_IMAGE, command: ['echo', 'command'], args: ['args'] },
     says: 'command args\n',
   },
-  'where the image says, where nothing else is said': {
+  'the working directory defaults to that of the image': {
     container: { image: ENTRY_IMAGE, command: ['pwd'] },
     says: '/www\n',
   },
-  'in the folder that is asked for, which is made': {
+  'a missing workingDir is created': {
     container: { image: BUSYBOX, command: ['pwd'], workingDir: '/made/for/it' },
     says: '/made/for/it\n',
   },

@@ -1,4 +1,4 @@
-/** What a container finds where volumes are mounted. */
+/** The contents of volumes, as seen from inside a container. */
 import type { Pod } from '../../../../crds/core/index.ts'
 import { type Case, type Container, HOST_DIR } from './case.ts'
 
@@ -24,7 +24,7 @@ const FROM_OBJECTS: Readonly<Record<string, Case>> = {
     script: 'cd /v; stat -L -c "%a %n" *; cat only; od -An -tx1 bytes',
     says: '644 both\n644 bytes\n644 dotted.key\n644 only\nfirst 00 ff\n',
   },
-  'some keys, where they are wanted, with modes': {
+  'selected keys, with paths and modes': {
     ...mounted(
       configMap({
         defaultMode: 0o400,
@@ -42,15 +42,15 @@ const FROM_OBJECTS: Readonly<Record<string, Case>> = {
     script: 'ls /v | wc -l',
     says: '0\n',
   },
-  'a key that is not there': {
+  'a missing key': {
     ...mounted(configMap({ items: [{ key: 'nothing', path: 'x' }] })),
     says: failed('references non-existent config key: nothing'),
   },
-  'an object that is not there': {
+  'a missing object': {
     ...mounted(secret({ secretName: 'nobody' })),
     says: failed('secret "nobody" not found'),
   },
-  'nobody writes into a ConfigMap': {
+  'a ConfigMap volume is read-only': {
     ...mounted(configMap()),
     script: 'touch /v/x',
     says: /Read-only file system/,
@@ -60,7 +60,7 @@ const FROM_OBJECTS: Readonly<Record<string, Case>> = {
     script: 'stat -L -c "%a %g" /v/both; cat /v/both; stat -f -c " %T" /v',
     says: '440 2000\nsecond tmpfs\n',
   },
-  'sources together: the last one counts': {
+  'the last projected source wins': {
     ...mounted({
       projected: {
         defaultMode: 0o640,
@@ -96,7 +96,7 @@ const FROM_OBJECTS: Readonly<Record<string, Case>> = {
     script: 'test -r /v/token && stat -L -c "%a %u" /v/token',
     says: '600 1000\n',
   },
-  'one file of a volume lies among those of the image': {
+  'a single file is mounted among the files of the image': {
     ...mounted(configMap(), { mountPath: '/etc/both', subPath: 'both' }),
     script: 'cat /etc/both; ls /etc | wc -l',
     says: /^first[4-9]\n$/,
@@ -104,32 +104,32 @@ const FROM_OBJECTS: Readonly<Record<string, Case>> = {
 }
 
 const EMPTY: Readonly<Record<string, Case>> = {
-  'an emptyDir is for everybody': {
+  'an emptyDir is world-writable': {
     ...mounted({ emptyDir: {} }, {}, somebody),
     script: 'touch /v/x; stat -c %a /v; ls /v',
     says: '777\nx\n',
   },
-  'an emptyDir belongs to the group of the pod': {
+  'an emptyDir belongs to the fsGroup': {
     ...mounted({ emptyDir: {} }, {}, inGroup),
     script: 'touch /v/x; stat -c "%a %g" /v; stat -c %g /v/x; id -G',
     says: '2777 2000\n2000\n0 2000\n',
   },
-  'so does one in memory': {
+  'an in-memory emptyDir belongs to the fsGroup': {
     ...mounted(memory(), {}, inGroup),
     script: 'touch /v/x; stat -c "%a %g" /v; stat -c %g /v/x; stat -f -c %T /v',
     says: '2777 2000\n2000\ntmpfs\n',
   },
-  'a folder in an emptyDir, for whoever may write to it': {
+  'a subPath of an emptyDir has the permissions of the volume': {
     ...mounted({ emptyDir: {} }, { subPath: 'a/b' }, inGroup),
     script: 'touch /v/x; stat -c "%a %g" /v',
     says: '2777 2000\n',
   },
-  'a folder in an emptyDir in memory': {
+  'a subPath of an in-memory emptyDir': {
     ...mounted(memory({ sizeLimit: '1Mi' }), { subPath: 'a/b' }, somebody),
     script: 'touch /v/x && ls /v; stat -f -c %T /v; df -k /v | tail -n 1 | grep -c " 1024 "',
     says: 'x\ntmpfs\n1\n',
   },
-  'a folder named by the environment': {
+  'a subPathExpr is expanded from the environment': {
     container: {
       env: [{ name: 'WHO', valueFrom: { fieldRef: { apiVersion: 'v1', fieldPath: 'metadata.namespace' } } }],
       volumeMounts: [
@@ -141,7 +141,7 @@ const EMPTY: Readonly<Record<string, Case>> = {
     script: 'touch /v/x; cd /all; find . -type f',
     says: './of/default/x\n',
   },
-  'what is mounted to be read is not written': {
+  'a readOnly mount cannot be written to': {
     ...mounted({ emptyDir: {} }, { readOnly: true }),
     script: 'touch /v/x',
     says: /Read-only file system/,
@@ -149,41 +149,41 @@ const EMPTY: Readonly<Record<string, Case>> = {
 }
 
 const OF_MACHINE: Readonly<Record<string, Case>> = {
-  'a folder of the machine, made where there is none': {
+  'a missing hostPath directory is created': {
     ...mounted(hostPath(`${HOST_DIR}/made`)),
     script: 'touch /v/x && ls /v',
     says: 'x\n',
   },
-  'a file of the machine, made where there is none': {
+  'a missing hostPath file is created': {
     ...mounted(hostPath(`${HOST_DIR}/file`, 'FileOrCreate')),
     script: 'stat -c "%F %a" /v',
     says: 'regular empty file 644\n',
   },
-  'a device of the machine': {
+  'a hostPath device': {
     ...mounted(hostPath('/dev/null', 'CharDevice')),
     script: 'stat -c "%F" /v',
     says: 'character special file\n',
   },
-  'a socket of the machine': {
+  'a hostPath socket': {
     ...mounted(hostPath(`${HOST_DIR}/socket`, 'Socket')),
     script: 'stat -c "%F" /v',
     says: 'socket\n',
   },
-  'a link of the machine is followed': {
+  'a hostPath symlink is followed': {
     ...mounted(hostPath(`${HOST_DIR}/link`, 'Directory')),
     script: 'ls /v',
     says: 'there\n',
   },
-  'a link inside of the volume, too': {
+  'a symlink inside the volume is followed': {
     ...mounted(hostPath(HOST_DIR), { subPath: 'link/there' }),
     script: 'stat -c %F /v',
     says: 'directory\n',
   },
-  'a folder of the machine that must be there, and is not': {
+  'a required hostPath directory is missing': {
     ...mounted(hostPath(`${HOST_DIR}/nothing`, 'Directory')),
     says: failed(`hostPath type check failed: ${HOST_DIR}/nothing is not a directory`),
   },
-  'a folder that is no device': {
+  'a hostPath directory is rejected as a device': {
     ...mounted(hostPath(HOST_DIR, 'BlockDevice')),
     says: failed(`hostPath type check failed: ${HOST_DIR} is not a block device`),
   },

@@ -1,4 +1,4 @@
-/** What a machine answers to questions for names, as bytes: what Services, endpoints and machines are called, and what fits. */
+/** DNS responses on the wire: the names of Services, endpoints and machines, and truncation. */
 import * as dnsPacket from 'dns-packet'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -8,7 +8,7 @@ import { readQuery, type Transport, writeReply } from '../../../../node-agent/na
 import { recordsOf } from '../../../../node-agent/names/records.ts'
 import { parseResolvConf } from '../../../../node-agent/names/resolv-conf.ts'
 
-const test = suite('names')
+const test = suite('DNS responses')
 
 const service = (name: string, spec: object): Service =>
   ({ apiVersion: 'v1', kind: 'Service', metadata: { name, namespace: 'default' }, spec }) as Service
@@ -106,7 +106,7 @@ test('Services, their endpoints and machines have the names that Kubernetes give
   for (const [name, type, expected] of QUESTIONS) assert.is(told(name, type), expected, `${name} ${type}`)
 })
 
-test('clients that take the first of several answers are spread', () => {
+test('answers are rotated', () => {
   const first = (turn: number) => lookUp(NAMES, DB, 'A', turn)?.answers[0] as dnsPacket.StringAnswer
   assert.equal(
     [0, 1, 2].map((turn) => first(turn).data),
@@ -138,7 +138,7 @@ function ask({ name = WEB, transport = 'udp', ednsBytes, flags = dnsPacket.RECUR
   return { bytes, ...dnsPacket.decode(bytes) }
 }
 
-test('an answer is as long as the client takes, and says where some are left out', () => {
+test('a response fits the size that the client accepts, and is marked if truncated', () => {
   const name = 'many.default.svc.cluster.local'
   const cases: readonly (readonly [asked: Asked, count: number, isCut: boolean, maxBytes: number])[] = [
     [{}, 29, true, 512],
@@ -154,7 +154,7 @@ test('an answer is as long as the client takes, and says where some are left out
   }
 })
 
-test('the question comes back as it was written, with its id', () => {
+test('the question and ID are echoed unchanged', () => {
   const { id, questions, answers = [] } = ask({ name: 'WeB.default.SVC.cluster.local' })
   assert.equal([id, questions?.[0]?.name], [7, 'WeB.default.SVC.cluster.local'])
   assert.equal(
@@ -163,7 +163,7 @@ test('the question comes back as it was written, with its id', () => {
   )
 })
 
-test('what is no good question gets a short answer, and what is none gets none', () => {
+test('an invalid query gets an error, and a packet that is not a query gets no response', () => {
   const good = dnsPacket.encode({ type: 'query', id: 7, questions: [{ name: 'a.b', type: 'A' }] })
   const changed = (at: number, value: number) => Buffer.from(good).fill(value, at, at + 1)
   const rcode = (packet: Buffer) => {
@@ -179,7 +179,7 @@ test('what is no good question gets a short answer, and what is none gets none',
   )
 })
 
-test('name servers are read as resolv.conf has them', () => {
+test('name servers are parsed from resolv.conf', () => {
   const text =
     '# nameserver 192.0.2.9\nnameserver 192.0.2.1\n nameserver\t2001:db8::1 \nnameserver 192.0.2.1\nnameserver host\n'
   assert.equal(parseResolvConf(text).nameservers, ['192.0.2.1', '2001:db8::1'])

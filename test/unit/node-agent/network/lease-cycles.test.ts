@@ -1,4 +1,4 @@
-/** Machines that come, go silent and come back, against the real registry and its store: who holds what, at every revision. */
+/** Machines join, go silent and return against the real registry and store. Lease holders are checked at every revision. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Entry, objectOf } from '../../../../api-server/registry/entry.ts'
@@ -16,7 +16,7 @@ import { type LeaseDeps, leaseOf, statusChange, takeLease } from '../../../../no
 import { type Random, seeded } from '../../../support/random.ts'
 import { withRegistry } from '../../api-server/registry/with-registry.ts'
 
-const test = suite('leases of machines that come and go')
+const test = suite('subnet leases under machine churn')
 
 const CYCLES = 2_000
 const MACHINES = Array.from({ length: 24 }, (_, at) => `m${at + 1}`)
@@ -140,7 +140,7 @@ async function start(registry: Registry, seed: number): Promise<World> {
   return world
 }
 
-test(`${CYCLES} times a machine comes back after its lease ran out, and no range is ever in two hands`, () =>
+test(`no range ever has two holders while machines return ${CYCLES} times after their leases expired`, () =>
   withRegistry(async ({ registry }) => {
     const world = await start(registry, 20_260_101)
     const seen = watchHands(registry)

@@ -6,7 +6,7 @@ import { readSubnets } from '../../../../crds/subnet-network.ts'
 import { conflict, type Mesh, meshOf, NO_MESH, vtepMac } from '../../../../node-agent/network/mesh.ts'
 import { ALIAS, obstacle, plan, type Seen, type SeenDevice } from '../../../../node-agent/network/plan.ts'
 
-const test = suite('what the kernel is told')
+const test = suite('the kernel network plan')
 
 const range = (text: string) => parseRange(text) ?? { first: 0, length: 0 }
 const UPLINK = { link: 'eth0', mtu: 1_500, address: '192.0.2.1', ranges: [range('192.0.2.0/24')] }
@@ -41,7 +41,7 @@ function after(wanted: Mesh): Seen {
   return { devices, routes: wanted.routes, neighbours: wanted.neighbours, forwarding: wanted.forwarding }
 }
 
-test('a tunnel is there before anything is sent into it', () => {
+test('the tunnel is created before routes use it', () => {
   assert.equal(steps(mesh({ type: 'vxlan' }, { m3: { publicIP: undefined } })), [
     'link add flannel.1 address 02:00:00:00:00:01 mtu 1450 type vxlan id 1 local 192.0.2.1 dev eth0 dstport 8472 nolearning',
     'link set flannel.1 alias flotilla',
@@ -53,7 +53,7 @@ test('a tunnel is there before anything is sent into it', () => {
   ])
 })
 
-test('what is as it must be is left alone, and all of it goes with the network', () => {
+test('correct state is left alone, and all of it is removed with the network', () => {
   for (const type of ['vxlan', 'host-gw'] as const) {
     const wanted = mesh({ type })
     assert.equal(steps(wanted, after(wanted)), [])
@@ -62,7 +62,7 @@ test('what is as it must be is left alone, and all of it goes with the network',
   }
 })
 
-test('machines beside each other need no tunnel where that is asked for', () => {
+test('direct routing needs no tunnel between machines on one network', () => {
   const via = (backend: Subnet['spec']['backend']) => [...mesh(backend).routes.values()].map(({ via }) => via)
   assert.equal(via({ type: 'vxlan' }), ['10.1.2.0', '10.1.3.0'])
   assert.equal(via({ type: 'vxlan', directRouting: true }), ['192.0.2.2', '10.1.3.0'])
@@ -70,10 +70,10 @@ test('machines beside each other need no tunnel where that is asked for', () => 
   assert.equal(via({ type: 'alloc' }), [])
 })
 
-test('whoever cannot be reached is named, and harms nobody else', () => {
+test('an unreachable peer is reported and does not affect the others', () => {
   for (const [spec, why] of [
-    [{ publicIP: 'x; rm' }, /^10.1.4.0\/24 at x; rm: this is no IPv4 address/],
-    [{ vtepMAC: '02:00:00:00:00:02' }, /another machine has 02:00:00:00:00:02, too/],
+    [{ publicIP: 'x; rm' }, /^10.1.4.0\/24 at x; rm: not an IPv4 address/],
+    [{ vtepMAC: '02:00:00:00:00:02' }, /another machine also uses the vtepMAC 02:00:00:00:00:02/],
     [{ vtepMAC: 'x dev eth0' }, /it has no vtepMAC/],
   ] as const) {
     const { unreachable, routes } = mesh({ type: 'vxlan' }, { m4: spec })
@@ -85,7 +85,7 @@ test('whoever cannot be reached is named, and harms nobody else', () => {
 
 const TUNNEL = { name: 'flannel.1', vni: 1, port: 8_472 }
 
-test("another's device is not taken, and said to be in the way only where it is", () => {
+test('a foreign device is not taken over, and is reported only if it conflicts', () => {
   const wanted = mesh({ type: 'vxlan' })
   const theirs = (other: Partial<SeenDevice>): Seen => ({
     ...EMPTY,
@@ -93,14 +93,14 @@ test("another's device is not taken, and said to be in the way only where it is"
   })
   assert.match(
     obstacle(TUNNEL, theirs({})) ?? '',
-    /^flannel.1 is there already, and not made by Flotilla: stop flanneld/,
+    /^flannel.1 already exists and was not created by Flotilla; stop flanneld/,
   )
-  assert.match(obstacle(TUNNEL, theirs({ name: 'vx' })) ?? '', /^vx is there already/)
+  assert.match(obstacle(TUNNEL, theirs({ name: 'vx' })) ?? '', /^vx already exists/)
   assert.is(obstacle(TUNNEL, theirs({ name: 'vx', vni: 9 })), undefined)
   assert.not(steps(NO_MESH, theirs({})).some((line) => line.startsWith('link del')))
 })
 
-test('a network of the machine itself is in the way; the way out to a larger one is not', () => {
+test('an overlapping local network is a conflict, but a route to a larger one is not', () => {
   const ranges = [range('10.1.0.0/16')]
   for (const [text, isRemote, isInTheWay] of [
     ['10.1.4.0/24', false, true],
@@ -114,7 +114,7 @@ test('a network of the machine itself is in the way; the way out to a larger one
   }
 })
 
-test("a machine's MAC address is its own, and always the same", () => {
+test("a machine's MAC address is unique and stable", () => {
   assert.is(vtepMac('m1', 'a'), vtepMac('m1', 'a'))
   assert.is.not(vtepMac('m1', 'a'), vtepMac('m2', 'a'))
   assert.match(vtepMac('m1', 'a'), /^[0-9a-f][26ae](?::[0-9a-f]{2}){5}$/)

@@ -1,4 +1,4 @@
-/** Whom the network probe blames for a silent peer. */
+/** How the network probe attributes a silent peer. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Lease } from '../../../../crds/core/index.ts'

@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { createEar } from '../../../../node-agent/network/table.ts'
 
-const test = suite('who changes the table')
+const test = suite('detection of outside changes to the table')
 
 const TABLE = 'ip flotilla'
 /** As `nft monitor` tells them. */
@@ -26,15 +26,15 @@ function heard(lines: readonly (string | undefined)[]): boolean[] {
   return told
 }
 
-test('our own changes and those of other tables are nobody else’s', () => {
+test('our own changes and those to other tables are ignored', () => {
   assert.equal(heard([...MADE, ...READ_BACK, ...OTHERS]), [])
 })
 
-test('a change by somebody else is told', () => {
+test('a change by another process is reported', () => {
   assert.equal(heard([...MADE, ...READ_BACK, ...FLUSHED]), [false])
 })
 
-test('one before the table was read back is told apart: it was read as if it were ours', () => {
+test('a change before the table was read back is flagged, because the digest includes it', () => {
   assert.equal(heard([...MADE, ...FLUSHED, ...READ_BACK]), [true])
   assert.equal(heard([...MADE, undefined, ...READ_BACK]), [true])
 })

@@ -40,9 +40,9 @@ async function dockerWithOldList() {
   }
 }
 
-const test = suite('containers as Docker tells of them')
+const test = suite('the Docker container listing')
 
-test('an end is seen as soon as it is told; of whom nothing is told nobody asks again', async () => {
+test('an exit is seen as soon as its event arrives, and unchanged containers are not inspected again', async () => {
   using docker = await dockerWithOldList()
   const engine = await openEngine(docker.socketPath)
   const state = async () => (await engine.containers()).map((one) => one.state).join()

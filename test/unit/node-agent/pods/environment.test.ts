@@ -1,4 +1,4 @@
-/** What a container finds in its environment, and why it waits. */
+/** A container's environment variables, and the errors that keep it waiting. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { ConfigMap, Pod, Secret, Service } from '../../../../crds/core/index.ts'
@@ -52,8 +52,12 @@ const key = (kind: 'configMap' | 'secret', name: string, key: string, optional =
 const ROWS: readonly [what: string, variable: Partial<Env>, value: string | undefined][] = [
   ['a value', { value: 'v' }, 'v'],
   ['no value', {}, ''],
-  ['the API by its variables', { value: '$(KUBERNETES_SERVICE_HOST):$(KUBERNETES_SERVICE_PORT)' }, '10.96.0.1:443'],
-  ['a Service by its variables', { value: '$(MY_DB_SERVICE_HOST):$(MY_DB_SERVICE_PORT_SQL)' }, '10.96.0.20:5432'],
+  [
+    'the service link variables of the API',
+    { value: '$(KUBERNETES_SERVICE_HOST):$(KUBERNETES_SERVICE_PORT)' },
+    '10.96.0.1:443',
+  ],
+  ['the variables of a Service', { value: '$(MY_DB_SERVICE_HOST):$(MY_DB_SERVICE_PORT_SQL)' }, '10.96.0.20:5432'],
   ['a Service as a link', { value: '$(MY_DB_PORT) $(MY_DB_PORT_5432_TCP_ADDR)' }, 'tcp://10.96.0.20:5432 10.96.0.20'],
   ['a Service without an address', { value: '$(HEADLESS_SERVICE_HOST)' }, '$(HEADLESS_SERVICE_HOST)'],
   ['a key of a ConfigMap', key('configMap', 'config', 'a'), 'A'],
@@ -62,21 +66,21 @@ const ROWS: readonly [what: string, variable: Partial<Env>, value: string | unde
   ['an optional Secret that is missing', key('secret', 'nobody', 'z', true), undefined],
   ['its namespace', field('metadata.namespace'), 'apps'],
   ['a label', field("metadata.labels['tier']"), 'web'],
-  ['a label that it lacks', field("metadata.labels['none']"), ''],
+  ['a missing label', field("metadata.labels['none']"), ''],
   ['an annotation', field("metadata.annotations['x/y']"), 'z'],
   ['its machine', field('spec.nodeName'), 'm1'],
   ['the address of its machine', field('status.hostIP'), '10.0.0.1'],
   ['its address', field('status.podIP'), '10.1.0.2'],
   ['a limit, rounded up', resource('limits.cpu'), '2'],
-  ['a limit in parts', resource('limits.cpu', { divisor: '1m' }), '1100'],
+  ['a limit in millicores', resource('limits.cpu', { divisor: '1m' }), '1100'],
   ['a limit in mebibytes', resource('limits.memory', { divisor: '1Mi' }), '64'],
   ['a request', resource('requests.cpu', { divisor: '1m' }), '250'],
-  ['a request that it lacks', resource('requests.memory'), '0'],
+  ['a missing request', resource('requests.memory'), '0'],
   ['the limit of another container', resource('limits.cpu', { containerName: 'other' }), '3'],
 ]
 for (const [what, variable, value] of ROWS) test(what, () => assert.is(valueFor(variable), value))
 
-test('a container without limits is told what the machine has', () => {
+test('a missing limit defaults to the capacity of the machine', () => {
   assert.is(valueFor(resource('limits.cpu'), { resources: {} }), '8')
 })
 

@@ -1,4 +1,4 @@
-/** What a probe or a hook hears from real servers, and what it makes of it. */
+/** Probe and hook handlers against real servers. */
 import { createServer, type RequestListener } from 'node:http'
 import { createServer as createSecureServer } from 'node:https'
 import { type AddressInfo, createServer as createPlainServer, type Server } from 'node:net'
@@ -10,7 +10,7 @@ import { EngineUnavailableError } from '../../../../node-agent/pods/engine.ts'
 import { carryOut, type Handler } from '../../../../node-agent/pods/probes/handler.ts'
 import { type GrpcHealth, startGrpcHealth } from '../../../support/grpc-health.ts'
 
-const test = suite('pods: what probes hear')
+const test = suite('pods: probe handlers')
 const servers: Server[] = []
 let web: number
 let secure: number
@@ -73,19 +73,24 @@ const CASES: readonly (readonly [string, () => Handler, boolean, RegExp | string
   ['200 to 399 is good', () => get('/ok?a=b'), true, ''],
   ['500 is not', () => get('/bad'), false, BAD],
   ['a port may have a name', () => get('ok?a=b', { port: 'web' }), true, ''],
-  ['which has to be one of the container', () => get('/', { port: 'other' }), false, /no port of c is named other/],
+  ['an unknown port name fails', () => get('/', { port: 'other' }), false, /container c has no port named other/],
   ['redirects to the same host are followed', () => get('/there'), false, BAD],
-  ['others are not: somebody answered', () => get('/away'), true, ''],
-  ['nor any without end', () => get('/round'), false, 'stopped after 10 redirects'],
+  ['a redirect to another host counts as success', () => get('/away'), true, ''],
+  ['a redirect loop fails', () => get('/round'), false, 'stopped after 10 redirects'],
   ['headers are sent', () => get('/named', { httpHeaders: [{ name: 'Host', value: 'web.example' }] }), true, ''],
   ['certificates are not verified', () => get('/ok?a=b', { port: secure, scheme: 'HTTPS' }), true, ''],
-  ['a connection is enough', () => ({ tcpSocket: { port: silent } }), true, ''],
-  ['a refused one is not', () => ({ tcpSocket: { port: 1 } }), false, /dial tcp 127.0.0.1:1: .*ECONNREFUSED/],
+  ['an accepted connection succeeds', () => ({ tcpSocket: { port: silent } }), true, ''],
+  ['a refused connection fails', () => ({ tcpSocket: { port: 1 } }), false, /dial tcp 127.0.0.1:1: .*ECONNREFUSED/],
   ['gRPC: it serves', () => ({ grpc: { port: grpc.port } }), true, /SERVING/],
   ['gRPC: a service does not', () => ({ grpc: { port: grpc.port, service: 'tired' } }), false, /"NOT_SERVING"/],
-  ['a command that ends well', () => ({ exec: { command: ['0'] } }), true, 'ended with 0'],
-  ['one that does not', () => ({ exec: { command: ['3'] } }), false, 'ended with 3'],
-  ['one that takes too long', () => ({ exec: { command: ['late'] } }), false, 'command "late": no answer within 20s'],
+  ['a command that exits with 0 succeeds', () => ({ exec: { command: ['0'] } }), true, 'ended with 0'],
+  ['a command that exits with another code fails', () => ({ exec: { command: ['3'] } }), false, 'ended with 3'],
+  [
+    'a command that times out fails',
+    () => ({ exec: { command: ['late'] } }),
+    false,
+    'command "late": timed out after 20s',
+  ],
 ]
 
 for (const [name, handler, isGood, message] of CASES)
@@ -96,13 +101,13 @@ for (const [name, handler, isGood, message] of CASES)
     else assert.match(outcome?.message ?? '', message)
   })
 
-test('a server that says nothing is not waited for', async () => {
+test('an unresponsive server times out', async () => {
   const outcome = await outcomeOf(get('/', { port: silent }), 50)
   assert.is(outcome?.isGood, false)
-  assert.match(outcome?.message ?? '', /^Get "http:\/\/127.0.0.1:\d+\/": no answer within 0.05s$/)
+  assert.match(outcome?.message ?? '', /^Get "http:\/\/127.0.0.1:\d+\/": timed out after 0.05s$/)
 })
 
-test('without Docker nothing is found out', async () => {
+test('the result is unknown without Docker', async () => {
   assert.is(await outcomeOf({ exec: { command: ['away'] } }), undefined)
 })
 

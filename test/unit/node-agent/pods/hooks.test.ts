@@ -5,7 +5,7 @@ import { createHooks } from '../../../../node-agent/pods/hooks.ts'
 
 const test = suite('hooks of containers')
 
-test('who waits for a hook after the start hears of the start before', async () => {
+test('the start is reported before the postStart hook finishes', async () => {
   const told: string[] = []
   const run = async () => {
     told.push('hook')

@@ -1,4 +1,4 @@
-/** What the machine keeps of its pods, to know of them after a boot without any server. */
+/** Pod checkpoints, which let a machine boot without an API server. */
 import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -8,7 +8,7 @@ import { type Copies, openCopies } from '../../../../node-agent/copies.ts'
 import { openKnownPods } from '../../../../node-agent/pods/known-pods.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 
-const test = suite('pods: copies')
+const test = suite('pods: checkpoints')
 const log = pino({ level: 'silent' })
 
 const pod = (image: string, phase: string) =>
@@ -22,7 +22,7 @@ async function known(copies: Copies<Pod>, told: { pods: Pod[] } | undefined) {
   return pods
 }
 
-test('an agent that no server answers knows what was asked of it last', async () => {
+test('an agent without a server uses the last known specs', async () => {
   const copies = openCopies<Pod>(tempDir(), 'Pod')
   const told = { pods: [pod('web:1', 'Pending')] }
   const before = await known(copies, told)
@@ -36,7 +36,7 @@ test('an agent that no server answers knows what was asked of it last', async ()
   )
 })
 
-test('what only happened to a pod is not written down', async () => {
+test('a status change is not checkpointed', async () => {
   const written: string[] = []
   const keep = async (pods: readonly Pod[]) => void written.push(...pods.map(({ status }) => status?.phase ?? ''))
   const told = { pods: [pod('web:1', 'Pending')] }
@@ -47,7 +47,7 @@ test('what only happened to a pod is not written down', async () => {
   assert.equal(written, ['Pending'])
 })
 
-test('while the disk takes no copy a pod is known, but nothing may be made of it', async () => {
+test('a pod that cannot be checkpointed is listed, but may not start', async () => {
   let isFull = true
   const keep = async () => {
     if (isFull) throw new Error('ENOSPC: no space left on device')
@@ -55,7 +55,7 @@ test('while the disk takes no copy a pod is known, but nothing may be made of it
   const pods = await known({ ...openCopies<Pod>(tempDir(), 'Pod'), keep }, { pods: [pod('web:1', 'Pending')] })
   await pods.keep(pods.list())
   assert.is(pods.list().length, 1)
-  assert.throws(() => pods.mustBeKept('u'), /cannot keep a copy of it: ENOSPC: no space left/)
+  assert.throws(() => pods.mustBeKept('u'), /failed to checkpoint the pod on the machine: ENOSPC: no space left/)
   isFull = false
   await pods.keep(pods.list())
   pods.mustBeKept('u')

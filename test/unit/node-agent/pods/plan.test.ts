@@ -1,4 +1,4 @@
-/** Every decision on a pod, as what Docker shows → what is done next. */
+/** The pod planner as a table: observed containers → next steps. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Pod } from '../../../../crds/core/index.ts'
@@ -7,7 +7,7 @@ import { nothingOf, observedPods } from '../../../../node-agent/pods/observed-po
 import { type Health, type PodView, planPod, type Step } from '../../../../node-agent/pods/plan.ts'
 import { newPauses, statusOf } from '../../../../node-agent/pods/status.ts'
 
-const test = suite('pods: what is done next')
+const test = suite('pods: planning')
 const NOW = Date.parse('2030-01-01T00:00:00Z')
 const ago = (seconds: number) => new Date(NOW - seconds * 1_000).toISOString()
 
@@ -88,17 +88,29 @@ const VANISHED = ended('web', 0, { isRemoved: true, finishedAt: undefined })
 const DEBUGGED = { ephemeralContainers: init('look') }
 
 const CASES: readonly (readonly [string, Given, readonly string[]])[] = [
-  ['nothing is there: the sandbox comes first', {}, ['make sandbox #0 + web']],
-  ['a sandbox made and not started is started', { seen: [{ state: 'created' }] }, ['make sandbox #0 + web']],
-  ['an init container is made beside it', { spec: { initContainers: init('a', 'b') } }, ['make sandbox #0 + a']],
-  ['but nothing that must know its address', { spec: { containers: [KNOWS_ADDRESS] } }, ['make sandbox #0']],
-  ['nor what has a volume in memory', { spec: { volumes: [IN_MEMORY] } }, ['make sandbox #0']],
-  ['then its container', { seen: [SANDBOX] }, ['start web #0']],
-  ['one made and not started is started', { seen: [SANDBOX, { name: 'web', state: 'created' }] }, ['start web #0']],
-  ['what runs is left alone', { seen: [SANDBOX, { name: 'web' }] }, []],
-  ['the first end is followed by a start at once', { seen: [SANDBOX, ended('web', 1)] }, ['start web #1']],
-  ['the next by one after a pause', { seen: [SANDBOX, ended('web', 1)], pauses: { web: 10_000 } }, []],
-  ['which ends', { seen: [SANDBOX, ended('web', 1)], pauses: { web: 900 } }, ['start web #1']],
+  ['a new pod starts with its sandbox', {}, ['make sandbox #0 + web']],
+  ['a created sandbox is started', { seen: [{ state: 'created' }] }, ['make sandbox #0 + web']],
+  [
+    'the first init container is created while the sandbox starts',
+    { spec: { initContainers: init('a', 'b') } },
+    ['make sandbox #0 + a'],
+  ],
+  [
+    'a container that needs the pod IP waits for the sandbox',
+    { spec: { containers: [KNOWS_ADDRESS] } },
+    ['make sandbox #0'],
+  ],
+  ['a pod with an in-memory volume waits for the sandbox', { spec: { volumes: [IN_MEMORY] } }, ['make sandbox #0']],
+  ['the container starts in a running sandbox', { seen: [SANDBOX] }, ['start web #0']],
+  ['a created container is started', { seen: [SANDBOX, { name: 'web', state: 'created' }] }, ['start web #0']],
+  ['a running container is left alone', { seen: [SANDBOX, { name: 'web' }] }, []],
+  ['the first restart is immediate', { seen: [SANDBOX, ended('web', 1)] }, ['start web #1']],
+  ['a later restart waits for the backoff', { seen: [SANDBOX, ended('web', 1)], pauses: { web: 10_000 } }, []],
+  [
+    'the container restarts when the backoff expires',
+    { seen: [SANDBOX, ended('web', 1)], pauses: { web: 900 } },
+    ['start web #1'],
+  ],
   [
     'OnFailure: a good end is one',
     { spec: { restartPolicy: 'OnFailure' }, seen: [SANDBOX, ended('web')] },
@@ -112,59 +124,71 @@ const CASES: readonly (readonly [string, Given, readonly string[]])[] = [
   ['Never: any end is one', { spec: { restartPolicy: 'Never' }, seen: [SANDBOX, ended('web', 1)] }, ['stop s0']],
   ['an unhealthy container is stopped', { seen: [SANDBOX, { name: 'web' }], health: { failure: 'no' } }, ['stop web0']],
   [
-    'another image: another container',
+    'a changed image replaces the container',
     { spec: { containers: [{ name: 'web', image: 'web:2' }] as never }, seen: [SANDBOX, { name: 'web' }] },
     ['stop web0'],
   ],
-  ['an ephemeral container joins what runs', { spec: DEBUGGED, seen: [SANDBOX, { name: 'web' }] }, ['start look #0']],
   [
-    'and what does not',
+    'an ephemeral container joins a running pod',
+    { spec: DEBUGGED, seen: [SANDBOX, { name: 'web' }] },
+    ['start look #0'],
+  ],
+  [
+    'an ephemeral container starts even if no app container runs',
     { spec: DEBUGGED, seen: [SANDBOX, ended('web', 1)], pauses: { web: 10_000 } },
     ['start look #0'],
   ],
   ['once', { spec: DEBUGGED, seen: [SANDBOX, { name: 'web' }, ended('look', 1)] }, []],
-  ['and in no other sandbox', { spec: DEBUGGED, seen: [{ attempt: 1 }, { name: 'web' }, ended('look', 1)] }, []],
-  ['without its sandbox a container has no network', { seen: [{ state: 'exited' }, { name: 'web' }] }, ['stop web0']],
-  ['then there is a new sandbox', { seen: [{ state: 'exited' }, ended('web', 137)] }, ['make sandbox #1']],
   [
-    'and in it a new start, without a pause',
+    'an ephemeral container does not rerun in a new sandbox',
+    { spec: DEBUGGED, seen: [{ attempt: 1 }, { name: 'web' }, ended('look', 1)] },
+    [],
+  ],
+  ['a container is stopped when its sandbox exits', { seen: [{ state: 'exited' }, { name: 'web' }] }, ['stop web0']],
+  ['an exited sandbox is replaced', { seen: [{ state: 'exited' }, ended('web', 137)] }, ['make sandbox #1']],
+  [
+    'a container restarts in a new sandbox without backoff',
     { seen: [{ state: 'exited' }, { attempt: 1 }, ended('web', 137)], pauses: { web: 10_000 } },
     ['start web #1', 'remove s0'],
   ],
+  ['init containers run one at a time', { spec: { initContainers: init('a', 'b') }, seen: [SANDBOX] }, ['start a #0']],
   [
-    'init containers go one after the other',
-    { spec: { initContainers: init('a', 'b') }, seen: [SANDBOX] },
-    ['start a #0'],
+    'an init container waits for the previous one',
+    { spec: { initContainers: init('a', 'b') }, seen: [SANDBOX, { name: 'a' }] },
+    [],
   ],
-  ['the next one waits', { spec: { initContainers: init('a', 'b') }, seen: [SANDBOX, { name: 'a' }] }, []],
-  ['for a good end', { spec: { initContainers: init('a', 'b') }, seen: [SANDBOX, ended('a')] }, ['start b #0']],
   [
-    'after the last come the others',
+    'an init container starts once the previous one succeeds',
+    { spec: { initContainers: init('a', 'b') }, seen: [SANDBOX, ended('a')] },
+    ['start b #0'],
+  ],
+  [
+    'app containers start after the last init container',
     { spec: { initContainers: init('a') }, seen: [SANDBOX, ended('a')] },
     ['start web #0'],
   ],
   [
-    'a failed one is tried again',
+    'a failed init container is retried',
     { spec: { initContainers: init('a') }, seen: [SANDBOX, ended('a', 1)] },
     ['start a #1'],
   ],
   [
-    'or ends the pod',
+    'a failed init container ends a pod that never restarts',
     { spec: { initContainers: init('a'), restartPolicy: 'Never' }, seen: [SANDBOX, ended('a', 1)] },
     ['stop s0'],
   ],
   [
-    'in a new sandbox they run again',
+    'init containers run again in a new sandbox',
     { spec: { initContainers: init('a') }, seen: [{ state: 'exited' }, { attempt: 1 }, ended('a')] },
     ['start a #1', 'remove s0'],
   ],
   [
-    'one that stays beside the others only has to be up',
+    'a sidecar only has to be started',
     { spec: { initContainers: beside('log') }, seen: [SANDBOX, { name: 'log' }] },
     ['start web #0'],
   ],
   [
-    'and is started again without holding them up',
+    'a sidecar restarts without blocking the app containers',
     { spec: { initContainers: beside('log') }, seen: [SANDBOX, ended('log', 1), { name: 'web' }] },
     ['start log #1'],
   ],
@@ -195,20 +219,24 @@ const CASES: readonly (readonly [string, Given, readonly string[]])[] = [
   ],
   ['deleted: containers first', { deleted: true, seen: [SANDBOX, { name: 'web' }] }, ['stop web0']],
   [
-    'those beside them next',
+    'sidecars stop after the app containers',
     { deleted: true, spec: { initContainers: beside('log') }, seen: [SANDBOX, { name: 'log' }, ended('web')] },
     ['stop log0'],
   ],
-  ['then the sandbox', { deleted: true, seen: [SANDBOX, ended('web')] }, ['stop s0']],
-  ['then all is removed', { deleted: true, seen: [{ state: 'exited' }, ended('web')] }, ['remove s0', 'remove web0']],
-  ['and the object may go', { deleted: true }, ['forget']],
-  ['an ended pod stays ended', { status: { phase: 'Succeeded' }, seen: [{ state: 'exited' }, ended('web')] }, []],
+  ['the sandbox stops after the containers', { deleted: true, seen: [SANDBOX, ended('web')] }, ['stop s0']],
   [
-    'one past its deadline is ended',
+    'the stopped containers of a deleted pod are removed',
+    { deleted: true, seen: [{ state: 'exited' }, ended('web')] },
+    ['remove s0', 'remove web0'],
+  ],
+  ['a deleted pod without containers is forgotten', { deleted: true }, ['forget']],
+  ['a finished pod stays finished', { status: { phase: 'Succeeded' }, seen: [{ state: 'exited' }, ended('web')] }, []],
+  [
+    'a pod past its deadline is stopped',
     { spec: { activeDeadlineSeconds: 10 }, status: { startTime: ago(11) }, seen: [SANDBOX, { name: 'web' }] },
     ['stop web0'],
   ],
-  ['one that takes too much is ended', { excess: 'too much', seen: [SANDBOX, { name: 'web' }] }, ['stop web0']],
+  ['an evicted pod is stopped', { excess: 'too much', seen: [SANDBOX, { name: 'web' }] }, ['stop web0']],
 ]
 
 for (const [name, given, expected] of CASES)
@@ -217,19 +245,19 @@ for (const [name, given, expected] of CASES)
   })
 
 const STATES: readonly (readonly [string, Given, Record<string, unknown>])[] = [
-  ['nothing there yet', {}, { phase: 'Pending', waiting: 'ContainerCreating' }],
+  ['no containers yet', {}, { phase: 'Pending', waiting: 'ContainerCreating' }],
   [
-    'init under way',
+    'initializing',
     { spec: { initContainers: init('a') }, seen: [SANDBOX, { name: 'a' }] },
     { phase: 'Pending', waiting: 'PodInitializing' },
   ],
   ['removed before its start', { spec: NEVER, seen: [UNSTARTED] }, { phase: 'Pending', waiting: 'ContainerCreating' }],
   ['deleted before its start', { deleted: true, seen: [{ ...UNSTARTED, state: 'created' }] }, { phase: 'Failed' }],
   ['vanished', { spec: NEVER, seen: [SANDBOX, VANISHED] }, { phase: 'Failed', ended: 'ContainerStatusUnknown' }],
-  ['it runs', { seen: [SANDBOX, { name: 'web' }] }, { phase: 'Running', ready: true }],
+  ['running', { seen: [SANDBOX, { name: 'web' }] }, { phase: 'Running', ready: true }],
   ['not ready', { seen: [SANDBOX, { name: 'web' }], health: { isReady: false } }, { phase: 'Running', ready: false }],
   [
-    'it keeps falling over',
+    'crash loop',
     { seen: [SANDBOX, ended('web', 1)], pauses: { web: 10_000 } },
     { phase: 'Running', waiting: 'CrashLoopBackOff' },
   ],
@@ -256,9 +284,9 @@ const STATES: readonly (readonly [string, Given, Record<string, unknown>])[] = [
     },
     { phase: 'Running', ended: 'Completed' },
   ],
-  ['it took too much', { excess: 'too much', seen: [SANDBOX, ended('web', 1)] }, { phase: 'Failed', ended: 'Error' }],
+  ['evicted', { excess: 'too much', seen: [SANDBOX, ended('web', 1)] }, { phase: 'Failed', ended: 'Error' }],
   [
-    'ended long ago: Docker has nothing of it any more',
+    'finished, with no containers left in Docker',
     {
       status: {
         phase: 'Failed',
@@ -294,7 +322,7 @@ const graceOf = (given: Given, deletedAtMs: number) => {
   return step?.do === 'stop' ? step.graceSeconds : undefined
 }
 
-test('the grace counts from the deletion, and leaves a moment to whoever comes last', () => {
+test('the grace period starts at the deletion, with a minimum for the last container', () => {
   const seen = [SANDBOX, { name: 'web' }]
   assert.is(graceOf({ seen }, NOW), 30)
   assert.is(graceOf({ seen }, NOW - 20_000), 10)
@@ -302,14 +330,14 @@ test('the grace counts from the deletion, and leaves a moment to whoever comes l
   assert.is(graceOf({ seen, spec: { terminationGracePeriodSeconds: 0 } }, NOW - 40_000), 0)
 })
 
-test('a pause is told once', () => {
+test('a backoff is reported once', () => {
   const falls = { seen: [SANDBOX, ended('web', 1)], pauses: { web: 10_000 } }
   const status = statusOf(view(falls), { address: '10.0.0.1' })
   assert.match(newPauses(undefined, status).join(), /^back-off 10s restarting failed container=web/)
   assert.equal(newPauses(status, status), [])
 })
 
-test('the pauses are told with their end', () => {
+test('the pod is requeued when its backoff expires', () => {
   const { againAtMs } = planPod(view({ seen: [SANDBOX, ended('web', 1)], pauses: { web: 10_000 } }))
   assert.is(againAtMs, NOW + 9_000)
 })

@@ -13,9 +13,9 @@ const disk = (available: number, capacity: number): Readings => ({
 
 const CASES: readonly (readonly [string, string, Readings, boolean])[] = [
   ['a large disk that is 99% full is not short', '', disk(10, 1_000), false],
-  ['its last gibibyte is', '', disk(0.9, 1_000), true],
+  ['a large disk is short below 1 GiB', '', disk(0.9, 1_000), true],
   ['a small disk is short below 10%', '', disk(0.15, 2), true],
-  ['and not above', '', disk(0.25, 2), false],
+  ['a small disk is not short above 10%', '', disk(0.25, 2), false],
   ['a configured percentage is not capped', 'nodefs.available<10%', disk(10, 1_000), true],
   ['a configured quantity applies', 'memory.available<1Gi, nodefs.available<11Gi', disk(10, 1_000), true],
   ['other signals keep their defaults', 'memory.available<1Gi', disk(0.9, 1_000), true],

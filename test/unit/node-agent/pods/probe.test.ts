@@ -1,4 +1,4 @@
-/** When answers in a row mean something. */
+/** The success and failure thresholds of probes. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { startProbe } from '../../../../node-agent/pods/probes/probe.ts'
@@ -27,15 +27,15 @@ async function after(answers: string, settings: object, isLast = (_: boolean) =>
   return said
 }
 
-test('one good answer, three bad ones: as Kubernetes counts', async () => {
+test('the default thresholds are one success and three failures', async () => {
   assert.equal(await after('--+--+---', {}), [true, false])
 })
 
-test('thresholds count answers in a row, and no answer is none', async () => {
+test('thresholds count consecutive results and ignore inconclusive ones', async () => {
   assert.equal(await after('+-++-?-', { successThreshold: 2, failureThreshold: 2 }), [true, false])
 })
 
-test('what has failed for good is asked no more', async () => {
+test('probing stops after a final failure', async () => {
   assert.equal(await after('+-+', { failureThreshold: 1 }, (isGood) => !isGood), [true, false])
 })
 

@@ -1,4 +1,4 @@
-/** Files that change all at once, in a real folder. */
+/** Atomic updates of volume files, in a real directory. */
 import { lstatSync, mkdirSync, readdirSync, readFileSync, readlinkSync, statSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
@@ -12,7 +12,7 @@ const files = (contents: Readonly<Record<string, string>>, mode = 0o644) =>
   new Map(Object.entries(contents).map(([path, text]) => [path, { content: Buffer.from(text), mode }]))
 const shown = (folder: string) => readdirSync(folder).filter((name) => !name.startsWith('..'))
 
-test('names go with their files, and what counts is swapped as a whole', async () => {
+test('links follow their files, and the contents are swapped atomically', async () => {
   const folder = join(tempDir(), 'v')
   await keepFolder(folder, files({ a: '1', 'deep/b': '2' }))
   const first = readlinkSync(join(folder, '..data'))
@@ -25,14 +25,14 @@ test('names go with their files, and what counts is swapped as a whole', async (
   assert.is(readdirSync(folder).length, 4, 'the old files are gone')
 })
 
-test('a mode that takes rights away is written, too', async () => {
+test('a more restrictive mode is applied', async () => {
   const folder = join(tempDir(), 'v')
   await keepFolder(folder, files({ a: '1' }))
   await keepFolder(folder, files({ a: '1' }, 0o400))
   assert.is(statSync(join(folder, 'a')).mode & 0o777, 0o400)
 })
 
-test('what a crash left is mended', async () => {
+test('the leftovers of a crash are repaired', async () => {
   const folder = join(tempDir(), 'v')
   mkdirSync(join(folder, '..half'), { recursive: true })
   symlinkSync('..half', join(folder, '..data_tmp'))
@@ -42,7 +42,7 @@ test('what a crash left is mended', async () => {
 })
 
 for (const path of ['../x', '/x', 'a/../../x', '..data', ''])
-  test(`no file lies at ${JSON.stringify(path)}`, async () => {
+  test(`the path ${JSON.stringify(path)} is rejected`, async () => {
     const refusal = await keepFolder(join(tempDir(), 'v'), files({ [path]: '' })).catch((error) => error)
     assert.match(refusal.message, /^invalid file path/)
   })

@@ -1,10 +1,10 @@
-/** Which login an image gets, by the entries of the pull secrets. */
+/** Selecting the credentials for an image from pull secrets. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Secret } from '../../../../crds/core/index.ts'
 import { loginFor } from '../../../../node-agent/pods/registry-logins.ts'
 
-const test = suite('pods: logins at registries')
+const test = suite('pods: registry credentials')
 
 const encoded = (value: unknown) => Buffer.from(JSON.stringify(value)).toString('base64')
 const auth = (text: string) => ({ auth: Buffer.from(text).toString('base64') })
@@ -36,7 +36,7 @@ for (const [image, username] of ROWS)
     assert.is(loginFor(image, ALL)?.username, username)
   })
 
-test('a password may have colons, and an entry that is no JSON is passed over', () => {
+test('a password may contain colons, and an entry with invalid JSON is skipped', () => {
   assert.equal(loginFor('busybox', [secret({ '.dockercfg': 'bm8=' }), ...ALL]), {
     serveraddress: 'https://index.docker.io/v1/',
     username: 'hub',

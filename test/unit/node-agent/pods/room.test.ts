@@ -1,10 +1,10 @@
-/** Whom a machine takes when more pods name it than it bears. */
+/** Which pods a machine admits when more are bound to it than its limit allows. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Pod } from '../../../../crds/core/index.ts'
 import { MAX_PODS, withoutRoom } from '../../../../node-agent/pods/room.ts'
 
-const test = suite('pods: room on a machine')
+const test = suite('pods: the pod limit of a machine')
 
 const pods = (count: number, more: (at: number) => object = () => ({})): Pod[] =>
   Array.from({ length: count }, (_, at) => {
@@ -13,22 +13,22 @@ const pods = (count: number, more: (at: number) => object = () => ({})): Pod[] =
   })
 const refused = (all: readonly Pod[]) => withoutRoom(all).map(({ metadata }) => metadata.name)
 
-test('as many as there is room for', () => assert.equal(refused(pods(MAX_PODS)), []))
+test('pods up to the limit are admitted', () => assert.equal(refused(pods(MAX_PODS)), []))
 
-test('of a thousand all but the oldest are refused, the same ones whoever asks', () => {
+test('all but the oldest pods are rejected, deterministically', () => {
   const all = pods(1_000)
   assert.is(refused(all).length, 1_000 - MAX_PODS)
   assert.equal(refused(all.toReversed()), refused(all))
   assert.not(refused(all).includes('p0000'))
 })
 
-test('who has been accepted stays, however young', () => {
+test('an admitted pod stays, regardless of its age', () => {
   const all = pods(200, (at) => (at >= 100 ? { status: { startTime: 't' } } : {}))
   assert.is(refused(all).length, 200 - MAX_PODS)
   assert.ok(refused(all).every((name) => name < 'p0100'))
 })
 
-test('who has ended, or is to, takes no room', () => {
+test('finished and terminating pods do not count', () => {
   const gone = [{ status: { phase: 'Succeeded' } }, { status: { phase: 'Failed' } }]
   assert.equal(refused(pods(1_000, (at) => (at < MAX_PODS ? {} : (gone[at % 2] ?? {})))), [])
 })

@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert'
 import type { Pod } from '../../../../crds/core/index.ts'
 import { createPodStatusWriter } from '../../../../node-agent/pods/status-writer.ts'
 
-const test = suite('pods: what is written of their status')
+const test = suite('pods: status writes')
 
 const signal = new AbortController().signal
 const pods = { learn: () => undefined, get: () => undefined } as never
@@ -15,12 +15,12 @@ const writer = () =>
 const condition = { type: 'Ready', status: 'True' }
 const stored = { metadata: { name: 'p', uid: 'u' }, status: { phase: 'Running', conditions: [condition] } }
 
-test('what the server leaves out of it is nothing new', () => {
+test('fields that the server omits cause no write', () => {
   const conditions = [{ ...condition, lastProbeTime: null, reason: undefined }]
   assert.not(writer().write(stored as unknown as Pod, { phase: 'Running', conditions } as never))
 })
 
-test('another phase is', () => {
+test('a new phase is written', () => {
   assert.ok(writer().write(stored as unknown as Pod, { phase: 'Failed', conditions: [condition] } as never))
 })
 

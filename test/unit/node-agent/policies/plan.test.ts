@@ -1,4 +1,4 @@
-/** What NetworkPolicies allow on a machine, asked as a packet would ask. */
+/** Evaluates the generated NetworkPolicy rules against sample packets. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { NetworkPolicy } from '../../../../crds/core/index.ts'
@@ -92,39 +92,34 @@ const web = { matchLabels: { app: 'web' } }
 const ports = (...all: readonly object[]) => all as NonNullable<NonNullable<Spec['ingress']>[number]['ports']>
 
 const CASES: readonly (readonly [what: string, specs: readonly Spec[], passing: string, refused: string])[] = [
-  ['without a policy all passes', [], 'far>web:80 web>far:80 spy>web:80/udp', ''],
+  ['without a policy all traffic passes', [], 'far>web:80 web>far:80 spy>web:80/udp', ''],
   [
-    'one that allows nothing: nobody comes in, all goes out',
+    'an empty policy denies all ingress and allows all egress',
     [{}],
     'web>far:80 far>spy:1',
     'far>web:80 web>api:80 office>web:80',
   ],
+  ['only the selected pods are restricted', [{ podSelector: web }], 'far>api:80 web>spy:80', 'far>web:80'],
   [
-    'none in its namespace is restricted but the selected',
-    [{ podSelector: web }],
-    'far>api:80 web>spy:80',
-    'far>web:80',
-  ],
-  [
-    'Egress alone leaves what comes in',
+    'an Egress policy does not restrict ingress',
     [{ policyTypes: ['Egress'] }],
     'far>web:80',
     'web>far:80 web>api:80 web>office:80',
   ],
   [
-    'rules for egress make it an egress policy',
+    'egress rules imply the Egress policy type',
     [{ egress: [{ ports: ports({ port: 53, protocol: 'UDP' }) }] }],
     'web>office:53/udp',
     'web>office:53 far>web:80',
   ],
   [
-    'an empty rule allows everybody',
+    'an empty rule allows all peers',
     [{ ingress: [{}], egress: [{}], policyTypes: ['Ingress', 'Egress'] }],
     'office>web:80 web>office:1/sctp',
     '',
   ],
   [
-    'podSelector alone means the own namespace',
+    "podSelector alone matches in the policy's namespace",
     [{ podSelector: { matchLabels: { app: 'api' } }, ingress: [{ from: [{ podSelector: web }] }] }],
     'web>api:80',
     'spy>api:80 far>api:80',
@@ -183,25 +178,25 @@ const CASES: readonly (readonly [what: string, specs: readonly Spec[], passing: 
     'far>web:81 far>web:8201 far>web:80/sctp',
   ],
   [
-    'a named port is that of the pod that is called',
+    'a named port is resolved on the destination pod',
     [{ ingress: [{ ports: ports({ port: 'http' }) }] }],
     'far>web:8080 far>api:9090',
     'far>web:9090 far>api:8080 far>web:8080/udp',
   ],
   [
-    'a named port that nobody has is closed',
+    'an undefined named port is closed',
     [{ ingress: [{ ports: ports({ port: 'none' }) }] }],
     '',
     'far>web:8080 far>web:80',
   ],
   [
-    'so it is on the way out',
+    'named ports apply to egress too',
     [{ policyTypes: ['Egress'], egress: [{ to: [{ podSelector: {} }], ports: ports({ port: 'http' }) }] }],
     'web>api:9090 web>far:8080',
     'web>api:8080 web>spy:8080 web>office:8080',
   ],
   [
-    'what a block excepts another item may allow',
+    'another peer may allow what an ipBlock excepts',
     [{ ingress: [{ from: [{ ipBlock: { cidr: '192.0.2.0/24', except: ['192.0.2.128/25'] } }] }] }],
     'office>web:80',
     'lobby>web:80 far>web:80',
@@ -224,14 +219,14 @@ const CASES: readonly (readonly [what: string, specs: readonly Spec[], passing: 
     'far>web:80',
   ],
   [
-    'a block of IPv6 allows nobody here',
+    'an IPv6 block allows nothing',
     [{ ingress: [{ from: [{ ipBlock: { cidr: '2001:db8::/32' } }] }] }],
     '',
     'office>web:80',
   ],
   ['a pod always reaches itself', [{ policyTypes: ['Ingress', 'Egress'] }], 'web>web:80', 'web>api:80'],
   [
-    'a unit is a peer of namespace default, and never closed',
+    'a unit is a peer in the default namespace, and is never isolated',
     [
       {
         policyTypes: ['Ingress', 'Egress'],
@@ -251,7 +246,7 @@ for (const [what, specs, passing, refused] of CASES)
     assert.equal([wrong(passing, true), wrong(refused, false)], [[], []])
   })
 
-test('a pod that comes or goes is an element: chains and sets stay', () => {
+test('adding or removing a pod changes only elements, not chains or sets', () => {
   const spec = { podSelector: {}, ingress: [{ from: [{ podSelector: web }] }] }
   const policies = [{ metadata: { name: 'p', namespace: 'shop' }, spec }] as unknown as NetworkPolicy[]
   const rules = (...parties: readonly Party[]) => plan({ policies, parties, own: [WEB], namespaces: NAMESPACES })
@@ -260,7 +255,7 @@ test('a pod that comes or goes is an element: chains and sets stay', () => {
   assert.not.equal(before?.elements, after?.elements)
 })
 
-test('spans are joined where they touch, and cut where there are holes', () => {
+test('adjacent spans are merged, and exceptions are cut out', () => {
   assert.equal(
     merged([
       [5, 9],

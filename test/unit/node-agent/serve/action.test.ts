@@ -1,4 +1,4 @@
-/** What a restart by hand answers, however the looks at the unit fall between its old run and its new one. */
+/** The response to a manual restart, wherever the polls fall between the old run and the new one. */
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
@@ -7,7 +7,7 @@ import * as assert from 'uvu/assert'
 import { type ActionAnswer, answerAction } from '../../../../node-agent/serve/action.ts'
 import type { ObservedUnit } from '../../../../node-agent/units/observed-unit.ts'
 
-const test = suite('a restart by hand')
+const test = suite('a manual restart')
 const SUBJECT = { unitName: 'a.service', name: 'a.service', uid: 'u', actor: 'alice' }
 
 type Moment = readonly [run: string, activeState: string]
@@ -58,12 +58,12 @@ const LIFE: readonly Moment[] = [
 ]
 
 for (let first = 0; first < LIFE.length; first++)
-  test(`is told when the new run is up, if the first look comes at moment ${first}`, async () => {
+  test(`responds when the new run is up, if the first poll comes at moment ${first}`, async () => {
     const { after } = await restarted([...BEFORE, ...LIFE.slice(first)])
     assert.is(after?.activeState, 'active')
   })
 
-test('of a program that ends at once tells that it has ended', async () => {
+test('reports the exit of a program that exits immediately', async () => {
   const { after, refused } = await restarted([...BEFORE, ['1', 'inactive'], ['2', 'inactive']])
   assert.equal([after?.activeState, refused], ['inactive', undefined])
 })

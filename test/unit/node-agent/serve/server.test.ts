@@ -95,7 +95,7 @@ async function exec(query: string): Promise<Session> {
 const shell = (script: string, more = ''): string =>
   `command=sh&command=-c&command=${encodeURIComponent(script)}&stdout=true&stderr=true${more}`
 
-test('only the API server gets in', async () => {
+test('only the API server is admitted', async () => {
   assert.equal(await get('/healthz'), { code: 200, body: 'ok' })
   const refused = await get('/healthz', stranger)
   assert.is(refused.code, 403)
@@ -111,22 +111,22 @@ test('only the API server gets in', async () => {
   assert.match(String(error), /certificate|ECONNRESET|socket/)
 })
 
-test('a stranger cannot run a command', async () => {
+test('another client cannot run a command', async () => {
   const url = `wss://127.0.0.1:${endpoint.port}/exec?command=true`
   const socket = new WebSocket(url, EXEC_PROTOCOL, tlsOf(stranger))
   const [error] = await once(socket, 'error')
   assert.match(String(error), '403')
 })
 
-test('without Docker, reaching into a container says so', async () => {
+test('container requests fail with a clear error without Docker', async () => {
   const path = `/containers/${'a'.repeat(64)}`
-  assert.match((await get(`${path}/log`)).body, /"message":"Docker does not answer: /)
+  assert.match((await get(`${path}/log`)).body, /"message":"failed to inspect the container in Docker: /)
   const socket = new WebSocket(`wss://127.0.0.1:${endpoint.port}${path}/exec`, EXEC_PROTOCOL, tlsOf(apiServer))
   const [error] = await once(socket, 'error')
   assert.match(String(error), '503')
 })
 
-test('what is not served is a Status with the path in it', async () => {
+test('an unknown path returns a Status that names it', async () => {
   assert.is((await get('/nothing')).code, 404)
   assert.is((await get('/units/no-such-type/log')).code, 400)
   assert.is((await get('/units/a.service/log?lines=-1')).code, 400)
@@ -135,7 +135,7 @@ test('what is not served is a Status with the path in it', async () => {
   assert.is((await get('/status')).code, 404)
 })
 
-test('a log is what the service said, newest lines on request', async () => {
+test('a log has the output of the service, or only the last lines on request', async () => {
   await driver.install([
     { name: 'a.service', content: "[Service]\nExecStart=/bin/sh -c 'echo one; echo two; sleep infinity'\n" },
   ])
@@ -150,7 +150,7 @@ test('a log is what the service said, newest lines on request', async () => {
   assert.is(resumed.body, '')
 })
 
-test('a followed log goes on until the client leaves', async () => {
+test('a followed log streams until the client disconnects', async () => {
   const path = '/units/a.service/log?follow=True&lines=0'
   const outgoing = httpsRequest({
     ...tlsOf(apiServer),
@@ -169,7 +169,7 @@ test('a followed log goes on until the client leaves', async () => {
   assert.match(text, 'one')
 })
 
-test('status reads as systemctl status does', async () => {
+test('status has the format of systemctl status', async () => {
   const { body } = await get('/units/a.service/status')
   assert.match(body, /^● a\.service\n/)
   assert.match(body, /Active: active \(running\) since/)
@@ -184,19 +184,19 @@ test('a command gives its output, its errors and its exit code', async () => {
   assert.equal(JSON.parse(output.get(CHANNEL.status) ?? '').details.causes, [{ reason: 'ExitCode', message: '3' }])
 })
 
-test('success is said, and output nobody asked for is not sent', async () => {
+test('success is reported, and unrequested output is not sent', async () => {
   const { output, closed } = await exec(shell('echo out').replace('stdout=true', 'stdout=false'))
   await closed
   assert.equal([...output], [[CHANNEL.status, '{"metadata":{},"status":"Success"}']])
 })
 
-test('a missing program is a sentence, not a crash', async () => {
+test('a missing program yields an error message', async () => {
   const { output, closed } = await exec('command=no-such-program&stdout=true')
   await closed
   assert.match(JSON.parse(output.get(CHANNEL.status) ?? '').message, 'no-such-program')
 })
 
-test('input reaches the command, and its end too', async () => {
+test('input and its end reach the command', async () => {
   const { socket, output, closed } = await exec('command=cat&stdin=true&stdout=true')
   const sent = 'x'.repeat(300_000)
   for (let at = 0; at < sent.length; at += 30_000)
@@ -206,7 +206,7 @@ test('input reaches the command, and its end too', async () => {
   assert.is(output.get(CHANNEL.stdout), sent)
 })
 
-test('a command dies with its client, and everything it started', async () => {
+test('a command and its descendants are killed when the client disconnects', async () => {
   const file = join(dir, 'pid')
   const { socket } = await exec(shell(`sleep 1000 & echo $! > ${file}; echo $$ >> ${file}; wait`))
   const pids = await until(
@@ -276,7 +276,7 @@ test('Ctrl-C on a terminal interrupts what runs there', async () => {
   assert.match(output.get(CHANNEL.status) ?? '', '130')
 })
 
-test('what runs on a terminal dies with its client', async () => {
+test('a command on a terminal is killed when the client disconnects', async () => {
   const { socket, output } = await exec(
     `${shell('trap "" TERM; echo $$; sleep 1000').replace('&stderr=true', '')}&tty=true`,
   )
@@ -306,7 +306,7 @@ async function act(query: string, unit = 'a.service') {
   return { code: incoming.statusCode, body: JSON.parse(body) }
 }
 
-test('a restart by hand answers with the new process, and is told with its actor', async () => {
+test('a manual restart responds with the new process and records the user', async () => {
   const before = (await driver.observe(['a.service'])).get('a.service')?.mainPID
   const { code, body } = await act('do=restart')
   assert.is(code, 200)
@@ -315,19 +315,19 @@ test('a restart by hand answers with the new process, and is told with its actor
   assert.is.not(body.after.mainPID, before)
   const { subject, reason, message } = told.at(-1) as ActionNews
   assert.equal(subject, { unitName: 'a.service', name: 'a.service', uid: 'u-1', actor: 'Zoë' })
-  assert.is(`${reason}: ${message}`, `RestartedByHand: restarted by hand, by "Zoë"; its process was ${before}`)
+  assert.is(`${reason}: ${message}`, `RestartedByHand: restarted manually by "Zoë"; its PID was ${before}`)
 })
 
-test('a restart that fails says why', async () => {
+test('a failed restart reports the cause', async () => {
   await driver.install([{ name: 'bad.service', content: '[Service]\nExecStart=/no/such/program\n' }])
   const { body } = await act('do=restart', 'bad.service')
   assert.match(body.refused, /no\/such\/program|exec/i)
   assert.is(body.after.activeState, 'failed')
 })
 
-test('a signal by hand reaches the process, and one that there is none for is refused', async () => {
+test('a signal reaches the process, and an unknown signal is rejected', async () => {
   assert.equal((await act('do=kill&signal=USR1&who=main')).body, {})
-  assert.match(told.at(-1)?.message ?? '', 'SIGUSR1 sent to its main process by hand, by "Zoë"')
+  assert.match(told.at(-1)?.message ?? '', 'SIGUSR1 sent to its main process manually by "Zoë"')
   assert.match((await act('do=kill', 'bad.service')).body.refused, /No main process/)
   assert.is((await act('do=kill&signal=LOUD')).code, 400)
   assert.is((await act('do=kill&who=nobody')).code, 400)
@@ -335,7 +335,7 @@ test('a signal by hand reaches the process, and one that there is none for is re
   assert.is((await get('/units/a.service/action')).code, 405)
 })
 
-test("a service of the host's own is out of reach", async () => {
+test("the host's own services cannot be controlled", async () => {
   const { code, body } = await act('do=restart', 'ssh.service')
   assert.is(code, 409)
   assert.match(body.message, /not installed on this machine by Flotilla/)

@@ -49,7 +49,7 @@ async function textOf(stream: SpdyStream | undefined): Promise<string> {
   return text
 }
 
-test('streams have their headers, take data until the client has said all, and answer', async () => {
+test('streams have headers, receive data until the client closes them, and respond', async () => {
   const { transport, streams, sent, ended } = connection()
   const open = streamOpener()
   const frames = [await open(1, { streamtype: 'error' }), await open(3, { streamtype: 'data', port: '80' })]
@@ -79,7 +79,7 @@ test('streams have their headers, take data until the client has said all, and a
   await ended
 })
 
-test('a ping comes back', async () => {
+test('a ping is echoed', async () => {
   const { transport, sent, ended } = connection()
   transport.push(controlFrame(6, numbers(5)))
   await until(() => sent().some(({ type, id }) => type === 6 && id === 5), { what: 'the ping' })
@@ -87,7 +87,7 @@ test('a ping comes back', async () => {
   await ended
 })
 
-test('a stream that nobody reads holds up its client, and is whole in the end', async () => {
+test('an unread stream applies backpressure and loses no data', async () => {
   const { transport, streams, ended } = connection()
   transport.push(await streamOpener()(1, { streamtype: 'stdin' }))
   const piece = Buffer.alloc(64 * 1024, 'x')
@@ -101,7 +101,7 @@ test('a stream that nobody reads holds up its client, and is whole in the end', 
   await ended
 })
 
-test('when the connection ends, its streams do', async () => {
+test('closing the connection closes its streams', async () => {
   const { transport, streams, ended } = connection()
   transport.push(await streamOpener()(1, { streamtype: 'stdin' }))
   await until(() => streams.length === 1, { what: 'the stream' })
@@ -110,7 +110,7 @@ test('when the connection ends, its streams do', async () => {
   assert.ok(streams[0]?.destroyed)
 })
 
-test('whatever else is sent ends the connection at worst', async () => {
+test('malformed input at worst closes the connection', async () => {
   const good = Buffer.concat([
     await streamOpener()(1, { streamtype: 'data' }),
     dataFrame(1, 'text'),

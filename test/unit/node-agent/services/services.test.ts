@@ -1,4 +1,4 @@
-/** What Services come to on one machine: fronts, elements of its table, and connections that have nobody any more. */
+/** The frontends, nftables elements and stale connections of Services on one machine. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { EndpointSlice, Service } from '../../../../crds/core/index.ts'
@@ -80,13 +80,13 @@ const FRONTS: readonly (readonly [
   ['nobody', { clusterIP: CLUSTER, ports }, [], [`${CLUSTER}:80 -> `]],
   ['headless', { clusterIP: 'None', ports }, [slice('web', [NEAR])], []],
   [
-    'only those that are ready',
+    'only ready endpoints',
     { clusterIP: CLUSTER, ports },
     [slice('web', [NEAR, { addresses: [FAR], conditions: notReady }])],
     [`${CLUSTER}:80 -> ${NEAR}:8080`],
   ],
   [
-    'those that end, where nobody else serves',
+    'terminating endpoints when none is ready',
     { clusterIP: CLUSTER, ports },
     [slice('web', [{ addresses: [FAR], conditions: { ready: false, serving: true, terminating: true } }])],
     [`${CLUSTER}:80 -> ${FAR}:8080`],
@@ -103,9 +103,9 @@ const FRONTS: readonly (readonly [
     [slice('web', [FAR])],
     [`${CLUSTER}:80 -> ${FAR}:8080`, `192.0.2.1:80 ~> ${FAR}:8080`],
   ],
-  ['balanced by somebody else', { type: 'LoadBalancer', loadBalancerClass: 'x/y', ports }, [slice('web', [FAR])], []],
+  ['another load balancer class', { type: 'LoadBalancer', loadBalancerClass: 'x/y', ports }, [slice('web', [FAR])], []],
   [
-    'balanced for some clients',
+    'a load balancer with source ranges',
     { type: 'LoadBalancer', loadBalancerSourceRanges: ['192.0.2.0/24'], ports },
     [slice('web', [FAR])],
     [],
@@ -123,19 +123,19 @@ const FRONTS: readonly (readonly [
     [`198.51.100.1:80 -> ${NEAR}:8080 | ${NEAR}:8080 ${FAR}:8080`],
   ],
   [
-    'a unit here',
+    'a local unit',
     { clusterIP: CLUSTER, ports },
     [slice('web', ['10.244.1.1'], { port: 7001 })],
     ['10.244.1.1:7001 -> 127.0.0.1:7001', `${CLUSTER}:80 -> 127.0.0.1:7001`],
   ],
   [
-    'a unit here from outside',
+    'a local unit, from outside',
     { externalIPs: ['198.51.100.1'], ports },
     [slice('web', ['10.244.1.1'], { port: 7001 })],
     ['10.244.1.1:7001 -> 127.0.0.1:7001', '198.51.100.1:80 ~>  | 127.0.0.1:7001'],
   ],
   [
-    'a unit elsewhere',
+    'a remote unit',
     { clusterIP: CLUSTER, ports },
     [slice('web', ['10.244.2.1'], { port: 7001 })],
     [`${CLUSTER}:80 -> 10.244.2.1:7001`],
@@ -191,9 +191,9 @@ const FRONTS: readonly (readonly [
 ]
 
 for (const [what, spec, slices, expected] of FRONTS)
-  test(`fronts: ${what}`, () => assert.equal(shown([service('web', spec)], slices), expected))
+  test(`frontends: ${what}`, () => assert.equal(shown([service('web', spec)], slices), expected))
 
-test('nothing that is no address or port is written, nor what belongs to the fleet itself', () => {
+test("invalid addresses and ports are not written, nor are the fleet's own addresses", () => {
   const externalIPs = [
     'localhost',
     '1.2.3',
@@ -225,7 +225,7 @@ test('nothing that is no address or port is written, nor what belongs to the fle
   assert.equal(shown(wrong, slices), ['10.96.1.6:80 -> '])
 })
 
-test('of two Services that want one address and port, the older has it', () => {
+test('the older of two conflicting Services gets the address and port', () => {
   const wanted = { externalIPs: ['198.51.100.1'], ports }
   const both = [service('new', wanted, 2), service('old', wanted, 1)]
   assert.equal(shown(both, [slice('old', [NEAR]), slice('new', [FAR])]), [`198.51.100.1:80 ~> ${NEAR}:8080`])
@@ -240,7 +240,7 @@ const elements = (endpoints: readonly string[], before = NONE, more: Partial<Fro
   elementsOf([front(endpoints, more)], before)
 const flat = (all: Elements) => [...all.values()].flatMap((group) => [...group])
 
-test('one endpoint less moves no other but the last', () => {
+test('removing an endpoint moves only the last one', () => {
   const before = elements(['10.0.0.1', '10.0.0.2', '10.0.0.3'])
   assert.equal(linesOf(changesOf(before, elements(['10.0.0.3', '10.0.0.1'], before)), TABLE), [
     `delete element ip flotilla vip { ${CLUSTER} . tcp . 80 }`,
@@ -251,7 +251,7 @@ test('one endpoint less moves no other but the last', () => {
   assert.equal(linesOf(changesOf(before, elements(['10.0.0.2', '10.0.0.3', '10.0.0.1'], before)), TABLE), [])
 })
 
-test('elements say how clients are treated', () => {
+test('elements encode how connections are balanced', () => {
   const key = `${CLUSTER} . tcp . 80`
   assert.equal(flat(elements([NEAR], NONE, { affinityS: 60, isMasqueraded: true, containers: [NEAR] })), [
     [`vip ${key}`, 'goto m1t60'],
@@ -262,7 +262,7 @@ test('elements say how clients are treated', () => {
   assert.equal(flat(elements([])), [[`refuse ${key}`, '']])
 })
 
-test('what nft shows is read as it was written', () => {
+test('the nft listing parses to the elements that were written', () => {
   const text = (mod: number) => `table ip flotilla {
 	set stamp {
 		type mark
@@ -292,7 +292,7 @@ test('what nft shows is read as it was written', () => {
   assert.is.not(readListing(text(3)).digest, listing.digest, 'one that was changed')
 })
 
-test('over UDP those are strays whom no endpoint answers', () => {
+test('UDP flows without a current endpoint are stale', () => {
   const line = (to: string, port: number, from: string) =>
     `udp      17 29 src=10.244.1.9 dst=${to} sport=5000 dport=${port} [UNREPLIED] src=${from} dst=10.244.1.9 sport=53 dport=5000 mark=0 use=1`
   const udp = (...addresses: readonly string[]) =>

@@ -43,7 +43,7 @@ for (const [query, why] of Object.entries(BAD))
     assert.match(String(parseLog(new URLSearchParams(query), NOW_MS)), why)
   })
 
-test("Docker's frames come apart, wherever they are cut", () => {
+test("Docker's frames are demultiplexed, wherever the chunks are split", () => {
   const texts = fc.array(fc.tuple(fc.boolean(), fc.string({ maxLength: 20 })), { maxLength: 8 })
   const property = fc.property(texts, fc.integer({ min: 1, max: 30 }), (pieces, size) => {
     const whole = Buffer.concat(
