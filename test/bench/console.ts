@@ -1,6 +1,6 @@
 /**
- * The console in a real browser, over a fleet of a thousand machines and thirty thousand units: how soon it helps, and whether
- * it stays smooth while a hundred things change each second and somebody types and scrolls.
+ * Measures the console in a real browser with 1,000 machines and 30,000 units: time until usable, and frame times while
+ * a user types and scrolls during 100 changes per second.
  */
 import type { Browser, CDPSession, Page } from 'playwright-core'
 import { openBrowser, visit } from '../support/browser.ts'
@@ -31,7 +31,7 @@ const LONG_FRAME_MS = 50
 
 export const console: Question = {
   name: 'console',
-  asks: `how soon does the console help with ${WHOLE.machines} machines and ${WHOLE.units} units, and does it stay smooth?`,
+  asks: `console load time and responsiveness with ${WHOLE.machines} machines and ${WHOLE.units} units`,
   lacking: () => requirement('chromium'),
   async run({ quick, say }) {
     const size = quick ? SHORT : WHOLE
@@ -52,7 +52,7 @@ export const console: Question = {
       })
       return {
         figures: [...figures, ...changes],
-        notes: ['the browser, the control plane and the simulated agents share the processors of this box'],
+        notes: ['the browser, the control plane and the simulated agents share the CPUs of this host'],
       }
     } finally {
       await browser.close()
@@ -85,7 +85,7 @@ async function fill({ api }: Flotilla, { units }: Size, say: Settings['say']): P
   await until(areRunning, { what: `${units} units running`, timeoutMs: FILL_TIMEOUT_MS })
 }
 
-/** Of the console that `up` serves. */
+/** Requests a login link for the console that `up` serves. */
 async function newLink({ dataDir }: Flotilla): Promise<string> {
   const command = [process.execPath, bundle(), 'console', '--data-dir', dataDir]
   const { stdout, stderr } = await runProcess(command, { timeoutMs: 20_000 })
@@ -100,7 +100,7 @@ interface Times {
   readonly loadedBytes: number
 }
 
-/** In the page, since it was asked for. */
+/** Runs in the page. Times are relative to the start of navigation. */
 const READ_TIMES = `({
   nowMs: performance.now(),
   paintMs: performance.getEntriesByName('first-contentful-paint')[0].startTime,
@@ -108,7 +108,7 @@ const READ_TIMES = `({
     .reduce((sum, file) => sum + file.encodedBodySize, 0),
 })`
 
-/** By a browser that has nothing of it yet. */
+/** Measures loading with an empty browser cache. */
 async function opening(collect: Collector, { flotilla, browser, size }: Run): Promise<void> {
   await using opened = await visit(browser, `${await newLink(flotilla)}`)
   const { page } = opened
@@ -120,14 +120,14 @@ async function opening(collect: Collector, { flotilla, browser, size }: Run): Pr
     .waitFor({ timeout: 60_000 })
   const { nowMs: countedMs } = (await page.evaluate(READ_TIMES)) as Times
   collect.add('console', 'first paint', 'ms', paintMs, atMost(1_000))
-  collect.add('console', 'usable: what is wrong, lists and search', 'ms', usableMs, atMost(2_000))
+  collect.add('console', 'usable: problems, lists and search', 'ms', usableMs, atMost(2_000))
   collect.add('console', 'every unit counted', 'ms', countedMs)
   collect.add('console', 'first load, compressed', 'KB', loadedBytes / 1_024, atMost(150))
 }
 
 const spaced = (count: number) => String(count).replaceAll(/\B(?=(?:\d{3})+$)/g, '\u202f')
 
-/** Somebody types and scrolls all the while. */
+/** Measures frame times during continuous typing and scrolling. */
 async function smoothness(collect: Collector, run: Run, { name, path }: View): Promise<void> {
   const { flotilla, browser, size, say } = run
   await using opened = await visit(browser, await newLink(flotilla))
@@ -156,10 +156,10 @@ async function smoothness(collect: Collector, run: Run, { name, path }: View): P
   collect.add('console', `${what}: memory before`, 'MB', heapBefore)
   collect.add('console', `${what}: memory after`, 'MB', await heapMB(session))
   const share = ((await processorSeconds(flotilla.pid)) - spentBefore) / (size.watchedMs / 1_000)
-  collect.add('flotilla', `${what}: processor time in each second`, 's', share)
+  collect.add('flotilla', `${what}: CPU time per second`, 's', share)
 }
 
-/** In the page: how long each frame took. */
+/** Runs in the page and records the duration of each frame. */
 const RECORD_FRAMES = `
   frames = []
   let last = performance.now()

@@ -1,4 +1,4 @@
-/** Durable creates through the API, in turn with kube-apiserver, and with what etcd writes of the same size. */
+/** Measures durable creates through the API, compared with kube-apiserver and with etcd writes of the same size. */
 import { processorSeconds } from './flotilla/proc.ts'
 import { createIdle } from './flotilla/units.ts'
 import { atLeast, atMost, type Question, type Settings } from './harness/figure.ts'
@@ -11,34 +11,34 @@ import { withoutKubeApiserver } from './peers/kube-apiserver.ts'
 
 const OBJECT_BYTES = 1024
 const P99 = atMost(0.5)
-/** Beside kube-apiserver, by connections. */
+/** Targets relative to kube-apiserver, by number of connections. */
 const BARS: Readonly<Record<number, Bars>> = {
   1: { rate: atLeast(1), p99: P99 },
   32: { rate: atLeast(3), p99: P99 },
   256: { rate: atLeast(3), p99: P99 },
 }
-/** Code is compiled and pools are filled before anything counts. */
+/** Requests that warm up the JIT and the pools before measuring. */
 const WARM_UP = 5_000
-/** For the processor time of one. */
+/** Requests over which CPU time per create is averaged. */
 const COUNTED = 10_000
 
 export const creates: Question = {
   name: 'creates',
-  asks: `how many objects of ${OBJECT_BYTES} bytes are created a second, each answered when it is on disk?`,
+  asks: `throughput of durable creates of ${OBJECT_BYTES}-byte objects`,
   async run(settings) {
     const figures = await rounds(settings.quick ? 1 : 3, 0, (collect) => round(collect, settings))
     return {
       figures,
       notes: [
         'ConfigMaps over TLS with a client certificate; etcd: no TLS, no schema, no watch cache, the same bytes',
-        'processor time: of the server and its store, 32 connections',
+        'CPU time: of the server and its store, 32 connections',
         ...withoutKubeApiserver(),
       ],
     }
   },
 }
 
-/** A round begins with empty servers, so that it does not matter which one it is. */
+/** Every round starts with empty servers, so that rounds are comparable. */
 async function round(collect: Collector, settings: Settings): Promise<void> {
   await using apis = await startApis()
   await using etcd = await startEtcd()
@@ -71,5 +71,5 @@ async function costOfOne(
   await burst(contender, count / 5, 10_000_000)
   const before = await spent()
   await burst(contender, count, 20_000_000)
-  collect.add(who, `processor time of one create, ${kind}`, 'µs', (((await spent()) - before) * 1e6) / count)
+  collect.add(who, `CPU time of one create, ${kind}`, 'µs', (((await spent()) - before) * 1e6) / count)
 }

@@ -1,4 +1,4 @@
-/** The etcd v2 API beside etcd's own: durable writes and reads of single keys, in turn, on one disk. */
+/** Compares the etcd v2 API with etcd on the same disk: durable writes and reads of single keys. */
 import { startFlotilla } from './flotilla/running.ts'
 import { hostOf } from './flotilla/units.ts'
 import { atLeast, type Question, type Settings } from './harness/figure.ts'
@@ -12,9 +12,9 @@ import { getV2, putV2, startEtcd } from './peers/etcd.ts'
 const CONNECTIONS = [1, 64, 256]
 const VALUE_BYTES = 256
 const KEYS = 1_000
-/** On one key, from one client process. */
+/** Numbers of watchers on one key, from one client process. */
 const WAITERS = [1, 10_000]
-/** Beside etcd, by connections. */
+/** Targets relative to etcd, by number of connections. */
 const BARS: Readonly<Record<'put' | 'get', (connections: number) => number>> = {
   put: (connections) => (connections === 1 ? 1 : 1.5),
   get: () => 1.5,
@@ -22,11 +22,11 @@ const BARS: Readonly<Record<'put' | 'get', (connections: number) => number>> = {
 
 export const etcdV2: Question = {
   name: 'etcd-v2',
-  asks: `how many keys with values of ${VALUE_BYTES} bytes are put (each answered when it is on disk) and got a second through /v2/keys?`,
+  asks: `throughput of durable puts and of gets of ${VALUE_BYTES}-byte values through /v2/keys`,
   async run(settings) {
     return {
       figures: await rounds(settings.quick ? 1 : 3, 0, (collect) => round(collect, settings)),
-      notes: ['both without TLS, both with fsync before the answer; the clients run on the same processors'],
+      notes: ['both without TLS, both with fsync before the answer; the clients run on the same CPUs'],
     }
   },
 }
@@ -58,8 +58,8 @@ async function measureWake(collect: Collector, { who, target }: Contender, waite
   const wait = requestText({ method: 'GET', path: `${path}?wait=true`, host })
   const write = requestText({ method: 'PUT', path, host, type, body: 'value=now' })
   const { wakeMs } = await runLoad({ do: 'wake', target, waiters, wait, write })
-  collect.add(who, `wake-up of ${waiters} who wait on one key, p50`, 'ms', wakeMs.p50)
-  collect.add(who, `wake-up of ${waiters} who wait on one key, the last`, 'ms', wakeMs.max)
+  collect.add(who, `wake-up of ${waiters} watchers on one key, p50`, 'ms', wakeMs.p50)
+  collect.add(who, `wake-up of ${waiters} watchers on one key, max`, 'ms', wakeMs.max)
 }
 
 function targetOf(url: string): Target {

@@ -1,6 +1,6 @@
 /**
- * A machine loses its power: how long until what ran there runs elsewhere, by the word of the systemd there, and for pods by
- * their Ready conditions?
+ * Measures the time from a machine's power loss until its units are active elsewhere (according to systemd) and its
+ * pods are Ready.
  */
 import { join } from 'node:path'
 import { type ApiClient, connect } from '../../lib/client.ts'
@@ -28,7 +28,7 @@ const TIMEOUT_MS = 60_000
 
 export const failover: Question = {
   name: 'failover',
-  asks: 'a machine dies: how long until its units are active on another one, and its pods Ready?',
+  asks: 'time from a machine failure until its units are active and its pods are Ready elsewhere',
   lacking: () => requirement('lab') ?? requirement('docker') ?? requirement('nftables'),
   async run({ quick }) {
     return {
@@ -94,7 +94,7 @@ interface Loss {
   readonly lostUnits: readonly string[]
 }
 
-/** When the last of them became active, in systemd's own words. */
+/** Returns the time at which the last unit became active, according to systemd. */
 async function activeElsewhere({ dataDir }: Flotilla, { lost, lostUnits }: Loss): Promise<number> {
   const others = MACHINES.filter((machine) => machine !== lost)
   const agents = await Promise.all(others.map((machine) => agentPid(dataDir, machine)))

@@ -1,6 +1,6 @@
 /**
- * A thousand machines and thirty thousand units through the whole control plane: the real API, scheduler and lifecycle,
- * and simulated agents that speak the real protocol (leases, watches, claims, reports) without systemd.
+ * Runs 1,000 machines and 30,000 units through the real API server, scheduler and lifecycle controller. Simulated
+ * agents use the real protocol (leases, watches, claims, reports) without systemd.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { until } from '../support/until.ts'
@@ -35,7 +35,7 @@ const SHORT: Size = { machines: 50, units: 200, perSecond: 100, singles: 3, idle
 
 export const fleet: Question = {
   name: 'fleet',
-  asks: `${WHOLE.machines} machines and ${WHOLE.units} units: how late is a placement, the first and the last, and whom does it wake?`,
+  asks: `scheduling latency and agent wakeups with ${WHOLE.machines} machines and ${WHOLE.units} units`,
   async run({ quick, say }) {
     const size = quick ? SHORT : WHOLE
     return {
@@ -47,9 +47,9 @@ export const fleet: Question = {
         },
       ],
       notes: [
-        `units come at ${size.perSecond} a second; every agent renews its lease every 2 s (${size.machines / 2} writes a second)`,
-        'bound, reported: from the sending of the create to when a watch in another process saw it',
-        'control plane, agents and clients share the processors of this box',
+        `units are created at ${size.perSecond} a second; every agent renews its lease every 2 s (${size.machines / 2} writes a second)`,
+        'bound, reported: from sending the create until a watch in another process sees the change',
+        'control plane, agents and clients share the CPUs of this host',
       ],
     }
   },
@@ -82,7 +82,7 @@ async function round(collect: Collector, size: Size, say: Settings['say']): Prom
   await atRest(run)
 }
 
-/** One after the other: nothing else goes on. */
+/** Creates units one at a time on an otherwise idle fleet. */
 async function singles(run: Run, which: string, firstNumber: number): Promise<void> {
   const numbers = Array.from({ length: run.size.singles }, (_, index) => firstNumber + index)
   for (const number of numbers) await one(run, number)
@@ -119,30 +119,32 @@ async function many(run: Run): Promise<void> {
   collect.add('flotilla', 'API: a create, p99', 'ms', creates.latencyMs.p99, API_P99_MS)
   const { writesMs, refused } = await resultOf(run)
   collect.add('flotilla', "API: an agent's write, p99", 'ms', writesMs, API_P99_MS)
-  collect.add('flotilla', "agents' writes that were refused, and tried again", 'events', refused)
+  collect.add('flotilla', "agents' writes that were rejected and retried", 'events', refused)
   tell(run, `${size.units} units`, all(), SCHEDULING_P99_MS)
-  collect.add('flotilla', 'processor time of the control plane', 's', (await processorSeconds(pid)) - before)
+  collect.add('flotilla', 'CPU time of the control plane', 's', (await processorSeconds(pid)) - before)
   collect.add('flotilla', 'RSS of the control plane, peak', 'MB', await peak.stop())
 }
 
-/** Placing, claiming and reporting one unit: its machine's agent hears of it, and no other. */
+/** Scheduling, claiming and reporting one unit must notify only its machine's agent. */
 async function oneWakesOne(run: Run): Promise<void> {
   await resultOf(run)
   await one(run, 2 * run.size.singles + run.size.units)
   await delay(500)
   const { heard } = await resultOf(run)
-  run.collect.add('flotilla', 'one placement: agents that heard anything', 'events', heard, EXACTLY_ONE)
+  run.collect.add('flotilla', 'one placement: agents notified', 'events', heard, EXACTLY_ONE)
 }
 
 async function atRest({ collect, flotilla: { pid }, size }: Run): Promise<void> {
   const before = await processorSeconds(pid)
   await delay(size.idleMs)
   const share = ((await processorSeconds(pid)) - before) / (size.idleMs / 1_000)
-  collect.add('flotilla', 'at rest: processor time in each second', 's', share)
+  collect.add('flotilla', 'at rest: CPU time per second', 's', share)
   collect.add('flotilla', 'at rest: RSS of the control plane', 'MB', await residentMB(pid))
 }
 
-/** Of all agents since the last time: the slowest process' p99, and how many heard of any unit. Throws where one failed. */
+/**
+ * Returns the slowest process's p99 and the number of notified agents since the last call. Throws if an agent failed.
+ */
 async function resultOf({ agents }: Run): Promise<{ writesMs: number; heard: number; refused: number }> {
   const results: readonly AgentsResult[] = await Promise.all(agents.map((each) => each.result()))
   const failures = results.flatMap(({ failures }) => failures)

@@ -1,4 +1,4 @@
-/** Reads of single objects through the API, in turn with kube-apiserver, and with etcd's linearizable reads. */
+/** Measures reads of single objects, compared with kube-apiserver and with etcd's linearizable reads. */
 import { atLeast, type Question } from './harness/figure.ts'
 import { rounds } from './harness/rounds.ts'
 import { createConfigMap, getConfigMap } from './load/config-maps.ts'
@@ -14,7 +14,7 @@ const BARS = { 'kube-apiserver': { rate: atLeast(3) } }
 
 export const gets: Question = {
   name: 'gets',
-  asks: `how many objects of ${OBJECT_BYTES} bytes are read a second, one a request?`,
+  asks: `throughput of single reads of ${OBJECT_BYTES}-byte objects`,
   async run(settings) {
     await using apis = await startApis()
     await using etcd = await startEtcd()

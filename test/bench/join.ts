@@ -1,4 +1,4 @@
-/** Two plain hosts with systemd: on one the server, on the other the line that `flotilla token create` printed. */
+/** Measures joining with two systemd hosts: one runs the server, the other the command from `flotilla token create`. */
 import { dirname } from 'node:path'
 import { type Machine, openLab } from '../../bin/up/lab/index.ts'
 import { requirement } from '../support/requirements.ts'
@@ -14,7 +14,7 @@ const silent = () => undefined
 
 export const join: Question = {
   name: 'join',
-  asks: 'how long from the pasted line until the host is a machine that is Ready?',
+  asks: 'time from running the join command until the machine is Ready',
   lacking: () => requirement('lab'),
   async run({ quick }) {
     await using lab = await openHosts()

@@ -1,4 +1,4 @@
-/** A long journal, read whole through the API server, and beside it journalctl's own output through the same way. */
+/** Measures reading a long journal through the API server, compared with journalctl through `exec`. */
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { runProcess } from '../support/process.ts'
@@ -27,7 +27,7 @@ const TIMEOUT_MS = 60_000
 
 export const journal: Question = {
   name: 'journal',
-  asks: `how fast are ${LINES} lines of a unit's journal read through the API server?`,
+  asks: `throughput of reading ${LINES} journal lines through the API server`,
   lacking: () => requirement('lab'),
   async run({ quick }) {
     await using fleet = await startFlotilla(['up', '--machines', '1'])

@@ -1,4 +1,4 @@
-/** Lists in one answer, as objects and as kubectl's tables, in turn with kube-apiserver, and with etcd's ranges. */
+/** Measures lists, as objects and as Tables, compared with kube-apiserver and with etcd range requests. */
 import { hostOf } from './flotilla/units.ts'
 import { atLeast, type Question } from './harness/figure.ts'
 import { rounds } from './harness/rounds.ts'
@@ -11,7 +11,7 @@ import { putV3, rangeV3, startEtcd } from './peers/etcd.ts'
 import { withoutKubeApiserver } from './peers/kube-apiserver.ts'
 
 const OBJECTS = 10_000
-/** What kubectl asks for at once. */
+/** kubectl's page size. */
 const PAGE = 500
 const OBJECT_BYTES = 1024
 const TABLE = 'application/json;as=Table;v=v1;g=meta.k8s.io'
@@ -19,7 +19,7 @@ const BARS = { 'kube-apiserver': { rate: atLeast(3) } }
 
 export const list: Question = {
   name: 'list',
-  asks: `how often a second can one client list ${OBJECTS} objects, or a page of ${PAGE} of them, also as a Table?`,
+  asks: `throughput of one client listing ${OBJECTS} objects or a page of ${PAGE}, as objects and as a Table`,
   async run(settings) {
     await using apis = await startApis()
     await using etcd = await startEtcd()

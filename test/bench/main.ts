@@ -1,8 +1,8 @@
 /**
- * `npm run bench [-- name … [-o json]]`: asks the questions of docs/performance.md and prints the numbers. It judges
- * nothing: a bar that is missed is printed, not an error.
+ * `npm run bench [-- name … [-o json]]` runs the benchmarks of docs/performance.md and prints the results. A missed
+ * target is printed but is not an error.
  *
- * FLOTILLA_BENCH_QUICK=1 takes a short form, which shows that everything works and little more.
+ * FLOTILLA_BENCH_QUICK=1 runs a short smoke test.
  */
 import { stopAll } from './flotilla/running.ts'
 import { describeBox, loadAverage } from './harness/box.ts'
@@ -21,7 +21,7 @@ function parseArguments(argv: readonly string[]): Arguments {
   const names = at < 0 ? argv : argv.toSpliced(at, 2)
   const known = QUESTIONS.map(({ name }) => name)
   const stranger = names.find((name) => !known.includes(name))
-  if (stranger !== undefined) throw new Error(`no question "${stranger}"; there are: ${known.join(', ')}`)
+  if (stranger !== undefined) throw new Error(`unknown benchmark "${stranger}"; choose from: ${known.join(', ')}`)
   return { names, json: at >= 0 }
 }
 
@@ -40,7 +40,7 @@ async function main(argv: readonly string[]): Promise<void> {
   const quick = process.env.FLOTILLA_BENCH_QUICK === '1'
   const settings: Settings = { quick, say: (text) => void (process.stderr.isTTY && console.error(`… ${text}`)) }
   const box = describeBox()
-  if (!json) console.log(boxLine(box) + (quick ? '\nthe short form: these numbers show that it works, no more' : ''))
+  if (!json) console.log(boxLine(box) + (quick ? '\nquick mode: these numbers are only a smoke test' : ''))
   const results: Result[] = []
   for (const question of QUESTIONS.filter(({ name }) => names.length === 0 || names.includes(name))) {
     const result = await ask(question, settings)

@@ -1,4 +1,4 @@
-/** Resident memory of processes that have nothing to do. All of them idle side by side. */
+/** Measures the resident memory of idle processes, all running concurrently. */
 import { setTimeout as delay } from 'node:timers/promises'
 import { requirement } from '../support/requirements.ts'
 import { agentPid } from './flotilla/machines.ts'
@@ -15,10 +15,10 @@ const OBJECTS = 10_000
 
 export const memory: Question = {
   name: 'memory',
-  asks: 'how much memory (RSS) does an idle process hold?',
+  asks: 'memory (RSS) of idle processes',
   async run(settings) {
     const notes = [
-      '"here" is server, controllers and agent in one process; its agent uses the driver that this box has',
+      '"here" is server, controllers and agent in one process; its agent uses the driver that this host has',
     ]
     const noLab = requirement('lab')
     if (noLab !== undefined) notes.push(`the agent alone was not measured: ${noLab}`)
@@ -51,7 +51,7 @@ async function fill({ api }: Flotilla): Promise<void> {
   await runLoad({ do: 'burst', target: api, request, connections: 32, firstNumber: 0, requests: OBJECTS })
 }
 
-/** Long enough for what start-up needed to be let go of. */
+/** Waits long enough for startup memory to be released. */
 function idle({ quick }: Settings): Promise<void> {
   return delay(quick ? 2_000 : 10_000)
 }

@@ -1,4 +1,4 @@
-/** The network between machines: what it carries beside a tunnel that the kernel was told to make by hand, and how many it joins. */
+/** Measures overlay throughput against a manually configured VXLAN tunnel, and the time to configure many peers. */
 import { join, resolve } from 'node:path'
 import { Subnet } from '../../crds/subnet.ts'
 import { connect } from '../../lib/client.ts'
@@ -19,12 +19,12 @@ const TURNS = 9
 const TIMEOUT_MS = 60_000
 const STREAM = resolve(import.meta.dirname, 'network/stream.mjs')
 const MANY_PEERS = resolve(import.meta.dirname, 'network/many-peers.ts')
-/** In nobody's way: another network, port and range. */
+/** A VNI, port and range that do not conflict with Flotilla's. */
 const BY_HAND = { vni: 99, port: 4_789, range: '10.99.0' }
 
 export const network: Question = {
   name: 'network',
-  asks: `what does the network between machines carry, and how long does a machine need for ${PEERS} others?`,
+  asks: `network throughput between machines, and the time to configure ${PEERS} peers`,
   lacking: () => requirement('lab') ?? NAMESPACES_NEED.map(requirement).find((lack) => lack !== undefined),
   async run({ quick }) {
     await using fleet = await startFlotilla(['up', '--machines', '2'])
@@ -91,14 +91,14 @@ async function carry(collect: Collector, { sender, ours, byHand }: Ways, ms: num
     if (code !== 0) throw new Error(`sending to ${address}: ${stderr}`)
     return Number(stdout) / 1e6
   }
-  // Short turns, one after the other: whatever else the box does slows both.
+  // Alternate short runs, so that background load affects both equally.
   const rates: { readonly own: number; readonly peer: number }[] = []
   for (let turn = 0; turn < TURNS; turn++) rates.push({ own: await rate(ours), peer: await rate(byHand) })
   const own = median(rates.map((each) => each.own))
   const peer = median(rates.map((each) => each.peer))
   collect.add('Flotilla', 'one TCP stream between two machines, MB a second', 'MB', own)
-  collect.add('vxlan made by hand', 'one TCP stream between two machines, MB a second', 'MB', peer)
-  collect.add('Flotilla', 'share of what the tunnel made by hand carries', '×', own / peer, atLeast(0.95))
+  collect.add('manual VXLAN', 'one TCP stream between two machines, MB a second', 'MB', peer)
+  collect.add('Flotilla', 'throughput relative to manual VXLAN', '×', own / peer, atLeast(0.95))
 }
 
 async function join1000(collect: Collector): Promise<void> {
@@ -106,6 +106,6 @@ async function join1000(collect: Collector): Promise<void> {
   if (code !== 0) throw new Error(`${PEERS} peers: ${stderr}`)
   const { firstMs, restMs, oneMs } = JSON.parse(stdout) as Taken
   collect.add('agent', `${PEERS} machines, all new`, 'ms', firstMs)
-  collect.add('agent', `${PEERS} machines, one has gone`, 'ms', oneMs, atMost(100))
-  collect.add('agent', `${PEERS} machines, nothing to do`, 'ms', restMs, atMost(100))
+  collect.add('agent', `${PEERS} machines, one removed`, 'ms', oneMs, atMost(100))
+  collect.add('agent', `${PEERS} machines, no change`, 'ms', restMs, atMost(100))
 }

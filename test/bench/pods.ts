@@ -1,6 +1,6 @@
 /**
- * From the create of a Pod to Ready, as a watch in another process sees it. Beside it, in turn: the same container by what
- * `docker run -d` asks of the same Docker, which is the floor on this box. What lies between the two is our part.
+ * Measures the time from creating a Pod until a watch in another process sees it Ready. The baseline is the same
+ * container started with the API calls of `docker run -d`; the difference is Flotilla's overhead.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Engine } from '../../node-agent/pods/engine.ts'
@@ -16,16 +16,16 @@ import { median, percentile } from './harness/statistics.ts'
 const MACHINES = ['m1', 'm2', 'm3']
 const OUR_PART_P99_MS = atMost(250)
 const AGENT_MB = atMost(110)
-/** Long enough for what the starts needed to be let go of. */
+/** Long enough for startup memory to be released. */
 const SETTLE_MS = 10_000
 
 interface Size {
-  /** One pod each. */
+  /** Number of single-pod runs. */
   readonly turns: number
   /** Pods at once. */
   readonly crowd: number
   readonly crowds: number
-  /** Pods on each machine that have nothing to do. */
+  /** Idle pods per machine. */
   readonly resting: number
   readonly restMs: number
 }
@@ -34,7 +34,7 @@ const SHORT: Size = { turns: 3, crowd: 6, crowds: 1, resting: 2, restMs: 2_000 }
 
 export const pods: Question = {
   name: 'pods',
-  asks: `how long from the create of a pod until it is Ready, for one and for ${WHOLE.crowd} at once on ${MACHINES.length} machines, and what do pods cost their agent?`,
+  asks: `pod startup latency, for one and for ${WHOLE.crowd} at once on ${MACHINES.length} machines, and the agent's cost per pod`,
   lacking: () => requirement('lab') ?? requirement('docker') ?? requirement('nftables'),
   async run({ quick }) {
     const size = quick ? SHORT : WHOLE
@@ -43,7 +43,7 @@ export const pods: Question = {
     const engines = await Promise.all(agents.map(dockerOf))
     await using ours = await benchPods(flotilla)
     const run: Run = { flotilla, agents, engines, ours, size }
-    // The first pods of a machine have its network made.
+    // The first pods on a machine also create its network.
     await ours.run(2 * MACHINES.length)
     await ours.clear(engines)
     const one = await rounds(1, 0, (collect) => inTurns(collect, run))
@@ -125,11 +125,11 @@ async function crowd(collect: Collector, run: Run): Promise<void> {
   collect.add('flotilla', `${size.crowd} pods: until the last is Ready`, 'ms', allMs)
   collect.add('docker run', `${size.crowd} pods: until the last has started`, 'ms', tookMs)
   for (const who of ['server + controllers', 'agents', 'Docker and pods'] as const)
-    collect.add(who, `${size.crowd} pods: processor time`, 's', pods.of(who))
-  collect.add('docker run', `${size.crowd} pods: processor time`, 's', hand.of('Docker and pods'))
+    collect.add(who, `${size.crowd} pods: CPU time`, 's', pods.of(who))
+  collect.add('docker run', `${size.crowd} pods: CPU time`, 's', hand.of('Docker and pods'))
 }
 
-/** Pods that have nothing to do cost their agent memory and nothing else. */
+/** Idle pods should cost the agent only memory. */
 async function atRest(collect: Collector, { ours, engines, agents, size }: Run): Promise<void> {
   await ours.run(size.resting * MACHINES.length)
   await delay(SETTLE_MS)
@@ -138,12 +138,7 @@ async function atRest(collect: Collector, { ours, engines, agents, size }: Run):
   const after = await Promise.all(agents.map(processorSeconds))
   for (const [index, pid] of agents.entries()) {
     const spent = (after[index] ?? Number.NaN) - (before[index] ?? Number.NaN)
-    collect.add(
-      'agent',
-      `${size.resting} pods at rest: processor time in each second`,
-      's',
-      spent / (size.restMs / 1_000),
-    )
+    collect.add('agent', `${size.resting} pods at rest: CPU time per second`, 's', spent / (size.restMs / 1_000))
     collect.add('agent', `${size.resting} pods at rest: RSS`, 'MB', await residentMB(pid), AGENT_MB)
   }
   await ours.clear(engines)

@@ -1,4 +1,4 @@
-/** Every question there is, in the order in which they are asked. */
+/** All benchmarks, in the order in which they run. */
 import { console } from './console.ts'
 import { creates } from './creates.ts'
 import { etcdV2 } from './etcd-v2.ts'

@@ -1,4 +1,4 @@
-/** A fleet that has nothing to do: what it costs all the same, the machines' systemds included. */
+/** Measures the cost of an idle fleet, including systemd on the machines. */
 import { setTimeout as delay } from 'node:timers/promises'
 import { requirement } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
@@ -14,12 +14,12 @@ import { runLoad } from './load/run.ts'
 const MACHINES = ['m1', 'm2', 'm3']
 const UNITS_EACH = 100
 const TIMEOUT_MS = 180_000
-const WHAT = 'processor time in each second'
+const WHAT = 'CPU time per second'
 const ALL = atMost(0.05)
 
 export const rest: Question = {
   name: 'rest',
-  asks: `what does a fleet at rest cost, with ${UNITS_EACH} running and ${UNITS_EACH} finished units on ${MACHINES.length} machines?`,
+  asks: `cost of an idle fleet with ${UNITS_EACH} running and ${UNITS_EACH} finished units on ${MACHINES.length} machines`,
   lacking: () => requirement('lab'),
   async run({ quick }) {
     await using flotilla = await startFlotilla(['up', '--machines', String(MACHINES.length)])

@@ -1,4 +1,4 @@
-/** The scheduler alone: one that is kept, fed with what changes as informers feed it, and no API behind it. */
+/** Measures one long-lived scheduler without an API server, fed with changes as informers would deliver them. */
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { type Cache, createCache } from '../../controllers/scheduler/cache/index.ts'
@@ -14,13 +14,13 @@ import { percentile } from './harness/statistics.ts'
 
 const MACHINES = 5_000
 const UNITS = 100_000
-/** As many come at once. */
+/** Number of units that arrive at once. */
 const BATCH = 5_000
 const WAITING = 1_000
 const EVENTS = 200
 /** Nomad's C1M challenge: a million containers in 266 s. */
 const C1M = atLeast(3_750)
-/** From the event to the decision; the write comes on top. */
+/** From the event to the decision, excluding the write. */
 const FEW_MS = atMost(5_000)
 const FLAT = atLeast(0.8)
 
@@ -42,7 +42,7 @@ const KINDS: readonly { readonly who: string; readonly make: Make }[] = [
 
 export const scheduler: Question = {
   name: 'scheduler',
-  asks: `how many of ${UNITS} units does the scheduler place a second on ${MACHINES} machines, ${BATCH} at a time?`,
+  asks: `scheduler throughput for ${UNITS} units on ${MACHINES} machines, in batches of ${BATCH}`,
   async run({ quick, say }) {
     const units = quick ? 2 * BATCH : UNITS
     const figures = await rounds(1, 0, async (collect) => {
@@ -55,15 +55,15 @@ export const scheduler: Question = {
       figures,
       references: [{ what: "Nomad's C1M: 1 000 000 containers in 266 s, 3 750/s", source: 'HashiCorp, 2016' }],
       notes: [
-        'the decisions alone, no API and no writes; taking in the units and their bindings is counted, in processor time, for the box is shared',
+        'decisions only, without API or writes; includes ingesting units and bindings; measured in CPU time because the host is shared',
         'units with rules: a tenth each with metadata, conflicts, spread over 50 racks, maxPerMachine, requests; the rest plain',
-        `who waits: ${WAITING} units that fit nowhere, in ten kinds, while others come one by one`,
+        `pending: ${WAITING} unschedulable units of ten kinds, while others arrive one by one`,
       ],
     }
   },
 }
 
-/** What was left by those before must not be collected at the expense of the next. */
+/** Keeps garbage from one measurement from being charged to the next. */
 function collectGarbage(): void {
   setFlagsFromString('--expose-gc')
   runInNewContext('gc')()
@@ -95,18 +95,24 @@ function fill(collect: Collector, who: string, make: Make, total: number): void 
   collect.add(who, 'process, resident', 'MB', process.memoryUsage().rss / 1e6)
 }
 
-/** Everything is placed, so many wait, and units come and machines change one at a time. */
+/** With a full fleet and many pending units, adds units and changes machines one at a time. */
 function oneByOne(collect: Collector, who: string, cache: Cache, waiting: number): void {
   for (let n = 0; n < waiting; n++) cache.putUnit(hopeless(n))
   for (const each of planRound(cache).flatMap(afterwards)) cache.putUnit(each)
   const coming = Array.from({ length: EVENTS }, (_, n) => () => cache.putUnit(unit(`late${waiting}-${n}.service`)))
-  collect.add(who, `one more unit, ${waiting} wait: p50`, 'µs', percentile(eachRound(cache, coming), 50), FEW_MS)
+  collect.add(who, `one more unit, ${waiting} pending: p50`, 'µs', percentile(eachRound(cache, coming), 50), FEW_MS)
   const turning = Array.from({ length: EVENTS }, (_, n) => () => cache.putMachine(simulated(n, 'False')))
-  collect.add(who, `a machine turns, ${waiting} wait: p50`, 'µs', percentile(eachRound(cache, turning), 50), FEW_MS)
+  collect.add(
+    who,
+    `a machine changes, ${waiting} pending: p50`,
+    'µs',
+    percentile(eachRound(cache, turning), 50),
+    FEW_MS,
+  )
   for (let n = 0; n < EVENTS; n++) cache.putMachine(simulated(n))
 }
 
-/** Microseconds of the processor, by event. */
+/** CPU time per event, in microseconds. */
 function eachRound(cache: Cache, events: readonly (() => void)[]): number[] {
   const rewording = createRewording()
   return events.map((happen) => {
@@ -157,7 +163,7 @@ function withRules(number: number): Unit {
   return unit(`a${app}@${number}.service`, { spec: { ...(own && { placement: own }), ...resources } })
 }
 
-/** A hundred instances an app. */
+/** A hundred instances per app. */
 function inApp(number: number, placement: Placement): Unit {
   return unit(`a${Math.floor(number / 100)}@${number}.service`, { spec: { placement } })
 }

@@ -1,4 +1,4 @@
-/** Services on a machine: what a change costs where there are many, how soon it is everywhere, and what connections lose by them. */
+/** Measures the CPU cost and propagation delay of an endpoint change among many Services, and connection overhead. */
 import { resolve } from 'node:path'
 import { NAMESPACES_NEED, runInOwnNamespaces } from '../support/own-namespaces.ts'
 import { requirement } from '../support/requirements.ts'
@@ -13,7 +13,7 @@ const TIMEOUT_MS = 300_000
 
 export const services: Question = {
   name: 'services',
-  asks: `what does one endpoint's change cost where there are ${SERVICES} Services with ten endpoints each, and what do connections cost?`,
+  asks: `cost of one endpoint change among ${SERVICES} Services with ten endpoints each, and connection overhead`,
   lacking: () => [...NAMESPACES_NEED, 'nftables' as const].map(requirement).find((lack) => lack !== undefined),
   async run({ quick }) {
     const figures = await rounds(quick ? 1 : 3, 0, async (collect) => {
@@ -22,7 +22,7 @@ export const services: Question = {
       if (code !== 0) throw new Error(`many Services: ${stderr}`)
       const { processorMs, reachMs, namesMs, connections } = JSON.parse(stdout) as Taken
       const [direct, service] = [connections.map((each) => each.direct), connections.map((each) => each.service)]
-      collect.add('agent', "one endpoint's change, processor time on a machine", 'ms', processorMs, atMost(100))
+      collect.add('agent', "one endpoint's change, CPU time on a machine", 'ms', processorMs, atMost(100))
       collect.add('agent', "one endpoint's change is on all machines", 'ms', median(reachMs), atMost(500))
       collect.add('names', "a Service's name is resolved, p50", 'ms', percentile(namesMs, 50))
       collect.add('names', 'the same, p99', 'ms', percentile(namesMs, 99), atMost(1))

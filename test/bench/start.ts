@@ -1,4 +1,4 @@
-/** From the start of the process to its ready line, and beside it what Node alone takes. */
+/** Measures the time from process start to the ready line, compared with bare Node.js startup. */
 import { runProcess } from '../support/process.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { bundle } from './flotilla/bundle.ts'
@@ -10,23 +10,23 @@ const READY_MS = atMost(1_000)
 
 export const start: Question = {
   name: 'start',
-  asks: 'how long from the start of the process until the API server is ready?',
+  asks: 'time from process start until the API server is ready',
   async run({ quick }) {
     return {
       figures: await rounds(quick ? 1 : 7, 1, round),
-      notes: ['on a new data folder the server also makes its certificate authority'],
+      notes: ['with a new data directory, the server also creates its CA'],
     }
   },
 }
 
 async function round(collect: Collector): Promise<void> {
   const dataDir = tempDir()
-  for (const what of ['start to ready, new data folder', 'start to ready, again on it']) {
+  for (const what of ['start to ready, new data directory', 'start to ready, existing data directory']) {
     await using flotilla = await startFlotilla(['server'], dataDir)
     collect.add('flotilla server', what, 'ms', flotilla.readyMs, READY_MS)
   }
   await using whole = await startFlotilla(['up', '--machines', '0'])
-  collect.add('flotilla up --machines 0', 'start to ready, new data folder', 'ms', whole.readyMs, READY_MS)
+  collect.add('flotilla up --machines 0', 'start to ready, new data directory', 'ms', whole.readyMs, READY_MS)
   for (const [name, argv] of [
     ['flotilla --help', [bundle(), '--help']],
     ['node --eval 0', ['--eval', '0']],

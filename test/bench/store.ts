@@ -1,4 +1,4 @@
-/** The store seam on both backends beside etcd itself; what the API server adds to it; and what many keys weigh. */
+/** Compares both store backends with etcd, and measures API server overhead and the cost of many keys. */
 import { tempDir } from '../support/temp-dir.ts'
 import { atLeast, type Question, type Settings } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
@@ -11,13 +11,13 @@ import { measureOverhead } from './store-seam/overhead.ts'
 import { runStore } from './store-seam/run.ts'
 
 const WRITERS = [1, 16, READS_BESIDE, 1_000]
-/** Of a single etcd member's durable puts, at 256 writers. */
+/** Target throughput relative to a single etcd member's durable puts, at 256 writers. */
 const SHARE = atLeast(1.5)
 const EMBEDDED = 'embedded store'
 
 export const store: Question = {
   name: 'store',
-  asks: 'how many durable puts of 1 KB does the store take a second, beside etcd, and what does the API add?',
+  asks: 'throughput of durable 1 KB puts compared with etcd, and the overhead of the API',
   async run(settings) {
     const figures = await rounds(settings.quick ? 1 : 3, 0, async (collect, round) => {
       const speed = await speedRound(collect, settings)
@@ -27,9 +27,9 @@ export const store: Question = {
     return {
       figures,
       notes: [
-        'each store in a process of its own, one member of etcd on the same disk; etcd itself through the same gRPC client, one put a transaction; that client, not etcd, is what limits it at many writers, hence the gateway',
+        'each store runs in its own process, with one etcd member on the same disk; "etcd itself" uses the same gRPC client with one put per transaction; that client is the bottleneck with many writers, so the gateway is also measured',
         'gets: 4 at a time beside the 256 writers, in the same process; embedded ones wait for the turn of the event loop, not for the disk',
-        "the API's own processor time = the server's a request, less what the same put costs the store's process at as many writers; TLS, authorisation, validation, audit and the watch cache are in it",
+        'API CPU time = server CPU time per request minus store CPU time per put with as many writers; includes TLS, authorization, validation, audit and the watch cache',
       ],
     }
   },
@@ -38,7 +38,7 @@ export const store: Question = {
 const cpuMicros = ({ puts }: SpeedResult, writers: number) =>
   puts.find((each) => each.writers === writers)?.cpuMicrosPerPut ?? Number.NaN
 
-/** Everybody begins with an empty disk; what the embedded store took. */
+/** Every store starts empty. Returns the embedded store's result. */
 async function speedRound(collect: Collector, settings: Settings): Promise<SpeedResult> {
   const embedded = await measure(collect, settings, EMBEDDED, { kind: 'embedded', folder: tempDir() })
   const results = new Map<string, SpeedResult>([[EMBEDDED, embedded]])
@@ -58,7 +58,7 @@ async function speedRound(collect: Collector, settings: Settings): Promise<Speed
   return embedded
 }
 
-/** etcd's own rate where our gRPC client is what limits it: plain HTTP requests from a process of their own. */
+/** Measures etcd over plain HTTP from a separate process, because our gRPC client can be the bottleneck. */
 async function throughGateway(collect: Collector, { quick }: Settings, target: Target): Promise<number> {
   const request = putV3(target, VALUE_BYTES)
   const times = { warmupMs: 500, durationMs: quick ? 800 : 3_000 }

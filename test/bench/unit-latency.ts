@@ -1,9 +1,9 @@
 /**
- * From the 201 of a Unit to `active` in the systemd of its machine. The end is systemd's own word
- * (ActiveEnterTimestamp), so nothing of our reporting is in it; all machines share the clock of this box.
+ * Measures the time from a Unit's 201 response until it is active in systemd. The end time is systemd's
+ * ActiveEnterTimestamp, so status reporting is excluded. All machines share the host's clock.
  *
- * The stages in between are seen by a watch: they say where the time goes, give or take that watch's own delay. Beside
- * us, in turn: the same units given to the same three systemds by hand, which is the floor on this box.
+ * Intermediate stages are observed by a watch and include its delay. The baseline is the same units started directly
+ * with systemctl on the same three machines.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { requirement } from '../support/requirements.ts'
@@ -20,26 +20,26 @@ import { percentile } from './harness/statistics.ts'
 import { runLoad } from './load/run.ts'
 
 const MACHINES = ['m1', 'm2', 'm3']
-/** How many at once; the bars are for 200. */
+/** Batch sizes. The targets apply to 200. */
 const CROWDS = [50, 200, 1_000]
 const BARRED = 200
-/** What is compared with `systemctl`, and how much longer it may take. */
+/** The batch size that is compared with `systemctl`, and the allowed slowdown. */
 const BESIDE_BY_HAND = 50
 const BY_HAND = atMost(1.5)
 const CONNECTIONS = 32
 const P50_MS = atMost(150)
 const P99_MS = atMost(500)
 const DESTROYED = 50
-/** What is destroyed has run for a while: its creation is not to be paid for here. */
+/** Lets creation finish before destruction is measured. */
 const SETTLE_MS = 2_000
 const DESTROY_MS = atMost(1_000)
-/** What is spent inside the machines by all but the agents. */
+/** Label for CPU time used inside the machines, excluding the agents. */
 const MACHINES_SHARE = 'systemd and units'
 const ALL_ACTIVE_TIMEOUT_MS = 60_000
 
 export const unitLatency: Question = {
   name: 'unit-latency',
-  asks: `how long from a unit's 201 until systemd has it active, for one and for ${CROWDS.join(', ')} at once on ${MACHINES.length} machines?`,
+  asks: `latency from a unit's 201 until it is active in systemd, for one and for ${CROWDS.join(', ')} at once on ${MACHINES.length} machines`,
   lacking: () => requirement('lab'),
   async run({ quick }) {
     await using flotilla = await startFlotilla(['up', '--machines', String(MACHINES.length)])
@@ -62,7 +62,7 @@ export const unitLatency: Question = {
       notes: [
         'bound, claimed, reported: when a watch in another process saw it',
         'by hand: files in /run/systemd/system and one `systemctl start` a machine, at the same time on all three',
-        'three systemds, three agents, the server and the clients share the processors of this box',
+        'three systemds, three agents, the server and the clients share the CPUs of this host',
       ],
     }
   },
@@ -104,7 +104,7 @@ async function crowd(collect: Collector, run: Run, count: number): Promise<void>
   collect.add('flotilla ÷ systemctl', what, '×', oursMs / byHandMs, count === BESIDE_BY_HAND ? BY_HAND : undefined)
 }
 
-/** Answers with the time from the sending of the first until all are active. */
+/** Returns the time from sending the first create until all units are active. */
 async function manyAtOnce(collect: Collector, run: Run, count: number): Promise<number> {
   const firstNumber = run.numbers.next(count)
   const before = await processorTimes(run)
@@ -112,7 +112,7 @@ async function manyAtOnce(collect: Collector, run: Run, count: number): Promise<
   const after = await processorTimes(run)
   tell(collect, `${count} units`, stories, count === BARRED)
   for (const [who, seconds] of Object.entries(after))
-    collect.add(who, `${count} units: processor time`, 's', seconds - (before[who] ?? Number.NaN))
+    collect.add(who, `${count} units: CPU time`, 's', seconds - (before[who] ?? Number.NaN))
   await remove(run.flotilla, firstNumber, count)
   const sentMs = Math.min(...stories.map((story) => story.sentMs ?? Number.NaN))
   return Math.max(...stories.map(({ activeMs }) => activeMs)) - sentMs
@@ -140,7 +140,7 @@ async function destroy(collect: Collector, run: Run): Promise<void> {
   )
 }
 
-/** Creates units and follows them until all are active; asks systemd since when. */
+/** Creates units, waits until all are active and reads their activation times from systemd. */
 async function create(run: Run, firstNumber: number, count: number, connections: number): Promise<Story[]> {
   const { flotilla, watch } = run
   const { api } = flotilla
@@ -167,7 +167,7 @@ async function systemdTimes(
   return new Map((await Promise.all(asked)).flatMap((times) => [...times]))
 }
 
-/** Answers with the time until all are active. */
+/** Returns the time until all units are active. */
 async function byHand(collect: Collector, run: Run, count: number): Promise<number> {
   const { agents } = run
   const before = await processorTimes(run)
@@ -191,7 +191,7 @@ async function byHand(collect: Collector, run: Run, count: number): Promise<numb
     collect.add('systemctl', `${count} units: asked → active in systemd, p${percent}`, 'ms', percentile(took, percent))
   const after = await processorTimes(run)
   const spent = (after[MACHINES_SHARE] ?? Number.NaN) - (before[MACHINES_SHARE] ?? Number.NaN)
-  if (!Number.isNaN(spent)) collect.add('systemctl', `${count} units: processor time, systemd and units`, 's', spent)
+  if (!Number.isNaN(spent)) collect.add('systemctl', `${count} units: CPU time, systemd and units`, 's', spent)
   await Promise.all(agents.map((pid, index) => removeByHand(pid, share(index))))
   return Math.max(...took)
 }
@@ -212,7 +212,7 @@ async function remove({ api }: Flotilla, firstNumber: number, count: number): Pr
   return Math.min(...answeredAtMs)
 }
 
-/** Who has used how much so far; machines only where their cgroups tell. */
+/** CPU time used so far by each component. Machines are included only with cgroup accounting. */
 async function processorTimes({ flotilla, agents }: Run): Promise<Record<string, number>> {
   const sum = (all: readonly number[]) => all.reduce((total, one) => total + one, 0)
   const ofAgents = sum(await Promise.all(agents.map(processorSeconds)))

@@ -1,4 +1,4 @@
-/** A thousand watchers of the same objects while these change a hundred times a second, and one more that never reads. */
+/** Measures watch delivery to 1,000 watchers at 100 changes per second, with one more watcher that never reads. */
 import { call } from './flotilla/call.ts'
 import { peakOf, processorSeconds, residentMB } from './flotilla/proc.ts'
 import { hostOf } from './flotilla/units.ts'
@@ -24,13 +24,13 @@ const NONE = atMost(0)
 
 export const watch: Question = {
   name: 'watch',
-  asks: `${WATCHERS} watchers, ${CHANGES_PER_SECOND} changes a second: how late does a change arrive, and does each?`,
+  asks: `watch latency and completeness with ${WATCHERS} watchers and ${CHANGES_PER_SECOND} changes per second`,
   async run(settings) {
     return {
       figures: await rounds(settings.quick ? 1 : 2, 0, (collect) => round(collect, settings)),
       notes: [
-        'one watcher more asks and never reads; it gets less than the kernel holds for it, so it is not cut (tests cut one)',
-        'delivery = from the sending of the write to its arrival; the thousand readers share the processors with us',
+        'one more watcher never reads; its backlog fits in the kernel buffers, so it is not disconnected (tests cover that)',
+        'delivery = from sending the write until it arrives; the watchers share the CPUs with the server',
         ...withoutKubeApiserver(),
       ],
     }
@@ -74,12 +74,12 @@ async function deliver(collect: Collector, { who, target, pids }: Api, settings:
   add('missed', 'events', writes.requests * WATCHERS - events, NONE)
   add('changes', '/s', writes.requests / writes.seconds)
   add('the write itself, p99', 'ms', writes.latencyMs.p99)
-  add('processor time, store included', 's', seconds)
+  add('CPU time, store included', 's', seconds)
   add('memory, store included, peak', 'MB', await peak.stop())
   return deliveryMs
 }
 
-/** From the newest version on: the objects themselves are not sent first. */
+/** Watches from the latest version, so that existing objects are not sent. */
 async function watchRequest(target: Target): Promise<string> {
   const { metadata } = (await call(target, 'GET', CONFIG_MAPS)) as { metadata: { resourceVersion: string } }
   const path = `${CONFIG_MAPS}?watch=1&resourceVersion=${metadata.resourceVersion}`

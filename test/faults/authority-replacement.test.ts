@@ -1,5 +1,5 @@
 // deadline: 300 s
-/** Three servers with an etcd of their own get another authority while all are written to, and no call fails. */
+/** Rotates the CA of three servers with managed etcd under write load. No request may fail. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
@@ -31,7 +31,7 @@ const authorityOf = ({ dataDir }: Product) => readFileSync(join(dataDir, 'pki/ca
 const authority = (step: string) => flotilla(['authority', step], { ...(servers[0] as Product), timeoutMs: 90_000 })
 const pids = () => servers.map(({ dataDir }) => etcdPid(dataDir))
 
-/** Counts up a Lease through one server. */
+/** Repeatedly increments a Lease through one server. */
 async function write(client: ApiClient, name: string, signal: AbortSignal): Promise<number> {
   await client.create(Lease, { metadata: { name, ...IN }, spec: { leaseTransitions: 0 } })
   for (let count = 1; ; count++) {

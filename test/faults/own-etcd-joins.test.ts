@@ -1,5 +1,5 @@
 // deadline: 300 s
-/** Joins that are killed again and again, at moments spread over the whole way. */
+/** Kills a joining server repeatedly, at points spread over the whole join. */
 import { interruptedJoins } from '../suites/interrupted-joins.ts'
 import { startFirst } from '../support/own-etcd.ts'
 import { suiteOf } from '../support/requirements.ts'

@@ -1,4 +1,4 @@
-/** Ten thousand problems of placement; fifteen hundred others are among the unit tests. */
+/** Runs 10,000 random placement problems. The unit tests run 1,500 others. */
 import { placementProblemsSuite } from '../suites/placement-problems.ts'
 
 placementProblemsSuite('ten thousand placement problems', { problems: 10_000, seed: 7 })

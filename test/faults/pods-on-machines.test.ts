@@ -36,11 +36,11 @@ test.before(async () => {
 test.after(async () => {
   await faults?.restore()
   await fleet?.[Symbol.asyncDispose]()
-  // Docker's layers are many files, and take longer than a process may to end.
+  // Removing Docker's layers takes longer than the runner allows for process exit.
   if (fleet) removeTree(fleet.product.dataDir)
 })
 
-/** As long as the machine is not booted anew. */
+/** The connection is valid until the machine reboots. */
 async function dockerOf(machine: string): Promise<Engine> {
   return openEngine(`/proc/${await firstProcessOf(fleet.product.dataDir, machine)}/root${DOCKER_SOCKET}`)
 }
@@ -84,7 +84,7 @@ test('a Service routes to a pod and a unit, and "why" reports a port without a l
   await said('deaf', /leads nowhere\n {2}pod\/both does not listen on port 7071\n {2}unit\/both.service does not /)
 })
 
-/** Before any other agent is killed: the machines' shells go through them. */
+/** Must run before other tests kill agents, because the machine shells go through them. */
 test('connections and DNS keep working while agents restart and the API server is down', () =>
   stayConnected(fleet, faults, { restarts: 20 }))
 
@@ -103,7 +103,7 @@ test('containers keep running when their agent is killed', async () => {
   assert.is(before.length, 2)
   for (let time = 0; time < 3; time++) {
     await faults.killAgent('m1')
-    // Only the next agent can mend this: then it has looked at everything.
+    // Only the restarted agent can repair this, which proves that it has reconciled.
     const body = { status: { hostIP: '192.0.2.1' } }
     await admin.patch(Pod, 'stays', { ...IN_DEFAULT, type: 'merge', subresource: 'status', body })
     const isMended = async () => (await admin.get(Pod, 'stays', IN_DEFAULT)).status?.hostIP !== '192.0.2.1'

@@ -1,5 +1,8 @@
 // deadline: 900 s
-/** Power fails at any moment of an update, again and again: each boot brings a whole release, and the wanted one in the end. */
+/**
+ * Cuts the power repeatedly at random points of an update. Every boot must run a complete release, and the update must
+ * eventually succeed.
+ */
 import * as assert from 'uvu/assert'
 import { seeded } from '../support/random.ts'
 import { RAUC_HOST_NEEDS, type RaucHost, releases, startRaucHost } from '../support/rauc-host.ts'
@@ -14,7 +17,7 @@ const { signal } = new AbortController()
 const made = releases()
 const test = suiteOf('power cuts in updates', { needs: RAUC_HOST_NEEDS })
 
-/** What an agent does that finds the machine as it is. */
+/** Continues the update from the machine's current state, as an agent would. */
 async function update(host: RaucHost, version: string): Promise<void> {
   const engine = host.engine()
   await engine.confirm(signal)

@@ -10,7 +10,7 @@ import { until } from '../support/until.ts'
 
 const test = suiteOf('embedded store: failing disk', { needs: ['root', 'loop devices'] })
 
-/** Writes until it is refused; the refusal and what was acknowledged. */
+/** Writes until the store fails, recording the acknowledged writes and the error. */
 async function writeUntilRefused(store: Store, acknowledged: Map<string, string>): Promise<unknown> {
   for (let n = 0; n < 2_000; n++) {
     const [key, value] = [`/w/${n % 40}`, `${acknowledged.size} ${n} `.padEnd(50_000, 'x')]
@@ -45,7 +45,7 @@ test('a failed sync rejects the write with the cause, reads continue, and no ack
       assert.match(String(refusal), /cannot write to its disk .*reads go on/)
       await checkKept(store, acknowledged)
       disk.mend()
-      // The kernel may still have to tell of blocks that it tried to write before.
+      // The kernel may still report errors from earlier writes.
       const mended = () => write(store, put('/w/0', `mended ${round}`))
       await until(mended, { what: 'a write on the mended disk' })
       acknowledged.set('/w/0', `mended ${round}`)

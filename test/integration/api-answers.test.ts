@@ -1,6 +1,6 @@
 /**
- * What a kube-apiserver answers to requests that it accepts, in the small things that clients compare: what is filled in,
- * spelled anew or left out, and what tables and discovery say.
+ * Compares successful responses with kube-apiserver's in the details that clients depend on: defaulted, normalized and
+ * omitted fields, tables and discovery.
  */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -23,7 +23,7 @@ const pod = (container: object, spec: object = {}) => ({
   spec: { containers: [{ name: 'c', image: 'x', ...container }], ...spec },
 })
 
-/** What is written, and what the answer then has at the same fields; undefined: nothing. */
+/** Request fields and their expected values in the response. Undefined means absent. */
 const WRITTEN: readonly (readonly [title: string, path: string, written: object, answered: Json])[] = [
   [
     'empty maps are left out',
@@ -223,7 +223,7 @@ test('no cell of an event is null', async ({ api }) => {
   assert.equal(table.rows[0].cells.slice(8), [1, 'bare'])
 })
 
-/** As every kube-apiserver says them: clients see by them whether the stored version has changed. */
+/** kube-apiserver's storage version hashes, which clients use to detect a change of storage version. */
 const HASHES: Readonly<Record<string, string>> = {
   pods: 'xPOwRZ+Yhw8=',
   namespaces: 'Q3oi5N2YM8M=',

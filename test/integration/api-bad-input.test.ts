@@ -1,6 +1,6 @@
 /**
- * What is wrong with a connection, a certificate or the form of a request, beside the table of bad requests: its sender
- * is told so in a Kubernetes Status, and the server goes on.
+ * Connection, certificate and framing errors that the bad request table does not cover. Each gets a Kubernetes Status,
+ * and the server keeps running.
  */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'

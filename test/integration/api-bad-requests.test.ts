@@ -1,7 +1,4 @@
-/**
- * Whatever is wrong with a request, its sender is told so in a Kubernetes Status, word for word, nothing is stored, and
- * the server goes on.
- */
+/** Every bad request gets the exact Kubernetes Status, stores nothing and leaves the server running. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Answer, type Api, type Caller, startApi } from './api-raw.ts'

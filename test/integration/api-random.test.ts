@@ -1,5 +1,5 @@
 // ci
-/** Thousands of random requests with a fixed seed, so that what they find can be found again. */
+/** Thousands of random requests, with a fixed seed so that failures are reproducible. */
 import * as fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -10,7 +10,7 @@ import { json, mutatedProtobuf, patch, path, request, selector, token } from './
 const test = suite<{ api: Api; builtIns: string }>('random input')
 const MAP = `${CONFIG_MAPS}/map`
 
-/** How many of each, and how long they may take where the machine is busy. */
+/** Run counts, and time limits for a busy host. */
 const LIMITS = { seed: 10, endOnFailure: true, interruptAfterTimeLimit: 3_000 } as const
 
 test.before(async (context) => {
@@ -25,7 +25,7 @@ test.before(async (context) => {
 
 test.after(async ({ api }) => api[Symbol.asyncDispose]())
 
-/** The server runs in this process: what it did to objects that everything inherits from shows here. */
+/** Snapshots the built-in prototypes. The server runs in this process, so prototype pollution shows here. */
 function builtIns(): string {
   return [Object, Array, String, Function, Map, Buffer].map((one) => Reflect.ownKeys(one.prototype).map(String)).join()
 }
@@ -51,7 +51,7 @@ async function all<T>(arbitrary: fc.Arbitrary<T>, runs: number, check: (value: T
   if (process.env.TEST_LOG) console.log(`${count} cases`)
 }
 
-/** A version of the future is waited for; that takes longer than this test has. */
+/** The server waits for a future resourceVersion, which would take too long here. */
 const FUTURE = /resourceVersion=[1-9]\d*/
 
 test('no request ends in a 500, a crash or a stack trace', ({ api }) =>

@@ -1,4 +1,4 @@
-/** What is written comes back, whichever way it is written. */
+/** Values are preserved by every write method. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Answer, type Api, JSON_PATCH, type Json, MERGE, STRATEGIC, startApi, watchOf } from './api-raw.ts'
@@ -56,7 +56,7 @@ const LOGS = {
 
 const APPLY = 'application/apply-patch+yaml'
 
-/** Each makes `object` out of nothing, or out of one that is there without the fields in `fields`. */
+/** Each method produces `object`, by creating it or by adding `fields` to an existing object. */
 const WAYS: Readonly<Record<string, (path: string, object: Json, fields: Json) => Promise<Answer>>> = {
   create: (path, object) => api.ask('POST', path, { body: object }),
   update: async (path, object) => {
@@ -152,7 +152,7 @@ const texts = (value: string, keys: readonly string[] = HARD_KEYS): Json =>
 for (const [way, write] of Object.entries(WAYS))
   test(`keys with special names are preserved after ${way}`, async () => {
     const name = nameOf(way, 'k')
-    // A label cannot begin with a dash below.
+    // A label cannot begin with an underscore.
     const labels = texts('l', HARD_KEYS.slice(1))
     const config = { apiVersion: 'v1', kind: 'ConfigMap', metadata: { name, labels }, data: texts('d') }
     const written = await write(CONFIG_MAPS, config, { data: config.data })

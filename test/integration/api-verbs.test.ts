@@ -1,6 +1,4 @@
-/**
- * get, list, create, update, patch, delete as Kubernetes' clients know them, over real TLS, on both stores.
- */
+/** Kubernetes semantics of get, list, create, update, patch and delete, over TLS and on both stores. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { until } from '../support/until.ts'

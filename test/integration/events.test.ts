@@ -1,4 +1,4 @@
-/** Events as people see them in the API. */
+/** Event recording, as seen through the API. */
 
 import pino from 'pino'
 import { suite } from 'uvu'

@@ -1,5 +1,5 @@
 // deadline: 90 s
-/** One printed line makes another host a machine of the fleet; every line that does not count says why. */
+/** The printed join command adds a host to the fleet, and every invalid command fails with a reason. */
 import { X509Certificate } from 'node:crypto'
 import { once } from 'node:events'
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -35,11 +35,11 @@ test.after(async () => {
 
 const admin = (...args: readonly string[]) => flotilla(args, server)
 
-/** A line that counts as long as the tests run, for every host that joins. */
+/** A join command that stays valid for the whole run and is shared by all hosts. */
 let lasting: Promise<string[]> | undefined
 const line = () => (lasting ??= newLine())
 
-/** What `flotilla token create` prints, as words. */
+/** Returns the command printed by `flotilla token create`, split into arguments. */
 async function newLine(...options: readonly string[]): Promise<string[]> {
   const { code, stdout, stderr } = await admin('token', 'create', ...options)
   assert.is(code, 0, stderr)

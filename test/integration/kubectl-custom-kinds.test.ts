@@ -1,5 +1,5 @@
 // ci, deadline: 90 s
-/** Users' own kinds in the hands of each kubectl: each tells the story in a group of its own. */
+/** Custom resources with each kubectl version, each in its own API group. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
@@ -21,7 +21,7 @@ test.before(async () => {
 })
 test.after(async () => api[Symbol.asyncDispose]())
 
-/** Two kubectls must not share short names' groups: each has its own. */
+/** Each kubectl uses its own group, so that their definitions do not collide. */
 const groupOf = ({ version }: BoundKubectl) => `k${version.replace('.', '-')}.example.com`
 const applied = (kubectl: BoundKubectl, ...objects: Json[]) =>
   kubectl.given(JSON.stringify({ apiVersion: 'v1', kind: 'List', items: objects }), 'apply', '-f', '-')

@@ -1,5 +1,7 @@
 // ci, deadline: 90 s
-/** Server-side apply with a real kubectl on the real server: conflicts, taking over, sharing, and the way from client-side apply. */
+/**
+ * Server-side apply with a real kubectl: conflicts, forced and shared ownership, and migration from client-side apply.
+ */
 import pino from 'pino'
 import * as assert from 'uvu/assert'
 import { type ApiServer, startApiServer } from '../../api-server/main.ts'
@@ -14,7 +16,7 @@ const test = suiteOf('kubectl apply --server-side', { needs: ['kubectl 1.32'] })
 
 let server: ApiServer
 let kubectl: BoundKubectl
-/** However a command ends that is given something on its standard input. */
+/** Runs kubectl with standard input and returns the result regardless of the exit code. */
 let ends: (input: string, ...args: readonly string[]) => Promise<KubectlResult>
 
 test.before(async () => {
@@ -172,7 +174,7 @@ for (const [type, manifest] of [
     ])
     await kubectl.given(text('two').replace(/,"b":"1"/, ''), ...SSA)
     if (type === 'configmap') assert.equal((await get(type, name)).data, { a: 'two' })
-    // The way back: the annotation was kept up, so client-side apply sees that there is nothing to do.
+    // The annotation was kept up to date, so switching back to client-side apply changes nothing.
     assert.match(await kubectl.given(text('two').replace(/,"b":"1"/, ''), 'apply', '-f', '-'), /unchanged/)
   })
 

@@ -1,5 +1,5 @@
 // deadline: 120 s
-/** What the controllers do with the pods of silent and tainted machines. The machines are played by the test. */
+/** Eviction of pods from unresponsive and tainted machines. The machines are simulated. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MACHINE_LEASES } from '../../crds/group.ts'

@@ -1,4 +1,4 @@
-/** The protobuf document against its only readers: real kubectls, before a server that speaks just enough for them. */
+/** Tests the protobuf OpenAPI document with real kubectls against a minimal server. */
 import { once } from 'node:events'
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { createServer, type Server } from 'node:https'

@@ -1,4 +1,4 @@
-/** What web pages can send to a listener without TLS does nothing, at each of them; programs notice nothing of it. */
+/** Every plaintext listener rejects writes from web pages, without affecting other clients. */
 import { request } from 'node:http'
 import { request as requestOverTls } from 'node:https'
 import { text } from 'node:stream/consumers'

@@ -1,4 +1,4 @@
-/** The parts that run alone: an address or a certificate that is of no use is told in one sentence, once. */
+/** Standalone components report an unusable address or certificate once, in one sentence. */
 import { writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'
 import { join } from 'node:path'
@@ -13,7 +13,7 @@ import { tempDir } from '../support/temp-dir.ts'
 const test = suite('components that fail to start')
 const place = ['--name', 'm1', '--driver', 'process', '--etcd-v2-listen', '']
 
-/** Of a machine, for a server that nobody runs. */
+/** A machine kubeconfig for a server that is not running. */
 async function kubeconfigOf(days: number): Promise<string> {
   const dir = tempDir()
   const pki = await openPki(dir)

@@ -1,4 +1,4 @@
-/** The same job without kubectl: the command's own verbs against three machines with their own systemd. */
+/** The quickstart with only the flotilla CLI, on three machines with their own systemd. */
 import type { Test } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Unit } from '../../crds/unit.ts'
@@ -10,7 +10,7 @@ let product: Product
 const promises: (readonly [title: string, run: () => Promise<void>])[] = []
 const promise = (title: string, run: () => Promise<void>) => void promises.push([title, run])
 
-/** What the command printed; rejects with its words when it failed. */
+/** Returns the command's output, or rejects with its error message. */
 async function run(...args: readonly string[]): Promise<string> {
   const { code, stdout, stderr } = await flotilla(args, product)
   if (code !== 0) throw new Error(`flotilla ${args.join(' ')} exited with ${code}: ${stderr}${stdout}`)
@@ -90,7 +90,7 @@ promise('delete stops the units and leaves no file of theirs', async () => {
   await until(left, { what: 'nothing of web.service to be left' })
 })
 
-/** Declares the tests, for a product that runs by then and has no units. */
+/** Declares the tests. They need a running instance without units. */
 export function tellWithoutKubectl(test: Test, running: () => Product): void {
   for (const [title, run] of promises)
     test(`${title} (no kubectl)`, () => {

@@ -1,5 +1,5 @@
 // deadline: 120 s
-/** The quickstart on three machines with their own systemd, told by each kubectl there is, and by the command alone. */
+/** The quickstart on three machines with their own systemd, run with each kubectl and with the flotilla CLI. */
 import * as assert from 'uvu/assert'
 import { Unit } from '../../crds/unit.ts'
 import { kubectlStory } from '../support/expect-kubectl.ts'
@@ -23,7 +23,7 @@ test.before(async () => {
 })
 
 test.after(async () => {
-  if (product === undefined) return // it never became ready, which is told already
+  if (product === undefined) return // startup failed, which is already reported
   const { code } = await product.stop()
   assert.is(code, 0)
   assert.equal(await tracesOf(product.dataDir), [])

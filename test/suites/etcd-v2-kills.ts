@@ -62,7 +62,7 @@ async function checkAll(host: string, acknowledged: Acknowledged): Promise<void>
   for (const [key, { index, value }] of acknowledged) {
     const found = listed.get(`/kill/${key}`)
     assert.ok(found, `${key} was acknowledged at ${index}`)
-    // One that was on its way when the server died may have come after it.
+    // A write that was in flight when the server died may have been applied later.
     if (found.value !== value) assert.ok(found.modifiedIndex > index, `${key} went back from ${index}`)
     else assert.is(found.modifiedIndex, index)
   }

@@ -1,4 +1,4 @@
-/** Many open watches at a server's etcd v2 API: what they cost it, that all are told, and that none outlives its client. */
+/** Many open etcd v2 watches: their memory cost, event delivery, and cleanup when clients disconnect. */
 import { readFileSync } from 'node:fs'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -6,7 +6,7 @@ import { RawConnection } from '../support/etcd-v2/raw-client.ts'
 import { type Product, startProduct } from '../support/product.ts'
 import { until } from '../support/until.ts'
 
-/** Of the server alone; its sockets' memory in the kernel not counted. */
+/** Server memory only, excluding kernel socket buffers. */
 const MAX_BYTES_EACH = 40 * 1024
 const AT_ONCE = 200
 const PATIENCE_MS = 30_000

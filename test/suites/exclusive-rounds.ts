@@ -1,7 +1,7 @@
 /**
- * Rounds of faults on one exclusive unit on three machines, judged afterwards by what the machines' own disks and
- * journals say: it never ran twice at once, and where a whole machine was frozen, which no machine can notice in time,
- * the tokens never fell.
+ * Injects faults into three machines that share one exclusive unit, then checks their disks and journals. The unit must
+ * never run twice at once. A frozen machine cannot stop its unit in time, so there the fencing tokens must never
+ * decrease.
  */
 import * as assert from 'uvu/assert'
 import { FAULTS_NEED, type LabFaults, labFaults } from '../support/lab-faults.ts'
@@ -14,7 +14,7 @@ import { fallenTokens, guardedResource, overlaps, type Run } from './exclusive/r
 import { forgetTicks, journaled, placeTicker, runsOf, writesOf } from './exclusive/ticker.ts'
 
 export interface ExclusiveRounds {
-  /** Names of `FAULTS`, one a round; so many picked at random where it is a number. */
+  /** One name from `FAULTS` per round, or a number of random faults. */
   readonly rounds: readonly string[] | number
   readonly freezes: number
   readonly seed: number
@@ -45,7 +45,7 @@ export function exclusiveRoundsSuite(name: string, plan: ExclusiveRounds): void 
   })
 
   test.after(async () => {
-    if (bed === undefined) return // it never became ready, which is told already
+    if (bed === undefined) return // startup failed, which is already reported
     await bed.faults.restore()
     await bed.product.stop()
     assert.equal(await tracesOf(bed.product.dataDir), [])
@@ -105,7 +105,7 @@ async function during(what: string, work: Promise<void> | undefined, faults: Lab
   }
 }
 
-/** From the fault to the last sign of the old run, and to the first of the next. */
+/** Times from the fault to the end of the old run and to the start of the next. */
 function measured(runs: readonly Run[], losses: readonly number[]): string {
   const pairs = losses.flatMap((atS) => {
     const old = runs.find(({ fromS, toS }) => fromS < atS && toS >= atS)

@@ -1,4 +1,4 @@
-/** A server that joins, killed at random moments and started again with the same words, until it is a member. */
+/** Kills a joining server at random moments and restarts it with the same arguments until it is a member. */
 import * as assert from 'uvu/assert'
 import { joinArguments, joinServer, memberNotes } from '../support/own-etcd.ts'
 import { startProcess } from '../support/process.ts'
@@ -12,10 +12,10 @@ export interface InterruptedJoins {
   readonly seed: number
 }
 
-/** A join takes about so long on a quiet machine, most of it waiting for etcd's leave to add a member. */
+/** Approximate duration of a join on an idle host, mostly spent waiting until etcd allows a new member. */
 const LONGEST_LIFE_MS = 1_600
 
-/** Rejects unless the server votes in the end, once, and nothing half-added is left. */
+/** Rejects unless the server ends up as exactly one voting member, with no partially added members. */
 export async function interruptedJoins(first: Product, { kills, seed }: InterruptedJoins): Promise<void> {
   const dataDir = tempDir()
   const random = seeded(seed).next
@@ -34,7 +34,7 @@ export async function interruptedJoins(first: Product, { kills, seed }: Interrup
 async function liveFor(lifeMs: number, kubeconfig: string, dataDir: string): Promise<void> {
   const flags = ['--listen', '127.0.0.1:0', '--legacy-listen', '127.0.0.1:0', '--data-dir', dataDir]
   const running = await startProcess([process.execPath, BUNDLE, ...joinArguments(kubeconfig), ...flags])
-  // The time it is given is the point here; whether it ends before is asked all the same.
+  // The delay is the fault being injected. An earlier exit is still detected.
   await within(lifeMs, running.exited, 'its end').catch(() => undefined)
   await running.crash()
 }

@@ -1,7 +1,6 @@
 /**
- * Run as a process of its own, in network and process namespaces of its own: `linearizable-etcd.ts OPERATIONS ROUNDS
- * FAULT …`. Two servers over three etcd members, to which the faults happen one after the other. Prints what it saw, and
- * ends with 1 where that cannot be.
+ * Runs in private network and PID namespaces: `linearizable-etcd.ts OPERATIONS ROUNDS FAULT …`. Injects the faults in
+ * sequence into two servers on three etcd members. Prints the results and exits with 1 on a violation.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { EtcdMember } from '../support/etcd.ts'
@@ -14,14 +13,14 @@ import { type Fault, progress, runUnderFaults } from './linearizable.ts'
 /** Writes between one fault and the next, and while one lasts. */
 const BETWEEN = 20
 const DURING = 10
-/** Shorter than its clients wait: what it then answers was asked before the pause, and must not be stale. */
+/** Shorter than the client timeout, so the server answers requests from before the pause. Those must not be stale. */
 const SERVER_PAUSE_MS = 2_000
 
 const KILL = 'etcd leader killed'
 let kills = 0
 const gaps = new Map<string, number[]>()
 
-/** What the fault does to writers: the longest time without an acknowledged write, from its beginning until it is over. */
+/** Measures the longest time without an acknowledged write during a fault. */
 function measured(name: string, fault: Fault): Fault {
   return async (recording) => {
     await progress(recording, BETWEEN, `writes before: ${name}`)
@@ -104,4 +103,4 @@ async function main([operations = '', rounds = '', ...names]: readonly string[])
 }
 
 await main(process.argv.slice(2))
-process.exit(0) // what holds the networks goes with the namespace of the processes
+process.exit(0) // the network holders exit with the PID namespace

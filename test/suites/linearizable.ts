@@ -1,6 +1,6 @@
 /**
- * Runs of clients and watchers while servers are killed: what they were told must be a history of one copy of the data,
- * and the watchers must be told every acknowledged change once, in order.
+ * Runs clients and watchers while servers are killed. The history must be linearizable, and watchers must receive every
+ * acknowledged change once and in order.
  */
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
@@ -13,13 +13,13 @@ import { runInOwnNamespaces } from '../support/own-namespaces.ts'
 import { type Product, startProduct } from '../support/product.ts'
 import { until } from '../support/until.ts'
 
-/** Something to go wrong, while everything goes on. */
+/** A fault that is injected while the clients run. */
 export type Fault = (recording: Recording) => Promise<void>
 
 export interface Run {
   readonly targets: readonly Target[]
   readonly clients: number
-  /** At least so many, and until all faults are over. */
+  /** Minimum number of operations. The run also continues until all faults are over. */
   readonly operations: number
   readonly seed: number
   readonly faults: readonly Fault[]
@@ -47,7 +47,7 @@ async function newest(target: Target): Promise<bigint> {
   return BigInt((await ask(target, 'GET', PATH)).metadata.resourceVersion)
 }
 
-/** A last change, which every watcher must come to: what came before it must have been told by then. */
+/** Writes a final change and waits for every watcher to see it, which implies delivery of all earlier ones. */
 async function finish(watchers: readonly Watcher[], target: Target): Promise<void> {
   const { metadata } = await ask(target, 'POST', PATH, { metadata: { name: `the-end-${await newest(target)}` } })
   const isTold = ({ told }: Watcher) => told.at(-1)?.key === metadata.name
@@ -55,7 +55,7 @@ async function finish(watchers: readonly Watcher[], target: Target): Promise<voi
   for (const watcher of watchers) await watcher.stop()
 }
 
-/** Throws when anybody was told what cannot be; returns what happened, in words. */
+/** Throws on a violation, and otherwise returns a summary. */
 export async function runUnderFaults({ targets, faults, operations, ...load }: Run): Promise<string> {
   const [target] = targets as [Target]
   const after = await newest(target)
@@ -82,7 +82,7 @@ function summaryOf({ operations, acknowledged }: Recording, watchers: readonly W
   return `${operations.length} operations: ${writes}; watches resumed ${resumed} times`
 }
 
-/** kill -9 of the one server on its embedded store and a start anew, `kills` times. */
+/** Kills and restarts a single server with the embedded store `kills` times. */
 export async function embeddedRun(operations: number, kills: number): Promise<string> {
   let server: Product = await startProduct(['server'])
   const { host } = new URL(server.endpoints.api ?? '')

@@ -1,4 +1,4 @@
-/** Thousands of clients that hold on to the server and do nothing: a short form for every run, a long one for `test:faults`. */
+/** Thousands of idle clients. A short form runs with the integration tests, and a long form with `test:faults`. */
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -47,7 +47,7 @@ function noWatchIsLeft(server: Server, before: number): Promise<unknown> {
 
 async function holdConnections(server: Server, connections: number): Promise<void> {
   const { endpoint, name } = server
-  // What the server allocates once is not these connections'.
+  // Exclude the server's one-time allocations.
   for (const count of [1, 200]) for (const socket of await openConnections(endpoint, count)) socket.destroy()
   const [before, filesBefore] = [await rssBytes(server), await openFiles(server)]
   const begunMs = performance.now()

@@ -1,4 +1,4 @@
-/** What is connected through a Service stays so while the agents of all machines start anew, and while no API server answers. */
+/** Connections through a Service survive restarts of all agents and an API server outage. */
 import { Machine } from '../../crds/machine.ts'
 import { findCondition } from '../../lib/conditions.ts'
 import { type LabFaults, lasting } from '../support/lab-faults.ts'
@@ -7,13 +7,13 @@ import { openConnections } from '../support/services/open-connections.ts'
 import { until } from '../support/until.ts'
 
 interface Outages {
-  /** The last one comes while the API server is away. */
+  /** The last restart happens while the API server is down. */
   readonly restarts: number
 }
 
 const isReady = ({ status }: Machine) => findCondition(status?.conditions, 'Ready')?.status === 'True'
 
-/** Longer than a machine counts as alive without a word. */
+/** Longer than the machine lease. */
 const OUTAGE_MS = 9_000
 
 export async function stayConnected(fleet: LabFleet, faults: LabFaults, { restarts }: Outages): Promise<void> {
@@ -35,7 +35,10 @@ export async function stayConnected(fleet: LabFleet, faults: LabFaults, { restar
   console.log(`${restarts} restarts of ${machines.length} agents and an outage: ${connections.summary()}`)
 }
 
-/** In turn an orderly stop and a kill. Only the next agent fills the table again: then it has seen to all Services. */
+/**
+ * Alternates between a clean stop and a kill. Only the new agent refills the table, which proves that it has reconciled
+ * all Services.
+ */
 async function restart(faults: LabFaults, machine: string, time: number): Promise<void> {
   const stop = time % 2 === 0 ? 'systemctl stop' : 'systemctl kill --signal=KILL flotilla-agent; systemctl stop'
   await faults.inside(machine, `${stop} flotilla-agent; nft flush map ip flotilla vip; systemctl start flotilla-agent`)

@@ -1,4 +1,7 @@
-/** Random placement problems, each planned until nothing changes, against rules that are said a second time (oracle.ts). */
+/**
+ * Schedules random placement problems to a fixed point and checks them against an independent implementation of the
+ * rules (oracle.ts).
+ */
 import fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -14,10 +17,10 @@ import {
   unitObject,
 } from '../unit/controllers/scheduler/problem.ts'
 
-/** Each round but the last changes something; more would mean that units are moved to and fro. */
+/** Needing more rounds than this means that units oscillate. */
 const MAX_ROUNDS = 12
 
-/** Every so many problems, the order of the units is turned round: nothing may change. */
+/** Every nth problem is also run with its units reversed, which must not change the result. */
 const TURNED = 10
 let asked = 0
 
@@ -25,7 +28,7 @@ const assumed: ReadonlyMap<string, string> = new Map()
 
 interface Solved {
   readonly placement: Placement
-  /** What is said of those on no machine. */
+  /** Messages of the unscheduled units. */
   readonly messages: ReadonlyMap<string, string>
   readonly rounds: number
 }
@@ -78,7 +81,7 @@ function holdsAll(problem: Problem): void {
   for (const machine of problem.machines) notOversubscribed(problem, machine.name, placement)
 }
 
-/** Throws where a machine would take it. */
+/** Throws if any machine could run the unit. */
 function reasonsOf(problem: Problem, unit: ProblemUnit, placement: Placement): string {
   const reasons = problem.machines.map((machine) => {
     const reason = refusesAll(problem, unit, machine, placement)
@@ -88,7 +91,7 @@ function reasonsOf(problem: Problem, unit: ProblemUnit, placement: Placement): s
   return `0 of ${reasons.length} machines can take it: ${reasons.join('; ')}`
 }
 
-/** What was bound before may be too much already: only what came is judged. */
+/** Earlier bindings may already exceed the capacity, so only new ones are checked. */
 function notOversubscribed({ machines, units }: Problem, name: string, placement: Placement): void {
   const machine = machines.find((each) => each.name === name)
   const here = units.filter((unit) => placement.get(unit.name) === name)
@@ -98,7 +101,7 @@ function notOversubscribed({ machines, units }: Problem, name: string, placement
   if (machine && came.length > 0) assert.ok(here.length <= machine.units, `${name}: ${here.length} units`)
 }
 
-/** Three that replace each other in a ring drive one another on for ever (docs/decisions/0019, Limits). */
+/** Three units that replace each other in a cycle never settle (docs/decisions/0019, Limits). */
 function hasRing({ units }: Problem): boolean {
   const over = (a: ProblemUnit, b: ProblemUnit) => a.replaces.some((pattern) => compileGlob(pattern)(b.name))
   const next = (from: ProblemUnit) => units.filter((to) => to !== from && over(from, to) && !over(to, from))

@@ -1,4 +1,4 @@
-/** Nothing restarts for nothing: agents, API servers and Docker start anew, containers do not notice. */
+/** Containers keep running while agents, API servers and Docker restart. */
 import * as assert from 'uvu/assert'
 import { Pod } from '../../crds/core/index.ts'
 import { BUSYBOX } from '../support/dockerd.ts'
@@ -7,7 +7,7 @@ import { isReady, type PodsMachine, shell, startPodsMachine } from '../support/p
 import { suiteOf } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 
-/** What starts anew, and how often. */
+/** Number of restarts per component. */
 interface Times {
   readonly agent?: number
   readonly server?: number
@@ -17,7 +17,7 @@ interface Times {
 const NAMESPACE = { namespace: 'default' }
 const PROBE = { exec: { command: ['true'] }, periodSeconds: 1, timeoutSeconds: 20 }
 
-/** One pod with probes and one without, one that keeps falling over, and a container of somebody else. */
+/** Starts pods with and without probes, a crash-looping pod and an unmanaged container. */
 async function startMachine(): Promise<PodsMachine> {
   const machine = await startPodsMachine({ network: 'shared', options: ['--live-restore'] })
   const containers = [
@@ -32,7 +32,7 @@ async function startMachine(): Promise<PodsMachine> {
   return machine
 }
 
-/** Every running container with its start, and since when the pod is ready. */
+/** Snapshots the start time of every running container and the time at which its pod became ready. */
 async function asTheyRun({ admin, dockerd }: PodsMachine): Promise<string> {
   const { docker } = dockerd.engine
   const running = (await docker.listContainers()).filter(({ Names }) => !Names.join().includes('falls'))
@@ -44,7 +44,7 @@ async function asTheyRun({ admin, dockerd }: PodsMachine): Promise<string> {
   return [...starts, `ready ${ready?.status} ${ready?.lastTransitionTime}`, `restarts ${restarts}`].join('\n')
 }
 
-/** The agent mends what only it can know: then it has looked at everything. */
+/** Waits for a repair that only the agent can make, which proves that it has reconciled. */
 async function untilLookedAt({ admin, seen }: PodsMachine): Promise<void> {
   const body = { status: { hostIP: '192.0.2.1' } }
   const options = { ...NAMESPACE, type: 'merge', subresource: 'status', body } as const

@@ -1,4 +1,4 @@
-/** Values that are easily changed on their way through a file: an object holds them all and comes back as it was. */
+/** Checks that values which serialization could corrupt survive a backup and restore. */
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import type { Store } from '../../api-server/store/store.ts'
@@ -18,7 +18,7 @@ const KEY = '/r/apps/controllerrevisions/default/exact'
 
 const storedIn = async (store: Store) => Buffer.from((await store.get(KEY)).kv?.value ?? []).toString()
 
-/** Makes the object in `store`, as users do, and looks at what `restore` makes of a backup. Closes both stores. */
+/** Creates the object through the API, backs up `store` and verifies the result of `restore`. Closes both stores. */
 export async function checkRestoredValues(store: Store, restore: (file: string) => Promise<Store>): Promise<void> {
   const file = join(tempDir(), 'backup')
   const stored = await withRegistry(async ({ registry }) => {

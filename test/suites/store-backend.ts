@@ -3,22 +3,22 @@ import { prefixRange } from '../../api-server/store/store.ts'
 import type { Bounds } from '../../api-server/store/watch-hub.ts'
 import type { Requirement } from '../support/requirements.ts'
 
-/** What a backend must offer to be held to the contract of `api-server/store/store.ts`. */
+/** Adapts a backend to the contract tests for `api-server/store/store.ts`. */
 export interface StoreBackend {
   readonly name: string
-  /** What the machine must have for it. */
+  /** Host requirements. */
   readonly needs?: readonly Requirement[]
   /** A new, empty store. */
   open(options?: { readonly watchBounds?: Bounds }): Promise<Store>
   /** Closes the store and opens it on the same data; absent where nothing outlives the process. */
   readonly reopen?: (store: Store) => Promise<Store>
-  /** Ends what all stores of it share; called when everything has been checked. */
+  /** Releases shared resources after all tests. */
   readonly done?: () => Promise<void>
   /** How many random histories the model check plays. */
   readonly modelRuns: number
 }
 
-/** Titles that read as promises, and the check of each with a fresh store. */
+/** Contract tests by title. Each runs with a fresh store. */
 export type Promises = Readonly<Record<string, (store: Store, backend: StoreBackend) => Promise<unknown>>>
 
 export const ALL: Range = prefixRange('')
@@ -38,12 +38,12 @@ export async function write(store: Store, ...operations: Operation[]): Promise<R
   return result.revision
 }
 
-/** `put /a=1 @3`: short enough to compare whole histories by eye. */
+/** Formats an event compactly: `put /a=1 @3`. */
 export function shown({ type, kv }: Event): string {
   return type === 'put' ? `put ${kv.key}=${text(kv)} @${kv.modified}` : `delete ${kv.key} @${kv.modified}`
 }
 
-/** Watches until an event of revision `until` or later has come; the deliveries as they came. */
+/** Watches until an event at or after revision `until`, and returns the batches as delivered. */
 export async function watched(
   store: Store,
   { range = ALL, after, until }: { range?: Range; after: Revision; until: Revision },

@@ -6,7 +6,7 @@ async function stateAt(store: Store, at: bigint): Promise<string[]> {
   return (await store.list(ALL, { at })).items.map((kv) => `${kv.key}=${text(kv)}`)
 }
 
-/** Older revisions: reading them, watching from them, forgetting them, and keeping them over a restart. */
+/** Old revisions: reads, watches, compaction and persistence across restarts. */
 export const HISTORY: Promises = {
   'every kept revision can be read as it was': async (store) => {
     const first = await write(store, put('/a', '1'), put('/b', '1'))

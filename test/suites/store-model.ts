@@ -1,6 +1,6 @@
 /**
- * Random histories against a model that is nothing but a list of maps, one a revision. Each run is a sequence of bursts
- * of concurrent transactions, compactions and restarts; afterwards every kept revision is read and watched from.
+ * Checks random histories against a model with one map per revision. Each run is a sequence of bursts of concurrent
+ * transactions, compactions and restarts. Afterward, every retained revision is read and watched from.
  */
 import * as fc from 'fast-check'
 import * as assert from 'uvu/assert'
@@ -74,7 +74,7 @@ class Model {
   }
 }
 
-/** The state that the operations make of `present`. */
+/** Applies the operations to `present`. */
 function after({ operations }: Transaction, present: State, modified: bigint): State {
   const next = new Map(present)
   for (const each of operations) {
@@ -116,8 +116,8 @@ interface Played {
 }
 
 /**
- * The order that they took effect in: whoever is asked concurrently may be done in any, but the revisions tell which.
- * Of those with one revision the one that made it is first, and no other may have written.
+ * Recovers the order of concurrent transactions from their revisions. Among those with the same revision, the one that
+ * wrote it comes first, and no other may have written.
  */
 function inOrder(played: readonly Played[], model: Model): Played[] {
   const rest = [...played].sort((a, b) => Number(a.result.revision - b.result.revision))

@@ -1,4 +1,4 @@
-/** The contract of the store seam, one test a promise. Every backend runs all of it. */
+/** Contract tests for the store interface. Every backend runs all of them. */
 
 import { suiteOf } from '../support/requirements.ts'
 import { type Promises, type StoreBackend, withStore } from './store-backend.ts'
@@ -21,7 +21,7 @@ function register(backend: StoreBackend, subject: string, promises: Promises): v
 export function storeSuite(backend: StoreBackend): void {
   register(backend, 'reads and transactions', BASICS)
   register(backend, 'history', HISTORY)
-  // What nothing outlives cannot be restarted: those promises are not made, rather than skipped.
+  // Restart tests are not declared for non-persistent backends, so that they do not count as skipped.
   if (backend.reopen) register(backend, 'restarts', RESTARTS)
   register(backend, 'watches', WATCHES)
   registerModel(backend)

@@ -18,7 +18,7 @@ async function firstOf(deliveries: AsyncIterator<readonly Event[]>): Promise<rea
   return value ?? []
 }
 
-/** Deliveries: complete, in order, whole transactions, bounded, and in time with the writer's own answer. */
+/** Watch delivery is complete, ordered, atomic per transaction, bounded, and in step with write responses. */
 export const WATCHES: Promises = {
   'a watch tells the past and then the present without gap or repeat while writers go on': async (store) => {
     const after = store.revision

@@ -1,4 +1,4 @@
-/** What every unit driver promises about signals and logs; part of unit-driver-suite.ts. */
+/** Unit driver contract tests for signals and logs; part of unit-driver-suite.ts. */
 import * as assert from 'uvu/assert'
 import type { UnitDriver } from '../../node-agent/units/driver.ts'
 import { type JournalEntry, parseEntry } from '../../node-agent/units/journal-entry.ts'

@@ -1,6 +1,6 @@
 /**
- * What every unit driver promises, told by real units. Run by the fake, the process driver and systemd. Longer than other
- * files because it is one list of promises, in the order in which a unit lives.
+ * Contract tests for unit drivers, in the order of a unit's lifecycle. They run against the fake, the process driver
+ * and systemd.
  */
 import { randomUUID } from 'node:crypto'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -14,9 +14,9 @@ import { reachTests, reloadTests } from './unit-driver-reach.ts'
 export interface UnitDriverRig {
   readonly driver: UnitDriver
   kill(pid: number, signal: NodeJS.Signals): void
-  /** Whether the process exists: outside of what the driver says. */
+  /** Checks whether the process exists, independently of the driver. */
   isAlive(pid: number): boolean
-  /** Closes the driver, leaving units running, and opens it again; absent where nothing can outlive the driver. */
+  /** Closes and reopens the driver, leaving units running. Absent if units cannot outlive the driver. */
   reopen?(): Promise<UnitDriver>
 }
 
@@ -25,7 +25,7 @@ export interface UnitDriverSuiteOptions {
   readonly open: () => Promise<UnitDriverRig>
 }
 
-/** journald looks up who wrote a line after it was written: a user's process that is gone by then is nobody's. */
+/** journald identifies the sender after the write, and cannot attribute a line from a user process that has exited. */
 const LINGER = 'sleep 0.2'
 
 function oneshot(command: string): string {
@@ -169,7 +169,7 @@ function shapeTests(test: Suite): void {
   })
 }
 
-/** What each text says when it is the one that counts. */
+/** Content that logs `word` if it is the one in effect. */
 function says(word: string): string {
   return `[Service]\nExecStart=\nExecStart=/bin/sh -c 'echo says ${word}; ${LINGER}'\n`
 }
@@ -438,7 +438,7 @@ function restTests(test: Suite): void {
     const isSilent = async () => {
       await driver.observe(resting)
       const names = new Set<string>()
-      // What the look has caused is told before what is done after it.
+      // Hints caused by the observation arrive before those of later actions.
       const later = freshName()
       await launch(driver, later, oneshot('/bin/true'))
       while (!names.has(later) && !names.has('')) for (const hint of (await hints.next()).value ?? []) names.add(hint)
@@ -483,7 +483,7 @@ function journalTests(test: Suite): void {
   })
 }
 
-/** A journal outlives units: what an earlier unit of the same name wrote is still there. */
+/** The journal outlives units, so a reused name would show earlier output. */
 function freshName(): string {
   return `talker-${randomUUID()}.service`
 }

@@ -1,4 +1,4 @@
-/** What every engine with two slots promises (node-agent/update/engine.ts), told by releases that are staged and booted. */
+/** Contract tests for two-slot update engines (node-agent/update/engine.ts), which stage and boot releases. */
 import * as assert from 'uvu/assert'
 import {
   type EngineFacts,
@@ -11,10 +11,10 @@ import { type Requirement, suiteOf } from '../support/requirements.ts'
 
 /** A machine that runs 1.0 and has nothing in its spare slot. */
 export interface UpdateEngineRig {
-  /** Of the boot that runs. */
+  /** The engine of the current boot. */
   readonly engine: UpdateEngine
   release(version: string): Promise<ReleaseFile>
-  /** Files that are no good here, with the reason that is to be told. */
+  /** Files that this engine must reject, with the expected reason. */
   refused(): Promise<readonly { readonly file: ReleaseFile; readonly reason: RefusalReason }[]>
   /** Ends the boot as a power cut would, and waits for the next one. */
   reboot(): Promise<void>
@@ -33,7 +33,7 @@ async function stage({ engine, release }: UpdateEngineRig, version: string): Pro
   await engine.stage(await release(version), ignore, signal)
 }
 
-/** As words: what runs, and what the next boot brings. */
+/** Describes the running release and the one that boots next. */
 async function look({ engine }: UpdateEngineRig): Promise<{ runs: string; next: string | undefined }> {
   const { version, slots }: EngineFacts = await engine.look(signal)
   assert.is(slots.filter(({ isBooted }) => isBooted).length, 1, 'one slot is booted')

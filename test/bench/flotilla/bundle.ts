@@ -1,6 +1,6 @@
 /**
- * What is measured is a copy of dist/ as it was when the benchmark began: a build beside neither changes nor breaks a
- * run. The store's native addon and the service files go with it; an older build finds its own in node_modules, below which the copy lies.
+ * Benchmarks run a copy of dist/, so that a concurrent build cannot affect them. The copy includes the store's native
+ * addon and the service files. It is placed under node_modules, where older builds find their addon.
  */
 import { cpSync, existsSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
@@ -10,7 +10,7 @@ const CACHE = join(ROOT, 'node_modules/.cache')
 
 let copied: string | undefined
 
-/** The command to measure; another build's when FLOTILLA_BENCH_DIST names its folder. */
+/** Path of the program to measure. FLOTILLA_BENCH_DIST selects another build directory. */
 export function bundle(): string {
   copied ??= copyOf(process.env.FLOTILLA_BENCH_DIST ?? join(ROOT, 'dist'))
   return join(copied, 'dist/flotilla.js')

@@ -1,10 +1,10 @@
-/** Single requests outside of what is timed. */
+/** Untimed requests for setup and verification. */
 import { Agent, request } from 'node:https'
 import type { Target } from '../load/connection.ts'
 import { UNITS } from './units.ts'
 
 const TIMEOUT_MS = 20_000
-/** Connections are kept: a handshake a request would be the server's main work. */
+/** Connections are reused, because a handshake per request would dominate the server's load. */
 const agent = new Agent({ keepAlive: true })
 
 /** The parsed answer of one request. Rejects on anything but 2xx. */

@@ -1,4 +1,4 @@
-/** The isolated machines of a running `flotilla up`, seen from this box. */
+/** Inspects the lab machines of a running `flotilla up` from the host. */
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { findHierarchies, machineFolder } from '../../../bin/up/lab/cgroups.ts'
@@ -8,7 +8,7 @@ import { until } from '../../support/until.ts'
 import { wallClockMs } from '../load/template.ts'
 import { findProcesses } from './proc.ts'
 
-/** The agent of machine `name`, by this box's count. */
+/** Returns the host PID of a machine's agent. */
 export async function agentPid(dataDir: string, name: string): Promise<number> {
   const { prefix } = await labNames(dataDir)
   const [pid] = await findProcesses(`flotilla.js agent --name ${name} `, `/${prefix}/${name}/`)
@@ -24,25 +24,27 @@ async function inside(pid: number, argv: readonly string[]): Promise<string> {
   return stdout
 }
 
-/** When systemd itself says that each unit became active: ms since 1970 on the clock of this box, in µs steps. */
+/** Returns each unit's activation time from systemd, in ms since the epoch with µs resolution. */
 export async function activeSince(pid: number, units: readonly string[]): Promise<Map<string, number>> {
   if (units.length === 0) return new Map()
   const show = ['systemctl', 'show', '--timestamp=us+utc', '--property=Id,ActiveEnterTimestamp', ...units]
   return parseShow(await inside(pid, show))
 }
 
-/** Where the machine's systemd keeps a folder for each service that runs, whichever control groups the box has. */
+/** Directories that hold a cgroup for each running service, for every cgroup layout. */
 const RUNNING = ['/sys/fs/cgroup/system.slice', '/sys/fs/cgroup/systemd/system.slice']
 const FILES = ['/var/lib/flotilla/agent/units', '/run/systemd/system']
 
 export interface Gone {
-  /** None of them runs any more: wall clock, ms. */
+  /** Wall-clock time in ms when the last unit stopped. */
   readonly stoppedMs: number
-  /** Nor is there a file of any. */
+  /** Wall-clock time in ms when the last unit file was removed. */
   readonly goneMs: number
 }
 
-/** Looks from outside, through the agent's root: a process inside the machine each time would be its main work. */
+/**
+ * Polls through the agent's root directory, because starting a process for each poll would dominate the machine's load.
+ */
 export async function goneFrom(pid: number, prefix: string): Promise<Gone> {
   const noneIn = async (folders: readonly string[]) => {
     const listed = await Promise.all(folders.map((folder) => readdir(`/proc/${pid}/root${folder}`).catch(() => [])))
@@ -55,8 +57,8 @@ export async function goneFrom(pid: number, prefix: string): Promise<Gone> {
 }
 
 /**
- * The floor under every unit-latency: systemd alone, without us. Unit files in /run, one `systemctl start` for all of
- * them; returns when it was asked. `removeByHand` undoes it.
+ * The baseline for unit latency: writes unit files to /run and runs one `systemctl start`. Returns the time of that
+ * request. `removeByHand` undoes it.
  */
 export async function startByHand(pid: number, units: readonly string[], content: string): Promise<number> {
   const write = 'dir=/run/systemd/system; text=$1; shift; for unit; do printf %s "$text" >"$dir/$unit"; done'
@@ -70,7 +72,7 @@ export async function removeByHand(pid: number, units: readonly string[]): Promi
   await inside(pid, ['sh', '-c', script, 'sh', ...units])
 }
 
-/** Processor time that all processes of a machine have used, s; undefined where no cgroup tells. */
+/** CPU seconds used by all processes of a machine, or undefined without cgroup accounting. */
 export async function machineSeconds(dataDir: string, name: string): Promise<number | undefined> {
   const names = await labNames(dataDir)
   for (const hierarchy of await findHierarchies()) {

@@ -1,4 +1,4 @@
-/** Pods on the machines of a running `flotilla up`, and the same containers by Docker alone. */
+/** Runs pods on the machines of a running `flotilla up`, and the same containers directly with Docker. */
 import { join } from 'node:path'
 import pino from 'pino'
 import { Pod } from '../../../crds/core/index.ts'
@@ -16,7 +16,7 @@ const COMMAND = ['sleep', 'infinity']
 const IN_DEFAULT = { namespace: 'default' }
 const TIMEOUT_MS = 120_000
 
-/** Docker of the machine that this process is in, with the image that all pods here run. */
+/** Connects to Docker on the machine that contains `pid`, with the benchmark image available. */
 export async function dockerOf(pid: number): Promise<Engine> {
   const engine = await openEngine(`/proc/${pid}/root${DOCKER_SOCKET}`)
   await importBusybox(engine, join(tempDir(), 'busybox'))
@@ -31,7 +31,7 @@ export interface ReadyPod {
 
 export interface BenchPods extends AsyncDisposable {
   run(count: number): Promise<ReadyPod[]>
-  /** Deletes all of them; resolves when the API has none of them and Docker nothing. */
+  /** Deletes all pods and waits until they are gone from both the API and Docker. */
   clear(engines: readonly Engine[]): Promise<void>
 }
 
@@ -83,8 +83,8 @@ function isReady({ status }: Readonly<Pod>): boolean {
 }
 
 /**
- * What `docker run -d` asks of Docker, on the network that pods have, one after the other; without the start of its own
- * program, as ours is without kubectl's. Resolves with the ids.
+ * Makes the API calls of `docker run -d` sequentially on the pod network, and returns the container IDs. CLI startup is
+ * excluded, as it is for kubectl.
  */
 export async function runByHand({ docker }: Engine, count: number): Promise<string[]> {
   const ids: string[] = []

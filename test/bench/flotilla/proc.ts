@@ -1,14 +1,14 @@
-/** What /proc says of a process. */
+/** Process statistics from /proc. */
 import { readdir, readFile } from 'node:fs/promises'
 
-/** Resident memory, MB of 10^6 bytes as the bars count. */
+/** Resident memory in MB (10^6 bytes). */
 export async function residentMB(pid: number): Promise<number> {
   const status = await readFile(`/proc/${pid}/status`, 'utf8')
   const kibibytes = Number(/^VmRSS:\s+(\d+) kB$/m.exec(status)?.[1] ?? Number.NaN)
   return (kibibytes * 1024) / 1e6
 }
 
-/** Processor time spent so far, in seconds. */
+/** CPU time spent so far, in seconds. */
 export async function processorSeconds(pid: number): Promise<number> {
   const stat = await readFile(`/proc/${pid}/stat`, 'utf8')
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
@@ -29,7 +29,7 @@ async function matches(pid: string, commandPart: string, cgroupPart: string): Pr
     const command = (await readFile(`/proc/${pid}/cmdline`, 'utf8')).replaceAll('\0', ' ')
     return command.includes(commandPart) && (await readFile(`/proc/${pid}/cgroup`, 'utf8')).includes(cgroupPart)
   } catch {
-    return false // it has ended meanwhile
+    return false // the process has exited
   }
 }
 

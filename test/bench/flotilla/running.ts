@@ -1,4 +1,4 @@
-/** Flotilla as a user starts it: the command, its ready line, its kubeconfig. */
+/** Starts Flotilla as a user does, and reads its ready line and kubeconfig. */
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { parse } from 'yaml'
@@ -22,7 +22,7 @@ const started = new Set<RunningProcess>()
 const READY_TIMEOUT_MS = 90_000
 const STOP_TIMEOUT_MS = 60_000
 
-/** Runs `flotilla <args>` on a data folder (a new one by default) until disposed of. */
+/** Runs `flotilla <args>` until disposed, in a new data directory by default. */
 export async function startFlotilla(args: readonly string[], dataDir = tempDir()): Promise<Flotilla> {
   const begun = performance.now()
   const command = [
@@ -51,7 +51,7 @@ export async function startFlotilla(args: readonly string[], dataDir = tempDir()
   }
 }
 
-/** For an early end: a killed `up` would leave its machines' networks behind. */
+/** Stops all instances cleanly on an early exit. A killed `up` would leak its machines' networks. */
 export async function stopAll(): Promise<void> {
   await Promise.allSettled([...started].map(stop))
 }

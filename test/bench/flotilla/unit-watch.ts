@@ -1,4 +1,4 @@
-/** Follows all Units and remembers when each stage of a unit's life was first seen. */
+/** Watches all Units and records when each lifecycle stage was first seen. */
 import { once } from 'node:events'
 import type { IncomingMessage } from 'node:http'
 import { request } from 'node:https'
@@ -9,14 +9,14 @@ import { UNITS } from './units.ts'
 
 /** Wall clock, ms. */
 export interface Seen {
-  /** When its create was sent, where it says so (`SENT_AT`). */
+  /** When the create was sent, if the unit has the `SENT_AT` annotation. */
   readonly sentMs?: number
   readonly machine?: string
   /** spec.machineName was set. */
   readonly boundMs?: number
   /** status.machineName was set. */
   readonly claimedMs?: number
-  /** status said that systemd has it active. */
+  /** The status reported the unit as active. */
   readonly reportedMs?: number
 }
 
@@ -31,7 +31,7 @@ export interface UnitWatch extends AsyncDisposable {
   seen(name: string): Seen
 }
 
-/** The annotation in which a unit carries the time of its sending. */
+/** Annotation that records when the create was sent. */
 export const SENT_AT = 'bench.flotilla.dev/sent-at'
 
 interface WatchedUnit {

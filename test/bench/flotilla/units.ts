@@ -1,16 +1,15 @@
-/** Requests about Units, the objects that all questions here are asked with. */
+/** Request templates for Units. */
 import type { Target } from '../load/connection.ts'
 import { NUMBER, requestText, STAMP } from '../load/template.ts'
 
 export const UNITS = '/apis/flotilla.dev/v1/units'
 
-/** Numbered names that sort as they count. */
+/** Names whose lexical order matches their numeric order. */
 export const unitName = (number: number | string) => `${PREFIX}${String(number).padStart(NUMBER.length, '0')}.service`
 
-/** Their names begin so. */
 export const PREFIX = 'bench-'
 
-/** A create of a Unit that nobody runs (inactive), `bytes` long as it is sent. */
+/** A request of `bytes` bytes that creates an inactive Unit. */
 export function createIdle(target: Target, bytes: number): string {
   const sized = (padding: string) =>
     bodyOf({ desiredState: 'inactive', content: `[Service]\nExecStart=/bin/true\n# ${padding}\n` })
@@ -29,13 +28,13 @@ export function createSleeper(target: Target): string {
   return create(target, bodyOf({ desiredState: 'launched', content: SLEEPER }))
 }
 
-/** Ends at once, with success. */
+/** Creates a unit that exits successfully at once. */
 export function createOneshot(target: Target): string {
   const content = '[Service]\nType=oneshot\nExecStart=/bin/true\n'
   return create(target, bodyOf({ desiredState: 'launched', content }))
 }
 
-/** A sleeper that carries the time of its sending in `annotation`. */
+/** Creates a sleeping unit with its send time in `annotation`. */
 export function createStamped(target: Target, annotation: string): string {
   const annotations = { [annotation]: STAMP }
   return create(target, bodyOf({ desiredState: 'launched', content: SLEEPER }, { annotations }))

@@ -1,4 +1,4 @@
-/** The machine the numbers come from, and how busy others kept it. */
+/** Describes the benchmark host and its background load. */
 import { closeSync, fdatasyncSync, openSync, writeSync } from 'node:fs'
 import { cpus, loadavg, release, totalmem } from 'node:os'
 import { join } from 'node:path'
@@ -10,7 +10,7 @@ export interface Box {
   readonly memoryGiB: number
   readonly kernel: string
   readonly node: string
-  /** One 1 KB append and fdatasync in the folder that all servers here write to; ms, median. */
+  /** Median time in ms of a 1 KB append and fdatasync in the servers' data directory. */
   readonly syncMs: number
   readonly date: string
 }
@@ -29,7 +29,7 @@ export function describeBox(): Box {
   }
 }
 
-/** Runnable processes over the last minute: 0 on a quiet box before we begin, and our own work once we have. */
+/** The one-minute load average. Once benchmarks have started, it includes their own load. */
 export function loadAverage(): number {
   return loadavg()[0] ?? 0
 }

@@ -1,9 +1,9 @@
-/** What a benchmark answers with. */
+/** Types for benchmarks and their results. */
 import { median } from './statistics.ts'
 
 export type Unit = 'µs' | 'ms' | 's' | '/s' | 'KB' | 'MB' | 'events' | '×'
 
-/** What a figure must reach. */
+/** The target for a figure. */
 export interface Bar {
   readonly at: 'most' | 'least'
   readonly value: number
@@ -12,15 +12,15 @@ export interface Bar {
 export interface Figure {
   /** For example `create/s, 32 connections`. */
   readonly what: string
-  /** Who was measured: us, or a peer in the same run. */
+  /** The system that was measured: Flotilla or a peer in the same run. */
   readonly who: string
   readonly unit: Unit
-  /** One value a run; the median is what is quoted. */
+  /** One value per run. The median is reported. */
   readonly runs: readonly number[]
   readonly bar?: Bar
 }
 
-/** A number from elsewhere, for orientation: it was not measured in this run. */
+/** A published figure that was not measured in this run. */
 export interface Reference {
   readonly what: string
   readonly source: string
@@ -29,22 +29,22 @@ export interface Reference {
 export interface Answer {
   readonly figures: readonly Figure[]
   readonly references?: readonly Reference[]
-  /** What a reader must know to judge the figures. */
+  /** Caveats for interpreting the figures. */
   readonly notes?: readonly string[]
 }
 
 export interface Settings {
-  /** A short form that only shows that everything works: fewer and shorter runs. */
+  /** Smoke test mode, with fewer and shorter runs. */
   readonly quick: boolean
-  /** Tells a person what goes on; never part of the result. */
+  /** Prints progress, which is not part of the result. */
   readonly say: (text: string) => void
 }
 
 export interface Question {
   readonly name: string
-  /** In words, as docs/performance.md asks it. */
+  /** Describes what the benchmark measures. */
   readonly asks: string
-  /** Why it cannot be asked here; undefined where it can. */
+  /** Returns the reason if the benchmark cannot run on this host. */
   readonly lacking?: () => string | undefined
   readonly run: (settings: Settings) => Promise<Answer>
 }
@@ -52,7 +52,7 @@ export interface Question {
 export const atMost = (value: number): Bar => ({ at: 'most', value })
 export const atLeast = (value: number): Bar => ({ at: 'least', value })
 
-/** `met`, or by how many percent of the bar the median misses it. */
+/** Returns `met`, or the percentage by which the median misses the target. */
 export function verdict({ runs, bar }: Figure): string | undefined {
   if (bar === undefined) return undefined
   const value = median(runs)

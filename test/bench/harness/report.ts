@@ -1,4 +1,4 @@
-/** The result as a table for people or as JSON for machines. */
+/** Formats results as a table or as JSON. */
 import type { Box } from './box.ts'
 import { type Answer, type Figure, type Unit, verdict } from './figure.ts'
 import { median } from './statistics.ts'
@@ -7,9 +7,9 @@ export interface Result extends Answer {
   readonly question: string
   readonly asks: string
   readonly seconds: number
-  /** Load average as the question began: others' work. */
+  /** Load average before the benchmark started. */
   readonly loadBefore: number
-  /** Why it was not asked. */
+  /** The reason, if the benchmark was skipped. */
   readonly skipped?: string
 }
 
@@ -28,7 +28,7 @@ function row(figure: Figure): string[] {
   return [what, who, shown(median(runs), unit), range, asked, verdict(figure) ?? '']
 }
 
-/** Ratios first: they hold on any box. */
+/** Ratios come first, because they depend least on the host. */
 function ordered(figures: readonly Figure[]): Figure[] {
   return figures.toSorted((a, b) => Number(b.unit === '×') - Number(a.unit === '×'))
 }
@@ -55,17 +55,16 @@ export function resultText(result: Result): string {
   const head = `\n${question}: ${asks}`
   if (skipped !== undefined) return `${head}\n  not measured: ${skipped}\n`
   const { figures, references = [], notes = [] } = result
-  const lines = table([['', 'who', 'median', 'min – max', 'bar', ''], ...ordered(figures).map(row)])
+  const lines = table([['', 'system', 'median', 'min – max', 'target', ''], ...ordered(figures).map(row)])
   return [
     head,
     ...lines.map((line) => `  ${line}`),
-    ...references.map(({ what, source }) => `  for orientation, not run beside: ${what} (${source})`),
+    ...references.map(({ what, source }) => `  for reference, not measured in this run: ${what} (${source})`),
     ...notes.map((note) => `  note: ${note}`),
     `  took ${seconds.toFixed(0)} s; load average before: ${loadBefore.toFixed(2)}\n`,
   ].join('\n')
 }
 
-/** Everything, with each figure's median worked out. */
 export function resultJson(box: Box, results: readonly Result[]): string {
   const withMedians = results.map((result) => ({
     ...result,

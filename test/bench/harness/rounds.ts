@@ -1,6 +1,6 @@
 /**
- * Rounds: everybody who is compared has a turn in each, so that a box that gets busier meanwhile slows all of them, and
- * the first round warms up and is not counted.
+ * Runs every compared system in each round, so that changing host load affects all of them. Warm-up rounds are not
+ * recorded.
  */
 import type { Bar, Figure, Unit } from './figure.ts'
 
@@ -25,7 +25,7 @@ export function collector(): Collector {
 
 export type Round = (collect: Collector, round: number) => Promise<void>
 
-/** Runs `round` once for warmth and `count` times for the record. */
+/** Runs `warmups` unrecorded rounds, then `count` recorded ones. */
 export async function rounds(count: number, warmups: number, round: Round): Promise<Figure[]> {
   const thrownAway = collector()
   for (let i = 0; i < warmups; i++) await round(thrownAway, i)

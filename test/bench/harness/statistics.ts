@@ -1,4 +1,4 @@
-/** The few statistics a benchmark here may use. All of them refuse an empty sample: a number out of nothing is a lie. */
+/** Statistics for benchmarks. Every function throws on an empty sample. */
 
 /** Nearest rank: the smallest value that at least `percent` of the sample does not exceed. */
 export function percentile(sample: readonly number[], percent: number): number {
@@ -24,7 +24,6 @@ export interface Spread {
   readonly max: number
 }
 
-/** Latencies in the few figures that are quoted. */
 export function spreadOf(sample: readonly number[]): Spread {
   const sorted = ascending(sample)
   return {

@@ -1,4 +1,4 @@
-/** Many simulated agents in one process; each further line on standard input is answered with what they did since the last. */
+/** Runs many simulated agents in one process. Each line on stdin requests their statistics since the previous one. */
 import { spreadOf } from '../harness/statistics.ts'
 import type { Agents, AgentsResult } from './job.ts'
 import { type SimulatedAgent, startAgent } from './simulated-agent.ts'

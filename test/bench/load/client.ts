@@ -1,6 +1,6 @@
 /**
- * The client as a process of its own: a job on standard input (one line of JSON), the answer on standard output. In the
- * server's or the benchmark's process it would share their event loop and measure that.
+ * The load generator: reads a job from stdin (one line of JSON) and writes the result to stdout. It is a separate
+ * process, so that it shares no event loop with the server or the benchmark.
  */
 import { createInterface } from 'node:readline'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -34,7 +34,7 @@ async function simulate(job: Agents): Promise<AgentsResult> {
   return all.result()
 }
 
-/** What is still on its way is waited for, as long as something comes. */
+/** Waits until events stop arriving. */
 async function quiet(all: Watchers): Promise<void> {
   for (let seen = -1; seen !== all.events(); await delay(QUIET_MS)) seen = all.events()
 }

@@ -1,10 +1,10 @@
-/** Load that waits for its answers: by time, or by count. */
+/** Closed-loop load, limited by time or by request count. */
 import { type Connection, openConnections } from './connection.ts'
 import type { Burst, BurstResult, ClosedLoop, LoadResult } from './job.ts'
 import { tally } from './tally.ts'
 import { template, wallClockMs } from './template.ts'
 
-/** Sends on every connection, the next when the last is answered, until `next` has no more. */
+/** Each connection sends its next request after the previous response, until `next` is exhausted. */
 function pump(
   connections: readonly Connection[],
   next: () => { readonly bytes: Buffer; readonly answered: (status: number, bodyBytes: number) => void } | undefined,
@@ -36,7 +36,7 @@ async function withConnections<T>(
   const failed = new Promise<never>((_, reject) => {
     fail = reject
   })
-  failed.catch(() => undefined) // it may come while nobody waits any more
+  failed.catch(() => undefined) // may reject after the caller has stopped waiting
   const opened = await openConnections(target, connections, { onFailure: (error) => fail(error) })
   try {
     return await Promise.race([work(opened), failed])

@@ -1,14 +1,14 @@
-/** Requests about ConfigMaps, which every Kubernetes API has: the same objects, whoever is asked. */
+/** Request templates for ConfigMaps, which every Kubernetes API serves. */
 import { hostOf } from '../flotilla/units.ts'
 import type { Target } from './connection.ts'
 import { NUMBER, requestText } from './template.ts'
 
 export const CONFIG_MAPS = '/api/v1/namespaces/default/configmaps'
 
-/** Numbered names that sort as they count. */
+/** Names whose lexical order matches their numeric order. */
 export const configMapName = (number: number | string) => `bench-${String(number).padStart(NUMBER.length, '0')}`
 
-/** A create, `bytes` long as it is sent. */
+/** A create request of `bytes` bytes. */
 export function createConfigMap(target: Target, bytes: number): string {
   const sized = (text: string) =>
     JSON.stringify({ apiVersion: 'v1', kind: 'ConfigMap', metadata: { name: configMapName(NUMBER) }, data: { text } })

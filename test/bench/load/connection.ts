@@ -19,7 +19,7 @@ export interface Connection {
 }
 
 export interface ConnectionOptions extends Omit<ResponseEvents, 'onEnd'> {
-  /** The connection broke, or what came was not HTTP. Not called after `close`. */
+  /** Called if the connection breaks or the data is not HTTP, except after `close`. */
   readonly onFailure: (error: Error) => void
 }
 
@@ -80,7 +80,7 @@ async function connected({ host, port, tls }: Target): Promise<Socket> {
   }
 }
 
-/** So many at a time: a storm of TLS handshakes is a benchmark of its own. */
+/** Limits concurrent TLS handshakes, which would otherwise dominate the measurement. */
 const OPENED_AT_ONCE = 8
 
 export async function openConnections(

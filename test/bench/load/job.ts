@@ -1,8 +1,8 @@
-/** What the client process is asked to do, and what it answers: JSON both ways. */
+/** The JSON jobs and results of the load generator. */
 import type { Spread } from '../harness/statistics.ts'
 import type { Target } from './connection.ts'
 
-/** As many requests as the server answers: each connection sends the next one when it has its answer. */
+/** Each connection sends its next request as soon as it has a response. */
 export interface ClosedLoop {
   readonly do: 'closed-loop'
   readonly target: Target
@@ -10,7 +10,7 @@ export interface ClosedLoop {
   readonly connections: number
   /** The first request's number; each later one has the next. */
   readonly firstNumber: number
-  /** After so many the numbers begin again; they never do unless given. */
+  /** If set, request numbers wrap around after this many. */
   readonly ring?: number
   /** Requests before the clock starts. */
   readonly warmupMs: number
@@ -18,7 +18,7 @@ export interface ClosedLoop {
   readonly durationMs: number
 }
 
-/** Exactly so many requests, and when each was answered. */
+/** A fixed number of requests, with the time of each response. */
 export interface Burst {
   readonly do: 'burst'
   readonly target: Target
@@ -28,7 +28,7 @@ export interface Burst {
   readonly requests: number
 }
 
-/** A steady rate, whatever the server makes of it; the numbers go round in a ring. */
+/** A constant request rate, regardless of latency. Request numbers wrap around. */
 export interface Paced {
   readonly do: 'paced'
   readonly target: Target
@@ -40,7 +40,7 @@ export interface Paced {
   readonly durationMs: number
 }
 
-/** Watches until its standard input ends. Events are told by the stamp after `marker`. */
+/** Watches until stdin closes. Events are identified by the timestamp after `marker`. */
 export interface Watch {
   readonly do: 'watch'
   readonly target: Target
@@ -49,7 +49,7 @@ export interface Watch {
   readonly marker: string
 }
 
-/** Waits on one key by so many, and one write that wakes them all. */
+/** Many watchers on one key, and one write that wakes them all. */
 export interface Wake {
   readonly do: 'wake'
   readonly target: Target
@@ -59,7 +59,7 @@ export interface Wake {
   readonly write: string
 }
 
-/** Machines without systemd, until standard input ends; every further line is answered with an `AgentsResult`. */
+/** Simulated agents that run until stdin closes. Each input line is answered with an `AgentsResult`. */
 export interface Agents {
   readonly do: 'agents'
   readonly target: Target
@@ -85,21 +85,21 @@ export interface BurstResult extends LoadResult {
 }
 
 export interface WakeResult {
-  /** From the sending of the write to the whole answer of each. */
+  /** From sending the write until each watcher has the complete response. */
   readonly wakeMs: Spread
 }
 
 export interface WatchResult {
   readonly events: number
-  /** Of the watcher that saw the fewest. */
+  /** The lowest event count of any watcher. */
   readonly fewest: number
   /** From the sending of a write to its arrival at each watcher; undefined when nothing arrived. */
   readonly deliveryMs: Spread | undefined
 }
 
-/** Since the last one. */
+/** Statistics since the previous result. */
 export interface AgentsResult {
-  /** Changes of units that each agent's watch has brought. */
+  /** Number of unit changes that each agent's watch received. */
   readonly heard: readonly number[]
   /** The agents' own writes (leases, claims, reports), from when each was due; undefined when there were none. */
   readonly writesMs: Spread | undefined

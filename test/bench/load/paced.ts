@@ -1,4 +1,4 @@
-/** Load at a steady rate. A request that finds no free connection waits for one, and its wait counts. */
+/** Load at a constant rate. Time spent waiting for a free connection is included in the latency. */
 import { setTimeout as delay } from 'node:timers/promises'
 import { type Connection, openConnections } from './connection.ts'
 import type { LoadResult, Paced } from './job.ts'

@@ -1,7 +1,4 @@
-/**
- * Just enough of HTTP/1.1 to read answers fast: lengths, chunks, nothing else. A client that costs more than the server
- * would measure itself.
- */
+/** A minimal HTTP/1.1 response parser (Content-Length and chunks only), so that the client is not the bottleneck. */
 
 export interface ResponseEvents {
   readonly onHead?: (status: number) => void
@@ -19,7 +16,7 @@ type Stage = 'head' | 'body' | 'chunk-size' | 'chunk' | 'chunk-end' | 'trailer'
 export class ResponseReader {
   readonly #events: ResponseEvents
   #stage: Stage = 'head'
-  /** The beginning of a head whose end has not come yet. */
+  /** Incomplete headers from earlier chunks. */
   #carried: Buffer | undefined
   #line = ''
   #leftBytes = 0
@@ -30,7 +27,7 @@ export class ResponseReader {
     this.#events = events
   }
 
-  /** Takes what the socket brings. Throws on what is not HTTP/1.1. */
+  /** Consumes socket data. Throws if it is not HTTP/1.1. */
   push(chunk: Buffer): void {
     let at = 0
     while (at < chunk.length) {

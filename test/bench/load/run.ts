@@ -20,7 +20,7 @@ import type {
 } from './job.ts'
 
 const CLIENT = join(import.meta.dirname, 'client.ts')
-/** Beyond the time that the job itself is to take. */
+/** Timeout in addition to the job's own duration. */
 const LIMIT_MS = 120_000
 
 export function runLoad(job: Burst): Promise<BurstResult>
@@ -34,7 +34,7 @@ export async function runLoad(job: Exclude<Job, Watch | Agents>): Promise<LoadRe
 }
 
 export interface RunningWatch extends AsyncDisposable {
-  /** Ends the watch and says what arrived. */
+  /** Stops the watch and returns its statistics. */
   finish(): Promise<WatchResult>
 }
 
@@ -86,7 +86,7 @@ function start(job: Job): Client {
   const limitMs = LIMIT_MS + ('durationMs' in job ? job.durationMs : 0)
   const child = spawn(process.execPath, ['--import', 'tsx', CLIENT], { stdio: 'pipe' })
   child.stderr.pipe(process.stderr)
-  child.stdin.on('error', () => undefined) // it has failed and says why on stderr
+  child.stdin.on('error', () => undefined) // the client reports its failure on stderr
   child.stdin.write(`${JSON.stringify(job)}\n`)
   const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]()
   const exited = once(child, 'exit')

@@ -1,6 +1,6 @@
 /**
- * A machine without systemd: registers, renews its lease, follows the units that are placed on it, claims each and says
- * that it runs, in the very words of the real agent. It costs little, so that a thousand of them measure the server.
+ * A simulated agent without systemd. It registers, renews its lease, watches its units, and claims and reports each
+ * with the same requests as the real agent. It is cheap enough that a thousand of them measure the server.
  */
 import { MACHINE_LEASES } from '../../../crds/group.ts'
 import type { Unit } from '../../../crds/unit.ts'
@@ -18,13 +18,13 @@ const RENEWALS_PER_LEASE = 4
 const LEASE_MS = 8_000
 
 export interface AgentEvents {
-  /** A write of some agent was answered. */
+  /** Called for the response to each write. */
   readonly onAnswer: (status: number, tookMs: number) => void
   readonly onFailure: (error: Error) => void
 }
 
 export interface SimulatedAgent {
-  /** Changes of units that its watch has brought so far. */
+  /** Number of unit changes received so far. */
   readonly heard: () => number
   readonly close: () => void
 }
@@ -38,7 +38,7 @@ export async function startAgent(target: Target, name: string, events: AgentEven
   await register(call, name)
   const watch = await followUnits(target, name, call, events)
   const renew = () => void call('PATCH', `${LEASES}/${name}`, { spec: lease(name) }, MERGE_PATCH)
-  // Not all at the same moment, as machines that were not started by one loop.
+  // Stagger the agents, as on independently started machines.
   let timer: NodeJS.Timeout = setTimeout(
     () => {
       timer = setInterval(renew, LEASE_MS / RENEWALS_PER_LEASE)
@@ -97,13 +97,13 @@ function lease(name: string) {
 
 async function followUnits(target: Target, name: string, call: Call, { onFailure }: AgentEvents) {
   const taken = new Set<string>()
-  /** What came while its unit was being taken: it counts where the claim was late. */
+  /** Events that arrive while a unit is being claimed. They are processed if the claim conflicts. */
   const meanwhile = new Map<string, string>()
   let heard = 0
   const onLine = (line: string): void => {
     if (line.startsWith('{"type":"BOOKMARK"')) return
     heard += 1
-    // What was taken is not looked at again: a real agent has a machine of its own for that, these share two processors.
+    // Skip claimed units: real agents each have their own machine, but these share two cores.
     const unitName = /"name":"([^"]+)"/.exec(line)?.[1] ?? ''
     if (meanwhile.has(unitName)) meanwhile.set(unitName, line)
     else if (!taken.has(unitName)) void take(unitName, line)
@@ -132,7 +132,7 @@ async function followUnits(target: Target, name: string, call: Call, { onFailure
   return { heard: () => heard, close: () => connection.close() }
 }
 
-/** Claims it, and says that it runs; false where somebody else changed it first. */
+/** Claims the unit and reports it as running. Returns false on a conflict. */
 async function run(call: Call, unit: Unit, machineName: string): Promise<boolean> {
   const path = `${API}/units/${unit.metadata.name}/status`
   const now = new Date()

@@ -1,8 +1,8 @@
-/** Requests that are built once and only get a number and a time stamped in before each sending. */
+/** Request templates that are built once and filled with a number and a timestamp for each send. */
 
-/** Eight digits go here; all places get the same. */
+/** Placeholder for the eight-digit request number. */
 export const NUMBER = '########'
-/** The time of sending, ms since 1970 with two decimals, goes here. */
+/** Placeholder for the send time, in ms since the epoch with two decimals. */
 export const STAMP = '@@@@@@@@@@@@@@@@'
 
 export interface RequestParts {
@@ -41,7 +41,7 @@ export function template(text: string): Fill {
   }
 }
 
-/** The clock that all processes of this box share, finer than Date.now(). */
+/** The clock that all processes of this host share, finer than Date.now(). */
 export function wallClockMs(): number {
   return performance.timeOrigin + performance.now()
 }

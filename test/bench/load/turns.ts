@@ -1,4 +1,4 @@
-/** Everybody who is compared bears the same load, one after the other; we come first and are divided by each other. */
+/** Applies the same load to each system in sequence. Flotilla runs first, and its ratio to each peer is reported. */
 import type { Bar, Settings } from '../harness/figure.ts'
 import type { Collector } from '../harness/rounds.ts'
 import type { Target } from './connection.ts'
@@ -11,7 +11,7 @@ export interface Contender {
   readonly request: string
 }
 
-/** What we must reach beside one of them. */
+/** Targets relative to one peer. */
 export interface Bars {
   /** Our rate ÷ its rate. */
   readonly rate?: Bar
@@ -25,7 +25,7 @@ export interface Load {
   readonly connections: number
   readonly firstNumber: number
   readonly ring?: number
-  /** By whom we are compared with. */
+  /** Targets by peer name. */
   readonly bars?: Readonly<Record<string, Bars>>
 }
 
@@ -52,7 +52,7 @@ export async function takeTurns(
   }
 }
 
-/** So many of them at once, outside of what is timed: to fill, and for warmth. */
+/** Sends an untimed burst to fill or warm up a server. */
 export async function burst({ who, target, request }: Contender, requests: number, firstNumber = 0): Promise<void> {
   const { refused } = await runLoad({ do: 'burst', target, request, connections: 32, firstNumber, requests })
   refuseRefusals(who, refused)

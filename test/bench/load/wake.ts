@@ -1,10 +1,10 @@
-/** Many who wait for the next change of one key, and how long after a write's sending each has its answer. */
+/** Measures the latency from a write to its delivery to many watchers of one key. */
 import { spreadOf } from '../harness/statistics.ts'
 import { openConnections } from './connection.ts'
 import type { Wake, WakeResult } from './job.ts'
 import { wallClockMs } from './template.ts'
 
-/** All waits have reached the server by then, on a busy box, too; HTTP does not say when a wait has begun. */
+/** HTTP does not signal that a watch is established. This delay is enough even on a busy host. */
 const SETTLE_MS = 1_000
 const SETTLE_MS_A_WAITER = 0.5
 

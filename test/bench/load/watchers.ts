@@ -1,4 +1,7 @@
-/** Many watches at once. An event is found by its stamp, without parsing it: a thousand watchers see each one. */
+/**
+ * Many concurrent watches. Events are found by their timestamp without parsing, because a thousand watchers receive
+ * each one.
+ */
 import { spreadOf } from '../harness/statistics.ts'
 import { openConnection } from './connection.ts'
 import type { Watch, WatchResult } from './job.ts'
@@ -43,7 +46,7 @@ export function watchers(job: Watch): Watchers {
   }
 }
 
-/** Calls back with the stamp behind each marker, also where pieces cut through it. */
+/** Calls back with the timestamp after each marker, even if it spans chunks. */
 export function stampFinder(marker: string, onStamp: (sentMs: number) => void): (piece: Buffer) => void {
   const mark = Buffer.from(marker)
   const needed = mark.length + STAMP.length
@@ -55,7 +58,7 @@ export function stampFinder(marker: string, onStamp: (sentMs: number) => void): 
       from = at + needed
       onStamp(Number(all.toString('latin1', at + mark.length, from)))
     }
-    // Copied: the socket reuses what it gave us.
+    // Copy, because the socket reuses its buffer.
     carried = Buffer.from(all.subarray(Math.max(from, all.length - needed + 1)))
   }
 }

@@ -1,4 +1,4 @@
-/** In a network namespace of its own: how long a machine takes to look at a mesh of so many peers, and to make it. */
+/** Measures the time to check and to configure a mesh of many peers. Runs in a private network namespace. */
 import { parseRange } from '../../../crds/ipv4-range.ts'
 import type { Subnet } from '../../../crds/subnet.ts'
 import { readSubnets } from '../../../crds/subnet-network.ts'

@@ -1,4 +1,4 @@
-/** The Kubernetes APIs that take turns: ours first, then kube-apiserver where it can be had. */
+/** The Kubernetes APIs to compare: Flotilla, then kube-apiserver if it is available. */
 import { startFlotilla } from '../flotilla/running.ts'
 import type { Target } from '../load/connection.ts'
 import { startKubeApiserver } from './kube-apiserver.ts'
@@ -6,7 +6,7 @@ import { startKubeApiserver } from './kube-apiserver.ts'
 export interface Api {
   readonly who: string
   readonly target: Target
-  /** All processes that it takes, its store's too. */
+  /** All of its processes, including the store's. */
   readonly pids: readonly number[]
 }
 
@@ -14,7 +14,7 @@ export interface Apis extends AsyncDisposable {
   readonly all: readonly Api[]
 }
 
-/** Both with nothing in them. */
+/** Starts both with empty stores. */
 export async function startApis(): Promise<Apis> {
   const flotilla = await startFlotilla(['server'])
   const kubernetes = await startKubeApiserver().catch(async (error: unknown) => {

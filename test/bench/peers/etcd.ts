@@ -1,6 +1,6 @@
 /**
- * etcd beside us: the one on PATH, else the distribution's own package, fetched once and unpacked (never installed)
- * under node_modules/.cache. It is asked through its HTTP APIs, which cost it less than its own Go client would cost us.
+ * etcd for comparison: the one on PATH, or else the distribution's package, downloaded once and unpacked under
+ * node_modules/.cache. Requests use its HTTP APIs, which add less overhead than its Go client would.
  */
 import { existsSync } from 'node:fs'
 import { mkdir, mkdtemp, readdir, rename, rm } from 'node:fs/promises'
@@ -24,7 +24,7 @@ export interface Etcd extends AsyncDisposable {
   readonly target: Target
 }
 
-/** One member on a new folder, with its v2 API on. Rejects when no etcd can be had, saying how to come by it. */
+/** Starts one member in a new directory with the v2 API enabled. Rejects with instructions if etcd is unavailable. */
 export async function startEtcd(): Promise<Etcd> {
   const dataDir = tempDir()
   const [client, peer] = [await freePort(), await freePort()]
@@ -67,7 +67,7 @@ async function etcdPath(): Promise<string> {
   return cached
 }
 
-/** Unpacks beside and renames, so that two benchmarks begun at once never see half a package. */
+/** Unpacks into a temporary directory and renames it, so that concurrent runs never see a partial package. */
 async function fetchPackage(): Promise<void> {
   await mkdir(CACHE, { recursive: true })
   const folder = await mkdtemp(join(CACHE, 'etcd-'))
@@ -115,7 +115,7 @@ export function getV3(target: Target): string {
   return requestText({ method: 'POST', path: '/v3/kv/range', host: hostOf(target), body })
 }
 
-/** All that the puts above have written, in one answer; or the first `limit` of it. */
+/** Reads all keys written by the puts above, or the first `limit`, in one request. */
 export function rangeV3(target: Target, limit = 0): string {
   const base64 = (text: string) => Buffer.from(text).toString('base64')
   const body = JSON.stringify({ key: base64('bench/'), range_end: base64('bench0'), limit })

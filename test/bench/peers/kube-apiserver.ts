@@ -1,6 +1,6 @@
 /**
- * kube-apiserver beside us, on an etcd of its own: the program that KUBE_APISERVER names, as a cluster runs it (TLS,
- * client certificates, RBAC, its default admission), on loopback only.
+ * kube-apiserver for comparison, with its own etcd, on loopback. KUBE_APISERVER names the binary. It is configured as
+ * in a cluster: TLS, client certificates, RBAC and default admission.
  */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -16,20 +16,20 @@ import { startEtcd } from './etcd.ts'
 export interface KubeApiserver extends AsyncDisposable {
   /** Itself and its etcd. */
   readonly pids: readonly number[]
-  /** As a user who may do everything. */
+  /** With admin credentials. */
   readonly target: Target
 }
 
-/** A note on how to have it beside us, where it is not. */
+/** A note on how to enable the comparison, if it is disabled. */
 export const withoutKubeApiserver = (): readonly string[] =>
   process.env.KUBE_APISERVER
     ? []
-    : ['kube-apiserver was not asked: KUBE_APISERVER names its program (conda-forge has it as kubernetes-server)']
+    : ['kube-apiserver was not measured: set KUBE_APISERVER to its binary (conda-forge has it as kubernetes-server)']
 
 const READY_TIMEOUT_MS = 60_000
 const DAYS = 1
 
-/** Undefined where KUBE_APISERVER names none. */
+/** Returns undefined if KUBE_APISERVER is unset. */
 export async function startKubeApiserver(): Promise<KubeApiserver | undefined> {
   const program = process.env.KUBE_APISERVER
   if (!program) return undefined
@@ -85,7 +85,7 @@ function optionsOf(port: number, etcdPort: number, { folder, authority, certific
   return Object.entries(options).map(([name, value]) => `--${name}=${value}`)
 }
 
-/** An authority, a server's certificate on disk, and a client's of the group that may do everything. */
+/** Creates a CA, a server certificate on disk and an admin client certificate. */
 async function credentials(): Promise<{ readonly files: Files; readonly tls: NonNullable<Target['tls']> }> {
   const folder = tempDir()
   const issuer: Issuer = { subject: { commonName: 'benchmark' }, key: await newKey() }

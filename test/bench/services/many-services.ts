@@ -1,4 +1,4 @@
-/** In namespaces of its own: two machines with so many Services, what a change costs them, and what connections cost. */
+/** Measures endpoint changes and connections on two machines with many Services. Runs in private namespaces. */
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { EndpointSlice, Service } from '../../../crds/core/index.ts'
@@ -8,11 +8,11 @@ import { type PlayedFleet, type Spot, startPlayedFleet } from '../../support/ser
 import { until } from '../../support/until.ts'
 
 export interface Taken {
-  /** Of one endpoint's change, on each machine. */
+  /** CPU time of one endpoint change, per machine. */
   readonly processorMs: number
   /** From the answer to a write until the last machine has it. */
   readonly reachMs: readonly number[]
-  /** Of each answer to a container that asks for a Service's name. */
+  /** Latency of each DNS lookup of a Service from a container. */
   readonly namesMs: readonly number[]
   readonly connections: readonly { readonly direct: number; readonly service: number }[]
 }
@@ -39,7 +39,7 @@ async function addService({ admin }: PlayedFleet, number: number, endpoints = en
   await admin.create(EndpointSlice, { metadata, addressType: 'IPv4', ports, endpoints }, NAMESPACE)
 }
 
-/** Of a process and all that it has started. */
+/** CPU time of a process and its descendants. */
 async function processorMs(pid: number): Promise<number> {
   const ticks = async (id: string) => {
     const stat = await readFile(`/proc/${id}/stat`, 'utf8').catch(() => '')
@@ -67,7 +67,7 @@ async function changeOne(fleet: PlayedFleet, turn: number): Promise<number> {
   return performance.now() - begun
 }
 
-/** What a script prints in a container. */
+/** Runs a script in a container and returns its output. */
 async function told(from: Spot, script: string, ...args: readonly (string | number)[]): Promise<string> {
   const argv = ['nsenter', '-t', String(from.pid), '-n', '--', process.execPath, script, ...args.map(String)]
   const { code, stdout, stderr } = await runProcess(argv, { timeoutMs: 60_000 })

@@ -1,4 +1,4 @@
-/** The few verbs that are measured, on our backends through the seam and on etcd itself. */
+/** The measured operations, implemented for our store backends and for etcd directly. */
 import { openEmbeddedStore } from '../../../api-server/store/embedded/embedded.ts'
 import { endpointAt } from '../../../api-server/store/etcd/endpoint.ts'
 import { openEtcdStore } from '../../../api-server/store/etcd/etcd.ts'
@@ -10,7 +10,7 @@ export interface Contender {
   /** Resolves when it is durable. */
   put(key: string, value: Uint8Array): Promise<unknown>
   get(key: string): Promise<unknown>
-  /** All keys below the prefix in one answer; how many. */
+  /** Reads all keys with the prefix in one request and returns their count. */
   range(prefix: string): Promise<number>
   revision(): Promise<bigint>
   /** Reads the history after `after` until so many events have come. */
@@ -45,7 +45,7 @@ function throughSeam(store: Store): Contender {
 
 const LIMITS = { timeoutMs: 10_000 }
 
-/** etcd itself: one put a transaction, no compare, no head, no watch beside it; the gRPC client is the store's own. */
+/** etcd directly, through the store's gRPC client: one put per transaction, without compares, head key or watch. */
 function openRawEtcd(url: string): Contender {
   const endpoint = endpointAt(url, {})
   const bytes = (text: string) => Buffer.from(text)

@@ -1,4 +1,4 @@
-/** Many objects, as copies of one that the server has made: only their names and uids differ. */
+/** Fills a store with copies of one server-created object that differ only in name and UID. */
 import { openEmbeddedStore } from '../../../api-server/store/embedded/embedded.ts'
 import type { Operation } from '../../../api-server/store/store.ts'
 import type { FillJob } from './job.ts'

@@ -1,7 +1,7 @@
-/** What the process that has a store open is asked to measure, and what it answers: JSON both ways. */
+/** The JSON jobs and results of the store worker process. */
 import type { Spread } from '../harness/statistics.ts'
 
-/** A folder for our embedded store, an address for our store on etcd, or etcd itself through the same gRPC client. */
+/** A directory for the embedded store, an address for our etcd backend, or etcd directly. */
 export type Place =
   | { readonly kind: 'embedded'; readonly folder: string }
   | { readonly kind: 'etcd' | 'raw etcd'; readonly url: string }
@@ -13,12 +13,12 @@ export interface SpeedJob {
   readonly durationMs: number
 }
 
-/** So many keys that are objects, made like the one at `like`, whose name is numbered. */
+/** Writes numbered copies of the object at `like`. */
 export interface FillJob {
   readonly do: 'fill'
   readonly place: Place
   readonly keys: number
-  /** Key of the pattern, and its name in there, which holds a number of eight digits. */
+  /** The key of the template object, and its name, which contains an eight-digit number. */
   readonly like: string
   readonly name: string
 }
@@ -29,7 +29,7 @@ export interface PutResult {
   readonly writers: number
   readonly perSecond: number
   readonly latencyMs: Spread
-  /** Processor time of the process that has the store open, everything in it. */
+  /** Total CPU time of the worker process per put. */
   readonly cpuMicrosPerPut: number
 }
 

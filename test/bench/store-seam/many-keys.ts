@@ -1,4 +1,4 @@
-/** What many objects weigh in memory, and how long they take to open. */
+/** Measures memory use and startup time with many objects. */
 import { residentMB } from '../flotilla/proc.ts'
 import { startFlotilla } from '../flotilla/running.ts'
 import { createIdle, unitName } from '../flotilla/units.ts'
@@ -10,7 +10,7 @@ import { runStore } from './run.ts'
 
 const COUNTS = [100_000, 1_000_000]
 
-/** The folder of a server that has made one Unit, to be copied. */
+/** Creates a data directory with one Unit to use as a template. */
 async function dataWithOne(): Promise<string> {
   await using flotilla = await startFlotilla(['server'])
   const request = createIdle(flotilla.api, VALUE_BYTES)

@@ -1,4 +1,4 @@
-/** Processor time of the API server, a write and a watched event, less the store's own part of it. */
+/** Measures the API server's CPU time per write and per watch event, excluding the store's share. */
 import { call } from '../flotilla/call.ts'
 import { processorSeconds } from '../flotilla/proc.ts'
 import { type Flotilla, startFlotilla } from '../flotilla/running.ts'
@@ -11,10 +11,10 @@ import { VALUE_BYTES } from './job.ts'
 
 const WRITERS = 32
 const WATCHERS = 100
-/** No event holds it: nothing is timed here. */
+/** Matches no event, because latency is not measured here. */
 const MARKER = '"bench.flotilla.dev/no-stamp":"'
 
-/** The server's processor time for so many creates, in µs each. */
+/** The server's CPU time for so many creates, in µs each. */
 async function microsPerCreate({ api, pid }: Flotilla, firstNumber: number, requests: number): Promise<number> {
   const before = await processorSeconds(pid)
   const request = createIdle(api, VALUE_BYTES)
@@ -23,21 +23,21 @@ async function microsPerCreate({ api, pid }: Flotilla, firstNumber: number, requ
   return (((await processorSeconds(pid)) - before) / requests) * 1e6
 }
 
-/** `storeMicros`: what one put costs the store's process at as many writers. */
+/** `storeMicros` is the store's CPU time per put with the same number of writers. */
 export async function measureOverhead(collect: Collector, settings: Settings, storeMicros: number): Promise<void> {
   settings.say('store: the API server above it')
   const requests = settings.quick ? 2_000 : 20_000
   await using flotilla = await startFlotilla(['server'])
   await microsPerCreate(flotilla, 0, 2_000)
   const alone = await microsPerCreate(flotilla, 1_000_000, requests)
-  collect.add('flotilla server', `processor time a create, ${WRITERS} connections`, 'µs', alone)
-  collect.add('embedded store', `processor time a put, ${WRITERS} writers`, 'µs', storeMicros)
-  collect.add('flotilla server − store', 'processor time a create', 'µs', alone - storeMicros)
+  collect.add('flotilla server', `CPU time per create, ${WRITERS} connections`, 'µs', alone)
+  collect.add('embedded store', `CPU time per put, ${WRITERS} writers`, 'µs', storeMicros)
+  collect.add('flotilla server − store', 'CPU time per create', 'µs', alone - storeMicros)
   const watched = await withWatchers(flotilla, () => microsPerCreate(flotilla, 2_000_000, requests))
-  collect.add('flotilla server', `processor time an event, ${WATCHERS} watchers`, 'µs', (watched - alone) / WATCHERS)
+  collect.add('flotilla server', `CPU time per event, ${WATCHERS} watchers`, 'µs', (watched - alone) / WATCHERS)
 }
 
-/** From the newest version on, so that what was made before is not sent. */
+/** Watches from the latest version, so that existing objects are not sent. */
 async function withWatchers<T>({ api }: Flotilla, work: () => Promise<T>): Promise<T> {
   const { metadata } = (await call(api, 'GET', `${UNITS}?limit=1`)) as { metadata: { resourceVersion: string } }
   const path = `${UNITS}?watch=1&resourceVersion=${metadata.resourceVersion}`

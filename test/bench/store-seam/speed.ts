@@ -1,4 +1,4 @@
-/** How fast a store is, measured in the process that has it open. */
+/** Measures store throughput and latency inside the process that has the store open. */
 import { spreadOf } from '../harness/statistics.ts'
 import type { Contender } from './contender.ts'
 import { KEYS, type PutResult, READS_BESIDE, type SpeedJob, type SpeedResult, VALUE_BYTES } from './job.ts'
@@ -10,7 +10,7 @@ const GETTERS = 4
 
 const keyOf = (number: number) => `${PREFIX}${String(number % KEYS).padStart(8, '0')}`
 
-/** Each of `writers` puts the next when its last is answered, until `goesOn` says no; the latencies. */
+/** Runs closed-loop writers until `goesOn` returns false, and returns the latencies. */
 async function putting(store: Contender, writers: number, goesOn: (sent: number) => boolean): Promise<number[]> {
   const latencies: number[] = []
   let sent = 0
@@ -58,7 +58,7 @@ async function getsBesideWrites(store: Contender, durationMs: number): Promise<n
       const begunMs = performance.now()
       await store.get(keyOf(number))
       latencies.push(performance.now() - begunMs)
-      await new Promise((resolve) => setImmediate(resolve)) // a get that waits for nothing would let nobody else run
+      await new Promise((resolve) => setImmediate(resolve)) // yield, or synchronous gets would starve the writers
     }
   }
   await Promise.all([putting(store, READS_BESIDE, goesOn), ...Array.from({ length: GETTERS }, (_, i) => read(i))])

@@ -1,4 +1,4 @@
-/** Bodies that cannot be read, or hold something else than what was asked to be written. */
+/** Bodies that cannot be decoded or do not match the request. */
 import { UNITS, unitBody } from '../api-raw.ts'
 import { CONFIG_MAPS, PROTOBUF } from './places.ts'
 import {

@@ -1,4 +1,4 @@
-/** Kubernetes' own kinds but Pods: their rules, and what may not change any more. */
+/** Validation and immutable fields of the Kubernetes kinds other than Pod. */
 import { EVENTS, MERGE } from '../api-raw.ts'
 import { CONFIG_MAPS, SECRETS, SERVICES } from './places.ts'
 import {

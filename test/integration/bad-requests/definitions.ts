@@ -1,9 +1,9 @@
-/** Definitions of users' own kinds that cannot be, and what of one cannot be changed. */
+/** Validation and immutable fields of CustomResourceDefinitions. */
 import { type Json, MERGE } from '../api-raw.ts'
 import { cronTabs, DEFINITIONS, definitionAt } from '../custom-kinds.ts'
 import { forbidden, invalid, type Row, required, row, unsupported, wrong } from './row.ts'
 
-/** Of the definition that is there. */
+/** The group of the existing definition. */
 export const THERE_GROUP = 'there.example.com'
 const CRD = 'CustomResourceDefinition.apiextensions.k8s.io'
 const GROUP = 'bad.example.com'

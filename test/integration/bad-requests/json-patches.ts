@@ -1,4 +1,4 @@
-/** JSON patches that cannot be read, and those that cannot be carried out. */
+/** JSON patches that cannot be parsed or applied. */
 import { JSON_PATCH } from '../api-raw.ts'
 import { THERE } from './places.ts'
 import { conflict, noPatch, type Refusal, type Row, rejected, row, tooLarge, unfit, unreadable } from './row.ts'

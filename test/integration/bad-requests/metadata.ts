@@ -1,4 +1,4 @@
-/** Names, labels, owners and the rest of metadata; objects that are there already, or may not be there. */
+/** Invalid names, labels, owners and other metadata, and creates that conflict or are not allowed. */
 import { LEASES, NAMESPACES, UNITS, unitBody } from '../api-raw.ts'
 import { CONFIG_MAPS } from './places.ts'
 import {

@@ -1,4 +1,4 @@
-/** Paths that lead nowhere, verbs that are not for them, forms of answers that nobody makes. */
+/** Unknown paths, unsupported methods and unsupported response formats. */
 import { LEASES, NAMESPACES, UNITS, unitBody } from '../api-raw.ts'
 import { LEASE, POD, THERE, WEB } from './places.ts'
 import { bad, NO_PATH, NOT_ALLOWED, notFound, type Row, row, rows } from './row.ts'

@@ -1,4 +1,4 @@
-/** What the bad requests are about: paths, and the objects that are there before the first of them. */
+/** Paths and preexisting objects that the bad requests refer to. */
 
 import * as assert from 'uvu/assert'
 import { until } from '../../support/until.ts'
@@ -77,7 +77,7 @@ const MADE: readonly (readonly [path: string, body: object])[] = [
 
 const APPLIED = { apiVersion: 'v1', kind: 'ConfigMap', metadata: { name: 'owned' }, data: { a: '1', b: '1' } }
 
-/** Makes what the rows speak of; the callers besides the administrator. */
+/** Creates the fixtures and returns the callers. */
 export async function prepare(api: Api): Promise<Readonly<Record<Who, Caller>>> {
   const must = async (method: string, path: string, ask: Ask, code: number) => {
     const answer = await api.ask(method, path, ask)

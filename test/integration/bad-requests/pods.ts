@@ -1,4 +1,4 @@
-/** Pods: their rules, and what may not change any more. */
+/** Validation and immutable fields of Pods. */
 import { MERGE, STRATEGIC } from '../api-raw.ts'
 import { container, POD, PODS, podBody } from './places.ts'
 import {

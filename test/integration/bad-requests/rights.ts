@@ -1,4 +1,4 @@
-/** Who may not: 401, 403, impersonation. */
+/** Authentication and authorization failures: 401, 403 and impersonation. */
 import { NAMESPACES, UNITS, unitBody } from '../api-raw.ts'
 import { CONFIG_MAPS, PODS, THERE } from './places.ts'
 import { bad, mayNot, type Refusal, type Row, row, rows, UNAUTHORIZED } from './row.ts'

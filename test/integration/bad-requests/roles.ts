@@ -1,4 +1,4 @@
-/** Reviews that are asked wrongly; roles and bindings that are wrong, or give more than their author holds. */
+/** Invalid access reviews, roles and bindings, and privilege escalation. */
 import { MERGE, RBAC } from '../api-raw.ts'
 import {
   bad,

@@ -1,6 +1,6 @@
 /**
- * A bad request and its whole refusal: the code and every word of the Status. The answers are put together here from
- * what Kubernetes documents, not from the server's own code, so that a slip there shows.
+ * A bad request and its exact expected Status. Expectations are built from the Kubernetes documentation and not from
+ * the server's code, so that mistakes in the server are detected.
  */
 import type { Ask } from '../api-raw.ts'
 
@@ -16,7 +16,7 @@ export interface Refusal {
   readonly code: number
   readonly reason: string
   readonly message: string | RegExp
-  /** Undefined: there are none. */
+  /** Undefined if the Status has no details. */
   readonly details?: object
 }
 
@@ -34,7 +34,7 @@ export function row(title: string, ask: string, rest: Rest, refused: Refusal): R
   return { title, ask, ...rest, refused }
 }
 
-/** The same answer to many requests. */
+/** Builds rows for several requests with the same expected response. */
 export function rows(asks: readonly string[], refused: Refusal, rest: Rest = {}): Row[] {
   return asks.map((ask) =>
     row(ask.slice(0, 90), ask, { ...(/^(POST|PUT|PATCH)/.test(ask) && { body: {} }), ...rest }, refused),
@@ -43,7 +43,7 @@ export function rows(asks: readonly string[], refused: Refusal, rest: Rest = {})
 
 export const bad = (message: string | RegExp): Refusal => ({ code: 400, reason: 'BadRequest', message })
 
-/** What cannot be read as an object at all. */
+/** 400 for a body that cannot be decoded as an object. */
 export const unreadable = (type: string, why: RegExp | string): Refusal => {
   const text = typeof why === 'string' ? why.replace(/[.*+?^${}()|[\]\\]/g, '\\$&') : why.source
   return bad(new RegExp(`^the object provided is unrecognized \\(must be of type ${type}\\): ${text}`))
@@ -72,7 +72,7 @@ export function invalid(qualified: QualifiedKind, name: string, ...causes: reado
   return { code: 422, reason: 'Invalid', message: `${qualified} "${name}" is invalid: ${text}`, details }
 }
 
-/** 422 about what comes along with a request: its options, a review. */
+/** 422 for an unnamed object, such as request options or a review. */
 export function invalidPart(qualified: QualifiedKind, ...causes: readonly Cause[]): Refusal {
   const { name: _name, ...details } = invalid(qualified, '', ...causes).details as { name: string }
   return { ...invalid(qualified, '', ...causes), details }
@@ -160,7 +160,7 @@ export const media = (...accepted: string[]): Refusal => ({
   reason: 'UnsupportedMediaType',
   message: `the body of the request was in an unknown format - accepted media types include: ${accepted.join(', ')}`,
 })
-/** 422 for a patch after which the object cannot be read any more. */
+/** 422 for a patch whose result cannot be decoded. */
 export const unfit = (patch: unknown, why: string): Refusal => {
   const cause = wrong('patch', JSON.stringify(patch), why)
   return {
@@ -170,10 +170,10 @@ export const unfit = (patch: unknown, why: string): Refusal => {
     details: { causes: [cause] },
   }
 }
-/** 400 for a patch that is none. */
+/** 400 for a body that is not a patch. */
 export const noPatch = (was: string, type = 'map[string]interface {}'): Refusal =>
   bad(`error decoding patch: json: cannot unmarshal ${was} into Go value of type ${type}`)
-/** 422 for a patch that could be read and cannot be carried out. */
+/** 422 for a well-formed patch that cannot be applied. */
 export const rejected = (why: string): Refusal => ({
   code: 422,
   reason: 'Invalid',

@@ -177,7 +177,7 @@ const SILENT = {
 const NO_HOST = bad('pod pod does not have a host assigned')
 const UPGRADE = { connection: 'Upgrade', upgrade: 'websocket' }
 const KEY = { 'sec-websocket-key': 'dGhlIHNhbXBsZSBub25jZQ==' }
-/** Good ones and bad ones: who is nowhere cannot be reached by any. */
+/** Valid and invalid handshakes. None can reach an unscheduled object. */
 const HANDSHAKES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   'a plain GET': {},
   'a handshake without a key': { ...UPGRADE, 'sec-websocket-version': '13' },

@@ -1,4 +1,4 @@
-/** What our own kinds refuse: their schema and their rules. */
+/** Schema and validation errors of Flotilla's own kinds. */
 import { MACHINES, UNITS, unitBody } from '../api-raw.ts'
 import { invalid, type Row, required, row, tooLong, typed, unsupported, wrong } from './row.ts'
 

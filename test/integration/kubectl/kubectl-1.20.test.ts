@@ -1,5 +1,5 @@
 // ci, deadline: 240 s
-/** Where there is a newer kubectl too, the older plays only what differs; the whole script with it is in test/faults. */
+/** If a newer kubectl is present, 1.20 runs only the version-specific scenes. test/faults runs the whole script. */
 import { kubectls } from '../../support/kubectl.ts'
 import { playScript } from './script.ts'
 

@@ -1,7 +1,6 @@
 /**
- * The script of kubectl's habits, played by one kubectl on the product's own processes: server and controllers, and an
- * agent without systemd that runs what is scheduled. Every scene has a namespace, a folder and a kubeconfig of its own;
- * names of cluster-scoped objects are a scene's own too.
+ * Runs the kubectl transcripts with one kubectl against real processes: the server, the controllers and an agent
+ * without systemd. Every scene has its own namespace, directory, kubeconfig and names for cluster-scoped objects.
  */
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -19,19 +18,19 @@ import { playScene, type Stage } from '../../support/transcript/play.ts'
 import { namespaceStage, shellOf } from '../../support/transcript/stage.ts'
 import { until } from '../../support/until.ts'
 
-/** What the script is to stay above, whoever shortens it. */
+/** Guards against accidentally shrinking the script. */
 const MIN_COMMANDS = 150
 const SCENES = join(import.meta.dirname, 'scenes')
 interface House {
   readonly product: Product
-  /** A folder with the certificate and key of `dora`, who is in the group `devs`. */
+  /** A directory with the certificate and key of `dora`, a member of the group `devs`. */
   readonly people: string
   readonly agent: RunningProcess
 }
 
 function scenesFor(version: string): Scene[] {
   const files = readdirSync(SCENES).sort()
-  const only = process.env.SCENES ?? '' // a part of a title, for whoever works on one
+  const only = process.env.SCENES ?? '' // selects scenes by title substring
   return files
     .flatMap((file) => {
       const told = parseTranscript(readFileSync(join(SCENES, file), 'utf8'), version)
@@ -40,7 +39,7 @@ function scenesFor(version: string): Scene[] {
     .filter(({ title }) => title.includes(only))
 }
 
-/** Declares the suite of one kubectl and runs it: all scenes, or those where one kubectl does or says something else. */
+/** Declares and runs the suite for one kubectl: all scenes, or only the version-specific ones. */
 export async function playScript(version: Kubectl['version'], scenes: 'all' | 'differing' = 'all'): Promise<void> {
   const client = (await kubectls()).find((one) => one.version === version)
   const name = `the script of kubectl's habits, with ${version}`

@@ -1,4 +1,6 @@
-/** What random requests are made of: words that mean something to the server, or to JavaScript, in all the wrong places. */
+/**
+ * Generators for random requests, which put words that are special to the server or to JavaScript in unexpected places.
+ */
 import * as fc from 'fast-check'
 import recorded from '../../fixtures/protobuf/kubectl-1.32.json' with { type: 'json' }
 import { EVENTS, JSON_PATCH, LEASES, MERGE, NAMESPACES, STRATEGIC, UNITS } from '../api-raw.ts'
@@ -91,7 +93,7 @@ const POINTERS = fc.constantFrom(
   '/none/x',
   '/data/constructor',
 )
-/** Operations of which many can be carried out, so that a list of them fails in the middle. */
+/** Mostly valid operations, so that patches fail partway through. */
 const likely = fc.record({ op, path: POINTERS, from: POINTERS, value: VALUES })
 const document = fc.record(
   {
@@ -121,7 +123,7 @@ export const patch: fc.Arbitrary<Patch> = fc.oneof(
 const bodies = Object.values(recorded).map(({ base64 }) => Buffer.from(base64, 'base64'))
 const wound = fc.record({ at: fc.nat(400), drop: fc.nat(3), put: fc.uint8Array({ maxLength: 3 }) })
 
-/** What kubectl really sends, with bytes changed, lost and added. */
+/** Real kubectl payloads with bytes changed, removed and inserted. */
 export const mutatedProtobuf = fc
   .tuple(fc.constantFrom(...bodies), fc.array(wound, { minLength: 1, maxLength: 4 }))
   .map(([body, wounds]) =>
@@ -131,7 +133,7 @@ export const mutatedProtobuf = fc
     }, body),
   )
 
-/** A continue token, or what was one before somebody touched it. */
+/** A valid or tampered continue token. */
 export const token = fc.oneof(
   fc
     .record({ v: fc.constantFrom<unknown>('flotilla.dev/v1', 'meta.k8s.io/v1', 1), rv: json, start: json })

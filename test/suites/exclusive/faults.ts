@@ -1,4 +1,4 @@
-/** What befalls an exclusive unit in a round, by name. Each resolves when the fault is over; the unit may be anywhere. */
+/** Faults for an exclusive unit, by name. Each resolves when the fault is over, with the unit on any machine. */
 import { setTimeout as delay } from 'node:timers/promises'
 import { Machine } from '../../../crds/machine.ts'
 import { Unit } from '../../../crds/unit.ts'
@@ -17,7 +17,7 @@ export interface Stage {
   readonly leaseMs: number
   /** Where the unit is when the round begins. */
   readonly holder: string
-  /** Seconds of the shared clock at which its holder was cut off or stopped hearing its agent. */
+  /** Records when the holder lost contact, in seconds on the shared clock. */
   readonly lost: (atS: number) => void
 }
 
@@ -54,7 +54,7 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     await reloaded(stage)
     await stage.faults.continueAgent(stage.holder)
   },
-  /** Its lease is good all the time: nothing may be stopped. */
+  /** The lease stays valid throughout, so the unit must not be stopped. */
   'systemd reloads': async (stage) => {
     const invocation = () => stage.faults.inside(stage.holder, `systemctl show -P InvocationID ${UNIT}`)
     const before = await invocation()
@@ -114,7 +114,7 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
 
 const GENERATOR = '/run/systemd/system-generators/slow'
 
-/** systemd answers nobody and fires no timer as long as its slowest generator runs: here for one and a half leases. */
+/** systemd handles no requests or timers while a generator runs. This one runs for 1.5 lease durations. */
 async function reloadSlowly({ faults, holder, leaseMs }: Stage): Promise<void> {
   const generator = `#!/bin/sh\\ntouch /run/reloading; sleep ${(leaseMs * 1.5) / 1_000}; rm /run/reloading\\n`
   await faults.inside(
@@ -167,7 +167,7 @@ async function makeAnew({ product }: Stage): Promise<void> {
   await createTicker(product)
 }
 
-/** As soon as the old object lets it. */
+/** Retries until the previous object is gone. */
 export async function createTicker({ admin }: Pick<Product, 'admin'>): Promise<void> {
   const create = async () => {
     try {
@@ -180,14 +180,14 @@ export async function createTicker({ admin }: Pick<Product, 'admin'>): Promise<v
   await until(create, { what: `${UNIT} made anew`, timeoutMs: CHANGE_TIMEOUT_MS })
 }
 
-/** Frozen until it runs elsewhere, then thawed: for a moment both run. */
+/** Freezes the holder until the unit runs elsewhere, then thaws it, so that both run briefly. */
 export async function freeze(stage: Pick<Stage, 'product' | 'faults' | 'holder'>): Promise<void> {
   await stage.faults.freeze(stage.holder)
   await moved(stage)
   await stage.faults.thaw(stage.holder)
 }
 
-/** Every machine is Ready, its agent runs, and the unit is where it should be; answers where. */
+/** Waits until all machines and agents are healthy and the unit is running. Returns its machine. */
 export async function settled(
   { admin }: Pick<Product, 'admin'>,
   { inside }: Pick<LabFaults, 'inside'>,

@@ -1,6 +1,6 @@
-/** What exclusive units did, from what they wrote themselves: do two runs overlap, did a token ever fall. Pure. */
+/** Pure checks on the records of exclusive units: overlapping runs and decreasing fencing tokens. */
 
-/** One life of the unit on a machine. Times are seconds of the clock that all machines of a box share. */
+/** One run of the unit on a machine. Times are in seconds on the host's shared clock. */
 export interface Run {
   readonly machine: string
   readonly invocation: string
@@ -16,7 +16,7 @@ export interface Write {
   readonly atS: number
 }
 
-/** Pairs that ran at the same time, each told in a sentence. */
+/** Describes each pair of overlapping runs. */
 export function overlaps(runs: readonly Run[]): string[] {
   const inTime = runs.toSorted((one, other) => one.fromS - other.fromS)
   const found: string[] = []
@@ -50,7 +50,7 @@ export interface Verdict {
   readonly mixed: number
 }
 
-/** A resource that takes no write with a smaller token than the greatest it has seen. */
+/** Simulates a resource that rejects writes with a token below the highest that it has seen. */
 export function guardedResource(writes: readonly Write[]): Verdict {
   let greatest = 0
   let owner = ''

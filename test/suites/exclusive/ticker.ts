@@ -1,6 +1,6 @@
 /**
- * A unit that writes down, a hundred times a second, that it runs: to a file on its machine's disk, which outlives the
- * machine, and START and STOP to the journal. It does not end on SIGTERM: systemd has to kill it.
+ * A unit that records a tick 100 times per second in a file that survives reboots, and logs START and STOP to the
+ * journal. It ignores SIGTERM, so systemd has to kill it.
  */
 import type { LabFaults } from '../../support/lab-faults.ts'
 import type { Run, Write } from './runs.ts'
@@ -14,7 +14,7 @@ Restart=always
 RestartSec=50ms
 `
 
-/** `read` on a pipe that nobody writes to sleeps without a process of its own. */
+/** `read` on an idle pipe sleeps without starting a process. */
 const SCRIPT = `exec 3<> <(:)
 trap 'echo STOP $FLOTILLA_FENCING_TOKEN' TERM
 echo START $FLOTILLA_FENCING_TOKEN $INVOCATION_ID
@@ -55,14 +55,14 @@ export async function writesOf({ inside }: Inside, machines: readonly string[]):
   )
 }
 
-/** Invocations that the machines' journals tell of. */
+/** Returns the invocations recorded in the machines' journals. */
 export async function journaled({ inside }: Inside, machines: readonly string[]): Promise<Set<string>> {
   const script = `journalctl --no-pager --quiet --output=cat --unit=${UNIT} --grep='^START ' || true`
   const texts = await Promise.all(machines.map((machine) => inside(machine, script)))
   return new Set(texts.flatMap((text) => lines(text).map(([, , invocation = '']) => invocation)))
 }
 
-/** A line cut short by a power loss is no line. */
+/** Ignores a line that a power loss truncated. */
 function lines(text: string): string[][] {
   const all = text.split('\n').map((line) => line.split(' '))
   return all.filter((words) => words.length >= 3)

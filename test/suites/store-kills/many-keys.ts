@@ -1,4 +1,4 @@
-/** How long a store takes to open again whose process was killed. */
+/** Measures how long a store takes to reopen after its process was killed. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import * as assert from 'uvu/assert'

@@ -16,7 +16,7 @@ export const markRange = (writer: number): Range => ({
   end: `/marks/${nameOf(writer)}0`,
 })
 
-/** As an index moves: the old entry goes with the transaction that makes the new one. */
+/** Like an index update: one transaction deletes the old entry and creates the new one. */
 const pointerKey = (writer: number, n: number) => `/marks/${nameOf(writer)}/at-${n % 2}`
 
 export const isPointer = ({ key }: KeyValue) => key.includes('/at-')

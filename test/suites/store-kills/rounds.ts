@@ -1,4 +1,4 @@
-/** SIGKILL of the process that has the store open, under load, again and again on one and the same store. */
+/** Repeatedly kills the process that has one store open, under write load. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { join } from 'node:path'
@@ -9,9 +9,9 @@ import { within } from '../../support/within.ts'
 import { isPointer, MARKS, markOf, markRange, orderOf, WRITERS } from './marks.ts'
 import { openPlace } from './place.ts'
 
-/** History of the last transactions, which must be whole. The victim compacts what is older than 50. */
+/** Number of recent revisions that must be intact. The victim compacts all but the last 50. */
 const HISTORY = 10n
-/** Later kills come later: nothing is to depend on how much was written. */
+/** Later rounds write more before the kill, so that results do not depend on one amount. */
 const ACKNOWLEDGED_AT_LEAST = 40
 
 export const VICTIM = join(import.meta.dirname, 'victim.ts')
@@ -21,7 +21,7 @@ interface Acknowledged {
   readonly revision: bigint
 }
 
-/** Reads what the victim says until `enough` acknowledgements have come, kills it, and reads the rest of what it said. */
+/** Reads `enough` acknowledgments from the victim, kills it, and reads its remaining output. */
 async function killedAfter(victim: ChildProcess, enough: number): Promise<string[]> {
   const ended = once(victim, 'close')
   let said = ''
@@ -37,11 +37,11 @@ async function killedAfter(victim: ChildProcess, enough: number): Promise<string
   } finally {
     victim.kill('SIGKILL')
   }
-  // The last line may be cut off: then its acknowledgement has not been given.
+  // A truncated last line is not an acknowledgment.
   return said.slice(0, said.lastIndexOf('\n')).split('\n').slice(1)
 }
 
-/** The last that each writer was told. */
+/** The last acknowledgment of each writer. */
 function lastOf(lines: readonly string[]): Map<number, Acknowledged> {
   const last = new Map<number, Acknowledged>()
   for (const line of lines) {
@@ -66,7 +66,7 @@ async function checkWriter(store: Store, writer: number, acknowledged: Acknowled
   assert.ok(revision >= acknowledged.revision)
 }
 
-/** The history that is left must be whole, too: each revision once, each with all its changes. */
+/** Verifies that the remaining history has each revision once, with all its changes. */
 async function checkHistory(store: Store): Promise<void> {
   const until = await store.readRevision()
   const byRevision = new Map<bigint, Event[]>()
@@ -96,7 +96,7 @@ async function oneRound(program: string, place: string, round: number): Promise<
   return lines.length
 }
 
-/** Returns what was done, in words. */
+/** Returns a summary. */
 export async function killRounds(place: string, rounds: number): Promise<string> {
   const program = await builtProgram(VICTIM)
   let acknowledgements = 0

@@ -1,6 +1,6 @@
 /**
- * The victim: many writers on one store, each telling on stdout, one line each, what the store has acknowledged. Run as a
- * process of its own, to be killed: `victim FOLDER|ETCD-URL ROUND`.
+ * A process for tests to kill: `victim FOLDER|ETCD-URL ROUND`. Many writers share one store and print a line to stdout
+ * for each acknowledged write.
  */
 import { writeSync } from 'node:fs'
 import { operationsOf, WRITERS } from './marks.ts'
@@ -13,14 +13,14 @@ const store = await openPlace(place)
 async function write(writer: number): Promise<never> {
   for (let n = 0; ; n++) {
     const { revision } = await store.txn({ compare: [], operations: operationsOf(writer, round, n) })
-    // Written at once, by the process itself: what is still in a buffer when it is killed was not acknowledged.
+    // Written synchronously, because buffered output would be lost in the kill.
     writeSync(1, `${writer} ${round}.${n} ${revision}\n`)
   }
 }
 
 /**
- * Compaction goes on meanwhile: a kill may hit it, too. Not in every other round: it takes all into lmdb, and what a kill
- * leaves in the log alone must be found as well.
+ * Compacts concurrently, so that a kill can interrupt it. Every other round skips compaction, which flushes everything
+ * to lmdb, so that recovery from the log alone is tested too.
  */
 async function compact(): Promise<void> {
   while (Number(round) % 2 === 0) {

@@ -1,22 +1,22 @@
 /**
- * Transcripts: what a person types into a shell, and what they then read. A file is a row of scenes:
+ * Transcripts: shell commands with their expected output. A file is a sequence of scenes:
  *
- *     == a config map is made, and made only once
- *     -- colors.yaml                          a file in the scene's folder, up to the line `--`
+ *     == a config map can be created only once
+ *     -- colors.yaml                          a file in the scene's directory, up to the line `--`
  *     apiVersion: v1
  *     --
  *     $ kubectl create -f colors.yaml         a command line for bash; its exit code must be 0 …
  *     configmap/colors created
  *     $ kubectl create -f colors.yaml
  *     ! Error from server (AlreadyExists): …  … `!` is standard error, `…` any text of one line
- *     ? 1                                     … unless told otherwise
- *     $~ kubectl get events                   asked again until it prints this
+ *     ? 1                                     … unless specified
+ *     $~ kubectl get events                   retried until it prints this
  *     ...                                     any number of lines
- *     $& kubectl get configmaps -w            begun, and ended with the scene, when all of this has been printed
+ *     $& kubectl get configmaps -w            runs in the background until the scene ends and this has been printed
  *
- * `@1.20` and `@1.32` before any such line, a title too, keep it to that kubectl; `#` begins a comment. Blank lines
- * mean nothing, nor does indentation, and blanks between words are as good as one. `$NS` is the scene's namespace; `\` before a line of
- * output keeps it from being read as any of these.
+ * `@1.20` and `@1.32` restrict any line, including a title, to that kubectl; `#` begins a comment. Blank lines
+ * and indentation are ignored, and runs of spaces match a single space. `$NS` is the scene's namespace; `\` before a line of
+ * output escapes these markers.
  */
 
 export type Way = 'once' | 'until' | 'behind'

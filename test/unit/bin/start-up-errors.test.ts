@@ -1,4 +1,4 @@
-/** What a start needs and cannot have is told in one sentence with the next step: no code of the system's. */
+/** Startup failures are reported in one sentence with the next step, and without system error codes. */
 import { writeFileSync } from 'node:fs'
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'

@@ -9,7 +9,7 @@ const test = suite('docs/kubernetes.md')
 const ROOT = join(import.meta.dirname, '../../..')
 const SCENES = join(ROOT, 'test/integration/kubectl/scenes')
 
-/** Typed to see what becomes of what is no verb of kubectl: a plugin, a slip, the shell's completion. */
+/** Arguments that are not kubectl verbs: a plugin, a typo and shell completion. */
 const NO_VERBS = new Set(['hello', 'bogus', '__complete'])
 
 function playedVerbs(): Set<string> {

@@ -5,7 +5,7 @@ import { inLanes } from '../../runner/lanes.ts'
 
 const JOBS = Array.from({ length: 12 }, (_, at) => at + 1)
 
-/** Runs the jobs on processors of which this share is idle: which began, in that order, and how many ran at once. */
+/** Runs the jobs with a fixed idle CPU fraction, and returns their start order and peak concurrency. */
 async function runWith(idleShare: number, spareLanes: number) {
   const begun: number[] = []
   let [running, most] = [0, 0]

@@ -77,7 +77,7 @@ test('keys are checked independently, and the violating key is reported', () => 
   assert.is(findViolation([...right, ...wrong])?.key, 'other')
 })
 
-/** A register that answers at one moment between start and end: whatever it does is linearizable by construction. */
+/** Simulates a register whose operations take effect at one instant, so that it is linearizable by construction. */
 function simulate(seed: number, count: number, clients: number): Operation[] {
   const random = seeded(seed).next
   const free = new Array<number>(clients).fill(0)
@@ -108,7 +108,7 @@ function anyAction(random: () => number, state: State, token: string): Action {
   return kind < 0.9 ? { do: 'create', token } : { do: 'remove', expected }
 }
 
-/** One read made to see what an acknowledged write had replaced before the read began. */
+/** Changes one read to return a value that was overwritten before the read started. */
 function plantStaleRead(history: readonly Operation[]): Operation[] | undefined {
   for (const [index, { action, outcome, endedAt }] of history.entries()) {
     if (action.do !== 'replace' || outcome === 'unknown' || !('done' in outcome) || !outcome.done) continue

@@ -1,4 +1,4 @@
-/** The judge of watchers must see what it is there for. */
+/** The watch verifier detects every type of violation. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Acknowledged, Recording } from '../../support/linearizability/recorder.ts'
@@ -22,7 +22,7 @@ test('events delivered once and in order pass, including those of unacknowledged
   checkTold([added, modified, deleted, told('ADDED', 'doubtful', 9n)], recording)
 })
 
-/** uvu's `throws` lets assertions of what it calls pass by as its own. */
+/** uvu's `throws` would treat assertion errors from the callee as its own. */
 function faultOf(events: readonly Told[]): string {
   try {
     checkTold(events, recording)
