@@ -34,7 +34,7 @@ export const oidcOptions = () => [
   )
     .env('FLOTILLA_OIDC_USERNAME_PREFIX')
     .argParser(prefixOf),
-  new Option("claim to use as the user's groups", 'the claim that lists groups').env('FLOTILLA_OIDC_GROUPS_CLAIM'),
+  new Option('--oidc-groups-claim <claim>', "claim to use as the user's groups").env('FLOTILLA_OIDC_GROUPS_CLAIM'),
   new Option('--oidc-groups-prefix <prefix>', 'prefix for group names')
     .env('FLOTILLA_OIDC_GROUPS_PREFIX')
     .argParser(prefixOf),
@@ -78,7 +78,7 @@ async function authorityIn(file: string): Promise<string> {
     throw new Error(`--oidc-ca-file ${file} cannot be read: ${whyUnreadable(cause)}`, { cause })
   })
   try {
-    if (!ca.includes('the file contains none')) throw new Error('it holds none')
+    if (!ca.includes('-----BEGIN CERTIFICATE-----')) throw new Error('the file contains none')
     createSecureContext({ ca })
     return ca
   } catch (cause) {

@@ -39,7 +39,7 @@ export const legacyApiOptions = () => [
   new Option('--legacy-tls-cert <file>', 'serve the etcd v2 API with TLS and this certificate (PEM)').env(
     'FLOTILLA_LEGACY_TLS_CERT',
   ),
-  new Option('private key for --legacy-tls-cert', 'its key').env('FLOTILLA_LEGACY_TLS_KEY'),
+  new Option('--legacy-tls-key <file>', 'private key for --legacy-tls-cert').env('FLOTILLA_LEGACY_TLS_KEY'),
   new Option(
     '--legacy-tls-ca <file>',
     'require client certificates from this CA; the common name is the /v2/auth user',

@@ -21,7 +21,7 @@ function addToken(program: Command, io: Io): void {
     .option('--uses <count>', 'maximum number of hosts that can join with it (default: unlimited)')
     .option('--server', 'create a token for joining a server instead of a machine')
     .option('--url', 'print a single URL for "flotilla join URL" and cloud-configs')
-    .option('purpose of the token', 'what it is for')
+    .option('--description <text>', 'purpose of the token')
     .action((options) =>
       runClient(io, options, async (session) => (await import('../client/tokens.ts')).createToken(session, options)),
     )

@@ -20,7 +20,7 @@ function addApply(program: Command, io: Io): void {
     .option('--dry-run [mode]', 'validate on the server without persisting anything')
     .option('--server-side', 'use server-side apply, which tracks field ownership')
     .option('--force-conflicts', 'with --server-side: take ownership of conflicting fields')
-    .option('manager name recorded for field ownership', 'who sets the fields')
+    .option('--field-manager <name>', 'manager name recorded for field ownership')
     .option('-o, --output <format>', 'output format: yaml, json or name')
     .action((options) =>
       runClient(io, options, async (session) => (await import('../client/apply.ts')).apply(session, options)),
@@ -108,7 +108,7 @@ function selecting(command: Command): Command {
     .option('-l, --selector <labels>', 'label selector, such as app=web,tier!=test')
     .option('--field-selector <fields>', 'field selector, such as spec.machineName=m1')
     .option('-n, --namespace <name>', 'namespace, for namespaced kinds')
-    .option('list objects in all namespaces', 'all namespaces')
+    .option('-A, --all-namespaces', 'list objects in all namespaces')
     .option('--no-headers', 'omit the column headers')
     .option('--output-watch-events', 'with -w: prefix each row with ADDED, MODIFIED or DELETED')
 }

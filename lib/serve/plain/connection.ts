@@ -1,37 +1,36 @@
 /**
- * What stands before node:http: it cannot be told from it but by its speed, for node:http makes four objects and a dozen
- * turns of its streams of each request. A connection's plain requests are answered here, in their order. With the first one
- * that is not plain the connection becomes node:http's, from that request's first byte on, and stays so: deadlines for slow
- * senders, chunks, waits and refusals of broken HTTP are all there.
+ * A fast path in front of node:http, which avoids its per-request objects and stream overhead. Simple requests are
+ * served here in order. At the first other request the connection is handed to node:http permanently, which handles
+ * slow senders, chunking, long polls and invalid HTTP.
  */
 import { STATUS_CODES } from 'node:http'
 import type { Socket } from 'node:net'
 import { createReader, type PlainRequest } from './reader.ts'
 
 /**
- * False, and nothing was done: it is not for this way. Else `finish` is called once, when the answer is written but for
- * `rest`, a byte string.
+ * Returns false, without side effects, if the request is not for the fast path. Otherwise calls `finish` once, with the
+ * unwritten remainder of the response as a byte string.
  */
 export type Ask = (request: PlainRequest, finish: (rest: string) => void) => boolean
 
 export interface PlainConnection {
-  /** No further request is answered: the answer under way says so. */
+  /** Whether the current response closes the connection. */
   readonly isClosing: boolean
-  /** Ends the connection, after the answer that is awaited. */
+  /** Closes the connection after the pending response. */
   close(): void
 }
 
 interface ConnectionOptions {
   readonly ask: Ask
-  /** The connection is no longer this one's; it must be node:http's when that returns. */
+  /** Must synchronously hand the connection to node:http. */
   readonly handOver: () => void
-  /** An answer that a client has not taken within that time will not be taken. */
+  /** How long a client may take to read a response. */
   readonly takeTimeoutMs: number
 }
 
-/** What is cut in two is mostly whole a moment later; slow senders are node:http's. */
+/** A split request usually completes quickly; slow senders are handed to node:http. */
 const AWAITED_MS = 200
-/** Answers are written together up to here. */
+/** Responses are coalesced up to this size. */
 const MAX_TOGETHER_CHARS = 64 * 1024
 
 export function serveConnection(socket: Socket, options: ConnectionOptions): PlainConnection {
@@ -48,11 +47,11 @@ class Connection implements PlainConnection {
   readonly #socket: Socket
   readonly #options: ConnectionOptions
   readonly #read = createReader()
-  /** What came while an answer was awaited or not yet taken: a chunk at most, for reading stops then. */
+  /** Data received while a response is pending. At most one chunk, because reading then pauses. */
   #held: Buffer[] = []
-  /** The beginning of a request, and how long that is at least. */
+  /** An incomplete request and its minimum length. */
   #cut: Cut | undefined
-  /** Since it began, however often more of it comes. */
+  /** Runs from the request's first byte, regardless of later data. */
   #late: NodeJS.Timeout | undefined
   #awaitsAnswer = false
   #awaitsDrain: NodeJS.Timeout | undefined
@@ -116,7 +115,7 @@ class Connection implements PlainConnection {
     this.#late = undefined
   }
 
-  /** What came of the request that is cut. */
+  /** Buffers an incomplete request. */
   #pieces(): Buffer {
     const bytes = Buffer.concat(this.#cut?.chunks ?? [])
     this.#cut = undefined
@@ -155,7 +154,7 @@ class Connection implements PlainConnection {
     else this.#give(rest)
   }
 
-  /** False: not taken. */
+  /** Returns false if the request is not for the fast path. */
   #askOne(request: PlainRequest): boolean {
     let isAnswered = false
     const isTaken = this.#options.ask(request, (rest) => {
@@ -183,7 +182,7 @@ class Connection implements PlainConnection {
     this.#awaitsDrain ??= setTimeout(() => this.#socket.destroy(), this.#options.takeTimeoutMs).unref()
   }
 
-  /** With what came meanwhile. */
+  /** Continues with the data received meanwhile. */
   #goOn(): void {
     if (this.#isBusy || this.#socket.destroyed) return
     if (this.isClosing) {
@@ -209,7 +208,7 @@ class Connection implements PlainConnection {
       socket.emit('end')
       return
     }
-    // Read anew, before what came since: node:http may stop the flow in the middle of it.
+    // Replay this before any newer data, because node:http may pause the stream partway through.
     socket.pause()
     socket.unshift(bytes)
     this.#options.handOver()
@@ -220,9 +219,9 @@ class Connection implements PlainConnection {
 export interface PlainConnections {
   /** Serves a new connection until it calls `handOver`, with what it read emitted again as `data`. */
   begin(socket: Socket, handOver: () => void): void
-  /** Ends the connections that are not node:http's, after the answers that are awaited. */
+  /** Closes fast-path connections after their pending responses. */
   close(): void
-  /** Ends them at once. */
+  /** Closes them immediately. */
   destroy(): void
 }
 
@@ -251,12 +250,12 @@ export function keepPlainConnections(
   }
 }
 
-/** Heads as node:http writes them, to the byte: a client cannot tell by which way its request went. */
+/** Response heads that match those of node:http byte for byte. */
 
 let dateSecond = 0
 let dateText = ''
 
-/** It changes once a second. */
+/** Cached per second. */
 export function httpDate(): string {
   const second = Math.floor(Date.now() / 1000)
   if (second !== dateSecond) {

@@ -1,7 +1,6 @@
 /**
- * The plain requests of which nearly all traffic consists, read without ceremony: whole, with a length, and with no
- * header that changes how HTTP works. This is not a parser of HTTP and need not be: whatever it does not take, for
- * being unusual, cut in two or wrong, is node:http's to read and to refuse (RFC 9112 is followed there).
+ * Recognizes simple requests: complete, with a known length, and without headers that affect framing. This is not a
+ * full HTTP parser; everything else is left to node:http, which implements RFC 9112.
  */
 
 import type { IncomingHttpHeaders } from 'node:http'
@@ -11,19 +10,16 @@ export type Method = 'GET' | 'PUT' | 'POST' | 'PATCH' | 'DELETE'
 
 export interface PlainRequest {
   readonly method: Method
-  /** As it came: path and query. */
+  /** The raw path and query. */
   readonly url: string
   readonly headers: IncomingHttpHeaders
-  /** Lies in what was read. */
+  /** A slice of the input. */
   readonly body: Buffer
-  /** Where the next one begins. */
+  /** The offset of the next request. */
   readonly end: number
 }
 
-/**
- * Reads the request that begins at `at`. Undefined: this one is node:http's. A number: it may be plain, but is cut, and
- * has at least so many bytes.
- */
+/** Reads the request at `at`. Returns undefined to leave it to node:http, or its minimum length if it is incomplete. */
 export type ReadRequest = (bytes: Buffer, text: string, at: number) => PlainRequest | number | undefined
 
 const LINE = /(GET|PUT|POST|PATCH|DELETE) (\/[!"$-~]*) HTTP\/1\.1\r\n/y
@@ -32,8 +28,8 @@ const LENGTH = /^\d{1,6}$/
 const MAX_HEAD_BYTES = 64 * 1024
 
 /**
- * One reader for each connection: clients repeat their headers from request to request, so those of the last one are
- * remembered. `text` is `bytes` as a byte string.
+ * Creates a reader for one connection. It caches the last headers, which clients usually repeat. `text` is `bytes` as a
+ * byte string.
  */
 export function createReader(): ReadRequest {
   let block = ''
@@ -55,7 +51,7 @@ export function createReader(): ReadRequest {
   }
 }
 
-/** A line that lacks its end, of a method that may be plain. */
+/** An unterminated request line with a supported method. */
 function isBegun(text: string, at: number): boolean {
   return (
     text.length - at < MAX_HEAD_BYTES && /^[A-Z]{1,7}(?: |$)/.test(text.slice(at, at + 8)) && !text.includes('\n', at)
@@ -75,7 +71,7 @@ function wholeRequest(bytes: Buffer, { at, line, body }: Place, headers: Incomin
   const urlAt = at + method.length + 1
   return {
     method: method as Method,
-    // Cut from the bytes, not from their text: one that is kept must not keep a whole chunk alive.
+    // Copy from the bytes: a substring of the text would keep the whole chunk alive.
     url: bytes.toString('latin1', urlAt, urlAt + url.length),
     headers,
     body: bytes.subarray(body, end),
@@ -83,12 +79,12 @@ function wholeRequest(bytes: Buffer, { at, line, body }: Place, headers: Incomin
   }
 }
 
-/** They change where a message ends, what is answered, or to whom the connection belongs; `Origin` is a web page's. */
+/** Headers that affect framing, the response or the protocol. `Origin` marks a browser request. */
 const NOT_PLAIN: ReadonlySet<string> = new Set([
   ...['transfer-encoding', 'expect', 'upgrade', 'te', 'trailer', 'proxy-connection', 'http2-settings', 'origin'],
 ])
 
-/** Undefined: not plain. */
+/** Undefined unless all headers are simple. */
 function readHeaders(block: string): IncomingHttpHeaders | undefined {
   const headers: IncomingHttpHeaders = Object.create(null)
   for (const line of block.split('\r\n')) {
@@ -96,7 +92,7 @@ function readHeaders(block: string): IncomingHttpHeaders | undefined {
     if (name === undefined) return undefined
     const key = name.toLowerCase()
     const value = trim(spaced, ' \t')
-    // What several of one name mean is different for each name.
+    // The meaning of a repeated header depends on its name.
     if (NOT_PLAIN.has(key) || headers[key] !== undefined) return undefined
     if (key === 'connection' && value.toLowerCase() !== 'keep-alive') return undefined
     headers[key] = value

@@ -122,14 +122,14 @@ test('structures parse as in kubectl', () => {
 test('values that JSON cannot represent are rejected by name', () => {
   const refused: Readonly<Record<string, RegExp>> = {
     'v: .inf': /^\.inf cannot be represented in JSON/,
-    'v: -.Inf': /^-\.Inf is/,
-    'v: .nan': /^\.nan is/,
+    'v: -.Inf': /^-\.Inf cannot be/,
+    'v: .nan': /^\.nan cannot be/,
     '~: a': /^the name of a field must be text, not null/,
     '[1]: a': /not a list or a mapping/,
     'v: *x': /there is no anchor "x"|Unresolved alias/,
     'v: &a [*a]': /^anchor "a" contains itself/,
     'v: {<<: 1}': /^<< takes a mapping/,
-    'v: !!int abc': /^"abc" is no int/,
+    'v: !!int abc': /^"abc" is not a valid int/,
     'v: !!binary a_=': /^"a_=" is not valid base64/,
     'a: 1\nb: c\x07': /^line 2 holds a control character/,
     'a: 1\nb: [\nc: d': /^Flow sequence .* at line 3, column 5/,
