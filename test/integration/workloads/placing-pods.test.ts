@@ -6,9 +6,14 @@ import { Machine } from '../../../crds/machine.ts'
 import { Unit } from '../../../crds/unit.ts'
 import { isApiError } from '../../../lib/api-error.ts'
 import { forEachConcurrently } from '../../../lib/controller.ts'
+import { configureTimeouts, DEFAULT_LEASE_DURATION_MS } from '../../../lib/timeouts.ts'
+import { PATIENCE } from '../../support/patience.ts'
 import { bringUp } from '../../support/played-machine.ts'
 import { until } from '../../support/until.ts'
 import { NAMESPACE, useFleet } from './fleet.ts'
+
+// The server, the scheduler and the test share one process, so bursts exceed the default timeouts on a loaded host.
+configureTimeouts(PATIENCE * DEFAULT_LEASE_DURATION_MS)
 
 const test = suite('placing pods')
 
@@ -71,7 +76,6 @@ async function addMachine(name: string, podLimit: number): Promise<void> {
 
 test('a machine gets no more of three hundred pods than its limit, and the others report why they wait', async () => {
   await addMachine('m4', 110)
-  // The server shares this process with the scheduler: larger bursts make requests time out on a loaded host.
   const names = Array.from({ length: 300 }, (_, at) => `many-${at}`)
   await forEachConcurrently(names, 8, (name) => make(name, { nodeSelector: { zone: 'm4' } }))
   const reason = /m4: has reached its pod limit/
