@@ -174,7 +174,7 @@ const rows: readonly Row[] = [
   [
     'none without Docker',
     [pod('p')],
-    ['p: m1: has no working Docker to run pods'],
+    ['p: m1: has no Docker available to run pods'],
     [host('m1', 'a', { hasDocker: false })],
   ],
   ['none on a cordoned machine', [pod('p')], ['p: m1: cordoned'], [host('m1', 'a', CORDON)]],
