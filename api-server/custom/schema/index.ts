@@ -1,4 +1,4 @@
-/** The schema engine for users' own kinds: pruning, defaulting, validation and CEL rules of one version of one CRD. */
+/** Pruning, defaulting, validation and CEL rules for one version of a CRD. */
 import type { JsonSchema } from '../../../crds/json-schema.ts'
 import type { ApiObject } from '../../../crds/kind.ts'
 import { type Cause, invalidValue } from '../../registry/errors.ts'
@@ -7,32 +7,28 @@ import { runRules } from './cel/run-rules.ts'
 import { BudgetSpent, createMeter, type Meter } from './meter.ts'
 import { type SchemaNode, schemaNode } from './node.ts'
 import { fillDefaults, prune } from './prepare.ts'
+import { PATTERN_BUDGET } from './regex/index.ts'
 import { NO_FIELD } from './value-causes.ts'
 import { checkLists, valueChecker } from './values.ts'
 
 export interface CompiledSchema {
   /**
-   * Removes (in place) what the schema does not know and returns the paths removed (the first 1000), such as
-   * `spec.list[0].bogus`. apiVersion, kind and metadata are known at the root and in embedded resources.
+   * Removes unknown fields in place and returns the first 1000 of their paths, such as `spec.list[0].bogus`.
+   * apiVersion, kind and metadata are kept at the root and in embedded resources.
    */
   prune(object: ApiObject): string[]
-  /** Fills defaults in place, top down. A null that the schema does not allow becomes the default, or goes. */
+  /** Fills defaults in place, top down. A non-nullable null is replaced by the default, or removed. */
   fillDefaults(object: ApiObject): void
-  /**
-   * Every way in which the object breaks its schema, in kube-apiserver's words; `previous` is absent on create. What is as
-   * it was there is not told again (`ratchet.ts`).
-   */
+  /** Validates the object, with kube-apiserver's messages. Errors in values unchanged from `previous` are ratcheted. */
   check(object: ApiObject, previous: ApiObject | undefined): Cause[]
 }
 
-/** Steps of CEL, as `cel/program.ts` counts them, that one object may take: about 0.3 s. */
+/** The CEL cost budget per object, in the steps of `cel/program.ts`: about 0.3 s. */
 const RULE_BUDGET = 2_000_000
-/** Steps of regular expressions that one object may take: about 0.3 s. */
-const PATTERN_BUDGET = 20_000_000
-/** Deeper objects are refused before anything walks them. */
+/** Deeper objects are rejected before any recursive walk. */
 const MAX_OBJECT_DEPTH = 500
 
-/** For schemas that `checkSchema` found nothing against; throws an Error for others where it cannot go on. */
+/** Expects a schema that passed `checkSchema`, and may throw for others. */
 export function compileSchema(openAPIV3Schema: JsonSchema): CompiledSchema {
   const root = schemaNode(openAPIV3Schema)
   const meter = createMeter(PATTERN_BUDGET)
@@ -53,7 +49,7 @@ export function compileSchema(openAPIV3Schema: JsonSchema): CompiledSchema {
   }
 }
 
-/** As in Kubernetes: whoever had such lists may go on having them. */
+/** As in Kubernetes, duplicates are tolerated if the stored object already had some. */
 function listCauses(object: ApiObject, previous: ApiObject | undefined, root: SchemaNode): Cause[] {
   const causes: Cause[] = []
   checkLists(object, root, '', causes)
@@ -63,7 +59,7 @@ function listCauses(object: ApiObject, previous: ApiObject | undefined, root: Sc
   return before.length > 0 ? [] : causes
 }
 
-/** Rules may rely on these; they are not run on an object that has any. */
+/** CEL rules assume that these errors are absent, and are skipped otherwise. */
 const BLOCKING: ReadonlySet<string> = new Set([
   'FieldValueRequired',
   'FieldValueTypeInvalid',
@@ -83,7 +79,13 @@ function boundedCheck(check: () => Cause[], meter: Meter): Cause[] {
     return check()
   } catch (error) {
     if (!(error instanceof BudgetSpent)) throw error
-    return [invalidValue(NO_FIELD, '', 'matching the patterns of the schema takes more steps than one object may take')]
+    return [
+      invalidValue(
+        NO_FIELD,
+        '',
+        'matching the schema patterns exceeds the cost budget; use shorter values or simpler patterns',
+      ),
+    ]
   }
 }
 

@@ -1,7 +1,7 @@
-/** One CEL expression: parsed, type-checked, metered. Errors are worded as Kubernetes' compiler words them. */
+/** Parses, type-checks and meters one CEL expression. Error messages match Kubernetes' compiler. */
 import type { Environment } from '@marcbachmann/cel-js'
 import type { Meter } from '../meter.ts'
-import { compileRegex } from '../regex/index.ts'
+import { compileRuleRegex } from '../regex/index.ts'
 import { type AstNode, type Evaluate, type Evaluator, HAS, type Scope } from './functions/macros.ts'
 import { ownName, shownName } from './functions/text.ts'
 import { parseWithOptionals, useOptionals } from './optional-elements.ts'
@@ -14,10 +14,9 @@ export interface Program {
   run(context: Record<string, unknown>): unknown
 }
 
-/** What keeps an expression from compiling, in one sentence and a picture of the place. */
+/** A compile error, with a source excerpt that marks the position. */
 export class CompileProblem extends Error {}
 
-/** Longer expressions, deeper ones and ones of more parts are refused. */
 const MAX_EXPRESSION_LENGTH = 20_000
 
 /** Throws `CompileProblem`. */
@@ -57,7 +56,9 @@ function parseOrSay(environment: Environment, expression: string) {
   }
 }
 
-/** cel-js' own `matches` backtracks, its `join` and `lowerAscii` differ from CEL's: calls go to ours. */
+/**
+ * Redirects calls to the replacements: cel-js' `matches` backtracks, and its `join` and `lowerAscii` differ from CEL's.
+ */
 function useOwnFunction({ op, args }: AstNode): void {
   if (op !== 'rcall' && op !== 'call') return
   const call = args as unknown[]
@@ -78,7 +79,7 @@ function compareMembers(node: AstNode): void {
   }
 }
 
-/** Where both sides of && or || fail, CEL tells what is wrong with the left one, and cel-js with the right one. */
+/** If both sides of && or || fail, CEL reports the left error, whereas cel-js reports the right one. */
 function tellFirstError(node: AstNode): void {
   if (node.op !== '&&' && node.op !== '||') return
   const decides = node.op === '||'
@@ -98,13 +99,13 @@ function tellFirstError(node: AstNode): void {
 
 const TAKES_REGEX: ReadonlySet<string> = new Set(['matches', 'find', 'findAll'])
 
-/** A regular expression that is written out is compiled with the rule, so that a bad one is refused with it. */
+/** Compiles literal patterns with the rule, so that an invalid one is rejected when the CRD is written. */
 function checkRegexLiteral(expression: string, { op, args }: AstNode, meter: Meter): void {
   const [name, , [operand] = []] = op === 'rcall' ? (args as [string, unknown, AstNode[]]) : []
   if (name === undefined || !TAKES_REGEX.has(name) || operand?.op !== 'value' || typeof operand.args !== 'string')
     return
   try {
-    compileRegex(operand.args, meter)
+    compileRuleRegex(operand.args, meter)
   } catch (error) {
     throw problem(expression, { summary: `invalid matches argument: ${(error as Error).message}`, range: operand })
   }
@@ -125,7 +126,7 @@ function problem(expression: string, error: unknown): CompileProblem {
   return new CompileProblem(`compilation failed: ERROR: <input>:${line}:${column + 1}: ${said}${picture}`)
 }
 
-/** cel-js' sentences → cel-go's, where both have one for the same thing. */
+/** Translates cel-js' messages to their cel-go equivalents. */
 function wording(text: string): string {
   const own = shownName(text)
   const field = /^No such key: (.*)$/s.exec(own)
@@ -135,10 +136,9 @@ function wording(text: string): string {
   return own.replace(/^[A-Z](?=[a-z ])/, (first) => first.toLowerCase())
 }
 
-/** A string that grows longer than this is a mistake or an attack. */
 const MAX_STRING_LENGTH = 4_000_000
 const COMPARISONS: ReadonlySet<string> = new Set(['==', '!=', 'in'])
-/** Steps that hand a growing list on unchanged; their cost is that of the items put in. */
+/** Operations that pass on an accumulator. They are free, because its items were charged when they were added. */
 const FREE_RESULTS: ReadonlySet<string> = new Set(['accuPush', 'accuValue', '?:'])
 
 /** All nodes below (and with) `root`, those of expanded macros too. */
@@ -161,11 +161,11 @@ function nodesOf(root: AstNode): ReadonlySet<AstNode> {
 const isNode = (one: object, root: AstNode): one is AstNode => one.constructor === root.constructor
 
 /**
- * Puts every step of the program on the meter: one for the step, and a tenth of the length of what it yields, as in
- * Kubernetes' cost model. Operands of a comparison are paid for down to their last leaf.
+ * Charges each step 1 plus a tenth of its result's length, as in Kubernetes' cost model. Comparison operands are
+ * charged recursively.
  *
- * cel-js has no hook for this, so the nodes of its tree are given an `evaluate` of ours that pays and passes on. A node
- * replaces its own `evaluate` when it first runs; the setter below is for that.
+ * cel-js has no hook for this, so each node's `evaluate` is wrapped. A node replaces its own `evaluate` when it first
+ * runs, which the setter intercepts.
  */
 function putOnMeter(nodes: ReadonlySet<AstNode>, meter: Meter): void {
   const compared = new Set([...nodes].filter(({ op }) => COMPARISONS.has(op)).flatMap(({ args }) => args as AstNode[]))

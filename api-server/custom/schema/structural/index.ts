@@ -1,4 +1,4 @@
-/** A user's schema, before it is taken: is it structural, of bounded size, and does all of it compile? */
+/** Validates a CRD schema: it must be structural, within the size limits, and compile. */
 import { isDeepStrictEqual } from 'node:util'
 import type { JsonSchema } from '../../../../crds/json-schema.ts'
 import type { Violation } from '../../../../crds/kind.ts'
@@ -16,14 +16,15 @@ import { Declarations } from '../cel/types.ts'
 import { BudgetSpent, createMeter } from '../meter.ts'
 import { isSchema, type Rule, type SchemaNode, schemaNode } from '../node.ts'
 import { pruneValue } from '../prepare.ts'
+import { PATTERN_BUDGET } from '../regex/index.ts'
 import { type CheckValue, valueChecker } from '../values.ts'
 import { checkCompleteness, checkInvariants } from './invariants.ts'
 import { checkKeywords, hasShape } from './keywords.ts'
 import { keyed, type Path, Report } from './report.ts'
 
 /**
- * What keeps a schema from being structural and compilable, in Kubernetes' words; at most 100 violations. `path` is
- * where the schema lies in the CRD, e.g. `['spec', 'versions', 0, 'schema', 'openAPIV3Schema']`.
+ * Returns up to 100 violations, with Kubernetes' messages. `path` is the schema's location in the CRD, such as
+ * `['spec', 'versions', 0, 'schema', 'openAPIV3Schema']`.
  */
 export function checkSchema(schema: unknown, path: readonly (string | number)[]): Violation[] {
   const report = new Report()
@@ -31,7 +32,7 @@ export function checkSchema(schema: unknown, path: readonly (string | number)[])
   checkKeywords(schema, path, report)
   checkInvariants(schema, path, report)
   checkCompleteness(schema, path, report)
-  // Defaults and rules are compiled; on a schema that is not sound that could only say the same again.
+  // // Compiling the defaults and rules of an invalid schema would only repeat these errors.
   if (report.violations.length > 0) return report.violations
   checkPresets(schema, path, report)
   checkRules(schema, path, report)
@@ -44,10 +45,7 @@ interface Preset {
   readonly value: unknown
 }
 
-/** Steps of patterns that all defaults of a schema may take. */
-const PATTERN_BUDGET = 20_000_000
-
-/** Defaults must be what the schema would let through: pruned already, and valid. */
+/** Defaults must be valid and have no unknown fields. */
 function checkPresets(schema: JsonSchema, path: Path, report: Report): void {
   const checkValue = valueChecker(createMeter(PATTERN_BUDGET))
   for (const preset of presetsOf(schema, path)) {
@@ -56,13 +54,13 @@ function checkPresets(schema: JsonSchema, path: Path, report: Report): void {
       checkPreset(preset, checkValue, report)
     } catch (error) {
       if (!(error instanceof BudgetSpent)) throw error
-      report.invalid([...preset.path, 'default'], preset.value, 'matching its pattern takes too many steps')
+      report.invalid([...preset.path, 'default'], preset.value, 'matching its pattern exceeds the cost budget')
       return
     }
   }
 }
 
-/** Outside of junctors; there, none may be. */
+/** Skips junctors (allOf, anyOf, oneOf, not), where defaults are forbidden. */
 function* presetsOf(schema: JsonSchema, path: Path): Generator<Preset> {
   if (schema.default !== undefined && schema.default !== null) yield { path, schema, value: schema.default }
   for (const [name, child] of Object.entries(schema.properties ?? {}))
@@ -87,7 +85,7 @@ function hasUnknown(value: unknown, node: SchemaNode): boolean {
   return !isDeepStrictEqual(copy, value)
 }
 
-/** Without the value, which is the default itself. */
+/** The cause's message without the value, which is reported separately. */
 function sentence({ message, field }: Cause): string {
   const plain = message.replace(/^Invalid value: (?:"(?:[^"\\]|\\.)*"|[^:]*): /s, '')
   if (plain === message) return field === '' ? message : `${field}: ${message}`
@@ -99,22 +97,22 @@ const REASONS = ['FieldValueDuplicate', 'FieldValueForbidden', 'FieldValueInvali
 const MAX_MESSAGE_LENGTH = 2048
 /** Rules of one schema; each is compiled on every start. */
 const MAX_RULES = 1000
-/** What compiling the rules' regular expressions may cost. */
+/** Cost budget for compiling the rules' regular expressions. */
 const COMPILE_BUDGET = 1_000_000
 
 interface Place {
   readonly node: SchemaNode
   readonly path: Path
-  /** Where the part of the schema begins whose values have no past; undefined: they have one. */
-  readonly withoutPast: Path | undefined
+  /** The root of the enclosing uncorrelatable part of the schema, if any. */
+  readonly uncorrelatable: Path | undefined
 }
 
-/** Rules must be well-formed and compile on the types of the schema, with oldSelf only where there is one. */
+/** Rules must be well-formed and type-check, and may use oldSelf only on correlatable values. */
 function checkRules(schema: JsonSchema, path: Path, report: Report): void {
   const root = schemaNode(schema)
   const withRules = nodesWithRules(root)
   if (withRules.size === 0) return
-  const places = [...placesOf({ node: root, path, withoutPast: undefined }, withRules)]
+  const places = [...placesOf({ node: root, path, uncorrelatable: undefined }, withRules)]
   const rules = places.reduce((sum, { node }) => sum + node.rules.length, 0)
   if (rules > MAX_RULES) {
     report.invalid(path, rules, `must not have more than ${MAX_RULES} validation rules`)
@@ -129,13 +127,16 @@ function* placesOf(place: Place, withRules: ReadonlySet<SchemaNode>): Generator<
   const { node, path } = place
   if (!withRules.has(node)) return
   if (node.rules.length > 0) yield place
-  const inMap = place.withoutPast ?? (node.atomicMap ? path : undefined)
+  const inMap = place.uncorrelatable ?? (node.atomicMap ? path : undefined)
   for (const [name, child] of node.properties)
-    yield* placesOf({ node: child, path: keyed(path, 'properties', name), withoutPast: inMap }, withRules)
+    yield* placesOf({ node: child, path: keyed(path, 'properties', name), uncorrelatable: inMap }, withRules)
   if (node.additional && node.additional !== true)
-    yield* placesOf({ node: node.additional, path: [...path, 'additionalProperties'], withoutPast: inMap }, withRules)
-  const inList = place.withoutPast ?? (node.listType === 'map' ? undefined : path)
-  if (node.items) yield* placesOf({ node: node.items, path: [...path, 'items'], withoutPast: inList }, withRules)
+    yield* placesOf(
+      { node: node.additional, path: [...path, 'additionalProperties'], uncorrelatable: inMap },
+      withRules,
+    )
+  const inList = place.uncorrelatable ?? (node.listType === 'map' ? undefined : path)
+  if (node.items) yield* placesOf({ node: node.items, path: [...path, 'items'], uncorrelatable: inList }, withRules)
 }
 
 function checkForms({ node, path }: Place, report: Report): void {
@@ -173,12 +174,12 @@ function compileAll(places: readonly Place[], root: SchemaNode, report: Report):
   const environment = createEnvironment(meter)
   const declared = new Declarations(environment, root)
   const typed = places.map((place) => ({ ...place, self: declared.of(place.node) }))
-  for (const { node, path, self, withoutPast } of typed) {
+  for (const { node, path, self, uncorrelatable } of typed) {
     const compile = self && ruleCompiler(environment, self, meter)
     for (const [i, rule] of node.rules.entries()) {
       if (report.isFull()) return
       const at = [...path, RULES, i]
-      if (compile) checkRule(rule, compile, at, withoutPast, report)
+      if (compile) checkRule(rule, compile, at, uncorrelatable, report)
       else report.invalid([...at, 'rule'], rule.rule, 'CEL cannot see values of this schema, as it has no type')
     }
   }
@@ -188,15 +189,15 @@ function checkRule(
   rule: Rule,
   compile: ReturnType<typeof ruleCompiler>,
   at: Path,
-  withoutPast: Path | undefined,
+  uncorrelatable: Path | undefined,
   report: Report,
 ): void {
   try {
     const { program } = compile(rule)
     if (!program.usesOldSelf && rule.optionalOldSelf !== undefined)
       report.invalid([...at, 'optionalOldSelf'], rule.optionalOldSelf, 'may not be set if oldSelf is not used in rule')
-    if (program.usesOldSelf && withoutPast) {
-      const why = `oldSelf cannot be used on the uncorrelatable portion of the schema within ${dotted(withoutPast)}`
+    if (program.usesOldSelf && uncorrelatable) {
+      const why = `oldSelf cannot be used on the uncorrelatable portion of the schema within ${dotted(uncorrelatable)}`
       report.invalid([...at, 'rule'], rule.rule, why)
     }
   } catch (error) {

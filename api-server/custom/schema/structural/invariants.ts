@@ -1,12 +1,12 @@
 /**
- * What makes a schema structural (apiextensions schema/validation.go and complete.go): a type everywhere, and junctors that
- * only narrow what is specified outside of them.
+ * The invariants of a structural schema, as in apiextensions: every node has a type, and junctors (allOf, anyOf, oneOf,
+ * not) only constrain fields that are specified outside of them.
  */
 import type { JsonSchema } from '../../../../crds/json-schema.ts'
 import { dotted } from '../../../registry/schema-causes.ts'
 import { createMeter } from '../meter.ts'
 import { isSchema } from '../node.ts'
-import { compileRegex } from '../regex/index.ts'
+import { compileRegex, estimateCompileCost } from '../regex/index.ts'
 import { keyed, type Path, type Report } from './report.ts'
 
 type Level = 'root' | 'item' | 'field'
@@ -36,7 +36,7 @@ function visit(schema: JsonSchema, level: Level, path: Path, report: Report): vo
 
 const firstOf = (list: unknown): JsonSchema | undefined => (list as JsonSchema[] | undefined)?.[0]
 
-/** The one place where a junctor may speak of types: the long form of int-or-string. */
+/** The long form of int-or-string is the only junctor that may specify types. */
 function isIntOrString(anyOf: unknown): boolean {
   return JSON.stringify(anyOf) === '[{"type":"integer"},{"type":"string"}]'
 }
@@ -74,7 +74,7 @@ function checkType(schema: JsonSchema, level: Level, path: Path, report: Report)
     )
 }
 
-/** apiVersion, kind and metadata are Kubernetes' own; of metadata a schema may only narrow the names. */
+/** apiVersion, kind and metadata have fixed types. Within metadata, a schema may constrain only the names. */
 function checkEnvelope(schema: JsonSchema, level: Level, path: Path, report: Report): void {
   if (level !== 'root' && schema[EMBEDDED] !== true) return
   for (const [name, wanted] of [
@@ -109,7 +109,19 @@ function checkJunctors(schema: JsonSchema, path: Path, report: Report, mayAnyOf:
   checkPattern(schema, path, report)
 }
 
+/** Limit on the summed `estimateCompileCost` of one schema's patterns. */
+const SCHEMA_COMPILE_BUDGET = 500_000
+const compileCosts = new WeakMap<Report, number>()
+
 function checkPattern({ pattern = '' }: JsonSchema, path: Path, report: Report): void {
+  if (pattern === '') return
+  const cost = (compileCosts.get(report) ?? 0) + estimateCompileCost(String(pattern))
+  compileCosts.set(report, cost)
+  if (cost > SCHEMA_COMPILE_BUDGET) {
+    const why = "the schema's patterns are too large to compile; use fewer patterns or smaller repetition counts"
+    report.invalid([...path, 'pattern'], pattern, why)
+    return
+  }
   try {
     compileRegex(String(pattern), createMeter(0))
   } catch (error) {
@@ -118,7 +130,7 @@ function checkPattern({ pattern = '' }: JsonSchema, path: Path, report: Report):
   }
 }
 
-/** Fields that one schema under a junctor may name; ajv nests as many blocks of code. */
+/** Limit on the properties of one schema in a junctor, because ajv nests one block of code for each. */
 const MAX_NARROWED = 500
 
 const FORBIDDEN_IN_JUNCTORS: readonly (readonly [string, string])[] = [
@@ -138,7 +150,7 @@ const FORBIDDEN_IN_JUNCTORS: readonly (readonly [string, string])[] = [
   ['x-kubernetes-validations', 'must be empty to be structural'],
 ]
 
-/** A schema under a junctor: it may narrow values, not say what there is. */
+/** A schema in a junctor may constrain values, but not declare structure. */
 function checkNested(schema: JsonSchema, path: Path, report: Report, mayAnyOf: boolean): void {
   if (report.isFull()) return
   checkJunctors(schema, path, report, mayAnyOf, false)
@@ -146,7 +158,7 @@ function checkNested(schema: JsonSchema, path: Path, report: Report, mayAnyOf: b
   for (const [name, child] of Object.entries(schema.properties ?? {}))
     checkNested(child, keyed(path, 'properties', name), report, false)
   if (Object.keys(schema.properties ?? {}).length > MAX_NARROWED)
-    report.forbidden([...path, 'properties'], `no junctor may speak of more than ${MAX_NARROWED} fields`)
+    report.forbidden([...path, 'properties'], `a junctor must not constrain more than ${MAX_NARROWED} fields`)
   for (const [keyword, why] of FORBIDDEN_IN_JUNCTORS)
     if (isSet(schema[keyword])) report.forbidden([...path, keyword], why)
   if (Object.hasOwn(schema.properties ?? {}, 'metadata'))
@@ -158,12 +170,12 @@ function isSet(value: unknown): boolean {
   return value !== undefined && value !== '' && value !== false
 }
 
-/** Whatever a junctor speaks of must be specified outside of it, too. */
+/** Every field in a junctor must also be specified outside of it. */
 export function checkCompleteness(schema: JsonSchema, path: Path, report: Report): void {
   junctors(schema, { schema, path }, path, report)
 }
 
-/** What the junctors of a place narrow. */
+/** The schema that a junctor constrains. */
 interface Spine {
   readonly schema: JsonSchema | undefined
   readonly path: Path

@@ -1,20 +1,17 @@
-/**
- * Functions on text: CEL's strings extension with `format`, and Kubernetes' libraries of regular expressions and of named
- * formats. All count code points, and match on the linear engine.
- */
+/** CEL's strings extension with `format`, and Kubernetes' regex and format libraries. Indexes count code points. */
 import { type Environment, Optional } from '@marcbachmann/cel-js'
 import { Duration } from '@marcbachmann/cel-js/evaluator'
 import { dnsLabel, serviceName } from '../../../../../crds/core/names.ts'
 import { checkLabelValue, checkQualifiedName, checkSubdomain } from '../../../../registry/names.ts'
 import { goDuration } from '../../formats.ts'
 import type { Meter } from '../../meter.ts'
-import { compileRegex, type Regex } from '../../regex/index.ts'
+import { compileRuleRegex, type Regex } from '../../regex/index.ts'
 import { durationOf } from '../types.ts'
 import { type AstNode, type Call, type Macro, macrosOf } from './macros.ts'
 import { isRequestUri } from './url.ts'
 
 const SYNC = { async: false }
-/** Compiled expressions kept, as a rule usually matches many texts with one. */
+/** A rule usually matches many strings against the same pattern. */
 const MAX_KEPT_REGEXES = 50
 const MAX_RESULT_LENGTH = 4_000_000
 
@@ -70,8 +67,7 @@ function regexes(meter: Meter): (pattern: string) => Regex {
   return (pattern) => {
     const before = kept.get(pattern)
     if (before) return before
-    meter.spend(pattern.length)
-    const regex = compileRegex(pattern, meter)
+    const regex = compileRuleRegex(pattern, meter)
     if (kept.size >= MAX_KEPT_REGEXES) kept = new Map()
     kept.set(pattern, regex)
     return regex
@@ -84,7 +80,7 @@ function charAt(text: string, at: bigint): string {
   return points[Number(at)] ?? ''
 }
 
-/** The place in the JavaScript string of the character with this number. */
+/** Converts a code point index to a UTF-16 offset. */
 function placeOf(text: string, index: bigint): number {
   const characters = [...text]
   if (index < 0n || index > characters.length) throw new Error(`index out of range: ${index}`)
@@ -139,7 +135,7 @@ function assertShort(length: number): void {
 
 type CheckFormat = (name: string, text: string) => boolean
 
-/** `"%s".format([…])`, and the named formats; `checkFormat` judges by those that schemas may name. */
+/** Registers `"%s".format([…])` and the named formats. `checkFormat` validates the OpenAPI formats. */
 export function registerFormat(environment: Environment, checkFormat: CheckFormat): void {
   macrosOf(environment)('string.format(ast): string', formatCall)
   registerNamedFormats(environment, checkFormat)
@@ -227,7 +223,7 @@ function written(value: unknown): string {
   return `{${members.sort().join(', ')}}`
 }
 
-/** As CEL would read it again. */
+/** Formats a value as a CEL literal. */
 function literal(value: unknown): string {
   if (typeof value === 'string') return JSON.stringify(value)
   if (value instanceof Uint8Array) return `b${JSON.stringify(written(value))}`
@@ -237,9 +233,9 @@ function literal(value: unknown): string {
 }
 
 class NamedFormat {
-  readonly complaints: (text: string) => readonly string[]
-  constructor(complaints: (text: string) => readonly string[]) {
-    this.complaints = complaints
+  readonly validate: (text: string) => readonly string[]
+  constructor(validate: (text: string) => readonly string[]) {
+    this.validate = validate
   }
 }
 
@@ -255,15 +251,15 @@ function registerNamedFormats(environment: Environment, checkFormat: CheckFormat
     .registerConstant('format', 'Formats', new NamedFormats())
   add('Formats.named(string): optional<Format>', (_: unknown, name: string) => Optional.of(formats.get(name)))
   for (const [name, format] of formats) add(`Formats.${name}(): Format`, () => format)
-  add('Format.validate(string): optional<list<string>>', ({ complaints }: NamedFormat, text: string) => {
-    const found = complaints(text)
+  add('Format.validate(string): optional<list<string>>', ({ validate }: NamedFormat, text: string) => {
+    const found = validate(text)
     return found.length === 0 ? Optional.none() : Optional.of(found)
   })
 }
 
 function complaintsBy(checkFormat: CheckFormat): Record<string, (text: string) => readonly string[]> {
   const by = (check: (text: string) => string | undefined) => (text: string) => [check(text) ?? []].flat()
-  /** What something is appended to may end with a dash. */
+  /** A name prefix may end with a dash. */
   const prefix = (check: (text: string) => string | undefined) =>
     by((text) => check(text.length > 1 ? text.replace(/-$/, 'a') : text))
   const schemaFormat = (name: string, why: string) => by((text) => (checkFormat(name, text) ? undefined : why))
@@ -285,12 +281,12 @@ function complaintsBy(checkFormat: CheckFormat): Record<string, (text: string) =
 }
 
 const PREFIX = 'flotilla_'
-/** Functions that cel-js has too, but not as CEL has them: ours have other names, and calls are renamed. */
+/** cel-js implements these differently from the CEL specification, so calls are redirected to prefixed replacements. */
 const RENAMED: ReadonlySet<string> = new Set([
   ...['matches', 'join', 'lowerAscii', 'upperAscii', 'duration', 'substring', 'indexOf', 'lastIndexOf'],
 ])
 
 export const ownName = (name: string): string => (RENAMED.has(name) ? PREFIX + name : name)
 
-/** A message of cel-js without our prefix. */
+/** Removes the internal prefix from a cel-js message. */
 export const shownName = (text: string): string => text.replaceAll(PREFIX, '')

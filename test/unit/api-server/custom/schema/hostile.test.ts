@@ -29,16 +29,22 @@ const PATTERNS: readonly (readonly [pattern: string, text: string])[] = [
 ]
 
 for (const [pattern, value] of PATTERNS)
-  test(`/${pattern}/ answers on ${value.length} characters`, () => {
+  test(`/${pattern}/ completes on ${value.length} characters`, () => {
     const message = firstMessage(kindOf({ properties: { x: { ...text, pattern } } }), { x: value })
     assert.match(message ?? '', 'should match')
   })
 
-test('a pattern that costs more than an object may is refused, and the next object is judged as ever', () => {
+test('a match over the budget is rejected, and the budget resets for the next object', () => {
   const schema = compileSchema(kindOf({ properties: { x: { ...text, pattern: '(a?){400}a{400}!\\b' } } }))
   const [cause] = inTime(() => schema.check(objectOf({ x: 'a'.repeat(200_000) }), undefined))
-  assert.match(cause?.message ?? '', 'takes more steps than one object may take')
+  assert.match(cause?.message ?? '', 'exceeds the cost budget')
   assert.match(schema.check(objectOf({ x: 'b' }), undefined)[0]?.message ?? '', 'should match')
+})
+
+test('a schema is rejected when its patterns together are too expensive to compile', () => {
+  const field = { ...text, pattern: 'a{1000}'.repeat(20) }
+  const properties = Object.fromEntries(Array.from({ length: 1_000 }, (_, i) => [`f${i}`, field]))
+  assert.match(inTime(() => checkSchema(kindOf({ properties }), ['crd']))[0]?.message ?? '', 'too large to compile')
 })
 
 const spend = /out of cost budget, no further validation rules will be run$/
@@ -66,7 +72,7 @@ for (const rule of RULES)
     assert.match(message ?? '', spend)
   })
 
-test('a text cannot be doubled until memory is full', () => {
+test('repeatedly doubling a string cannot exhaust memory', () => {
   const binds = Array.from(
     { length: 40 },
     (_, i) => `cel.bind(x${i}, ${i === 0 ? 'self.s' : `x${i - 1} + x${i - 1}`}, `,
@@ -76,7 +82,7 @@ test('a text cannot be doubled until memory is full', () => {
   assert.match(firstMessage(schema, { s: 'a'.repeat(1000) }) ?? '', /out of cost budget|longer than 4000000 characters/)
 })
 
-test('replacing cannot blow a text up', () => {
+test('replace cannot create an oversized string', () => {
   const rule = 'self.s.replace("a", self.s).replace("a", self.s) != ""'
   const schema = kindOf({ properties: { s: text }, 'x-kubernetes-validations': [{ rule }] })
   assert.match(firstMessage(schema, { s: 'a'.repeat(10_000) }) ?? '', 'longer than 4000000 characters')
@@ -96,7 +102,7 @@ test('10 000 items with a rule each are within the budget', () => {
   )
 })
 
-test('an object of a megabyte that is all wrong is told of its first hundred mistakes', () => {
+test('a large invalid object reports only its first hundred errors', () => {
   const schema = kindOf({ properties: { l: { type: 'array', items: text } } })
   const causes = inTime(() => compileSchema(schema).check(objectOf({ l: new Array(500_000).fill(0) }), undefined))
   assert.is(causes.length, 100)
@@ -110,7 +116,7 @@ test('an object of a megabyte that is all unknown is pruned, and the first thous
   assert.equal(object.spec, {})
 })
 
-test('a set of 100 000 is checked for twins', () => {
+test('a set of 100 000 is checked for duplicates', () => {
   const schema = kindOf({ properties: { l: { ...list, 'x-kubernetes-list-type': 'set' } } })
   const l = Array.from({ length: 100_000 }, (_, i) => i)
   assert.is(firstMessage(schema, { l: [...l, 7] }), 'Duplicate value: 7')
@@ -150,7 +156,7 @@ test('a schema of too many parts is refused', () => {
   assert.match(inTime(() => checkSchema(kindOf({ properties }), ['crd']))[0]?.message ?? '', 'more than 30000 parts')
 })
 
-test('a schema of 20 000 fields compiles and judges', () => {
+test('a schema of 20 000 fields compiles and validates', () => {
   const properties = Object.fromEntries(
     Array.from({ length: 20_000 }, (_, i) => [`k${i}`, { ...text, maxLength: i + 1 }]),
   )
@@ -176,10 +182,10 @@ test('a junctor over a thousand fields is refused', () => {
   const properties = Object.fromEntries(Array.from({ length: 1000 }, (_, i) => [`k${i}`, text]))
   const narrowed = Object.fromEntries(Object.keys(properties).map((name) => [name, { minLength: 1 }]))
   const [violation] = checkSchema(kindOf({ properties, anyOf: [{ properties: narrowed }] }), ['crd'])
-  assert.is(violation?.message, 'no junctor may speak of more than 500 fields')
+  assert.is(violation?.message, 'a junctor must not constrain more than 500 fields')
 })
 
-test('a schema of a thousand mistakes tells of a hundred', () => {
+test('a schema with a thousand errors reports a hundred', () => {
   const properties = Object.fromEntries(Array.from({ length: 1000 }, (_, i) => [`k${i}`, {}]))
   assert.is(checkSchema(kindOf({ properties }), ['crd']).length, 100)
 })
@@ -196,7 +202,7 @@ for (const [what, rule] of EXPRESSIONS)
     assert.match(violation?.message ?? '', /^compilation failed: ERROR/)
   })
 
-test('names of prototypes in a schema do nothing', () => {
+test('prototype property names in a schema are harmless', () => {
   const properties = JSON.parse(
     '{"constructor":{"type":"string"},"hasOwnProperty":{"type":"integer"},"valueOf":{"type":"object"}}',
   )

@@ -1,8 +1,8 @@
 import fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { createMeter } from '../../../../../api-server/custom/schema/meter.ts'
-import { compileRegex } from '../../../../../api-server/custom/schema/regex/index.ts'
+import { BudgetSpent, createMeter } from '../../../../../api-server/custom/schema/meter.ts'
+import { compileRegex, compileRuleRegex, PATTERN_BUDGET } from '../../../../../api-server/custom/schema/regex/index.ts'
 
 const test = suite('regular expressions')
 const compile = (pattern: string) => compileRegex(pattern, createMeter(1e8))
@@ -64,7 +64,7 @@ const REFUSED = [
 for (const pattern of REFUSED)
   test(`refuses /${pattern}/`, () => assert.throws(() => compile(pattern), /^error parsing regexp: /))
 
-test('agrees with JavaScript where both know the language', () => {
+test('agrees with JavaScript on the common syntax', () => {
   const atom = fc.constantFrom('a', 'b', '.', '[ab]', '[^a]', '\\b', 'c?', '(?:)')
   const { pattern } = fc.letrec<{ pattern: string }>((tie) => ({
     pattern: fc.oneof(
@@ -88,6 +88,45 @@ test('findAll goes left to right and never overlaps', () => {
   assert.equal(compile('(a|ab)(c|bcd)').findAll('abcd', 9), ['abcd'])
   assert.equal(compile('').findAll('ab', 9), ['', '', ''])
   assert.equal(compile('a').findAll('aaa', 2), ['a', 'a'])
+})
+
+test('rejects patterns that are expensive to compile', () => {
+  const group = `(?:${'a'.repeat(100)})`
+  const patterns = [
+    'a{1000}'.repeat(100),
+    `${group}{1000}`,
+    `${group}(?i){1000}`,
+    `${group}\\Q\\E{1000}`,
+    `(?:${'a'.repeat(100)}[(]\\(\\Q(\\E){1,1000}`,
+    `[${'\\pL'.repeat(1_000)}]`,
+    `(?i)${'[B-\\x{1E942}]'.repeat(20)}`,
+    'a'.repeat(10_001),
+  ]
+  for (const pattern of patterns) assert.throws(() => compile(pattern), /expression too large/, pattern.slice(-30))
+})
+
+test('ordinary patterns on ordinary values fit the budgets of schemas and rules', () => {
+  const label = '[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?'
+  const cases = [
+    [`^${label}(\\.${label})*$`, 'web-0.frontend.production.svc.cluster.local', 2_000],
+    ['^(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$', 'QUJD'.repeat(400_000), 1],
+    ['(?i)^[\\p{L}а-я ]{1,1000}$', 'имя '.repeat(50), 100],
+  ] as const
+  for (const [pattern, text, count] of cases)
+    for (const regex of [
+      compileRegex(pattern, createMeter(PATTERN_BUDGET)),
+      compileRuleRegex(pattern, createMeter(2e6)),
+    ])
+      for (let i = 0; i < count; i++) assert.ok(regex.test(text), pattern)
+})
+
+test('findAll is charged for every search', () => {
+  const regex = compileRegex('a*b|a', createMeter(1e6))
+  assert.equal(regex.findAll('a'.repeat(10_000), 1), ['a'])
+  assert.throws(
+    () => regex.findAll('a'.repeat(10_000), 10_000),
+    (error: unknown) => error instanceof BudgetSpent,
+  )
 })
 
 test.run()
