@@ -1,8 +1,7 @@
 /**
- * JSON patch as a kube-apiserver takes it: RFC 6902 with the liberties of its library (evanphx/json-patch 4), which
- * clients count on. An absent member reads as null, so `replace` sets it, `copy` copies null and `test` finds null;
- * positions below zero count from the end. Single changes are those of the `jsonpatch` package. The target is changed
- * in place: 10 000 operations on a long list must not copy it each time.
+ * JSON patch (RFC 6902). The `jsonpatch` package applies the operations, in place, so that 10,000 operations on a long
+ * list do not copy it each time. This file first rewrites each operation for the deviations that Kubernetes inherits from
+ * evanphx/json-patch 4: a missing member reads as null, and negative indexes count from the end.
  */
 
 import { isDeepStrictEqual } from 'node:util'
@@ -17,17 +16,19 @@ const MAX_OPERATIONS = 10_000
 /** Copies can double a document with every operation. */
 const MAX_COPIED_BYTES = 3 * 1024 * 1024
 
-type Container = Record<string, unknown> | unknown[]
-
-/** Where an operation works: `key` of the object or list that a pointer leads to. */
-interface Place {
-  readonly parent: Container
+/** A resolved JSON pointer. */
+interface Location {
+  /** The pointer in strict RFC 6901 form. */
+  readonly path: string
+  readonly parent: Record<string, unknown> | unknown[]
   readonly key: string
+  /** Null for a missing member. */
+  readonly value: unknown
 }
 
 type Operation = Readonly<Record<string, unknown>>
 
-/** What `target` becomes; `target` itself is used up. Throws 400 for what is no patch, 422 for a patch that does not fit `target` (a failed `test` among them). */
+/** Modifies `target` and returns the result. Throws 400 for a malformed patch, 422 for one that does not apply. */
 export function jsonPatch(target: unknown, patch: unknown): unknown {
   const operations = parse(patch)
   let copiedBytes = 0
@@ -58,129 +59,103 @@ const refused = (why: string) =>
 
 const MAX_WHY_LENGTH = 400
 
+/** The package's typings omit the `mutate` argument. */
+const { JSONPatch } = jsonpatch as unknown as {
+  JSONPatch: new (patch: readonly Operation[], mutate: boolean) => { apply(document: unknown): unknown }
+}
+
 function apply(document: unknown, operation: Operation, countCopy: (value: unknown) => void): unknown {
   const { op } = operation
-  // Cloned, because a patch may be applied again after a lost race, and later operations change what earlier ones added.
+  // Cloned because the patch is applied again after a conflict, and later operations modify what earlier ones added.
   const value = structuredClone(operation.value ?? null)
-  const at = (field: 'path' | 'from', what = '') => placeOf(document, op, pointer(operation, field), what)
+  const run = (strict: Operation) => new JSONPatch([strict], true).apply(document)
+  const add = (added: unknown) =>
+    run({ op: 'add', path: writablePath(locate(document, operation, 'path')), value: added })
   switch (op) {
     case 'add':
-      change(at('path'), 'add', value)
-      return document
+      return add(value)
     case 'remove':
-      take(at('path'))
-      return document
+      return run({ op, path: existingPath(locate(document, operation, 'path')) })
     case 'replace':
-      return replace(document, operation, value)
+      if (operation.path !== '') return run({ op, path: writablePath(locate(document, operation, 'path')), value })
+      if (!isContainer(value)) throw refused('replace operation value must be object or array')
+      return run({ op, path: '', value })
     case 'move': {
-      const moved = take(at('from', 'from '))
-      change(at('path', 'destination '), 'add', moved)
-      return document
+      // Two operations, because negative indexes in the destination refer to the document after the removal.
+      const source = locate(document, operation, 'from')
+      run({ op: 'remove', path: existingPath(source) })
+      return add(source.value)
     }
     case 'copy': {
-      const copied = structuredClone(read(at('from', 'from ')))
+      // The package's `copy` shares the value between both locations.
+      const copied = structuredClone(locate(document, operation, 'from').value)
       countCopy(copied)
-      change(at('path', 'destination '), 'add', copied)
+      return add(copied)
+    }
+    case 'test': {
+      // The package's `test` treats any two objects as equal.
+      const found = operation.path === '' ? document : locate(document, operation, 'path').value
+      if (!isDeepStrictEqual(found, value)) throw refused(`testing value ${operation.path} failed: test failed`)
       return document
     }
-    case 'test':
-      return test(document, operation, value)
     default:
       throw refused(`Unexpected kind: ${typeof op === 'string' ? op : 'unknown'}`)
   }
 }
 
-function pointer({ op, ...operation }: Operation, field: 'path' | 'from'): string {
-  const path = operation[field]
-  if (typeof path === 'string') return path
-  throw refused(`${op} operation failed to decode ${field}: operation missing ${field} field: missing value`)
-}
-
-function replace(document: unknown, operation: Operation, value: unknown): unknown {
-  const path = pointer(operation, 'path')
-  if (path !== '') {
-    const place = placeOf(document, operation.op, path)
-    read(place)
-    change(place, 'replace', value)
-    return document
+/** Resolves negative indexes. Throws Kubernetes' errors, which name the path or index that the package's errors omit. */
+function locate(document: unknown, { op, ...operation }: Operation, field: 'path' | 'from'): Location {
+  const pointer = operation[field]
+  if (typeof pointer !== 'string')
+    throw refused(`${op} operation failed to decode ${field}: operation missing ${field} field: missing value`)
+  const hasSource = op === 'move' || op === 'copy'
+  const role = { from: 'from ', path: hasSource ? 'destination ' : '' }[field]
+  const inserts = field === 'path' && (hasSource || op === 'add')
+  const segments = pointer.split('/').slice(1)
+  let [value, path] = [document, '']
+  for (const [at, segment] of segments.entries()) {
+    const parent = value
+    if (!isContainer(parent)) break
+    const isLast = at === segments.length - 1
+    let key = segment.replaceAll('~1', '/').replaceAll('~0', '~')
+    if (Array.isArray(parent))
+      key = isLast ? lastIndex(parent.length, key, inserts) : String(toIndex(parent.length, key))
+    path += `/${Array.isArray(parent) ? key : segment}`
+    value = Object.hasOwn(parent, key) ? Reflect.get(parent, key) : null
+    if (isLast) return { path, parent, key, value }
   }
-  if (Array.isArray(value) || isRecord(value)) return value
-  throw refused('replace operation value must be object or array')
+  throw refused(`${op} operation does not apply: doc is missing ${role}path: ${pointer}: missing value`)
 }
 
-function test(document: unknown, operation: Operation, value: unknown): unknown {
-  const path = pointer(operation, 'path')
-  const found = path === '' ? document : read(placeOf(document, operation.op, path))
-  if (!isDeepStrictEqual(found, value)) throw refused(`testing value ${path} failed: test failed`)
-  return document
-}
-
-function placeOf(document: unknown, op: unknown, path: string, what = ''): Place {
-  const missing = () => refused(`${op} operation does not apply: doc is missing ${what}path: ${path}: missing value`)
-  const segments = path.split('/').map((segment) => segment.replaceAll('~1', '/').replaceAll('~0', '~'))
-  const key = segments.at(-1) ?? ''
-  if (segments.length < 2) throw missing()
-  let parent = document
-  for (const segment of segments.slice(1, -1)) parent = isContainer(parent) ? member(parent, segment) : undefined
-  if (!isContainer(parent)) throw missing()
-  return { parent, key }
-}
-
-function isContainer(value: unknown): value is Container {
+function isContainer(value: unknown): value is Location['parent'] {
   return Array.isArray(value) || isRecord(value)
 }
 
-/** Undefined where a list has no such position: on the way to a place that is the same as nothing. */
-function member(parent: Container, key: string): unknown {
-  if (!Array.isArray(parent)) return Object.hasOwn(parent, key) ? parent[key] : null
-  const at = INTEGER.test(key) ? Number(key) : Number.NaN
-  return parent[at < 0 ? at + parent.length : at]
+/** NaN if `key` is not an integer. */
+function toIndex(length: number, key: string): number {
+  const index = /^[-+]?\d{1,15}$/.test(key) ? Number(key) : Number.NaN
+  return index < 0 ? index + length : index
 }
 
-const INTEGER = /^[-+]?\d{1,15}$/
-
-/** What is there; null for an absent member. */
-function read({ parent, key }: Place): unknown {
-  return Array.isArray(parent) ? parent[position(parent.length, key)] : member(parent, key)
+/** The index in a pointer's last segment. An insertion may also address the end of the list. */
+function lastIndex(length: number, key: string, inserts: boolean): string {
+  if (inserts && key === '-') return key
+  const count = inserts ? length + 1 : length
+  const index = toIndex(count, key)
+  if (Number.isNaN(index)) throw refused(`value was not a proper array index: '${key}'`)
+  if (index >= 0 && index < count) return String(index)
+  throw refused(`Unable to access invalid index: ${Number(key)}: invalid index referenced`)
 }
 
-/** The index that `key` means among `length` places. */
-function position(length: number, key: string): number {
-  if (!INTEGER.test(key)) throw refused(`value was not a proper array index: '${key}'`)
-  const at = Number(key) < 0 ? Number(key) + length : Number(key)
-  if (at < 0 || at >= length) throw refused(`Unable to access invalid index: ${Number(key)}: invalid index referenced`)
-  return at
+function existingPath({ path, parent, key }: Location): string {
+  if (!Object.hasOwn(parent, key)) throw refused(`Unable to remove nonexistent key: ${key}: missing value`)
+  return path
 }
 
-function take(place: Place): unknown {
-  const { parent, key } = place
-  if (!Array.isArray(parent) && !Object.hasOwn(parent, key))
-    throw refused(`Unable to remove nonexistent key: ${key}: missing value`)
-  const value = read(place)
-  change(place, 'remove')
-  return value
-}
-
-/** What the package's pointers do; its typings leave out that `mutate` makes them change the document itself. */
-interface Pointer {
-  add(document: unknown, value: unknown, mutate: boolean): unknown
-  replace(document: unknown, value: unknown, mutate: boolean): unknown
-  remove(document: unknown, mutate: boolean): unknown
-}
-
-const { JSONPointer } = jsonpatch as unknown as { JSONPointer: new (path: string) => Pointer }
-
-function change({ parent, key }: Place, how: keyof Pointer, value?: unknown): void {
-  let at = key
-  if (!Array.isArray(parent)) {
-    // The package cannot replace what is not there, and what it assigns to `__proto__` would be no member.
-    if (how !== 'remove') define(parent, key, null)
-  } else if (how !== 'add') at = String(position(parent.length, key))
-  // There is one place more to add at than there are elements.
-  else if (key !== '-') at = String(position(parent.length + 1, key))
-  const pointer = new JSONPointer(`/${at.replaceAll('~', '~0').replaceAll('/', '~1')}`)
-  if (how === 'remove') pointer.remove(parent, true)
-  else pointer[how](parent, value, true)
+/** Creates the member first: the package cannot replace a missing one, and would assign `__proto__` as the prototype. */
+function writablePath({ path, parent, key }: Location): string {
+  if (!Array.isArray(parent)) define(parent, key, null)
+  return path
 }
 
 function isDeeperThan(value: unknown, levels: number): boolean {

@@ -1,4 +1,5 @@
 import * as fc from 'fast-check'
+import jsonpatch from 'jsonpatch'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { StatusError } from '../../../../../api-server/registry/errors.ts'
@@ -13,7 +14,7 @@ const APPLIES: readonly (readonly [string, unknown, unknown, unknown])[] = [
   ['adds to a list', { a: [1, 3] }, [{ op: 'add', path: '/a/1', value: 2 }], { a: [1, 2, 3] }],
   ['adds at the end', { a: [1] }, [{ op: 'add', path: '/a/-', value: [2] }], { a: [1, [2]] }],
   ['adds at the index behind the last', { a: [1] }, [{ op: 'add', path: '/a/1', value: 2 }], { a: [1, 2] }],
-  ['adds over what is there', { a: 1 }, [{ op: 'add', path: '/a', value: null }], { a: null }],
+  ['adds over an existing member', { a: 1 }, [{ op: 'add', path: '/a', value: null }], { a: null }],
   ['removes a member', { a: 1, b: 2 }, [{ op: 'remove', path: '/b' }], { a: 1 }],
   ['removes from a list', { a: [1, 2, 3] }, [{ op: 'remove', path: '/a/1' }], { a: [1, 3] }],
   ['replaces', { a: { b: 1 } }, [{ op: 'replace', path: '/a/b', value: { c: 2 } }], { a: { b: { c: 2 } } }],
@@ -48,7 +49,7 @@ const APPLIES: readonly (readonly [string, unknown, unknown, unknown])[] = [
     ],
     { a: { x: 1 }, b: { x: 1, y: 2 } },
   ],
-  ['replaces what is not there', { a: {} }, [{ op: 'replace', path: '/a/b', value: 1 }], { a: { b: 1 } }],
+  ['replaces a missing member', { a: {} }, [{ op: 'replace', path: '/a/b', value: 1 }], { a: { b: 1 } }],
   ['finds null where nothing is', { a: {} }, [{ op: 'test', path: '/a/b', value: null }], { a: {} }],
   ['finds no value where nothing is', { a: {} }, [{ op: 'test', path: '/a/b' }], { a: {} }],
   ['copies null from where nothing is', {}, [{ op: 'copy', from: '/a', path: '/b' }], { b: null }],
@@ -61,7 +62,7 @@ const APPLIES: readonly (readonly [string, unknown, unknown, unknown])[] = [
   ['adds before the last by -2', { a: [1, 3] }, [{ op: 'add', path: '/a/-2', value: 2 }], { a: [1, 2, 3] }],
   ['reads numbers as Go does', { a: [1, 2] }, [{ op: 'remove', path: '/a/+01' }], { a: [1] }],
   ['is nothing when it is null', { a: 1 }, null, { a: 1 }],
-  ['passes over what stands before the first slash', { a: 1 }, [{ op: 'remove', path: 'x/a' }], {}],
+  ['ignores text before the first slash', { a: 1 }, [{ op: 'remove', path: 'x/a' }], {}],
   ['reads ~01 as ~1', { '~1': 1 }, [{ op: 'remove', path: '/~01' }], {}],
   ['holds a member named constructor', {}, [{ op: 'add', path: '/constructor', value: 1 }], { constructor: 1 }],
 ]
@@ -73,9 +74,9 @@ const deep = (levels: number): unknown => (levels === 0 ? 1 : { a: deep(levels -
 
 const REFUSED: readonly (readonly [string, unknown, unknown, number])[] = [
   ['no list', {}, { op: 'add' }, 400],
-  ['an operation that is no object', {}, ['add'], 400],
+  ['an operation that is not an object', {}, ['add'], 400],
   ['an unknown operation', {}, [{ op: 'spam', path: '/a', value: 1 }], 422],
-  ['an operation named like what every object has', {}, [{ op: 'toString', path: '/a' }], 422],
+  ['an operation named like a prototype member', {}, [{ op: 'toString', path: '/a' }], 422],
   ['a missing path', {}, [{ op: 'add', value: 1 }], 422],
   ['a path without its slash', {}, [{ op: 'add', path: 'a', value: 1 }], 422],
   ['a missing from', { a: 1 }, [{ op: 'move', path: '/b' }], 422],
@@ -84,19 +85,19 @@ const REFUSED: readonly (readonly [string, unknown, unknown, number])[] = [
   ['a failed test of objects', { a: { x: 1 } }, [{ op: 'test', path: '/a', value: { x: 2 } }], 422],
   ['a failed test of an object against null', { a: null }, [{ op: 'test', path: '/a', value: {} }], 422],
   ['a failed test of lists', { a: [1] }, [{ op: 'test', path: '/a', value: [1, 2] }], 422],
-  ['a test of what every object has', {}, [{ op: 'test', path: '/toString', value: {} }], 422],
-  ['a test of what is not there', {}, [{ op: 'test', path: '/a', value: 1 }], 422],
+  ['a test of a prototype member', {}, [{ op: 'test', path: '/toString', value: {} }], 422],
+  ['a test of a missing member', {}, [{ op: 'test', path: '/a', value: 1 }], 422],
   ['null for an operation', {}, [null], 422],
   ['an addition of the whole', {}, [{ op: 'add', path: '', value: {} }], 422],
   ['a removal of the whole', {}, [{ op: 'remove', path: '' }], 422],
   ['a text for the whole', {}, [{ op: 'replace', path: '', value: 'x' }], 422],
-  ['a replacement below what is not there', {}, [{ op: 'replace', path: '/a/b', value: 1 }], 422],
+  ['a replacement below a missing member', {}, [{ op: 'replace', path: '/a/b', value: 1 }], 422],
   ['a path deeper than the object', {}, [{ op: 'add', path: '/a'.repeat(200), value: 1 }], 422],
   ['a position too far below zero', { a: [1] }, [{ op: 'remove', path: '/a/-2' }], 422],
   ['a place behind the last, where nothing is added', { a: [1] }, [{ op: 'replace', path: '/a/-', value: 1 }], 422],
-  ['a move of what is not there', {}, [{ op: 'move', from: '/a', path: '/b' }], 422],
-  ['a removal of what is not there', {}, [{ op: 'remove', path: '/a' }], 422],
-  ['an addition below what is not there', {}, [{ op: 'add', path: '/a/b', value: 1 }], 422],
+  ['a move of a missing member', {}, [{ op: 'move', from: '/a', path: '/b' }], 422],
+  ['a removal of a missing member', {}, [{ op: 'remove', path: '/a' }], 422],
+  ['an addition below a missing member', {}, [{ op: 'add', path: '/a/b', value: 1 }], 422],
   ['an addition to a text', { a: 'x' }, [{ op: 'add', path: '/a/b', value: 1 }], 422],
   ['an addition to null', { a: null }, [{ op: 'add', path: '/a/b', value: 1 }], 422],
   ['an index beyond the end', { a: [] }, [{ op: 'add', path: '/a/1', value: 1 }], 422],
@@ -130,7 +131,7 @@ function failureOf(run: () => unknown): unknown {
   }
 }
 
-test('nothing it is given reaches the prototype of objects', () => {
+test('a patch cannot pollute prototypes', () => {
   const patch = JSON.parse(
     '[{"op":"add","path":"/a","value":{"__proto__":{"polluted":1}}},{"op":"copy","from":"/a","path":"/b"}]',
   )
@@ -140,7 +141,7 @@ test('nothing it is given reaches the prototype of objects', () => {
   assert.is(({} as { polluted?: number }).polluted, undefined)
 })
 
-test('a patch means the same when it is applied again after a lost race', async () => {
+test('a patch gives the same result when it is retried', async () => {
   const pointer = fc
     .array(fc.constantFrom('a', 'b', '0', '-'), { maxLength: 3 })
     .map((path) => path.map((p) => `/${p}`).join(''))
@@ -168,12 +169,22 @@ test('a patch means the same when it is applied again after a lost race', async 
   )
 })
 
-test('ten thousand operations on a long list take no copy of the list each', () => {
+test('ten thousand operations on a long list do not copy it each time', () => {
   const patch = Array.from({ length: 10_000 }, () => ({ op: 'add', path: '/a/-', value: 1 }))
   const start = performance.now()
   const { a } = jsonPatch({ a: Array.from({ length: 300_000 }, () => 0) }, patch) as { a: number[] }
   assert.is(a.length, 310_000)
   assert.ok(performance.now() - start < ENDLESS_MS)
+})
+
+test('the jsonpatch package still has the defects that jsonPatch works around', () => {
+  const apply = (target: object, operation: object) =>
+    jsonpatch.apply_patch(target, [operation] as never) as Record<string, unknown>
+  assert.not.throws(() => apply({ a: { x: 1 } }, { op: 'test', path: '/a', value: { x: 2 } }))
+  const source = { x: 1 }
+  assert.is(apply({ a: source }, { op: 'copy', from: '/a', path: '/b' }).b, source)
+  assert.is(apply({}, { op: 'add', path: '/__proto__', value: { inherited: 1 } }).inherited, 1)
+  assert.throws(() => apply({ a: [1, 2] }, { op: 'move', from: '/a/0', path: '/a/-1' }))
 })
 
 test.run()
