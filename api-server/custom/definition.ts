@@ -1,6 +1,6 @@
 /**
- * The CustomResourceDefinition as this server takes it: what crds/ says of its form, and what only somebody can check who
- * carries it out: schemas, paths, and that no version goes that objects may be stored in.
+ * Server-side handling of CustomResourceDefinitions. Extends the declaration in crds/ with validation of schemas, JSON
+ * paths and stored versions.
  */
 import { CustomResourceDefinition } from '../../crds/index.ts'
 import type { ApiObject, Kind, Violation } from '../../crds/kind.ts'
@@ -16,7 +16,7 @@ export type Version = Definition['spec']['versions'][number]
 export const DEFINITION = CustomResourceDefinition as Kind
 const read = new WeakMap<Entry, Definition>()
 
-/** Parsed once: definitions are large, and every pass looks at all of them. */
+/** Cached, because CRDs are large and every reconcile pass reads all of them. */
 export function definitionOf(entry: Entry): Definition {
   let definition = read.get(entry)
   if (definition === undefined) {
@@ -47,12 +47,12 @@ export const definitionKind: Kind = {
   },
 }
 
-/** `builtIn` with the definition as above. */
+/** Replaces the CRD kind in `builtIn` with `definitionKind`. */
 export function withDefinitions(builtIn: readonly Kind[]): Kind[] {
   return builtIn.map((kind) => (kind.key === DEFINITION.key ? definitionKind : kind))
 }
 
-/** Held until every object of the kind is gone. */
+/** Blocks a CRD's removal until all its objects are deleted. */
 export const CLEANUP = 'customresourcecleanup.apiextensions.k8s.io'
 
 function holdForCleanup({ metadata }: ApiObject): void {
@@ -60,7 +60,7 @@ function holdForCleanup({ metadata }: ApiObject): void {
   if (deletionTimestamp === undefined && !finalizers.includes(CLEANUP)) metadata.finalizers = [...finalizers, CLEANUP]
 }
 
-/** Every version that objects have ever been stored in stays on record, until somebody who has moved them says so. */
+/** Adds the storage version to `status.storedVersions`. A client removes old entries after migrating the objects. */
 function noteStorage(object: ApiObject): void {
   const { spec, status = {} } = object as unknown as { spec?: Definition['spec']; status?: Definition['status'] }
   const versions = Array.isArray(spec?.versions) ? spec.versions : []
@@ -70,7 +70,7 @@ function noteStorage(object: ApiObject): void {
     object.status = { ...status, storedVersions: [...storedVersions, stored] }
 }
 
-const MUST_BE_FALSE = 'must be false: say x-kubernetes-preserve-unknown-fields in the schema'
+const MUST_BE_FALSE = 'must be false: use x-kubernetes-preserve-unknown-fields in the schema'
 
 function checkDefinition({ spec, status, metadata }: Definition, previous: Definition | undefined): Violation[] {
   const at = (index: number, ...path: (string | number)[]) => ['spec', 'versions', index, ...path]
@@ -126,7 +126,7 @@ function checkPath(text: string, path: Violation['path']): Violation[] {
   }
 }
 
-/** Paths of numbers that are written, not only shown. */
+/** Scale paths are also written to, so they may contain only field names. */
 function checkRooted(text: string, roots: readonly string[], path: Violation['path']): Violation[] {
   if (!roots.some((root) => text.startsWith(root)))
     return [{ path, message: `should be a json path under ${roots.join(' or ')}` }]
@@ -154,7 +154,7 @@ interface SchemaLike {
 
 const APPROVAL = 'api-approved.kubernetes.io'
 
-/** Groups that Kubernetes has reserved for itself, as it checks them. */
+/** Groups reserved by Kubernetes require an approval annotation. */
 function checkApproval(group: string, annotations: Readonly<Record<string, string>> = {}): Violation[] {
   if (!/(^|\.)(k8s|kubernetes)\.io$/.test(group) || annotations[APPROVAL]) return []
   const message = `protected groups must have approval annotation "${APPROVAL}", see https://github.com/kubernetes/enhancements/pull/1111`

@@ -1,7 +1,6 @@
 /**
- * Users' own kinds at work. What is served follows the definitions as the watch cache has them, and nothing else: each
- * pass looks at all of them, serves what they say, writes their status where it is other, and empties those that are being
- * deleted. So any server may do it, any number of times, and one that starts serves at once what was served before.
+ * The CRD controller. Each pass reads all CRDs from the watch cache, serves their kinds, updates their status and
+ * deletes the objects of terminating ones. It is level-triggered and idempotent, so every server runs it.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
@@ -18,15 +17,15 @@ import { toKinds } from './to-kinds.ts'
 export { withDefinitions } from './definition.ts'
 
 interface CustomKinds {
-  /** Serves what the definitions say now. To be called once before the feed runs: a restart then forgets no kind. */
+  /** Serves the current CRDs. Call once before the feed runs, so that no kind is missing after a restart. */
   serve(): Promise<void>
-  /** Keeps it so until `signal` aborts; the feed must run. */
+  /** Reconciles until `signal` aborts. The feed must be running. */
   run(signal: AbortSignal): Promise<void>
 }
 
 const RETRY_MS = 1_000
 
-/** Objects that somebody's finalizers hold are looked at again so often. */
+/** Poll interval while finalizers block the objects of a terminating CRD. */
 const ENDING_LOOK_MS = 200
 
 export function createCustomKinds(registry: Registry, log: Logger): CustomKinds {
@@ -37,7 +36,7 @@ export function createCustomKinds(registry: Registry, log: Logger): CustomKinds 
     await feed.follow(maker.kindsOf(observed))
     return observed
   }
-  /** Whether something is being emptied. Served first, told afterwards: who waits for Established finds it served. */
+  /** Returns whether any CRD is terminating. Serves before it writes status, so that an Established kind is usable. */
   const pass = async (): Promise<boolean> => {
     const observed = await serve()
     for (const one of observed) await writeStatus(registry, one)
@@ -55,7 +54,7 @@ export function createCustomKinds(registry: Registry, log: Logger): CustomKinds 
           await changes.next((await pass()) ? ENDING_LOOK_MS : undefined)
         } catch (error) {
           if (signal.aborted) return
-          log.warn({ err: error }, 'users own kinds are not all as their definitions say, will retry')
+          log.warn({ err: error }, 'failed to reconcile CustomResourceDefinitions, will retry')
           await delay(RETRY_MS, undefined, { signal }).catch(() => undefined)
         }
       }
@@ -96,7 +95,7 @@ class KindMaker {
     return [...this.#made.values()].flatMap(({ kinds }) => kinds)
   }
 
-  /** Whether objects of this definition can be there at all. */
+  /** Whether objects of this CRD can exist. */
   isServed({ metadata }: Definition): boolean {
     return this.#made.has(metadata.name)
   }
@@ -115,7 +114,7 @@ class KindMaker {
   }
 }
 
-/** One that has gone, or is another by now than the verdict is about, is met again by the next pass. */
+/** Skips a CRD that was deleted or changed meanwhile; the next pass handles it. */
 async function writeStatus(registry: Registry, { definition, verdict }: Observed): Promise<void> {
   const { name, uid, generation } = definition.metadata
   if (isDeepStrictEqual(statusOf(definition, verdict, new Date()), definition.status)) return
@@ -132,7 +131,7 @@ type Condition = NonNullable<Status['conditions']>[number]
 
 type Said = Pick<Condition, 'type' | 'status' | 'reason' | 'message'>
 
-/** Whether its names could be had, whether it is served, whether it is going. Pure. */
+/** Computes the NamesAccepted, Established and Terminating conditions. */
 export function statusOf(definition: Definition, verdict: Verdict, now: Date): Status {
   const { status = {}, metadata } = definition
   const said: Said[] = [names(verdict), established(verdict), ...(isDeleting(definition) ? [TERMINATING] : [])]
@@ -164,7 +163,7 @@ const TERMINATING: Said = {
   message: 'CustomResource deletion is in progress',
 }
 
-/** The conditions with `said` among them; the time stays where the answer does. */
+/** Sets a condition. lastTransitionTime changes only with its status. */
 function say(conditions: readonly Condition[], said: Said, now: Date): Condition[] {
   const before = conditions.find(({ type }) => type === said.type)
   const since = before?.status === said.status ? before.lastTransitionTime : timestamp(now)
@@ -172,13 +171,11 @@ function say(conditions: readonly Condition[], said: Said, now: Date): Condition
   return before ? conditions.map((one) => (one === before ? condition : one)) : [...conditions, condition]
 }
 
-/** How many deletions wait for the disk together. */
 const DELETE_TOGETHER = 64
 
 /**
- * The end of a definition: deletes what there is, each object as its own finalizers let it, and lets go of the definition
- * once there is nothing. `hasObjects` is false where it never got its names: what is stored under them is then somebody
- * else's.
+ * Deletes a terminating CRD's objects, respecting their finalizers, and then removes the cleanup finalizer.
+ * `hasObjects` is false if its names were never accepted: objects under those names belong to another kind.
  */
 async function emptyAndRelease(registry: Registry, definition: Definition, hasObjects: boolean): Promise<void> {
   const { name, uid } = definition.metadata
@@ -191,12 +188,12 @@ async function emptyAndRelease(registry: Registry, definition: Definition, hasOb
   await registry.update({ kind: DEFINITION, namespace: undefined, name }, release, undefined).catch(ignoreGone)
 }
 
-/** Whether nothing is left. */
+/** Returns whether no objects remain. */
 async function empty(registry: Registry, { spec }: Definition): Promise<boolean> {
   const cache = [...registry.feed.collections].find(
     ({ kind }) => kind.structure && kind.group === spec.group && kind.plural === spec.names.plural,
   )
-  if (cache === undefined) return false // not served for the moment: nothing is known of its objects
+  if (cache === undefined) return false // not currently served, so its objects are unknown
   for (const entries of batches(cache))
     await Promise.all(
       entries.map(({ namespace, name }) => registry.delete({ kind: cache.kind, namespace, name }).catch(ignoreGone)),

@@ -1,14 +1,12 @@
 /**
- * Which definition has which names. In a group a plural, singular or short name leads to one resource, and a kind to one
- * definition; what we serve ourselves is taken. Pure, and told from all definitions at once: whichever server looks, and
- * however often, the answer is the same.
+ * Resolves name conflicts between CRDs. Within a group, resource names and kinds must be unique, and built-in names are
+ * reserved. A pure function of all CRDs, so every server computes the same result.
  */
 import type { Kind } from '../../crds/kind.ts'
 import { type Definition, hasCondition, type Names } from './definition.ts'
 
-/** What became of the names that a definition asks for. */
 export interface Verdict {
-  /** What it is served under: names asked for, or, where those are taken, the ones it had. */
+  /** The requested names or, for those in conflict, the previously accepted ones. */
   readonly accepted: Names
   readonly conflict: Conflict | undefined
   readonly isEstablished: boolean
@@ -19,7 +17,7 @@ export interface Conflict {
   readonly message: string
 }
 
-/** By name of the definition. */
+/** The result is keyed by CRD name. */
 export function acceptNames(definitions: readonly Definition[], builtIn: readonly Kind[]): Map<string, Verdict> {
   const owners = builtInOwners(builtIn)
   const inOrder = definitions.toSorted(byAge)
@@ -29,7 +27,7 @@ export function acceptNames(definitions: readonly Definition[], builtIn: readonl
   return new Map([...established, ...others].map((one) => [one.metadata.name, judge(one, owners)]))
 }
 
-/** Who has a name, by group and name; '' where it is our own. */
+/** Maps group and name to the owning CRD; '' for a built-in kind. */
 type Owners = Map<string, string>
 
 function builtInOwners(builtIn: readonly Kind[]): Owners {
@@ -57,7 +55,7 @@ function keysOf(group: string, { plural, singular, shortNames = [], kind, listKi
 const resourceKey = (group: string, name: string | undefined) => (name ? `${group} resource ${name}` : '')
 const kindKey = (group: string, name: string | undefined) => (name ? `${group} kind ${name}` : '')
 
-/** Whether the name is, now, that of `owner`. */
+/** Assigns the name to `owner` if it is free, and returns whether `owner` has it. */
 function claim(owners: Owners, key: string, owner: string): boolean {
   const holder = owners.get(key) ?? owner
   owners.set(key, holder)

@@ -1,15 +1,15 @@
-/** From a definition to the kinds that it stands for: one for each version that is served. Pure. */
+/** Converts a CRD to one kind per served version. */
 import type { JsonSchema } from '../../crds/json-schema.ts'
 import { ALL_VERBS, type Column, defineCustomKind, type Kind } from '../../crds/kind.ts'
 import { type Definition, isDeleting, type Names, type Version } from './definition.ts'
 import { compileSchema } from './schema/index.ts'
 
-/** Throws where a schema cannot be compiled, which no definition that was admitted has. */
+/** Throws if a schema does not compile, which CRD validation normally prevents. */
 export function toKinds(definition: Definition, names: Names): Kind[] {
   return definition.spec.versions.filter(({ served }) => served).map((version) => toKind(definition, names, version))
 }
 
-/** Kubernetes' own words for what goes on with a kind whose definition is being deleted. */
+/** As in Kubernetes, a terminating CRD allows every verb except create. */
 const ENDING_VERBS = ALL_VERBS.filter((verb) => verb !== 'create')
 
 function toKind(definition: Definition, names: Names, version: Version): Kind {
@@ -53,7 +53,7 @@ const AGE: Column = {
   description: 'Time since creation.',
 }
 
-/** Definitions that name no columns get the age; those that do get what they name. */
+/** Age is the default column of a CRD without additionalPrinterColumns. */
 function columnsOf({ additionalPrinterColumns = [] }: Version): Column[] {
   if (additionalPrinterColumns.length === 0) return [AGE]
   return additionalPrinterColumns.map(({ name, type, description = '', priority = 0, jsonPath }) => ({

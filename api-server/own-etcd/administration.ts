@@ -1,4 +1,4 @@
-/** The members of the etcd behind the servers: what operators ask of them through any server, and what a server watches. */
+/** Operator commands for the managed etcd cluster, and the monitor that tracks its members. */
 import { setTimeout as delay } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
@@ -7,7 +7,7 @@ import { type Alarm, type EtcdCluster, etcdCluster, type Member, type MemberStat
 import type { EtcdTls } from '../store/etcd/endpoint.ts'
 
 interface AdministrationDeps {
-  /** Where members answer, as last known. */
+  /** The last known client URLs. */
   readonly urls: () => readonly string[]
   readonly tls: EtcdTls
 }
@@ -25,7 +25,7 @@ export interface MemberReport {
   readonly clientUrls: readonly string[]
   readonly peerUrls: readonly string[]
   readonly alarms: readonly Alarm['what'][]
-  /** Why it does not answer. */
+  /** Why the member is unhealthy. */
   readonly problem?: string
 }
 
@@ -114,33 +114,37 @@ function roleOf({ ID, name, isLearner }: Member, state: MemberState | undefined)
   return state?.leader === ID ? 'leader' : 'member'
 }
 
-/** What a person should know at a glance, as conditions are told elsewhere. */
+/** Summarizes the cluster's health as conditions. */
 export function conditionsOf(members: readonly MemberReport[]): Condition[] {
   const voters = members.filter(({ role }) => role === 'leader' || role === 'member')
   const silent = voters.filter(({ answers }) => !answers)
   const needed = Math.floor(voters.length / 2) + 1
   const spare = voters.length - silent.length - needed
   const full = members.filter(({ alarms }) => alarms.includes('NOSPACE')).map(({ name }) => name)
-  const away = silent.length === 0 ? '' : `; away: ${silent.map(({ name }) => name).join(', ')}`
+  const away = silent.length === 0 ? '' : `; unreachable: ${silent.map(({ name }) => name).join(', ')}`
   const condition = (type: Condition['type'], holds: boolean, message: string): Condition => ({
     type,
     status: holds ? 'True' : 'False',
     message,
   })
   return [
-    condition('Available', spare >= 0, `${voters.length - silent.length} of ${voters.length} members answer${away}`),
+    condition(
+      'Available',
+      spare >= 0,
+      `${voters.length - silent.length} of ${voters.length} members are healthy${away}`,
+    ),
     condition('FaultTolerant', spare > 0, toleranceText(spare)),
     condition('SpaceLeft', full.length === 0, full.length === 0 ? 'no member is full' : fullText(full)),
   ]
 }
 
 function toleranceText(spare: number): string {
-  if (spare > 0) return `${spare} more may be lost`
-  return 'losing one stops every write: bring back who is away, or join more servers (three tolerate one loss)'
+  if (spare > 0) return `tolerates the loss of ${spare} more`
+  return 'losing one member stops all writes: restore the unreachable members, or join more servers (three tolerate one failure)'
 }
 
 function fullText(members: readonly string[]): string {
-  return `${members.join(', ')} ran out of space, writes are refused: delete what is not needed and run "flotilla cluster defrag", or raise --etcd-quota-bytes on every server; then "flotilla cluster disarm"`
+  return `${members.join(', ')} ran out of space, so writes are rejected: delete unneeded objects and run "flotilla cluster defrag", or raise --etcd-quota-bytes on every server; then "flotilla cluster disarm"`
 }
 
 async function remove(cluster: EtcdCluster, name: string) {
@@ -153,8 +157,7 @@ async function remove(cluster: EtcdCluster, name: string) {
   }))
   const target = judged.find((each) => each.name === name || shownId(each.id) === name)
   const known = judged.map((each) => each.name).join(', ')
-  if (target === undefined)
-    throw new StatusError(404, 'NotFound', `there is no member ${name}; there are: ${known}`, {})
+  if (target === undefined) throw new StatusError(404, 'NotFound', `member ${name} not found; members: ${known}`, {})
   const refusal = removalRefusal(judged, target)
   if (refusal !== undefined) throw new StatusError(409, 'Conflict', `${target.name} was not removed: ${refusal}`, {})
   await cluster.remove(target.id)
@@ -168,21 +171,21 @@ interface Judged {
   readonly answers: boolean
 }
 
-/** Why `target` must stay, or undefined where it may go. A majority of those that remain must answer. */
+/** Returns why `target` cannot be removed, if so. A quorum of the remaining members must be healthy. */
 export function removalRefusal(members: readonly Judged[], target: Judged): string | undefined {
   if (target.isLearner) return undefined
   const remaining = members.filter(({ id, isLearner }) => id !== target.id && !isLearner)
-  if (remaining.length === 0) return `${target.name} is the only member that votes: without it there is no store`
+  if (remaining.length === 0) return `${target.name} is the only voting member, so removing it would destroy the store`
   const needed = Math.floor(remaining.length / 2) + 1
   const answering = remaining.filter(({ answers }) => answers)
   if (answering.length >= needed) return undefined
   const silent = remaining.filter(({ answers }) => !answers).map(({ name }) => name)
-  return `of the ${remaining.length} that would remain ${needed} must answer, and ${silent.join(', ')} ${silent.length === 1 ? 'does' : 'do'} not: nothing could be written any more. Bring ${silent.length === 1 ? 'it' : 'them'} back first, or remove ${silent.length === 1 ? 'it' : 'them'} instead`
+  return `of the ${remaining.length} remaining members, a quorum of ${needed} must respond, but ${silent.join(', ')} ${silent.length === 1 ? 'does' : 'do'} not: all writes would fail. Bring ${silent.length === 1 ? 'it' : 'them'} back first, or remove ${silent.length === 1 ? 'it' : 'them'} instead`
 }
 
 /**
- * History goes first: defragmenting gives back only what is free. Then one at a time, because a member is silent meanwhile,
- * and the leader last, so that it changes once at most.
+ * Compacts first, because defragmentation releases only free pages. Handles one member at a time, because each blocks
+ * meanwhile, and the leader last, so that leadership changes at most once.
  */
 async function defragment(cluster: EtcdCluster) {
   const looked = (await lookAtAll(cluster)).toSorted((one, other) => leads(one) - leads(other))
@@ -191,7 +194,7 @@ async function defragment(cluster: EtcdCluster) {
     throw new StatusError(
       409,
       'Conflict',
-      `nothing was defragmented: ${away.member.name} does not answer, and another one silent could be one too many`,
+      `nothing was defragmented: ${away.member.name} is unreachable, and pausing another member could lose the quorum`,
       {},
     )
   await compact(cluster, looked)
@@ -217,7 +220,7 @@ async function compact(cluster: EtcdCluster, looked: readonly Looked[]): Promise
 const FREED_LOOK_MS = 300
 const MAX_FREED_LOOKS = 400
 
-/** Each member frees by itself, in steps, what was compacted. */
+/** Each member frees compacted revisions asynchronously, in batches. */
 async function untilFreed(cluster: EtcdCluster, url: string): Promise<void> {
   let inUse = Number.POSITIVE_INFINITY
   for (let looks = 0; looks < MAX_FREED_LOOKS; looks++) {
@@ -245,7 +248,7 @@ async function disarm(cluster: EtcdCluster) {
 }
 
 interface MembersWatchDeps {
-  /** Asked first, and put first: the member on this machine. */
+  /** The local member, which is always listed first. */
   readonly ownUrl: string
   readonly urls: readonly string[]
   readonly tls: EtcdTls
@@ -255,7 +258,7 @@ interface MembersWatchDeps {
 
 interface MembersWatch {
   readonly urls: readonly string[]
-  /** What is wrong with etcd, in words that say what to do. */
+  /** The current problem with etcd and how to fix it. */
   readonly problem: string | undefined
   /** Settles when `signal` has aborted. */
   run(signal: AbortSignal): Promise<void>
@@ -263,7 +266,7 @@ interface MembersWatch {
 
 const EVERY_MS = 3_000
 
-/** Keeps an eye on the members: where they answer, whether one is full, whether a majority is there. */
+/** Polls the member list and alarms, to track client URLs, free space and quorum. */
 export function membersWatch(deps: MembersWatchDeps): MembersWatch {
   let { urls } = deps
   let problem: string | undefined
@@ -302,7 +305,7 @@ export function membersWatch(deps: MembersWatchDeps): MembersWatch {
   }
 }
 
-/** Addresses of the members that vote, ours first: a learner answers nothing, and a near one is asked before a far one. */
+/** Client URLs of the voting members, the local one first. Learners do not serve requests. */
 export function answering(members: readonly Pick<Member, 'clientURLs' | 'isLearner'>[], ownUrl: string): string[] {
   const urls = members.filter(({ isLearner }) => !isLearner).flatMap(({ clientURLs }) => clientURLs)
   return urls.toSorted((one, other) => Number(other === ownUrl) - Number(one === ownUrl) || (one < other ? -1 : 1))

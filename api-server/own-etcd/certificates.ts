@@ -1,7 +1,7 @@
 /**
- * The certificates of one etcd member, signed by Flotilla's authority and kept with the others. That authority signs
- * machines, too, so being signed by it is not enough: etcd lets in clients only under CLIENT_NAME and peers only as
- * PEER_USER, and no request for a certificate from outside may ask for either.
+ * The certificates of an etcd member, signed by the cluster CA. That CA also signs machine certificates, so etcd
+ * additionally requires CLIENT_NAME of clients and PEER_USER of peers. External signing requests may not use either
+ * name.
  */
 import { mkdir } from 'node:fs/promises'
 import { isIP } from 'node:net'
@@ -37,13 +37,13 @@ export interface EtcdFiles {
 export interface EtcdCertificates {
   /** For etcd's command line. */
   readonly files: EtcdFiles
-  /** For the API server's calls; goes on with what is renewed. */
+  /** The API server's client credentials; follows renewals. */
   readonly client: EtcdTls
-  /** Replaces what has lived for two thirds of its time. etcd reads its pairs at every handshake. */
+  /** Renews certificates past two thirds of their lifetime. etcd rereads them on every handshake. */
   renew(): Promise<void>
 }
 
-/** Issues what is missing, about to end or lacking a name. `hosts`: under which others find this member. */
+/** Issues the certificates that are missing, expiring or lack a name. `hosts` are this member's advertised hosts. */
 export async function etcdCertificates(pki: Pki, dataDir: string, hosts: readonly string[]): Promise<EtcdCertificates> {
   const folder = join(dataDir, 'pki')
   const pair = (name: string) => ({ certificate: join(folder, `${name}.crt`), key: join(folder, `${name}.key`) })
@@ -74,7 +74,7 @@ export async function etcdCertificates(pki: Pki, dataDir: string, hosts: readonl
   }
 }
 
-/** The pair for the API server's calls; those of the member lie in their files. */
+/** Returns the API server's client key pair. The member's pairs are only written to files. */
 async function issue(pki: Pki, hosts: readonly string[]): Promise<KeyPair> {
   const names = { ...namesOf(['localhost', '127.0.0.1', ...ownAddresses(), ...hosts]), isShownToAll: true }
   const dnsNames = [...names.dnsNames, SERVER_NAME]
@@ -84,7 +84,7 @@ async function issue(pki: Pki, hosts: readonly string[]): Promise<KeyPair> {
   return pki.storedClient('etcd-client', client)
 }
 
-/** A member dials out from whichever address the route takes. */
+/** A member's outgoing connections can use any local address, depending on the route. */
 function ownAddresses(): string[] {
   const all = Object.values(networkInterfaces()).flatMap((each) => each ?? [])
   return all.filter(({ address }) => !address.startsWith('fe80:')).map(({ address }) => address)
@@ -101,32 +101,32 @@ function namesOf(hosts: readonly string[]) {
 type Authority = Omit<ControlPlaneCredentials, 'endpoints'>
 
 /**
- * The authority of the cluster that a server joins becomes its own, once and for all. Throws a sentence where this data
- * directory belongs to another installation, or the pair is none.
+ * Permanently adopts the CA of the cluster being joined. Throws if the data directory belongs to another installation,
+ * or if key and certificate do not match.
  */
 export async function adoptAuthority(dataDir: string, { caCertificate, caKey, old }: Authority): Promise<void> {
   if (!belongTogether({ certificate: caCertificate, key: caKey }))
-    throw new Error("the server's answer is no authority: its key and its certificate do not belong together")
+    throw new Error('the server returned an invalid CA: its key does not match its certificate')
   const folder = join(dataDir, 'pki')
   await mkdir(folder, { recursive: true, mode: 0o700 })
   const own = await readKey(folder, 'ca')
   const hashOf = (key: string) => keyHash(publicKeyOf(key))
-  // One that knows the old one follows as every server does.
+  // // A server that has the previous CA catches up through the normal CA rotation.
   if (own !== undefined && old !== undefined && hashOf(own) === hashOf(old.key)) return
   if (own !== undefined && hashOf(own) !== hashOf(caKey))
     throw new Error(
-      `${dataDir} belongs to another installation (its ${folder}/ca.key is another one): join with an empty --data-dir`,
+      `${dataDir} belongs to another installation (its ${folder}/ca.key differs): join with an empty --data-dir`,
     )
   if (own === undefined && old !== undefined) {
     await writeKey(folder, OLD, old.key)
     await writeCertificate(folder, OLD, old.certificate)
   }
-  // The key first: a certificate without its key is what nobody may repair.
+  // // Write the key first: a certificate without its key cannot be repaired.
   if (own === undefined) await writeKey(folder, 'ca', caKey)
   if ((await readCertificate(folder, 'ca')) === undefined) await writeCertificate(folder, 'ca', caCertificate)
 }
 
-/** What a server that joins is given. */
+/** The CA material that a joining server receives. */
 export async function readAuthority(dataDir: string): Promise<Authority> {
   const folder = join(dataDir, 'pki')
   const [caKey, caCertificate, old] = await Promise.all([
@@ -134,6 +134,6 @@ export async function readAuthority(dataDir: string): Promise<Authority> {
     readCertificate(folder, 'ca'),
     readPair(folder, OLD),
   ])
-  if (caKey === undefined || caCertificate === undefined) throw new Error(`${folder} has lost its authority`)
+  if (caKey === undefined || caCertificate === undefined) throw new Error(`${folder} is missing ca.key or ca.crt`)
   return { caCertificate, caKey, ...(old && { old }) }
 }

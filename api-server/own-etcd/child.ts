@@ -1,9 +1,9 @@
 /**
- * etcd as our child: started again when it ends, with a growing pause, until it is told to stop. One that has never served
- * and ends at once a few times in a row is given up, with its own words: nothing would change. It ends when we do,
- * however that happens: where there is setpriv (util-linux), the kernel kills it with us (PR_SET_PDEATHSIG, which node
- * cannot ask for itself); in any case its pid is kept, and what a killed server left behind is ended first. Two on one
- * data folder cannot be: etcd locks it.
+ * Supervises etcd as a child process and restarts it with backoff. If it has never served and exits immediately several
+ * times in a row, the supervisor gives up and reports etcd's last error.
+ *
+ * etcd must not outlive the server. Where setpriv (util-linux) exists, it sets PR_SET_PDEATHSIG, which Node cannot do.
+ * In addition, a pid file lets the next server kill an orphan. etcd itself locks its data directory.
  */
 import { type ChildProcess, execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -19,7 +19,6 @@ import type { MemberFile } from './member.ts'
 interface ChildOptions {
   readonly binary: string
   readonly arguments: readonly string[]
-  /** Where its pid is kept. */
   readonly pidFile: string
   readonly log: Logger
 }
@@ -27,42 +26,42 @@ interface ChildOptions {
 export interface EtcdChild {
   /** Undefined between two runs. */
   readonly pid: number | undefined
-  /** Why it is not started again, once that is so, and what to do. */
+  /** Set once the supervisor stops restarting etcd. */
   readonly gaveUp: GaveUp | undefined
-  /** Its last words of weight, for errors. */
-  readonly lastWords: string | undefined
-  /** It has served: from now on it is started again however often it ends. */
+  /** The last significant log message, for error reports. */
+  readonly lastError: string | undefined
+  /** Records that etcd has served. From then on it is always restarted. */
   hasServed(): void
-  /** Ends it as `stop` does, and starts it again. Resolves when the one before is gone. */
+  /** Stops etcd and starts it again. Resolves when the old process has exited. */
   restart(): Promise<void>
-  /** Asks it to end, hard after three seconds. Resolves when it is gone. */
+  /** Sends SIGTERM, then SIGKILL after three seconds. Resolves when etcd has exited. */
   stop(): Promise<void>
 }
 
 interface GaveUp {
   readonly why: string
-  /** The others have taken it out; else it cannot run here. */
+  /** True if the member was removed from the cluster, false if etcd cannot run on this host. */
   readonly isRemoved: boolean
 }
 
 const FIRST_PAUSE_MS = 200
 const LONGEST_PAUSE_MS = 10_000
-/** Having run so long it counts as healthy, and the next pause is the first one again. */
+/** A run of this length resets the backoff. */
 const HEALTHY_AFTER_MS = 30_000
-/** Shorter runs in a row than these, and it is given up. */
+/** The supervisor gives up after MAX_SHORT_RUNS consecutive runs shorter than this. */
 const SHORT_RUN_MS = 5_000
 const MAX_SHORT_RUNS = 5
 const STOP_MS = 3_000
-/** etcd's words, when the others have taken it out; starting it again would never help. */
+/** etcd's log messages after its member was removed. A restart cannot help then. */
 const REMOVED = /has been permanently removed from the cluster|the member has been removed/
 
-/** Resolves once it was started for the first time; whether it serves is another question. */
+/** Does not wait until etcd serves. */
 export async function superviseEtcd(options: ChildOptions): Promise<EtcdChild> {
   const stop = new AbortController()
   const state: State = {
     child: undefined,
     gaveUp: undefined,
-    lastWords: undefined,
+    lastError: undefined,
     hasServed: false,
     isToRestart: false,
   }
@@ -74,8 +73,8 @@ export async function superviseEtcd(options: ChildOptions): Promise<EtcdChild> {
     get gaveUp() {
       return state.gaveUp
     },
-    get lastWords() {
-      return state.lastWords
+    get lastError() {
+      return state.lastError
     },
     hasServed() {
       state.hasServed = true
@@ -99,9 +98,9 @@ export async function superviseEtcd(options: ChildOptions): Promise<EtcdChild> {
 interface State {
   child: ChildProcess | undefined
   gaveUp: GaveUp | undefined
-  lastWords: string | undefined
+  lastError: string | undefined
   hasServed: boolean
-  /** It was asked to end, to begin anew. */
+  /** The next exit is a requested restart. */
   isToRestart: boolean
 }
 
@@ -119,27 +118,30 @@ async function keepRunning(options: ChildOptions, state: State, signal: AbortSig
     const ranMs = performance.now() - begun
     shortRuns = ranMs < SHORT_RUN_MS && !state.hasServed ? shortRuns + 1 : 0
     if (shortRuns >= MAX_SHORT_RUNS) {
-      const words = state.lastWords === undefined ? 'it says nothing' : `it says: ${state.lastWords}`
-      state.gaveUp ??= { why: `${options.binary} ends as soon as it is started (${how}); ${words}`, isRemoved: false }
+      const words = state.lastError === undefined ? 'no output' : `last output: ${state.lastError}`
+      state.gaveUp ??= {
+        why: `${options.binary} exits immediately after starting (${how}); ${words}`,
+        isRemoved: false,
+      }
     }
     if (state.gaveUp !== undefined) {
-      options.log.error({ why: state.gaveUp.why }, 'etcd is not started again')
+      options.log.error({ why: state.gaveUp.why }, 'giving up on restarting etcd')
       return
     }
     if (ranMs > HEALTHY_AFTER_MS) pauseMs = FIRST_PAUSE_MS
-    options.log.warn({ how, said: state.lastWords, pauseMs }, 'etcd has ended and is started again')
+    options.log.warn({ how, said: state.lastError, pauseMs }, 'etcd exited, restarting it')
     await delay(pauseMs, undefined, { signal }).catch(() => undefined)
     pauseMs = Math.min(pauseMs * 2, LONGEST_PAUSE_MS)
   }
 }
 
-/** How it ended, in words. */
+/** Resolves with a description of the exit. */
 async function runOnce(options: ChildOptions, state: State, signal: AbortSignal): Promise<string> {
   const { binary, pidFile, log } = options
   const setpriv = inPath('setpriv')
   const argv = [...(setpriv ? [setpriv, '--pdeathsig', 'KILL', '--'] : []), binary, ...options.arguments]
   const [program = binary, ...args] = argv
-  // In a session of its own: Ctrl-C is for us, and etcd is asked to end after the server has let go of it.
+  // // A separate session shields etcd from Ctrl-C, so that the server can close its store before etcd stops.
   const child = spawn(program, args, { stdio: ['ignore', 'ignore', 'pipe'], detached: true, env: environment() })
   const closed = once(child, 'close') as Promise<[number | null, NodeJS.Signals | null]>
   closed.catch(() => undefined)
@@ -151,14 +153,14 @@ async function runOnce(options: ChildOptions, state: State, signal: AbortSignal)
   try {
     if (child.pid !== undefined) await writeFile(pidFile, String(child.pid), { mode: 0o600 })
     const [code, signalName] = await closed
-    return signalName === null ? `exited with ${code}` : `was ended by ${signalName}`
+    return signalName === null ? `exited with ${code}` : `was killed by ${signalName}`
   } finally {
     signal.removeEventListener('abort', stop)
     state.child = undefined
   }
 }
 
-/** ETCD_… variables are flags, and would change what was settled here; a proxy would stand between the members. */
+/** ETCD_* variables would override the flags, and a proxy would intercept traffic between members. */
 function environment(): NodeJS.ProcessEnv {
   return Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^ETCD|^FLOTILLA_|_proxy$/i.test(name)))
 }
@@ -169,9 +171,9 @@ function follow({ stderr }: ChildProcess, state: State, log: Logger): void {
   createInterface({ input: stderr }).on('line', (line) => {
     if (REMOVED.test(line)) state.gaveUp = REMOVED_BY_OTHERS
     const said = etcdLogLine(line)
-    // What is wrong with a flag is the first line, and its manual follows.
+    // // A flag error is the first line of the output; the usage text follows it.
     const isPlain = said.text === line
-    if ((isFirst && isPlain) || (said.level !== 'debug' && said.level !== 'info')) state.lastWords = wordsOf(said)
+    if ((isFirst && isPlain) || (said.level !== 'debug' && said.level !== 'info')) state.lastError = wordsOf(said)
     isFirst = false
     log[said.level]({ etcd: said.fields }, said.text)
   })
@@ -192,21 +194,18 @@ async function end(child: ChildProcess): Promise<void> {
   if (child.exitCode === null && child.signalCode === null) child.kill('SIGKILL')
 }
 
-/**
- * Ends an etcd of ours that outlived its server; a pid that belongs to somebody else by now is left alone. Throws where
- * its server lives: one data folder is one server's.
- */
+/** Kills an etcd that outlived its server, unless the pid has been reused. Throws if that server is still running. */
 export async function endLeftover(pidFile: string, dataFolder: string, log: Logger): Promise<void> {
   const pid = Number(await readFile(pidFile, 'utf8').catch(() => '0'))
   for (let tries = 0; (await isOurs(pid, dataFolder)) && tries < STOP_MS / 100; tries++) {
     const parent = await parentOf(pid)
     if ((await commandOf(parent)).includes('server'))
       throw new Error(`another flotilla server (pid ${parent}) runs on this data directory: stop it first`)
-    if (tries === 0) log.warn({ pid }, 'an etcd that outlived its server is ended')
+    if (tries === 0) log.warn({ pid }, 'killing an etcd that outlived its server')
     try {
       process.kill(pid, 'SIGKILL')
     } catch {
-      // It has just gone by itself.
+      // // The process has already exited.
     }
     await delay(100)
   }
@@ -221,24 +220,24 @@ async function commandOf(pid: number): Promise<string[]> {
   return (await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '')).split('\0')
 }
 
-/** Another one than before once that has died: init, or a reaper. */
+/** After the original parent has exited, this is init or a subreaper. */
 async function parentOf(pid: number): Promise<number> {
   const stat = await readFile(`/proc/${pid}/stat`, 'utf8').catch(() => '')
   return Number(stat.slice(stat.lastIndexOf(')') + 2).split(' ')[1] ?? 0)
 }
 
-/** Throws a sentence where `binary` (a path, or a name looked up in $PATH) is not there. */
+/** Resolves a path, or a name in $PATH. Throws if there is no such executable. */
 export function etcdBinary(binary = 'etcd'): string {
   const found = binary.includes('/') ? [binary].find(isExecutable) : inPath(binary)
   if (found !== undefined) return found
   throw new Error(
-    `there is no ${binary} to start: install etcd 3.4 or newer (Debian: apt-get install etcd-server), or name one with --etcd-binary`,
+    `${binary} not found: install etcd 3.4 or newer (Debian: apt-get install etcd-server), or name one with --etcd-binary`,
   )
 }
 
 const VERSION_TIMEOUT_MS = 30_000
 
-/** Throws a sentence where `binary` is no etcd that can be used here. It is asked before it is given anybody's data. */
+/** Throws unless `binary` is a supported etcd. Runs before the binary gets access to any data. */
 export async function checkEtcd(binary: string, wantsDiscovery: boolean): Promise<void> {
   const said = await new Promise<string>((resolve) => {
     const options = { timeout: VERSION_TIMEOUT_MS, env: environment(), killSignal: 'SIGKILL' } as const
@@ -248,18 +247,18 @@ export async function checkEtcd(binary: string, wantsDiscovery: boolean): Promis
   if (fault !== undefined) throw new Error(`${binary} ${fault}`)
 }
 
-/** What is wrong with an etcd that says this of its version; undefined: nothing. Pure. */
+/** Returns the problem with this `etcd --version` output, if any. */
 export function versionFault(said: string, wantsDiscovery: boolean): string | undefined {
   const [, version, major, minor] = /^etcd Version: ((\d+)\.(\d+)\S*)/m.exec(said) ?? []
   const [first = ''] = said.trim().split('\n')
   if (version === undefined)
-    return `is not etcd (asked for its version it says "${first.slice(0, 100)}"): name one with --etcd-binary`
+    return `is not etcd (--version printed "${first.slice(0, 100)}"): name one with --etcd-binary`
   const release = Number(major) * 1_000 + Number(minor)
   if (release < 3_004)
     return `is etcd ${version}, which is too old: install 3.4 or newer, or name one with --etcd-binary`
   if (release >= 4_000) return `is etcd ${version}, which is too new: install a 3.x, or name one with --etcd-binary`
   if (wantsDiscovery && release >= 3_007)
-    return `is etcd ${version}, which has no --discovery any more: start the first server with --cluster-init and the others with --join, or name an etcd up to 3.6 with --etcd-binary`
+    return `is etcd ${version}, which no longer supports --discovery: start the first server with --cluster-init and the others with --join, or name an etcd up to 3.6 with --etcd-binary`
   return undefined
 }
 
@@ -273,7 +272,7 @@ function isExecutable(path: string): boolean {
     accessSync(path, constants.X_OK)
     return true
   } catch {
-    return false // absent or not executable: the same answer to "can it be run?"
+    return false // missing or not executable
   }
 }
 
@@ -282,26 +281,26 @@ export interface EtcdCommand {
   readonly dataFolder: string
   readonly files: EtcdFiles
   readonly bootstrap: Bootstrap
-  /** Goes on with what is in the data folder as the only member, whoever the others were. */
+  /** Starts a single-member cluster from the existing data. */
   readonly isForced?: boolean
   /** etcd's own default (2 GiB) unless given. */
   readonly quotaBytes?: number | undefined
 }
 
-/** An object of 3 MiB, the most that the API takes, as it is stored; etcd warns of more than this. */
+/** Fits the stored form of the largest API object (3 MiB). etcd warns about higher values. */
 const MAX_REQUEST_BYTES = 10 * 1024 ** 2
 
-/** Who else is in the cluster; of consequence only while etcd's data folder is empty. */
+/** The initial cluster. etcd uses it only while its data directory is empty. */
 export type Bootstrap =
   | { readonly state: 'new' | 'existing'; readonly peers: readonly { readonly name: string; readonly url: string }[] }
-  /** etcd's own protocol: members find each other under that URL. */
+  /** Members find each other through etcd's discovery service. */
   | { readonly state: 'discovery'; readonly url: string }
 
 /**
- * etcd's command line, for 3.4 and newer: every option here is in all of them.
+ * etcd's command line. Every option exists in all versions from 3.4.
  *
- * Nothing is compacted by etcd itself: the API server knows how much history its watchers need. Any certificate of
- * Flotilla's authority would pass etcd's check of the chain, so names are asked for, too.
+ * Auto-compaction stays off, because the API server decides how much history its watchers need. Any certificate from
+ * the cluster CA passes the chain check, so specific names are required as well.
  */
 export function etcdArguments(command: EtcdCommand): string[] {
   const { member, dataFolder, files, bootstrap, isForced, quotaBytes } = command
@@ -325,9 +324,9 @@ export function etcdArguments(command: EtcdCommand): string[] {
     'peer-key-file': files.peer.key,
     'peer-client-cert-auth': 'true',
     'peer-cert-allowed-cn': PEER_USER,
-    // JSON over HTTP for others than us; it would dial etcd under a name that etcd does not let in.
+    // // The gateway is unused, and would connect with a name that etcd rejects.
     'enable-grpc-gateway': 'false',
-    // One that was away does not unseat a leader that the others still hear.
+    // // Keeps a rejoining member from deposing a healthy leader.
     'pre-vote': 'true',
     'max-request-bytes': String(MAX_REQUEST_BYTES),
     'quota-backend-bytes': quotaBytes === undefined ? undefined : String(quotaBytes),
@@ -338,7 +337,10 @@ export function etcdArguments(command: EtcdCommand): string[] {
   return Object.entries(options).flatMap(([option, value]) => (value === undefined ? [] : [`--${option}=${value}`]))
 }
 
-/** etcd makes the ids of a new cluster of its token and addresses: one begun anew must not be taken for the old one. */
+/**
+ * etcd derives cluster IDs from the token and the URLs. A unique token distinguishes a recreated cluster from the old
+ * one.
+ */
 function bootstrapOptions(bootstrap: Bootstrap, name: string): Record<string, string> {
   if (bootstrap.state === 'discovery') return { discovery: bootstrap.url }
   const cluster = bootstrap.peers.map(({ name, url }) => `${name}=${url}`).join(',')
@@ -349,11 +351,10 @@ function bootstrapOptions(bootstrap: Bootstrap, name: string): Record<string, st
 interface LogLine {
   readonly level: 'debug' | 'info' | 'warn' | 'error'
   readonly text: string
-  /** What it said beside the message. */
   readonly fields: Readonly<Record<string, unknown>>
 }
 
-/** `fatal` and `panic` end etcd, not us. */
+/** `fatal` and `panic` terminate etcd, not the server. */
 const LEVELS: Readonly<Record<string, LogLine['level']>> = {
   debug: 'debug',
   info: 'debug',
@@ -365,8 +366,7 @@ const LEVELS: Readonly<Record<string, LogLine['level']>> = {
 }
 
 /**
- * A line of etcd's log (zap's JSON) as one of ours: its alarms stay alarms, its chatter becomes debug. A line that is not
- * zap's (a Go panic, say) is told as it is.
+ * Converts a line of etcd's zap JSON log and lowers its level. Other lines, such as a Go panic, pass through unchanged.
  */
 export function etcdLogLine(line: string): LogLine {
   const parsed = parse(line)
@@ -380,6 +380,6 @@ function parse(line: string): Record<string, unknown> | undefined {
     const value: unknown = JSON.parse(line)
     return typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : undefined
   } catch {
-    return undefined // not JSON is an answer here
+    return undefined // a plain text line
   }
 }

@@ -1,9 +1,6 @@
 /**
- * `flotilla server --store etcd` with an etcd of its own: begins or joins a cluster, keeps etcd running beside the
- * server, and follows who the members are.
- *
- * Flags are needed once: what was settled at the first start is in `etcd-member.json`, and later starts with the same
- * data directory go on from there, whatever was said in them.
+ * Managed etcd for `flotilla server --store etcd`: creates or joins a cluster, supervises the local member and tracks
+ * the membership. Bootstrap flags apply only to the first start; later starts read `etcd-member.json`.
  */
 import { randomBytes } from 'node:crypto'
 import { constants } from 'node:fs'
@@ -42,36 +39,36 @@ import { followingMembers } from './trust.ts'
 
 export interface OwnEtcdOptions {
   readonly dataDir: string
-  /** What to do where this server is no member yet; undefined: nothing, it must be one. */
+  /** How to bootstrap if this server is not a member yet. If undefined, it must already be one. */
   readonly become?: Become | undefined
   readonly listen: ListenFlags
   /** Path, or name in $PATH. */
   readonly binary?: string | undefined
   readonly quotaBytes?: number | undefined
-  /** How long its etcd may take until it serves; without end unless given, because the other members may come later. */
+  /** Startup timeout. Unlimited by default, because the other members may start later. */
   readonly patienceMs?: number
-  /** How long the certificates last; a year suits everybody but tests. */
+  /** Certificate lifetime; defaults to one year. Only tests set it. */
   readonly certificateDays?: number
   readonly log: Logger
 }
 
 export type Become =
-  /** `isAnew`: also where a member is already; what it has is put aside. */
+  /** With `isAnew`, an existing member's data is moved aside. */
   | { readonly do: 'init'; readonly isAnew?: boolean }
-  /** With as many others as the discovery URL was made for, all holding the same authority. */
+  /** Forms a cluster of the discovery URL's size. All servers must have the same CA. */
   | { readonly do: 'discover'; readonly url: string }
-  /** `fetch` asks a running server, as its administrator. */
+  /** `fetch` requests the credentials from a running server, as an administrator. */
   | { readonly do: 'join'; readonly fetch: () => Promise<ControlPlaneCredentials> }
 
 export interface OwnEtcd {
   /** How the API server reaches its store. */
   readonly etcd: NonNullable<OpenOptions['etcd']>
   readonly controlPlane: ControlPlane
-  /** The keys and certificates of this server, for all that runs here. */
+  /** This server's keys and certificates, shared by all its components. */
   readonly pki: Pki
-  /** Who follows when the authority is replaced: the members, those that are away among them. */
+  /** The servers that take part in a CA rotation: all members, including unreachable ones. */
   readonly servers: Servers
-  /** After the server is closed. */
+  /** Call after the API server has closed. */
   stop(): Promise<void>
 }
 
@@ -90,23 +87,23 @@ interface Place {
 }
 
 /**
- * Requests that were on their way through a member that died are asked again after this long: together with the election
- * (1 to 2 s by etcd's defaults) it bounds how long writes stand still.
+ * A request to a failed member is retried after `attemptMs`. With the election (1 to 2 s by default), this bounds how
+ * long writes stall.
  */
 const TIMEOUTS = { attemptMs: 1_000, callMs: 10_000 }
 const PAUSE_MS = 100
 const SILENCE_TOLD_AFTER_MS = 10_000
 const PROBE_MS = 1_000
 
-/** Resolves when the store can be opened. Rejects, etcd stopped, with a sentence, or the signal's reason. */
+/** Resolves when the store can be opened. On failure or abort, stops etcd and rejects. */
 export async function startOwnEtcd(options: OwnEtcdOptions, signal: AbortSignal): Promise<OwnEtcd> {
   const place = await placeOf(options)
   return serving(place, await started(place, signal))
 }
 
 /**
- * What a stopped member has, for who wants to read it: a copy of its data, served as a cluster of its own. That needs none of
- * the other members, and leaves this one as it was. A member that was behind lacks what was written last.
+ * Serves a copy of a stopped member's data as a single-member cluster, for reading. Needs no quorum and leaves the
+ * member untouched. A member that was lagging lacks the latest writes.
  */
 export async function startMemberCopy(
   options: Pick<OwnEtcdOptions, 'dataDir' | 'patienceMs' | 'log'>,
@@ -139,7 +136,7 @@ export async function startMemberCopy(
   }
 }
 
-/** Where an etcd of ours lies. Throws a sentence where none can be started, or another server runs there. */
+/** Throws if there is no usable etcd binary, or if another server uses the data directory. */
 async function placeOf(options: OwnEtcdOptions): Promise<Place> {
   const dataDir = resolve(options.dataDir)
   await mkdir(dataDir, { recursive: true, mode: 0o700 })
@@ -155,14 +152,14 @@ async function placeOf(options: OwnEtcdOptions): Promise<Place> {
   return place
 }
 
-/** What was here stays on the disk, under another name; the new member has a name of its own. */
+/** Renames the existing data and gives the new member a new name. */
 async function putAside({ data, options: { dataDir, listen, log } }: Place): Promise<MemberFile | undefined> {
   const stored = await readMemberFile(dataDir)
   if (stored === undefined) return undefined
   const aside = `${data.path}.replaced-${new Date().toISOString().replace(/[:.]/g, '-')}`
   if (await data.hasData()) {
     await rename(data.path, aside)
-    log.warn({ aside }, 'the data of the etcd that was here is put aside: remove it when all is well')
+    log.warn({ aside }, 'moved the previous etcd data aside: delete it once the cluster is healthy')
   }
   const isTold = listen.client !== undefined || listen.peer !== undefined
   const addresses = isTold ? await chooseAddresses(listen) : {}
@@ -178,7 +175,7 @@ async function started(place: Place, signal: AbortSignal): Promise<Started> {
   if (stored !== undefined) refuseOtherAddresses(stored, listen)
   const isMember = stored?.phase === 'member' && (await place.data.hasData())
   if (!isMember && become === undefined) throw new Error(notAMember(stored))
-  // Whoever was joining may vote already: to begin anew here would be a second cluster under the same names.
+  // // A joining member may already vote, so initializing would create a second cluster with the same names.
   if (stored?.phase === 'joining' && become?.do !== 'join') throw new Error(notAMember(stored))
   if (stored?.phase === 'member' && !isMember && become?.do !== 'join')
     throw new Error(`${place.data.path} is gone: restore it, or join the other servers again with --join KUBECONFIG`)
@@ -199,10 +196,10 @@ async function started(place: Place, signal: AbortSignal): Promise<Started> {
 
 function notAMember(stored: MemberFile | undefined): string {
   if (stored?.phase === 'joining') return 'this server has not finished joining: start it with --join KUBECONFIG again'
-  return 'which etcd? Say --etcd-endpoints URL,… for one that runs, --cluster-init to begin one here, or --join KUBECONFIG to join the servers that there are'
+  return 'no etcd is configured: use --etcd-endpoints URL,… for an existing etcd, --cluster-init to create a cluster here, or --join KUBECONFIG to join existing servers'
 }
 
-/** They stand in etcd's data, where the other members look. */
+/** The addresses are recorded in etcd's membership data, which the other members use. */
 function refuseOtherAddresses({ clientListen, peerListen }: MemberFile, { client, peer }: ListenFlags): void {
   const isAny = (asked: string) => asked.endsWith(':0')
   for (const [asked, kept] of [
@@ -215,7 +212,7 @@ function refuseOtherAddresses({ clientListen, peerListen }: MemberFile, { client
       )
 }
 
-/** Where the members answer. A server that cannot be asked again is no hindrance to what was begun. */
+/** Returns the members' client URLs. An interrupted join continues with the saved URLs if the server is unreachable. */
 async function fetchCredentials(
   { options: { dataDir, log } }: Place,
   fetch: () => Promise<ControlPlaneCredentials>,
@@ -223,7 +220,7 @@ async function fetchCredentials(
 ): Promise<readonly string[]> {
   const credentials = await fetch().catch((error: unknown) => {
     if (stored === undefined || stored.endpoints.length === 0) throw error
-    log.warn({ err: error }, 'the server to join does not answer: going on with what it said before')
+    log.warn({ err: error }, 'the server to join is unreachable: using the saved endpoints')
     return undefined
   })
   if (credentials === undefined) return stored?.endpoints ?? []
@@ -236,7 +233,7 @@ async function plannedMember(listen: ListenFlags): Promise<MemberFile> {
   return { name: newName(), phase: 'initializing', ...addresses, endpoints: [] }
 }
 
-/** Hosts may share a name, and a host that lost its disk comes back as another member. */
+/** Unique, because hosts may share a name and a host that lost its disk returns as a new member. */
 const newName = () => `${hostname()}-${randomBytes(3).toString('hex')}`
 
 async function running(
@@ -256,7 +253,7 @@ async function running(
     const endpoints = member.endpoints.filter((url) => url !== member.clientUrl)
     return joinCluster({ member, endpoints, tls, data, start, log: options.log }, signal)
   }
-  // What an interrupted beginning left holds nothing: no API server has ever been opened on it. Found with others, it may.
+  // // An interrupted --cluster-init holds no objects, because no API server has opened it. A discovered cluster may.
   if (member.phase === 'initializing' && options.become?.do === 'init') await data.wipe()
   const child = await start(beginning(member, options.become))
   await untilServes(child, member, tls, options, signal)
@@ -269,9 +266,9 @@ function beginning({ name, peerUrl }: MemberFile, become: Become | undefined): B
 }
 
 const LOST_FOR_GOOD =
-  'where they are lost for good, stop this server, then "flotilla backup FILE --data-dir DIR" and "flotilla restore FILE --data-dir DIR --store etcd --cluster-init --force" begin a new cluster with what this member has'
+  'if they are permanently lost, stop this server, then run "flotilla backup FILE --data-dir DIR" and "flotilla restore FILE --data-dir DIR --store etcd --cluster-init --force" to create a new cluster from the data of this member'
 
-/** With several members this takes a majority of them: after a power cut each waits here for the others. */
+/** Needs a quorum: after a power failure, each member waits here for the others. */
 async function untilServes(
   child: EtcdChild,
   { clientUrl }: MemberFile,
@@ -291,7 +288,7 @@ async function untilServes(
         throw new Error(`its etcd has no leader: a majority of its members must run; ${LOST_FOR_GOOD}`)
       if (performance.now() > tellAtMs) {
         const waits = `etcd has no leader yet: a majority of its members must run; ${LOST_FOR_GOOD}`
-        log.warn({ said: child.lastWords }, waits)
+        log.warn({ said: child.lastError }, waits)
         tellAtMs += SILENCE_TOLD_AFTER_MS
       }
       await delay(PAUSE_MS, undefined, { signal })

@@ -1,6 +1,6 @@
 /**
- * Becoming a member: look at the list, take one step, look again. Nothing is remembered between two steps but what is on
- * disk and in the list, so a server that is killed anywhere goes on from there.
+ * Joins an etcd cluster in a reconcile loop. Each step depends only on the member list and the local disk, so a join
+ * resumes after a crash at any point.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Logger } from 'pino'
@@ -11,7 +11,7 @@ import type { DataFolder, MemberFile } from './member.ts'
 
 interface JoinDeps {
   readonly member: MemberFile
-  /** Where the other members answer. */
+  /** Client URLs of the other members. */
   readonly endpoints: readonly string[]
   readonly tls: EtcdTls
   readonly data: DataFolder
@@ -23,9 +23,8 @@ const PAUSE_MS = 200
 const STATE_TIMEOUT_MS = 1_500
 
 /**
- * Resolves with our etcd once it votes. What others can mend (a member that is away, another server that joins at the
- * moment) is waited for, and told in the log. Rejects with the signal's reason, etcd stopped, or a sentence where only
- * a person can help.
+ * Resolves once the local etcd votes. Logs and waits out transient problems, such as an unreachable member or a
+ * concurrent join. On abort, or on an error that needs an operator, stops etcd and rejects.
  */
 export async function joinCluster(deps: JoinDeps, signal: AbortSignal): Promise<EtcdChild> {
   const cluster = etcdCluster(deps.endpoints, deps.tls)
@@ -56,7 +55,7 @@ export async function joinCluster(deps: JoinDeps, signal: AbortSignal): Promise<
 
 class NeedsPersonError extends Error {}
 
-/** One that the others have removed begins anew; one that cannot run here needs somebody. */
+/** A removed member starts over. An etcd that cannot run is a fatal error. */
 async function unlessGivenUp(child: EtcdChild | undefined): Promise<EtcdChild | undefined> {
   if (child?.gaveUp === undefined) return child
   if (!child.gaveUp.isRemoved) throw new NeedsPersonError(child.gaveUp.why)
@@ -98,7 +97,7 @@ async function take(
   return undefined
 }
 
-/** Somebody who answers under our address has not lost anything: two servers were given the same one. */
+/** A member that responds at this server's address has not lost its data: two servers were given the same address. */
 async function refuseLiving(
   { id }: Extract<Step, { do: 'remove' }>,
   cluster: EtcdCluster,
@@ -113,11 +112,11 @@ async function refuseLiving(
   )
   if (lives)
     throw new NeedsPersonError(
-      `the member ${own.name} answers at ${url}: give this server other addresses (--advertise-host, --etcd-listen-client, --etcd-listen-peer)`,
+      `the member ${own.name} is already running at ${url}: give this server other addresses (--advertise-host, --etcd-listen-client, --etcd-listen-peer)`,
     )
 }
 
-/** etcd compares the addresses with those it finds, and takes its own name from among them. */
+/** etcd checks the peer URLs against the cluster's, and finds its own name among them. */
 function bootstrapOf(members: readonly Member[], { name, peerUrl }: MemberFile): Bootstrap {
   const peers = members.flatMap((member) =>
     member.peerURLs.map((url) => ({ name: url === peerUrl ? name : member.name || `member-${member.ID}`, url })),
@@ -125,13 +124,13 @@ function bootstrapOf(members: readonly Member[], { name, peerUrl }: MemberFile):
   return { state: 'existing', peers }
 }
 
-/** A wait that goes on is one line, not one every 200 ms. */
+/** Logs each reason once, not on every poll. */
 function toldOnce(log: Logger): (what: string, reason: string) => void {
   const told = new Set<string>()
   return (what, reason) => {
     if (told.has(reason)) return
     told.add(reason)
-    if (what === 'wait') log.warn({ reason }, 'joining etcd waits')
+    if (what === 'wait') log.warn({ reason }, 'waiting to join etcd')
     else log.info({ step: what, reason }, 'joining etcd')
   }
 }
@@ -147,26 +146,26 @@ export interface ListedMember {
 interface Seen {
   readonly members: readonly ListedMember[]
   readonly peerUrl: string
-  /** Whether our etcd has ever written here. */
+  /** Whether the local etcd has ever written data. */
   readonly hasData: boolean
-  /** Whether our etcd runs (as our child). */
+  /** Whether the local etcd is running. */
   readonly runs: boolean
 }
 
 type Step =
-  /** Wipe what lies in our data folder, then have a learner added under our address. */
+  /** Wipe the local data, then add a learner with this server's address. */
   | { readonly do: 'add'; readonly reason: string }
-  /** Take the member under our address out: what we have of it is no longer whole. */
+  /** Remove the member with this server's address, because its local data is incomplete. */
   | { readonly do: 'remove'; readonly id: string; readonly isLearner: boolean; readonly reason: string }
   | { readonly do: 'start'; readonly reason: string }
   | { readonly do: 'promote'; readonly id: string; readonly reason: string }
   | { readonly do: 'done'; readonly reason: string }
 
 /**
- * What a server that joins does next, from what the members' list and its own disk say.
+ * Plans the next step from the member list and the local state.
  *
- * A member's id must never come back with less than it has acknowledged (raft counts on it), so a member is taken up
- * again only where its data is all there or nothing was ever written; else it is removed and added under a new id.
+ * Raft requires that a member ID never returns with less data than it acknowledged. A member is therefore resumed only
+ * if its data is complete or it never ran. Otherwise it is removed and added under a new ID.
  */
 export function nextStep({ members, peerUrl, hasData, runs }: Seen): Step {
   const own = members.find(({ peerUrls }) => peerUrls.includes(peerUrl))
@@ -177,7 +176,8 @@ export function nextStep({ members, peerUrl, hasData, runs }: Seen): Step {
       ? { do: 'promote', id, reason: 'our member runs and does not vote yet' }
       : { do: 'done', reason: 'our member votes' }
   if (own.name === '' && !hasData) return { do: 'start', reason: 'our member was added and has never run' }
-  if (own.name === '') return { do: 'remove', id, isLearner, reason: 'our member began and was cut off' }
+  if (own.name === '')
+    return { do: 'remove', id, isLearner, reason: 'our member was interrupted during its first start' }
   if (!hasData) return { do: 'remove', id, isLearner, reason: 'our member has lost its data' }
   return { do: 'start', reason: 'our member has its data' }
 }

@@ -1,6 +1,5 @@
 /**
- * This server's member of the etcd cluster, as its disk has it: what it is, where it listens, and etcd's own data. Who the
- * members are is not kept here: that lives in etcd's data.
+ * The local etcd member's on-disk state: its identity, addresses and data directory. etcd itself stores the membership.
  */
 import { mkdir, readdir, readFile, rename, rm } from 'node:fs/promises'
 import { createServer } from 'node:net'
@@ -13,20 +12,20 @@ const address = z.string().regex(/^(?:\[[0-9a-fA-F:]+\]|[^:/[\]\s]+):\d{1,5}$/)
 
 /** `<data-dir>/etcd-member.json`, written before anything is done that depends on it. */
 const MemberFile = z.object({
-  /** In etcd's words: unique among the members, and never used again for another one. */
+  /** The etcd member name: unique, and never reused. */
   name: z.string().min(1),
   /**
-   * `initializing`: the first member of a new cluster, nothing of worth is in it. `joining`: what it has is a copy that
-   * may be thrown away. `member`: its data is needed.
+   * `initializing`: the first member of a new cluster, without objects yet. `joining`: the data is a disposable copy.
+   * `member`: the data must be kept.
    */
   phase: z.enum(['initializing', 'joining', 'member']),
   /** `HOST:PORT` to bind. */
   clientListen: address,
   peerListen: address,
-  /** `https://HOST:PORT` under which the others find it; they stand in etcd's data too. */
+  /** The advertised `https://HOST:PORT`, also recorded in etcd's data. */
   clientUrl: z.string(),
   peerUrl: z.string(),
-  /** Where etcd's members were last known to answer, this one among them. */
+  /** The last known client URLs of all members, including this one. */
   endpoints: z.array(z.string()),
 })
 
@@ -34,7 +33,7 @@ export type MemberFile = Readonly<z.output<typeof MemberFile>>
 
 const FILE = 'etcd-member.json'
 
-/** Undefined where there is none. Throws what to do where it cannot be read as one. */
+/** Undefined if the file does not exist. Throws if it is corrupt. */
 export async function readMemberFile(dataDir: string): Promise<MemberFile | undefined> {
   const file = join(dataDir, FILE)
   const text = await readFile(file, 'utf8').catch((cause: NodeJS.ErrnoException) => {
@@ -45,7 +44,7 @@ export async function readMemberFile(dataDir: string): Promise<MemberFile | unde
   try {
     return MemberFile.parse(JSON.parse(text))
   } catch (cause) {
-    throw new Error(`${file} is damaged: put it back from a backup, or remove it and ${dataDir}/etcd and join again`, {
+    throw new Error(`${file} is damaged: restore it from a backup, or remove it and ${dataDir}/etcd and join again`, {
       cause,
     })
   }
@@ -74,12 +73,12 @@ const CLIENT_PORT = 2379
 const PEER_PORT = 2380
 const ANY = new Set(['0.0.0.0', '::'])
 
-/** The host of a listen address, or where it listens on all of them, the one at which others reach this host. */
+/** The listen host or, for a wildcard, this host's external address. */
 export function advertisedHost(listenHost: string): string {
   return ANY.has(listenHost) ? (outsideAddress() ?? '127.0.0.1') : listenHost
 }
 
-/** Where a member listens, and under which addresses the others find it. */
+/** Chooses a member's listen addresses and advertised URLs. */
 export async function chooseAddresses({ client, peer, advertise }: ListenFlags): Promise<Addresses> {
   const clients = await settle(client ?? hostPort(advertise, CLIENT_PORT))
   const peers = await settle(peer ?? hostPort(advertise, PEER_PORT))
@@ -91,7 +90,7 @@ export async function chooseAddresses({ client, peer, advertise }: ListenFlags):
   }
 }
 
-/** A free port in place of 0. Throws a sentence that shows the form. */
+/** Replaces port 0 with a free port. Throws if the address is malformed. */
 async function settle(listen: string): Promise<string> {
   const { host: given, port } = hostAndPort(listen)
   // etcd binds addresses, not names.
@@ -131,9 +130,9 @@ function freePort(host: string): Promise<number> {
 /** etcd's own data, `<data-dir>/etcd`. */
 export interface DataFolder {
   readonly path: string
-  /** Whether etcd has ever begun to write here: its log is there. */
+  /** Whether etcd has created its WAL here. */
   hasData(): Promise<boolean>
-  /** Removes all of it; a crash leaves all or nothing. */
+  /** Removes the data atomically. */
   wipe(): Promise<void>
 }
 

@@ -1,14 +1,14 @@
-/** How the members follow when the installation's authority is replaced: etcd reads whom to trust when it starts, and no more. */
+/** Restarts the local etcd member during a CA rotation, because etcd reads its trusted CAs only at startup. */
 import type { Pki } from '../auth/pki.ts'
 import type { Servers } from '../authority-replacement.ts'
 import type { MemberReport } from './administration.ts'
 
 interface TrustDeps {
   readonly pki: Pki
-  /** Of this server's member. */
+  /** The local member's name. */
   readonly name: string
   readonly members: () => Promise<{ readonly members: readonly MemberReport[] }>
-  /** Starts this one's etcd anew, while the others serve. Resolves when it serves again. */
+  /** Restarts the local etcd. Resolves when it serves again. */
   readonly restart: () => Promise<void>
 }
 
@@ -22,7 +22,7 @@ export function followingMembers({ pki, name, members, restart }: TrustDeps): Se
       const { caCertificate } = pki
       if (caCertificate === trusted) return
       const away = (await voters()).filter(({ answers }) => !answers).map((each) => each.name)
-      if (away.length > 0) throw new Error(`etcd is not started anew while ${away.join(', ')} is away`)
+      if (away.length > 0) throw new Error(`cannot restart etcd while ${away.join(', ')} is unreachable`)
       await restart()
       trusted = caCertificate
     },

@@ -16,7 +16,7 @@ export interface AdmissionRequest {
   readonly subresource: string | undefined
   /** Undefined when the server itself writes. */
   readonly author: Author | undefined
-  /** Of an update: `metadata.managedFields` as stored, and as they will be if the update is a server-side apply. */
+  /** On update: `metadata.managedFields` as stored, and as they will be if the update is a server-side apply. */
   readonly managedFields?: { readonly stored: () => unknown; readonly applied: unknown }
   /** Adds a Warning header to a successful response. */
   warn(message: string): void

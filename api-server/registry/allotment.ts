@@ -1,8 +1,7 @@
 /**
- * What no two objects of a kind may have, such as the addresses of Services. Each thing that an object has is a key of its own
- * in the store, a claim, whose value is the object's key; both are written in one transaction, so no two servers ever
- * give out the same. A claim counts for as long as its holder is there and has it: what an earlier release left behind
- * when it deleted a Service is free.
+ * Allocates values that must be unique within a kind, such as Service IPs. Each value is a store key (a claim) that
+ * holds the owner's key. Claim and object are written in one transaction, so two servers never allocate the same value.
+ * A claim is valid only while its owner exists and uses it, so claims that an earlier release leaked are free.
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { ApiObject, Kind } from '../../crds/kind.ts'
@@ -14,11 +13,10 @@ import { causesIn } from './validate.ts'
 
 export interface Allotted extends Transaction {
   readonly object: ApiObject
-  /** It lacked nothing. */
+  /** True if nothing had to be allocated or claimed. */
   readonly isWhole: boolean
 }
 
-/** Of a registry, what is looked at. */
 interface Stock {
   readonly store: Pick<Store, 'get'>
   readonly feed: Feed
@@ -26,12 +24,12 @@ interface Stock {
 }
 
 const NOTHING = { compare: [], operations: [] }
-/** Each costs what another server has taken in the same instant. */
+/** An attempt fails when another server claims the same value concurrently. */
 const MAX_ATTEMPTS = 16
 
 /**
- * `wanted` with all that it is to have, and what must be written along with it. `stored` is what there is of it, whose
- * claims are written unless `isClaimed` is false. Writes nothing itself. Throws 422 where it wants what another one has.
+ * Returns `wanted` with its allocations, and the operations to commit with it; writes nothing. `stored` is the current
+ * object, whose claims exist unless `isClaimed` is false. Throws 422 if a requested value is already allocated.
  */
 export async function allot(
   registry: Stock,
@@ -59,13 +57,13 @@ export async function allot(
     if (!('taken' in change))
       return { object, isWhole: change.operations.length === 0 && isDeepStrictEqual(object, wanted), ...change }
     for (const claim of change.taken) refused.add(claim)
-    // Who has one of them may have others too, and all that are taken are to be named.
+    // // The owner of one value may hold others, and the error must list all of them.
     others = undefined
   }
   throw conflict(kind, place.name)
 }
 
-/** What must be written along with the object's removal. */
+/** The operations to commit together with the object's deletion. */
 export async function freed(registry: Stock, place: Place, object: ApiObject): Promise<Transaction> {
   const change = await changeOf(registry, place, place.kind.allotment?.claims(object) ?? [], [])
   return 'taken' in change ? NOTHING : change
@@ -81,7 +79,7 @@ async function changeOf(
   const compare: Compare[] = []
   const operations: Operation[] = []
   const taken: string[] = []
-  const look = async (claim: string, isWanted: boolean): Promise<void> => {
+  const check = async (claim: string, isWanted: boolean): Promise<void> => {
     const key = claimKey(place.kind, claim)
     const { kv } = await registry.store.get(key)
     const who = kv && Buffer.from(kv.value).toString()
@@ -93,7 +91,7 @@ async function changeOf(
     }
   }
   const [gained, lost] = [after.filter((one) => !before.includes(one)), before.filter((one) => !after.includes(one))]
-  await Promise.all([...gained.map((claim) => look(claim, true)), ...lost.map((claim) => look(claim, false))])
+  await Promise.all([...gained.map((claim) => check(claim, true)), ...lost.map((claim) => check(claim, false))])
   return taken.length > 0 ? { taken } : { compare, operations }
 }
 

@@ -1,9 +1,8 @@
-/** What an object may name: others of its namespace, and of kinds that lie in none. */
+/** Looks up the objects that an object may refer to: those in its namespace, and cluster-scoped ones. */
 import type { ApiObject, Beside, Kind } from '../../crds/kind.ts'
 import { type Entry, objectOf, type Place } from './entry.ts'
 import type { Feed, Freshness } from './feed.ts'
 
-/** Of a registry, what is looked at. */
 interface Stock {
   readonly feed: Feed
   find(place: Place): Entry | undefined
@@ -21,7 +20,9 @@ export function beside(registry: Stock, own: string | undefined): Beside {
   }
 }
 
-/** Why the object may not be made, if it may not. What it misses may have been made through another server just now. */
+/**
+ * Returns the reason to reject a create, if any. Syncs the cache first, in case another server just created a referent.
+ */
 export async function join(
   registry: Stock & { readonly fresh: Freshness },
   kind: Kind,

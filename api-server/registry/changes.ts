@@ -1,7 +1,4 @@
-/**
- * One change of one object, the watchers that it concerns, and its wire form: rendered once a format, shared by every
- * watcher that gets it.
- */
+/** Object changes and their watchers. Each watch event is rendered once per format and shared by all watchers. */
 
 import type { Kind } from '../../crds/kind.ts'
 import type { Entry, Rendered } from './entry.ts'
@@ -9,11 +6,11 @@ import { type FieldSelector, selectablePaths } from './selectors.ts'
 
 export type ChangeType = 'ADDED' | 'MODIFIED' | 'DELETED'
 
-/** Turns an entry into the bytes of an event's `object`; `name` is the key under which they are shared. */
+/** Renders an entry as the `object` of a watch event; `name` is the cache key for the result. */
 export interface Format {
   readonly name: string
   render(entry: Rendered): Buffer
-  /** For the events of a watch after its first, where they can be told in less. */
+  /** A shorter format for the events after a watch's first. */
   readonly next?: Format
 }
 
@@ -23,10 +20,10 @@ const TAIL = Buffer.from('}\n')
 
 export class Change {
   readonly version: bigint
-  /** Undefined: deleted by this change. */
+  /** Undefined if this change deleted the object. */
   readonly entry: Entry | undefined
   readonly previous: Entry | undefined
-  /** Only while they are sent: the ring keeps bytes once, not once a format. */
+  /** Cached only during delivery, so that the ring buffer does not keep a copy per format. */
   #lines: Map<string, Buffer> | undefined
 
   constructor(version: bigint, entry: Entry | undefined, previous: Entry | undefined) {
@@ -70,10 +67,10 @@ export class Change {
   }
 }
 
-/** What a watcher sees of an object that is gone: its last state under the resourceVersion of the change. */
+/** The object of a DELETED event: its last state, with the resourceVersion of the deletion. */
 function lastState({ bytes }: Entry, version: bigint): Rendered {
   const text = bytes.toString()
-  // The first match is the object's own: nothing that a client chose stands before it (see entry.ts).
+  // // The first match is the object's own, because no client-supplied field precedes it (see entry.ts).
   return { version, bytes: Buffer.from(text.replace(/"resourceVersion":"\d+"/, `"resourceVersion":"${version}"`)) }
 }
 
@@ -82,9 +79,9 @@ export function eventLine(type: ChangeType, entry: Rendered, format: Format): Bu
 }
 
 interface Watcher {
-  /** Gets every change that may concern it; filters by itself. Must not throw. */
+  /** Receives every change that may match, and applies its own filter. Must not throw. */
   deliver(change: Change): void
-  /** There will be no change any more: the kind is not served any longer, or not in this form. */
+  /** Called when no more changes will follow, because the kind was removed or redefined. */
   end?(): void
 }
 
@@ -104,13 +101,12 @@ export class WatcherIndex {
     return count
   }
 
-  /** Ends every watcher that can be ended. */
   end(): void {
     const selecting = [...this.#byField.values()].flatMap((values) => [...values.values()])
     for (const watchers of [this.#everything, ...selecting]) for (const watcher of [...watchers]) watcher.end?.()
   }
 
-  /** Registers a watcher; the result takes it out again. */
+  /** Returns a function that unregisters the watcher. */
   add(watcher: Watcher, fields: FieldSelector | undefined): () => void {
     const fixed = fields?.find((field) => field.equal)
     const at = fixed === undefined ? -1 : this.#paths.indexOf(fixed.path)

@@ -1,4 +1,4 @@
-/** What deleting an object takes: whether it may go, whether something holds it, what it says while it goes. */
+/** Deletion rules: preconditions, finalizers, grace periods and deletion timestamps. */
 import type { ApiObject, Kind, Metadata } from '../../crds/kind.ts'
 import { type Entry, objectOf } from './entry.ts'
 import { conflict } from './errors.ts'
@@ -9,42 +9,42 @@ export interface Preconditions {
   readonly resourceVersion?: string
 }
 
-/** What becomes of an object's dependents: deleted after it, deleted before it, or left without it. */
+/** Whether dependents are deleted after the object, deleted before it, or orphaned. */
 export type Propagation = 'Background' | 'Foreground' | 'Orphan'
 
-/** Held until the garbage collector has deleted every dependent that says so (blockOwnerDeletion). */
+/** Blocks removal until the garbage collector has deleted every dependent with blockOwnerDeletion. */
 export const FOREGROUND = 'foregroundDeletion'
-/** Held until the garbage collector has taken the references to the object out of its dependents. */
+/** Blocks removal until the garbage collector has removed the owner references from the dependents. */
 export const ORPHAN = 'orphan'
 
 export function hasFinalizers(object: ApiObject): boolean {
   return (object.metadata.finalizers?.length ?? 0) > 0 || hasContentFinalizers(object)
 }
 
-/** Only a Namespace has finalizers of a second sort. */
+/** Only a Namespace also has `spec.finalizers`. */
 function hasContentFinalizers({ apiVersion, kind, spec }: ApiObject): boolean {
   if (kind !== 'Namespace' || apiVersion !== 'v1') return false
   return ((spec as { finalizers?: string[] } | undefined)?.finalizers?.length ?? 0) > 0
 }
 
-/** Whether nothing holds a deleted object any more: no finalizer, and nobody who was given time to end it. */
+/** Whether a terminating object has no finalizers and no grace period left. */
 export function isFinished(object: ApiObject): boolean {
   const { deletionTimestamp, deletionGracePeriodSeconds = 0 } = object.metadata
   return deletionTimestamp !== undefined && deletionGracePeriodSeconds === 0 && !hasFinalizers(object)
 }
 
-/** How long the object may take to end; what is going already gets less time only where somebody asks for that. */
+/** The grace period in seconds. That of a terminating object is shortened only on request. */
 export function graceOf(kind: Kind, object: ApiObject, asked: number | undefined): number {
   const { deletionTimestamp, deletionGracePeriodSeconds = 0 } = object.metadata
   const seconds = kind.graceSeconds?.(object, asked) ?? 0
   if (deletionTimestamp === undefined) return seconds
-  // At 0 nobody is left to wait for, whatever was asked for: an unbound pod, an ended one.
+  // // Unbound and finished pods get 0 regardless of the request, because there is nothing to wait for.
   return asked === undefined && seconds > 0 ? deletionGracePeriodSeconds : Math.min(seconds, deletionGracePeriodSeconds)
 }
 
 /**
- * The finalizers that a deletion leaves: those of the garbage collector as `propagation` says, where it says anything.
- * A later deletion may change its mind as long as the object is there. Events have no dependents that anybody follows.
+ * The finalizers after a delete request. `propagation`, if set, selects the garbage collector's finalizer and overrides
+ * that of an earlier request. Events are exempt, because their dependents are not tracked.
  */
 export function finalizersFor(kind: Kind, object: ApiObject, propagation: Propagation | undefined): readonly string[] {
   const before = object.metadata.finalizers ?? []
@@ -60,14 +60,14 @@ const ADDED: ReadonlyMap<Propagation, readonly string[]> = new Map([
   ['Orphan', [ORPHAN]],
 ])
 
-/** How a deletion was asked for, settled: see `graceOf` and `finalizersFor`. */
+/** The resolved options of a delete request: see `graceOf` and `finalizersFor`. */
 export interface Deletion {
   readonly graceSeconds: number
   readonly finalizers: readonly string[]
   readonly now: Date
 }
 
-/** The object as it says that it goes; undefined where it says so already. */
+/** The object marked as terminating; undefined if that changes nothing. */
 export function deleting(kind: Kind, object: ApiObject, deletion: Deletion): ApiObject | undefined {
   const { finalizers: before = [], ...metadata } = object.metadata
   const sameFinalizers =
@@ -79,7 +79,7 @@ export function deleting(kind: Kind, object: ApiObject, deletion: Deletion): Api
   return { ...object, metadata: next, ...(times && terminating(kind, object)) }
 }
 
-/** Undefined where the object goes already, and no sooner for this. */
+/** Undefined if the object is already terminating and its deadline does not move forward. */
 function deletionTimes(metadata: Metadata, { graceSeconds, now }: Deletion): Partial<Metadata> | undefined {
   const { deletionTimestamp, deletionGracePeriodSeconds: before = 0, generation } = metadata
   if (deletionTimestamp !== undefined && before <= graceSeconds) return undefined
@@ -91,7 +91,7 @@ function deletionTimes(metadata: Metadata, { graceSeconds, now }: Deletion): Par
   }
 }
 
-/** Parsed once a version: namespaces and definitions are asked about with every write that they concern. */
+/** Cached per entry, because every write checks its namespace and its CRD. */
 const known = new WeakMap<Entry, boolean>()
 
 export function isDeleting(entry: Entry): boolean {
@@ -103,14 +103,14 @@ export function isDeleting(entry: Entry): boolean {
   return answer
 }
 
-/** Only a Namespace says in its status that it is going. */
+/** Only a Namespace reports termination in its status. */
 function terminating(kind: Kind, object: ApiObject): Record<string, unknown> {
   return kind.kind === 'Namespace' && kind.group === ''
     ? { status: { ...(object.status as object | undefined), phase: 'Terminating' } }
     : {}
 }
 
-/** Throws 409 where the object is not the one that was meant; as in Kubernetes it names the kind, not the resource. */
+/** Throws 409 if a precondition fails. As in Kubernetes, the message names the kind, not the resource. */
 export function checkPreconditions(kind: Kind, object: ApiObject, preconditions: Preconditions | undefined): void {
   const { name, uid, resourceVersion } = object.metadata
   const differs = (what: string, asked: string, is: string | undefined, perhaps: string) =>
@@ -127,7 +127,7 @@ export function checkPreconditions(kind: Kind, object: ApiObject, preconditions:
     throw differs('ResourceVersion', preconditions.resourceVersion, resourceVersion, 'modified')
 }
 
-/** Kubernetes deletes these two in code of their own, with words of their own. */
+/** Kubernetes has separate deletion code, with different messages, for Namespaces and CRDs. */
 function hasOwnDeletion({ kind, group }: Kind): boolean {
   return (kind === 'Namespace' && group === '') || group === 'apiextensions.k8s.io'
 }

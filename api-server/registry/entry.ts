@@ -1,9 +1,9 @@
 /**
- * An object as bytes: how it lies in the store, what the watch cache keeps of it, how it leaves. The resourceVersion of
- * an object is the revision of the write that put it there, which is known only after the write: so it is not stored,
- * but spliced into the stored bytes at a place that is the same for every object of a kind. One copy of bytes an object
- * then serves every reader. managedFields stand right behind that place: often larger than all the rest, and asked for
- * by almost nobody, they can be left out before the rest is parsed.
+ * The serialized form of objects in the store, the watch cache and responses.
+ *
+ * An object's resourceVersion is the revision of its last write, which is known only after the commit. It is therefore
+ * not stored, but spliced in at a fixed offset, and all readers share the resulting buffer. managedFields follow it
+ * directly: they are large and rarely needed, so they can be cut out before parsing.
  */
 
 import type { ApiObject, Kind } from '../../crds/kind.ts'
@@ -11,7 +11,7 @@ import { parseJson, toJson } from '../../lib/json.ts'
 import { jsonPath } from './json-path.ts'
 import { type FieldSelector, type LabelSelector, matchesLabels, selectablePaths } from './selectors.ts'
 
-/** Where an object lies; `namespace` is undefined exactly for cluster-scoped kinds. */
+/** Identifies an object; `namespace` is undefined exactly for cluster-scoped kinds. */
 export interface Place {
   readonly kind: Kind
   readonly namespace: string | undefined
@@ -30,7 +30,7 @@ export interface Entry extends Rendered, Selectable {
   readonly key: string
   readonly name: string
   readonly namespace: string | undefined
-  /** The apiVersion that it lies in the store in, where showing it in another one would need a webhook. */
+  /** The stored apiVersion, set if serving the object in another version would need a conversion webhook. */
   readonly storedAs?: string | undefined
 }
 
@@ -40,7 +40,7 @@ interface Selectable {
   readonly fields: readonly string[]
 }
 
-/** The object, but for its managedFields, which are asked for apart. */
+/** Parses the object without its managedFields. */
 export function objectOf(entry: Pick<Rendered, 'bytes'>): ApiObject {
   return parseJson(textWithoutManagedFields(entry.bytes)) as ApiObject
 }
@@ -56,8 +56,8 @@ export function managedAsIn(entry: Entry, object: ApiObject): ApiObject {
 }
 
 /**
- * The object with its managedFields, which are parsed only if somebody looks at them: hardly any change does. Until
- * then they are hidden from whoever copies the metadata.
+ * Parses the object, and its managedFields only on access, which few updates need. Until then the property is not
+ * enumerable, so copies of the metadata omit it.
  */
 export function changeableObjectOf(entry: Entry): ApiObject {
   const object = objectOf(entry)
@@ -92,7 +92,7 @@ export function entryMaker(kind: Kind): EntryMaker {
   return (key, bytes, version, storedAs) => new CachedEntry(key, bytes, version, storedAs, select)
 }
 
-/** Most objects are never selected by anything: labels and fields are read when somebody asks for them. */
+/** Parses labels and fields lazily, because most objects are never matched against a selector. */
 class CachedEntry implements Entry {
   readonly key: string
   readonly bytes: Buffer
@@ -174,7 +174,7 @@ export function storeKey(kind: Kind, namespace: string | undefined, name: string
   return `${kindPrefix(kind)}${namespace ?? '-'}/${name}`
 }
 
-/** Where the kind's objects are stored; a view has none of its own. */
+/** The key prefix of a kind's objects. A view uses that of its underlying kind. */
 export function kindPrefix(kind: Pick<Kind, 'group' | 'plural' | 'view'>): string {
   const { group, plural } = kind.view?.of ?? kind
   return `${OBJECTS}${group === '' ? 'core' : group}/${plural}/`
@@ -191,7 +191,7 @@ const METADATA = '"metadata":{'
 interface Encoding {
   /** Bytes to store: no resourceVersion, metadata first. */
   encode(object: ApiObject): Buffer
-  /** Bytes to serve: the stored ones with the resourceVersion, where there is one yet, in place. */
+  /** Bytes to serve: the stored bytes with the resourceVersion, if any, spliced in. */
   render(stored: Uint8Array, version: bigint | undefined): Buffer
 }
 
@@ -217,7 +217,7 @@ export function storedVersion(stored: Uint8Array): string | undefined {
   return /^\{"apiVersion":"([^"]+)"/.exec(head)?.[1]
 }
 
-/** Objects of a users' own kind may be stored in another version than the one they are shown in, of another length. */
+/** The length varies, because a custom resource may be stored in a different version than it is served in. */
 function headLength(stored: Uint8Array): number {
   return Buffer.from(stored.buffer, stored.byteOffset, stored.byteLength).indexOf(METADATA) + METADATA.length
 }
@@ -232,10 +232,10 @@ function encodeRest(object: ApiObject): string {
 const VERSION = Buffer.from('"resourceVersion":"')
 const QUOTE = 0x22
 const MANAGED = '"managedFields":[{'
-/** No entry holds a list, and what its strings hold is escaped: where this comes first, the list has ended. */
+/** The first occurrence ends the list, because entries contain no arrays and their strings are escaped. */
 const END = Buffer.from('}],"name":')
 
-/** Where in rendered bytes the list of managedFields begins and ends, its name and a comma behind it included. */
+/** The byte range of managedFields in a rendered object, including the key and the trailing comma. */
 function managedPart(bytes: Buffer): readonly [from: number, to: number] | undefined {
   const version = bytes.indexOf(VERSION)
   const from = bytes.indexOf(QUOTE, version + VERSION.length) + 2

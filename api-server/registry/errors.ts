@@ -1,4 +1,4 @@
-/** Every refusal the API gives, as the Kubernetes `Status` that clients know how to print. */
+/** API errors, as Kubernetes `Status` objects. */
 
 import { type Kind, qualifiedResource } from '../../crds/kind.ts'
 import { toJson } from '../../lib/json.ts'
@@ -30,7 +30,7 @@ export interface Status {
   readonly code?: number
 }
 
-/** Thrown anywhere below http; its status goes to the client as it is. */
+/** An error whose status is sent to the client unchanged. */
 export class StatusError extends Error {
   readonly status: Status & { readonly code: number }
   constructor(code: number, reason: string, message: string, details?: StatusDetails, continueToken?: string) {
@@ -49,7 +49,7 @@ export class StatusError extends Error {
   }
 }
 
-/** For `catch`: passes over refusals with these codes, 404 or 409 where another server may have been faster. */
+/** Returns a `catch` handler that ignores these status codes, typically 404 or 409 after a race with another server. */
 export function ignoreStatus(...codes: readonly number[]): (error: unknown) => void {
   return (error) => {
     if (!(error instanceof StatusError && codes.includes(error.status.code))) throw error
@@ -66,7 +66,7 @@ const resourceDetails = (kind: Named, name?: string): StatusDetails => ({
 
 export const badRequest = (message: string): StatusError => new StatusError(400, 'BadRequest', message)
 
-/** A 400 for what does not fit into the type it is read into. What comes of a patch is answered with `asPatched` instead. */
+/** A 400 for a body that cannot be decoded into its type. For the result of a patch, use `asPatched`. */
 export class DecodeError extends StatusError {
   readonly why: string
   constructor(message: string, why = message) {
@@ -130,7 +130,7 @@ export const unsupportedMediaType = (accepted: readonly string[]): StatusError =
     `the body of the request was in an unknown format - accepted media types include: ${accepted.join(', ')}`,
   )
 
-/** A body of 3 MiB can hold a million mistakes; who made them is told of the first. */
+/** A 3 MiB body can contain a million errors; only the first are reported. */
 const MAX_CAUSES = 50
 
 export const invalid = (kind: Kind, name: string, all: readonly Cause[]): StatusError => {
@@ -145,7 +145,7 @@ export const invalid = (kind: Kind, name: string, all: readonly Cause[]): Status
 
 const MAX_SHOWN_LENGTH = 200
 
-/** A value as an error message shows it: JSON, cut where it gets long. */
+/** Formats a value for an error message, as truncated JSON. */
 export function shown(value: unknown): string {
   const text = typeof value === 'string' ? JSON.stringify(value.slice(0, MAX_SHOWN_LENGTH + 1)) : toJson(value)
   const whole = text ?? 'null'
@@ -168,7 +168,7 @@ export const unsupportedValue = (field: string, value: unknown, supported: reado
 export const invalidRequest = (message: string, causes: readonly Cause[] = []): StatusError =>
   new StatusError(422, 'Invalid', message, causes.length > 0 ? { causes } : {})
 
-/** A 422 about what accompanies a request: `DeleteOptions` of `meta.k8s.io`, a review. */
+/** A 422 for request options or a review, such as `DeleteOptions` of `meta.k8s.io`. */
 export const invalidPart = (group: string, kind: string, causes: readonly Cause[]): StatusError => {
   const list = causes.map(({ field, message }) => `${field}: ${message}`)
   const text = list.length > 1 ? `[${list.join(', ')}]` : (list[0] ?? '')
@@ -198,13 +198,13 @@ export const tooManyRequests = (): StatusError =>
 export const unavailable = (message: string): StatusError =>
   new StatusError(503, 'ServiceUnavailable', message, { retryAfterSeconds: 1 })
 
-/** It may have been done: without `retryAfterSeconds` clients do not make it again by themselves. */
+/** The write may have been committed. `retryAfterSeconds` is omitted so that clients do not retry automatically. */
 export const unknownOutcome = (message: string): StatusError => new StatusError(504, 'Timeout', message, {})
 
 export const internal = (): StatusError =>
   new StatusError(500, 'InternalError', 'Internal error occurred; the server log has the details')
 
-/** Undefined for everything that is not the store's word. */
+/** Maps a store error to its status; undefined for other errors. */
 export function storeRefusal(error: unknown): StatusError | undefined {
   if (error instanceof UnknownOutcomeError) return unknownOutcome(`the store did not answer in time: ${error.message}`)
   if (error instanceof UnavailableError) return unavailable(`the store does not take writes now: ${error.message}`)

@@ -1,10 +1,6 @@
 /**
- * One store watch below `/r/` feeds the caches of all kinds in revision order. A writer waits here until the feed has
- * seen its own write, so that whoever was told of a success reads it.
- *
- *     store.watch ──batches──► feed ──put/remove──► KindCache ──Change──► watchers
- *
- * Users' own kinds come and go while it runs (`follow`).
+ * A single store watch on `/r/` updates the caches of all kinds in revision order. Writers wait until the feed has
+ * applied their write, which gives read-after-write consistency. `follow` adds and removes custom kinds at run time.
  */
 import { setTimeout as delay, setImmediate as nextTurn } from 'node:timers/promises'
 import type { Logger } from 'pino'
@@ -39,12 +35,12 @@ export class Feed {
   readonly #log: Logger
   readonly kinds: ServedKinds
   readonly #caches = new Map<string, KindCache>()
-  /** By where the objects are stored: a kind, its versions and its views see the same ones. */
+  /** By storage prefix, which a kind shares with its other versions and its views. */
   readonly #readers = new Map<string, KindCache[]>()
   readonly #loading = new Set<LoadingCache>()
   #revision: Revision = 0n
   readonly #waiting = new Set<Waiter>()
-  /** Why the caches will never change again. */
+  /** Set once the feed has stopped. */
   #ended: Error | undefined
 
   constructor(store: Store, kinds: readonly Kind[], log: Logger) {
@@ -73,17 +69,14 @@ export class Feed {
     return this.#revision
   }
 
-  /** Throws 404 for a users' own kind that has gone meanwhile. */
+  /** Throws 404 for a custom kind that has been removed. */
   cache(kind: Pick<Kind, 'key'>): KindCache {
     const cache = this.#caches.get(kind.key)
     if (cache === undefined) throw noSuchPath()
     return cache
   }
 
-  /**
-   * One cache for each place where objects are stored, however many versions and views of them are served: that of the
-   * version they are stored in, if it is served.
-   */
+  /** One cache per storage prefix, preferring that of the storage version if it is served. */
   get collections(): Iterable<KindCache> {
     const isStored = ({ kind }: KindCache) => Number(kind.apiVersion === kind.storedAs)
     const own = [...this.#caches.values()]
@@ -93,9 +86,8 @@ export class Feed {
   }
 
   /**
-   * Makes `custom` the users' own kinds that are followed and served. One that has changed takes over the watchers of the
-   * one before; those of a kind that is gone are ended. Rejects, with everything as it was, when a kind cannot be loaded.
-   * To be called again only when it has settled.
+   * Sets the custom kinds to cache and serve. A redefined kind keeps its watchers; those of a removed kind are closed.
+   * Rejects without changing anything if a kind cannot be loaded. Must not be called concurrently.
    */
   async follow(custom: readonly Kind[]): Promise<void> {
     const added = custom
@@ -114,7 +106,7 @@ export class Feed {
     }
   }
 
-  /** In one synchronous stretch, so that no change falls between the old and the new. */
+  /** Synchronous, so that no change is lost between the old and the new cache. */
   #replaceCaches(added: readonly LoadingCache[], wanted: ReadonlySet<string>): void {
     for (const cache of added.map((loading) => loading.finish())) {
       const before = this.#caches.get(cache.kind.key)
@@ -142,12 +134,12 @@ export class Feed {
     this.#advance(at)
   }
 
-  /** Follows the store until `signal` aborts. Whoever waits when it ends, for whatever reason, gets UnavailableError. */
+  /** Watches the store until `signal` aborts. Pending waiters get UnavailableError when it stops for any reason. */
   async run(signal: AbortSignal): Promise<void> {
     try {
       while (!signal.aborted) await this.#follow(signal)
     } finally {
-      this.#ended = new UnavailableError('the server no longer follows the store')
+      this.#ended = new UnavailableError('the server has stopped watching the store')
       for (const { reject } of this.#waiting) reject(this.#ended)
       this.#waiting.clear()
     }
@@ -165,7 +157,7 @@ export class Feed {
     }
   }
 
-  /** A store that does not answer now may do so later; meanwhile what is served stays as it was. */
+  /** The caches keep serving their last state while the store is unavailable. */
   async #reloadWithRetries(signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
       try {
@@ -173,16 +165,13 @@ export class Feed {
         return
       } catch (error) {
         if (error instanceof ReplacedError) throw error
-        this.#log.warn({ err: error }, 'what the feed missed cannot be loaded now, will retry')
+        this.#log.warn({ err: error }, 'failed to reload the watch cache, will retry')
         await delay(RETRY_MS, undefined, { signal }).catch(() => undefined)
       }
     }
   }
 
-  /**
-   * The changes that were missed are gone from the store's history, too: everything is loaded anew, beside what is served
-   * meanwhile, and takes its place in one synchronous stretch.
-   */
+  /** Reloads all kinds after the missed changes were compacted, then swaps the new state in synchronously. */
   async #reload(): Promise<void> {
     const missedAfter = this.#revision
     const at = await this.#store.readRevision()
@@ -195,7 +184,7 @@ export class Feed {
     for (const loading of this.#loading) loading.invalidate()
     for (const [cache, loading] of loaded) cache.renew(loading.finish(), at)
     this.#advance(at)
-    this.#log.warn({ missedAfter, revision: at }, 'the feed missed more than the history holds and has loaded all anew')
+    this.#log.warn({ missedAfter, revision: at }, 'reloaded the watch cache after a compaction')
   }
 
   /** Resolves once the caches reflect `revision`; rejects with UnavailableError when they never will. */
@@ -253,9 +242,9 @@ export class Feed {
 }
 
 const LIST_PAGE = 5_000
-/** So many objects are loaded before others get their turn. */
+/** Objects to load before yielding to the event loop. */
 const LOAD_TOGETHER = 128
-/** So many changes during one load mean that it will never end; it is given up and begun again. */
+/** A load that falls this many changes behind is abandoned and restarted. */
 const MAX_CHANGES = 100_000
 
 class LoadingCache {
@@ -269,18 +258,18 @@ class LoadingCache {
     this.#prefix = kindPrefix(kind)
   }
 
-  /** What the feed applies meanwhile, whatever it is about. */
+  /** Buffers the changes that the feed applies during the load. */
   note(batch: readonly Event[]): void {
     for (const event of batch)
       if (event.kv.key.startsWith(this.#prefix) && this.#changes.length <= MAX_CHANGES) this.#changes.push(event)
   }
 
-  /** Changes are lost that nobody can note any more: what was loaded is good for nothing. */
+  /** Discards the load, because changes were missed. */
   invalidate(): void {
     this.#isInvalid = true
   }
 
-  /** Must be noted every change after `at`. */
+  /** Every change after `at` must be passed to `note`. */
   async load(store: Store, at: Revision): Promise<void> {
     for await (const { items } of pages(store, prefixRange(this.#prefix), at))
       for (const [index, { key, value, modified }] of items.entries()) {
@@ -290,9 +279,9 @@ class LoadingCache {
     this.cache.reset(at)
   }
 
-  /** Brings the cache to where the feed is; from now on the cache itself is told. */
+  /** Replays the buffered changes. From then on the feed must update the cache directly. */
   finish(): KindCache {
-    if (this.#isInvalid) throw new Error(`the history that ${this.#prefix} was loaded with is gone`)
+    if (this.#isInvalid) throw new Error(`the store history was compacted while ${this.#prefix} was loading`)
     if (this.#changes.length > MAX_CHANGES) throw new Error(`${this.#prefix} changes faster than it can be loaded`)
     for (const { type, kv } of this.#changes.splice(0)) {
       const key = kv.key.slice(this.#prefix.length)
@@ -303,7 +292,7 @@ class LoadingCache {
   }
 }
 
-/** All of a range as of one revision: `at`, or the newest when the first page is read. */
+/** Lists a range at one revision: `at`, or the latest when the first page is read. */
 async function* pages(
   store: Store,
   { start, end }: Range,
@@ -324,7 +313,7 @@ async function* pages(
 export class Freshness {
   readonly #store: Pick<Store, 'readRevision'>
   readonly #feed: Pick<Feed, 'revision'>
-  /** The feed has had all up to here, which may be writes that it does not look at. */
+  /** The feed has processed all revisions up to this one, including writes outside its prefix. */
   #passed: Revision = 0n
 
   constructor(store: Pick<Store, 'readRevision'>, feed: Pick<Feed, 'revision'>) {
@@ -332,16 +321,16 @@ export class Freshness {
     this.#feed = feed
   }
 
-  /** One round trip to etcd, shared by all who wait; nothing where this process owns the store. */
+  /** Costs one etcd round trip, shared by concurrent callers, and nothing with the embedded store. */
   async ensure(): Promise<void> {
     const revision = await this.#store.readRevision()
     if (revision <= this.#feed.revision || revision <= this.#passed) return
-    // The store has handed it out: the feed, which never waits for anything else, takes it within this turn.
+    // // The store has already emitted the revision, and the feed consumes it within this event loop iteration.
     await nextTurn()
     this.#passed = revision
   }
 
-  /** What `attempt` gives; where it says "not found" or "conflict" of a cache that was behind, it is made once more. */
+  /** Retries `attempt` once if it failed with 404 or 409 because the cache was stale. */
   async retryIfBehind<T>(attempt: () => Promise<T>): Promise<T> {
     const before = this.#feed.revision
     try {

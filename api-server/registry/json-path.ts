@@ -1,6 +1,6 @@
 /**
- * The part of kubectl's JSONPath that printer columns use: `.a.b[0].c`, `.a[?(@.type=="Ready")].status`, `.a[*].b`. Of
- * several values that a path leads to, the first counts, as in Kubernetes' own columns.
+ * The subset of kubectl's JSONPath that printer columns use: `.a.b[0].c`, `.a[?(@.type=="Ready")].status`, `.a[*].b`.
+ * As in Kubernetes' columns, the first of several matches is used.
  */
 import { numberOf } from '../../lib/json.ts'
 
@@ -16,7 +16,7 @@ const STEP = new RegExp(
   'y',
 )
 
-/** Compiles a path once; the result finds its value in any object, or undefined. Throws on what it does not understand. */
+/** Returns a function that reads the path's value, or undefined, from an object. Throws on unsupported syntax. */
 export function jsonPath(path: string): (object: unknown) => unknown {
   const steps = parse(path)
   return (object) => find(object, steps, 0)

@@ -1,13 +1,10 @@
-/**
- * What JSON.parse does not tell: fields that appear twice, and nesting so deep that recursive code would fall over.
- * One pass over the text, no objects made.
- */
+/** Detects duplicate fields and excessive nesting, which JSON.parse does not report, in one pass over the text. */
 import { endOfString } from '../../lib/json.ts'
 
 export const MAX_DEPTH = 128
 /** managedFields mirror an object's structure five levels further down. */
 export const MANAGED_FIELDS_DEPTH = 8
-/** Each could be a mistake that is told by name; no object that means something has so many. */
+/** Bounds validation work, because every value may produce an error. Real objects are far smaller. */
 export const MAX_VALUES = 50_000
 
 export interface Scan {
@@ -31,7 +28,7 @@ const CLOSE_OBJECT = 0x7d
 const OPEN_LIST = 0x5b
 const CLOSE_LIST = 0x5d
 
-/** Of what is no JSON it says something, or throws a SyntaxError; JSON.parse is still to be asked. */
+/** Does not validate the JSON: for malformed text the result is arbitrary, or a SyntaxError is thrown. */
 export function scanJson(text: string, maxValues = MAX_VALUES, maxDepth = MAX_DEPTH): Scan {
   const scanner = new Scanner(text, maxValues, maxDepth)
   for (let at = 0; at < text.length && !scanner.tooDeep && !scanner.tooMany; at++) {
@@ -73,7 +70,7 @@ class Scanner implements Scan {
     this.#maxDepth = maxDepth
   }
 
-  /** Where the string that begins at `start` ends. */
+  /** Returns the end offset of the string that begins at `start`. */
   string(start: number): number {
     const end = endOfString(this.#text, start)
     if (this.#expectsKey && this.#top) noteKey(this.#top, keyOf(this.#text, start, end), this.#stack, this.duplicates)

@@ -1,8 +1,8 @@
-/** One after another, for those who want the same: who comes second would lose the race and begin again. */
+/** Serializes work per key, so that concurrent writers of one object do not conflict and retry. */
 export class KeyedQueue {
   readonly #last = new Map<string, Promise<unknown>>()
 
-  /** Runs `work` at once when nobody else works on `key`, else when all who came before have done. */
+  /** Runs `work` immediately if `key` is idle, otherwise after all earlier work has settled. */
   take<T>(key: string, work: () => Promise<T>): Promise<T> {
     const before = this.#last.get(key)
     const mine = before === undefined ? work() : before.then(work, work)

@@ -42,8 +42,8 @@ export class KindCache {
   }
 
   /**
-   * This cache takes the place of `before`, with the same objects under a new definition. Whoever watched goes on here;
-   * where other fields can be selected by they cannot, and are ended: they watch again from where they are.
+   * Takes over the watchers of `before` after a CRD change. If the selectable fields differ, the watches are closed
+   * instead, and clients resume from their last resourceVersion.
    */
   succeeding(before: KindCache): this {
     if (isDeepStrictEqual(selectablePaths(before.kind), selectablePaths(this.kind))) this.#watchers = before.#watchers
@@ -59,9 +59,8 @@ export class KindCache {
   }
 
   /**
-   * Takes over what `fresh` holds, the state at `version`, where the changes in between are lost. Clients' watches are
-   * ended, since nobody could tell them what they missed: they list anew. The server's own parts, which only look at what
-   * there is now, are told of each object that is other than it was.
+   * Adopts the state of `fresh` at `version` after changes were missed. Client watches are closed, so that clients
+   * relist. In-process watchers are level-triggered and get one change per object that differs.
    */
   renew(fresh: KindCache, version: bigint): void {
     this.#watchers.end()
@@ -93,9 +92,7 @@ export class KindCache {
     return this.#makeEntry(key, structure ? this.#asStructured(structure, bytes, version) : bytes, version)
   }
 
-  /**
-   * The object as its definition has it by now: what it no longer knows is left out, defaults that came later are there.
-   */
+  /** Prunes and defaults the object according to the current CRD schema. */
   #asStructured(structure: Structure, bytes: Buffer, version: bigint): Buffer {
     const text = textWithoutManagedFields(bytes)
     const object = parseJson(text) as ApiObject
@@ -139,7 +136,7 @@ export class KindCache {
     this.#watchers.deliver(change)
   }
 
-  /** Drops the older half at once, so that trimming costs nothing an event. */
+  /** Drops the older half at once, so that the amortized cost per event is constant. */
   #trim(): void {
     const dropped = this.#ring.splice(0, this.#ring.length >> 1)
     for (const change of dropped) this.#ringBytes -= change.sizeBytes
@@ -147,7 +144,9 @@ export class KindCache {
   }
 }
 
-/** What a view makes of another kind's bytes: once a change, however many read it. Who manages them is told there. */
+/**
+ * Projects the underlying kind's bytes into a view, once per change. managedFields appear only on the underlying kind.
+ */
 export function projectBytes(view: View, bytes: Buffer): Buffer {
   return Buffer.from(toJson(view.project(parseJson(textWithoutManagedFields(bytes)) as ApiObject)))
 }
@@ -166,7 +165,7 @@ export class SortedEntries {
     return this.#byKey.get(key)
   }
 
-  /** Returns what it takes the place of. */
+  /** Returns the replaced entry. */
   set(entry: Entry): Entry | undefined {
     const previous = this.#byKey.get(entry.key)
     this.#byKey.set(entry.key, entry)
@@ -226,7 +225,7 @@ function positionIn(leaf: readonly Entry[], key: string): number {
 }
 
 interface Changes {
-  /** What has changed until now is about to be looked at. */
+  /** Marks all changes so far as handled. */
   seen(): void
   /** Resolves when something has changed since `seen`, when `signal` aborts, or after `withinMs` if given. */
   next(withinMs?: number): Promise<void>

@@ -1,4 +1,4 @@
-/** Lists: from the cache, page by page, every page as of the first one's resourceVersion. */
+/** Paginated lists. Every page reflects the resourceVersion of the first. */
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import type { Kind } from '../../crds/kind.ts'
 import { CompactedError, prefixRange } from '../store/store.ts'
@@ -17,14 +17,14 @@ export interface ListOptions extends Filter {
 
 export interface List {
   readonly version: bigint
-  /** A snapshot: writes that come while it is sent do not show in it. */
+  /** A snapshot: later writes do not affect it. */
   readonly entries: readonly Entry[]
   readonly continueToken?: string
   readonly remaining?: number
 }
 
 const FUTURE_WAIT_MS = 3_000
-/** Small enough that others' turns come soon: parsing is most of the work, and a page is one turn. */
+/** Each page is parsed synchronously, so it must be small enough not to block the event loop. */
 const STORE_PAGE = 200
 
 interface Token {
@@ -66,7 +66,7 @@ function take(entries: Iterable<Entry>, filter: Query['filter'], wanted: number)
   return taken
 }
 
-/** The state at an older version, read from the store's history page by page; others get their turn in between. */
+/** Reads the state at an older version from the store, yielding to the event loop between pages. */
 async function past(
   { store, feed }: Registry,
   kind: Kind,
@@ -97,13 +97,13 @@ function refuseCompacted(error: unknown): never {
   )
 }
 
-/** Cuts what was taken, which is one entry more than the limit if there is more. */
+/** `taken` has one entry more than the limit if another page follows. */
 function page(taken: readonly Entry[], version: bigint, options: ListOptions, cache?: KindCache): List {
   const { limit, continueToken, namespace, labels, fields } = options
   const next = limit ? taken[limit] : undefined
   if (next === undefined) return { version, entries: taken }
   const entries = taken.slice(0, limit)
-  // How many follow is known only where nothing was left out, and not counted for later pages.
+  // // The remaining count is reported only for the first page of an unfiltered list.
   const countable = cache && !labels?.length && !fields?.length && !namespace && !continueToken
   return {
     version,
@@ -117,7 +117,7 @@ function namespacePrefix({ namespace }: Filter): string {
   return namespace === undefined ? '' : `${namespace}/`
 }
 
-/** A version from another server of the same store may be a moment ahead of this one. */
+/** A resourceVersion from another API server may be slightly ahead of this server's cache. */
 export async function waitUntil({ feed }: Registry, version: bigint): Promise<void> {
   if (!(await feed.reachedWithin(version, FUTURE_WAIT_MS))) throw tooLargeVersion(version, feed.revision)
 }
@@ -133,7 +133,7 @@ function decodeToken(text: string): Token {
     if (v === 'flotilla.dev/v1' && typeof rv === 'string' && /^\d{1,19}$/.test(rv) && typeof start === 'string')
       return token
   } catch {
-    // Falls through: whatever is wrong with a token, its owner can only start over.
+    // // All malformed tokens get the same error below.
   }
   throw badToken()
 }

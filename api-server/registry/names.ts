@@ -1,4 +1,6 @@
-/** Rules for names, labels and annotations that hold for every kind (Kubernetes' own wording where users know it). */
+/**
+ * Validation of names, labels, annotations, owner references and finalizers for all kinds, with Kubernetes' messages.
+ */
 import { checkLabelValue, checkQualifiedName, checkSubdomain } from '../../crds/core/names.ts'
 import type { Kind, Metadata, OwnerReference } from '../../crds/kind.ts'
 import { type Cause, invalidValue } from './errors.ts'
@@ -8,7 +10,7 @@ export { checkLabelValue, checkQualifiedName, checkSubdomain }
 const MAX_NAME_LENGTH = 253
 const MAX_ANNOTATIONS_BYTES = 256 * 1024
 
-/** Whether a decoded path segment may name anything at all; keeps `..`, `%00` and double encoding out of the keys. */
+/** Validates a decoded path segment. Keeps `..`, `%00` and double encoding out of store keys. */
 export function checkPathSegment(name: string): string | undefined {
   if (name === '.' || name === '..') return `may not be '${name}'`
   if (name.includes('/')) return "may not contain '/'"
@@ -30,7 +32,7 @@ export function checkMetadata(kind: Kind, metadata: Metadata, previous?: Metadat
   ]
 }
 
-/** Of our own kinds some names must end in a way that no beginning has. */
+/** Skips Flotilla's kinds, some of which require a name suffix that a prefix cannot have. */
 function checkPrefix(kind: Kind, { generateName }: Metadata): Cause[] {
   if (!generateName || !(kind.builtIn || kind.structure)) return []
   const wrong = (kind.checkName ?? checkSubdomain)(generateName.replace(/.-$/, 'a'))
@@ -72,7 +74,7 @@ function checkAnnotations(annotations: Readonly<Record<string, string>>): Cause[
   return causes
 }
 
-/** Only one owner may be the controller, and no Event owns anything: it does not last. */
+/** At most one owner may be the controller. Events are short-lived and cannot be owners. */
 function checkOwners(owners: readonly OwnerReference[]): Cause[] {
   const field = 'metadata.ownerReferences'
   const causes = owners
@@ -86,7 +88,7 @@ function checkOwners(owners: readonly OwnerReference[]): Cause[] {
   return [...causes, ...others.map((other) => invalidValue(field, owners, why(other)))]
 }
 
-/** Removes owners that are named twice; says so, as a Warning header will. */
+/** Removes duplicate owner references and returns the warning for them. */
 export function dropRepeatedOwners(metadata: Metadata): string[] {
   const { ownerReferences: owners } = metadata
   if (!owners) return []
@@ -115,14 +117,14 @@ function checkFinalizers(finalizers: readonly string[]): Cause[] {
 
 const STANDARD_FINALIZERS = ['kubernetes', 'orphan', 'foregroundDeletion']
 
-/** Finalizers that do not say whose they are, with their positions. What an object has already may stay. */
+/** Finalizers without a domain, with their indexes. Those already on the object are tolerated. */
 function unqualified({ finalizers }: Metadata, previous: Metadata | undefined): (readonly [string, number])[] {
   if (!finalizers) return []
   const known = new Set([...STANDARD_FINALIZERS, ...(previous?.finalizers ?? [])])
   return finalizers.flatMap((name, at) => (name.includes('/') || known.has(name) ? [] : [[name, at] as const]))
 }
 
-/** The API server's own extensions, definitions among them, do without. */
+/** The apiextensions.k8s.io group is exempt. */
 function needsDomains({ builtIn, group }: Kind): boolean {
   return builtIn === true && group !== 'apiextensions.k8s.io'
 }
@@ -132,7 +134,7 @@ function refuseFinalizer([name, at]: readonly [string, number]): Cause {
   return invalidValue(`metadata.finalizers[${at}]`, name, why)
 }
 
-/** What Kubernetes refuses in its own kinds it only advises against in others. */
+/** As in Kubernetes, unqualified finalizers are an error on built-in kinds and a warning on others. */
 export function adviceOnFinalizers(kind: Kind, metadata: Metadata, previous: Metadata | undefined): string[] {
   if (kind.builtIn) return []
   return unqualified(metadata, previous).map(
@@ -143,10 +145,10 @@ export function adviceOnFinalizers(kind: Kind, metadata: Metadata, previous: Met
 
 const SUFFIX_ALPHABET = 'bcdfghjklmnpqrstvwxz2456789'
 
-/** Longer ones are no names of labels' values, hosts and namespaces. */
+/** The length limit of label values, host names and namespaces. */
 const MAX_GENERATED_LENGTH = 63
 
-/** A name that begins with `prefix`, as far as there is room; `random` yields 0 ≤ x < 1. */
+/** Truncates `prefix` if needed and appends a random suffix; `random` yields 0 ≤ x < 1. */
 export function generatedName(prefix: string, random: () => number = Math.random): string {
   const suffix = Array.from({ length: 5 }, () => SUFFIX_ALPHABET[Math.floor(random() * SUFFIX_ALPHABET.length)])
   return prefix.slice(0, MAX_GENERATED_LENGTH - 5) + suffix.join('')

@@ -1,8 +1,7 @@
 /**
- * Namespaces: the few that always exist, the rule that objects need one that is not being deleted, and what the server
- * does for each: it makes a ServiceAccount `default`, and once the namespace is deleted it empties it. What is left is
- * named in the conditions, reasons and words of Kubernetes' namespace controller. Level-triggered: whatever a crash left
- * half empty is found again by the next pass.
+ * Namespace lifecycle: creates the system namespaces and each `default` ServiceAccount, rejects new objects in
+ * terminating namespaces, and deletes their content. Conditions match those of Kubernetes' namespace controller.
+ * Level-triggered, so a deletion that a crash interrupted resumes on the next pass.
  */
 
 import type { Logger } from 'pino'
@@ -17,7 +16,7 @@ import { changesOf, type KindCache } from './kind-cache.ts'
 import { timestamp } from './prepare.ts'
 import type { Registry } from './registry.ts'
 
-/** Made at every start, never deleted. */
+/** Created at startup; cannot be deleted. */
 export const ALWAYS_THERE = ['default', 'kube-system', 'kube-public', NODE_LEASES, MACHINE_LEASES]
 
 const placeOf = (name: string) => ({ kind: Namespace as Kind, namespace: undefined, name })
@@ -34,7 +33,7 @@ export async function ensureNamespaces(registry: Registry): Promise<void> {
   }
 }
 
-/** Throws unless `namespace` takes new objects. */
+/** Throws if `namespace` is missing or terminating. */
 export function requireNamespace(registry: Registry, kind: Kind, namespace: string, name: string): void {
   const entry = registry.find(placeOf(namespace))
   if (entry === undefined) throw notFound(Namespace, namespace)
@@ -53,26 +52,26 @@ export function refuseProtected(kind: Kind, name: string): void {
   throw forbidden(`namespaces "${name}" is forbidden: this namespace may not be deleted`, kind, name)
 }
 
-/** What holds up a namespace may go without a change of the namespace itself. */
+/** The objects that block a deletion can disappear without any change to the namespace. */
 const LOOK_EVERY_MS = 2_000
 const ACCOUNT = ServiceAccount as Kind
 
-/** Looks when a namespace changes, and now and then; until `signal` aborts. Failures are met again by the next look. */
+/** Reconciles on every namespace change and periodically, until `signal` aborts. The next pass retries failures. */
 export async function keepNamespaces(registry: Registry, log: Logger, signal: AbortSignal): Promise<void> {
   const changes = changesOf(registry.feed.cache(Namespace), signal)
   while (!signal.aborted) {
     changes.seen()
     await ensureAccounts(registry).catch((error: unknown) =>
-      log.warn({ err: error }, 'service accounts not made, will retry'),
+      log.warn({ err: error }, 'failed to create default service accounts, will retry'),
     )
     await emptyDeletedNamespaces(registry).catch((error: unknown) =>
-      log.warn({ err: error }, 'namespaces not emptied, will retry'),
+      log.warn({ err: error }, 'failed to delete namespace content, will retry'),
     )
     await changes.next(LOOK_EVERY_MS)
   }
 }
 
-/** Pods that name no account run as it; users bind roles to it. */
+/** Pods without a serviceAccountName use the `default` ServiceAccount. */
 export async function ensureAccounts(registry: Registry): Promise<void> {
   for (const entry of [...registry.feed.cache(Namespace).entries.from('')]) {
     const { name: namespace } = entry
@@ -83,7 +82,6 @@ export async function ensureAccounts(registry: Registry): Promise<void> {
   }
 }
 
-/** How many deletions wait for the disk together. */
 const DELETE_TOGETHER = 64
 
 /** Empties every namespace that is being deleted, and removes those that are empty. */
@@ -126,7 +124,7 @@ function remaining(caches: readonly KindCache[], namespace: string): Remaining {
   const count = (counts: Map<string, number>, key: string) => counts.set(key, (counts.get(key) ?? 0) + 1)
   for (const { kind, entries } of caches)
     for (const entry of entries.from('', `${namespace}/`)) {
-      // With the dot behind it even in the core group, as Kubernetes writes it here.
+      // // Kubernetes prints the trailing dot for the core group here.
       count(resources, kind.group === '' ? `${kind.plural}.` : qualifiedResource(kind))
       for (const finalizer of objectOf(entry).metadata.finalizers ?? []) count(finalizers, finalizer)
     }
@@ -138,7 +136,7 @@ function withoutFinalizer(namespace: ApiObject): ApiObject {
   return { ...namespace, spec: { ...spec, finalizers: finalizers.filter((one) => one !== 'kubernetes') } }
 }
 
-/** What is left in a namespace: how many objects of each resource, and how many are held by each finalizer. */
+/** Counts of the remaining objects, by resource and by finalizer. */
 interface Remaining {
   readonly resources: ReadonlyMap<string, number>
   readonly finalizers: ReadonlyMap<string, number>
@@ -156,7 +154,7 @@ function statusOf({ status }: ApiObject): { readonly conditions?: readonly Condi
   return (status ?? {}) as { conditions?: readonly Condition[] }
 }
 
-/** All five, in Kubernetes' order; the time of each moves only when its status does. */
+/** All five conditions, in Kubernetes' order. lastTransitionTime changes only with the status. */
 function conditions(namespace: ApiObject, left: Remaining, failures: readonly string[], time: Date): Condition[] {
   const before = statusOf(namespace).conditions ?? []
   const now = timestamp(time)
@@ -203,7 +201,7 @@ const MAX_FAILURES = 10
 function conditionTexts({ resources, finalizers }: Remaining, failures: readonly string[]): ConditionText[] {
   const holding = `Some content in the namespace has finalizers remaining: ${counted(finalizers, 'in')}`
   return [
-    // Ours finds its own kinds and parses nothing: these two are there because clients read all five.
+    // // These two cannot fail here, but clients expect all five conditions.
     DONE.discovery,
     DONE.parsing,
     failures.length === 0 ? DONE.content : failed(failures),

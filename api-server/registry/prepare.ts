@@ -1,6 +1,6 @@
 /**
- * What the server itself decides about an object on its way in: identity, timestamps, generation, and which part of
- * the old object a write may not touch. Pure: time and ids are arguments.
+ * Sets the server-managed fields of an incoming object (identity, timestamps, generation) and preserves the fields that
+ * a write may not change. Times and UIDs are arguments.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { dropNulls } from '../../crds/core/built-in.ts'
@@ -20,14 +20,14 @@ export interface Stamp {
 
 let lastSecond = { at: Number.NaN, text: '' }
 
-/** RFC 3339, whole seconds. Made once for all that is written in the same one. */
+/** RFC 3339, whole seconds. The string is cached for the current second. */
 export function timestamp(now: Date): string {
   const at = Math.floor(now.getTime() / 1_000)
   if (at !== lastSecond.at) lastSecond = { at, text: `${now.toISOString().slice(0, 19)}Z` }
   return lastSecond.text
 }
 
-/** Fills in what the URL says and refuses what contradicts it. */
+/** Fills in the type, name and namespace from the URL, and rejects a body that contradicts it. */
 export function alignWithPath(
   kind: Kind,
   input: unknown,
@@ -57,7 +57,7 @@ function alignMetadata(input: unknown, namespace: string | undefined, name: stri
     if (typeof (metadata[field] ?? '') !== 'string') throw new DecodeError(`metadata.${field} must be a string`)
   if (name !== undefined && (metadata.name ?? name) !== name)
     throw badRequest(`the name of the object (${metadata.name}) does not match the name on the URL (${name})`)
-  // Whoever names a namespace for an object that is in none means none: Kubernetes clears it, too.
+  // // As in Kubernetes, the namespace of a cluster-scoped object is cleared.
   if (namespace !== undefined && (metadata.namespace || namespace) !== namespace)
     throw badRequest('the namespace of the provided object does not match the namespace sent on the request')
   if (name !== undefined) metadata.name = name
@@ -65,9 +65,9 @@ function alignMetadata(input: unknown, namespace: string | undefined, name: stri
   return namespace === undefined ? metadata : { namespace, ...metadata }
 }
 
-/** Null, and in Kubernetes' own kinds whatever else its types read in one form only. */
+/** Drops nulls, and converts values of built-in kinds to their canonical form. */
 function normalize(kind: Kind, object: ApiObject): void {
-  // The schema of a users' own kind may allow null, but not in its metadata.
+  // // A custom resource's schema may allow null, but never in metadata.
   if (kind.structure) dropNulls(object.metadata, schemaOf({ schema: ObjectMeta }))
   else dropNulls(object, schemaOf(kind))
   if (!kind.builtIn) return
@@ -89,7 +89,7 @@ export function prepareCreate(kind: Kind, object: ApiObject, { uid, now }: Stamp
   delete metadata.generation
   delete metadata.uid
   delete metadata.creationTimestamp
-  // What is added comes before what is copied: V8 takes ten times as long for the other order.
+  // // New properties come before the spread, because V8 is ten times slower for the other order.
   const creationTimestamp = timestamp(now)
   object.metadata =
     kind.generation === false
@@ -99,7 +99,9 @@ export function prepareCreate(kind: Kind, object: ApiObject, { uid, now }: Stamp
   kind.complete?.(object, undefined)
 }
 
-/** The object that a write of `next` over `current` means; `next` may be changed. Throws 409 where identity differs. */
+/**
+ * The object that results from writing `next`, which may be modified, over `current`. Throws 409 if the UID differs.
+ */
 export function prepareUpdate(kind: Kind, current: ApiObject, next: ApiObject, subresource: Subresource): ApiObject {
   normalize(kind, next)
   if (subresource === 'status') {
@@ -145,7 +147,7 @@ export function isNoOp(current: ApiObject, next: ApiObject): boolean {
   return isDeepStrictEqual(withoutVersion(current), withoutVersion(next))
 }
 
-/** Null and empty mean absent; what only old servers or other versions keep is not stored. */
+/** Drops null and empty fields, selfLink and managedFields. */
 function clean(metadata: Metadata): void {
   for (const [field, value] of Object.entries(metadata))
     if (value === null || value === '') delete metadata[field as keyof Metadata]

@@ -1,7 +1,7 @@
 /**
- * An object's write for somebody else's transaction: admitted like any other, but handed back as operations and the
- * compares they stand under. Whoever loses such a compare prepares anew. Unlike a client's write it may change status and
- * the rest at once, since a legacy key can hold both.
+ * Validates an object write and returns its operations and compares for the caller's own transaction. The caller must
+ * prepare it again if a compare fails. Unlike an API write, it may change spec and status together, because a legacy
+ * key can hold both.
  */
 import { randomUUID } from 'node:crypto'
 import type { ApiObject } from '../../crds/kind.ts'
@@ -19,7 +19,7 @@ export interface PreparedWrite {
   readonly operations: readonly Operation[]
 }
 
-/** Makes the object or changes the one that is there. Throws a StatusError where it may not be stored like that. */
+/** Prepares a create or an update. Throws a StatusError if the object is invalid. */
 export function prepareWrite(registry: Registry, place: Place, next: ApiObject, ownership: Ownership): PreparedWrite {
   const entry = registry.find(place)
   return entry === undefined
@@ -59,7 +59,7 @@ function prepareChange(
   return isSame ? { compare, operations: [] } : putting(registry, place, object, compare)
 }
 
-/** Removes the object, or marks it as going where a finalizer or a grace period holds it. Throws 404. */
+/** Removes the object, or marks it as terminating if it has a finalizer or a grace period. Throws 404. */
 export function prepareDelete(registry: Registry, place: Place): PreparedWrite {
   const entry = registry.get(place)
   const object = objectOf(entry)

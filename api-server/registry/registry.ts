@@ -1,10 +1,10 @@
 /**
- * The registry: every verb of the API on every kind, over one store. It knows nothing of HTTP and nothing of any
- * particular kind; what a kind wants is said in crds/.
+ * The registry implements the API verbs for all kinds on one store. It is independent of HTTP; kind-specific behavior
+ * is declared in crds/.
  *
- * A write is: read the current object from the cache, work out the next one, check it, put it under a compare on the
- * revision it was worked out from, wait until the cache shows it. A lost compare works it out again, unless the caller
- * said which version they meant.
+ * A write reads the current object from the cache, computes and validates the next one, commits it with a compare on
+ * the revision it read, and waits until the cache reflects it. A failed compare is retried unless the caller specified
+ * a resourceVersion.
  */
 import { randomUUID } from 'node:crypto'
 import { setImmediate as nextTurn } from 'node:timers/promises'
@@ -45,7 +45,7 @@ import type { DeleteOptions, Witness, WriteOptions, Written } from './writes.ts'
 
 export type { Place }
 
-/** How often a write without a version is worked out again before the caller is told that others are faster. */
+/** Attempts for an unconditional write before it fails with a conflict. */
 const MAX_ATTEMPTS = 16
 
 export class Registry {
@@ -87,7 +87,7 @@ export class Registry {
     if (options.author) kind.authored?.(input, options.author)
     const { object, warnings } = await this.#admit({ kind, namespace, previous: undefined }, input, options)
     const place = { kind, namespace, name: object.metadata.name }
-    if (this.find(place)) await this.#refuseExisting(place)
+    if (this.find(place)) await this.#rejectExisting(place)
     recordOwnership(
       options.ownership,
       { kind, before: undefined, after: object, held: () => undefined, given, now },
@@ -95,9 +95,9 @@ export class Registry {
     )
     if (options.dryRun) {
       const given = await allot(this, place, object)
-      return { warnings, ...this.#shown(place, this.#encode(kind, given.object), undefined) }
+      return { warnings, ...this.#render(place, this.#encode(kind, given.object), undefined) }
     }
-    return this.#inTurn(place, async () => {
+    return this.#serialize(place, async () => {
       if (this.find(place)) throw alreadyExists(kind, place.name)
       const given = await allot(this, place, object)
       const stored = this.#encode(kind, given.object)
@@ -105,7 +105,7 @@ export class Registry {
       const compare = [...definitionGuard(this.feed, kind), ...given.compare]
       const version = await this.#commit(place, stored, 0n, { ...given, compare })
       if (version === null) return undefined
-      this.#tell(options, { kind, before: undefined, after: object })
+      this.#notify(options, { kind, before: undefined, after: object })
       return { warnings, ...this.#written(place, stored, version) }
     })
   }
@@ -121,14 +121,14 @@ export class Registry {
     return { object, warnings: [...(admission?.warnings ?? []), ...warnings, ...(kind.warn?.(object, previous) ?? [])] }
   }
 
-  /** Throws 409, unless another server has just removed it. */
-  async #refuseExisting(place: Place): Promise<void> {
+  /** Throws 409, unless another server has just deleted the object. */
+  async #rejectExisting(place: Place): Promise<void> {
     await this.fresh.ensure()
     const existing = this.find(place)
     if (existing) throw alreadyExists(place.kind, place.name, isDeleting(existing))
   }
 
-  /** Writes what `change` makes of the current object. `change` may run several times and must not keep its argument. */
+  /** Writes the result of `change`, which may run several times and must not retain its argument. */
   async update(
     place: Place,
     change: (current: ApiObject) => ApiObject,
@@ -136,11 +136,13 @@ export class Registry {
     options: WriteOptions = {},
   ): Promise<Written> {
     if (isView(place)) return updateThroughView(this, place, change, options)
-    return this.#inTurn(place, () => this.#tryUpdate(place, change, subresource, options))
+    return this.#serialize(place, () => this.#tryUpdate(place, change, subresource, options))
   }
 
-  /** Tries until `attempt` gives something; only another server can have been faster. */
-  #inTurn(place: Place, attempt: () => Promise<Written | undefined>): Promise<Written> {
+  /**
+   * Serializes writes per object and retries `attempt` while it returns undefined, after a race with another server.
+   */
+  #serialize(place: Place, attempt: () => Promise<Written | undefined>): Promise<Written> {
     const { kind, namespace, name } = place
     return this.#queue.take(storeKey(kind, namespace, name), async () => {
       for (let attempts = 0; attempts < MAX_ATTEMPTS; attempts++) {
@@ -151,7 +153,7 @@ export class Registry {
     })
   }
 
-  /** Undefined: somebody else was faster; the cache has their version now. */
+  /** Returns undefined after a conflict, once the cache has the newer version. */
   async #tryUpdate(
     place: Place,
     change: (current: ApiObject) => ApiObject,
@@ -182,25 +184,28 @@ export class Registry {
     const stored = this.#encode(kind, allotted.object)
     if (isFinished(object)) {
       const gone = await this.#finish(place, entry, options.dryRun)
-      if (gone) this.#tell(options, write)
-      return gone ? { warnings, gone, ...this.#shown(place, stored, entry.version) } : undefined
+      if (gone) this.#notify(options, write)
+      return gone ? { warnings, gone, ...this.#render(place, stored, entry.version) } : undefined
     }
     const removesFinalizer = (object.metadata.finalizers?.length ?? 0) < (current.metadata.finalizers?.length ?? 0)
     checkObjectSize(stored, { before: entry.bytes, isStatus: subresource === 'status', removesFinalizer })
-    if (options.dryRun) return { warnings, ...this.#shown(place, stored, entry.version) }
+    if (options.dryRun) return { warnings, ...this.#render(place, stored, entry.version) }
     const version = await this.#commit(place, stored, entry.version, allotted)
     if (version === null) {
       if (expected) throw conflict(kind, name)
       return undefined
     }
-    this.#tell(options, write)
+    this.#notify(options, write)
     return { warnings, ...this.#written(place, stored, version) }
   }
 
-  /** Deletes, or marks as deleting what something still holds. Deleting twice is not an error while it lasts. */
+  /**
+   * Deletes the object, or marks it as terminating if a finalizer or grace period applies. Repeating that is not an
+   * error.
+   */
   async delete(place: Place, options: DeleteOptions = {}): Promise<Written> {
     if (isView(place)) return deleteThroughView(this, place, options)
-    return this.#inTurn(place, async () => {
+    return this.#serialize(place, async () => {
       const entry = this.get(place)
       const object = objectOf(entry)
       options.guard?.(object)
@@ -213,7 +218,7 @@ export class Registry {
       const written = await (graceSeconds > 0 || hasFinalizers(marked ?? object)
         ? this.#markDeleted(place, entry, marked, options)
         : this.#remove(place, entry, options))
-      if (written) this.#tell(options, { kind: place.kind, before: object, after: undefined })
+      if (written) this.#notify(options, { kind: place.kind, before: object, after: undefined })
       return written && admission ? { ...written, warnings: admission.warnings } : written
     })
   }
@@ -223,7 +228,7 @@ export class Registry {
     return gone ? { bytes: entry.bytes, name: place.name, warnings: [], gone: true } : undefined
   }
 
-  /** `marked` is undefined when the object already says that it goes. */
+  /** `marked` is undefined if the object is already terminating. */
   async #markDeleted(
     place: Place,
     entry: Entry,
@@ -233,10 +238,10 @@ export class Registry {
     if (marked === undefined) return { bytes: entry.bytes, name: place.name, warnings: [] }
     const stored = this.#encode(place.kind, managedAsIn(entry, marked))
     const version = dryRun ? entry.version : await this.#commit(place, stored, entry.version)
-    return version === null ? undefined : { warnings: [], ...this.#shown(place, stored, version) }
+    return version === null ? undefined : { warnings: [], ...this.#render(place, stored, version) }
   }
 
-  /** Removes the key; false when somebody changed the object meanwhile. */
+  /** Removes the key. Returns false if the object was modified concurrently. */
   async #finish(place: Place, entry: Entry, dryRun: boolean | undefined): Promise<boolean> {
     if (dryRun) return true
     const key = storeKey(place.kind, place.namespace, place.name)
@@ -245,12 +250,12 @@ export class Registry {
     return (await this.#txn(compare, [{ do: 'delete', key }, ...also.operations])) !== null
   }
 
-  /** A backup as of now, block by block; begin to go through it at once. */
+  /** Streams a point-in-time backup. The caller must start reading immediately. */
   async backup(): Promise<AsyncIterable<Buffer>> {
     return snapshotBytes(await this.store.everything())
   }
 
-  #tell({ author, dryRun }: Pick<WriteOptions, 'author' | 'dryRun'>, change: Change): void {
+  #notify({ author, dryRun }: Pick<WriteOptions, 'author' | 'dryRun'>, change: Change): void {
     if (author && !dryRun) this.witness?.(author, change)
   }
 
@@ -258,14 +263,14 @@ export class Registry {
     return this.feed.cache(kind).encoding.encode(object)
   }
 
-  /** What a writer is answered whose write is stored: mostly the very bytes that the cache now has. */
+  /** The response to a committed write. Reuses the cache's buffer if it is still current. */
   #written(place: Place, stored: Buffer, version: bigint): { bytes: Buffer; name: string } {
     const entry = this.find(place)
-    return entry?.version === version ? { bytes: entry.bytes, name: place.name } : this.#shown(place, stored, version)
+    return entry?.version === version ? { bytes: entry.bytes, name: place.name } : this.#render(place, stored, version)
   }
 
-  /** `stored` as it would be answered; without a version when there is none yet. */
-  #shown({ kind, name }: Place, stored: Buffer, version: bigint | undefined): { bytes: Buffer; name: string } {
+  /** Renders `stored` for a response, without a resourceVersion if it has none yet. */
+  #render({ kind, name }: Place, stored: Buffer, version: bigint | undefined): { bytes: Buffer; name: string } {
     return {
       bytes: this.feed.cache(kind).encoding.render(stored, version),
       name,
@@ -277,7 +282,9 @@ export class Registry {
     return this.#txn([{ key, modified: expected }, ...also.compare], [{ do: 'put', key, value }, ...also.operations])
   }
 
-  /** The new revision once the caches show it, or null, once they show why, when a compare is lost. */
+  /**
+   * Returns the new revision, or null if a compare failed. In both cases, waits until the caches reflect the outcome.
+   */
   async #txn(compare: readonly Compare[], operations: readonly Operation[]): Promise<bigint | null> {
     if (operations.length > MAX_OPERATIONS)
       throw unavailable(`a write of ${operations.length} operations is more than one transaction holds`)
@@ -286,13 +293,13 @@ export class Registry {
       try {
         await this.feed.reached(result.revision)
       } catch {
-        // What is stored is stored, even where this server ends before its caches show it.
+        // // The write is committed even if the server stops before its caches reflect it.
       }
       return result.revision
     }
     const revisions = result.current.flatMap((current) => current?.modified ?? [])
     for (const revision of revisions) await this.feed.reached(revision)
-    // Deleted by somebody else: the feed hears of it within this turn.
+    // // The key was deleted concurrently; the feed applies that within this event loop iteration.
     if (revisions.length < compare.length) await nextTurn()
     return null
   }
@@ -306,7 +313,7 @@ const DEFINITION = CustomResourceDefinition as Kind
 const NOTHING: readonly Compare[] = []
 const NOTHING_ELSE: Transaction = { compare: NOTHING, operations: [] }
 
-/** Throws 404 or 405 where the definition is gone, or going. */
+/** Throws 404 if the CRD is missing, 405 if it is terminating. */
 export function definitionGuard(feed: Feed, { structure, group, plural }: Kind): readonly Compare[] {
   if (structure === undefined) return NOTHING
   const entry = feed.cache(DEFINITION).entries.get(`-/${plural}.${group}`)

@@ -25,7 +25,7 @@ function selectorOf(kind: Kind, object: ApiObject): { readonly selector?: string
   return isRecord(selector) ? { selector: selectorText(selector) } : {}
 }
 
-/** `current` with the replica count of a Scale; the Scale's version, if any, is the version meant. Throws 400, 422. */
+/** Applies a Scale's replica count to `current`, with its resourceVersion as a precondition. Throws 400 or 422. */
 export function fromScale(kind: Kind, current: ApiObject, scale: unknown): ApiObject {
   const { spec, version } = readScale(scale, current.metadata.name)
   const replicas = isRecord(spec) ? (spec.replicas ?? 0) : 0
@@ -41,7 +41,7 @@ export function fromScale(kind: Kind, current: ApiObject, scale: unknown): ApiOb
   }
 }
 
-/** Where the kind keeps how many are wanted: `spec`, `replicas`. */
+/** The path of the desired replica count, such as `['spec', 'replicas']`. */
 export function replicaFields({ scale }: Kind): string[] {
   return scale?.specReplicasPath.split('.').slice(1) ?? []
 }

@@ -1,4 +1,4 @@
-/** What a schema finds wrong, in the words of Kubernetes' own schema checks and of its JSON decoder. */
+/** Converts zod issues to the messages of Kubernetes' schema validation and JSON decoder. */
 import type { z } from 'zod'
 import { type JsonSchema, schemaOf } from '../../crds/json-schema.ts'
 import type { ApiObject, Kind } from '../../crds/kind.ts'
@@ -42,7 +42,7 @@ export function causesOf(kind: Kind, issue: Issue, input: unknown): Cause[] {
   }
 }
 
-/** Kubernetes' own kinds have rules instead of a schema, and words of their own: there `inBody` is empty. */
+/** Built-in kinds use different wording, selected by an empty `inBody`. */
 function tooBig(issue: Issue & { code: 'too_big' }, value: unknown, inBody: string): [string, string][] {
   const { origin, maximum } = issue
   if (origin === 'string') return [['FieldValueTooLong', `Too long: may not be more than ${maximum} bytes`]]
@@ -66,15 +66,12 @@ function unitOf(origin: string): string {
   return origin === 'string' ? ' chars long' : origin === 'array' ? ' items' : ''
 }
 
-/** `/^a$/` → `^a$`: a pattern as every other language writes it. */
+/** `/^a$/` → `^a$`. */
 function sourceOf(pattern: string | undefined): string | undefined {
   return pattern?.replace(/^\/(.*)\/[a-z]*$/s, '$1')
 }
 
-/**
- * What the decoder of a kind that Kubernetes builds in would say of the first value of a wrong type; undefined when all
- * have the right ones.
- */
+/** The Go decoder's error for the first value of a wrong type in a built-in kind; undefined if there is none. */
 export function decoderError(kind: Kind, issues: readonly Issue[], input: unknown): string | undefined {
   for (const issue of issues) {
     const path = issue.path as Path
@@ -128,19 +125,18 @@ export function valueAt(input: unknown, path: Path): unknown {
   )
 }
 
-/** Smaller objects have not enough values to do harm, and are most there are. */
+/** Smaller objects, the common case, cannot produce enough issues to need the precheck. */
 const MIN_VALUES = 5_000
-/** Nobody is told of more. */
 const MAX_TOLD = 100
 
 export interface LargeFaults {
-  /** Paths of the first fields that the kind's schema does not know. All of them are gone from the object. */
+  /** Paths of the first unknown fields. All unknown fields have been removed. */
   readonly strays: string[]
-  /** Paths of the first fields that must be there and are not, where these are too many to look any further. */
+  /** Paths of the first missing required fields, if there are so many that validation should stop. */
   readonly missing: readonly string[]
 }
 
-/** Removes, in place, what the kind's schema does not know of a large object; in others nothing is looked for. */
+/** Prunes unknown fields from a large object in place. Skips small objects. */
 export function faultsOfLarge(kind: Kind, input: ApiObject): LargeFaults {
   const strays: string[] = []
   const missing: string[] = []
@@ -182,7 +178,7 @@ function inside(one: unknown, known: JsonSchema | undefined, step: string | numb
   to.path.pop()
 }
 
-/** Counts no further than it must. */
+/** Stops counting at `most`. */
 function hasAtLeast(value: unknown, most: number): boolean {
   const pending = [value]
   for (let count = 0; pending.length > 0; count++) {

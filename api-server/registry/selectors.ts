@@ -1,7 +1,6 @@
 /**
- * Field and label selectors as clients write them in a query: parsed once, matched often. The grammar of label
- * selectors, its order of complaints and their words are those of apimachinery's labels.Parse (pkg/labels/selector.go
- * of 1.32), where errors of the whole selector come without a prefix and those of one requirement with one.
+ * Parses and matches field and label selectors. The label grammar, the order of errors and their messages follow
+ * apimachinery's labels.Parse (1.32), which prefixes only the errors within a requirement.
  */
 import type { Kind } from '../../crds/kind.ts'
 import { badRequest, shown } from './errors.ts'
@@ -24,7 +23,7 @@ export function parseFieldSelector(text: string, kind: Kind): FieldSelector {
   return (text.match(TERM) ?? []).map((term) => parseField(term, text, kind))
 }
 
-/** Up to a comma that no backslash hides. */
+/** Matches up to the next unescaped comma. */
 const TERM = /(?:\\.|[^,\\])+|\\$/g
 
 function parseField(term: string, text: string, kind: Kind): FieldRequirement {
@@ -80,7 +79,7 @@ export function parseLabelSelector(text: string): LabelSelector {
   return requirements
 }
 
-/** What lies ahead, and past it; `''` is the end. */
+/** A token stream; `''` marks the end. */
 class Tokens {
   readonly #tokens: string[] = []
   #at = 0
@@ -111,7 +110,6 @@ function inRequirement(parse: () => Requirement): Requirement {
   }
 }
 
-/** What is wrong with one requirement. */
 class Complaint extends Error {}
 
 function parseRequirement(tokens: Tokens): Requirement {
@@ -137,7 +135,7 @@ function parseExact(tokens: Tokens): string {
   return tokens.next()
 }
 
-/** In order, each once. */
+/** Returns the values sorted and deduplicated. */
 function parseSet(tokens: Tokens): string[] {
   const first = tokens.next()
   if (first !== '(') throw complaint(first, " expected: '('")
@@ -193,7 +191,7 @@ function meets({ operator, values }: Requirement, value: string | undefined): bo
   }
 }
 
-/** As Go reads one of 64 bits; BigInt does not know the plus that Go allows, and no label may have it. */
+/** A 64-bit integer as Go parses it, except for a leading plus, which no label value may contain. */
 function isInteger(value: string | undefined): value is string {
   return value !== undefined && /^-?\d{1,19}$/.test(value) && BigInt.asIntN(64, BigInt(value)) === BigInt(value)
 }

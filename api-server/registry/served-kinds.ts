@@ -1,6 +1,5 @@
 /**
- * Which kinds are served now: the built-in ones, and the users' own as their definitions have them at this moment.
- * Whoever makes something of the whole table (discovery, OpenAPI) lets `derived` say when it must be made anew.
+ * The kinds currently served: built-in kinds and those defined by CRDs. Discovery and OpenAPI cache through `derived`.
  */
 import type { Kind } from '../../crds/kind.ts'
 
@@ -34,7 +33,7 @@ export class ServedKinds {
     this.#generation++
   }
 
-  /** What `make` makes of the table, once for each state of it. */
+  /** Memoizes `make` until the set of kinds changes. */
   derived<T>(make: (kinds: readonly Kind[]) => T): () => T {
     let made: { readonly from: number; readonly value: T } | undefined
     return () => {
@@ -57,7 +56,7 @@ function compareText(a: string, b: string): number {
 const VERSION = /^v([1-9]\d*)(?:(alpha|beta)([1-9]\d*))?$/
 const STAGES = ['alpha', 'beta', undefined]
 
-/** Negative where `a` is preferred. What has no such form comes last, by name. */
+/** Negative if `a` is preferred. Names that do not match the pattern sort last, alphabetically. */
 export function compareVersions(a: string, b: string): number {
   const [one, other] = [VERSION.exec(a), VERSION.exec(b)]
   if (one === null || other === null) return one ? -1 : other ? 1 : a < b ? -1 : a > b ? 1 : 0
@@ -66,7 +65,7 @@ export function compareVersions(a: string, b: string): number {
   return at < 0 ? 0 : (second[at] ?? 0) - (first[at] ?? 0)
 }
 
-/** Stable ones first, then by the number that the stage is about. */
+/** Sort key: stability, major version, then alpha or beta number. */
 function rankOf([, major, stage, minor]: RegExpExecArray): readonly number[] {
   return [STAGES.indexOf(stage), Number(major), Number(minor ?? 0)]
 }

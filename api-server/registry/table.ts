@@ -1,4 +1,4 @@
-/** `kubectl get`'s view: a row an object, a column for each of the kind's. */
+/** Renders objects as a Table for `kubectl get`. */
 import { age } from '../../crds/age.ts'
 import type { ApiObject, Column, Kind } from '../../crds/kind.ts'
 import { toJson } from '../../lib/json.ts'
@@ -12,7 +12,7 @@ type Cell = string | number | bigint | boolean | null
 const NAME: Column = { name: 'Name', type: 'string', jsonPath: '.metadata.name', description: 'Name of the object.' }
 
 export interface TableWriter {
-  /** Tells the columns of one definition of a kind from those of the next. */
+  /** Distinguishes the columns of successive definitions of a kind. */
   readonly id: number
   readonly columnDefinitions: readonly Record<string, unknown>[]
   row(entry: Rendered, include: IncludeObject, now: Date): string
@@ -21,7 +21,7 @@ export interface TableWriter {
 const writers = new WeakMap<Kind, TableWriter>()
 let nextId = 0
 
-/** Compiled once a kind. */
+/** Cached per kind. */
 export function tableWriter(kind: Kind): TableWriter {
   let writer = writers.get(kind)
   if (writer === undefined) {
@@ -49,7 +49,7 @@ function definition({ name, type, description, priority = 0 }: Column): Record<s
   return { name, type, format: name === 'Name' ? 'name' : '', description, priority }
 }
 
-/** `absent` is shown of a text that is not there: Kubernetes' own kinds have an empty one. */
+/** `absent` is the cell for a missing string; built-in kinds use ''. */
 function cellOf(column: Column, absent: '' | null): (object: ApiObject, now: Date) => Cell {
   if (column.cell) return column.cell
   const read = jsonPath(column.jsonPath)
@@ -83,7 +83,7 @@ function headOf(metadata: Record<string, unknown>, columnDefinitions: TableWrite
   return `{"kind":"Table","apiVersion":"meta.k8s.io/v1","metadata":${JSON.stringify(metadata)},"columnDefinitions":${JSON.stringify(columnDefinitions)},"rows":[`
 }
 
-/** One object as a Table of one row: single gets and watch events, of which the first alone names the columns. */
+/** Renders one object as a one-row Table, for gets and watches. Only a watch's first event has column definitions. */
 export function tableFormat(kind: Kind, include: IncludeObject): Format {
   const { id, columnDefinitions, row } = tableWriter(kind)
   const formatWith = (columns: typeof columnDefinitions | null): Format => ({
@@ -94,7 +94,7 @@ export function tableFormat(kind: Kind, include: IncludeObject): Format {
   return { ...formatWith(columnDefinitions), next: formatWith(null) }
 }
 
-/** Metadata alone, for clients that ask `as=PartialObjectMetadata`. */
+/** Metadata only, for clients that request `as=PartialObjectMetadata`. */
 export const PARTIAL_FORMAT: Format = {
   name: 'partial',
   render: (entry) => Buffer.from(JSON.stringify(partialMetadata(JSON.parse(entry.bytes.toString()) as ApiObject))),

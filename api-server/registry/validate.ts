@@ -1,6 +1,6 @@
 /**
- * From a client's JSON to an object that may be stored: the schema (types, unknown fields, defaults), metadata rules,
- * the kind's own rules. Unknown and duplicate fields are refused, warned of or dropped, as `fieldValidation` says.
+ * Validates a submitted object against its schema, the metadata rules and the kind's own rules. `fieldValidation`
+ * decides whether unknown and duplicate fields cause an error, a warning or neither.
  */
 
 import type { z } from 'zod'
@@ -18,7 +18,7 @@ export type FieldValidation = 'Strict' | 'Warn' | 'Ignore'
 export interface Strictness {
   /** Warn unless given. */
   readonly fieldValidation?: FieldValidation
-  /** Fields that the decoder met twice; settled together with unknown ones. */
+  /** Duplicate fields found by the decoder, reported together with unknown fields. */
   readonly strayFields?: readonly string[]
   /** A controller derived the object from a stored one, whose violations of ratcheted rules it may inherit. */
   readonly isFromTemplate?: boolean
@@ -31,13 +31,13 @@ interface Admission extends Strictness {
 
 export interface Admitted {
   readonly object: ApiObject
-  /** `unknown field "spec.bogus"`, `duplicate field "spec.content"`: what a Warning header says. */
+  /** Warning headers, such as `unknown field "spec.bogus"`. */
   readonly warnings: readonly string[]
 }
 
 /**
- * The object to store: defaults filled, unknown fields removed (from `input`, too) and settled, every rule met. Throws
- * 400 for stray fields under Strict, else 422 with every cause.
+ * Returns the object to store, with defaults filled and unknown fields removed (also from `input`). Throws 400 for
+ * unknown or duplicate fields under Strict, and 422 with all causes for an invalid object.
  */
 export function admit(
   kind: Kind,
@@ -45,7 +45,7 @@ export function admit(
   stored: ApiObject | undefined,
   { fieldValidation = 'Warn', strayFields = [], by, isFromTemplate = false }: Admission,
 ): Admitted {
-  // Older releases have stored other spellings of the same.
+  // // Older releases stored non-canonical forms.
   const previous = stored && kind.builtIn ? asWritten(kind, stored) : stored
   const { result, unknown } = parse(kind, input)
   const pruned = kind.structure?.prune(input).map((path) => `unknown field "${path}"`) ?? []
@@ -56,7 +56,7 @@ export function admit(
   kind.structure?.fillDefaults(object)
   const repeated = dropRepeatedOwners(object.metadata)
   const causes = checkMetadata(kind, object.metadata, previous?.metadata)
-  // Our kinds' rules rely on the name; where it is wrong they could only say so again.
+  // // The rules of Flotilla's kinds depend on the name, and would only repeat an error about it.
   if (kind.builtIn || !causes.some(({ field }) => field === 'metadata.name'))
     causes.push(...(kind.structure?.check(object, previous) ?? checkRules(kind, object, previous, by)))
   if (!isFromTemplate) causes.push(...newViolations(kind, object, previous))
@@ -68,10 +68,10 @@ export function admit(
   }
 }
 
-/** Nobody reads on behind these, and an answer of megabytes would keep others waiting. */
+/** Bounds the time spent on building an error response. */
 const MAX_CAUSES = 1_000
 
-/** Kubernetes reads its own kinds into Go structs: what does not fit in there is not even an object (400). */
+/** Kubernetes decodes built-in kinds into Go structs, so a type mismatch there is a 400. */
 function malformed(
   kind: Kind,
   input: ApiObject,
@@ -83,7 +83,7 @@ function malformed(
   const causes = issues.slice(0, MAX_CAUSES).flatMap((issue) => causesOf(kind, issue, input))
   const isSound = !issues.some(({ path: [field] }) => field === 'metadata')
   const told = new Set(causes.map(({ field }) => field))
-  // Its author is told of everything at once; rules of our own kinds count on what the schema promises.
+  // // Report all errors at once, except that the rules of Flotilla's kinds require a schema-valid object.
   const others = [
     ...(isSound ? checkMetadata(kind, input.metadata, previous?.metadata) : []),
     ...(kind.builtIn ? checkRules(kind, input, previous) : []),
@@ -95,7 +95,7 @@ function undecodable(kind: Kind, why: string): DecodeError {
   return new DecodeError(`${kind.kind} in version "${kind.version}" cannot be handled as a ${kind.kind}: ${why}`, why)
 }
 
-/** Unknown fields hide nothing else: they are taken out and the rest is looked at again. */
+/** Removes unknown fields and parses again, so that they do not mask other errors. */
 function parse(kind: Kind, input: ApiObject) {
   const early: LargeFaults = kind.structure ? NO_FAULTS : faultsOfLarge(kind, input)
   if (early.missing.length > 0) throw invalid(kind, nameOf(input), early.missing.map(requiredValue))
@@ -139,7 +139,7 @@ export function causesIn(kind: Kind, object: ApiObject, violations: readonly Vio
   })
 }
 
-/** A cause's message in Kubernetes' form: some show the value that is wrong, some could only repeat it. */
+/** Formats a cause as Kubernetes does; only some reasons include the value. */
 function worded(reason: string, value: unknown, message: string): string {
   const [words, showsValue] = WORDS.get(reason) ?? ['Invalid value', true]
   return [words, ...(showsValue ? [shown(value)] : []), ...(message === '' ? [] : [message])].join(': ')
@@ -184,19 +184,19 @@ function nameOf(object: ApiObject): string {
 
 type Path = readonly (string | number)[]
 
-/** None for an object that had some before: it must stay possible to write it otherwise. */
+/** Duplicates are tolerated if the stored object already had some, so that it stays updatable. */
 export function duplicatesIn(kind: Kind, object: ApiObject, previous: ApiObject | undefined): Cause[] {
   if (kind.builtIn || 'structure' in kind) return []
   const keyed = keyedOf(kind)
   if (keyed === null) return []
-  const look = (one: ApiObject) => [...inValue(one, keyed, [])]
-  const causes = look(object)
-  return causes.length > 0 && previous !== undefined && look(previous).length > 0 ? [] : causes
+  const check = (one: ApiObject) => [...inValue(one, keyed, [])]
+  const causes = check(object)
+  return causes.length > 0 && previous !== undefined && check(previous).length > 0 ? [] : causes
 }
 
 const keyedParts = new WeakMap<Kind, JsonSchema | null>()
 
-/** Of the kind's schema only what leads to such lists, made once: most of an object leads to none. */
+/** The parts of the schema that lead to keyed lists or sets, cached so that most of an object is skipped. */
 function keyedOf(kind: Kind): JsonSchema | null {
   let keyed = keyedParts.get(kind)
   if (keyed === undefined) {
@@ -250,7 +250,7 @@ function* inList(list: readonly unknown[], schema: JsonSchema, path: Path): Gene
       const identity = toJson(key)
       const before = times.get(identity) ?? 0
       times.set(identity, before + 1)
-      // The second one stands for all that follow.
+      // // Only the first duplicate of each key is reported.
       if (before === 1) yield duplicate([...path, at], key)
     }
     if (schema.items) yield* inValue(element, schema.items, [...path, at])

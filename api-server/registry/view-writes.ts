@@ -24,7 +24,7 @@ interface Writer {
 
 type KindView = Kind & { readonly view: View }
 
-/** As `Registry.create`: the object is checked as it is sent, and made as the kind behind the view has it. */
+/** Like `Registry.create`: validates the object as submitted, then creates the underlying kind. */
 export async function createThroughView(
   registry: Writer,
   kind: KindView,
@@ -66,7 +66,7 @@ export async function updateThroughView(
   return { ...written, bytes: projectBytes(kind.view, written.bytes), warnings }
 }
 
-/** As `Registry.delete`: what is deleted is the object behind. */
+/** Like `Registry.delete`: deletes the underlying object. */
 export async function deleteThroughView(
   registry: Writer,
   { kind, ...place }: Place & { readonly kind: KindView },
@@ -79,7 +79,7 @@ export async function deleteThroughView(
   return { ...written, bytes: projectBytes(kind.view, written.bytes) }
 }
 
-/** Whoever wrote a node is told of a node. */
+/** Makes a conflict error name the view's kind. */
 function rename(kind: Kind, name: string, error: unknown): never {
   throw error instanceof StatusError && error.status.reason === 'Conflict' ? conflict(kind, name) : error
 }

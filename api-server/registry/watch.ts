@@ -8,22 +8,22 @@ import type { KindCache } from './kind-cache.ts'
 import type { Registry } from './registry.ts'
 
 export interface WatchOptions extends Filter {
-  /** Changes after this version; undefined: everything there is as ADDED, then changes. */
+  /** Send changes after this version. If undefined, first send all existing objects as ADDED. */
   readonly after: bigint | undefined
   readonly format: Format
-  /** Called when the kind is no longer served: there will be nothing more to send. */
+  /** Called when the kind is no longer served. */
   readonly ended?: () => void
 }
 
 export interface Subscription {
-  /** Lines to send before anything live; to be gone through once, as fast as the watcher takes them. */
+  /** Lines to send before live events. Iterate once, at the pace of the client. */
   readonly initial: Iterable<Buffer>
   /** Version that `initial` brings the watcher to. */
   readonly version: bigint
   cancel(): void
 }
 
-/** A watcher this far behind lists anew: that is cheaper for both sides. */
+/** A watcher this far behind must relist, which is cheaper for both sides. */
 const MAX_BACKLOG_BYTES = 64 * 1024 * 1024
 
 /**
@@ -36,30 +36,30 @@ export async function watch(
   options: WatchOptions,
   send: (line: Buffer, version: bigint) => void,
 ): Promise<Subscription> {
-  const teller = new Teller(options.format, compileFilter(kind, options))
-  const backlog = new Backlog(registry, teller)
+  const renderer = new Teller(options.format, compileFilter(kind, options))
+  const backlog = new Backlog(registry, renderer)
   let { after } = options
-  // The last look and the subscription are one synchronous stretch: what is collected and what comes live meet exactly.
+  // // The final check and the subscription happen synchronously, so no event is lost or repeated between them.
   let cache = registry.feed.cache(kind)
   while (after !== undefined && cache.since(after) === undefined) {
     after = await backlog.read(cache, after)
-    cache = registry.feed.cache(kind) // where a definition has changed meanwhile, it is another one
+    cache = registry.feed.cache(kind) // a CRD change replaces the cache
   }
   const initial =
     after === undefined
-      ? teller.everything(cache, options.namespace)
-      : [...backlog.lines, ...teller.linesOf(cache.since(after) ?? [])]
+      ? renderer.everything(cache, options.namespace)
+      : [...backlog.lines, ...renderer.linesOf(cache.since(after) ?? [])]
   const reached = registry.feed.revision
   const version = options.after !== undefined && options.after > reached ? options.after : reached
   const deliver = (change: Change): void => {
-    const line = change.version > version ? teller.lineFor(change) : undefined
+    const line = change.version > version ? renderer.lineFor(change) : undefined
     if (line) send(line, change.version)
   }
   const watcher = { deliver, end: () => options.ended?.() }
   return { initial, version, cancel: cache.watchers.add(watcher, options.fields) }
 }
 
-/** Makes the lines of one watcher, in the order in which they leave: the first may tell more than those after it. */
+/** Renders one watcher's events in order, because the first may use a longer format. */
 class Teller {
   #format: Format
   readonly #filter: ((entry: Entry) => boolean) | undefined
@@ -79,7 +79,7 @@ class Teller {
     return changes.flatMap((change) => this.lineFor(change) ?? [])
   }
 
-  /** The entries are taken now, their lines are rendered as they are asked for: all at once would hold up everybody. */
+  /** Snapshots the entries now but renders them lazily, to avoid blocking the event loop. */
   everything(cache: KindCache, namespace: string | undefined): Iterable<Buffer> {
     const all = [...cache.entries.from('', namespace === undefined ? '' : `${namespace}/`)]
     const entries = this.#filter ? all.filter(this.#filter) : all
@@ -101,23 +101,23 @@ function* added(entries: readonly Entry[], first: Format): Generator<Buffer> {
   }
 }
 
-/** What lies before the cache's ring, from the store's own history. */
+/** Reads changes older than the cache's ring buffer from the store's history. */
 class Backlog {
   readonly lines: Buffer[] = []
   readonly #registry: Registry
-  readonly #teller: Teller
+  readonly #renderer: Teller
   #bytes = 0
 
-  constructor(registry: Registry, teller: Teller) {
+  constructor(registry: Registry, renderer: Teller) {
     this.#registry = registry
-    this.#teller = teller
+    this.#renderer = renderer
   }
 
   /** Adds the changes after `after` up to where the ring of `cache` begins now, which is returned. */
   async read(cache: KindCache, after: bigint): Promise<bigint> {
     const until = cache.oldestVersion
     for await (const changes of history(this.#registry, cache, after, until))
-      for (const line of this.#teller.linesOf(changes)) {
+      for (const line of this.#renderer.linesOf(changes)) {
         this.#bytes += line.length
         if (this.#bytes > MAX_BACKLOG_BYTES) throw tooOld(after, this.#registry.feed.revision)
         this.lines.push(line)

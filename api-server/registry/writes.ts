@@ -1,4 +1,4 @@
-/** What a write is asked with, what comes of it, and who hears of it. */
+/** Options and results of registry writes. */
 import type { ApiObject, Author, Change } from '../../crds/kind.ts'
 import type { Preconditions, Propagation } from './deletion.ts'
 import type { Ownership } from './managed-fields/ownership.ts'
@@ -6,15 +6,15 @@ import type { Strictness } from './validate.ts'
 
 export interface WriteOptions extends Strictness {
   readonly dryRun?: boolean
-  /** What may change is known by the caller: the object is held to the rules for a new one, not to those for changes. */
+  /** Validates the object as if it were new. The caller is responsible for immutable fields. */
   readonly asNew?: boolean
-  /** The subresource through which the spec is written: each may change what others may not. */
+  /** The subresource through which the spec is written, which determines the mutable fields. */
   readonly by?: string | undefined
-  /** Who manages what after the write; the server writes on its own account unless given. */
+  /** Computes managedFields; defaults to the server's own field manager. */
   readonly ownership?: Ownership
-  /** May refuse by throwing: asked about the object that is to be changed, and again with what it would become. */
+  /** Rejects by throwing. Called with the current object, and again with the result. */
   readonly guard?: ((current: ApiObject, next?: ApiObject) => void) | undefined
-  /** Who asks, where that is not the server itself. */
+  /** The requesting user; undefined for the server itself. */
   readonly author?: Author | undefined
   /** Receives the audit annotations of admission plugins. */
   readonly annotate?: ((key: string, value: string) => void) | undefined
@@ -24,20 +24,20 @@ export interface Written {
   readonly bytes: Buffer
   readonly name: string
   readonly warnings: readonly string[]
-  /** The object went away with this write: its last finalizer was removed, or it was deleted. */
+  /** True if this write removed the object: a delete, or the removal of the last finalizer. */
   readonly gone?: boolean
 }
 
 export interface DeleteOptions {
   readonly dryRun?: boolean
   readonly preconditions?: Preconditions
-  /** How long what runs may take to end, where the kind's objects are ended by somebody; at 0 nobody is waited for. */
+  /** The grace period, for kinds with graceful deletion; 0 deletes immediately. */
   readonly graceSeconds?: number | undefined
-  /** What becomes of its dependents: what the object's finalizers say unless given, deleted after it by default. */
+  /** Defaults to the policy in the object's finalizers, otherwise Background. */
   readonly propagation?: Propagation | undefined
   readonly guard?: ((current: ApiObject) => void) | undefined
   readonly author?: Author | undefined
 }
 
-/** Hears of each write that has an author, once it is stored. Never throws. */
+/** Called after each committed write that has an author. Must not throw. */
 export type Witness = (author: Author, change: Change) => void

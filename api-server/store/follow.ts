@@ -1,7 +1,6 @@
 /**
- * A watch from a past revision: history page by page, then live. The step from the one to the other is made in one
- * synchronous stretch, so nothing can be published between the last page read and the subscription; while history is
- * read nothing is buffered.
+ * Watches from a past revision: reads history page by page without buffering, then subscribes to live events. The
+ * switch is synchronous, so no event is lost.
  */
 import type { Event, Range, Revision } from './store.ts'
 import type { Subscription, WatchHub } from './watch-hub.ts'
@@ -19,7 +18,7 @@ export interface History {
 
 export interface FollowOptions {
   readonly after: Revision
-  /** Ends by itself after the last event up to here, which must have been published already. */
+  /** Stops after this revision, which must already be published. */
   readonly until?: Revision
   readonly signal: AbortSignal
 }
@@ -44,19 +43,19 @@ export async function* follow(
       return
     }
     if (events.length > 0) yield events
-    // A long history must not hold up everybody else, wanted or not.
+    // // Yield to the event loop even if the page had no matching events.
     else await new Promise((resolve) => setImmediate(resolve))
   }
 }
 
 interface LiveOptions {
-  /** The last of the history, to be handed out first. */
+  /** The last page of history, which is yielded first. */
   readonly events: readonly Event[]
   readonly seen: Revision
   readonly signal: AbortSignal
 }
 
-/** What a subscription gets from now on, behind `events`; what is not later than `seen` is left out. */
+/** Yields `events`, then the subscription's events that are later than `seen`. */
 export async function* live(
   subscription: Subscription,
   { events, seen, signal }: LiveOptions,
@@ -78,7 +77,7 @@ export async function* live(
   }
 }
 
-/** Drops what a watch from a future revision does not want yet. */
+/** Filters out early events for a watch that starts at a future revision. */
 function laterThan(seen: Revision, batch: readonly Event[]): readonly Event[] {
   const first = batch[0]
   return first !== undefined && first.kv.modified > seen ? batch : batch.filter(({ kv }) => kv.modified > seen)

@@ -1,7 +1,7 @@
 /**
- * Which part of the history may go. Policy: keep what is younger than `historyMaxAgeMs`, and beyond that age the newest
- * `historyMaxChanges` transactions, but nothing older than an hour; ten times `historyMaxChanges` is the bound even for
- * the young, so that many writes at once cannot fill the disk with history.
+ * The history retention policy. Keeps everything younger than `historyMaxAgeMs` and the newest `historyMaxChanges`
+ * transactions, but nothing older than an hour. Never keeps more than ten times `historyMaxChanges`, so that a burst of
+ * writes cannot fill the disk.
  */
 import type { Logger } from 'pino'
 import type { Revision } from './store.ts'
@@ -28,7 +28,7 @@ export function historyPolicy({ historyMaxChanges, historyMaxAgeMs }: Partial<Hi
   }
 }
 
-/** Newest revision of which it is certain that it was current at `timeMs`; samples are in order of revision. */
+/** The newest revision known to have existed at `timeMs`. Samples are in revision order. */
 export function revisionBefore(samples: readonly Sample[], timeMs: number): Revision {
   return samples.findLast((sample) => sample.timeMs <= timeMs)?.revision ?? 0n
 }
@@ -37,7 +37,7 @@ function smaller(a: Revision, b: Revision): Revision {
   return a < b ? a : b
 }
 
-/** The revision up to which the policy lets history go (0: none). */
+/** The revision to compact to, or 0. */
 export function compactionTarget(
   { historyMaxChanges, historyMaxAgeMs }: HistoryPolicy,
   samples: readonly Sample[],
@@ -63,7 +63,7 @@ export function compactRegularly(
   const run = async (): Promise<void> => {
     if (isRunning) return
     isRunning = true
-    await compact().catch((err: unknown) => log?.warn({ err }, 'history could not be compacted and stays longer'))
+    await compact().catch((err: unknown) => log?.warn({ err }, 'failed to compact the history'))
     isRunning = false
   }
   const timer = setInterval(() => void run(), everyMs).unref()

@@ -17,7 +17,7 @@ export function compareKeys(a: string, b: string): number {
   return a < b ? -1 : 1
 }
 
-/** A test for "lies in the range", made once so that each of very many events costs two string comparisons. */
+/** Compiles a range membership test that usually costs only two string comparisons. */
 export function rangeTest({ start, end }: Range): (key: string) => boolean {
   if (!HIGH_UNIT.test(start) && !HIGH_UNIT.test(end)) return (key) => key >= start && key < end
   return (key) => compareKeys(key, start) >= 0 && compareKeys(key, end) < 0
@@ -26,7 +26,7 @@ export function rangeTest({ start, end }: Range): (key: string) => boolean {
 /** Why `key` cannot be a key, or undefined when it can. */
 export function keyFault(key: string): string | undefined {
   if (key === '') return 'a key must not be empty'
-  // Three bytes a unit at most: the short ones need no count.
+  // // A UTF-16 unit takes at most three bytes, so short keys need no byte count.
   if (key.length * 3 > MAX_KEY_BYTES && Buffer.byteLength(key) > MAX_KEY_BYTES) {
     return `key longer than ${MAX_KEY_BYTES} bytes: ${key.slice(0, 60)}…`
   }

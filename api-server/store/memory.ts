@@ -1,4 +1,4 @@
-/** The store without a disk: for tests, and as the plainest statement of what the other backends do. */
+/** An in-memory store, for tests and as the reference implementation of the contract. */
 
 import { type FollowOptions, follow, type History } from './follow.ts'
 import { compareKeys, rangeTest } from './keys.ts'
@@ -37,7 +37,7 @@ function eventOf({ type, key, value, created, before }: Change<KeyValue>, revisi
   return { type, kv: { key, value, created, modified: revision }, previous: before }
 }
 
-/** The present: a map for lookups and its keys in order for ranges. */
+/** The current keys: a map for lookups and a sorted list for ranges. */
 class Present {
   readonly #byKey = new Map<string, KeyValue>()
   readonly #keys: string[] = []
@@ -203,7 +203,7 @@ class MemoryStore implements Store {
   #commit(events: readonly Event[]): void {
     for (const event of events) this.#present.apply(event)
     this.#log.append(events)
-    // Twice as many before half of them go: dropping one at each write would copy the log each time.
+    // // Trim in bulk, because dropping one entry per write would copy the log each time.
     if (this.#log.length > 2 * this.#historyMaxChanges)
       this.#log.forget(this.revision - BigInt(this.#historyMaxChanges))
     this.#hub.publish(events.map((event) => ({ key: event.kv.key, event: () => event })))

@@ -5,9 +5,9 @@ import { openMemoryStore } from './memory.ts'
 import type { Store } from './store.ts'
 
 export interface OpenOptions extends EmbeddedOptions {
-  /** Is told how long each transaction took. */
+  /** Receives the duration of each transaction. */
   readonly onTransaction?: (seconds: number) => void
-  /** Which etcd, for the backend of that name. */
+  /** Connection options for the etcd backend. */
   readonly etcd?: Pick<EtcdOptions, 'endpoints' | 'tls' | 'prefix' | 'timeouts' | 'follow' | 'isAlone' | 'quotaBytes'>
 }
 
@@ -18,22 +18,21 @@ const OPENERS: Readonly<Record<string, (options: OpenOptions) => Promise<Store>>
     openMemoryStore({ ...(watchBounds && { watchBounds }), ...(historyMaxChanges && { historyMaxChanges }) }),
 }
 
-/** gRPC is loaded only where it is wanted: it would take a part of every start. */
+/** gRPC is imported lazily, because it slows down startup. */
 async function openEtcd({ etcd, dataDir: _, mapSizeBytes: __, ...rest }: OpenOptions): Promise<Store> {
-  if (etcd === undefined) throw new Error('the store etcd needs its endpoints')
+  if (etcd === undefined) throw new Error('the etcd store requires endpoints')
   const { openEtcdStore } = await import('./etcd/etcd.ts')
   return openEtcdStore({ ...rest, ...etcd })
 }
 
-/** Opens the backend called `name`. Throws, naming those there are, where there is none of that name. */
+/** Throws for an unknown backend name. */
 export async function openStore(name: string, options: OpenOptions): Promise<Store> {
   const open = Object.hasOwn(OPENERS, name) ? OPENERS[name] : undefined
-  if (open === undefined) throw new Error(`no store is called ${name}; there are: ${Object.keys(OPENERS).join(', ')}`)
+  if (open === undefined) throw new Error(`unknown store ${name}; supported stores: ${Object.keys(OPENERS).join(', ')}`)
   const store = await open(options)
   return options.onTransaction ? timedStore(store, options.onTransaction) : store
 }
 
-/** `store`, with `observe` told what each transaction took. */
 export function timedStore(store: Store, observe: (seconds: number) => void): Store {
   return {
     get revision() {

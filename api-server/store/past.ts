@@ -1,6 +1,6 @@
 /**
- * Reading an older revision: the present state with the changes since then undone. What that costs is the number of
- * changes since, not the size of the history: callers page through a list within seconds of its first page.
+ * Reads an older revision by undoing the changes since then. The cost follows the number of those changes, which is
+ * small because clients page through a list within seconds.
  */
 import { compareKeys } from './keys.ts'
 import { CompactedError, FutureRevisionError, type Revision } from './store.ts'
@@ -17,10 +17,10 @@ export function checkReadable(at: Revision, { compacted, revision }: Span): void
   if (at > revision) throw new FutureRevisionError(at, revision)
 }
 
-/** For each key changed since some revision the version it had then (its first change since knows): undefined if none. */
+/** For each key changed since a revision, its version at that revision; undefined if it did not exist. */
 export type Undo<V> = ReadonlyMap<string, V | undefined>
 
-/** Entries of the present, in key order, as they were: later versions replaced, later keys gone, deleted ones back. */
+/** Applies `undo` to the current entries and returns them in key order. */
 export function mergePast<V>(present: readonly (readonly [string, V])[], undo: Undo<V>): (readonly [string, V])[] {
   const kept = present.filter(([key]) => !undo.has(key))
   const restored: (readonly [string, V])[] = []

@@ -1,17 +1,17 @@
 /**
- * What a store is: one revisioned key-value space below everything the API server keeps.
+ * The store interface: one revisioned key-value space for all state of the API server.
  *
- * Every backend holds to this contract, and test/suites/store-suite.ts shows it:
+ * Every backend implements this contract, which test/suites/store-suite.ts verifies:
  * - Revisions are one 64-bit counter for the whole store. A transaction that writes raises it by exactly one and all its
  *   operations carry that revision; a transaction that writes nothing raises nothing.
  * - A write's promise resolves only once the write is durable: after fsync (embedded), after raft commit (etcd).
- * - A lost compare is a value (`ok: false`), never an exception. Exceptions are for what a caller cannot foresee.
+ * - A failed compare is a result (`ok: false`), never an exception.
  * - Keys are `/`-separated UTF-8 of at most 1 KiB; ranges compare them bytewise.
  * - Value bytes belong to the store once handed over: backends and watchers share them instead of copying, so neither
  *   the writer nor a reader may change them.
  * - Watches deliver a transaction's events together, in revision order, without gaps or repeats, and only durable ones.
- *   One delivery may hold several whole transactions. A writer's promise resolves together with the delivery to those
- *   who wait, never before the events are on their way.
+ *   One delivery may hold several whole transactions. A writer's promise resolves together with the delivery to
+ *   waiting watchers, never before the events are published.
  * - History survives a restart: a watch may resume from any revision that was not compacted.
  */
 
@@ -53,7 +53,7 @@ export interface Transaction {
 
 export type TransactionResult =
   | { readonly ok: true; readonly revision: Revision }
-  /** `current` holds, in the order of `compare`, what each compared key is now (`undefined`: absent). */
+  /** `current` holds the current value of each compared key, in the order of `compare`; `undefined` if absent. */
   | { readonly ok: false; readonly revision: Revision; readonly current: readonly (KeyValue | undefined)[] }
 
 export interface Event {
@@ -71,7 +71,7 @@ export interface GetResult {
 export interface ListResult {
   readonly revision: Revision
   readonly items: readonly KeyValue[]
-  /** More keys lie in the range beyond `limit`. */
+  /** The range has more keys than `limit`. */
   readonly more: boolean
 }
 
@@ -86,18 +86,18 @@ export type SnapshotSource = Reads & Pick<Store, 'everything'> & AsyncDisposable
 
 export interface Writes {
   /**
-   * Throws `InvalidTransactionError` before anything is written, `UnknownOutcomeError` when nobody knows whether it was
-   * written, and any other `UnavailableError` when nothing was. Deleting an absent key writes nothing. When `signal` aborts first, the promise rejects with its reason; a transaction that was
-   * already on its way to the disk may still be committed.
+   * Throws `InvalidTransactionError` before writing, `UnknownOutcomeError` if the write may have been committed, and
+   * any other `UnavailableError` if it was not. Deleting an absent key writes nothing. If `signal` aborts, the promise
+   * rejects with its reason, but a transaction in flight may still be committed.
    */
   txn(transaction: Transaction, options?: CallOptions): Promise<TransactionResult>
 }
 
 export interface Watches {
   /**
-   * Yields every batch of events in `range` with revision > `after`: history first, then live, until `signal` aborts
-   * (a normal end). With `until` (at most the present revision) it ends by itself after the last event up to there. Throws `CompactedError` when `after` is older than the kept history, `SlowWatcherError` when the
-   * consumer fell further behind than the backend buffers.
+   * Yields batches of the events in `range` with a revision above `after`: history first, then live events. Returns
+   * when `signal` aborts, or after revision `until`, which must not be in the future. Throws `CompactedError` if
+   * `after` is compacted, and `SlowWatcherError` if the consumer falls behind by more than the backend buffers.
    */
   watch(
     range: Range,
@@ -111,13 +111,13 @@ export interface SnapshotContent {
   readonly keys: number
   /** Exactly `keys` of them, in key order. */
   readonly items: Iterable<KeyValue> | AsyncIterable<KeyValue>
-  /** Lets go of what the items are read from. To be called when they are done with, read or not; twice does no harm. */
+  /** Releases the underlying snapshot. Must be called even if the items were not read. Idempotent. */
   readonly release?: () => void
-  /** Name of the store that it comes from, made when that was begun. */
+  /** Name of the source store. */
   readonly store?: string
-  /** What is kept beside the keys. */
+  /** Files that are backed up together with the keys. */
   readonly files?: readonly StoredFile[]
-  /** Among the items are the keys that Secrets are encrypted with. */
+  /** The items include the Secret encryption keys. */
   readonly hasSecretKeys?: boolean
   /** Milliseconds since 1970; now unless given. */
   readonly takenAtMs?: number
@@ -129,11 +129,11 @@ export interface StoredFile {
   readonly content: Uint8Array
 }
 
-/** Of a store that several servers may have open. */
+/** Format control for a store that several servers share. */
 export interface Shared {
-  /** Releases that know nothing of encrypted values can open this store, too. */
+  /** Releases without Secret encryption can still open this store. */
   readonly admitsEarlier: boolean
-  /** From now on they refuse it, and those that have it open end. */
+  /** Locks out those releases. Any that are running exit. */
   refuseEarlier(): Promise<void>
 }
 
@@ -143,9 +143,9 @@ export interface Store extends Reads, Writes, Watches, AsyncDisposable {
   /** Newest durable revision that this process knows. */
   readonly revision: Revision
   /**
-   * The newest revision that exists, whoever wrote it, at some moment after the call; by the time it resolves every watch
-   * of this process has been handed all up to there. That makes a read of what a watch feeds a consistent one. At once
-   * where one process owns the store; with etcd it costs one round trip, shared by all who wait.
+   * The store's newest revision at some time after the call. When this resolves, every watch in this process has
+   * received all events up to it, which makes reads from a watch cache linearizable. Immediate with the embedded store;
+   * with etcd, concurrent callers share one round trip.
    */
   readRevision(options?: CallOptions): Promise<Revision>
   /**
@@ -153,7 +153,7 @@ export interface Store extends Reads, Writes, Watches, AsyncDisposable {
    * `CompactedError`. Idempotent; a `before` beyond the newest revision counts as the newest.
    */
   compact(before: Revision, options?: CallOptions): Promise<void>
-  /** Everything there is as of one revision, for `writeSnapshot` or whoever sends it on; whoever asks must release it. */
+  /** The full content at one revision, for a backup. The caller must release it. */
   everything(options?: CallOptions): Promise<SnapshotContent>
   /** Writes one verified file that `restore` of any backend accepts: everything as of one revision, checksummed. */
   snapshot(file: string, options?: CallOptions): Promise<{ readonly revision: Revision; readonly keys: number }>
@@ -162,7 +162,7 @@ export interface Store extends Reads, Writes, Watches, AsyncDisposable {
 export const MAX_OPERATIONS = 120
 export const MAX_KEY_BYTES = 1024
 
-/** History before `compacted` is gone; list anew. */
+/** History before `compacted` is gone; the caller must relist. */
 export class CompactedError extends Error {
   readonly compacted: Revision
   constructor(compacted: Revision) {
@@ -174,24 +174,24 @@ export class CompactedError extends Error {
 /** The watcher did not keep up; it may watch again from the last revision it has seen. */
 export class SlowWatcherError extends Error {
   constructor() {
-    super('watcher fell too far behind and was cut; watch again from the last revision seen')
+    super('watcher fell too far behind and was closed; watch again from the last revision seen')
   }
 }
 
-/** The backend cannot accept writes now (disk full, read-only, failed fsync). Reads go on. */
+/** The backend cannot accept writes now (disk full, read-only, failed fsync). Reads continue. */
 export class UnavailableError extends Error {}
 
-/** Nobody knows whether the write was done or still will be: to make it again blindly may do it twice. */
+/** The write may have been committed, or may still be. A blind retry could apply it twice. */
 export class UnknownOutcomeError extends UnavailableError {
   constructor(why: string, options?: ErrorOptions) {
-    super(`${why}; it may have been written or not: read before writing it again`, options)
+    super(`${why}; the write may or may not have been committed: read the object before retrying`, options)
   }
 }
 
-/** What was opened is not there any more: somebody has restored or wiped the store. Only opening it anew helps. */
+/** The store was restored or wiped after it was opened, and must be reopened. */
 export class ReplacedError extends UnavailableError {}
 
-/** The transaction breaks a limit or names a key twice: a mistake of the caller's, so nothing was written. */
+/** The transaction exceeds a limit or repeats a key. Nothing was written. */
 export class InvalidTransactionError extends Error {}
 
 /** A read at a revision that does not exist yet. */

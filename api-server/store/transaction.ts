@@ -1,17 +1,14 @@
-/**
- * What a transaction means, apart from where keys are kept: its limits, its compares, and the changes it makes. The
- * backends that keep keys themselves share it, so that they cannot differ.
- */
+/** Transaction semantics shared by the embedded and in-memory backends: limits, compares and the resulting changes. */
 import { keyFault } from './keys.ts'
 import { InvalidTransactionError, MAX_OPERATIONS, type Operation, type Revision, type Transaction } from './store.ts'
 
-/** What a backend knows of a key's present version; its own kind of pointer or the value itself comes on top. */
+/** The revisions of a key's version. Backends extend it with a pointer or the value. */
 export interface Version {
   readonly created: Revision
   readonly modified: Revision
 }
 
-/** One key's step from one version to the next. `created` is the key's own, also for a delete. */
+/** A change of one key. `created` is the key's creation revision, also for a delete. */
 export interface Change<V extends Version> {
   readonly type: 'put' | 'delete'
   readonly key: string
@@ -22,7 +19,7 @@ export interface Change<V extends Version> {
 
 const EMPTY = new Uint8Array(0)
 
-/** Throws `InvalidTransactionError`, naming the limit or the key, where the transaction is not one. */
+/** Throws `InvalidTransactionError`, naming the limit or the key, if the transaction is invalid. */
 export function checkTransaction({ compare, operations }: Transaction): void {
   if (operations.length > MAX_OPERATIONS || compare.length > MAX_OPERATIONS) {
     throw new InvalidTransactionError(
@@ -43,7 +40,7 @@ function checkDistinct(operations: readonly Operation[]): void {
   const seen = new Set<string>()
   for (const { key } of operations) {
     if (seen.has(key))
-      throw new InvalidTransactionError(`a transaction may change each key once, but ${key} is there twice`)
+      throw new InvalidTransactionError(`a transaction may change each key once, but ${key} appears twice`)
     seen.add(key)
   }
 }

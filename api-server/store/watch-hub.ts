@@ -1,7 +1,4 @@
-/**
- * Delivers events to watchers: one publisher, any number of watchers, each with a bounded buffer of events that it has
- * not taken yet. Everything is synchronous: whoever waits has the events before a delivery returns.
- */
+/** Fans out events from one publisher to many watchers, each with a bounded buffer. Delivery is synchronous. */
 import { rangeTest } from './keys.ts'
 import { type Event, type Range, SlowWatcherError } from './store.ts'
 
@@ -13,14 +10,15 @@ export interface Bounds {
 
 export const DEFAULT_BOUNDS: Bounds = { maxEvents: 20_000, maxBytes: 64 * 1024 * 1024 }
 
-/** One watcher's end of the hub. */
 export interface Subscription {
-  /** All that has arrived, oldest first, now or as soon as there is something; undefined once ended. Rejects when failed. */
+  /**
+   * Waits for events and returns all that are buffered, oldest first. Undefined after `end`; rejects after a failure.
+   */
   take(): Promise<readonly Event[] | undefined>
   end(): void
 }
 
-/** One change, and how to make its event once somebody wants it. */
+/** A change whose event is built lazily, only if a watcher matches its key. */
 export interface Publication {
   readonly key: string
   readonly event: () => Event

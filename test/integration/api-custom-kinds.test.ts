@@ -1,4 +1,4 @@
-/** Users' own kinds, request by request: how they come and change, and what is kept meanwhile. */
+/** Custom resources through the API while their CRDs are created and changed. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { tempDir } from '../support/temp-dir.ts'
@@ -7,7 +7,7 @@ import { within } from '../support/within.ts'
 import { type Api, type Json, MERGE, NAMESPACES, startApi, watchOf } from './api-raw.ts'
 import { collection, cronTab, cronTabs, customKinds, DEFINITIONS, definitionAt, SOON_MS } from './custom-kinds.ts'
 
-const test = suite('users own kinds')
+const test = suite('custom resources')
 let api: Api
 const kinds = customKinds(() => api)
 
@@ -16,7 +16,7 @@ test.before(async () => {
 })
 test.after(async () => api[Symbol.asyncDispose]())
 
-test('a kind is served before its definition says Established, and is gone from discovery with it', async () => {
+test('a kind is served before its CRD is Established, and leaves discovery with the CRD', async () => {
   const group = 'life.example.com'
   await kinds.made(DEFINITIONS, cronTabs(group))
   const established = async () => (await kinds.conditions(definitionAt(group))).Established?.status === 'True'
@@ -55,7 +55,7 @@ test('an object is stored once, and shown in every version with its defaults', a
   assert.is(dry.body.apiVersion, `${group}/v1beta1`)
 })
 
-test('with a conversion webhook everything works that needs no conversion, and the rest says why not', async () => {
+test('with a conversion webhook, only requests that need a conversion fail', async () => {
   const group = 'converted.example.com'
   const definition = cronTabs(group)
   const webhook = { clientConfig: { url: 'https://127.0.0.1:1/convert' }, conversionReviewVersions: ['v1'] }
@@ -85,7 +85,7 @@ test('with a conversion webhook everything works that needs no conversion, and t
   assert.is((await api.ask('GET', other)).code, 200)
 })
 
-test('a watch goes on while the definition changes, and the change counts at once', async () => {
+test('a watch survives a CRD change, which takes effect immediately', async () => {
   const group = 'change.example.com'
   await kinds.define(group)
   await kinds.made(collection(group), cronTab(group, 'a', { note: 'unknown' }))
@@ -106,7 +106,7 @@ test('a watch goes on while the definition changes, and the change counts at onc
   resumed.close()
 })
 
-test('no change is lost or doubled for who watches while definition and objects change together', async () => {
+test('a watch loses and repeats no event while the CRD and its objects change', async () => {
   const group = 'busy.example.com'
   await kinds.define(group)
   await kinds.made(collection(group), cronTab(group, 'a'))
@@ -131,7 +131,7 @@ test('no change is lost or doubled for who watches while definition and objects 
   watch.close()
 })
 
-test('whoever uses a version that is deprecated is warned', async () => {
+test('a deprecated version returns a warning', async () => {
   const group = 'deprecated.example.com'
   const definition = cronTabs(group)
   definition.spec.versions[1].deprecated = true
@@ -146,7 +146,7 @@ test('whoever uses a version that is deprecated is warned', async () => {
   assert.is(headers.warning, `${warned}, 299 - "unknown field \\"spec.bogus\\""`)
 })
 
-test('a watch ends cleanly where objects can be selected by other fields than when it began', async () => {
+test('a watch closes cleanly when the selectable fields change', async () => {
   const group = 'fields.example.com'
   await kinds.define(group)
   await kinds.made(collection(group), cronTab(group, 'a', { color: 'red' }))
@@ -191,7 +191,7 @@ test('a version that is no longer served ends its watches; the other stays', asy
   assert.match(body.message, /status\.storedVersions\[0\]: Invalid value: "v1": must appear in spec\.versions/)
 })
 
-test('a namespace takes objects of users own kinds along', async () => {
+test('deleting a namespace deletes its custom resources', async () => {
   const group = 'drain.example.com'
   await kinds.define(group)
   await kinds.made(NAMESPACES, { metadata: { name: 'drained' } })
@@ -202,7 +202,7 @@ test('a namespace takes objects of users own kinds along', async () => {
   assert.equal((await api.ask('GET', `/apis/${group}/v1/crontabs`)).body.items, [])
 })
 
-test('a restart serves users own kinds at once, with their history', async () => {
+test('custom resources and their history are served immediately after a restart', async () => {
   const group = 'restart.example.com'
   const dataDir = tempDir()
   const before = api

@@ -1,4 +1,4 @@
-/** Definitions of users' own kinds: which are taken, under which names, and how they end. */
+/** CustomResourceDefinitions: validation, name conflicts and deletion. */
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
@@ -9,7 +9,7 @@ import { within } from '../support/within.ts'
 import { type Api, type Json, MERGE, startApi, UNITS, unitBody, watchOf } from './api-raw.ts'
 import { collection, cronTab, cronTabs, customKinds, DEFINITIONS, definitionAt, SOON_MS } from './custom-kinds.ts'
 
-const test = suite('definitions of users own kinds')
+const test = suite('CustomResourceDefinitions')
 let api: Api
 const kinds = customKinds(() => api)
 
@@ -18,7 +18,7 @@ test.before(async () => {
 })
 test.after(async () => api[Symbol.asyncDispose]())
 
-test('a deleted definition takes its objects along, each as its finalizers let it, and takes nothing new', async () => {
+test('deleting a CRD deletes its objects, respects their finalizers and rejects creates', async () => {
   const group = 'end.example.com'
   await kinds.define(group)
   await kinds.made(collection(group), cronTab(group, 'free'))
@@ -41,7 +41,7 @@ test('a deleted definition takes its objects along, each as its finalizers let i
   assert.equal((await api.ask('GET', collection(group))).body.items, [])
 })
 
-test('objects that are made while their definition is deleted are refused, or deleted with it', async () => {
+test('objects created during a CRD deletion are rejected or deleted with it', async () => {
   const group = 'race.example.com'
   for (let round = 0; round < 5; round++) {
     await kinds.define(group)
@@ -63,7 +63,7 @@ test('objects that are made while their definition is deleted are refused, or de
   }
 })
 
-test('names that somebody else has are refused in the status, until they are free', async () => {
+test('conflicting names are reported in the status until they are free', async () => {
   const group = 'names.example.com'
   await kinds.define(group)
   const other = cronTabs(group, { plural: 'clocks', singular: 'clock', shortNames: ['cl'] })
@@ -79,7 +79,7 @@ test('names that somebody else has are refused in the status, until they are fre
   assert.is((await api.ask('GET', `/apis/${group}/v1/clocks`)).code, 200)
 })
 
-test('our own definitions do no harm on our own server, and say that their kinds are built in', async () => {
+test('CRDs for built-in kinds have no effect and report the conflict', async () => {
   await kinds.made(UNITS, unitBody('kept.service'))
   const folder = join(import.meta.dirname, '../../manifests/crds')
   for (const file of readdirSync(folder)) await kinds.made(DEFINITIONS, parse(readFileSync(join(folder, file), 'utf8')))
@@ -93,7 +93,7 @@ test('our own definitions do no harm on our own server, and say that their kinds
   assert.is((await api.ask('GET', `${UNITS}/kept.service`)).code, 200)
 })
 
-test('a definition that cannot be carried out is refused with every cause', async () => {
+test('an invalid CRD is rejected with all causes', async () => {
   const bad = cronTabs('bad.example.com')
   const [version] = bad.spec.versions
   version.additionalPrinterColumns[0].jsonPath = 'spec.x'

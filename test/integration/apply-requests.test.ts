@@ -1,10 +1,10 @@
-/** Requests to apply, by raw HTTPS: what makes one, what is refused, and in which words. */
+/** Server-side apply over raw HTTPS: valid requests, rejections and their messages. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Entry } from '../../api-server/registry/managed-fields/ownership.ts'
 import { type Api, type Ask, JSON_PATCH, type Json, LEASES, MERGE, startApi, UNITS } from './api-raw.ts'
 
-const test = suite('requests to apply')
+const test = suite('server-side apply requests')
 
 const APPLY = 'application/apply-patch+yaml'
 const CONFIG_MAPS = '/api/v1/namespaces/default/configmaps'
@@ -49,7 +49,7 @@ interface Refusal {
 const x = `${CONFIG_MAPS}/x`
 const REFUSALS: readonly Refusal[] = [
   {
-    title: 'nobody is named',
+    title: 'no field manager',
     query: '',
     code: 422,
     message: /^PatchOptions\.meta\.k8s\.io "" is invalid: fieldManager: Required value: is required for apply patch$/,
@@ -138,20 +138,20 @@ for (const { title, path = x, query = 'fieldManager=m1', ask, code, message, cau
     assert.is((await api.ask('GET', path.replace(/\/status$/, ''))).code, 404)
   })
 
-test('201 for what is made, 200 for what is changed, in YAML as in JSON', async () => {
+test('returns 201 on create and 200 on update, for YAML and JSON', async () => {
   const yaml = 'apiVersion: v1\nkind: ConfigMap\nmetadata: {name: yaml}\ndata: {a: "1"}\n'
   assert.is((await apply(`${CONFIG_MAPS}/yaml`, yaml)).code, 201)
   const { code, body } = await apply(`${CONFIG_MAPS}/yaml`, configMap('yaml', { b: '2' }))
   assert.equal([code, body.data], [200, { b: '2' }])
 })
 
-test('a dry run makes nothing', async () => {
+test('a dry run creates nothing', async () => {
   const { code, body } = await apply(`${CONFIG_MAPS}/dry`, configMap('dry'), 'fieldManager=m1&dryRun=All')
   assert.equal([code, body.metadata.managedFields[0].manager], [201, 'm1'])
   assert.is((await api.ask('GET', `${CONFIG_MAPS}/dry`)).code, 404)
 })
 
-test('a version that is no longer the current one is a conflict', async () => {
+test('a stale resourceVersion is a conflict', async () => {
   const { body } = await apply(`${CONFIG_MAPS}/versioned`, configMap('versioned'))
   const meant = configMap('versioned', { a: '2' }, { resourceVersion: body.metadata.resourceVersion })
   assert.is((await apply(`${CONFIG_MAPS}/versioned`, meant)).code, 200)
@@ -159,7 +159,7 @@ test('a version that is no longer the current one is a conflict', async () => {
   assert.equal([late.code, late.body.reason], [409, 'Conflict'])
 })
 
-test('many who make the same object at once all succeed, each with its part', async () => {
+test('concurrent applies that create one object all succeed and keep their fields', async () => {
   const managers = Array.from({ length: 12 }, (_, n) => `m${n}`)
   const answers = await Promise.all(
     managers.map((name) => apply(`${CONFIG_MAPS}/crowd`, configMap('crowd', { [name]: 'x' }), `fieldManager=${name}`)),
@@ -178,7 +178,7 @@ const entries = ({ metadata }: Json) =>
     subresource,
   ])
 
-test('who does not name itself manages under its User-Agent', async () => {
+test('the field manager defaults to the User-Agent', async () => {
   const headers = { 'user-agent': 'my-tool/1.2 (linux)' }
   const { body } = await api.ask('POST', CONFIG_MAPS, { body: configMap('agent'), headers })
   assert.equal(entries(body), [['my-tool', 'Update', '']])
@@ -211,7 +211,7 @@ const EMPTIED: readonly (readonly [path: string, body: object])[] = [
 ]
 
 for (const [path, body] of EMPTIED)
-  test(`what a template leaves empty is as if it were not there: ${path}`, async () => {
+  test(`an empty template field is treated as absent: ${path}`, async () => {
     for (const code of [201, 200]) {
       const answer = await apply(path, body, 'fieldManager=kubectl')
       assert.is(answer.code, code, answer.text)
@@ -220,7 +220,7 @@ for (const [path, body] of EMPTIED)
     }
   })
 
-test('an empty map takes nothing out of what others wrote there', async () => {
+test('an empty map does not remove the entries of other managers', async () => {
   await apply(`${CONFIG_MAPS}/shared`, configMap('shared', { a: '1' }, { labels: { a: 'b' } }))
   const { code, body } = await apply(
     `${CONFIG_MAPS}/shared`,

@@ -1,4 +1,4 @@
-/** A users' own kind for tests, as Kubernetes' documentation has it: two versions, columns, scale, status, rules. */
+/** A custom kind modeled on the Kubernetes documentation: two versions, columns, scale, status and rules. */
 import * as assert from 'uvu/assert'
 import { until } from '../support/until.ts'
 import type { Api, Json } from './api-raw.ts'

@@ -1,5 +1,5 @@
 // ci, deadline: 90 s
-/** What clients of the API are told stays one history while what serves it is killed and cut off. Long: test/faults. */
+/** The API stays linearizable while servers are killed and partitioned. The long form is in test/faults. */
 import { embeddedRun, etcdRun } from '../suites/linearizable.ts'
 import { NAMESPACES_NEED } from '../support/own-namespaces.ts'
 import { suiteOf } from '../support/requirements.ts'
@@ -21,7 +21,7 @@ const shared = suiteOf('the API is linearizable: two servers over three etcd mem
   needs: ['etcd', ...NAMESPACES_NEED],
 })
 
-shared('through the death of the leader, a leader without followers, and the death of a server', async () => {
+shared('stays linearizable through a leader crash, an isolated leader and a server crash', async () => {
   const faults = ['kill', 'part', 'kill-server'] as const
   const { text } = await etcdRun({ operations: 800, rounds: 1, faults, timeoutMs: 90_000 })
   console.log(text)

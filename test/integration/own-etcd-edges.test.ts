@@ -1,5 +1,5 @@
 // ci, deadline: 150 s
-/** One server with an etcd of its own: who gets in, joins that are cut off, space that runs out, flags that do not fit. */
+/** One server with managed etcd: access control, interrupted joins, a full quota and invalid flags. */
 import { chmodSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
@@ -31,7 +31,7 @@ test.after(async () => {
 
 const CREDENTIALS = '/flotilla.dev/control-plane/credentials'
 
-test("a certificate of the same authority is not enough for etcd: only the servers' own lets in", async () => {
+test('etcd accepts only server certificates, not others from the same CA', async () => {
   const pki = await openPki(first.dataDir)
   const machine = await pki.issueClient({ commonName: 'machine:m1', organizations: ['flotilla:machines'] })
   const served = await pki.issueClient({ commonName: 'machine:m2', dnsNames: ['machine-m2', '127.0.0.1'] })
@@ -54,7 +54,7 @@ test("a certificate of the same authority is not enough for etcd: only the serve
     assert.instance(await askedAs(stranger).catch((error: unknown) => error), Error)
 })
 
-test("the authority's key is given to administrators alone, and is in no log", async () => {
+test('only administrators get the CA key, and it is never logged', async () => {
   const pki = await openPki(first.dataDir)
   const stranger = await pki.issueClient({ commonName: 'flotilla:controllers' })
   const url = `${first.endpoints.api}${CREDENTIALS}`
@@ -79,18 +79,15 @@ test("the authority's key is given to administrators alone, and is in no log", a
 })
 
 const MISTAKES: Readonly<Record<string, readonly [args: readonly string[], says: RegExp]>> = {
-  'no etcd is named': [[], /which etcd\? Say --etcd-endpoints .*--cluster-init .*--join/],
+  'no etcd is named': [[], /no etcd is configured: use --etcd-endpoints .*--cluster-init .*--join/],
   'two ways at once': [['--cluster-init', '--join', 'x'], /--cluster-init and --join exclude each other/],
-  'no such etcd': [
-    ['--cluster-init', '--etcd-binary', '/nowhere/etcd'],
-    /there is no \/nowhere\/etcd to start: install/,
-  ],
+  'no such etcd': [['--cluster-init', '--etcd-binary', '/nowhere/etcd'], /\/nowhere\/etcd not found: install/],
   'no such kubeconfig': [['--join', '/nowhere/config'], /there is no kubeconfig at \/nowhere\/config/],
   'ours and theirs': [['--cluster-init', '--etcd-endpoints', 'http://127.0.0.1:1'], /say one of them/],
   'no number': [['--cluster-init', '--etcd-quota-bytes', '8G'], /8G is no number of bytes/],
 }
 
-test('flags that do not fit are refused in one sentence', async () => {
+test('invalid flags are rejected with a one-line error', async () => {
   const asked = Object.entries(MISTAKES).map(async ([what, [args, says]]) => {
     const common = ['server', '--store', 'etcd', '--data-dir', tempDir(), '--listen', '127.0.0.1:0']
     const { code, stderr } = await runProcess([process.execPath, BUNDLE, ...common, ...args], { timeoutMs: 20_000 })
@@ -105,11 +102,11 @@ const FAKES: Readonly<Record<string, readonly [script: string, says: RegExp]>> =
   'another program': ['echo "unknown option" >&2; exit 2', /is not etcd .*unknown option.*--etcd-binary/],
   'one that cannot run': [
     '[ "$1" = --version ] && { echo "etcd Version: 3.5.9"; exit; }; echo "flag provided but not defined: -x" >&2; echo Usage >&2; exit 2',
-    /ends as soon as it is started \(exited with 2\); it says: flag provided but not defined: -x/,
+    /exits immediately after starting \(exited with 2\); last output: flag provided but not defined: -x/,
   ],
 }
 
-test('an etcd that does not do is given up in a sentence, with its own words', async () => {
+test('an etcd that cannot start is reported with its last output', async () => {
   const asked = Object.entries(FAKES).map(async ([what, [script, says]]) => {
     const binary = join(tempDir(), 'etcd')
     writeFileSync(binary, `#!/bin/sh\n${script}\n`)
@@ -123,7 +120,7 @@ test('an etcd that does not do is given up in a sentence, with its own words', a
   await Promise.all(asked)
 })
 
-test('a data directory of another installation is not taken over, nor a running one', async () => {
+test('a data directory of another installation or of a running server is rejected', async () => {
   const other = tempDir()
   await openPki(other)
   const args = ['server', '--store', 'etcd', '--listen', '127.0.0.1:0']
@@ -134,7 +131,7 @@ test('a data directory of another installation is not taken over, nor a running 
   assert.match(twice.stderr, /another flotilla server \(pid \d+\) runs on this data directory/)
 })
 
-test('what a server was told at its first start is not undone by other flags at a later one', async () => {
+test('later flags do not override the settings of the first start', async () => {
   const half: MemberFile = {
     name: 'half',
     phase: 'joining',
@@ -153,7 +150,7 @@ test('what a server was told at its first start is not undone by other flags at 
   assert.match(moved.stderr, /listens on 127\.0\.0\.1:23790, not on 127\.0\.0\.1:23791/)
 })
 
-test('when space runs out writes are refused with what to do; deletes and a defragmentation mend it', async () => {
+test('a full etcd rejects writes with the next step, and recovers after deletes and defragmentation', async () => {
   const data = { text: 'x'.repeat(200_000) }
   let refusal: unknown
   for (let i = 0; refusal === undefined && i < 50; i++)
@@ -179,7 +176,7 @@ test('when space runs out writes are refused with what to do; deletes and a defr
   assert.is((await status()).code, 0)
 })
 
-test('a server that is killed while it joins finishes when it is started again', async () => {
+test('a server killed during a join completes it after a restart', async () => {
   await interruptedJoins(first, { kills: 2, seed: 7 })
 })
 

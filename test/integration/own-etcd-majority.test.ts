@@ -1,5 +1,5 @@
 // ci, deadline: 120 s
-/** Two servers, one of them lost for good: the manual's way on, word for word, from the files of the one that is left. */
+/** Recovery from a lost quorum with the manual's exact commands, from the files of the surviving server. */
 import { readFileSync } from 'node:fs'
 import { resolve } from 'node:path'
 import * as assert from 'uvu/assert'
@@ -23,7 +23,7 @@ function recipe(dataDir: string): string[][] {
 
 const run = (args: readonly string[]) => runProcess([process.execPath, BUNDLE, ...args], { timeoutMs: 90_000 })
 
-test('a stopped member is backed up without the others, and begins a new cluster with all that was acknowledged', async () => {
+test('a stopped member is backed up without a quorum and restored as a new cluster with all acknowledged writes', async () => {
   const first = await startFirst()
   const { dataDir } = first
   const second = await joinServer(first.kubeconfig)

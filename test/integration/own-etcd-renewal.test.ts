@@ -1,4 +1,4 @@
-/** The certificates of an etcd member last seconds, and are renewed while everything that needs them goes on. */
+/** Renewal of short-lived etcd certificates while the member is in use. */
 import pino from 'pino'
 import * as assert from 'uvu/assert'
 import { startApiServer } from '../../api-server/main.ts'
@@ -14,7 +14,7 @@ const test = suiteOf("renewal of an etcd member's certificates", { needs: ['etcd
 const LIFE_SECONDS = 12
 const log = pino({ level: 'silent' })
 
-test('a member goes on past the end of the certificates that it started with, and no call fails', async () => {
+test('a member outlives its initial certificates without a failed call', async () => {
   const dataDir = tempDir()
   const certificateDays = LIFE_SECONDS / 86_400
   const listen = { client: '127.0.0.1:0', peer: '127.0.0.1:0', advertise: '127.0.0.1' }

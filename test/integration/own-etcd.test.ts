@@ -1,5 +1,5 @@
 // ci, deadline: 90 s
-/** From one machine to three: servers that begin, join, lose and leave an etcd of their own, while eight write. */
+/** Managed etcd from one to three servers: bootstrap, join, failure and removal under eight concurrent writers. */
 import * as assert from 'uvu/assert'
 import { EndpointSlice } from '../../crds/index.ts'
 import type { ApiClient } from '../../lib/client.ts'
@@ -64,7 +64,7 @@ async function members(): Promise<readonly Listed[]> {
 
 const roles = async () => (await members()).map(({ role }) => role).toSorted()
 
-test('two servers join at once, one of them by a token, while others write, and no write waits for it', async () => {
+test('two servers join concurrently, one with a token, without blocking writes', async () => {
   await moreWrites(20)
   const byToken = await admittedByToken(server(0))
   writers.takeLongestGapMs()
@@ -81,7 +81,7 @@ test('two servers join at once, one of them by a token, while others write, and 
 })
 
 for (const at of [0, 1, 2])
-  test(`server ${at + 1} of 3 is killed with its etcd: writes go on, and it comes back`, async () => {
+  test(`server ${at + 1} of 3 is killed with its etcd: writes continue, and it rejoins`, async () => {
     const { dataDir } = server(at)
     const pid = etcdPid(dataDir)
     writers.takeLongestGapMs()
@@ -94,13 +94,13 @@ for (const at of [0, 1, 2])
     console.log(`longest gap ${gapMs} ms`)
   })
 
-test('whatever was acknowledged is on every server', async () => {
+test('every acknowledged write is on every server', async () => {
   await moreWrites(20)
   await writers.stop()
   for (const { admin } of servers) await writers.check(admin)
 })
 
-test('an etcd that dies alone is started again by its server', async () => {
+test('a crashed etcd is restarted by its server', async () => {
   const { dataDir } = server(1)
   const before = etcdPid(dataDir)
   process.kill(before, 'SIGKILL')
@@ -108,7 +108,7 @@ test('an etcd that dies alone is started again by its server', async () => {
   await until(async () => (await members()).every(({ answers }) => answers), { what: 'three that answer' })
 })
 
-test('the servers announce themselves, to agents and as the Service kubernetes, and drop one that has died', async () => {
+test('the servers are published to agents and as the Service kubernetes, without dead ones', async () => {
   const portsOf = async (name: string) => {
     const { items } = await server(0).admin.list(EndpointSlice, { namespace: 'default' })
     const slices = items.filter(({ metadata }) => metadata.name === name || metadata.name.startsWith(`${name}-`))
@@ -125,12 +125,9 @@ test('the servers announce themselves, to agents and as the Service kubernetes, 
   assert.equal((await server(0).admin.list(EndpointSlice, { namespace: 'default', labelSelector })).items, [])
 })
 
-test('a member leaves: not while the others need it, else its server goes on through theirs', async () => {
+test('a member is removed only if the quorum survives, and its server continues through the others', async () => {
   const { name } = memberNotes(server(2).dataDir)
-  assert.match(
-    (await flotilla(['cluster', 'remove', 'nobody'], server(0))).stderr,
-    /there is no member nobody; there are/,
-  )
+  assert.match((await flotilla(['cluster', 'remove', 'nobody'], server(0))).stderr, /member nobody not found; members/)
   const { code, stdout, stderr } = await flotilla(['cluster', 'remove', name], server(0))
   assert.is(code, 0, stderr)
   assert.is(stdout, `${name} removed from the cluster\n`)
@@ -140,7 +137,7 @@ test('a member leaves: not while the others need it, else its server goes on thr
   await server(1).process.crash()
   const refused = await flotilla(['cluster', 'remove', memberNotes(server(0).dataDir).name], server(0))
   assert.is(refused.code, 1)
-  assert.match(refused.stderr, /was not removed: of the 1 that would remain 1 must answer/)
+  assert.match(refused.stderr, /was not removed: of the 1 remaining members, a quorum of 1 must respond/)
 })
 
 test.run()

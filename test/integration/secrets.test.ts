@@ -1,5 +1,5 @@
 // ci, deadline: 90 s
-/** Secrets at rest, as an operator meets them: what lies on disks and in etcd, rotation under load, backups, upgrades. */
+/** Encryption of Secrets at rest, end to end: data on disk and in etcd, rotation under load, backups and upgrades. */
 import { copyFileSync, mkdirSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
@@ -70,7 +70,7 @@ async function rotateUnderLoad(servers: readonly Product[]): Promise<void> {
   assert.equal([keys.map(({ name }: { name: string }) => name), unencrypted], [[key], 0])
 }
 
-test('no word of a Secret is on the disk, before and after a rotation under load; a backup opens under another authority', async () => {
+test('no Secret plaintext is on disk before or after a rotation under load, and a backup restores under another CA', async () => {
   const product = await startProduct(['server'])
   const { dataDir } = product
   const [file, elsewhere] = [join(tempDir(), 'backup'), tempDir()]
@@ -103,7 +103,7 @@ async function inEtcd(etcd: EtcdMember): Promise<string> {
   return etcd.ctl('get', '--prefix', '/flotilla/d/r/core/secrets/')
 }
 
-test('an etcd that an earlier release began is encrypted from the first rotation on; who joins then reads all, and no call notices the next', async () => {
+test('an etcd from an earlier release is encrypted by the first rotation, a joining server reads it, and later rotations fail no call', async () => {
   await using etcd = await startEtcd()
   const earlier = { 'meta/format': '1', 'meta/offset': '0', 'meta/cluster': 'a', head: '0 begin' }
   for (const [key, value] of Object.entries(earlier)) await etcd.ctl('put', `/flotilla/${key}`, value)

@@ -1,4 +1,4 @@
-/** The API server on disks that are full or read-only. What a failing disk does to the store itself: test/faults. */
+/** The API server on full and read-only disks. Failing disks are covered in test/faults. */
 
 import { readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
@@ -27,7 +27,7 @@ async function createUntilRefused(client: ApiClient) {
   throw new Error('nothing was refused')
 }
 
-test('on a full disk writes are refused with a Status that says so; reads, watches and a restart go on; space mends it', async () => {
+test('on a full disk writes fail with a Status, reads, watches and restarts work, and freeing space recovers', async () => {
   await using disk = await smallTmpfs(32)
   const acknowledged = await (async () => {
     await using server = await startProduct(['server'], { dataDir: disk.folder })
@@ -35,7 +35,7 @@ test('on a full disk writes are refused with a Status that says so; reads, watch
     const { refusal, count } = await createUntilRefused(server.admin)
     assert.ok(isApiError(refusal), String(refusal))
     assert.is(refusal.code, 503)
-    assert.match(refusal.message, /the disk of the store is full; nothing was written, reads go on/)
+    assert.match(refusal.message, /the disk of the store is full; nothing was written, reads still work/)
     const { items } = await server.admin.list(ConfigMap, IN)
     assert.is(items.filter(({ metadata }) => metadata.name.startsWith('fill-')).length, count)
     await server.process.crash()
@@ -73,7 +73,7 @@ test('on a full disk a start names the directory, and an offline backup works wi
   assert.is((await restored.admin.get(ConfigMap, 'last', IN)).metadata.name, 'last')
 })
 
-test('on a read-only disk the server says so in a sentence and ends', async () => {
+test('on a read-only disk the server exits with an error', async () => {
   await using disk = await smallTmpfs(32)
   await (await startProduct(['server'], { dataDir: disk.folder })).stop()
   assert.is((await runProcess(['mount', '-o', 'remount,ro', disk.folder])).code, 0)

@@ -1,5 +1,5 @@
 // ci
-/** What one etcd sets bounds to, forgets, refuses and shares; over TLS with client certificates. */
+/** Limits, compaction and sharing of a single etcd, over TLS with client certificates. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
@@ -66,7 +66,7 @@ async function withStore(use: (store: EtcdStore) => Promise<void> | void, option
   await use(store)
 }
 
-test('a watcher that paused while its history was compacted is told so', async () => {
+test('a paused watcher gets an error after a compaction', async () => {
   await withStore(async (store) => {
     const after = store.revision
     const value = bytes('x'.repeat(5_000))
@@ -92,7 +92,7 @@ test('a watcher that paused while its history was compacted is told so', async (
   })
 })
 
-test('history goes by itself as the policy says, and the present stays', async () => {
+test('history is compacted by policy, and current keys remain', async () => {
   let nowMs = 1_000_000
   const options = { historyMaxChanges: 10, historyMaxAgeMs: 60_000, now: () => nowMs }
   await withStore(async (store) => {
@@ -109,7 +109,7 @@ test('history goes by itself as the policy says, and the present stays', async (
   }, options)
 })
 
-test('when etcd is out of space writes are refused with what to do, and reads and watches go on', async () => {
+test('a full etcd rejects writes with the next step, while reads and watches continue', async () => {
   await using etcd = await startEtcd({ args: ['--quota-backend-bytes', String(2 * 1024 * 1024)] })
   const options = { endpoints: [etcd.url], tls: {} }
   await withStore(async (store) => {
@@ -132,7 +132,7 @@ test('when etcd is out of space writes are refused with what to do, and reads an
   }, options)
 })
 
-test('etcd also says "no space" of what it has written: every writer is told the truth, and deletes go on', async () => {
+test('writes that commit despite a "no space" error are reported correctly, and deletes continue', async () => {
   await using etcd = await startEtcd({ args: ['--quota-backend-bytes', String(2 * 1024 * 1024)] })
   const options = { endpoints: [etcd.url], tls: {}, isAlone: true }
   await withStore(async (store) => {
@@ -170,7 +170,7 @@ test('etcd also says "no space" of what it has written: every writer is told the
   }, options)
 })
 
-test('where etcd fills up little history is kept', async () => {
+test('little history is kept when etcd is low on space', async () => {
   let nowMs = 1_000_000
   const options = { historyMaxAgeMs: 3_000_000, quotaBytes: 1, now: () => nowMs }
   await withStore(async (store) => {
@@ -186,7 +186,7 @@ test('where etcd fills up little history is kept', async () => {
   }, options)
 })
 
-test('a watcher that takes nothing holds up nobody else', async () => {
+test('a stalled watcher does not block others', async () => {
   await withStore(async (store) => {
     const after = store.revision
     for (let i = 0; i < 20; i++) await write(store, put(`/${i}`, 'x'.repeat(200_000)))
@@ -202,7 +202,7 @@ test('a watcher that takes nothing holds up nobody else', async () => {
   })
 })
 
-test('what is more than etcd takes in one request is a mistake of the caller, told with the limit', async () => {
+test('an oversized request is an invalid transaction that names the limit', async () => {
   await withStore(async (store) => {
     for (const size of [1_800_000, 3_000_000]) {
       const refusal = await failure(write(store, put('/a', 'x'.repeat(size))))
@@ -213,7 +213,7 @@ test('what is more than etcd takes in one request is a mistake of the caller, to
   })
 })
 
-test('two stores over one etcd agree on revisions, and each is told what the other writes', async () => {
+test('two stores on one etcd agree on revisions and see the writes of each other', async () => {
   const prefix = '/two'
   await using one = await openEtcdStore({ ...shared.options, prefix })
   await using other = await openEtcdStore({ ...shared.options, prefix })
@@ -233,7 +233,7 @@ test('two stores over one etcd agree on revisions, and each is told what the oth
   assert.equal(watch.seen.map(shown), told)
 })
 
-test('others may share the etcd: their writes and compactions do not show', async () => {
+test('writes and compactions by other users of the etcd are invisible', async () => {
   const { ctl } = shared.etcd
   const prefix = '/beside'
   await withStore(
@@ -256,12 +256,12 @@ test('others may share the etcd: their writes and compactions do not show', asyn
   )
 })
 
-test('who shows no certificate, or one of another authority, gets nothing, and is told why', async () => {
+test('a client without a trusted certificate is rejected with the cause', async () => {
   const timeouts = { attemptMs: 500, callMs: 1_000 }
   for (const tls of [{}, { ca: shared.options.tls.ca }, (await credentials()).options]) {
     const error = await failure(openEtcdStore({ ...shared.options, tls, timeouts }))
     assert.instance(error, UnavailableError)
-    assert.match(String(error), /no etcd endpoint answers: https:.*(certificate|SSL|ECONNRESET|socket|closed)/i)
+    assert.match(String(error), /no etcd endpoint is reachable: https:.*(certificate|SSL|ECONNRESET|socket|closed)/i)
   }
 })
 

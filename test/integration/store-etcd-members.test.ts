@@ -1,5 +1,5 @@
 // ci
-/** Members of etcd die, freeze and lose their majority: what that must not do to those who write and watch. */
+/** Writes and watches while etcd members are killed, frozen or lose their quorum. */
 import * as assert from 'uvu/assert'
 import { type EtcdOptions, type EtcdStore, openEtcdStore } from '../../api-server/store/etcd/etcd.ts'
 import {
@@ -106,7 +106,7 @@ test(`when etcd is killed under ${WRITERS} writers no acknowledged write is lost
   })
 })
 
-test('of three members one may be killed and another frozen: calls and watches go on at those that are left', async () => {
+test('calls and watches fail over when one of three members is killed and another frozen', async () => {
   const members = await startEtcdCluster(3)
   const [first, second] = members as [EtcdMember, EtcdMember, EtcdMember]
   const timeouts = { attemptMs: 1_000, callMs: 10_000 }
@@ -136,7 +136,7 @@ test('of three members one may be killed and another frozen: calls and watches g
   await Promise.all(members.map((member) => member[Symbol.asyncDispose]()))
 })
 
-test('a member that has lost its majority is no member: writes and reads say so within their deadline', async () => {
+test('without a quorum, reads and writes fail within their deadline', async () => {
   const [first, ...others] = await startEtcdCluster(2)
   if (first === undefined) throw new Error('no member')
   const timeouts = { attemptMs: 1_000, callMs: 3_000 }
@@ -163,7 +163,7 @@ test('a member that has lost its majority is no member: writes and reads say so 
   await Promise.all([first, ...others].map((member) => member[Symbol.asyncDispose]()))
 })
 
-test('a write that nothing guards is not made twice: where nobody knows, the caller is told so', async () => {
+test('an unguarded write is not retried, and reports an unknown outcome', async () => {
   await using etcd = await startEtcd()
   await withStore(
     [etcd],
@@ -179,7 +179,7 @@ test('a write that nothing guards is not made twice: where nobody knows, the cal
       etcd.thaw()
       for (const refusal of refusals) {
         assert.instance(refusal, UnknownOutcomeError)
-        assert.match(String(refusal), 'may have been written or not')
+        assert.match(String(refusal), 'may or may not have been committed')
       }
       // It was, or it was not, but never twice.
       await write(store, put('/b'))

@@ -44,7 +44,7 @@ test.after(async () => {
 const create = (client: ApiClient, name: string) =>
   client.create(ConfigMap, { metadata: { name }, data: { n: '0' } }, IN)
 
-test('what one server has answered, the other one reads at once: created, changed, deleted', async () => {
+test('creates, updates and deletes on one server are immediately visible on the other', async () => {
   const [one, other] = [servers.one.admin, servers.other.admin]
   for (let i = 0; i < ROUNDS; i++) {
     const name = `seen-${i}`
@@ -62,7 +62,7 @@ test('what one server has answered, the other one reads at once: created, change
   }
 })
 
-test('an update that was worked out from the other server is no conflict', async () => {
+test('an update based on a read from the other server does not conflict', async () => {
   const [one, other] = [servers.one.admin, servers.other.admin]
   let current = await create(one, 'turns')
   for (let i = 1; i <= ROUNDS; i++) {
@@ -71,7 +71,7 @@ test('an update that was worked out from the other server is no conflict', async
   assert.is((await other.get(ConfigMap, 'turns', IN)).data?.n, String(ROUNDS))
 })
 
-test('a watch on the other server tells everything once and in order', async () => {
+test('a watch on the other server delivers every event once and in order', async () => {
   const [one, other] = [servers.one.admin, servers.other.admin]
   const { resourceVersion } = (await other.list(ConfigMap, IN)).metadata
   const stop = new AbortController()
@@ -95,10 +95,10 @@ test('a watch on the other server tells everything once and in order', async () 
   assert.equal(told, written)
 })
 
-test('where no endpoint answers, the server says so in a sentence and ends', async () => {
+test('the server exits with an error if no endpoint is reachable', async () => {
   const { code, stderr } = await servers.lonely
   assert.is.not(code, 0)
-  assert.match(stderr, /no etcd endpoint answers: http:\/\/127\.0\.0\.1:1 \(connect ECONNREFUSED/)
+  assert.match(stderr, /no etcd endpoint is reachable: http:\/\/127\.0\.0\.1:1 \(connect ECONNREFUSED/)
   assert.not.match(stderr, / {4}at /)
 })
 

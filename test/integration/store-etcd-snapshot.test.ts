@@ -1,4 +1,4 @@
-/** Snapshots of the etcd store, restores into etcd, and servers that go on while their store is replaced. */
+/** Backups of the etcd store, restores into etcd, and servers whose store is replaced while they run. */
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
@@ -84,7 +84,7 @@ test('large integers, hard keys and text that looks like a number are restored a
   })
 })
 
-test('what an etcd cannot take is named before a restore changes anything', async () => {
+test('oversized objects are reported before a restore changes anything', async () => {
   const file = join(tempDir(), 'snapshot')
   const [fits, large, huge] = ['fits', 'large', 'huge'].map((name) => `/r/core/configmaps/default/${name}`) as string[]
   {
@@ -105,7 +105,7 @@ test('what an etcd cannot take is named before a restore changes anything', asyn
   assert.is(await ctl(...everything), '')
 })
 
-test('a server whose store is replaced under it writes nothing more and says so', async () => {
+test('a server whose store is replaced stops writing and reports it', async () => {
   const prefix = '/replaced'
   await withStore(
     async (store) => {
@@ -124,7 +124,7 @@ test('a server whose store is replaced under it writes nothing more and says so'
   await withStore(async (store) => assert.is(text((await store.get('/a')).kv), '1'), { prefix })
 })
 
-test('a server whose etcd was begun anew under its old address notices it, though its watch stays silent', async () => {
+test('a server detects a recreated etcd at the same address although its watch is silent', async () => {
   const folder = tempDir()
   await using etcd = await startEtcd({ args: ['--data-dir', folder] })
   const store = await openEtcdStore({ endpoints: [etcd.url] })
@@ -140,7 +140,7 @@ test('a server whose etcd was begun anew under its old address notices it, thoug
   }
 })
 
-test('a restore that was broken off keeps the store closed until it is run again; a damaged file changes nothing', async () => {
+test('an interrupted restore blocks the store until it is rerun, and a corrupt file changes nothing', async () => {
   const file = join(tempDir(), 'snapshot')
   await withStore(async (store) => {
     await filled(store)
@@ -154,7 +154,7 @@ test('a restore that was broken off keeps the store closed until it is run again
   // As a restore leaves it that is killed after its first keys.
   await shared.etcd.ctl('put', `${prefix}/meta/restoring`, '0')
   await shared.etcd.ctl('put', `${prefix}/d/of-another-file`, 'x')
-  assert.match(String(await failure(openEtcdStore({ ...shared.options, prefix }))), 'begun and not finished')
+  assert.match(String(await failure(openEtcdStore({ ...shared.options, prefix }))), 'did not finish')
   await restoreIntoEtcd(file, { ...shared.options, prefix })
   await withStore(async (store) => assert.is((await store.list(ALL)).items.length, 1_003), { prefix })
 })

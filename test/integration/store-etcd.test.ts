@@ -1,5 +1,5 @@
 // ci
-/** The store seam's whole contract, held by a real etcd. */
+/** The store contract suite, run against a real etcd. */
 import { type EtcdOptions, openEtcdStore } from '../../api-server/store/etcd/etcd.ts'
 import type { Store } from '../../api-server/store/store.ts'
 import { storeSuite } from '../suites/store-suite.ts'

@@ -35,7 +35,7 @@ async function fill(store: Store): Promise<{ error: unknown; writes: number }> {
 
 const test = suiteOf('embedded store: full disk', { needs: ['root'] })
 
-test('on a full disk writes are refused, reads and watches go on, and writing resumes once there is space', () =>
+test('on a full disk writes fail, reads and watches continue, and writes resume once there is space', () =>
   onSmallDisk(async (dataDir) => {
     const ballast = join(dataDir, 'ballast')
     writeFileSync(ballast, Buffer.alloc(6 * 1024 * 1024))
@@ -54,7 +54,7 @@ test('on a full disk writes are refused, reads and watches go on, and writing re
     assert.equal([events[0]?.kv.modified, ...events.slice(1).map(shown)], [until - 1n, `put /after=v @${until}`])
   }))
 
-test('what was acknowledged when lmdb had no space left for it stays in the log, over a restart too', async () => {
+test('acknowledged writes that do not fit into lmdb stay in the log across a restart', async () => {
   await using disk = await smallTmpfs(16)
   const dataDir = disk.folder
   const acknowledged: string[] = []
@@ -68,7 +68,7 @@ test('what was acknowledged when lmdb had no space left for it stays in the log,
   await add()
   disk.fill()
   const refused = await until(async () => (await failure(add()).catch(() => undefined)) as Error, { what: 'a refusal' })
-  assert.match(refused.message, /the disk of the store is full; nothing was written, reads go on/)
+  assert.match(refused.message, /the disk of the store is full; nothing was written, reads still work/)
   assert.ok(acknowledged.length > 1)
   assert.equal(await present(), [...acknowledged].sort())
   await store[Symbol.asyncDispose]()

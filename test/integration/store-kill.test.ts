@@ -12,7 +12,7 @@ const KEYS = 100_000
 
 const embedded = suite('embedded store: kill -9')
 
-embedded('no acknowledged write is lost and none is half there', async () => {
+embedded('no acknowledged write is lost or partially applied', async () => {
   console.log(await killRounds(tempDir(), 5))
 })
 
@@ -27,7 +27,7 @@ embedded.run()
 
 const etcd = suiteOf('etcd store: kill -9 of the server', { needs: ['etcd'] })
 
-etcd('no acknowledged write is lost and none is half there', async () => {
+etcd('no acknowledged write is lost or partially applied', async () => {
   await using member = await startEtcd()
   console.log(await killRounds(member.url, 3))
 })

@@ -1,7 +1,6 @@
 /**
- * The formats that Kubernetes checks in custom resources, as its kube-openapi/validation/strfmt does; any other, `int32`
- * among them, is a remark and means nothing. All of them look at a bounded piece of text, as some regular expressions
- * backtrack.
+ * The string formats that Kubernetes validates in custom resources (kube-openapi's strfmt). Others, such as `int32`,
+ * are ignored. Input length is bounded, because some of these regular expressions backtrack.
  */
 import { isIP } from 'node:net'
 import { fullFormats } from 'ajv-formats/dist/formats.js'
@@ -12,7 +11,6 @@ const MAX_TEXT_LENGTH = 4096
 
 type TextCheck = (text: string) => boolean
 
-/** ajv-formats' own check of a name. */
 function stock(name: keyof typeof fullFormats): TextCheck {
   const format = fullFormats[name]
   if (format instanceof RegExp) return (text) => format.test(text)
@@ -34,7 +32,9 @@ const QUOTED = String.raw`"(?:[^"\\]|\\.)*"`
 const MAILBOX = new RegExp(String.raw`^(?:${ATOM}(?:\.${ATOM})*|${QUOTED})@${ATOM}(?:\.${ATOM})*$`, 'u')
 const PERSON = new RegExp(String.raw`^(?:[\s.]|${ATOM.slice(0, -1)})*$|^${QUOTED}$`, 'u')
 
-/** Letters and symbols of any script. A name of one label has a dash behind its first letter alone: so it is there. */
+/**
+ * Letters and symbols of any script. As in Kubernetes, a single-label name may have a dash only after its first letter.
+ */
 const LETTER = String.raw`[a-zA-Z0-9\p{S}\p{L}]`
 const LABEL = String.raw`${LETTER}(?:[a-zA-Z0-9\p{S}\p{L}-]{0,61}${LETTER})?`
 
@@ -43,7 +43,7 @@ const HOSTNAME = new RegExp(
   'u',
 )
 const TIME = /^(?:[01]\d|2[0-3]):[0-5]\d:[0-5]\d(?:\.\d+)?(?:z|[+-]\d{2}:\d{2})$/i
-/** Of 6, 8 or 20 bytes, in pairs or in fours. */
+/** 6, 8 or 20 bytes, in groups of two or four digits. */
 const MAC =
   /^[0-9a-f]{2}([:-])(?:[0-9a-f]{2}\1){4}(?:(?:[0-9a-f]{2}\1){2}|(?:[0-9a-f]{2}\1){14})?[0-9a-f]{2}$|^(?:[0-9a-f]{4}\.){2}(?:[0-9a-f]{4}\.|(?:[0-9a-f]{4}\.){7})?[0-9a-f]{4}$/i
 
@@ -52,7 +52,7 @@ const TEXT_FORMATS: Readonly<Record<string, TextCheck>> = {
   uri: isRequestUri,
   email: isEmail,
   hostname: isHostname,
-  // An IPv4 address in IPv6 is both.
+  // // An IPv4-mapped IPv6 address satisfies both formats.
   ipv4: (text) => ipVersion(text) !== 0 && text.includes('.'),
   ipv6: (text) => ipVersion(text) === 6,
   cidr: isCidr,
@@ -74,14 +74,14 @@ const TEXT_FORMATS: Readonly<Record<string, TextCheck>> = {
   duration: (text) => durationNanos(text) !== undefined,
 }
 
-/** Base64 may be a megabyte; it is scanned, not matched. */
+/** Not subject to MAX_TEXT_LENGTH, so it must not backtrack. */
 function isBase64(text: string): boolean {
   if (text === '' || text.length % 4 !== 0) return false
   const body = text.replace(/={1,2}$/, '')
   return !/[^A-Za-z0-9+/]/.test(body)
 }
 
-/** The check of a format as a schema spells it; dashes do not count. */
+/** The validator for a format name, ignoring dashes. */
 export function formatFor(name: string): TextCheck | undefined {
   const plain = name.replaceAll('-', '')
   if (plain === 'byte') return isBase64
@@ -105,7 +105,7 @@ function isDateTime(text: string): boolean {
   return more === undefined && stock('date')(date) && TIME.test(time)
 }
 
-/** 4, 6, or 0 for no address; one with a zone is none. */
+/** 4, 6, or 0 for an invalid address or one with a zone. */
 function ipVersion(text: string): number {
   return text.includes('%') ? 0 : isIP(text)
 }
@@ -177,7 +177,6 @@ export function durationNanos(text: string): bigint | undefined {
 const inInt64 = (nanos: bigint | undefined): bigint | undefined =>
   nanos !== undefined && BigInt.asIntN(64, nanos) === nanos ? nanos : undefined
 
-/** Undefined when it is none. */
 export function goDuration(text: string): bigint | undefined {
   if (text.length > 100) return undefined
   const unsigned = text.replace(/^[+-]/, '')
@@ -194,7 +193,7 @@ export function goDuration(text: string): bigint | undefined {
   return inInt64(text.startsWith('-') ? -nanos : nanos)
 }
 
-/** A unit that is not known counts for nothing beside one that is. */
+/** Unknown units are ignored if at least one unit is known. */
 function scalaDuration(text: string): bigint | undefined {
   if (!/^\s*(?:\d+\s*[A-Za-zµ]+\s*)+$/.test(text)) return undefined
   const parts = [...text.trim().matchAll(/(\d+)\s*([A-Za-zµ]+)\s*/gy)].flatMap(([, count = '', word = '']) => {

@@ -1,11 +1,11 @@
 /**
- * What checking one object may cost. A user's schema and a user's object meet here, and either may be hostile: every
- * step of a regular expression and of a CEL rule is paid for, and what cannot be paid is refused, never waited for.
+ * A cost budget for validating one object. Schema and object are both untrusted, so regular expressions and CEL rules
+ * are charged for their work, and validation fails when the budget is exceeded.
  */
 export interface Meter {
   /** Throws `BudgetSpent` when less than `cost` is left. */
   spend(cost: number): void
-  /** True once something could not be paid, however the error was treated on its way up. */
+  /** True once the budget was exceeded, even if the error was caught. */
   spent(): boolean
   reset(): void
 }

@@ -1,12 +1,12 @@
 /**
- * A structural schema as a tree that is quick and safe to walk: names live in Maps, so `__proto__` or `constructor` in a
- * user's schema or object are names like any other.
+ * A structural schema as a tree. Property names are Map keys, so `__proto__` and `constructor` need no special
+ * handling.
  */
 import type { JsonSchema } from '../../../crds/json-schema.ts'
 
-/** Deeper schemas are refused: every walk of this folder recurses along the schema, never along the object alone. */
+/** Bounds recursion, which always follows the schema and never the object alone. */
 export const MAX_DEPTH = 64
-/** More subschemas than the largest CRDs in the wild have (those that embed several pod templates: about 15 000). */
+/** Twice the size of the largest known CRDs, which embed several pod templates. */
 export const MAX_NODES = 30_000
 
 export interface Rule {
@@ -19,7 +19,7 @@ export interface Rule {
 }
 
 export interface SchemaNode {
-  /** The schema itself, for what is judged by the keyword. */
+  /** The original schema, for keyword validation. */
   readonly source: JsonSchema
   /** '' where the schema names none (int-or-string, preserved content). */
   readonly type: string
@@ -30,10 +30,10 @@ export interface SchemaNode {
   readonly embedded: boolean
   readonly properties: ReadonlyMap<string, SchemaNode>
   readonly items: SchemaNode | undefined
-  /** The schema of values under free keys; `true` where any value goes. */
+  /** The schema of additionalProperties; `true` if any value is allowed. */
   readonly additional: SchemaNode | true | undefined
-  /** Undefined: none. */
-  readonly preset: unknown
+  /** The default value, if any. */
+  readonly defaultValue: unknown
   readonly listType: string
   readonly listMapKeys: readonly string[]
   readonly atomicMap: boolean
@@ -70,7 +70,7 @@ function facts(schema: JsonSchema): Omit<SchemaNode, 'properties' | 'items' | 'a
     intOrString: schema['x-kubernetes-int-or-string'] === true,
     preserve: schema['x-kubernetes-preserve-unknown-fields'] === true,
     embedded: schema['x-kubernetes-embedded-resource'] === true,
-    preset: schema.default ?? undefined,
+    defaultValue: schema.default ?? undefined,
     listType: text(schema['x-kubernetes-list-type']),
     listMapKeys: texts(schema['x-kubernetes-list-map-keys']),
     atomicMap: schema['x-kubernetes-map-type'] === 'atomic',
@@ -78,14 +78,14 @@ function facts(schema: JsonSchema): Omit<SchemaNode, 'properties' | 'items' | 'a
   }
 }
 
-/** The schema that speaks of a key of an object: its property's, else the one of all free keys. */
+/** The schema for an object key: that of its property, otherwise additionalProperties. */
 export function childOf(node: SchemaNode, key: string): SchemaNode | undefined {
   const named = node.properties.get(key)
   if (named) return named
   return node.additional === true ? undefined : node.additional
 }
 
-/** The named properties; `__proto__` is left out, as no engine below could hold a schema under it (and is refused). */
+/** The declared properties, except `__proto__`, which ajv and cel-js cannot represent and `checkSchema` rejects. */
 export function propertiesOf(schema: JsonSchema): [string, JsonSchema][] {
   if (!isSchema(schema.properties)) return []
   return Object.entries(schema.properties).filter(

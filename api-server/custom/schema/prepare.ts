@@ -1,12 +1,12 @@
-/** What becomes of an object before it is checked: unknown fields are pruned, and defaults filled in. */
+/** Pruning and defaulting, which run before validation. */
 import { childOf, type SchemaNode } from './node.ts'
 
-/** How many removed paths are told; the rest is removed all the same. */
+/** Further unknown fields are removed without being reported. */
 const MAX_TOLD_PATHS = 1000
 
 const ENVELOPE: ReadonlySet<string> = new Set(['apiVersion', 'kind', 'metadata'])
 
-/** Removes what the schema does not know (Kubernetes: "Field pruning" of custom resources). */
+/** Removes unknown fields in place and returns their paths. */
 export function prune(object: Record<string, unknown>, root: SchemaNode): string[] {
   const removed: string[] = []
   pruneObject(object, { ...root, embedded: true }, '', removed)
@@ -39,13 +39,13 @@ function pruneObject(
   }
 }
 
-/** `additionalProperties: true` promises nothing about the value, so nothing of it is unknown. */
+/** Values under `additionalProperties: true` are never pruned. */
 function pruneFree(value: unknown, node: SchemaNode, path: string, removed: string[]): void {
   if (node.additional && node.additional !== true) pruneValue(value, node.additional, path, removed)
 }
 
 function pruneList(list: unknown[], node: SchemaNode | undefined, path: string, removed: string[]): void {
-  // Without a schema for them there is nothing to compare with; validation refuses what should not be a list at all.
+  // // A list without an item schema is left for validation to reject.
   if (!node?.items) return
   const items = node.preserve ? { ...node.items, preserve: true } : node.items
   for (const [index, item] of list.entries()) {
@@ -54,8 +54,8 @@ function pruneList(list: unknown[], node: SchemaNode | undefined, path: string, 
 }
 
 /**
- * Top down (Kubernetes: "Defaulting and Nullable"): a null where null is not allowed gives way to the default, or goes
- * where there is none; what a default brings in is itself filled.
+ * Fills defaults top down, including within defaulted values. A non-nullable null is replaced by the default, or
+ * removed.
  */
 export function fillDefaults(value: unknown, node: SchemaNode | undefined): void {
   if (!node || value === null || typeof value !== 'object') return
@@ -65,25 +65,27 @@ export function fillDefaults(value: unknown, node: SchemaNode | undefined): void
 
 function fillObject(value: Record<string, unknown>, node: SchemaNode): void {
   for (const [name, child] of node.properties) {
-    if (child.preset !== undefined && !Object.hasOwn(value, name)) value[name] = structuredClone(child.preset)
+    if (child.defaultValue !== undefined && !Object.hasOwn(value, name))
+      value[name] = structuredClone(child.defaultValue)
   }
   for (const key of Object.keys(value)) {
     const child = childOf(node, key)
     if (value[key] === null && child && !child.nullable) replaceNull(value, key, child)
-    // A key that went is not read again: `__proto__`, once no field, is what all objects share.
+    // // Do not read a removed key: `__proto__` would then resolve to the shared prototype.
     if (Object.hasOwn(value, key)) fillDefaults(value[key], child)
   }
 }
 
 function replaceNull(value: Record<string, unknown>, key: string, child: SchemaNode): void {
-  if (child.preset === undefined) delete value[key]
-  else value[key] = structuredClone(child.preset)
+  if (child.defaultValue === undefined) delete value[key]
+  else value[key] = structuredClone(child.defaultValue)
 }
 
 function fillList(list: unknown[], items: SchemaNode | undefined): void {
   if (!items) return
   for (const [index, item] of list.entries()) {
-    if (item === null && !items.nullable && items.preset !== undefined) list[index] = structuredClone(items.preset)
+    if (item === null && !items.nullable && items.defaultValue !== undefined)
+      list[index] = structuredClone(items.defaultValue)
     fillDefaults(list[index], items)
   }
 }

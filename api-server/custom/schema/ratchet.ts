@@ -1,20 +1,20 @@
 /**
- * Validation ratcheting (Kubernetes ≥ 1.30, KEP-4008): an update is not blamed for what it leaves as it was. What a value
- * was is found on the way down: by the name of a field, by the keys of an item in a list of type map, by its place in a
- * list without a type. Items of sets and atomic lists have no past of their own; the whole list has.
+ * Validation ratcheting (Kubernetes 1.30, KEP-4008): errors in values that an update leaves unchanged are ignored. Old
+ * values are correlated by field name, by key in map lists, and by index in untyped lists. Sets and atomic lists are
+ * compared only as a whole.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { canonicalJson } from '../../../lib/json.ts'
 import { childOf, type SchemaNode } from './node.ts'
 
-/** Undefined, which JSON cannot say: there was no such thing. */
+/** Undefined if there was no previous value. */
 type Past = unknown
 
 export function pastField(past: Past, key: string): Past {
   return isObject(past) && Object.hasOwn(past, key) ? past[key] : undefined
 }
 
-/** For the items of a list of this node: what each was. */
+/** Returns a function that finds a list item's previous value. */
 export function pastItems(past: Past, node: SchemaNode): (item: unknown, index: number) => Past {
   if (!Array.isArray(past) || node.listType === 'set' || node.listType === 'atomic') return () => undefined
   return node.listType === 'map' ? byKeys(past, node.listMapKeys) : (_, index) => past[index]
@@ -29,7 +29,7 @@ function byKeys(past: readonly unknown[], names: readonly string[]): (item: unkn
   }
 }
 
-/** Whether the value is what it was; items of a list of type map may stand in another order. */
+/** Ignores the order of items in map lists. */
 export function isUnchanged(value: unknown, past: Past, node: SchemaNode | undefined): boolean {
   if (past === undefined) return false
   if (node === undefined || value === null || typeof value !== 'object') return isDeepStrictEqual(value, past)

@@ -1,22 +1,21 @@
 /**
- * ajv's errors → the causes of kube-apiserver, word for word (kube-openapi's validation/errors and apiextensions'
- * validation.go of 1.32). What a junctor's branches say is told as there: for anyOf and oneOf the branch that came
- * closest, for allOf every branch, for `not` none; and then the junctor's own sentence, on no field.
+ * Converts ajv errors to the causes of kube-apiserver 1.32. As there, anyOf and oneOf report their closest branch,
+ * allOf every branch and `not` none, followed by the junctor's own message without a field.
  */
 import type { ErrorObject } from 'ajv'
 import type { JsonSchema } from '../../../crds/json-schema.ts'
 import { isInteger, toJson } from '../../../lib/json.ts'
 import { type Cause, invalidValue, shown, unsupportedValue } from '../../registry/errors.ts'
 
-/** How apimachinery prints a path that is not there. */
+/** How apimachinery prints a nil path. */
 export const NO_FIELD = '<nil>'
 
-/** `errors` are those of ajv, told all or told first, for one value. */
+/** Converts ajv's errors for one value. */
 export function causesOf(errors: readonly ErrorObject[], subject: Subject): Cause[] {
   return tell(errors.map(located), 0, subject)
 }
 
-/** An error, the steps through the schema that led to it, and how many of them the junctors told so far took. */
+/** An error with its schema path split into segments. */
 interface Located {
   readonly error: ErrorObject
   readonly steps: readonly string[]
@@ -24,18 +23,18 @@ interface Located {
 
 export interface Subject {
   readonly root: unknown
-  /** Where the value lies in its object. */
+  /** The value's path in its object. */
   readonly path: string
   /** What ajv compiled. */
   readonly schema: JsonSchema
 }
 
-/** Where an error's way leads into a junctor. */
+/** The point where an error's schema path enters a junctor. */
 interface Crossing {
   readonly kind: string
   /** Index of the junctor's name among the steps. */
   readonly at: number
-  /** How much of the instance path lies before it. */
+  /** The number of instance path segments before it. */
   readonly inValue: number
 }
 
@@ -49,7 +48,7 @@ function segments(pointer: string): string[] {
 const DATA_STEPS: ReadonlySet<string> = new Set(['properties', 'items', 'additionalProperties'])
 const JUNCTORS: ReadonlySet<string> = new Set(['allOf', 'anyOf', 'oneOf'])
 
-/** The first junctor at or after step `from`; names of properties are stepped over, whatever they are. */
+/** The first junctor at or after step `from`. Skips property names, which may look like junctors. */
 function crossing(steps: readonly string[], from: number): Crossing | undefined {
   let inValue = 0
   for (let at = 0; at < steps.length; at++) {
@@ -81,7 +80,7 @@ function tell(errors: readonly Located[], from: number, subject: Subject): Cause
   return causes
 }
 
-/** What lies in a schema at the end of some steps. */
+/** The schema value at a path. */
 const at = (schema: unknown, steps: readonly string[]): unknown =>
   steps.reduce((below, step) => (below as Record<string, unknown> | undefined)?.[step], schema)
 
@@ -220,7 +219,7 @@ function typeName(value: unknown): string {
   return isInteger(value) ? 'integer' : typeof value
 }
 
-/** A JSON pointer → `spec.list[0].name`, and what lies there. */
+/** Converts a JSON pointer to a path such as `spec.list[0].name`, and reads the value there. */
 function fieldOf(pointer: string, { root, path }: Subject): { text: string; value: unknown } {
   let [text, value] = [path, root]
   for (const escaped of pointer.split('/').slice(1)) {

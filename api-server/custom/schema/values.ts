@@ -1,11 +1,10 @@
 /**
- * Values against the schema. The shape (properties, items, free keys) is walked here; what a single value must be (type,
- * bounds, pattern, junctors) is judged by ajv, one validator for each distinct demand, compiled when first met. A CRD of
- * 15 000 parts makes a few hundred demands and an object meets a few dozen, where one validator for the whole took ajv
- * seconds to write and more stack than there is to parse.
+ * Validates values against a schema. This file walks the structure, and ajv checks each value's own constraints (type,
+ * bounds, pattern, junctors) with one lazily compiled validator per distinct constraint set. A single validator for a
+ * CRD of 15,000 nodes takes seconds to generate and overflows the stack.
  *
- * OpenAPI v3's dialect becomes JSON schema on the way (nullable, boolean exclusive bounds, int-or-string), and patterns
- * run on our own linear engine.
+ * OpenAPI v3 keywords (nullable, boolean exclusive bounds, int-or-string) are translated to JSON Schema. Patterns run
+ * on re2js.
  */
 import { Ajv } from 'ajv'
 import type { JsonSchema } from '../../../crds/json-schema.ts'
@@ -18,12 +17,12 @@ import { isUnchanged, pastField, pastItems } from './ratchet.ts'
 import { compileRegex } from './regex/index.ts'
 import { causesOf, fieldBelow } from './value-causes.ts'
 
-/** Told at most: a body of 3 MiB can hold a million errors of a hundred times its size. */
+/** A 3 MiB body can produce a million errors, a hundred times its own size. */
 const MAX_CAUSES = 100
-/** Inside of larger values a junctor tells of its first error only, for the same reason. */
+/** For larger values a junctor reports only its first error, for the same reason. */
 const MAX_VALUES_FOR_ALL_ERRORS = 20_000
 
-/** Copied as they are; all others are Kubernetes' own, translated below, or remarks. */
+/** Passed to ajv unchanged. Other keywords are translated below or ignored. */
 const PLAIN_KEYWORDS = [
   'enum',
   'maxItems',
@@ -37,18 +36,15 @@ const PLAIN_KEYWORDS = [
 ]
 const JUNCTORS = ['allOf', 'anyOf', 'oneOf']
 
-/**
- * Every way in which a value breaks a schema, except where it is what it was: `past`, undefined for what is new. `path` is
- * where the value lies. Throws `BudgetSpent`.
- */
+/** Validates the value at `path`, ratcheting errors in parts that equal `past`. Throws `BudgetSpent`. */
 export type CheckValue = (value: unknown, node: SchemaNode, path: string, past: unknown) => Cause[]
 
-/** Regular expressions are paid for from `meter`. */
+/** Pattern matching is charged to `meter`. */
 export function valueChecker(meter: Meter): CheckValue {
-  const demandOf = demands(meter)
+  const validatorFor = demands(meter)
   return (value, node, path, past) => {
     const causes: Cause[] = []
-    walk({ value, past, node, path }, { demandOf, causes })
+    walk({ value, past, node, path }, { validatorFor, causes })
     return causes
   }
 }
@@ -61,7 +57,7 @@ interface Step {
 }
 
 interface Walk {
-  readonly demandOf: (node: SchemaNode) => Demand
+  readonly validatorFor: (node: SchemaNode) => Demand
   readonly causes: Cause[]
 }
 
@@ -69,7 +65,7 @@ function walk(step: Step, on: Walk): void {
   const { value, past, node, path } = step
   const before = on.causes.length
   if (before >= MAX_CAUSES) return
-  on.causes.push(...on.demandOf(node)(value, path).slice(0, MAX_CAUSES))
+  on.causes.push(...on.validatorFor(node)(value, path).slice(0, MAX_CAUSES))
   const isOwn = on.causes.length > before
   if (Array.isArray(value)) walkList(value, step, on)
   else if (value !== null && typeof value === 'object')
@@ -77,7 +73,7 @@ function walk(step: Step, on: Walk): void {
       const child = childOf(node, key)
       if (child) walk({ value: inside, past: pastField(past, key), node: child, path: fieldBelow(path, key) }, on)
     }
-  // What is left of a child's says that the child has changed, and so has this; an item without a past says nothing.
+  // // A child's remaining error implies that this value changed, except for list items, which may be uncorrelated.
   const mayBeOld = isOwn || (Array.isArray(value) && on.causes.length > before)
   if (mayBeOld && isUnchanged(value, past, node)) on.causes.length = before
 }
@@ -94,7 +90,7 @@ type Demand = (value: unknown, path: string) => Cause[]
 
 const NO_CAUSES: Cause[] = []
 
-/** What a node demands of its own value; equal demands of different nodes share one validator. */
+/** Validators for a node's own constraints. Nodes with equal constraints share one. */
 function demands(meter: Meter): (node: SchemaNode) => Demand {
   const [firstOnly, all] = [createAjv(meter, false), createAjv(meter, true)]
   const byNode = new WeakMap<SchemaNode, Demand>()
@@ -137,7 +133,7 @@ function createAjv(meter: Meter, allErrors: boolean): Ajv {
     validateSchema: false,
     addUsedSchema: false,
     inlineRefs: false,
-    // Else an enum's values would be written into the code, which ajv cannot do with a bigint.
+    // // Otherwise ajv inlines enum values into the code, which fails for a bigint.
     loopEnum: 0,
     // Optimizing costs more time than it saves for code that is compiled once and run on small values.
     code: { regExp: Object.assign(compile, { code: 'compileRegex' }), optimize: false },
@@ -149,7 +145,7 @@ function createAjv(meter: Meter, allErrors: boolean): Ajv {
   return ajv
 }
 
-/** Those that ajv checks on doubles alone, and `x-type`, which is `type`. */
+/** Replacements for keywords that ajv checks only on doubles. `x-type` replaces `type`. */
 const OWN_KEYWORDS: Readonly<Record<string, (value: unknown, wanted: never) => boolean>> = {
   'x-type': (value, types: readonly string[]) => types.some((type) => TYPES[type]?.(value) === true),
   format: (value, name: string) => typeof value !== 'string' || (formatFor(name)?.(value) ?? true),
@@ -174,17 +170,17 @@ function isNumber(value: unknown): value is number | bigint {
   return typeof value === 'number' || typeof value === 'bigint'
 }
 
-/** Fractions have no exact form: `0.3` counts as a multiple of `0.1`. */
+/** Uses a tolerance, so that `0.3` is a multiple of `0.1`. */
 function isMultiple(value: number | bigint, factor: number | bigint): boolean {
   if (isInteger(value) && isInteger(factor)) return Number(factor) !== 0 && BigInt(value) % BigInt(factor) === 0n
   const times = Number(value) / Number(factor)
   return Math.abs(Math.round(times) - times) <= 1e-9
 }
 
-/** ajv tells compiled patterns apart by their text. */
+/** ajv caches compiled patterns by their `toString()`. */
 const named = (pattern: string, test: (text: string) => boolean) => ({ test, toString: () => pattern })
 
-/** Keyword by keyword, nothing taken over that is not known: `$ref`, `$async` or `default` never reach ajv. */
+/** Copies only known keywords, so `$ref`, `$async` and `default` never reach ajv. */
 function translate(schema: JsonSchema, withChildren: boolean): JsonSchema {
   const out: JsonSchema = {}
   for (const keyword of PLAIN_KEYWORDS) if (schema[keyword] !== undefined) out[keyword] = schema[keyword]
@@ -218,7 +214,7 @@ function translateBounds(schema: JsonSchema, out: JsonSchema): void {
   }
 }
 
-/** What stands under a junctor is judged where the junctor stands, children and all. */
+/** A junctor's subschemas are validated by ajv, including their children. */
 function translateJunctors(schema: JsonSchema, out: JsonSchema): void {
   const whole = (one: JsonSchema) => translate(one, true)
   if (isSchema(schema.not)) out.not = whole(schema.not)
@@ -235,7 +231,7 @@ function translateChildren(schema: JsonSchema, out: JsonSchema): void {
   if (isSchema(schema.additionalProperties)) out.additionalProperties = translate(schema.additionalProperties, true)
 }
 
-/** Counts values without recursion, and no further than it must. */
+/** Counts values iteratively and stops at the limit. */
 function isLarge(value: unknown): boolean {
   const pending = [value]
   for (let count = 0; pending.length > 0; count++) {
@@ -247,7 +243,7 @@ function isLarge(value: unknown): boolean {
   return false
 }
 
-/** x-kubernetes-list-type: a set holds nothing twice, a map no two items with the same keys. */
+/** Checks x-kubernetes-list-type: no duplicate items in a set, no duplicate keys in a map list. */
 export function checkLists(value: unknown, node: SchemaNode, path: string, causes: Cause[]): void {
   if (!hasLists(node)) return
   if (Array.isArray(value)) checkList(value, node, path, causes)
@@ -261,7 +257,7 @@ export function checkLists(value: unknown, node: SchemaNode, path: string, cause
 
 const known = new WeakMap<SchemaNode, boolean>()
 
-/** Most of a schema has no such list anywhere below; that is found out once. */
+/** Cached, so that subtrees without such lists are skipped. */
 function hasLists(node: SchemaNode): boolean {
   const before = known.get(node)
   if (before !== undefined) return before
@@ -296,7 +292,7 @@ function keysOf(item: Record<string, unknown> | null, names: readonly string[]):
   return Object.fromEntries(present.map((name) => [name, item?.[name]]))
 }
 
-/** Tells of the second of equals, once, as Kubernetes does. */
+/** Reports only the first duplicate of each value, as Kubernetes does. */
 function tellTwins(list: readonly unknown[], path: string, causes: Cause[]): void {
   const times = new Map<string, number>()
   for (const [i, item] of list.entries()) {

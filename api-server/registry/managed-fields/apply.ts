@@ -1,7 +1,6 @@
 /**
- * Server-side apply. The configuration says all that its manager wants to say: it becomes so, unless others manage what
- * would change; what the manager said before and says no more goes away, unless others manage it too. Pure; the clock
- * is an argument.
+ * Server-side apply. The configuration is the manager's complete intent. Its values are set unless they conflict with
+ * other managers. Fields that it no longer lists are removed unless another manager also owns them. Pure functions.
  */
 
 import type { ApiObject, Kind } from '../../../crds/kind.ts'
@@ -47,7 +46,7 @@ import {
 
 export interface ApplyRequest {
   readonly kind: Kind
-  /** As `configurationOf` gives it. */
+  /** The result of `configurationOf`. */
   readonly config: ApiObject
   readonly writer: Writer
   readonly force: boolean
@@ -55,7 +54,7 @@ export interface ApplyRequest {
   readonly time: string
 }
 
-/** What of an applied object its manager may mean: through `status` the status alone, else everything but that. */
+/** The part of an applied object that takes effect: only the status through `status`, otherwise everything else. */
 export function configurationOf(kind: Kind, object: ApiObject, subresource: string | undefined): ApiObject {
   const { apiVersion, kind: type, metadata, status, ...rest } = object
   if (subresource !== 'status') return kind.status ? { apiVersion, kind: type, metadata, ...rest } : object
@@ -70,7 +69,7 @@ export function configurationOf(kind: Kind, object: ApiObject, subresource: stri
 }
 
 /**
- * What `live` becomes, with its managedFields; undefined `live`: the object is being made. Nothing given is changed.
+ * Returns the applied object with its managedFields; `live` is undefined on create. Does not modify its arguments.
  * Throws 409 for conflicts, 400 for a configuration that cannot be merged.
  */
 export function applyTo(live: ApiObject | undefined, { kind, config, writer, force, time }: ApplyRequest): ApiObject {
@@ -100,18 +99,18 @@ export function applyTo(live: ApiObject | undefined, { kind, config, writer, for
 
 export interface Apply {
   readonly type: MapType
-  /** Undefined: the object is being made. */
+  /** Undefined on create. */
   readonly live: Readonly<Record<string, unknown>> | undefined
   readonly config: Readonly<Record<string, unknown>>
   readonly entries: readonly Entry[]
   readonly owner: Owner
-  /** Take what others manage. */
+  /** Takes ownership of conflicting fields. */
   readonly force: boolean
-  /** Fields that may be taken without force; asked where something would be. */
+  /** Fields that may be taken without force. Called only if there are conflicts. */
   readonly allowed?: () => FieldSet
   /** RFC 3339, whole seconds. */
   readonly time: string
-  /** What the object is, for error messages: `default/web; flotilla.dev/v1, Kind=Unit`. */
+  /** Identifies the object in error messages: `default/web; flotilla.dev/v1, Kind=Unit`. */
   readonly title: string
 }
 
@@ -141,7 +140,7 @@ export function applyConfiguration(apply: Apply): Applied {
   return { object, entries: sortEntries([...lessen(others, conflicts, change), ...mine]) }
 }
 
-/** An object that nobody is known to manage belongs to whoever was there before the first apply. */
+/** Assigns the fields of an object without managedFields to the manager `before-first-apply`. */
 function trackedEntries({ type, live, entries, owner, time }: Apply): readonly Entry[] {
   if (entries.length > 0 || live === undefined) return entries
   const before: Owner = { manager: BEFORE_FIRST_APPLY, operation: 'Update', apiVersion: owner.apiVersion }
@@ -162,7 +161,7 @@ function lessen(others: readonly Entry[], conflicts: readonly Conflict[], { remo
   )
 }
 
-/** The manager owns what it said, no more and no less. Its time is kept where neither that nor a value is new. */
+/** The manager owns exactly the applied fields. Its timestamp is kept if neither they nor their values changed. */
 function afterOwnApply(own: Entry | undefined, set: FieldSet, change: Comparison, owner: Owner, time: string): Entry[] {
   if (isEmpty(set)) return []
   const isSame =
@@ -177,7 +176,7 @@ function afterOwnApply(own: Entry | undefined, set: FieldSet, change: Comparison
 /** Neither argument is changed; the result shares with both. `config` must have no duplicates in keyed lists. */
 export function merge(type: FieldType, live: unknown, config: unknown): unknown {
   if (config === undefined) return live
-  if (live === undefined) return config // null, too: it is a value, not the lack of one
+  if (live === undefined) return config // null counts as a value
   const shape = shapeOf(type, config ?? live)
   if (shape.is === 'map' && (live === null || isMap(live))) return mergeMaps(shape, live ?? {}, config)
   if ((shape.is === 'list' || shape.is === 'set') && (live === null || Array.isArray(live)))
@@ -186,7 +185,7 @@ export function merge(type: FieldType, live: unknown, config: unknown): unknown 
 }
 
 function mergeMaps(type: MapType, live: Readonly<Record<string, unknown>>, config: unknown): unknown {
-  // Saying nothing about a map that others have filled takes nothing out of it.
+  // // Applying null does not remove the entries that other managers added.
   if (!isMap(config)) return Object.keys(live).length === 0 ? config : live
   const result: Record<string, unknown> = { ...live }
   for (const [key, value] of Object.entries(config)) {
@@ -208,10 +207,7 @@ function mergeLists(type: DividedList, live: readonly unknown[], config: unknown
   return [...merged, ...strays]
 }
 
-/**
- * The order of a merged list: that of the configuration for what it names, and what only the object has stays behind
- * the neighbours it had.
- */
+/** Orders a merged list as the configuration does. Elements only in the live object stay after their predecessors. */
 export function mergedOrder(live: readonly string[], config: readonly string[]): string[] {
   const [inLive, inConfig] = [new Set(live), new Set(config)]
   const shared = config.filter((element) => inLive.has(element))
@@ -244,7 +240,7 @@ export function mergedOrder(live: readonly string[], config: readonly string[]):
   return order
 }
 
-/** `value` is not changed; what is left untouched is shared. A map or list that loses all it had stays, empty. */
+/** Does not modify `value`, and shares unchanged parts with it. An emptied map or list is kept. */
 export function removeFields(type: FieldType, value: unknown, gone: FieldSet): unknown {
   if (isEmpty(gone)) return value
   const shape = shapeOf(type, value)
@@ -269,8 +265,8 @@ function removeFromMap(type: MapType, value: Readonly<Record<string, unknown>>, 
 }
 
 /**
- * `merged` without what the manager owned last time, names no longer, and nobody else owns. A struct none of whose
- * fields is owned any more goes as a whole, with the defaults in it.
+ * Removes the fields that the manager no longer applies and no other manager owns. A struct without any owned field is
+ * removed entirely, including its defaults.
  */
 function prune(type: MapType, merged: unknown, last: FieldSet, owned: FieldSet): unknown {
   if (isEmpty(last)) return merged
@@ -315,7 +311,6 @@ function conflictsWith(others: readonly Entry[], changed: FieldSet): readonly Co
     .filter(({ fields }) => !isEmpty(fields))
 }
 
-/** What is left of `conflicts` when `allowed` fields are none. */
 function withoutFields(conflicts: readonly Conflict[], allowed: FieldSet): readonly Conflict[] {
   return conflicts
     .map(({ entry, fields }) => ({ entry, fields: difference(fields, allowed) }))
@@ -354,12 +349,12 @@ function showManager({ manager, operation, apiVersion, subresource }: Entry): st
 }
 
 export const LAST_APPLIED = 'kubectl.kubernetes.io/last-applied-configuration'
-/** The manager whose applies are kubectl's own, unless its user chose another name. */
+/** kubectl's default field manager for server-side apply. */
 const KUBECTL = 'kubectl'
-/** What all the annotations of an object may hold together. */
+/** Limit on the total size of an object's annotations. */
 const MAX_ANNOTATIONS_BYTES = 256 * 1024
 
-/** Fields that kubectl once applied on the client's side and that have the value it gave them. */
+/** Fields set by client-side apply that still have the applied value. */
 function fieldsLastApplied(type: MapType, live: ApiObject): FieldSet {
   const config = lastApplied(live)
   if (config === undefined) return EMPTY
@@ -374,11 +369,11 @@ function lastApplied({ metadata }: ApiObject): Readonly<Record<string, unknown>>
     const config: unknown = parseJson(text)
     return isMap(config) ? config : undefined
   } catch {
-    return undefined // anybody may write an annotation; what is no JSON tells nothing
+    return undefined // any client can write the annotation, so invalid JSON is ignored
   }
 }
 
-/** `object` with the annotation telling what `config` says now, where it has the annotation at all. */
+/** Updates the last-applied annotation to `config`, if the object has one. */
 function withLastApplied(object: ApiObject, config: ApiObject): ApiObject {
   const annotations = object.metadata.annotations ?? {} // null where the configuration leaves them empty
   if (!annotations[LAST_APPLIED]) return object

@@ -1,4 +1,6 @@
-/** Objects as sets of fields: what differs between two states of one, and what an applied configuration speaks of. */
+/**
+ * Computes field sets: the difference between two versions of an object, and the fields of an applied configuration.
+ */
 import {
   EMPTY,
   type FieldSet,
@@ -27,7 +29,7 @@ export interface Comparison {
   readonly removed: FieldSet
 }
 
-/** Neither object is changed. Cost is that of walking what differs, and one look at what does not. */
+/** Does not modify its arguments. Skips subtrees that are identical by reference. */
 export function compare(type: MapType, before: unknown, after: unknown): Comparison {
   if (before === undefined) return { changed: allFields(type, after), removed: EMPTY }
   const walk: Walk = { path: [], changed: {}, removed: {} }
@@ -103,7 +105,7 @@ function compareLists(walk: Walk, type: DividedList, before: unknown, after: unk
   for (const [element, theirs] of right) if (!left.has(element)) compareElement(walk, element, inner, [], theirs)
 }
 
-/** Duplicates are one thing, owned as a whole under the path that they share. */
+/** Duplicate elements are owned together, under the path that they share. */
 function compareElement(
   walk: Walk,
   element: string,
@@ -139,7 +141,7 @@ function formOf(value: unknown): 'list' | 'map' | 'scalar' {
   return typeof value === 'object' ? 'map' : 'scalar'
 }
 
-/** Equality of JSON values; the order of keys does not count, undefined is absence. */
+/** JSON equality: ignores key order and treats undefined as absent. */
 export function sameJson(a: unknown, b: unknown): boolean {
   if (a === b) return true
   if (a === null || b === null || typeof a !== 'object' || typeof b !== 'object') return false
@@ -151,7 +153,7 @@ export function sameJson(a: unknown, b: unknown): boolean {
   return true
 }
 
-/** Everything in an object, as if it had just been made. */
+/** All fields of an object, as on create. */
 export function allFields(type: MapType, object: unknown): FieldSet {
   const fields: Record<string, FieldSet> = {}
   if (!isMap(object)) return fields
@@ -180,7 +182,7 @@ function allElements(type: DividedList, list: unknown): FieldSet {
 
 interface Fields {
   readonly set: FieldSet
-  /** Elements of lists that cannot be told apart: `.spec.env: duplicate entries for key [name="a"]`. */
+  /** List elements without a unique key: `.spec.env: duplicate entries for key [name="a"]`. */
   readonly problems: readonly string[]
 }
 
@@ -207,7 +209,7 @@ function walkMap(walk: FieldsWalk, type: MapType, value: Readonly<Record<string,
   for (const [key, inner] of Object.entries(value)) {
     const field = type.fields.get(key)
     const innerType = field?.type ?? type.elements
-    // A field that the schema does not know is refused or dropped elsewhere; nobody owns it.
+    // // Unknown fields have no owner; validation rejects or prunes them.
     if (innerType === undefined || field?.mark === 'ignored' || inner === undefined) continue
     walk.path.push(`f:${key}`)
     walkValue(walk, innerType, inner)

@@ -1,10 +1,9 @@
 /**
- * Sets of field paths, in the very form in which `managedFields` writes them (FieldsV1): a tree of path elements in
- * which an empty node is a path of the set, and a node that is both a path and an ancestor of others holds a ".".
- * What lies in the store is therefore used as it is, without a decoding step. Sets are never changed once built, and
- * an operation that changes nothing returns its first argument itself: `===` tells whether an entry must be rewritten.
+ * Sets of field paths in the FieldsV1 form of `managedFields`, so that stored sets need no decoding. A set is a tree of
+ * path elements. An empty node is a member; a member that also has children contains ".". Sets are immutable, and an
+ * operation that changes nothing returns its first argument, so `===` shows whether an entry must be rewritten.
  *
- * Elements: `f:<name>` a field, `k:{…}` the list element with these keys, `v:<json>` an element of a set, `i:<n>` an index.
+ * Elements: `f:<name>` a field, `k:{…}` a list element by key, `v:<json>` a set element, `i:<n>` an index.
  */
 import { parseJson, toJson } from '../../../lib/json.ts'
 
@@ -33,15 +32,15 @@ function isMember(node: FieldSet): boolean {
   return node[SELF] !== undefined || isEmpty(node)
 }
 
-/** A node from its parts; undefined when it would stand for nothing. */
+/** Undefined if the node would contain no path. */
 export function nodeOf(member: boolean, children: FieldSet): FieldSet | undefined {
   if (isEmpty(children)) return member ? EMPTY : undefined
   return member ? { [SELF]: EMPTY, ...children } : children
 }
 
 /**
- * Nodes under construction that hold something. Asking the node itself makes V8 list all its keys, once a path: 8 000
- * keys of a ConfigMap then took half a minute.
+ * Tracks non-empty nodes under construction. Testing a node directly makes V8 enumerate all its keys for every path,
+ * which takes 30 s for a ConfigMap with 8,000 keys.
  */
 const filled = new WeakSet<FieldSetBuilder>()
 
@@ -58,7 +57,7 @@ export function insert(set: FieldSetBuilder, path: FieldPath): void {
       node = made
       continue
     }
-    // An empty node stands for its own path; once it has company it must say so.
+    // // A member that has children needs the "." marker.
     if (filled.has(next) === isLast) {
       next[SELF] ??= {}
       filled.add(next)
@@ -81,7 +80,7 @@ function unite(a: FieldSet, b: FieldSet): FieldSet {
     if (element === SELF || theirs === undefined) continue
     const both = mine === undefined ? theirs : unite(mine, theirs)
     if (both === mine) continue
-    // The node was a path alone, and gets children.
+    // // A leaf that gains children needs the "." marker.
     joined ??= (isEmpty(a) ? { [SELF]: EMPTY } : { ...a }) as FieldSetBuilder
     joined[element] = both as FieldSetBuilder
   }
@@ -89,7 +88,7 @@ function unite(a: FieldSet, b: FieldSet): FieldSet {
   return joined ?? a
 }
 
-/** Paths of `a` that are not in `b`. A path of `b` takes nothing from the paths below it. */
+/** Paths of `a` that are not in `b`. Removing a path does not remove its descendants. */
 export function difference(a: FieldSet, b: FieldSet): FieldSet {
   if (isEmpty(a) || isEmpty(b)) return a
   return subtract(a, b) ?? EMPTY
@@ -186,18 +185,17 @@ export function showElement(element: string): string {
   }
 }
 
-/** A set deeper than any object may be is an attack. */
+/** Deeper than any valid object. */
 const MAX_FIELDS_DEPTH = 128
-/** All the paths of all the entries that one request may bring. */
+/** Limit on the paths in all entries of one request. */
 export const MAX_FIELDS = 20_000
 const MAX_ELEMENT_LENGTH = 4_096
 
-/** What is no FieldsV1. Kubernetes ignores such managedFields and keeps its own. */
+/** Invalid FieldsV1. As in Kubernetes, such managedFields are ignored and the stored ones are kept. */
 export class MalformedFieldsError extends Error {}
-/** What is too large or too deep to be looked at. */
 export class OversizedFieldsError extends Error {}
 
-/** Counts down over all the sets of one request. */
+/** Shared by all sets of one request. */
 export interface Budget {
   fields: number
 }
@@ -205,7 +203,7 @@ export interface Budget {
 /** Throws MalformedFieldsError or OversizedFieldsError. The result shares nothing with `value`. */
 export function parseFieldSet(value: unknown, budget: Budget): FieldSet {
   const set = parseNode(value, budget, 0)
-  // The object itself is not a path that anybody owns.
+  // // The root cannot be owned.
   delete set['.']
   return set
 }
@@ -221,7 +219,7 @@ function parseNode(value: unknown, budget: Budget, depth: number): FieldSetBuild
     if (element === '.') isPath = true
     else node[canonical(element)] = parseNode(inner, budget, depth + 1)
   }
-  // "." is written only where it says something: a node without children is a path by itself.
+  // // A node without children is a member without the "." marker.
   return isPath && Object.keys(node).length > 0 ? { '.': {}, ...node } : node
 }
 
@@ -239,7 +237,7 @@ function canonical(element: string): string {
     case 'i:':
       if (/^\d{1,9}$/.test(rest)) return element
   }
-  throw new MalformedFieldsError(`${JSON.stringify(element)} is no element of a path`)
+  throw new MalformedFieldsError(`${JSON.stringify(element)} is not a valid path element`)
 }
 
 function keyElement(keys: unknown): string {
@@ -253,7 +251,7 @@ function json(text: string): unknown {
   try {
     return parseJson(text)
   } catch (cause) {
-    throw new MalformedFieldsError(`${JSON.stringify(text)} is no JSON`, { cause })
+    throw new MalformedFieldsError(`${JSON.stringify(text)} is not valid JSON`, { cause })
   }
 }
 

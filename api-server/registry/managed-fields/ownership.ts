@@ -1,7 +1,6 @@
 /**
- * Who manages which fields: what `metadata.managedFields` says after a write, and how clients may write it. The list is
- * taken out of an object while it is checked and compared, because it is the server's own and often larger than the
- * rest. The clock is an argument.
+ * Tracks field ownership in `metadata.managedFields`. The list is removed from the object during validation and
+ * comparison, because the server maintains it and it is often larger than the rest. Pure functions.
  */
 import type { ApiObject, Kind, Metadata } from '../../../crds/kind.ts'
 import { badRequest, invalidRequest, type StatusError } from '../errors.ts'
@@ -23,28 +22,24 @@ import {
 } from './field-set.ts'
 import { isMap, objectType } from './schema.ts'
 
-/** A write whose result is known: what became of the object, both states without managedFields. */
+/** A write with the object before and after it, both without managedFields. */
 export interface Write {
   readonly kind: Kind
-  /** Undefined: the object is being made. */
+  /** Undefined on create. */
   readonly before: ApiObject | undefined
   readonly after: ApiObject
-  /** managedFields of the object before; asked for only where they matter. */
+  /** The stored managedFields, parsed on demand. */
   readonly held: () => unknown
-  /** managedFields as the write has them. */
+  /** The managedFields in the request. */
   readonly given: unknown
   readonly now: Date
 }
 
-/**
- * Who manages what after a write; undefined: whoever did before. Throws 400 or 422 for managedFields that no client may
- * write.
- */
+/** Computes managedFields after a write; undefined means unchanged. Throws 400 or 422 for invalid managedFields. */
 export type Ownership = (write: Write) => readonly Entry[] | undefined
 
-/** Who writes, and through which subresource, if any. */
 export interface Writer {
-  /** fieldManager, or what stands before the slash of the User-Agent. */
+  /** fieldManager, or the User-Agent up to the first slash. */
   readonly manager: string
   readonly subresource?: string | undefined
 }
@@ -53,7 +48,7 @@ export function ownerOf(kind: Kind, operation: Owner['operation'], { manager, su
   return { manager, operation, apiVersion: kind.apiVersion, ...(subresource && { subresource }) }
 }
 
-/** The ownership of a create, an update, and any patch but apply. Through a subresource nobody writes the list itself. */
+/** Ownership for create, update and every patch except apply. Subresource writes cannot set managedFields. */
 export function updatedBy(writer: Writer): Ownership {
   return ({ kind, before, after, held, given, now }) => {
     const change = compare(objectType(kind), before, after)
@@ -65,13 +60,13 @@ export function updatedBy(writer: Writer): Ownership {
   }
 }
 
-/** What the server does on its own account. */
+/** Ownership for the server's own writes. */
 const BY_SERVER = updatedBy({ manager: 'flotilla-server' })
 
-/** An apply works ownership out together with the object. */
+/** Server-side apply has already computed the entries. */
 export const AS_APPLIED: Ownership = ({ given }) => storedEntries(given)
 
-/** Takes the list out of the metadata and returns it, where it has been looked at. */
+/** Removes managedFields from the metadata. Returns them only if they were accessed or set. */
 export function takeManagedFields(metadata: Metadata): unknown {
   const given = Object.keys(metadata).includes('managedFields') ? metadata.managedFields : undefined
   delete metadata.managedFields
@@ -79,8 +74,8 @@ export function takeManagedFields(metadata: Metadata): unknown {
 }
 
 /**
- * Enters in `after` who manages what now. True when the write is none: the object `isSame` and so is ownership, but for
- * its times.
+ * Sets managedFields in `after`. Returns true for a no-op: the object `isSame`, and so is ownership apart from
+ * timestamps.
  */
 export function recordOwnership(ownership: Ownership = BY_SERVER, write: Write, isSame: boolean): boolean {
   const held = once(() => storedEntries(write.held()))
@@ -109,7 +104,7 @@ function sameEntry(a: Entry, b: Entry | undefined): boolean {
   return a === b || (b !== undefined && sameJson({ ...a, time: '' }, { ...b, time: '' }))
 }
 
-/** Who acts, and how: what tells entries apart. Applies count as one over all versions of a kind. */
+/** The identity of an entry. Apply entries ignore `apiVersion`. */
 export interface Owner {
   readonly manager: string
   readonly operation: 'Apply' | 'Update'
@@ -117,7 +112,7 @@ export interface Owner {
   readonly subresource?: string
 }
 
-/** An entry as it is stored and shown, members in the order that Kubernetes gives them. */
+/** An entry as stored and served, with members in Kubernetes' order. */
 export interface Entry extends Owner {
   /** When the manager last added, changed or removed a field; RFC 3339, whole seconds. */
   readonly time?: string
@@ -139,7 +134,7 @@ export function entryOf({ manager, operation, apiVersion, subresource }: Owner, 
   return { manager, operation, apiVersion, time, fieldsType: 'FieldsV1', fieldsV1, ...(subresource && { subresource }) }
 }
 
-/** The entry with other fields: itself when they are the same, undefined when none are left. */
+/** Returns `entry` itself if the fields are unchanged, undefined if none are left. */
 export function withFields(entry: Entry, fields: FieldSet): Entry | undefined {
   if (fields === entry.fieldsV1) return entry
   return isEmpty(fields) ? undefined : { ...entry, fieldsV1: inOrder(fields) }
@@ -170,7 +165,7 @@ export function storedEntries(managedFields: unknown): readonly Entry[] {
   return Array.isArray(managedFields) ? (managedFields as Entry[]) : []
 }
 
-/** A list that is empty, or of one empty entry, says: forget who manages what. */
+/** An empty list, or a list of one empty entry, clears managedFields. */
 function isReset(managedFields: unknown): boolean {
   if (!Array.isArray(managedFields)) return false
   const [first] = managedFields
@@ -180,8 +175,8 @@ function isReset(managedFields: unknown): boolean {
 const MAX_ENTRIES = 1_000
 
 /**
- * What a write makes the entries to begin with: those that the client sent, where it sent any that can be read; else
- * those that are `stored`. Throws 400 for what has not the form of managedFields, 422 for what is too large.
+ * The entries that an update starts from: the client's if they are present and valid, otherwise `stored`. Throws 400
+ * for wrong types, 422 if they are too large.
  */
 export function givenEntries(given: unknown, stored: readonly Entry[]): readonly Entry[] {
   if (given === undefined || given === null || sameJson(given, stored)) return stored
@@ -213,7 +208,8 @@ function parseEntry(value: unknown, budget: Budget): Entry {
   if (operation !== 'Apply' && operation !== 'Update')
     throw new MalformedFieldsError('operation must be Apply or Update')
   if (fieldsType !== 'FieldsV1') throw new MalformedFieldsError('fieldsType must be FieldsV1')
-  if (time !== '' && Number.isNaN(Date.parse(time))) throw badRequest(`metadata.managedFields: ${time} is no time`)
+  if (time !== '' && Number.isNaN(Date.parse(time)))
+    throw badRequest(`metadata.managedFields: ${time} is not a valid time`)
   return {
     manager,
     operation,
@@ -231,16 +227,14 @@ function text(entry: Readonly<Record<string, unknown>>, field: string): string {
   return value
 }
 
-/** Of two entries of one owner the later one counts; entries without fields say nothing. */
+/** Keeps the last entry of each owner, and drops entries without fields. */
 function unique(entries: readonly Entry[]): readonly Entry[] {
   const last = entries.filter((entry, at) => !entries.slice(at + 1).some((later) => isOwnedBy(later, entry)))
   return last.filter(({ fieldsV1 }) => !isEmpty(fieldsV1))
 }
 
 interface Update {
-  /** What the write did to the object. */
   readonly change: Comparison
-  /** The object is being made. */
   readonly isNew: boolean
   readonly entries: readonly Entry[]
   readonly owner: Owner
@@ -248,15 +242,15 @@ interface Update {
   readonly time: string
 }
 
-/** So many Update entries are kept apart; the oldest beyond them become one, or an object grew with every client. */
+/** Older Update entries beyond this count are merged, so that an object does not grow with every client. */
 export const MAX_UPDATE_ENTRIES = 10
 const ANCIENT = 'ancient-changes'
 
-/** `entries` itself when nobody's ownership, and no time, is other than before. */
+/** Returns `entries` itself if no ownership or timestamp changes. */
 export function entriesAfterUpdate({ change, isNew, entries, owner, time }: Update): readonly Entry[] {
   if (isNothing(change)) return entries
   const { changed, removed } = change
-  // Where nobody is tracked, nobody was wanted to be: only an apply, or a new object, begins.
+  // // Only a create or an apply starts tracking an object that has no managedFields.
   if (entries.length === 0) return isNew ? [entryOf(owner, time, changed)] : entries
   const others = entries.filter((entry) => !isOwnedBy(entry, owner))
   const own = entries.find((entry) => isOwnedBy(entry, owner))
@@ -287,7 +281,7 @@ function capped(entries: readonly Entry[]): readonly Entry[] {
   const updates = entries.filter(({ operation }) => operation === 'Update')
   let surplus = updates.length - MAX_UPDATE_ENTRIES
   if (surplus <= 0) return entries
-  // Sorted by time: what comes first is oldest.
+  // // The entries are sorted oldest first.
   const ancient = new Map<string, Entry>()
   const gone = new Set<Entry>()
   for (const entry of updates) {
@@ -301,7 +295,7 @@ function capped(entries: readonly Entry[]): readonly Entry[] {
   return sortEntries([...entries.filter((entry) => !gone.has(entry)), ...buckets])
 }
 
-/** The first of a version stays what it is until another joins it. */
+/** The oldest entry of a version keeps its manager until a second is merged into it. */
 function mergedInto(bucket: Entry | undefined, entry: Entry): Entry {
   if (bucket === undefined) return entry
   const { apiVersion, time = '' } = entry

@@ -1,8 +1,7 @@
 /**
- * How ownership divides an object: which maps and lists are owned piece by piece and which as a whole, and how the
- * elements of a list are told apart. Compiled once a kind from its structural schema, where `crds/` says it as
- * Kubernetes does (x-kubernetes-list-type, -list-map-keys, -map-type). What no schema describes divides as upstream:
- * maps by key, lists not at all.
+ * The merge topology of a kind: which maps and lists are granular or atomic, and how list elements are keyed. Compiled
+ * once per kind from x-kubernetes-list-type, -list-map-keys and -map-type. Without a schema, maps are granular and
+ * lists are atomic, as in Kubernetes.
  */
 
 import { fieldSchemas, type JsonSchema, structuralSchema } from '../../../crds/json-schema.ts'
@@ -18,11 +17,11 @@ interface Leaf {
 export interface MapType {
   readonly is: 'map'
   readonly fields: ReadonlyMap<string, Field>
-  /** What a key that is no declared field holds; undefined: there is no such key. */
+  /** The type of undeclared keys; undefined if none are allowed. */
   readonly elements: FieldType | undefined
 }
 
-/** A list whose elements are told apart by some of their fields. */
+/** A list whose elements are identified by key fields. */
 export interface KeyedList {
   readonly is: 'list'
   readonly keys: readonly ListKey[]
@@ -34,7 +33,7 @@ interface SetList {
   readonly is: 'set'
 }
 
-/** Anything: divides by what the value is. */
+/** An untyped value, whose topology is deduced from the value. */
 interface Untyped {
   readonly is: 'any'
 }
@@ -47,9 +46,8 @@ export interface ListKey {
 }
 
 /**
- * What is special about a declared field. `ignored`: the server's own, nobody owns it. `kept`: it holds what is owned,
- * and is itself neither owned nor removed. `struct`: always there on kinds that Kubernetes builds in, so that whoever
- * writes below it does not own it.
+ * `ignored`: set by the server and never owned. `kept`: contains owned fields, but is itself never owned or removed.
+ * `struct`: always present in a built-in kind, so writing a child does not take ownership of it.
  */
 export type FieldMark = 'ignored' | 'kept' | 'struct'
 
@@ -76,7 +74,6 @@ const IGNORED = new Set([
 
 const compiled = new WeakMap<Kind, MapType>()
 
-/** The type of a kind's objects. */
 export function objectType(kind: Kind): MapType {
   let type = compiled.get(kind)
   if (type === undefined) {
@@ -107,7 +104,6 @@ function metadataType(): MapType {
   return { is: 'map', fields, elements: undefined }
 }
 
-/** The type that a structural schema describes. */
 export function typeOf(schema: JsonSchema): FieldType {
   if (schema.type === 'array') return listType(schema)
   if (schema['x-kubernetes-int-or-string'] === true) return LEAF
@@ -143,7 +139,7 @@ function listType(schema: JsonSchema): FieldType {
   return { is: 'list', keys, elements: typeOf(items) }
 }
 
-/** How a value of a type really divides: what does not have the form its type says is owned as a whole. */
+/** The effective type of a value. A value that does not match its declared type is atomic. */
 export function shapeOf(type: FieldType, value: unknown): FieldType {
   switch (type.is) {
     case 'any':
@@ -165,9 +161,9 @@ export function isMap(value: unknown): value is Readonly<Record<string, unknown>
 export type DividedList = Extract<FieldType, { readonly is: 'list' | 'set' }>
 
 interface Elements {
-  /** By path element, in the order of the list; more than one value where the element is there more than once. */
+  /** By path element, in list order. Duplicates yield several values. */
   readonly byElement: ReadonlyMap<string, readonly unknown[]>
-  /** Elements that cannot be told apart, and what is wrong with each. */
+  /** Elements without a valid key; `problems` has the reason for each. */
   readonly strays: readonly unknown[]
   readonly problems: readonly string[]
 }

@@ -12,7 +12,7 @@ export function mergePatch(target: unknown, patch: unknown): unknown {
   return result
 }
 
-/** For what cannot be read as the `type` of Go's that a patch has. */
+/** The 400 error for a patch that Kubernetes could not decode into the Go type `type`. */
 export function noPatch(patch: unknown, type: string): StatusError {
   const was =
     patch === null ? 'null' : Array.isArray(patch) ? 'array' : typeof patch === 'boolean' ? 'bool' : typeof patch

@@ -58,7 +58,7 @@ function mergeField(current: unknown, value: unknown, type: MergeType): unknown 
 function mergeList(list: readonly unknown[], patch: readonly unknown[], key: string, elements: MergeType): unknown[] {
   if (patch.some((element) => isRecord(element) && element.$patch === 'replace' && !(key in element)))
     return patch.filter((element) => isRecord(element) && key in element)
-  // What has no key is like nothing else, so it stands under a name of its own.
+  // // Elements without a key get a unique symbol, so they never merge.
   const result = new Map<unknown, unknown>(list.map((element) => [identity(element, key) ?? Symbol(), element]))
   for (const element of patch) mergeElement(result, element, key, elements)
   return [...result.values()]
@@ -73,7 +73,7 @@ function mergeElement(list: Map<unknown, unknown>, element: unknown, key: string
   else list.set(id, mergeObjects(isRecord(before) ? before : {}, element, type))
 }
 
-/** What an element of a keyed list is known by; a primitive, in a list that is a set, by itself. */
+/** The merge key of a list element, or the element itself in a set of primitives. */
 function identity(element: unknown, key: string): unknown {
   if (key === '') return element
   return isRecord(element) && Object.hasOwn(element, key) ? element[key] : undefined
@@ -81,7 +81,7 @@ function identity(element: unknown, key: string): unknown {
 
 const LIST_DIRECTIVE = /^\$(deleteFromPrimitiveList|setElementOrder)\/(.+)$/
 
-/** Removals first, whatever the order in the patch: an order speaks of what is left. */
+/** Applies deletions first, because `$setElementOrder` refers to the remaining elements. */
 function applyListDirectives(result: Json, patch: Json, type: MergeType): void {
   const directives = Object.entries(patch).sort(([a], [b]) => (a < b ? -1 : 1))
   for (const [directive, values] of directives) {
@@ -96,7 +96,7 @@ function applyListDirectives(result: Json, patch: Json, type: MergeType): void {
   }
 }
 
-/** Elements that the order names come as it says; the others keep their places. */
+/** Sorts the elements listed in `order`; the others keep their positions. */
 function inOrder(list: readonly unknown[], order: readonly unknown[], key: string | undefined): readonly unknown[] {
   if (key === undefined) return list
   const rank = new Map(order.map((element, at) => [identity(element, key), at]))
@@ -122,20 +122,19 @@ function withoutDirectives(value: unknown): Json {
 
 interface MergeType {
   readonly fields: ReadonlyMap<string, MergeType>
-  /** Of a list's elements, or of a map's values. */
+  /** The type of list elements or map values. */
   readonly elements: MergeType | undefined
-  /** What a list's elements are known by; '' for primitives that are a set; undefined: the list is replaced. */
+  /** '' for a set of primitives; undefined if the list is replaced. */
   readonly mergeKey: string | undefined
   /** An object that is replaced as a whole. */
   readonly isReplaced: boolean
 }
 
-/** Of what no schema describes: objects merge, lists are replaced. */
+/** Without a schema, objects are merged and lists are replaced. */
 const UNTYPED: MergeType = { fields: new Map(), elements: undefined, mergeKey: undefined, isReplaced: false }
 
 const compiled = new WeakMap<Kind, MergeType>()
 
-/** Of a kind's objects. */
 export function mergeTypeOf(kind: Kind): MergeType {
   let type = compiled.get(kind)
   if (type === undefined) {
@@ -158,7 +157,6 @@ export function mergeType(schema: JsonSchema): MergeType {
   }
 }
 
-/** Of the value that an object of `type` has at `field`. */
 function fieldType(type: MergeType, field: string): MergeType {
   return type.fields.get(field) ?? type.elements ?? UNTYPED
 }

@@ -1,6 +1,6 @@
 /**
- * Takes what is pending into lmdb, in few large commits, and lets the log go that held it. That happens beside the writes,
- * which wait for it only where the log is full.
+ * Flushes pending changes to lmdb in a few large commits and frees their WAL space. Writes wait for a checkpoint only
+ * when the WAL is full.
  */
 import type { Logger } from 'pino'
 import type { LmdbWriter } from './lmdb-writer.ts'
@@ -17,13 +17,13 @@ export interface CheckpointDeps {
 }
 
 /**
- * What is enough to begin, and how long less than that may wait. The writes that meet a commit wait longer for the disk,
- * so there should be few commits; yet to hand 1 000 changes over takes more than a millisecond, in which nobody else gets a turn.
+ * Checkpoint triggers. Commits should be rare, because they slow concurrent WAL writes, but small, because submitting
+ * 1,000 changes blocks the event loop for over a millisecond.
  */
 const ENOUGH_BYTES = 4 * 1024 * 1024
 const ENOUGH_CHANGES = 1_000
 const LONGEST_WAIT_MS = 5_000
-/** In one commit: what is enough, and what has come since. */
+/** Per commit: the threshold, plus room for changes that arrived since. */
 const MAX_CHANGES = 2 * ENOUGH_CHANGES
 
 export class Checkpoint {
@@ -35,12 +35,11 @@ export class Checkpoint {
     this.#deps = deps
   }
 
-  /** The disk is busy with what lmdb writes. */
   get isRunning(): boolean {
     return this.#running !== undefined
   }
 
-  /** To be called when something was added to what is pending: it will be taken over soon. */
+  /** Call after adding pending changes. */
   schedule(): void {
     if (this.#running !== undefined) return
     const { bytes, changes } = this.#deps.pending
@@ -48,12 +47,12 @@ export class Checkpoint {
     else this.#timer ??= setTimeout(() => void this.runIfPossible(), LONGEST_WAIT_MS).unref()
   }
 
-  /** Takes over what is pending now; `UnavailableError` where lmdb cannot write. */
+  /** Flushes the changes pending now. Throws `UnavailableError` if lmdb cannot write. */
   run(): Promise<void> {
     clearTimeout(this.#timer)
     this.#timer = undefined
     this.#running ??= this.#deps.lmdb
-      .inTurn(() => this.#takeOver())
+      .inTurn(() => this.#flush())
       .finally(() => {
         this.#running = undefined
         if (this.#deps.pending.first !== undefined && !this.#deps.lmdb.isUncertain) this.schedule()
@@ -61,25 +60,27 @@ export class Checkpoint {
     return this.#running
   }
 
-  /** Takes over the rest, once nothing more is added; false where lmdb cannot write, and it stays in the log. */
+  /**
+   * Flushes the rest after writes have stopped. Returns false if lmdb cannot write; the changes then stay in the WAL.
+   */
   async close(): Promise<boolean> {
     try {
       while (this.#deps.pending.first !== undefined) await this.run()
       return true
     } catch (err) {
-      this.#deps.log?.warn({ err }, 'the store leaves its last writes in its log, for the next start')
+      this.#deps.log?.warn({ err }, 'final checkpoint failed; the next start replays the log')
       return false
     } finally {
       clearTimeout(this.#timer)
     }
   }
 
-  /** Where it fails, the next write tries again, and is refused for the same reason. */
+  /** Only logs a failure. The next write retries the checkpoint and fails with the same error. */
   async runIfPossible(): Promise<void> {
-    await this.run().catch((err: unknown) => this.#deps.log?.warn({ err }, 'the store cannot take over its log'))
+    await this.run().catch((err: unknown) => this.#deps.log?.warn({ err }, 'store checkpoint failed'))
   }
 
-  async #takeOver(): Promise<void> {
+  async #flush(): Promise<void> {
     const { tables, lmdb, pending, wal } = this.#deps
     const { place, length } = pending
     for (let left = length; left > 0; ) {
@@ -93,7 +94,7 @@ export class Checkpoint {
   }
 }
 
-/** Puts the changes as lmdb keeps them, and the newest revision among them. */
+/** Writes the changes, and their newest revision, to the lmdb tables. */
 export function putChanges({ keys, log, meta }: Tables, transactions: readonly (readonly PendingChange[])[]): void {
   const newest = new Map<string, PendingChange>()
   for (const changes of transactions) {

@@ -1,7 +1,6 @@
 /**
- * Compaction, asked for and by itself: notes from time to time which revision is current, and removes history as the
- * policy says. What a change replaced is needed only to read or watch from before that change; so forgetting up to a
- * revision means deleting what was replaced at or before it, and the marks of deletes.
+ * Manual and automatic compaction. Periodic samples map times to revisions for the history policy. Compacting to a
+ * revision deletes the tombstones and the versions that were replaced at or before it.
  */
 import type { Logger } from 'pino'
 import { compactionTarget, compactRegularly, type HistoryPolicy, type Sample } from '../history-policy.ts'
@@ -27,7 +26,7 @@ const SAMPLE_MS = 10_000
 
 export class Compaction {
   readonly #deps: CompactionDeps
-  /** Ends the compaction by policy. */
+  /** Stops automatic compaction. */
   readonly stop: () => void
   #samples: readonly Sample[]
 
@@ -41,13 +40,13 @@ export class Compaction {
     const { reader, lmdb, checkpoint } = this.#deps
     const target = before < reader.revision ? before : reader.revision
     if (target <= reader.compacted) return
-    // First of all nobody may read there any more; the rows go afterwards, a page at a time.
+    // // Block reads of the old revisions first, then delete the rows page by page.
     reader.compacted = target
     while (reader.number('revision') < target) await checkpoint.run()
     while (!(await lmdb.inTurn(() => removePage(this.#deps, target)))) signal?.throwIfAborted()
   }
 
-  /** One round: a sample where one is due, then what the policy asks for. */
+  /** Takes a sample if one is due, then compacts according to the policy. */
   async compactByPolicy(): Promise<void> {
     const { reader, policy, log, now } = this.#deps
     await this.#sample()
@@ -58,7 +57,7 @@ export class Compaction {
     log?.info({ before, target }, 'history compacted')
   }
 
-  /** Notes the current revision where that is due, on disk, and drops samples of what has been compacted. */
+  /** Persists a sample of the current revision if one is due, and drops samples of compacted revisions. */
   async #sample(): Promise<void> {
     const { tables, reader, lmdb, now } = this.#deps
     const last = this.#samples.at(-1)
@@ -80,7 +79,7 @@ export class Compaction {
   }
 }
 
-/** Deletes one page of what is not needed to read at `target`; true once nothing of it is left. lmdb must have it all. */
+/** Deletes one page of obsolete rows; returns true when done. Everything up to `target` must be checkpointed. */
 export async function removePage(
   { tables, reader, lmdb }: Pick<CompactionDeps, 'tables' | 'reader' | 'lmdb'>,
   target: Revision,

@@ -1,11 +1,11 @@
 /**
- * The store of one machine: a log, and lmdb behind it.
+ * The single-server store: a write-ahead log (WAL) in front of lmdb.
  *
  *     txn ──► group commit ──► writer ──► log (synced) ──► pending ──► hub ──► watchers
  *                                                             └── checkpoint ──► lmdb (synced)
  *     get, list ──► reader ──► pending, lmdb's map        watch from the past ──► reader, then hub
  *
- * One process owns the files. The disk may be full or failing: writes then throw `UnavailableError` and reads go on.
+ * One process owns the files. On a full or failing disk, writes throw `UnavailableError` and reads continue.
  */
 import { existsSync, mkdirSync } from 'node:fs'
 import { join } from 'node:path'
@@ -32,9 +32,9 @@ import { logPath, WriteAheadLog } from './write-ahead-log.ts'
 import { Writer } from './writer.ts'
 
 export interface EmbeddedOptions {
-  /** The store keeps its files in the folder `store` in here. */
+  /** The files are in the subdirectory `store`. */
   readonly dataDir: string
-  /** First size of the memory map; it grows by itself. Address space, not memory. */
+  /** Initial size of the memory map, which grows automatically. Address space, not memory. */
   readonly mapSizeBytes?: number
   /** Transactions of history that are kept although they are older than `historyMaxAgeMs`. */
   readonly historyMaxChanges?: number
@@ -47,7 +47,7 @@ export interface EmbeddedOptions {
 }
 
 export interface EmbeddedStore extends Store {
-  /** Compacts now as it would do by itself within seconds. */
+  /** Runs the periodic compaction now. */
   compactByPolicy(): Promise<void>
 }
 
@@ -63,38 +63,37 @@ interface Parts {
   readonly release: () => void
 }
 
-/** The folder below the data directory in which the files lie. */
 export function storeFolder(dataDir: string): string {
   return join(dataDir, 'store')
 }
 
-/** Where a restore builds what is to become the store; there only while one is under way or was broken off. */
+/** The staging directory of a restore. Exists only while a restore is running or after it was interrupted. */
 export function restoringFolder(dataDir: string): string {
   return `${storeFolder(dataDir)}.restoring`
 }
 
-/** Where the store is put that was here before its server moved to an etcd. */
+/** Where the embedded store is kept after a migration to etcd. */
 export function movedFolder(dataDir: string): string {
   return `${storeFolder(dataDir)}.moved-to-etcd`
 }
 
-/** A server started here without its etcd would show an empty fleet. */
+/** A server started without its etcd would otherwise serve an empty cluster. */
 function refuseMoved(dataDir: string): void {
   if (existsSync(storeFolder(dataDir))) return
   const trace = [movedFolder(dataDir), join(dataDir, 'etcd-member.json')].find((path) => existsSync(path))
   if (trace === undefined) return
   throw new Error(
-    `the objects of ${dataDir} are in an etcd (${trace} says so): start the server with --store etcd (and --etcd-endpoints URL,… where the etcd is not its own). To go back to one server without etcd: "flotilla backup FILE --data-dir ${dataDir}" (or --etcd-endpoints URL,…), then "flotilla restore FILE --data-dir ${dataDir}"`,
+    `the objects of ${dataDir} are in an etcd (found ${trace}): start the server with --store etcd (and --etcd-endpoints URL,… for an external etcd). To go back to one server without etcd: "flotilla backup FILE --data-dir ${dataDir}" (or --etcd-endpoints URL,…), then "flotilla restore FILE --data-dir ${dataDir}"`,
   )
 }
 
-/** Also where the store from before still stands: somebody wants it replaced. */
+/** Applies even if the old store still exists, because the operator meant to replace it. */
 function refuseHalfRestored(dataDir: string): void {
   const folder = restoringFolder(dataDir)
   if (!existsSync(folder)) return
-  const otherwise = existsSync(storeFolder(dataDir)) ? 'keep the store as it was' : 'begin with an empty store'
+  const otherwise = existsSync(storeFolder(dataDir)) ? 'keep the store as it was' : 'start with an empty store'
   throw new Error(
-    `a restore into ${dataDir} is under way or was broken off: run it again, or remove ${folder} to ${otherwise}`,
+    `a restore into ${dataDir} is in progress or was interrupted: run it again, or remove ${folder} to ${otherwise}`,
   )
 }
 
@@ -191,7 +190,7 @@ async function openParts(options: EmbeddedOptions, folder: string, release: () =
   }
 }
 
-/** Answers what was asked before, and leaves an empty log; what lmdb does not take on a full disk stays there. */
+/** Finishes queued writes and empties the WAL. Changes that lmdb cannot store, as on a full disk, stay in the WAL. */
 async function closeParts({ tables, hub, group, checkpoint, compaction, lmdb, wal, release }: Parts): Promise<void> {
   compaction.stop()
   await group.close()

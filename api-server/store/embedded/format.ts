@@ -1,11 +1,11 @@
 /**
- * The version of the layout on disk (meta/format). A store is brought up to the present version when it is opened, one
- * step after the other, each a single transaction: a step is there whole or not at all, whenever the power goes. A store
- * that a newer program has written is refused before anything in it is touched.
+ * The version of the layout on disk (meta/format). Opening a store migrates it to the current version. Each
+ * step is a single transaction, so it is atomic across power failures. A store
+ * written by a newer release is rejected before anything in it is modified.
  *
  *     1  keys, log, meta, clock
- *     2  meta/cluster: a name of the store's own, so that a backup can say where it comes from
- *     3  Secrets may be encrypted: the server does that, while it runs (store/sealed)
+ *     2  meta/cluster: a unique store name, which identifies the origin of a backup
+ *     3  Secrets may be encrypted: the server encrypts them at run time (store/sealed)
  *     4  a log in front of lmdb, and its marker in meta/log; records of etcd v2 that refer to each other
  */
 import { randomBytes, randomUUID } from 'node:crypto'
@@ -20,10 +20,9 @@ import { logPath } from './write-ahead-log.ts'
 
 export const FORMAT = 4n
 
-/** What turns a store of one format into the next one. */
 type Migration = (tables: Tables) => Promise<readonly Put[]>
 
-/** By the format that they start from. */
+/** By source format. */
 const MIGRATIONS: ReadonlyMap<bigint, Migration> = new Map<bigint, Migration>([
   [1n, async (tables) => [nameOf(tables)]],
   [2n, async () => []],
@@ -37,7 +36,7 @@ export interface FormatDeps {
   readonly log?: Pick<Logger, 'info'> | undefined
 }
 
-/** Throws, with what to do about it, where the store cannot be brought to the present format. */
+/** Throws if the store cannot be migrated to the current format. */
 export async function bringUpToFormat(deps: FormatDeps, migrations = MIGRATIONS): Promise<void> {
   const { tables, reader, writer, log } = deps
   const isNew = reader.number('format') === 0n && reader.number('revision') === 0n
@@ -48,7 +47,7 @@ export async function bringUpToFormat(deps: FormatDeps, migrations = MIGRATIONS)
     const migrate = migrations.get(format)
     if (format > FORMAT || migrate === undefined) throw new Error(refusal(format))
     await writer.write([...(await migrate(tables)), formatIs(tables, format + 1n)])
-    log?.info({ from: format, to: format + 1n }, 'the store was brought to a newer format')
+    log?.info({ from: format, to: format + 1n }, 'migrated the store format')
   }
 }
 
@@ -58,12 +57,11 @@ export function checkReadable(reader: LmdbReader): void {
   if (format > FORMAT) throw new Error(refusal(format))
 }
 
-/** What a new store knows about itself. */
 export async function beginning(tables: Tables): Promise<readonly Put[]> {
   return [formatIs(tables, FORMAT), nameOf(tables), await beginLog(tables)]
 }
 
-/** The log is there, and empty, before lmdb says that there is one. */
+/** Creates the empty log file before lmdb records its marker. */
 export async function beginLog({ folder, meta }: Tables): Promise<Put> {
   await writeFile(logPath(folder), '', { mode: 0o600 })
   await syncFolder(folder)
@@ -75,7 +73,7 @@ function refusal(format: bigint): string {
   if (format > FORMAT) {
     return `the store was written by a newer Flotilla (format ${format}, this one knows up to ${FORMAT}): start the newer version, or restore a backup into an empty data directory`
   }
-  return `the store has format ${format}, which this Flotilla (format ${FORMAT}) can no longer read: start a version in between first`
+  return `the store has format ${format}, which this Flotilla (format ${FORMAT}) can no longer read: upgrade through an intermediate version first`
 }
 
 function formatIs({ meta }: Tables, format: bigint): Put {

@@ -1,33 +1,33 @@
 /**
- * One write in flight; everything that arrives meanwhile goes into the next one. A sync of the disk costs the same for
- * one transaction as for hundreds, so under load the price is shared, and a lone write waits for nobody.
+ * Group commit: one write is in flight, and transactions that arrive meanwhile form the next batch. A batch shares one
+ * disk sync, while a single writer is not delayed.
  */
 import { setImmediate as turn } from 'node:timers/promises'
 import { type Transaction, type TransactionResult, UnavailableError } from '../store.ts'
 
 /**
- * Applies the transactions in order, all in one durable write, and returns their results. Throwing refuses them all.
- * `isAlone`: nobody else seems to be writing.
+ * Applies the transactions in order in one durable write and returns their results. Throwing fails them all. `isAlone`
+ * means that there appear to be no concurrent writers.
  */
 export type CommitBatch = (batch: readonly Transaction[], isAlone: boolean) => Promise<readonly TransactionResult[]>
 
 export interface GroupCommit {
   submit(transaction: Transaction, signal?: AbortSignal): Promise<TransactionResult>
-  /** Refuses what comes from now on; resolves when all that came before has been answered. */
+  /** Rejects new transactions, and resolves when the queued ones have completed. */
   close(): Promise<void>
 }
 
 /** One batch's bounds, so that its buffers and the wait behind it stay small. */
 const MAX_BATCH_TRANSACTIONS = 1_024
 const MAX_BATCH_BYTES = 8 * 1024 * 1024
-/** More writers than any server lets in at once: a bound, not a working limit. */
+/** A safety limit, far above any server's request concurrency. */
 const MAX_WAITING = 100_000
 
 interface Waiting {
   readonly transaction: Transaction
   readonly resolve: (result: TransactionResult) => void
   readonly reject: (error: unknown) => void
-  /** Its caller gave up before its batch began. */
+  /** The caller aborted before the batch started. */
   gone: boolean
 }
 
@@ -95,20 +95,20 @@ export function groupCommit(commit: CommitBatch): GroupCommit {
   let running: Promise<void> | undefined
   let closed = false
 
-  /** Whoever writes alone waits for nobody; in company, all that one turn of the event loop brings goes together. */
-  let isInCompany = false
-  /** In this turn. A write may have held it up, so whoever comes in the rest of it was there before. */
+  /** With concurrent writers, one event loop iteration is batched together. A single writer commits immediately. */
+  let isContended = false
+  /** Set for the rest of an iteration that wrote. The write may have blocked, so later arrivals count as concurrent. */
   let hasWritten = false
   const turnEnds = () => {
     hasWritten = false
   }
 
   async function drain(): Promise<void> {
-    await (isInCompany ? turn() : Promise.resolve())
+    await (isContended ? turn() : Promise.resolve())
     while (queue.length > 0) {
       const batch = takeBatch(queue)
-      const isAlone = batch.length === 1 && !isInCompany && !hasWritten
-      isInCompany = batch.length > 1
+      const isAlone = batch.length === 1 && !isContended && !hasWritten
+      isContended = batch.length > 1
       await settle(batch, commit, isAlone)
       hasWritten = true
       setImmediate(turnEnds)

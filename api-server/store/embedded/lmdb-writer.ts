@@ -1,16 +1,13 @@
-/**
- * Commits to lmdb, one at a time, each whole and synced or not there at all. After a failure the files are put in order
- * before the next one.
- */
+/** Serializes atomic, synced commits to lmdb. After a failure, repairs the files before the next commit. */
 import { UnavailableError } from '../store.ts'
 import type { LmdbReader } from './reader.ts'
 import { refusalOf } from './refusal.ts'
 import type { Tables } from './tables.ts'
 
-/** Adds to the lmdb transaction that is being put together. Must not throw: half of it would be committed. */
+/** Adds to the open lmdb transaction. Must not throw, or a partial transaction would be committed. */
 export type Put = () => void
 
-/** lmdb's commit errors carry the cause as a promise, which must be awaited lest it count as unhandled. */
+/** lmdb's commit errors carry their cause as a promise, which must be awaited to avoid an unhandled rejection. */
 async function causeOf(error: unknown): Promise<Error> {
   const cause: unknown = error instanceof Error && 'commitError' in error ? error.commitError : error
   try {
@@ -26,7 +23,7 @@ export class LmdbWriter {
   readonly #reader: LmdbReader
   #lastStep: Promise<unknown> = Promise.resolve()
   #isClosed = false
-  /** After a failed commit, and before the first one: the process before this one may have ended by a failure. */
+  /** True after a failed commit, and before the first commit, because the previous process may have crashed. */
   isUncertain = true
 
   constructor(tables: Tables, reader: LmdbReader) {
@@ -34,7 +31,7 @@ export class LmdbWriter {
     this.#reader = reader
   }
 
-  /** Runs `step`, which reads and then writes, while nobody else writes. */
+  /** Runs a read-then-write `step` with exclusive write access. */
   inTurn<T>(step: () => Promise<T>): Promise<T> {
     if (this.#isClosed) return Promise.reject(new UnavailableError('the store is closed'))
     const result = this.#lastStep.then(step)
@@ -42,7 +39,7 @@ export class LmdbWriter {
     return result
   }
 
-  /** Commits `puts`; `UnavailableError` when they are not there afterwards, or nobody knows: to make them again does no harm. */
+  /** Commits `puts`. Throws `UnavailableError` if the commit failed or its outcome is unknown; retrying is safe. */
   async write(puts: readonly Put[]): Promise<void> {
     if (this.isUncertain) await this.settle()
     try {
@@ -53,14 +50,14 @@ export class LmdbWriter {
     } catch (error) {
       this.isUncertain = true
       const cause = await causeOf(error)
-      await this.#answerAgain()
+      await this.#recoverReads()
       throw await refusalOf(cause, this.#tables.folder)
     }
   }
 
-  /** Puts the files in order after a failure. */
+  /** Repairs the files after a failure. */
   async settle(): Promise<void> {
-    if (!(await this.#answerAgain()))
+    if (!(await this.#recoverReads()))
       throw new UnavailableError('the files of the store cannot be opened after its disk failed')
     try {
       await this.#tables.cutUncommitted()
@@ -70,14 +67,14 @@ export class LmdbWriter {
     this.isUncertain = false
   }
 
-  /** Takes no further steps; resolves when the last one is done. */
+  /** Rejects further steps, and resolves when the last one is done. */
   async close(): Promise<void> {
     this.#isClosed = true
     await this.#lastStep
   }
 
-  /** Whether lmdb answers after a failed commit; where it does not go on by itself, its files are opened anew. */
-  async #answerAgain(): Promise<boolean> {
+  /** Whether lmdb is usable after a failed commit. Reopens the files if needed. */
+  async #recoverReads(): Promise<boolean> {
     try {
       return this.#reader.answers() || (await this.#reader.reopen())
     } catch {

@@ -4,8 +4,8 @@
  *     batch   marker 8 · checksum u32 · length u32 · first revision u64 · record…     at a multiple of 512 bytes
  *     record  length u32 · place u8 · a change, as lmdb's table `log` keeps it        place 0 begins the next revision
  *
- * Which batches count is told by their revisions alone, wherever they lie: those beyond lmdb's newest follow each other
- * without a gap. A gap is damage. For a broken batch after the last intact one, see log-damage.ts.
+ * Batches are ordered by revision, not by file offset. Those after lmdb's newest revision must be consecutive,
+ * and a gap means corruption. For a broken batch after the last intact one, see log-damage.ts.
  */
 import { crc32 } from 'node:zlib'
 import type { Revision } from '../store.ts'
@@ -15,7 +15,7 @@ export type Records = readonly Buffer[]
 
 export const SECTOR_BYTES = 512
 
-/** Known to the store alone, so that no value that somebody puts into it can pass for a batch. */
+/** The marker is random and private to the store, so that no stored value can imitate a batch. */
 export const MARKER_BYTES = 8
 const CHECKED_FROM = MARKER_BYTES + 4
 export const FIRST_REVISION_AT = CHECKED_FROM + 4
@@ -25,7 +25,7 @@ export const FIRST_RECORD_AT = HEAD_BYTES + RECORD_HEAD_BYTES
 
 export const roundUp = (bytes: number, to: number) => Math.ceil(bytes / to) * to
 
-/** The transactions as one batch, the first of which makes revision `first`. */
+/** Encodes the transactions as one batch that starts at revision `first`. */
 export function encodeBatch(marker: Buffer, first: Revision, transactions: readonly Records[]): Buffer {
   let length = HEAD_BYTES
   for (const records of transactions) for (const record of records) length += RECORD_HEAD_BYTES + record.length
@@ -49,13 +49,13 @@ export function encodeBatch(marker: Buffer, first: Revision, transactions: reado
 interface Batch {
   readonly first: Revision
   readonly transactions: readonly Records[]
-  /** Where it lies, and where the intact one before it in the file ends. */
+  /** The batch's offsets, and the end of the preceding intact batch in the file. */
   readonly at: number
   readonly end: number
   readonly precedingEnd: number
 }
 
-/** The batch at `at`, undefined where there is none that is whole. */
+/** Undefined if there is no intact batch at `at`. */
 function decodeBatch(log: Buffer, at: number): Omit<Batch, 'precedingEnd'> | undefined {
   if (at % SECTOR_BYTES !== 0 || at + HEAD_BYTES > log.length) return undefined
   const length = log.readUInt32BE(at + CHECKED_FROM)
@@ -89,18 +89,18 @@ export function batchesIn(log: Buffer, marker: Buffer): Batch[] {
 export interface Replay {
   /** In order, from the revision after `after` on. */
   readonly transactions: readonly Records[]
-  /** Where something is broken before what is intact and newer. */
+  /** The offset of corruption that precedes newer intact batches. */
   readonly damagedAt: number | undefined
 }
 
-/** What a log holds beyond revision `after`, up to the first gap. */
+/** Reads the transactions after revision `after`, up to the first gap. */
 export function readLog(log: Buffer, marker: Buffer, after: Revision): Replay {
   const newer = batchesIn(log, marker).filter((batch) => batch.first + BigInt(batch.transactions.length) > after + 1n)
   newer.sort((one, other) => Number(one.first - other.first))
   const transactions: Records[] = []
   let lastEnd: number | undefined
   for (const { first, at, end, precedingEnd, transactions: next } of newer) {
-    // lmdb may have taken over a part of the oldest one.
+    // // The oldest batch may be partly checkpointed.
     const known = Number(after + BigInt(transactions.length) + 1n - first)
     if (known < 0) return { transactions, damagedAt: precedingEnd < at ? precedingEnd : (lastEnd ?? at) }
     for (const each of next.slice(known)) transactions.push(each)

@@ -1,15 +1,15 @@
 /**
- * The file of the log. Each write is on the disk once it is done.
+ * The WAL file. Every write is durable when it completes.
  *
- * Node writes with threads, and to wake one up and to hear from it costs a third of what a quick disk takes. So whoever
- * writes alone is written for on the spot, which holds up everybody else: hence only where `DiskPace` allows it.
+ * Node's thread pool adds about a third to the latency of a fast disk, so a single writer writes inline. That blocks
+ * the event loop, so it happens only when `DiskPace` allows it.
  */
 import { constants, write, writeSync } from 'node:fs'
 import { open } from 'node:fs/promises'
 
-/** What the log asks of its file. Each promise resolves once the disk has it. */
+/** Each promise resolves once the change is durable. */
 export interface LogFile {
-  /** `isAlone`: nobody else seems to be writing. */
+  /** `isAlone` means that there appear to be no concurrent writers. */
   write(bytes: Uint8Array, at: number, options?: { readonly isAlone: boolean }): Promise<void>
   truncate(bytes: number): Promise<void>
   close(): Promise<void>
@@ -20,8 +20,8 @@ const QUICK_MS = 1
 const ENOUGH_QUICK = 10
 
 /**
- * The disk counts as quick after so many quick writes. A single slow one on the spot, and it has to show that again; a slow
- * one by a thread may only have waited for a processor.
+ * Allows inline writes after enough fast writes. One slow inline write resets the count; a slow thread pool write does
+ * not, because it may only have waited for a CPU.
  */
 export class DiskPace {
   #quickWrites = 0
@@ -30,9 +30,9 @@ export class DiskPace {
     return bytes <= SMALL_BYTES && this.#quickWrites >= ENOUGH_QUICK
   }
 
-  took(ms: number, isOnTheSpot: boolean): void {
+  took(ms: number, isInline: boolean): void {
     if (ms < QUICK_MS) this.#quickWrites += 1
-    else if (isOnTheSpot) this.#quickWrites = 0
+    else if (isInline) this.#quickWrites = 0
   }
 }
 
@@ -46,18 +46,16 @@ export async function openLogFile(path: string): Promise<LogFile> {
     )
   return {
     async write(bytes, at, { isAlone } = { isAlone: false }) {
-      const isOnTheSpot = isAlone && pace.allowsOnTheSpot(bytes.length)
+      const isInline = isAlone && pace.allowsOnTheSpot(bytes.length)
       const begun = performance.now()
       try {
-        // A disk that is almost full takes a part, and then says why not the rest.
+        // // A nearly full disk accepts part of a write, and reports the error on the next call.
         for (let done = 0; done < bytes.length; ) {
           const rest = bytes.subarray(done)
-          done += isOnTheSpot
-            ? writeSync(file.fd, rest, 0, rest.length, at + done)
-            : await writeByThread(rest, at + done)
+          done += isInline ? writeSync(file.fd, rest, 0, rest.length, at + done) : await writeByThread(rest, at + done)
         }
       } finally {
-        pace.took(performance.now() - begun, isOnTheSpot)
+        pace.took(performance.now() - begun, isInline)
       }
     },
     async truncate(bytes) {

@@ -46,7 +46,7 @@ export async function replayLog(deps: ReplayDeps): Promise<Loss | undefined> {
   const { tables, reader, pending } = deps
   const path = logPath(tables.folder)
   const marker = tables.meta.get('log')
-  if (marker === undefined) throw new Error(`the store in ${tables.folder} does not know its log: restore a backup`)
+  if (marker === undefined) throw new Error(`the store in ${tables.folder} has no log marker: restore a backup`)
   const source = [path, `${path}.damaged`].find((each) => existsSync(each))
   const content = source === undefined ? Buffer.alloc(0) : await readFile(source)
   const { transactions, damagedAt } = readLog(content, Buffer.from(marker), reader.revision)
@@ -79,7 +79,7 @@ export async function recoverLog(deps: RecoveryDeps): Promise<void> {
 }
 
 function refusal(path: string, at: number): string {
-  return `the store's log ${path} is damaged at byte ${at}, and what was written after that cannot be trusted: restore a backup with --force, or go on without the last writes: mv ${path} ${path}.damaged, and start again`
+  return `the store's log ${path} is damaged at byte ${at}, and later writes cannot be trusted: restore a backup with --force, or continue without the last writes: mv ${path} ${path}.damaged, and start again`
 }
 
 function changesOf(records: Records, modified: bigint): PendingChange[] {

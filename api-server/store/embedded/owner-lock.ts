@@ -1,7 +1,7 @@
 /**
- * One process at a time writes a store. The lock is a file that names its owner: process, the tick at which it started
- * and the boot, so that the lock of a killed process or of an earlier boot is recognised and replaced. Processes of
- * different PID namespaces do not see each other here: do not give two containers the same folder.
+ * Ensures that one process at a time writes a store. The lock file holds the owner's pid, start time and boot ID, so
+ * stale locks are detected and replaced. This does not work across PID namespaces: never share the directory between
+ * containers.
  */
 
 import { randomUUID } from 'node:crypto'
@@ -30,7 +30,7 @@ function readOwner(path: string): string | undefined {
   try {
     return readFileSync(path, 'utf8').trim()
   } catch {
-    return undefined // gone: its owner has just given it back
+    return undefined // the lock was just released
   }
 }
 
@@ -49,19 +49,19 @@ function create(path: string, content: string): boolean {
   }
 }
 
-/** Takes a dead owner's lock away, unless somebody else has replaced it meanwhile: then it is put back. */
+/** Removes a dead owner's lock. If another process has replaced it meanwhile, that lock is restored. */
 function removeStale(path: string, owner: string): void {
   const aside = `${path}.${randomUUID()}`
   try {
     renameSync(path, aside)
   } catch {
-    return // another process was quicker to take it away
+    return // another process removed it first
   }
   if (readOwner(aside) !== owner) create(path, readFileSync(aside, 'utf8'))
   rmSync(aside)
 }
 
-/** Locks that this process holds; one of ours that is not among them could not be removed when it was given back. */
+/** Locks that this process holds. Any other lock file with this pid is left over from a failed release. */
 const held = new Set<string>()
 
 const self = () => `${process.pid} ${startTick(String(process.pid))} ${bootId()}`
@@ -73,8 +73,8 @@ export function refuseLiveOwner(path: string, owner = readOwner(path)): void {
 }
 
 /**
- * Takes the lock at `path` or throws an error that names the process which holds it. Returns its release, which never
- * throws: a disk that has turned read-only keeps the file, and the next owner sees that it is stale.
+ * Takes the lock at `path`, or throws an error that names its owner. The returned release function never throws: on a
+ * read-only disk the file remains, and the next owner detects that it is stale.
  */
 export function takeOwnership(path: string): () => void {
   while (!create(path, self())) {
@@ -93,6 +93,6 @@ function removeIfPossible(path: string): void {
   try {
     rmSync(path, { force: true })
   } catch {
-    // EROFS, EIO: the file stays, and names a process that does not hold it any more.
+    // // On EROFS or EIO the file remains as a stale lock.
   }
 }

@@ -1,7 +1,4 @@
-/**
- * What was answered and is in the log, but not in lmdb yet. Reads look here first (reader.ts); a checkpoint takes it over.
- * The log's size bounds it.
- */
+/** Acknowledged changes that are in the WAL but not yet in lmdb. Reads check them first. The WAL's size bounds them. */
 import { rangeTest } from '../keys.ts'
 import type { Range, Revision } from '../store.ts'
 import type { Pointer } from './tables.ts'
@@ -11,7 +8,7 @@ export interface PendingChange {
   readonly type: 'put' | 'delete'
   readonly key: string
   readonly pointer: Pointer
-  /** As lmdb's log will keep it. */
+  /** Encoded as in lmdb's `log` table. */
   readonly record: Buffer
 }
 
@@ -21,12 +18,12 @@ export class Pending {
   /** The newest change of each key. */
   readonly #keys = new Map<string, PendingChange>()
   changes = 0
-  /** Of their records. */
+  /** Total size of the records. */
   bytes = 0
-  /** The newest batch's place in the log; undefined where there is none, and for what an earlier process has left. */
+  /** The newest batch's extent in the WAL. Undefined if nothing is pending, and for replayed changes. */
   place: Place | undefined
 
-  /** Revision of the oldest transaction; undefined where all is in lmdb. */
+  /** Revision of the oldest pending transaction. */
   get first(): Revision | undefined {
     return this.#transactions[0]?.[0]?.pointer.modified
   }
@@ -35,7 +32,7 @@ export class Pending {
     return this.#transactions.length
   }
 
-  /** The oldest transactions, which have about so many changes. */
+  /** The oldest transactions, up to about `changes` changes. */
   oldest(changes: number): readonly (readonly PendingChange[])[] {
     let count = 0
     for (let found = 0; count < this.#transactions.length && found < changes; count++)
@@ -55,7 +52,7 @@ export class Pending {
     }
   }
 
-  /** Forgets the oldest transactions, which lmdb has now. */
+  /** Drops the oldest transactions after a checkpoint. */
   drop(count: number): void {
     for (const changes of this.#transactions.slice(0, count)) {
       this.changes -= changes.length
@@ -68,7 +65,7 @@ export class Pending {
     if (this.#transactions.length === 0) this.place = undefined
   }
 
-  /** The newest change of a key, undefined where lmdb knows it. */
+  /** The newest pending change of a key. */
   change(key: string): PendingChange | undefined {
     return this.#keys.get(key)
   }
@@ -78,7 +75,6 @@ export class Pending {
     return [...this.#keys.values()]
   }
 
-  /** What lies at the place that a pointer names. */
   record({ modified, place }: Pointer): Buffer | undefined {
     const { first } = this
     return first === undefined || modified < first

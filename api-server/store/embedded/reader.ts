@@ -1,6 +1,6 @@
 /**
- * Reading: what is pending first, then the tables. lmdb is mapped into memory, so every read here is synchronous; all
- * reads of one synchronous stretch see the same state, all of which is on the disk.
+ * Reads pending changes first, then the tables. lmdb is memory-mapped, so reads are synchronous, and consecutive
+ * synchronous reads see the same durable state.
  */
 import { setImmediate as turn } from 'node:timers/promises'
 import type { Transaction as ReadTransaction } from 'lmdb'
@@ -36,13 +36,13 @@ interface Located extends LogRecord {
   readonly place: number
 }
 
-/** lmdb knows no empty key; none is stored, so the first possible one stands for it. */
+/** lmdb does not allow an empty key, so ranges start at the smallest valid one. */
 const FIRST_KEY = '\0'
 
-/** Log records to read before others get their turn. */
+/** Log records to read before yielding to the event loop. */
 const PAGE_RECORDS = 1_000
 
-/** lmdb reads into one buffer over and over, with a length of its own making: what shall last is copied out of it. */
+/** lmdb reuses one buffer and overrides its `length`, so a value must be copied to outlive the next read. */
 function stable(bytes: Buffer | undefined): Buffer | undefined {
   return bytes && Buffer.from(bytes.subarray(0, bytes.length))
 }
@@ -61,7 +61,7 @@ export class LmdbReader implements History {
   readonly #scratch = addressOf(0n, 0)
   /** Snapshots that are being read. */
   #pins = 0
-  /** Newest revision that was published, and the oldest that may be read; kept by whoever writes. */
+  /** The newest published and the oldest readable revision. Maintained by the writer and by compaction. */
   revision: Revision
   compacted: Revision
 
@@ -76,12 +76,12 @@ export class LmdbReader implements History {
     return this.#tables.meta.get(name)?.readBigUInt64BE(0) ?? 0n
   }
 
-  /** From here on, see the newest commit. */
+  /** Makes later reads see the newest commit. */
   refresh(): void {
     this.#tables.root.resetReadTxn()
   }
 
-  /** Whether reads work, seen from the newest commit. */
+  /** Whether the newest commit is readable. */
   answers(): boolean {
     try {
       this.refresh()
@@ -92,7 +92,7 @@ export class LmdbReader implements History {
     }
   }
 
-  /** Opens the files anew; false while a snapshot is being read, whose state would be closed under it. */
+  /** Reopens the files. Returns false while a snapshot is being read, because that would invalidate it. */
   async reopen(): Promise<boolean> {
     if (this.#pins > 0) return false
     await this.#tables.reopen()
@@ -107,13 +107,12 @@ export class LmdbReader implements History {
     return bytes && decodePointer(bytes)
   }
 
-  /** The key as of `pointer`; a version that nothing needs any more is no longer there to load. */
+  /** The version at `pointer`, which must not have been compacted. */
   load(key: string, pointer: Pointer): KeyValue {
     const pending = this.#pending.record(pointer)
     return this.#keyValue(key, pointer, pending ?? stable(this.#tables.log.getBinaryFast(this.#address(pointer))))
   }
 
-  /** The key as it is now. */
   current(key: string): KeyValue | undefined {
     const pointer = this.pointer(key)
     return pointer && this.load(key, pointer)
@@ -152,7 +151,7 @@ export class LmdbReader implements History {
     return { events, through }
   }
 
-  /** The changes of whole transactions after `after`, a page of them; `through` is the last of which all were read. */
+  /** One page of whole transactions after `after`; `through` is the last revision that was read completely. */
   records(after: Revision, until: Revision): { records: Located[]; through: Revision } {
     const records: Located[] = []
     if (after >= until) return { records, through: after }
@@ -229,7 +228,7 @@ export class LmdbReader implements History {
     return writeAddress(this.#scratch, modified, place)
   }
 
-  /** At least `limit` entries of the present, in key order, where there are so many. */
+  /** The current entries in key order: at least `limit`, if that many exist. */
   #present(range: Range, limit: number): (readonly [string, Pointer])[] {
     const newer = this.#pending.versions(range)
     const stored = this.#stored(range, limit + newer.size)
@@ -254,8 +253,8 @@ export class LmdbReader implements History {
   }
 
   /**
-   * Computes from the present and what was there at `at` of all that changed since. The changes are read page by page;
-   * the last page and `compute` belong to one synchronous stretch, so they see the same state.
+   * Calls `compute` with the versions at `at` of the keys changed since. Reads the changes in pages; the last page and
+   * `compute` run synchronously, so they see the same state.
    */
   async #asOf<T>(at: Revision, wants: (key: string) => boolean, compute: (undo: Undo<Pointer>) => T): Promise<T> {
     const undo = new Map<string, Pointer | undefined>()

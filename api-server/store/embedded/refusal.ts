@@ -1,4 +1,4 @@
-/** What a caller is told when the disk did not take a write. */
+/** Maps a failed disk write to the store's errors. */
 import { statfs } from 'node:fs/promises'
 import { UnavailableError, UnknownOutcomeError } from '../store.ts'
 
@@ -10,7 +10,7 @@ async function isFull(cause: Error, folder: string): Promise<boolean> {
     const { bavail, bsize } = await statfs(folder)
     return bavail * bsize < FULL_DISK_BYTES
   } catch {
-    return false // The disk does not even answer that: the write's own error tells more.
+    return false // statfs failed too, so report the write's own error.
   }
 }
 
@@ -20,6 +20,6 @@ export async function refusalOf(cause: Error, folder: string, isUndone = true): 
     ? 'the disk of the store is full'
     : `the store cannot write to its disk (${cause.message})`
   return isUndone
-    ? new UnavailableError(`${reason}; nothing was written, reads go on`, { cause })
-    : new UnknownOutcomeError(`${reason}, reads go on`, { cause })
+    ? new UnavailableError(`${reason}; nothing was written, reads still work`, { cause })
+    : new UnknownOutcomeError(`${reason}, reads still work`, { cause })
 }

@@ -1,10 +1,9 @@
 /**
- * Turns a backup into the files of an embedded store. It is read to its end before anything is written; then the files
- * are built aside and take their place in one step. While they are built nobody can open a store there, so a restore that
- * was killed is simply run again.
+ * Restores a backup into an embedded store. The backup is verified first; then the files are built in a staging
+ * directory and renamed into place. The store cannot be opened meanwhile, and an interrupted restore can be rerun.
  *
- * Keys keep their order of change but get later revisions, all above `floorAfter`; all before them counts as
- * compacted. Who still holds an older one lists anew, and is never told something false.
+ * Keys keep their relative order but get revisions above `floorAfter`. Older revisions count as compacted, so clients
+ * that hold one relist.
  */
 import { existsSync, mkdirSync, renameSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
@@ -29,7 +28,7 @@ import { LOG_REVISIONS } from './write-ahead-log.ts'
 
 const BATCH_KEYS = 1_000
 
-/** Puts keys into empty tables, `raise` above their revisions; several of one revision get places of their own. */
+/** Writes keys into empty tables, adding `raise` to their revisions. Keys of one revision get distinct indexes. */
 function keyWriter({ root, keys, log }: Tables, raise: Revision, onBatch: (keys: number) => void) {
   const places = new Map<Revision, number>()
   let puts: (() => void)[] = []
@@ -90,9 +89,9 @@ async function fill(tables: Tables, { file, raise, revision, options }: Plan, ke
 }
 
 /**
- * Restores `file` into `dataDir`. Throws `SnapshotError` when the file is not whole or the secret does not fit, and an
- * error that says what to do where a store is there already (without `force`) or somebody has it open (in any case);
- * nothing has changed then. Resolves with the revision at which the new store begins.
+ * Restores `file` into `dataDir` and resolves with the new store's first revision. Throws `SnapshotError` for a corrupt
+ * file or a wrong secret. Also throws if a store exists (without `force`) or is in use. Nothing changes on these
+ * errors.
  */
 export async function restoreSnapshot(
   file: string,
@@ -122,12 +121,10 @@ async function whileNobodyHasIt<T>(
   const folder = storeFolder(dataDir)
   if (!existsSync(folder)) return work(undefined)
   if (!force)
-    throw new Error(
-      `${dataDir} already holds a store: restore into another --data-dir, or give --force to replace what is there`,
-    )
+    throw new Error(`${dataDir} already holds a store: restore into another --data-dir, or use --force to replace it`)
   const release = takeOwnership(join(folder, 'owner'))
   try {
-    // Where it succeeds the lock has gone with the store that it belonged to.
+    // // On success the lock file is removed with the old store.
     return await work((await newestOf(folder)) + LOG_REVISIONS)
   } catch (error) {
     release()
@@ -166,7 +163,7 @@ async function replace(
     await build(aside, plan, keys)
     await plan.options.onFiles?.(storedFiles)
     if (isReplacing) renameSync(folder, replaced)
-    else if (existsSync(folder)) throw new Error(`somebody has begun a store in ${dataDir} meanwhile`)
+    else if (existsSync(folder)) throw new Error(`another process created a store in ${dataDir} during the restore`)
   } catch (error) {
     await rm(aside, { recursive: true, force: true })
     throw error
@@ -183,6 +180,7 @@ async function build(folder: string, plan: Plan, keys: number): Promise<void> {
   } finally {
     await tables.root.close()
   }
-  if ((await newestOf(folder)) !== plan.revision) throw new Error(`${folder} does not hold what was written to it`)
+  if ((await newestOf(folder)) !== plan.revision)
+    throw new Error(`${folder} failed verification after the restore: check the disk`)
   await syncFolder(folder)
 }

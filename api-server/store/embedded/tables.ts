@@ -1,5 +1,5 @@
 /**
- * How the store lies in lmdb. Four tables:
+ * The lmdb layout has four tables:
  *
  *     keys    key → pointer: the revision and place of its newest record, and the revision that created it
  *     log     revision u64, place u8 → record: one change, with its value and a pointer to the one it replaced
@@ -8,7 +8,7 @@
  *     clock   revision u64 → milliseconds since 1970: about when that revision was current, for compaction by age
  *
  * A value is written once, at the end of the log, where lmdb packs pages densely; the table of keys stays small. A record
- * is both the key's value and its history, so a watch from the past and a read of the present find the same bytes.
+ * is both the key's value and its history, so historical watches and current reads use the same bytes.
  */
 import { mkdirSync } from 'node:fs'
 import { open as openFile } from 'node:fs/promises'
@@ -17,13 +17,13 @@ import { type Database, open, type RootDatabase } from 'lmdb'
 import type { KeyValue, Revision } from '../store.ts'
 import type { Change, Version } from '../transaction.ts'
 
-/** Where a key's version lies in the log. */
+/** The location of a key's version in the `log` table. */
 export interface Pointer extends Version {
-  /** Its place among the changes of its transaction. */
+  /** Index among the changes of its transaction. */
   readonly place: number
 }
 
-/** A change as the log keeps it. */
+/** A row of the `log` table. */
 export interface LogRecord {
   readonly type: 'put' | 'delete'
   readonly key: string
@@ -40,22 +40,21 @@ export interface Tables {
   readonly meta: Database<Buffer, string>
   readonly clock: Database<Buffer, Uint8Array>
   /**
-   * Closes the files and opens them again, for all who use these tables: once its head page could not be synced, lmdb
-   * answers neither writes nor reads any more. Rejects when they cannot be opened.
+   * Closes and reopens the files, because lmdb fails all reads and writes once a sync of its meta page has failed.
+   * Rejects if they cannot be opened.
    */
   reopen(): Promise<void>
   /**
-   * Cuts off the pages behind the last committed one and syncs the rest; only while nothing is being written. Needed after
-   * a failed sync, by this process or one before it: where ext4 could not write a new block, it writes what is put there
-   * next into a block that it never marks as written. That sync succeeds, and once memory forgets the page it reads as
-   * zeros. Blocks that are given back and taken anew are sound.
+   * Truncates the pages after the last committed one and syncs the rest. Must not run during a write. Required after a
+   * failed sync, even by an earlier process: if ext4 could not write a new block, it never marks that block as written.
+   * Later syncs succeed, but the page reads as zeros once it leaves the cache. Freed and reallocated blocks are safe.
    */
   cutUncommitted(): Promise<void>
 }
 
 type Opened = Omit<Tables, 'folder' | 'reopen' | 'cutUncommitted'>
 
-/** What lmdb tells of its files, which its types leave open. */
+/** The result of lmdb's `getStats`, which is untyped. */
 interface Stats {
   readonly lastPageNumber: number
   readonly root: { readonly pageSize: number }
@@ -65,8 +64,8 @@ interface Stats {
 const DEFAULT_MAP_BYTES = 4 * 1024 ** 3
 
 /**
- * Left to itself, lmdb begins with a batch of 1 000 puts before it is whole: its thread then waits for each further put,
- * and every put has to wake it, which makes handing the batch over several times as long. Its types leave this option out.
+ * By default lmdb starts a batch after 1,000 puts, and every further put must wake its thread, which is several times
+ * slower. This option is missing from lmdb's typings.
  */
 const WHOLE_BATCHES = { batchStartThreshold: Number.MAX_SAFE_INTEGER }
 
@@ -124,8 +123,8 @@ async function cutUncommitted(path: string, root: RootDatabase<Buffer, Uint8Arra
 }
 
 /**
- * `overlappingSync: false` makes a commit visible and answered only once it is synced, so a failed sync leaves the state
- * before it.
+ * With `overlappingSync: false`, a commit is visible and acknowledged only after its sync, so a failed sync preserves
+ * the previous state.
  */
 function openFiles(folder: string, mapSize: number, readOnly: boolean): Opened {
   const root = open<Buffer, Uint8Array>(folder, {
@@ -232,7 +231,7 @@ export function decodeRecord(bytes: Buffer): LogRecord {
   }
 }
 
-/** What `pointer` points at, for a key that is known: the value is a view of the record that was read. */
+/** The value is a view of `record`, not a copy. */
 export function keyValueOf(key: string, { created, modified }: Pointer, record: Buffer): KeyValue {
   return { key, value: record.subarray(valueStart(record)), created, modified }
 }

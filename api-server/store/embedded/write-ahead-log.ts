@@ -1,29 +1,27 @@
 /**
- * The log in front of lmdb. A batch of transactions is safe with one synchronous write here; lmdb follows in few large
- * commits (checkpoint.ts), and behind them the batch's place is used again.
+ * The write-ahead log. One synchronous write makes a batch durable; its space is reused after a checkpoint.
  *
- * The file is a ring that grows step by step, up to its bound, and only where nothing in it is free: a write into blocks
- * that are there already changes nothing else on the disk, so it costs one write.
+ * The file is a ring buffer that grows in steps, and only when no space is free: overwriting allocated blocks changes
+ * no file system metadata, so it costs a single disk write.
  */
 import { join } from 'node:path'
 import type { Revision } from '../store.ts'
 import { encodeBatch, type Records, roundUp, SECTOR_BYTES } from './log-batch.ts'
 import type { LogFile } from './log-file.ts'
 
-/** A bound for the memory that mirrors the log, and for the time that a start takes after a crash. */
+/** Bounds the memory for pending changes and the recovery time after a crash. */
 export const LOG_BYTES = 16 * 1024 * 1024
-/** More revisions than it has room for. */
+/** An upper bound on the number of revisions in the log. */
 export const LOG_REVISIONS: Revision = BigInt(LOG_BYTES)
-/** By so much the file grows at once. */
 const STEP_BYTES = 256 * 1024
 
 export function logPath(folder: string): string {
   return join(folder, 'log')
 }
 
-/** A write that the disk did not take. */
+/** A failed WAL write. */
 export class AppendError extends Error {
-  /** It is certain that nothing of it will be found. */
+  /** True if the write is certain not to be replayed. */
   readonly isUndone: boolean
   constructor(cause: Error, isUndone: boolean) {
     super(cause.message, { cause })
@@ -31,7 +29,7 @@ export class AppendError extends Error {
   }
 }
 
-/** A stretch of the file: a batch's place, or that of several which follow each other. */
+/** The byte range of one batch, or of several adjacent ones. */
 export interface Place {
   readonly from: number
   readonly to: number
@@ -41,11 +39,11 @@ export class WriteAheadLog {
   readonly #file: LogFile
   readonly #marker: Buffer
   readonly #maxBytes: number
-  /** So far its blocks are there. */
+  /** Allocated size of the file. */
   #grown = 0
-  /** Where the batches lie that are not in lmdb, oldest first. */
+  /** Extents of the batches that are not checkpointed yet, oldest first. */
   #needed: Place[] = []
-  /** Holds what an earlier process has left, or a write of which nobody knows how it ended: to be emptied first. */
+  /** The file must be truncated first: it holds an earlier process's data, or a write with an unknown outcome. */
   #isLeftover = true
 
   constructor(file: LogFile, marker: Buffer, maxBytes = LOG_BYTES) {
@@ -54,12 +52,11 @@ export class WriteAheadLog {
     this.#maxBytes = maxBytes
   }
 
-  /** The transactions as one batch, the first of which makes revision `first`. */
   encode(first: Revision, transactions: readonly Records[]): Buffer {
     return encodeBatch(this.#marker, first, transactions)
   }
 
-  /** False: others are to be released before. A batch that is larger than the log has room in an empty one. */
+  /** If false, a checkpoint must free space first. An oversized batch fits into an empty log. */
   hasRoomFor({ length }: Buffer): boolean {
     return !this.#isLeftover && this.#startFor(length) !== undefined
   }
@@ -79,7 +76,7 @@ export class WriteAheadLog {
     return place
   }
 
-  /** Lets go of the batches up to the one at `last`, which is still needed: they are in lmdb now, and synced. */
+  /** Frees the batches up to and including `last`, which must not be freed yet, once lmdb has synced them. */
   async release(last: Place | undefined): Promise<void> {
     if (last !== undefined) this.#forget(last)
     if (this.#needed.length > 0 || !this.#isLeftover) return
@@ -88,14 +85,14 @@ export class WriteAheadLog {
     this.#isLeftover = false
   }
 
-  /** Leaves an empty file where all of it is in lmdb. */
+  /** Truncates the file if everything is checkpointed. */
   async close({ isTakenOver }: { readonly isTakenOver: boolean }): Promise<void> {
-    // What a disk keeps that has turned read-only is older than what lmdb has, so nobody will read it.
+    // // On a read-only disk the old content remains, but it predates lmdb's revision and is never replayed.
     if (isTakenOver) await this.#file.truncate(0).catch(() => undefined)
     await this.#file.close()
   }
 
-  /** Behind the newest batch or at the front, where blocks are free there; else the file grows. */
+  /** Prefers free space after the newest batch, then at the start of the file; otherwise grows the file. */
   #startFor(bytes: number): number | undefined {
     const newest = this.#needed.at(-1)
     if (newest === undefined) return 0
@@ -128,8 +125,8 @@ export class WriteAheadLog {
   }
 
   /**
-   * Takes back what the disk may have of a write that failed; false where it does not let us. New blocks are given back:
-   * where ext4 could not write one, it never marks it as written, whatever is put there later.
+   * Rolls back a failed write; returns false if that fails too. New blocks are freed, because ext4 never marks a block
+   * as written once its first write has failed.
    */
   async #undo(from: number): Promise<boolean> {
     try {

@@ -1,7 +1,6 @@
 /**
- * Applies batches of transactions. Compares are decided here, in order, against what the reader sees and the changes of
- * the transactions before them in the batch; what results goes into the log as one write, so a batch is there whole or
- * not at all, and is published once it is on the disk.
+ * Applies batches of transactions. Compares are evaluated in order, against the store and the earlier transactions of
+ * the batch. The batch goes to the WAL in one atomic write and is published once it is durable.
  */
 import { type KeyValue, type Revision, SlowWatcherError, type Transaction, type TransactionResult } from '../store.ts'
 import { type Change, changesOf, comparesHold } from '../transaction.ts'
@@ -106,14 +105,14 @@ export class Writer {
     }
   }
 
-  /** It is written: whatever fails from here on must not make its writers believe that it is not. */
+  /** The batch is committed, so a failure here must not be reported to the writers. */
   #publish(published: readonly Publication[][]): void {
     const { hub } = this.#deps
     try {
       for (const changes of published) hub.publish(changes)
       hub.deliver()
     } catch {
-      // What a change replaced cannot be read while lmdb's files are opened anew: who watches begins again from there.
+      // // Previous versions are unreadable while lmdb is being reopened, so watchers must resume.
       hub.close(new SlowWatcherError())
     }
   }

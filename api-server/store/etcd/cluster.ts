@@ -1,6 +1,6 @@
 /**
- * etcd's members as their operator sees them: who they are, how each does, adding, promoting, removing, and the care
- * that etcd wants from outside (defragmentation, alarms). Meanings are those of etcd's rpc.proto (Cluster, Maintenance).
+ * A client for the Cluster and Maintenance services of etcd's rpc.proto: membership, status, defragmentation and
+ * alarms.
  */
 import { UnavailableError } from '../store.ts'
 import { type EtcdTls, endpointAt } from './endpoint.ts'
@@ -10,14 +10,14 @@ import type { Answer, Member, MemberAnswer, StatusAnswer } from './messages.ts'
 
 export type { Member } from './messages.ts'
 
-/** What one member says of itself. */
+/** A member's own status. */
 export interface MemberState {
   readonly version: string
-  /** Its newest, a decimal. */
+  /** The newest revision, in decimal. */
   readonly revision: string
   readonly dbBytes: number
   readonly dbBytesInUse: number
-  /** Id of the leader that it knows, undefined where it knows none. */
+  /** The leader's ID; undefined if the member has no leader. */
   readonly leader: string | undefined
 }
 
@@ -26,25 +26,25 @@ export interface Alarm {
   readonly what: 'NOSPACE' | 'CORRUPT'
 }
 
-/** Calls reject with `UnavailableError`, in etcd's words where etcd refused. */
+/** Calls reject with `UnavailableError`, which includes etcd's message if there is one. */
 export interface EtcdCluster {
   members(signal?: AbortSignal): Promise<readonly Member[]>
-  /** As a learner: it counts for no majority until it is promoted. */
+  /** A learner does not count toward the quorum until it is promoted. */
   addLearner(peerUrl: string, signal?: AbortSignal): Promise<void>
   promote(id: string, signal?: AbortSignal): Promise<void>
   remove(id: string, signal?: AbortSignal): Promise<void>
   alarms(signal?: AbortSignal): Promise<readonly Alarm[]>
   disarm(alarm: Alarm, signal?: AbortSignal): Promise<void>
-  /** Of the member at `url` alone. */
+  /** Queries only the member at `url`. */
   state(url: string, timeoutMs: number, signal?: AbortSignal): Promise<MemberState>
   /** Forgets all history before `revision`; resolves when the member at `url` has freed it. */
   compact(url: string, revision: string, timeoutMs: number, signal?: AbortSignal): Promise<void>
-  /** The member at `url` answers nothing else meanwhile. */
+  /** The member at `url` serves no other requests meanwhile. */
   defragment(url: string, timeoutMs: number, signal?: AbortSignal): Promise<void>
   close(): void
 }
 
-/** An election is over by then. */
+/** Long enough for a leader election. */
 const TIMEOUTS = { attemptMs: 1_500, callMs: 4_000 }
 const ALARMS = { NOSPACE: 1, CORRUPT: 2 } as const
 const GET = 0
@@ -54,7 +54,7 @@ interface AlarmAnswer extends Answer {
   readonly alarms: readonly { readonly memberID: string; readonly alarm: number }[]
 }
 
-/** Connects with the first call, to whichever of `urls` answers. */
+/** Connects lazily to the first reachable URL. */
 export function etcdCluster(urls: readonly string[], tls: EtcdTls): EtcdCluster {
   const endpoints = new Endpoints({ urls, tls, timeouts: TIMEOUTS })
   const change = async (method: `Cluster.${string}`, request: object, signal?: AbortSignal): Promise<void> => {
@@ -85,7 +85,7 @@ export function etcdCluster(urls: readonly string[], tls: EtcdTls): EtcdCluster 
   }
 }
 
-/** Without a majority, as one of them remembers it: who is away can then still be told. */
+/** Without a quorum, falls back to any member's local list, so that unreachable members can still be reported. */
 async function membersOf(
   endpoints: Endpoints,
   urls: readonly string[],
@@ -128,7 +128,7 @@ async function stateOf(url: string, tls: EtcdTls, timeoutMs: number, signal?: Ab
   }
 }
 
-/** One call at one member, over a connection of its own. */
+/** Calls one member over a dedicated connection. */
 async function at<T>(
   url: string,
   tls: EtcdTls,
@@ -139,7 +139,7 @@ async function at<T>(
     return await use(endpoint)
   } catch (cause) {
     const { details } = cause as { details?: string }
-    throw new UnavailableError(`${url} does not answer: ${details ?? String(cause)}`, { cause })
+    throw new UnavailableError(`${url} is not responding: ${details ?? String(cause)}`, { cause })
   } finally {
     endpoint.close()
   }

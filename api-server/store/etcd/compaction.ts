@@ -1,7 +1,7 @@
 /**
- * Compaction, asked for and by itself, by the same policy as the embedded store's. When which revision was current is
- * known from the heads that the watch delivers, so nothing is written for it. Several servers may do it at once: etcd's
- * compaction only goes on. Where etcd fills up, history is what goes first: all but the newest seconds.
+ * Manual and automatic compaction, with the same policy as the embedded store. Samples come from the watched head key,
+ * so they need no writes. Several servers may compact concurrently. When etcd runs low on space, only the last seconds
+ * of history are kept.
  */
 import type { Logger } from 'pino'
 import {
@@ -22,7 +22,7 @@ export interface CompactionDeps {
   readonly endpoints: Endpoints
   readonly opened: Opened
   readonly policy: HistoryPolicy
-  /** When etcd is full. */
+  /** etcd's space quota. */
   readonly quotaBytes: number
   readonly log: Pick<Logger, 'info' | 'warn'> | undefined
   readonly now: () => number
@@ -32,12 +32,12 @@ export interface CompactionDeps {
 
 const ROUND_MS = 10_000
 const SAMPLE_MS = 10_000
-/** What a client that lost its connection may still resume from while etcd is short of space. */
+/** History that is kept for reconnecting clients even when etcd is low on space. */
 const SHORT_OF_SPACE_AGE_MS = 10_000
 
 export class Compaction {
   readonly #deps: CompactionDeps
-  /** Ends the compaction by policy. */
+  /** Stops automatic compaction. */
   readonly stop: () => void
   #compacted: Revision
   #samples: Sample[] = []
@@ -71,13 +71,12 @@ export class Compaction {
     if (target <= this.#compacted) return
     const request = { revision: String(opened.revisions.toEtcd(target)) }
     await endpoints.call('KV.Compact', request, { repeatable: true, signal }).catch((error: unknown) => {
-      // Somebody was faster, or went further: either way what was to go is gone.
+      // // Another server has already compacted at least this far.
       if (!isCompacted(error)) throw error
     })
     if (target > this.#compacted) this.#compacted = target
   }
 
-  /** Compacts what the policy lets go, now. */
   async compactByPolicy(): Promise<void> {
     const { policy, log, now, revision } = this.#deps
     const usual = compactionTarget(policy, this.#samples, { revision: revision(), nowMs: now() })
@@ -90,7 +89,7 @@ export class Compaction {
     log?.info({ before, target }, 'history compacted')
   }
 
-  /** Asked again soon: an etcd that does not answer now counts as one with space. */
+  /** Returns false if etcd is unreachable; the next round checks again. */
   async #isHalfFull(): Promise<boolean> {
     const { endpoints, quotaBytes } = this.#deps
     return endpoints.call<StatusAnswer>('Maintenance.Status', {}, { repeatable: true }).then(

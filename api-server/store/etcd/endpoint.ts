@@ -19,8 +19,8 @@ export interface EtcdTls {
   /** Name that every member's certificate carries; without it, each must carry the host of its URL. */
   readonly serverName?: string
   /**
-   * For certificates that are renewed meanwhile: the fields above say what holds now, and `listener` is told when that has
-   * changed, until the returned function is called. New connections then show the new ones.
+   * Subscribes to certificate renewals and returns a function that unsubscribes. The fields above always hold the
+   * current values, which new connections use.
    */
   readonly follow?: (listener: () => void) => () => void
 }
@@ -28,7 +28,7 @@ export interface EtcdTls {
 export interface CallLimits {
   readonly timeoutMs: number
   readonly signal?: AbortSignal | undefined
-  /** Takes the word of a member that knows no leader, too: what it remembers of the others, and how it does. */
+  /** Accepts a response from a member without a leader, for its status and local member list. */
   readonly leaderless?: boolean
 }
 
@@ -43,16 +43,16 @@ export interface Endpoint {
     limits: CallLimits,
   ): Promise<T>
   /**
-   * A watch has a connection of its own: what one of them leaves unread, or a large answer, would else hold up all that
-   * share it. `close` ends both.
+   * Each watch has its own connection, so that unread or large responses do not block other calls. `close` closes the
+   * stream and the connection.
    */
   watch(): { readonly stream: ClientDuplexStream<object, WatchAnswer>; close(): void }
   close(): void
 }
 
 /**
- * etcd closes connections that ping more often than every 5 s, or at all while nothing is asked; so a dead link without
- * calls is found within 9 s, one with calls by their deadlines.
+ * etcd closes connections that ping more often than every 5 s, or without an active call. Keepalives detect a dead
+ * connection within 9 s; unary calls also have deadlines.
  */
 const KEEP_ALIVE = {
   'grpc.keepalive_time_ms': 6_000,
@@ -61,27 +61,27 @@ const KEEP_ALIVE = {
 }
 const CHANNEL = {
   ...KEEP_ALIVE,
-  // Pages are bounded by us; what etcd accepted must be readable.
+  // // The store limits page sizes itself, and must be able to read anything that etcd accepted.
   'grpc.max_receive_message_length': -1,
   'grpc.max_send_message_length': -1,
   'grpc.initial_reconnect_backoff_ms': 50,
   'grpc.max_reconnect_backoff_ms': 500,
   'grpc.use_local_subchannel_pool': 1,
-  // A proxy named in the environment is for the world outside.
+  // // Proxy environment variables are meant for external traffic.
   'grpc.enable_http_proxy': 0,
 }
 
-/** A member that has lost its leader answers "no leader" at once, instead of letting calls and watches wait. */
+/** Makes a member without a leader fail calls and watches immediately instead of blocking them. */
 function requireLeader(): Metadata {
   const metadata = new Metadata()
   metadata.set('hasleader', 'true')
   return metadata
 }
 
-/** Throws, saying what is expected, where `url` is not `http://HOST:PORT` or `https://HOST:PORT`. */
+/** Throws unless `url` is `http://HOST:PORT` or `https://HOST:PORT`. */
 function addressOf(url: string): { readonly address: string; readonly secure: boolean } {
   const match = /^(https?):\/\/(\[[0-9a-fA-F:]+\]|[^:/[\]\s]+):(\d{1,5})\/?$/.exec(url)
-  if (match === null) throw new Error(`"${url}" is no etcd endpoint: give http(s)://HOST:PORT`)
+  if (match === null) throw new Error(`"${url}" is not a valid etcd endpoint: use http(s)://HOST:PORT`)
   return { address: `${match[2]}:${match[3]}`, secure: match[1] === 'https' }
 }
 
@@ -138,7 +138,7 @@ export function endpointAt(url: string, tls: EtcdTls): Endpoint {
       return {
         stream,
         close() {
-          // Its last words come after the end, with nobody left to hear them.
+          // // Cancelling emits a late error, which would otherwise be unhandled.
           stream.on('error', () => undefined)
           stream.cancel()
           own.close()
@@ -149,7 +149,7 @@ export function endpointAt(url: string, tls: EtcdTls): Endpoint {
   }
 }
 
-/** grpc-js notes where each call was made, which costs as much as the call; its errors here say enough without. */
+/** grpc-js captures a stack trace for every call, which costs as much as the call itself. */
 function withoutStack<T>(start: () => T): T {
   const { stackTraceLimit } = Error
   Error.stackTraceLimit = 0

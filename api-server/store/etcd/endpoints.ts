@@ -1,8 +1,8 @@
 /**
- * Calls to whichever member answers. One endpoint is current; whoever finds that it does not answer leaves it, for all.
+ * Failover between etcd members. All callers share one current endpoint, and any failed call advances it.
  *
- * A call that may have been sent is repeated only where the caller says that twice is as good as once. What is certain
- * not to have been tried (no connection, a member without a leader) is taken elsewhere in any case.
+ * A request that may have been sent is retried only if it is idempotent. One that was certainly not processed (no
+ * connection, no leader) is always retried on the next endpoint.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { ServiceError } from '@grpc/grpc-js'
@@ -30,9 +30,9 @@ export interface EndpointsOptions {
 }
 
 export interface CallOptions {
-  /** Whether the request may be made twice. */
+  /** Whether the request is idempotent. */
   readonly repeatable: boolean
-  /** It changes something: when it was sent and no answer came, the caller must be told that nobody knows. */
+  /** The request modifies data, so a missing response must be reported as an unknown outcome. */
   readonly writes?: boolean
   readonly signal?: AbortSignal | undefined
 }
@@ -47,10 +47,10 @@ export class Endpoints {
   #all: readonly Endpoint[]
   readonly #log: EndpointsOptions['log']
   readonly #probes = new Map<Endpoint, Promise<unknown>>()
-  /** What was wrong with each when it was last left. */
+  /** The last failure of each endpoint. */
   readonly #faults = new Map<Endpoint, string>()
   readonly #onLeft = new Set<(left: Endpoint) => void>()
-  /** Those whose last answer came from another cluster than the first answer of all. */
+  /** Endpoints whose last response had a different cluster ID than the first response. */
   readonly #ofOtherCluster = new Set<Endpoint>()
   #at = 0
   #clusterId: string | undefined
@@ -68,13 +68,13 @@ export class Endpoints {
     return this.#all[this.#at] as Endpoint
   }
 
-  /** Calls `listener` whenever an endpoint is left for another one, until the returned function is called. */
+  /** Calls `listener` on every failover, until the returned function is called. */
   onLeft(listener: (left: Endpoint) => void): () => void {
     this.#onLeft.add(listener)
     return () => this.#onLeft.delete(listener)
   }
 
-  /** These are the members from now on. The current one stays so where it is among them; calls under way are not cut. */
+  /** Replaces the endpoint list. Keeps the current endpoint if it is listed, and lets calls in flight finish. */
   update(urls: readonly string[]): void {
     if (this.#closed || urls.length === 0) return
     const { current } = this
@@ -89,16 +89,16 @@ export class Endpoints {
     if (this.current !== current) for (const listener of this.#onLeft) listener(current)
   }
 
-  /** `endpoint` does not do: others use the next one from now on. */
+  /** Records a failure of `endpoint` and, if it is current, fails over to the next one. */
   leave(endpoint: Endpoint, why: string): void {
     this.#faults.set(endpoint, why)
     if (endpoint !== this.current || this.#all.length === 1) return
     this.#at = (this.#at + 1) % this.#all.length
-    this.#log?.warn({ left: endpoint.url, now: this.current.url, why }, 'etcd endpoint left for the next one')
+    this.#log?.warn({ left: endpoint.url, now: this.current.url, why }, 'failing over to the next etcd endpoint')
     for (const listener of this.#onLeft) listener(endpoint)
   }
 
-  /** Nobody is left of the cluster that answered first: it was made anew, under its old addresses. */
+  /** True if every endpoint has a new cluster ID, which means that the cluster was recreated at the same addresses. */
   get areOfOtherCluster(): boolean {
     return this.#all.every((endpoint) => this.#ofOtherCluster.has(endpoint))
   }
@@ -129,11 +129,11 @@ export class Endpoints {
       signal?.throwIfAborted()
       const endpoint = this.current
       const timeoutMs = Math.min(this.timeouts.attemptMs, deadlineMs - performance.now())
-      if (timeoutMs <= 0) throw inDoubt(new UnavailableError(this.#noneAnswers()), sent && writes)
+      if (timeoutMs <= 0) throw inDoubt(new UnavailableError(this.#unreachableMessage()), sent && writes)
       try {
         return await this.#attempt<T>(endpoint, method, request, { timeoutMs, signal })
       } catch (error) {
-        sent = this.#judge(endpoint, error, options, sent) === 'unknown' || sent
+        sent = this.#classifyFailure(endpoint, error, options, sent) === 'unknown' || sent
       }
       if (tries % this.#all.length === 0) await delay(PAUSE_MS)
     }
@@ -156,8 +156,13 @@ export class Endpoints {
     return answer
   }
 
-  /** Returns where another try makes sense, and throws what the caller is to know where none does. */
-  #judge(endpoint: Endpoint, error: unknown, { repeatable, writes, signal }: CallOptions, sent: boolean): Fate {
+  /** Returns if the call may be retried; otherwise throws the error for the caller. */
+  #classifyFailure(
+    endpoint: Endpoint,
+    error: unknown,
+    { repeatable, writes, signal }: CallOptions,
+    sent: boolean,
+  ): Fate {
     if (signal?.aborted || isCompacted(error) || isFuture(error)) throw error
     if (error instanceof UnavailableError) throw inDoubt(error, sent && writes)
     const failure = error as ServiceError
@@ -166,11 +171,11 @@ export class Endpoints {
     if (fate === 'refused' || fate === 'decided') throw inDoubt(refusalOf(failure), sent && writes)
     this.leave(endpoint, failure.details)
     if (fate === 'unknown' && !repeatable)
-      throw inDoubt(new UnavailableError(`${endpoint.url} does not answer: ${failure.details}`), writes)
+      throw inDoubt(new UnavailableError(`${endpoint.url} is not responding: ${failure.details}`), writes)
     return fate
   }
 
-  /** So that a call is known not to have been sent where there is no connection. One probe for all who wait. */
+  /** Connects with a shared probe first, so that a connection failure is known to precede the real request. */
   async #connect(endpoint: Endpoint): Promise<void> {
     let probe = this.#probes.get(endpoint)
     if (probe === undefined) {
@@ -179,29 +184,29 @@ export class Endpoints {
       probe.catch(() => undefined).finally(() => this.#probes.delete(endpoint))
     }
     await probe.catch((error: ServiceError) => {
-      // Whatever it refuses, it is there.
+      // // A rejection proves that the member is reachable.
       if (fateOf(error) !== 'refused') throw Object.assign(error, { fate: 'not tried' })
     })
   }
 
-  #noneAnswers(): string {
+  #unreachableMessage(): string {
     const faults = this.#all.map((each) => `${each.url} (${shortened(this.#faults.get(each) ?? 'no answer')})`)
-    return `no etcd endpoint answers: ${faults.join(', ')}`
+    return `no etcd endpoint is reachable: ${faults.join(', ')}`
   }
 }
 
-/** `error`, or where an earlier try may have been carried out, that nobody knows. */
+/** Converts `error` to an unknown outcome if an earlier attempt may have been committed. */
 function inDoubt(error: Error, doubt: boolean | undefined): Error {
   return doubt ? new UnknownOutcomeError(error.message) : error
 }
 
-/** grpc-js' "No connection established. Last error: connect ECONNREFUSED … Resolution note: " without its frame. */
+/** Extracts the cause from grpc-js' "No connection established. Last error: … Resolution note: ". */
 function shortened(details: string): string {
   // bounded input: a message of grpc-js
   return /Last error: (?:Error: )?(.*?)\.? Resolution note/s.exec(details)?.[1] ?? details
 }
 
-/** What `promise` does, or a rejection with the signal's reason as soon as it aborts: for waits that others share. */
+/** Rejects when `signal` aborts, without cancelling `promise`, which other callers may share. */
 export function abortable<T>(promise: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
   if (signal === undefined) return promise
   return new Promise<T>((resolve, reject) => {

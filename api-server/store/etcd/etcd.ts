@@ -1,11 +1,11 @@
 /**
- * The store of many machines: an etcd v3 cluster (3.4 or newer), shared by any number of servers.
+ * The highly available store: an etcd v3 cluster (3.4 or newer), shared by any number of servers.
  *
  *     txn ──► etcd ──► live watch ──► hub ──► watchers        get, list ──► etcd, linearizable
  *     watch from the past ──► etcd's history, then hub        readRevision ──► one read of the head, then live watch
  *
- * A link that breaks is made anew at the next endpoint; reads and guarded writes are asked again there, watches go on
- * where they were. What etcd refuses (no space, too large, no leader) is an error that says what to do.
+ * After a connection failure, reads and guarded writes are retried on the next endpoint, and watches resume
+ * there. Rejections by etcd (no space, too large, no leader) become errors that name the next step.
  */
 import type { Logger } from 'pino'
 import { historyPolicy } from '../history-policy.ts'
@@ -29,17 +29,17 @@ export interface EtcdOptions {
   /** `https://10.0.0.1:2379`, …; `http://` for tests and unix-local setups only. */
   readonly endpoints: readonly string[]
   readonly tls?: EtcdTls
-  /** Is handed what takes the members' addresses whenever they have changed. */
+  /** Registers a callback that receives the members' URLs whenever they change. */
   readonly follow?: (use: (urls: readonly string[]) => void) => void
-  /** Everything lies below it. */
+  /** The prefix of all keys. */
   readonly prefix?: string
-  /** Nobody else writes to this etcd. Then deletes are taken while it is full. */
+  /** No other application writes to this etcd, which allows deletes while it is full. */
   readonly isAlone?: boolean
   readonly timeouts?: Timeouts
-  /** As of the embedded store. */
+  /** As for the embedded store. */
   readonly historyMaxChanges?: number
   readonly historyMaxAgeMs?: number
-  /** When etcd is full; its own default unless given. From half of it on, little history is kept. */
+  /** etcd's space quota; defaults to etcd's own default. Above half of it, little history is kept. */
   readonly quotaBytes?: number | undefined
   readonly watchBounds?: Bounds
   readonly log?: Pick<Logger, 'info' | 'warn'>
@@ -48,9 +48,9 @@ export interface EtcdOptions {
 }
 
 export interface EtcdStore extends Store {
-  /** Name of this store, the same for all servers that share it, made when it was begun. */
+  /** The store's unique name, generated when it was created. */
   readonly clusterName: string
-  /** Compacts now as it would do by itself within seconds. */
+  /** Runs the periodic compaction now. */
   compactByPolicy(): Promise<void>
 }
 
@@ -66,8 +66,8 @@ interface Parts {
 }
 
 /**
- * Opens the store below `prefix`, beginning it where there is none. Throws `UnavailableError`, with each endpoint's
- * reason, when none answers, and an error that says what to do when what is there cannot be used.
+ * Opens the store under `prefix`, creating it if needed. Throws `UnavailableError` with each endpoint's failure if none
+ * is reachable, and an Error if the existing data is unusable.
  */
 export async function openEtcdStore(options: EtcdOptions): Promise<EtcdStore> {
   const { endpoints: urls, tls = {}, timeouts = DEFAULT_TIMEOUTS, log } = options
@@ -83,13 +83,13 @@ export async function openEtcdStore(options: EtcdOptions): Promise<EtcdStore> {
   }
 }
 
-/** The same without beginning a store, for who wants one that is there. Throws a sentence where there is none. */
+/** Like `openEtcdStore`, but throws if the store does not exist. */
 export async function openExistingEtcdStore(options: EtcdOptions): Promise<EtcdStore> {
   const { endpoints: urls, tls = {}, timeouts, prefix = DEFAULT_PREFIX } = options
   const endpoints = new Endpoints({ urls, tls, ...(timeouts && { timeouts }) })
   try {
     if ((await findMeta(endpoints, layoutBelow(prefix))) === undefined)
-      throw new Error(`there is no store below ${prefix} in that etcd: --etcd-prefix says where it is`)
+      throw new Error(`no store found under ${prefix} in this etcd: check --etcd-prefix`)
   } finally {
     endpoints.close()
   }

@@ -1,15 +1,15 @@
 /**
- * Where things lie in etcd, below the prefix (`/flotilla` unless told otherwise):
+ * The key layout in etcd, under the prefix (`/flotilla` by default):
  *
  *     <prefix>/d<key>          a key of the store: `/flotilla/d/r/core/configmaps/default/a`
  *     <prefix>/head            put by every transaction: `<milliseconds since 1970> <id of the transaction>`
  *     <prefix>/meta/format     version of this layout; its creation is where the store's history begins
  *     <prefix>/meta/offset     added to etcd's revisions; a restore raises it
  *     <prefix>/meta/cluster    name of this store, made once
- *     <prefix>/meta/restoring  stands while a restore is not finished
+ *     <prefix>/meta/restoring  exists while a restore is unfinished
  *
- * Nobody else may write below the prefix. Where nobody else writes to the etcd at all, every revision of etcd's is one of
- * this store's, and the newest one is known without the head: deletes on a full etcd cannot put it.
+ * No other application may write under the prefix. In a dedicated etcd, every etcd revision is a store revision,
+ * so the newest one is known without the head key, which deletes on a full etcd cannot update.
  */
 import type { KeyValue, Range, Revision } from '../store.ts'
 import type { EtcdKeyValue } from './messages.ts'
@@ -18,33 +18,34 @@ import type { EtcdKeyValue } from './messages.ts'
  *     1  values as they are
  *     2  Secrets may be encrypted
  *
- * Servers of format 1 may still run beside new ones, and would misread these. So a store stays what it is until somebody
- * says that all are new (`raiseFormat`).
+ * Servers of format 1 may still run beside new ones, and would misread encrypted values. A store keeps its format
+ * until the operator confirms that all servers are upgraded (`raiseFormat`).
  */
 export const FORMAT = 2
 export const OLDEST_FORMAT = 1
 
 export interface Layout {
-  /** Nobody else writes to this etcd. */
+  /** No other application writes to this etcd. */
   readonly isAlone: boolean
   readonly head: Buffer
   readonly format: Buffer
   readonly offset: Buffer
   readonly cluster: Buffer
   readonly restoring: Buffer
-  /** Everything of this store. */
+  /** All keys of this store. */
   readonly all: { readonly key: Buffer; readonly range_end: Buffer }
-  /** What it keeps for others: the store's keys. */
+  /** The data keys, without the store's metadata. */
   readonly data: { readonly key: Buffer; readonly range_end: Buffer }
   physical(key: string): Buffer
   range(range: Range): { readonly key: Buffer; readonly range_end: Buffer }
-  /** The store's key; undefined for what it keeps about itself. */
+  /** The store key for an etcd key; undefined for metadata keys. */
   logical(key: Buffer): string | undefined
 }
 
 /** `prefix` begins with a slash and does not end in one. Throws otherwise. */
 export function layoutBelow(prefix: string, isAlone = false): Layout {
-  if (!/^(\/[\x21-\x2e\x30-\x7e]+)+$/.test(prefix)) throw new Error(`"${prefix}" is no prefix: give one like /flotilla`)
+  if (!/^(\/[\x21-\x2e\x30-\x7e]+)+$/.test(prefix))
+    throw new Error(`"${prefix}" is not a valid prefix: use a path such as /flotilla`)
   const at = (rest: string) => Buffer.from(`${prefix}${rest}`)
   const data = at('/d')
   const physical = (key: string) => Buffer.concat([data, Buffer.from(key)])
@@ -82,7 +83,7 @@ export function decodeHead(value: Uint8Array): Head {
 export interface RevisionMapping {
   readonly offset: bigint
   toStore(etcd: bigint | string): Revision
-  /** At least 0; what lies before etcd's own beginning is compacted for everybody who asks. */
+  /** At least 0. Revisions before the offset count as compacted. */
   toEtcd(store: Revision): bigint
 }
 
@@ -94,7 +95,7 @@ export function revisionMapping(offset: bigint): RevisionMapping {
   }
 }
 
-/** `kv` as the store's callers know it. The value shares the bytes of the answer that it came in. */
+/** The value shares its bytes with the etcd response. */
 export function keyValueOf(
   key: string,
   { value, create_revision, mod_revision }: EtcdKeyValue,

@@ -1,4 +1,4 @@
-/** etcd's answers and requests as they are read and written here; see protocol.ts. Longs come as decimal text. */
+/** Types of the etcd requests and responses in protocol.ts. 64-bit integers are decimal strings. */
 
 export interface Answer {
   readonly header: { readonly cluster_id: string; readonly revision: string } | null
@@ -83,7 +83,7 @@ export interface StatusAnswer extends Answer {
   readonly version: string
   readonly dbSize: string
   readonly dbSizeInUse: string
-  /** `0` where it knows of none. */
+  /** `0` if the member has no leader. */
   readonly leader: string
   readonly raftAppliedIndex: string
   readonly errors: readonly string[]

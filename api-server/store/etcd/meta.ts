@@ -1,4 +1,4 @@
-/** What the store keeps about itself: made by whichever server comes first, and looked at again while a server runs. */
+/** The store's metadata keys: created by the first server, and rechecked while a server runs. */
 import { randomUUID } from 'node:crypto'
 import { ReplacedError, type Revision } from '../store.ts'
 import type { WatchHub } from '../watch-hub.ts'
@@ -25,9 +25,11 @@ export interface Opened {
   readonly head: HeadAt
 }
 
-/** The newest transaction of this store, and of those that put the head the newest one's words. */
+/** The store's newest transaction, with the last value written to the head key. */
 export interface HeadAt extends Head {
-  /** etcd's revision of it, and etcd's newest when it was read: nothing of this store happened in between. */
+  /**
+   * The transaction's etcd revision, and etcd's revision at the time of the read. The store did not change in between.
+   */
   readonly revision: bigint
   readonly readAt: bigint
 }
@@ -37,15 +39,15 @@ export const present = (key: Uint8Array): EtcdCompare => ({ result: 1, target: 0
 export const readOf = (key: Uint8Array): RequestOp => ({ request_range: { key } })
 export const putOf = (key: Uint8Array, value: Uint8Array): RequestOp => ({ request_put: { key, value } })
 
-/** Reads the store's own keys, having made them where there are none. Throws what to do where they cannot be used. */
+/** Reads the metadata keys, creating them if needed. Throws if they are unusable. */
 export async function openMeta(endpoints: Endpoints, layout: Layout, nowMs: number): Promise<Opened> {
   const { format, offset, cluster, head, restoring } = layout
   const first: Head = { timeMs: nowMs, id: 'begin' }
   const reads = [format, offset, cluster, head, restoring].map(readOf)
-  // Twice is as good as once: the second time the format is there.
+  // // Idempotent, because a repeated request finds the format key.
   const options = { repeatable: true }
   const look = () => endpoints.call<TxnAnswer>('KV.Txn', { compare: [], success: reads, failure: [] }, options)
-  // Looked at first: an etcd that is full refuses what could write, and a store that is there can still be read.
+  // // Read first: a full etcd rejects any transaction that could write, but an existing store must stay readable.
   const found = await look()
   if (found.responses.some((each) => firstOf(each) !== undefined)) return read(layout, found)
   const compare = [absent(format), absent(restoring)]
@@ -55,14 +57,14 @@ export async function openMeta(endpoints: Endpoints, layout: Layout, nowMs: numb
   return read(layout, answer)
 }
 
-/** The same without beginning a store, for who wants one that is there; undefined where there is none. */
+/** Like `openMeta`, but returns undefined if the store does not exist. */
 export async function findMeta(
   endpoints: Endpoints,
   layout: Layout,
   signal?: AbortSignal,
 ): Promise<{ readonly opened: Opened; readonly revision: Revision } | undefined> {
   const { format, offset, cluster, head } = layout
-  // A restore that was broken off left no store.
+  // // An interrupted restore leaves no format key.
   const success = [format, offset, cluster, head].map(readOf)
   const answer = await endpoints.call<TxnAnswer>(
     'KV.Txn',
@@ -74,7 +76,6 @@ export async function findMeta(
   return { opened, revision: opened.revisions.toStore(opened.head.revision) }
 }
 
-/** What a new store consists of. */
 export function beginning({ format, offset, cluster, head }: Layout, count: bigint, first: Head): RequestOp[] {
   return [
     putOf(format, Buffer.from(String(FORMAT))),
@@ -87,7 +88,7 @@ export function beginning({ format, offset, cluster, head }: Layout, count: bigi
 function read(layout: Layout, answer: TxnAnswer): Opened {
   const [format, offset, cluster, head, restoring] = answer.responses.map(firstOf)
   if (restoring !== undefined)
-    throw new Error('a restore into this etcd was begun and not finished: run it again, or choose another prefix')
+    throw new Error('a restore into this etcd did not finish: run it again, or choose another prefix')
   if (!format || !offset || !head) throw new Error('the keys of the store in etcd are damaged: restore a snapshot')
   const revisions = revisionMapping(BigInt(offset.value.toString()))
   return {
@@ -110,8 +111,8 @@ function checkedFormat(value: Buffer): number {
 }
 
 /**
- * Marks the store as one of the present format, while servers run. Those that know it go on: it is still the same store.
- * Any other one ends, because nobody ever changed that key under it, and refuses to start again.
+ * Upgrades the store to the current format while servers run. Servers that support it continue. Older servers exit when
+ * the key changes, and refuse to start again.
  */
 export async function raiseFormat(endpoints: Endpoints, layout: Layout, opened: Opened, nowMs: number): Promise<void> {
   const success = [
@@ -123,12 +124,11 @@ export async function raiseFormat(endpoints: Endpoints, layout: Layout, opened: 
   if (!succeeded) throw replaced()
 }
 
-/** Holds as long as the store is the one that was opened, and not one that was restored in its place. */
+/** A compare that fails once a restore has replaced the store that was opened. */
 export function stillThere({ format }: Layout, { revisions, begin }: Pick<Opened, 'revisions' | 'begin'>): EtcdCompare {
   return { result: 0, target: 1, key: format, create_revision: String(revisions.toEtcd(begin)) }
 }
 
-/** What somebody who is told so can only do one thing about. */
 export function replaced(): ReplacedError {
   return new ReplacedError('the store in etcd was deleted or restored meanwhile: restart this server')
 }
@@ -137,7 +137,7 @@ export function firstOf({ response_range }: { readonly response_range?: RangeAns
   return response_range?.kvs[0]
 }
 
-/** `kv` is the head as `answer` shows it. Throws UnavailableError where it is gone: somebody has wiped the prefix. */
+/** `kv` is the head key from the response. Throws UnavailableError if it is missing, because the prefix was wiped. */
 export function headAt(
   { isAlone }: Layout,
   kv: EtcdKeyValue | undefined,
@@ -159,29 +159,28 @@ export interface IdentityDeps {
   readonly layout: Layout
   readonly opened: Pick<Opened, 'clusterName'>
   readonly hub: Pick<WatchHub, 'close'>
-  /** Newest that watchers were handed. */
+  /** The newest revision delivered to watchers. */
   readonly revision: () => Revision
 }
 
 const LOOK_EVERY_MS = 3_000
 
 /**
- * Ends every watcher with `ReplacedError` once the store which was opened is not the one that is there: a backup was
- * restored in its place, by us or by etcd's own tools, or the etcd was begun anew. A watch alone does not tell: where
- * etcd's counter went back it waits in silence for a future that belongs to others. The result stops looking.
+ * Fails every watcher with `ReplacedError` once the store has been restored or recreated. A watch cannot detect that:
+ * if etcd's revision went back, it silently waits for a future revision. Returns a function that stops the polling.
  */
 export function watchIdentity(deps: IdentityDeps): () => void {
-  let looking = false
+  let isChecking = false
   const timer = setInterval(async () => {
-    if (looking) return
-    looking = true
+    if (isChecking) return
+    isChecking = true
     if (!(await isSame(deps))) deps.hub.close(replaced())
-    looking = false
+    isChecking = false
   }, LOOK_EVERY_MS).unref()
   return () => clearInterval(timer)
 }
 
-/** An etcd that does not answer may still be the same. */
+/** An unreachable etcd counts as unchanged. */
 async function isSame({ endpoints, layout, opened, revision }: IdentityDeps): Promise<boolean> {
   const known = revision()
   try {

@@ -1,7 +1,7 @@
 /**
- * The part of etcd's v3 protocol that is called, as data: the command runs from one bundle without files beside it, so
- * there is no .proto to read. Field numbers are those of etcd's rpc.proto and kv.proto (api/etcdserverpb, api/mvccpb),
- * the same from 3.4 to 3.6; fields that nobody here sets or reads are left out, which protobuf allows.
+ * The subset of etcd's v3 protocol that the store uses, defined inline because the bundle ships no .proto files. Field
+ * numbers are those of etcd's rpc.proto and kv.proto (api/etcdserverpb, api/mvccpb), unchanged from 3.4 to 3.6. Unused
+ * fields are omitted.
  */
 import { fromJSON, type MethodDefinition } from '@grpc/proto-loader'
 
@@ -137,7 +137,7 @@ const CARE = {
 interface Method {
   readonly requestType: string
   readonly responseType: string
-  /** protobufjs asks for one. */
+  /** Required by protobufjs. */
   readonly comment: string
 }
 
@@ -149,7 +149,7 @@ function method(messages: string): Method {
   return { requestType: `${messages}Request`, responseType: `${messages}Response`, comment: '' }
 }
 
-/** Methods whose messages are not called like themselves. */
+/** Methods whose message names differ from the method name. */
 const MESSAGE_OF: Readonly<Record<string, string>> = { Compact: 'Compaction' }
 
 const WATCH = { ...method('Watch'), requestStream: true, responseStream: true }
@@ -169,7 +169,7 @@ const DEFINITIONS = fromJSON(
   FORMS,
 )
 
-/** `KV.Txn`: how to call it. Throws where the protocol above has no such method: a mistake of ours. */
+/** Looks up a method such as `KV.Txn`. Throws if it is not defined above. */
 export function methodOf(name: `${keyof typeof SERVICES}.${string}`): MethodDefinition<object, object> {
   const [service = '', method = ''] = name.split('.')
   const found = (DEFINITIONS[`etcdserverpb.${service}`] as Record<string, MethodDefinition<object, object>>)[method]

@@ -1,4 +1,4 @@
-/** Reads: linearizable, page by page, every page as of one revision; and which revision is the newest. */
+/** Linearizable, paginated reads. All pages of a list share one revision. */
 import { compareKeys } from '../keys.ts'
 import {
   type CallOptions,
@@ -23,20 +23,20 @@ export interface ReadDeps {
   readonly endpoints: Endpoints
   readonly layout: Layout
   readonly revisions: RevisionMapping
-  /** Oldest revision that can be read, as far as this process knows; newest that it knows. */
+  /** The oldest readable and the newest revision known to this process. */
   readonly span: () => { readonly compacted: Revision; readonly revision: Revision }
 }
 
 type At = CallOptions & { readonly at?: Revision }
 
-/** What etcd has in a range at some moment, and when that was: the store's revision and etcd's own. */
+/** A range response with its store revision and etcd revision. */
 interface Found {
   readonly revision: Revision
   readonly etcdRevision: string
   readonly answer: RangeAnswer
 }
 
-/** etcd bounds a page by its keys only. The next page's limit follows from how large the keys of this one were. */
+/** etcd limits pages only by key count, so each limit is derived from the size of the previous page. */
 const FIRST_PAGE_KEYS = 32
 const MAX_PAGE_KEYS = 5_000
 const PAGE_BYTES = 4 * 1024 * 1024
@@ -78,11 +78,11 @@ export class EtcdReads {
       result = { revision: first.revision, items, more }
       if (items.length >= limit) break
     }
-    if (result === undefined) throw new Error('etcd gave no page')
+    if (result === undefined) throw new Error('etcd returned no page')
     return result
   }
 
-  /** The newest revision that exists, whoever wrote it, at some moment after the call. */
+  /** The store's newest revision at some time after the call. */
   newest(signal: AbortSignal | undefined): Promise<Revision> {
     return abortable(this.#newest(), signal)
   }
@@ -97,14 +97,13 @@ export class EtcdReads {
     return Number((await this.#find(revision, request, signal)).answer.count)
   }
 
-  /** In order. */
   async *#allAt(at: Revision, signal: AbortSignal | undefined): AsyncGenerator<KeyValue> {
     const options = { at, ...(signal && { signal }) }
     for await (const { kvs } of this.#pages(prefixRange(''), options, () => MAX_PAGE_KEYS))
       yield* kvs.map((kv) => this.#plain(kv))
   }
 
-  /** All pages of a range, each as large as `room()` says and its bytes allow. */
+  /** Pages through a range. `room()` and PAGE_BYTES limit each page. */
   async *#pages(range: Range, { at, signal }: At, room: () => number): AsyncGenerator<Page> {
     const { key, range_end } = this.#deps.layout.range(range)
     let from: Uint8Array = key
@@ -133,7 +132,7 @@ export class EtcdReads {
     const answer = await endpoints.call<TxnAnswer>('KV.Txn', both, { repeatable: true, signal })
     const [head, range] = answer.responses.map(({ response_range }) => response_range)
     const { revision, readAt } = headAt(layout, head?.kvs[0], answer)
-    if (range === undefined) throw new Error('etcd left out an answer')
+    if (range === undefined) throw new Error('the etcd response is incomplete')
     return { revision: revisions.toStore(revision), etcdRevision: String(readAt), answer: range }
   }
 
@@ -146,7 +145,8 @@ export class EtcdReads {
     } catch (error) {
       if (isFuture(error)) throw new FutureRevisionError(revision, span().revision)
       if (!isCompacted(error)) throw error
-      // Others share this etcd, and compacted it while nothing happened here: then the present is what is asked for.
+      // // Another user of this etcd may have compacted it while the store was idle. Then the current state is
+      // equivalent.
       const found = await this.#now(request, signal)
       if (found.revision <= revision) return { ...found, revision }
       throw new CompactedError(span().compacted > revision ? span().compacted : revision + 1n)
@@ -179,8 +179,8 @@ function nextSize(size: number, kvs: readonly EtcdKeyValue[]): number {
 }
 
 /**
- * `ask` reads the newest revision; the result shares its answers, as raft's ReadIndex does it: one question to etcd at a
- * time, and who comes while one is on its way waits for the next, because the answer may be older than their question.
+ * Coalesces concurrent calls of `ask`, like Raft's ReadIndex. A caller that arrives while a request is in flight waits
+ * for the next one, because the running request could return a stale result.
  */
 export function sharedRead<T>(ask: () => Promise<T>): () => Promise<T> {
   let running: Promise<unknown> | undefined
@@ -199,7 +199,7 @@ export function sharedRead<T>(ask: () => Promise<T>): () => Promise<T> {
   }
 }
 
-/** `found`, as it must be: etcd's counter never goes back by itself. */
+/** Returns `found`. Throws if etcd's revision went back, which only a restore or a wipe causes. */
 export function checkNotBack(found: Revision, known: Revision): Revision {
   if (found >= known) return found
   throw new ReplacedError(

@@ -1,11 +1,9 @@
 /**
- * Fills an empty prefix of etcd from a backup of either backend. The file is read to its end first, to know that it is
- * whole before anything is written. A key stands while the restore goes on, and nobody opens the store until it is gone,
- * so one that was killed half way is simply run again.
+ * Restores a backup of either backend into an etcd prefix. The file is verified first. A marker key blocks opening the
+ * store until the restore finishes, so an interrupted restore can be rerun.
  *
- * Keys get new revisions. The offset makes every one of them exceed every one of before, also those that were given out
- * after the snapshot was taken and are lost now: who still holds one of these is told that it is not there yet or gone,
- * never something false.
+ * The revision offset puts all new revisions above all earlier ones, including those issued after the backup, so a
+ * client with an old revision gets an error and never wrong data.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import {
@@ -26,18 +24,17 @@ import { absent, beginning, findMeta, present, putOf } from './meta.ts'
 
 export type RestoreTarget = Pick<EtcdOptions, 'endpoints' | 'tls' | 'prefix' | 'timeouts'>
 
-/** Of objects that are too large. */
+/** Oversized objects to list in the error. */
 const MAX_NAMED = 10
-/** For what a request holds beside the value. */
+/** Request overhead in addition to the value. */
 const REQUEST_ROOM_BYTES = 64 * 1024
 /** Well below etcd's limits of 128 operations and 1.5 MiB; one value alone may be larger. */
 const MAX_BATCH = 100
 const MAX_BATCH_BYTES = 512 * 1024
 
 /**
- * Restores `file` below the prefix, where no store may be unless `force` is given. Throws `SnapshotError` when the file is
- * not whole or the secret does not fit, and leaves nothing behind then. Resolves with the revision at which the new store
- * begins.
+ * Restores `file` and resolves with the new store's first revision. Replaces an existing store only with `force`.
+ * Throws `SnapshotError`, before writing anything, for a corrupt file or a wrong secret.
  */
 export async function restoreIntoEtcd(
   file: string,
@@ -82,14 +79,13 @@ async function fill(file: string, { endpoints, layout, began, verified, options 
   await writer.flush()
 }
 
-/** Twice what a server on etcd lets pass before it renews its lease. */
+/** Twice a server's lease renewal interval. */
 const LOOK_MS = 6_500
 const LOOK_EVERY_MS = 500
 
 /**
- * The newest revision of the store that stands below the prefix, 0 where there is none. Throws where one may not be
- * replaced: without `force`, and while something writes to it. (A server that is idle now and goes on later notices
- * that its store was replaced, writes nothing and ends.)
+ * The newest revision of the existing store, or 0. Throws without `force`, or if the store is being written to. An idle
+ * server detects the replacement later, writes nothing and exits.
  */
 async function existing(
   endpoints: Endpoints,
@@ -100,17 +96,17 @@ async function existing(
   if (found === undefined) return 0n
   if (!force)
     throw new Error(
-      'this etcd already holds a store below that prefix: restore below another --etcd-prefix, or give --force to replace what is there',
+      'this etcd already holds a store below that prefix: restore below another --etcd-prefix, or use --force to replace it',
     )
   for (let waitedMs = 0; waitedMs < LOOK_MS; waitedMs += LOOK_EVERY_MS) {
     await delay(LOOK_EVERY_MS, undefined, { signal })
     if ((await findMeta(endpoints, layout, signal))?.revision !== found.revision)
-      throw new Error('a server writes to the store in that etcd: stop all servers first, then restore')
+      throw new Error('a server is writing to the store in that etcd: stop all servers first, then restore')
   }
   return found.revision
 }
 
-/** etcd does not tell what it takes in one request: it is asked by writes under a condition that never holds. */
+/** etcd does not report its request size limit, so it is probed with writes whose compare always fails. */
 async function checkSizes(
   endpoints: Endpoints,
   layout: Layout,
@@ -137,30 +133,30 @@ async function checkSizes(
   const more = refused.length > MAX_NAMED ? ` and ${refused.length - MAX_NAMED} more` : ''
   const needed = largest.bytes + REQUEST_ROOM_BYTES
   throw new Error(
-    `this etcd takes no request as large as ${names.join(', ')}${more}: start it with --max-request-bytes=${needed}, or make them smaller; nothing was changed`,
+    `this etcd rejects requests as large as ${names.join(', ')}${more}: start it with --max-request-bytes=${needed}, or make them smaller; nothing was changed`,
   )
 }
 
-/** All of these are as good twice as once: they say what is to be, not what to add. */
+/** All restore requests are idempotent. */
 async function commit(endpoints: Endpoints, request: object, signal: AbortSignal | undefined): Promise<TxnAnswer> {
   return endpoints.call<TxnAnswer>('KV.Txn', { compare: [], failure: [], ...request }, { repeatable: true, signal })
 }
 
-/** etcd's revision once the prefix is empty but for the key that says that a restore goes on. */
+/** Replaces the prefix's content with the restore marker, and returns etcd's revision. */
 async function begin(
   endpoints: Endpoints,
   layout: Layout,
   { force = false, signal }: Pick<RestoreOptions, 'force' | 'signal'>,
 ): Promise<bigint> {
   const compare = force ? [] : [absent(layout.format)]
-  // The format goes first: whoever serves the store that was here learns by it that this is another one now.
+  // // The format key is deleted first, which signals the replacement to running servers.
   const gone = [layout.format, layout.offset, layout.cluster, layout.head].map((key) => ({ key }))
   const success: RequestOp[] = [
     putOf(layout.restoring, Buffer.from(String(Date.now()))),
     ...[...gone, layout.data].map((range) => ({ request_delete_range: range })),
   ]
   const answer = await commit(endpoints, { compare, success }, signal)
-  if (!answer.succeeded) throw new Error('somebody else has begun a store below that prefix meanwhile')
+  if (!answer.succeeded) throw new Error('another process created a store under that prefix during the restore')
   return BigInt(answer.header?.revision ?? 0)
 }
 
@@ -169,13 +165,13 @@ interface Guard {
   readonly compare: EtcdCompare
 }
 
-/** Holds as long as nobody else restores to the same place. */
+/** A compare that fails if another restore to the same prefix has started. */
 function ours(layout: Layout, began: bigint): Guard {
   return { layout, compare: { result: 0, target: 2, key: layout.restoring, mod_revision: String(began) } }
 }
 
 function disturbed(): UnavailableError {
-  return new UnavailableError('another restore to the same place came between: run it again')
+  return new UnavailableError('another restore to the same prefix interfered: run it again')
 }
 
 function batchWriter(
@@ -215,7 +211,7 @@ async function finish(
   const made = beginning(layout, offset, { timeMs: Date.now(), id: 'restored' })
   const success = [...made, { request_delete_range: { key: layout.restoring } }]
   const answer = await commit(endpoints, { compare: [compare], success }, signal)
-  // Where the answer was lost it is asked again, and finds that it is done.
+  // // If the response was lost, the retry fails its compare although the restore has finished.
   const found = await findMeta(endpoints, layout, signal)
   if (found === undefined || (!answer.succeeded && found.opened.head.id !== 'restored')) throw disturbed()
   return found.opened.head.revision

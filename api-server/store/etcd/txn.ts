@@ -1,16 +1,16 @@
 /**
- * Transactions of the store as transactions of etcd's: each that writes puts the head, too, and its value holds an id.
- * By that the live watch knows which of ours were committed, so a lost answer is not a lost outcome:
+ * Maps store transactions to etcd transactions. Every write also puts the head key, whose value holds a unique ID.
+ * The live watch reports these IDs, so the outcome is usually known even if the response is lost:
  *
- * - The watch delivers the id: it was committed, whatever became of the answer.
- * - No answer, and a compare guards a key that the transaction itself changes: it is sent again, to the next member. If
- *   both arrive the second loses its compare, and the id tells that the first won.
- * - No answer, and nothing guards it: it is not sent again. If its id is not delivered in time, the caller is told that
- *   nobody knows.
- * - "No space": etcd is done with it and may have written it all the same. Once all up to now is delivered, the id tells.
+ * - The watch delivers the id: the transaction was committed.
+ * - No response, and a compare guards a key that the transaction itself changes: it is sent again, to the next member. If
+ *   both arrive the second fails its compare, and the ID shows that the first was committed.
+ * - No response and no such compare: it is not retried. If its ID is not delivered in time, the caller gets
+ *   an UnknownOutcomeError.
+ * - "No space": etcd may still have committed it. The ID decides once the watch has caught up.
  *
- * An etcd that is full still takes transactions that only delete, but no put of the head with them. Where nobody else
- * writes to the etcd, its own revision says what the head would have said; elsewhere they are refused like the others.
+ * A full etcd accepts deletes, but not the put of the head key. In a dedicated etcd, its own revision replaces
+ * the head key. In a shared one, deletes fail like other writes.
  */
 import { randomBytes } from 'node:crypto'
 import type { CallOptions, KeyValue, Revision, Transaction, TransactionResult } from '../store.ts'
@@ -33,9 +33,9 @@ export interface TxnDeps {
   readonly now: () => number
 }
 
-/** How often a transaction of deletes looks again at what is there to delete. */
+/** Attempts for a delete-only transaction whose keys change concurrently. */
 const MAX_ATTEMPTS = 10
-/** How long the id of a transaction without an answer may take to be delivered. */
+/** How long to wait for the ID of a transaction whose response was lost. */
 const DELIVERY_TIMEOUT_MS = 2_000
 
 export class Transactions {
@@ -57,18 +57,16 @@ export class Transactions {
   async #perform(transaction: Transaction, signal: AbortSignal | undefined): Promise<TransactionResult> {
     if (writesForSure(transaction)) return this.#write(transaction, [], signal)
     for (let attempts = 0; attempts < MAX_ATTEMPTS; attempts++) {
-      const { result, existing } = await this.#look(transaction, signal)
+      const { result, existing } = await this.#probe(transaction, signal)
       if (existing === undefined) return result
       const written = await this.#write(transaction, [present(this.#deps.layout.physical(existing))], signal)
       if (written.ok || !holdsIn(transaction, written.current)) return written
     }
-    throw new UnavailableError(
-      'others keep deleting and creating the keys that were to be deleted: nothing was written',
-    )
+    throw new UnavailableError('the keys to delete keep being deleted and recreated concurrently: nothing was written')
   }
 
-  /** Reads whether the compares hold, and a key that is to be deleted and is there. Writes nothing. */
-  async #look(transaction: Transaction, signal: AbortSignal | undefined): Promise<Look> {
+  /** Evaluates the compares and finds an existing key among those to delete. Writes nothing. */
+  async #probe(transaction: Transaction, signal: AbortSignal | undefined): Promise<Look> {
     const { endpoints, layout, revisions } = this.#deps
     const targets = transaction.operations.map(({ key }) => key)
     const existence = targets.map((key) => ({ request_range: { key: layout.physical(key), keys_only: true } }))
@@ -107,7 +105,7 @@ export class Transactions {
     } catch (error) {
       const onlyDeletes = transaction.operations.every((operation) => operation.do === 'delete')
       if (!(error instanceof NoSpaceError && onlyDeletes && layout.isAlone)) throw error
-      // Without an id nobody could tell whether it was the first one that won: it is sent once.
+      // // Without an ID the outcome of a retry would be ambiguous, so the request is sent once.
       return this.#send(transaction, request, { repeatable: false, signal })
     } finally {
       committed.forget()
@@ -134,9 +132,9 @@ export class Transactions {
     const repeatable = guardsItself(transaction)
     try {
       const result = await this.#send(transaction, request, { repeatable, signal })
-      // Once all up to the loss is delivered, our own id is, if it was us who won the first time.
+      // // If an earlier attempt was committed, its ID arrives before the watch reaches the failed compare's revision.
       if (result.ok || (await this.#delivered(result.revision, signal)) || !repeatable) return result
-      throw new UnknownOutcomeError('the watch on etcd does not come by')
+      throw new UnknownOutcomeError('timed out waiting for the etcd watch')
     } catch (error) {
       if (error instanceof NoSpaceError) await this.#allDelivered(signal)
       else if (!(error instanceof UnknownOutcomeError)) throw error
@@ -150,15 +148,15 @@ export class Transactions {
   async #allDelivered(signal: AbortSignal | undefined): Promise<void> {
     const { endpoints, layout, revisions } = this.#deps
     const { revision } = await readHead(endpoints, layout, signal).catch((error: unknown) => {
-      throw signal?.aborted ? error : new UnknownOutcomeError('etcd is out of space and does not answer')
+      throw signal?.aborted ? error : new UnknownOutcomeError('etcd is out of space and is not responding')
     })
     if (!(await this.#delivered(revisions.toStore(revision), signal)))
-      throw new UnknownOutcomeError('etcd is out of space and the watch on it does not come by')
+      throw new UnknownOutcomeError('etcd is out of space and its watch timed out')
   }
 
   /**
-   * A writer is told together with those who watch. Should the watch be broken for longer than a call may take, the
-   * truth goes first: the write is committed. False: it is broken.
+   * Waits until watchers have received `revision`. Returns false after the call timeout, so that a broken watch does
+   * not turn a committed write into a failure.
    */
   async #delivered(revision: Revision, signal: AbortSignal | undefined): Promise<boolean> {
     const { live, endpoints } = this.#deps
@@ -166,7 +164,7 @@ export class Transactions {
     return live.revision >= revision
   }
 
-  /** The transaction's own compares, as etcd's. A revision from before the store's beginning is no key's. */
+  /** Converts the compares. A revision from before the store's creation matches no key. */
   #compares({ compare }: Transaction): EtcdCompare[] {
     const { layout, revisions } = this.#deps
     return compare.map(({ key, modified }) => {
@@ -175,7 +173,7 @@ export class Transactions {
     })
   }
 
-  /** What is read where the compares are lost. */
+  /** The reads for the failure branch. */
   #lookups({ compare }: Transaction): RequestOp[] {
     const { layout } = this.#deps
     return [readOf(layout.head), readOf(layout.format), ...compare.map(({ key }) => readOf(layout.physical(key)))]
@@ -206,7 +204,9 @@ interface Look {
   readonly existing?: string | undefined
 }
 
-/** What `promise` gives within that time, else undefined. Every write comes by: a timer that is cleared costs no error. */
+/**
+ * Resolves with undefined on timeout. Uses a plain timer, because aborting one would create an Error on every write.
+ */
 async function within<T>(timeoutMs: number, promise: Promise<T>): Promise<T | undefined> {
   let timer: NodeJS.Timeout | undefined
   const late = new Promise<undefined>((resolve) => {
@@ -219,7 +219,7 @@ async function within<T>(timeoutMs: number, promise: Promise<T>): Promise<T | un
   }
 }
 
-/** Whether making it twice is as good as once: doing it breaks its own compares. */
+/** Whether a retry is safe, because committing the transaction invalidates its own compares. */
 export function guardsItself({ compare, operations }: Transaction): boolean {
   const guarded = new Map(compare.map(({ key, modified }) => [key, modified]))
   return operations.some(({ do: verb, key }) => {

@@ -1,9 +1,9 @@
 /**
- * Everything that happens below the prefix after some revision, over any number of broken links: each delivery is some
- * whole transactions, none twice, none left out. Where the consumer pauses, HTTP/2 makes etcd pause.
+ * Streams all changes under the prefix after a revision, across reconnects, as whole transactions without gaps or
+ * repeats. HTTP/2 flow control provides backpressure.
  *
- * A stream is begun *at* the last revision seen, not after it: etcd refuses that where it is compacted, while one begun
- * at the very revision of a compaction silently lacks that revision's deletes. What was seen is dropped here.
+ * A stream resumes at the last seen revision, not after it, and drops the repeats. That way etcd reports a compaction,
+ * whereas a watch that starts exactly at the compacted revision silently misses that revision's deletes.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { ClientDuplexStream, ServiceError } from '@grpc/grpc-js'
@@ -20,7 +20,7 @@ export interface StreamDeps {
   readonly layout: Layout
 }
 
-/** What lies between the last revision seen and `compacted` is gone. etcd's own revisions. */
+/** Changes between the last seen revision and `compacted` are lost. Both are etcd revisions. */
 export class HistoryGoneError extends Error {
   readonly compacted: bigint
   constructor(compacted: bigint) {
@@ -29,7 +29,7 @@ export class HistoryGoneError extends Error {
   }
 }
 
-/** `seen`: everything up to there is known; `from`: where to begin, if that is later than `seen` and nothing is between. */
+/** `seen` is the last processed revision. `from` is a later start revision, if no changes lie in between. */
 export interface Position {
   readonly seen: bigint
   readonly from?: bigint
@@ -37,7 +37,7 @@ export interface Position {
 
 const PAUSE_MS = 100
 
-/** Ends normally when `signal` aborts. Throws `HistoryGoneError`, or what etcd refuses for good. */
+/** Returns when `signal` aborts. Throws `HistoryGoneError`, or a permanent etcd error. */
 export async function* changesAfter(
   deps: StreamDeps,
   position: Position,
@@ -65,7 +65,7 @@ export async function* changesAfter(
   }
 }
 
-/** Others share this etcd, and compacted it while nothing happened here: then nothing is missing. */
+/** Another user of this etcd may have compacted it while the store was idle. Then no change was missed. */
 async function positionAfterCompaction(
   { endpoints, layout }: StreamDeps,
   seen: bigint,
@@ -77,7 +77,7 @@ async function positionAfterCompaction(
   return head.readAt + 1n
 }
 
-/** etcd leaves out what was there before where it is compacted by now; that is as bad as a lost event. */
+/** etcd omits `prev_kv` once it is compacted, which is treated like a lost event. */
 function checkPrevious(events: readonly EtcdEvent[], seen: bigint): void {
   for (const { type, kv, prev_kv } of events) {
     const had = type === 1 || kv.create_revision !== kv.mod_revision
@@ -95,7 +95,7 @@ async function giveUpOn(endpoints: Endpoints, endpoint: Endpoint, error: unknown
   await delay(PAUSE_MS, undefined, { signal }).catch(() => undefined)
 }
 
-/** The endpoint was left for another one: by somebody else, or because it did not begin the watch in time. */
+/** The current endpoint changed, or this one did not start the watch in time. */
 class MovedError extends Error {}
 
 async function* oneStream(
@@ -109,7 +109,7 @@ async function* oneStream(
   const end = (error: Error) => stream.destroy(error)
   const cancel = () => end(new MovedError())
   const beginTimeout = setTimeout(() => {
-    endpoints.leave(endpoint, 'it does not begin a watch')
+    endpoints.leave(endpoint, 'timed out starting a watch')
     cancel()
   }, endpoints.timeouts.attemptMs)
   const forget = endpoints.onLeft((left) => left === endpoint && cancel())
@@ -128,7 +128,6 @@ async function* oneStream(
   }
 }
 
-/** Puts together what etcd sends in fragments. */
 async function* answersOf(
   stream: ClientDuplexStream<object, WatchAnswer>,
   began: (answer: WatchAnswer) => void,
@@ -147,5 +146,5 @@ async function* answersOf(
 
 function ended({ compact_revision, cancel_reason }: WatchAnswer): Error {
   if (compact_revision !== '0') return new HistoryGoneError(BigInt(compact_revision))
-  return new UnavailableError(`etcd ended the watch: ${cancel_reason}`)
+  return new UnavailableError(`etcd canceled the watch: ${cancel_reason}`)
 }

@@ -1,7 +1,6 @@
 /**
- * Watches. A server keeps one open on etcd, handed out to all its watchers; its heads tell which of our own transactions
- * were committed, whether or not their answers arrive. Who asks for the past has a watch of their own until they are
- * where all others are.
+ * Each server shares one etcd watch among all its watchers. The head key's events also confirm the server's own
+ * transactions. A watcher that starts in the past uses a separate etcd watch until it has caught up.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Logger } from 'pino'
@@ -16,7 +15,7 @@ import { changesAfter, HistoryGoneError, type Position, type StreamDeps } from '
 
 export interface LiveDeps extends StreamDeps {
   readonly revisions: RevisionMapping
-  /** Revision at which this store was begun. */
+  /** The store's creation revision. */
   readonly begin: Revision
   readonly hub: WatchHub
   readonly log?: Pick<Logger, 'warn'> | undefined
@@ -25,11 +24,11 @@ export interface LiveDeps extends StreamDeps {
 }
 
 export interface Live {
-  /** Newest revision that the watchers were handed. */
+  /** The newest revision delivered to watchers. */
   readonly revision: Revision
-  /** Resolves once they were handed `revision`. Rejects with `signal`'s reason, or when the store is closed. */
+  /** Resolves once `revision` is delivered. Rejects when `signal` aborts or the store closes. */
   reached(revision: Revision, signal: AbortSignal | undefined): Promise<void>
-  /** Resolves with the revision of our own transaction `id` when it is delivered, never rejects. Forget it when done. */
+  /** Resolves with the revision of this server's transaction `id`, and never rejects. Call `forget` when done. */
   committed(id: string): { readonly revision: Promise<Revision>; forget(): void }
   close(): Promise<void>
 }
@@ -37,7 +36,7 @@ export interface Live {
 const PAUSE_MS = 1_000
 const EMPTY = new Uint8Array(0)
 
-/** The store's event; undefined for the keys that it keeps about itself. */
+/** Undefined for the store's metadata keys. */
 export function eventOf(
   { type, kv, prev_kv }: EtcdEvent,
   { layout, revisions }: Pick<LiveDeps, 'layout' | 'revisions'>,
@@ -95,7 +94,7 @@ class LiveWatch implements Live {
     await this.#ended
   }
 
-  /** Goes on until closed: what ends the watchers does not end the store. */
+  /** Runs until closed, even after an error that failed the watchers. */
   async #follow(from: Position): Promise<void> {
     const { signal } = this.#stop
     const { hub } = this.#deps
@@ -107,19 +106,19 @@ class LiveWatch implements Live {
           else this.#publish(events)
         }
       } catch (error) {
-        this.#deps.log?.warn({ err: error }, 'the watch on etcd has ended and is made anew')
+        this.#deps.log?.warn({ err: error }, 'the etcd watch failed, restarting it')
         position = await this.#resumeAfter(error)
       }
     }
   }
 
-  /** Whether what follows is of another store: the format of this one may rise, but is never deleted. */
+  /** Whether the store was replaced. A store's format key may be updated, but is never recreated. */
   #beginsAnother({ kv }: EtcdEvent): boolean {
     const { layout, revisions, begin } = this.#deps
     return layout.format.equals(kv.key) && revisions.toStore(kv.create_revision) !== begin
   }
 
-  /** Where to go on. History that is gone is told to the watchers; after anything else they have missed nothing. */
+  /** The position to resume from. Watchers get a CompactedError only if history was lost. */
   async #resumeAfter(error: unknown): Promise<Position> {
     const { hub, revisions, endpoints, layout } = this.#deps
     const { signal } = this.#stop
@@ -157,7 +156,7 @@ class LiveWatch implements Live {
 
   #advance(revision: Revision): void {
     this.#revision = revision
-    // A Map may lose what it is at while it is gone through.
+    // // Deleting the current entry while iterating a Map is safe.
     for (const [settle, wanted] of this.#waiting) if (wanted <= revision) settle()
   }
 }
@@ -173,7 +172,7 @@ export interface PastDeps extends StreamDeps {
   readonly span: () => { readonly compacted: Revision }
 }
 
-/** A watch on etcd's history that becomes one on the present, without a gap: the step is one synchronous stretch. */
+/** Replays etcd's history, then switches to the live watch synchronously, so that no event is lost. */
 export async function* watchFrom(
   deps: PastDeps,
   range: Range,
@@ -194,7 +193,7 @@ export async function* watchFrom(
       return
     }
     if (through >= live.revision) {
-      // Here and now: nothing can be handed out between the comparison and the subscription.
+      // // Subscribe synchronously, so that nothing is published after the comparison.
       joined = { subscription: hub.subscribe(range), events, seen: through }
       break
     }

@@ -1,4 +1,4 @@
-/** The keys of Secrets as this process knows them: it follows their record in the store, and reads and writes with them. */
+/** The Secret encryption keys known to this process, kept in sync with the key record in the store. */
 import type { KeyObject } from 'node:crypto'
 import { compareKeys } from '../keys.ts'
 import { type Compare, type Event, type KeyValue, type Range, type Revision, UnavailableError } from '../store.ts'
@@ -7,18 +7,18 @@ import { decrypt, sealOf, sealValue } from './value.ts'
 
 export const isSecret = (key: string): boolean => key.startsWith(SECRETS.start)
 
-/** Whether values in the range may have to be opened. */
+/** Whether the range may contain encrypted values or the key record. */
 export function concernsSecrets({ start, end }: Range): boolean {
   return compareKeys(start, SECRETS.end) < 0 && compareKeys(end, RECORD) > 0
 }
 
 export class KnownKeys {
   readonly #authorityKeys: () => readonly string[]
-  /** All that were ever seen: what is being read may be a moment old. */
+  /** All keys ever seen, because a read may return a slightly outdated value. */
   readonly #byName = new Map<string, KeyObject>()
   readonly #waiting = new Set<() => void>()
   #record: OpenedRecord | undefined
-  /** Of the record; 0 where there is none. */
+  /** The record's revision; 0 if there is none. */
   #modified: Revision = 0n
 
   constructor(authorityKeys: () => readonly string[]) {
@@ -33,7 +33,7 @@ export class KnownKeys {
     return this.#modified
   }
 
-  /** Takes the record as it was read; an older one than is known changes nothing. Throws where it cannot be opened. */
+  /** Adopts a record unless it is older than the known one. Throws if it cannot be decrypted. */
   take({ value, modified }: KeyValue): void {
     if (modified <= this.#modified) return
     const record = readRecord(value, this.#authorityKeys())
@@ -43,17 +43,17 @@ export class KnownKeys {
     for (const wake of this.#waiting) wake()
   }
 
-  /** Holds as long as the record is the one that is known. */
+  /** A compare that fails once the key record changes. */
   get guard(): Compare {
     return { key: RECORD, modified: this.#modified }
   }
 
-  /** Takes what the record is now, undefined where there is none. Throws where it was there before. */
+  /** Adopts the current record. Throws if a known record has been deleted. */
   takeCurrent(kv: KeyValue | undefined): void {
     if (kv !== undefined) this.take(kv)
     else if (this.#record !== undefined)
       throw new UnavailableError(
-        'the keys that Secrets are encrypted with were deleted from the store, so no Secret is written: restore a backup',
+        'the keys that Secrets are encrypted with were deleted from the store, so Secrets cannot be written: restore a backup',
       )
   }
 
@@ -73,13 +73,13 @@ export class KnownKeys {
     })
   }
 
-  /** The value as it is to be stored: as it is while there are no keys yet. */
+  /** Encrypts with the newest key. Returns the plaintext while there is no key. */
   seal(storageKey: string, value: Uint8Array): Uint8Array {
     const newest = this.#record?.keys[0]
     return newest === undefined ? value : sealValue(newest.name, newest.key, value, storageKey)
   }
 
-  /** What is stored as its readers know it. Throws a sentence where it does not open: nobody may take that for nothing. */
+  /** Decrypts a stored value. Throws on failure, so that an unreadable Secret is never treated as missing. */
   open<K extends KeyValue | undefined>(kv: K): K {
     if (kv === undefined) return kv
     if (kv.key === RECORD) this.take(kv)
@@ -103,6 +103,6 @@ function unreadable(storageKey: string, missing: string | undefined): Error {
   return new Error(
     missing === undefined
       ? `${secret} cannot be decrypted, because its value in the store was damaged or moved there: restore a backup`
-      : `${secret} is encrypted with the key ${missing}, which is not in the store any more: restore a backup`,
+      : `${secret} is encrypted with the key ${missing}, which is no longer in the store: restore a backup`,
   )
 }

@@ -1,9 +1,9 @@
 /**
- * The record of the keys that Secrets are encrypted with. It lies in the store itself, so whoever shares the store has it,
- * and is locked with a key derived from the installation's certificate authority, which every server has:
+ * The record of the Secret encryption keys. It is kept in the store, so all servers share it,
+ * and is wrapped with a key derived from the cluster CA, which every server has:
  *
- *     { format, locks: [{ authority, keys }] }    in a store: one lock for each authority of the server that wrote it
- *     { format, keys, isSettled }                 in a backup, which may be restored under another authority
+ *     { format, locks: [{ authority, keys }] }    in a store: one wrapped copy per CA of the server that wrote it
+ *     { format, keys, isSettled }                 in a backup, which may be restored under another CA
  */
 import { createSecretKey, type KeyObject, randomBytes } from 'node:crypto'
 import * as z from 'zod'
@@ -13,7 +13,10 @@ import { prefixRange, type Range } from '../store.ts'
 import { decrypt, encrypt, KEY_BYTES } from './value.ts'
 
 export const SECRETS: Range = prefixRange('/r/core/secrets/')
-/** Before all Secrets in the order of keys, and below what the registry follows: it hears of a new key before a value needs it. */
+/**
+ * Sorts before all Secrets and is under the registry's watch prefix, so a new key arrives before any value that needs
+ * it.
+ */
 export const RECORD = '/r/core/secret-keys/-/ring'
 
 export interface SecretKey {
@@ -24,14 +27,14 @@ export interface SecretKey {
 }
 
 export interface SecretKeys {
-  /** The newest first: it writes, all read. */
+  /** Newest first. The newest key encrypts; all keys decrypt. */
   readonly keys: readonly SecretKey[]
   /** Every Secret is encrypted with the newest key, and no history needs another one. */
   readonly isSettled: boolean
 }
 
 export interface OpenedRecord extends SecretKeys {
-  /** Whose servers can open it, `sha256:<hex>` of their public keys; none where it came with a backup and is not locked yet. */
+  /** `sha256:<hex>` fingerprints of the CAs that can unwrap it. Empty after a restore, until it is wrapped again. */
   readonly authorities: readonly string[]
 }
 
@@ -47,14 +50,14 @@ const Content = z.object({ keys: z.array(Key).min(1), isSettled: z.boolean() })
 const Locks = z.object({ locks: z.array(z.object({ authority: z.string(), keys: z.string() })).min(1) })
 const Stored = z.union([Locks, Content])
 
-/** Its name tells people how old it is. */
+/** The name starts with the date, so that operators can see the key's age. */
 function newSecretKey(now = new Date()): SecretKey {
   const createdAt = now.toISOString()
   const name = `${createdAt.slice(0, 10)}-${randomBytes(4).toString('hex')}`
   return { name, createdAt, key: createSecretKey(randomBytes(KEY_BYTES)) }
 }
 
-/** A new key in front, which every Secret is to be encrypted with. */
+/** Prepends a new key and marks the rotation as unfinished. */
 export function succeeded({ keys }: Pick<SecretKeys, 'keys'>): SecretKeys {
   return { keys: [newSecretKey(), ...keys], isSettled: false }
 }
@@ -62,7 +65,7 @@ export function succeeded({ keys }: Pick<SecretKeys, 'keys'>): SecretKeys {
 /** `sha256:<hex>` of its public key. */
 export const authorityName = (authorityKey: string): string => keyHash(publicKeyOf(authorityKey))
 
-/** The record for a store, to be opened with any of these authorities' keys (PEM). */
+/** The stored form, which any of these CA keys (PEM) can unwrap. */
 export function lockedRecord(secretKeys: SecretKeys, authorityKeys: readonly string[]): Buffer {
   const content = Buffer.from(JSON.stringify(contentOf(secretKeys)))
   const locks = authorityKeys.map((authorityKey) => ({
@@ -72,12 +75,12 @@ export function lockedRecord(secretKeys: SecretKeys, authorityKeys: readonly str
   return Buffer.from(JSON.stringify({ format: FORMAT, locks }))
 }
 
-/** The record for a backup: whoever has that has the keys. */
+/** The backup form, which contains the keys in plaintext. */
 export function openRecord(secretKeys: SecretKeys): Buffer {
   return Buffer.from(JSON.stringify({ format: FORMAT, ...contentOf(secretKeys) }))
 }
 
-/** Throws a sentence with the next step where none of the authorities' keys opens it, and where it is damaged. */
+/** Throws if the record is corrupt or none of the CA keys can unwrap it. */
 export function readRecord(value: Uint8Array, authorityKeys: readonly string[]): OpenedRecord {
   if (parsed(z.object({ format: z.number() }), value).format > FORMAT)
     throw new Error('the keys of the Secrets were stored by a newer Flotilla: start the newer version')
@@ -94,11 +97,11 @@ export function readRecord(value: Uint8Array, authorityKeys: readonly string[]):
   throw new ForeignAuthorityError(authorities)
 }
 
-/** The authority at hand is not one of those that the keys are locked for. */
+/** The record was not wrapped for this server's CA. */
 export class ForeignAuthorityError extends Error {
   constructor(authorities: readonly string[]) {
     super(
-      `the Secrets in this store belong to the certificate authority ${authorities.join(' or ')}, and the one here is another: copy ca.key and ca.crt from the pki folder of a server that uses the store into the one here`,
+      `the Secrets in this store belong to the certificate authority ${authorities.join(' or ')}, but this server has a different one: copy ca.key and ca.crt from the pki directory of a server that uses the store to this server`,
     )
   }
 }
@@ -111,7 +114,7 @@ function parsed<T>(schema: z.ZodType<T>, value: Uint8Array): T {
   try {
     return schema.parse(JSON.parse(Buffer.from(value).toString()))
   } catch {
-    throw damaged() // what it says may be a key
+    throw damaged() // the parser's message could leak a key
   }
 }
 

@@ -1,9 +1,7 @@
 /**
- * The life of the keys that Secrets are encrypted with. A new one stands in front of the others, and since every write of
- * a Secret is guarded by the revision of their record, nobody writes with an older one from then on. What is left under
- * older ones is written anew, the history that holds it is forgotten, and only then are they dropped.
- *
- * All of it is in the store: whoever finds a record that is not settled can go on where another one was killed.
+ * Rotates the Secret encryption keys. Every Secret write compares the key record's revision, so no server uses an old
+ * key once a new one is added. The rotation then re-encrypts the remaining Secrets, compacts the history and drops the
+ * old keys. All state is in the store, so any server can resume an interrupted rotation.
  */
 import type { Logger } from 'pino'
 import { sleep, systemClock } from '../../../lib/clock.ts'
@@ -13,22 +11,22 @@ import { authorityName, lockedRecord, RECORD, SECRETS, type SecretKeys, succeede
 import { sealOf } from './value.ts'
 
 export interface RotationDeps {
-  /** As it is, with encrypted values. */
+  /** The underlying store, with encrypted values. */
   readonly store: Store
   readonly known: KnownKeys
   /** PEM, the newest first. */
   readonly authorityKeys: () => readonly string[]
-  /** Servers on the same store that could not read what is encrypted here. */
+  /** Servers on the same store that could not decrypt this server's Secrets. */
   readonly strangers: () => Promise<readonly string[]>
   readonly log: Pick<Logger, 'info' | 'warn'>
-  /** How long who reads page by page may take before the history goes; the default suits everybody but tests. */
+  /** Time for paginated lists to finish before the history is compacted. Only tests set it. */
   readonly graceMs?: number
 }
 
 export interface SecretsReport {
   /** The newest first, and how many Secrets are under each. */
   readonly keys: readonly { readonly name: string; readonly createdAt: string; readonly secrets: number }[]
-  /** Secrets that lie in the store as they are. */
+  /** Secrets stored in plaintext. */
   readonly unencrypted: number
   /** A rotation is under way. */
   readonly isRotating: boolean
@@ -37,26 +35,26 @@ export interface SecretsReport {
 }
 
 const PAGE = 500
-/** Written at the same time: they share one sync of the disk. */
+/** Concurrent writes share one disk sync. */
 const TOGETHER = 64
 const RETRY_MS = 5_000
 const GRACE_MS = 2_000
-/** So long a rotation is left to the server that was asked for it. */
+/** How long other servers leave a rotation to the server that started it. */
 const TAKE_OVER_MS = 30_000
 const OBSTACLE_MS = 60_000
-/** AES-GCM with random nonces bears 2^32 writes a key. No key can have written more often than the store was written to. */
+/** AES-GCM with random nonces is safe for 2^32 messages per key. The store's revision count bounds a key's use. */
 const MAX_WRITES = 2n ** 32n
 
 export class Rotation {
   readonly #deps: RotationDeps
-  /** Who starts cannot know whether another server is at it. */
+  /** True at startup, because a new process cannot know whether another server is rotating. */
   #isOurs = true
 
   constructor(deps: RotationDeps) {
     this.#deps = deps
   }
 
-  /** Why no key can be made yet, in a sentence. */
+  /** The reason why the first key cannot be created yet, if any. */
   async obstacle(): Promise<string | undefined> {
     const { store, known, strangers } = this.#deps
     if (known.record !== undefined || store.shared === undefined) return undefined
@@ -65,13 +63,13 @@ export class Rotation {
     return `other servers use this store that run an older release or have another certificate authority: ${others.join(', ')}; upgrade them, or give them ca.key and ca.crt of this one`
   }
 
-  /** Makes the first key, where no server could misread what it encrypts. */
+  /** Creates the first key, unless some server could not read encrypted values. */
   async begin(): Promise<void> {
     if (this.#deps.store.shared?.admitsEarlier || (await this.obstacle()) !== undefined) return
     if (this.#deps.known.record === undefined) await this.#write(succeeded({ keys: [] }))
   }
 
-  /** Makes a new key, or the first one. One that is being brought in already is that new one. */
+  /** Adds a new key, or the first one. Does nothing more while a rotation is in progress. */
   async rotate(): Promise<void> {
     const { store, known } = this.#deps
     this.#isOurs = true
@@ -81,7 +79,7 @@ export class Rotation {
     } else if (known.record.isSettled) await this.#write(succeeded(known.record))
   }
 
-  /** Before a Secret is written: makes the first key, and another one where the newest may have written as often as it bears. */
+  /** Call before writing a Secret: creates the first key, or rotates one that may have reached MAX_WRITES. */
   async prepare(): Promise<void> {
     const { store, known } = this.#deps
     if (known.record === undefined) await this.begin()
@@ -89,8 +87,8 @@ export class Rotation {
   }
 
   /**
-   * Locks the record anew where the authorities of this server are newer than those that it is locked for. Keys that came
-   * with a backup lay open: another one takes their place.
+   * Rewraps the record if this server has newer CAs. Keys restored from a backup were exposed, so they are also
+   * rotated.
    */
   async relock(): Promise<void> {
     const { known, authorityKeys } = this.#deps
@@ -119,7 +117,7 @@ export class Rotation {
     }
   }
 
-  /** Brings every rotation to its end, whoever began it, until `signal` aborts. */
+  /** Completes rotations started by any server, until `signal` aborts. */
   async run(signal: AbortSignal): Promise<void> {
     const { known, log } = this.#deps
     while (!signal.aborted) {
@@ -133,7 +131,7 @@ export class Rotation {
     }
   }
 
-  /** When to look again; undefined: when the record changes. */
+  /** Returns the delay until the next round; undefined waits for a change of the record. */
   async #round(signal: AbortSignal): Promise<number | undefined> {
     const { store, known } = this.#deps
     await this.relock()
@@ -153,21 +151,21 @@ export class Rotation {
     const { record, modified } = known
     if (record === undefined) return
     let rewritten = 0
-    // Until none is found: a key that is in use is never dropped.
+    // // Repeat until a pass finds nothing, so that no key in use is dropped.
     for (let found = -1; found !== 0; rewritten += found) found = await this.#rewrite(signal)
     if (rewritten > 0 || record.keys.length > 1) {
       const revision = await store.readRevision()
       if (!(await sleep(systemClock, graceMs, signal))) return
       await store.compact(revision)
     }
-    // Another key has come meanwhile: what was written since is under that one.
+    // // The record changed meanwhile, so Secrets may use a newer key.
     if (known.modified !== modified) return
     const { keys } = record
     if (await this.#write({ keys: keys.slice(0, 1), isSettled: true }))
       log.info({ key: keys[0]?.name, rewritten }, 'all Secrets are encrypted with the newest key')
   }
 
-  /** Writes anew what is not under the newest key; how many these were. */
+  /** Re-encrypts the Secrets that do not use the newest key, and returns their number. */
   async #rewrite(signal: AbortSignal): Promise<number> {
     const { store, known } = this.#deps
     let found = 0
@@ -182,7 +180,7 @@ export class Rotation {
     return found
   }
 
-  /** Where somebody else has written it meanwhile, it is under the newest key by that. */
+  /** A failed compare needs no retry, because a concurrent write uses the newest key. */
   async #rewriteOne(kv: KeyValue): Promise<void> {
     const { store, known } = this.#deps
     const { key, modified } = kv
@@ -191,7 +189,7 @@ export class Rotation {
     await store.txn({ compare, operations: [{ do: 'put', key, value }] })
   }
 
-  /** False where another server was faster; either way the record is known as it is now. */
+  /** Returns false if another server wrote first. Refreshes the known record in both cases. */
   async #write(next: SecretKeys): Promise<boolean> {
     const { store, known, authorityKeys } = this.#deps
     const value = lockedRecord(next, authorityKeys())
@@ -206,11 +204,11 @@ export class Rotation {
 const EARLIER =
   'servers of earlier releases could not read them: run "flotilla secrets rotate" once all servers run this one'
 
-/** Whether the record is to be locked for `own` instead; both with the newest authority first. */
+/** Whether the record must be rewrapped for the CAs in `own`. Both lists are newest first. */
 export function isLockDue(locked: readonly string[], own: readonly string[]): boolean {
   const [newest] = own
   if (newest === undefined || !locked.includes(newest)) return true
-  // Who has an older one first has not heard of the newest yet.
+  // // A server whose newest CA is not the record's newest has yet to learn of the rotation.
   return newest === locked[0] && (own.length !== locked.length || own.some((name) => !locked.includes(name)))
 }
 

@@ -1,10 +1,6 @@
 /**
- * A store whose Secrets are encrypted: it lies between the registry and a backend, so that the backend's files, history and
- * backups hold ciphertext, while whoever reads here, caches among them, has clear values.
- *
- *     registry ──clear──► sealed store ──ciphertext──► embedded · etcd
- *
- * Kinds but Secrets pass as they are.
+ * Encrypts Secrets at rest. This wrapper sits between the registry and a backend, so the backend's files, history and
+ * backups hold ciphertext while readers and caches see plaintext. Other kinds pass through unchanged.
  */
 import { writeSnapshot } from '../snapshot/file.ts'
 import type { CallOptions, Event, Reads, SnapshotContent, Store, Transaction, TransactionResult } from '../store.ts'
@@ -19,15 +15,17 @@ export interface SealedStore extends Store {
 
 export type SealedOptions = Pick<RotationDeps, 'authorityKeys' | 'strangers' | 'log' | 'graceMs'>
 
-/** Throws a sentence where the keys in the store cannot be opened with this server's authority. */
+/** Throws if this server's CA cannot unwrap the stored keys. */
 export async function openSealedStore(store: Store, options: SealedOptions): Promise<SealedStore> {
   const { authorityKeys } = options
   const known = new KnownKeys(authorityKeys)
   const { kv } = await store.get(RECORD)
   if (kv !== undefined) known.take(kv)
   const secretKeys = new Rotation({ ...options, store, known })
-  // A store that takes no writes now can be read all the same.
-  await secretKeys.relock().catch((err: unknown) => options.log.warn({ err }, 'the keys of Secrets are locked later'))
+  // // The store must stay readable while it rejects writes.
+  await secretKeys
+    .relock()
+    .catch((err: unknown) => options.log.warn({ err }, 'failed to rewrap the Secret keys, will retry'))
   const writes = new SealedWrites(store, known, secretKeys)
   return {
     secretKeys,
@@ -80,10 +78,10 @@ class SealedWrites {
     this.#rotation = rotation
   }
 
-  /** Commits only while the record of the keys is the one that the values were encrypted by: else they are encrypted anew. */
+  /** Guards the commit with the key record's revision, and re-encrypts the values if the record has changed. */
   async txn(transaction: Transaction, options?: CallOptions): Promise<TransactionResult> {
     const known = this.#known
-    // Deletes must pass while there is no space for a key.
+    // // Deletes must succeed even if there is no space for a new key.
     if (transaction.operations.some((each) => each.do === 'put')) await this.#rotation.prepare()
     for (;;) {
       const { guard } = known
@@ -101,8 +99,8 @@ class SealedWrites {
 }
 
 /**
- * Everything in `store`, with the keys of its Secrets open: a backup may be restored under another authority. Throws a
- * sentence where none of these authorities' keys opens them.
+ * The store's content with the Secret keys unwrapped, because a backup may be restored under another CA. Throws if none
+ * of the CA keys can unwrap them.
  */
 export async function withSecretKeys(
   store: Reads & Pick<Store, 'everything'>,

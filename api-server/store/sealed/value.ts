@@ -1,9 +1,9 @@
 /**
- * An encrypted value as it lies in the store, in the form that Kubernetes gives it:
+ * The stored form of an encrypted value, as in Kubernetes:
  *
  *     k8s:enc:aesgcm:v1:<name of the key>: · nonce, 12 bytes · ciphertext · tag, 16 bytes
  *
- * The storage key is authenticated with it, so a value that was moved to another name does not open there.
+ * The storage key is authenticated data, so a value that was moved to another key fails to decrypt.
  */
 import { createCipheriv, createDecipheriv, type KeyObject, randomBytes } from 'node:crypto'
 
@@ -14,14 +14,14 @@ export const KEY_BYTES = 32
 const NONCE_BYTES = 12
 const TAG_BYTES = 16
 
-/** `value` as ciphertext, with what belongs to it around: nonce in front, tag behind. */
+/** Returns nonce, ciphertext and tag. `about` is the additional authenticated data. */
 export function encrypt(key: KeyObject | Buffer, value: Uint8Array, about: string): Buffer {
   const nonce = randomBytes(NONCE_BYTES)
   const cipher = createCipheriv(CIPHER, key, nonce).setAAD(Buffer.from(about))
   return Buffer.concat([nonce, cipher.update(value), cipher.final(), cipher.getAuthTag()])
 }
 
-/** Undefined unless these are the very bytes that were encrypted with that key about that. */
+/** Undefined if authentication fails. */
 export function decrypt(key: KeyObject | Buffer, sealed: Buffer, about: string): Buffer | undefined {
   const end = sealed.length - TAG_BYTES
   if (end < NONCE_BYTES) return undefined
@@ -32,7 +32,7 @@ export function decrypt(key: KeyObject | Buffer, sealed: Buffer, about: string):
     decipher.final()
     return plain
   } catch {
-    return undefined // the tag does not fit; node says no more than that either
+    return undefined // authentication failed; Node gives no further detail
   }
 }
 
@@ -40,7 +40,7 @@ export function sealValue(name: string, key: KeyObject, value: Uint8Array, stora
   return Buffer.concat([PREFIX, Buffer.from(`${name}:`), encrypt(key, value, storageKey)])
 }
 
-/** Which key a value was encrypted with, and the rest of it; undefined for one that lies in clear. */
+/** Splits a stored value into key name and ciphertext; undefined for plaintext. */
 export function sealOf(value: Uint8Array): { readonly name: string; readonly sealed: Buffer } | undefined {
   const bytes = Buffer.from(value.buffer, value.byteOffset, value.byteLength)
   if (!bytes.subarray(0, PREFIX.length).equals(PREFIX)) return undefined

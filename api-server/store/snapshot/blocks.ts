@@ -1,34 +1,34 @@
 /**
- * The frame of a backup, read and written as a stream:
+ * The framing of a backup, read and written as a stream:
  *
  *     magic "flotilla-backup\n" · version u32 · length of the header u32 · header (JSON)
  *     for each block: length u32, its highest bit set in the last one · bytes, at most 1 MiB · seal
  *     sha256 of everything before, 32 bytes
  *
- * All integers are big-endian. The digest at the end tells damage without a key; the seals tell it block by block, while
- * a stream still comes, and an encrypted file's owner from everybody else.
+ * All integers are big-endian. The final digest detects corruption without a key. The seals detect it per block while
+ * streaming, and authenticate an encrypted file.
  */
 import { createCipheriv, createDecipheriv, createHash, type Hash, scrypt } from 'node:crypto'
 
-/** What stands before the blocks, readable without a key. */
+/** Precedes the blocks and is never encrypted. */
 export interface Header {
-  /** Of the store; a decimal. */
+  /** The store's revision, in decimal. */
   readonly revision: string
   readonly keys: number
   /** Files that come after the keys. */
   readonly files: number
   /** Milliseconds since 1970. */
   readonly takenAtMs: number
-  /** Name of the store that it comes from. */
+  /** Name of the source store. */
   readonly store?: string
-  /** Among the keys is the record of those that Secrets are encrypted with. */
+  /** The backup contains the Secret encryption keys. */
   readonly secretKeys?: boolean
-  /** Of the key, hexadecimal; absent where the file is not encrypted. */
+  /** The key derivation salt in hex; absent if the file is not encrypted. */
   readonly salt?: string
 }
 
 const MAGIC = Buffer.from('flotilla-backup\n')
-/** 2: with encrypted Secrets. An older program, which would take them for damaged ones, refuses it. */
+/** Version 2 has encrypted Secrets, which older releases would misread and therefore reject. */
 const VERSION = 2
 const PLAIN_VERSION = 1
 const MAX_HEADER_BYTES = 64 * 1024
@@ -50,7 +50,7 @@ async function sealOf(head: Buffer, { salt }: Header, secret: Uint8Array | undef
   return encryption(head, secret, Buffer.from(salt, 'hex'))
 }
 
-/** The bytes of a whole file that holds `parts`. `secret` must be given exactly where the header has a salt. */
+/** Encodes `parts` as a backup file. `secret` must be set exactly if the header has a salt. */
 export async function* closeBlocks(
   header: Header,
   parts: AsyncIterable<Uint8Array>,
@@ -96,7 +96,7 @@ async function* blocksOf(
   yield { bytes: Buffer.concat(waiting, size), isLast: true }
 }
 
-/** Reads the header; `blocks` must be gone through to its end, where the file has proved to be whole. */
+/** Reads the header. The file is verified only once `blocks` has been read to the end. */
 export async function openBlocks(
   chunks: AsyncIterable<Uint8Array>,
   secret?: Uint8Array,
@@ -162,12 +162,12 @@ function parseHeader(text: string): Header {
     BigInt(header.revision)
     if ([header.keys, header.files, header.takenAtMs].every(Number.isSafeInteger)) return header
   } catch {
-    // said below
+    // // Reported below.
   }
   throw damaged('its header cannot be read')
 }
 
-/** Throws where the bytes are not those that were written, whoever may read them. `chunks` are those of a whole file. */
+/** Verifies the digest of a whole file, which needs no key. */
 export async function checkDigest(chunks: AsyncIterable<Uint8Array>): Promise<void> {
   const hash = createHash('sha256')
   let tail: Buffer = Buffer.alloc(0)
@@ -180,21 +180,20 @@ export async function checkDigest(chunks: AsyncIterable<Uint8Array>): Promise<vo
     hash.update(all.subarray(0, keep))
     tail = all.subarray(keep)
   }
-  if (tail.length < DIGEST_BYTES) throw new SnapshotError('the backup is cut short')
+  if (tail.length < DIGEST_BYTES) throw new SnapshotError('the backup is truncated')
   if (!hash.digest().equals(tail))
-    throw damaged('its checksum does not match, so it was changed or cut after it was made; take another one')
+    throw damaged('its checksum does not match, so it was modified or truncated; use another backup')
 }
 
 /**
- * What makes a block of a backup believable: a SHA-256 where the file is plain, AES-256-GCM's tag where it is encrypted.
- * Either covers the header, the block's place and whether it is the last one, so blocks can be neither changed, moved,
- * left out nor taken from another file. The key is made for one file (scrypt over a salt of its own), which is why a
- * block's number may serve as the nonce.
+ * Authenticates a block: with SHA-256 in a plain file, with the AES-256-GCM tag in an encrypted one. Both cover the
+ * header, the block's index and the last-block flag, so blocks cannot be changed, reordered, omitted or copied from
+ * another file. The key is unique to the file (scrypt with a random salt), so the index can serve as the nonce.
  */
 interface Seal {
   readonly sealBytes: number
   close(place: Place, plain: Uint8Array): { readonly bytes: Buffer; readonly seal: Buffer }
-  /** Undefined where the block is not what was sealed. */
+  /** Undefined if verification fails. */
   open(place: Place, bytes: Buffer, seal: Buffer): Buffer | undefined
 }
 
@@ -203,7 +202,7 @@ interface Place {
   readonly isLast: boolean
 }
 
-/** 32 MiB and about a tenth of a second: nothing for its owner, much for who tries a dictionary. */
+/** 32 MiB and about 0.1 s per derivation, to slow down dictionary attacks. */
 const SCRYPT = { N: 2 ** 15, r: 8, p: 1, maxmem: 64 * 1024 * 1024 }
 const KEY_BYTES = 32
 const TAG_BYTES = 16
@@ -248,7 +247,7 @@ async function encryption(header: Uint8Array, secret: Uint8Array, salt: Uint8Arr
         cipher.final()
         return plain
       } catch {
-        return undefined // the tag does not fit; node says no more than that either
+        return undefined // authentication failed; Node gives no further detail
       }
     },
   }
@@ -260,22 +259,22 @@ function deriveKey(secret: Uint8Array, salt: Uint8Array): Promise<Buffer> {
   )
 }
 
-/** The file is damaged, cut short, not a snapshot at all, or of a later version than this program knows. */
+/** The file is corrupt, truncated, not a backup, or from a newer release. */
 export class SnapshotError extends Error {}
 
-/** Exact numbers of bytes out of a stream of chunks. */
+/** Reads exact byte counts from a stream of chunks. */
 export class Cursor {
   readonly #chunks: AsyncIterator<Uint8Array>
   readonly #hash: Hash | undefined
   #rest: Buffer = Buffer.alloc(0)
 
-  /** `hash` gets everything that `take` hands out. */
+  /** `hash` is updated with everything that `take` returns. */
   constructor(chunks: AsyncIterable<Uint8Array>, hash?: Hash) {
     this.#chunks = chunks[Symbol.asyncIterator]()
     this.#hash = hash
   }
 
-  /** Throws `SnapshotError` where there are not so many any more. */
+  /** Throws `SnapshotError` if the stream ends early. */
   async take(length: number): Promise<Buffer> {
     const bytes = await this.takeUnhashed(length)
     this.#hash?.update(bytes)
@@ -287,7 +286,7 @@ export class Cursor {
     let have = this.#rest.length
     while (have < length) {
       const { done, value } = await this.#chunks.next()
-      if (done) throw new SnapshotError('the backup is cut short')
+      if (done) throw new SnapshotError('the backup is truncated')
       parts.push(Buffer.from(value.buffer, value.byteOffset, value.byteLength))
       have += value.byteLength
     }

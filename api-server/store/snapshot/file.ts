@@ -1,6 +1,6 @@
 /**
- * Backups as files and as streams: everything of a store as of one revision, whole or not at all. Neither backend's own
- * form shows in it, so either restores what the other has written, and its size is not bounded by memory.
+ * Backups as files and streams: a store's full content at one revision. The format is independent of the backend, so
+ * either backend can restore it, and it is streamed, so memory does not limit its size.
  */
 import { randomBytes } from 'node:crypto'
 import { createReadStream } from 'node:fs'
@@ -22,15 +22,15 @@ interface SnapshotInfo extends SnapshotSummary {
   readonly files: number
   /** Milliseconds since 1970. */
   readonly takenAtMs: number
-  /** Name of the store that it comes from. */
+  /** Name of the source store. */
   readonly store: string | undefined
   readonly isEncrypted: boolean
-  /** It holds the keys of its Secrets. */
+  /** The backup contains the Secret encryption keys. */
   readonly hasSecretKeys: boolean
 }
 
 interface SecretOptions {
-  /** What an encrypted backup is locked with: the bytes of a key file, or of a passphrase. */
+  /** The encryption secret: the bytes of a key file or a passphrase. */
   readonly secret?: Uint8Array
   readonly signal?: AbortSignal
 }
@@ -47,7 +47,7 @@ function infoOf({ revision, keys, files, takenAtMs, store, salt, secretKeys }: H
   return { revision: BigInt(revision), keys, files, takenAtMs, store, ...kind }
 }
 
-/** `content` as the bytes of a file, block by block, as fast as they are taken; it is released at the end. */
+/** Streams `content` as a backup file, with backpressure, and releases it at the end. */
 export async function* snapshotBytes(content: SnapshotContent, secret?: Uint8Array): AsyncGenerator<Buffer> {
   const salt = secret === undefined ? undefined : randomBytes(SALT_BYTES)
   try {
@@ -61,7 +61,7 @@ async function writeAll(file: FileHandle, bytes: Buffer): Promise<void> {
   for (let at = 0; at < bytes.length; ) at += (await file.write(bytes, at)).bytesWritten
 }
 
-/** Writes `content` to `path` (0600), whole or not at all; encrypted where there is a secret. */
+/** Writes `content` to `path` atomically, with mode 0600. Encrypts it if a secret is given. */
 export async function writeSnapshot(
   path: string,
   content: SnapshotContent,
@@ -104,8 +104,8 @@ interface Reader {
 }
 
 /**
- * Reads a backup, handing out each key in order and then each file. Throws `SnapshotError` for one that is not whole;
- * of some damage that is known only at the end, so nothing may take effect before this returns.
+ * Reads a backup's keys in order, then its files. Throws `SnapshotError` if it is corrupt. Some corruption is detected
+ * only at the end, so nothing may take effect before this returns.
  */
 export function readSnapshot(
   path: string,
@@ -128,7 +128,7 @@ export interface Verified extends SnapshotInfo {
   /** The smallest revision at which a key was last changed; the backup's own where it holds no key. */
   readonly oldest: Revision
   readonly storedFiles: readonly StoredFile[]
-  /** Values that not every etcd may take, the largest first. */
+  /** Values that may exceed an etcd's request limit, largest first. */
   readonly large: readonly LargeValue[]
 }
 
@@ -137,10 +137,10 @@ export interface LargeValue {
   readonly bytes: number
 }
 
-/** etcd's own default for a request is three times that. */
+/** A third of etcd's default request limit. */
 const LARGE_BYTES = 512 * 1024
 
-/** Reads all of a backup. Throws `SnapshotError`, in a sentence, unless every byte is as it was written. */
+/** Reads the whole backup. Throws `SnapshotError` if it is corrupt. */
 export async function verifySnapshot(path: string, options: SecretOptions = {}): Promise<Verified> {
   await withChunks(path, (chunks) => checkDigest(chunks))
   let oldest: Revision | undefined
@@ -155,10 +155,7 @@ export async function verifySnapshot(path: string, options: SecretOptions = {}):
   return { ...info, oldest: oldest ?? info.revision, storedFiles, large }
 }
 
-/**
- * A backup without files that comes as a stream, as content to be written on: its items end with an error unless all of
- * it came, and came undamaged.
- */
+/** Decodes a streamed backup without files. Iterating its items throws if the stream is truncated or corrupt. */
 export async function receiveSnapshot(chunks: AsyncIterable<Uint8Array>): Promise<SnapshotContent> {
   const { header, blocks } = await openBlocks(chunks)
   const { revision, keys, takenAtMs, store, hasSecretKeys } = infoOf(header)
@@ -167,7 +164,7 @@ export async function receiveSnapshot(chunks: AsyncIterable<Uint8Array>): Promis
 }
 
 /**
- * What the blocks of a backup hold, one after the other:
+ * The content of the blocks, in order:
  *
  *     for each key, in order: created u64 · modified u64 · key length u32 · value length u32 · key · value
  *     then in the same form, with both revisions 0, each file: its path as the key, its content as the value
@@ -178,7 +175,7 @@ async function* encodeContent({ items, files = [] }: SnapshotContent): AsyncGene
 }
 
 const ITEM_BYTES = 24
-/** No honest writer makes longer ones: a length beyond is damage, not a reason to allocate. */
+/** Larger lengths indicate corruption and must not be allocated. */
 const MAX_KEY = 64 * 1024
 const MAX_VALUE = 1024 * 1024 * 1024
 
@@ -194,7 +191,7 @@ function* partsOf({ key, value, created, modified }: KeyValue): Generator<Uint8A
   yield value
 }
 
-/** What `blocks` hold, to their end: the keys in order, then the files with their paths as keys. */
+/** Yields the keys in order, then the files with their paths as keys. */
 async function* decodeContent(
   blocks: AsyncIterable<Buffer>,
   { keys, files }: { readonly keys: number; readonly files: number },
@@ -216,19 +213,19 @@ async function readItem(cursor: Cursor): Promise<KeyValue> {
   return { key, value, created: head.readBigUInt64BE(0), modified: head.readBigUInt64BE(8) }
 }
 
-/** What every backend's restore takes. */
+/** Options common to all backends. */
 export interface RestoreOptions {
   readonly secret?: Uint8Array
   readonly signal?: AbortSignal
-  /** What `verifySnapshot` has said of the file already; else it is asked. */
+  /** The result of `verifySnapshot`, if the file is already verified. */
   readonly verified?: Verified
-  /** Replaces a store that is there; without it one is refused. */
+  /** Replaces an existing store instead of failing. */
   readonly force?: boolean
-  /** What a key is to be stored as, where not as the backup has it. */
+  /** Transforms each item before it is stored. */
   readonly change?: (item: KeyValue) => KeyValue
   /** Called as keys are written. */
   readonly onProgress?: (progress: Progress) => void
-  /** Gets the files of the backup, in time: where it fails nothing was restored. */
+  /** Receives the backup's files before the restore commits. A failure aborts the restore. */
   readonly onFiles?: (files: readonly StoredFile[]) => Promise<void>
   /** Milliseconds since 1970. */
   readonly nowMs?: number
@@ -243,10 +240,9 @@ export const RESTORE_GAP: Revision = 1_000_000_000n
 const MAX_WRITES_PER_SECOND = 100_000
 
 /**
- * The revision that all later ones must exceed after a restore. It is above every earlier one, also those that were given
- * out after the backup was taken and are lost now, and those of another restore of the same backup. Nobody knows how many
- * those were, so more are left out than can have been: etcd's own advice for `--bump-revision`, and for each second of the
- * backup's age more than any store here commits. Revisions stay far below 2^53, JavaScript's limit.
+ * The revision that all revisions after a restore must exceed, so that none is reused: neither one issued after the
+ * backup, nor one of an earlier restore of it. The gap is etcd's recommended `--bump-revision`, plus more writes per
+ * second of the backup's age than any store can commit. Revisions stay far below 2^53.
  */
 export function floorAfter(
   { revision, takenAtMs }: Pick<SnapshotInfo, 'revision' | 'takenAtMs'>,

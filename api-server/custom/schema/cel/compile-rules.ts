@@ -1,4 +1,4 @@
-/** x-kubernetes-validations of a whole schema, compiled: a tree in the schema's shape, of the branches that have rules. */
+/** Compiles a schema's x-kubernetes-validations into a tree of the branches that have rules. */
 import { Environment } from '@marcbachmann/cel-js'
 import { formatFor } from '../formats.ts'
 import type { Meter } from '../meter.ts'
@@ -16,7 +16,7 @@ export interface CompiledRule {
   readonly rule: Rule
   readonly program: Program
   readonly message: Program | undefined
-  /** Below the node's own path; '' is the node itself. */
+  /** Relative to the node's path; '' is the node itself. */
   readonly fieldPath: string
 }
 
@@ -34,13 +34,13 @@ export interface CompiledRules {
   readonly declared: Declarations
 }
 
-/** Undefined: the schema has no rules. Throws `CompileProblem` for a rule that does not compile. */
+/** Undefined if the schema has no rules. Throws `CompileProblem` for a rule that does not compile. */
 export function compileRules(root: SchemaNode, meter: Meter): CompiledRules | undefined {
   const withRules = nodesWithRules(root)
   if (!withRules.has(root)) return undefined
   const environment = createEnvironment(meter)
   const declared = new Declarations(environment, root)
-  // All types first: an environment is closed once copies of it are made.
+  // // Declare all types first, because an environment is frozen once it is cloned.
   for (const node of withRules) if (node.rules.length > 0) declared.of(node)
   const tree = compileTree(root, { environment, declared, withRules, meter })
   return { tree, declared }
@@ -49,8 +49,8 @@ export function compileRules(root: SchemaNode, meter: Meter): CompiledRules | un
 const LIMITS = { maxAstNodes: 5000, maxDepth: 100, maxListElements: 1000, maxMapEntries: 1000, maxCallArguments: 32 }
 
 /**
- * CEL as custom resources have it: the language with optionals, and the libraries that Kubernetes adds. What its functions
- * do is paid for from `meter`.
+ * The CEL environment for custom resources: optional types and Kubernetes' libraries. Function costs are charged to
+ * `meter`.
  */
 export function createEnvironment(meter: Meter): Environment {
   const environment = new Environment({ enableOptionalTypes: true, limits: LIMITS })
@@ -144,7 +144,7 @@ function compileMessage(scope: Environment, { messageExpression }: Rule, meter: 
   }
 }
 
-/** `dyn` is let through: what cel-js cannot infer is checked when it runs. */
+/** Accepts `dyn`: a type that cel-js cannot infer is checked at run time. */
 function assertYields({ type }: Program, wanted: string, why: string): void {
   if (type !== wanted && type !== 'dyn') throw new CompileProblem(why)
 }
@@ -166,8 +166,8 @@ const ESCAPES: ReadonlyMap<string, string> = new Map([
 const MAX_LENGTH = 1000
 
 /**
- * A rule's `fieldPath` (`.spec.replicas`, `['a-b']`) is the field to blame instead of the one the rule stands on. Returned
- * as causes spell it (`spec.replicas`); undefined when it leads to no field of the schema.
+ * Converts a rule's `fieldPath` (`.spec.replicas`, `['a-b']`), the field that its error is reported on, to the form
+ * used in causes (`spec.replicas`). Undefined if the schema has no such field.
  */
 export function resolveFieldPath(text: string, node: SchemaNode): string | undefined {
   let [rest, at, path] = [text.slice(0, MAX_LENGTH), node, '']
@@ -190,7 +190,7 @@ function child(node: SchemaNode, name: string): { node: SchemaNode; isNamed: boo
   return { node: node.additional, isNamed: false }
 }
 
-/** Undefined when it escapes what need not be. */
+/** Undefined for an invalid escape sequence. */
 function unescaped(text: string): string | undefined {
   let isWrong = false
   const plain = text.replace(/\\(.)/gs, (_whole, letter: string) => {

@@ -1,13 +1,13 @@
-/** `[?a.?b]` and `{?'key': a.?b}`: what has no value is left out. cel-js lacks them. */
+/** Optional list and map elements, `[?a.?b]` and `{?'key': a.?b}`, which cel-js lacks. */
 import { type Environment, Optional } from '@marcbachmann/cel-js'
 import type { AstNode, Checker, Evaluate, Evaluator, Scope, Type } from './functions/macros.ts'
 
-/** The expression is parsed once more for each. */
+/** Each one costs another parse of the expression. */
 const MAX_OPTIONALS = 100
 
 /**
- * Reads the marks as blanks, and tells where they stand. Positions stay as they are in `expression`. Throws what cel-js
- * throws.
+ * Parses with the `?` marks replaced by spaces, which preserves positions, and returns their offsets. Throws cel-js'
+ * errors.
  */
 export function parseWithOptionals(environment: Environment, expression: string) {
   const marks = new Set<number>()
@@ -24,7 +24,7 @@ export function parseWithOptionals(environment: Environment, expression: string)
   }
 }
 
-/** Takes those of `marks` that stand in the list or map `node`. */
+/** Applies and consumes the `marks` that belong to the list or map `node`. */
 export function useOptionals(node: AstNode, marks: Set<number>): void {
   if (marks.size === 0 || (node.op !== 'list' && node.op !== 'map')) return
   let end = node.start

@@ -1,4 +1,4 @@
-/** Runs a schema's rules on an object, in the order and with the words of kube-apiserver 1.32 (schema/cel/validation.go). */
+/** Evaluates a schema's rules on an object, with the order and messages of kube-apiserver 1.32. */
 import { Optional } from '@marcbachmann/cel-js'
 import { type Cause, shown } from '../../../registry/errors.ts'
 import type { Meter } from '../meter.ts'
@@ -24,7 +24,7 @@ interface Run {
   readonly meter: Meter
 }
 
-/** A value; `old`, what a transition rule compares it with; `past`, what it is to have been to be left alone. */
+/** `old` is the `oldSelf` of transition rules; `past` is the previous value for ratcheting. */
 interface Place {
   readonly value: unknown
   readonly old: unknown
@@ -34,7 +34,7 @@ interface Place {
 
 function visit(tree: RuleTree, place: Place, run: Run): void {
   const { value } = place
-  // A null is the business of rules around it.
+  // // Only rules on the parent can check a null.
   if (value === null || value === undefined || run.meter.spent()) return
   if (tree.rules.length > 0) checkNode(tree, place, run)
   if (Array.isArray(value)) visitList(tree, value, place, run)
@@ -59,7 +59,7 @@ function visitList(tree: RuleTree, list: readonly unknown[], { old, past, path }
     visit(tree.items, { value: item, old: oldItem(item), past: pastItem(item, i), path: `${path}[${i}]` }, run)
 }
 
-/** For transitions only items of a list of type map have a past: that of the item with the same keys. */
+/** Transition rules correlate only the items of map lists, by their keys. */
 function correlation({ node }: RuleTree, old: unknown): (item: unknown) => unknown {
   if (node.listType !== 'map') return () => undefined
   const oldItem = pastItems(old, node)
@@ -72,11 +72,11 @@ function checkNode(tree: RuleTree, { value, old, past, path }: Place, run: Run):
   for (const compiled of tree.rules) {
     const { usesOldSelf } = compiled.program
     const isOptional = compiled.rule.optionalOldSelf === true
-    // A transition has two ends.
+    // // A transition rule needs an old value.
     if (usesOldSelf && oldSelf === undefined && !isOptional) continue
     const context = { self, oldSelf: isOptional ? Optional.of(oldSelf) : oldSelf }
     const cause = checkRule(compiled, context, tree.node.type, path, run.meter)
-    // A transition is about the change itself: its verdict holds also for none.
+    // // Transition rules are not ratcheted.
     if (cause && (usesOldSelf || run.meter.spent() || !isUnchanged(value, past, tree.node))) run.causes.push(cause)
     if (run.meter.spent()) return
   }
@@ -99,7 +99,7 @@ function checkRule(
   return failure(field.replaceAll('.[', '['), type, detail, compiled.rule.reason)
 }
 
-/** Whatever it throws is an answer: the rule and the object are users'. */
+/** Rule and object are user input, so any exception becomes a validation error. */
 function attempt(program: Program, context: Record<string, unknown>): { result?: unknown; error?: string } {
   try {
     return { result: program.run(context) }
@@ -125,7 +125,7 @@ const ruleName = ({ message = '', rule }: CompiledRule['rule']): string => (mess
 const ruleMessage = ({ rule }: CompiledRule): string =>
   (rule.message ?? '') === '' ? `failed rule: ${ruleName(rule)}` : ruleName(rule)
 
-/** What a messageExpression says, if it is fit to be said. */
+/** The result of a messageExpression, if it is a valid message. */
 function evaluatedMessage(message: Program | undefined, context: Record<string, unknown>): string | undefined {
   const { result } = message ? attempt(message, context) : {}
   const text = typeof result === 'string' ? result.trim() : ''

@@ -1,7 +1,6 @@
 /**
- * The schema as CEL types, and JSON values as values of these types: integers become int (BigInt), numbers double, dates
- * timestamps, objects messages whose fields are known, so that a rule which names a field that is not there is refused
- * when the CRD is written.
+ * Maps a schema to CEL types, and JSON values to CEL values: integers to int (BigInt), numbers to double, dates to
+ * timestamps, objects to messages. A rule that uses an undeclared field is therefore rejected when the CRD is written.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { type Environment, Optional } from '@marcbachmann/cel-js'
@@ -29,7 +28,7 @@ const NOTHING: SchemaNode = {
   properties: new Map(),
   items: undefined,
   additional: undefined,
-  preset: undefined,
+  defaultValue: undefined,
   listType: '',
   listMapKeys: [],
   atomicMap: false,
@@ -37,12 +36,12 @@ const NOTHING: SchemaNode = {
 }
 const METADATA = { properties: new Map([textField('name'), textField('generateName')]) }
 
-/** `environment` gets one type a described object. */
+/** Registers one type in `environment` per object schema. */
 export class Declarations {
   readonly #environment: Environment
   readonly #root: SchemaNode
   readonly #known = new Map<SchemaNode, Declared | undefined>()
-  /** An object is converted once, however many rules at however many levels look at it. */
+  /** Each object is converted once, however many rules read it. */
   #converted = new WeakMap<object, unknown>()
   #objectTypes = 0
 
@@ -51,7 +50,7 @@ export class Declarations {
     this.#root = root
   }
 
-  /** The type of what a node describes; undefined where CEL cannot see it. */
+  /** The CEL type of a node; undefined if it is not accessible from CEL. */
   of(node: SchemaNode): Declared | undefined {
     if (!this.#known.has(node)) this.#known.set(node, nullable(node, this.#declare(node)))
     return this.#known.get(node)
@@ -122,7 +121,7 @@ export class Declarations {
   }
 }
 
-/** Null needs a type that holds it, too; CEL then checks when it runs. */
+/** Nullable values are `dyn`, so CEL checks them at run time. */
 function nullable(node: SchemaNode, declared: Declared | undefined): Declared | undefined {
   if (!declared || !node.nullable) return declared
   return { type: 'dyn', convert: (value) => (value === null ? null : declared.convert(value)) }
@@ -131,9 +130,9 @@ function nullable(node: SchemaNode, declared: Declared | undefined): Declared | 
 function fill(message: Map<string, unknown>, value: object, fields: Fields): Map<string, unknown> {
   for (const [key, inside] of Object.entries(value)) {
     const field = fields.get(key)
-    if (inside === null) continue // counts as absent, as in Kubernetes
+    if (inside === null) continue // treated as absent, as in Kubernetes
     if (field) message.set(field.name, field.declared.convert(inside))
-    // No rule can name this, but it tells objects apart.
+    // // Inaccessible to rules, but part of object equality.
     else message.set(`.${key}`, inside)
   }
   return message
@@ -143,7 +142,7 @@ function textField(name: string): [string, SchemaNode] {
   return [name, { ...NOTHING, type: 'string' }]
 }
 
-/** Whatever the schema says of them: apiVersion, kind, and of metadata the two names. */
+/** Adds apiVersion, kind, metadata.name and metadata.generateName, regardless of the schema. */
 function withEnvelope(node: SchemaNode): ReadonlyMap<string, SchemaNode> {
   const metadata = { ...NOTHING, ...METADATA, type: 'object' }
   return new Map([...node.properties, textField('apiVersion'), textField('kind'), ['metadata', metadata]])
@@ -190,7 +189,7 @@ export function deepEqual(a: unknown, b: unknown): boolean {
   if (a instanceof Date || a instanceof Duration) return a.constructor === b.constructor && a.valueOf() === b.valueOf()
   if (a instanceof Optional)
     return b instanceof Optional && a.hasValue() === b.hasValue() && deepEqual(a.orValue(null), b.orValue(null))
-  return isDeepStrictEqual(a, b) // what the schema does not know, as JSON has it
+  return isDeepStrictEqual(a, b) // untyped JSON values
 }
 
 const isNumber = (value: unknown): boolean => typeof value === 'number' || typeof value === 'bigint'
@@ -204,15 +203,14 @@ function sameEntries(a: ReadonlyMap<unknown, unknown>, b: ReadonlyMap<unknown, u
   return true
 }
 
-/** Lists of type set and map, and what each was made from. */
+/** Maps each converted set or map list to its source list. */
 const unordered = new WeakMap<object, readonly unknown[]>()
 
-/** From now on the order of the list's items does not count. */
 function ignoreOrder(list: readonly unknown[], source: readonly unknown[]): void {
   unordered.set(list, source)
 }
 
-/** Undefined: the order counts, or these are no lists. */
+/** Compares two unordered lists; undefined for any other operands. */
 export function sameMembers(a: unknown, b: unknown): boolean | undefined {
   const [left, right] = [a, b].map((one) => (Array.isArray(one) ? unordered.get(one) : undefined))
   return left && right && (left === right || textOfMembers(left) === textOfMembers(right))
@@ -220,7 +218,7 @@ export function sameMembers(a: unknown, b: unknown): boolean | undefined {
 
 const textOfMembers = (list: readonly unknown[]): string => JSON.stringify(list.map(canonicalJson).sort())
 
-/** Whatever is a message may be compared with null. */
+/** Any message type may be compared with null. */
 export const isNull = (value: unknown): boolean => value === null
 
 const RESERVED: ReadonlySet<string> = new Set(
@@ -237,7 +235,7 @@ const PARTS: Readonly<Record<string, string>> = {
   '/': '__slash__',
 }
 
-/** The name of a field as Kubernetes escapes it for CEL; undefined: no rule can name this field. */
+/** Escapes a field name as Kubernetes does; undefined if the field is not accessible from CEL. */
 function escapeName(name: string): string | undefined {
   if (RESERVED.has(name)) return `__${name}__`
   const escaped = name.replace(/__|[./-]/g, (part) => PARTS[part] ?? part)

@@ -1,12 +1,12 @@
 /**
- * The keywords of a schema, each by itself and beside its neighbours (apiextensions validation.go,
- * ValidateCustomResourceDefinitionOpenAPISchema).
+ * Validates a schema's keywords and their combinations, like ValidateCustomResourceDefinitionOpenAPISchema in
+ * apiextensions.
  */
 import type { JsonSchema } from '../../../../crds/json-schema.ts'
 import { isSchema, MAX_DEPTH, MAX_NODES } from '../node.ts'
 import { keyed, type Path, type Report } from './report.ts'
 
-/** False when nothing further may look at the schema; the report says why. */
+/** Checks keyword types and size limits. If it returns false, no other check may run. */
 export function hasShape(schema: unknown, path: Path, report: Report): schema is JsonSchema {
   if (!isSchema(schema)) {
     report.invalid(path, schema, 'must be a schema')
@@ -46,7 +46,7 @@ function keywordsFit(schema: JsonSchema, path: Path, report: Report): boolean {
   return fits
 }
 
-/** Every subschema and where it lies. */
+/** The direct subschemas, with their paths. */
 function* children(schema: JsonSchema, path: Path): Generator<[Path, JsonSchema]> {
   for (const [name, child] of Object.entries(schema.properties ?? {})) yield [keyed(path, 'properties', name), child]
   for (const keyword of ['items', 'additionalProperties', 'not']) {
@@ -71,7 +71,7 @@ const isSchemas: Check = (value) => Array.isArray(value) && value.every(isSchema
 const isSchemaMap: Check = (value) => isSchema(value) && Object.values(value).every(isSchema)
 const isSchemaOrBoolean: Check = (value) => isBoolean(value) || isSchema(value)
 
-/** The list is refused later, in Kubernetes' words. */
+/** A list is rejected later, with Kubernetes' message. */
 const isSchemaOrList: Check = (value) => isSchema(value) || isSchemas(value)
 
 function isRule(value: unknown): boolean {
@@ -113,7 +113,7 @@ interface Surroundings {
   readonly isRoot: boolean
   /** Inside apiVersion, kind or metadata of the object or of an embedded one. */
   readonly inMeta: boolean
-  /** Why no default may be set; undefined: it may. */
+  /** Why defaults are forbidden here, if they are. */
   readonly noDefault: string | undefined
 }
 

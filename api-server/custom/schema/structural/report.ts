@@ -1,4 +1,4 @@
-/** Where in a CRD a schema lies, and what is wrong with it, in the words of apimachinery's `field` package. */
+/** Collects schema violations in the format of apimachinery's `field` package. */
 import type { Violation, ViolationReason } from '../../../../crds/kind.ts'
 
 export type Path = readonly (string | number)[]
@@ -8,7 +8,7 @@ export function keyed(path: Path, step: string, key: string): Path {
   return [...path, `${step}[${key}]`]
 }
 
-/** Violations told at most; a schema of a megabyte can hold as many mistakes as it has bytes. */
+/** A large schema can contain a very large number of errors. */
 const MAX_TOLD = 100
 
 export class Report {

@@ -5,7 +5,7 @@ import { acceptNames, type Verdict } from '../../../../api-server/custom/names.t
 import { KINDS } from '../../../../crds/index.ts'
 import { definition } from './support.ts'
 
-const test = suite('names of users own kinds')
+const test = suite('CRD names')
 
 const GROUP = 'example.com'
 const CRON: Names = { plural: 'crontabs', singular: 'crontab', kind: 'CronTab', listKind: 'CronTabList' }
@@ -27,7 +27,7 @@ const established = (one: Definition, accepted: Partial<Names> = {}): Definition
   },
 })
 
-test('who is alone gets what it asks for', () => {
+test('names without conflicts are accepted', () => {
   const [verdict] = judge(named({ shortNames: ['ct'] }, 0))
   assert.equal(verdict, { accepted: { ...CRON, shortNames: ['ct'] }, conflict: undefined, isEstablished: true })
 })
@@ -48,7 +48,7 @@ for (const [what, names, reason] of CONFLICTS)
     assert.match(second?.conflict?.message ?? '', /already in use by crontabs\.example\.com/)
   })
 
-test('the same names in another group are other names', () => {
+test('names in different groups do not conflict', () => {
   const verdicts = judge(named({}, 0), named({}, 1, 'example.org'))
   assert.equal(
     verdicts.map(({ isEstablished }) => isEstablished),
@@ -56,12 +56,12 @@ test('the same names in another group are other names', () => {
   )
 })
 
-test('who has a name keeps it, however much older who asks for it', () => {
+test('an accepted name is kept even against an older CRD', () => {
   const [older, holder] = judge(named({ ...OTHER, kind: 'CronTab' }, 0), established(named({}, 1)))
   assert.equal([older?.isEstablished, holder?.isEstablished], [false, true])
 })
 
-test('an established kind that asks for names that others have is served under those it had', () => {
+test('an established CRD keeps its previous names when new ones conflict', () => {
   const wants = named({ ...OTHER, shortNames: ['ct', 'cl'] }, 1)
   const [, verdict] = judge(
     established(named({ shortNames: ['ct'] }, 0)),
@@ -71,13 +71,13 @@ test('an established kind that asks for names that others have is served under t
   assert.equal(verdict?.accepted.shortNames, ['cl'])
 })
 
-test('where two were given the same name by two servers, the older keeps it', () => {
+test('the older CRD keeps a name that two servers accepted concurrently', () => {
   const clock = named({ ...OTHER, kind: 'CronTab' }, 1)
   const [older, younger] = judge(established(named({}, 0)), established(clock))
   assert.equal([older?.isEstablished, younger?.conflict?.reason], [true, 'KindConflict'])
 })
 
-test('what is built in cannot be defined', () => {
+test('a built-in kind cannot be redefined', () => {
   const unit = { plural: 'units', singular: 'unit', kind: 'Unit', listKind: 'UnitList' }
   const [verdict] = judge(definition(unit, { group: 'flotilla.dev', second: 0 }))
   assert.equal([verdict?.isEstablished, verdict?.conflict?.reason], [false, 'PluralConflict'])

@@ -6,7 +6,7 @@ import { encodeOpenApiV2 } from '../../../../api-server/http/openapi.ts'
 import { openApiV2, openApiV3 } from '../../../../crds/openapi.ts'
 import { definition, VERSION } from './support.ts'
 
-const test = suite('what is admitted can be published')
+const test = suite('publishing CRD schemas')
 
 const NAMES = { plural: 'crontabs', singular: 'crontab', kind: 'CronTab', listKind: 'CronTabList' }
 const VALUES: readonly unknown[] = [null, 0, -1, 'x', '', true, [], {}, [null], { a: null }, 1e300, { properties: 5 }]
@@ -17,7 +17,7 @@ const KEYWORDS = [
 ]
 
 /** One document holds all kinds: a schema that it cannot be made of would keep everybody from applying anything. */
-test('no schema that a definition may have breaks the OpenAPI documents', () => {
+test('no valid CRD schema breaks the OpenAPI documents', () => {
   let admitted = 0
   for (const keyword of KEYWORDS)
     for (const value of VALUES) {

@@ -1,4 +1,4 @@
-/** Definitions as the cache has them. */
+/** Builders for cached CRDs. */
 import type { Definition, Names, Version } from '../../../../api-server/custom/definition.ts'
 
 interface Options {

@@ -42,7 +42,7 @@ test('status and scale are there where the version has them', () => {
   assert.equal([without?.status, without?.scale], [false, undefined])
 })
 
-test('a definition that is going takes nothing new', () => {
+test('a terminating CRD does not allow create', () => {
   const going = definition(NAMES)
   const [kind] = toKinds(
     { ...going, metadata: { ...going.metadata, deletionTimestamp: '2026-01-01T00:00:09Z' } },
@@ -58,7 +58,7 @@ test('selectable fields are dotted paths', () => {
   assert.equal(kind?.selectableFields, ['spec.color'])
 })
 
-test('a condition keeps its time while its answer is the same, and others are left alone', () => {
+test('a condition keeps its timestamp while its status is unchanged, and other conditions are preserved', () => {
   const verdict = { accepted: NAMES, conflict: undefined, isEstablished: true }
   const first = statusOf(definition(NAMES), verdict, new Date('2026-01-01T00:00:00Z'))
   const mine = { type: 'Mine', status: 'True' }

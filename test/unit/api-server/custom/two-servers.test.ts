@@ -1,4 +1,4 @@
-/** Two servers over one store: each comes to the same kinds by itself, and neither undoes what the other does. */
+/** Two servers on one store converge on the same custom kinds without undoing each other's writes. */
 import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -15,7 +15,7 @@ import type { ApiObject, Kind } from '../../../../crds/kind.ts'
 import { until } from '../../../support/until.ts'
 import { definition } from './support.ts'
 
-const test = suite('users own kinds on two servers')
+const test = suite('custom resources on two servers')
 
 interface Server {
   readonly registry: Registry
@@ -69,7 +69,7 @@ async function isQuiet({ registry }: Server): Promise<boolean> {
   return registry.get(place).version === version
 }
 
-test('both serve what one was told of, and what the other stores', async () =>
+test('both servers serve a CRD and the objects created through either', async () =>
   withTwo(async (one, other) => {
     await define(one)
     const kinds = await until(() => served(one) && served(other) && [served(one), served(other)], {
@@ -85,7 +85,7 @@ test('both serve what one was told of, and what the other stores', async () =>
     assert.is((objectOf(one.registry.get(place)).status as { observedGeneration: number }).observedGeneration, 1)
   }))
 
-test('either may delete it: both empty it, and both forget it', async () =>
+test('a CRD deleted through either server is removed from both', async () =>
   withTwo(async (one, other) => {
     await define(one)
     const kind = await until(() => served(other), { what: 'the other serves' })

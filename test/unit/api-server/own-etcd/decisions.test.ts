@@ -1,4 +1,4 @@
-/** What a server with an etcd of its own decides without etcd: its next step, who may go, what people are told. */
+/** The pure logic of managed etcd: join steps, member removal and messages. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { slicesOf } from '../../../../api-server/announce.ts'
@@ -12,7 +12,7 @@ import { CLIENT_NAME, PEER_USER } from '../../../../api-server/own-etcd/certific
 import { type EtcdCommand, etcdArguments, etcdLogLine, versionFault } from '../../../../api-server/own-etcd/child.ts'
 import { type ListedMember, nextStep } from '../../../../api-server/own-etcd/join.ts'
 
-const test = suite('own etcd: decisions')
+const test = suite('managed etcd: decisions')
 
 const OURS = 'https://10.0.0.2:2380'
 const first: ListedMember = { id: '1', name: 'a', peerUrls: ['https://10.0.0.1:2380'], isLearner: false }
@@ -27,7 +27,7 @@ const own = (facts: Partial<ListedMember>): ListedMember => ({
 type Row = readonly [own: ListedMember | undefined, hasData: boolean, runs: boolean, step: string]
 
 const STEPS: Readonly<Record<string, Row>> = {
-  'nobody has our address, nothing is here': [undefined, false, false, 'add'],
+  'no member has our address, and there is no data': [undefined, false, false, 'add'],
   'taken out while we were away, or never added': [undefined, true, false, 'add'],
   'killed after it was added, before etcd began': [own({ name: '' }), false, false, 'start'],
   'killed while etcd began': [own({ name: '' }), true, false, 'remove'],
@@ -49,13 +49,13 @@ for (const [what, [member, hasData, runs, step]] of Object.entries(STEPS))
 const judged = (name: string, answers: boolean, isLearner = false) => ({ id: name, name, answers, isLearner })
 
 const REMOVALS: Readonly<Record<string, readonly [states: string, refused: RegExp | undefined]>> = {
-  'the only one': ['x', /only member that votes/],
+  'the only one': ['x', /only voting member/],
   'one of two': ['x+', undefined],
-  'the living one of two': ['x-', /of the 1 that would remain 1 must answer/],
+  'the living one of two': ['x-', /of the 1 remaining members, a quorum of 1 must respond/],
   'one of three': ['x++', undefined],
-  'a living one beside a dead one': ['x+-', /of the 2 that would remain 2 must answer, and m2 does not/],
+  'a living one beside a dead one': ['x+-', /of the 2 remaining members, a quorum of 2 must respond, but m2 does not/],
   'one of five, one dead': ['x+++-', undefined],
-  'one of five, two dead': ['x++--', /of the 4 that would remain 3 must answer, and m3, m4 do not/],
+  'one of five, two dead': ['x++--', /of the 4 remaining members, a quorum of 3 must respond, but m3, m4 do not/],
 }
 
 for (const [what, [states, refused]] of Object.entries(REMOVALS))
@@ -66,7 +66,7 @@ for (const [what, [states, refused]] of Object.entries(REMOVALS))
     else assert.is(refusal, undefined)
   })
 
-test('a learner may always go', () => {
+test('a learner can always be removed', () => {
   const learner = judged('l', false, true)
   assert.is(removalRefusal([judged('a', false), learner], learner), undefined)
 })
@@ -101,12 +101,12 @@ for (const [states, expected] of Object.entries(CONDITIONS))
     )
   })
 
-test('whoever is full is named with what to do', () => {
+test('a full member is reported with the next step', () => {
   const { message } = conditionsOf(reports('+f+')).find(({ type }) => type === 'SpaceLeft') ?? { message: '' }
   assert.match(message, /^m1 ran out of space.*flotilla cluster disarm/)
 })
 
-test('servers ask the member beside them first, and learners never', () => {
+test('servers prefer the local member and never use learners', () => {
   const members = [
     { clientURLs: ['https://c'], isLearner: false },
     { clientURLs: ['https://l'], isLearner: true },
@@ -130,7 +130,7 @@ const COMMAND: Omit<EtcdCommand, 'bootstrap'> = {
   files: { ca: 'ca', server: { certificate: 's', key: 'sk' }, peer: { certificate: 'p', key: 'pk' } },
 }
 
-test('etcd opens no plain port, and lets in nobody for being signed by the authority alone', () => {
+test('etcd opens no plaintext port and requires more than a certificate from the CA', () => {
   const peers = [
     { name: 'a', url: 'https://10.0.0.1:2380' },
     { name: 'b', url: OURS },
@@ -155,7 +155,7 @@ const VERSIONS: readonly (readonly [said: string, wantsDiscovery: boolean, fault
   [SAYS('3.4.23'), true, undefined],
   [SAYS('3.5.0-rc.1'), true, undefined],
   [SAYS('3.7.0'), false, undefined],
-  [SAYS('3.7.0'), true, /is etcd 3\.7\.0, which has no --discovery any more: .*--cluster-init .*--join/],
+  [SAYS('3.7.0'), true, /is etcd 3\.7\.0, which no longer supports --discovery: .*--cluster-init .*--join/],
   [SAYS('3.3.25'), false, /is etcd 3\.3\.25, which is too old: install 3\.4/],
   [SAYS('2.3.7'), false, /too old/],
   [SAYS('4.0.0'), false, /too new/],
@@ -163,7 +163,7 @@ const VERSIONS: readonly (readonly [said: string, wantsDiscovery: boolean, fault
   ['', false, /is not etcd/],
 ]
 
-test('an etcd that cannot be used is told by its version', () => {
+test('an unsupported etcd is rejected by its version', () => {
   for (const [said, wantsDiscovery, fault] of VERSIONS) {
     const found = versionFault(said, wantsDiscovery)
     if (fault === undefined) assert.is(found, undefined)
@@ -171,7 +171,7 @@ test('an etcd that cannot be used is told by its version', () => {
   }
 })
 
-test('a discovery URL takes the place of the list of members', () => {
+test('a discovery URL replaces the member list', () => {
   const words = etcdArguments({ ...COMMAND, bootstrap: { state: 'discovery', url: 'http://d/1' }, quotaBytes: 7 })
   assert.ok(words.includes('--discovery=http://d/1') && words.includes('--quota-backend-bytes=7'))
   assert.not.ok(words.some((word) => word.startsWith('--initial-cluster')))
@@ -186,12 +186,12 @@ const LINES: Readonly<Record<string, readonly [level: string, text: string]>> = 
 }
 
 for (const [line, [level, text]] of Object.entries(LINES))
-  test(`etcd's line ${line} is ours at ${level}`, () => {
+  test(`the etcd log line ${line} is logged at ${level}`, () => {
     const said = etcdLogLine(line)
     assert.equal([said.level, said.text], [level, text])
   })
 
-test('servers are in one slice by port and sort of address, most of them in "flotilla"', () => {
+test('servers are grouped into slices by port and address type, the largest named "flotilla"', () => {
   const slices = slicesOf([
     { host: '10.0.0.3', port: 6443 },
     { host: '10.0.0.1', port: 7443 },

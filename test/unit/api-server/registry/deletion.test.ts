@@ -11,9 +11,9 @@ const rows: readonly (readonly [string, string[], Propagation | undefined, strin
   ['in the foreground', ['a/b'], 'Foreground', ['a/b', 'foregroundDeletion']],
   ['without dependents', [], 'Orphan', ['orphan']],
   ['in the background', ['a/b'], 'Background', ['a/b']],
-  ['the later word counts', ['foregroundDeletion', 'a/b'], 'Orphan', ['a/b', 'orphan']],
+  ['a later request overrides the policy', ['foregroundDeletion', 'a/b'], 'Orphan', ['a/b', 'orphan']],
   ['and takes back', ['orphan'], 'Background', []],
-  ['what the object says beforehand holds', ['orphan'], undefined, ['orphan']],
+  ['an existing finalizer selects the policy', ['orphan'], undefined, ['orphan']],
   ['said twice is said once', ['foregroundDeletion'], 'Foreground', ['foregroundDeletion']],
 ]
 

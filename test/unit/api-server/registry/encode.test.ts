@@ -8,12 +8,12 @@ import { UNIT } from './with-registry.ts'
 
 const test = suite('stored form')
 
-test('keys lie by group, plural, namespace and name', () => {
+test('store keys consist of group, plural, namespace and name', () => {
   assert.is(storeKey(UNIT, undefined, 'a.service'), '/r/flotilla.dev/units/-/a.service')
   assert.is(storeKey(Lease as Kind, 'default', 'a'), '/r/coordination.k8s.io/leases/default/a')
 })
 
-test('what was encoded is rendered with its version, whatever names and values hold', async () => {
+test('an encoded object is rendered with its version for any names and values', async () => {
   const text = fc.oneof(fc.string(), fc.string({ unit: 'binary' }), fc.constantFrom('"', '\\', '"resourceVersion":"1"'))
   const metadata = fc.record({
     name: text,
@@ -36,7 +36,7 @@ test('what was encoded is rendered with its version, whatever names and values h
   )
 })
 
-test('an object of nothing but metadata is rendered, too', () => {
+test('an object with only metadata is rendered', () => {
   const encoding = encodingOf(UNIT)
   const stored = encoding.encode({ apiVersion: 'x', kind: 'y', metadata: { name: 'a' } })
   const { metadata, ...rest } = JSON.parse(encoding.render(stored, 7n).toString())

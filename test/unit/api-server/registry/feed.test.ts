@@ -1,4 +1,4 @@
-/** The feed's promise: whatever the store forgets, what is served becomes what is stored, and nobody is misled. */
+/** The watch cache converges on the store after a compaction, and clients never miss changes silently. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { JSON_FORMAT } from '../../../../api-server/registry/changes.ts'
@@ -76,7 +76,7 @@ async function withLostHistory(use: (registry: Registry, store: Store, lose: () 
   }, store)
 }
 
-test('a server that missed more than the history holds loads all anew and goes on', () =>
+test('a server whose watch was compacted reloads its caches and continues', () =>
   withLostHistory(async (registry, _, lose) => {
     await lose()
     await until(() => names(registry).join() === 'changed.service,new.service,same.service', {
@@ -87,7 +87,7 @@ test('a server that missed more than the history holds loads all anew and goes o
     assert.ok(names(registry).includes('later.service'))
   }))
 
-test("clients' watches end then, and whoever resumes one is told that it expired", () =>
+test('a reload closes client watches, and resuming them fails as expired', () =>
   withLostHistory(async (registry, _, lose) => {
     const { version } = registry.get(at('same.service'))
     let ended = false
@@ -111,7 +111,7 @@ test("clients' watches end then, and whoever resumes one is told that it expired
     assert.ok(lines.some((line) => line.includes('later.service')))
   }))
 
-test("the server's own readers are told of every object that is other than it was", () =>
+test('a reload notifies in-process watchers of every changed object', () =>
   withLostHistory(async (registry, _, lose) => {
     const cache = registry.feed.cache(UNIT)
     const told: string[] = []

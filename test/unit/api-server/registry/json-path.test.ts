@@ -37,12 +37,12 @@ for (const [path, value] of CASES)
   test(`${path || 'the empty path'} finds ${JSON.stringify(value)?.slice(0, 20)}`, () =>
     assert.equal(jsonPath(path)(OBJECT), value))
 
-test('what holds nothing gives nothing', () => {
+test('a missing value yields undefined', () => {
   for (const object of [undefined, null, 'x', 1, []]) assert.is(jsonPath('.a.b')(object), undefined)
 })
 
 for (const path of ['metadata', '.a..b', '.a[?(@.x>)]', '.a[1:2]', '.a['])
-  test(`${path} is refused where it stops making sense`, () =>
+  test(`${path} is rejected at the invalid position`, () =>
     assert.throws(() => jsonPath(path), /is not understood from/))
 
 test.run()

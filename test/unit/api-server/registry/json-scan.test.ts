@@ -95,7 +95,7 @@ test('values are allowed up to the limit and not beyond', () => {
   assert.is(scanJson(`[${'1,'.repeat(MAX_VALUES)}1]`).tooMany, true)
 })
 
-test('three megabytes of anything are read', () => {
+test('scans three megabytes of any content', () => {
   const texts = [
     '['.repeat(1_500_000) + ']'.repeat(1_500_000),
     `{${Array.from({ length: 200_000 }, (_, at) => `"key${at}":${at}`).join(',')}}`,

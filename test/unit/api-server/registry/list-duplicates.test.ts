@@ -1,4 +1,4 @@
-/** Elements that come twice where the schema says that they cannot. */
+/** Duplicate elements in lists that the schema declares as sets or maps. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import * as z from 'zod'
@@ -39,11 +39,14 @@ const CASES: readonly (readonly [title: string, spec: object, ...found: (readonl
   ['none', { byName: [{ name: 'a' }, { name: 'b' }], words: ['a', 'b'] }],
   ['one key', { byName: [{ name: 'a' }, { name: 'a' }] }, ['spec.byName[1]', 'Duplicate value: {"name":"a"}']],
   [
-    'three times is told once',
+    'a triple is reported once',
     { byName: [{ name: 'a' }, { name: 'a' }, { name: 'a' }] },
     ['spec.byName[1]', 'Duplicate value: {"name":"a"}'],
   ],
-  ['half a key is no duplicate', { byBoth: [{ name: 'a', port: 1 }, { name: 'a', port: 2 }, { name: 'a' }] }],
+  [
+    'a partly equal key is not a duplicate',
+    { byBoth: [{ name: 'a', port: 1 }, { name: 'a', port: 2 }, { name: 'a' }] },
+  ],
   [
     'two keys',
     { byBoth: [{ name: 'a', port: 1 }, { name: 'b' }, { name: 'a', port: 1 }] },
@@ -64,13 +67,13 @@ for (const [title, spec, ...found] of CASES)
     )
   })
 
-test('an object that had some before may still be written', () => {
+test('an object that already had duplicates stays writable', () => {
   const twice = thing({ words: ['a', 'a'] })
   assert.is(duplicatesIn(KIND, thing({ words: ['b', 'b'] }), twice).length, 0)
   assert.is(duplicatesIn(KIND, twice, thing({ words: ['a'] })).length, 1)
 })
 
-test('Kubernetes’ own kinds are left to their rules', () => {
+test('built-in kinds are exempt', () => {
   assert.is(duplicatesIn({ ...KIND, builtIn: true }, thing({ words: ['a', 'a'] }), undefined).length, 0)
 })
 

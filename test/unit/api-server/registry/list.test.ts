@@ -26,7 +26,7 @@ async function pages(registry: Registry, limit: number, between: () => Promise<u
   }
 }
 
-test('all pages tell the state of the first one while writers go on', () =>
+test('all pages reflect the revision of the first despite concurrent writes', () =>
   withRegistry(async ({ registry }) => {
     const all = numbered(60)
     for (const name of all) await createUnit(registry, name)
@@ -42,7 +42,7 @@ test('all pages tell the state of the first one while writers go on', () =>
     assert.is(new Set(seen.map(({ version }) => version)).size, 1)
   }))
 
-test('a selector holds over all pages', () =>
+test('a selector applies to all pages', () =>
   withRegistry(async ({ registry }) => {
     for (const [n, name] of numbered(40).entries()) await createUnit(registry, name, { labels: { odd: String(n % 2) } })
     const labels = [{ key: 'odd', operator: 'in' as const, values: ['1'] }]
@@ -53,7 +53,7 @@ test('a selector holds over all pages', () =>
     )
   }))
 
-test('a list that is being sent does not show what is written meanwhile', () =>
+test('a list does not include writes made while it is sent', () =>
   withRegistry(async ({ registry }) => {
     for (const name of numbered(300)) await createUnit(registry, name)
     const { entries } = await list(registry, UNIT, {})
@@ -65,7 +65,7 @@ test('a list that is being sent does not show what is written meanwhile', () =>
     assert.equal(seen, numbered(300))
   }))
 
-test('how many follow is told on the first page, where nothing was left out', () =>
+test('the first page of an unfiltered list reports the remaining count', () =>
   withRegistry(async ({ registry }) => {
     for (const name of numbered(10)) await createUnit(registry, name)
     assert.is((await list(registry, UNIT, { limit: 4 })).remaining, 6)
@@ -75,7 +75,7 @@ test('how many follow is told on the first page, where nothing was left out', ()
     assert.is((await list(registry, UNIT, { limit: 4, labels })).remaining, undefined)
   }))
 
-test('a list at an exact version is the state of then', () =>
+test('a list at an exact version returns the state at that version', () =>
   withRegistry(async ({ registry }) => {
     await createUnit(registry, 'a.service')
     const then = registry.feed.revision
@@ -86,7 +86,7 @@ test('a list at an exact version is the state of then', () =>
     assert.equal(names((await list(registry, UNIT, { version: then })).entries), ['b.service'])
   }))
 
-test('a namespace’s list, old or new, ends where the namespace does', () =>
+test('current and historical lists are limited to the namespace', () =>
   withRegistry(async ({ registry }) => {
     const lease = Lease as Kind
     const make = (namespace: string, name: string) =>
@@ -122,7 +122,7 @@ const token = (value: unknown) => Buffer.from(JSON.stringify(value)).toString('b
 for (const [title, bad] of [
   ['nonsense', 'x'],
   ['another API’s', token({ v: 'meta.k8s.io/v1', rv: 5, start: 'a' })],
-  ['a version that is no number', token({ v: 'flotilla.dev/v1', rv: 'x', start: 'a' })],
+  ['a non-numeric version', token({ v: 'flotilla.dev/v1', rv: 'x', start: 'a' })],
   ['a version of the future', token({ v: 'flotilla.dev/v1', rv: '9999999999999999999', start: 'a' })],
   ['no start', token({ v: 'flotilla.dev/v1', rv: '5' })],
   ['null', token(null)],
@@ -132,7 +132,7 @@ for (const [title, bad] of [
       assert.is((await refusal(list(registry, UNIT, { limit: 3, continueToken: bad }))).code, 400)
     }))
 
-test('a version that does not come is 504, and nobody is left waiting for it', () =>
+test('a future version times out with 504 and leaks no waiter', () =>
   withRegistry(async ({ registry }) => {
     assert.is(await registry.feed.reachedWithin(registry.feed.revision + 5n, 5), false)
     const later = registry.feed.reachedWithin(registry.feed.revision + 1n, 5_000)

@@ -15,12 +15,12 @@ const test = suite('names and metadata')
 for (const name of ['a', 'a-b.c', '0', 'x'.repeat(63)])
   test(`${name.slice(0, 10)} is a subdomain`, () => assert.is(checkSubdomain(name), undefined))
 for (const name of ['', 'A', 'a_b', '-a', 'a-', 'a..b', '.a', 'a.', 'é', 'a b', 'x'.repeat(254), 'a\n'])
-  test(`${JSON.stringify(name.slice(0, 10))} is no subdomain`, () => assert.type(checkSubdomain(name), 'string'))
+  test(`${JSON.stringify(name.slice(0, 10))} is not a subdomain`, () => assert.type(checkSubdomain(name), 'string'))
 
 for (const name of ['a', 'web@1.service', 'Äpfel', 'a\\x2db.service'])
-  test(`${name} may stand in a path`, () => assert.is(checkPathSegment(name), undefined))
+  test(`${name} is a valid path segment`, () => assert.is(checkPathSegment(name), undefined))
 for (const name of ['.', '..', 'a/b', 'a%2fb', 'a\u0000', 'a\n', '\u007f', 'é'.repeat(127)])
-  test(`${JSON.stringify(name.slice(0, 10))} may not stand in a path`, () =>
+  test(`${JSON.stringify(name.slice(0, 10))} is not a valid path segment`, () =>
     assert.type(checkPathSegment(name), 'string'))
 
 const FINE: readonly Partial<Metadata>[] = [
@@ -55,7 +55,7 @@ for (const [kind, metadata, field, reason] of WRONG)
     )
   })
 
-test('every broken rule of a label key and a label value is told', () => {
+test('all errors in a label key and value are reported', () => {
   const told = (labels: Record<string, string>) =>
     checkMetadata(UNIT, { name: 'a.service', labels } as Metadata).map(({ message }) =>
       message.replace(/^Invalid value: "[^"]*": /, '').slice(0, 36),

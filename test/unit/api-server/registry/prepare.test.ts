@@ -13,14 +13,14 @@ import { Lease } from '../../../../crds/index.ts'
 import type { ApiObject, Kind } from '../../../../crds/kind.ts'
 import { UNIT, unitObject } from './with-registry.ts'
 
-const test = suite('what the server decides')
+const test = suite('server-managed fields')
 
 const STAMP = { uid: 'u1', now: new Date('2026-01-02T03:04:05.678Z') }
 const LEASE = Lease as Kind
 
 test('a timestamp has seconds and a Z', () => assert.is(timestamp(STAMP.now), '2026-01-02T03:04:05Z'))
 
-test('what the path says is filled in', () => {
+test('values from the URL are filled in', () => {
   assert.equal(alignWithPath(LEASE, { spec: {} }, 'ns', 'a'), {
     apiVersion: 'coordination.k8s.io/v1',
     kind: 'Lease',
@@ -60,7 +60,7 @@ for (const [title, kind, input, message] of MISFITS)
     assert.match(error.message, message)
   })
 
-test('a new object gets identity, time and generation, whatever it came with', () => {
+test('a create overwrites uid, creationTimestamp and generation', () => {
   const object = unitObject('a.service', {
     uid: 'mine',
     generation: 7,
@@ -82,12 +82,12 @@ test('a new object gets identity, time and generation, whatever it came with', (
   assert.is(object.status, undefined)
 })
 
-test('a new object may not bring a version', () => {
+test('a create must not set resourceVersion', () => {
   const error = failureOf(() => prepareCreate(UNIT, unitObject('a.service', { resourceVersion: '1' }), STAMP))
   assert.equal([error.status.code, error.message], [400, 'resourceVersion should not be set on objects to be created'])
 })
 
-test('generateName names what has no name, and only that', () => {
+test('generateName applies only when name is empty', () => {
   const nameless = { ...unitObject(''), metadata: { generateName: 'gen-' } } as ApiObject
   prepareCreate(UNIT, nameless, STAMP)
   assert.match(nameless.metadata.name, /^gen-.{5}$/)
@@ -106,7 +106,7 @@ const current = (): ApiObject => ({
   status: { currentState: 'loaded' },
 })
 
-test('a write of the object keeps what is the server’s and what is the status’', () => {
+test('an update preserves server-managed fields and status', () => {
   const next = {
     ...unitObject('a.service', { labels: { a: 'b' }, generation: 99, creationTimestamp: '2000-01-01T00:00:00Z' }),
     status: { currentState: 'launched' },
@@ -133,17 +133,17 @@ test('a write of the status changes nothing else', () => {
   assert.equal(rest, before)
 })
 
-test('a status can be taken away', () => {
+test('a status can be removed', () => {
   const { status: _status, ...rest } = current()
   assert.not.ok('status' in prepareUpdate(UNIT, current(), rest as ApiObject, 'status'))
 })
 
-test('another uid is another object: 409', () => {
+test('a different uid fails with 409', () => {
   const error = failureOf(() => prepareUpdate(UNIT, current(), unitObject('a.service', { uid: 'u2' }), undefined))
   assert.is(error.status.code, 409)
 })
 
-test('deletion cannot be begun or undone by a write', () => {
+test('an update cannot set or clear deletionTimestamp', () => {
   const begun = prepareUpdate(
     UNIT,
     current(),
@@ -159,7 +159,7 @@ test('deletion cannot be begun or undone by a write', () => {
   assert.is(undone.metadata.deletionTimestamp, '2026-02-02T00:00:00Z')
 })
 
-test('while an object is being deleted finalizers may go, not come', () => {
+test('a terminating object can lose finalizers but not gain them', () => {
   const deleting = {
     ...current(),
     metadata: { ...current().metadata, deletionTimestamp: '2026-02-02T00:00:00Z', finalizers: ['a', 'b'] },
@@ -189,7 +189,7 @@ test('the generation rises with the spec, not with metadata or status', () => {
   assert.is(generationAfter({ ...current(), extra: 1 }), 4)
 })
 
-test('a write that says what is there already changes nothing', () => {
+test('an identical update is a no-op', () => {
   assert.ok(isNoOp(current(), { ...current(), metadata: { ...current().metadata, resourceVersion: '6' } }))
   assert.not.ok(isNoOp(current(), { ...current(), metadata: { ...current().metadata, labels: { a: 'b' } } }))
 })

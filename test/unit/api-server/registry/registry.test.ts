@@ -20,7 +20,7 @@ const codeOf = (promise: Promise<unknown>): Promise<number> =>
     (error: unknown) => (error instanceof StatusError ? error.status.code : Promise.reject(error)),
   )
 
-test('a write without a version never loses: 64 at once all land', () =>
+test('64 concurrent unconditional writes all succeed', () =>
   withRegistry(async ({ registry }) => {
     await createUnit(registry, 'a.service')
     const add = (key: string) => (unit: ApiObject) => ({
@@ -32,7 +32,7 @@ test('a write without a version never loses: 64 at once all land', () =>
     assert.is(Object.keys(labels ?? {}).length, 64)
   }))
 
-test('of writes that name the version they mean, exactly one wins', () =>
+test('exactly one of several writes with the same resourceVersion succeeds', () =>
   withRegistry(async ({ registry }) => {
     const resourceVersion = String(await createUnit(registry, 'a.service'))
     const claim = (n: number) => (unit: ApiObject) => ({
@@ -46,7 +46,7 @@ test('of writes that name the version they mean, exactly one wins', () =>
     assert.is(codes.filter((code) => code === 409).length, 15)
   }))
 
-test('what a unit asks for in vain is warned of when it comes, and not at every write after that', () =>
+test('an ineffective unit setting causes a warning only when it is added', () =>
   withRegistry(async ({ registry }) => {
     const typo = unitObject('a.service')
     Object.assign(typo.spec as object, { content: '[Service]\nRestrat=always\n' })
@@ -56,7 +56,7 @@ test('what a unit asks for in vain is warned of when it comes, and not at every 
     assert.equal((await registry.update(at('a.service'), move, undefined)).warnings, [])
   }))
 
-test('a success is in the cache when it is told', () =>
+test('a write is in the cache when it is acknowledged', () =>
   withRegistry(async ({ registry }) => {
     for (let n = 0; n < 50; n++) {
       const { bytes } = await registry.create(UNIT, undefined, unitObject(`u${n}.service`))
@@ -72,7 +72,7 @@ test('a write that changes nothing keeps the version', () =>
     assert.is(store.revision, before)
   }))
 
-test('a dry run shows what would be and stores nothing', () =>
+test('a dry run returns the result and stores nothing', () =>
   withRegistry(async ({ registry, store }) => {
     await createUnit(registry, 'a.service')
     const before = store.revision
@@ -85,7 +85,7 @@ test('a dry run shows what would be and stores nothing', () =>
     assert.ok(registry.find(at('a.service')))
   }))
 
-test('one object is created once and deleted once, however many try', () =>
+test('only one of several concurrent creates or deletes succeeds', () =>
   withRegistry(async ({ registry }) => {
     const created = await Promise.all(
       Array.from({ length: 16 }, () => codeOf(registry.create(UNIT, undefined, unitObject('a.service')))),
@@ -95,7 +95,7 @@ test('one object is created once and deleted once, however many try', () =>
     assert.equal(deleted.sort(), [200, ...Array.from({ length: 15 }, () => 404)])
   }))
 
-test('what has finalizers stays until the last of them goes', () =>
+test('an object remains until its last finalizer is removed', () =>
   withRegistry(async ({ registry }) => {
     await createUnit(registry, 'a.service', { finalizers: ['x/a', 'x/b'] })
     const first = await registry.delete(at('a.service'))
@@ -116,7 +116,7 @@ test('what has finalizers stays until the last of them goes', () =>
     assert.is(registry.find(at('a.service')), undefined)
   }))
 
-test('preconditions hold a deletion back', () =>
+test('a failed precondition prevents deletion', () =>
   withRegistry(async ({ registry }) => {
     const version = await createUnit(registry, 'a.service')
     assert.is(await codeOf(registry.delete(at('a.service'), { preconditions: { uid: 'other' } })), 409)
@@ -127,7 +127,7 @@ test('preconditions hold a deletion back', () =>
     )
   }))
 
-test('writers do not wait for ever when the store is no longer followed', () =>
+test('writers do not hang when the feed has stopped', () =>
   withRegistry(async ({ registry, store }) => {
     const write = registry.create(UNIT, undefined, unitObject('a.service'))
     const waiting = registry.feed.reached(10_000n)
@@ -152,7 +152,7 @@ const lease = (name: string, namespace: string): ApiObject => ({
 
 const namespaceAt = (name: string) => ({ kind: Namespace as Kind, namespace: undefined, name })
 
-test('a deleted namespace takes nothing new, is emptied, and goes', () =>
+test('a terminating namespace rejects creates, is emptied and is removed', () =>
   withRegistry(async ({ registry }) => {
     const ns = { apiVersion: 'v1', kind: 'Namespace', metadata: { name: 'team' } }
     assert.throws(() => requireNamespace(registry, Lease as Kind, 'team', 'a'), /namespaces "team" not found/)
@@ -172,7 +172,7 @@ test('a deleted namespace takes nothing new, is emptied, and goes', () =>
     assert.is(registry.feed.cache(Lease).entries.size, 0)
   }))
 
-test('a namespace waits for what has finalizers', () =>
+test('namespace deletion waits for objects with finalizers', () =>
   withRegistry(async ({ registry }) => {
     await registry.create(Namespace as Kind, undefined, {
       apiVersion: 'v1',
@@ -209,7 +209,7 @@ test('a namespace waits for what has finalizers', () =>
     assert.is(registry.find(namespaceAt('team')), undefined)
   }))
 
-test('a living namespace has its default account, made again where somebody deletes it', () =>
+test('the default service account of an active namespace is recreated', () =>
   withRegistry(async ({ registry }) => {
     const account = { kind: ServiceAccount as Kind, namespace: 'default', name: 'default' }
     await ensureAccounts(registry)
@@ -218,7 +218,7 @@ test('a living namespace has its default account, made again where somebody dele
     assert.ok(registry.find(account))
   }))
 
-test('events go an hour after they were made or last seen, those of people a week or when there are too many', () =>
+test('events expire after an hour, and user events after a week or above a count limit', () =>
   withRegistry(async ({ registry }) => {
     const event = (name: string, times: Record<string, unknown>): ApiObject => ({
       apiVersion: 'v1',
@@ -251,7 +251,7 @@ test('events go an hour after they were made or last seen, those of people a wee
     assert.equal(await leftAfter(24 * 7.1), [])
   }))
 
-test('a unit is scaled in the shape of a Scale', () => {
+test('a unit is scaled through the Scale subresource', () => {
   const unit = {
     ...unitObject('web@.service', { uid: 'u', resourceVersion: '7' }, { replicas: 3 }),
     status: { replicas: 2 },

@@ -106,7 +106,7 @@ const BAD_FIELDS = [
 for (const text of BAD_FIELDS)
   test(`field selector "${text.slice(0, 30)}" is refused with 400`, () => refused(() => parseFieldSelector(text, UNIT)))
 
-test('an unsupported field is named in the words kubectl users know', () => {
+test('an unsupported field is reported with the Kubernetes message', () => {
   try {
     parseFieldSelector('spec.replicas=1', UNIT)
     assert.unreachable()
@@ -115,7 +115,7 @@ test('an unsupported field is named in the words kubectl users know', () => {
   }
 })
 
-test('no text takes long or fails otherwise than with 400', async () => {
+test('any input is parsed promptly or rejected with 400', async () => {
   const pieces = fc.constantFrom(
     'a',
     'b',

@@ -33,7 +33,7 @@ test('built-in kinds come first, then groups by name, the preferred version of e
   assert.is(kinds.find('b.x', 'v1', 'bs'), undefined)
 })
 
-test('what is derived from the table is made once for each state of it', () => {
+test('derived values are computed once per set of kinds', () => {
   const kinds = new ServedKinds([UNIT])
   let made = 0
   const count = kinds.derived((all) => {

@@ -70,7 +70,7 @@ test('one object is a Table of one row under its own version', () => {
   assert.equal(table.columnDefinitions.find((column: { name: string }) => column.name === 'Hash').priority, 1)
 })
 
-test('events after the first of a watch name no columns', () => {
+test('only the first watch event has column definitions', () => {
   const { next } = tableFormat(UNIT, 'None')
   const table = JSON.parse(next?.render(unit).toString() ?? '')
   assert.equal([table.columnDefinitions, table.rows[0].cells[0], table.rows[0].object], [null, 'web.service', null])

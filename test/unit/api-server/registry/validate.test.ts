@@ -143,7 +143,7 @@ for (const [spec, field, reason, message] of CAUSES)
     assert.equal([details?.name, details?.group, details?.kind], ['a', 'test.dev', 'Thing'])
   })
 
-test('rules beyond the schema name their fields, and several causes stand in brackets', () => {
+test('kind rules report their fields, and several causes are listed in brackets', () => {
   const { message, details } = statusOf(() => admit(THING, thing({ needed: 'bad' }), undefined, {}))
   assert.is(
     message,
@@ -155,7 +155,7 @@ test('rules beyond the schema name their fields, and several causes stand in bra
   )
 })
 
-test('a single cause stands without brackets', () => {
+test('a single cause has no brackets', () => {
   const { message } = statusOf(() => admit(THING, thing({ text: 'x' }), undefined, {}))
   assert.is(
     message,
@@ -175,7 +175,7 @@ test('unknown fields at every depth are refused under Strict, all of them named'
   for (const name of NAMED) assert.ok(message?.includes(name), `${name} in ${message}`)
 })
 
-test('unknown fields are dropped with warnings by default, and in silence under Ignore', () => {
+test('unknown fields are dropped with warnings by default, and silently under Ignore', () => {
   const warned = admit(THING, { ...thing(structuredClone(STRAY)), extra: 1 }, undefined, {
     strayFields: ['duplicate field "a"'],
   })
@@ -186,7 +186,7 @@ test('unknown fields are dropped with warnings by default, and in silence under 
   assert.equal(ignored.object, warned.object)
 })
 
-test('an unknown field hides no other mistake, and under Strict it is what is told first', () => {
+test('an unknown field masks no other error, and is reported first under Strict', () => {
   const input = () => thing({ bogus: 1, count: 0 })
   assert.is(statusOf(() => admit(THING, input(), undefined, {})).details?.causes?.[0]?.field, 'spec.count')
   assert.is(statusOf(() => admit(THING, input(), undefined, { fieldValidation: 'Strict' })).code, 400)
@@ -197,7 +197,7 @@ test('defaults are filled', () => {
   assert.equal((object.spec as { failover: string }).failover, 'reschedule')
 })
 
-test('a default that is empty is no change of a Pod that may not change', () => {
+test('an empty default does not count as a change of an immutable Pod field', () => {
   const volumes = [{ name: 'v', hostPath: { path: '/x' } }]
   const spec = { volumes, containers: [{ name: 'c', image: 'i' }] }
   const pod = { apiVersion: 'v1', kind: 'Pod', metadata: { name: 'a', namespace: 'default' }, spec }
@@ -206,7 +206,7 @@ test('a default that is empty is no change of a Pod that may not change', () => 
   assert.equal(admit(Pod as Kind, { ...object, status: { phase: 'Running' } }, object, {}).object.spec, object.spec)
 })
 
-test('a member named __proto__ is a stray field like any other', () => {
+test('__proto__ is treated like any unknown field', () => {
   const spec = JSON.parse('{"flag":true,"__proto__":{"flag":false},"constructor":1}')
   const { object, warnings } = admit(THING, thing(spec), undefined, {})
   assert.is(JSON.stringify(object.spec), '{"flag":true}')
@@ -214,7 +214,7 @@ test('a member named __proto__ is a stray field like any other', () => {
   assert.is(({} as { flag?: boolean }).flag, undefined)
 })
 
-test('fifty thousand mistakes make no answer of fifty thousand lines, and are found at once', () => {
+test('fifty thousand errors produce a bounded response promptly', () => {
   const start = performance.now()
   const list = Array.from({ length: 50_000 }, () => 1)
   const wrong = statusOf(() => admit(THING, thing({ list }), undefined, {}))

@@ -10,7 +10,7 @@ const IN_ORDER = ['v10', 'v2', 'v1', 'v11beta2', 'v10beta3', 'v3beta1', 'v12alph
 test('stable before beta before alpha, later before earlier, anything else last', () =>
   assert.equal(IN_ORDER.toReversed().sort(compareVersions), IN_ORDER))
 
-test('whatever pair is asked, the answers agree', () => {
+test('pairwise comparisons are consistent', () => {
   for (const a of IN_ORDER)
     for (const b of IN_ORDER) assert.is(Math.sign(compareVersions(a, b)) + Math.sign(compareVersions(b, a)), 0)
 })

@@ -37,7 +37,7 @@ test('a machine is read as a node, under its own version', () =>
     )
   }))
 
-test('a change of a node is a change of its machine, and answers with the node', () =>
+test('updating a node updates its machine and returns the node', () =>
   withRegistry(async ({ registry }) => {
     await make(registry, 'm1')
     const { bytes } = await registry.update(node('m1'), cordon, undefined)
@@ -47,7 +47,7 @@ test('a change of a node is a change of its machine, and answers with the node',
     assert.is(metadata.generation, 2)
   }))
 
-test('a change that names another version loses, by the name of the node', () =>
+test('a stale update fails with a conflict that names the node', () =>
   withRegistry(async ({ registry }) => {
     await make(registry, 'm1')
     const stale = objectOf(registry.get(node('m1')))
@@ -61,7 +61,7 @@ test('a change that names another version loses, by the name of the node', () =>
     }
   }))
 
-test('an unchanged node writes nothing, and a dry run neither', () =>
+test('no-op and dry-run node updates write nothing', () =>
   withRegistry(async ({ registry }) => {
     await make(registry, 'm1')
     const { version } = registry.get(machine('m1'))
@@ -71,7 +71,7 @@ test('an unchanged node writes nothing, and a dry run neither', () =>
     assert.is(registry.get(machine('m1')).version, version)
   }))
 
-test('a node is not made, and deleting it deletes the machine', () =>
+test('creating a node is rejected, and deleting one deletes the machine', () =>
   withRegistry(async ({ registry }) => {
     await make(registry, 'm1')
     const made = { apiVersion: 'v1', kind: 'Node', metadata: { name: 'm2' } }
@@ -83,7 +83,7 @@ test('a node is not made, and deleting it deletes the machine', () =>
     assert.is(await registry.delete(node('m1')).then(() => 'deleted', String), 'Error: nodes "m1" not found')
   }))
 
-test('what no node may be is refused as a node', () =>
+test('an invalid node is rejected with a Node error', () =>
   withRegistry(async ({ registry }) => {
     await make(registry, 'm1')
     const taint = (one: ApiObject) => ({ ...one, spec: { taints: [{ key: 'a', effect: 'Perhaps' }] } })

@@ -41,7 +41,7 @@ async function watching(registry: Registry, after: bigint | undefined, filter: F
   return { told, subscription }
 }
 
-test('without a version there is first what is, then what comes', () =>
+test('a watch without a version sends existing objects, then changes', () =>
   withRegistry(async ({ registry }) => {
     await createUnit(registry, 'b.service')
     await createUnit(registry, 'a.service')
@@ -51,7 +51,7 @@ test('without a version there is first what is, then what comes', () =>
     assert.equal(told.map(short), ['ADDED a.service', 'ADDED b.service', 'MODIFIED a.service', 'DELETED b.service'])
   }))
 
-test('from a version on there is what came after it, each change under its own version', () =>
+test('a watch from a version sends each later change with its own version', () =>
   withRegistry(async ({ registry }) => {
     const first = await createUnit(registry, 'a.service')
     const second = await label(registry, 'a.service', { x: '1' })
@@ -65,7 +65,7 @@ test('from a version on there is what came after it, each change under its own v
     assert.equal(told[1]?.labels, { x: '1' }, 'a deletion carries the last state')
   }))
 
-test('from a version of the future on there is silence until it has passed', () =>
+test('a watch from a future version is silent until that version has passed', () =>
   withRegistry(async ({ registry }) => {
     const { told } = await watching(registry, registry.feed.revision + 2n)
     for (const name of ['a.service', 'b.service', 'c.service']) await createUnit(registry, name)
@@ -94,7 +94,7 @@ test('a unit that moves between machines is deleted for the one and added for th
     assert.equal(m2.told.map(short), ['ADDED a.service'])
   }))
 
-test('who has left hears nothing more', () =>
+test('a canceled watch receives no events', () =>
   withRegistry(async ({ registry }) => {
     const { told, subscription } = await watching(registry, undefined)
     subscription.cancel()
@@ -103,7 +103,7 @@ test('who has left hears nothing more', () =>
     assert.is(registry.feed.cache(UNIT).watchers.size, 0)
   }))
 
-test('history that is gone is 410 Expired, in the words clients know', () =>
+test('a compacted version fails with the Kubernetes 410 Expired message', () =>
   withRegistry(
     async ({ registry }) => {
       const first = await createUnit(registry, 'a.service')
@@ -118,7 +118,7 @@ test('history that is gone is 410 Expired, in the words clients know', () =>
     openMemoryStore({ historyMaxChanges: 10 }),
   ))
 
-test('what the ring has forgotten comes from the store’s history', () =>
+test('changes older than the ring buffer come from the store’s history', () =>
   withRegistry(async ({ registry }) => {
     const first = await createUnit(registry, 'a.service')
     for (let n = 0; n < 20; n++) await label(registry, 'a.service', { n: String(n) })

@@ -27,7 +27,7 @@ const requirement = fc.record({
   equal: fc.boolean(),
 })
 
-test('nobody whom a change concerns is left out, and nobody hears of it twice', async () => {
+test('every matching watcher receives a change exactly once', async () => {
   const change = fc.tuple(fc.option(machine, { nil: undefined }), fc.option(machine, { nil: undefined }))
   await fc.assert(
     fc.property(
@@ -63,7 +63,7 @@ test('a change wakes only the watchers of its own machines, however many others 
   assert.equal(heard.sort(), ['m3', 'm7'])
 })
 
-test('who has left is forgotten, values and all', () => {
+test('canceled watchers are removed from the index', () => {
   const index = new WatcherIndex(UNIT)
   const heard: string[] = []
   const fields = [{ path: 'spec.machineName', value: 'm1', equal: true }]

@@ -1,4 +1,4 @@
-/** A backup is whole or refused: whatever happens to its bytes, and whoever reads it. */
+/** Backup integrity: a corrupt or truncated backup is always rejected. */
 import { createHash } from 'node:crypto'
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -54,7 +54,7 @@ for (const [how, secret] of [
   })
 }
 
-test('a backup cut at any place is found', async () => {
+test('a backup truncated at any offset is detected', async () => {
   const file = await backupOf(3, 300)
   const bytes = readFileSync(file)
   for (const length of places(bytes.length, 7)) {
@@ -72,7 +72,7 @@ function reordered(bytes: Buffer, sealBytes: number): Buffer {
   return Buffer.concat([body, createHash('sha256').update(body).digest()])
 }
 
-test('blocks cannot change places, even where whoever moved them made the checksum agree', async () => {
+test('reordered blocks are detected even with a corrected digest', async () => {
   for (const secret of [undefined, SECRET]) {
     const file = await backupOf(3, 1_100_000, secret)
     writeFileSync(file, reordered(readFileSync(file), secret === undefined ? 32 : 16))
@@ -80,7 +80,7 @@ test('blocks cannot change places, even where whoever moved them made the checks
   }
 })
 
-test('an encrypted backup shows nothing, and opens with its own key only', async () => {
+test('an encrypted backup contains no plaintext and needs its key', async () => {
   const file = await backupOf(10, 100, SECRET)
   const bytes = readFileSync(file)
   for (const word of ['plain to see', 'secrets', 'authority']) assert.not.ok(bytes.includes(word), word)
@@ -95,7 +95,7 @@ test('an encrypted backup shows nothing, and opens with its own key only', async
   )
 })
 
-test('a stream that breaks off is no backup, however late it breaks', async () => {
+test('a truncated stream is rejected at any offset', async () => {
   await using store = openMemoryStore()
   for (let i = 0; i < 30; i++) await write(store, put(`/${i}`, 'x'.repeat(100_000)))
   const chunks: Buffer[] = []
@@ -114,19 +114,19 @@ test('a stream that breaks off is no backup, however late it breaks', async () =
   assert.is((await verifySnapshot(file)).keys, 30)
 })
 
-test('a restore that was killed leaves nothing that a server would open, and is finished by the next', async () => {
+test('an interrupted restore blocks opening the store and can be rerun', async () => {
   const file = await backupOf(5, 10)
   const dataDir = tempDir()
   mkdirSync(restoringFolder(dataDir))
   writeFileSync(join(restoringFolder(dataDir), 'data.mdb'), 'half of it')
-  assert.match(String(await failure(openEmbeddedStore({ dataDir }))), 'broken off: run it again')
+  assert.match(String(await failure(openEmbeddedStore({ dataDir }))), 'interrupted: run it again')
   await restoreSnapshot(file, dataDir)
   assert.not.ok(existsSync(restoringFolder(dataDir)))
   await using store = await openEmbeddedStore({ dataDir })
   assert.is((await store.list(ALL)).items.length, 5)
 })
 
-test('a backup that cannot be written holds on to nothing of the store', async () => {
+test('a failed backup releases its snapshot', async () => {
   const [dataDir, nowhere] = [tempDir(), join(tempDir(), 'no', 'such', 'folder')]
   await using store = await openEmbeddedStore({ dataDir })
   await write(store, put('/a'))
@@ -137,14 +137,14 @@ test('a backup that cannot be written holds on to nothing of the store', async (
   await store.snapshot(join(dataDir, 'backup'))
 })
 
-test('what is kept beside the keys is handed over before the store is there', async () => {
+test('backed-up files are delivered before the restored store appears', async () => {
   const [file, dataDir] = [await backupOf(5, 10), tempDir()]
   const onFiles = () => Promise.reject(new Error('no room for them'))
   assert.match(String(await failure(restoreSnapshot(file, dataDir, { onFiles }))), 'no room')
   assert.equal(readdirSync(dataDir), [])
 })
 
-test('each restore counts on above all that was given out before, also after another restore of the same backup', async () => {
+test('each restore continues above all earlier revisions, even those of a previous restore', async () => {
   const [file, dataDir] = [await backupOf(5, 10), tempDir()]
   const takenMs = Date.now()
   let newest = 0n
@@ -157,7 +157,7 @@ test('each restore counts on above all that was given out before, also after ano
   }
 })
 
-test('a store in use is replaced by nobody, with force or without', async () => {
+test('a store in use is not replaced, even with force', async () => {
   const [file, dataDir] = [await backupOf(5, 10), tempDir()]
   await using store = await openEmbeddedStore({ dataDir })
   await write(store, put('/a', 'mine'))

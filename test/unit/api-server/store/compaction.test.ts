@@ -24,17 +24,19 @@ test('few changes are kept although they are old', () => assert.is(target(900, {
 
 test('many changes are kept while they are young', () => assert.is(target(5_000, { 4: 100 }), 0))
 
-test('what is old and beyond the kept number goes', () => assert.is(target(5_000, { 30: 3_000, 6: 3_500 }), 3_500))
+test('old changes beyond the retained count are compacted', () =>
+  assert.is(target(5_000, { 30: 3_000, 6: 3_500 }), 3_500))
 
-test('the kept number stays although more is old', () => assert.is(target(5_000, { 30: 3_000, 6: 4_900 }), 4_000))
+test('the retained count is kept even if those changes are old', () =>
+  assert.is(target(5_000, { 30: 3_000, 6: 4_900 }), 4_000))
 
 test('nothing outlives an hour', () => assert.is(target(900, { 61: 700, 30: 800 }), 700))
 
-test('a storm of writes cannot fill the disk with young history', () => assert.is(target(50_000, { 1: 10 }), 40_000))
+test('a burst of writes cannot fill the disk with recent history', () => assert.is(target(50_000, { 1: 10 }), 40_000))
 
 test('a store without samples keeps all', () => assert.is(target(900, {}), 0))
 
-test('history goes by itself with age, and the age survives a restart', async () => {
+test('history is compacted by age, and ages survive a restart', async () => {
   const dataDir = tempDir()
   let nowMs = 0
   const options = { dataDir, historyMaxChanges: 10, historyMaxAgeMs: MINUTE_MS, now: () => nowMs }

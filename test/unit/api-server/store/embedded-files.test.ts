@@ -1,4 +1,4 @@
-/** What is particular to a store that lives in files: its owner, its format, its growth. */
+/** File handling of the embedded store: locking, formats and growth. */
 import { existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
@@ -24,7 +24,7 @@ async function leftBehind(format: bigint): Promise<string> {
   return dataDir
 }
 
-test('a second opener is refused and told who has the store', async () => {
+test('opening a locked store fails and names the owner', async () => {
   const dataDir = tempDir()
   const store = await openEmbeddedStore({ dataDir })
   assert.match(String(await failure(openEmbeddedStore({ dataDir }))), `in use by process ${process.pid}`)
@@ -34,7 +34,7 @@ test('a second opener is refused and told who has the store', async () => {
   await again[Symbol.asyncDispose]()
 })
 
-test('the lock of a process that is gone, or of an earlier boot, does not count', async () => {
+test('the lock of a dead process or an earlier boot is ignored', async () => {
   const dataDir = tempDir()
   const store = await openEmbeddedStore({ dataDir })
   const path = join(storeFolder(dataDir), 'owner')
@@ -47,14 +47,14 @@ test('the lock of a process that is gone, or of an earlier boot, does not count'
   }
 })
 
-test('the files are for their owner alone', async () => {
+test('only the owner can access the files', async () => {
   const dataDir = tempDir()
   const store = await openEmbeddedStore({ dataDir })
   assert.is(statSync(storeFolder(dataDir)).mode & 0o777, 0o700)
   await store[Symbol.asyncDispose]()
 })
 
-test('a store of a newer program is refused in a sentence that says what to do', async () => {
+test('a store from a newer release is rejected with the next step', async () => {
   const dataDir = await leftBehind(FORMAT + 1n)
   assert.match(
     String(await failure(openEmbeddedStore({ dataDir }))),
@@ -64,7 +64,7 @@ test('a store of a newer program is refused in a sentence that says what to do',
   assert.match(String(await failure(openEmbeddedStore({ dataDir }))), /newer Flotilla/)
 })
 
-test('an older store is brought up step by step', async () => {
+test('an older store is migrated step by step', async () => {
   const tables = openTables(storeFolder(await leftBehind(FORMAT - 1n)))
   await tables.root.batch(() => void tables.meta.put('revision', encodeNumber(7n)))
   const reader = new LmdbReader(tables, new Pending())
@@ -96,7 +96,7 @@ test('the map grows while it is read, and while a snapshot holds an older state'
   await store[Symbol.asyncDispose]()
 })
 
-test('what is compacted leaves the disk: only the records of present keys stay', async () => {
+test('compaction leaves only the records of current keys on disk', async () => {
   const dataDir = tempDir()
   const store = await openEmbeddedStore({ dataDir })
   for (let i = 0; i < 2_500; i++) void write(store, put(`/${i % 10}`, String(i)), put('/x'), remove(`/${(i + 1) % 10}`))
@@ -109,7 +109,7 @@ test('what is compacted leaves the disk: only the records of present keys stay',
   await tables.root.close()
 })
 
-test('a data directory whose objects are in an etcd is not opened as an empty store, and both ways on are named', async () => {
+test('a data directory migrated to etcd is not opened as an empty store, and the error lists both options', async () => {
   for (const trace of ['store.moved-to-etcd', 'etcd-member.json']) {
     const dataDir = tempDir()
     mkdirSync(join(dataDir, trace))
@@ -119,7 +119,7 @@ test('a data directory whose objects are in an etcd is not opened as an empty st
   }
 })
 
-test('stores are opened by name, and an unknown one is told which there are', async () => {
+test('stores are opened by name, and an unknown name lists the valid ones', async () => {
   for (const name of ['memory', 'embedded']) {
     const store = await openStore(name, { dataDir: tempDir() })
     await write(store, put('/a', name))

@@ -44,7 +44,7 @@ async function formatOf(dataDir: string): Promise<{ format: bigint; cluster: str
   return { format, cluster }
 }
 
-test('a store of format 1 is brought up to the present one, with its objects, revisions and history', async () => {
+test('a format 1 store is migrated with its objects, revisions and history', async () => {
   const dataDir = unpacked()
   assert.equal(await formatOf(dataDir), { format: 1n, cluster: undefined })
   const store = await openEmbeddedStore({ dataDir })
@@ -63,7 +63,7 @@ test('a store of format 1 is brought up to the present one, with its objects, re
   await store[Symbol.asyncDispose]()
 })
 
-test('it is brought up once, and keeps the name that it was given then', async () => {
+test('a store is migrated once and keeps its generated name', async () => {
   const dataDir = unpacked()
   for (let round = 0; round < 2; round++) await (await openEmbeddedStore({ dataDir }))[Symbol.asyncDispose]()
   const { format, cluster } = await formatOf(dataDir)
@@ -73,7 +73,7 @@ test('it is brought up once, and keeps the name that it was given then', async (
   assert.match(cluster ?? '', /^[0-9a-f-]{36}$/)
 })
 
-test('the Secrets of format 2, which lie in clear, are read as they are and encrypted, their history forgotten', async () => {
+test('plaintext Secrets of format 2 are readable, then encrypted and their history compacted', async () => {
   await using store = await openEmbeddedStore({ dataDir: unpacked(2) })
   const authority = await newKey()
   const options = {

@@ -23,7 +23,7 @@ const writing = (key: string): Transaction => ({ compare: [], operations: [put(k
 
 const test = suite('group commit')
 
-test('what arrives while a write is in flight goes into the next one, in order', async () => {
+test('transactions that arrive during a write form the next batch, in order', async () => {
   const { batches, syncs, begun, group } = slowDisk()
   const first = group.submit(writing('/a'))
   await begun(1)
@@ -39,7 +39,7 @@ test('what arrives while a write is in flight goes into the next one, in order',
   )
 })
 
-test('a write is told whether it is alone: not where others came with it, or before the event loop had come round', async () => {
+test('a write counts as alone only without others in its batch or event loop iteration', async () => {
   const told: [string, boolean][] = []
   const group = groupCommit(async (batch, isAlone) => {
     told.push([batch.map(({ operations }) => operations[0]?.key).join(), isAlone])
@@ -61,7 +61,7 @@ test('a write is told whether it is alone: not where others came with it, or bef
   ])
 })
 
-test('a failed write refuses all that were in it, and the next one goes on', async () => {
+test('a failed write fails its whole batch, and the next batch proceeds', async () => {
   const { syncs, begun, group } = slowDisk()
   const doomed = ['/a', '/b'].map((key) => failure(group.submit(writing(key))))
   await begun(1)
@@ -74,7 +74,7 @@ test('a failed write refuses all that were in it, and the next one goes on', asy
   assert.is((await next).ok, true)
 })
 
-test('who gives up while waiting is answered at once and not written', async () => {
+test('a transaction aborted while queued rejects immediately and is not written', async () => {
   const { batches, syncs, begun, group } = slowDisk()
   const first = group.submit(writing('/a'))
   await begun(1)
@@ -106,7 +106,7 @@ test('a batch is bounded by its bytes', async () => {
   assert.equal(batches, [['/a'], ['/b'], ['/c']])
 })
 
-test('closing answers all that came before and refuses what comes after', async () => {
+test('closing completes queued transactions and rejects later ones', async () => {
   const { syncs, begun, group } = slowDisk()
   const write = group.submit(writing('/a'))
   const closed = group.close()

@@ -1,6 +1,6 @@
 /**
- * Power cuts, and logs that are damaged afterwards. What the disk would have is put together from lmdb's file as of its
- * last synced commit and the log's as of its last write, with any sectors of the one under way.
+ * Power failures and log corruption. The disk image is simulated from the lmdb file at its
+ * last synced commit and the log at its last write, plus any sectors of the write in flight.
  */
 import { mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -95,7 +95,7 @@ async function openOnFragileDisk(onWrite: (left: Left, isTakingOver: boolean) =>
 
 const test = suite('embedded store: power cuts')
 
-test('whenever the power goes, all that was acknowledged is there, and each transaction whole or not at all', async () => {
+test('after a power failure at any point, acknowledged writes survive and transactions are atomic', async () => {
   const cuts: Left[] = []
   let writes = 0
   const { reader, writer, checkpoint, close } = await openOnFragileDisk((left, isTakingOver) => {
@@ -123,7 +123,7 @@ test('whenever the power goes, all that was acknowledged is there, and each tran
   await close()
 })
 
-test('where lmdb takes over a part and then fails, all is read as before, after a crash too, and writing goes on', async () => {
+test('a partly failed checkpoint loses nothing, even after a crash, and writes continue', async () => {
   const { paths, reader, writer, lmdb, checkpoint, close } = await openOnFragileDisk(() => undefined)
   const many = Array.from({ length: 5_000 }, (_, n) => ({ compare: [], operations: [put(`/n/${n % 900}`, String(n))] }))
   const commit = lmdb.write
@@ -164,7 +164,7 @@ async function killedAfter(count: number): Promise<string> {
 
 const keysOf = async (store: Store) => (await store.list(ALL)).items.map(({ key }) => key)
 
-test('a clean end leaves an empty log, and a kill one that is read', async () => {
+test('a clean shutdown empties the log, and the log is replayed after a kill', async () => {
   const dataDir = await killedAfter(3)
   const { log } = filesOf(dataDir)
   assert.ok(readFileSync(log).length > 0)
@@ -176,7 +176,7 @@ test('a clean end leaves an empty log, and a kill one that is read', async () =>
   assert.is(readFileSync(log).length, 0)
 })
 
-test('a log that is damaged before its end is refused with the place and both ways on; moved aside, all before it stays', async () => {
+test('corruption before the end of the log is reported with its offset, and moving the log aside keeps earlier writes', async () => {
   const dataDir = await killedAfter(5)
   const { log } = filesOf(dataDir)
   const content = readFileSync(log)
@@ -249,7 +249,7 @@ test('in a reused log, the remains of old batches are not damage, but a zeroed s
   assert.is(await revisionAfterZeroing(0, 2 * SECTOR_BYTES), 6n + RESTORE_GAP)
 })
 
-test('a backup taken while the newest writes are in the log alone has them, and only them', async () => {
+test('a backup includes exactly the acknowledged writes that are only in the log', async () => {
   await using store = await openEmbeddedStore({ dataDir: tempDir() })
   await write(store, put('/a', '1'), put('/b', '1'), put('/d', '1'))
   await store.compact(1n) // takes all into lmdb

@@ -1,4 +1,4 @@
-/** Secrets are ciphertext below a sealed store and clear above it, whoever rotates, is killed or comes with a wrong key. */
+/** Encryption of Secrets at rest, including key rotation, crashes and wrong keys. */
 import { join } from 'node:path'
 import pino from 'pino'
 import { suite } from 'uvu'
@@ -15,7 +15,7 @@ import { ALL, failure, put, remove, text, watched, write } from '../../../suites
 import { tempDir } from '../../../support/temp-dir.ts'
 import { until } from '../../../support/until.ts'
 
-const test = suite('sealed store')
+const test = suite('encrypted store')
 const [AUTHORITY, OTHER] = [await newKey(), await newKey()]
 const A = '/r/core/secrets/default/a'
 const log = pino({ enabled: false })
@@ -46,7 +46,7 @@ async function raw(store: Store): Promise<string> {
   return (await store.list(ALL)).items.map(({ value }) => Buffer.from(value).toString('latin1')).join('\n')
 }
 
-test('Secrets lie in the backend as ciphertext; reads, lists, watches and lost compares show them as they are', async () => {
+test('the backend holds ciphertext, while reads, lists, watches and failed compares return plaintext', async () => {
   await using backend = openMemoryStore()
   const store = await sealed(backend)
   const first = await write(store, put(A, 'hunter2'))
@@ -69,7 +69,7 @@ test('Secrets lie in the backend as ciphertext; reads, lists, watches and lost c
   )
 })
 
-test('a new key is brought in while two servers write, nothing is lost, and the old key is gone', async () => {
+test('a rotation while two servers write loses nothing and drops the old key', async () => {
   await using backend = openMemoryStore()
   const [one, other] = [await sealed(backend), await sealed(backend)]
   for (let i = 0; i < 700; i++) await write(one, put(`${SECRETS.start}default/${i}`, `old ${i}`))
@@ -92,7 +92,7 @@ test('a new key is brought in while two servers write, nothing is lost, and the 
   }
 })
 
-test('what a killed server left half rewritten, the next one finishes; a key in use is not dropped before', async () => {
+test('an interrupted rotation is resumed, and no key in use is dropped', async () => {
   await using backend = openMemoryStore()
   const store = await sealed(backend)
   for (let i = 0; i < 200; i++) await write(store, put(`${SECRETS.start}default/${i}`, `v${i}`))
@@ -119,7 +119,7 @@ test('what a killed server left half rewritten, the next one finishes; a key in 
   assert.is((await next.list(SECRETS)).items.filter((item) => text(item)?.startsWith('v')).length, 200)
 })
 
-test('Secrets of before are encrypted too, and the history that shows them is forgotten', async () => {
+test('existing plaintext Secrets are encrypted and their history is compacted', async () => {
   await using backend = openMemoryStore()
   const revision = await write(backend, put(A, 'hunter2'))
   const store = await sealed(backend)
@@ -131,7 +131,7 @@ test('Secrets of before are encrypted too, and the history that shows them is fo
   assert.not.match(await raw(backend), /hunter2/)
 })
 
-test('values and keys that are not what was written are refused in a sentence, and stay as they are', async () => {
+test('corrupt values and keys cause an error and are not modified', async () => {
   await using backend = openMemoryStore()
   const store = await sealed(backend)
   await write(store, put(A, 'hunter2'))
@@ -140,7 +140,7 @@ test('values and keys that are not what was written are refused in a sentence, a
   const refused: readonly (readonly [string, Uint8Array, RegExp])[] = [
     ['moved', value, /the Secret default\/moved cannot be decrypted.*restore a backup/],
     ['cut', value.subarray(0, 60), /the Secret default\/cut cannot be decrypted/],
-    ['shorter', value.subarray(0, 20), /which is not in the store any more: restore a backup/],
+    ['shorter', value.subarray(0, 20), /which is no longer in the store: restore a backup/],
     [
       'unknown',
       Buffer.from('k8s:enc:aesgcm:v1:lost:xxxxxxxxxxxxxxxxxxxxxxxxxxxxxx'),
@@ -153,7 +153,7 @@ test('values and keys that are not what was written are refused in a sentence, a
     assert.match(String(await failure(store.get(key))), sentence)
     assert.equal((await backend.get(key)).kv?.value, bytes)
   }
-  assert.match(String(await failure(sealed(backend, [OTHER]))), /another: copy ca\.key and ca\.crt/)
+  assert.match(String(await failure(sealed(backend, [OTHER]))), /a different one: copy ca\.key and ca\.crt/)
   await backend.txn({ compare: [], operations: [{ do: 'put', key: RECORD, value: record.subarray(0, 99) }] })
   assert.match(String(await failure(sealed(backend))), /record of the keys .* is damaged: restore a backup/)
   await write(backend, remove(RECORD))
@@ -175,7 +175,7 @@ function shared(backend: Store, admitsEarlier: boolean): Store {
   return altered(backend, { shared: state })
 }
 
-test('where servers could misread them, Secrets stay in clear until a rotation is asked for', async () => {
+test('Secrets stay unencrypted until a rotation if some servers could not read them', async () => {
   await using backend = openMemoryStore()
   const store = await sealed(shared(backend, true))
   await write(store, put(A, 'hunter2'))
@@ -193,7 +193,7 @@ test('where servers could misread them, Secrets stay in clear until a rotation i
   assert.match(await raw(mixed), /hunter2/)
 })
 
-test('a new authority takes the lock over from the old one, and neither locks the other out too early', async () => {
+test('a CA rotation rewraps the keys without locking out either CA too early', async () => {
   const cases: readonly (readonly [locked: string[], own: string[], isDue: boolean])[] = [
     [['old'], ['old'], false],
     [['old'], ['new', 'old'], true],
@@ -211,7 +211,7 @@ test('a new authority takes the lock over from the old one, and neither locks th
   assert.match(String(await failure(sealed(backend, [AUTHORITY]))), /belong to the certificate authority/)
 })
 
-test('a backup carries the keys: it is read under another authority, which then makes its own', async () => {
+test('a backup includes the keys, and a restore under another CA rotates them', async () => {
   await using backend = openMemoryStore()
   const store = await sealed(backend)
   await write(store, put(A, 'hunter2'))

@@ -68,7 +68,7 @@ test('large integers, hard keys and text that looks like a number are restored a
   })
 })
 
-test('a damaged, cut, foreign or newer file is refused and leaves nothing behind', async () => {
+test('a corrupt, truncated, foreign or newer file is rejected and leaves nothing behind', async () => {
   const { file } = await snapshotOf('memory')
   const good = readFileSync(file)
   const flipped = Buffer.from(good)

@@ -1,4 +1,4 @@
-/** The log by itself: its format, its ring, and what a power cut leaves of it. */
+/** The write-ahead log in isolation: format, ring buffer and power failures. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as fc from 'fast-check'
@@ -42,7 +42,7 @@ async function threeBatches() {
 
 const test = suite('write-ahead log')
 
-test('what was appended is read back, from any revision on', async () => {
+test('appended transactions are read back from any revision', async () => {
   const { content } = await threeBatches()
   const all = shown([...transactions(1, 3), ...transactions(4, 1, 2_000), ...transactions(5, 5, 700)])
   for (const after of [0, 2, 3, 4, 6, 9]) {
@@ -52,7 +52,7 @@ test('what was appended is read back, from any revision on', async () => {
   }
 })
 
-test('cut at any byte of its last batch, it holds all before, and that is no damage', async () => {
+test('truncating the last batch at any byte keeps the earlier batches', async () => {
   const { content, second, third, end } = await threeBatches()
   const used = end - SECTOR_BYTES + content.subarray(end - SECTOR_BYTES, end).findLastIndex((byte) => byte !== 0) + 1
   for (const behind of ['nothing', 'zeros', 'an older batch']) {
@@ -67,7 +67,7 @@ test('cut at any byte of its last batch, it holds all before, and that is no dam
   }
 })
 
-test('a bit that flips before the last batch is damage, and told with its place', async () => {
+test('a flipped bit before the last batch is reported with its offset', async () => {
   const { content, second, third } = await threeBatches()
   for (let at = 0; at < third; at += 7) {
     const flipped = Buffer.from(content)
@@ -79,7 +79,7 @@ test('a bit that flips before the last batch is damage, and told with its place'
   }
 })
 
-test('a value that holds a whole log is only a value', async () => {
+test('a value that contains a log is not parsed as one', async () => {
   const { content, end } = await threeBatches()
   const path = join(tempDir(), 'log')
   const log = new WriteAheadLog(await openLogFile(path), Buffer.from('another!'))
@@ -90,7 +90,7 @@ test('a value that holds a whole log is only a value', async () => {
   assert.is(found.transactions.length, 1)
 })
 
-test('a batch larger than the log is taken once it is empty, and its space given back', async () => {
+test('an oversized batch is accepted by an empty log, and its space is reclaimed', async () => {
   const path = join(tempDir(), 'log')
   const log = new WriteAheadLog(await openLogFile(path), MARKER)
   await log.release(undefined)
@@ -107,7 +107,7 @@ test('a batch larger than the log is taken once it is empty, and its space given
   await log.close({ isTakenOver: true })
 })
 
-test('the file stays as small as what is needed at a time, however much is written', async () => {
+test('the file grows only as far as the pending batches require', async () => {
   const path = join(tempDir(), 'log')
   const log = new WriteAheadLog(await openLogFile(path), MARKER)
   await log.release(undefined)
@@ -121,7 +121,7 @@ test('the file stays as small as what is needed at a time, however much is writt
   await log.close({ isTakenOver: true })
 })
 
-test('who writes alone is written for on the spot while the disk is quick: one slow write, and it has to show that anew', () => {
+test('a single writer writes inline until one write is slow', () => {
   const pace = new DiskPace()
   const writesUntilAllowed = () => {
     let writes = 0
@@ -138,7 +138,7 @@ test('who writes alone is written for on the spot while the disk is quick: one s
   assert.is(writesUntilAllowed(), needed)
 })
 
-test('a write that fails is taken back; where the disk refuses that too nobody knows, and the log is emptied first', async () => {
+test('a failed write is rolled back, or else its outcome is unknown and the log is truncated first', async () => {
   const path = join(tempDir(), 'log')
   const file = await openLogFile(path)
   let failing: readonly string[] = []
@@ -217,7 +217,7 @@ const step = fc.record({
   taken: fc.constantFrom(0, 0, 0, 1, 2, 5),
 })
 
-test('round and round the ring, whenever the power goes, all that was acknowledged and not let go of is there', async () => {
+test('unreleased acknowledged batches survive a power failure as the ring wraps', async () => {
   const history = fc.array(step, { minLength: 40, maxLength: 60 })
   const property = fc.asyncProperty(history, fc.infiniteStream(fc.boolean()), async (steps, survivals) => {
     let newest = 0

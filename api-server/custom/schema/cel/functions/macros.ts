@@ -1,23 +1,23 @@
 /**
- * Macros that cel-js lacks, or has in part: has() on whatever expression, optMap and optFlatMap, and those with two
- * variables. A macro sees its arguments as parts of the tree; what is used of cel-js for that stands in the interfaces.
+ * Macros that cel-js lacks or implements only partly: has() on any expression, optMap, optFlatMap and two-variable
+ * comprehensions. Macros operate on the AST; the interfaces below list the cel-js internals that they use.
  */
 import { type Environment, Optional } from '@marcbachmann/cel-js'
 
 export type Evaluate = (evaluator: unknown, node: AstNode, context: unknown) => unknown
 
-/** What we rely on of cel-js' ASTNode; `meta` holds what a macro became. */
+/** A subset of cel-js' ASTNode; `meta` holds the macro expansion. */
 export interface AstNode {
   readonly op: string
   readonly args: unknown
   readonly start: number
   readonly end: number
   evaluate: Evaluate
-  /** What a checked operator does with its operands. */
+  /** The implementation of a type-checked operator. */
   handle?: (left: unknown, right: unknown, ...rest: unknown[]) => unknown
   readonly meta: { readonly alternate?: unknown; readonly macro?: unknown; readonly evaluate?: unknown }
   setMeta(name: string, value: unknown): AstNode
-  /** Another node in the same place. */
+  /** Creates a node with the same source position. */
   clone(operator: object, args: unknown): AstNode
 }
 
@@ -35,7 +35,7 @@ export interface Checker {
 
 export interface Evaluator {
   run(node: AstNode, scope: Scope): unknown
-  /** An error is returned. */
+  /** Returns an error instead of throwing it. */
   tryEval(node: AstNode, scope: Scope): unknown
   debugType(value: unknown): { fieldLazy(owner: unknown, field: string, node: AstNode, evaluator: Evaluator): unknown }
 }
@@ -44,7 +44,7 @@ export interface Scope {
   forkWithVariable(name: string, type: Type): Variable
 }
 
-/** One more variable. It is typed once, and used again for each value. */
+/** A scope with one additional variable, type-checked once and reused for each value. */
 interface Variable extends Scope {
   reuse(around: Scope): Variable
   setIterValue(value: unknown, evaluator: Evaluator): Variable
@@ -55,7 +55,7 @@ export interface Call {
   readonly args: readonly AstNode[]
 }
 
-/** What becomes of a call. */
+/** The expansion of a macro call. */
 export interface Macro {
   typeCheck(checker: Checker, macro: unknown, scope: Scope): Type
   evaluate(evaluator: Evaluator, macro: unknown, scope: Scope): unknown
@@ -68,7 +68,7 @@ export function macrosOf(environment: Environment): AddMacro {
   return (signature, expand) => environment.registerFunction(signature, expand as never)
 }
 
-/** cel-js' own has() takes names and dots alone, and the last of them on trust. */
+/** cel-js' own has() accepts only dotted names and does not type-check the last one. */
 export const HAS: Pick<Macro, 'typeCheck' | 'evaluate'> = {
   typeCheck(checker, macro, scope) {
     const field = operandOf(macro)
@@ -119,7 +119,7 @@ export function registerMacros(environment: Environment): void {
   }
 }
 
-/** Of what is nothing of its type: empty, zero, false or null. */
+/** Whether the value is its type's zero value: empty, zero, false or null. */
 function isZero(value: unknown): boolean {
   if (value === null || typeof value !== 'object') return !value
   if (Array.isArray(value) || value instanceof Uint8Array) return value.length === 0
@@ -189,7 +189,7 @@ function overPairs(
   }
 }
 
-/** Whether an error counts depends on the others: one false decides `all`, and one true `exists`. */
+/** Errors are ignored if another element decides the result: one false for `all`, one true for `exists`. */
 const QUANTIFIERS = {
   all: (pairs: Iterable<Pair>) => !decidedBy(false, pairs),
   exists: (pairs: Iterable<Pair>) => decidedBy(true, pairs),

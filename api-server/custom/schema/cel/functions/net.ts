@@ -30,7 +30,7 @@ class Cidr {
   }
 }
 
-/** No zones, no IPv4 in IPv6, as Kubernetes' ip() takes none. */
+/** Like Kubernetes' ip(), rejects zones and IPv4-mapped IPv6 addresses. */
 function parseIp(text: string): Ip | undefined {
   const family = text.length > 45 || text.includes('%') ? 0 : isIP(text)
   if (family === 4) return new Ip(text, 4)

@@ -21,9 +21,8 @@ const SUFFIXES: Readonly<Record<string, readonly [number, number]>> = {
   Ei: [2, 60],
 }
 const SYNTAX = /^([+-]?)(\d+(?:\.\d*)?|\.\d+)(?:([numkMGTPE]|[KMGTPE]i)|[eE]([+-]?\d{1,3}))?$/
-/** Nothing longer is a sensible amount of anything. */
 const MAX_LENGTH = 100
-/** Everything is counted in nanos, the finest that Kubernetes keeps. */
+/** Quantities are stored in nano units, the finest precision in Kubernetes. */
 const NANOS = 1_000_000_000n
 
 class Quantity {
@@ -42,7 +41,7 @@ function parse(text: string): Quantity | undefined {
   const mantissa = BigInt(`${whole}${fraction}` || '0') * NANOS
   const up = base === 2 ? 2n ** BigInt(power) : 10n ** BigInt(Math.max(0, power))
   const down = 10n ** BigInt(fraction.length + (base === 10 ? Math.max(0, -power) : 0))
-  // What is finer than a nano is rounded up, away from zero.
+  // // Round up, away from zero, to a whole nano unit.
   const nanos = (mantissa * up + down - 1n) / down
   return new Quantity(sign === '-' ? -nanos : nanos)
 }

@@ -1,4 +1,4 @@
-/** Kubernetes' URL library. It reads URLs as Go's url.ParseRequestURI does: as they are written, and without a fragment. */
+/** Kubernetes' URL library. Like Go's url.ParseRequestURI, it does not normalize URLs or recognize fragments. */
 import type { Environment } from '@marcbachmann/cel-js'
 
 const SYNC = { async: false }
@@ -6,7 +6,7 @@ const SYNC = { async: false }
 class Url {
   readonly scheme: string
   readonly host: string
-  /** Path and query, or all that follows the scheme where no host and no path do. */
+  /** Path and query, or the opaque part after the scheme. */
   readonly rest: string
   constructor(scheme: string, host: string, rest: string) {
     this.scheme = scheme
@@ -20,10 +20,9 @@ const USER = /^[\w.~!$&'()*+,;=%:@-]*$/
 const HOST = /^(?:\[[^\]]*\](?::\d*)?|(?:[\w.~!$&'()*+,;=:<>"-]|[^\0-\x7f]|%(?:[89a-f][0-9a-f]|25))*)$/i
 const PORT = /:(\d*)$/
 const BAD_ESCAPE = /%(?![0-9a-f]{2})/i
-// biome-ignore lint/suspicious/noControlCharactersInRegex: these are what it is about
+// biome-ignore lint/suspicious/noControlCharactersInRegex: it detects control characters
 const CONTROL = /[\0-\x1f\x7f]/
 
-/** Undefined: it is none. */
 function parseUrl(text: string): Url | undefined {
   if (text === '' || CONTROL.test(text)) return undefined
   const [, scheme = '', authority, rest = ''] = PARTS.exec(text) ?? []
@@ -65,7 +64,7 @@ export function registerUrl(environment: Environment): void {
   add('URL.getQuery(): map<string, list<string>>', ({ rest }: Url) => queryOf(rest.slice(pathOf(rest).length + 1)))
 }
 
-/** As it is written, if that can be sent. */
+/** Keeps the original spelling if it is validly escaped. */
 function escapedPath(path: string): string {
   return /^[\w.~!$&'()*+,;=:@[\]%/-]*$/.test(path)
     ? path

@@ -1,10 +1,10 @@
-/** Everything a schema may not say, a row for each sentence. */
+/** Invalid CRD schemas, with one row per error message. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { checkSchema } from '../../../../../api-server/custom/schema/index.ts'
 import { kindOf } from './fixture.ts'
 
-const test = suite('what a schema must be')
+const test = suite('CRD schema validation')
 
 /** `x` stands at spec.x; a violation reads `reason path: message`, its path without what all have in common. */
 type Row = readonly [what: string, x: object, ...violations: readonly string[]]
@@ -26,8 +26,8 @@ const RULE = 'x-kubernetes-validations[0]'
 
 const ROWS: readonly Row[] = [
   ['a type is enough', text],
-  ['preserved content needs none', { [PRESERVE]: true }],
-  ['int-or-string needs none', { [INT_OR_STRING]: true }],
+  ['preserved content needs no type', { [PRESERVE]: true }],
+  ['int-or-string needs no type', { [INT_OR_STRING]: true }],
   ['int-or-string in its long form', { [INT_OR_STRING]: true, anyOf: [{ type: 'integer' }, { type: 'string' }] }],
   [
     'int-or-string under allOf',
@@ -217,8 +217,8 @@ const ROWS: readonly Row[] = [
     'Invalid default: must not have unknown fields',
   ],
   ['a default that lacks a field', { ...item, default: {} }, 'Invalid default: k: Required value'],
-  ['a number that is none', { type: 'integer', maximum: 'x' }, 'Invalid maximum: must be a number'],
-  ['properties that are none', { type: 'object', properties: [] }, 'Invalid properties: must be an object of schemas'],
+  ['an invalid number', { type: 'integer', maximum: 'x' }, 'Invalid maximum: must be a number'],
+  ['invalid properties', { type: 'object', properties: [] }, 'Invalid properties: must be an object of schemas'],
   ['a required that is a text', { type: 'object', required: 'a' }, 'Invalid required: must be a list of strings'],
   ['multipleOf nothing', { type: 'integer', multipleOf: 0 }, 'Invalid multipleOf: must be greater than 0'],
   ['an empty rule', rules({ rule: ' ' }), `Required ${RULE}.rule: rule is not specified`],
@@ -233,7 +233,7 @@ const ROWS: readonly Row[] = [
     `Invalid ${RULE}.message: message must not contain line breaks`,
   ],
   [
-    'a reason that is none',
+    'an unknown reason',
     rules({ rule: 'true', reason: 'Because' }),
     `NotSupported ${RULE}.reason: supported values: "FieldValueDuplicate", "FieldValueForbidden", "FieldValueInvalid", "FieldValueRequired"`,
   ],
@@ -348,7 +348,7 @@ const ROOTS: readonly (readonly [what: string, schema: unknown, ...violations: r
     'Forbidden crd.properties[kind].default: must not be set in top-level kind',
   ],
   [
-    'a junctor about what is not there',
+    'a junctor on an undeclared field',
     { type: 'object', anyOf: [{ properties: { a: { minimum: 1 } } }] },
     'Required crd.properties[a]: because it is defined in crd.anyOf[0].properties[a]',
   ],

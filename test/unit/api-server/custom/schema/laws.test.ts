@@ -5,7 +5,7 @@ import { checkSchema, compileSchema } from '../../../../../api-server/custom/sch
 import type { JsonSchema } from '../../../../../crds/json-schema.ts'
 import { kindOf, objectOf } from './fixture.ts'
 
-const test = suite('laws of every schema and every object')
+const test = suite('schema properties')
 
 const name = fc.constantFrom('a', 'b', 'c', '__proto__', 'constructor')
 const schemaName = fc.constantFrom('a', 'b', 'c', 'constructor')
@@ -51,7 +51,7 @@ const json = (any: unknown): unknown => JSON.parse(JSON.stringify(any))
 
 test.after.each(() => assert.equal(Object.keys(Object.prototype), [], 'what all objects share is as it was'))
 
-test('such schemas are structural', () => {
+test('the generated schemas are structural', () => {
   fc.assert(
     fc.property(schema, (x) => assert.equal(checkSchema(kindOf({ properties: { x } }), ['crd']), [])),
     { numRuns: 200 },
@@ -74,7 +74,7 @@ test('a second pass of pruning and defaulting changes nothing', () => {
   )
 })
 
-test('what pruning takes, no check misses', () => {
+test('pruning does not affect validation', () => {
   fc.assert(
     fc.property(schema, value, (x, any) => {
       const compiled = compileSchema(kindOf({ properties: { x } }))
@@ -86,7 +86,7 @@ test('what pruning takes, no check misses', () => {
   )
 })
 
-test('what a valid object was, it is after a default filled it', () => {
+test('a valid object stays valid after defaulting', () => {
   fc.assert(
     fc.property(schema, value, (x, any) => {
       const compiled = compileSchema(kindOf({ properties: { x } }))

@@ -13,8 +13,8 @@ const a = { type: 'object', properties: { a: text } }
 type Pruned = readonly [what: string, properties: object, before: string, after: string, ...removed: readonly string[]]
 
 const PRUNED: readonly Pruned[] = [
-  ['what is known stays', { x: text }, '{"x":"1"}', '{"x":"1"}'],
-  ['what is not goes', { x: text }, '{"x":"1","y":{"z":1}}', '{"x":"1"}', 'spec.y'],
+  ['known fields are kept', { x: text }, '{"x":"1"}', '{"x":"1"}'],
+  ['unknown fields are removed', { x: text }, '{"x":"1","y":{"z":1}}', '{"x":"1"}', 'spec.y'],
   ['in an object', { x: a }, '{"x":{"a":"1","b":1}}', '{"x":{"a":"1"}}', 'spec.x.b'],
   ['in a list', { x: { type: 'array', items: a } }, '{"x":[{"a":"1"},{"b":1}]}', '{"x":[{"a":"1"},{}]}', 'spec.x[1].b'],
   [
@@ -38,7 +38,7 @@ const PRUNED: readonly Pruned[] = [
     '{"x":{"b":{"c":1}}}',
   ],
   [
-    'preserved, but for what is specified',
+    'preserved, except within declared fields',
     { x: { type: 'object', [PRESERVE]: true, properties: { p: a } } },
     '{"x":{"b":1,"p":{"b":1}}}',
     '{"x":{"b":1,"p":{}}}',
@@ -52,7 +52,7 @@ const PRUNED: readonly Pruned[] = [
     '{"x":{"apiVersion":"v1","kind":"A","metadata":{"labels":{"q":"1"}}}}',
     'spec.x.b',
   ],
-  ['kind is no envelope elsewhere', { x: a }, '{"x":{"kind":"A"}}', '{"x":{}}', 'spec.x.kind'],
+  ['kind is an ordinary field elsewhere', { x: a }, '{"x":{"kind":"A"}}', '{"x":{}}', 'spec.x.kind'],
   [
     'names that objects inherit',
     { x: a },
@@ -86,10 +86,10 @@ const DEFAULTED: readonly (readonly [what: string, properties: object, before: s
   ['a given field stays', { x: d('1') }, '{"x":""}', '{"x":""}'],
   ['a null that is not allowed', { x: d('1') }, '{"x":null}', '{"x":"1"}'],
   ['a null that is', { x: d('1', { nullable: true }) }, '{"x":null}', '{"x":null}'],
-  ['a null without a default goes', { x: text }, '{"x":null}', '{}'],
+  ['a null without a default is removed', { x: text }, '{"x":null}', '{}'],
   ['a null that is allowed, without a default', { x: { ...text, nullable: true } }, '{"x":null}', '{"x":null}'],
   ['inside of an object', { x: { type: 'object', properties: { a: d('1') } } }, '{"x":{}}', '{"x":{"a":"1"}}'],
-  ['not inside of what is absent', { x: { type: 'object', properties: { a: d('1') } } }, '{}', '{}'],
+  ['not inside an absent object', { x: { type: 'object', properties: { a: d('1') } } }, '{}', '{}'],
   ['inside of a default', { x: nested }, '{}', '{"x":{"a":"1"}}'],
   ['inside of a null that became a default', { x: nested }, '{"x":null}', '{"x":{"a":"1"}}'],
   ['inside of items', { x: { type: 'array', items: nested } }, '{"x":[{},{"a":"2"}]}', '{"x":[{"a":"1"},{"a":"2"}]}'],
@@ -117,7 +117,7 @@ for (const [what, properties, before, after] of DEFAULTED)
     assert.is(JSON.stringify(object.spec), after)
   })
 
-test('a null under __proto__ goes, and what all objects share stays as it was', () => {
+test('a null under __proto__ is removed without modifying the prototype', () => {
   const object = objectOf(JSON.parse('{"x":{"__proto__":null,"k":null}}'))
   compileSchema(kindOf({ properties: { x: { type: 'object', additionalProperties: a } } })).fillDefaults(object)
   const filling = { type: 'object', properties: { polluted: d('1') } }
@@ -127,7 +127,7 @@ test('a null under __proto__ goes, and what all objects share stays as it was', 
   assert.equal(Object.keys(Object.prototype), [])
 })
 
-test('a default is every object’s own', () => {
+test('each object gets its own copy of a default', () => {
   const schema = compileSchema(kindOf({ properties: { x: { type: 'array', items: text, default: ['a'] } } }))
   const [one, two] = [objectOf({}), objectOf({})]
   schema.fillDefaults(one)
@@ -136,7 +136,7 @@ test('a default is every object’s own', () => {
   assert.equal(two.spec, { x: ['a'] })
 })
 
-test('the envelope of the object is known', () => {
+test('apiVersion, kind and metadata are not pruned', () => {
   const object = { ...objectOf({}), status: {} }
   object.metadata.labels = { a: '1' }
   assert.equal(compileSchema({ type: 'object' }).prune(object), ['spec', 'status'])

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { compileSchema } from '../../../../../api-server/custom/schema/index.ts'
 import { kindOf, objectOf } from './fixture.ts'
 
-const test = suite('an update is not blamed for what it leaves as it was')
+const test = suite('validation ratcheting')
 
 const NAME = { type: 'string', maxLength: 2 }
 const RULE = { 'x-kubernetes-validations': [{ rule: 'self.size() < 3', message: 'too long' }] }
@@ -36,13 +36,13 @@ const SPEC = {
 type Row = readonly [what: string, before: object, after: object, ...blamed: readonly string[]]
 
 const ROWS: readonly Row[] = [
-  ['what is bad as before', { name: 'long' }, { name: 'long', other: 'x' }],
-  ['what is bad in another way', { name: 'long' }, { name: 'longer' }, 'spec.name'],
-  ['what becomes bad', { name: 'ok' }, { name: 'long' }, 'spec.name'],
-  ['what is new and bad', {}, { name: 'long' }, 'spec.name'],
-  ['what was bad and is gone', { name: 'long' }, {}],
+  ['an unchanged invalid value', { name: 'long' }, { name: 'long', other: 'x' }],
+  ['a changed invalid value', { name: 'long' }, { name: 'longer' }, 'spec.name'],
+  ['a value that becomes invalid', { name: 'ok' }, { name: 'long' }, 'spec.name'],
+  ['a new invalid value', {}, { name: 'long' }, 'spec.name'],
+  ['a removed invalid value', { name: 'long' }, {}],
   ['a missing field that was missing', { inside: {} }, { inside: {}, other: 'x' }],
-  ['a missing field of what has changed', { inside: {} }, { inside: { name: 'a' } }, 'spec.inside.other'],
+  ['a missing field in a changed object', { inside: {} }, { inside: { name: 'a' } }, 'spec.inside.other'],
   ['a field beside a change', { inside: { name: 'long', other: 'a' } }, { inside: { name: 'long', other: 'b' } }],
   ['a free key as before', { free: { a: 'long' } }, { free: { a: 'long', b: 'ok' } }],
   ['a free key that is new', { free: { a: 'long' } }, { free: { a: 'long', b: 'long' } }, 'spec.free.b'],
@@ -58,14 +58,14 @@ const ROWS: readonly Row[] = [
   ['twins that were there', { set: ['a', 'a'] }, { set: ['a', 'a', 'b', 'b'] }],
   ['twins that are new', { set: ['a'] }, { set: ['a', 'a'] }, 'spec.set[1]'],
   ['a value that is not in the enum as before', { nullable: 'z' }, { nullable: 'z', other: 'x' }],
-  ['a junctor over what has not changed', { either: {} }, { either: {}, other: 'x' }],
+  ['a junctor on an unchanged value', { either: {} }, { either: {}, other: 'x' }],
   ['another type than before', { name: 5 }, { name: 6 }, 'spec.name'],
   ['the same wrong type', { name: 5 }, { name: 5, other: 'x' }],
-  ['a rule about what has not changed', { ruled: 'long' }, { ruled: 'long', other: 'x' }],
-  ['a rule about what has changed', { ruled: 'long' }, { ruled: 'longer' }, 'spec.ruled'],
+  ['a rule on an unchanged value', { ruled: 'long' }, { ruled: 'long', other: 'x' }],
+  ['a rule on a changed value', { ruled: 'long' }, { ruled: 'longer' }, 'spec.ruled'],
   ['a rule about an item in its place', { ruledList: ['long'] }, { ruledList: ['long', 'ok'] }],
   ['a rule about a new item', { ruledList: ['long'] }, { ruledList: ['long', 'long'] }, 'spec.ruledList[1]'],
-  ['a transition that is none', { grows: 1 }, { grows: 1, other: 'x' }, 'spec.grows'],
+  ['a transition rule on an unchanged value', { grows: 1 }, { grows: 1, other: 'x' }, 'spec.grows'],
   ['a transition', { grows: 1 }, { grows: 2 }],
 ]
 
@@ -85,12 +85,12 @@ for (const [what, before, after, ...fields] of ROWS)
     assert.equal(blamed(after, before), fields)
   })
 
-test('a create has no past', () => {
+test('a create is not ratcheted', () => {
   for (const [what, before, after] of ROWS.filter(([, before, , ...fields]) => 'name' in before && fields.length === 0))
     if ('name' in after) assert.equal(blamed(after, undefined), ['spec.name'], `${what}: ${JSON.stringify(before)}`)
 })
 
-test('what was bad a hundred times hides nothing that is new', () => {
+test('a hundred ratcheted errors do not mask a new one', () => {
   const before = { byPlace: Array.from({ length: 500 }, () => 'long') }
   assert.equal(blamed({ ...before, name: 'long' }, before), ['spec.name'])
   assert.equal(blamed({ name: 'long', ...before }, before), ['spec.name'])

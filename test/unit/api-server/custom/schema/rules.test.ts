@@ -1,10 +1,10 @@
-/** Rules that hold, break and tell, a row for each promise. */
+/** CEL rules that pass or fail, and their messages. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { compileSchema } from '../../../../../api-server/custom/schema/index.ts'
 import { kindOf, objectOf } from './fixture.ts'
 
-const test = suite('CEL rules of users’ own kinds')
+const test = suite('CEL validation rules')
 
 const integer = { type: 'integer' }
 const text = { type: 'string' }
@@ -169,7 +169,7 @@ const BREAKS: readonly (readonly [rule: string, said: string])[] = [
 ]
 
 for (const [rule, said] of BREAKS)
-  test(`breaks: ${rule}`, () => {
+  test(`fails: ${rule}`, () => {
     const message = `Invalid value: "object": ${said}`
     assert.equal(checked({ rule }), [{ reason: 'FieldValueInvalid', message, field: 'spec' }])
   })
@@ -216,7 +216,7 @@ const TOLD: readonly (readonly [what: string, rule: object, reason: string, mess
 ]
 
 for (const [what, rule, reason, message, field] of TOLD)
-  test(`tells: ${what}`, () => assert.equal(checked({ rule: 'false', ...rule }), [{ reason, message, field }]))
+  test(`reports: ${what}`, () => assert.equal(checked({ rule: 'false', ...rule }), [{ reason, message, field }]))
 
 const rule = { rule: 'self < 2' }
 const keyed = {
@@ -333,7 +333,7 @@ function embedded(): object {
 }
 
 for (const [what, properties, value, fields, old] of PLACES)
-  test(`stands on ${what}`, () => {
+  test(`is evaluated on ${what}`, () => {
     const causes = compileSchema(kindOf({ properties })).check(objectOf(value), old && objectOf(old))
     assert.equal(
       causes.map(({ field }) => field),
@@ -348,7 +348,7 @@ test('the root’s rules see the names of the object', () => {
   assert.is(cause?.message, 'Invalid value: "object": failed rule: self.metadata.name == "two"')
 })
 
-test('rules are not run on an object whose values are wrong, and it says so', () => {
+test('rules are skipped, with a message, if the object has blocking errors', () => {
   const causes = checked({ rule: 'self.n > 100' }, { n: 'x' })
   assert.is(causes.length, 2)
   assert.equal(causes[1], {
@@ -359,7 +359,7 @@ test('rules are not run on an object whose values are wrong, and it says so', ()
   })
 })
 
-test('checking one object leaves nothing behind for the next', () => {
+test('no state carries over between objects', () => {
   const schema = compileSchema(
     kindOf({ properties: PROPERTIES, 'x-kubernetes-validations': [{ rule: 'self.l.sum() < 7' }] }),
   )

@@ -20,14 +20,19 @@ const ROWS: readonly Row[] = [
   ['an integer for int-or-string', { 'x-kubernetes-int-or-string': true }, 5],
   ['a text for int-or-string', { 'x-kubernetes-int-or-string': true }, '50%'],
   ['a format that is not known', { type: 'string', format: 'poem' }, 'roses'],
-  ['a string is no integer', { type: 'integer' }, 'x', type('integer', 'string')],
-  ['an integer is no string', { type: 'string' }, 1, type('string', 'integer')],
-  ['a fraction is no integer', { type: 'integer' }, 1.5, type('integer', 'number')],
-  ['a list is no object', { type: 'object' }, [], type('object', 'array')],
-  ['an object is no list', { type: 'array', items: { type: 'string' } }, {}, type('array', 'object')],
-  ['null is no string', { type: 'string' }, null, type('string', 'null')],
-  ['a string is no boolean', { type: 'boolean' }, 'true', type('boolean', 'string')],
-  ['a boolean is no int-or-string', { 'x-kubernetes-int-or-string': true }, true, type('integer,string', 'boolean')],
+  ['a string is not of type integer', { type: 'integer' }, 'x', type('integer', 'string')],
+  ['an integer is not of type string', { type: 'string' }, 1, type('string', 'integer')],
+  ['a fraction is not of type integer', { type: 'integer' }, 1.5, type('integer', 'number')],
+  ['a list is not of type object', { type: 'object' }, [], type('object', 'array')],
+  ['an object is not of type list', { type: 'array', items: { type: 'string' } }, {}, type('array', 'object')],
+  ['null is not of type string', { type: 'string' }, null, type('string', 'null')],
+  ['a string is not of type boolean', { type: 'boolean' }, 'true', type('boolean', 'string')],
+  [
+    'a boolean is not of type int-or-string',
+    { 'x-kubernetes-int-or-string': true },
+    true,
+    type('integer,string', 'boolean'),
+  ],
   ['required', { ...DIGITS, required: ['a', 'b'] }, { a: '' }, 'FieldValueRequired spec.x.b: Required value'],
   [
     'enum',
@@ -43,7 +48,7 @@ const ROWS: readonly Row[] = [
   ],
   ['the largest integer', { type: 'integer', format: 'int64' }, 2n ** 63n - 1n],
   ['an integer beyond 64 bits', { type: 'integer' }, 2 ** 63, type('integer', 'number')],
-  ['a large integer is no string', { type: 'string' }, 2n ** 60n, type('string', 'integer')],
+  ['a large integer is not of type string', { type: 'string' }, 2n ** 60n, type('string', 'integer')],
   ['a large integer is a number', { type: 'number', minimum: 0.5 }, 2n ** 60n],
   ['a large integer for int-or-string', { 'x-kubernetes-int-or-string': true }, 2n ** 60n],
   ['a large maximum is exact', { type: 'integer', maximum: 2n ** 60n }, 2n ** 60n],
@@ -323,7 +328,7 @@ const FORMATS: Readonly<Record<string, { readonly takes: readonly string[]; read
 }
 
 for (const [name, { takes, refuses }] of Object.entries(FORMATS))
-  test(`the format ${name} takes what it takes in Kubernetes`, () => {
+  test(`the format ${name} accepts the same values as in Kubernetes`, () => {
     const schema = compileSchema(kindOf({ properties: { x: { type: 'string', format: name } } }))
     const isTaken = (x: string) => schema.check(objectOf({ x }), undefined).length === 0
     assert.equal(
@@ -344,7 +349,7 @@ for (const [what, field, value, ...causes] of ROWS) {
   })
 }
 
-test('what is required at the root is named without a path before it', () => {
+test('a missing root field is reported without a path prefix', () => {
   const { spec: _spec, ...object } = objectOf({})
   const causes = compileSchema({ ...kindOf({}), required: ['spec'] }).check(object as never, undefined)
   assert.equal(causes, [{ reason: 'FieldValueRequired', message: 'Required value', field: 'spec' }])

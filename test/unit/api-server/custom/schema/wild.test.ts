@@ -1,4 +1,4 @@
-/** Schemas and rules as they are written out there: our own definitions, and rules in the manner of Gateway API's. */
+/** Realistic schemas: Flotilla's own CRDs, and rules in the style of Gateway API. */
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
@@ -7,7 +7,7 @@ import { parse } from 'yaml'
 import { checkSchema, compileSchema } from '../../../../../api-server/custom/schema/index.ts'
 import { kindOf, objectOf } from './fixture.ts'
 
-const test = suite('schemas from the wild')
+const test = suite('realistic schemas')
 const folder = join(import.meta.dirname, '../../../../../manifests/crds')
 
 for (const file of readdirSync(folder))

@@ -12,7 +12,7 @@ import {
 } from '../../../../../api-server/registry/managed-fields/ownership.ts'
 import { TOY } from './toy-type.ts'
 
-const test = suite('who owns what')
+const test = suite('field ownership')
 
 type Json = Record<string, unknown>
 interface State {
@@ -70,7 +70,7 @@ function refusal(run: () => unknown): StatusError['status'] {
   throw new Error('nothing was refused')
 }
 
-test('an object made by apply is owned as far as the configuration goes', () => {
+test('a creating apply owns exactly the fields of its configuration', () => {
   const made = apply(NEW, 'm1', { image: 'a', labels: { x: '1' } })
   assert.equal(made.object, { image: 'a', labels: { x: '1' } })
   assert.equal(owners(made), ['Apply m1: .image .labels.x'])
@@ -83,7 +83,7 @@ test('the same configuration again changes nothing, not even the time', () => {
   assert.is(again.entries[0], made.entries[0])
 })
 
-test('a value that others manage is not changed, and all the conflicts are named', () => {
+test('changing fields of other managers fails and lists all conflicts', () => {
   const made = apply(NEW, 'm1', { image: 'a', replicas: 1, labels: { x: '1' } })
   const status = refusal(() => apply(made, 'm2', { image: 'b', replicas: 2, labels: { y: '1' } }))
   assert.equal([status.code, status.reason], [409, 'Conflict'])
@@ -96,7 +96,7 @@ test('a value that others manage is not changed, and all the conflicts are named
   })
 })
 
-test('one conflict is said in one line, and an updater with its version', () => {
+test('a single conflict is reported in one line, with the API version of an updater', () => {
   const made = update(NEW, 'kubectl-edit', { image: 'a' })
   const status = refusal(() => apply(made, 'm2', { image: 'b' }))
   assert.is(status.message, 'Apply failed with 1 conflict: conflict with "kubectl-edit" using x/v1: .image')
@@ -109,14 +109,14 @@ test('conflicts with several managers are listed by manager', () => {
   assert.is(status.message, text)
 })
 
-test('force takes what others manage', () => {
+test('force takes ownership from other managers', () => {
   const made = apply(NEW, 'm1', { image: 'a', replicas: 1 })
   const taken = apply(made, 'm2', { image: 'b' }, { force: true })
   assert.equal(taken.object, { image: 'b', replicas: 1 })
   assert.equal(owners(taken), ['Apply m1: .replicas', 'Apply m2: .image'])
 })
 
-test('the same value is owned together, and lasts until the last owner gives it up', () => {
+test('equal values are co-owned and remain until the last owner drops them', () => {
   const both = apply(apply(NEW, 'm1', { image: 'a', replicas: 1 }), 'm2', { image: 'a' })
   assert.equal(owners(both), ['Apply m1: .image .replicas', 'Apply m2: .image'])
   const one = apply(both, 'm1', { replicas: 1 })
@@ -126,7 +126,7 @@ test('the same value is owned together, and lasts until the last owner gives it 
   assert.equal(none.object, { replicas: 1, args: ['x'] })
 })
 
-test('what a manager says no more goes, with a map or list that nobody else uses', () => {
+test('a field dropped from the configuration is removed, with its unused parent', () => {
   const made = apply(NEW, 'm1', {
     image: 'a',
     labels: { x: '1' },
@@ -138,46 +138,46 @@ test('what a manager says no more goes, with a map or list that nobody else uses
   assert.equal(owners(less), ['Apply m1: .image .env[name="y"] .env[name="y"].name .set[="q"]'])
 })
 
-test('a map stays for the others in it', () => {
+test('a map is kept while other managers own entries in it', () => {
   const both = apply(apply(NEW, 'm1', { labels: { x: '1' } }), 'm2', { labels: { y: '2' }, image: 'a' })
   assert.equal(apply(both, 'm1', { replicas: 1 }).object, { labels: { y: '2' }, image: 'a', replicas: 1 })
 })
 
-test('a list element that another manager writes into stays, without what was given up', () => {
+test('a shared list element is kept without the dropped fields', () => {
   const one = apply(NEW, 'm1', { env: [{ name: 'x', value: '1' }] })
   const both = apply(one, 'm2', { env: [{ name: 'x', more: '2' }] })
   assert.equal(apply(both, 'm1', { image: 'a' }).object, { env: [{ name: 'x', more: '2' }], image: 'a' })
 })
 
-test('a struct given up goes with the defaults in it, so that they come back as one', () => {
+test('a dropped struct is removed together with its defaults', () => {
   const made = apply(NEW, 'm1', { rolling: { surge: '1' } })
   const withDefault: State = { ...made, object: { rolling: { surge: '1', skew: 'default' } } }
   assert.equal(apply(withDefault, 'm1', { image: 'a' }).object, { image: 'a' })
 })
 
-test('an update takes what it changes from everybody, and nothing else', () => {
+test('an update takes ownership of only the fields that it changes', () => {
   const both = apply(apply(NEW, 'm1', { image: 'a', replicas: 1 }), 'm2', { image: 'a' })
   const changed = update(both, 'editor', { image: 'b', replicas: 1 })
   assert.equal(owners(changed), ['Apply m1: .replicas', 'Update editor: .image'])
 })
 
-test('a manager whose last field is taken is no longer named', () => {
+test('a manager without fields is removed', () => {
   const made = apply(NEW, 'm1', { image: 'a' })
   assert.equal(owners(update(made, 'editor', { image: 'b' })), ['Update editor: .image'])
 })
 
-test('what an update removes is owned by nobody', () => {
+test('fields removed by an update have no owner', () => {
   const made = apply(NEW, 'm1', { image: 'a', labels: { x: '1', y: '2' } })
   assert.equal(owners(update(made, 'editor', { image: 'a', labels: { y: '2' } })), ['Apply m1: .image .labels.y'])
   assert.equal(owners(update(made, 'editor', {})), [])
 })
 
-test('an update that changes nothing leaves the entries themselves', () => {
+test('a no-op update returns the same entries', () => {
   const made = apply(NEW, 'm1', { image: 'a' })
   assert.is(update(made, 'editor', { image: 'a' }, 50).entries, made.entries)
 })
 
-test('the time is that of the last change by the manager, not of what others took from it', () => {
+test('the timestamp changes only with the manager’s own changes', () => {
   const first = update(NEW, 'editor', { image: 'a', replicas: 1 }, 1)
   const second = update(first, 'editor', { image: 'b', replicas: 1 }, 2)
   assert.equal(
@@ -194,7 +194,7 @@ test('the time is that of the last change by the manager, not of what others too
   )
 })
 
-test('who made an object by update owns its maps too', () => {
+test('a creating update also owns the maps', () => {
   const made = update(NEW, 'creator', { labels: { x: '1' }, env: [{ name: 'a' }] })
   assert.equal(JSON.parse(JSON.stringify(made.entries[0]?.fieldsV1)), {
     'f:env': { '.': {}, 'k:{"name":"a"}': { '.': {}, 'f:name': {} } },
@@ -202,7 +202,7 @@ test('who made an object by update owns its maps too', () => {
   })
 })
 
-test('an object that nobody is known to manage is nobody-managed until the first apply', () => {
+test('an object without managedFields is untracked until the first apply', () => {
   const untracked: State = { object: { image: 'a', replicas: 1 }, entries: [] }
   assert.equal(owners(update(untracked, 'editor', { image: 'b' })), [])
   assert.equal(owners(apply(untracked, 'm1', { image: 'a' })), [
@@ -212,7 +212,7 @@ test('an object that nobody is known to manage is nobody-managed until the first
   assert.is(refusal(() => apply(untracked, 'm1', { image: 'b' })).code, 409)
 })
 
-test('the eleventh updater makes the two oldest one', () => {
+test('an eleventh updater merges the two oldest entries', () => {
   let state: State = update(NEW, 'm0', { free: {} }, 0)
   for (let n = 1; n <= MAX_UPDATE_ENTRIES; n++) {
     const free = { ...(state.object?.free as object), [`key${n}`]: n }
@@ -226,7 +226,7 @@ test('the eleventh updater makes the two oldest one', () => {
   assert.is(owners(more)[0], 'Update ancient-changes: .free .free.key1 .free.key2')
 })
 
-test('duplicate keys in a configuration are refused by name', () => {
+test('duplicate keys in a configuration are rejected by name', () => {
   const status = refusal(() => apply(NEW, 'm1', { env: [{ name: 'a' }, { name: 'a' }] }))
   assert.is(status.code, 400)
   const text =

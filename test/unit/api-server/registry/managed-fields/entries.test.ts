@@ -27,7 +27,7 @@ function codeOf(run: () => unknown): number | undefined {
   }
 }
 
-test('a client that says nothing, or what is stored, leaves what is stored', () => {
+test('omitted or unchanged managedFields keep the stored entries', () => {
   assert.is(givenEntries(undefined, STORED), STORED)
   assert.is(givenEntries(null, STORED), STORED)
   assert.is(givenEntries(JSON.parse(JSON.stringify(STORED)), STORED), STORED)
@@ -47,7 +47,7 @@ const IGNORED: readonly [why: string, given: unknown][] = [
   ['no operation', [{ manager: 'm', fieldsV1: {} }]],
   ['another type of fields', [{ ...entry('m'), fieldsType: 'FieldsV2' }]],
   ['an empty type of fields', [{ ...entry('m'), fieldsType: '' }]],
-  ['fields that are none', [{ ...entry('m'), fieldsV1: { bogus: {} } }]],
+  ['invalid fields', [{ ...entry('m'), fieldsV1: { bogus: {} } }]],
   ['fields that are a list', [{ ...entry('m'), fieldsV1: [] }]],
 ]
 
@@ -65,7 +65,7 @@ const REFUSED: readonly [why: string, code: number, given: unknown][] = [
   ['an object', 400, {}],
   ['a list of no objects', 400, [1]],
   ['a manager that is a number', 400, [{ ...entry('m'), manager: 1 }]],
-  ['a time that is none', 400, [entry('m', { time: 'yesterday' })]],
+  ['an invalid time', 400, [entry('m', { time: 'yesterday' })]],
   ['too many entries', 422, Array.from({ length: 1_001 }, () => entry('m'))],
   ['too many fields over all entries', 422, [entry('a', { fieldsV1: many }), entry('b', { fieldsV1: many })]],
   ['fields too deep', 422, [{ ...entry('m'), fieldsV1: deep }]],
@@ -80,12 +80,12 @@ for (const [why, code, given] of REFUSED)
     )
   })
 
-test('of two entries of one owner the later counts, and empty ones vanish', () => {
+test('the last entry of an owner wins, and empty entries are dropped', () => {
   const later = entry('m', { fieldsV1: { 'f:b': {} } })
   assert.equal(givenEntries([entry('m'), later, entry('empty', { fieldsV1: {} })], STORED), [later])
 })
 
-test('times of any offset are kept in one form', () => {
+test('timestamps are normalized to UTC', () => {
   const [given] = givenEntries([entry('m', { time: '2026-01-01T02:00:00.5+02:00' })], STORED)
   assert.is(given?.time, '2026-01-01T00:00:00Z')
 })
@@ -114,7 +114,7 @@ for (const [agent, manager] of AGENTS)
     assert.is(managerOfUserAgent(agent), manager)
   })
 
-test('a manager’s name is short and can be read', () => {
+test('a manager name must be short and printable', () => {
   assert.is(checkManager('müller & söhne', 'PatchOptions'), 'müller & söhne')
   for (const name of ['x'.repeat(129), 'a\nb', 'a\u0000'])
     assert.is(

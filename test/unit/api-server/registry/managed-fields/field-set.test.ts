@@ -71,7 +71,7 @@ test('an operation that changes nothing returns the very same set', async () => 
   )
 })
 
-test('what is written is read back, in the order of its elements', async () => {
+test('a serialized set parses back in sorted order', async () => {
   await fc.assert(
     fc.property(anyPaths, (paths) => {
       const set = inOrder(setOf(paths))
@@ -93,7 +93,7 @@ test('paths are shown as Kubernetes shows them', () => {
   assert.is(showPath(['f:a', 'i:3']), '.a[3]')
 })
 
-test('keys of a list element are put in order, and "." only where it says something', () => {
+test('list keys are sorted and redundant "." markers are dropped', () => {
   assert.equal(JSON.parse(JSON.stringify(parse({ '.': {}, 'f:a': { '.': {}, 'k:{"b":1,"a":"x"}': { '.': {} } } }))), {
     'f:a': { '.': {}, 'k:{"a":"x","b":1}': {} },
   })
@@ -120,14 +120,14 @@ const MALFORMED: readonly unknown[] = [
 ]
 
 for (const value of MALFORMED)
-  test(`${JSON.stringify(value)} is no set of fields`, () => {
+  test(`${JSON.stringify(value)} is not a valid field set`, () => {
     assert.throws(
       () => parse(value),
       (error: unknown) => error instanceof MalformedFieldsError,
     )
   })
 
-test('sets that are too deep, too many or too long are refused before they are walked', () => {
+test('oversized sets are rejected before they are walked', () => {
   const isOversized = (error: unknown) => error instanceof OversizedFieldsError
   let deep: object = {}
   for (let level = 0; level < 5_000; level++) deep = { 'f:a': deep }
@@ -137,7 +137,7 @@ test('sets that are too deep, too many or too long are refused before they are w
   assert.throws(() => parse({ [`f:${'x'.repeat(5_000)}`]: {} }), isOversized)
 })
 
-test('no input whatever makes the parser do anything but refuse', async () => {
+test('the parser throws only its own errors for arbitrary input', async () => {
   await fc.assert(
     fc.property(fc.jsonValue(), (value) => {
       try {

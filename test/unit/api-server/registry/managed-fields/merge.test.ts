@@ -5,7 +5,7 @@ import { compare, fieldsOf } from '../../../../../api-server/registry/managed-fi
 import { type FieldSet, pathsOf, showPath } from '../../../../../api-server/registry/managed-fields/field-set.ts'
 import { TOY } from './toy-type.ts'
 
-const test = suite('objects by field')
+const test = suite('comparing and merging by field')
 
 const show = (set: FieldSet) => [...pathsOf(set)].map(showPath)
 
@@ -33,7 +33,7 @@ const COMPARISONS: readonly Case[] = [
     changed: ['.env[name="a"].value'],
   },
   {
-    title: 'a list element that goes and one that comes',
+    title: 'one list element removed and one added',
     before: { env: [{ name: 'a' }] },
     after: { env: [{ name: 'b' }] },
     changed: ['.env[name="b"]', '.env[name="b"].name'],
@@ -109,7 +109,7 @@ const FIELDS: readonly { readonly config: Record<string, unknown>; readonly fiel
 ]
 
 for (const { config, fields } of FIELDS)
-  test(`who applies ${JSON.stringify(config)} owns ${fields.join(' ') || 'nothing'}`, () => {
+  test(`applying ${JSON.stringify(config)} owns ${fields.join(' ') || 'nothing'}`, () => {
     assert.equal(show(fieldsOf(TOY, config).set), fields)
   })
 
@@ -194,7 +194,7 @@ for (const { title, live, config, merged } of MERGES)
     assert.is(JSON.stringify([live, config]), before)
   })
 
-test('the prototype is out of reach of what is merged', () => {
+test('merging does not pollute prototypes', () => {
   const config = JSON.parse('{"free":{"__proto__":{"polluted":true}}}')
   const merged = merge(TOY, { free: { a: 1 } }, config) as { free: object }
   assert.is(JSON.stringify(merged), '{"free":{"a":1,"__proto__":{"polluted":true}}}')
@@ -218,7 +218,7 @@ for (const [live, config, merged] of ORDERS)
     assert.is(mergedOrder([...live], [...config]).join(''), merged)
   })
 
-test('what is removed is gone, and what held it stays', () => {
+test('removing fields keeps their parents', () => {
   const object = { image: 'a', labels: { a: '1' }, env: [{ name: 'a', value: '1' }, { name: 'b' }], set: ['x', 'y'] }
   const gone = {
     'f:image': {},

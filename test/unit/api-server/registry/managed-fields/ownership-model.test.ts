@@ -1,4 +1,4 @@
-/** After any writes by several managers: what everybody may rely on, whatever came before. */
+/** Ownership invariants that hold after any sequence of writes by several managers. */
 import fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -106,7 +106,7 @@ const owned = (entries: readonly Entry[]) => entries.reduce((all, { fieldsV1 }) 
 /** Without the paths of maps and lists themselves, which applies do not own. */
 const leaves = (object: unknown) => show(fieldsOf(TOY, object).set)
 
-test('what is made has the fields that an object without any would have been given', () => {
+test('a create owns the same fields as an update of an empty object', () => {
   fc.assert(
     fc.property(anyObject, (object) => {
       assert.equal(show(allFields(TOY, object)), show(compare(TOY, {}, object).changed))
@@ -115,7 +115,7 @@ test('what is made has the fields that an object without any would have been giv
   )
 })
 
-test('nobody owns what is not there, and no entry is empty or twice', () => {
+test('only existing fields are owned, and no entry is empty or duplicated', () => {
   fc.assert(
     fc.property(anyWrites, (writes) => {
       run(writes, (_before, { object, entries }) => {
@@ -137,7 +137,7 @@ function withoutEmptyMaps(value: unknown): unknown {
   return Object.fromEntries(full)
 }
 
-test('everything in the object is owned by somebody', () => {
+test('every field has an owner', () => {
   fc.assert(
     fc.property(anyWrites, (writes) => {
       const { object, entries } = run(writes)
@@ -151,7 +151,7 @@ test('everything in the object is owned by somebody', () => {
   )
 })
 
-test('after an apply the object is as the configuration says, and its manager owns just that', () => {
+test('after an apply the object matches the configuration, and the manager owns exactly its fields', () => {
   fc.assert(
     fc.property(anyWrites, (writes) => {
       run(writes, (_before, { object, entries }, { do: way, manager, object: config }) => {
@@ -179,7 +179,7 @@ test('an apply that is repeated changes nothing at all', () => {
 })
 
 /** Whoever made a list element may take it away, with what others wrote into it. */
-test('an apply without force takes nothing from anybody that is still there', () => {
+test('an apply without force takes no remaining field from another manager', () => {
   fc.assert(
     fc.property(anyWrites, (writes) => {
       run(writes, (before, after, { do: way, manager }) => {

@@ -6,7 +6,7 @@ import { objectType } from '../../../../../api-server/registry/managed-fields/sc
 import { KINDS } from '../../../../../crds/index.ts'
 import type { Kind } from '../../../../../crds/kind.ts'
 
-const test = suite('how kinds divide')
+const test = suite('merge topology')
 
 function kindOf(name: string): Kind {
   const kind = KINDS.find((one) => one.kind === name)
@@ -40,7 +40,7 @@ interface Case {
 
 const APPLIED: readonly Case[] = [
   {
-    title: 'metadata, without what is the server’s own',
+    title: 'metadata, without server-managed fields',
     kind: 'ConfigMap',
     object: { apiVersion: 'v1', kind: 'ConfigMap', metadata: METADATA },
     fields: [
@@ -117,7 +117,7 @@ const APPLIED: readonly Case[] = [
     fields: ['.spec.resources.limits.cpu', '.spec.resources.limits.memory'],
   },
   {
-    title: 'what names another object as a whole',
+    title: 'object references are atomic',
     kind: 'Event',
     object: { involvedObject: { kind: 'Pod', name: 'p' } },
     fields: ['.involvedObject'],
@@ -129,7 +129,7 @@ for (const { title, kind, object, fields } of APPLIED)
     assert.equal(applied(kind, object).toSorted(), fields.toSorted())
   })
 
-test('who makes a Unit owns its spec; of Kubernetes’ kinds the spec is simply there', () => {
+test('the creator of a Unit owns its spec, but the spec of a built-in kind has no owner', () => {
   assert.equal(made('Unit', { spec: { content: 'x' } }), ['.spec', '.spec.content'])
   assert.equal(made('Lease', { spec: { holderIdentity: 'x' } }), ['.spec.holderIdentity'])
   assert.equal(made('ConfigMap', { data: { a: 'b' }, metadata: { labels: { x: '1' } } }), [
@@ -141,7 +141,7 @@ test('who makes a Unit owns its spec; of Kubernetes’ kinds the spec is simply 
 })
 
 for (const kind of KINDS)
-  test(`${kind.kind} divides at all, and nobody owns its metadata as such`, () => {
+  test(`${kind.kind} has a merge topology, and its metadata has no owner`, () => {
     const all = made(kind.kind, { apiVersion: kind.apiVersion, kind: kind.kind, metadata: METADATA })
     assert.not.ok(all.some((path) => path === '.metadata' || path === '.kind' || path === '.metadata.name'))
     assert.ok(all.includes('.metadata.labels.a'))

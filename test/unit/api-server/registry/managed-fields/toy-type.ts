@@ -1,4 +1,4 @@
-/** A type with one field of every sort, for tests of how objects divide. */
+/** A type with one field of each merge topology. */
 import { type MapType, typeOf } from '../../../../../api-server/registry/managed-fields/schema.ts'
 
 const string = { type: 'string' }

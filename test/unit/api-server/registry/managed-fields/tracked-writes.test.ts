@@ -1,4 +1,4 @@
-/** managedFields through the registry: what is stored, what clients may do to it, and that it is never lost by the way. */
+/** managedFields in the registry: how they are stored, edited by clients and preserved. */
 import * as fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -17,7 +17,7 @@ import type { Registry } from '../../../../../api-server/registry/registry.ts'
 import type { ApiObject } from '../../../../../crds/kind.ts'
 import { at, UNIT, unitObject, withRegistry } from '../with-registry.ts'
 
-const test = suite('managedFields of what is stored')
+const test = suite('stored managedFields')
 
 const U = 'u.service'
 const BY_ME = { ownership: updatedBy({ manager: 'me' }) }
@@ -48,7 +48,7 @@ const anyText = fc.oneof(
   fc.constantFrom('"', '}],"name":', '"managedFields":[{', '"resourceVersion":"1",'),
 )
 
-test('whatever names and values hold, the list is found in the bytes and left out of them', async () => {
+test('managedFields are located and stripped in the bytes for any names and values', async () => {
   const fieldsV1 = fc.dictionary(
     anyText.map((text) => `f:${text}`),
     fc.constant({}),
@@ -73,7 +73,7 @@ test('whatever names and values hold, the list is found in the bytes and left ou
   )
 })
 
-test('who makes, changes and reports is entered, and readers get the list', () =>
+test('creates, updates and status updates are recorded and returned', () =>
   withUnit(async (registry) => {
     await patch(registry, { spec: { failover: 'none' } })
     await patch(registry, { status: { hash: 'h' } }, 'agent', 'status')
@@ -86,7 +86,7 @@ test('who makes, changes and reports is entered, and readers get the list', () =
     assert.equal(shown.metadata.managedFields, managed(registry))
   }))
 
-test('a write that changes nothing keeps the version, whoever writes', () =>
+test('a no-op write keeps the version for any manager', () =>
   withUnit(async (registry) => {
     const before = registry.get(at(U))
     await patch(registry, { spec: { failover: 'reschedule' } }, 'somebody')
@@ -94,7 +94,7 @@ test('a write that changes nothing keeps the version, whoever writes', () =>
     assert.is(registry.get(at(U)), before)
   }))
 
-test('a client that does not know the list does not lose it', () =>
+test('a client that omits managedFields does not clear them', () =>
   withUnit(async (registry) => {
     const before = managed(registry)
     await registry.update(at(U), () => unitObject(U, { labels: { a: 'b' } }), undefined, BY_ME)
@@ -113,7 +113,7 @@ test('deletion that waits for a finalizer keeps the list', () =>
     { finalizers: ['example.dev/wait'] },
   ))
 
-test('a JSON patch may reach into the list, and replace it', () =>
+test('a JSON patch can edit and replace managedFields', () =>
   withUnit(async (registry) => {
     await patch(registry, [{ op: 'replace', path: '/metadata/managedFields/0/manager', value: 'renamed' }])
     assert.equal(
@@ -127,7 +127,7 @@ test('a JSON patch may reach into the list, and replace it', () =>
     assert.equal(managed(registry), [entry])
   }))
 
-test('through the status nobody writes the list', () =>
+test('status updates cannot set managedFields', () =>
   withUnit(async (registry) => {
     const list = [{ ...managed(registry)[0], manager: 'thief' }]
     await patch(registry, { metadata: { managedFields: list }, status: { hash: 'h' } }, 'agent', 'status')
@@ -141,14 +141,14 @@ for (const [how, list] of [
   ['an empty list', []],
   ['one empty entry', [{}]],
 ] as const)
-  test(`${how} clears who manages, and nobody is tracked from then on`, () =>
+  test(`${how} clears managedFields and stops tracking`, () =>
     withUnit(async (registry) => {
       await patch(registry, { metadata: { managedFields: list } })
       await patch(registry, { spec: { failover: 'none' } })
       assert.is(managedFieldsOf(registry.get(at(U))), undefined)
     }))
 
-test('a hostile list is refused, and nothing of the write is done', () =>
+test('invalid managedFields reject the whole write', () =>
   withUnit(async (registry) => {
     const before = registry.get(at(U))
     const list = Array.from({ length: 2_000 }, () => managed(registry)[0])
@@ -166,7 +166,7 @@ const kubectlApply = (live: ApiObject | undefined, object: ApiObject, manager = 
   return applyTo(live, { kind: UNIT, config, writer: { manager }, force: false, time: TIME })
 }
 
-test('an apply is made, repeated without a trace, and changed through the registry', () =>
+test('an apply creates, repeats as a no-op and updates through the registry', () =>
   withRegistry(async ({ registry }) => {
     const options = { ownership: AS_APPLIED }
     const write = (spec: object) =>
@@ -183,7 +183,7 @@ test('an apply is made, repeated without a trace, and changed through the regist
     )
   }))
 
-test('what kubectl applied on its own side is no conflict for it, but is for others, and where it was changed since', () => {
+test('unchanged fields from client-side apply conflict only for managers other than kubectl', () => {
   const said = unitObject(U, {}, { failover: 'none' })
   const annotations = { [LAST_APPLIED]: JSON.stringify(said), note: 'x' }
   const entry = (manager: string, fieldsV1: object) => ({

@@ -32,7 +32,7 @@ for (const [target, patch, result] of CASES)
   test(`${JSON.stringify(target)} with ${JSON.stringify(patch)} is ${JSON.stringify(result)}`, () =>
     assert.equal(mergePatch(target, patch), result))
 
-test('neither side is changed, and applying it twice is applying it once', async () => {
+test('a merge patch is idempotent and does not modify its arguments', async () => {
   await fc.assert(
     fc.property(fc.jsonValue({ maxDepth: 4 }), fc.jsonValue({ maxDepth: 4 }), (target, patch) => {
       const before = JSON.stringify([target, patch])
@@ -44,7 +44,7 @@ test('neither side is changed, and applying it twice is applying it once', async
   )
 })
 
-test('what the result shares with the patch cannot be changed through it', () => {
+test('modifying the result does not modify the patch', () => {
   const patch = { list: [{ a: 1 }] }
   const result = mergePatch({}, patch) as typeof patch
   delete (result.list[0] as { a?: number }).a

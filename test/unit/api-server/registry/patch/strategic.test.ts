@@ -29,7 +29,7 @@ const two = [
 const CASES: readonly (readonly [string, unknown, unknown, unknown])[] = [
   ['fields merge', { spec: { a: 1, b: 2 } }, { spec: { b: 3, c: null } }, { spec: { a: 1, b: 3 } }],
   ['a null removes', { spec: { a: 1 } }, { spec: null }, {}],
-  ['nulls below what is new leave nothing', {}, { a: { b: null, c: 1 } }, { a: { c: 1 } }],
+  ['nulls in a new object are dropped', {}, { a: { b: null, c: 1 } }, { a: { c: 1 } }],
   [
     'a keyed list merges by its key',
     { containers: two },
@@ -75,7 +75,7 @@ const CASES: readonly (readonly [string, unknown, unknown, unknown])[] = [
     { containers: [two[1], two[0]] },
   ],
   [
-    'what the order does not name keeps its place',
+    'elements not in the order keep their positions',
     { containers: [...two, { name: 'c' }] },
     { '$setElementOrder/containers': [{ name: 'c' }, { name: 'a' }] },
     { containers: [{ name: 'c' }, two[1], two[0]] },
@@ -100,7 +100,7 @@ const CASES: readonly (readonly [string, unknown, unknown, unknown])[] = [
   ],
   ['an object that is one thing is replaced', { selector: { a: 1 } }, { selector: { b: 2 } }, { selector: { b: 2 } }],
   [
-    'a list named like what every object has is a list',
+    'a list named like a prototype member is a list',
     {},
     { constructor: [{ a: 1 }], toString: [1] },
     { constructor: [{ a: 1 }], toString: [1] },
@@ -109,14 +109,14 @@ const CASES: readonly (readonly [string, unknown, unknown, unknown])[] = [
 
 const BUILT_IN: readonly (readonly [string, Kind, unknown, unknown, unknown])[] = [
   [
-    'container ports go by containerPort',
+    'container ports merge by containerPort',
     Pod as unknown as Kind,
     { spec: { containers: [{ name: 'a', ports: [{ containerPort: 1, name: 'x' }] }] } },
     { spec: { containers: [{ name: 'a', ports: [{ containerPort: 1, protocol: 'UDP' }] }] } },
     { spec: { containers: [{ name: 'a', ports: [{ containerPort: 1, name: 'x', protocol: 'UDP' }] }] } },
   ],
   [
-    'service ports go by port',
+    'service ports merge by port',
     Service as unknown as Kind,
     { spec: { ports: [{ port: 1, name: 'x' }] } },
     { spec: { ports: [{ port: 1, nodePort: 2 }] } },
@@ -144,7 +144,7 @@ const BUILT_IN: readonly (readonly [string, Kind, unknown, unknown, unknown])[] 
     { spec: { selector: { matchLabels: { b: '2' } } } },
   ],
   [
-    'owners of any object go by uid',
+    'owner references merge by uid',
     Pod as unknown as Kind,
     { metadata: { ownerReferences: [{ uid: '1' }] } },
     { metadata: { ownerReferences: [{ uid: '2' }] } },
@@ -163,9 +163,9 @@ for (const [title, target, patch, result] of CASES)
   })
 
 const REFUSED: readonly (readonly [string, unknown])[] = [
-  ['what is no object', [1]],
+  ['a patch that is not an object', [1]],
   ['an element without its key', { containers: [{ image: 'x' }] }],
-  ['an element that is no object', { containers: ['x'] }],
+  ['an element that is not an object', { containers: ['x'] }],
   ['an unknown directive', { spec: { $patch: 'explode' } }],
 ]
 

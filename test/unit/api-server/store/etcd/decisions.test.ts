@@ -1,4 +1,4 @@
-/** What the etcd backend decides without etcd: what may be sent twice, what an error means, where keys lie. */
+/** The etcd backend's pure logic: retries, error classification and key layout. */
 import { Metadata, type ServiceError, status } from '@grpc/grpc-js'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -22,18 +22,18 @@ const TRANSACTIONS: Readonly<Record<string, readonly [Transaction, twice: boolea
   'an update': [{ compare: [present], operations: [put('/a')] }, true, true],
   'a guarded delete': [{ compare: [present], operations: [remove('/a')] }, true, true],
   'a delete without a compare': [{ compare: [], operations: [remove('/a')] }, false, false],
-  'a delete of what must be absent': [{ compare: [absent], operations: [remove('/a')] }, false, false],
+  'a delete of a key that must be absent': [{ compare: [absent], operations: [remove('/a')] }, false, false],
   'a put guarded by another key': [{ compare: [present], operations: [put('/b')] }, false, true],
   'two puts, one of them guarded': [{ compare: [present], operations: [put('/b'), put('/a')] }, true, true],
   nothing: [{ compare: [present], operations: [] }, false, false],
 }
 
-test('a transaction may be sent twice exactly where doing it breaks its own compares', () => {
+test('a transaction is retried only if committing it invalidates its own compares', () => {
   for (const [what, [transaction, twice]] of Object.entries(TRANSACTIONS))
     assert.is(guardsItself(transaction), twice, what)
 })
 
-test('the head is put only by what is certain to write something', () => {
+test('only a transaction that always writes puts the head key', () => {
   for (const [what, [transaction, , writes]] of Object.entries(TRANSACTIONS))
     assert.is(writesForSure(transaction), writes, what)
 })
@@ -63,11 +63,11 @@ const FATES: readonly (readonly [status, string, string])[] = [
   [status.UNAUTHENTICATED, 'etcdserver: invalid auth token', 'refused'],
 ]
 
-test('what is known not to have been done is told apart from what nobody knows', () => {
+test('definite failures are distinguished from unknown outcomes', () => {
   for (const [code, details, fate] of FATES) assert.is(fateOf(etcdError(code, details)), fate, details)
 })
 
-test('a refusal says what to do', () => {
+test('a rejection names the next step', () => {
   const said = (details: string) => refusalOf(etcdError(status.RESOURCE_EXHAUSTED, details))
   assert.instance(said('etcdserver: request is too large'), InvalidTransactionError)
   assert.instance(said('grpc: received message larger than max (3 vs. 2)'), InvalidTransactionError)
@@ -76,7 +76,7 @@ test('a refusal says what to do', () => {
   assert.instance(said('etcdserver: corrupt cluster'), UnavailableError)
 })
 
-test('keys lie below the prefix and come back as they were; what is the store’s own does not', () => {
+test('data keys round-trip under the prefix, and metadata keys are hidden', () => {
   const layout = layoutBelow('/flotilla')
   for (const key of ['/r/core/configmaps/default/a', '/é', '/\u{1f600}', 'x'])
     assert.is(layout.logical(layout.physical(key)), key)
@@ -85,17 +85,18 @@ test('keys lie below the prefix and come back as they were; what is the store’
     assert.ok(Buffer.compare(own, layout.all.key) >= 0 && Buffer.compare(own, layout.all.range_end) < 0)
     assert.ok(Buffer.compare(own, layout.data.key) < 0 || Buffer.compare(own, layout.data.range_end) >= 0)
   }
-  for (const bad of ['', 'flotilla', '/flotilla/', '/a//b', '/a b']) assert.throws(() => layoutBelow(bad), 'no prefix')
+  for (const bad of ['', 'flotilla', '/flotilla/', '/a//b', '/a b'])
+    assert.throws(() => layoutBelow(bad), 'not a valid prefix')
 })
 
-test('revisions are shifted by the offset, and what lies before the store’s beginning is none of etcd’s', () => {
+test('revisions are shifted by the offset, and earlier ones have no etcd revision', () => {
   const revisions = revisionMapping(100n)
   assert.is(revisions.toStore('7'), 107n)
   assert.equal([revisions.toEtcd(107n), revisions.toEtcd(100n), revisions.toEtcd(3n)], [7n, 0n, 0n])
   assert.equal(decodeHead(encodeHead({ timeMs: 12, id: 'w.3' })), { timeMs: 12, id: 'w.3' })
 })
 
-test('who asks for the newest revision while a question is on its way waits for the next one, together', async () => {
+test('callers that arrive during a revision read share the next read', async () => {
   const answers: ((revision: bigint) => void)[] = []
   const ask = sharedRead(() => new Promise<bigint>((resolve) => answers.push(resolve)))
   const first = ask()
@@ -109,7 +110,7 @@ test('who asks for the newest revision while a question is on its way waits for 
   assert.equal(await Promise.all([second, third]), [2n, 2n])
 })
 
-test('a failed question is not everybody’s for ever', async () => {
+test('a failed revision read is not cached', async () => {
   let asked = 0
   const ask = sharedRead(async () => {
     asked += 1
@@ -122,7 +123,7 @@ test('a failed question is not everybody’s for ever', async () => {
   assert.throws(() => checkNotBack(4n, 5n), 'restored from a backup or wiped')
 })
 
-test('answers of another etcd cluster are not taken', () => {
+test('responses from another etcd cluster are rejected', () => {
   const endpoints = new Endpoints({ urls: ['http://127.0.0.1:1', 'http://127.0.0.1:2'] })
   const answer = (cluster_id: string) => ({ header: { cluster_id, revision: '1' } })
   endpoints.check(endpoints.current, answer('14841639068965178418'))
@@ -131,13 +132,13 @@ test('answers of another etcd cluster are not taken', () => {
   endpoints.close()
 })
 
-test('an endpoint that is none is told by its text', () => {
+test('an invalid endpoint URL is rejected', () => {
   for (const url of ['10.0.0.1:2379', 'https://a b:1', 'https://a', 'ftp://a:1', 'https://a:1/x'])
-    assert.throws(() => new Endpoints({ urls: [url] }), 'give http(s)://HOST:PORT', url)
+    assert.throws(() => new Endpoints({ urls: [url] }), 'use http(s)://HOST:PORT', url)
   assert.throws(() => new Endpoints({ urls: [] }), 'no etcd endpoint')
 })
 
-test('numbers of 64 bits come through whole, and fields keep the names that etcd gives them', () => {
+test('64-bit integers and etcd field names are preserved', () => {
   const { requestSerialize, requestDeserialize } = methodOf('KV.Range')
   const request = { key: Buffer.from('a'), range_end: Buffer.from('b'), revision: '9223372036854775807' }
   const back = requestDeserialize(requestSerialize(request)) as typeof request
