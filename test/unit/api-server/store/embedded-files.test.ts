@@ -128,7 +128,7 @@ test('stores are opened by name, and an unknown name lists the valid ones', asyn
   }
   assert.match(
     String(await failure(openStore('toString', { dataDir: tempDir() }))),
-    'there are: embedded, etcd, memory',
+    'supported stores: embedded, etcd, memory',
   )
 })
 

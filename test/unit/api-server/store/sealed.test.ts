@@ -144,7 +144,7 @@ test('corrupt values and keys cause an error and are not modified', async () => 
     [
       'unknown',
       Buffer.from('k8s:enc:aesgcm:v1:lost:xxxxxxxxxxxxxxxxxxxxxxxxxxxxxx'),
-      /with the key lost, which is not/,
+      /with the key lost, which is no longer/,
     ],
   ]
   for (const [name, bytes, sentence] of refused) {
