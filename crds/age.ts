@@ -1,4 +1,4 @@
-/** How long ago, as kubectl prints it (client-go's duration.HumanDuration): `43s`, `5m51s`, `22m`, `3h4m`, `2d3h`, `40d`, `2y`. */
+/** Formats an age as kubectl does (client-go's duration.HumanDuration): `43s`, `5m51s`, `3h4m`, `2d3h`, `2y`. */
 export function age(timestamp: string | null | undefined, now: Date): string {
   const then = Date.parse(timestamp ?? '')
   return Number.isNaN(then) ? '<unknown>' : humanDuration(now.getTime() - then)

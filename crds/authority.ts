@@ -1,6 +1,6 @@
 /**
- * The replacement of the fleet's authority: the Secret `kube-system/flotilla-authority` says from `flotilla authority replace`
- * until the old one counts no more how far it is, and how far each server has followed.
+ * State of a CA rotation. The Secret `kube-system/flotilla-authority` records the overall stage and each server's
+ * progress, from `flotilla authority replace` until the old CA is no longer trusted.
  */
 import * as z from 'zod'
 import type { ApiObject } from './kind.ts'
@@ -10,29 +10,29 @@ export const AUTHORITY_SECRET = 'flotilla-authority'
 const TYPE = 'flotilla.dev/authority'
 
 /**
- * On a Machine: the authorities that its agent is to trust, as hashes of their keys; the first is to sign its certificate. What
- * the agent has is in `status.authorities`.
+ * Machine annotation: key hashes of the CAs that the agent should trust. The first one should sign its certificate. The
+ * agent reports its actual state in `status.authorities`.
  */
 export const AUTHORITIES_ANNOTATION = 'flotilla.dev/authorities'
 
 /**
- * In this order: somebody asked for it; every server is to trust the next authority; it signs for clients; servers show what it
- * signed; the old one counts no more.
+ * In order: rotation requested; all servers trust the new CA; it signs client certificates; servers present
+ * certificates that it signed; the old CA is no longer trusted.
  */
 export const STAGES = ['wanted', 'trusted', 'signing', 'serving', 'alone'] as const
 export type Stage = (typeof STAGES)[number]
 
 const Replacement = z.object({
   stage: z.enum(STAGES),
-  /** Of the next authority, PEM. Missing while it is only wanted. */
+  /** The new CA's certificate as PEM. Absent in the stage `wanted`. */
   certificate: z.string().optional(),
-  /** Its key, which only the servers can open. */
+  /** The new CA's key, encrypted so that only servers can read it. */
   sealedKey: z.string().optional(),
-  /** Hashes of the authorities' keys: the next one's and the one before. */
+  /** Key hashes of the new and the old CA. */
   authorities: z.array(z.string()).default([]),
-  /** By the name of a server: how far it has come. */
+  /** The stage that each server has reached, by server name. */
   servers: z.record(z.string(), z.enum(STAGES)).default({}),
-  /** By the name of a user: when somebody last came with a certificate of the old authority. */
+  /** When each user last authenticated with a certificate from the old CA. */
   clients: z.record(z.string(), z.string()).default({}),
 })
 export type Replacement = Readonly<z.output<typeof Replacement>>
@@ -41,20 +41,22 @@ export const NEW_REPLACEMENT: Replacement = Replacement.parse({ stage: 'wanted' 
 export const hasReached = (stage: Stage | undefined, wanted: Stage): boolean =>
   stage !== undefined && STAGES.indexOf(stage) >= STAGES.indexOf(wanted)
 
-/** Throws a sentence where the Secret is none of ours. */
+/** Throws if the Secret does not hold a valid rotation state. */
 export function readReplacement({ data }: ApiObject): Replacement {
   const { replacement = '' } = (data ?? {}) as Record<string, string>
   try {
     return Replacement.parse(JSON.parse(Buffer.from(replacement, 'base64').toString()))
   } catch (cause) {
     const secret = `secret/${AUTHORITY_SECRET}`
-    throw new Error(`${secret} cannot be read: kubectl delete -n ${AUTHORITY_NAMESPACE} ${secret}, then begin again`, {
-      cause,
-    })
+    throw new Error(
+      `${secret} cannot be read; run "kubectl delete -n ${AUTHORITY_NAMESPACE} ${secret}" and start again`,
+      {
+        cause,
+      },
+    )
   }
 }
 
-/** What the Secret says of it. */
 export const replacementData = (replacement: Replacement) => ({
   replacement: Buffer.from(JSON.stringify(replacement)).toString('base64'),
 })

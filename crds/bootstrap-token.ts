@@ -1,6 +1,7 @@
 /**
- * Tokens with which machines and servers join, kept as kubeadm keeps them: one Secret `kube-system/bootstrap-token-<id>`
- * each, so that its tools list and revoke them. Of our own tokens the Secret holds a hash, not the secret half.
+ * Join tokens for machines and servers. Each is stored in kubeadm's format, as the Secret
+ * `kube-system/bootstrap-token-<id>`, so that its tools can list and revoke them. For tokens that Flotilla creates,
+ * only a hash of the secret part is stored.
  */
 import { createHash, randomInt, timingSafeEqual } from 'node:crypto'
 import type { ApiObject } from './kind.ts'
@@ -8,13 +9,12 @@ import type { ApiObject } from './kind.ts'
 export const TOKEN_NAMESPACE = 'kube-system'
 export const TOKEN_TYPE = 'bootstrap.kubernetes.io/token'
 export const BOOTSTRAPPERS_GROUP = 'system:bootstrappers'
-/** What a token's holder becomes without anybody's further approval. */
+/** Groups that determine the role in which a token's holder may join without manual approval. */
 export const JOINS_AS_MACHINE = `${BOOTSTRAPPERS_GROUP}:flotilla:machines`
 export const JOINS_AS_SERVER = `${BOOTSTRAPPERS_GROUP}:flotilla:servers`
 
-/** Who signs machines' certificates. */
 export const MACHINE_SIGNER = 'flotilla.dev/machine'
-/** Who signs for an hour for a host that becomes a server, so that it can fetch what servers share. */
+/** Signs the one-hour certificate with which a joining server fetches the servers' shared secrets. */
 export const SERVER_SIGNER = 'flotilla.dev/server'
 
 const NAME_PREFIX = 'bootstrap-token-'
@@ -25,7 +25,9 @@ export interface TokenParts {
   readonly secret: string
 }
 
-/** Tokens `ID.SECRET` with halves of such lengths: how to read one (undefined for what is none), and to make one. */
+/**
+ * Returns a parser and a generator for tokens of the form `ID.SECRET`. The parser returns undefined for invalid input.
+ */
 export function tokenForm(idLength: number, secretLength: number) {
   const pattern = new RegExp(`^([a-z0-9]{${idLength}})\\.([a-z0-9]{${secretLength}})$`)
   return {
@@ -37,7 +39,7 @@ export function tokenForm(idLength: number, secretLength: number) {
   }
 }
 
-/** Lengths are kubeadm's. */
+/** The lengths match kubeadm's. */
 export const { parse: parseToken, make: newToken } = tokenForm(6, 16)
 
 function randomText(length: number): string {
@@ -48,13 +50,12 @@ export const tokenSecretName = (id: string): string => NAME_PREFIX + id
 
 export interface TokenTerms {
   readonly expiresAt: Date | undefined
-  /** Undefined: any number. */
+  /** Undefined means unlimited. */
   readonly uses: number | undefined
   readonly groups: readonly string[]
   readonly description?: string | undefined
 }
 
-/** The Secret to store. */
 export function tokenSecret({ id, secret }: TokenParts, terms: TokenTerms): ApiObject {
   const { expiresAt, uses, groups, description } = terms
   return {
@@ -78,16 +79,16 @@ export interface StoredToken {
   readonly id: string
   readonly groups: readonly string[]
   readonly description: string | undefined
-  /** Invalid Date where it cannot be read: such a token has ended. */
+  /** An Invalid Date if the value cannot be parsed, in which case the token counts as expired. */
   readonly expiresAt: Date | undefined
   readonly uses: number | undefined
-  /** The requests that were granted with it, by uid. */
+  /** UIDs of the certificate requests approved with this token. */
   readonly usedBy: readonly string[]
   readonly authenticates: boolean
   isRight(secret: string): boolean
 }
 
-/** Undefined for a Secret that holds no token. */
+/** Returns undefined if the Secret is not a bootstrap token. */
 export function readTokenSecret(object: ApiObject): StoredToken | undefined {
   const data = (object.data ?? {}) as Record<string, string>
   const text = (key: string) => (data[key] === undefined ? undefined : Buffer.from(data[key], 'base64').toString())
@@ -107,12 +108,11 @@ export function readTokenSecret(object: ApiObject): StoredToken | undefined {
   }
 }
 
-/** Whether its time is over. */
 export function hasExpired({ expiresAt }: Pick<StoredToken, 'expiresAt'>, nowMs: number): boolean {
   return expiresAt !== undefined && !(expiresAt.getTime() > nowMs)
 }
 
-/** The Secret once the request `uid` has been granted with it; a request counts once. */
+/** Records that the request `uid` was approved with the token. Idempotent. */
 export function withUse(object: ApiObject, uid: string): ApiObject {
   const usedBy = readTokenSecret(object)?.usedBy ?? []
   if (usedBy.includes(uid)) return object

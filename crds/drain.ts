@@ -1,19 +1,19 @@
 /**
- * What a drain is, in the objects: who asks for it, what it moves, and what stays. The controller that does it and the
- * server that shows it to kubectl read the same rules here. Pure.
+ * Pure drain rules: how a drain is requested and which units it moves. Shared by the drain controller and the API
+ * server's support for `kubectl drain`.
  */
 import type { Machine } from './machine.ts'
 import type { Unit } from './unit.ts'
 import { isBoundByOwner, isParent } from './unit-set.ts'
 import { readXFleet } from './x-fleet.ts'
 
-/** On a cordoned Machine, effect NoSchedule: its units are to be moved off. The value is how many at once. */
+/** NoSchedule taint that requests the drain of a cordoned Machine. Its value is the number of units to move at once. */
 export const DRAIN_TAINT = 'flotilla.dev/drain'
-/** On a Unit, the name of a machine: it is to be moved off it, as if that were drained (kubectl drain). */
+/** Unit annotation, set for `kubectl drain`: the machine to move the unit off. */
 export const EVICT_FROM = 'flotilla.dev/evict-from'
-/** On a Unit, the name of a machine: it was taken off it and is not settled elsewhere yet. */
+/** Unit annotation: the machine that the unit was moved off, until it has settled elsewhere. */
 export const MOVED_FROM = 'flotilla.dev/moved-from'
-/** Condition of a Machine: True when nothing is left that a drain moves. */
+/** Machine condition: True when no movable units remain. */
 export const DRAINED = 'Drained'
 
 export const DEFAULT_PARALLEL = 4
@@ -26,12 +26,11 @@ export function drainTaint({ spec }: Pick<Machine, 'spec'>): Taint | undefined {
   return spec?.taints?.find(({ key, effect }) => key === DRAIN_TAINT && effect === 'NoSchedule')
 }
 
-/** The taints without the drain's. */
 export function withoutDrain({ spec }: Pick<Machine, 'spec'>): Taint[] {
   return (spec?.taints ?? []).filter(({ key, effect }) => key !== DRAIN_TAINT || effect !== 'NoSchedule')
 }
 
-/** Whoever lets a machine be used again, by whatever tool, ends its drain with that. */
+/** Uncordoning a machine, with any tool, ends its drain. */
 export function isDraining(machine: Pick<Machine, 'spec'>): boolean {
   return machine.spec?.unschedulable === true && drainTaint(machine) !== undefined
 }
@@ -41,17 +40,17 @@ export function parallelOf(machine: Pick<Machine, 'spec'>): number {
   return Number.isInteger(asked) && asked >= 1 ? Math.min(asked, MAX_PARALLEL) : DEFAULT_PARALLEL
 }
 
-/** Units that go together, or not at all. */
+/** Units that must be moved together. */
 export interface Party {
-  /** By name; those that others follow (MachineOf) before their followers. */
+  /** Sorted by name, except that MachineOf targets precede the units that follow them. */
   readonly units: readonly Readonly<Unit>[]
-  /** Why they stay; undefined: they go when they are asked to. */
+  /** Why the units cannot be moved, or undefined if they can. */
   readonly stays: string | undefined
 }
 
 /**
- * The units that are placed on the machine, but for those that its drain has nothing to do with: instances of Global
- * units, which belong to it as daemons do, and what is ending anyway. Sorted by the name of the first of each.
+ * Groups the units assigned to the machine, sorted by each group's first name. Omits instances of Global units, which
+ * are tied to the machine, and units that are already stopping.
  */
 export function partiesOn(machine: string, units: readonly Readonly<Unit>[]): Party[] {
   const placed = units
@@ -80,7 +79,7 @@ function isMovable(unit: Readonly<Unit>): boolean {
 
 type Relation = ReadonlyMap<Readonly<Unit>, ReadonlySet<Readonly<Unit>>>
 
-/** Who names whom in MachineOf, among these; and the same without direction. */
+/** The MachineOf relation among these units, directed (`by`) and undirected (`either`). */
 function followedBy(units: readonly Readonly<Unit>[]): { readonly by: Relation; readonly either: Relation } {
   const named = new Map<string, Readonly<Unit>[]>()
   for (const unit of units)
@@ -107,7 +106,7 @@ function reach(from: Readonly<Unit>, relation: Relation): Set<Readonly<Unit>> {
   return found
 }
 
-/** By name, but nobody before those it follows; in a circle whoever is come by first goes last. */
+/** Topological order that otherwise keeps the name order. In a cycle, the first unit visited comes last. */
 function leadersFirst(units: readonly Readonly<Unit>[], follows: Relation): Readonly<Unit>[] {
   const seen = new Set<Readonly<Unit>>()
   const ordered = new Set<Readonly<Unit>>()
@@ -134,7 +133,7 @@ function whyItStays({ spec }: Readonly<Unit>): string | undefined {
   return spec.placement?.tolerations?.some(toleratesDrain) ? `it tolerates ${DRAIN_TAINT}` : undefined
 }
 
-/** As Kubernetes reads a toleration: no key is every key, no effect every effect. */
+/** As in Kubernetes, an empty key matches all keys and an empty effect matches all effects. */
 function toleratesDrain({ key = '', operator = 'Equal', effect = 'NoSchedule' }: Toleration): boolean {
   if (effect !== 'NoSchedule') return false
   return key === '' ? operator === 'Exists' : key === DRAIN_TAINT

@@ -1,4 +1,4 @@
-/** Addresses that a Service must neither lead to nor capture, because they mean something different on every machine. */
+/** Addresses that a Service must not route to or intercept, because they mean something different on every machine. */
 import { BlockList, isIP } from 'node:net'
 import type { Violation } from './kind.ts'
 

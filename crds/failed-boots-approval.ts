@@ -1,7 +1,7 @@
-/** The word for `spec.approvals` that lets a rollout of packages go on. */
+/** The `spec.approvals` entry that lets package updates continue after failures. */
 import { createHash } from 'node:crypto'
 
-/** Others reboot for their packages although these boots have failed: no later one is meant. */
+/** The approval covers exactly these failed boots, so a later failure needs a new one. */
 export function failedBootsApproval(bootIDs: readonly string[]): string {
   const hash = createHash('sha256').update(bootIDs.toSorted().join(' '))
   return `packages/despite/${hash.digest('hex').slice(0, 12)}`

@@ -1,6 +1,5 @@
 /**
- * Writes manifests/crds/*.yaml, the CustomResourceDefinitions of our own kinds; with `--check` it only says whether they
- * are up to date.
+ * Generates manifests/crds/*.yaml for Flotilla's kinds. With `--check`, only reports whether the files are up to date.
  */
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -27,7 +26,7 @@ function present(): Map<string, string> {
   return new Map(readdirSync(folder).map((name) => [name, readFileSync(join(folder, name), 'utf8')]))
 }
 
-/** For a foreign kube-apiserver (≥ 1.31: selectableFields). */
+/** For an external kube-apiserver; `selectableFields` requires version 1.31 or later. */
 function customResourceDefinition(kind: Kind): Record<string, unknown> {
   return {
     apiVersion: 'apiextensions.k8s.io/v1',
@@ -82,7 +81,7 @@ function objectSchema(kind: Kind): JsonSchema {
   }
 }
 
-/** Rules are written against the object; as they only speak of `self.spec`, they are stored one level down. */
+/** Rules are written relative to the object, but refer only to `self.spec`, so they are attached to the spec. */
 function rulesOfSpec(kind: Kind): unknown[] {
   return (kind.cel ?? []).map(({ rule, message }) => ({ rule: rule.replaceAll('self.spec.', 'self.'), message }))
 }

@@ -1,7 +1,7 @@
 /**
- * Patterns as Go's path.Match reads them: `*` and `?` stand for anything but `/`, `[a-z]` and `[^a-z]` for one character,
- * `\x` for x itself. A pattern that is badly formed matches nothing. No regular expressions: users write the patterns,
- * and ours takes at most length of pattern × length of name steps.
+ * Glob patterns with the syntax of Go's path.Match: `*` and `?` match anything except `/`, `[a-z]` and `[^a-z]` match
+ * one character, and `\x` matches x. A malformed pattern matches nothing. Patterns come from users, so matching avoids
+ * regular expressions and takes at most pattern length × name length steps.
  */
 
 export type Glob = (name: string) => boolean
@@ -16,13 +16,13 @@ export function compileGlob(pattern: string): Glob {
   return (name) => tokens !== undefined && name.startsWith(literal) && matches(tokens, [...name])
 }
 
-/** What every name that matches begins with. */
+/** The prefix that all matching names share. */
 export function literalPrefix(pattern: string): string {
   const at = pattern.search(/[*?[\\]/)
   return at < 0 ? pattern : pattern.slice(0, at)
 }
 
-/** Where a character does not fit, the last `*` takes one more: an earlier one could win nothing by it. */
+/** On a mismatch, only the last `*` is extended: backtracking to an earlier one cannot produce a match. */
 function matches(tokens: readonly Token[], name: readonly string[]): boolean {
   let [at, token] = [0, 0]
   let retry: { at: number; readonly token: number } | undefined

@@ -1,4 +1,4 @@
-/** Shared by every kind of our own. */
+/** The API group that all Flotilla kinds share. */
 export const FLOTILLA = { group: 'flotilla.dev', version: 'v1', categories: ['flotilla'] } as const
 
 /** Namespace of the machines' heartbeat Leases. */
@@ -7,8 +7,8 @@ export const MACHINE_LEASES = 'flotilla-machines'
 /** The Lease in the `default` namespace that elects the leader of the controllers. */
 export const CONTROLLERS_LEASE = 'flotilla-controllers'
 
-/** An Event has a namespace. Those of cluster-scoped objects have this one, where kubectl looks for them. */
+/** The namespace in which kubectl looks for the Events of cluster-scoped objects. */
 export const EVENT_NAMESPACE = 'default'
 
-/** What Events that tell what people did say of their source. */
+/** The source component of Events that record user actions. */
 export const PEOPLE = 'people'

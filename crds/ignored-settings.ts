@@ -1,6 +1,6 @@
 /**
- * What systemd and fleet pass over in a unit file, as far as its text tells: a mistyped option changes nothing, and the unit
- * runs without it. What only the machine's own systemd knows (a size with a blank in it) its agent asks there.
+ * Finds settings in a unit file that systemd or fleet would ignore, such as misspelled options. Invalid values, which
+ * only the machine's systemd can detect, are reported by the agent.
  */
 import { parseUnitName } from './unit-name.ts'
 import { parseUnitFile, type UnitEntry, UnitFileError, type UnitFileWarning } from './unit-syntax.ts'
@@ -9,10 +9,10 @@ import { ignoredInXFleet } from './x-fleet.ts'
 const MAX_TOLD = 20
 const MAX_VALUE = 60
 
-/** Instances of one unit come one after the other, all with the same file. */
+/** Caches the last result, because the instances of a unit arrive consecutively with the same file. */
 let last: { readonly type: string; readonly content: string; readonly lines: readonly string[] } | undefined
 
-/** `line 2: systemd ignores Requiers= in [Unit]: did you mean Requires=?`, in the order of the lines. */
+/** Returns warnings in line order, such as `line 2: systemd ignores Requiers= in [Unit]: did you mean Requires=?`. */
 export function ignoredSettings(unitName: string, content: string): readonly string[] {
   const { type } = parseUnitName(unitName)
   if (last?.content !== content || last.type !== type) last = { type, content, lines: ignoredLines(type, content) }
@@ -26,7 +26,7 @@ function ignoredLines(type: string, content: string): readonly string[] {
     const lines = found.toSorted((a, b) => a.line - b.line).map(({ line, message }) => `line ${line}: ${message}`)
     return lines.slice(0, MAX_TOLD)
   } catch (error) {
-    // systemd would not take such a file at all, and says why.
+    // systemd would reject the whole file.
     if (error instanceof UnitFileError) return [error.message]
     throw error
   }
@@ -59,10 +59,10 @@ function judge(type: string, section: string, entries: readonly UnitEntry[]): re
     const place = own.find((other) => SYSTEMD_OPTIONS[other]?.has(key))
     const hint = place === undefined ? meant(key, [...known]) : undefined
     const told = place
-      ? `: it belongs to [${place}]`
+      ? `: it belongs in [${place}]`
       : hint
         ? `: did you mean ${hint}=?`
-        : ', unless it is newer than 258'
+        : ': no such option in systemd 258 or earlier'
     return [{ line, message: `systemd ignores ${cut(key)}= in [${section}]${told}` }]
   })
 }
@@ -78,7 +78,7 @@ function cut(text: string): string {
   return text.length > MAX_VALUE ? `${text.slice(0, MAX_VALUE)}…` : text
 }
 
-/** The closest of the words, if so few letters are wrong that it must have been meant. */
+/** Returns the closest of `words` if it is near enough to be a likely typo. */
 export function meant(word: string, words: readonly string[]): string | undefined {
   const most = word.length < 5 ? 1 : 2
   const lower = word.toLowerCase()
@@ -86,7 +86,7 @@ export function meant(word: string, words: readonly string[]): string | undefine
   return close.filter(([far]) => far <= most).toSorted(([a], [b]) => a - b)[0]?.[1]
 }
 
-/** How many letters have to be put in, left out or replaced; anything above `most` where it is more. */
+/** Levenshtein distance. The result is exact only up to `most`. */
 function distance(a: string, b: string, most: number): number {
   if (Math.abs(a.length - b.length) > most) return most + 1
   let row = Array.from({ length: b.length + 1 }, (_, at) => at)
@@ -149,8 +149,8 @@ const OF_PROCESSES = [...EXEC, ...KILL, ...CONTROL_GROUP]
 const set = (own: string, shared: readonly string[] = []): ReadonlySet<string> => new Set([...words(own), ...shared])
 
 /**
- * By section: `systemd --dump-configuration-items` of version 252, with what load-fragment-gperf of 258 has beyond it.
- * Options that only old versions had are in both, as far as systemd still reads them.
+ * Options by section, from `systemd --dump-configuration-items` of version 252 plus the additions in
+ * load-fragment-gperf of version 258. Includes the obsolete options that systemd still accepts.
  */
 const SYSTEMD_OPTIONS: Readonly<Record<string, ReadonlySet<string>>> = {
   Unit: set(

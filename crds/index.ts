@@ -1,4 +1,4 @@
-/** The table of kinds: the single list that discovery, routes, validation, OpenAPI and the CRD files are made from. */
+/** The list of all kinds, from which discovery, routes, validation, OpenAPI and the CRD files are derived. */
 import {
   ADMISSION,
   APIService,
@@ -36,7 +36,7 @@ import { Subnet } from './subnet.ts'
 import { Unit } from './unit.ts'
 import { UpdatePolicy } from './update-policy.ts'
 
-/** Our own kinds: the ones that a foreign kube-apiserver gets as CustomResourceDefinitions. */
+/** The kinds that are installed as CustomResourceDefinitions on an external kube-apiserver. */
 export const FLOTILLA_KINDS: readonly Kind[] = [Machine, Unit, Subnet, UpdatePolicy]
 export const CORE_KINDS: readonly Kind[] = [
   Namespace,
@@ -68,7 +68,7 @@ export const CORE_KINDS: readonly Kind[] = [
   APIService,
   IngressBeta,
 ]
-/** Those that measure others come last: `kubectl get units` means the first that are called so. */
+/** Metrics kinds come last, because kubectl resolves a name such as `units` to the first match. */
 export const KINDS: readonly Kind[] = [...CORE_KINDS, ...FLOTILLA_KINDS, ...LOAD]
 
 export * from './core/index.ts'

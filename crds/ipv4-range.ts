@@ -1,8 +1,8 @@
-/** IPv4 ranges as numbers, and the two ways they are written: `10.1.5.0/24` in objects, `10.1.5.0-24` in flannel's keys. */
+/** An IPv4 range in numeric form. Objects write it as `10.1.5.0/24`, and flannel's keys as `10.1.5.0-24`. */
 export interface Ipv4Range {
-  /** The first address, as a number. */
+  /** The first address. */
   readonly first: number
-  /** How many leading bits all its addresses share. */
+  /** The prefix length. */
   readonly length: number
 }
 
@@ -14,7 +14,7 @@ const OCTET = '(?:25[0-5]|2[0-4]\\d|1\\d\\d|[1-9]?\\d)'
 const ADDRESS = new RegExp(`^${OCTET}(?:\\.${OCTET}){3}$`)
 const RANGE = new RegExp(`^(${OCTET}(?:\\.${OCTET}){3})([/-])(3[0-2]|[12]?\\d)$`)
 
-/** Undefined where the text is no IPv4 address. */
+/** Returns undefined if the text is not an IPv4 address. */
 export function parseAddress(text: string): number | undefined {
   return ADDRESS.test(text) ? numberOf(text) : undefined
 }
@@ -33,13 +33,13 @@ export function addressText(address: number): string {
   return [24, 16, 8, 0].map((shift) => Math.floor(address / 2 ** shift) % 256).join('.')
 }
 
-/** The range that an address with a length lies in; undefined where the text is no such thing. */
+/** Parses CIDR notation and clears the host bits. Returns undefined for invalid input. */
 export function rangeAround(text: string, separator: Separator = '/'): Ipv4Range | undefined {
   const range = parseExactly(text, separator)
   return range && { ...range, first: range.first - (range.first % sizeOf(range)) }
 }
 
-/** As `rangeAround`, but undefined too where bits beyond the length are set: so each range has one spelling. */
+/** Like `rangeAround`, but rejects set host bits, so that each range has exactly one spelling. */
 export function parseRange(text: string, separator: Separator = '/'): Ipv4Range | undefined {
   const range = parseExactly(text, separator)
   return range && range.first % sizeOf(range) === 0 ? range : undefined
@@ -54,7 +54,7 @@ export function rangeText({ first, length }: Ipv4Range, separator: Separator = '
   return `${addressText(first)}${separator}${length}`
 }
 
-/** How many addresses it has. */
+/** The number of addresses in the range. */
 export function sizeOf({ length }: Ipv4Range): number {
   return 2 ** (32 - length)
 }

@@ -1,6 +1,6 @@
 /**
- * zod → the structural schema that CustomResourceDefinitions and OpenAPI want.
- * What zod emits and Kubernetes forbids is mended here and nowhere else.
+ * Converts zod schemas to the structural schemas that CustomResourceDefinitions and OpenAPI require. All differences
+ * between zod's output and Kubernetes' rules are handled here.
  */
 import * as z from 'zod'
 
@@ -16,16 +16,16 @@ export interface JsonSchema {
 }
 
 const INT32_MAX = 2 ** 31 - 1
-/** What `kubectl explain` says of the two fields that every kind has in common, unless the kind says it better. */
-const COMMON_FIELDS = { spec: 'What is wanted.', status: 'What was last seen to be so.' }
+/** Default descriptions for `kubectl explain`. */
+const COMMON_FIELDS = { spec: 'Desired state of the object.', status: 'Most recently observed state of the object.' }
 
-/** Of a kind: `schema` tells its objects' shape, unless users defined it; then its `structure` does. */
+/** A kind is described by its `schema`, or by its `structure` if it is a custom resource. */
 interface Shaped {
   readonly schema: z.ZodType
   readonly structure?: { readonly openApi: JsonSchema }
 }
 
-/** Schemas of every top-level field but apiVersion, kind and metadata, and which of them must be there. */
+/** The schemas of all top-level fields except apiVersion, kind and metadata, and the names of the required ones. */
 export function fieldSchemas(kind: Shaped): { properties: Record<string, JsonSchema>; required: string[] } {
   const { required = [], ...schema } = kind.structure?.openApi ?? structuralSchema(kind.schema)
   const properties = { ...schema.properties }
@@ -39,7 +39,7 @@ export function fieldSchemas(kind: Shaped): { properties: Record<string, JsonSch
 
 const schemas = new WeakMap<z.ZodType, JsonSchema>()
 
-/** A kind's whole object as a structural schema, made once. */
+/** The structural schema of a kind's whole object. Cached. */
 export function schemaOf({ schema }: { readonly schema: z.ZodType }): JsonSchema {
   let known = schemas.get(schema)
   if (known === undefined) {
@@ -69,7 +69,7 @@ function mend(schema: JsonSchema): void {
   else if (isEmpty(schema)) schema['x-kubernetes-preserve-unknown-fields'] = true
 }
 
-/** zod bounds every int by what a double holds; Kubernetes says it with a format. */
+/** zod bounds every integer to the safe range of a double; Kubernetes expresses the range as a format. */
 function mendInteger(schema: JsonSchema): void {
   if (schema.maximum === Number.MAX_SAFE_INTEGER) delete schema.maximum
   if (schema.minimum === Number.MIN_SAFE_INTEGER) delete schema.minimum

@@ -1,7 +1,6 @@
 /**
- * `defineKind`: one zod source a kind. From it come the TypeScript type, the validator, the CRD YAML, the OpenAPI
- * documents, the table columns and the path segment of its routes. Adding a kind is adding one file and one line in
- * `index.ts`.
+ * `defineKind` derives a kind's TypeScript type, validator, CRD, OpenAPI documents, table columns and routes from one
+ * zod schema. To add a kind, add a file and list it in `index.ts`.
  */
 import * as z from 'zod'
 import type { JsonSchema } from './json-schema.ts'
@@ -9,15 +8,15 @@ import { ObjectMeta } from './metadata.ts'
 
 export type ColumnType = 'string' | 'integer' | 'number' | 'boolean' | 'date'
 
-/** A column of `kubectl get`; `priority` above 0 shows only with `-o wide`. */
+/** A column of `kubectl get`. Columns with a `priority` above 0 appear only with `-o wide`. */
 export interface Column {
   readonly name: string
   readonly type: ColumnType
   readonly description: string
   readonly priority?: number
-  /** Where the cell's value lies, as in a CRD's printer column. */
+  /** The path of the value, as in a CRD's printer column. */
   readonly jsonPath: string
-  /** For kinds that are never a CRD: computes the cell where a path cannot. */
+  /** Computes a cell that a path cannot express. Not available when the kind is served as a CRD. */
   readonly cell?: (object: ApiObject, now: Date) => string | number | null
 }
 
@@ -35,13 +34,13 @@ export type ViolationReason =
   | 'FieldValueNotSupported'
   | 'FieldValueRequired'
   | 'FieldValueTooLong'
-  /** What Kubernetes could not even decode: refused with 400 instead of 422. */
+  /** Input that Kubernetes would fail to decode: rejected with 400 instead of 422. */
   | 'Malformed'
 
-/** What to check beyond the schema: the message, and the field it is about. */
+/** A validation error that the schema alone does not detect. */
 export interface Violation {
   readonly path: readonly (string | number)[]
-  /** What is shown as wrong, where that is not what lies at `path`. */
+  /** The value to report, if it differs from the value at `path`. */
   readonly value?: unknown
   readonly message: string
   readonly reason?: ViolationReason
@@ -49,129 +48,129 @@ export interface Violation {
 
 export type Verb = 'create' | 'delete' | 'deletecollection' | 'get' | 'list' | 'patch' | 'update' | 'watch'
 
-/** A subresource with a form of its own, beside `status` and `scale`. */
+/** A subresource other than `status` and `scale`. */
 export interface Subresource {
   readonly name: string
   readonly group: string
   readonly version: string
   readonly kind: string
   readonly verbs: readonly Verb[]
-  /** For one that shows the object itself and writes a part of it: what a write makes of the object. */
+  /** For a subresource that returns the whole object but updates only part of it: applies the update. */
   readonly writes?: (current: ApiObject, sent: ApiObject) => ApiObject
-  /** Where that part is. */
+  /** The top-level field that contains that part. */
   readonly within?: 'spec' | 'status'
 }
 
-/** Who is asking, as authentication knows them. */
+/** The authenticated identity of a request. */
 export interface Author {
   readonly user: string
   readonly groups: readonly string[]
   readonly uid?: string | undefined
   readonly extra?: Readonly<Record<string, readonly string[]>> | undefined
-  /** Who really asks, where that is somebody else. */
+  /** The real user, if the request uses impersonation. */
   readonly impersonatedBy?: string | undefined
 }
 
-/** A write: `before` is undefined of what is made, `after` of what is deleted. */
+/** A write. `before` is undefined for a creation, and `after` for a deletion. */
 export interface Change {
   readonly kind: Kind
   readonly before: ApiObject | undefined
   readonly after: ApiObject | undefined
 }
 
-/** How a kind's objects are read out of another kind's, and written back into them. Both are pure and total. */
+/** Converts between a kind and the kind that stores its objects. Both conversions are pure and total. */
 export interface View {
   readonly of: Kind
   project(source: ApiObject): ApiObject
-  /** `source` with what `changed` says differently; what the view does not cover stays. */
+  /** Applies `changed` to `source`, preserving the fields that the view does not cover. */
   absorb(source: ApiObject, changed: ApiObject): ApiObject
-  /** Objects can be made by way of it. */
+  /** Whether objects can be created through the view. */
   readonly creates?: boolean
 }
 
-/** Stored objects that another may name: those of its namespace, and of cluster-scoped kinds. */
+/** Reads the objects that an object can refer to: those in its namespace and cluster-scoped ones. */
 export interface Beside {
   find(kind: Kind, name: string): ApiObject | undefined
-  /** `isMeant`: asked before an object is read. */
+  /** `isMeant` filters by label before an object is decoded. */
   list(kind: Kind, isMeant?: (object: { readonly labels: Metadata['labels'] }) => boolean): readonly ApiObject[]
 }
 
 /** Reads stored objects of cluster-scoped kinds. */
 export interface Stored {
   find(kind: Kind, name: string): ApiObject | undefined
-  /** Those whose `field`, a selectable one, has the value. */
+  /** `field` must be selectable. */
   list(kind: Kind, field: string, value: string): Promise<readonly ApiObject[]>
 }
 
 /**
- * Objects that a kind shows beside its stored ones. Each stands for a source of the same name and is made of it whenever
- * it is asked for; a stored object of that name and namespace is shown instead.
+ * Virtual objects that a kind serves in addition to its stored ones. Each is derived on request from a source object of
+ * the same name. A stored object with that name and namespace takes precedence.
  */
 export interface Mirror {
-  /** Where they seem to lie. */
+  /** The namespace in which the mirrors appear. */
   readonly namespace: string
-  /** Another kind, cluster-scoped, on which callers need the same rights; or another namespace of this kind. */
+  /** Either a cluster-scoped kind, on which callers need the same permissions, or another namespace of this kind. */
   readonly source: Kind | string
-  /** Shown to this command of kubectl alone, which names itself in a header (1.22 and later); to everybody unless given. */
+  /** If set, only this kubectl command sees the mirrors. kubectl 1.22 and later send the command in a header. */
   readonly command?: string
-  /** Undefined where the source has no mirror now. */
+  /** Returns undefined if the source currently has no mirror. */
   project(source: ApiObject): ApiObject | undefined
-  /** Those that a list over all namespaces shows, when it selects by `field` and no other. */
+  /** The mirrors to include in a list across all namespaces that selects only by `field`. */
   readonly listed?: {
     readonly field: string
     by(value: string, stored: Stored): Promise<Mirrors>
   }
-  /** What an eviction or a deletion of a mirror means for its source. */
+  /** Translates the eviction or deletion of a mirror into a change of its source. */
   readonly eviction?: {
-    /** Why the source may not go (429). */
+    /** Returns why the source cannot be evicted (429). */
     refusal(source: ApiObject, stored: Stored): Promise<string | undefined>
-    /** The source when it has been asked to go; undefined where it has gone already (404). */
+    /** Returns the source marked for eviction, or undefined if it has already left (404). */
     request(source: ApiObject, stored: Stored, dryRun: boolean): ApiObject | undefined
   }
 }
 
 export interface Mirrors {
   readonly objects: readonly ApiObject[]
-  /** What the reader should know of sources that are not among them. */
+  /** Warnings about sources that were omitted. */
   readonly warnings: readonly string[]
 }
 
-/** What there is to be had, as far as this server knows. */
+/** This server's view of which values are allocated. */
 export interface Market {
-  /** Whether another object of the kind has it. */
+  /** Whether another object of the kind holds the claim. */
   readonly isTaken: (claim: string) => boolean
-  /** At least 0, below 1. */
+  /** Returns a random number in [0, 1). */
   readonly dice: () => number
 }
 
 export interface ClaimUser {
   readonly kind: Kind
-  /** In the JSON of each object that uses something: the others need not be read. */
+  /** A substring of the JSON of every object that uses a value, so that the others need not be decoded. */
   readonly mark: string
   uses(object: ApiObject): readonly string[]
 }
 
-/** Of a kind whose objects have what no two may have, and are given it where they name none. */
+/** Allocates unique values, such as cluster IPs, to objects that do not specify them. */
 export interface Allotment {
-  /** What the object has: `address/10.96.0.7`. Never the same from two objects that are stored. */
+  /** The values that the object holds, such as `address/10.96.0.7`. No two stored objects share one. */
   claims(object: ApiObject): readonly string[]
-  /** Who uses the same without a claim of his own: what he has is given to nobody. */
+  /** Kinds that use the same values without claiming them. Values that they use are not allocated. */
   readonly users?: readonly ClaimUser[]
-  /** Gives the object, in place, what it lacks; or says what it wants and cannot have. */
+  /** Fills in missing values in place, and reports requested values that are unavailable. */
   allot(object: ApiObject, market: Market): readonly Violation[]
 }
 
-/** What one field of an object breaks, in Kubernetes' words. */
+/** A field validation error in Kubernetes' format. */
 export interface FieldError {
   readonly reason: string
   readonly message: string
   readonly field: string
 }
 
-/** The schema of a users' own kind, compiled from its definition. Each works on objects with sound metadata. */
+/** The compiled schema of a custom resource. Its methods require objects with valid metadata. */
 export interface Structure {
   readonly openApi: JsonSchema
-  /** Removes, in place, what the schema does not know; returns the dotted paths of what it removed. */
+  /** Removes unknown fields in place and returns their dotted paths. */
   prune(object: ApiObject): readonly string[]
   fillDefaults(object: ApiObject): void
   /** `previous` is absent on create. */
@@ -189,52 +188,58 @@ export interface KindOptions {
   readonly categories?: readonly string[]
   readonly scope: 'Cluster' | 'Namespaced'
   readonly description: string
-  /** Everything beside apiVersion, kind and metadata, strict: unknown fields are reported by path. */
+  /** All fields except apiVersion, kind and metadata. Unknown fields are reported by path. */
   readonly fields: z.ZodRawShape
   readonly columns: readonly Column[]
   readonly status?: boolean
   readonly scale?: Scale
   /** Dotted paths usable in `fieldSelector`, besides metadata.name and metadata.namespace. */
   readonly selectableFields?: readonly string[]
-  /** Selectable fields whose value lies elsewhere: field to path. */
+  /** Maps a selectable field to the path of its value, where the two differ. */
   readonly fieldAliases?: Readonly<Record<string, string>>
-  /** Names that `metadata.name` may have; RFC 1123 subdomain unless given. Returns what is wrong, or undefined. */
+  /** Validates `metadata.name` and returns the error, if any. Defaults to the RFC 1123 subdomain rule. */
   readonly checkName?: (name: string) => string | undefined
-  /** Rules across fields. `previous` is absent on create; `by` is the subresource through which the spec is written, if any. */
+  /** Cross-field validation. `previous` is absent on create. `by` is the subresource that writes the spec, if any. */
   readonly check?: (object: ApiObject, previous: ApiObject | undefined, by?: string) => readonly Violation[]
   /**
    * Rules that stored objects may violate, because an earlier release accepted them. An update is rejected only for
    * violations that the stored object does not have.
    */
   readonly ratcheted?: (object: ApiObject) => readonly Violation[]
-  /** What its author should know of an object that is taken all the same: `Warning:` headers, at every write but of its status. */
+  /** Returns the `Warning:` headers for an accepted write. Not called for status updates. */
   readonly warn?: (object: ApiObject, previous: ApiObject | undefined) => readonly string[]
-  /** Fills what a zod default cannot know, before validation. `previous` is absent on create. */
+  /** Applies defaults that zod cannot express, before validation. `previous` is absent on create. */
   readonly complete?: (object: ApiObject, previous: ApiObject | undefined) => void
-  /** Fills into a new object what others say. Returns why it may not be made, if it may not; it is asked again then. */
+  /**
+   * Fills in a new object from related objects. Returns the reason if creation must be rejected; the call is then
+   * retried.
+   */
   readonly join?: (object: ApiObject, beside: Beside) => string | undefined
   readonly allotment?: Allotment
-  /** Notes in a new object who makes it, whatever it says itself. */
+  /** Records the creator in a new object, overriding any value from the client. */
   readonly authored?: (object: ApiObject, author: Author) => void
-  /** Kubernetes' own kind: strategic patches, null as absence, mistakes of type answered as its decoder does. */
+  /**
+   * A Kubernetes built-in kind: supports strategic merge patch, treats null as absent, and reports type errors as Go's
+   * decoder does.
+   */
   readonly builtIn?: boolean
-  /** False: nothing in it is carried out later, so it has no metadata.generation. */
+  /** If false, objects have no `metadata.generation`, because nothing reconciles them. */
   readonly generation?: boolean
-  /** True: a PUT that names no resourceVersion overwrites. */
+  /** If true, a PUT without a resourceVersion overwrites the object. */
   readonly unconditionalUpdate?: boolean
-  /** What can be done with it; everything unless given. */
+  /** Defaults to all verbs. */
   readonly verbs?: readonly Verb[]
   readonly subresources?: readonly Subresource[]
-  /** Not stored: another kind's objects, seen differently. */
+  /** Set if the objects are not stored but converted from another kind. */
   readonly view?: View
   readonly mirror?: Mirror
-  /** Not stored: what the objects of that kind, which are called the same, use now. */
+  /** Set for a metrics kind: the kind whose objects it reports the usage of, by name. Metrics are not stored. */
   readonly measures?: Kind
-  /** How long a deleted object may take to end, given what the caller asked for; at 0 it is gone at once. */
+  /** Returns the deletion grace period, given the one requested. With 0, the object is removed immediately. */
   readonly graceSeconds?: (object: ApiObject, asked: number | undefined) => number
-  /** DELETE answers with the object that is gone, as Kubernetes does for some kinds, and not with a Status. */
+  /** DELETE returns the deleted object instead of a Status, as Kubernetes does for some kinds. */
   readonly answersDeleted?: boolean
-  /** The rules of `check` in CEL, for a foreign kube-apiserver. */
+  /** The rules of `check` in CEL, for an external kube-apiserver. */
   readonly cel?: readonly { readonly rule: string; readonly message: string }[]
 }
 
@@ -265,7 +270,7 @@ export interface Metadata {
   selfLink?: string
 }
 
-/** Any object of the API, as JSON says it. */
+/** Any API object in its JSON form. */
 export interface ApiObject {
   apiVersion: string
   kind: string
@@ -292,19 +297,19 @@ export interface Kind<Shape extends z.ZodRawShape = z.ZodRawShape> extends Omit<
   readonly verbs: readonly Verb[]
   readonly subresources: readonly Subresource[]
   readonly apiVersion: string
-  /** Which resource in which version: the same whatever becomes of its definition. */
+  /** Identifies the resource and version. Stable across changes of the definition. */
   readonly key: string
-  /** In a users' own kind it covers the metadata alone; the rest is the `structure`'s. */
+  /** For a custom resource, this covers only the metadata; `structure` covers the rest. */
   readonly schema: z.ZodObject<Shape & typeof envelope>
-  /** Only users' own kinds have one. */
+  /** Set only for custom resources. */
   readonly structure?: Structure
-  /** The apiVersion under which objects are stored, whichever one they are written and read in. */
+  /** The apiVersion in which objects are stored, regardless of the version requested. */
   readonly storedAs: string
-  /** Its definition is being deleted: nothing new is taken. */
+  /** The definition is being deleted, so no new objects are accepted. */
   readonly isEnding?: boolean
-  /** Objects of one version can be shown in another one only by a webhook, and none is asked here. */
+  /** Converting between versions requires a webhook, which Flotilla does not call. */
   readonly needsWebhook?: boolean
-  /** What everybody who still uses this version is warned of. */
+  /** The warning sent to clients that use this version. */
   readonly deprecation?: string
 }
 
@@ -333,14 +338,14 @@ export function defineKind<const Shape extends z.ZodRawShape>(
 type CustomOptions = Omit<KindOptions, 'fields'> &
   Pick<Kind, 'storedAs' | 'isEnding' | 'deprecation' | 'needsWebhook'> & { structure: Structure }
 
-/** A kind that users have defined: made while the server runs, from a CustomResourceDefinition. */
+/** Defines a kind at run time from a CustomResourceDefinition. */
 export function defineCustomKind({ storedAs, ...options }: CustomOptions): Kind {
   return { ...defineKind({ ...options, fields: {} }), schema: METADATA_ALONE, storedAs }
 }
 
 const METADATA_ALONE = z.looseObject(envelope) as unknown as Kind['schema']
 
-/** The TypeScript type of a kind's objects, as they come back from the API. */
+/** The type of a kind's objects as the API returns them. */
 export type ObjectOf<K extends { readonly schema: z.ZodType }> = Omit<z.output<K['schema']>, 'metadata'> & {
   metadata: Metadata
 }

@@ -1,4 +1,4 @@
-/** Which labels a selector finds, as everywhere in Kubernetes. */
+/** Kubernetes label selector matching. */
 
 type Labels = Readonly<Record<string, string>>
 
@@ -13,13 +13,16 @@ export interface Selector {
   readonly matchExpressions?: readonly Expression[] | undefined
 }
 
-/** All must hold, so an empty one finds everything. NotIn holds where the label is absent; Gt and Lt compare whole numbers. */
+/**
+ * All requirements must match, so an empty selector matches everything. NotIn matches an absent label. Gt and Lt
+ * compare integers.
+ */
 export function selects({ matchLabels = {}, matchExpressions = [] }: Selector, labels: Labels = {}): boolean {
   for (const key in matchLabels) if (labelAt(labels, key) !== matchLabels[key]) return false
   return matchExpressions.every((expression) => holds(expression, labels))
 }
 
-/** The first part of it that these labels do not meet, in words; undefined when they meet it. */
+/** Describes the first requirement that the labels do not meet, or returns undefined. */
 export function unmet({ matchLabels = {}, matchExpressions = [] }: Selector, labels: Labels): string | undefined {
   const label = Object.entries(matchLabels).find(([key, value]) => labelAt(labels, key) !== value)
   if (label) return label.join('=')
@@ -27,7 +30,7 @@ export function unmet({ matchLabels = {}, matchExpressions = [] }: Selector, lab
   return expression && inWords(expression)
 }
 
-/** A label may have the name of something that every object has. */
+/** Ignores inherited properties, because a label may be named `constructor`, for example. */
 function labelAt(labels: Labels, key: string): string | undefined {
   return Object.hasOwn(labels, key) ? labels[key] : undefined
 }

@@ -1,6 +1,6 @@
 /**
- * What machines, pods and units use now, as Kubernetes' metrics-server shows it. Nothing of it is stored: it is asked of the
- * machines whenever it is read. UnitMetrics are ours.
+ * Current resource usage of machines, pods and units, in the format of Kubernetes' metrics-server. Metrics are not
+ * stored; every read queries the agents. UnitMetrics is a Flotilla extension.
  */
 import * as z from 'zod'
 import { defineBuiltIn, recordAt, recordsAt } from './core/built-in.ts'
@@ -13,36 +13,41 @@ import { Unit } from './unit.ts'
 
 const Usage = z
   .record(z.string(), Quantity)
-  .describe('Processors as a mean over the window; memory without files that nobody reads.')
+  .describe('CPU usage averaged over the window, and memory usage excluding inactive file cache.')
 
 const FIELDS = {
-  timestamp: z.string().describe('When it was measured.'),
-  window: z.string().describe('How long before that it began.'),
+  timestamp: z.string().describe('Time of the measurement.'),
+  window: z.string().describe('Length of the measurement interval that ends at timestamp.'),
 }
 
 const GROUP = { group: 'metrics.k8s.io', version: 'v1beta1' } as const
 
-/** What it used in the last quarter of an hour: a subresource, because it is a list of numbers and no object. */
+/** Usage over the last 15 minutes. A subresource, because it is a time series rather than an object. */
 export const HISTORY = { ...GROUP, name: 'history', kind: 'LoadHistory', verbs: ['get'] } as const satisfies Subresource
 
 const COMMON = { ...GROUP, verbs: ['get', 'list'], subresources: [HISTORY] } as const
 
-const cpu = usageColumn('cpu', 'Processors, in billionths or thousandths.')
-const memory = usageColumn('memory', 'Memory.')
-const WINDOW: Column = { name: 'Window', type: 'string', jsonPath: '.window', description: 'What it is a mean over.' }
+const cpu = usageColumn('cpu', 'CPU usage in nanocores or millicores.')
+const memory = usageColumn('memory', 'Memory usage.')
+const WINDOW: Column = {
+  name: 'Window',
+  type: 'string',
+  jsonPath: '.window',
+  description: 'Length of the measurement interval.',
+}
 
 export const NodeMetrics = defineBuiltIn({
   ...COMMON,
   kind: 'NodeMetrics',
   plural: 'nodes',
   scope: 'Cluster',
-  description: 'What a machine uses now.',
+  description: 'Current resource usage of a machine.',
   measures: Node as unknown as Kind,
   fields: {
     ...FIELDS,
     usage: Usage,
-    capacity: z.record(z.string(), Quantity).describe('What the machine has.'),
-    requests: z.record(z.string(), Quantity).describe('What placement has set aside of it for units and pods.'),
+    capacity: z.record(z.string(), Quantity).describe('Total resources of the machine.'),
+    requests: z.record(z.string(), Quantity).describe('Resources requested by the units and pods on the machine.'),
   },
   columns: [cpu, memory, WINDOW],
 })
@@ -53,7 +58,7 @@ export const PodMetrics = defineBuiltIn({
   kind: 'PodMetrics',
   plural: 'pods',
   scope: 'Namespaced',
-  description: 'What the containers of a pod use now.',
+  description: 'Current resource usage of the containers of a pod.',
   measures: Pod as unknown as Kind,
   fields: { ...FIELDS, containers: z.array(z.strictObject({ name: z.string(), usage: Usage })) },
   columns: [cpu, memory, WINDOW],
@@ -65,18 +70,18 @@ export const UnitMetrics = defineBuiltIn({
   kind: 'UnitMetrics',
   plural: 'units',
   scope: 'Cluster',
-  description: 'What the processes of a unit use now.',
+  description: 'Current resource usage of the processes of a unit.',
   measures: Unit as unknown as Kind,
   fields: {
     ...FIELDS,
-    machineName: z.string().describe('Where it runs.'),
+    machineName: z.string().describe('Machine that runs the unit.'),
     usage: Usage,
-    tasks: z.int().optional().describe('Its processes and their threads.'),
+    tasks: z.int().optional().describe('Number of processes and threads.'),
   },
   columns: [
-    { name: 'Machine', type: 'string', jsonPath: '.machineName', description: 'Where it runs.' },
+    { name: 'Machine', type: 'string', jsonPath: '.machineName', description: 'Machine that runs the unit.' },
     ...[cpu, memory],
-    { name: 'Tasks', type: 'integer', jsonPath: '.tasks', description: 'Its processes and their threads.' },
+    { name: 'Tasks', type: 'integer', jsonPath: '.tasks', description: 'Number of processes and threads.' },
     WINDOW,
   ],
 })
@@ -84,7 +89,7 @@ export type UnitMetrics = ObjectOf<typeof UnitMetrics>
 
 export const LOAD: readonly Kind[] = [NodeMetrics, PodMetrics, UnitMetrics]
 
-/** Of a pod: what its containers use together. */
+/** For a pod, the cell is the sum over its containers. */
 function usageColumn(name: 'cpu' | 'memory', description: string): Column {
   const cell = (object: ApiObject): string => {
     const parts = object.containers === undefined ? [object] : recordsAt(object, 'containers')
@@ -98,7 +103,7 @@ function usageColumn(name: 'cpu' | 'memory', description: string): Column {
   return { name, type: 'string', jsonPath: `.usage.${name}`, description, cell }
 }
 
-/** A Quantity of processors or bytes, as metrics-server writes them. */
+/** Formats cores or bytes as a quantity, as metrics-server does. */
 export function amountText(of: 'cpu' | 'memory', amount: number): string {
   return String(canonicalQuantity(of === 'cpu' ? `${Math.round(amount * 1e9)}n` : `${Math.round(amount / 1024)}Ki`))
 }

@@ -14,7 +14,7 @@ export function isPressure(type: string): type is Pressure {
   return Object.hasOwn(TAINT_KEYS, type)
 }
 
-/** As in Kubernetes, memory pressure keeps away only BestEffort pods. */
+/** As in Kubernetes, memory pressure repels only BestEffort pods. */
 export function toleratesPressure({ spec, status }: Pick<Pod, 'spec' | 'status'>, pressure: Pressure): boolean {
   if (pressure === 'MemoryPressure' && (status?.qosClass ?? 'BestEffort') !== 'BestEffort') return true
   return (spec.tolerations ?? []).some(

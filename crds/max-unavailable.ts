@@ -1,4 +1,4 @@
-/** A share is rounded down, but is never less than one; nothing may go where it is 0. */
+/** A percentage is rounded down, but to no less than 1 unless it is 0%. */
 export function maxUnavailableOf(asked: number | string | undefined, desired: number): number {
   if (typeof asked !== 'string') return asked ?? 1
   const percent = Number.parseInt(asked, 10)

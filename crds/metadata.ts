@@ -1,4 +1,4 @@
-/** Object metadata and conditions: the parts that every kind shares. */
+/** Schemas that all kinds share. */
 import * as z from 'zod'
 
 export const OwnerReference = z.strictObject({
@@ -10,7 +10,7 @@ export const OwnerReference = z.strictObject({
   blockOwnerDeletion: z.boolean().optional(),
 })
 
-/** Text under free keys, `__proto__` among them: zod's own records leave that one out. */
+/** A map of strings that preserves the key `__proto__`, which zod's records drop. */
 export const StringMap = z
   .any()
   .check(({ value, issues }) => {
@@ -26,7 +26,7 @@ export const StringMap = z
   z.ZodString
 >
 
-/** Names, labels and the rest are checked by the registry, which knows the kind's own rules; here is only the shape. */
+/** Only the structure. The registry validates names and labels, because the rules depend on the kind. */
 export const ObjectMeta = z.strictObject({
   name: z.string().optional(),
   generateName: z.string().optional(),
@@ -56,14 +56,13 @@ export const ObjectMeta = z.strictObject({
   managedFields: z.array(z.unknown()).meta({ 'x-kubernetes-list-type': 'atomic' }).nullish(),
 })
 
-/** One fact about an object, in the form every Kubernetes tool reads. */
 export const Condition = z.strictObject({
-  type: z.string().min(1).describe('What the condition is about, for example Ready.'),
-  status: z.enum(['True', 'False', 'Unknown']),
-  reason: z.string().describe('One CamelCase word for machines.'),
-  message: z.string().describe('One sentence for people.'),
-  lastTransitionTime: z.string().describe('When status last changed.'),
-  observedGeneration: z.int().optional().describe('Generation of the spec this was said about.'),
+  type: z.string().min(1).describe('Type of the condition, for example Ready.'),
+  status: z.enum(['True', 'False', 'Unknown']).describe('Whether the condition currently applies.'),
+  reason: z.string().describe('Machine-readable cause of the status, in CamelCase.'),
+  message: z.string().describe('Human-readable explanation of the status.'),
+  lastTransitionTime: z.string().describe('Time at which the status last changed.'),
+  observedGeneration: z.int().optional().describe('Generation of the spec that the condition refers to.'),
 })
 export type Condition = z.output<typeof Condition>
 
@@ -76,39 +75,60 @@ export const Quantity = z
   .union([z.string().regex(/^[+-]?(\d+(\.\d*)?|\.\d+)([eE][+-]?\d+|[KMGTPE]i|[numkMGTPE])?$/), z.number()])
   .meta({ 'x-kubernetes-int-or-string': true })
 
-/** A whole number, or a percentage such as `25%`. */
+/** A non-negative integer, or a percentage such as `25%`. */
 export const CountOrPercent = z
   .union([z.int().min(0), z.string().regex(/^(100|[1-9]?\d)%$/)])
   .meta({ 'x-kubernetes-int-or-string': true })
 
-/** A label selector as in every Kubernetes object. */
 export const LabelSelector = z.strictObject({
-  matchLabels: StringMap.optional().describe('Labels that must all be there with these values.'),
+  matchLabels: StringMap.optional().describe('Labels that must all be present with these values.'),
   matchExpressions: z
     .array(
       z.strictObject({
-        key: z.string().min(1),
-        operator: z.enum(['In', 'NotIn', 'Exists', 'DoesNotExist', 'Gt', 'Lt']),
-        values: z.array(z.string()).optional(),
+        key: z.string().min(1).describe('Label key that the requirement applies to.'),
+        operator: z
+          .enum(['In', 'NotIn', 'Exists', 'DoesNotExist', 'Gt', 'Lt'])
+          .describe('How the label is compared with values.'),
+        values: z
+          .array(z.string())
+          .optional()
+          .describe(
+            'Values to compare with: at least one for In and NotIn, one integer for Gt and Lt, otherwise none.',
+          ),
       }),
     )
     .optional()
-    .describe('Rules that must all hold.'),
+    .describe('Label requirements that must all be met.'),
 })
 export type LabelSelector = z.output<typeof LabelSelector>
 
-/** Keeps pods and units away from a machine unless they tolerate it. */
 export const Taint = z.strictObject({
-  key: z.string().min(1),
-  value: z.string().optional(),
-  effect: z.enum(['NoSchedule', 'PreferNoSchedule', 'NoExecute']),
-  timeAdded: z.string().optional(),
+  key: z.string().min(1).describe('Key of the taint.'),
+  value: z.string().optional().describe('Value of the taint.'),
+  effect: z
+    .enum(['NoSchedule', 'PreferNoSchedule', 'NoExecute'])
+    .describe(
+      'Effect on units and pods that do not tolerate the taint. NoSchedule blocks scheduling, PreferNoSchedule discourages it, and NoExecute also evicts them.',
+    ),
+  timeAdded: z.string().optional().describe('Time at which the taint was added. tolerationSeconds is counted from it.'),
 })
 
 export const Toleration = z.strictObject({
-  key: z.string().optional(),
-  operator: z.enum(['Exists', 'Equal']).optional(),
-  value: z.string().optional(),
-  effect: z.enum(['NoSchedule', 'PreferNoSchedule', 'NoExecute']).optional(),
-  tolerationSeconds: z.int().optional(),
+  key: z
+    .string()
+    .optional()
+    .describe('Taint key to tolerate. An empty key with the operator Exists tolerates all taints.'),
+  operator: z
+    .enum(['Exists', 'Equal'])
+    .optional()
+    .describe('Equal (the default) compares the value of the taint. Exists accepts any value.'),
+  value: z.string().optional().describe('Taint value to tolerate with the operator Equal.'),
+  effect: z
+    .enum(['NoSchedule', 'PreferNoSchedule', 'NoExecute'])
+    .optional()
+    .describe('Taint effect to tolerate. Defaults to all effects.'),
+  tolerationSeconds: z
+    .int()
+    .optional()
+    .describe('How long a NoExecute taint is tolerated before eviction. Defaults to no limit.'),
 })

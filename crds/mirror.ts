@@ -1,12 +1,12 @@
 /**
- * What a machine runs from files of its own is shown in the API by mirrors, marked as a kubelet marks its own. They are
- * nobody's wish: nobody places, moves, evicts or adopts them, and changing one changes nothing on the machine.
+ * Mirror objects represent the static pods and units that a machine runs from local files, and carry the kubelet's
+ * annotations. They are never scheduled, moved, evicted or adopted, and editing one does not affect the machine.
  */
 import type { Metadata } from './kind.ts'
 
-/** The uid of what is shown, under which its machine knows it. */
+/** Annotation: the UID by which the machine knows the static pod or unit. */
 export const MIRROR = 'kubernetes.io/config.mirror'
-/** Another one whenever something else is to be shown. */
+/** Annotation: a hash that changes whenever the definition does. */
 export const CONFIG_HASH = 'kubernetes.io/config.hash'
 export const CONFIG_SOURCE = 'kubernetes.io/config.source'
 

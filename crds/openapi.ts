@@ -1,6 +1,6 @@
 /**
- * OpenAPI documents from the kinds: v3 (one a group and version) for kubectl ≥ 1.24, and the v2 document that
- * api-server/http encodes as protobuf for older ones. kubectl validates by the first and explains by either.
+ * Generates the OpenAPI documents: v3, one per group version, for kubectl 1.24 and later, and v2, which the API server
+ * encodes as protobuf for older clients. kubectl validates with v3 and explains with either.
  */
 import { fieldSchemas, type JsonSchema, structuralSchema } from './json-schema.ts'
 import type { Kind } from './kind.ts'
@@ -72,7 +72,7 @@ function ofKind(kind: Kind, refPrefix: string): Record<string, JsonSchema> {
 
 const PRESERVE = 'x-kubernetes-preserve-unknown-fields'
 
-/** A definition may let objects have any field. */
+/** A CustomResourceDefinition may allow arbitrary top-level fields. */
 function openRoot({ structure }: Kind): JsonSchema {
   return structure?.openApi[PRESERVE] === true ? { [PRESERVE]: true } : {}
 }
@@ -135,7 +135,7 @@ export function openApiV2(kinds: readonly Kind[]): OpenApiV2 {
   }
 }
 
-/** Old kubectls offer `--dry-run=server` only for kinds whose PATCH says that it takes the parameter. */
+/** Older kubectl versions allow `--dry-run=server` only if the kind's PATCH operation declares the parameter. */
 function dryRunPath(kind: Kind): Record<string, unknown> {
   const scope = kind.scope === 'Namespaced' ? '/namespaces/{namespace}' : ''
   return {

@@ -5,7 +5,7 @@ const SUFFIXES: Readonly<Record<string, number>> = {
   ...{ Ki: 2 ** 10, Mi: 2 ** 20, Gi: 2 ** 30, Ti: 2 ** 40, Pi: 2 ** 50, Ei: 2 ** 60 },
 }
 
-/** NaN for what is no quantity. */
+/** Returns NaN for an invalid quantity. */
 export function quantityNumber(quantity: unknown): number {
   const [, number, suffix = ''] = /^([+-]?[\d.]+(?:[eE][+-]?\d+)?)([A-Za-z]*)$/.exec(String(quantity)) ?? []
   // 0.1 × 1e3 and its like must not become 100.00000000000001, which would be rounded up.
@@ -13,8 +13,9 @@ export function quantityNumber(quantity: unknown): number {
 }
 
 /**
- * Why so much of a resource can be neither asked for nor allowed, in Kubernetes' words; undefined when it can. Processors come
- * in parts. Of all else a part of one is a slip (`512m` bytes for `512M`), but what remains of `0.1Gi` is rounded.
+ * Returns Kubernetes' error message for an invalid request or limit, or undefined. Only CPU may be fractional. Other
+ * fractions are likely typos (`512m` bytes for `512M`), except that the remainder of a value such as `0.1Gi` is
+ * rounded.
  */
 export function wrongAmount(resource: string, quantity: unknown): string | undefined {
   const amount = quantityNumber(quantity)
@@ -27,11 +28,12 @@ const QUANTITY = /^([+-]?)(\d*)(?:\.(\d*))?(?:[eE]([+-]?\d{1,3})|([KMGTPE]i)|([n
 /** Longer numbers are left as written: the arithmetic is quadratic in their length. */
 const MAX_DIGITS = 100
 const BINARY = ['', 'Ki', 'Mi', 'Gi', 'Ti', 'Pi', 'Ei']
-/** By thousands, from a billionth on. */
+/** Suffixes in steps of 1000, starting at 10^-9. */
 const DECIMAL = ['n', 'u', 'm', '', 'k', 'M', 'G', 'T', 'P', 'E']
 
 /**
- * The one way in which Go writes a quantity: `0.5` → `500m`, `1024Mi` → `1Gi`, 1000 → `1k`. Whatever is none comes back as it is.
+ * Returns Kubernetes' canonical form: `0.5` → `500m`, `1024Mi` → `1Gi`, 1000 → `1k`. Invalid input is returned
+ * unchanged.
  */
 export function canonicalQuantity(quantity: unknown): unknown {
   if (!['string', 'number', 'bigint'].includes(typeof quantity)) return quantity
@@ -52,7 +54,7 @@ export function canonicalQuantity(quantity: unknown): unknown {
 
 const FINEST = -9
 
-/** `amount` × 10^`tens` without zeros at its end, and nothing finer than a billionth. */
+/** Rounds `amount` × 10^`tens` up to a multiple of 10^-9 and strips trailing zeros. */
 function roundedUp(amount: bigint, tens: number): readonly [bigint, number] {
   let [left, power] = [amount, tens]
   if (power < FINEST) {

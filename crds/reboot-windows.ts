@@ -1,10 +1,10 @@
 /**
- * When machines may reboot: the windows of an UpdatePolicy without its blackouts. The controller asks before it gives a turn,
- * the agent before it reboots. Pure and total: a window that cannot be read never opens, such a blackout never ends; `windowFault`
- * and `blackoutFault` say why.
+ * Evaluates the maintenance windows and blackouts of an UpdatePolicy. The controller checks them before it grants a
+ * reboot lock, and the agent before it reboots. Pure and total: an invalid window never opens and an invalid blackout
+ * never ends; `windowFault` and `blackoutFault` report why.
  *
- * A window opens by the clock on the wall of its zone and lasts its length, whatever that clock does meanwhile. Where clocks
- * are set forward over its start it opens as much later, and where its start comes twice it opens at the first.
+ * A window opens at the wall-clock time of its zone and lasts its full length, regardless of daylight saving changes. A
+ * start time that is skipped is delayed by the shift, and one that occurs twice uses the first occurrence.
  */
 import { durationOr } from './duration.ts'
 
@@ -26,7 +26,7 @@ export interface Hours {
   readonly blackouts?: readonly Blackout[] | undefined
 }
 
-/** `closesAt`, `opensAt` undefined: never, or not for a week at least. */
+/** An undefined `closesAt` or `opensAt` means never, or at least not within a week. */
 export type Opening =
   | { readonly isOpen: true; readonly openedAt: Date | undefined; readonly closesAt: Date | undefined }
   | { readonly isOpen: false; readonly opensAt: Date | undefined }
@@ -35,7 +35,7 @@ const DAYS = ['sun', 'mon', 'tue', 'wed', 'thu', 'fri', 'sat']
 const DAY_MS = 86_400_000
 const WEEK_DAYS = 7
 
-/** From `startMs` on, and no longer at `endMs`. */
+/** A half-open interval. */
 interface Span {
   readonly startMs: number
   readonly endMs: number
@@ -59,10 +59,10 @@ function outermost(pick: (...all: number[]) => number, times: readonly (number |
   return known.length === 0 ? undefined : new Date(pick(...known))
 }
 
-/** The first moment from `fromMs` on that is in a window and in no blackout. */
+/** The first instant at or after `fromMs` that is inside a window and outside all blackouts. */
 function nextOpenMs(windows: readonly Window[], closed: readonly Span[], fromMs: number): number | undefined {
   let atMs = fromMs
-  // Each blackout is left once, at most.
+  // Each blackout is skipped at most once.
   for (let left = closed.length; left >= 0; left--) {
     const blackout = closed.find((span) => holds(span, atMs))
     if (blackout) atMs = blackout.endMs
@@ -79,7 +79,7 @@ function holds({ startMs, endMs }: Span, atMs: number): boolean {
   return startMs <= atMs && atMs < endMs
 }
 
-/** When windows are open, from those that may still be open at that moment to those of the week after it. */
+/** The open intervals from those that may include `atMs` through the following week. */
 function spansAround(windows: readonly Window[], atMs: number): Span[] {
   return merged(
     windows.flatMap((window) => {
@@ -95,7 +95,7 @@ function spansAround(windows: readonly Window[], atMs: number): Span[] {
   )
 }
 
-/** Sorted, and one of those that touch. */
+/** Sorts the intervals and merges those that overlap or touch. */
 function merged(spans: readonly Span[]): Span[] {
   const all: Span[] = []
   for (const span of spans.toSorted((one, other) => one.startMs - other.startMs)) {
@@ -107,14 +107,13 @@ function merged(spans: readonly Span[]): Span[] {
 }
 
 interface WindowRule {
-  /** After midnight, by the clock on the wall. */
+  /** Wall-clock time since midnight. */
   readonly startMs: number
   readonly lengthMs: number
   readonly days: ReadonlySet<number>
   readonly timezone: string
 }
 
-/** What is wrong with it, in words. */
 export function windowFault(window: Window): string | undefined {
   const rule = readWindow(window)
   return typeof rule === 'string' ? rule : undefined
@@ -125,21 +124,21 @@ function readWindow({ start, length, days, timezone = 'UTC' }: Window): WindowRu
   const named = day === undefined ? days : [day]
   const numbers = named?.map((each) => DAYS.indexOf(each.toLowerCase()))
   if (hours === undefined || numbers?.includes(-1))
-    return `start "${start}" is no time: give for example 04:00 or Thu 04:00`
-  if (day !== undefined && days !== undefined) return `its day is given twice: in start "${start}" and in days`
-  if (numbers?.length === 0) return 'it opens on no day: days is empty'
-  if (!isZone(timezone)) return `there is no timezone "${timezone}": give for example Europe/Berlin`
+    return `start "${start}" is not a valid time; use a value such as 04:00 or Thu 04:00`
+  if (day !== undefined && days !== undefined)
+    return `the day is specified both in start "${start}" and in days; remove one`
+  if (numbers?.length === 0) return 'days must not be empty'
+  if (!isZone(timezone)) return `unknown time zone "${timezone}"; use a name such as Europe/Berlin`
   const lengthMs = durationOr(length, undefined)
   const mostMs = day === undefined ? DAY_MS : WEEK_DAYS * DAY_MS
-  if (lengthMs === undefined) return `length "${length}" is no duration: give for example 90m or 1h30m`
-  if (lengthMs <= 0) return 'it is never open: its length is 0'
+  if (lengthMs === undefined) return `length "${length}" is not a valid duration; use a value such as 90m or 1h30m`
+  if (lengthMs <= 0) return 'length must be greater than 0'
   if (lengthMs > mostMs)
-    return `length "${length}" is longer than the ${day === undefined ? 'day' : 'week'} after which it opens again`
+    return `length "${length}" must not exceed one ${day === undefined ? 'day' : 'week'} (the interval at which the window repeats)`
   const every = new Set(numbers ?? DAYS.keys())
   return { startMs: (Number(hours) * 60 + Number(minutes)) * 60_000, lengthMs, days: every, timezone }
 }
 
-/** What is wrong with it, in words. */
 export function blackoutFault(blackout: Blackout): string | undefined {
   const span = readBlackout(blackout)
   return typeof span === 'string' ? span : undefined
@@ -151,21 +150,21 @@ function spanOfBlackout(blackout: Blackout): Span {
 }
 
 function readBlackout({ start, end, timezone = 'UTC' }: Blackout): Span | string {
-  if (!isZone(timezone)) return `there is no timezone "${timezone}": give for example Europe/Berlin`
+  if (!isZone(timezone)) return `unknown time zone "${timezone}"; use a name such as Europe/Berlin`
   const startMs = readMoment(start, 0, timezone)
   const endMs = readMoment(end, DAY_MS, timezone)
   if (startMs === undefined) return `start "${start}" ${NO_MOMENT}`
   if (endMs === undefined) return `end "${end}" ${NO_MOMENT}`
-  return endMs > startMs ? { startMs, endMs } : `it ends before it starts: ${start} to ${end}`
+  return endMs > startMs ? { startMs, endMs } : `end must be after start: ${start} to ${end}`
 }
 
-const NO_MOMENT = 'is no date: give for example 2026-12-24 or 2026-12-24T18:00:00+01:00'
+const NO_MOMENT = 'is not a valid date; use a value such as 2026-12-24 or 2026-12-24T18:00:00+01:00'
 
-/** `dayMs`: where in its day a mere date lies. */
+/** `dayMs` is the time of day to assume for a date without a time. */
 function readMoment(text: string, dayMs: number, timezone: string): number | undefined {
   const [, date, time] = /^(\d{4}-\d\d-\d\d)(T\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:Z|[+-]\d\d:\d\d))?$/.exec(text) ?? []
   const midnightMs = Date.parse(`${date}T00:00:00Z`)
-  // Date.parse takes 2026-02-30 for a day in March.
+  // Date.parse accepts 2026-02-30 as a day in March.
   if (Number.isNaN(midnightMs) || !new Date(midnightMs).toISOString().startsWith(`${date}T`)) return undefined
   if (time === undefined) return instantOf(midnightMs + dayMs, timezone)
   const atMs = Date.parse(text)
@@ -201,7 +200,7 @@ function isZone(timezone: string): boolean {
   }
 }
 
-/** What the clock on the wall of the zone shows, as if it hung in UTC. */
+/** The wall-clock time in the zone, expressed as a UTC timestamp. */
 function wallMs(atMs: number, timezone: string): number {
   const parts = Object.fromEntries(
     formatOf(timezone)
@@ -212,7 +211,9 @@ function wallMs(atMs: number, timezone: string): number {
   return Date.UTC(year, month - 1, day, hour, minute, second)
 }
 
-/** When the clock on the wall of the zone shows this: the first time where it does so twice, as much later where it never does. */
+/**
+ * The inverse of `wallMs`. An ambiguous time yields its first occurrence, and a skipped time is delayed by the shift.
+ */
 function instantOf(shownMs: number, timezone: string): number {
   const offsetMs = (atMs: number): number => wallMs(atMs, timezone) - atMs
   const before = shownMs - offsetMs(shownMs - DAY_MS)

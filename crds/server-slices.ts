@@ -1,13 +1,13 @@
 /**
- * The EndpointSlices that name the API servers, for agents and controllers: `default/flotilla`, and `default/flotilla-…` where
- * servers have different ports. They belong to no Service, so that a user may have one called `flotilla`.
+ * The EndpointSlices through which agents and controllers discover the API servers: `default/flotilla`, plus
+ * `default/flotilla-…` if servers use different ports. They belong to no Service, so users can still name one
+ * `flotilla`.
  */
 import type { Metadata } from './kind.ts'
 
 export const SERVER_SLICES = 'flotilla'
-/** A label of all slices that API servers write. */
+/** The label on all slices that API servers write. */
 export const WRITTEN_BY_SERVERS = { 'endpointslice.kubernetes.io/managed-by': 'api-server.flotilla.dev' } as const
-/** Selects them by that. */
 export const SERVERS_SELECTOR = Object.entries(WRITTEN_BY_SERVERS)
   .map((label) => label.join('='))
   .join()

@@ -1,12 +1,12 @@
-/** The range that Services have their addresses from: the same in every fleet, as it is in most clusters. */
+/** The Service IP range. It is fixed, and matches that of most Kubernetes clusters. */
 import type { Ipv4Range } from './ipv4-range.ts'
 
 export const SERVICE_RANGE: Ipv4Range = { first: (10 * 256 + 96) * 65_536, length: 16 }
-/** Of the Service `kubernetes`: where programs in pods find the API. */
+/** The cluster IP of the Service `kubernetes`. */
 export const API_ADDRESS = '10.96.0.1'
-/** Of the Service `kube-dns`: where pods have their names resolved. */
+/** The cluster IP of the Service `kube-dns`. */
 export const NAMES_ADDRESS = '10.96.0.53'
-/** Who may have them, and nobody else. */
+/** Maps each reserved address to the only Service that may use it. */
 export const RESERVED: ReadonlyMap<string, string> = new Map([
   [API_ADDRESS, 'default/kubernetes'],
   [NAMES_ADDRESS, 'kube-system/kube-dns'],

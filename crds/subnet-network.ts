@@ -1,6 +1,6 @@
 /**
- * What all Subnets together say: the fleet's network, who holds which range of it, and what is wrong with the others. Pure,
- * so that agents and controllers read the same.
+ * Derives the pod network, its leases and any configuration errors from all Subnets. Pure, so that agents and
+ * controllers reach the same result.
  */
 import {
   addressText,
@@ -16,9 +16,9 @@ import type { Subnet } from './subnet.ts'
 
 export interface Network {
   readonly root: Readonly<Subnet>
-  /** New leases are taken here. */
+  /** The range from which new leases are allocated. */
   readonly range: Ipv4Range
-  /** `range`, and those that the root had before as long as somebody holds a lease in them. */
+  /** `range`, plus previous root ranges that still contain leases. */
   readonly ranges: readonly Ipv4Range[]
   readonly leaseLength: number
   /** First addresses of the lowest and the highest range to lease. */
@@ -32,30 +32,32 @@ export interface Lease {
   readonly range: Ipv4Range
 }
 
-/** What is wrong with a Subnet, as its condition says it. */
+/** A Subnet error, as reported in its condition. */
 export interface Fault {
   readonly reason: string
   readonly message: string
 }
 
 export interface SubnetsRead {
-  /** The oldest Subnet without a parent, whatever is wrong with it: nobody's mistake makes another one the network. */
+  /**
+   * The oldest Subnet without a parent, even if it is invalid, so that a mistake cannot promote another Subnet to root.
+   */
   readonly root: Readonly<Subnet> | undefined
-  /** Undefined where there is no root, or it has a fault. */
+  /** Undefined if the root is missing or invalid. */
   readonly network: Network | undefined
-  /** Those without fault, the oldest first. No two overlap. */
+  /** The valid leases, oldest first. They do not overlap. */
   readonly leases: readonly Lease[]
-  /** Every range of the network that somebody has named, for whatever purpose, and though it be faulty. */
+  /** All ranges in the network that any Subnet specifies, including invalid Subnets. */
   readonly taken: readonly Ipv4Range[]
-  /** By name of the Subnet. */
+  /** Keyed by Subnet name. */
   readonly faults: ReadonlyMap<string, Fault>
 }
 
-/** flannel's own defaults. */
+/** flannel's defaults. */
 export const DEFAULT_VNI = 1
 export const DEFAULT_PORT = 8472
 const USUAL_LEASE_LENGTH = 24
-/** Below it a range has no two addresses for machines' own use. */
+/** A longer prefix leaves fewer than two usable addresses. */
 const MAX_LEASE_LENGTH = 30
 const MIN_LEASES_BITS = 2
 
@@ -67,7 +69,7 @@ export function readSubnets(subnets: readonly Readonly<Subnet>[]): SubnetsRead {
   const [root, ...others] = byAge.filter(({ spec }) => spec.parent === undefined)
   const faults = new Map<string, Fault>()
   for (const { metadata } of others)
-    faults.set(metadata.name, { reason: 'SecondRoot', message: `the network is that of ${root?.metadata.name}` })
+    faults.set(metadata.name, { reason: 'SecondRoot', message: `the root Subnet is already ${root?.metadata.name}` })
   const read = root && readNetwork(root)
   const network = read && 'range' in read ? read : undefined
   if (root && read && !('range' in read)) faults.set(root.metadata.name, read)
@@ -79,7 +81,7 @@ export function readSubnets(subnets: readonly Readonly<Subnet>[]): SubnetsRead {
     return []
   })
   for (const [{ subnet }, older] of overlaps(sound)) {
-    const message = `${subnet.spec.cidr} overlaps ${older.subnet.spec.cidr} of ${older.subnet.metadata.name}, which was there before`
+    const message = `${subnet.spec.cidr} overlaps ${older.subnet.spec.cidr} of ${older.subnet.metadata.name}, which is older`
     faults.set(subnet.metadata.name, { reason: 'Overlaps', message })
   }
   const leases = sound.filter(({ subnet }) => !faults.has(subnet.metadata.name))
@@ -103,10 +105,10 @@ function readNetwork(root: Readonly<Subnet>): Network | Fault {
   const range = parseRange(cidr)
   if (range === undefined) return notARange(cidr)
   const least = range.length + MIN_LEASES_BITS
-  if (least > MAX_LEASE_LENGTH) return invalid(`${cidr} is too small for a network: /28 is the smallest`)
+  if (least > MAX_LEASE_LENGTH) return invalid(`${cidr} is too small for a network: the minimum size is /28`)
   const leaseLength = prefixLength ?? Math.max(USUAL_LEASE_LENGTH, least)
   if (leaseLength < least || leaseLength > MAX_LEASE_LENGTH)
-    return invalid(`spec.prefixLength ${leaseLength} is not from ${least} to ${MAX_LEASE_LENGTH}`)
+    return invalid(`spec.prefixLength ${leaseLength} must be between ${least} and ${MAX_LEASE_LENGTH}`)
   const bounds = readBounds(root.spec, range, leaseLength)
   if ('reason' in bounds) return bounds
   const former = (root.status?.ranges ?? []).flatMap((text) => parseRange(text) ?? [])
@@ -116,7 +118,7 @@ function readNetwork(root: Readonly<Subnet>): Network | Fault {
 
 type Bounds = Pick<Network, 'min' | 'max'>
 
-/** As flannel, the first range is left out unless it is asked for. */
+/** As in flannel, the first range is skipped unless `min` includes it. */
 function readBounds({ min, max }: Subnet['spec'], range: Ipv4Range, leaseLength: number): Bounds | Fault {
   const size = 2 ** (32 - leaseLength)
   const last = range.first + sizeOf(range) - size
@@ -133,11 +135,11 @@ function readLease(subnet: Readonly<Subnet>, network: Network | undefined): Leas
   const { cidr } = subnet.spec
   const range = parseRange(cidr)
   if (range === undefined) return notARange(cidr)
-  if (range.length > MAX_LEASE_LENGTH) return invalid(`${cidr} is too small: a /${MAX_LEASE_LENGTH} is the smallest`)
+  if (range.length > MAX_LEASE_LENGTH) return invalid(`${cidr} is too small: the minimum size is /${MAX_LEASE_LENGTH}`)
   if (!isPart(range, network))
     return {
       reason: 'OutsideOfRoot',
-      message: `${cidr} is not a part of ${network?.ranges.map((r) => rangeText(r)).join()}`,
+      message: `${cidr} is outside ${network?.ranges.map((r) => rangeText(r)).join()}`,
     }
   return { subnet, range }
 }
@@ -146,7 +148,7 @@ function isPart(range: Ipv4Range, network: Network | undefined): boolean {
   return network === undefined || network.ranges.some((whole) => contains(whole, range))
 }
 
-/** Each younger one with an older one that it overlaps; `leases` are sorted by age. */
+/** Returns pairs of a lease and an older lease that it overlaps. `leases` must be sorted by age. */
 function overlaps(leases: readonly Lease[]): [Lease, Lease][] {
   const age = new Map(leases.map((lease, at) => [lease, at]))
   const found: [Lease, Lease][] = []
@@ -163,13 +165,13 @@ function overlaps(leases: readonly Lease[]): [Lease, Lease][] {
   return found
 }
 
-/** So many free ranges side by side, from `first` on. */
+/** `count` consecutive free ranges, starting at `first`. */
 export interface FreeRun {
   readonly first: number
   readonly count: number
 }
 
-/** What can still be leased, from the lowest address up. */
+/** The ranges that can still be leased, in ascending order. */
 export function freeRuns({ min, max, leaseLength }: Network, taken: readonly Ipv4Range[]): FreeRun[] {
   const size = 2 ** (32 - leaseLength)
   const end = max + size
@@ -187,7 +189,7 @@ export function freeRuns({ min, max, leaseLength }: Network, taken: readonly Ipv
   return runs
 }
 
-/** The address that a machine has for itself in its range, and its containers' way out. */
+/** The machine's own address in its range, which is the default gateway of its containers. */
 export function gatewayOf({ first }: Ipv4Range): string {
   return addressText(first + 1)
 }

@@ -1,4 +1,4 @@
-/** What `kubectl get units` shows. */
+/** The columns of `kubectl get units`. */
 
 import { age } from './age.ts'
 import type { ApiObject, Column } from './kind.ts'
@@ -8,32 +8,54 @@ import { ACTIVE, type ActiveReason, PROGRESSING, READY, SCHEDULED } from './unit
 import { INSTANCE_OF } from './unit-set.ts'
 
 export const UNIT_COLUMNS: readonly Column[] = [
-  { name: 'Desired', type: 'string', jsonPath: '.spec.desiredState', description: 'What was asked for.' },
-  { name: 'Machine', type: 'string', jsonPath: '.spec.machineName', description: 'Where it is placed.' },
+  { name: 'Desired', type: 'string', jsonPath: '.spec.desiredState', description: 'Desired state.' },
+  {
+    name: 'Machine',
+    type: 'string',
+    jsonPath: '.spec.machineName',
+    description: 'Machine that the unit is assigned to.',
+  },
   {
     name: 'Active',
     type: 'string',
     jsonPath: '.status.systemd.activeState',
-    description: "systemd's active state; of a set how many of its instances are ready.",
+    description: 'Active state in systemd, or ready and desired instances of a replicated or Global unit.',
     cell: activeCell,
   },
-  { name: 'Sub', type: 'string', jsonPath: '.status.systemd.subState', description: "systemd's sub state." },
-  { name: 'Restarts', type: 'integer', jsonPath: '.status.systemd.restarts', description: 'Automatic restarts.' },
+  { name: 'Sub', type: 'string', jsonPath: '.status.systemd.subState', description: 'Sub-state in systemd.' },
+  {
+    name: 'Restarts',
+    type: 'integer',
+    jsonPath: '.status.systemd.restarts',
+    description: 'Number of automatic restarts.',
+  },
   {
     name: 'Scheduled',
     type: 'string',
     jsonPath: `.status.conditions[?(@.type=="${SCHEDULED}")].reason`,
-    description: 'Why it is or is not placed.',
+    description: 'Reason of the Scheduled condition.',
     priority: 1,
   },
-  { name: 'PID', type: 'integer', jsonPath: '.status.systemd.mainPID', description: 'Main process.', priority: 1 },
-  { name: 'Hash', type: 'string', jsonPath: '.status.hash', description: 'Content that runs.', priority: 1 },
+  {
+    name: 'PID',
+    type: 'integer',
+    jsonPath: '.status.systemd.mainPID',
+    description: 'ID of the main process.',
+    priority: 1,
+  },
+  {
+    name: 'Hash',
+    type: 'string',
+    jsonPath: '.status.hash',
+    description: 'Hash of the unit file on the machine.',
+    priority: 1,
+  },
   { name: 'Age', type: 'date', jsonPath: '.metadata.creationTimestamp', description: 'Time since creation.' },
   {
     name: 'Reason',
     type: 'string',
     jsonPath: `.status.conditions[?(@.type=="${ACTIVE}")].reason`,
-    description: 'Why it is as it is; of what has failed also how it ended.',
+    description: 'Reason for the current state, with the result if the unit failed.',
     priority: 1,
     cell: reasonCell,
   },
@@ -41,7 +63,7 @@ export const UNIT_COLUMNS: readonly Column[] = [
     name: 'Since',
     type: 'date',
     jsonPath: `.status.conditions[?(@.type=="${ACTIVE}")].lastTransitionTime`,
-    description: 'How long it has run, or has not.',
+    description: 'Time since the state last changed.',
     priority: 1,
     cell: sinceCell,
   },
@@ -49,28 +71,28 @@ export const UNIT_COLUMNS: readonly Column[] = [
     name: 'Holder',
     type: 'string',
     jsonPath: '.status.machineName',
-    description: 'The machine that holds it now; another than Machine while it moves.',
+    description: 'Machine that currently holds the unit. Differs from Machine while the unit is being moved.',
     priority: 1,
   },
   {
     name: 'Set',
     type: 'string',
     jsonPath: `.metadata.annotations.${INSTANCE_OF.replaceAll('.', String.raw`\.`)}`,
-    description: 'The unit that it is an instance of.',
+    description: 'Unit that this unit is an instance of.',
     priority: 1,
   },
   {
     name: 'Replicas',
     type: 'integer',
     jsonPath: '.spec.replicas',
-    description: 'How many instances are asked for; a Global unit has one on each machine instead.',
+    description: 'Desired number of instances. A Global unit has one per machine instead.',
     priority: 1,
   },
   {
     name: 'Listens',
     type: 'string',
     jsonPath: '.status.listens[*].port',
-    description: 'The ports on which it answers.',
+    description: 'Ports that the unit is listening on.',
     priority: 1,
     cell: (unit) => listensText(statusOf(unit).listens ?? []) || null,
   },
@@ -108,9 +130,9 @@ function sinceCell(unit: ApiObject, now: Date): string | null {
   return telling ? age(telling.lastTransitionTime, now) : null
 }
 
-/** Whoever is started again and again is Starting, and has failed before. */
+/** Includes Starting, which is the reason of a unit in a restart loop. */
 const ENDED: ReadonlySet<string> = new Set<ActiveReason>(['Failed', 'Starting'])
-/** Results that the exit status, or the number of the signal, belongs to. */
+/** Results that come with an exit status or signal number. */
 const NUMBERED: ReadonlySet<string> = new Set(['exit-code', 'signal', 'core-dump'])
 
 function endingOf({ systemd: { result = '', exitStatus } = {} }: Status): string {
@@ -118,7 +140,7 @@ function endingOf({ systemd: { result = '', exitStatus } = {} }: Status): string
   return NUMBERED.has(result) && exitStatus ? `${result} ${exitStatus}` : result
 }
 
-/** The condition that says best how the unit stands: what keeps it from working, or that it works. */
+/** The condition that best summarizes the unit: the one that blocks it, if any. */
 function tellingCondition(unit: ApiObject): Condition | undefined {
   const { machineName, conditions, desiredReplicas } = statusOf(unit)
   const find = (type: string) => conditions?.find((condition) => condition.type === type)

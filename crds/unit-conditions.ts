@@ -1,18 +1,18 @@
-/** What is said of a Unit in its conditions, and by whom. People read these words, and scripts wait for them. */
+/** Condition types and reasons of a Unit. Scripts depend on these values. */
 
-/** Whether it has a machine: the scheduler says why not, the machine that claims the unit says that it has. */
+/** Set to False by the scheduler, with the reason, and to True by the agent that claims the unit. */
 export const SCHEDULED = 'Scheduled'
 export type ScheduledReason = 'Bound' | 'NoMachineFits' | 'NoMachines'
 
-/** Whether it runs: the machine that holds it says so, for one of these reasons. */
+/** Whether the unit is running. Set by the agent that holds it. */
 export const ACTIVE = 'Active'
 export type ActiveReason =
   | 'Running'
-  /** A oneshot has done its work. */
+  /** A oneshot service finished successfully. */
   | 'Completed'
-  /** Another service has ended without a failure, and nothing starts it again. */
+  /** Another type of service exited successfully and is not restarted. */
   | 'Exited'
-  /** A condition in its file did not hold. */
+  /** A Condition…= setting in the unit file was not met. */
   | 'Skipped'
   | 'Starting'
   | 'Failed'
@@ -21,8 +21,11 @@ export type ActiveReason =
   | 'NotSupported'
   | 'ConfigMissing'
 
-/** Whether it wants callers: of a unit with a readinessProbe, the machine that holds it says so. Others have no such condition. */
+/** Whether the readiness probe succeeds. Set by the agent, and only on units that have a probe. */
 export const READY = 'Ready'
 
-/** Of a set alone. False: it goes no further by itself; the reason says why. Complete: every instance is as asked for. */
+/**
+ * Only on unit sets. False means that the rollout is stalled. The reason Complete means that all instances are up to
+ * date.
+ */
 export const PROGRESSING = 'Progressing'

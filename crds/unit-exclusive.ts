@@ -1,9 +1,9 @@
-/** What `failover: exclusive` leaves on a Unit, known to those who bind it, hold it and move it. */
+/** The finalizer of units with `failover: exclusive`, shared by the scheduler, the agent and the controllers. */
 import type { Metadata } from './kind.ts'
 
 /**
- * Keeps the object of an exclusive unit until nobody holds it any more: else one of the same name could be made and
- * started while the old one is still being stopped. It is there before anybody may hold the unit.
+ * Keeps an exclusive Unit until no machine holds it. Otherwise a new Unit with the same name could start while the old
+ * one is still stopping. Added before any machine may claim the unit.
  */
 export const STOPPED = 'flotilla.dev/stopped'
 
@@ -16,7 +16,7 @@ export function isKeptUntilStopped({ metadata }: Pick<UnitLike, 'metadata'>): bo
   return metadata.finalizers?.includes(STOPPED) === true
 }
 
-/** The finalizers that the unit has to have before it is bound; undefined when it has them, or needs none. */
+/** The finalizers to set before binding the unit, or undefined if no change is needed. */
 export function finalizersForBinding(unit: UnitLike): readonly string[] | undefined {
   if (unit.spec.failover !== 'exclusive' || isKeptUntilStopped(unit)) return undefined
   return [...(unit.metadata.finalizers ?? []), STOPPED]

@@ -2,8 +2,8 @@ import type { ApiObject, Violation } from './kind.ts'
 import { parseUnit, UnitFileError } from './unit-syntax.ts'
 
 /**
- * systemd unit names, by the rules of fleet's API.
- * A name is also a path segment, a file name and an object name, so nothing outside this alphabet ever gets further.
+ * systemd unit names, validated by the rules of fleet's API. A name is also used as a path segment, a file name and an
+ * object name, so other characters must be rejected here.
  */
 const TYPES = new Set([
   'automount',
@@ -24,14 +24,14 @@ const TEMPLATE_TYPES = new Set(['path', 'service', 'socket', 'target', 'timer'])
 const MAX_UNIT_NAME_BYTES = 253
 
 interface UnitNameParts {
-  /** What stands before the first `@`, or the whole stem. */
+  /** The part before the first `@`, or the whole stem. */
   readonly prefix: string
   /** Between `@` and the type: undefined for plain units, '' for templates. */
   readonly instance: string | undefined
   readonly type: string
 }
 
-/** What is wrong with `name` as a systemd unit name, or undefined. */
+/** Returns the error for an invalid unit name, or undefined. */
 export function checkUnitName(name: string): string | undefined {
   if (name === '') return 'unit name cannot be empty'
   if (name.length > MAX_UNIT_NAME_BYTES) return `unit name exceeds maximum length (${MAX_UNIT_NAME_BYTES})`
@@ -58,13 +58,14 @@ export function parseUnitName(name: string): UnitNameParts {
     : { prefix: stem.slice(0, at), instance: stem.slice(at + 1), type }
 }
 
-/** `web@.service`: stored to be instantiated, never run itself. */
+/** A template, such as `web@.service`, is instantiated but never run itself. */
 export function isTemplate(name: string): boolean {
   return parseUnitName(name).instance === ''
 }
 
 /**
- * Stable, so that an instance that is made anew is the same one, whoever makes it and after whatever: `web@3.service` from `web@.service`; else the key comes before the type: `web.3.service`, `web.m1.service`.
+ * Deterministic, so that a recreated instance keeps its name. A template yields `web@3.service`; other units yield
+ * `web.3.service` or `web.m1.service`.
  */
 export function instanceName(name: string, key: string): string {
   const dot = name.lastIndexOf('.')
@@ -72,18 +73,18 @@ export function instanceName(name: string, key: string): string {
 }
 
 /**
- * What a machine stands on: its systemd and bus, its sessions and network, its containers, our agent. Stopped or replaced, it
- * would take the machine away from the fleet, and nobody could put it right from afar. Names without instance and type.
+ * Essential host units: systemd, D-Bus, sessions, networking, the container runtime and the agent. Stopping or
+ * replacing one could disconnect the machine beyond remote repair. Matches names without instance and type.
  */
 const MACHINE_ITSELF =
   /^(?:-|init|system|user|machine|user-runtime-dir|dbus(?:-.*)?|systemd-.*|flotilla(?:-.*)?|docker|containerd|udev|NetworkManager|networking|ifup|dhcpcd|wpa_supplicant|connman|iwd)$/
-/** Targets that every start, stop or sleep of a machine goes through. */
+/** Targets involved in boot, shutdown and sleep. */
 const MACHINE_TARGETS =
   /^(?:basic|sysinit|multi-user|graphical|default|rescue|emergency|runlevel[0-6]|getty|sockets|timers|paths|slices|swap|local-fs|local-fs-pre|remote-fs|remote-fs-pre|network|network-pre|network-online|shutdown|reboot|soft-reboot|poweroff|halt|kexec|exit|final|umount|sleep|suspend|hibernate|hybrid-sleep|suspend-then-hibernate|ctrl-alt-del|kbrequest|sigpwr|system-update.*|initrd.*)$/
-/** Mounts are named by their folder. */
+/** Mount units are named after their mount point. */
 const MACHINE_MOUNTS = /^(?:-|usr|etc|var|run|dev|proc|sys|sys-fs-cgroup)$/
 
-/** Whether a unit of this name belongs to the machine itself, and so to no object. */
+/** Whether the name is reserved for an essential host unit. */
 export function isMachineItself(name: string): boolean {
   const { prefix, type } = parseUnitName(name)
   if (type === 'mount' || type === 'automount') return MACHINE_MOUNTS.test(prefix)
@@ -98,8 +99,8 @@ interface SpecLike {
 }
 
 /**
- * Names that belong to the machine itself are refused when they are new; of those that were stored before `warnOfMachineNames`
- * tells. Members of a set that was stored before come and go with it.
+ * Rejects reserved names on new units; `warnOfMachineNames` covers stored ones. Instances are exempt, so that a stored
+ * unit set keeps working.
  */
 export function checkMachineNames(object: ApiObject, previous: ApiObject | undefined): Violation[] {
   const spec = object.spec as SpecLike
@@ -126,23 +127,23 @@ export function warnOfMachineNames(object: ApiObject): string[] {
   const names = [(object.spec as SpecLike).unitName ?? object.metadata.name, ...aliasesOf(object)]
   return names
     .filter(isMachineItself)
-    .map((name) => `${reasonOf(name)}: new units of this name are refused, and this one should be given another`)
+    .map((name) => `${reasonOf(name)}; new units with this name are rejected, so rename this one`)
 }
 
 function reasonOf(name: string): string {
-  return `${name} belongs to the machine itself, which could be lost with it`
+  return `${name} is an essential host unit, and replacing it could make the machine unreachable`
 }
 
 function aliasesOf({ spec }: ApiObject): string[] {
   const { content = '', dropIns = [] } = spec as SpecLike
-  // Few units have any, and every write asks.
+  // Skips parsing in the common case, because this runs on every write.
   if (![content, ...dropIns.map((dropIn) => dropIn.content)].some((text) => text.includes('Alias'))) return []
   try {
     return parseUnit({ content, dropIns })
       .all('Install', 'Alias')
       .flatMap((value) => value.split(/\s+/))
   } catch (error) {
-    // systemd says on the machine what is wrong with it.
+    // systemd reports the syntax error on the machine.
     if (error instanceof UnitFileError) return []
     throw error
   }

@@ -1,4 +1,4 @@
-/** `spec.placement`, and combinations of its options that can never be met, refused with fleet's words. */
+/** Schema and validation of `spec.placement`. Unsatisfiable combinations are rejected with fleet's messages. */
 import * as z from 'zod'
 import { compileGlob } from './glob.ts'
 import type { Violation } from './kind.ts'
@@ -6,52 +6,73 @@ import { LabelSelector, Toleration } from './metadata.ts'
 import { keyValue, readXFleet } from './x-fleet.ts'
 
 const PlacementTerm = z.strictObject({
-  weight: z.int().min(1).max(100).describe('How much the term counts.'),
-  machineSelector: LabelSelector,
+  weight: z.int().min(1).max(100).describe('Weight of this preference relative to the others, from 1 to 100.'),
+  machineSelector: LabelSelector.describe('Labels of the preferred machines.'),
 })
 
 export const Placement = z.strictObject({
-  machineID: z.string().optional().describe('[X-Fleet] MachineID: only this machine.'),
-  machineOf: z.array(z.string()).optional().describe('[X-Fleet] MachineOf: where all of these units are.'),
+  machineID: z.string().optional().describe('Run only on the machine with this ID. Equivalent to [X-Fleet] MachineID.'),
+  machineOf: z
+    .array(z.string())
+    .optional()
+    .describe('Run on the same machine as all of these units. Equivalent to [X-Fleet] MachineOf.'),
   machineMetadata: z
     .array(z.string())
     .optional()
-    .describe('[X-Fleet] MachineMetadata: key=value pairs; same key: any of them.'),
+    .describe(
+      'key=value labels that the machine must have. Values for the same key are alternatives. Equivalent to [X-Fleet] MachineMetadata.',
+    ),
   conflicts: z
     .array(z.string())
     .optional()
-    .describe('[X-Fleet] Conflicts: name patterns never to share a machine with.'),
+    .describe('Never share a machine with units that match these glob patterns. Equivalent to [X-Fleet] Conflicts.'),
   replaces: z
     .array(z.string())
     .optional()
-    .describe('[X-Fleet] Replaces: name patterns that move away when this comes.'),
-  global: z.boolean().optional().describe('[X-Fleet] Global: on every machine that matches.'),
-  machineSelector: LabelSelector.optional().describe('Labels the machine must have.'),
-  preferred: z.array(PlacementTerm).optional().describe('Labels the machine should have, by weight.'),
+    .describe(
+      'Units that match these glob patterns are moved off the machine that this unit is scheduled on. Equivalent to [X-Fleet] Replaces.',
+    ),
+  global: z
+    .boolean()
+    .optional()
+    .describe('Run one instance on every matching machine. Equivalent to [X-Fleet] Global.'),
+  machineSelector: LabelSelector.optional().describe('Labels that the machine must have.'),
+  preferred: z.array(PlacementTerm).optional().describe('Weighted preferences for machine labels.'),
   spread: z
     .array(
       z.strictObject({
-        topologyKey: z.string().min(1).describe('A label of machines, for example zone.'),
-        maxSkew: z.int().min(1).default(1).describe('How many more one value may have than the value with fewest.'),
+        topologyKey: z
+          .string()
+          .min(1)
+          .describe('Machine label whose values define the topology domains, for example zone.'),
+        maxSkew: z
+          .int()
+          .min(1)
+          .default(1)
+          .describe('Maximum difference between the number of units in a domain and in the least populated domain.'),
         whenUnsatisfiable: z
           .enum(['DoNotSchedule', 'ScheduleAnyway'])
           .default('DoNotSchedule')
-          .describe('DoNotSchedule: wait; ScheduleAnyway: only prefer what is even.'),
+          .describe(
+            'DoNotSchedule leaves the unit pending if maxSkew would be exceeded. ScheduleAnyway treats it as a preference.',
+          ),
       }),
     )
     .optional()
-    .describe('Spread units that count together evenly over the values of a label.'),
-  maxPerMachine: z.int().min(1).optional().describe('At most so many units that count together on one machine.'),
+    .describe('Spreads the units of a group (see countBy) evenly across topology domains.'),
+  maxPerMachine: z.int().min(1).optional().describe('Maximum number of units of a group (see countBy) on one machine.'),
   countBy: z
     .string()
     .min(1)
     .optional()
-    .describe('Label of units: those with the same value count together; instances of one template unless given.'),
-  tolerations: z.array(Toleration).optional(),
+    .describe(
+      'Unit label that defines the groups for spread and maxPerMachine: units with the same value form a group. By default, the instances of one template do.',
+    ),
+  tolerations: z.array(Toleration).optional().describe('Machine taints that the unit tolerates.'),
 })
 export type Placement = z.input<typeof Placement>
 
-/** Each peer is held against each pattern. */
+/** Bounds validation cost: every peer is matched against every pattern. */
 const MAX_VALUES = 256
 
 interface Asked {
@@ -61,7 +82,7 @@ interface Asked {
   readonly has: (option: string) => boolean
 }
 
-/** In fleet's order; the first that holds is told. */
+/** Mutually exclusive options, in fleet's order. Only the first conflict is reported. */
 const EXCLUDED: readonly (readonly [string, string])[] = [
   ['MachineID', 'Peers'],
   ['MachineID', 'Conflicts'],
@@ -80,7 +101,7 @@ const FIELDS: Readonly<Record<string, string>> = {
   Global: 'global',
 }
 
-/** The same for a foreign API server, as far as it concerns fields: unit files and globs are beyond CEL. */
+/** The same rules for an external kube-apiserver. CEL can check only the fields, not unit files or globs. */
 export const PLACEMENT_CEL = EXCLUDED.map(([a, b]) => ({
   rule: `!has(self.spec.placement) || !(${celHas(a)} && ${celHas(b)})`,
   message: `placement: ${a} cannot be used with ${b}`,
@@ -92,7 +113,7 @@ function celHas(option: string): string {
   return `has(${field}) && ${used}`
 }
 
-/** Specifiers count as written here, as they did in fleet: %i is compared as `%i`. */
+/** Specifiers are not expanded, as in fleet: %i is compared literally. */
 export function checkPlacement(content: string, placement?: Placement): Violation[] {
   const inFile = unresolvable(askedInFile(content))
   return [
@@ -106,7 +127,9 @@ function checkFields(placement: Placement): Violation[] {
   return [
     ...(inFields === undefined ? [] : [{ path: ['spec', 'placement'], message: inFields }]),
     ...(placement.machineMetadata ?? []).flatMap((text, at) =>
-      keyValue(text) ? [] : [{ path: ['spec', 'placement', 'machineMetadata', at], message: 'must be one key=value' }],
+      keyValue(text)
+        ? []
+        : [{ path: ['spec', 'placement', 'machineMetadata', at], message: 'must be a single key=value pair' }],
     ),
     ...checkSelector(placement.machineSelector, ['spec', 'placement', 'machineSelector']),
     ...(placement.preferred ?? []).flatMap(({ machineSelector }, at) =>
@@ -138,7 +161,7 @@ function askedInFields({ machineID, machineOf, conflicts, replaces, global }: Pl
 
 function unresolvable({ peers, conflicts, replaces, has }: Asked): string | undefined {
   if (Math.max(peers.length, conflicts.length, replaces.length) > MAX_VALUES)
-    return `MachineOf, Conflicts and Replaces hold at most ${MAX_VALUES} values each`
+    return `MachineOf, Conflicts and Replaces may have at most ${MAX_VALUES} values each`
   for (const [word, patterns] of [
     ['conflict', conflicts],
     ['replace', replaces],
@@ -163,8 +186,9 @@ function checkSelector(selector: LabelSelector | undefined, path: Path): Violati
 }
 
 function wrongValues(operator: string, values: readonly string[]): string | undefined {
-  if (operator === 'In' || operator === 'NotIn') return values.length > 0 ? undefined : 'must hold at least one value'
+  if (operator === 'In' || operator === 'NotIn')
+    return values.length > 0 ? undefined : 'must contain at least one value'
   if (operator === 'Gt' || operator === 'Lt')
-    return values.length === 1 && /^-?\d+$/.test(values[0] ?? '') ? undefined : 'must hold exactly one whole number'
-  return values.length === 0 ? undefined : `must be left out with ${operator}`
+    return values.length === 1 && /^-?\d+$/.test(values[0] ?? '') ? undefined : 'must contain exactly one integer'
+  return values.length === 0 ? undefined : `must be empty when the operator is ${operator}`
 }

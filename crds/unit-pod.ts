@@ -1,7 +1,7 @@
 /**
- * What `kubectl drain` is shown of units. It moves pods, and units are none; so a unit that a drain moves is shown to it,
- * and to nobody else, as a pod. Evicting that pod asks the controllers to move the unit, in which order and how many at
- * once is theirs to say. The pod is gone once its machine has given the unit up.
+ * Presents movable units as pods to `kubectl drain`, which only handles pods. No other client sees them. Evicting such
+ * a pod asks the controllers to move the unit; they decide the order and parallelism. The pod disappears once the
+ * machine has released the unit.
  */
 import { EVICT_FROM, partiesOn } from './drain.ts'
 import type { ApiObject, Kind, Mirror, Mirrors, Stored } from './kind.ts'
@@ -22,7 +22,9 @@ export const UNIT_PODS: Mirror = {
   eviction: { refusal: whyItStays, request: askedToLeave },
 }
 
-/** Undefined where it is on no machine. Another machine makes another pod of it, by its uid. */
+/**
+ * Returns undefined for a unit without a machine. The UID includes the machine, so a moved unit appears as a new pod.
+ */
 function podOf(source: ApiObject): ApiObject | undefined {
   const { apiVersion, kind, metadata, spec, status } = source as unknown as Unit
   const machine = status?.machineName || spec.machineName
@@ -56,7 +58,7 @@ async function podsOn(machine: string, stored: Stored): Promise<Mirrors> {
   }
 }
 
-/** Those that are placed there, and those that it still holds. */
+/** The units that are assigned to the machine or still held by it. */
 async function unitsOn(machine: string, stored: Stored): Promise<Unit[]> {
   const found = new Map<string, Unit>()
   for (const field of ['spec.machineName', 'status.machineName'])
@@ -73,12 +75,12 @@ async function whyItStays({ metadata: { name }, spec }: ApiObject, stored: Store
 }
 
 /**
- * kubectl does not say which machine it drains, but has cordoned it (not in a dry run). What is placed elsewhere has left
- * already, with whom it follows perhaps: asked to leave, it would leave its new machine.
+ * kubectl does not say which machine it is draining, but it has cordoned that machine, except in a dry run. A unit on
+ * an uncordoned machine has already moved, perhaps with its MachineOf peer, and must not be evicted again.
  */
 function askedToLeave(unit: ApiObject, stored: Stored, dryRun: boolean): ApiObject | undefined {
   const { machineName } = unit.spec as Unit['spec']
-  // Without a machine there is nothing to leave: it is on its way.
+  // A unit without a machine is already being moved.
   if (!machineName) return unit
   const machine = stored.find(MACHINE, machineName) as unknown as Machine | undefined
   if (!dryRun && machine?.spec?.unschedulable !== true) return undefined

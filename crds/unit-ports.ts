@@ -1,4 +1,4 @@
-/** How callers reach a unit by a Service: the ports that it listens on, and the probe that says whether it wants them. */
+/** The ports and readiness probe of a unit behind a Service. */
 import * as z from 'zod'
 import { recordAt, recordsAt } from './core/built-in.ts'
 import { portName } from './core/names.ts'
@@ -10,9 +10,9 @@ export { Probe }
 
 export const Ports = z.array(
   z.strictObject({
-    name: z.string().optional().describe('By which a Service may ask for it.'),
-    port: z.int().min(1).max(65_535),
-    protocol: z.enum(['TCP', 'UDP', 'SCTP']).default('TCP'),
+    name: z.string().optional().describe('Name that a Service can use as its targetPort.'),
+    port: z.int().min(1).max(65_535).describe('Port number on the machine.'),
+    protocol: z.enum(['TCP', 'UDP', 'SCTP']).default('TCP').describe('Transport protocol.'),
   }),
 )
 

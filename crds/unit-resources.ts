@@ -1,4 +1,4 @@
-/** `spec.resources`: its quantities, which of them make sense, and of which units. */
+/** Schema and validation of a Unit's `spec.resources`. */
 import * as z from 'zod'
 import type { Violation } from './kind.ts'
 import { Quantity } from './metadata.ts'
@@ -6,15 +6,18 @@ import { quantityNumber, wrongAmount } from './quantity.ts'
 import { parseUnitName } from './unit-name.ts'
 
 export const Resources = z.strictObject({
-  requests: z.record(z.string(), Quantity).optional().describe('What placement sets aside: cpu, memory.'),
+  requests: z
+    .record(z.string(), Quantity)
+    .optional()
+    .describe('Resources that the scheduler reserves for the unit: cpu and memory.'),
   limits: z
     .strictObject({
-      cpu: Quantity.optional().describe('Processors it may use at a time: 500m is half of one.'),
-      memory: Quantity.optional().describe('Bytes of memory; beyond them it is killed.'),
-      tasks: Quantity.optional().describe('Processes and threads.'),
+      cpu: Quantity.optional().describe('Maximum CPU usage in cores. 500m is half a core.'),
+      memory: Quantity.optional().describe('Maximum memory in bytes. The unit is killed if it exceeds the limit.'),
+      tasks: Quantity.optional().describe('Maximum number of processes and threads.'),
     })
     .optional()
-    .describe('What systemd enforces; changed while the unit runs.'),
+    .describe('Limits that systemd enforces. Changes apply without restarting the unit.'),
 })
 
 export type Resources = z.input<typeof Resources>
@@ -23,19 +26,19 @@ type Amounts = NonNullable<Resources['requests']>
 
 const LIMITS = ['cpu', 'memory', 'tasks'] as const
 
-/** The types whose units have processes of their own, hence a control group to be limited (systemd.resource-control(5)). */
+/** Unit types that have a control group (systemd.resource-control(5)). */
 const LIMITABLE = new Set(['service', 'socket', 'mount', 'swap', 'slice', 'scope'])
-/** systemd's own least values: a hundredth of a percent, a page, one task. */
+/** systemd's minimums: 0.01% of a core, one page and one task. */
 const LEAST: Readonly<Record<keyof Limits, number>> = { cpu: 0.0001, memory: 4096, tasks: 1 }
 
-/** Why a unit of this name can have no limits at all, in one sentence; undefined when it can. */
+/** Returns why this type of unit cannot have limits, or undefined if it can. */
 export function unlimitable(unitName: string): string | undefined {
   const { type } = parseUnitName(unitName)
   if (LIMITABLE.has(type)) return undefined
-  return `a ${type} unit has no processes of its own to limit: give limits to the unit that has`
+  return `a ${type} unit has no processes to limit; set the limits on the unit that runs the processes`
 }
 
-/** Amounts that systemd would not take, or that could not mean anything. What `before` says already is let be. */
+/** Rejects amounts that are meaningless or that systemd rejects. Values unchanged from `before` are accepted. */
 export function checkResources(unitName: string, asked: Resources | undefined, before: Resources = {}): Violation[] {
   if (asked === undefined) return []
   return [...checkLimits(unitName, asked.limits, before.limits), ...checkRequests(asked.requests, before.requests)]
@@ -53,7 +56,7 @@ function checkLimits(unitName: string, limits: Limits = {}, before: Limits = {})
   })
 }
 
-/** A request below zero would make room that is not there. */
+/** A negative request would add capacity that does not exist. */
 function checkRequests(requests: Amounts = {}, before: Amounts = {}): Violation[] {
   return Object.entries(requests).flatMap(([name, amount]) => {
     const message = amount === before[name] ? undefined : wrongAmount(name, amount)
@@ -61,7 +64,7 @@ function checkRequests(requests: Amounts = {}, before: Amounts = {}): Violation[
   })
 }
 
-/** What objects ask for that were stored before amounts were checked, in amounts that are taken today. */
+/** Rounds invalid amounts, stored before they were validated, to valid ones. */
 export function soundResources<R extends Resources>(resources: R): R {
   const { requests = {}, limits = {} } = resources
   const isSound = ([name, amount]: readonly [string, unknown]): boolean => wrongAmount(name, amount) === undefined

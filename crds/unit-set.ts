@@ -1,4 +1,4 @@
-/** Which Units stand for several: those with `replicas`, and Global ones. Their instances are Units that they own. */
+/** A unit set is a Unit that has `replicas` or is Global. Its instances are Units that it owns. */
 import type { Metadata } from './kind.ts'
 import { isMirror } from './mirror.ts'
 import { readXFleet } from './x-fleet.ts'
@@ -13,12 +13,15 @@ interface UnitLike {
   readonly spec: SpecLike
 }
 
-/** On every instance: the name of its parent. What is orphaned stays one unit, although its file may say Global. */
+/**
+ * Instance annotation: the name of the parent. It keeps an orphaned instance of a Global unit from becoming a set
+ * itself.
+ */
 export const INSTANCE_OF = 'flotilla.dev/instance-of'
 
 const memo = new WeakMap<SpecLike, boolean>()
 
-/** Asked for in the file or in the fields. Remembered by spec object: informers never change one in place. */
+/** Checks both the unit file and the fields. Cached by spec object, which informers never modify in place. */
 export function isGlobal(spec: SpecLike): boolean {
   let known = memo.get(spec)
   if (known === undefined) {
@@ -28,20 +31,22 @@ export function isGlobal(spec: SpecLike): boolean {
   return known
 }
 
-/** The uid of the Unit whose instance it is. */
 export function parentUid({ metadata }: Pick<UnitLike, 'metadata'>): string | undefined {
   return metadata.ownerReferences?.find(
     ({ controller, kind, apiVersion }) => controller && kind === 'Unit' && apiVersion.startsWith('flotilla.dev/'),
   )?.uid
 }
 
-/** It is never bound itself. An instance is never a parent: it has the file of its parent, Global and all. */
+/**
+ * A parent is never bound to a machine. An instance is never a parent, although it inherits its parent's Global
+ * setting.
+ */
 export function isParent(unit: UnitLike): boolean {
   const isInstance = parentUid(unit) !== undefined || unit.metadata.annotations?.[INSTANCE_OF] !== undefined
   return !isInstance && !isMirror(unit) && (unit.spec.replicas !== undefined || isGlobal(unit.spec))
 }
 
-/** An instance of a Global unit is bound by the unit-set controller, a mirror by its machine, and by nobody else. */
+/** Only the unit-set controller binds an instance of a Global unit, and only its own machine binds a mirror. */
 export function isBoundByOwner(unit: UnitLike): boolean {
   return isMirror(unit) || (parentUid(unit) !== undefined && isGlobal(unit.spec))
 }

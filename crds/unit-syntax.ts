@@ -1,7 +1,7 @@
 /**
- * Reads the syntax of unit files as systemd does: sections merge by name, keys repeat, an empty assignment forgets the
- * earlier ones, a backslash at the end joins lines (comments between them vanish). What systemd warns of and ignores is
- * a warning here; what makes it refuse the file is a UnitFileError. Meaning of keys is the reader's business.
+ * Parses unit file syntax as systemd does: sections merge by name, keys repeat, an empty assignment resets a key, and a
+ * trailing backslash joins lines, skipping comments. Input that systemd ignores yields a warning, and input that it
+ * rejects throws a UnitFileError. Keys are not interpreted.
  */
 
 const MAX_FILE_BYTES = 1024 * 1024
@@ -11,7 +11,7 @@ export interface UnitEntry {
   readonly section: string
   readonly key: string
   readonly value: string
-  /** Where it starts, counted from 1. */
+  /** The first line of the entry, starting at 1. */
   readonly line: number
 }
 
@@ -21,18 +21,18 @@ export interface UnitFileWarning {
 }
 
 export interface UnitSections {
-  /** Section names in order of first sight. */
+  /** Section names in order of first appearance. */
   readonly sections: readonly string[]
-  /** Every assignment in order, the resetting empty ones too. */
+  /** All assignments in order, including empty ones. */
   readonly entries: readonly UnitEntry[]
   readonly warnings: readonly UnitFileWarning[]
-  /** The value that counts for a single-valued key: the last one; undefined when absent or reset. */
+  /** The effective value of a single-valued key, or undefined if it is absent or reset. */
   last(section: string, key: string): string | undefined
   /** All values of a list key since it was last reset. */
   all(section: string, key: string): readonly string[]
 }
 
-/** The file cannot be read at all; `line` counts from 1. */
+/** A syntax error that invalidates the whole file. `line` starts at 1. */
 export class UnitFileError extends Error {
   readonly line: number
   constructor(line: number, message: string, where = '') {
@@ -42,13 +42,13 @@ export class UnitFileError extends Error {
   }
   readonly #message: string
 
-  /** The same mistake, told to be in that file. */
+  /** Returns a copy whose message names the file. */
   within(file: string): UnitFileError {
     return new UnitFileError(this.line, this.#message, `${file}, `)
   }
 }
 
-/** A unit file with its drop-ins, in the order in which they count. */
+/** A unit file and its drop-ins, in the order in which they apply. */
 export interface UnitTexts {
   readonly content: string
   readonly dropIns?: readonly { readonly name: string; readonly content: string }[]
@@ -58,7 +58,7 @@ export function parseUnitFile(text: string): UnitSections {
   return parseUnit({ content: text })
 }
 
-/** As systemd merges them: each text begins without a section, and what a drop-in assigns comes after all before it. */
+/** Merges as systemd does: each file starts outside any section, and later assignments follow earlier ones. */
 export function parseUnit({ content, dropIns = [] }: UnitTexts): UnitSections {
   const parts = [parseText(content), ...dropIns.map((dropIn) => parseDropIn(dropIn))]
   const entries = parts.flatMap((part) => part.entries)
@@ -81,7 +81,7 @@ function parseDropIn({ name, content }: { readonly name: string; readonly conten
 type ParsedText = Pick<UnitSections, 'sections' | 'entries' | 'warnings'>
 
 function parseText(text: string): ParsedText {
-  // Only what may be too long is counted: no letter has more than three bytes for each of its units.
+  // Encodes only text that could exceed the limit: a UTF-16 code unit takes at most three bytes.
   const isTooLong = text.length > MAX_FILE_BYTES / 3 && new TextEncoder().encode(text).length > MAX_FILE_BYTES
   if (isTooLong) throw new UnitFileError(1, `file is larger than ${MAX_FILE_BYTES} bytes`)
   const sections = new Set<string>()
@@ -109,7 +109,7 @@ function lookups(entries: readonly UnitEntry[]): Pick<UnitSections, 'last' | 'al
   return { all, last: (section, key) => all(section, key).at(-1) }
 }
 
-/** Lines with continuations joined by one space, comments and blank lines left out. */
+/** Yields lines with continuations joined by a space, omitting comments and blank lines. */
 function* logicalLines(
   text: string,
   warnings: UnitFileWarning[],
@@ -136,12 +136,12 @@ function* logicalLines(
   if (joined?.trim()) yield { line: start, text: joined.trim() }
 }
 
-/** A line that was to go on, and does not: the rest of a command is lost then. */
+/** Detects a broken line continuation, which silently truncates a command. */
 function endsEarly(line: string, isContinued: boolean, next = ''): string | undefined {
-  if (/\\[ \t]+$/.test(line)) return 'there is a blank after the backslash, so the line ends here'
+  if (/\\[ \t]+$/.test(line)) return 'whitespace after the backslash prevents line continuation'
   const isCut =
     isContinued && line.trim() === '' && next.trim() !== '' && !/^\s*(?:[[#;]|[A-Z][A-Za-z0-9]*\s*=)/.test(next)
-  return isCut ? 'an empty line ends the one before, although that ends in a backslash' : undefined
+  return isCut ? 'an empty line ends the continuation of the previous line' : undefined
 }
 
 /** An odd number of backslashes at the end: an even one is escaped backslashes. */

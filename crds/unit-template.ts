@@ -1,4 +1,6 @@
-/** Templates that systemd makes instances of by itself: they lie on machines without an object that would have rights there. */
+/**
+ * Templates that systemd instantiates itself. Their instances have no Unit object, and therefore no API permissions.
+ */
 import { isTemplate } from './unit-name.ts'
 
 interface SpecLike {
@@ -9,7 +11,7 @@ interface SpecLike {
   readonly environment?: readonly { readonly configMapKeyRef?: unknown }[] | undefined
 }
 
-/** Why systemd cannot make instances of a template by itself, in one sentence; undefined when it can. */
+/** Returns why systemd cannot instantiate the template itself, or undefined if it can. */
 export function staysAtServer(spec: SpecLike): string | undefined {
   const takes =
     (spec.credentials?.length ?? 0) > 0
@@ -17,13 +19,11 @@ export function staysAtServer(spec: SpecLike): string | undefined {
       : spec.environment?.some(({ configMapKeyRef }) => configMapKeyRef !== undefined)
         ? 'ConfigMaps'
         : undefined
-  if (takes !== undefined)
-    return `it takes something from ${takes}, which only units with an object of their own may read`
-  return spec.failover === 'exclusive' ? 'failover: exclusive needs an object for each instance' : undefined
+  if (takes !== undefined) return `it references ${takes}, which only instances with their own Unit object may read`
+  return spec.failover === 'exclusive' ? 'failover: exclusive requires a Unit object for each instance' : undefined
 }
 
-/** What the author of a template should know of it. */
 export function warnOfTemplate(name: string, spec: SpecLike): string[] {
   const why = isTemplate(name) && spec.replicas === undefined ? staysAtServer(spec) : undefined
-  return why === undefined ? [] : [`systemd cannot make instances of ${name} by itself: ${why}`]
+  return why === undefined ? [] : [`systemd cannot instantiate ${name} on demand: ${why}`]
 }

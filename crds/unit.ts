@@ -12,17 +12,17 @@ import { checkPlacement, PLACEMENT_CEL, Placement } from './unit-placement.ts'
 import { checkPorts, completeReadiness, Ports, Probe } from './unit-ports.ts'
 import { checkResources, Resources } from './unit-resources.ts'
 import { isGlobal } from './unit-set.ts'
+import { SYSTEMD_STATUS_FIELDS, type SystemdStatus } from './unit-systemd.ts'
 import { warnOfTemplate } from './unit-template.ts'
 
-const SystemdState = z.strictObject({
-  loadState: z.string().optional(),
-  activeState: z.string().optional(),
-  subState: z.string().optional(),
-  result: z.string().optional(),
-  mainPID: z.int().optional(),
-  restarts: z.int().optional(),
-  exitStatus: z.int().optional(),
-})
+const SystemdState = z.strictObject(
+  Object.fromEntries(
+    Object.entries(SYSTEMD_STATUS_FIELDS).map(([name, { empty, description }]) => [
+      name,
+      (typeof empty === 'number' ? z.int() : z.string()).optional().describe(description),
+    ]),
+  ) as { [Name in keyof SystemdStatus]: z.ZodOptional<SystemdStatus[Name] extends number ? z.ZodInt : z.ZodString> },
+)
 
 export const Unit = defineKind({
   ...FLOTILLA,
@@ -33,68 +33,92 @@ export const Unit = defineKind({
   scope: 'Cluster',
   status: true,
   scale: { specReplicasPath: '.spec.replicas', statusReplicasPath: '.status.replicas' },
-  description: 'A systemd unit that runs on one machine of the fleet, on all that match, or in several instances.',
+  description: 'A systemd unit that runs on one machine, on every matching machine, or as several replicas.',
   selectableFields: ['spec.machineName', 'spec.desiredState', 'status.machineName', 'status.currentState'],
   fields: {
     spec: z.strictObject({
       desiredState: z
         .enum(['inactive', 'loaded', 'launched'])
         .default('launched')
-        .describe('inactive: stored only; loaded: placed, file written, not started; launched: started.'),
-      content: z.string().max(MAX_CONTENT_BYTES).describe('A systemd unit file; [X-Fleet] options are honoured.'),
-      unitName: z.string().optional().describe('Name on the machine; metadata.name unless given.'),
-      machineName: z.string().optional().describe('The machine that should run it; the scheduler sets it.'),
-      placement: Placement.optional().describe('Where it may run.'),
-      replicas: z.int().min(0).max(10_000).optional().describe('Number of instances.'),
+        .describe(
+          'inactive: only stored. loaded: scheduled and installed on a machine, but not started. launched: started.',
+        ),
+      content: z
+        .string()
+        .max(MAX_CONTENT_BYTES)
+        .describe('Text of the systemd unit file. [X-Fleet] options are honored.'),
+      unitName: z.string().optional().describe('Name of the systemd unit on the machine. Defaults to metadata.name.'),
+      machineName: z
+        .string()
+        .optional()
+        .describe('Machine that the unit is assigned to. Normally set by the scheduler.'),
+      placement: Placement.optional().describe('Constraints and preferences for scheduling the unit.'),
+      replicas: z
+        .int()
+        .min(0)
+        .max(10_000)
+        .optional()
+        .describe('Number of instances to run. Each instance is a Unit owned by this one.'),
       maxUnavailable: CountOrPercent.optional().describe(
-        'How many instances a rollout may have down at once; 1 unless given, 0 holds it.',
+        'Maximum number or percentage of instances that may be unavailable during a rollout. Defaults to 1. 0 pauses the rollout.',
       ),
       minReadySeconds: z
         .number()
         .min(0)
         .max(3_600)
         .optional()
-        .describe('How long an instance must be well before a rollout goes on; half a second unless given.'),
+        .describe('How long an instance must be ready before a rollout continues. Defaults to 0.5.'),
       template: z
         .strictObject({
-          labels: StringMap.optional(),
-          annotations: StringMap.optional(),
+          labels: StringMap.optional().describe('Labels to set on each instance.'),
+          annotations: StringMap.optional().describe('Annotations to set on each instance.'),
         })
         .optional()
         .describe('Metadata of the instances.'),
-      resources: Resources.optional().describe('Requests for placement, limits for systemd.'),
-      environment: Environment.optional().describe('Environment, also from ConfigMaps of namespace default.'),
-      credentials: Credentials.optional().describe('LoadCredential= from Secrets of namespace default.'),
-      dropIns: DropIns.optional().describe('Drop-in files of the unit.'),
-      ports: Ports.optional().describe('Where it listens; Services that select its labels lead there.'),
+      resources: Resources.optional().describe('Resource requests for the scheduler and resource limits for systemd.'),
+      environment: Environment.optional().describe(
+        'Environment variables, set literally or from ConfigMaps in the default namespace.',
+      ),
+      credentials: Credentials.optional().describe(
+        'systemd credentials (LoadCredential=) from Secrets in the default namespace.',
+      ),
+      dropIns: DropIns.optional().describe('Drop-in files that extend or override the unit file.'),
+      ports: Ports.optional().describe(
+        'Ports that the unit listens on. Services that select its labels route to them.',
+      ),
       readinessProbe: Probe.optional().describe(
-        'Services lead to it only while this succeeds; while it runs unless given.',
+        'Services route to the unit only while this probe succeeds. Without a probe, the unit is ready while it is active.',
       ),
       failover: z
         .enum(['reschedule', 'exclusive', 'none'])
         .default('reschedule')
-        .describe('When its machine is lost: move it; move it but never run two; leave it.'),
+        .describe(
+          'Action when the machine is lost. reschedule: move the unit. exclusive: move it, but never run two copies at once. none: leave it assigned.',
+        ),
     }),
     status: z
       .strictObject({
-        currentState: z.enum(['inactive', 'loaded', 'launched']).optional(),
-        machineName: z.string().optional().describe('The machine that holds the unit now.'),
-        systemd: SystemdState.optional().describe("systemd's own words."),
-        hash: z.string().optional().describe('SHA-1 of the content the machine has.'),
+        currentState: z
+          .enum(['inactive', 'loaded', 'launched'])
+          .optional()
+          .describe('State that the unit has reached, in the terms of spec.desiredState.'),
+        machineName: z.string().optional().describe('Machine that currently holds the unit.'),
+        systemd: SystemdState.optional().describe('State of the unit as reported by systemd.'),
+        hash: z.string().optional().describe('SHA-1 hash of the unit file on the machine.'),
         fencingToken: z
           .string()
           .optional()
           .describe(
-            'Of an exclusive unit: FLOTILLA_FENCING_TOKEN of its holder, greater than that of any holder before.',
+            'For an exclusive unit, the FLOTILLA_FENCING_TOKEN of the current holder. It is greater than that of every previous holder.',
           ),
-        listens: UnitListens.optional().describe('The ports on which its processes answer now.'),
-        replicas: z.int().optional().describe('Instances that are there.'),
-        activeReplicas: z.int().optional().describe('Instances that run, with whatever content.'),
-        readyReplicas: z.int().optional().describe('Instances that run as they are asked to now.'),
-        updatedReplicas: z.int().optional().describe('Instances that have the newest content.'),
-        desiredReplicas: z.int().optional().describe('Instances that there should be.'),
-        conditions: Conditions.optional(),
-        observedGeneration: z.int().optional(),
+        listens: UnitListens.optional().describe('Sockets on which the processes of the unit are listening.'),
+        replicas: z.int().optional().describe('Number of instances that exist.'),
+        activeReplicas: z.int().optional().describe('Number of active instances, whether or not they are up to date.'),
+        readyReplicas: z.int().optional().describe('Number of instances that are running as currently specified.'),
+        updatedReplicas: z.int().optional().describe('Number of instances that have the latest content.'),
+        desiredReplicas: z.int().optional().describe('Number of instances that should exist.'),
+        conditions: Conditions.optional().describe('Conditions of the unit, such as Scheduled, Active and Ready.'),
+        observedGeneration: z.int().optional().describe('Generation of the spec that this status refers to.'),
       })
       .optional(),
   },
@@ -103,7 +127,10 @@ export const Unit = defineKind({
   complete: completeUnit,
   check: checkUnit,
   warn: warnOfUnit,
-  cel: [{ rule: "self.spec.content.trim() != ''", message: 'content must hold a systemd unit file' }, ...PLACEMENT_CEL],
+  cel: [
+    { rule: "self.spec.content.trim() != ''", message: 'content must contain a systemd unit file' },
+    ...PLACEMENT_CEL,
+  ],
 })
 export type Unit = ObjectOf<typeof Unit>
 
@@ -119,8 +146,8 @@ interface SpecLike {
 }
 
 /**
- * A template without replicas is there to be instantiated: it is stored, not started. A write that does not name a
- * machine keeps the binding: users write what to run, the scheduler where.
+ * A template without replicas defaults to `inactive`. An update that omits `machineName` keeps the binding, because the
+ * scheduler owns that field.
  */
 function completeUnit(object: ApiObject, previous: ApiObject | undefined): void {
   const spec = object.spec as SpecLike | undefined
@@ -132,7 +159,7 @@ function completeUnit(object: ApiObject, previous: ApiObject | undefined): void 
   if (spec.machineName === undefined && binding !== undefined) spec.machineName = binding
 }
 
-/** Only of what is new: a label or a machine that is set later is no reason to say it again. */
+/** Warns about unit file content only when it changes, so that labeling or binding does not repeat the warnings. */
 function warnOfUnit(object: ApiObject, previous: ApiObject | undefined): string[] {
   const [spec, before] = [object.spec as SpecLike, previous?.spec as SpecLike | undefined]
   const { content = '', unitName = object.metadata.name, resources } = spec
@@ -140,7 +167,9 @@ function warnOfUnit(object: ApiObject, previous: ApiObject | undefined): string[
   const ignored = content === before?.content ? [] : ignoredSettings(unitName, content)
   const names = [...warnOfMachineNames(object), ...warnOfTemplate(unitName, spec)]
   const vain =
-    isMirror(object) && previous ? [`it runs from a file on ${spec.machineName}, and changes only there`] : []
+    isMirror(object) && previous
+      ? [`this unit is defined by a file on ${spec.machineName}; edit that file to change it`]
+      : []
   return [...vain, ...ignored.map((line) => `spec.content ${line}`), ...stored, ...names]
 }
 
@@ -153,12 +182,12 @@ function checkUnit(object: ApiObject, previous: ApiObject | undefined): Violatio
   else if (isTemplate(name) && spec.replicas === undefined && spec.desiredState !== 'inactive')
     violations.push({
       path: ['spec', 'desiredState'],
-      message: `cannot activate template "${name}": give it replicas, or apply instances such as "${name.replace('@.', '@1.')}"`,
+      message: `cannot activate template "${name}": set spec.replicas, or apply instances such as "${name.replace('@.', '@1.')}"`,
     })
   if (spec.content?.trim() === '')
     violations.push({
       path: ['spec', 'content'],
-      message: 'must hold a systemd unit file, for example "[Service]\\nExecStart=/bin/true"',
+      message: 'must contain a systemd unit file, for example "[Service]\\nExecStart=/bin/true"',
     })
   violations.push(...checkPlacement(spec.content ?? '', spec.placement))
   const before = previous?.spec as SpecLike | undefined

@@ -1,21 +1,24 @@
-/** What a person may say yes to in `spec.approvals` of an UpdatePolicy: a word each, which holds for one release alone. */
+/** The entries of an UpdatePolicy's `spec.approvals`. Each applies to one release only. */
 
-/** The stage may begin. */
+/** Allows the stage to begin. */
 export function stageApproval(version: string, stage: string): string {
   return `${version}/stage/${stage}`
 }
 
-/** The rollout goes on although so many machines have failed. Of one more it halts again. */
+/** Allows the rollout to continue despite this many failures. A further failure halts it again. */
 export function failuresApproval(version: string, failures: number): string {
   return `${version}/despite/${failures}`
 }
 
-/** Every machine that runs the release, and can, returns to the one it had before. Nobody has to be asked first. */
+/**
+ * Requests a rollback on every machine that runs the release and can roll back. Valid without a pending approval
+ * request.
+ */
 export function rollbackApproval(version: string): string {
   return `${version}/rollback`
 }
 
-/** Failures that somebody has seen and wants the rollout to go on with. */
+/** The highest number of failures that has been approved. */
 export function forgivenFailures(approvals: readonly string[], version: string): number {
   const begin = failuresApproval(version, 0).slice(0, -1)
   const counts = approvals.flatMap((word) => (word.startsWith(begin) ? Number(word.slice(begin.length)) : []))

@@ -1,10 +1,9 @@
-/** What an UpdatePolicy can be seen to do wrong without looking at machines: refused where it is written. Pure. */
+/** Validation of an UpdatePolicy that does not depend on the state of machines. Pure. */
 import { parseDurationMs } from './duration.ts'
 import type { ApiObject, Violation } from './kind.ts'
 import { quantityNumber } from './quantity.ts'
 import { blackoutFault, type Hours, windowFault } from './reboot-windows.ts'
 
-/** The part of a policy that is looked at. */
 interface Spec extends Hours {
   readonly release?: object | undefined
   readonly groups?: readonly { readonly label: string }[] | undefined
@@ -22,7 +21,7 @@ interface Stage {
 
 type Path = readonly (string | number)[]
 
-/** What an earlier release has stored may stay, so that the rest can still be changed. */
+/** Ratcheted: errors that the stored object already has are accepted, so that it stays updatable. */
 export function checkUpdatePolicy(object: ApiObject, previous: ApiObject | undefined): Violation[] {
   const known = new Set(previous && faultsOf(previous.spec as Spec).map(inWords))
   return faultsOf(object.spec as Spec).filter((fault) => !known.has(inWords(fault)))
@@ -40,7 +39,10 @@ export function faultsOf(spec: Spec): Violation[] {
     ...[['soak'], ['probation'], ['drain', 'timeout']].map((path) => faultOfDuration(spec, path)),
     ...healthGates.flatMap((gate, at) => [
       faultOfDuration(spec, ['healthGates', at, 'timeout']),
-      fault(['healthGates', at], Object.keys(gate).every((key) => key === 'timeout') && 'it names nothing to look at'),
+      fault(
+        ['healthGates', at],
+        Object.keys(gate).every((key) => key === 'timeout') && 'must specify at least one check',
+      ),
     ]),
     ...[
       ['limits', 'bandwidth'],
@@ -60,7 +62,7 @@ function isRepeated<Key extends string>(list: readonly Readonly<Record<Key, unkn
 }
 
 function twice(name: string): string {
-  return `${name} is there twice`
+  return `${name} is specified more than once`
 }
 
 function textAt(spec: Spec, path: Path): string | undefined {
@@ -81,30 +83,30 @@ function faultOfDuration(spec: Spec, path: Path): Violation[] {
 
 function faultOfRate(spec: Spec, path: Path): Violation[] {
   const text = textAt(spec, path)
-  return fault(path, text !== undefined && !(quantityNumber(text) > 0) && 'it is no rate: give for example 8M')
+  return fault(
+    path,
+    text !== undefined && !(quantityNumber(text) > 0) && 'must be a positive number of bytes per second, such as 8M',
+  )
 }
 
 function faultsOfStages({ stages = [], release, approvals = [] }: Spec): Violation[] {
-  // Packages differ from machine to machine: there is nothing that a stage could be the first to run.
+  // Packages differ between machines, so there is no common release for a stage to test.
   if (stages.length > 0 && release === undefined)
-    return fault(
-      ['stages'],
-      'stages are of a release, and none is given: without one every machine takes what its packages ask for',
-    )
+    return fault(['stages'], 'stages require spec.release: package updates cannot be rolled out in stages')
   let reached = 0
   const faults = stages.flatMap((stage, at) => {
     const path: Path = ['stages', at]
     const { percent, machines, machineSelector, name } = stage
     const share = machineSelector === undefined ? (percent ?? (machines === undefined ? 100 : 0)) : 0
     const isLess = share > 0 && share < reached
-    const message = `${name} would reach ${share} % of the machines, fewer than the stages before it (${reached} %)`
+    const message = `${name} would cover ${share}% of the machines, fewer than the stages before it (${reached}%)`
     reached = Math.max(reached, share)
     return [
       ...fault([...path, 'name'], isRepeated(stages, 'name', at) && twice(name)),
-      ...fault(path, percent !== undefined && machines !== undefined && 'give either percent or machines'),
+      ...fault(path, percent !== undefined && machines !== undefined && 'percent and machines are mutually exclusive'),
       ...fault([...path, 'percent'], isLess && message),
       ...faultOfDuration({ stages }, [...path, 'pause']),
     ]
   })
-  return [...faults, ...approvals.flatMap((word, at) => fault(['approvals', at], word === '' && 'it is empty'))]
+  return [...faults, ...approvals.flatMap((word, at) => fault(['approvals', at], word === '' && 'must not be empty'))]
 }

@@ -1,7 +1,7 @@
 /**
- * Whose turn it is to be down for an update, as `status.holders` and `status.grants` of an UpdatePolicy say it: locksmith's
- * semaphore, whose free count is what the policy allows less those who hold a turn. Pure. Write the answer with the
- * resourceVersion that it was worked out from: then no two can both have the last turn.
+ * Reboot locks, stored in `status.holders` and `status.grants` of an UpdatePolicy. They form a semaphore like
+ * locksmith's, whose free count is the policy's limit minus the holders. Pure. Callers must write the result with the
+ * resourceVersion that it was computed from, so that two machines cannot both take the last lock.
  */
 import type { Machine } from './machine.ts'
 import { maxUnavailableOf } from './max-unavailable.ts'
@@ -11,17 +11,20 @@ import type { UpdatePolicy } from './update-policy.ts'
 type Status = NonNullable<UpdatePolicy['status']>
 export type Grant = NonNullable<Status['grants']>[number]
 
-/** To be written into the status. */
+/** The status fields that store the locks. */
 export interface Turns {
   /** Sorted. */
   readonly holders: string[]
-  /** Of holders alone; not every one has told more than its name. */
+  /** Only for current holders. A holder that supplied just its name has no grant. */
   readonly grants: Grant[]
 }
 
 type Policy = Pick<Readonly<UpdatePolicy>, 'spec' | 'status'>
 
-/** Ours for locksmith's: its best-effort asks for a turn wherever there is somebody to ask, as there always is here. */
+/**
+ * Normalizes locksmith's names. Its best-effort takes a lock whenever a lock service exists, which is always the case
+ * here.
+ */
 export function strategyOf({ spec }: Pick<Readonly<UpdatePolicy>, 'spec'>): 'coordinated' | 'immediate' | 'off' {
   if (spec.strategy === 'off') return 'off'
   return spec.strategy === 'immediate' || spec.strategy === 'reboot' ? 'immediate' : 'coordinated'
@@ -32,26 +35,25 @@ export function turnsOf({ status }: Policy): Turns {
   return { holders: [...holders].sort(), grants: (status?.grants ?? []).filter(({ holder }) => holders.has(holder)) }
 }
 
-/** `machines`: how many the policy is about, of which a percentage is taken. */
+/** `machines` is the number of machines in the policy, to which a percentage applies. */
 export function mostTurns({ spec, status }: Policy, machines = status?.total ?? 0): number {
   return maxUnavailableOf(spec.maxUnavailable, machines)
 }
 
-/** Below 0 where there may be fewer than there are. */
+/** Negative if more locks are held than the limit allows. */
 export function freeTurns(policy: Policy, machines?: number): number {
   return mostTurns(policy, machines) - turnsOf(policy).holders.length
 }
 
-/** Why nobody gets a turn now, however many are free. */
+/** Returns why no lock can be granted now, even if some are free. */
 export function whyClosed({ spec, status }: Policy, now: Date): string | undefined {
-  if (spec.paused) return 'it is paused'
-  if (status?.haltedReason !== undefined) return `it is halted: ${status.haltedReason}`
+  if (spec.paused) return 'the policy is paused'
+  if (status?.haltedReason !== undefined) return `the rollout is halted: ${status.haltedReason}`
   const opening = openingAt(spec, now)
   if (opening.isOpen) return undefined
   return `no window is open${opening.opensAt ? ` before ${opening.opensAt.toISOString()}` : ''}`
 }
 
-/** Whoever has a turn cannot take another one. */
 export function takeTurn(policy: Policy, grant: Grant, machines?: number): Turns | 'held already' | 'none free' {
   const { holders, grants } = turnsOf(policy)
   if (holders.includes(grant.holder)) return 'held already'
@@ -59,7 +61,7 @@ export function takeTurn(policy: Policy, grant: Grant, machines?: number): Turns
   return { holders: [...holders, grant.holder].toSorted(), grants: [...grants, grant] }
 }
 
-/** Undefined where it holds none. */
+/** Returns undefined if `holder` holds no lock. */
 export function returnTurn(policy: Policy, holder: string): Turns | undefined {
   const { holders, grants } = turnsOf(policy)
   if (!holders.includes(holder)) return undefined
@@ -69,15 +71,15 @@ export function returnTurn(policy: Policy, holder: string): Turns | undefined {
   }
 }
 
-/** As what a machine of the fleet holds its turn, through whichever door it asks and also where the controller asks for it. */
+/** The name under which a machine holds its lock, regardless of the API used or whether the controller acquires it. */
 export function holderOf({ metadata, status }: Pick<Readonly<Machine>, 'metadata' | 'status'>): string {
   return status?.machineID ?? metadata.name
 }
 
 /**
- * Annotation of a Machine that is to reboot in its turn (`flotilla reboot`). Its value is the boot that is to end: a later one
- * is no longer meant, so nobody has to take it away. The update controller counts such a machine among those that wait for a
- * turn, whatever release it runs, and gives it `desiredUpdate` with `allowReboot` and the version that it has.
+ * Machine annotation that requests a coordinated reboot (`flotilla reboot`). Its value is the current boot ID, so it
+ * becomes inert after the reboot and needs no cleanup. The update controller queues the machine for a lock, whatever
+ * its release, and sets `desiredUpdate` to its current version with `allowReboot`.
  */
 export const REBOOT_REQUEST = 'flotilla.dev/reboot'
 

@@ -1,13 +1,12 @@
 /**
- * People's own access: a token each, kept as a Secret `kube-system/user-token-<id>` that holds its hash. Whoever deletes
- * the Secret takes the access back.
+ * User tokens. The hash of each is stored in the Secret `kube-system/user-token-<id>`; deleting the Secret revokes it.
  */
 import { hashOf, sameText, type TokenParts, tokenForm } from './bootstrap-token.ts'
 import type { ApiObject } from './kind.ts'
 
 export const USER_TOKEN_TYPE = 'flotilla.dev/user-token'
 const NAME_PREFIX = 'user-token-'
-/** No colon: whatever has one is a part of the system. */
+/** Excludes colons, which are reserved for system identities. */
 const USER = /^[A-Za-z0-9][\w.@+-]{0,127}$/
 
 export const { parse: parseUserToken, make: newUserToken } = tokenForm(8, 32)
@@ -16,7 +15,6 @@ export const isUserName = (name: string): boolean => USER.test(name)
 
 export const userTokenName = (id: string): string => NAME_PREFIX + id
 
-/** The Secret to store. */
 export function userTokenSecret({ id, secret }: TokenParts, user: string, namespace: string): ApiObject {
   return {
     apiVersion: 'v1',
@@ -27,7 +25,7 @@ export function userTokenSecret({ id, secret }: TokenParts, user: string, namesp
   }
 }
 
-/** Whose token the Secret holds; with `secret`, only if it is the right one. */
+/** Returns the token's user. If `secret` is passed, it must match. */
 export function userOf(object: ApiObject, secret?: string): string | undefined {
   const data = (object.data ?? {}) as Record<string, string>
   const text = (key: string) => Buffer.from(data[key] ?? '', 'base64').toString()

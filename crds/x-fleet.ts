@@ -1,24 +1,24 @@
 /**
- * The [X-Fleet] section of a unit file, read as fleet did.
- * Section and option names are case sensitive; an option given twice has both values; unknown options are left alone.
+ * Parses the [X-Fleet] section of a unit file as fleet does. Section and option names are case sensitive, repeated
+ * options accumulate, and unknown options are ignored.
  */
 import { parseUnitName } from './unit-name.ts'
 
 export interface XFleet {
-  /** The first value of the first spelling that is there. */
+  /** The first value of the first spelling that is present. */
   readonly machineId: string | undefined
   readonly machineOf: readonly string[]
-  /** As written; what is not one `key=value` means nothing (see `keyValue`). */
+  /** Unparsed. Entries that are not a single `key=value` have no effect (see `keyValue`). */
   readonly machineMetadata: readonly string[]
-  /** One glob each; a value may hold several, parted by blanks. */
+  /** One glob per entry. A value in the file may contain several, separated by whitespace. */
   readonly conflicts: readonly string[]
   readonly replaces: readonly string[]
   readonly global: boolean
-  /** What is there at all, under its present name, even where its value is of no use. */
+  /** The current names of all options that are present, even with an unusable value. */
   readonly given: ReadonlySet<string>
 }
 
-/** Options by their present name, each with the older spellings that still count; for MachineID the first found wins. */
+/** Each option with its accepted legacy spellings. For MachineID, the first one present wins. */
 const SPELLINGS = {
   MachineID: ['MachineID', 'X-ConditionMachineID', 'X-ConditionMachineBootID'],
   MachineOf: ['X-ConditionMachineOf', 'MachineOf'],
@@ -40,7 +40,7 @@ const EMPTY: XFleet = {
   given: new Set(),
 }
 
-/** `unitName` fills the specifiers %n, %N, %p and %i; without it they stay as they are. */
+/** If `unitName` is passed, the specifiers %n, %N, %p and %i are expanded. */
 export function readXFleet(content: string, unitName?: string): XFleet {
   if (!content.includes('[X-Fleet]')) return EMPTY
   const options = readSection(content)
@@ -61,32 +61,32 @@ export function readXFleet(content: string, unitName?: string): XFleet {
 }
 
 export interface IgnoredOption {
-  /** Undefined: it counts. */
+  /** Undefined if the option is effective. */
   readonly why?: string
-  /** Those there are, where this is none of them. */
+  /** The valid option names, if this one is unknown. */
   readonly options?: readonly string[]
 }
 
 const OPTIONS: readonly string[] = Object.values(SPELLINGS).flat()
 const FALSE = new Set(['false', 'no', '0', 'off', 'f', ''])
 
-/** What means nothing in [X-Fleet]; fleet passed over it in silence. The reason follows `KEY=`. */
+/** Detects [X-Fleet] settings that fleet silently ignores. The reason is appended to `KEY=`. */
 export function ignoredInXFleet(key: string, value: string): IgnoredOption {
-  if (!OPTIONS.includes(key)) return { why: ' is ignored: there is no such option', options: OPTIONS }
+  if (!OPTIONS.includes(key)) return { why: ' is ignored: unknown option', options: OPTIONS }
   const isGiven = (option: keyof typeof SPELLINGS): boolean => SPELLINGS[option].some((spelling) => spelling === key)
   const values = unquote(value)
   const isNeither = isGiven('Global') && !TRUE.has(value.toLowerCase()) && !FALSE.has(value.toLowerCase())
-  if (isNeither) return { why: `${value} counts as false: say true or false` }
+  if (isNeither) return { why: `${value} is treated as false; use true or false` }
   const pattern = isGiven('MachineOf') ? values.find((each) => /[*?[]/.test(each)) : undefined
-  if (pattern !== undefined) return { why: `${pattern} matches no unit: it takes whole names, not patterns` }
+  if (pattern !== undefined) return { why: `${pattern} matches no unit: use a full unit name, not a pattern` }
   const pair = isGiven('MachineMetadata') ? values.find((each) => !keyValue(each) || each.includes('!=')) : undefined
   if (pair === undefined) return {}
   if (pair.includes('!='))
-    return { why: `${pair} matches no machine: NotIn of spec.placement.machineSelector says "not"` }
-  return { why: `${pair} is ignored: it takes one key=value, and several as "a=b" "c=d"` }
+    return { why: `${pair} matches no machine: to exclude a value, use NotIn in spec.placement.machineSelector` }
+  return { why: `${pair} is ignored: use a single key=value pair, or quote several as in "a=b" "c=d"` }
 }
 
-/** One `=` with something on both sides; undefined for everything else, which fleet ignored. */
+/** Returns undefined unless the text has exactly one `=` and both sides are non-empty. fleet ignores other forms. */
 export function keyValue(text: string): readonly [key: string, value: string] | undefined {
   const [key = '', value = '', ...more] = text.split('=')
   return key && value && more.length === 0 ? [key, value] : undefined
@@ -102,7 +102,7 @@ function readSection(content: string): ReadonlyMap<string, readonly string[]> {
   return options
 }
 
-/** Trimmed; a line that ends in a backslash goes on in the next one, and the backslash stays part of the value. */
+/** Trims lines and joins those that end in a backslash. The backslash remains part of the value. */
 function logicalLines(content: string): string[] {
   const lines: string[] = []
   let open = false
@@ -123,7 +123,7 @@ function addOption(options: Map<string, string[]>, line: string): void {
   options.set(name, values)
 }
 
-/** `"a=b" "c=d"` is two values; what does not begin and end with a quote is one. */
+/** `"a=b" "c=d"` is two values. Text that is not enclosed in quotes is one. */
 function unquote(value: string): string[] {
   if (value.length < 2 || !value.startsWith('"') || !value.endsWith('"')) return [value]
   const values = ['']

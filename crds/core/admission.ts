@@ -1,6 +1,6 @@
 /**
- * What others would decide about writes: webhooks and admission policies. They are stored so that install files apply; no
- * write is shown to them, which each answer says, because somebody may rely on what they refuse.
+ * Admission webhooks and policies. They are stored so that install manifests apply, but never evaluated. Every write
+ * returns a warning, because users may rely on them to reject requests.
  */
 import * as z from 'zod'
 import type { ApiObject, Column, Kind, Violation } from '../kind.ts'
@@ -22,8 +22,7 @@ const shared = {
   scope: 'Cluster',
   generation: true,
 } as const
-const NOT_ASKED =
-  'is stored, but NOT ENFORCED: no request is sent to its webhooks, so nothing is refused or changed by them'
+const NOT_ASKED = 'is stored, but NOT ENFORCED: its webhooks are never called, so they cannot reject or modify requests'
 
 const rule = { apiGroups: Texts, apiVersions: Texts, operations: Texts, resources: Texts, scope: text }
 const MatchConditions = keyedList(z.strictObject({ name: z.string(), expression: z.string() }), 'name').optional()
@@ -56,7 +55,7 @@ const WEBHOOK_COLUMNS: readonly Column[] = [
     name: 'Webhooks',
     type: 'integer',
     jsonPath: '.webhooks',
-    description: 'How many it names.',
+    description: 'Number of webhooks.',
     cell: (object) => recordsAt(object, 'webhooks').length,
   },
   AGE,
@@ -66,7 +65,7 @@ export const MutatingWebhookConfiguration = defineBuiltIn({
   ...shared,
   kind: 'MutatingWebhookConfiguration',
   plural: 'mutatingwebhookconfigurations',
-  description: 'Servers that would change objects on their way in.',
+  description: 'Webhooks that modify objects during admission. Stored, but not enforced.',
   storedOnly: NOT_ASKED,
   fields: { webhooks: keyedList(z.strictObject({ ...webhook, reinvocationPolicy: text }), 'name').optional() },
   columns: WEBHOOK_COLUMNS,
@@ -81,7 +80,7 @@ export const ValidatingWebhookConfiguration = defineBuiltIn({
   ...shared,
   kind: 'ValidatingWebhookConfiguration',
   plural: 'validatingwebhookconfigurations',
-  description: 'Servers that would refuse objects on their way in.',
+  description: 'Webhooks that validate objects during admission. Stored, but not enforced.',
   storedOnly: NOT_ASKED,
   fields: { webhooks: keyedList(z.strictObject(webhook), 'name').optional() },
   columns: WEBHOOK_COLUMNS,
@@ -165,8 +164,8 @@ export const ValidatingAdmissionPolicy = defineBuiltIn({
   kind: 'ValidatingAdmissionPolicy',
   plural: 'validatingadmissionpolicies',
   status: true,
-  description: 'Rules by which objects would be refused on their way in.',
-  storedOnly: 'is stored, but NOT ENFORCED: nothing is refused by it',
+  description: 'Rules that validate objects during admission. Stored, but not enforced.',
+  storedOnly: 'is stored, but NOT ENFORCED: it does not reject any request',
   fields: {
     spec: z.strictObject({
       paramKind: atomic(z.strictObject({ apiVersion: text, kind: text })).optional(),
@@ -196,14 +195,14 @@ export const ValidatingAdmissionPolicy = defineBuiltIn({
       name: 'Validations',
       type: 'integer',
       jsonPath: '.spec.validations',
-      description: 'How many rules it has.',
+      description: 'Number of validation rules.',
       cell: ({ spec }) => recordsAt(spec, 'validations').length,
     },
     {
       name: 'ParamKind',
       type: 'string',
       jsonPath: '.spec.paramKind',
-      description: 'Where its parameters come from.',
+      description: 'Kind of the parameter object.',
       cell: ({ spec }) => {
         const { apiVersion, kind } = recordAt(spec, 'paramKind') ?? {}
         return kind === undefined ? '<unset>' : `${String(apiVersion)}/${String(kind)}`
@@ -232,8 +231,8 @@ export const ValidatingAdmissionPolicyBinding = defineBuiltIn({
   ...shared,
   kind: 'ValidatingAdmissionPolicyBinding',
   plural: 'validatingadmissionpolicybindings',
-  description: 'Where an admission policy would hold.',
-  storedOnly: 'is stored, but NOT ENFORCED: nothing is refused by its policy',
+  description: 'Binds an admission policy to resources. Stored, but not enforced.',
+  storedOnly: 'is stored, but NOT ENFORCED: its policy does not reject any request',
   fields: {
     spec: z.strictObject({
       policyName: text,
@@ -250,12 +249,12 @@ export const ValidatingAdmissionPolicyBinding = defineBuiltIn({
     }),
   },
   columns: [
-    { name: 'PolicyName', type: 'string', jsonPath: '.spec.policyName', description: 'The policy.' },
+    { name: 'PolicyName', type: 'string', jsonPath: '.spec.policyName', description: 'Name of the policy.' },
     {
       name: 'ParamRef',
       type: 'string',
       jsonPath: '.spec.paramRef',
-      description: 'Its parameters.',
+      description: 'Parameter object of the policy.',
       cell: ({ spec }) => {
         const { namespace, name } = recordAt(spec, 'paramRef') ?? {}
         return name === undefined ? '<unset>' : `${namespace ? `${String(namespace)}/` : ''}${String(name)}`

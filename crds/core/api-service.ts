@@ -4,7 +4,6 @@ import { AGE } from './columns.ts'
 import { pathSegment } from './names.ts'
 import { CoreConditions } from './references.ts'
 
-/** Kubernetes passes requests for a group of kinds on to another server by it. */
 export const APIService = defineBuiltIn({
   group: 'apiregistration.k8s.io',
   version: 'v1',
@@ -14,8 +13,8 @@ export const APIService = defineBuiltIn({
   scope: 'Cluster',
   status: true,
   checkName: pathSegment,
-  description: 'Another server that would answer for a group of kinds.',
-  storedOnly: 'is stored, but no requests are passed on: the kinds of its group are not served',
+  description: 'Registers an extension server for an API group. Stored, but requests are not proxied.',
+  storedOnly: 'is stored, but API aggregation is not supported: the kinds of its group are not served',
   fields: {
     spec: z
       .strictObject({
@@ -41,7 +40,7 @@ export const APIService = defineBuiltIn({
       name: 'Service',
       type: 'string',
       jsonPath: '.spec.service',
-      description: 'Where that server is.',
+      description: 'Service of the extension server.',
       cell: ({ spec }) => {
         const { namespace, name } = recordAt(spec, 'service') ?? {}
         return name === undefined ? 'Local' : `${String(namespace)}/${String(name)}`
@@ -51,7 +50,7 @@ export const APIService = defineBuiltIn({
       name: 'Available',
       type: 'string',
       jsonPath: '.status.conditions',
-      description: 'Never here.',
+      description: 'Whether the API is available. Flotilla does not proxy to extension servers.',
       cell: () => 'False',
     },
     AGE,

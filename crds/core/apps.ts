@@ -1,4 +1,4 @@
-/** What keeps pods running: apps/v1, and the older ReplicationController. */
+/** The workload kinds of apps/v1, and ReplicationController. */
 import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
 import type { ApiObject, Column, Kind, ObjectOf, Violation } from '../kind.ts'
@@ -42,7 +42,7 @@ const replicaStatus = {
 }
 
 const wanted = {
-  replicas: count.describe('How many pods are wanted; 1 by default.'),
+  replicas: count.describe('Desired number of pods. Defaults to 1.'),
   minReadySeconds: count,
 }
 
@@ -51,7 +51,7 @@ export const Deployment = defineBuiltIn({
   kind: 'Deployment',
   plural: 'deployments',
   shortNames: ['deploy'],
-  description: 'So many copies of a pod, exchanged step by step when their template changes.',
+  description: 'Runs replicas of a pod and replaces them gradually when the template changes.',
   scale,
   fields: {
     spec: z.strictObject({
@@ -75,8 +75,8 @@ export const Deployment = defineBuiltIn({
   },
   columns: [
     READY,
-    number('Up-to-date', 'status', 'updatedReplicas', 'How many have the newest template.'),
-    number('Available', 'status', 'availableReplicas', 'How many can be used.'),
+    number('Up-to-date', 'status', 'updatedReplicas', 'Number of pods with the latest template.'),
+    number('Available', 'status', 'availableReplicas', 'Number of available pods.'),
     AGE,
     ...TEMPLATE_COLUMNS,
     SELECTOR_COLUMN,
@@ -103,14 +103,14 @@ export const StatefulSet = defineBuiltIn({
   kind: 'StatefulSet',
   plural: 'statefulsets',
   shortNames: ['sts'],
-  description: 'Pods with lasting names and volumes, started and ended in order.',
+  description: 'Runs pods with stable names and volumes, and starts and stops them in order.',
   scale,
   fields: {
     spec: z.strictObject({
       ...wanted,
       selector: Selector,
       template: PodTemplateSpec,
-      serviceName: z.string().default('').describe('The headless Service that gives the pods their names.'),
+      serviceName: z.string().default('').describe('Headless Service that provides the DNS names of the pods.'),
       volumeClaimTemplates: atomicList(PersistentVolumeClaimTemplate).optional(),
       podManagementPolicy: z.string().optional(),
       updateStrategy: z
@@ -175,7 +175,7 @@ export const DaemonSet = defineBuiltIn({
   kind: 'DaemonSet',
   plural: 'daemonsets',
   shortNames: ['ds'],
-  description: 'One copy of a pod on every machine that fits.',
+  description: 'Runs one pod on every eligible machine.',
   fields: {
     spec: z.strictObject({
       selector: Selector,
@@ -205,11 +205,11 @@ export const DaemonSet = defineBuiltIn({
       .optional(),
   },
   columns: [
-    number('Desired', 'status', 'desiredNumberScheduled', 'On how many machines it should run.'),
-    number('Current', 'status', 'currentNumberScheduled', 'On how many it runs.'),
-    number('Ready', 'status', 'numberReady', 'How many are ready.'),
-    number('Up-to-date', 'status', 'updatedNumberScheduled', 'How many have the newest template.'),
-    number('Available', 'status', 'numberAvailable', 'How many can be used.'),
+    number('Desired', 'status', 'desiredNumberScheduled', 'Number of machines that should run the pod.'),
+    number('Current', 'status', 'currentNumberScheduled', 'Number of machines that run the pod.'),
+    number('Ready', 'status', 'numberReady', 'Number of ready pods.'),
+    number('Up-to-date', 'status', 'updatedNumberScheduled', 'Number of pods with the latest template.'),
+    number('Available', 'status', 'numberAvailable', 'Number of available pods.'),
     {
       name: 'Node Selector',
       type: 'string',
@@ -235,9 +235,9 @@ export const DaemonSet = defineBuiltIn({
 })
 
 const replicaColumns: readonly Column[] = [
-  number('Desired', 'spec', 'replicas', 'How many pods are wanted.'),
-  number('Current', 'status', 'replicas', 'How many there are.'),
-  number('Ready', 'status', 'readyReplicas', 'How many are ready.'),
+  number('Desired', 'spec', 'replicas', 'Desired number of pods.'),
+  number('Current', 'status', 'replicas', 'Current number of pods.'),
+  number('Ready', 'status', 'readyReplicas', 'Number of ready pods.'),
   AGE,
   ...TEMPLATE_COLUMNS,
   SELECTOR_COLUMN,
@@ -248,7 +248,7 @@ export const ReplicaSet = defineBuiltIn({
   kind: 'ReplicaSet',
   plural: 'replicasets',
   shortNames: ['rs'],
-  description: 'So many copies of a pod; a Deployment makes one for each of its templates.',
+  description: 'Maintains a number of identical pods. A Deployment creates one for each revision of its template.',
   scale,
   fields: {
     spec: z.strictObject({ ...wanted, selector: Selector, template: PodTemplateSpec.optional() }),
@@ -269,13 +269,15 @@ export const ReplicationController = defineBuiltIn({
   plural: 'replicationcontrollers',
   shortNames: ['rc'],
   categories: ['all'],
-  description: 'So many copies of a pod; the form before ReplicaSet.',
+  description: 'Maintains a number of identical pods. The predecessor of ReplicaSet.',
   scale,
   fields: {
     spec: z
       .strictObject({
         ...wanted,
-        selector: atomic(StringMap).optional().describe("Labels of its pods; the template's by default."),
+        selector: atomic(StringMap)
+          .optional()
+          .describe('Labels of the pods to manage. Defaults to the labels of the template.'),
         template: PodTemplateSpec.optional(),
       })
       .default({}),
@@ -296,20 +298,20 @@ export const ControllerRevision = defineBuiltIn({
   kind: 'ControllerRevision',
   plural: 'controllerrevisions',
   scope: 'Namespaced',
-  description: 'A template that a StatefulSet or DaemonSet once had.',
+  description: 'One revision of the template of a StatefulSet or DaemonSet.',
   fields: { data: z.unknown().optional(), revision: z.int() },
   columns: [
     {
       name: 'Controller',
       type: 'string',
       jsonPath: '.metadata.ownerReferences',
-      description: 'Whose it is.',
+      description: 'Owner of the revision.',
       cell: ({ metadata }) => {
         const owner = metadata.ownerReferences?.find(({ controller }) => controller)
         return owner ? `${owner.kind.toLowerCase()}.${owner.apiVersion.split('/')[0]}/${owner.name}` : '<none>'
       },
     },
-    { name: 'Revision', type: 'string', jsonPath: '.revision', description: 'Its number.' },
+    { name: 'Revision', type: 'string', jsonPath: '.revision', description: 'Revision number.' },
     AGE,
   ],
 })

@@ -1,4 +1,4 @@
-/** How many copies there should be, by how busy they are. v1 knows the processor alone and is a view of v2. */
+/** HorizontalPodAutoscaler. Version v1 supports only CPU utilization and is a view of v2. */
 import * as z from 'zod'
 import type { ApiObject, Column, Kind, Violation } from '../kind.ts'
 import { LabelSelector, Quantity } from '../metadata.ts'
@@ -42,28 +42,34 @@ const shared = {
   shortNames: ['hpa'],
   categories: ['all'],
   scope: 'Namespaced',
-  description: 'How many copies there should be, by how busy they are.',
-  storedOnly: 'is stored, but nothing here scales by it yet',
+  description: 'Rules for scaling a workload by its load. Stored, but not acted on.',
+  storedOnly: 'is stored, but autoscaling is not supported yet',
 } as const
 
 const REFERENCE: Column = {
   name: 'Reference',
   type: 'string',
   jsonPath: '.spec.scaleTargetRef',
-  description: 'What it scales.',
+  description: 'Workload to scale.',
   cell: ({ spec }) => {
     const { kind, name } = recordAt(spec, 'scaleTargetRef') ?? {}
     return `${String(kind)}/${String(name)}`
   },
 }
 const COUNTS: readonly Column[] = [
-  { name: 'MinPods', type: 'string', jsonPath: '.spec.minReplicas', description: 'At least so many.', cell: minText },
-  { name: 'MaxPods', type: 'integer', jsonPath: '.spec.maxReplicas', description: 'At most so many.' },
+  {
+    name: 'MinPods',
+    type: 'string',
+    jsonPath: '.spec.minReplicas',
+    description: 'Minimum number of replicas.',
+    cell: minText,
+  },
+  { name: 'MaxPods', type: 'integer', jsonPath: '.spec.maxReplicas', description: 'Maximum number of replicas.' },
   {
     name: 'Replicas',
     type: 'integer',
     jsonPath: '.status.currentReplicas',
-    description: 'How many there are.',
+    description: 'Current number of replicas.',
     cell: ({ status }) => Number(recordAt({ status }, 'status')?.currentReplicas ?? 0),
   },
   AGE,
@@ -98,7 +104,13 @@ export const HorizontalPodAutoscaler = defineBuiltIn({
   },
   columns: [
     REFERENCE,
-    { name: 'Targets', type: 'string', jsonPath: '.spec.metrics', description: 'What it looks at.', cell: targetsText },
+    {
+      name: 'Targets',
+      type: 'string',
+      jsonPath: '.spec.metrics',
+      description: 'Metrics and their targets.',
+      cell: targetsText,
+    },
     ...COUNTS,
   ],
   complete: (object) => {
@@ -172,7 +184,7 @@ export const HorizontalPodAutoscalerV1 = defineBuiltIn({
       name: 'Targets',
       type: 'string',
       jsonPath: '.spec.targetCPUUtilizationPercentage',
-      description: 'How busy the processors should be.',
+      description: 'Target CPU utilization.',
       cell: ({ spec }) =>
         `<unknown>/${String(recordAt({ spec }, 'spec')?.targetCPUUtilizationPercentage ?? '<auto>')}%`,
     },
@@ -198,7 +210,7 @@ function toV1(source: ApiObject): ApiObject {
   }
 }
 
-/** Metrics that v1 cannot say stay as they are. */
+/** Preserves the metrics that v1 cannot express. */
 function fromV1(source: ApiObject, changed: ApiObject): ApiObject {
   const { targetCPUUtilizationPercentage: percent, ...spec } = recordAt(changed, 'spec') ?? {}
   const before = recordAt(source, 'spec')

@@ -1,4 +1,4 @@
-/** Pods that run to their end: Job, and CronJob, which makes Jobs by the clock. */
+/** Job and CronJob. */
 import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
 import { age } from '../age.ts'
@@ -34,10 +34,10 @@ const FailurePolicy = z.strictObject({
 
 const JobSpec = z.strictObject({
   template: PodTemplateSpec,
-  parallelism: count.describe('How many pods run at once.'),
-  completions: count.describe('How many pods must succeed.'),
+  parallelism: count.describe('Maximum number of pods that run at once.'),
+  completions: count.describe('Number of pods that must succeed.'),
   completionMode: text,
-  backoffLimit: count.describe('How many failures are one too many; 6 by default.'),
+  backoffLimit: count.describe('Number of retries before the Job fails. Defaults to 6.'),
   backoffLimitPerIndex: count,
   maxFailedIndexes: count,
   activeDeadlineSeconds: count,
@@ -58,7 +58,7 @@ export const Job = defineBuiltIn({
   kind: 'Job',
   plural: 'jobs',
   generation: true,
-  description: 'Pods that run until so many of them have succeeded.',
+  description: 'Runs pods until a specified number of them have succeeded.',
   selectableFields: ['status.successful'],
   fieldAliases: { 'status.successful': 'status.succeeded' },
   fields: {
@@ -80,19 +80,25 @@ export const Job = defineBuiltIn({
       .optional(),
   },
   columns: [
-    { name: 'Status', type: 'string', jsonPath: '.status.conditions', description: 'How it goes.', cell: jobStatus },
+    {
+      name: 'Status',
+      type: 'string',
+      jsonPath: '.status.conditions',
+      description: 'Status of the Job.',
+      cell: jobStatus,
+    },
     {
       name: 'Completions',
       type: 'string',
       jsonPath: '.status.succeeded',
-      description: 'How many pods have succeeded, of those needed.',
+      description: 'Succeeded and required pods.',
       cell: completions,
     },
     {
       name: 'Duration',
       type: 'string',
       jsonPath: '.status.completionTime',
-      description: 'How long it has taken.',
+      description: 'Run time of the Job.',
       cell: duration,
     },
     AGE,
@@ -110,10 +116,10 @@ export const CronJob = defineBuiltIn({
   plural: 'cronjobs',
   shortNames: ['cj'],
   generation: true,
-  description: 'Makes a Job by the clock.',
+  description: 'Creates Jobs on a schedule.',
   fields: {
     spec: z.strictObject({
-      schedule: z.string().describe('As in cron: "*/5 * * * *".'),
+      schedule: z.string().describe('Schedule in cron format, for example "*/5 * * * *".'),
       timeZone: text,
       startingDeadlineSeconds: count,
       concurrencyPolicy: text,
@@ -131,21 +137,21 @@ export const CronJob = defineBuiltIn({
       .optional(),
   },
   columns: [
-    { name: 'Schedule', type: 'string', jsonPath: '.spec.schedule', description: 'When.' },
+    { name: 'Schedule', type: 'string', jsonPath: '.spec.schedule', description: 'Schedule in cron format.' },
     ofSpec('Timezone', 'timeZone', NONE),
     ofSpec('Suspend', 'suspend', 'False'),
     {
       name: 'Active',
       type: 'integer',
       jsonPath: '.status.active',
-      description: 'How many Jobs run now.',
+      description: 'Number of running Jobs.',
       cell: (object) => recordsAt(recordAt(object, 'status'), 'active').length,
     },
     {
       name: 'Last Schedule',
       type: 'string',
       jsonPath: '.status.lastScheduleTime',
-      description: 'Time since the last Job was made.',
+      description: 'Time since a Job was last scheduled.',
       cell: (object, now) => {
         const last = recordAt(object, 'status')?.lastScheduleTime
         return typeof last === 'string' ? age(last, now) : NONE
@@ -183,7 +189,7 @@ export const CronJob = defineBuiltIn({
   },
 })
 
-/** What kubectl up to 1.24 asks for when it prunes. */
+/** kubectl 1.24 and earlier request this version when pruning. */
 const CronJobBeta: Kind = {
   ...CronJob,
   version: 'v1beta1',
@@ -209,7 +215,7 @@ function completeJob(object: ApiObject, previous: ApiObject | undefined): void {
   completeTemplate(spec)
 }
 
-/** Its pods are known by its uid, so that two Jobs never count each other's. */
+/** Selects pods by the Job's UID, so that two Jobs never count each other's pods. */
 function selectOwn({ metadata }: ApiObject, spec: Json, previous: Json | undefined): void {
   const template = recordAt(spec, 'template')
   if (template === undefined) return
@@ -231,7 +237,7 @@ function uidIn(spec: Json): string | undefined {
   return typeof uid === 'string' ? uid : undefined
 }
 
-/** What a Job is, once it exists; how many pods it runs at once may change. */
+/** The immutable fields of a Job. */
 const FIXED = ['completions', 'selector', 'template', 'completionMode', 'podFailurePolicy', 'successPolicy']
 
 function checkJob(object: ApiObject, previous: ApiObject | undefined): Violation[] {
@@ -282,7 +288,7 @@ function ofSpec(name: string, field: string, otherwise: string): Column {
     const value = isRecord(spec) ? spec[field] : undefined
     return value === true ? 'True' : value === false || value === undefined ? otherwise : String(value)
   }
-  return { name, type: 'string', jsonPath: `.spec.${field}`, description: `Its ${field}.`, cell }
+  return { name, type: 'string', jsonPath: `.spec.${field}`, description: `Value of spec.${field}.`, cell }
 }
 
 export type Job = ObjectOf<typeof Job>
@@ -290,7 +296,7 @@ export type CronJob = ObjectOf<typeof CronJob>
 
 export const BATCH: readonly Kind[] = [Job, CronJob, CronJobBeta]
 
-/** Its Jobs add a dash and ten digits. */
+/** Leaves room for the hyphen and ten digits in the names of its Jobs. */
 const MAX_NAME = 52
 
 function checkName(name: string): Violation[] {
@@ -299,13 +305,13 @@ function checkName(name: string): Violation[] {
     : [{ path: ['metadata', 'name'], message: `must be no more than ${MAX_NAME} characters` }]
 }
 
-/** Cron's five fields, or a word such as `@daily`. */
+/** Accepts five cron fields or a descriptor such as `@daily`. */
 function checkSchedule({ schedule, timeZone }: Json, previous: Json | undefined): Violation[] {
   const path = ['spec', 'schedule']
   if (!schedule) return [{ path, message: '', reason: 'FieldValueRequired' }]
   const parsed = parseSchedule(String(schedule))
   const violations = typeof parsed === 'string' ? [{ path, message: parsed }] : []
-  // One that is stored may be changed in other ways.
+  // Ratcheted, so that a stored CronJob stays updatable.
   if (timeZone === undefined || timeZone === previous?.timeZone || isTimeZone(String(timeZone))) return violations
   return [...violations, { path: ['spec', 'timeZone'], message: `unknown time zone ${timeZone}` }]
 }

@@ -1,15 +1,15 @@
-/** Kinds that are Kubernetes' own. Beside `defineKind` they share that a PUT that names no version overwrites. */
+/** Defines Kubernetes' built-in kinds. Unlike other kinds, they accept a PUT without a resourceVersion. */
 import type * as z from 'zod'
 import type { JsonSchema } from '../json-schema.ts'
 import { type ApiObject, defineKind, type Kind, type KindOptions } from '../kind.ts'
 
 export type BuiltInOptions<Shape extends z.ZodRawShape> = Omit<KindOptions, 'fields' | 'builtIn'> & {
   readonly fields: Shape
-  /** Nothing acts on it: what its writers are told behind the kind's name. */
+  /** For a kind that is stored but not acted on: the warning that follows the kind's name. */
   readonly storedOnly?: string
 }
 
-/** No `metadata.generation` unless asked for: most of these kinds have nothing that is carried out later. */
+/** Omits `metadata.generation` by default, because most of these kinds are not reconciled. */
 export function defineBuiltIn<const Shape extends z.ZodRawShape>(options: BuiltInOptions<Shape>): Kind<Shape> {
   const { storedOnly, ...rest } = options
   const warn = storedOnly === undefined ? {} : { warn: () => [`${options.kind} ${storedOnly}`] }
@@ -17,8 +17,8 @@ export function defineBuiltIn<const Shape extends z.ZodRawShape>(options: BuiltI
 }
 
 /**
- * Takes null members out: they mean absent, in Go's types as in a custom kind where null is not allowed. Templates write
- * them wherever a value is empty. In a map or list of texts, null is the empty one.
+ * Removes null fields, which mean absent in Go types and in non-nullable custom resource fields. Templates emit them
+ * for empty values. In a map or list of strings, null becomes the empty string.
  */
 export function dropNulls(value: unknown, schema: JsonSchema = {}): void {
   if (Array.isArray(value)) for (const [at, element] of value.entries()) settle(value, at, element, schema.items)
@@ -39,24 +39,25 @@ function settle(owner: object, key: string | number, inner: unknown, schema: Jso
   else if (!Array.isArray(owner)) Reflect.deleteProperty(owner, key)
 }
 
-/** Narrows without judging: what is wrong with a value is the schema's to say, and `complete` runs before it. */
+/**
+ * `complete` runs before schema validation, so these helpers skip malformed values and leave the errors to the schema.
+ */
 export function isRecord(value: unknown): value is Record<string, unknown> {
   return value !== null && typeof value === 'object' && !Array.isArray(value)
 }
 
-/** The member `field` of `owner` as an object, or undefined. */
 export function recordAt(owner: unknown, field: string): Record<string, unknown> | undefined {
   const value = isRecord(owner) ? owner[field] : undefined
   return isRecord(value) ? value : undefined
 }
 
-/** The objects in the list at `field` of `owner`; anything else in it is passed over. */
+/** Skips elements that are not objects. */
 export function recordsAt(owner: unknown, field: string): Record<string, unknown>[] {
   const value = isRecord(owner) ? owner[field] : undefined
   return Array.isArray(value) ? value.filter(isRecord) : []
 }
 
-/** Sets fields that are not there yet. */
+/** Sets the fields that are undefined. */
 export function fill(target: Record<string, unknown> | undefined, defaults: Readonly<Record<string, unknown>>): void {
   if (target === undefined) return
   for (const [field, value] of Object.entries(defaults)) if (target[field] === undefined) target[field] = value

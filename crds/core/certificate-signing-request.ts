@@ -1,4 +1,4 @@
-/** A public key that asks for a certificate: how machines join, and how certificates are renewed. */
+/** Machines use certificate signing requests to join and to renew their certificates. */
 import * as z from 'zod'
 import { humanDuration } from '../age.ts'
 import type { ApiObject, Column, ObjectOf, Subresource, Violation } from '../kind.ts'
@@ -14,7 +14,7 @@ const KIND = 'CertificateSigningRequest'
 const MIN_SECONDS = 600
 const DECISIONS = ['Approved', 'Denied']
 
-/** `kubectl certificate approve` and `deny` write here: conditions alone, whatever else they send. */
+/** Used by `kubectl certificate approve` and `deny`. Updates only the conditions. */
 const APPROVAL: Subresource = {
   name: 'approval',
   group: GROUP,
@@ -36,16 +36,19 @@ export const CertificateSigningRequest = defineBuiltIn({
   shortNames: ['csr'],
   scope: 'Cluster',
   status: true,
-  description: 'Asks for a certificate. It is signed once somebody who may has approved it.',
+  description: 'A request for a certificate, which is signed after an authorized user approves it.',
   selectableFields: ['spec.signerName'],
   subresources: [APPROVAL],
   fields: {
     spec: z.strictObject({
-      request: z.string().default('').describe('The request as PEM (PKCS #10), in base64.'),
-      signerName: z.string().default('').describe('Who is to sign, such as flotilla.dev/machine.'),
-      expirationSeconds: z.int().optional().describe('How long the certificate should last.'),
-      usages: atomicList(z.string()).optional().describe('What the key will be used for.'),
-      username: z.string().optional().describe('Who asks. Set by the server, like the three fields below.'),
+      request: z.string().default('').describe('Base64-encoded PKCS #10 request in PEM format.'),
+      signerName: z.string().default('').describe('Requested signer, such as flotilla.dev/machine.'),
+      expirationSeconds: z.int().optional().describe('Requested lifetime of the certificate.'),
+      usages: atomicList(z.string()).optional().describe('Requested key usages.'),
+      username: z
+        .string()
+        .optional()
+        .describe('User who created the request. The server sets this field, uid, groups and extra.'),
       uid: z.string().optional(),
       groups: atomicList(z.string()).optional(),
       extra: z.record(z.string(), z.array(z.string())).optional(),
@@ -53,7 +56,7 @@ export const CertificateSigningRequest = defineBuiltIn({
     status: z
       .strictObject({
         conditions: CoreConditions.optional(),
-        certificate: z.string().optional().describe('The certificate with its chain as PEM, in base64.'),
+        certificate: z.string().optional().describe('Base64-encoded certificate and chain in PEM format.'),
       })
       .optional(),
   },
@@ -68,7 +71,7 @@ export const CertificateSigningRequest = defineBuiltIn({
       name: 'Condition',
       type: 'string',
       jsonPath: '.status.conditions',
-      description: 'What has become of it.',
+      description: 'Approval and issuance status.',
       cell: conditionText,
     },
   ],
@@ -160,7 +163,7 @@ const USAGES = [
   'netscape sgc',
 ]
 
-/** A decision stays, and is one: nobody both approves and denies. */
+/** Approved and Denied are mutually exclusive and cannot be removed. */
 function checkConditions(object: ApiObject, previous: ApiObject | undefined): Violation[] {
   const decided = (of: ApiObject | undefined) =>
     recordsAt(recordAt(of ?? {}, 'status'), 'conditions').flatMap(({ type }) =>

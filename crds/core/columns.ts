@@ -5,7 +5,7 @@ import { isRecord, recordAt, recordsAt } from './built-in.ts'
 
 export const NONE = '<none>'
 
-/** Of custom kinds it is a date; here it is text, as the cells are. */
+/** Built-in kinds return the age as formatted text, whereas custom resources use the type `date`. */
 export const AGE: Column = {
   name: 'Age',
   type: 'string',
@@ -14,22 +14,22 @@ export const AGE: Column = {
   cell: ({ metadata }, now) => age(metadata.creationTimestamp, now),
 }
 
-/** Roles and definitions show the moment instead of the age. */
+/** Roles and CustomResourceDefinitions show a timestamp instead of an age. */
 export const CREATED_AT: Column = {
   name: 'Created At',
   type: 'date',
   jsonPath: '.metadata.creationTimestamp',
-  description: 'When it was created.',
+  description: 'Creation time.',
   cell: ({ metadata }) => metadata.creationTimestamp ?? '<unknown>',
 }
 
-/** `app=web,tier=front`, as a selector is typed. */
+/** Formats labels as `app=web,tier=front`. */
 export function labelsText(labels: unknown): string {
   const pairs = Object.entries((labels ?? {}) as Record<string, string>).sort(([a], [b]) => (a < b ? -1 : 1))
   return pairs.length === 0 ? NONE : pairs.map(([key, value]) => `${key}=${value}`).join(',')
 }
 
-/** A label selector as it is typed; a plain map of labels, as older kinds have it, too. */
+/** Formats a label selector, or the plain label map of older kinds, in kubectl's syntax. */
 export function selectorText(selector: unknown): string {
   if (!isRecord(selector) || !('matchLabels' in selector || 'matchExpressions' in selector)) return labelsText(selector)
   const labels = Object.entries(recordAt(selector, 'matchLabels') ?? {}).map(([key, value]) => `${key}=${value}`)
@@ -47,7 +47,7 @@ export function textOr(value: unknown, otherwise: string): string {
   return typeof value === 'string' && value !== '' ? value : otherwise
 }
 
-/** How many keys the maps at `fields` have together. */
+/** The total number of keys in the maps at `fields`. */
 export function countKeys(object: ApiObject, ...fields: readonly string[]): number {
   return fields.reduce((sum, field) => sum + Object.keys((object[field] ?? {}) as object).length, 0)
 }

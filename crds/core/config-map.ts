@@ -12,18 +12,18 @@ export const ConfigMap = defineBuiltIn({
   plural: 'configmaps',
   shortNames: ['cm'],
   scope: 'Namespaced',
-  description: 'Configuration for units and pods to read: text or bytes under names.',
+  description: 'Configuration data for units and pods, as key-value pairs.',
   fields: {
-    data: StringMap.optional().describe('Text, by key.'),
-    binaryData: StringMap.optional().describe('Bytes in base64, by key; a key is in one of the two only.'),
-    immutable: z.boolean().optional().describe('True: data may not change any more.'),
+    data: StringMap.optional().describe('Text values by key.'),
+    binaryData: StringMap.optional().describe('Base64-encoded values by key. A key must not also appear in data.'),
+    immutable: z.boolean().optional().describe('If true, the data cannot be changed.'),
   },
   columns: [
     {
       name: 'Data',
       type: 'string',
       jsonPath: '.data',
-      description: 'How many keys it has.',
+      description: 'Number of keys.',
       cell: (object) => countKeys(object, 'data', 'binaryData'),
     },
     AGE,

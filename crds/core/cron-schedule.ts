@@ -1,13 +1,12 @@
 /**
- * When a CronJob starts: cron's five fields, or a word such as `@daily`, read as Kubernetes reads them. A minute is a start
- * when the clock on the wall of its time zone shows it: what daylight saving leaves out does not come, what it repeats comes
- * twice. Pure.
+ * Parses CronJob schedules as Kubernetes does: five cron fields, or a descriptor such as `@daily`. Schedules match
+ * wall-clock time in their zone, so a time that daylight saving skips never fires and a repeated one fires twice. Pure.
  */
 
 export interface Schedule {
-  /** The first start after that time; undefined where there is none within years, as on 30 February. */
+  /** The first start after `afterMs`, or undefined if there is none within five years, as for February 30. */
   next(afterMs: number): number | undefined
-  /** Every so often, whatever clocks show: `@every 90s`. */
+  /** The fixed interval of a schedule such as `@every 90s`. */
   readonly everyMs?: number
 }
 
@@ -36,7 +35,7 @@ interface Field {
   readonly name: string
   readonly min: number
   readonly max: number
-  /** Words for numbers, from `min` on. */
+  /** Names for the values, starting at `min`. */
   readonly words?: readonly string[]
 }
 
@@ -48,7 +47,7 @@ const FIELDS: readonly Field[] = [
   { name: 'day of week', min: 0, max: 6, words: DAYS },
 ]
 
-/** The schedule, or what is wrong with it in one sentence. */
+/** Returns the schedule or an error message. */
 export function parseSchedule(text: string, timeZone = 'UTC'): Schedule | string {
   if (/(^|\s)(CRON_)?TZ=/.test(text)) return 'cannot use TZ or CRON_TZ in schedule, use timeZone field instead'
   const everyMs = parseEvery(text)
@@ -59,7 +58,7 @@ export function parseSchedule(text: string, timeZone = 'UTC'): Schedule | string
     return `expected exactly ${FIELDS.length} fields, found ${parts.length}: [${parts.join(' ')}]`
   const fields = FIELDS.map((field, index) => valuesOf(parts[index] ?? '', field))
   const at = fields.indexOf(undefined)
-  if (at >= 0) return `${JSON.stringify(parts[at])} is no ${FIELDS[at]?.name}`
+  if (at >= 0) return `${JSON.stringify(parts[at])} is not a valid ${FIELDS[at]?.name}`
   const [minutes, hours, daysOfMonth, months, daysOfWeek] = fields as Values[]
   const wanted = { minutes, hours, daysOfMonth, months, daysOfWeek } as Wanted
   const wallOf = wallClock(timeZone)
@@ -84,11 +83,11 @@ function parseEvery(text: string): number | undefined {
 
 interface Values {
   readonly set: ReadonlySet<number>
-  /** It says nothing: of the two kinds of days the other one decides. */
+  /** The field is unrestricted, so the other day field decides. */
   readonly isAny: boolean
 }
 
-/** `5`, `1-5`, `*`, each with a step: `1-30/2`; several with commas. */
+/** Parses a comma-separated list of `5`, `1-5` or `*`, each with an optional step, as in `1-30/2`. */
 function valuesOf(text: string, field: Field): Values | undefined {
   const set = new Set<number>()
   let isAny = false
@@ -96,7 +95,7 @@ function valuesOf(text: string, field: Field): Values | undefined {
     const [, range = '', stepText = '1'] = /^([^/]+)(?:\/(\d+))?$/.exec(part) ?? []
     const isStar = range === '*' || range === '?'
     const bounds = isStar ? [field.min, field.max] : range.split('-').map((word) => numberOf(word, field))
-    // `5/15` goes on to the end, `5` is itself.
+    // `5/15` runs to the maximum, whereas `5` is a single value.
     const [from = Number.NaN, to = part.includes('/') ? field.max : from] = bounds
     const step = Number(stepText)
     if (step === 0 || bounds.length > 2 || !(from >= field.min && to <= field.max && from <= to)) return undefined
@@ -115,12 +114,12 @@ type Wanted = Readonly<Record<'minutes' | 'hours' | 'daysOfMonth' | 'months' | '
 
 const MINUTE_MS = 60_000
 const HOUR_MS = 3_600_000
-/** 29 February comes every four years. */
+/** Long enough to reach the next February 29. */
 const FAR_MS = 5 * 366 * 24 * HOUR_MS
-/** From here to midnight it goes by the hour: a day may be shorter or longer than it looks. */
+/** From this hour on, the search advances hourly, because daylight saving can shorten or lengthen a day. */
 const LATE_HOUR = 21
 
-/** What the clock on the wall shows, as if it were UTC. */
+/** Returns the wall-clock time, expressed as a UTC date. */
 type WallOf = (timeMs: number) => Date
 
 function nextOf(wanted: Wanted, wallOf: WallOf, afterMs: number): number | undefined {
@@ -137,7 +136,7 @@ function nextOf(wanted: Wanted, wallOf: WallOf, afterMs: number): number | undef
   return undefined
 }
 
-/** Where both kinds of days are named, either will do. */
+/** If both day fields are restricted, a match of either is enough. */
 function isDay({ months, daysOfMonth, daysOfWeek }: Wanted, wall: Date): boolean {
   if (!months.set.has(wall.getUTCMonth() + 1)) return false
   const [byDate, byWeekday] = [daysOfMonth.set.has(wall.getUTCDate()), daysOfWeek.set.has(wall.getUTCDay())]
@@ -150,7 +149,7 @@ function wallClock(timeZone: string): WallOf {
   const options = Object.fromEntries(parts.map((part) => [part, 'numeric']))
   const format = new Intl.DateTimeFormat('en-US', { ...options, timeZone, hourCycle: 'h23' })
   return (timeMs) => {
-    // Always as 12/31/2026, 23:59.
+    // The format is always 12/31/2026, 23:59.
     const [month = 0, day = 0, year = 0, hour = 0, minute = 0] = format.format(timeMs).split(/\D+/).map(Number)
     return new Date(Date.UTC(year, month - 1, day, hour, minute))
   }

@@ -1,4 +1,4 @@
-/** The definition of a users' own kind: what it looks like and how it may be named. Its life is the registry's. */
+/** Schema and validation of CustomResourceDefinition. The registry manages its lifecycle. */
 import * as z from 'zod'
 import type { ApiObject, ObjectOf, Violation } from '../kind.ts'
 import { defineBuiltIn, fill, isRecord, recordAt, recordsAt } from './built-in.ts'
@@ -9,8 +9,8 @@ import { CoreConditions } from './references.ts'
 import { because, oneOf, required } from './violations.ts'
 
 const Names = z.strictObject({
-  plural: z.string().describe('As in URLs: lower case.'),
-  kind: z.string().describe('As in manifests: CamelCase.'),
+  plural: z.string().describe('Lowercase plural name, used in URLs.'),
+  kind: z.string().describe('CamelCase name, used in manifests.'),
   singular: z.string().optional(),
   listKind: z.string().optional(),
   shortNames: atomicList(z.string()).optional(),
@@ -46,7 +46,7 @@ const Version = z.strictObject({
   schema: z
     .strictObject({ openAPIV3Schema: z.record(z.string(), z.unknown()).optional() })
     .optional()
-    .describe('A structural schema: what is not in it is not stored.'),
+    .describe('Structural schema of the objects. Fields that it does not declare are pruned.'),
   subresources: Subresources.optional(),
   additionalPrinterColumns: atomicList(PrinterColumn).optional(),
   selectableFields: atomicList(z.strictObject({ jsonPath: z.string() })).optional(),
@@ -137,7 +137,7 @@ function warnOfConversion(object: ApiObject): string[] {
   const versions = recordsAt(spec, 'versions')
   const stored = versions.find(({ storage }) => storage === true)?.name
   if (versions.length < 2 || recordAt(spec, 'conversion')?.strategy !== 'Webhook') return []
-  return [`the conversion webhook is not asked: use version ${String(stored)}, in which objects are stored`]
+  return [`conversion webhooks are not called; use version ${String(stored)}, in which objects are stored`]
 }
 
 function checkGroup(group: unknown): Violation[] {
@@ -180,7 +180,7 @@ function checkVersions(spec: Record<string, unknown>): Violation[] {
   return violations
 }
 
-/** Objects are stored under these names. */
+/** These fields determine the storage keys of the objects. */
 function checkFixed(spec: Record<string, unknown>, previous: Record<string, unknown> | undefined): Violation[] {
   if (previous === undefined) return []
   const changed = ['group', 'scope'].filter((field) => spec[field] !== previous[field])

@@ -19,7 +19,7 @@ export function checkDataKeys(object: ApiObject, fields: readonly string[]): Vio
   )
 }
 
-/** How many bytes the map at `field` holds; of base64 those that it stands for count. */
+/** The size of the map at `field`. Base64 values count with their decoded size. */
 export function bytesIn(object: ApiObject, field: string, encoding: 'utf8' | 'base64'): number {
   return Object.values(mapAt(object, field)).reduce((sum, value) => sum + Buffer.byteLength(value, encoding), 0)
 }
@@ -31,7 +31,7 @@ export function checkSize(bytes: number, path: Violation['path']): Violation[] {
 
 const FROZEN = 'field is immutable when `immutable` is set'
 
-/** Once immutable, neither the data nor that it is so may change. */
+/** Once `immutable` is set, neither the data nor the flag may change. */
 export function checkImmutable(
   object: ApiObject,
   previous: ApiObject | undefined,
@@ -45,14 +45,13 @@ export function checkImmutable(
 
 const WHOLE = /^(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$/
 
-/** Line ends inside base64 are let pass, as everywhere in Kubernetes; they are taken out before storing. */
+/** Kubernetes accepts line breaks in base64. They are removed before the object is stored. */
 export function dropLineEnds(data: unknown): void {
   if (!isRecord(data)) return
   for (const [key, value] of Object.entries(data))
     if (typeof value === 'string') data[key] = value.replaceAll(/[\r\n]/g, '')
 }
 
-/** Refuses values of the map at `field` that are not base64: they could never be read. */
 export function checkBase64(object: ApiObject, field: string): Violation[] {
   return Object.entries((object[field] ?? {}) as Record<string, string>).flatMap(([key, value]) =>
     WHOLE.test(value)

@@ -1,4 +1,4 @@
-/** PodDisruptionBudget. What one allows is worked out in lib/disruption.ts. */
+/** PodDisruptionBudget. lib/disruption.ts computes the allowed disruptions. */
 import * as z from 'zod'
 import type { ApiObject, Column, ObjectOf, Violation } from '../kind.ts'
 import { LabelSelector, StringMap } from '../metadata.ts'
@@ -9,7 +9,7 @@ import { atomic } from './lists.ts'
 import { CoreConditions } from './references.ts'
 import { oneOf } from './violations.ts'
 
-/** Unlike elsewhere, text that is no percentage is refused by a rule, with the rule's words. */
+/** Accepts any string, so that `checkAmount` can reject an invalid percentage with Kubernetes' message. */
 const Amount = z.union([z.int(), z.string()]).meta({ 'x-kubernetes-int-or-string': true })
 
 export const PodDisruptionBudget = defineBuiltIn({
@@ -22,16 +22,16 @@ export const PodDisruptionBudget = defineBuiltIn({
   status: true,
   generation: true,
   unconditionalUpdate: false,
-  description: 'How many of the pods that a selector finds may be taken away at once by an eviction.',
+  description: 'Limits how many of the selected pods may be evicted at once.',
   fields: {
     spec: z
       .strictObject({
-        minAvailable: Amount.optional().describe('So many pods, or percent of them, must stay.'),
-        maxUnavailable: Amount.optional().describe('So many pods, or percent of them, may be missing.'),
+        minAvailable: Amount.optional().describe('Number or percentage of pods that must remain available.'),
+        maxUnavailable: Amount.optional().describe('Number or percentage of pods that may be unavailable.'),
         selector: atomic(LabelSelector)
           .meta({ 'x-kubernetes-patch-strategy': 'replace' })
           .optional()
-          .describe('The pods it is about; an empty selector is all of the namespace.'),
+          .describe('Pods that the budget applies to. An empty selector matches all pods in the namespace.'),
         unhealthyPodEvictionPolicy: z.string().optional(),
       })
       .default({}),
@@ -48,13 +48,13 @@ export const PodDisruptionBudget = defineBuiltIn({
       .optional(),
   },
   columns: [
-    amountColumn('Min Available', 'minAvailable', 'How many must stay.'),
-    amountColumn('Max Unavailable', 'maxUnavailable', 'How many may be missing.'),
+    amountColumn('Min Available', 'minAvailable', 'Pods that must remain available.'),
+    amountColumn('Max Unavailable', 'maxUnavailable', 'Pods that may be unavailable.'),
     {
       name: 'Allowed Disruptions',
       type: 'integer',
       jsonPath: '.status.disruptionsAllowed',
-      description: 'How many evictions it would allow now.',
+      description: 'Number of evictions that are currently allowed.',
       cell: (object) => Number(recordAt(object, 'status')?.disruptionsAllowed ?? 0),
     },
     AGE,

@@ -35,9 +35,9 @@ export const EndpointSlice = defineBuiltIn({
   plural: 'endpointslices',
   scope: 'Namespaced',
   generation: true,
-  description: 'Addresses behind a name: of pods behind a Service, or of the API servers.',
+  description: 'Network endpoints of a Service or of the API servers.',
   fields: {
-    addressType: z.string().describe('What kind of addresses it holds.'),
+    addressType: z.string().describe('Type of the addresses: IPv4, IPv6 or FQDN.'),
     endpoints: atomicList(Endpoint).default([]),
     ports: atomicList(
       z.strictObject({
@@ -49,9 +49,15 @@ export const EndpointSlice = defineBuiltIn({
     ).optional(),
   },
   columns: [
-    { name: 'AddressType', type: 'string', jsonPath: '.addressType', description: 'What kind of addresses it holds.' },
-    { name: 'Ports', type: 'string', jsonPath: '.ports', description: 'Ports of every address.', cell: portsText },
-    { name: 'Endpoints', type: 'string', jsonPath: '.endpoints', description: 'The addresses.', cell: addressesText },
+    { name: 'AddressType', type: 'string', jsonPath: '.addressType', description: 'Type of the addresses.' },
+    { name: 'Ports', type: 'string', jsonPath: '.ports', description: 'Ports of each endpoint.', cell: portsText },
+    {
+      name: 'Endpoints',
+      type: 'string',
+      jsonPath: '.endpoints',
+      description: 'Addresses of the endpoints.',
+      cell: addressesText,
+    },
     AGE,
   ],
   check: (object, previous) => [
@@ -82,7 +88,7 @@ function listsApiServers({ metadata }: ApiObject): boolean {
   return namesServers(metadata) || (metadata.namespace === 'default' && metadata.name === 'kubernetes')
 }
 
-/** Without those of the wrong type, which `checkSlice` reports. */
+/** Omits addresses of the wrong type, which `checkSlice` reports. */
 function addressesOf(slice: ApiObject): AddressField[] {
   const [isOfType] = RULES[String(slice.addressType)] ?? []
   return recordsAt(slice, 'endpoints').flatMap(({ addresses }, at) =>

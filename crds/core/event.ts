@@ -33,7 +33,7 @@ export const Event = defineBuiltIn({
   plural: 'events',
   shortNames: ['ev'],
   scope: 'Namespaced',
-  description: 'Something that happened to an object, for people to read.',
+  description: 'A human-readable record of something that happened to an object.',
   selectableFields: [
     ...REFERENCE_FIELDS.map((field) => `involvedObject.${field}`),
     'reason',
@@ -48,39 +48,39 @@ export const Event = defineBuiltIn({
       name: 'Last Seen',
       type: 'string',
       jsonPath: '.lastTimestamp',
-      description: 'Time since it was last seen.',
+      description: 'Time since the last occurrence.',
       cell: (event, now) => age(text(lastSeen(event)), now),
     },
     { name: 'Type', type: 'string', jsonPath: '.type', description: 'Normal or Warning.' },
-    { name: 'Reason', type: 'string', jsonPath: '.reason', description: 'One word.' },
+    { name: 'Reason', type: 'string', jsonPath: '.reason', description: 'Machine-readable cause.' },
     {
       name: 'Object',
       type: 'string',
       jsonPath: '.involvedObject.name',
-      description: 'What it is about.',
+      description: 'Object that the event is about.',
       cell: involved,
     },
     {
       name: 'Subobject',
       type: 'string',
       jsonPath: '.involvedObject.fieldPath',
-      description: 'Which part of it.',
+      description: 'Affected part of the object.',
       priority: 1,
     },
     {
       name: 'Source',
       type: 'string',
       jsonPath: '.source.component',
-      description: 'Who said so.',
+      description: 'Component that reported the event.',
       priority: 1,
       cell: source,
     },
-    { name: 'Message', type: 'string', jsonPath: '.message', description: 'What happened.' },
+    { name: 'Message', type: 'string', jsonPath: '.message', description: 'Human-readable description.' },
     {
       name: 'First Seen',
       type: 'string',
       jsonPath: '.firstTimestamp',
-      description: 'Time since it was first seen.',
+      description: 'Time since the first occurrence.',
       priority: 1,
       cell: (event, now) => age(text(event.firstTimestamp ?? event.eventTime), now),
     },
@@ -88,7 +88,7 @@ export const Event = defineBuiltIn({
       name: 'Count',
       type: 'string',
       jsonPath: '.count',
-      description: 'How often.',
+      description: 'Number of occurrences.',
       priority: 1,
       cell: (event) => Number(recordAt(event, 'series')?.count ?? (event.count || 1)),
     },
@@ -100,7 +100,7 @@ export const Event = defineBuiltIn({
 })
 export type Event = ObjectOf<typeof Event>
 
-/** What events.k8s.io/v1 calls otherwise than v1. */
+/** The fields that have different names in events.k8s.io/v1 and v1. */
 const NAMES: ReadonlyMap<string, string> = new Map([
   ['regarding', 'involvedObject'],
   ['note', 'message'],
@@ -121,14 +121,13 @@ function renamed(event: ApiObject, names: ReadonlyMap<string, string>, apiVersio
 
 const asV1 = (event: ApiObject) => renamed(event, NAMES, 'v1')
 
-/** The same Events in the form that newer recorders write. */
 export const RecordedEvent = defineBuiltIn({
   group: 'events.k8s.io',
   version: 'v1',
   kind: 'Event',
   plural: 'events',
   scope: 'Namespaced',
-  description: 'The Events of v1, in the form that newer recorders write.',
+  description: 'The Events of v1, in the format of events.k8s.io.',
   view: {
     of: Event as unknown as Kind,
     creates: true,
@@ -156,7 +155,7 @@ function checkRecorded(event: ApiObject): Violation[] {
   ]
 }
 
-/** An event lies beside what it is about; what lies in no namespace has its events in one of these. */
+/** An Event is in the namespace of its object. Events of cluster-scoped objects must be in one of these. */
 const OF_CLUSTER_OBJECTS = ['default', 'kube-system']
 
 function checkNamespace(event: ApiObject): Violation[] {

@@ -1,7 +1,7 @@
 /**
- * Objects of Kubernetes' own kinds as its Go types read and write them, which clients see. Read: what must be there and is
- * not has the zero value of its type (a rule then says what is wrong with that), and a quantity has one spelling. Written:
- * what is empty and optional is left out. Custom kinds keep what was written.
+ * Reproduces how Kubernetes' Go types decode and encode built-in kinds, which clients can observe. Decoding gives
+ * missing required fields their zero value, for validation to report, and canonicalizes quantities. Encoding omits
+ * empty optional fields. Custom resources are unaffected.
  */
 import type * as z from 'zod'
 import type { ApiObject, Kind } from '../kind.ts'
@@ -11,7 +11,7 @@ import { isRecord } from './built-in.ts'
 
 interface Shape {
   readonly fields?: readonly Field[]
-  /** Of a list's elements, or of a map's values. */
+  /** The shape of list elements or map values. */
   readonly elements?: Shape
   readonly zero?: unknown
   readonly isQuantity?: boolean
@@ -20,18 +20,18 @@ interface Shape {
 interface Field extends Shape {
   readonly name: string
   readonly isRequired: boolean
-  /** What is empty gives way to it, and is written once it is there. */
+  /** The default replaces an empty value, and the field is always encoded once it is set. */
   readonly hasDefault: boolean
 }
 
 const compiled = new WeakMap<Kind, readonly Field[]>()
 
-/** As it was read: empty lists and maps are still told from absent ones. `object` itself where nothing differs; it is not changed. */
+/** The decoded form, which still distinguishes empty from absent lists and maps. Copy-on-write. */
 export function asRead(kind: Kind, object: ApiObject): ApiObject {
   return structForm(object, fieldsOfKind(kind), false) as ApiObject
 }
 
-/** As it is written. `object` itself where nothing differs; it is not changed. */
+/** The encoded form. Copy-on-write. */
 export function asWritten(kind: Kind, object: ApiObject): ApiObject {
   return structForm(object, fieldsOfKind(kind), true) as ApiObject
 }
@@ -57,7 +57,7 @@ function fieldOf(schema: z.ZodType, name = ''): Field {
 }
 
 function shapeOf(schema: z.ZodType): Shape {
-  // Descriptions make copies of a schema that share its definition.
+  // `describe` copies a schema, but the copies share one definition.
   if (schema.def === Quantity.def) return { isQuantity: true }
   if (schema.def === StringMap.def) return { elements: {} }
   const { type, element, valueType } = schema.def as { type: string; element?: z.ZodType; valueType?: z.ZodType }
@@ -127,13 +127,13 @@ function missing({ isRequired, zero, fields }: Field): unknown {
   return fields ? structForm({}, fields, false) : structuredClone(zero)
 }
 
-/** Fields where Go tells empty from absent, though they are optional. */
+/** Optional fields for which Go distinguishes empty from absent. */
 const TOLD_APART = new Set([
   ...['appProtocol', 'holderIdentity', 'localhostProfile', 'preemptionPolicy', 'runtimeClassName', 'storageClassName'],
   ...['ingressClassName', 'loadBalancerClass', 'preferredHolder', 'strategy', 'volumeAttributesClassName', 'zone'],
 ])
 
-/** Numbers and truths whose zero Go leaves out; all others are told apart from absent ones. */
+/** Numbers and booleans whose zero value Go omits. For all others, zero differs from absent. */
 const ZEROS_LEFT_OUT = new Set([
   ...['count', 'healthCheckNodePort', 'hostPort', 'initialDelaySeconds', 'nodePort', 'observedGeneration'],
   ...['deprecated', 'hostIPC', 'hostNetwork', 'hostPID', 'publishNotReadyAddresses', 'readOnly', 'stdin', 'stdinOnce'],

@@ -1,4 +1,7 @@
-/** Kubernetes' own kinds that we serve. Their shape is upstream's; what is only stored and not acted on says so. */
+/**
+ * The Kubernetes built-in kinds that Flotilla serves, with upstream's schemas. Kinds that are only stored return a
+ * warning.
+ */
 export { ADMISSION } from './admission.ts'
 export { APIService } from './api-service.ts'
 export {

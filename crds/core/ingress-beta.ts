@@ -1,4 +1,4 @@
-/** Ingress in the group and form that kubectl up to 1.20 asks for when it prunes: a view of the newer one. */
+/** A view of Ingress in the API version that kubectl 1.20 and earlier request when pruning. */
 import * as z from 'zod'
 import { ALL_VERBS, type ApiObject, type Kind } from '../kind.ts'
 import { defineBuiltIn, isRecord, recordAt, recordsAt } from './built-in.ts'
@@ -17,8 +17,8 @@ export const IngressBeta = defineBuiltIn({
   kind: 'Ingress',
   plural: 'ingresses',
   scope: 'Namespaced',
-  description: 'The Ingresses of networking.k8s.io/v1, in their older form.',
-  // Whoever follows all kinds follows the newer one.
+  description: 'The Ingresses of networking.k8s.io/v1, in the legacy format.',
+  // Clients that watch all kinds should use only the current version.
   verbs: ALL_VERBS.filter((verb) => verb !== 'watch'),
   view: { of: Ingress as unknown as Kind, creates: true, project, absorb },
   fields: {

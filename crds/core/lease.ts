@@ -5,7 +5,7 @@ import { defineBuiltIn, recordAt } from './built-in.ts'
 import { AGE } from './columns.ts'
 import { because } from './violations.ts'
 
-/** A namespace of Kubernetes, where kubelets renew their leases. */
+/** The namespace in which kubelets renew their Leases. */
 export const NODE_LEASES = 'kube-node-lease'
 
 export const Lease = defineBuiltIn({
@@ -15,7 +15,7 @@ export const Lease = defineBuiltIn({
   plural: 'leases',
   scope: 'Namespaced',
   unconditionalUpdate: false,
-  description: 'A claim that its holder renews: heartbeats and leadership.',
+  description: 'A lock that its holder renews periodically. Used for heartbeats and leader election.',
   fields: {
     spec: z
       .strictObject({
@@ -38,12 +38,12 @@ export const Lease = defineBuiltIn({
       ...(Number(count ?? 0) < 0 ? because(['spec', 'leaseTransitions'], 'must be greater than or equal to 0') : []),
     ]
   },
-  // `kubectl describe node` reads the lease of a node's name there, so that no second one need be renewed.
+  // `kubectl describe node` reads the node's Lease from this namespace. Mirroring avoids renewing a second Lease.
   mirror: {
     namespace: NODE_LEASES,
     source: MACHINE_LEASES,
     project: (lease) => ({ ...lease, metadata: { ...lease.metadata, namespace: NODE_LEASES } }),
   },
-  columns: [{ name: 'Holder', type: 'string', jsonPath: '.spec.holderIdentity', description: 'Who holds it.' }, AGE],
+  columns: [{ name: 'Holder', type: 'string', jsonPath: '.spec.holderIdentity', description: 'Current holder.' }, AGE],
 })
 export type Lease = ObjectOf<typeof Lease>

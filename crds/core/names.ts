@@ -1,4 +1,4 @@
-/** Rules for names inside objects, in Kubernetes' own words. Each returns what is wrong, or undefined. */
+/** Name validation with Kubernetes' messages. Each rule returns the error, or undefined. */
 
 const LABEL_RULE =
   "a lowercase RFC 1123 label must consist of lower case alphanumeric characters or '-', and must start and end with an alphanumeric character (e.g. 'my-name',  or '123-abc', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?')"
@@ -23,7 +23,7 @@ export const dnsLabel = rule(/^[a-z0-9]([-a-z0-9]*[a-z0-9])?$/, MAX_LABEL_LENGTH
 export const serviceName = rule(/^[a-z]([-a-z0-9]*[a-z0-9])?$/, MAX_LABEL_LENGTH, SERVICE_RULE)
 export const environmentName = rule(/^[ -<>-~]+$/, Number.POSITIVE_INFINITY, ENV_RULE)
 
-/** Keys of a ConfigMap's and a Secret's data: they become file names. */
+/** ConfigMap and Secret keys, which become file names. */
 export const configKey: Check = (name) => {
   if (name === '.' || name === '..') return `must not be '${name}'`
   if (name.startsWith('..')) return "must not start with '..'"
@@ -39,7 +39,7 @@ export const portName: Check = (name) => {
   return /^-|-$/.test(name) ? 'must not begin or end with a hyphen' : undefined
 }
 
-/** Names that only have to be path segments: the registry checks those for every kind. */
+/** Accepts any name, because the registry already checks that names are valid path segments. */
 export const pathSegment: Check = () => undefined
 
 const SUBDOMAIN = /^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$/
@@ -59,7 +59,7 @@ export function checkLabelValue(value: string): string[] {
   return rules(value.length > MAX_PART && TOO_LONG, !LABEL_PART.test(value) && LABEL_VALUE_RULE)
 }
 
-/** What is wrong with the key of a label, an annotation or a finalizer; nothing: no sentence. */
+/** Validates a label key, annotation key or finalizer, and returns the errors. */
 export function checkQualifiedName(key: string): string[] {
   const parts = key.split('/')
   if (parts.length > 2) return [QUALIFIED_NAME_RULE]
@@ -80,7 +80,7 @@ const NAME_RULE =
   "must consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character (e.g. 'MyName',  or 'my.name',  or '123-abc', regex used for validation is '([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]')"
 const QUALIFIED_NAME_RULE = `a qualified name ${NAME_RULE} with an optional DNS subdomain prefix and '/' (e.g. 'example.com/MyName')`
 
-/** Those that are broken. */
+/** Keeps the messages of the violated rules. */
 function rules(...all: readonly (string | false | undefined)[]): string[] {
   return all.filter((one): one is string => typeof one === 'string' && one !== '')
 }

@@ -14,10 +14,10 @@ export const Namespace = defineBuiltIn({
   shortNames: ['ns'],
   scope: 'Cluster',
   status: true,
-  // Namespaces go one by one, as in Kubernetes: all at once would be everything at once.
+  // As in Kubernetes, there is no deletecollection, which would delete everything in the cluster.
   verbs: ['create', 'delete', 'get', 'list', 'patch', 'update', 'watch'],
   subresources: [{ name: 'finalize', group: '', version: 'v1', kind: 'Namespace', verbs: ['update'] }],
-  description: 'Holds the objects that are not about hosts.',
+  description: 'A scope for the names of namespaced objects.',
   selectableFields: ['status.phase'],
   checkName: dnsLabel,
   fields: {
@@ -35,14 +35,14 @@ export const Namespace = defineBuiltIn({
 })
 export type Namespace = ObjectOf<typeof Namespace>
 
-/** A namespace is created with the finalizer that makes the server empty it first; a write that says nothing keeps it. */
+/** A new namespace gets the finalizer that empties it before deletion. An update that omits finalizers keeps them. */
 function withFinalizers(spec: unknown, previous: unknown): unknown {
   if (spec !== undefined && !isRecord(spec)) return spec
   const kept = isRecord(previous) ? previous.finalizers : ['kubernetes']
   return { ...spec, finalizers: spec?.finalizers ?? kept }
 }
 
-/** The label by which selectors find a namespace by its name. */
+/** Sets the label that lets selectors match a namespace by name. */
 function nameLabel(metadata: Metadata): void {
   const { name, labels = {} } = metadata
   if (name && isRecord(labels)) metadata.labels = { ...labels, 'kubernetes.io/metadata.name': name }

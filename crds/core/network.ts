@@ -1,4 +1,4 @@
-/** Who may talk to whom, and how traffic comes in: NetworkPolicy, Ingress, IngressClass, Endpoints. */
+/** NetworkPolicy, Ingress, IngressClass and Endpoints. */
 import * as z from 'zod'
 import { type AddressField, checkSpecialAddresses } from '../endpoint-address.ts'
 import type { ApiObject, Kind, ObjectOf, Violation } from '../kind.ts'
@@ -35,7 +35,7 @@ export const NetworkPolicy = defineBuiltIn({
   plural: 'networkpolicies',
   shortNames: ['netpol'],
   scope: 'Namespaced',
-  description: 'What traffic pods may get and send.',
+  description: 'Restricts the traffic that pods may receive and send.',
   fields: {
     spec: z
       .strictObject({
@@ -51,7 +51,7 @@ export const NetworkPolicy = defineBuiltIn({
       name: 'Pod-Selector',
       type: 'string',
       jsonPath: '.spec.podSelector',
-      description: 'The pods it is about.',
+      description: 'Pods that the policy applies to.',
       cell: ({ spec }) => selectorText(recordAt(spec, 'podSelector')),
     },
     AGE,
@@ -139,8 +139,8 @@ export const Ingress = defineBuiltIn({
   shortNames: ['ing'],
   scope: 'Namespaced',
   status: true,
-  description: 'Which requests from outside go to which Service.',
-  storedOnly: 'is stored, but nothing here routes requests by it yet',
+  description: 'Rules for routing external HTTP requests to Services.',
+  storedOnly: 'is stored, but Flotilla has no built-in ingress controller to route its requests',
   fields: {
     spec: z
       .strictObject({
@@ -180,18 +180,24 @@ export const Ingress = defineBuiltIn({
       name: 'Class',
       type: 'string',
       jsonPath: '.spec.ingressClassName',
-      description: 'Who should carry it out.',
+      description: 'Name of the IngressClass.',
       cell: ({ spec, metadata }) =>
         String(
           recordAt({ spec }, 'spec')?.ingressClassName ?? metadata.annotations?.['kubernetes.io/ingress.class'] ?? NONE,
         ),
     },
-    { name: 'Hosts', type: 'string', jsonPath: '.spec.rules', description: 'For which names.', cell: hostsText },
+    {
+      name: 'Hosts',
+      type: 'string',
+      jsonPath: '.spec.rules',
+      description: 'Host names of the rules.',
+      cell: hostsText,
+    },
     {
       name: 'Address',
       type: 'string',
       jsonPath: '.status.loadBalancer.ingress',
-      description: 'Where requests come in.',
+      description: 'Address of the load balancer.',
       cell: ({ status }) =>
         recordsAt(recordAt(status, 'loadBalancer'), 'ingress')
           .map(({ ip, hostname }) => String(ip ?? hostname))
@@ -201,7 +207,7 @@ export const Ingress = defineBuiltIn({
       name: 'Ports',
       type: 'string',
       jsonPath: '.spec.tls',
-      description: 'On which ports.',
+      description: 'Ports that accept requests.',
       cell: ({ spec }) => (recordsAt(spec, 'tls').length > 0 ? '80, 443' : '80'),
     },
     AGE,
@@ -274,8 +280,8 @@ export const IngressClass = defineBuiltIn({
   kind: 'IngressClass',
   plural: 'ingressclasses',
   scope: 'Cluster',
-  description: 'Who carries out the Ingresses of one class.',
-  storedOnly: 'is stored, but nothing here routes requests yet',
+  description: 'Names the controller that implements a class of Ingresses.',
+  storedOnly: 'is stored, but Flotilla has no built-in ingress controller',
   fields: {
     spec: z
       .strictObject({
@@ -287,12 +293,17 @@ export const IngressClass = defineBuiltIn({
       .optional(),
   },
   columns: [
-    { name: 'Controller', type: 'string', jsonPath: '.spec.controller', description: 'Who carries them out.' },
+    {
+      name: 'Controller',
+      type: 'string',
+      jsonPath: '.spec.controller',
+      description: 'Controller that implements the class.',
+    },
     {
       name: 'Parameters',
       type: 'string',
       jsonPath: '.spec.parameters',
-      description: 'An object with more of its settings.',
+      description: 'Object with additional configuration.',
       cell: ({ spec }) => {
         const { apiGroup, kind, name } = recordAt(spec, 'parameters') ?? {}
         return kind === undefined ? NONE : `${String(kind)}${apiGroup ? `.${String(apiGroup)}` : ''}/${String(name)}`
@@ -315,7 +326,7 @@ export const Endpoints = defineBuiltIn({
   singular: 'endpoints',
   shortNames: ['ep'],
   scope: 'Namespaced',
-  description: 'Addresses behind a Service; the form before EndpointSlice.',
+  description: 'Network endpoints of a Service. The predecessor of EndpointSlice.',
   fields: {
     subsets: atomicList(
       z.strictObject({
@@ -328,7 +339,13 @@ export const Endpoints = defineBuiltIn({
     ).optional(),
   },
   columns: [
-    { name: 'Endpoints', type: 'string', jsonPath: '.subsets', description: 'The addresses.', cell: endpointsText },
+    {
+      name: 'Endpoints',
+      type: 'string',
+      jsonPath: '.subsets',
+      description: 'Addresses of the endpoints.',
+      cell: endpointsText,
+    },
     AGE,
   ],
   check: (object, previous) => [...checkSubsets(object), ...checkEndpointIPs(object, previous)],

@@ -2,12 +2,12 @@ import type { Machine } from '../machine.ts'
 
 export type Labels = Record<string, string>
 
-/** A machine's labels, and those that every node has. */
+/** The machine's own labels plus the well-known node labels. */
 export function nodeLabels(machine: Readonly<Machine>): Labels {
   return { ...wellKnownLabels(machine), ...machine.metadata.labels }
 }
 
-/** What affinities and selectors written for Kubernetes count on, old ones by the names in `beta`. */
+/** The labels that Kubernetes affinities and selectors expect, including the deprecated `beta` names. */
 export function wellKnownLabels({ metadata, status }: Readonly<Machine>): Labels {
   const arch = status?.architecture && architecture(status.architecture)
   return {
@@ -18,7 +18,7 @@ export function wellKnownLabels({ metadata, status }: Readonly<Machine>): Labels
   }
 }
 
-/** Go's names for processors are what Kubernetes uses. */
+/** Kubernetes uses Go's architecture names. */
 export function architecture(machine: string): string {
   return ({ x86_64: 'amd64', x64: 'amd64', aarch64: 'arm64' } as Labels)[machine] ?? machine
 }

@@ -1,6 +1,6 @@
 /**
- * A Machine as Kubernetes' tools know machines: `kubectl get nodes`, `describe node`, `cordon`, `taint` and `drain`
- * work on it. Nothing of a Node is stored: what is read comes from the Machine, what is written goes into it.
+ * Node is a view of Machine for Kubernetes tools, so that `kubectl get nodes`, `describe node`, `cordon`, `taint` and
+ * `drain` work. Nodes are not stored: reads and writes go to the Machine.
  */
 import * as z from 'zod'
 import type { ApiObject, Column, Kind, Metadata, ObjectOf } from '../kind.ts'
@@ -41,10 +41,16 @@ const NODE_COLUMNS: readonly Column[] = [
     name: 'Status',
     type: 'string',
     jsonPath: '.status.conditions[?(@.type=="Ready")].status',
-    description: 'Whether its agent answers, and whether it takes new work.',
+    description: 'Whether the node is ready and schedulable.',
     cell: statusText,
   },
-  { name: 'Roles', type: 'string', jsonPath: '.metadata.labels', description: 'Roles by label.', cell: rolesText },
+  {
+    name: 'Roles',
+    type: 'string',
+    jsonPath: '.metadata.labels',
+    description: "Roles from the node's labels.",
+    cell: rolesText,
+  },
   AGE,
   {
     name: 'Version',
@@ -52,11 +58,11 @@ const NODE_COLUMNS: readonly Column[] = [
     jsonPath: '.status.nodeInfo.kubeletVersion',
     description: 'Version of the agent.',
   },
-  address('Internal-IP', 'InternalIP', 'Its address inside the fleet.'),
-  address('External-IP', 'ExternalIP', 'Its address outside.'),
+  address('Internal-IP', 'InternalIP', 'Address inside the cluster.'),
+  address('External-IP', 'ExternalIP', 'External address.'),
   information('OS-Image', 'osImage', 'Operating system.'),
   information('Kernel-Version', 'kernelVersion', 'Kernel release.'),
-  information('Container-Runtime', 'containerRuntimeVersion', 'What runs its containers.'),
+  information('Container-Runtime', 'containerRuntimeVersion', 'Container runtime and its version.'),
 ]
 
 export const Node = defineBuiltIn({
@@ -66,7 +72,7 @@ export const Node = defineBuiltIn({
   plural: 'nodes',
   shortNames: ['no'],
   scope: 'Cluster',
-  description: 'A Machine, as tools made for Kubernetes see it. Its agent makes the Machine; nobody makes a Node.',
+  description: 'A view of a Machine for Kubernetes tools. Nodes cannot be created; the agent registers the Machine.',
   verbs: ['delete', 'deletecollection', 'get', 'list', 'patch', 'update', 'watch'],
   subresources: [{ name: 'proxy', group: '', version: 'v1', kind: 'NodeProxyOptions', verbs: ['get'] }],
   selectableFields: ['spec.unschedulable'],
@@ -74,8 +80,13 @@ export const Node = defineBuiltIn({
   fields: {
     spec: z
       .strictObject({
-        unschedulable: z.boolean().optional().describe('True: nothing new is placed here (kubectl cordon).'),
-        taints: atomicList(Taint).optional().describe('Keep away what does not tolerate them.'),
+        unschedulable: z
+          .boolean()
+          .optional()
+          .describe('If true, no new units or pods are scheduled on the node (kubectl cordon).'),
+        taints: atomicList(Taint)
+          .optional()
+          .describe('Taints that repel units and pods without a matching toleration.'),
         podCIDR: z.string().optional(),
         podCIDRs: atomicList(z.string()).optional(),
         providerID: z.string().optional(),
@@ -147,14 +158,14 @@ function info({ status = {} }: Machine): Record<string, string> {
   }
 }
 
-/** Clients in Go read quantities from text only. */
+/** Go clients read quantities only from strings. */
 function asText(quantities: Readonly<Record<string, string | number>> = {}): Labels {
   return Object.fromEntries(
     Object.entries(quantities).map(([name, amount]) => [name, String(canonicalQuantity(amount))]),
   )
 }
 
-/** Labels, annotations, finalizers, cordon and taints: what users say of a machine. Its status is its agent's to say. */
+/** Copies labels, annotations, finalizers, cordon and taints to the Machine. Only the agent writes the status. */
 export function absorbNode(source: ApiObject, node: ApiObject): ApiObject {
   const machine = source as unknown as Machine
   const { labels, annotations, finalizers, resourceVersion, ...metadata } = machine.metadata
@@ -170,12 +181,12 @@ export function absorbNode(source: ApiObject, node: ApiObject): ApiObject {
       ...(node.metadata.uid && { uid: node.metadata.uid }),
       ...(node.metadata.resourceVersion && { resourceVersion: node.metadata.resourceVersion }),
     },
-    // A machine without a spec gets none for nothing: that would be a write.
+    // Adding an empty spec would cause a needless write.
     ...((machine.spec !== undefined || Object.keys(spec).length > 0) && { spec }),
   }
 }
 
-/** The labels of a changed node without those that only the view added. */
+/** The node's labels without those that the view added. */
 function ownLabels(machine: Machine, node: ApiObject): Labels {
   const added = wellKnownLabels(machine)
   const own = machine.metadata.labels ?? {}

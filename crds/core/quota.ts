@@ -1,4 +1,4 @@
-/** What a namespace or a pod may use, and which pods come first: ResourceQuota, LimitRange, PriorityClass, RuntimeClass. */
+/** ResourceQuota, LimitRange, PriorityClass and RuntimeClass. */
 import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
 import type { ApiObject, Beside, Kind, Violation } from '../kind.ts'
@@ -23,8 +23,8 @@ export const ResourceQuota = defineBuiltIn({
   scope: 'Namespaced',
   status: true,
   answersDeleted: true,
-  description: 'How much the objects of a namespace may use together.',
-  storedOnly: 'is stored, but NOT ENFORCED: the namespace may use more',
+  description: 'Limits on the total resource usage of a namespace. Stored, but not enforced.',
+  storedOnly: 'is stored, but NOT ENFORCED: the namespace can exceed it',
   fields: {
     spec: z
       .strictObject({
@@ -50,14 +50,14 @@ export const ResourceQuota = defineBuiltIn({
       name: 'Request',
       type: 'string',
       jsonPath: '.spec.hard',
-      description: 'What may be requested.',
+      description: 'Used and allowed requests.',
       cell: (quota) => usedText(quota, (name) => !name.startsWith('limits.')),
     },
     {
       name: 'Limit',
       type: 'string',
       jsonPath: '.spec.hard',
-      description: 'What may be used.',
+      description: 'Used and allowed limits.',
       cell: (quota) => usedText(quota, (name) => name.startsWith('limits.')),
     },
     AGE,
@@ -94,8 +94,9 @@ export const LimitRange = defineBuiltIn({
   plural: 'limitranges',
   shortNames: ['limits'],
   scope: 'Namespaced',
-  description: 'How much one pod, container or claim of a namespace may ask for.',
-  storedOnly: 'is stored, but NOT ENFORCED: pods get neither its defaults nor its bounds',
+  description:
+    'Resource defaults and bounds for each pod, container or claim in a namespace. Stored, but not enforced.',
+  storedOnly: 'is stored, but NOT ENFORCED: its defaults and limits are not applied to pods',
   fields: {
     spec: z
       .strictObject({
@@ -128,7 +129,7 @@ export const LimitRange = defineBuiltIn({
     ),
 })
 
-/** Those above are Kubernetes' own. */
+/** Higher values are reserved for the system classes. */
 const MAX_PRIORITY = 1_000_000_000
 
 export const PriorityClass = defineBuiltIn({
@@ -139,7 +140,7 @@ export const PriorityClass = defineBuiltIn({
   shortNames: ['pc'],
   scope: 'Cluster',
   generation: true,
-  description: 'A name for how important pods are.',
+  description: 'A named scheduling priority for pods.',
   fields: {
     value: z.int().default(0),
     globalDefault: z.boolean().optional(),
@@ -147,23 +148,30 @@ export const PriorityClass = defineBuiltIn({
     preemptionPolicy: z.string().optional(),
   },
   columns: [
-    { name: 'Value', type: 'integer', jsonPath: '.value', description: 'The higher, the more important.' },
+    { name: 'Value', type: 'integer', jsonPath: '.value', description: 'Priority. Higher values are scheduled first.' },
     {
       name: 'Global-Default',
       type: 'boolean',
       jsonPath: '.globalDefault',
-      description: 'Whether it is for pods that name none.',
+      description: 'Whether the class applies to pods that specify none.',
       cell: ({ globalDefault }) => String(globalDefault === true),
     },
     AGE,
-    { name: 'PreemptionPolicy', type: 'string', jsonPath: '.preemptionPolicy', description: 'Whom it may push out.' },
+    {
+      name: 'PreemptionPolicy',
+      type: 'string',
+      jsonPath: '.preemptionPolicy',
+      description: 'Whether its pods may preempt pods of lower priority.',
+    },
   ],
   complete: (object) => fill(object, { preemptionPolicy: 'PreemptLowerPriority' }),
   join: onlyDefault,
   warn: (object, previous) =>
     previous || object.preemptionPolicy === 'Never'
       ? []
-      : ['its pods are placed before others, but nothing that runs is taken off a machine for them'],
+      : [
+          'preemption is not supported: pods of this class are scheduled first, but running pods are not evicted for them',
+        ],
   check: (object, previous) => {
     const violations = oneOf(['preemptionPolicy'], object.preemptionPolicy, ['Never', 'PreemptLowerPriority'])
     const message = `maximum allowed value of a user defined priority is ${MAX_PRIORITY}`
@@ -187,7 +195,7 @@ export const RuntimeClass = defineBuiltIn({
   kind: 'RuntimeClass',
   plural: 'runtimeclasses',
   scope: 'Cluster',
-  description: 'A way to run containers.',
+  description: 'A named container runtime configuration.',
   fields: {
     handler: z.string(),
     overhead: z.strictObject({ podFixed: Quantities.optional() }).optional(),
@@ -195,7 +203,10 @@ export const RuntimeClass = defineBuiltIn({
       .strictObject({ nodeSelector: atomic(StringMap).optional(), tolerations: atomicList(PodToleration).optional() })
       .optional(),
   },
-  columns: [{ name: 'Handler', type: 'string', jsonPath: '.handler', description: 'Its name on the machines.' }, AGE],
+  columns: [
+    { name: 'Handler', type: 'string', jsonPath: '.handler', description: 'Name of the runtime on the machines.' },
+    AGE,
+  ],
   ratcheted: ({ scheduling }) => checkLabels(['scheduling', 'nodeSelector'], recordAt(scheduling, 'nodeSelector')),
   check: (object, previous) => [
     ...(object.handler === '' ? [required('handler')] : because(['handler'], dnsLabel(String(object.handler)))),

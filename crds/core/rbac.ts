@@ -1,4 +1,4 @@
-/** RBAC's four kinds: what they look like. What they allow is decided in api-server/auth. */
+/** Schemas of the RBAC kinds. api-server/auth evaluates them. */
 import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
 import type { ApiObject, Column, ObjectOf, Violation } from '../kind.ts'
@@ -17,9 +17,9 @@ const Texts = atomicList(z.string())
 const PolicyRule = z.strictObject({
   verbs: Texts.describe('get, list, watch, create, update, patch, delete, deletecollection, or *.'),
   apiGroups: Texts.optional().describe('API groups; "" is the core group, * is all.'),
-  resources: Texts.optional().describe('Plurals, as in pods, pods/log, or *.'),
-  resourceNames: Texts.optional().describe('Only objects of these names; all where it is left out.'),
-  nonResourceURLs: Texts.optional().describe('Paths that are no resource, as in /healthz or /metrics/*.'),
+  resources: Texts.optional().describe('Plural resource names, such as pods or pods/log, or *.'),
+  resourceNames: Texts.optional().describe('Restricts the rule to objects with these names. Defaults to all objects.'),
+  nonResourceURLs: Texts.optional().describe('Non-resource paths, such as /healthz or /metrics/*.'),
 })
 export type PolicyRule = z.output<typeof PolicyRule>
 
@@ -28,7 +28,7 @@ const Subject = atomic(
     kind: z.string().describe('User, Group or ServiceAccount.'),
     apiGroup: z.string().optional(),
     name: z.string(),
-    namespace: z.string().optional().describe('Of a ServiceAccount.'),
+    namespace: z.string().optional().describe('Namespace of a ServiceAccount subject.'),
   }),
 )
 export type Subject = z.output<typeof Subject>
@@ -40,7 +40,7 @@ export const Role = defineBuiltIn({
   kind: 'Role',
   plural: 'roles',
   scope: 'Namespaced',
-  description: 'What may be done in one namespace.',
+  description: 'A set of permissions in one namespace.',
   fields: { rules: atomicList(PolicyRule).default([]) },
   columns: [CREATED_AT],
   check: (object) => checkRules(object, true),
@@ -52,13 +52,13 @@ export const ClusterRole = defineBuiltIn({
   kind: 'ClusterRole',
   plural: 'clusterroles',
   scope: 'Cluster',
-  description: 'What may be done everywhere, or in the namespace of the binding that names it.',
+  description: 'A set of permissions that can be granted cluster-wide or in the namespace of a RoleBinding.',
   fields: {
     rules: atomicList(PolicyRule).default([]),
     aggregationRule: z
       .strictObject({ clusterRoleSelectors: atomicList(LabelSelector).optional() })
       .optional()
-      .describe('The rules are those of all cluster roles that a selector finds.'),
+      .describe('Fills the rules from all ClusterRoles that match one of the selectors.'),
   },
   columns: [CREATED_AT],
   check: (object) => checkRules(object, false),
@@ -76,7 +76,7 @@ export const RoleBinding = defineBuiltIn({
   kind: 'RoleBinding',
   plural: 'rolebindings',
   scope: 'Namespaced',
-  description: 'Gives a role to users, groups and service accounts, in one namespace.',
+  description: 'Grants a role to users, groups and service accounts in one namespace.',
   fields: bindingFields,
   columns: bindingColumns(),
   complete: completeBinding,
@@ -89,7 +89,7 @@ export const ClusterRoleBinding = defineBuiltIn({
   kind: 'ClusterRoleBinding',
   plural: 'clusterrolebindings',
   scope: 'Cluster',
-  description: 'Gives a cluster role to users, groups and service accounts, everywhere.',
+  description: 'Grants a ClusterRole to users, groups and service accounts cluster-wide.',
   fields: bindingFields,
   columns: bindingColumns(),
   complete: completeBinding,
@@ -103,7 +103,7 @@ function bindingColumns(): Column[] {
       name: 'Role',
       type: 'string',
       jsonPath: '.roleRef.name',
-      description: 'What it gives.',
+      description: 'Role that is granted.',
       cell: (object) => `${recordAt(object, 'roleRef')?.kind}/${recordAt(object, 'roleRef')?.name}`,
     },
     AGE,
@@ -120,7 +120,14 @@ function subjectsColumn(name: string, kind: string): Column {
       .map((subject) => (kind === 'ServiceAccount' ? `${subject.namespace ?? ''}/${subject.name}` : subject.name))
     return names.length === 0 ? '' : names.join(', ')
   }
-  return { name, type: 'string', jsonPath: '.subjects', description: 'Who gets it.', priority: 1, cell }
+  return {
+    name,
+    type: 'string',
+    jsonPath: '.subjects',
+    description: 'Subjects that are granted the role.',
+    priority: 1,
+    cell,
+  }
 }
 
 function completeBinding(object: ApiObject): void {
@@ -128,7 +135,7 @@ function completeBinding(object: ApiObject): void {
     if (subject.kind !== 'ServiceAccount') fill(subject, { apiGroup: GROUP })
 }
 
-/** A rule is about resources or about paths, never both; paths have no namespace. */
+/** A rule covers either resources or non-resource URLs, which are not namespaced. */
 function checkRules(object: ApiObject, namespaced: boolean): Violation[] {
   return ((object.rules ?? []) as PolicyRule[]).flatMap((rule, at) => {
     const { verbs, apiGroups = [], resources = [], resourceNames = [], nonResourceURLs = [] } = rule
@@ -159,7 +166,7 @@ function checkBinding(object: ApiObject, previous: ApiObject | undefined, roleKi
   if (!roleRef.name) violations.push(required('roleRef', 'name'))
   if (previous !== undefined && !isDeepStrictEqual(previous.roleRef, object.roleRef))
     violations.push({ path: ['roleRef'], message: 'cannot change roleRef' })
-  // In a RoleBinding an account without a namespace is one of the binding's own.
+  // In a RoleBinding, a ServiceAccount defaults to the binding's namespace.
   const isLocal = object.kind === 'RoleBinding'
   return [...violations, ...recordsAt(object, 'subjects').flatMap((subject, at) => checkSubject(subject, at, isLocal))]
 }

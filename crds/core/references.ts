@@ -1,4 +1,4 @@
-/** How built-in kinds point at other objects, and the conditions of those that have them. */
+/** Object references and conditions of the built-in kinds. */
 import * as z from 'zod'
 import { atomic, keyedList } from './lists.ts'
 
@@ -15,10 +15,10 @@ export const ObjectReference = atomic(
   }),
 )
 
-/** An object of a kind that the place fixes, in the same namespace. */
+/** A reference to an object in the same namespace, whose kind is implied by the field. */
 export const LocalObjectReference = atomic(z.strictObject({ name: z.string().default('') }))
 
-/** Built-in conditions may lack the times and the reason that our own kinds always give. */
+/** Unlike in Flotilla's kinds, the timestamps and the reason are optional. */
 export const CoreConditions = keyedList(
   z.strictObject({
     type: z.string().min(1),
@@ -34,5 +34,4 @@ export const CoreConditions = keyedList(
   'type',
 )
 
-/** A port by number, or by the name it has in the pod. */
 export const PortNumberOrName = z.union([z.int(), z.string()]).meta({ 'x-kubernetes-int-or-string': true })

@@ -11,21 +11,21 @@ export const Secret = defineBuiltIn({
   kind: 'Secret',
   plural: 'secrets',
   scope: 'Namespaced',
-  description: 'Passwords, keys and tokens for units and pods to read.',
+  description: 'Sensitive data for units and pods, such as passwords, keys and tokens.',
   selectableFields: ['type'],
   fields: {
-    data: StringMap.optional().describe('Bytes in base64, by key.'),
-    stringData: StringMap.optional().describe('Text, by key: written into data, never read back.'),
-    type: z.string().optional().describe('What it holds; it says which keys must be there.'),
-    immutable: z.boolean().optional().describe('True: data may not change any more.'),
+    data: StringMap.optional().describe('Base64-encoded values by key.'),
+    stringData: StringMap.optional().describe('Text values by key. Write-only: they are merged into data.'),
+    type: z.string().optional().describe('Type of the Secret, which determines the required keys.'),
+    immutable: z.boolean().optional().describe('If true, the data cannot be changed.'),
   },
   columns: [
-    { name: 'Type', type: 'string', jsonPath: '.type', description: 'What it holds.' },
+    { name: 'Type', type: 'string', jsonPath: '.type', description: 'Type of the Secret.' },
     {
       name: 'Data',
       type: 'string',
       jsonPath: '.data',
-      description: 'How many keys it has.',
+      description: 'Number of keys.',
       cell: (object) => countKeys(object, 'data'),
     },
     AGE,
@@ -45,7 +45,7 @@ export const Secret = defineBuiltIn({
 })
 export type Secret = ObjectOf<typeof Secret>
 
-/** Strings win over what data holds under the same key. What is no string is left for the schema to refuse. */
+/** `stringData` overrides `data`. Values that are not strings are left for the schema to reject. */
 function moveStrings(object: ApiObject): void {
   const { data, stringData } = object
   dropLineEnds(data)
@@ -70,7 +70,7 @@ const NEEDED_KEYS: Readonly<Record<string, readonly string[]>> = {
 const JSON_KEYS = new Set(['.dockercfg', '.dockerconfigjson'])
 const ACCOUNT = 'kubernetes.io/service-account.name'
 
-/** What each well-known type promises its readers. */
+/** Checks the keys that each well-known type requires. */
 function checkTypesKeys(object: ApiObject): Violation[] {
   const data = (object.data ?? {}) as Record<string, string>
   const required = (key: string): Violation => ({ path: [`data[${key}]`], message: '', reason: 'FieldValueRequired' })

@@ -13,7 +13,8 @@ export const ServiceAccount = defineBuiltIn({
   shortNames: ['sa'],
   scope: 'Namespaced',
   answersDeleted: true,
-  description: 'Who a program is: role bindings grant it something, and it shows a token.',
+  description:
+    'An identity for programs, which authenticate with its tokens and get permissions through role bindings.',
   subresources: [
     { name: 'token', group: 'authentication.k8s.io', version: 'v1', kind: 'TokenRequest', verbs: ['create'] },
   ],
@@ -27,7 +28,7 @@ export const ServiceAccount = defineBuiltIn({
       name: 'Secrets',
       type: 'string',
       jsonPath: '.secrets',
-      description: 'How many Secrets it may use.',
+      description: 'Number of Secrets that the account may use.',
       cell: ({ secrets }) => (Array.isArray(secrets) ? secrets.length : 0),
     },
     AGE,

@@ -1,4 +1,4 @@
-/** What a Service is given where it names none itself: its address, and its ports on every machine. No two have the same. */
+/** Allocates unique cluster IPs and node ports to Services. */
 import { addressText, contains, parseAddress, rangeText, sizeOf } from '../ipv4-range.ts'
 import type { Allotment, ApiObject, Kind, Market, Violation } from '../kind.ts'
 import { FIRST_NODE_PORT, LAST_NODE_PORT, RESERVED, SERVICE_RANGE } from '../service-range.ts'
@@ -8,7 +8,7 @@ import { Pod } from './pod/index.ts'
 
 type Spec = Record<string, unknown>
 
-/** Not given to anybody who does not ask for them, unless all others are taken: people choose low ones. */
+/** Low values are allocated last, because users tend to choose them explicitly. */
 const LOW_ADDRESSES = 256
 const LOW_PORTS = 86
 
@@ -42,7 +42,7 @@ const portClaims = ({ protocol, nodePort }: Spec) => (nodePort ? [portClaim(prot
 
 const portUsed = ({ protocol, port }: Spec) => portClaim(protocol, port)
 
-/** Ports of its machine that it takes for itself. */
+/** The host ports that the pod uses. */
 function portsOfPod({ spec, status }: ApiObject): string[] {
   const phase = recordAt({ status }, 'status')?.phase
   if (phase === 'Succeeded' || phase === 'Failed') return []
@@ -50,7 +50,7 @@ function portsOfPod({ spec, status }: ApiObject): string[] {
   return ports.flatMap(({ protocol, hostPort }) => (hostPort ? [portClaim(protocol, hostPort)] : []))
 }
 
-/** A headless Service without a selector says nothing of addresses here, so it may have both kinds. */
+/** A headless Service without a selector may use both IP families, because it needs no cluster addresses. */
 function settleFamilies(spec: Spec): Violation[] {
   const isFree = spec.clusterIP === 'None' && Object.keys(recordAt(spec, 'selector') ?? {}).length === 0
   spec.ipFamilyPolicy ??= isFree ? 'RequireDualStack' : 'SingleStack'
@@ -81,7 +81,7 @@ function allotAddress({ metadata }: ApiObject, spec: Spec, { isTaken, dice }: Ma
     const address = addressText(SERVICE_RANGE.first + at)
     return !RESERVED.has(address) && !isTaken(addressClaim(address))
   }
-  // The first and the last address of a range are nobody's.
+  // The first and last address of the range are reserved.
   const found = findFree({ first: 1, low: LOW_ADDRESSES, end: sizeOf(SERVICE_RANGE) - 1 }, isFree, dice)
   if (found === undefined) return [{ path, message: 'failed to allocate a serviceIP: range is full' }]
   spec.clusterIP = addressText(SERVICE_RANGE.first + found)
@@ -120,7 +120,7 @@ function allotPorts(spec: Spec, market: Market): Violation[] {
   if (wrong.length > 0 || (spec.type === 'LoadBalancer' && spec.allocateLoadBalancerNodePorts === false)) return wrong
   for (const [at, port] of ports.entries()) {
     if (port.nodePort) continue
-    // One port of two protocols is one port for people.
+    // The same port with two protocols shares one node port.
     const twin = Number(ports.find(({ port: number, nodePort }) => number === port.port && nodePort)?.nodePort)
     const range = { first: FIRST_NODE_PORT, low: FIRST_NODE_PORT + LOW_PORTS, end: LAST_NODE_PORT + 1 }
     const found = twin && isFree(port, twin) ? twin : findFree(range, (nodePort) => isFree(port, nodePort), market.dice)
@@ -140,12 +140,12 @@ function whyNoNodePort(nodePort: number, isFree: (nodePort: number) => boolean):
 
 interface Choice {
   readonly first: number
-  /** Those below it come last. */
+  /** Values below this are allocated last. */
   readonly low: number
   readonly end: number
 }
 
-/** From a random place on, so that several who look at once seldom find the same. */
+/** Starts at a random offset, so that concurrent allocations rarely collide. */
 function findFree(
   { first, low, end }: Choice,
   isFree: (one: number) => boolean,

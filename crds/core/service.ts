@@ -13,11 +13,11 @@ import { hasNodePorts, SERVICE_ALLOTMENT } from './service-allotment.ts'
 import { because, checkPortNumber, oneOf } from './violations.ts'
 
 const Port = z.strictObject({
-  name: z.string().optional().describe('Must be given where there are several ports.'),
+  name: z.string().optional().describe('Name of the port. Required if the Service has several ports.'),
   protocol: z.string().default('TCP').describe('TCP, UDP or SCTP.'),
   appProtocol: z.string().optional(),
-  port: z.int().describe('The port of the service.'),
-  targetPort: PortNumberOrName.optional().describe('The port of the pod, by number or name; the same one by default.'),
+  port: z.int().describe('Port that the Service exposes.'),
+  targetPort: PortNumberOrName.optional().describe('Number or name of the port on the pod or unit. Defaults to port.'),
   nodePort: z.int().optional(),
 })
 
@@ -49,23 +49,23 @@ export const Service = defineBuiltIn({
   answersDeleted: true,
   scope: 'Namespaced',
   status: true,
-  description: 'An address for the pods and units that a selector finds.',
+  description: 'A stable address for the pods and units that match a selector.',
   selectableFields: ['spec.clusterIP', 'spec.type'],
   checkName: serviceName,
   fields: {
     spec: z.strictObject({
       type: z.string().optional().describe('ClusterIP, NodePort, LoadBalancer or ExternalName.'),
-      selector: atomic(StringMap).optional().describe('Labels of the pods behind it.'),
+      selector: atomic(StringMap).optional().describe('Labels of the pods and units to route to.'),
       ports: keyedList(Port, 'port', ['port', 'protocol']).optional(),
       clusterIP: z
         .string()
         .optional()
-        .describe('Given by the server unless you name a free one; "None" makes the service headless.'),
+        .describe('Allocated automatically unless you specify a free address. "None" makes the Service headless.'),
       clusterIPs: atomicList(z.string()).optional(),
       ipFamilies: atomicList(z.string()).optional(),
       ipFamilyPolicy: z.string().optional(),
       externalIPs: atomicList(z.string()).optional(),
-      externalName: z.string().optional().describe('For ExternalName: the DNS name that it stands for.'),
+      externalName: z.string().optional().describe('DNS name that an ExternalName Service is an alias for.'),
       externalTrafficPolicy: z.string().optional(),
       internalTrafficPolicy: z.string().optional(),
       trafficDistribution: z.string().optional(),
@@ -83,19 +83,19 @@ export const Service = defineBuiltIn({
     status: Status.optional(),
   },
   columns: [
-    { name: 'Type', type: 'string', jsonPath: '.spec.type', description: 'How it is reached.' },
+    { name: 'Type', type: 'string', jsonPath: '.spec.type', description: 'Type of the Service.' },
     {
       name: 'Cluster-IP',
       type: 'string',
       jsonPath: '.spec.clusterIP',
-      description: 'Its address inside the fleet.',
+      description: 'Address inside the cluster.',
       cell: (object) => String(recordAt(object, 'spec')?.clusterIP || NONE),
     },
     {
       name: 'External-IP',
       type: 'string',
       jsonPath: '.spec.externalIPs',
-      description: 'Its addresses outside.',
+      description: 'External addresses.',
       cell: externalText,
     },
     { name: 'Port(s)', type: 'string', jsonPath: '.spec.ports', description: 'Port and protocol.', cell: portsText },
@@ -104,7 +104,7 @@ export const Service = defineBuiltIn({
       name: 'Selector',
       type: 'string',
       jsonPath: '.spec.selector',
-      description: 'Labels of the pods behind it.',
+      description: 'Labels of the pods and units to route to.',
       priority: 1,
       cell: (object) => labelsText(recordAt(object, 'spec')?.selector),
     },
@@ -143,7 +143,7 @@ const TYPES = ['ClusterIP', 'ExternalName', 'LoadBalancer', 'NodePort']
 const PROTOCOLS = ['SCTP', 'TCP', 'UDP']
 const CLIENT_AFFINITY_SECONDS = 10_800
 
-/** What a kube-apiserver fills in where users see it. */
+/** Applies kube-apiserver's user-visible defaults. */
 function completeService(object: ApiObject, previous: ApiObject | undefined): void {
   const { spec } = object
   object.status ??= { loadBalancer: {} }
@@ -173,7 +173,7 @@ function completeAffinity(spec: Record<string, unknown>): void {
 }
 
 const ROUTED = ['ClusterIP', 'LoadBalancer', 'NodePort']
-/** The fields that not every type has, with the types that do. */
+/** Type-specific fields, with the types that support them. */
 const TYPES_WITH: Readonly<Record<string, readonly string[]>> = {
   clusterIP: ROUTED,
   clusterIPs: ROUTED,
@@ -185,7 +185,7 @@ const TYPES_WITH: Readonly<Record<string, readonly string[]>> = {
   loadBalancerClass: ['LoadBalancer'],
 }
 
-/** Who changes the type alone means a service without what the new type does not have. */
+/** When the type changes, drops the unchanged fields that the new type does not support. */
 function dropOfOtherType(spec: Record<string, unknown>, previous: Record<string, unknown> | undefined): void {
   if (previous === undefined || previous.type === spec.type) return
   for (const [field, types] of Object.entries(TYPES_WITH))
@@ -197,7 +197,7 @@ function dropOfOtherType(spec: Record<string, unknown>, previous: Record<string,
       delete spec[field]
 }
 
-/** A write that leaves the address out keeps the one there is. */
+/** An update that omits the cluster IP keeps it. */
 function keepAddress(spec: Record<string, unknown>, previous: Record<string, unknown> | undefined): void {
   if (!spec.clusterIP && previous?.clusterIP) spec.clusterIP = previous.clusterIP
   if (!spec.clusterIP && Array.isArray(spec.clusterIPs)) spec.clusterIP = spec.clusterIPs[0]
@@ -205,7 +205,9 @@ function keepAddress(spec: Record<string, unknown>, previous: Record<string, unk
   if (spec.clusterIP && spec.clusterIPs === undefined) spec.clusterIPs = [spec.clusterIP]
 }
 
-/** A write that leaves them out keeps them, by the ports' names; a type that has none loses those that it had before. */
+/**
+ * An update that omits node ports keeps them, matched by port name. Changing to a type without node ports drops them.
+ */
 function keepNodePorts(spec: Record<string, unknown>, previous: Record<string, unknown> | undefined): void {
   const [ports, before] = [recordsAt(spec, 'ports'), recordsAt(previous, 'ports')]
   const had = new Set(before.map(({ nodePort }) => nodePort))

@@ -1,4 +1,4 @@
-/** How volumes are made, and by whom: StorageClass and CSIDriver. */
+/** StorageClass and CSIDriver. */
 import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
 import type { ApiObject, Column, Kind, ObjectOf, Violation } from '../kind.ts'
@@ -25,9 +25,9 @@ export const StorageClass = defineBuiltIn({
   shortNames: ['sc'],
   scope: 'Cluster',
   answersDeleted: true,
-  description: 'How volumes of one sort are made.',
+  description: 'Describes how a class of volumes is provisioned.',
   fields: {
-    provisioner: z.string().describe('Who makes them.'),
+    provisioner: z.string().describe('Provisioner that creates the volumes.'),
     parameters: StringMap.optional(),
     reclaimPolicy: text,
     mountOptions: Texts,
@@ -51,14 +51,29 @@ export const StorageClass = defineBuiltIn({
       description: 'Name of the object.',
       cell: ({ metadata }) => metadata.name + (metadata.annotations?.[DEFAULT_CLASS] === 'true' ? ' (default)' : ''),
     },
-    { name: 'Provisioner', type: 'string', jsonPath: '.provisioner', description: 'Who makes the volumes.' },
-    cell('ReclaimPolicy', '.reclaimPolicy', 'What becomes of them.', ({ reclaimPolicy }) => reclaimPolicy),
-    cell('VolumeBindingMode', '.volumeBindingMode', 'When they are made.', ({ volumeBindingMode: mode }) => mode),
+    {
+      name: 'Provisioner',
+      type: 'string',
+      jsonPath: '.provisioner',
+      description: 'Provisioner that creates the volumes.',
+    },
+    cell(
+      'ReclaimPolicy',
+      '.reclaimPolicy',
+      'What happens to a volume after its claim is deleted.',
+      ({ reclaimPolicy }) => reclaimPolicy,
+    ),
+    cell(
+      'VolumeBindingMode',
+      '.volumeBindingMode',
+      'When volumes are provisioned and bound.',
+      ({ volumeBindingMode: mode }) => mode,
+    ),
     {
       name: 'AllowVolumeExpansion',
       type: 'string',
       jsonPath: '.allowVolumeExpansion',
-      description: 'Whether they may grow.',
+      description: 'Whether volumes can be expanded.',
       cell: ({ allowVolumeExpansion }) => String(allowVolumeExpansion === true),
     },
     AGE,
@@ -89,8 +104,8 @@ export const CSIDriver = defineBuiltIn({
   scope: 'Cluster',
   checkName: pathSegment,
   answersDeleted: true,
-  description: 'What a storage driver can and needs.',
-  storedOnly: 'is stored, but no storage drivers are used here yet',
+  description: 'Capabilities and requirements of a CSI driver. Stored, but not used.',
+  storedOnly: 'is stored, but CSI drivers are not supported yet',
   fields: {
     spec: z.strictObject({
       attachRequired: flag,
@@ -113,7 +128,7 @@ export const CSIDriver = defineBuiltIn({
       name: 'TokenRequests',
       type: 'string',
       jsonPath: '.spec.tokenRequests',
-      description: 'For whom it needs tokens.',
+      description: 'Audiences of the tokens that the driver requests.',
       cell: ({ spec }) =>
         recordsAt(spec, 'tokenRequests')
           .map(({ audience }) => String(audience))
@@ -124,7 +139,7 @@ export const CSIDriver = defineBuiltIn({
       name: 'Modes',
       type: 'string',
       jsonPath: '.spec.volumeLifecycleModes',
-      description: 'Whether its volumes outlive pods.',
+      description: 'Supported volume lifecycle modes.',
       cell: ({ spec }) => String(recordAt({ spec }, 'spec')?.volumeLifecycleModes ?? NONE),
     },
     AGE,
@@ -143,7 +158,7 @@ export const CSIDriver = defineBuiltIn({
 
 function yesNo(name: string, field: string): Column {
   const read = (object: ApiObject) => String(recordAt(object, 'spec')?.[field] === true)
-  return { name, type: 'boolean', jsonPath: `.spec.${field}`, description: `Its ${field}.`, cell: read }
+  return { name, type: 'boolean', jsonPath: `.spec.${field}`, description: `Value of spec.${field}.`, cell: read }
 }
 
 export type StorageClass = ObjectOf<typeof StorageClass>

@@ -1,4 +1,4 @@
-/** Volumes that outlive pods: what there is, what is asked for, and of which class. */
+/** PersistentVolume and PersistentVolumeClaim. */
 import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
 import type { ApiObject, Column, Kind, ObjectOf, Violation } from '../kind.ts'
@@ -18,7 +18,7 @@ const flag = z.boolean().optional()
 const Texts = atomicList(z.string()).optional()
 const Quantities = z.record(z.string(), Quantity).optional()
 const SecretReference = atomic(z.strictObject({ name: text, namespace: text })).optional()
-/** A cloud's or an old driver's own source: kept as it is written. */
+/** A cloud provider or legacy volume source, stored without validation. */
 const Foreign = z.record(z.string(), z.unknown()).optional()
 
 const sources = {
@@ -78,7 +78,7 @@ export const PersistentVolume = defineBuiltIn({
   scope: 'Cluster',
   status: true,
   answersDeleted: true,
-  description: 'Storage that there is.',
+  description: 'Storage that exists independently of any pod.',
   fields: {
     spec: z.strictObject({
       ...sources,
@@ -95,30 +95,35 @@ export const PersistentVolume = defineBuiltIn({
     status: z.strictObject({ phase: text, message: text, reason: text, lastPhaseTransitionTime: text }).optional(),
   },
   columns: [
-    cell('Capacity', '.spec.capacity', 'How much it holds.', ({ spec }) => recordAt(spec, 'capacity')?.storage),
-    cell('Access Modes', '.spec.accessModes', 'Who may mount it.', ({ spec }) => modesText(spec)),
+    cell('Capacity', '.spec.capacity', 'Size of the volume.', ({ spec }) => recordAt(spec, 'capacity')?.storage),
+    cell('Access Modes', '.spec.accessModes', 'How the volume can be mounted.', ({ spec }) => modesText(spec)),
     cell(
       'Reclaim Policy',
       '.spec.persistentVolumeReclaimPolicy',
-      'What becomes of it without its claim.',
+      'What happens to the volume after its claim is deleted.',
       (pv) => recordAt(pv, 'spec')?.persistentVolumeReclaimPolicy,
     ),
     cell('Status', '.status.phase', 'Available, Bound, Released …', phaseText),
-    cell('Claim', '.spec.claimRef', 'Whose it is.', ({ spec }) => {
+    cell('Claim', '.spec.claimRef', 'Claim that the volume is bound to.', ({ spec }) => {
       const claim = recordAt(spec, 'claimRef')
       return claim && `${String(claim.namespace)}/${String(claim.name)}`
     }),
-    cell('StorageClass', '.spec.storageClassName', 'Its class.', (pv) => recordAt(pv, 'spec')?.storageClassName),
+    cell(
+      'StorageClass',
+      '.spec.storageClassName',
+      'Name of the StorageClass.',
+      (pv) => recordAt(pv, 'spec')?.storageClassName,
+    ),
     cell(
       'VolumeAttributesClass',
       '.spec.volumeAttributesClassName',
-      'The class of its attributes.',
+      'Name of the VolumeAttributesClass.',
       (pv) => recordAt(pv, 'spec')?.volumeAttributesClassName ?? '<unset>',
     ),
     cell(
       'Reason',
       '.status.reason',
-      'Why it is in this state.',
+      'Reason for the current phase.',
       ({ status }) => recordAt({ status }, 'status')?.reason,
     ),
     AGE,
@@ -205,7 +210,7 @@ const ClaimStatus = z.strictObject({
   modifyVolumeStatus: z.strictObject({ status: z.string(), targetVolumeAttributesClassName: text }).optional(),
 })
 
-/** As a StatefulSet has it: a claim for each of its pods. */
+/** The template from which a StatefulSet creates a claim for each pod. */
 export const PersistentVolumeClaimTemplate = z.strictObject({
   apiVersion: text,
   kind: text,
@@ -223,18 +228,33 @@ export const PersistentVolumeClaim = defineBuiltIn({
   scope: 'Namespaced',
   status: true,
   answersDeleted: true,
-  description: 'Storage that is asked for.',
+  description: 'A request for persistent storage.',
   fields: { spec: ClaimSpec.default({}), status: ClaimStatus.optional() },
   columns: [
     cell('Status', '.status.phase', 'Pending, Bound or Lost.', phaseText),
-    cell('Volume', '.spec.volumeName', 'Its volume.', (claim) => recordAt(claim, 'spec')?.volumeName),
-    cell('Capacity', '.status.capacity', 'How much it has.', ({ status }) => recordAt(status, 'capacity')?.storage),
-    cell('Access Modes', '.status.accessModes', 'Who may mount it.', ({ status }) => modesText(status)),
-    cell('StorageClass', '.spec.storageClassName', 'Its class.', (claim) => recordAt(claim, 'spec')?.storageClassName),
+    cell(
+      'Volume',
+      '.spec.volumeName',
+      'Volume that the claim is bound to.',
+      (claim) => recordAt(claim, 'spec')?.volumeName,
+    ),
+    cell(
+      'Capacity',
+      '.status.capacity',
+      'Size of the bound volume.',
+      ({ status }) => recordAt(status, 'capacity')?.storage,
+    ),
+    cell('Access Modes', '.status.accessModes', 'How the volume can be mounted.', ({ status }) => modesText(status)),
+    cell(
+      'StorageClass',
+      '.spec.storageClassName',
+      'Name of the StorageClass.',
+      (claim) => recordAt(claim, 'spec')?.storageClassName,
+    ),
     cell(
       'VolumeAttributesClass',
       '.spec.volumeAttributesClassName',
-      'The class of its attributes.',
+      'Name of the VolumeAttributesClass.',
       (claim) => recordAt(claim, 'spec')?.volumeAttributesClassName ?? '<unset>',
     ),
     AGE,
@@ -291,7 +311,7 @@ function checkClaimSpec(spec: Record<string, unknown>): Violation[] {
   ]
 }
 
-/** Size, volume and a class that was left out may come later; everything else is what was asked for. */
+/** Only the size, and a volume name or class that was unset, may change. */
 function checkClaimChange(object: ApiObject, previous: ApiObject | undefined): Violation[] {
   if (previous === undefined) return []
   const fixed = (claim: ApiObject) => {
@@ -313,7 +333,7 @@ function checkClaimChange(object: ApiObject, previous: ApiObject | undefined): V
   return [{ path: ['spec'], message, reason: 'FieldValueForbidden' }]
 }
 
-/** Without what is undefined. */
+/** Drops undefined fields. */
 const plain = (spec: object) => Object.fromEntries(Object.entries(spec).filter(([, value]) => value !== undefined))
 
 function checkModes(spec: Record<string, unknown>, path: Violation['path']): Violation[] {

@@ -1,4 +1,4 @@
-/** Violations that rules of several kinds come to. */
+/** Constructors for common validation errors. */
 import type { Violation } from '../kind.ts'
 
 type Path = Violation['path']

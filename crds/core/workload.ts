@@ -1,4 +1,4 @@
-/** What all that makes pods has in common: defaults, rules and columns. */
+/** Defaults, validation and columns that the workload kinds share. */
 import { isDeepStrictEqual } from 'node:util'
 import type { ApiObject, Column, Violation } from '../kind.ts'
 import { fill, recordAt, recordsAt } from './built-in.ts'
@@ -12,7 +12,7 @@ export const READY: Column = {
   name: 'Ready',
   type: 'string',
   jsonPath: '.status.readyReplicas',
-  description: 'How many are ready, of those wanted.',
+  description: 'Ready and desired pods.',
   cell: (object) =>
     `${Number(recordAt(object, 'status')?.readyReplicas ?? 0)}/${Number(recordAt(object, 'spec')?.replicas ?? 0)}`,
 }
@@ -36,7 +36,7 @@ export function fillRolling(strategy: Json, defaults: Json): void {
   fill(recordAt(strategy, 'rollingUpdate'), defaults)
 }
 
-/** Of a kind whose selector may not change, `previous` is what it was. */
+/** Pass `previous` for kinds whose selector is immutable. */
 export function checkWorkload(object: ApiObject, previous: ApiObject | undefined): Violation[] {
   const spec = recordAt(object, 'spec') ?? {}
   const template = recordAt(spec, 'template')

@@ -1,7 +1,7 @@
-# A web server on every machine, each announced as a key while it runs, and a proxy that finds them by these keys.
+# A web server on every machine, announced as an etcd v2 key while it runs, and a proxy that discovers them from those keys.
 #   etcdctl ls /services/hello          (ETCDCTL_API=2, on a machine)
 #   curl http://MACHINE:8000            (the machine of proxy.service: kubectl get unit proxy.service)
-# In a unit file $ is written $$, % is written %%, and \ is written \\.
+# In a unit file, write $ as $$, % as %% and \ as \\.
 apiVersion: flotilla.dev/v1
 kind: Unit
 metadata: {name: hello.service}
@@ -23,7 +23,7 @@ spec:
     [X-Fleet]
     Global=true
 ---
-# For each connection it asks the etcd v2 API of its machine who is there now, and takes one of them.
+# For each connection, the proxy reads the current backends from the local etcd v2 API and picks one.
 apiVersion: flotilla.dev/v1
 kind: Unit
 metadata: {name: proxy.service}

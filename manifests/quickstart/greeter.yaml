@@ -1,4 +1,4 @@
-# Socket activation: systemd listens on port 9090 and starts the service with the first connection.
+# Socket activation: systemd listens on port 9090 and starts the service on the first connection.
 apiVersion: flotilla.dev/v1
 kind: Unit
 metadata:
@@ -7,7 +7,7 @@ spec:
   desiredState: loaded
   content: |
     [Unit]
-    Description=Greets whoever connects
+    Description=Greets each client
 
     [Service]
     ExecStart=/usr/bin/perl -MIO::Socket::INET -e '\

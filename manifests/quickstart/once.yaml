@@ -1,4 +1,4 @@
-# Runs once and stays "active (exited)": the shape of a migration.
+# Runs once and then stays "active (exited)", like a database migration.
 apiVersion: flotilla.dev/v1
 kind: Unit
 metadata:
@@ -6,7 +6,7 @@ metadata:
 spec:
   content: |
     [Unit]
-    Description=Something that is done once
+    Description=One-time task
 
     [Service]
     Type=oneshot

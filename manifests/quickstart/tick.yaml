@@ -1,4 +1,4 @@
-# A timer and its service. The service is only loaded: its timer starts it. MachineOf keeps the timer beside it.
+# A timer and its service. The service is only loaded, because the timer starts it. MachineOf keeps both on one machine.
 apiVersion: flotilla.dev/v1
 kind: Unit
 metadata:
@@ -7,7 +7,7 @@ spec:
   desiredState: loaded
   content: |
     [Unit]
-    Description=What happens every five seconds
+    Description=Task that runs every five seconds
 
     [Service]
     Type=oneshot

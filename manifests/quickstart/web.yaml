@@ -1,4 +1,4 @@
-# A small web server; systemd starts it again whenever it dies. In a unit file $ is written $$, and \ is written \\.
+# A small web server that systemd restarts whenever it exits. In a unit file, write $ as $$ and \ as \\.
 #   kubectl get unit web.service -o wide
 #   flotilla journal web.service -f
 apiVersion: flotilla.dev/v1

@@ -1,4 +1,4 @@
-/** The discovery service of the API: real etcd clusters begin on it. */
+/** Bootstraps real etcd clusters through the discovery service. */
 import * as assert from 'uvu/assert'
 import { type NewMember, startMembers } from '../support/etcd-v2/new-members.ts'
 import { type Product, startProduct } from '../support/product.ts'
@@ -28,7 +28,7 @@ async function registered(token: string): Promise<number> {
   return node?.nodes?.length ?? 0
 }
 
-test('a size that cannot be meant, and a token that nobody made, are refused', async () => {
+test('an invalid size and an unknown token are rejected', async () => {
   for (const size of ['0', '-1', 'x', '', '1001'])
     assert.is((await fetch(`${url()}/new?size=${size}`)).status, 400, `size "${size}"`)
   const unknown = `${url()}/${'0'.repeat(32)}`
@@ -37,7 +37,7 @@ test('a size that cannot be meant, and a token that nobody made, are refused', a
   assert.match(await newToken(''), /^http:\/\/127\.0\.0\.1:\d+\/[0-9a-f]{32}$/)
 })
 
-test('three etcd become one cluster although the server dies in between; a fourth is told that it is full', async () => {
+test('three etcd members form a cluster across a server crash, and a fourth is rejected because it is full', async () => {
   const token = await newToken('?size=3')
   const members: NewMember[] = []
   try {

@@ -18,7 +18,7 @@ test.after(async () => registry[Symbol.asyncDispose]())
 
 const discovery = (...args: string[]) => runProcess([process.execPath, BUNDLE, 'discovery', 'new', ...args])
 
-test('three etcd become one cluster by a URL that flotilla made', async () => {
+test('three etcd members form a cluster from a URL that flotilla created', async () => {
   const { stdout, code } = await discovery('--size', '3', '--endpoint', registry.url)
   assert.is(code, 0)
   assert.match(stdout, /^http:\/\/127\.0\.0\.1:\d+\/v2\/keys\/_etcd\/registry\/[0-9a-f]{32}\n$/)
@@ -33,7 +33,7 @@ test('three etcd become one cluster by a URL that flotilla made', async () => {
   }
 })
 
-test('what cannot be meant, or reached, is said in a sentence', async () => {
+test('invalid arguments and an unreachable server produce an error message', async () => {
   const none = await discovery('--size', '0', '--endpoint', registry.url)
   assert.is(none.code, 1)
   assert.match(none.stderr, /--size 0: give a whole number/)

@@ -1,4 +1,4 @@
-/** What is ready and says so in its annotation is a key, which the real etcdctl sees come and go. */
+/** Ready, annotated Pods and Units appear as keys to the real etcdctl. */
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { createServer } from 'node:http'
@@ -62,7 +62,7 @@ async function setReady(name: string, status: string, podIP: string): Promise<vo
   await admin.patch(Pod, name, { ...NAMESPACE, type: 'merge', subresource: 'status', body })
 }
 
-test('a ready Pod is a key, and none when it is not ready or gone', async () => {
+test('a Pod has a key only while it is ready', async () => {
   await using watch = await startProcess(command('watch -f -r /services'), { env: ENVIRONMENT })
   await makePod('one', '10.244.1.2')
   await watch.waitForLine(/10\.244\.1\.2:80/)
@@ -75,7 +75,7 @@ test('a ready Pod is a key, and none when it is not ready or gone', async () => 
   await says('/services/web/one', undefined)
 })
 
-test('a running Unit is one at the address of its machine', async () => {
+test('the key of a running Unit has the address of its machine', async () => {
   await admin.create(Machine, { metadata: { name: 'm1' } })
   const addresses = [{ type: 'InternalIP', address: '192.0.2.7' }]
   await admin.patch(Machine, 'm1', { type: 'merge', subresource: 'status', body: { status: { addresses } } })
@@ -91,7 +91,7 @@ test('a running Unit is one at the address of its machine', async () => {
   await says('/services/web/db@1.service', '192.0.2.8:8080')
 })
 
-test('keys of others stay as they are, and are taken over when they are gone', async () => {
+test('client keys are preserved, and taken over once they are deleted', async () => {
   await etcdctl('set /services/web/two 10.0.0.1:1')
   await makePod('two', '10.244.1.4')
   await makePod('three', '10.244.1.5')
@@ -104,7 +104,7 @@ test('keys of others stay as they are, and are taken over when they are gone', a
   assert.is(await etcdctl('get /services/web/three'), '10.0.0.2:1')
 })
 
-test('a server that starts again writes nothing anew, and finds what went meanwhile', async () => {
+test('a restarted server rewrites no keys and removes stale ones', async () => {
   const before = await keys().index()
   await stop()
   await start()
@@ -113,7 +113,7 @@ test('a server that starts again writes nothing anew, and finds what went meanwh
   await says('/services/web/two', undefined)
 })
 
-test('what cannot be announced is told so', async () => {
+test('an object that cannot be announced gets an Event', async () => {
   await makePod('portless', '10.244.1.6', [])
   const told = async () => {
     const { items } = await admin.list(Event, NAMESPACE)
@@ -121,7 +121,7 @@ test('what cannot be announced is told so', async () => {
     return items.find((event) => isWarning(event) && event.involvedObject.name === 'portless')?.message
   }
   const message = await until(told, { what: 'an Event' })
-  assert.match(message ?? '', /it names no port/)
+  assert.match(message ?? '', /the object must declare a port/)
 })
 
 async function announceFrom(namespace: string, name: string, service: string): Promise<void> {

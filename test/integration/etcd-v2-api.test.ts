@@ -1,4 +1,4 @@
-/** What the API does that etcd does not, and what it withstands. */
+/** Extensions and robustness of the etcd v2 API, which cannot be compared with etcd. */
 import { randomBytes } from 'node:crypto'
 import pino from 'pino'
 import { suite } from 'uvu'
@@ -43,7 +43,7 @@ async function putMany(api: { url: string }, count: number): Promise<void> {
   connection.close()
 }
 
-test('history does not end after a thousand changes, nor at a restart; strictly it does', async () => {
+test('history outlasts 1000 changes and a restart, except in strict mode', async () => {
   await using store = await openStore('embedded', { dataDir: tempDir(), log })
   {
     await using api = await apiOn(store)
@@ -80,7 +80,7 @@ test('a restart keeps every key, index and time to live, and no key of a deleted
   assert.is((await ask(api, 'PUT', '/v2/keys/next', { value: 'v' })).node?.modifiedIndex, 13)
 })
 
-test('what was answered is there when a server starts where another fell: before, during and after a checkpoint', async () => {
+test('acknowledged writes survive a crash before, during and after a checkpoint', async () => {
   await using store = await openStore('memory', { dataDir: tempDir(), log })
   await using first = await apiOn(store, logOf(100))
   const dice = seeded(5)
@@ -97,7 +97,7 @@ test('what was answered is there when a server starts where another fell: before
   }
 })
 
-test('several servers on one store agree: each index once, no swap won twice, watchers told everywhere', async () => {
+test('servers on one store assign unique indexes, serialize swaps and notify all watchers', async () => {
   await using store = await openStore('memory', { dataDir: tempDir(), log })
   await using one = await apiOn(store)
   await using two = await apiOn(store)
@@ -120,7 +120,7 @@ test('several servers on one store agree: each index once, no swap won twice, wa
   assert.is((await elsewhere).node?.value, '1')
 })
 
-test('a body beyond 10 MiB is refused, one below is kept', async () => {
+test('a body over 10 MiB is rejected and a smaller one is stored', async () => {
   await using api = await startApi()
   const large = await ask(api, 'PUT', '/v2/keys/large', { value: 'x'.repeat(11 * 1024 * 1024) }).catch(() => undefined)
   if (large) assert.is(large.errorCode, 210) // the connection may end before all was sent
@@ -129,7 +129,7 @@ test('a body beyond 10 MiB is refused, one below is kept', async () => {
   assert.is((await ask(api, 'PUT', '/v2/keys/large', { value: fits })).node?.value?.length, fits.length)
 })
 
-test('requests that are none, or that end early, leave nothing behind', async () => {
+test('malformed and truncated requests have no effect', async () => {
   await using api = await startApi()
   for (const bytes of [randomBytes(200), Buffer.from('PUT /v2/keys/x HTTP/1.1\r\nContent-Length: 9\r\n\r\nval')]) {
     const connection = await RawConnection.open(api.url)
@@ -149,7 +149,7 @@ async function watchers(api: OwnApi): Promise<number> {
   return ((await answer.json()) as { watchers: number }).watchers
 }
 
-test('watchers cost little, and are gone with their clients', async () => {
+test('watchers are cheap and are removed when their clients disconnect', async () => {
   await using api = await startApi()
   const before = process.memoryUsage().rss
   const open = await Promise.all(Array.from({ length: 1_000 }, () => RawConnection.open(api.url)))
@@ -162,7 +162,7 @@ test('watchers cost little, and are gone with their clients', async () => {
   await until(async () => (await watchers(api)) === 0, { what: 'all watchers gone' })
 })
 
-test('old events are dropped beyond the bound, and who asks for them is told', async () => {
+test('events beyond the retention limit are dropped, and requesting them is an error', async () => {
   await using store = await openStore('memory', { dataDir: tempDir(), log })
   await using api = await apiOn(store, logOf(1_000))
   await putMany(api, 2_500)

@@ -1,11 +1,11 @@
-/** Requests about users and roles, and as users; each is compared with etcd's answer. They build on one another. */
+/** Authentication requests whose responses are compared with etcd's. Each case depends on the previous ones. */
 import type { Case } from './etcd-v2-cases.ts'
 
 const ANNOUNCED = 'GET /v2/auth/users'
 
 export const AUTH_CASES: readonly Pick<Case, 'promise' | 'requests'>[] = [
   {
-    promise: 'before there is anybody',
+    promise: 'before any user exists',
     requests: [
       ...['GET /v2/auth/enable', 'HEAD /v2/auth/enable', 'POST /v2/auth/enable', 'PUT /v2/auth/enable'],
       ...['DELETE /v2/auth/enable', ANNOUNCED, 'GET /v2/auth/users/', 'GET /v2/auth/roles', 'GET /v2/auth/roles/root'],
@@ -15,7 +15,7 @@ export const AUTH_CASES: readonly Pick<Case, 'promise' | 'requests'>[] = [
     ],
   },
   {
-    promise: 'users that are made, and those that cannot be',
+    promise: 'creating valid and invalid users',
     requests: [
       ...['PUT /v2/auth/users/a {', 'PUT /v2/auth/users/a {"user":"b","password":"x"}', 'PUT /v2/auth/users/a null'],
       ...[
@@ -37,7 +37,7 @@ export const AUTH_CASES: readonly Pick<Case, 'promise' | 'requests'>[] = [
     ],
   },
   {
-    promise: 'roles granted to users and taken back',
+    promise: 'granting and revoking roles',
     requests: [
       'PUT /v2/auth/users/a {"user":"a","grant":["r"],"roles":["s"]}',
       'PUT /v2/auth/users/a {"user":"a","grant":["z","r"]}',
@@ -48,7 +48,7 @@ export const AUTH_CASES: readonly Pick<Case, 'promise' | 'requests'>[] = [
     ],
   },
   {
-    promise: 'roles that are made, granted keys and lose them',
+    promise: 'creating roles, and granting and revoking permissions',
     requests: [
       ...[
         'PUT /v2/auth/roles/r {"role":"r"}',
@@ -71,7 +71,7 @@ export const AUTH_CASES: readonly Pick<Case, 'promise' | 'requests'>[] = [
     ],
   },
   {
-    promise: 'enabling, and who is who then',
+    promise: 'enabling authentication',
     requests: [
       ...['PUT /v2/auth/enable', 'PUT /v2/auth/users/root {"user":"root","password":"p"}'],
       ...['PUT /v2/auth/users/root {"user":"root","password":"q"}', 'GET /v2/keys/ex', 'PUT /v2/keys/pub/x value=1'],
@@ -89,7 +89,7 @@ export const AUTH_CASES: readonly Pick<Case, 'promise' | 'requests'>[] = [
     ],
   },
   {
-    promise: 'a role lets its users do what it says, and no more',
+    promise: 'a role grants exactly its permissions',
     requests: [
       'PUT root:q@/v2/auth/users/a {"user":"a","grant":["s"]}',
       ...[
@@ -115,7 +115,7 @@ export const AUTH_CASES: readonly Pick<Case, 'promise' | 'requests'>[] = [
     ],
   },
   {
-    promise: 'guests do what the role guest says',
+    promise: 'unauthenticated clients have the guest role',
     requests: [
       'PUT root:q@/v2/auth/roles/guest {"role":"guest","revoke":{"kv":{"read":["/*"],"write":["/*"]}}}',
       'PUT root:q@/v2/auth/roles/guest {"role":"guest","grant":{"kv":{"read":["/pub*","/pub"],"write":["/pub/x"]}}}',
@@ -131,7 +131,7 @@ export const AUTH_CASES: readonly Pick<Case, 'promise' | 'requests'>[] = [
     ],
   },
   {
-    promise: 'users that go, and disabling',
+    promise: 'deleting users and disabling authentication',
     requests: [
       ...[
         'DELETE /v2/auth/users/c',

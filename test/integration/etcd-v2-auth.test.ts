@@ -1,5 +1,5 @@
 // ci
-/** Users and roles: the API and the real etcd are told the same, in lockstep. */
+/** Sends the same user and role requests to the API and to the real etcd, in lockstep. */
 import * as assert from 'uvu/assert'
 import { difference } from '../support/etcd-v2/difference.ts'
 import { type Pair, PairConnection, startPair } from '../support/etcd-v2/pair.ts'
@@ -21,7 +21,7 @@ test.after(async () => {
   await pair[Symbol.asyncDispose]()
 })
 
-/** `METHOD /target body`, with `user:password@` before the target where somebody asks. */
+/** `METHOD /target body`, with `user:password@` before the target for an authenticated request. */
 function requestOf(line: string): RawRequest {
   const [, method = '', who, target = '', body] = /^(\S+) (?:(\S*:\S*)@)?(\/\S*)(?: (.*))?$/s.exec(line) ?? []
   const form = target.startsWith('/v2/keys') ? ['application/x-www-form-urlencoded'] : ['application/json']
@@ -73,7 +73,7 @@ const SESSION: readonly string[] = [
   '-u root:r00t user remove root',
 ]
 
-test('etcdctl says the same of both, through each of its verbs for users and roles', async () => {
+test('the user and role commands of etcdctl print the same for both servers', async () => {
   const etcdctl = commandPath('etcdctl') ?? 'etcdctl'
   const say = async (url: string, line: string) => {
     const argv = [etcdctl, '--endpoints', url, ...line.split(' ')]

@@ -1,7 +1,6 @@
 /**
- * The table of written cases. Each is a list of requests that both servers get in this order, on one connection, on a
- * store that all earlier cases have changed: indices count on. `METHOD target [body]`, the body sent as a form.
- * Its data, one line a case, is what makes this file long.
+ * The fixed test cases. Each is a list of requests, `METHOD target [form body]`, that both servers receive in order on
+ * one connection. State and indexes carry over between cases. The file is long because it is a data table.
  */
 export interface Case {
   readonly promise: string
@@ -489,12 +488,12 @@ const forms: readonly Case[] = [
   { promise: 'nothing after the slash', requests: ['PUT /v2/keys/f9 value=a'], contentType: 'text/' },
   { promise: 'too much after the slash', requests: ['PUT /v2/keys/f10 value=a'], contentType: 'text/a b' },
   {
-    promise: 'a twice named parameter',
+    promise: 'a duplicate parameter',
     requests: ['PUT /v2/keys/f11 value=a'],
     contentType: 'application/x-www-form-urlencoded; a=1; a=2',
   },
   {
-    promise: 'an ended list',
+    promise: 'a trailing semicolon',
     requests: ['PUT /v2/keys/f12 value=a'],
     contentType: 'application/x-www-form-urlencoded;',
   },

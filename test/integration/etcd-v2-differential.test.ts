@@ -37,7 +37,9 @@ const FORM = 'Content-Type: application/x-www-form-urlencoded\r\n'
 const put = (headers: string, body: string) => `PUT ${KEY} HTTP/1.1\r\nHost: x\r\n${FORM}${headers}\r\n${body}`
 const get = (headers: string) => `GET ${KEY} HTTP/1.1\r\nHost: x\r\n${headers}\r\n`
 
-/** Requests as small programs write them, byte for byte (a character is a byte); a second one shows where the first ended. */
+/**
+ * Raw requests as minimal clients write them, one character per byte. A second request reveals where the first ended.
+ */
 const WIRE: Readonly<Record<string, string>> = {
   'raw UTF-8 in a value': `PUT ${KEY}?value=\xc3\xa9 HTTP/1.1\r\nHost: x\r\n\r\n`,
   'raw UTF-8 in a key': `PUT ${KEY}-\xc3\xa0\xff?value=1 HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n`,
@@ -73,7 +75,7 @@ for (const [name, text] of Object.entries(WIRE))
     raw.close()
   })
 
-/** What two readers could take for different requests. The first three are more than etcd refuses. */
+/** Requests with ambiguous framing. etcd accepts the first three. */
 const REFUSED: Readonly<Record<string, string>> = {
   'chunks and a length': put('Content-Length: 7\r\nTransfer-Encoding: chunked\r\n', '0\r\n\r\n'),
   'a folded length': put('Content-Length:\r\n 7\r\n', 'value=1'),
@@ -97,7 +99,7 @@ for (const [name, text] of Object.entries(REFUSED))
 
 for (const written of CASES) test(written.promise, async () => assert.equal(await differences(written), []))
 
-/** getsFail apart: etcd looks for the flag of its users at each request and counts that it is not there. */
+/** Excludes getsFail, which etcd increments when it looks up the missing auth flag on each request. */
 async function counted(): Promise<{ ours: Counts; theirs: Counts }> {
   const { ours, theirs } = await connection.ask({ method: 'GET', target: '/v2/stats/store' })
   const read = ({ body }: { readonly body: string }): Counts => ({ ...JSON.parse(body), getsFail: 0 })
@@ -105,7 +107,7 @@ async function counted(): Promise<{ ours: Counts; theirs: Counts }> {
 }
 type Counts = Readonly<Record<string, number>>
 
-/** Each kind of request, once taken and once refused. */
+/** Each request type, once accepted and once rejected. */
 const COUNTED = [
   ['PUT', 'a', 'value=1'],
   ['PUT', 'a/b', 'value=1'],
@@ -123,7 +125,7 @@ const COUNTED = [
   ['GET', 'queue', ''],
 ] as const
 
-test('both count what was asked alike', async () => {
+test('both servers report the same request counters', async () => {
   const before = await counted()
   const headers = [['Content-Type', 'application/x-www-form-urlencoded']] as const
   for (const [method, key, body] of COUNTED)

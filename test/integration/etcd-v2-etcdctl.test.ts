@@ -1,4 +1,4 @@
-/** The real etcdctl, speaking v2, through each of its verbs. */
+/** Runs each v2 command of the real etcdctl. */
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
@@ -20,7 +20,7 @@ test.after(async () => api[Symbol.asyncDispose]())
 
 const command = (line: string) => [commandPath('etcdctl') ?? 'etcdctl', '--endpoints', api.url, ...line.split(' ')]
 
-/** Each line: a command, what it prints (or its error), and its exit code where it is not 0. */
+/** Each row has a command, its output or error, and its exit code if nonzero. */
 const SESSION: readonly (readonly [line: string, prints: RegExp, code?: number])[] = [
   ['set /app/name web', /^web\n$/],
   ['get /app/name', /^web\n$/],
@@ -61,7 +61,7 @@ const SESSION: readonly (readonly [line: string, prints: RegExp, code?: number])
   ['member list', /^[0-9a-f]+: name=\S+ peerURLs=http:\S+ clientURLs=http:\/\/127\.0\.0\.1:\d+ isLeader=true\n$/],
 ]
 
-test('a session through its verbs', async () => {
+test('a session with all commands produces the expected output', async () => {
   for (const [line, prints, expected = 0] of SESSION) {
     const { code, stdout, stderr } = await runProcess(command(line), { env: ENVIRONMENT })
     assert.match(stdout + stderr, prints, `${line}: ${stdout}${stderr}`)
@@ -74,7 +74,7 @@ async function set(key: string, value: string): Promise<void> {
   assert.ok(answer.ok)
 }
 
-test('watch tells one change, and with -f one after another', async () => {
+test('watch prints one change, or all changes with -f', async () => {
   await set('/watched', 'before')
   await using one = await startProcess(command('watch --after-index 1 /watched'), { env: ENVIRONMENT })
   await one.waitForLine(/^before$/)
@@ -86,7 +86,7 @@ test('watch tells one change, and with -f one after another', async () => {
   }
 })
 
-test('exec-watch runs a command for each change, which learns of it from its environment', async () => {
+test('exec-watch runs a command for each change and passes the change in its environment', async () => {
   await set('/run', 'first')
   // Into a file: exec-watch loses what a command prints shortly before its end.
   const file = join(tempDir(), 'told')

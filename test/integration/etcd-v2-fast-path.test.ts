@@ -1,4 +1,4 @@
-/** The short way of plain requests: nobody can tell it from node:http, however requests are cut, joined or broken. */
+/** The fast path must be indistinguishable from node:http for split, pipelined and malformed requests. */
 import { once } from 'node:events'
 import { createServer as createHttpServer } from 'node:http'
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net'
@@ -47,10 +47,10 @@ const FORM = 'Content-Type: application/x-www-form-urlencoded\r\n'
 const put = (path: string, body: string, headers = '') =>
   `PUT /v2/keys/${path} HTTP/1.1\r\n${HOST}${FORM}${headers}Content-Length: ${body.length}\r\n\r\n${body}`
 const chunked = `PUT /v2/keys/c?prevExist=true HTTP/1.1\r\n${HOST}${FORM}Transfer-Encoding: chunked\r\n\r\n7\r\nvalue=1\r\n0\r\n\r\n`
-/** The answer to it ends the connection. */
+/** The connection closes after the response to this request. */
 const LAST = get('the-last-one', 'Connection: close\r\n')
 
-/** All that comes back, but for what time changes. */
+/** Everything received, without the time-dependent parts. */
 async function exchange(url: string, parts: readonly string[]): Promise<string> {
   const connection = await RawConnection.open(url)
   for (const part of parts) {
@@ -89,7 +89,7 @@ const BROKEN: Readonly<Record<string, string>> = {
   'no HTTP': 'hello\r\n\r\n',
 }
 
-test('the bytes of every answer are those of node:http', async () => {
+test('responses are byte-identical to those of node:http', async () => {
   await using both = await startBoth()
   await exchange(both.fast, [put('a', 'value=1') + LAST])
   const same = async (name: string, parts: readonly string[]) => {
@@ -104,7 +104,7 @@ test('the bytes of every answer are those of node:http', async () => {
   await same('no Host', ['GET /v2/keys/a HTTP/1.1\r\n\r\n'])
 })
 
-test('what is broken ends the connection, whatever was asked before and follows it', async () => {
+test('a malformed request closes the connection at any position in a pipeline', async () => {
   await using both = await startBoth()
   for (const [name, text] of Object.entries(BROKEN)) {
     const answers = await exchange(both.fast, [get('no') + text + put('smuggled', 'value=1')])
@@ -113,7 +113,7 @@ test('what is broken ends the connection, whatever was asked before and follows 
   assert.match(await exchange(both.fast, [get('smuggled') + LAST]), /^HTTP\/1.1 404 /)
 })
 
-test('a request may be cut anywhere', async () => {
+test('a request may be split at any byte', async () => {
   await using both = await startBoth()
   await exchange(both.fast, [put('a', 'value=1') + LAST])
   const text = get('a') + put('a', 'value=2&prevValue=no') + LAST
@@ -122,7 +122,7 @@ test('a request may be cut anywhere', async () => {
     assert.is(await exchange(both.fast, [text.slice(0, at), text.slice(at)]), whole, `cut at ${at}`)
 })
 
-test('what is asked at once is answered in order, each after what was written before it', async () => {
+test('pipelined requests are answered in order and see earlier writes', async () => {
   await using both = await startBoth()
   const connection = await RawConnection.open(both.fast)
   const count = 300
@@ -136,7 +136,7 @@ test('what is asked at once is answered in order, each after what was written be
   connection.close()
 })
 
-test('who says no more still gets the answers, whichever way they come', async () => {
+test('a client that half-closes still gets its responses on both paths', async () => {
   await using both = await startBoth()
   for (const last of [get('half'), get('half', 'TE: trailers\r\n')]) {
     const socket = connect({ port: Number(new URL(both.fast).port), host: '127.0.0.1' })
@@ -167,7 +167,7 @@ async function served(ask: Ask, takeTimeoutMs = 60_000): Promise<Served> {
   return { socket, close: () => close(), [Symbol.asyncDispose]: dispose }
 }
 
-test('who takes no answers is asked no more, and let go', async () => {
+test('a client that does not read responses is throttled and disconnected', async () => {
   let asked = 0
   const large = 'x'.repeat(1024 * 1024)
   const ask: Ask = (_request, answer) => {
@@ -186,7 +186,7 @@ test('who takes no answers is asked no more, and let go', async () => {
   assert.ok(asked < 50, `${asked} answers were made`)
 })
 
-test('a stop waits for the answer that is under way, and says that it is the last', async () => {
+test('shutdown waits for the response in flight and marks it as the last', async () => {
   const answers: (() => void)[] = []
   const ask: Ask = (_request, answer) => {
     answers.push(() => answer(200, [], 'x'))

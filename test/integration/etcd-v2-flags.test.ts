@@ -1,4 +1,4 @@
-/** What flags make of the etcd v2 API: TLS with client certificates as etcd has it, etcd's short history, any address. */
+/** The etcd v2 flags: TLS with client certificates, strict history and wildcard addresses. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
@@ -17,7 +17,7 @@ let carol: EtcdFiles
 let server: Product
 let etcd: EtcdMember
 
-/** An authority of the operator's own, not the server's. */
+/** An operator's CA, separate from the server's. */
 async function makeFiles(): Promise<void> {
   const dir = tempDir()
   const pki = await openPki(dir)
@@ -63,7 +63,7 @@ const SESSION: readonly (readonly [who: 'carol' | 'nobody', line: string])[] = [
   ['carol', '-u carol:wrong get /mine'],
 ]
 
-test('the common name of a certificate is the user, and none comes in without one: as with etcd', async () => {
+test('a client certificate is required and its common name is the user, as in etcd', async () => {
   const etcdctl = commandPath('etcdctl') ?? 'etcdctl'
   for (const [who, line] of SESSION) {
     const shown = who === 'carol' ? ['--cert-file', carol.certificate, '--key-file', carol.key] : []
@@ -82,7 +82,7 @@ test("Flotilla's administrator is not locked out by etcd's users and roles", asy
   assert.is(status, 200)
 })
 
-test('--etcd-v2-strict serves the thousand events that etcd serves', async () => {
+test('--etcd-v2-strict limits history to 1000 events', async () => {
   const api = endpointOf(server.kubeconfig)
   const put = () => askWithCertificate(api, 'PUT', '/v2/keys/many')
   for (let i = 0; i < 21; i += 1) await Promise.all(Array.from({ length: 50 }, put))
@@ -91,7 +91,7 @@ test('--etcd-v2-strict serves the thousand events that etcd serves', async () =>
   assert.match(body, /"errorCode":401,.*the requested history has been cleared \[\d+\/1\]/)
 })
 
-test('an API on all addresses names the one that the client has used', async () => {
+test('a wildcard listener advertises the address that the client used', async () => {
   await using open = await startProduct(['server', '--legacy-listen', '0.0.0.0:0'])
   const { port } = new URL(open.endpoints.etcdV2 ?? '')
   assert.is(await (await fetch(`http://127.0.0.2:${port}/v2/machines`)).text(), `http://127.0.0.2:${port}`)

@@ -79,14 +79,14 @@ test("etcdctl works through it, and answers carry etcd's own headers", async () 
   assert.equal(await (await fetch(`${it.url}/health`)).json(), { health: 'true' })
 })
 
-test('the head of a wait comes at once, its event when it happens', async () => {
+test('a watch sends its headers immediately and its event later', async () => {
   await using it = await scene()
   const waiting = await within(2_000, fetch(`${it.url}/v2/keys/w?wait=true`), 'the head of the wait')
   await put(it.url, '/w', 'now')
   assert.is(await textOf(waiting), 'now')
 })
 
-test('a stream goes on from event to event, and its end frees the watcher', async () => {
+test('a stream delivers successive events, and closing it frees the watcher', async () => {
   await using it = await scene()
   const before = Number(await watchers(it.url))
   const leave = new AbortController()
@@ -102,14 +102,14 @@ test('a stream goes on from event to event, and its end frees the watcher', asyn
   await until(async () => (await watchers(it.url)) === before, { what: 'the watcher gone' })
 })
 
-test('a wait that loses its server ends empty, as etcd ends it, so that clients ask again', async () => {
+test('a watch that loses its server ends with an empty body, so that clients retry', async () => {
   await using it = await scene()
   const waiting = await fetch(`${it.url}/v2/keys/lost?wait=true`)
   it.servers[0]?.cut()
   assert.is(await within(2_000, waiting.text(), 'the end of the wait'), '')
 })
 
-test('values of many megabytes go through both ways', async () => {
+test('multi-megabyte values are forwarded in both directions', async () => {
   await using it = await scene(1, {})
   const value = 'x'.repeat(6 * 1024 * 1024)
   assert.is((await put(it.url, '/large', value)).status, 201)
@@ -117,7 +117,7 @@ test('values of many megabytes go through both ways', async () => {
   await fetch(`${it.url}/v2/keys/large`, { method: 'DELETE' })
 })
 
-test('a server that is gone is left for the next, writes included', async () => {
+test('reads and writes fail over when a server is down', async () => {
   await using it = await scene(2)
   assert.is((await put(it.url, '/f', '1')).status, 201)
   await it.servers[0]?.shut()
@@ -125,7 +125,7 @@ test('a server that is gone is left for the next, writes included', async () => 
   assert.is(await textOf(await fetch(`${it.url}/v2/keys/f`)), '2')
 })
 
-test('a server that is silent is left within its deadline; a write it may have taken is not sent twice', async () => {
+test('an unresponsive server is abandoned by the deadline, and a write that it may have applied is not retried', async () => {
   await using it = await scene(2)
   assert.is((await put(it.url, '/doubt', '1')).status, 201)
   it.servers[0]?.swallow()
@@ -138,7 +138,7 @@ test('a server that is silent is left within its deadline; a write it may have t
   assert.is((await put(it.url, '/doubt', '3')).status, 200)
 })
 
-test('where no server answers, etcd v2 clients read why', async () => {
+test('clients get an error message when no server responds', async () => {
   await using it = await scene(2)
   await Promise.all(it.servers.map((way) => way.shut()))
   const answer = await fetch(`${it.url}/v2/keys/a`)
@@ -150,7 +150,7 @@ test('where no server answers, etcd v2 clients read why', async () => {
   assert.match((await etcdctl(it.url, 'get', '/a')).stderr, /Raft Internal Error|cluster is unavailable/)
 })
 
-/** Everything that comes until `count` bodies have come. */
+/** Reads until `count` bodies have arrived. */
 async function exchange(socket: Socket, text: string, done: (received: string) => boolean): Promise<string> {
   let received = ''
   socket.setEncoding('utf8').on('data', (chunk: string) => {
@@ -164,7 +164,7 @@ async function exchange(socket: Socket, text: string, done: (received: string) =
 const pipelined = (method: string, body = ''): string =>
   `${method} /v2/keys/p HTTP/1.1\r\nHost: a\r\nContent-Type: application/x-www-form-urlencoded\r\nContent-Length: ${body.length}\r\n\r\n${body}`
 
-test('requests sent ahead on one connection are carried out in their order', async () => {
+test('pipelined requests are executed in order', async () => {
   await using it = await scene()
   const socket = connect(it.forward.port, '127.0.0.1')
   const requests = Array.from({ length: 8 }, (_, i) => pipelined('PUT', `value=v${i}`) + pipelined('GET'))
@@ -175,7 +175,7 @@ test('requests sent ahead on one connection are carried out in their order', asy
   socket.destroy()
 })
 
-test('requests as small programs write them go through: raw UTF-8, bare LF, long cookies', async () => {
+test('requests with raw UTF-8, bare LF or long cookies are forwarded', async () => {
   await using it = await scene()
   const connection = await RawConnection.open(it.url)
   const cookie = `Cookie: ${'c'.repeat(100_000)}`
@@ -186,7 +186,7 @@ test('requests as small programs write them go through: raw UTF-8, bare LF, long
   connection.close()
 })
 
-test('nothing but etcd v2 can be asked for', async () => {
+test('only etcd v2 paths are forwarded', async () => {
   await using it = await scene()
   for (const path of ['/api/v1/secrets', '/v2/../api/v1/secrets', '/v2/%2e%2e/metrics', '/v3/kv/range']) {
     const socket = connect(it.forward.port, '127.0.0.1')
@@ -197,7 +197,7 @@ test('nothing but etcd v2 can be asked for', async () => {
   assert.is(it.servers[0]?.open, 0)
 })
 
-test('connections beyond the limit are closed, and those before go on', async () => {
+test('connections over the limit are closed without affecting existing ones', async () => {
   await using it = await scene(1, { connections: 2 })
   const [first, second, third] = await Promise.all([1, 2, 3].map(() => connect(it.forward.port, '127.0.0.1')))
   await within(2_000, once(third as Socket, 'close'), 'the end of the third')

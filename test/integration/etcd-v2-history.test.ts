@@ -1,4 +1,4 @@
-/** What happened is told in the same words for ever: the writer's answer, the watchers' event, and after a restart. */
+/** An event is identical in the write response, in watches and after a restart. */
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import pino from 'pino'
@@ -20,7 +20,7 @@ const BOUNDS = { maxEvents: 100_000, maxBytes: 1_000_000_000, maxEventsBehind: 5
 /** By index. */
 type Told = Map<number, string>
 
-/** `METHOD key [form]`, sent together; the answers of those that changed something are added to `told`. */
+/** Sends `METHOD key [form]` requests concurrently, and adds the responses of effective writes to `told`. */
 async function write(connection: RawConnection, lines: readonly string[], told: Told): Promise<void> {
   for (const line of lines) {
     const [method = '', key = '', body] = line.split(' ')
@@ -34,7 +34,7 @@ async function write(connection: RawConnection, lines: readonly string[], told: 
   }
 }
 
-/** Several go into one transaction. */
+/** Several of these share one transaction. */
 async function writeTogether(url: string, lines: readonly string[], told: Told): Promise<void> {
   const writeAll = async () => {
     const connection = await RawConnection.open(url)
@@ -49,7 +49,7 @@ async function pastOf(connection: RawConnection, index: number): Promise<string>
   return (await connection.ask({ method: 'GET', target })).body
 }
 
-/** Each event is what its writer was answered. */
+/** Asserts that each event equals its write response. */
 async function assertPast(url: string, told: Told): Promise<void> {
   const connection = await RawConnection.open(url)
   for (const [index, answer] of told) assert.is(await pastOf(connection, index), answer)
@@ -74,7 +74,7 @@ const KINDS = [
   ...['DELETE /dir?recursive=true', 'PUT /dir value=file', 'DELETE /dir?prevValue=file'],
 ]
 
-test('a restart changes no word of it, with few keys written often and a former value that is old', async () => {
+test('a restart preserves history with frequently written keys and old previous values', async () => {
   const dataDir = tempDir()
   const told: Told = new Map()
   {
@@ -94,7 +94,7 @@ test('a restart changes no word of it, with few keys written often and a former 
   assert.match([...told.values()].join(''), /"value":"new".*"prevNode":\{"key":"\/old","value":"old"/)
 })
 
-test('an event whose former value is not kept any more is cleared, not told by halves', async () => {
+test('an event whose previous value was trimmed is reported as cleared', async () => {
   await using store = await openStore('memory', { dataDir: tempDir(), log })
   const told: Told = new Map()
   {
@@ -112,7 +112,7 @@ test('an event whose former value is not kept any more is cleared, not told by h
   connection.close()
 })
 
-test('the log of earlier releases, which held the answers themselves, is told from as well, and goes on', async () => {
+test('a log with rendered responses from earlier releases can be read and extended', async () => {
   const fixture = join(import.meta.dirname, '../fixtures/etcd-v2/answers-in-log.json')
   const records = JSON.parse(await readFile(fixture, 'utf8')) as Record<string, string>
   await using store = await openStore('memory', { dataDir: tempDir(), log })

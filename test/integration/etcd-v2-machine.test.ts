@@ -33,7 +33,7 @@ function server(): ServerAddress {
   return { host: '127.0.0.1', port: Number(new URL(product.endpoints.api ?? '').port), serverName: 'flotilla' }
 }
 
-/** The administrator's: a certificate of our authority, as a machine's is. */
+/** The administrator's certificate, which is signed by the same CA as a machine's. */
 function certificate(): { cert: string; key: string; ca: string } {
   const config = new KubeConfig()
   config.loadFromFile(product.kubeconfig)
@@ -42,7 +42,7 @@ function certificate(): { cert: string; key: string; ca: string } {
   return { cert: text(user?.certData), key: text(user?.keyData), ca: text(cluster?.caData) }
 }
 
-/** What a machine called m1 has. */
+/** The credentials of the machine m1. */
 async function machineCertificate(): Promise<{ cert: string; key: string; ca: string }> {
   const pki = await openPki(product.dataDir)
   const {
@@ -62,7 +62,7 @@ async function machineCertificate(): Promise<{ cert: string; key: string; ca: st
 const forwardTo = (...servers: ServerAddress[]): Promise<Forward> =>
   forwardEtcdV2({ host: '127.0.0.1', port: 0, servers: createServerList(servers), tls: certificate() })
 
-test('keys written and awaited on the machine are those of the API server', async () => {
+test('writes and watches on the machine reach the API server', async () => {
   const forward = await forwardTo(NOWHERE, server())
   const url = `http://127.0.0.1:${forward.port}/v2/keys/m`
   const waiting = await within(2_000, fetch(`${url}?wait=true`), 'the head of the wait')
@@ -87,7 +87,7 @@ test("etcdctl on a machine finds the addresses it can reach, and etcd's version 
   await forward.close()
 })
 
-test('nothing but /v2 of the API server is within reach of its certificate', async () => {
+test('the forwarder exposes only /v2 of the API server', async () => {
   const forward = await forwardTo(server())
   for (const path of ['/api/v1/secrets', '/apis', '/openapi/v2', '/metrics'])
     assert.is((await fetch(`http://127.0.0.1:${forward.port}${path}`)).status, 404)
@@ -109,7 +109,7 @@ async function learns(dataDir: string, client: Product['admin'], expected: reado
   await running
 }
 
-test('servers are learnt from EndpointSlice default/flotilla, and known without it after a restart', async () => {
+test('servers are discovered from EndpointSlice default/flotilla and remembered across a restart', async () => {
   const dataDir = tempDir()
   await learns(dataDir, product.admin, [1])
   const slice = { addressType: 'IPv4' as const, endpoints: [{ addresses: ['10.0.0.2'] }], ports: [{ port: 7443 }] }
@@ -125,7 +125,7 @@ test('servers are learnt from EndpointSlice default/flotilla, and known without 
   await cutOff.close()
 })
 
-test('a taken address is a warning, not the end of the agent, and is taken over when it is free', async () => {
+test('an address in use causes only a warning, and is bound once it is free', async () => {
   const other = createServer().listen(0, '127.0.0.1')
   await once(other, 'listening')
   const { port } = other.address() as { port: number }

@@ -1,5 +1,5 @@
 // ci
-/** The product with Subnets in both forms: as people see them, and through kill -9. */
+/** Subnets and their keys, through kubectl and etcdctl and across kill -9. */
 import * as assert from 'uvu/assert'
 import { etcdV2Client } from '../support/etcd-v2/json-client.ts'
 import { type Clients, keysAsText, objectsAsText, rival } from '../support/etcd-v2/subnet-rivals.ts'
@@ -41,7 +41,7 @@ async function etcdctl(...args: readonly string[]): Promise<string> {
   return stdout + stderr
 }
 
-test('what kubectl applies etcdctl reads, and what etcdctl sets kubectl gets', async () => {
+test("kubectl and etcdctl see each other's writes", async () => {
   const [kubectl] = await kubectls()
   const { kubeconfig } = product
   const run = async (...args: string[]) => (await kubectl?.run(args, { kubeconfig, input: MANIFEST }))?.stdout ?? ''
@@ -63,7 +63,7 @@ test('what kubectl applies etcdctl reads, and what etcdctl sets kubectl gets', a
   await until(async () => (await list()) === expected, { what: 'the key to go' })
 })
 
-test('after kill -9 at any moment keys and objects agree, and no index is told twice', async () => {
+test('after kill -9, keys and objects agree and no index is reused', async () => {
   let index = 0
   for (let kill = 1; kill <= KILLS; kill++) {
     const end = new AbortController()

@@ -1,4 +1,4 @@
-/** Two servers on one etcd: keys and objects are written through all four APIs at once, and stay the same thing. */
+/** Two servers share one etcd. Keys and objects stay consistent under concurrent writes through all four APIs. */
 import pino from 'pino'
 import * as assert from 'uvu/assert'
 import { type ApiServer, startApiServer } from '../../api-server/main.ts'
@@ -56,7 +56,7 @@ function apis(): readonly [Clients, Clients] {
   return [one, other]
 }
 
-test('whatever four APIs write at once, keys and objects end up the same, on both servers', async () => {
+test('keys and objects converge on both servers after concurrent writes through four APIs', async () => {
   const [one, other] = apis()
   const before = await one.keys.index()
   const end = new AbortController()
@@ -79,7 +79,7 @@ test('whatever four APIs write at once, keys and objects end up the same, on bot
 
 const TYPE = { apiVersion: Subnet.apiVersion, kind: Subnet.kind }
 
-/** A registry of its own on the same store, with no API to old clients. */
+/** A separate registry on the same store, without a legacy API. */
 async function writeWithoutLegacyApis(write: (registry: Registry) => Promise<unknown>): Promise<void> {
   const cleanups: Cleanup[] = []
   await using store = await openStore('etcd', { dataDir: tempDir(), log, etcd: { endpoints: [held.etcd.url] } })
@@ -88,7 +88,7 @@ async function writeWithoutLegacyApis(write: (registry: Registry) => Promise<unk
   for (const close of cleanups) await close()
 }
 
-test('what changed while no server ran is told once, when one does', async () => {
+test('a change made while no server was running produces one event at startup', async () => {
   const [one] = apis()
   for (const { metadata } of (await one.admin.list(Subnet)).items) await one.admin.delete(Subnet, metadata.name)
   const spec = { cidr: '10.1.60.0/24', parent: 'flannel' }
@@ -105,7 +105,7 @@ test('what changed while no server ran is told once, when one does', async () =>
   assert.is(await again.keys.index(), before + 1)
 })
 
-test('what is announced is written once for both, however fast it comes and goes', async () => {
+test('two servers write each announcement once, even under rapid changes', async () => {
   const [one, other] = apis()
   const place = { namespace: 'default' }
   const metadata = { name: 'web', annotations: { 'flotilla.dev/announce': 'web' } }

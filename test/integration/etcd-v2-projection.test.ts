@@ -1,4 +1,4 @@
-/** Subnets and flannel's keys are the same thing seen through two APIs of one server. */
+/** Subnets and flannel's keys are two views of the same data. */
 
 import pino from 'pino'
 import { suite } from 'uvu'
@@ -84,7 +84,7 @@ test("flanneld's own sequence makes, renews and ends a Subnet", async () => {
   assert.ok(await gone('10.1.5.0-24'))
 })
 
-test('an object that is made, changed and deleted is one event each', async () => {
+test('creating, updating and deleting an object produce one event each', async () => {
   const spec = { cidr: '10.1.7.0/24', parent: 'flannel', publicIP: '192.0.2.7' }
   const key = `${SUBNETS}/10.1.7.0-24`
   const before = await keys.index()
@@ -101,7 +101,7 @@ test('an object that is made, changed and deleted is one event each', async () =
   assert.equal(await eventsSince(before), [`create ${key}`, `update ${key}`, `delete ${key}`])
 })
 
-test('either side sees what the other makes and removes', async () => {
+test('each API sees the creations and deletions of the other', async () => {
   const index = await keys.index()
   await admin.create(Subnet, { metadata: { name: 'seen' }, spec: { cidr: '10.1.100.0/24', parent: 'flannel' } })
   assert.is((await keys.watch(SUBNETS, { recursive: true, after: index })).node?.key, `${SUBNETS}/10.1.100.0-24`)
@@ -109,7 +109,7 @@ test('either side sees what the other makes and removes', async () => {
   assert.ok(await gone('seen'))
 })
 
-test('a write on a key is one change of its object, and comes back as no other', async () => {
+test('a key write updates its object once and causes no second event', async () => {
   const key = `${SUBNETS}/10.1.8.0-24`
   const stop = new AbortController()
   const told: string[] = []
@@ -144,15 +144,15 @@ const REFUSALS: readonly (readonly [
 ])[] = [
   ['no JSON', () => keys.put(`${SUBNETS}/10.1.9.0-24`, { value: 'x' }), 209, /the value is not JSON/],
   ['ipip', () => keys.put(`${SUBNETS}/10.1.9.0-24`, { value: '{"BackendType":"ipip"}' }), 209, /"ipip" is not one of/],
-  ['no range', () => keys.put(`${SUBNETS}/nine`, { value: '{}' }), 209, /"nine" is not the key of a subnet/],
-  ['in order', () => keys.post(SUBNETS, { value: '{}' }), 209, /not the key of a subnet/],
+  ['no range', () => keys.put(`${SUBNETS}/nine`, { value: '{}' }), 209, /"nine" is not a valid subnet key/],
+  ['in order', () => keys.post(SUBNETS, { value: '{}' }), 209, /not a valid subnet key/],
   ['a directory', () => keys.put(`${SUBNETS}/10.1.9.0-24`, {}, 'dir=true'), 102, /10\.1\.9\.0-24/],
   ['below the configuration', () => keys.put(`${CONFIG}/x`, { value: '1' }), 104, /network\/config/],
   ['the directory itself', () => keys.put('/coreos.com', { value: '1' }), 102, /^\/coreos.com$/],
   ['an end of everything', () => keys.put('/coreos.com', { ttl: 5 }, 'dir=true&prevExist=true'), 209, /time to live/],
 ]
 
-test('what would be no object is refused in words that help, and changes nothing', async () => {
+test('an invalid value is rejected with a helpful message and changes nothing', async () => {
   await keys.put(`${SUBNETS}/10.1.20.0-24`, { value: LEASE })
   const before = await keys.index()
   for (const [what, ask, code, cause] of REFUSALS) {
@@ -163,7 +163,7 @@ test('what would be no object is refused in words that help, and changes nothing
   assert.is(await keys.index(), before)
 })
 
-test('a tree that is removed takes its objects along', async () => {
+test('deleting a directory deletes its objects', async () => {
   await keys.put(`${SUBNETS}/10.1.21.0-24`, { value: LEASE })
   assert.is((await keys.remove(SUBNETS)).errorCode, 102)
   assert.is((await keys.remove(SUBNETS, 'recursive=true')).action, 'delete')
@@ -174,7 +174,7 @@ test('a tree that is removed takes its objects along', async () => {
   )
 })
 
-test('objects that cannot be shown hinder nobody, and say why in an Event', async () => {
+test('an object that cannot be projected gets an Event and does not affect others', async () => {
   const create = (name: string, cidr: string) =>
     admin.create(Subnet, { metadata: { name }, spec: { cidr, parent: 'flannel' } })
   await create('first', '10.1.30.0/24')
@@ -191,14 +191,14 @@ test('objects that cannot be shown hinder nobody, and say why in an Event', asyn
   )
   const messages = events.map(({ message }) => message ?? '').sort()
   assert.match(messages[0] ?? '', /spec\.cidr "nonsense"/)
-  assert.match(messages[1] ?? '', /10\.1\.30\.0-24 is already that of first/)
+  assert.match(messages[1] ?? '', /10\.1\.30\.0-24 is already used by first/)
   // The name is taken by the bad one: the lease gets another.
   assert.is((await keys.put(`${SUBNETS}/10.1.31.0-24`, { value: LEASE })).action, 'set')
   assert.is((await admin.get(Subnet, '10.1.31.0-24-2')).spec.cidr, '10.1.31.0/24')
   for (const name of ['first', '10.1.31.0-24', 'zz-second', '10.1.31.0-24-2']) await admin.delete(Subnet, name)
 })
 
-test('an object that a finalizer holds is gone for old clients', async () => {
+test('a terminating object is hidden from legacy clients', async () => {
   const key = `${SUBNETS}/10.1.40.0-24`
   const metadata = { name: 'held', finalizers: ['example.org/held'] }
   await admin.create(Subnet, { metadata, spec: { cidr: '10.1.40.0/24', parent: 'flannel' } })
@@ -211,7 +211,7 @@ test('an object that a finalizer holds is gone for old clients', async () => {
   assert.is((await keys.remove(key)).action, 'delete')
 })
 
-test('without the role nobody touches objects through keys, and plain keys stay open', async () => {
+test('projected keys require the role, and ordinary keys do not', async () => {
   await admin.delete(ClusterRoleBinding, 'flotilla:legacy-v2')
   const refusals = [
     keys.get(CONFIG),

@@ -1,4 +1,4 @@
-/** Two servers' APIs over one etcd as their store: together they answer as one etcd would. */
+/** Two servers that share one etcd store must behave like a single etcd. */
 import pino from 'pino'
 import * as assert from 'uvu/assert'
 import { createEtcdV2Api } from '../../api-server/legacy/etcd-v2/api.ts'
@@ -48,7 +48,7 @@ test.after(async () => {
   await Promise.all([store, reference].map((member) => member[Symbol.asyncDispose]()))
 })
 
-/** Each request goes to the other API than the one before, once that API has heard of what was answered there. */
+/** Alternates requests between the APIs, after each has caught up with the previous response. */
 async function differences(cases: readonly Pick<Case, 'requests' | 'contentType'>[]): Promise<string[]> {
   const found: string[] = []
   let turn = 0
@@ -65,11 +65,11 @@ async function differences(cases: readonly Pick<Case, 'requests' | 'contentType'
   return found
 }
 
-test('every written case, asked of the two in turns, is answered as by one etcd', async () => {
+test('all fixed cases match etcd when requests alternate between the servers', async () => {
   assert.equal(await differences(CASES), [])
 })
 
-test('what is written at one is told to the watchers at the other, each change once and in order', async () => {
+test('watchers on one server see each write on the other once and in order', async () => {
   const [one, other] = apis
   assert.ok(one && other)
   const leave = new AbortController()
@@ -100,7 +100,7 @@ async function indicesOf(stream: ReadableStream<string>, count: number): Promise
   return [...text.matchAll(/^\{"action":"set".*?"modifiedIndex":(\d+)/gm)].map(([, index]) => Number(index))
 }
 
-test('users and roles made at one count at the other, and at servers that start later; no key shows them', async () => {
+test('users and roles apply on all servers, including later ones, and are not visible as keys', async () => {
   const [one, other] = apis
   assert.ok(one && other)
   const ask = (url: string, method: string, path: string, body?: object, who?: string) => {

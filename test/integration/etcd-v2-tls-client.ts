@@ -1,11 +1,11 @@
-/** Asks the etcd v2 API on the API's TLS port. */
+/** A client for the etcd v2 API on the server's TLS port. */
 import { Agent, request } from 'node:https'
 import { text } from 'node:stream/consumers'
 import type { Endpoint } from '../support/idle-clients.ts'
 import { within } from '../support/within.ts'
 
 const TIMEOUT_MS = 10_000
-/** Handshakes are not what is asked about; unused connections do not keep the test alive. */
+/** Reuses connections to avoid handshakes. Idle connections do not keep the test running. */
 const agent = new Agent({ keepAlive: true, maxSockets: 16 })
 
 export interface TlsAnswer {

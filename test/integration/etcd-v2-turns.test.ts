@@ -1,4 +1,4 @@
-/** Turns to reboot: locksmith's semaphores and the holders of UpdatePolicies are the same. */
+/** locksmith's semaphores and the reboot locks of UpdatePolicies are the same data. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MACHINES_GROUP } from '../../api-server/auth/identity.ts'
@@ -9,7 +9,7 @@ import { type Locksmith, locksmith } from '../support/etcd-v2/locksmith.ts'
 import { until } from '../support/until.ts'
 import { type Api, MACHINES, MERGE, startApi } from './api-raw.ts'
 
-const test = suite('turns to reboot, for old clients')
+const test = suite('reboot locks for legacy clients')
 
 let api: Api
 let admin: ApiClient
@@ -50,7 +50,7 @@ for (const [what, group] of [
   ['a plain key', 'plain'],
   ['an UpdatePolicy', 'policy'],
 ] as const)
-  test(`locksmithctl speaks with ${what} as it always has`, async () => {
+  test(`locksmithctl works with ${what}`, async () => {
     if (group === 'policy') await create(group)
     const ctl = locksmith(keys, group)
     for (const [at, [ask, answer]] of CONVERSATION.entries()) assert.is(await ask(ctl), answer, `line ${at + 1}`)
@@ -62,7 +62,7 @@ for (const [what, group] of [
     )
   })
 
-test('a new policy takes over who has a turn, and each side sees what the other changes', async () => {
+test('a new policy adopts existing holders, and each API sees the changes of the other', async () => {
   const ctl = locksmith(keys)
   await ctl.setMax(2)
   await ctl.lock('old')
@@ -87,7 +87,7 @@ test('a new policy takes over who has a turn, and each side sees what the other 
   assert.is(await locksmith(keys, 'default').status(), '4 5 new', 'no group is the group default')
 })
 
-test('a share of the machines is shown as their number, and stays a share', async () => {
+test('a percentage is shown as a number and stays a percentage in the policy', async () => {
   await create('share', { maxUnavailable: '25%' })
   await admin.patch(UpdatePolicy, 'share', { type: 'merge', body: { status: { total: 8 } }, subresource: 'status' })
   const ctl = locksmith(keys, 'share')
@@ -96,7 +96,7 @@ test('a share of the machines is shown as their number, and stays a share', asyn
   assert.is((await admin.get(UpdatePolicy, 'share')).spec.maxUnavailable, '25%')
 })
 
-test('what is no semaphore is refused, and the policy outlives its key', async () => {
+test('an invalid semaphore is rejected, and the policy outlives its key', async () => {
   const key = '/coreos.com/updateengine/rebootlock/groups/share/semaphore'
   const before = await keys.get(key)
   for (const [what, answer] of [
@@ -151,7 +151,7 @@ const FLEET_LOCK: readonly (readonly [what: string, ask: Reboot, answer: string]
   ['a look', { method: 'GET' }, '405'],
 ]
 
-test('FleetLock is answered as its clients expect', async () => {
+test('FleetLock responses follow the protocol', async () => {
   await create('coreos')
   for (const [what, ask, answer] of FLEET_LOCK) assert.is(await reboot(ask), answer, what)
   assert.equal(await holdersOf('coreos'), ['b'])
@@ -162,11 +162,11 @@ test('FleetLock is answered as its clients expect', async () => {
   )
 })
 
-test('a paused policy takes turns back and gives none, through either door', async () => {
+test('a paused policy releases locks but grants none, through either API', async () => {
   await create('resting', { paused: true, maxUnavailable: 2 })
   assert.is(await reboot({ group: 'resting' }), '500 failed_lock')
   const ctl = locksmith(keys, 'resting')
-  assert.is(await ctl.lock('a'), '101 [UpdatePolicy resting gives no turns: it is paused]')
+  assert.is(await ctl.lock('a'), '101 [UpdatePolicy resting is not granting reboot locks: the policy is paused]')
   await admin.patch(UpdatePolicy, 'resting', { type: 'merge', body: { spec: { paused: false } } })
   await until(async () => (await ctl.lock('a')) === 'ok', { what: 'a turn' })
   await admin.patch(UpdatePolicy, 'resting', { type: 'merge', body: { spec: { paused: true } } })
@@ -174,7 +174,7 @@ test('a paused policy takes turns back and gives none, through either door', asy
   assert.equal(await holdersOf('resting'), [])
 })
 
-test('a machine of the fleet has one turn, whatever it calls itself', async () => {
+test('a cluster machine has one lock, whatever ID it sends', async () => {
   await create('fleet', { maxUnavailable: 5 })
   const pair = await api.server.pki.issueClient({ commonName: 'machine:m1', organizations: [MACHINES_GROUP] })
   await api.ask('POST', MACHINES, { body: { metadata: { name: 'm1' } } })

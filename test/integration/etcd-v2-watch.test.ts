@@ -1,4 +1,4 @@
-/** Watches beside etcd's: what is told, when, and how it ends. The table of cases is what makes this file long. */
+/** Compares the events, timing and termination of watches with etcd's. The file is long because of its case table. */
 import * as assert from 'uvu/assert'
 import { difference } from '../support/etcd-v2/difference.ts'
 import { type Pair, PairConnection, startPair } from '../support/etcd-v2/pair.ts'
@@ -22,7 +22,7 @@ test.after(async () => {
 
 const FORM = [['Content-Type', 'application/x-www-form-urlencoded']] as const
 
-/** `METHOD key [form]`; both must answer the same. Returns the index. */
+/** Sends `METHOD key [form]` to both servers, asserts equal responses and returns the index. */
 async function ask(line: string): Promise<number> {
   const [method = '', key = '', body] = line.split(' ')
   const target = `/v2/keys${key}`
@@ -46,7 +46,7 @@ interface Watched {
 const CASES: readonly Watched[] = [
   { promise: 'a watch of a key sees its set', watch: ['/a'], after: ['PUT /a value=1', 'PUT /a value=2'], told: [1] },
   {
-    promise: 'a watch of a key that is not there waits',
+    promise: 'a watch on a missing key waits',
     watch: ['/b/c/d'],
     after: ['PUT /b/x value=1', 'PUT /b/c/d value=2'],
     told: [1],
@@ -59,13 +59,13 @@ const CASES: readonly Watched[] = [
     told: [1],
   },
   {
-    promise: 'recursive sees what is below, but not its neighbour',
+    promise: 'a recursive watch sees descendants but not siblings',
     watch: ['/d?recursive=true', '/d?recursive=true'],
     after: ['PUT /dd value=1', 'PUT /d/x/y value=1'],
     told: [1, 1],
   },
   {
-    promise: 'hidden keys are for those who ask for them',
+    promise: 'hidden keys notify only their own watchers',
     watch: ['/e?recursive=true', '/e/_h?recursive=true', '/e/_h/x', '/?recursive=true'],
     after: ['PUT /e/_h/x value=1'],
     told: [0, 1, 1, 0],
@@ -77,14 +77,14 @@ const CASES: readonly Watched[] = [
     told: [1, 1],
   },
   {
-    promise: 'a deleted tree tells those inside',
+    promise: 'deleting a directory notifies watchers of its descendants',
     before: ['PUT /g/a/b value=1'],
     watch: ['/g/a/b', '/g/a', '/g', '/g/none', '/g/a?recursive=true', '/?recursive=true'],
     after: ['DELETE /g?recursive=true'],
     told: [1, 1, 1, 0, 1, 1],
   },
   {
-    promise: 'streams see all',
+    promise: 'a stream delivers every event',
     before: ['PUT /h/x value=0'],
     watch: ['/h?recursive=true&stream=true', '/h/x?stream=true'],
     after: [
@@ -98,20 +98,20 @@ const CASES: readonly Watched[] = [
     told: [6, 4],
   },
   {
-    promise: 'a refresh wakes nobody',
+    promise: 'a refresh notifies no watcher',
     before: ['PUT /i value=1'],
     watch: ['/i', '/?recursive=true'],
     after: ['PUT /i refresh=true&ttl=100', 'PUT /other value=1'],
     told: [0, 1],
   },
   {
-    promise: 'a create with refresh does',
+    promise: 'a create with refresh notifies watchers',
     watch: ['/j'],
     after: ['PUT /j?prevExist=false refresh=true&ttl=100'],
     told: [1],
   },
   {
-    promise: 'the past is told at once',
+    promise: 'a past event is returned immediately',
     before: ['PUT /k value=1', 'PUT /k value=2', 'PUT /l value=3'],
     watch: [
       '/k?waitIndex={-2}',
@@ -124,48 +124,48 @@ const CASES: readonly Watched[] = [
     told: [1, 1, 1, 1, 1],
   },
   {
-    promise: 'the past shows hidden keys',
+    promise: 'history includes hidden keys',
     before: ['PUT /m/_h value=1'],
     watch: ['/m?recursive=true&waitIndex={0}'],
     after: [],
     told: [1],
   },
   {
-    promise: 'the past takes a prefix for a directory',
+    promise: 'history matches a deleted directory by key prefix',
     before: ['PUT /n/x value=1', 'DELETE /n?recursive=true'],
     watch: ['/nn?waitIndex={0}', '/n/never?waitIndex={0}'],
     after: [],
     told: [1, 1],
   },
   {
-    promise: 'the past leaves refreshes out',
+    promise: 'history omits refreshes',
     before: ['PUT /o value=1', 'PUT /o refresh=true&ttl=100'],
     watch: ['/o?waitIndex={0}'],
     after: ['PUT /o value=2'],
     told: [1],
   },
   {
-    promise: 'the future waits for its index',
+    promise: 'a future waitIndex waits for that index',
     watch: ['/p?waitIndex={3}', '/p?waitIndex={2}&stream=true'],
     after: ['PUT /p value=1', 'PUT /p value=2', 'PUT /p value=3', 'PUT /p value=4'],
     told: [1, 3],
   },
   {
-    promise: 'waitIndex=0 is now',
+    promise: 'waitIndex=0 waits for the next event',
     before: ['PUT /q value=1'],
     watch: ['/q?waitIndex=0'],
     after: ['PUT /q value=2'],
     told: [1],
   },
   {
-    promise: 'expiry is told, of a directory once',
+    promise: 'an expiry produces one event, even for a directory',
     before: ['PUT /r dir=true&ttl=1', 'PUT /r/x value=1'],
     watch: ['/r', '/r/x', '/r?recursive=true', '/r/x?stream=true', '/?recursive=true'],
     after: ['EXPIRED /r'],
     told: [1, 1, 1, 1, 1],
   },
   {
-    promise: 'swaps and conditional deletes are told',
+    promise: 'swaps and conditional deletes produce events',
     before: ['PUT /s value=1'],
     watch: ['/s?stream=true'],
     after: ['PUT /s?prevValue=1 value=2', 'DELETE /s?prevValue=2'],
@@ -216,7 +216,7 @@ for (const watched of CASES)
     }
   })
 
-test('the thousandth-last change is the oldest that is told', async () => {
+test('history covers exactly the last 1000 changes', async () => {
   const put = { method: 'PUT', target: '/v2/keys/window', headers: FORM, body: 'value=1' }
   for (let i = 0; i < 1_005; i += 1) connection.send(put)
   for (let i = 0; i < 1_005; i += 1) await Promise.all([connection.ours.answer('PUT'), connection.theirs.answer('PUT')])

@@ -1,4 +1,4 @@
-/** The fleet v1 API against the real server: fleet's answers call by call, pages, rights, addresses. */
+/** Tests the fleet v1 API on a real server: recorded responses, pagination, permissions and listeners. */
 import { readFileSync, statSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'
 import { join } from 'node:path'
@@ -51,7 +51,7 @@ for (const [group, cases] of CASES)
 
 test('the cases are more than 150', () => assert.ok(CASES.flatMap(([, cases]) => cases).length > 150))
 
-test('what is no JSON, or no unit, cannot be decoded', async () => {
+test('a body that is not JSON or not a unit is rejected', async () => {
   for (const body of ['{', '[]', '{"name":1}', '{"options":{}}', '{"options":[{"value":1}]}']) {
     const answer = await ask('PUT', '/fleet/v1/units/a.service', { body, type: 'application/json' })
     assert.is(answer.status, 400, body)
@@ -73,7 +73,7 @@ test('130 units come in two pages, in order', async () => {
   await Promise.all(names.map((name) => ask('DELETE', `/fleet/v1/units/${name}`)))
 })
 
-test('labels of a machine are its metadata, both ways', async () => {
+test('machine labels and fleet metadata map in both directions', async () => {
   const labels = { region: 'a', 'example.org/own': 'x' }
   await admin.create(Machine, { metadata: { name: 'm1', labels } })
   const addresses = [{ type: 'InternalIP' as const, address: '192.0.2.7' }]
@@ -99,7 +99,7 @@ test('labels of a machine are its metadata, both ways', async () => {
   assert.is((await ask('PATCH', '/fleet/v1/machines', { body: bad })).status, 400)
 })
 
-test('a unit made with kubectl shows in the form of fleet, and keeps what fleet has no word for', async () => {
+test("a unit created with kubectl appears in fleet's format and keeps its other fields", async () => {
   const content = '# why\n[Service]\nExecStart = /bin/sleep \\\n  9\n'
   await admin.create(Unit, {
     metadata: { name: 'k.service', labels: { mine: '1' } },
@@ -117,7 +117,7 @@ test('a unit made with kubectl shows in the form of fleet, and keeps what fleet 
   await admin.delete(Unit, 'k.service')
 })
 
-test('a unit that reads a Secret can be started and stopped here, but not given another text', async () => {
+test('a unit that reads a Secret can be started and stopped, but its content cannot be replaced', async () => {
   const credentials = [{ name: 'key', secretKeyRef: { name: 'db', key: 'password' } }]
   const content = '[Service]\nExecStart=/bin/true\n'
   await admin.create(Unit, { metadata: { name: 's.service' }, spec: { content, credentials } })
@@ -130,7 +130,7 @@ test('a unit that reads a Secret can be started and stopped here, but not given 
   await admin.delete(Unit, 's.service')
 })
 
-test('the API describes itself, on the unix socket too, which is for its owner and the group', async () => {
+test('the discovery document is served, also on the group-restricted Unix socket', async () => {
   const [here, there] = await Promise.all([
     ask('GET', '/fleet/v1/discovery'),
     askFleet(`unix://${socket}`, 'GET', '/fleet/v1/discovery'),
@@ -141,14 +141,14 @@ test('the API describes itself, on the unix socket too, which is for its owner a
   assert.is(statSync(socket).mode & 0o777, 0o660)
 })
 
-test('the TLS port serves it too, with the rights of the certificate', async () => {
+test('the TLS port serves the API with the permissions of the certificate', async () => {
   const api = endpointOf(server.kubeconfigPath)
   const { status, body } = await askWithCertificate(api, 'GET', '/fleet/v1/units')
   assert.equal([status, body], [200, '{}'])
   assert.is((await askWithCertificate(api, 'GET', '/fleet/v1/nothing')).status, 404)
 })
 
-test('a body without end is cut off', async () => {
+test('an endless body is cut off', async () => {
   const body = { name: 'a.service', options: [{ section: 'S', name: 'A', value: 'x'.repeat(3_000_000) }] }
   const answer = await ask('PUT', '/fleet/v1/units/a.service', { body }).catch(() => undefined)
   assert.ok(answer === undefined || answer.status === 413)
@@ -156,7 +156,7 @@ test('a body without end is cut off', async () => {
   assert.is((await ask('PUT', '/fleet/v1/units/a.service', { body: large })).status, 400)
 })
 
-test('an address that is taken is a sentence, or an error where it was asked for', async () => {
+test('an address in use is reported, and is an error if it was set explicitly', async () => {
   const other = createServer().listen(0, '127.0.0.1')
   await new Promise((resolve) => other.once('listening', resolve))
   const address = other.address()
@@ -174,7 +174,7 @@ test('an address that is taken is a sentence, or an error where it was asked for
   other.close()
 })
 
-test('a socket that is left over is replaced; a file, or a socket that answers, is not', async () => {
+test('a stale socket is replaced, but a file or a live socket is not', async () => {
   const dir = tempDir()
   const options = { dataDir: dir, listen: '127.0.0.1:0', store: 'memory' as const, log }
   const refused = (path: string) =>
@@ -223,7 +223,7 @@ test('a global unit has a state on each machine, under its one name', async () =
   assert.is((await ask('DELETE', '/fleet/v1/units/g.n1.service')).status, 404)
 })
 
-test('without the binding of flotilla:legacy-fleet nobody may do anything here', async () => {
+test('all requests are denied without the binding of flotilla:legacy-fleet', async () => {
   await admin.delete(ClusterRoleBinding, 'flotilla:legacy-fleet')
   await until(async () => (await ask('GET', '/fleet/v1/units')).status === 403, { what: 'units to be refused' })
   const body = { name: 'z.service', options: RUN }

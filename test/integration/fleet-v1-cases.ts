@@ -3,7 +3,7 @@
  * "otherwise than fleet" are where ours differ on purpose).
  */
 
-/** An object is the whole body; a text is that of the error; undefined is no body. */
+/** An object is the whole body, a string is the error message, and undefined means no body. */
 type Told = object | string | undefined
 
 export type Case = readonly [call: string, sent: unknown, status: number, told: Told, type?: string | null]
@@ -258,7 +258,7 @@ const OTHERWISE: readonly Case[] = [
     `PUT ${U}/o.service`,
     put('o.service', { options: RUN, desiredState: 'up' }),
     400,
-    'invalid DesiredState "up": inactive, loaded or launched',
+    'invalid DesiredState "up": must be inactive, loaded or launched',
   ],
   [
     `PUT ${U}/o@.service`,
@@ -272,7 +272,7 @@ const OTHERWISE: readonly Case[] = [
     `PUT ${U}/o.service`,
     put('o.service', { desiredState: 'up' }),
     400,
-    'invalid DesiredState "up": inactive, loaded or launched',
+    'invalid DesiredState "up": must be inactive, loaded or launched',
   ],
   [
     `PUT ${U}/o.service`,
@@ -287,11 +287,11 @@ const OTHERWISE: readonly Case[] = [
     `PUT ${U}/o.service`,
     put('o.service', { options: [option('Service', 'A', '1\nB=2')] }),
     400,
-    'invalid option "Service.A": a line of its value that goes on must end in a backslash',
+    'invalid option "Service.A": each line of a multi-line value except the last must end in a backslash',
   ],
 ]
 
-/** Made and taken away again. */
+/** Created and then deleted. */
 const passing = (name: string, options: readonly object[]): readonly Case[] => [
   [`PUT ${U}/${encodeURIComponent(name)}`, put(name, { options }), 201, undefined],
   [`GET ${U}/${encodeURIComponent(name)}`, undefined, 200, { ...unit(name), options }],

@@ -1,5 +1,5 @@
 // ci
-/** fleetctl's verbs, call by call as it makes them, against the whole product: server, controllers and an agent. */
+/** Replays the requests of each fleetctl command against a server, the controllers and an agent. */
 import { createHash } from 'node:crypto'
 import * as assert from 'uvu/assert'
 import { Machine } from '../../crds/machine.ts'
@@ -36,7 +36,7 @@ test.after(async () => {
 const stateOf = async (name: string) => (await fleet.listUnits()).find((state) => state.name === name)
 const fileOf = async (name: string) => (await fleet.listUnitFiles()).find((unit) => unit.name === name)
 
-test('list-machines: the machine has the ID that /etc/machine-id gives it', async () => {
+test('list-machines: a machine has the ID from /etc/machine-id', async () => {
   const [machine, ...others] = await fleet.listMachines()
   const [object] = (await product.admin.list(Machine)).items
   assert.is(others.length, 0)
@@ -44,7 +44,7 @@ test('list-machines: the machine has the ID that /etc/machine-id gives it', asyn
   assert.is(machine?.id, object?.status?.machineID)
 })
 
-test('submit, cat: what was sent is stored, and does not run', async () => {
+test('submit, cat: the unit is stored but not started', async () => {
   await fleet.submit('web.service', SLEEP)
   await fleet.submit('web.service', LONGER)
   assert.equal(
@@ -55,7 +55,7 @@ test('submit, cat: what was sent is stored, and does not run', async () => {
   assert.is(await stateOf('web.service'), undefined)
 })
 
-test('load, start, stop, unload: each returns when the unit is there', async () => {
+test('load, start, stop, unload: each returns when the unit reaches the state', async () => {
   const [machine] = await fleet.listMachines()
   await fleet.load('web.service')
   assert.is((await fileOf('web.service'))?.machineID, machine?.id)
@@ -69,14 +69,14 @@ test('load, start, stop, unload: each returns when the unit is there', async () 
   await until(async () => (await stateOf('web.service')) === undefined, { what: 'its state to go' })
 })
 
-test('start of what is new, and start --replace: the hash in list-units follows', async () => {
+test('start and start --replace: list-units shows the current hash', async () => {
   await fleet.start('app.service', SLEEP)
   await fleet.startReplacing('app.service', LONGER)
   const wanted = hash('[Service]\nExecStart=/bin/sleep 2000\n')
   await until(async () => (await stateOf('app.service'))?.hash === wanted, { what: 'the new text to run' })
 })
 
-test('restart: returns, and another process runs, also of what has crashed or done its work', async () => {
+test('restart: starts a new process, also for a failed or completed unit', async () => {
   await fleet.start('crash.service', service('ExecStart=/bin/sh -c "sleep 1; exit 3"'))
   const hasFailed = async () => (await stateOf('crash.service'))?.systemdActiveState === 'failed'
   await until(hasFailed, { what: 'crash.service to crash' })
@@ -99,13 +99,13 @@ test('restart: returns, and another process runs, also of what has crashed or do
   for (const name of ['crash.service', 'once.service']) await fleet.destroy(name)
 })
 
-test('stop: returns once the unit is stopped, and it stays so', async () => {
+test('stop: returns once the unit has stopped, and it stays stopped', async () => {
   await fleet.stop('app.service')
   assert.is((await fileOf('app.service'))?.currentState, 'loaded')
   await fleet.start('app.service')
 })
 
-test('templates: instances are units of their own with the same text', async () => {
+test('templates: instances are separate units with the same content', async () => {
   await fleet.submit('side@.service', SLEEP)
   await Promise.all(['side@1.service', 'side@2.service'].map((name) => fleet.start(name, SLEEP)))
   assert.equal(
@@ -116,7 +116,7 @@ test('templates: instances are units of their own with the same text', async () 
   assert.match(String(refused), /cannot activate template \\"side@\.service\\"/)
 })
 
-test('metadata of a machine decide where a unit runs, as soon as they are patched', async () => {
+test('patched machine metadata takes effect on scheduling immediately', async () => {
   await fleet.submit('disk.service', [...SLEEP, metadata('disk=ssd')])
   const [machine] = await fleet.listMachines()
   const body = (op: string, value?: string) => [
@@ -131,7 +131,7 @@ test('metadata of a machine decide where a unit runs, as soon as they are patche
   await until(async () => (await fileOf('disk.service'))?.machineID === undefined, { what: 'it to be taken off' })
 })
 
-test('destroy: gone from list-unit-files at once, from list-units once it is stopped', async () => {
+test('destroy: the unit leaves list-unit-files immediately and list-units once it has stopped', async () => {
   const names = (await fleet.listUnitFiles()).map(({ name }) => name)
   for (const name of names) await fleet.destroy(name)
   assert.equal(await fleet.listUnitFiles(), [])

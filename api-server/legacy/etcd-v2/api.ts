@@ -1,6 +1,6 @@
 /**
- * The etcd v2 API: what speaks etcd's first API to those who still do. Of the objects above the store it knows what its
- * projections show. Whoever hangs it on a listener decides who may come in.
+ * The etcd v2 API for legacy clients. It sees API objects only through its projections. The listener that serves it is
+ * responsible for authentication.
  */
 
 import type { IncomingMessage, ServerResponse } from 'node:http'
@@ -29,26 +29,29 @@ import { createWriter } from './writer.ts'
 
 export interface EtcdV2Options {
   readonly store: Store
-  /** The window of a thousand events, as etcd has it; else all kept history is served. */
+  /** Limits watch history to 1000 events, as etcd does. Otherwise all retained history is served. */
   readonly strict?: boolean
-  /** Where this API can be reached: clients go on to these. Asked at each request. */
+  /** The URLs advertised to clients. Called on every request. */
   readonly clientUrls: () => readonly string[]
   /** The member's name. */
   readonly name?: string
   readonly log: Logger
-  /** Without them every key is a plain one. */
+  /** If omitted, no keys are projected from objects. */
   readonly objects?: ObjectsAbove
   readonly logBounds?: LogBounds
 }
 
 export interface EtcdV2Api {
-  /** Answers any request; paths that etcd v2 does not know are 404. Never throws. */
+  /** Handles any request, with 404 for unknown paths. Never throws. */
   handle(request: IncomingMessage, response: ServerResponse, caller?: Caller): void
-  /** The short way of the API's own listener, for keys alone. False, and nothing was done: ask `handle`. Never throws. */
+  /**
+   * The fast path for key requests on the dedicated listener. Returns false, without side effects, if `handle` must
+   * serve the request. Never throws.
+   */
   ask(request: PlainRequest, answer: Answer): boolean
-  /** Ends all open watches; clients ask again. */
+  /** Closes all open watches, so that clients reconnect. */
   letGo(): void
-  /** Lets the watchers go, waits for writes under way; the store stays open. */
+  /** Closes the watches and waits for in-flight writes. Does not close the store. */
   close(): Promise<void>
 }
 
@@ -61,7 +64,7 @@ export async function createEtcdV2Api(options: EtcdV2Options): Promise<EtcdV2Api
   const clusterId = await clusterIdOf(store)
   await replica.load(stop.signal)
   const following = replica.follow(stop.signal).catch((error: unknown) => {
-    log.fatal({ err: error }, 'the etcd v2 API lost the store; restart the server')
+    log.fatal({ err: error }, 'the etcd v2 API lost its connection to the store; restart the server')
   })
   const projecting = options.objects && createProjecting(options.objects, replica, log)
   const writer = createWriter(store, replica, log, projecting?.projector)
@@ -87,7 +90,7 @@ interface Routes {
   readonly keys: KeysDeps
   readonly probes: ProbeDeps
   readonly auth: AuthDeps
-  /** Undefined without objects. */
+  /** Undefined if `objects` was omitted. */
   readonly fleetLock: FleetLockDeps | undefined
 }
 
@@ -164,7 +167,7 @@ function route({ keys, probes, auth, fleetLock }: Routes, exchange: Exchange): v
   else if (!serveDiscovery(keys, exchange, target)) sendNotFound(response)
 }
 
-/** Reads are everybody's. */
+/** Requires the root role, except for reads. */
 function asRoot({ access }: AuthDeps, exchange: Exchange, serve: () => void): void {
   const { request, response } = exchange
   if (!access.enabled || request.method === 'GET' || request.method === 'HEAD') serve()

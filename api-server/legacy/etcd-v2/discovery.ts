@@ -1,7 +1,7 @@
 /**
- * The discovery service for clusters of etcd, in the shape of discovery.etcd.io: `/new?size=N` answers with a URL, and
- * what new members ask below that URL is asked of a folder of keys (etcd documentation, "Discovery service protocol").
- * All of it is in the keys, so it survives whatever they survive.
+ * A discovery service for etcd clusters, compatible with discovery.etcd.io (see "Discovery service protocol" in the
+ * etcd documentation). `/new?size=N` returns a URL, and requests below that URL map to a key directory. All state is
+ * stored in those keys.
  */
 import { randomBytes } from 'node:crypto'
 import { TLSSocket } from 'node:tls'
@@ -15,14 +15,14 @@ const TOKEN_PATH = /^\/([0-9a-f]{32})(\/.*)?$/
 const NEW = '/new'
 const METHODS = ['GET', 'PUT', 'POST']
 const DEFAULT_SIZE = '3'
-/** etcd advises against more than seven members; nothing beyond this is meant. */
+/** A sanity limit; etcd recommends at most seven members. */
 const MAX_SIZE = 1_000
 
 export function isDiscoveryPath(path: string): boolean {
   return path === NEW || TOKEN_PATH.test(path)
 }
 
-/** False when the path is none of the service's. */
+/** Returns false if the path does not belong to the service. */
 export function serveDiscovery(deps: KeysDeps, exchange: KeysExchange, target: Target): boolean {
   if (target.path === NEW) {
     makeToken(deps, exchange, target.query)
@@ -32,7 +32,7 @@ export function serveDiscovery(deps: KeysDeps, exchange: KeysExchange, target: T
   if (token === undefined) return false
   const folder = `${REGISTRY}/${token}`
   const { method } = exchange.request
-  // Only `/new` makes tokens.
+  // Only `/new` may create a token.
   if (method !== 'GET' && method !== 'HEAD' && !deps.replica.tree.get(`${folder}/_config/size`))
     sendNotFound(exchange.response)
   else serveKeys(deps, exchange, { path: `/v2/keys${folder}${rest}`, query: target.query })
@@ -45,8 +45,9 @@ function makeToken(deps: KeysDeps, exchange: KeysExchange, query: string): void 
   const { host = '' } = request.headers
   const size = parseForm(query, undefined, undefined).form.get('size') ?? DEFAULT_SIZE
   if (!/^[1-9]\d{0,3}$/.test(size) || Number(size) > MAX_SIZE)
-    sendText(response, 400, `size: give a whole number from 1 to ${MAX_SIZE}`)
-  else if (!/^[\w.:[\]-]+$/.test(host)) sendText(response, 400, 'give a Host: the URL begins with it')
+    sendText(response, 400, `size must be an integer from 1 to ${MAX_SIZE}`)
+  else if (!/^[\w.:[\]-]+$/.test(host))
+    sendText(response, 400, 'a valid Host header is required to build the discovery URL')
   else {
     const token = randomBytes(16).toString('hex')
     const key = `${REGISTRY}/${token}/_config/size`

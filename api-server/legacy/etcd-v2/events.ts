@@ -1,6 +1,6 @@
 import { below, type Node, parentOf, renderGone, renderNode } from './tree.ts'
 
-/** What happened at one index: what a watcher is told, and what finding it for a watcher takes. */
+/** Events, in the form needed to match and notify watchers. */
 
 export type Action = 'set' | 'create' | 'update' | 'delete' | 'compareAndSwap' | 'compareAndDelete' | 'expire'
 
@@ -8,24 +8,24 @@ export interface Entry<Former = Node> {
   readonly index: number
   readonly action: Action
   readonly key: string
-  /** It was about a directory that went, with everything in it. */
+  /** True if the event deleted a directory with its contents. */
   readonly tookDir: boolean
-  /** Only the time to live was renewed: nobody is told. */
+  /** True if only the TTL was refreshed. Watchers are not notified. */
   readonly refresh: boolean
-  /** What the answer is rendered from, or, in records of earlier releases, the answer. */
+  /** The data to render the response from, or the rendered response in records of earlier releases. */
   readonly told: Change<Former> | string
 }
 
-/** Nodes of the tree: their values are in memory once. */
+/** Refers to tree nodes, so that each value is in memory only once. */
 export interface Change<Former = Node> {
-  /** Undefined: gone. */
+  /** Undefined if the node was deleted. */
   readonly node: Node | undefined
   readonly before: Former | undefined
-  /** Times to live count from here. */
+  /** The time from which TTLs are computed. */
   readonly atMs: number
 }
 
-/** The JSON with its line end, a byte string. */
+/** The JSON response with its trailing newline, as a byte string. */
 export function bodyOf({ index, action, told }: Entry): string {
   if (typeof told === 'string') return told
   const { node, before, atMs } = told
@@ -41,17 +41,19 @@ export function isRemoval({ action }: Pick<Entry, 'action'>): boolean {
 }
 
 /**
- * Which event is for which watcher. Live events and history differ in three ways that clients of etcd have grown used
- * to (watcher.go, watcher_hub.go and event_history.go of etcd 3.4); both are here, side by side.
+ * Matching events to watchers. etcd matches live and past events differently in three ways that clients rely on
+ * (watcher.go, watcher_hub.go and event_history.go in etcd 3.4), so both variants are implemented here.
  */
 
-/** Whether a component of `key` below `folder` begins with an underscore: recursive watchers above are not told. */
+/** Whether a component of `key` below `folder` begins with an underscore, which hides it from recursive watchers. */
 function isHiddenBelow(folder: string, key: string): boolean {
   if (folder.length > key.length) return false
   return key.includes('/_', folder === '/' ? 0 : folder.length)
 }
 
-/** A search in the past: shows hidden keys, and takes a directory that went as anybody's whose key begins with its. */
+/**
+ * Matches a past event. Hidden keys are included, and a deleted directory matches every key that has it as a prefix.
+ */
 export function matchesPast(entry: Entry<unknown>, key: string, recursive: boolean): boolean {
   if (entry.refresh) return false
   if (entry.key === key) return true
@@ -59,14 +61,14 @@ export function matchesPast(entry: Entry<unknown>, key: string, recursive: boole
   return entry.tookDir && (entry.action === 'delete' || entry.action === 'expire') && key.startsWith(entry.key)
 }
 
-/** The newest events in memory, bounded in number and in bytes; what is older is read from the store. */
+/** Recent events in memory, bounded by count and size. Older events are read from the store. */
 
 export const MAX_KEPT = 1_000
 const MAX_BYTES = 16 * 1024 * 1024
 
 export class Ring {
   #entries: Entry[] = []
-  /** Position of the oldest; what is before it is dropped now and then. */
+  /** Position of the oldest event. Earlier slots are dropped periodically. */
   #start = 0
   #bytes = 0
 
@@ -91,7 +93,7 @@ export class Ring {
     this.#bytes = 0
   }
 
-  /** The first event from `index` on that matches; the ring must reach back that far. */
+  /** The first matching event at or after `index`, which must be within the ring. */
   find(key: string, recursive: boolean, index: number): Entry | undefined {
     const oldest = this.oldest
     if (oldest === undefined) return undefined
@@ -111,7 +113,7 @@ export class Ring {
   }
 }
 
-/** Stands where an event was, so that its bytes are free at once. */
+/** Replaces an evicted event, so that its memory is freed immediately. */
 const GONE: Entry = { index: 0, action: 'set', key: '', tookDir: false, refresh: true, told: '' }
 
 function bytesOf({ told }: Entry): number {
@@ -119,24 +121,24 @@ function bytesOf({ told }: Entry): number {
   return (told.node?.value?.length ?? 0) + (told.before?.value?.length ?? 0)
 }
 
-/** The watchers that wait for what has not happened yet, by the key they watch. */
+/** Watchers that wait for future events, indexed by key. */
 
 export interface Watcher {
   readonly key: string
   readonly recursive: boolean
-  /** Stays after an event. */
+  /** True if the watch stays open after an event. */
   readonly stream: boolean
-  /** Events before this index are not for it. */
+  /** The lowest index to deliver. */
   readonly since: number
   deliver(body: string): void
-  /** The server takes its leave: end without an event, so that the client asks again. */
+  /** Closes the watch without an event, so that the client reconnects. */
   end(): void
 }
 
 export class WatcherHub {
   readonly #byKey = new Map<string, Set<Watcher>>()
   #count = 0
-  /** Of the event that is told now: all its watchers share it. */
+  /** The rendered body of the current event, shared by its watchers. */
   #body: string | undefined
 
   get count(): number {
@@ -157,7 +159,7 @@ export class WatcherHub {
     if (there.size === 0) this.#byKey.delete(watcher.key)
   }
 
-  /** `gone`: the keys that went with a removal, its own last. */
+  /** `gone` lists the keys that a deletion removed, with the deleted key itself last. */
   notify(entry: Entry, gone: readonly string[]): void {
     if (this.#count === 0 || entry.refresh) return
     this.#body = undefined

@@ -1,4 +1,4 @@
-/** What /v2/keys refuses, and how it says so: codes and messages are etcd v2's. */
+/** The error codes and messages of /v2/keys, as in etcd v2. */
 import { quote } from './bytes.ts'
 
 const MESSAGES = {
@@ -33,7 +33,7 @@ const STATUS: Readonly<Partial<Record<Code, number>>> = {
   300: 500,
 }
 
-/** A refusal is a value: most are the ordinary outcome of a race that a client set up on purpose. */
+/** Failures are values rather than exceptions, because most are the expected outcome of a conditional write. */
 export interface Failure {
   readonly code: Code
   /** A byte string; left out of the body when empty. */
@@ -52,7 +52,7 @@ export function failureStatus({ code }: Failure): number {
   return STATUS[code] ?? 400
 }
 
-/** `index`: the store's index when it was refused, 0 where the store was not asked. */
+/** `index` is the current index, or 0 if the request failed before reaching the store. */
 export function failureBody({ code, cause }: Failure, index: number): string {
   const why = cause === '' ? '' : `"cause":${quote(cause)},`
   return `{"errorCode":${code},"message":"${MESSAGES[code]}",${why}"index":${index}}\n`

@@ -1,4 +1,4 @@
-/** The short way of plain requests about keys: what of them this API needs, and its answers in one write. */
+/** The fast path for simple key requests. It bypasses node:http and sends each response in one write. */
 import type { Socket } from 'node:net'
 import {
   httpDate,
@@ -12,18 +12,18 @@ import type { PlainRequest as Plain } from '../../../lib/serve/plain/reader.ts'
 
 export interface PlainRequest {
   readonly method: 'GET' | 'PUT' | 'POST' | 'DELETE'
-  /** As it came: path and query. */
+  /** The raw path and query. */
   readonly url: string
   readonly host: string
   readonly contentType: string | undefined
-  /** A byte string; '' for none. */
+  /** A byte string, empty if there is no body. */
   readonly body: string
 }
 
-/** False, and nothing was done: it is not for this way. */
+/** Returns false, without side effects, if the fast path cannot serve the request. */
 export type Ask = (request: PlainRequest, answer: Answer) => boolean
 
-/** `headers` are name, value, name, value; `body` is a byte string. */
+/** `headers` alternates names and values. `body` is a byte string. */
 export type Answer = (status: number, headers: readonly string[], body: string) => void
 
 const TAKE_TIMEOUT_MS = 60_000
@@ -50,14 +50,14 @@ export function serveConnection(
   return connection
 }
 
-/** Undefined: node:http's. */
+/** Returns undefined if node:http must handle the request. */
 export function keysRequest({ method, url, headers, body }: Plain): PlainRequest | undefined {
   if (method === 'PATCH' || (body.length > 0 && (method === 'GET' || method === 'DELETE'))) return undefined
   const { host = '', 'content-type': contentType } = headers
   return { method, url, host, contentType, body: body.toString('latin1') }
 }
 
-/** `isLast`: the connection ends with this answer. */
+/** If `isLast` is true, the connection closes after this response. */
 function renderAnswer(status: number, headers: readonly string[], body: string, isLast: boolean): string {
   let head = statusLine(status)
   for (let at = 0; at + 1 < headers.length; at += 2) head += `${headers[at]}: ${headers[at + 1]}\r\n`

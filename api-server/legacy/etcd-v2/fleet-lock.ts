@@ -1,7 +1,7 @@
 /**
- * FleetLock, which Fedora CoreOS (Zincati) and other hosts ask before they reboot: `POST /fleetlock/v1/pre-reboot` takes a turn of
- * the UpdatePolicy that the group names, `/fleetlock/v1/steady-state` gives it back. 200 is yes, whatever else no; kinds of
- * refusals are those of airlock.
+ * The FleetLock protocol, used by Fedora CoreOS (Zincati) and other hosts before they reboot. `POST
+ * /fleetlock/v1/pre-reboot` acquires a reboot lock from the UpdatePolicy named by the group, and
+ * `/fleetlock/v1/steady-state` releases it. Only status 200 means success. Error kinds match airlock's.
  */
 import * as z from 'zod'
 import type { ApiObject, Kind } from '../../../crds/kind.ts'
@@ -56,12 +56,16 @@ export function serveFleetLock(deps: FleetLockDeps, exchange: KeysExchange, path
   })
 }
 
-/** Rejects where the answer is no. */
+/** Rejects if the request is denied. */
 async function answer(deps: FleetLockDeps, exchange: KeysExchange, path: string, text: string): Promise<void> {
   const { id, group } = readBody(exchange, text)
   const [key = ''] = semaphoresOf(group)
   if (!(await deps.access.mayUseKey(exchange, { key, write: true, recursive: false })))
-    throw new Refusal(401, 'invalid_client_identity', 'etcd users are on, and this one may not write the semaphore')
+    throw new Refusal(
+      401,
+      'invalid_client_identity',
+      'etcd authentication is enabled, and this user may not write the semaphore',
+    )
   const holder = ownHolder(deps.registry, exchange) ?? id
   const isTaking = PATH.exec(path)?.[1] === 'pre-reboot'
   const place = { kind: UpdatePolicy as Kind, namespace: undefined, name: group }
@@ -86,37 +90,42 @@ function readBody({ request }: KeysExchange, text: string): z.infer<typeof Body>
     throw new Refusal(
       400,
       'invalid_client_identity',
-      `the body must be ${form}; a group has letters, digits, dots and dashes`,
+      `the body must be ${form}; a group name consists of letters, digits, dots and hyphens`,
     )
   }
 }
 
-/** Of a machine of the fleet, whatever it calls itself: it has one turn through all doors, and nobody else's. */
+/**
+ * A cluster machine always acts under its own holder name, whatever ID it sends, so it has one lock across all APIs.
+ */
 function ownHolder(registry: Registry, { caller }: KeysExchange): string | undefined {
   const name = caller.identity && machineOf(caller.identity)
   if (name === undefined) return undefined
   const entry = registry.find({ kind: Machine as Kind, namespace: undefined, name })
-  if (entry === undefined) throw new Refusal(400, 'invalid_client_identity', `there is no Machine ${name}`)
+  if (entry === undefined) throw new Refusal(400, 'invalid_client_identity', `Machine ${name} does not exist`)
   return holderOf(objectOf(entry) as unknown as Machine)
 }
 
-/** Undefined: it has its turn already. */
+/** Returns undefined if the holder already has a lock. */
 function taken(policy: Readonly<UpdatePolicy>, holder: string, now: Date): Turns | undefined {
   const turns = takeTurn(policy, { holder, grantedAt: now.toISOString() })
   if (turns === 'held already') return undefined
   const { name } = policy.metadata
   const closed = whyClosed(policy, now)
-  if (closed) throw new Refusal(500, 'failed_lock', `UpdatePolicy ${name} gives no turns: ${closed}`)
+  if (closed) throw new Refusal(500, 'failed_lock', `UpdatePolicy ${name} is not granting reboot locks: ${closed}`)
   if (turns !== 'none free') return turns
   const { holders } = turnsOf(policy)
   throw new Refusal(
     500,
     'failed_lock_semaphore_full',
-    `${mostTurns(policy)} may be down, and these are: ${holders.join(', ')}`,
+    `no reboot lock is free (limit ${mostTurns(policy)}); holders: ${holders.join(', ')}`,
   )
 }
 
-/** Undefined: it has none, or one that the update controller gave, which ends when the machine is well. */
+/**
+ * Returns undefined if the holder has no lock, or has one from the update controller, which releases it once the
+ * machine is healthy.
+ */
 function returned(policy: Readonly<UpdatePolicy>, holder: string): Turns | undefined {
   const grant = turnsOf(policy).grants.find((each) => each.holder === holder)
   return grant?.machine === undefined ? returnTurn(policy, holder) : undefined
@@ -138,7 +147,7 @@ function refusalOf(error: unknown): Refusal {
   const why = error instanceof Error ? error.message : String(error)
   const isUnknown = error instanceof StatusError && error.status.code === 404
   return isUnknown
-    ? new Refusal(400, 'unknown_group', `${why}: somebody has to create that UpdatePolicy`)
+    ? new Refusal(400, 'unknown_group', `${why}; create an UpdatePolicy with that name`)
     : new Refusal(500, 'failed_lock', why)
 }
 

@@ -1,12 +1,12 @@
-/** A record may say only at which index a former value was written: here its event gets that back. */
+/** Restores the previous value of an event whose log record refers to it only by index. */
 import type { Store } from '../../store/store.ts'
 import type { Entry } from './events.ts'
 import { decodeLog, filesOf, LOG, logKey, type Recorded } from './records.ts'
 import type { Node } from './tree.ts'
 
 /**
- * Undefined: the log does not reach back to the former value any more. `known` are files by the index that wrote them;
- * those that had to be read are added.
+ * Returns undefined if the log no longer contains the previous value. `known` caches file nodes by their write index,
+ * and is extended with those that are read.
  */
 export async function wholeFromLog(
   store: Store,
@@ -23,7 +23,7 @@ export async function wholeFromLog(
   return whole(recorded, known.get(index))
 }
 
-/** `former`: the node as it was before the event, for where the record has no more than its index. */
+/** `former` is the node before the event. It is used if the record has only its index. */
 export function whole(recorded: Recorded, former: Node | undefined): Entry | undefined {
   const { told } = recorded
   if (typeof told === 'string') return { ...recorded, told }

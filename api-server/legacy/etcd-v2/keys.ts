@@ -1,4 +1,4 @@
-/** /v2/keys: from a request to what it asks of the tree, and back to an answer (etcdhttp v2 of etcd 3.4). */
+/** Serves /v2/keys (etcdhttp v2 in etcd 3.4). */
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { ETCD_V2_USER, type Identity } from '../../auth/identity.ts'
 import type { Access } from './auth/access.ts'
@@ -23,16 +23,15 @@ export interface KeysDeps {
   readonly bodies: BodyReader
   readonly counters: Counters
   readonly clusterId: string
-  /** Resolves when the tree holds everything that anybody was told is written. */
+  /** Resolves when the tree contains all acknowledged writes. */
   readonly catchUp: () => Promise<void>
-  /** Headers of a success: raft's numbers stand for the store's revision. */
+  /** The headers of a successful response. The Raft headers carry the store revision. */
   readonly headers: (index: number) => string[]
-  /** Where some keys show objects. */
+  /** Set if some keys are projected from objects. */
   readonly projecting: Projecting | undefined
   readonly access: Access
 }
 
-/** One request on its way through. */
 interface Call {
   readonly deps: KeysDeps
   readonly method: string
@@ -41,16 +40,16 @@ interface Call {
   readonly answer: Answer
 }
 
-/** By way of node:http: may wait, may have to show who asks. */
+/** A request served through node:http, which supports watches and authentication. */
 interface HttpCall extends Call {
   readonly request: IncomingMessage
   readonly response: ServerResponse
   readonly caller: Caller
-  /** The key as it was asked for. */
+  /** The key as it appears in the request. */
   readonly asked: string
 }
 
-/** Whoever reaches the API's own listener. */
+/** The identity of all clients of the dedicated listener. */
 const LOCAL: Identity = { user: ETCD_V2_USER, groups: [] }
 
 const PREFIX = '/v2/keys'
@@ -95,7 +94,9 @@ export function serveKeys(deps: KeysDeps, { request, response, caller }: KeysExc
   })
 }
 
-/** The short way, for whoever reaches the API's own listener. False, and nothing was done: `serveKeys` must. */
+/**
+ * The fast path on the dedicated listener. Returns false, without side effects, if `serveKeys` must serve the request.
+ */
 export function askKeys(deps: KeysDeps, request: PlainRequest, target: Target, answer: Answer): boolean {
   const { method, contentType, body } = request
   if (deps.access.enabled) return false
@@ -110,11 +111,15 @@ export function askKeys(deps: KeysDeps, request: PlainRequest, target: Target, a
 
 const NO_MEDIA: Media = { isForm: false, fault: undefined }
 
-/** The rest of the body is not read: the connection ends with the answer. */
+/** Closes the connection after the response, because the rest of the body is not read. */
 function refuseBody(call: HttpCall, why: 'large' | 'busy'): void {
   call.response.setHeader('Connection', 'close')
   call.response.shouldKeepAlive = false
-  refuse(call, why === 'large' ? failure(210, 'http: POST too large') : failure(300, 'too many bodies at once'), 0)
+  refuse(
+    call,
+    why === 'large' ? failure(210, 'http: POST too large') : failure(300, 'too many concurrent request bodies'),
+    0,
+  )
 }
 
 function proceed(call: HttpCall, query: string, body: string | undefined, mediaFault: string | undefined): void {
@@ -165,7 +170,7 @@ export function refuseFailure(
 }
 
 const isRead = (method: string) => method === 'GET' || method === 'HEAD'
-/** A quorum's read does not wait. */
+/** A quorum read ignores `wait`. */
 const isWait = (method: string, { wait, quorum }: Parameters) => isRead(method) && wait && !quorum
 
 function serveOrWait(call: HttpCall, parameters: Parameters): void {
@@ -197,7 +202,7 @@ function wait(call: HttpCall, parameters: Parameters): void {
   if (refusedReading(call, parameters)) return
   const { deps, response, key } = call
   const { recursive, stream, waitIndex } = parameters
-  // Indices are counted one by one, so what a number cannot hold is never reached.
+  // Indexes increase by one, so values beyond the precision of a number are never reached.
   const since = waitIndex === 0n ? indexOf(call) + 1 : Number(waitIndex)
   deps.watching.start(response, { key, recursive, stream, since }, (refused) => refuse(call, refused, indexOf(call)))
 }

@@ -21,16 +21,16 @@ import { refuseCaller, send } from './reply.ts'
 import type { Caller } from './request.ts'
 
 /**
- * A listener of the API's own: plain HTTP, as its clients speak it, for addresses that only trusted callers reach; or
- * TLS with certificates of the operator's choice, as etcd 2 had it.
+ * The API's dedicated listener: plain HTTP on an address that only trusted clients can reach, or TLS with the
+ * operator's certificates, as in etcd 2.
  */
 
 interface ListenOptions {
   readonly host: string
-  /** 0 takes any free one. */
+  /** 0 selects a free port. */
   readonly port: number
   readonly tls?: ListenerTls
-  /** Names of this machine beside those it knows itself, for what has no TLS. */
+  /** Additional Host header values to accept on plain HTTP. */
   readonly allowedHosts?: readonly string[]
 }
 
@@ -38,20 +38,20 @@ interface ListenOptions {
 export interface ListenerTls {
   readonly cert: string
   readonly key: string
-  /** Clients must show a certificate of this authority. */
+  /** If set, clients must present a certificate from this CA. */
   readonly ca?: string
 }
 
 interface EtcdV2Listener {
   /** `http://127.0.0.1:4001` */
   readonly url: string
-  /** Close the API first: it ends the answers that wait. */
+  /** Close the API first, so that open watches end. */
   close(): Promise<void>
 }
 
 const MAX_CONNECTIONS = 25_000
 
-/** Rejects with the system's error when the address cannot be had. */
+/** Rejects with the system error if the address cannot be bound. */
 export async function listenEtcdV2(
   api: Pick<EtcdV2Api, 'ask' | 'handle'>,
   { host, port, tls, allowedHosts = [] }: ListenOptions,
@@ -78,13 +78,13 @@ export async function listenEtcdV2(
 
 function createTlsListener(options: ServerOptions, serve: RequestListener) {
   const serveValid: RequestListener = (request, response) => {
-    if (hasEnded(request.socket as TLSSocket)) refuseCaller(response, 'the client certificate has ended')
+    if (hasEnded(request.socket as TLSSocket)) refuseCaller(response, 'the client certificate has expired')
     else serve(request, response)
   }
   return createTlsServer(options, guarded(createPageGuard('any'), serveValid, refuseCaller))
 }
 
-/** What the guard does not let in is not for the short way: node:http refuses it. */
+/** Passes requests that the guard blocks to node:http, which rejects them. */
 function askGuarded(ask: Ask, guard: PageGuard): Ask {
   return (request, answer) => guard(request) === undefined && ask(request, answer)
 }
@@ -99,7 +99,7 @@ function tlsOptions({ cert, key, ca }: ListenerTls) {
   return { cert, key, ...(ca !== undefined && { ca, requestCert: true, rejectUnauthorized: true }) }
 }
 
-/** The API on the server's TLS port: the same answers, for those who may. On its own listener whoever reaches it may. */
+/** Serves the API on the server's TLS port, where, unlike on the dedicated listener, clients must be authorized. */
 
 interface TlsHandler {
   owns(path: string, headers: IncomingHttpHeaders): boolean
@@ -107,7 +107,7 @@ interface TlsHandler {
   letGo(): void
 }
 
-/** On this port they are Kubernetes' own, unless a machine passes on what an etcd client asked (node-agent/etcd-v2-forward). */
+/** On this port these paths belong to the Kubernetes API, unless an agent forwards an etcd client's request. */
 const SHARED_PATHS: ReadonlySet<string> = new Set(['/version', '/health'])
 const isPassedOn = (headers: IncomingHttpHeaders) => headers['x-flotilla-door'] === 'etcd-v2'
 
@@ -124,21 +124,21 @@ export function createTlsHandler(api: EtcdV2Api): TlsHandler {
     handle: (request, response, identity) => {
       if (identity === undefined || !mayUse(identity)) return refuse(response)
       const caller = { from: protocolOf(request), isAdministrator: isAdministrator(identity), identity }
-      // A browser that holds a certificate shows it to us for any page's form.
+      // A browser presents its client certificate even when a foreign page submits a form.
       guarded(guard, () => api.handle(request, response, caller), refuseCaller)(request, response)
     },
     letGo: () => api.letGo(),
   }
 }
 
-/** A client on a machine has spoken plain HTTP to it. */
+/** A request that an agent forwards was originally sent over plain HTTP. */
 function protocolOf({ headers }: IncomingMessage): 'http' | 'https' {
   return isPassedOn(headers) && headers['x-forwarded-proto'] === 'http' ? 'http' : 'https'
 }
 
 const isAdministrator = ({ groups }: Identity) => groups.includes(MASTERS_GROUP)
 
-/** Every machine may: containers on it find etcd on its loopback, as on CoreOS. */
+/** All machines are allowed, because their containers expect etcd on the loopback address, as on CoreOS. */
 function mayUse(identity: Identity): boolean {
   return identity.user === ETCD_V2_USER || isAdministrator(identity) || machineOf(identity) !== undefined
 }

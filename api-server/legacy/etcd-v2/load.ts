@@ -1,4 +1,4 @@
-/** Reads everything below /v2/ as of one revision, and finds what removed directories have left behind. */
+/** Loads everything under /v2/ at one revision, and finds nodes orphaned by deleted directories. */
 import type { KeyValue, Range, Revision, Store } from '../../store/store.ts'
 import { type Entry, MAX_KEPT } from './events.ts'
 import { wholeFromLog } from './former-values.ts'
@@ -24,11 +24,11 @@ interface Loaded {
   readonly revision: Revision
   readonly head: Head
   readonly indexRevision: Revision
-  /** Parents before their children; those without one, and those older than it, are left out. */
+  /** Parents precede their children. Nodes without a parent, or older than it, are omitted. */
   readonly nodes: readonly Node[]
   readonly orphans: readonly string[]
   readonly checkpoint: Checkpoint
-  /** In order: all that the nodes do not know yet. */
+  /** The log records after the checkpoint, in order. */
   readonly records: readonly LogRecord<Node | number>[]
   /** The newest events. */
   readonly entries: readonly Entry[]
@@ -54,7 +54,7 @@ export async function loadReplica(store: Store, signal: AbortSignal): Promise<Lo
   return { revision, head, indexRevision: kv?.modified ?? 0n, checkpoint, records, entries, ...living(found) }
 }
 
-/** Without a gap: those before one that cannot be told any more are left out. */
+/** The most recent contiguous events. Omits everything up to an event that can no longer be reconstructed. */
 async function newest(store: Store, records: readonly LogRecord<Node | number>[]): Promise<Entry[]> {
   const found: Entry[] = []
   const known = filesOf(records.flatMap(({ puts }) => puts))
@@ -66,7 +66,7 @@ async function newest(store: Store, records: readonly LogRecord<Node | number>[]
   return found
 }
 
-/** A directory is never younger than what is in it, so whatever is older than its directory lay in a former one. */
+/** A directory is never newer than its contents, so an older node belonged to a deleted directory with the same key. */
 function living(found: Node[]): { nodes: Node[]; orphans: string[] } {
   const byKey = new Map<string, Node>()
   const orphans: string[] = []

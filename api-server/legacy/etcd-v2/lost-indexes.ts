@@ -8,8 +8,9 @@ import { CLUSTER_KEY, decodeHead, encodeHead, FRESH, INDEX_KEY } from './records
 const INDEX_GAP = 10_000_000
 
 /**
- * Raises the index if the store has skipped revisions since the last etcd v2 write. That write closes the distance, so
- * this happens once per loss. A restore moves all revisions alike and keeps the index. Call it before any other write.
+ * Raises the index if the store has skipped revisions since the last etcd v2 write. Raising it is itself such a write,
+ * so this happens once per loss. A restore shifts all revisions equally and keeps the index. Call this before any other
+ * write.
  */
 export async function skipLostIndexes(store: Store, log: Logger): Promise<void> {
   if (store.shared) return

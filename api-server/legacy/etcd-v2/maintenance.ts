@@ -14,22 +14,21 @@ import type { Replica } from './replica.ts'
 import type { Writer } from './writer.ts'
 
 /**
- * What time does: keys that end, nodes that lag behind the log, and a log that would grow for ever. Any server may do
- * it, all at once too: expiries go through the guarded queue of writes, checkpoints have a guard of their own, and
- * deleting a log record twice is deleting it.
+ * Background work: key expiry, checkpoints and log trimming. All servers may run it concurrently, because expiries go
+ * through the guarded write queue, checkpoints have their own compare, and deleting a log record is idempotent.
  */
 
 export interface LogBounds {
   readonly maxEvents: number
   readonly maxBytes: number
-  /** So far may the nodes lag behind: a start has to replay it, and an event may refer to a value that lies so far back. */
+  /** The maximum checkpoint lag. It bounds the replay at startup and how far back an event may refer to a value. */
   readonly maxEventsBehind: number
   readonly maxBytesBehind: number
 }
 
 /**
- * 100 000 events, or 256 MiB, and what those refer to: far beyond etcd's thousand. A client that slept longer lists anew,
- * as it had to then.
+ * Retains 100,000 events or 256 MiB, plus the values that they refer to; etcd retains 1000 events. A client that falls
+ * further behind must list again, as with etcd.
  */
 export const LOG_BOUNDS: LogBounds = {
   ...{ maxEvents: 130_000, maxBytes: 288 * 1024 * 1024 },
@@ -60,7 +59,7 @@ export function startMaintenance(
   }
   const tidyingUp = setInterval(() => {
     tidying ??= tidy()
-      .catch((error: unknown) => log.warn({ err: error }, 'etcd v2 nodes could not be brought up to date'))
+      .catch((error: unknown) => log.warn({ err: error }, 'failed to checkpoint the etcd v2 nodes'))
       .finally(() => {
         tidying = undefined
       })
@@ -104,20 +103,20 @@ async function trimLog(store: Store, replica: Replica, { maxEvents, maxBytes }: 
 }
 
 /**
- * A write commits one record of the log; the nodes follow here when enough has come together, and of many changes of one
- * key only the last. Servers take turns by comparing `/v2/checkpoint`. A crash half-way leaves nodes that are newer than
- * the checkpoint says: replaying the log from there over them ends in the same tree, since it holds every change since.
+ * Checkpoints. A write commits only a log record; a checkpoint later stores the latest version of each changed node.
+ * Servers serialize checkpoints by comparing `/v2/checkpoint`. A crash midway leaves nodes that are newer than the
+ * checkpoint, which is safe: replaying the log over them yields the same tree.
  */
 
 const MAX_NODES = MAX_OPERATIONS - 1
-/** With the log's share a request to etcd may have 1.5 MiB; one node alone may have more. */
+/** Stays below etcd's request limit of 1.5 MiB. A single node may exceed this size. */
 const MAX_BYTES = 512 * 1024
 
 function isBehind({ head, checkpoint }: Replica, { maxEventsBehind, maxBytesBehind }: LogBounds): boolean {
   return head.index - checkpoint.index >= maxEventsBehind || head.logged - checkpoint.logged >= maxBytesBehind
 }
 
-/** Brings the nodes up to the index that is the newest now; less when another server is at it. */
+/** Writes the nodes up to the current index. Stops early if another server is checkpointing. */
 async function checkpoint(store: Store, replica: Replica): Promise<void> {
   const upTo = replica.head
   const keys = [...replica.dirty.keys()]
@@ -132,7 +131,7 @@ interface Chunk {
   readonly taken: readonly (readonly [key: string, index: number])[]
 }
 
-/** From now on these keys count as written; whoever changes them marks them anew. */
+/** Clears the dirty marks of the returned keys. A later change sets them again. */
 function takeChunk({ tree, dirty }: Replica, keys: string[]): Chunk {
   const operations: Operation[] = []
   const taken: [string, number][] = []
@@ -164,7 +163,7 @@ async function write(store: Store, replica: Replica, { operations, taken }: Chun
     }
     restore(replica, taken)
     const [current] = result.current
-    // Its nodes may be newer than this tree: until the news are here, nothing of ours may overwrite them.
+    // The other server's nodes may be newer than this tree, and must not be overwritten before the watch catches up.
     if (current && current.modified <= replica.applied)
       replica.checkpointIs(decodeCheckpoint(current.value), current.modified)
     return false

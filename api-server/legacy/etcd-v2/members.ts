@@ -7,8 +7,8 @@ import { allow, send, sendText } from './reply.ts'
 import { type BodyReader, type Caller, fieldsOf, stringsOf } from './request.ts'
 
 /**
- * Who a client of etcd believes it talks to: one member, this API. Clients go on to the URLs found here, so they are
- * the ones at which this API answers. Members are Flotilla's to manage: nobody adds or removes them here.
+ * The members API reports a single member: this API. Clients switch to the advertised URLs, so those must point here.
+ * Members cannot be added or removed.
  */
 
 export interface Member {
@@ -17,7 +17,7 @@ export interface Member {
   readonly clientUrls: () => readonly string[]
 }
 
-/** The cluster's id is made once and kept with the data: backups and all servers share it. */
+/** The cluster ID is generated once and stored, so that all servers and backups share it. */
 export async function clusterIdOf(store: Store): Promise<string> {
   const { kv } = await store.get(CLUSTER_KEY)
   if (kv !== undefined) return Buffer.from(kv.value).toString('latin1')
@@ -34,7 +34,7 @@ export function memberOf(name: string, clusterId: string, clientUrls: () => read
   return { id, name, clientUrls }
 }
 
-/** The address that the client itself has used, where that of the listener is every address or another machine's. */
+/** Advertises the address that the client used if the listener's is a wildcard or belongs to another machine. */
 export function memberFor(member: Member, { from }: Caller, { headers: { host = '' } }: IncomingMessage): Member {
   if (!/^[\w.:[\]-]+$/.test(host)) return member
   if (from !== undefined) return { ...member, clientUrls: () => [`${from}://${host}`] }
@@ -51,7 +51,7 @@ function shown({ id, name, clientUrls }: Member) {
 
 const METHODS = ['GET', 'POST', 'DELETE', 'PUT']
 const ID = /^[\da-f]{1,16}$/i
-const NOT_HERE = "members are Flotilla's to manage: add or remove its servers, not members of this API"
+const NOT_HERE = 'members cannot be changed through this API; add or remove Flotilla servers instead'
 
 export interface MembersDeps {
   readonly member: Member
@@ -92,7 +92,7 @@ export function serveMembers(deps: MembersDeps, { request, response }: MembersEx
 /** `message` is a byte string. */
 type Refused = readonly [status: number, message: string]
 
-/** What etcd refuses as well, in its order and words; then that nothing can be changed. */
+/** Reports the errors that etcd would report first, and otherwise that members cannot be changed. */
 function whyUnchanged({ id }: Member, asked: string): Refused {
   return asked === id ? [403, NOT_HERE] : [404, `No such member: ${asked}`]
 }

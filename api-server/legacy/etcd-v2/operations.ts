@@ -3,8 +3,8 @@ import { type Failure, failure } from './failure.ts'
 import { isBelow, type Node, type NodeLookup, parentOf, type Tree, whyAbsent } from './tree.ts'
 
 /**
- * What each write does to the tree: pure decisions on a draft, in the words of etcd's v2 store (server/etcdserver/api/
- * v2store/store.go of etcd 3.4). A decision either refuses and changes nothing, or records one event.
+ * The write operations, as pure decisions on a draft of the tree (server/etcdserver/api/v2store/store.go in etcd 3.4).
+ * Each either fails without changes or records one event.
  */
 
 export interface Write {
@@ -15,12 +15,12 @@ export interface Write {
   readonly value: string
   readonly expires: number | undefined
   readonly refresh: boolean
-  /** '' and 0: no condition. */
+  /** An empty string and 0 mean no condition. */
   readonly prevValue: string
   readonly prevIndex: bigint
 }
 
-/** The sweep's: takes the node away if it is still the one that was due. */
+/** Deletes the node if it is still due to expire. */
 export interface Expiry {
   readonly do: 'expire'
   readonly key: string
@@ -29,7 +29,7 @@ export interface Expiry {
 
 export interface Done {
   readonly entry: Entry
-  /** It made a key that was not there: 201. */
+  /** True if the key was created (status 201). */
   readonly isNew: boolean
 }
 
@@ -51,12 +51,12 @@ const DECISIONS: Readonly<Record<Write['do'], Decision>> = {
   'delete-if': removeIf,
 }
 
-/** In-order keys sort as they were made: twenty digits hold every index. */
+/** Pads the index to twenty digits, so that in-order keys sort by creation. */
 function keyInOrder(draft: Draft, key: string): string {
   return `${key === '/' ? '' : key}/${String(draft.index + 1).padStart(20, '0')}`
 }
 
-/** A directory comes without its children: an event that refers to it must not keep them. */
+/** Returns a directory without its children, so that events do not retain them. */
 function find(draft: Draft, key: string): Node | Failure {
   const node = draft.get(key)
   if (node !== undefined) return isDir(node) ? bare(node) : node
@@ -64,7 +64,7 @@ function find(draft: Draft, key: string): Node | Failure {
   return failure(absent.why === 'file' ? 104 : 100, absent.key)
 }
 
-/** The root's own path is shown as nothing. */
+/** The root's key is rendered as an empty string. */
 const shown = (key: string) => (key === '/' ? '' : key)
 const isDir = ({ value }: Node) => value === undefined
 const bare = ({ key, value, created, modified, expires }: Node): Node => ({ key, value, created, modified, expires })
@@ -88,10 +88,13 @@ function create(draft: Draft, write: Write, key: string, nowMs: number): Done | 
   return make(draft, 'create', { ...write, refresh: false }, key, undefined, nowMs)
 }
 
-/** A new key cannot end before the year 2000: its clock ran over, and etcd makes it permanent. Others end at once. */
+/**
+ * An expiry before the year 2000 means that the TTL overflowed. etcd makes such a new key permanent; an existing key
+ * expires immediately.
+ */
 const FIRST_BELIEVABLE_MS = Date.UTC(2000)
 
-/** Puts a new node at `key`, with the directories above it that are missing. */
+/** Creates a node at `key`, with any missing parent directories. */
 function make(
   draft: Draft,
   action: 'set' | 'create',
@@ -118,7 +121,8 @@ function update(draft: Draft, { key, value, expires, refresh }: Write, nowMs: nu
   if ('code' in before) return before
   if (isDir(before) && value !== '') return failure(102, key)
   const index = draft.index + 1
-  // A directory's answer carries the new index, yet its own stays: etcd does so, and clients compare with it.
+  // As in etcd, the response for a directory has the new index while the stored node keeps its old one. Clients compare
+  // against it.
   const shownNode: Node = { ...before, value: valueAfter(before, value, refresh), modified: index, expires }
   draft.put(isDir(before) ? { ...shownNode, modified: before.modified } : shownNode)
   return record(draft, 'update', key, { node: shownNode, before, atMs: nowMs }, refresh)
@@ -140,7 +144,7 @@ function swap(draft: Draft, write: Write, nowMs: number): Done | Failure {
   return record(draft, 'compareAndSwap', key, { node, before, atMs: nowMs }, refresh)
 }
 
-/** What did not hold, in brackets, or undefined. */
+/** Describes the failed conditions in brackets, or returns undefined. */
 function compare(node: Node, { prevValue, prevIndex }: Write): string | undefined {
   const causes: string[] = []
   if (prevValue !== '' && prevValue !== node.value) causes.push(`[${prevValue} != ${node.value}]`)
@@ -178,7 +182,7 @@ function takeAway(draft: Draft, action: Action, before: Node, nowMs: number): Do
 function record(draft: Draft, action: Action, key: string, told: Change, refresh: boolean): Done {
   const { before } = told
   const tookDir = before !== undefined && isDir(before) && action !== 'update'
-  // What lies outside the clients' root (users and roles) counts, yet nobody is told.
+  // Writes outside the client root (users and roles) advance the index, but do not notify watchers.
   const isSilent = refresh || !key.startsWith('/')
   const entry: Entry = { index: draft.index + 1, action, key, tookDir, refresh: isSilent, told }
   draft.record(entry)
@@ -186,13 +190,13 @@ function record(draft: Draft, action: Action, key: string, told: Change, refresh
 }
 
 /**
- * Changes that are decided but not yet durable, seen over the committed tree. Reads of clients go to the tree alone, so
- * nobody is shown what a crash could still take back; decisions go to the draft, so that each sees the ones before it.
+ * Uncommitted changes layered over the tree. Client reads use only the tree, so they never see data that a crash could
+ * lose. Writes are decided on the draft, so each sees the preceding ones.
  */
 
 export class Draft implements NodeLookup {
   readonly #tree: Tree
-  /** Undefined: gone. */
+  /** An undefined value marks a deleted node. */
   readonly #changed = new Map<string, Node | undefined>()
   readonly #cuts = new Set<string>()
   readonly #entries: Entry[] = []
@@ -203,7 +207,7 @@ export class Draft implements NodeLookup {
     this.#base = index
   }
 
-  /** The index of the last event, this draft's included. */
+  /** The index of the last event, including those of this draft. */
   get index(): number {
     return this.#base + this.#entries.length
   }
@@ -212,7 +216,7 @@ export class Draft implements NodeLookup {
     return this.#entries
   }
 
-  /** The nodes as they are in the end; those that are gone are told by the entries. */
+  /** The final state of the changed nodes. Deletions are recorded only in the entries. */
   puts(): Node[] {
     return [...this.#changed.values()].filter((node) => node !== undefined)
   }
@@ -244,7 +248,7 @@ export class Draft implements NodeLookup {
     this.#entries.push(entry)
   }
 
-  /** The result takes back all that was decided since. */
+  /** Returns a function that rolls the draft back to this point. */
   save(): () => void {
     const [changed, cuts, count] = [[...this.#changed], [...this.#cuts], this.#entries.length]
     return () => {

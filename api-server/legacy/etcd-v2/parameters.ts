@@ -2,7 +2,7 @@ import { type Failure, failure } from './failure.ts'
 import type { Write } from './operations.ts'
 import type { Form } from './request.ts'
 
-/** What a request to /v2/keys asks for, validated in etcd's order: the first fault wins, and the store is not asked. */
+/** The parameters of a /v2/keys request. They are validated in etcd's order, and the first error is reported. */
 
 export interface Parameters {
   readonly value: string
@@ -28,7 +28,7 @@ const NONE: Parameters = {
   ...{ wait: false, waitIndex: 0n, stream: false },
 }
 
-/** Thrown inside this file only: it keeps the order of the checks readable. */
+/** Internal to this file; throwing keeps the sequence of checks readable. */
 class Invalid extends Error {
   readonly failure: Failure
   constructor(refused: Failure) {
@@ -78,7 +78,7 @@ const MAX_UINT64 = 2n ** 64n - 1n
 
 function unsigned(text: string): bigint | undefined {
   if (!/^\d+$/.test(text)) return undefined
-  // Twenty digits and no leading zeros at most: a million digits need no arithmetic to be too many.
+  // Checks the length first, to avoid BigInt arithmetic on huge input.
   const digits = text.replace(/^0+(?=\d)/, '')
   if (digits.length > 20) return undefined
   const number = BigInt(digits)
@@ -103,7 +103,7 @@ function ttlOf(form: Form): bigint | undefined {
 const TRUE: ReadonlySet<string> = new Set(['1', 't', 'T', 'TRUE', 'true', 'True'])
 const FALSE: ReadonlySet<string> = new Set(['0', 'f', 'F', 'FALSE', 'false', 'False'])
 
-/** `shown`: two of the names are not quoted in etcd's sentence. */
+/** `shown` exists because etcd's messages leave two of the names unquoted. */
 function flag(form: Form, name: string, shown = `"${name}"`): boolean {
   const text = form.get(name)
   if (text === undefined || FALSE.has(text)) return false
@@ -111,7 +111,7 @@ function flag(form: Form, name: string, shown = `"${name}"`): boolean {
   throw new Invalid(failure(209, `invalid value for ${shown}`))
 }
 
-/** Which write a request's method and parameters stand for. */
+/** Maps a request's method and parameters to a write operation. */
 
 export function writeOf(method: string, key: string, parameters: Parameters): Write {
   const { dir, recursive, value, refresh, prevValue, prevIndex } = parameters
@@ -128,7 +128,9 @@ function verbOf(method: string, { prevExist, prevValue, prevIndex }: Parameters)
   return prevExist === true ? 'update' : 'set'
 }
 
-/** In etcd's arithmetic: nanoseconds in 64 bits, which run over after 292 years. Operations judge what comes of it. */
+/**
+ * Reproduces etcd's 64-bit nanosecond arithmetic, which overflows after 292 years. The operations handle the result.
+ */
 function expiryOf(ttl: bigint | undefined): number | undefined {
   if (ttl === undefined) return undefined
   const nowMs = Date.now()

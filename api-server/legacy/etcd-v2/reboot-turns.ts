@@ -1,8 +1,7 @@
 /**
- * Whose turn it is to reboot, as locksmith's semaphores say it: `{"semaphore":1,"max":1,"holders":[]}`, the free turns, all there
- * are, and who has one. The semaphore of group G is the UpdatePolicy G, that of no group `default`; as long as there is none
- * it is a plain key. Through either a machine takes and gives back its own turn alone: neither another's nor how many there
- * are. Pure.
+ * Converts between reboot locks and locksmith's semaphores, such as `{"semaphore":1,"max":1,"holders":[]}` (free locks,
+ * total locks and holders). Group G maps to the UpdatePolicy G, and the unnamed group to `default`. Without that
+ * policy, the semaphore is an ordinary key. In both cases a machine may only acquire and release its own lock. Pure.
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { UpdatePolicy } from '../../../crds/update-policy.ts'
@@ -16,7 +15,7 @@ const DEFAULT = 'default'
 
 export const isSemaphore = (key: string): boolean => SEMAPHORE.test(key)
 
-/** The UpdatePolicy whose turns the semaphore shows, if there is one. */
+/** The name of the UpdatePolicy that a semaphore key maps to. */
 export const policyAt = (key: string): string | undefined =>
   isSemaphore(key) ? (SEMAPHORE.exec(key)?.[1] ?? DEFAULT) : undefined
 
@@ -30,7 +29,7 @@ export function isNearTurns(key: string): boolean {
   return key === LOCK || isBelow(key, LOCK) || isBelow(LOCK, key)
 }
 
-/** Whether semaphores go with `key`, which is none itself. */
+/** Whether deleting `key`, which is not itself a semaphore, would delete semaphores. */
 export function holdsTurns(draft: Draft, key: string): boolean {
   return draft.hasChildren(isBelow(key, LOCK) ? key : LOCK)
 }
@@ -40,7 +39,7 @@ interface Semaphore {
   readonly holders: readonly string[]
 }
 
-/** locksmith's own JSON; undefined where it is none, or where its numbers contradict each other. */
+/** Returns undefined if the value is not locksmith's JSON or its numbers are inconsistent. */
 function parse(value: string | undefined): Semaphore | undefined {
   try {
     const { semaphore, max, holders } = JSON.parse(value ?? '') as Record<string, unknown>
@@ -52,10 +51,10 @@ function parse(value: string | undefined): Semaphore | undefined {
   }
 }
 
-/** What locksmith makes of a semaphore that is not there. */
+/** locksmith's default for a missing semaphore. */
 const NEW: Semaphore = { max: 1, holders: [] }
 
-/** Whether `after` differs from `before` in nothing but the turn of `own`, which was free where it is taken. */
+/** Whether the only change is that `own` released its lock or acquired a free one. */
 export function isOwnTurn(own: string | undefined, before: string | undefined, after: string | undefined): boolean {
   if (before === after) return true
   const [was, is] = [before === undefined ? NEW : parse(before), parse(after)]
@@ -65,19 +64,19 @@ export function isOwnTurn(own: string | undefined, before: string | undefined, a
   return isWithin && was.max === is.max && others(was) === others(is)
 }
 
-/** The policy's turns in locksmith's words. */
+/** The policy's locks as locksmith's JSON. */
 export function semaphoreText(policy: Readonly<UpdatePolicy>): string {
   const [max, { holders }] = [mostTurns(policy), turnsOf(policy)]
   return JSON.stringify({ semaphore: max - holders.length, max, holders })
 }
 
-/** Whether `value` says what the policy does, in whatever order. */
+/** Whether `value` is equivalent to the policy's locks, ignoring order. */
 export function saysTurnsOf(policy: Readonly<UpdatePolicy>, value: string | undefined): boolean {
   const said = parse(value)
   return said?.max === mostTurns(policy) && isDeepStrictEqual(said.holders.toSorted(), turnsOf(policy).holders)
 }
 
-/** The policy with the holders of the plain semaphore that it takes the place of. */
+/** The policy with the holders of the ordinary semaphore that it replaces. */
 export function takenOver(
   policy: Readonly<UpdatePolicy>,
   value: string | undefined,
@@ -86,7 +85,7 @@ export function takenOver(
   return withHolders(policy, [...turnsOf(policy).holders, ...(parse(value)?.holders ?? [])], now)
 }
 
-/** The policy as a written semaphore means it; undefined where that is none. */
+/** The policy after a write of its semaphore, or undefined if the value is invalid. */
 export function policyAfter(
   policy: Readonly<UpdatePolicy>,
   value: string | undefined,
@@ -98,7 +97,7 @@ export function policyAfter(
   return said.max === mostTurns(policy) ? next : { ...next, spec: { ...next.spec, maxUnavailable: said.max } }
 }
 
-/** Whether somebody has a turn that had none. */
+/** Whether the change adds a holder. */
 export function givesTurns(before: Readonly<UpdatePolicy>, after: Readonly<UpdatePolicy>): boolean {
   const holders = new Set(turnsOf(before).holders)
   return turnsOf(after).holders.some((holder) => !holders.has(holder))

@@ -5,9 +5,10 @@ import { type Action, bodyOf, type Entry, isRemoval } from './events.ts'
 import type { Node } from './tree.ts'
 
 /**
- * What lies in the store: `/v2/n/k<key>` nodes (or `/v2/n/h<sha256>`, for keys that the store's cannot hold),
- * `/v2/log/<last index, 16 hex>` one transaction with its events, `/v2/index` the newest index, which every change
- * compares and puts, `/v2/checkpoint` up to where the nodes follow the log, and `/v2/cluster` the cluster's id. All but the last hold byte strings as latin1.
+ * The storage format. `/v2/n/k<key>` holds a node (`/v2/n/h<sha256>` if the store cannot represent the key).
+ * `/v2/log/<last index, 16 hex>` holds the events of one transaction. `/v2/index` is the latest index, which every
+ * write compares and updates. `/v2/checkpoint` is the index up to which the nodes reflect the log. These are latin1
+ * byte strings. `/v2/cluster` is the cluster ID.
  */
 
 export const EVERYTHING = prefixRange('/v2/')
@@ -17,12 +18,12 @@ export const INDEX_KEY = '/v2/index'
 export const CHECKPOINT_KEY = '/v2/checkpoint'
 export const CLUSTER_KEY = '/v2/cluster'
 
-/** What etcd's own first writes have used up: the first write of a client gets the next one. */
+/** etcd's own startup writes use the indexes up to this one. */
 export const FIRST_INDEX = 3
 
 const PLAIN_KEY = /^[!-~]{1,900}$/
 
-/** Plain keys as they are; others, and those longer than the store's may be, by their hash. */
+/** Keys that are too long or have special characters are stored by hash. */
 export function nodeKey(key: string): string {
   if (PLAIN_KEY.test(key)) return `/v2/n/k${key}`
   return `/v2/n/h${createHash('sha256').update(key, 'latin1').digest('hex')}`
@@ -32,14 +33,14 @@ export function logKey(lastIndex: number): string {
   return `/v2/log/${lastIndex.toString(16).padStart(16, '0')}`
 }
 
-/** A line of numbers (lengths among them), then key and value as they are: nothing to escape, nothing to parse. */
+/** A header line with numbers and lengths, followed by the raw key and value, so that nothing needs escaping. */
 function nodeText({ key, value, created, modified, expires }: Node): string {
   const type = value === undefined ? 'd' : 'f'
   const lengths = `${key.length} ${value?.length ?? 0}`
   return `${created} ${modified} ${expires ?? '-'} ${type} ${lengths}\n${key}${value ?? ''}`
 }
 
-/** The node whose text begins at `at`, and where it ends. */
+/** Returns the node that starts at `at`, and its end offset. */
 function readNode(bytes: string, at: number): { readonly node: Node; readonly end: number } {
   const line = bytes.indexOf('\n', at)
   const [created, modified, expires, type, keyLength, valueLength] = bytes.slice(at, line).split(' ')
@@ -63,7 +64,7 @@ export function decodeNode(record: Uint8Array): Node {
   return readNode(decodeBytes(record), 0).node
 }
 
-/** Where the log stands: the newest index, and how many bytes of log there were ever written. */
+/** The end of the log: the latest index and the total number of bytes ever logged. */
 export interface Head {
   readonly index: number
   readonly logged: number
@@ -85,23 +86,25 @@ export interface LogRecord<Former = Node> {
   /** Bytes of log written before this record. */
   readonly offset: number
   readonly entries: readonly Entry<Former>[]
-  /** As they were after the last event; what an event removed is not among them. */
+  /** The nodes after the last event, excluding deleted ones. */
   readonly puts: readonly Node[]
 }
 
-/** As a record has it: a number is the index at which the former value was written, and its record has the value. */
+/** A stored event. A number in place of the previous node is the index of the record that contains it. */
 export type Recorded = Entry<Node | number>
 
 /**
- * Each event is a line of what a search needs, the key, and what was told; the nodes follow. What was told is the answer
- * itself, which begins with a brace, or what it is rendered from, so that a value is in the log once: the time, the node
- * where it is not among those of the record, and the node before, or the index alone where a record since the checkpoint
- * has that.
+ * Each event is encoded as a header line, the key and a payload; the nodes follow the events. The payload is either the
+ * rendered response, which begins with a brace, or the data to render it from, so that each value is logged once. That
+ * data is the time, the node (unless the record contains it), and the previous node (or only its index, if a record
+ * after the checkpoint contains it).
  */
 const TOOK_DIR = 1
 const REFRESH = 2
 
-/** Refers to nothing up to the index `checkpoint`; undefined: to nothing at all, as earlier releases read it. */
+/**
+ * Never refers to an index at or below `checkpoint`. If that is undefined, writes no references, for earlier releases.
+ */
 export function encodeLog({ offset, entries, puts }: LogRecord, checkpoint: number | undefined): Uint8Array {
   const files = filesOf(puts)
   let text = `${offset} ${entries.length}\n`
@@ -115,7 +118,7 @@ export function encodeLog({ offset, entries, puts }: LogRecord, checkpoint: numb
   return encodeBytes(text)
 }
 
-/** By the index that wrote them: a file has one for each of its values. */
+/** Indexes file nodes by their modification index, which identifies each value. */
 export function filesOf(nodes: readonly Node[]): Map<number, Node> {
   const files = new Map<number, Node>()
   for (const node of nodes) if (node.value !== undefined) files.set(node.modified, node)
@@ -152,7 +155,7 @@ export function decodeLog(record: Uint8Array): LogRecord<Node | number> {
   return { offset, entries: lines.map((line) => readTold(line, files)), puts }
 }
 
-/** The index of a record's last event and the bytes of log before it; the record itself may be long. */
+/** Reads the last index and the log offset without decoding the whole record. */
 export function placeInLog({ key, value }: Pick<KeyValue, 'key' | 'value'>): Head {
   const offset = decodeBytes(value.subarray(0, MAX_NUMBER_CHARS))
   return { index: Number.parseInt(key.slice(LOG.start.length), 16), logged: Number.parseInt(offset, 10) }
@@ -178,7 +181,7 @@ function readLine(bytes: string, at: number): { line: Line; end: number } {
   return { line, end }
 }
 
-/** `files`: those of the record so far, to which this one's is added. */
+/** `files` holds the file nodes of the record so far, and is extended with this event's. */
 function readTold(line: Line, files: Map<number, Node>): Recorded {
   const { index, told: text } = line
   if (text.startsWith('{')) return line
@@ -196,12 +199,12 @@ function readFormer(text: string, at: number, files: ReadonlyMap<number, Node>):
   return line.includes(' ') ? readNode(text, at).node : (files.get(Number(line)) ?? Number(line))
 }
 
-/** Where `/v2/checkpoint` stands, as far as this server knows; `logged` is how much it knew to be in the log then. */
+/** This server's view of `/v2/checkpoint`. `logged` is the log size that it had seen at that time. */
 export interface Checkpoint extends Head {
   readonly revision: Revision
 }
 
-/** The index up to which the nodes in the store agree with the log; what came later is in the log alone. */
+/** The stored nodes reflect the log up to `index`. Later changes are only in the log. */
 export function encodeCheckpoint(index: number): Uint8Array {
   return encodeBytes(String(index))
 }

@@ -19,9 +19,9 @@ import {
 import { ExpiryHeap, isBelow, type Node, Tree } from './tree.ts'
 
 /**
- * This server's copy of what the store holds: the tree, the newest events, and who waits for the next. It is loaded
- * once, then fed by the store's watch, and by this server's own commits the moment they are durable; whichever comes
- * first counts. Every change puts `/v2/index`, and whoever writes compares it, so changes have one order everywhere.
+ * This server's in-memory copy of the tree, recent events and watchers. It is loaded once, and then updated by the
+ * store watch or by this server's own durable commits, whichever comes first. Every write compares and updates
+ * `/v2/index`, so all servers see the same order.
  */
 
 const MAX_HELD = 100
@@ -39,7 +39,7 @@ export class Replica {
   readonly #store: Store
   readonly #log: Logger
   readonly #waits: Waits = createWaits()
-  /** Keys whose nodes in the store lag behind, and the index of their last change. */
+  /** Keys changed since the checkpoint, with the index of their last change. */
   readonly dirty = new Map<string, number>()
   #tree = new Tree()
   #expiries = new ExpiryHeap()
@@ -47,9 +47,9 @@ export class Replica {
   checkpoint: Checkpoint = { ...FRESH, revision: 0n }
   #indexRevision: Revision = 0n
   #applied: Revision = 0n
-  /** Told of all that changes the tree, once it has. */
+  /** Called after changes have been applied to the tree. */
   onApplied: ((entries: readonly Entry[] | 'everything') => void) | undefined
-  /** News that came while a commit of this server's was on its way: most likely they are that commit. */
+  /** Watch events received during a local commit. They most likely belong to that commit. */
   #held: (readonly Event[])[] | undefined
 
   #expired = 0
@@ -59,7 +59,7 @@ export class Replica {
     this.#log = log
   }
 
-  /** Keys that came to their end since the start. */
+  /** The number of keys that have expired since startup. */
   get expired(): number {
     return this.#expired
   }
@@ -81,12 +81,12 @@ export class Replica {
     return this.#applied
   }
 
-  /** Revision of `/v2/index` that the tree agrees with; 0 while nothing was ever written. */
+  /** The revision of `/v2/index` that the tree reflects, or 0 before the first write. */
   get indexRevision(): Revision {
     return this.#indexRevision
   }
 
-  /** Everything as of one revision. Those who watched are let go: they ask again. */
+  /** Loads a snapshot. Closes existing watches, so that clients reconnect. */
   async load(signal: AbortSignal): Promise<void> {
     const loaded = await loadReplica(this.#store, signal)
     this.#tree = new Tree()
@@ -125,7 +125,7 @@ export class Replica {
     if (this.#indexRevision < revision) await this.#waits.until(revision, timeoutMs)
   }
 
-  /** Until `commitEnded` the news are put by: one's own need not be decoded again. */
+  /** Buffers watch events until `commitEnded`, to avoid decoding this server's own commit. */
   commitBegins(): void {
     this.#held = []
   }
@@ -148,7 +148,7 @@ export class Replica {
     this.onApplied?.(entries)
   }
 
-  /** `fresh`: keys of the same transaction's earlier events, whose nodes the tree was never given. */
+  /** `fresh` lists keys from earlier events in the same transaction, whose nodes were never added to the tree. */
   #happened(entry: Entry, fresh: readonly string[]): void {
     this.ring.push(entry)
     if (entry.action === 'expire') this.#expired += 1
@@ -167,13 +167,13 @@ export class Replica {
     return gone
   }
 
-  /** What a record did after the nodes in the store were last brought up to date. */
+  /** Applies a record that is newer than the checkpoint. */
   #replay({ entries, puts }: LogRecord<unknown>): void {
     for (const entry of entries) if (isRemoval(entry)) this.#cut(entry)
     this.#putAll(puts, entries.at(-1)?.index ?? 0)
   }
 
-  /** Directories before what is in them. */
+  /** Adds directories before their contents. */
   #putAll(puts: readonly Node[], index: number): void {
     for (const node of puts.toSorted((a, b) => a.key.length - b.key.length)) {
       this.#put(node)
@@ -186,7 +186,7 @@ export class Replica {
     if (node.expires !== undefined) this.#expiries.push(node.expires, node.key)
   }
 
-  /** Transactions come whole and in order, several at once perhaps: they are told apart by their revision. */
+  /** Transactions arrive complete and in order. Several in one call are separated by revision. */
   #hear(events: readonly Event[]): void {
     if (this.#held && this.#held.length < MAX_HELD) {
       this.#held.push(events)
@@ -220,7 +220,7 @@ export class Replica {
     this.apply({ head: decodeHead(index.value), revision, entries, puts: decoded.flatMap((record) => record.puts) })
   }
 
-  /** Whoever brought the nodes up to date: what changed no later need not be written again. */
+  /** Records a checkpoint from any server. Keys unchanged since `index` are no longer dirty. */
   checkpointIs(index: number, revision: Revision): void {
     if (revision <= this.checkpoint.revision) return
     this.checkpoint = { index, logged: this.#head.logged, revision }
@@ -228,7 +228,7 @@ export class Replica {
   }
 }
 
-/** Those who wait until this server has seen a revision. */
+/** Callers that wait for this server to reach a revision. */
 
 interface Waits {
   until(revision: Revision, timeoutMs: number): Promise<void>
@@ -246,7 +246,10 @@ function createWaits(): Waits {
     until: (revision, timeoutMs) =>
       new Promise((resolve, reject) => {
         const one: Waiting = { revision, go: () => settle(resolve) }
-        const timer = setTimeout(() => settle(() => reject(new Error('the store is slow to tell the news'))), timeoutMs)
+        const timer = setTimeout(
+          () => settle(() => reject(new Error('timed out waiting for the store watch to catch up'))),
+          timeoutMs,
+        )
         function settle(how: () => void): void {
           clearTimeout(timer)
           waiting.delete(one)
@@ -261,8 +264,8 @@ function createWaits(): Waits {
 }
 
 /**
- * Linearised reads: one question to the store, asked after the reader came and shared by all who came before it was
- * asked; then the tree waits for the answer's revision.
+ * Linearizable reads. Readers share one store query, which must start after they arrived, and then wait for the tree to
+ * reach its revision.
  */
 
 const TIMEOUT_MS = 10_000
@@ -283,7 +286,7 @@ export function createCatchUp(store: Store, replica: Replica): () => Promise<voi
   }
   return () => {
     if (asking === undefined) return start()
-    // The question under way may be older than this reader.
+    // The query in flight may have started before this reader arrived.
     next ??= asking
       .catch(() => undefined)
       .then(() => {
@@ -294,7 +297,7 @@ export function createCatchUp(store: Store, replica: Replica): () => Promise<voi
   }
 }
 
-/** The store's answer, or an error when it takes too long. What was given up on may still happen. */
+/** Rejects after `timeoutMs`. The operation itself may still complete. */
 export function inTime<T>(answer: Promise<T>, timeoutMs: number): Promise<T> {
   return new Promise((resolve, reject) => {
     const timer = setTimeout(() => reject(new Error('etcdserver: request timed out')), timeoutMs)

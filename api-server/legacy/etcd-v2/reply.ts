@@ -1,12 +1,12 @@
-/** How answers leave: whole, with their length, in one write; heads of waits at once. */
+/** Sends responses with a Content-Length, in one write. */
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { failure, failureBody } from './failure.ts'
 
-/** An answer that a client has not taken by then will not be taken. */
+/** A client that has not read its response by then is disconnected. */
 const TAKE_TIMEOUT_MS = 60_000
 const LARGE_BYTES = 64 * 1024
 
-/** `body` is a byte string. Headers are name, value, name, value. */
+/** `body` is a byte string. `headers` alternates names and values. */
 export function send(response: ServerResponse, status: number, headers: readonly string[], body: string): void {
   if (response.destroyed) return
   response.writeHead(status, [...headers, 'Content-Length', String(body.length)])
@@ -20,10 +20,10 @@ function giveUpOnSlow(response: ServerResponse): void {
   response.once('close', () => clearTimeout(timer))
 }
 
-/** Of what Go's http.Error says. */
+/** The headers that Go's http.Error sets. */
 export const TEXT_HEADERS = ['Content-Type', 'text/plain; charset=utf-8', 'X-Content-Type-Options', 'nosniff']
 
-/** As Go's http.Error. */
+/** Equivalent to Go's http.Error. */
 export function sendText(response: ServerResponse, status: number, text: string, extra: readonly string[] = []): void {
   send(response, status, [...extra, ...TEXT_HEADERS], `${text}\n`)
 }
@@ -32,12 +32,12 @@ export function sendNotFound(response: ServerResponse): void {
   sendText(response, 404, '404 page not found')
 }
 
-/** For who may not even ask: web pages, names that nobody knows here, certificates that have ended. */
+/** Rejects cross-origin browser requests, unknown Host names and expired certificates. */
 export function refuseCaller(response: ServerResponse, why: string): void {
   send(response, 403, ['Content-Type', 'application/json'], failureBody(failure(110, why), 0))
 }
 
-/** True when the method is one of those; else it has been refused. */
+/** Returns true if the method is allowed, and otherwise sends 405. */
 export function allow(request: IncomingMessage, response: ServerResponse, methods: readonly string[]): boolean {
   if (methods.includes(request.method ?? '')) return true
   sendText(response, 405, 'Method Not Allowed', ['Allow', methods.join(',')])

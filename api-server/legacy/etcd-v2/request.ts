@@ -1,21 +1,21 @@
-/** A request as etcd's server, which is written in Go, reads it: target, form, JSON and body; and who sends it. */
+/** Parses request targets, forms, JSON and bodies as etcd's Go server does. */
 import type { IncomingMessage } from 'node:http'
 import { posix } from 'node:path'
 import type { Identity } from '../../auth/identity.ts'
 
-/** What the listener knows of who asks, beyond the request itself. */
+/** Information about the client that the listener provides. */
 export interface Caller {
-  /** Comes from elsewhere than the API's own listener: how its client speaks to the address in its `Host`. */
+  /** Set unless the request came through the dedicated listener: the scheme that the client used to reach `Host`. */
   readonly from?: 'http' | 'https'
-  /** The common name of the certificate that the API's own listener has asked for. */
+  /** The common name of the client certificate on the dedicated listener. */
   readonly certificateName?: string
-  /** An administrator of ours: what users and roles of etcd say does not bind him. */
+  /** A Flotilla administrator, who is exempt from etcd users and roles. */
   readonly isAdministrator?: boolean
-  /** Whose rights on objects count where keys show some; on the API's own listener those of `flotilla:legacy-v2`. */
+  /** The identity for RBAC checks on projected keys. On the dedicated listener it is `flotilla:legacy-v2`. */
   readonly identity?: Identity
 }
 
-/** The request's path and query as Go's mux sees them: decoded once, cleaned, or sent elsewhere where cleaning changed it. */
+/** The path and query as Go's mux sees them: decoded once and cleaned, with a redirect if cleaning changes the path. */
 
 export interface Target {
   /** Decoded and clean, a byte string; a trailing slash is kept. */
@@ -23,10 +23,10 @@ export interface Target {
   readonly query: string
 }
 
-/** `undefined`: no path that HTTP knows. */
+/** Undefined for an invalid request target. */
 type ParsedTarget = Target | { readonly moved: string } | undefined
 
-/** No escape, no empty and no dotted component. */
+/** A path without escapes, empty components or dot components. */
 const CLEAN = /^(?:\/[\w~-][\w.~!$&'()*+,;=:@-]*)+\/?$/
 
 export function parseTarget(url: string): ParsedTarget {
@@ -48,7 +48,7 @@ function pathOf(raw: string): string {
 
 type Unescaped = { readonly ok: true; readonly text: string } | { readonly ok: false; readonly at: string }
 
-/** Percent-decoding as Go's net/url does it; `at` is the escape that is none. In a query a plus is a space. */
+/** Percent-decodes as Go's net/url does. `at` is the invalid escape. In a query, a plus sign is a space. */
 function percentDecode(text: string, where: 'path' | 'query'): Unescaped {
   const spaced = where === 'query' && text.includes('+') ? text.replaceAll('+', ' ') : text
   if (!text.includes('%')) return { ok: true, text: spaced }
@@ -58,7 +58,7 @@ function percentDecode(text: string, where: 'path' | 'query'): Unescaped {
   return { ok: true, text: spaced.replace(/%[0-9a-fA-F]{2}/g, decode) }
 }
 
-/** What net/url leaves unescaped in a path. */
+/** Escapes a path as Go's net/url does. */
 function escapePath(path: string): string {
   return path.replace(
     /[^\w.~$&+,/:;=@-]/g,
@@ -68,7 +68,7 @@ function escapePath(path: string): string {
 
 /** Parameters from query and body, read as Go's `Request.ParseForm` reads them (net/http and mime of Go 1.19). */
 
-/** The first value of each name; the body's come before the query's. */
+/** The first value of each name. The body takes precedence over the query. */
 export type Form = ReadonlyMap<string, string>
 
 type ParsedForm = { readonly form: Form; readonly fault: string | undefined }
@@ -76,7 +76,7 @@ type ParsedForm = { readonly form: Form; readonly fault: string | undefined }
 const MAX_FORM_BYTES = 10 * 1024 * 1024
 const EMPTY: ParsedForm = { form: new Map(), fault: undefined }
 
-/** `body` is undefined where none was sent as a form. */
+/** `body` is undefined unless the request has a form body. */
 export function parseForm(query: string, body: string | undefined, mediaFault: string | undefined): ParsedForm {
   if (query === '' && !body && mediaFault === undefined) return EMPTY
   const form = new Map<string, string>()
@@ -99,7 +99,7 @@ function readPairs(text: string, into: Map<string, string>): string | undefined 
   return fault
 }
 
-/** Returns the escape that is none. */
+/** Returns the invalid escape, if any. */
 function readPair(pair: string, into: Map<string, string>): string | undefined {
   const at = pair.indexOf('=')
   const name = percentDecode(at < 0 ? pair : pair.slice(0, at), 'query')
@@ -114,7 +114,7 @@ function escapeFault(bad: string): string {
   return `invalid URL escape ${goQuote(bad)}`
 }
 
-/** Go's strconv.Quote, as far as an escape of three bytes can need it. */
+/** The subset of Go's strconv.Quote that a three-byte escape needs. */
 function goQuote(bytes: string): string {
   const text = Buffer.from(bytes, 'latin1').toString('utf8')
   if (!text.includes('\ufffd')) return Buffer.from(JSON.stringify(text), 'utf8').toString('latin1')
@@ -131,7 +131,7 @@ const TOKEN = "[!#$%&'*+.^_`|~0-9A-Za-z-]"
 const PARAMETER = new RegExp(`^\\s*;\\s*(${TOKEN}+)\\s*=\\s*(?:${TOKEN}+|"(?:[^"\\\\]|\\\\.)*")`)
 const PLAIN_FORM = 'application/x-www-form-urlencoded'
 
-/** What a Content-Type says; a broken one is a fault even where there is no body. */
+/** Parses a Content-Type. A malformed one is an error even without a body. */
 export function readMedia(contentType: string | undefined): Media {
   if (contentType === PLAIN_FORM) return { isForm: true, fault: undefined }
   if (!contentType) return { isForm: false, fault: undefined }
@@ -167,37 +167,37 @@ function parameterFault(text: string): string | undefined {
   return undefined
 }
 
-/** JSON as Go's encoding/json puts it into structures; all throw `TypeError` where it refuses. */
+/** JSON decoding as in Go's encoding/json. These functions throw `TypeError` where Go reports an error. */
 
-/** Names in any case; null is as if nothing was sent. */
+/** Names are case insensitive, and null means absent. */
 export function fieldsOf(value: unknown): Record<string, unknown> {
   const sent: Record<string, unknown> = Object.create(null)
   if (value == null) return sent
-  if (typeof value !== 'object' || Array.isArray(value)) throw new TypeError('no object')
+  if (typeof value !== 'object' || Array.isArray(value)) throw new TypeError('expected an object')
   for (const [name, field] of Object.entries(value)) sent[name.toLowerCase()] = field
   return sent
 }
 
 export function stringOf(value: unknown): string {
   if (value == null) return ''
-  if (typeof value !== 'string') throw new TypeError('no string')
+  if (typeof value !== 'string') throw new TypeError('expected a string')
   return value
 }
 
 export function stringsOf(value: unknown): readonly string[] | null {
   if (value == null) return null
-  if (!Array.isArray(value)) throw new TypeError('no list')
+  if (!Array.isArray(value)) throw new TypeError('expected an array')
   return value.map(stringOf)
 }
 
-/** Bodies, up to the limit of a form. All bodies together are bounded too: many large ones at once are an attack. */
+/** Reads bodies up to the form size limit. Their total size is also bounded, to prevent memory exhaustion. */
 
 const MAX_TOGETHER_BYTES = 256 * 1024 * 1024
 
 type Body = { readonly ok: true; readonly text: string } | { readonly ok: false; readonly why: 'large' | 'busy' }
 
 export interface BodyReader {
-  /** `done` is not called when the client goes away first. */
+  /** `done` is not called if the client disconnects first. */
   read(request: IncomingMessage, done: (body: Body) => void): void
 }
 

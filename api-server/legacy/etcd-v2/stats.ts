@@ -5,7 +5,7 @@ import type { Write } from './operations.ts'
 import type { Replica } from './replica.ts'
 import { allow, send } from './reply.ts'
 
-/** What /v2/stats and /metrics count, under etcd's names. */
+/** The counters of /v2/stats and /metrics, with etcd's names. */
 
 const NAMES = [
   'getsSuccess',
@@ -37,7 +37,7 @@ const OF_WRITE: Readonly<Record<Write['do'], readonly [CounterName, CounterName]
   'delete-if': ['compareAndDeleteSuccess', 'compareAndDeleteFail'],
 }
 
-/** Refusals that etcd counts as successes. */
+/** Failures that etcd counts as successes. */
 const COUNTED_AS_DONE: Readonly<Partial<Record<Write['do'], readonly Code[]>>> = {
   update: [102, 107],
   swap: [107],
@@ -47,7 +47,7 @@ const COUNTED_AS_DONE: Readonly<Partial<Record<Write['do'], readonly Code[]>>> =
 
 export interface Counters {
   count(name: CounterName): void
-  /** `refused`: by which error; undefined for what was done. */
+  /** `refused` is the error code, or undefined on success. */
   countWrite(verb: Write['do'], refused: Code | undefined): void
   /** In etcd's order. */
   all(): readonly (readonly [CounterName, number])[]
@@ -66,7 +66,7 @@ export function createCounters(): Counters {
   }
 }
 
-/** What tells that the API is alive and what it has done: /version, /health, /metrics and /v2/stats. */
+/** Serves /version, /health, /metrics and /v2/stats. */
 
 export interface ProbeDeps {
   readonly member: Member
@@ -80,7 +80,7 @@ export interface ProbeDeps {
 
 type Serve = (deps: ProbeDeps, response: ServerResponse) => void
 
-/** The etcd whose answers these are. */
+/** The etcd version that this API emulates. */
 const VERSION = JSON.stringify({ etcdserver: '3.4.23', etcdcluster: '3.4.0' })
 
 const json = ({ clusterId }: ProbeDeps) => ['X-Etcd-Cluster-Id', clusterId, 'Content-Type', 'application/json']
@@ -104,7 +104,7 @@ const PROBES: Readonly<Record<string, Serve>> = {
   },
 }
 
-/** False when the path is none of these. */
+/** Returns false for other paths. */
 export function serveProbe(deps: ProbeDeps, request: IncomingMessage, response: ServerResponse, path: string): boolean {
   const serve = Object.hasOwn(PROBES, path) ? PROBES[path] : undefined
   if (serve === undefined) return false
@@ -153,7 +153,7 @@ const METRIC_OF: Readonly<Record<string, string>> = {
   compareAndDelete: 'compareAndDelete',
 }
 
-/** The names of etcd's v2 store, as its dashboards ask for them. */
+/** Uses the metric names of etcd's v2 store, which existing dashboards query. */
 function metrics({ counters, replica }: ProbeDeps): string {
   const reads: string[] = []
   const writes: string[] = []
@@ -167,13 +167,13 @@ function metrics({ counters, replica }: ProbeDeps): string {
     lines.push(`{action="${action}"} ${value}`)
   }
   return [
-    ...family('etcd_debugging_store_reads_total', 'counter', 'Reads of keys answered.', reads),
-    ...family('etcd_debugging_store_reads_failed_total', 'counter', 'Reads of keys that are not there.', failedReads),
-    ...family('etcd_debugging_store_writes_total', 'counter', 'Writes committed.', writes),
-    ...family('etcd_debugging_store_writes_failed_total', 'counter', 'Writes refused.', failedWrites),
-    ...family('etcd_debugging_store_expires_total', 'counter', 'Keys that came to their end.', [` ${replica.expired}`]),
-    ...family('etcd_debugging_store_watchers', 'gauge', 'Open watches.', [` ${replica.hub.count}`]),
-    ...family('etcd_server_has_leader', 'gauge', 'Whether writes can be taken.', [' 1']),
+    ...family('etcd_debugging_store_reads_total', 'counter', 'Number of successful key reads.', reads),
+    ...family('etcd_debugging_store_reads_failed_total', 'counter', 'Number of reads of missing keys.', failedReads),
+    ...family('etcd_debugging_store_writes_total', 'counter', 'Number of committed writes.', writes),
+    ...family('etcd_debugging_store_writes_failed_total', 'counter', 'Number of rejected writes.', failedWrites),
+    ...family('etcd_debugging_store_expires_total', 'counter', 'Number of expired keys.', [` ${replica.expired}`]),
+    ...family('etcd_debugging_store_watchers', 'gauge', 'Number of open watches.', [` ${replica.hub.count}`]),
+    ...family('etcd_server_has_leader', 'gauge', 'Whether the server accepts writes.', [' 1']),
   ].join('')
 }
 

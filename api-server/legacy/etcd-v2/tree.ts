@@ -1,20 +1,20 @@
 import { quote } from './bytes.ts'
 
-/** Nodes of the tree as plain data, and as the JSON that clients see. */
+/** Tree nodes and their JSON representation. */
 
 export interface Node {
   /** A byte string such as `/a/b`; `/` is the root. */
   readonly key: string
-  /** Undefined: a directory. */
+  /** Undefined for a directory. */
   readonly value: string | undefined
   readonly created: number
   readonly modified: number
-  /** Milliseconds since 1970; undefined: for ever. */
+  /** Unix time in milliseconds, or undefined if the node does not expire. */
   readonly expires: number | undefined
 }
 
 export interface TreeNode extends Node {
-  /** Of directories: the nodes in it by their keys. */
+  /** The children of a directory, by key. */
   readonly children?: Map<string, TreeNode>
 }
 
@@ -23,7 +23,7 @@ export function parentOf(key: string): string {
   return at <= 0 ? '/' : key.slice(0, at)
 }
 
-/** The key with a slash behind it: what all keys below it start with. */
+/** The prefix of all keys below `key`. */
 export function below(key: string): string {
   return key === '/' ? '/' : `${key}/`
 }
@@ -38,7 +38,7 @@ interface View {
   readonly nowMs: number
 }
 
-/** As in a get: a directory with its visible children. */
+/** Renders a node for a GET response, with the visible children of a directory. */
 export function renderTree(node: TreeNode, view: View): string {
   const nodes = node.children === undefined ? '' : renderChildren(node.children, view, true)
   return renderNode(node, view.nowMs, nodes)
@@ -55,7 +55,7 @@ function renderChildren(children: ReadonlyMap<string, TreeNode>, view: View, isT
   return `,"nodes":[${parts.join(',')}]`
 }
 
-/** One node; `nodes` goes where its children belong. The root has neither key nor indices. */
+/** `nodes` is the rendered children. The root has no key or indexes. */
 export function renderNode(node: Node, nowMs: number, nodes = ''): string {
   const { key, value, expires, modified, created } = node
   const content = value === undefined ? '"dir":true' : `"value":${quote(value)}`
@@ -64,13 +64,13 @@ export function renderNode(node: Node, nowMs: number, nodes = ''): string {
   return `{"key":${quote(key)},${content}${end}${nodes},"modifiedIndex":${modified},"createdIndex":${created}}`
 }
 
-/** The node of an event that took it away: neither value nor time to live are left of it. */
+/** Renders a deleted node, without its value and TTL. */
 export function renderGone({ key, value, created }: Node, index: number): string {
   const dir = value === undefined ? ',"dir":true' : ''
   return `{"key":${quote(key)}${dir},"modifiedIndex":${index},"createdIndex":${created}}`
 }
 
-/** What 64 bits of nanoseconds hold: there Go's differences of times end. */
+/** The maximum of a Go duration: 64 bits of nanoseconds. */
 const MAX_SECONDS = 9_223_372_036.854
 
 /** Seconds left, rounded up; the field is left out at 0, as Go's `omitempty` does. */
@@ -85,9 +85,9 @@ function goTime(ms: number): string {
   return new Date(ms).toISOString().replace(/\.?0{0,3}Z$/, 'Z')
 }
 
-/** The committed tree: what every get answers from. Changed only by `replica.ts`, in the order of the indices. */
+/** The committed tree, which serves all reads. Only `replica.ts` modifies it, in index order. */
 
-/** What decisions are made on: this tree, or a draft over it. */
+/** The tree, or a draft layered over it. */
 export interface NodeLookup {
   get(key: string): Node | undefined
 }
@@ -103,7 +103,7 @@ export class Tree implements NodeLookup {
     this.#nodes.set('/', this.#root)
   }
 
-  /** All nodes, the root among them. */
+  /** The number of nodes, including the root. */
   get size(): number {
     return this.#nodes.size
   }
@@ -116,7 +116,9 @@ export class Tree implements NodeLookup {
     return this.#nodes.values()
   }
 
-  /** Replaces or adds; a directory keeps its children. False, with nothing changed, when its parent is not there. */
+  /**
+   * Adds or replaces a node. A directory keeps its children. Returns false, without changes, if the parent is missing.
+   */
   put(given: Node): boolean {
     const { key, value } = given
     const siblings = this.#nodes.get(parentOf(key))?.children
@@ -128,7 +130,7 @@ export class Tree implements NodeLookup {
     return true
   }
 
-  /** Takes the node away with everything below it; returns all their keys, children before their parents. */
+  /** Deletes a subtree and returns its keys, children before parents. */
   cut(key: string): string[] {
     const node = this.#nodes.get(key)
     if (node === undefined || key === '/') return []
@@ -149,8 +151,8 @@ export class Tree implements NodeLookup {
 }
 
 /**
- * Why there is nothing at `key`: 'file' with the file that is in the way, or 'missing' with the first component that
- * does not exist.
+ * Explains a missing key: `file` with the ancestor that is not a directory, or `missing` with the first absent
+ * component.
  */
 export function whyAbsent(nodes: NodeLookup, key: string): { readonly why: 'file' | 'missing'; readonly key: string } {
   let end = 0
@@ -168,8 +170,8 @@ export function isBelow(key: string, folder: string): boolean {
 }
 
 /**
- * What ends when, soonest first. An entry stays when its key is written again: whoever takes it out asks the tree. So
- * that renewing one key for ever costs no memory, the heap is swept when it holds many more entries than keys.
+ * A min-heap of expiry times. Rewriting a key leaves its old entry, so consumers must check the tree. The heap is swept
+ * when it has many more entries than keys, so that repeated refreshes do not leak memory.
  */
 interface Due {
   readonly atMs: number
@@ -198,7 +200,7 @@ export class ExpiryHeap {
     heap[at] = due
   }
 
-  /** Takes out what is due at `nowMs`, in order, at most `limit`. */
+  /** Removes and returns up to `limit` entries that are due at `nowMs`, in order. */
   takeDue(nowMs: number, limit: number): Due[] {
     const due: Due[] = []
     for (let first = this.#heap[0]; first && first.atMs <= nowMs && due.length < limit; first = this.#heap[0]) {
@@ -208,7 +210,7 @@ export class ExpiryHeap {
     return due
   }
 
-  /** Forgets entries that `isCurrent` does not know any more. */
+  /** Drops the entries that `isCurrent` rejects. */
   sweep(isCurrent: (due: Due) => boolean): void {
     const kept = this.#heap.filter(isCurrent)
     this.#heap = kept.sort((a, b) => a.atMs - b.atMs) // a sorted array is a heap

@@ -6,7 +6,7 @@ import { wholeFromLog } from './former-values.ts'
 import { decodeLog, FIRST_INDEX, LOG, logKey } from './records.ts'
 import type { Replica } from './replica.ts'
 
-/** Answers to `wait=true`: the head at once, then one event, or with `stream` one after another. */
+/** Serves `wait=true`: sends the headers immediately, then one event, or all events with `stream`. */
 
 interface Watched {
   readonly key: string
@@ -19,7 +19,7 @@ export interface Watching {
   start(response: ServerResponse, watched: Watched, refuse: (refused: Failure) => void): void
 }
 
-/** As in etcd: who is this many events behind is cut, and so is who leaves this many bytes unread. */
+/** As in etcd, a watcher is disconnected if it falls this many events behind or leaves this many bytes unread. */
 const MAX_BEHIND_EVENTS = 100
 const MAX_BEHIND_BYTES = 1024 * 1024
 
@@ -48,7 +48,7 @@ export function createWatching(replica: Replica, history: History, headers: (ind
   }
 }
 
-/** Clients with a limit for the head must have it now. */
+/** Sends the headers immediately, for clients with a response header timeout. */
 function begin(response: ServerResponse, headers: readonly string[]): void {
   response.writeHead(200, [...headers])
   response.flushHeaders()
@@ -74,8 +74,8 @@ function deliverer(response: ServerResponse, isStream: boolean): (body: string) 
 }
 
 /**
- * Finding the first past event for a watcher: the newest thousand in memory, older ones in the store's log. `strict`
- * answers as etcd does, whose memory ends after a thousand changes; otherwise everything that was kept is served.
+ * Finds the first matching past event: the latest 1000 are in memory, and older ones in the store's log. With `strict`,
+ * history ends after 1000 events, as in etcd.
  */
 
 const WINDOW = 1_000
@@ -87,7 +87,7 @@ interface Search {
   readonly index: number
 }
 
-/** Called once, when it is sure; what it does in that turn misses no event. */
+/** Called exactly once. A watcher that it registers synchronously misses no event. */
 type Found = (found: Entry | Failure | undefined) => void
 
 interface History {
@@ -122,7 +122,7 @@ function cleared(oldest: number, index: number): Failure {
   return failure(401, `the requested history has been cleared [${oldest}/${index}]`)
 }
 
-/** Reads on until what is in memory continues what was read: then no event can be missed. */
+/** Reads the log until it reaches the events in memory, so that none is missed. */
 async function searchStore(store: Store, replica: Replica, search: Search): Promise<Entry | Failure | undefined> {
   const oldest = await oldestKept(store)
   if (oldest > FIRST_INDEX + 1 && search.index < oldest) return cleared(oldest, search.index)

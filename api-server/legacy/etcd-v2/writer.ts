@@ -17,9 +17,9 @@ import { encodeHead, encodeLog, INDEX_KEY, logKey } from './records.ts'
 import { inTime, type Replica } from './replica.ts'
 
 /**
- * The one queue of writes. What arrives while a transaction is on its way is decided together, on the tree as that
- * transaction left it, and committed in the next one. A lost compare of `/v2/index` means that another server wrote:
- * its news are applied and the batch is decided anew, so nobody ever acts on an old tree.
+ * The write queue, with group commit. Writes that arrive during a transaction are decided together on the resulting
+ * tree and committed in the next one. A failed compare of `/v2/index` means that another server wrote first; its
+ * changes are applied and the batch is decided again, so no write is based on a stale tree.
  */
 
 export type Answer =
@@ -31,37 +31,36 @@ type Settle = (answer: Answer) => void
 interface Queued {
   readonly write: Task
   readonly settle: Settle
-  /** Whose rights it needs; undefined: the server's own. */
+  /** The identity to authorize, or undefined for the server's own writes. */
   readonly identity: Identity | undefined
 }
 
 export interface Writer {
   /**
-   * `settle` is called once: when the change is durable, when it is sure that nothing changed, or when nobody knows,
-   * which the failure's cause then says, as etcd's does.
+   * `settle` is called once: when the write is durable, has definitely failed, or has an unknown outcome. As in etcd,
+   * the failure's cause indicates the last case.
    */
   submit(write: Task, settle: Settle, identity?: Identity): void
   readonly length: number
-  /** Resolves when everything before it was answered; later writes are refused. */
+  /** Resolves when all queued writes have settled. Later writes are rejected. */
   close(): Promise<void>
 }
 
-/** Each component may make a directory, whose key holds all those before it. */
+/** Each component may create a directory whose key repeats all earlier components, so the cost is quadratic. */
 const MAX_COMPONENTS = 200
-/** Of keys and values; the log holds a value up to three times, and a request to etcd may have 1.5 MiB. */
+/** Counts keys and values. The log may hold a value three times, and etcd limits a request to 1.5 MiB. */
 const MAX_BATCH_BYTES = 256 * 1024
-/** Many writes of few keys need few nodes. */
+/** Bounds batches of many writes to few keys, which need few nodes. */
 const MAX_BATCH_WRITES = 500
 const MAX_WAITING = 50_000
 const NEWS_TIMEOUT_MS = 10_000
 const COMMIT_TIMEOUT_MS = 30_000
 
-/** What a commit goes through. */
 interface Commits {
   readonly store: Store
   readonly replica: Replica
   readonly log: Logger
-  /** Decides where keys show objects. */
+  /** Decides writes of projected keys. */
   readonly projector: Projector | undefined
 }
 
@@ -70,7 +69,10 @@ export function createWriter(store: Store, replica: Replica, log: Logger, projec
   const queue: Queued[] = []
   let running: Promise<void> | undefined
   let closed = false
-  /** Whoever writes alone waits for nobody; in company, those whose requests have arrived go together. */
+  /**
+   * A single writer commits immediately. Under concurrent load, the queue waits to batch the requests that have
+   * arrived.
+   */
   let isInCompany = false
   const run = async () => {
     if (isInCompany) await turn()
@@ -78,8 +80,8 @@ export function createWriter(store: Store, replica: Replica, log: Logger, projec
     while (queue.length > 0 || tell !== NOTHING) {
       if (queue.length > 0) isInCompany = queue.length > 1
       const next = queue.length > 0 ? commitNext(commits, queue) : NOTHING
-      // Writing a batch's answers takes as long as a quick disk takes for a batch: they are written while the next one is
-      // on its way, which it is after a turn of the event loop.
+      // Sending a batch's responses takes about as long as a commit on a fast disk. To overlap the two, yield to the
+      // event loop so that the next commit starts first.
       if (next !== NOTHING && tell !== NOTHING) await turn()
       tell()
       tell = await next
@@ -116,7 +118,7 @@ interface Decided {
   readonly batch: ObjectBatch
 }
 
-/** Decides as many as fit into one transaction; at least one, and only one when `alone`. */
+/** Decides as many writes as fit into one transaction: at least one, and only one if `alone` is set. */
 function decideBatch({ replica, projector }: Commits, queue: readonly Queued[], alone: boolean): Decided {
   const draft = new Draft(replica.tree, replica.head.index)
   const batch = new ObjectBatch()
@@ -129,7 +131,7 @@ function decideBatch({ replica, projector }: Commits, queue: readonly Queued[], 
     if (answers.length > 0 && (alone || bytes > MAX_BATCH_BYTES)) break
     const answer = answerTo(draft, write, { batch, nowMs, identity, projector })
     if (answer === 'later' && answers.length > 0) break
-    answers.push(answer === 'later' ? refused(replica, 'it is more than one transaction holds') : answer)
+    answers.push(answer === 'later' ? refused(replica, 'the write is too large for one transaction') : answer)
   }
   return { taken: queue.slice(0, answers.length), answers, draft, batch }
 }
@@ -164,7 +166,7 @@ async function upToDate({ projector }: Commits): Promise<void> {
   if (projector) await inTime(projector.upToDate(), NEWS_TIMEOUT_MS)
 }
 
-/** Takes a batch off the queue; nothing comes back where it was refused, and told so. */
+/** Dequeues and commits one batch. If the commit fails, its writes are settled here and the result does nothing. */
 async function commitNext(commits: Commits, queue: Queued[]): Promise<Tell> {
   const { replica, log, projector } = commits
   let alone = false
@@ -179,7 +181,7 @@ async function commitNext(commits: Commits, queue: Queued[]): Promise<Tell> {
       const { index } = replica.head
       return () => settleAll(log, decided, index)
     } catch (error) {
-      // One write that the store cannot take must not take its neighbours down.
+      // Retry individually, so that one invalid write does not fail the whole batch.
       if (error instanceof InvalidTransactionError && !alone && taken.length > 1) {
         alone = true
         continue
@@ -191,13 +193,13 @@ async function commitNext(commits: Commits, queue: Queued[]): Promise<Tell> {
   }
 }
 
-/** Whatever one caller makes of its answer, its neighbours get theirs. */
+/** A callback that throws must not prevent the others from being called. */
 function settleAll(log: Logger, { taken, answers }: Decided, index: number): void {
   for (const [at, { settle }] of taken.entries()) {
     try {
       settle(answers[at] ?? { ok: false, failure: failure(100, ''), index })
     } catch (error) {
-      log.error({ err: error }, 'an etcd v2 write is done, yet its answer failed')
+      log.error({ err: error }, 'failed to send the response for a committed etcd v2 write')
     }
   }
 }
@@ -206,14 +208,14 @@ function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error)
 }
 
-/** False: another server was faster, and its news are in the tree now. */
+/** Returns false if another server wrote first. Its changes have then been applied to the tree. */
 async function commit(commits: Commits, { taken, draft, batch }: Decided): Promise<boolean> {
   const { store, replica } = commits
   if (draft.entries.length === 0 && taken.every(({ write }) => write.do === 'align')) return true
   const puts = draft.puts()
   const { entries } = draft
   const { logged } = replica.head
-  // Servers of earlier releases may read what several share.
+  // A shared store may be read by servers of earlier releases.
   const since = store.shared ? undefined : replica.checkpoint.index
   const record = entries.length === 0 ? undefined : encodeLog({ offset: logged, entries, puts }, since)
   const head = { index: draft.index, logged: logged + (record?.byteLength ?? 0) }
@@ -224,12 +226,12 @@ async function commit(commits: Commits, { taken, draft, batch }: Decided): Promi
   const apply = (revision: Revision) => record && replica.apply({ head, revision, entries, puts })
   const news = await commitAs(store, replica, { compare, operations }, apply)
   if (news !== undefined) await replica.caughtUpTo(news, NEWS_TIMEOUT_MS)
-  // It is done, whether or not this server hears of it soon.
+  // The commit succeeded, even if the watch cache is slow to catch up.
   else if (batch.operations.length > 0) await upToDate(commits).catch(() => undefined)
   return news === undefined
 }
 
-/** Undefined: durable and applied. Else the revision of the index that was faster. */
+/** Returns undefined once the commit is durable and applied, or the revision of the conflicting index write. */
 async function commitAs(
   store: Store,
   replica: Replica,
@@ -251,8 +253,6 @@ async function commitAs(
   }
 }
 
-/** When the answers to writes are given. */
-
-/** Gives the answers of a batch that is durable and in the tree. */
+/** Settles the writes of a batch that is durable and applied. */
 type Tell = () => void
 const NOTHING: Tell = () => undefined

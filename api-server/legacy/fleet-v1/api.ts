@@ -1,6 +1,6 @@
 /**
- * The fleet v1 API: what fleetctl speaks, over the registry alone. It keeps nothing: every call reads or writes Unit and
- * Machine objects, with the rights of whoever asks. Whoever hangs it on a listener says who that is.
+ * The fleet v1 API, used by fleetctl. It is stateless: each request reads or writes Unit and Machine objects in the
+ * registry with the caller's permissions. The listener provides the caller's identity.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Logger } from 'pino'
@@ -22,11 +22,11 @@ export interface FleetV1Options {
 }
 
 export interface FleetV1Api {
-  /** Answers any request, in fleet's words; without an identity as `flotilla:legacy-fleet`. Never throws. */
+  /** Handles any request. The identity defaults to `flotilla:legacy-fleet`. Never throws. */
   handle(request: IncomingMessage, response: ServerResponse, identity?: Identity): void
 }
 
-/** Who reaches the API's own listener. */
+/** The identity of all clients of the dedicated listener. */
 const LOCAL: Identity = { user: FLEET_V1_USER, groups: ['system:authenticated'] }
 
 export function createFleetV1Api({ registry, authorizer, log }: FleetV1Options): FleetV1Api {
@@ -36,7 +36,7 @@ export function createFleetV1Api({ registry, authorizer, log }: FleetV1Options):
     const target = parseTarget(request.url ?? '/')
     const route = routeOf(target.path, request.method ?? 'GET')
     const demand = demandFor(authorizer, identity)
-    // With several servers: what any of them has answered, this one shows.
+    // Makes writes acknowledged by other servers visible.
     await registry.fresh.ensure()
     return route.serve({
       registry,
@@ -95,7 +95,7 @@ interface Route {
   readonly item: string | undefined
 }
 
-/** `/v1-alpha` is the name that the API had first. */
+/** `/v1-alpha` is the API's original prefix. */
 export const BASES: readonly string[] = ['/fleet/v1', '/v1-alpha']
 
 function routeOf(path: string, method: string): Route {
@@ -111,7 +111,7 @@ function routeOf(path: string, method: string): Route {
   return { serve, item }
 }
 
-/** Badly encoded is no name of anything. */
+/** A malformed segment cannot match any name. */
 function decoded(segment: string): string {
   try {
     return decodeURIComponent(segment)
@@ -124,12 +124,12 @@ function fail(request: IncomingMessage, response: ServerResponse, error: unknown
   if (response.destroyed || request.errored) return // the client has gone
   const refusal = refusalOf(error)
   if (refusal === undefined)
-    log.error({ err: error, method: request.method, url: withoutQuery(request.url) }, 'a fleet call failed')
+    log.error({ err: error, method: request.method, url: withoutQuery(request.url) }, 'a fleet v1 request failed')
   const told = refusal ?? { code: 500, message: '' }
   send(response, told.code, refusalBody(told))
 }
 
-/** A body that nobody has read would be taken for the next request of its connection. */
+/** Closes the connection if the request body is unread, because it would be parsed as the next request. */
 function send(response: ServerResponse, status: number, body: string): void {
   if (response.destroyed) return
   const bytes = Buffer.from(body)

@@ -13,7 +13,7 @@ import type { Registry } from '../../registry/registry.ts'
 import { type MachineOf, type SeenMachine, type SeenUnit, seenMachine, seenUnit } from './fleet-objects.ts'
 import type { Stops } from './stops.ts'
 
-/** One request of fleet's API on its way, and what becomes of it. */
+/** The context and result of a fleet API request. */
 
 export const UNIT = UnitKind as Kind
 export const MACHINE = MachineKind as Kind
@@ -21,26 +21,25 @@ export const MACHINE = MachineKind as Kind
 export interface Call {
   readonly registry: Registry
   readonly demand: Demand
-  /** Who asks. */
   readonly author: Identity
   readonly bodies: BodyReader
   readonly stops: Stops
   readonly request: IncomingMessage
   readonly query: URLSearchParams
-  /** What stands behind the collection's path, decoded; undefined for the collection itself. */
+  /** The decoded path segment after the collection, or undefined for the collection itself. */
   readonly item: string | undefined
 }
 
-/** `body` is sent as JSON; without one the answer is empty. */
+/** `body`, if present, is sent as JSON. */
 export interface Answer {
   readonly status: number
   readonly body?: unknown
 }
 
-/** The first time each has to be read: others get their turn in between. */
+/** Units are parsed on first use, so listing yields to the event loop after this many. */
 const UNITS_A_TURN = 500
 
-/** All that are there now, copies and all, by name. */
+/** All units, including instances of Global units, sorted by name. */
 export async function seenUnits(call: Call): Promise<SeenUnit[]> {
   const seen: SeenUnit[] = []
   for (const entry of [...entriesOf(call, UNIT)]) {
@@ -54,7 +53,7 @@ export function entriesOf({ registry }: Call, kind: Kind): Generator<Entry> {
   return registry.feed.cache(kind).entries.from('')
 }
 
-/** Looks each machine up as it is asked for. */
+/** Looks up machines on demand. */
 export function machineFinder({ registry }: Call): MachineOf {
   const find = (name: string): SeenMachine | undefined => {
     const entry = registry.find({ kind: MACHINE, namespace: undefined, name })
@@ -63,19 +62,19 @@ export function machineFinder({ registry }: Call): MachineOf {
   return (name) => (name === undefined ? undefined : find(name))
 }
 
-/** Who may do what through this API: RBAC is asked in the words of the object that the call is about. */
+/** Each request requires the RBAC permission for the object that it affects. */
 
 interface Wanted {
   readonly verb: 'get' | 'list' | 'create' | 'update' | 'patch' | 'delete'
   readonly kind: Kind
   readonly name?: string
-  /** As it is stored, where there is one. */
+  /** The stored object, if any. */
   readonly object?: ConditionSubject
-  /** What it would become, where that is known already. */
+  /** The object after the write, if already known. */
   readonly next?: UnitWithSecrets | undefined
 }
 
-/** Throws a 403 with RBAC's own sentence. */
+/** Throws a 403 with the RBAC message. */
 type Demand = (wanted: Wanted) => void
 
 export function demandFor(authorizer: Authorizer, identity: Identity): Demand {
@@ -90,9 +89,9 @@ export function demandFor(authorizer: Authorizer, identity: Identity): Demand {
   }
 }
 
-/** What fleet's API refuses with: a status and a text, and the body that both make. */
+/** Errors in fleet's format. */
 
-/** Thrown by whatever serves a request; goes to the client as it is. An empty text is fleet's own for some statuses. */
+/** Sent to the client unchanged. fleet uses an empty message for some statuses. */
 export class Refusal extends Error {
   readonly code: number
   constructor(code: number, message: string) {
@@ -104,7 +103,7 @@ export class Refusal extends Error {
 export const refusalBody = ({ code, message }: Pick<Refusal, 'code' | 'message'>): string =>
   JSON.stringify({ error: { code, message } })
 
-/** fleet knows no 422: what it cannot take is a bad request. Undefined: nobody foresaw it. */
+/** Maps 422 to 400, because fleet does not use 422. Returns undefined for unexpected errors. */
 export function refusalOf(error: unknown): Refusal | undefined {
   if (error instanceof Refusal) return error
   const refusal = error instanceof StatusError ? error : storeRefusal(error)
@@ -114,16 +113,16 @@ export function refusalOf(error: unknown): Refusal | undefined {
   return new Refusal(400, details?.causes?.[0]?.message ?? message)
 }
 
-/** JSON bodies, as fleet takes them: the content type first, then the text, then the shape. */
+/** Reads JSON bodies, validating in fleet's order: content type, syntax, structure. */
 
-/** A unit file of our limit, as options, in JSON. */
+/** Large enough for a maximum-size unit file, encoded as JSON options. */
 const MAX_BODY_BYTES = 2 * 1024 * 1024
-/** All that are being read at a time. */
+/** The limit for all bodies being read concurrently. */
 const MAX_TOGETHER_BYTES = 64 * 1024 * 1024
 
 const text = z.string().nullish()
 
-/** What a client leaves out is empty, as in Go; what fleet does not know is passed over. */
+/** As in Go, omitted fields are empty and unknown fields are ignored. */
 export const UnitBody = z.object({
   name: text,
   desiredState: text,
@@ -136,7 +135,7 @@ export const PatchBody = z
   .nullable()
 
 interface BodyReader {
-  /** Rejects with a Refusal, or when the client goes away first. */
+  /** Rejects with a Refusal, or if the client disconnects. */
   read<T>(request: IncomingMessage, shape: z.ZodType<T>): Promise<T>
 }
 
@@ -162,14 +161,14 @@ async function readText(request: IncomingMessage, held: { bytes: number }): Prom
   const chunks: Buffer[] = []
   let bytes = 0
   try {
-    // Else it would be destroyed with the refusal, and nobody told.
+    // Otherwise throwing would destroy the socket before the error response is sent.
     const arriving: AsyncIterable<Buffer> = request.iterator({ destroyOnReturn: false })
     for await (const chunk of arriving) {
       chunks.push(chunk)
       bytes += chunk.length
       held.bytes += chunk.length
       if (bytes > MAX_BODY_BYTES) throw new Refusal(413, `the body must not exceed ${MAX_BODY_BYTES} bytes`)
-      if (held.bytes > MAX_TOGETHER_BYTES) throw new Refusal(503, 'too many large bodies at once; try again')
+      if (held.bytes > MAX_TOGETHER_BYTES) throw new Refusal(503, 'too many concurrent large requests; try again')
     }
     return Buffer.concat(chunks).toString('utf8')
   } finally {

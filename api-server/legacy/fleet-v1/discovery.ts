@@ -1,4 +1,4 @@
-/** The API's description of itself, in Google's discovery format: clients were generated from it. */
+/** The API description in Google's discovery format, from which clients were generated. */
 const STRING = { type: 'string' }
 const inPath = { ...STRING, location: 'path', required: true }
 const inQuery = { ...STRING, location: 'query' }
@@ -42,7 +42,7 @@ const SCHEMAS = [
 function list(id: string, path: string, response: string, filters: Readonly<Record<string, object>> = {}) {
   return {
     id: `fleet.${id}.List`,
-    description: `The ${path} that there are, page by page.`,
+    description: `Lists ${path}, one page at a time.`,
     httpMethod: 'GET',
     path,
     parameters: { nextPageToken: inQuery, ...filters },
@@ -62,7 +62,7 @@ function one(id: string, verb: string, httpMethod: string, path: string, descrip
   }
 }
 
-/** `$ENDPOINT` is fleet's own: a client puts its own address there. */
+/** As in fleet, clients replace `$ENDPOINT` with the server's address. */
 export const DISCOVERY = {
   kind: 'discovery#restDescription',
   discoveryVersion: 'v1',
@@ -70,7 +70,7 @@ export const DISCOVERY = {
   name: 'fleet',
   version: 'v1',
   title: 'fleet API',
-  description: 'Units of a fleet of machines, as fleet 1.0 served them; answered by Flotilla.',
+  description: 'The fleet 1.0 API for managing units and machines, served by Flotilla.',
   documentationLink: 'https://github.com/coreos/fleet',
   protocol: 'rest',
   icons: { x16: '', x32: '' },
@@ -89,7 +89,7 @@ export const DISCOVERY = {
       methods: {
         List: list('UnitState', 'state', 'UnitStatePage', { machineID: inQuery, unitName: inQuery }),
         Get: {
-          ...one('UnitState', 'Get', 'GET', 'state/{unitName}', 'One state of a unit.'),
+          ...one('UnitState', 'Get', 'GET', 'state/{unitName}', 'Returns the state of a unit.'),
           response: ref('UnitState'),
         },
       },
@@ -97,7 +97,7 @@ export const DISCOVERY = {
     Units: {
       methods: {
         List: list('Unit', 'units', 'UnitPage'),
-        Get: { ...one('Unit', 'Get', 'GET', 'units/{unitName}', 'A unit.'), response: ref('Unit') },
+        Get: { ...one('Unit', 'Get', 'GET', 'units/{unitName}', 'Returns a unit.'), response: ref('Unit') },
         Set: {
           ...one('Unit', 'Set', 'PUT', 'units/{unitName}', 'Creates a unit, replaces its text, or sets its state.'),
           request: ref('Unit'),

@@ -5,12 +5,12 @@ import { type Entry, objectOf } from '../../registry/entry.ts'
 import { hashOf, optionsOf, textOf, type UnitOption } from './unit-options.ts'
 
 /**
- * The objects of fleet's API, and how ours show as them. As in fleet's answers, what is empty is left out, and keys come
- * in the order of the alphabet. Pure; an object that did not change is read once.
+ * Converts Units and Machines to fleet's objects. As in fleet, empty fields are omitted and keys are sorted. Pure, and
+ * cached per object version.
  */
 
 interface FleetUnit {
-  /** Neither this nor a machine is known of what runs on all machines: its states tell. */
+  /** A Global unit has neither this field nor a machine. Its unit states provide that information. */
   readonly currentState?: string
   readonly desiredState?: string
   readonly machineID?: string
@@ -35,24 +35,24 @@ interface FleetMachine {
 
 export interface SeenMachine {
   readonly name: string
-  /** Undefined until its agent has reported for the first time; fleet would not know it yet. */
+  /** Undefined until the agent's first status report, before which fleet would not list the machine. */
   readonly shown: FleetMachine | undefined
-  /** Its heartbeat ran out: fleet would know neither it nor what it said any more. */
+  /** True if the heartbeat has expired. fleet would drop the machine and its unit states. */
   readonly isLost: boolean
 }
 
 export interface SeenUnit {
-  /** As fleet knows it. */
+  /** The unit's name in fleet. */
   readonly name: string
-  /** In the form of fleet. */
+  /** The unit file in fleet's canonical form. */
   readonly text: string
   readonly options: readonly UnitOption[]
-  /** One of the copies that a global unit has, one a machine: a state of that unit, and no unit of its own. */
+  /** True for an instance of a Global unit, which fleet shows only as a state of that unit. */
   readonly isCopy: boolean
   readonly isGlobal: boolean
   readonly isDeleting: boolean
   readonly unit: Unit
-  /** Of the text that its machine has, as fleet would compute it. */
+  /** The hash of the unit file on the machine, as fleet computes it. */
   readonly hash: string
 }
 
@@ -96,7 +96,7 @@ function readMachine(entry: Entry): SeenMachine {
   const { status = {} } = objectOf(entry) as unknown as Machine
   const id = status.machineID
   const primaryIP = (status.addresses ?? []).find(({ type }) => type !== 'Hostname')?.address
-  // Labels with a domain are somebody's own; fleet's metadata have none.
+  // fleet metadata has no domain prefix, so prefixed labels are omitted.
   const metadata = Object.entries(entry.labels ?? {}).filter(([key]) => !key.includes('/'))
   return {
     name: entry.name,
@@ -113,7 +113,7 @@ function readMachine(entry: Entry): SeenMachine {
 
 export type MachineOf = (name: string | undefined) => SeenMachine | undefined
 
-/** `machineID` is where it should run, as fleet's is; while it is being stopped, where it still does. */
+/** As in fleet, `machineID` is the target machine. While the unit is stopping, it is the machine that still runs it. */
 export function shownUnit({ name, options, isGlobal, unit }: SeenUnit, machineOf: MachineOf): FleetUnit {
   const { spec, status } = unit
   const id = machineOf(spec.machineName ?? status?.machineName)?.shown?.id
@@ -134,7 +134,7 @@ const shownOption = ({ name, section, value }: UnitOption): Partial<UnitOption> 
   ...(value !== '' && { value }),
 })
 
-/** Undefined where no machine says anything of the unit. */
+/** Returns undefined if no machine reports a state for the unit. */
 export function shownState({ name, unit, hash }: SeenUnit, machineOf: MachineOf): FleetUnitState | undefined {
   const { status } = unit
   const machine = machineOf(status?.machineName)

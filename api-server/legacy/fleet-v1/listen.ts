@@ -8,24 +8,27 @@ import { BASES, type FleetV1Api } from './api.ts'
 import { refusalBody } from './call.ts'
 
 /**
- * A listener of the API's own: plain HTTP, for addresses that only trusted callers reach, or a unix socket as fleetctl
- * looks for it. Whoever may open the socket has the rights of the API.
+ * The API's dedicated listener: plain HTTP on an address that only trusted clients can reach, or the Unix socket that
+ * fleetctl expects. Any client that can connect has the API's permissions.
  */
 
 export type ListenAt = { readonly host: string; readonly port: number } | { readonly socket: string }
 
 export interface FleetV1Listener {
-  /** `http://127.0.0.1:49153`, or `unix:///run/fleet.sock`: what fleetctl takes as its endpoint. */
+  /** The endpoint for fleetctl, such as `http://127.0.0.1:49153` or `unix:///run/fleet.sock`. */
   readonly url: string
   close(): Promise<void>
 }
 
 const MAX_CONNECTIONS = 5_000
 const PROBE_MS = 1_000
-/** The owner and the group: 0660. */
+/** Yields mode 0660. */
 const SOCKET_UMASK = 0o117
 
-/** `allowedHosts`: names of this machine beside those it knows itself. Rejects with the system's error when the address cannot be had. */
+/**
+ * `allowedHosts` lists additional Host header values to accept. Rejects with the system error if the address cannot be
+ * bound.
+ */
 export async function listenFleetV1(
   api: FleetV1Api,
   at: ListenAt,
@@ -55,20 +58,20 @@ function bind(server: Server, at: ListenAt): Promise<void> {
       server.listen(at, done)
       return
     }
-    // The file is made within this call, with its permissions: nobody gets a moment in between.
+    // The umask makes the socket have its final permissions from the moment it is created.
     const before = process.umask(SOCKET_UMASK)
     server.listen(at.socket, done)
     process.umask(before)
   })
 }
 
-/** A socket that nobody answers at is what a killed server left behind; what is no socket is left alone. */
+/** Removes a stale socket left by a killed server. Other file types are not touched. */
 async function removeDeadSocket(path: string): Promise<void> {
   const found = await lstat(path).catch(() => undefined) // absent, or not ours to see: binding will tell
   if (found?.isSocket() && (await probe(path)) === 'ECONNREFUSED') await rm(path, { force: true })
 }
 
-/** How a connection to it fails; undefined where somebody answers, or does not say in time. */
+/** Returns the connection error, or undefined if the connection succeeds or times out. */
 function probe(path: string): Promise<string | undefined> {
   return new Promise((resolve) => {
     const socket = createConnection(path)
@@ -89,7 +92,7 @@ function urlOf(server: Server, at: ListenAt): string {
   return `http://${at.host.includes(':') ? `[${at.host}]` : at.host}:${port}`
 }
 
-/** The API on the server's TLS port: the same answers, with the rights of whoever the certificate names. */
+/** Serves the API on the server's TLS port, with the permissions of the client certificate's user. */
 
 interface FleetTlsHandler {
   owns(path: string): boolean
@@ -104,13 +107,13 @@ export function createFleetTlsHandler(api: FleetV1Api): FleetTlsHandler {
       if (identity === undefined) refuseStranger(response)
       else api.handle(request, response, identity)
     },
-    // Nobody waits here for anything.
+    // This API has no watches.
     letGo: () => undefined,
   }
 }
 
 function refuseStranger(response: ServerResponse): void {
-  const body = refusalBody({ code: 401, message: 'the certificate does not count' })
+  const body = refusalBody({ code: 401, message: 'the client certificate is not valid' })
   response.writeHead(401, { 'Content-Type': 'application/json', 'Content-Length': Buffer.byteLength(body) })
   response.end(body)
 }

@@ -1,4 +1,4 @@
-/** `/machines`: who is there, and the metadata that units are placed by: the labels that have no domain. */
+/** Serves `/machines`. A machine's fleet metadata is its labels without a domain prefix. */
 import type { ApiObject } from '../../../crds/kind.ts'
 import { updatedBy } from '../../registry/managed-fields/ownership.ts'
 import { checkLabelValue } from '../../registry/names.ts'
@@ -9,7 +9,7 @@ import { byText, listBody, pageOf } from './page.ts'
 const OWNERSHIP = updatedBy({ manager: 'fleet-v1' })
 const METADATA_PATH = /^\/([^/]+)\/metadata\/([A-Za-z0-9_.-]+)$/
 
-/** A machine whose heartbeat ran out is not there, as in fleet. */
+/** As in fleet, machines with an expired heartbeat are omitted. */
 export function listMachines(call: Call): Answer {
   call.demand({ verb: 'list', kind: MACHINE })
   const all = [...entriesOf(call, MACHINE)].flatMap((entry) => {
@@ -21,7 +21,7 @@ export function listMachines(call: Call): Answer {
   return { status: 200, body: listBody('machines', items, nextPageToken) }
 }
 
-/** Everything is checked first; then each machine gets its changes in one write. */
+/** Validates all operations first, then updates each machine in one write. */
 export async function patchMachines(call: Call): Promise<Answer> {
   const operations = ((await call.bodies.read(call.request, PatchBody)) ?? []).map(readOperation)
   await call.registry.fresh.ensure()
@@ -30,7 +30,7 @@ export async function patchMachines(call: Call): Promise<Answer> {
   for (const operation of operations) {
     const name = names.get(operation.machineID)
     call.demand({ verb: 'patch', kind: MACHINE, ...(name !== undefined && { name, object: { metadata: { name } } }) })
-    // fleet kept what was said of machines that it had never seen; here there is no place for it.
+    // fleet stores metadata for unknown machines, but here there is no object to store it in.
     if (name === undefined) throw new Refusal(404, `machine "${operation.machineID}" does not exist`)
     byMachine.set(name, [...(byMachine.get(name) ?? []), operation])
   }
@@ -41,7 +41,7 @@ export async function patchMachines(call: Call): Promise<Answer> {
 interface Operation {
   readonly machineID: string
   readonly key: string
-  /** Undefined: the key goes. */
+  /** Undefined removes the key. */
   readonly value: string | undefined
 }
 

@@ -1,8 +1,8 @@
 import { Refusal } from './call.ts'
 
 /**
- * Pages of lists (fleet's server setting token_limit, as it is by default). A token is two little-endian 16-bit numbers,
- * limit and page, in base64url; each page is cut from the list as it is when asked for.
+ * Pagination with fleet's default `token_limit`. A token is two little-endian 16-bit numbers, limit and page, in
+ * base64url. Each page is taken from the list as it is at the time of the request.
  */
 
 export const PAGE_LIMIT = 100
@@ -13,7 +13,7 @@ interface Page<T> {
   readonly nextPageToken: string | undefined
 }
 
-/** Throws a 400 for a token that this server has not given out. A list that fills its pages exactly has an empty last one. */
+/** Throws a 400 for an invalid token. A list that fills its pages exactly ends with an empty page. */
 export function pageOf<T>(all: readonly T[], query: URLSearchParams): Page<T> {
   const page = pageNumber(query.getAll('nextPageToken'))
   const start = (page - 1) * PAGE_LIMIT
@@ -41,7 +41,7 @@ function pageNumber(tokens: readonly string[]): number {
   return page
 }
 
-/** Go's reader names the byte at which it gave up: the first stray one, or where a group of four is not full. */
+/** Reports the same offset as Go's decoder: the first invalid byte, or the start of an incomplete group of four. */
 function decodeToken(token: string): Buffer {
   const digits = token.replace(/={1,2}$/, '')
   const stray = digits.search(/[^0-9A-Za-z_-]/)
@@ -53,7 +53,7 @@ function decodeToken(token: string): Buffer {
   return Buffer.from(digits, 'base64url')
 }
 
-/** Empty lists are left out, as everything empty is. */
+/** Omits an empty list, like all empty fields. */
 export function listBody(name: string, items: readonly unknown[], nextPageToken: string | undefined): object {
   return { ...(nextPageToken !== undefined && { nextPageToken }), ...(items.length > 0 && { [name]: items }) }
 }

@@ -1,9 +1,9 @@
-/** `/state` and `/state/NAME`: what systemd says of each unit on each machine. */
+/** Serves `/state` and `/state/NAME`: the systemd state of each unit on each machine. */
 import { type Answer, type Call, machineFinder, Refusal, seenUnits, UNIT } from './call.ts'
 import { type FleetUnitState, type SeenUnit, seenUnit, shownState } from './fleet-objects.ts'
 import { byText, listBody, pageOf } from './page.ts'
 
-/** The filters are exact, and hold for each page anew. */
+/** Filters match exactly and are applied on every page request. */
 export async function listStates(call: Call): Promise<Answer> {
   call.demand({ verb: 'list', kind: UNIT })
   const machineID = call.query.get('machineID')
@@ -15,20 +15,20 @@ export async function listStates(call: Call): Promise<Answer> {
   return { status: 200, body: listBody('states', items, nextPageToken) }
 }
 
-/** The first of them, by machine. fleet broke the connection over a name that it did not know. */
+/** Returns the first state in machine order. An unknown name gets a 404, whereas fleet dropped the connection. */
 export async function getState(call: Call): Promise<Answer> {
   const name = call.item ?? ''
   call.demand({ verb: 'get', kind: UNIT, name })
   const entry = call.registry.find({ kind: UNIT, namespace: undefined, name })
   const own = entry && seenUnit(entry)
-  // Only of a global unit do other objects say anything.
+  // Only a Global unit takes its states from other objects.
   const among = own && !own.isGlobal ? [own] : await seenUnits(call)
   const state = statesOf(call, among).find((each) => each.name === name)
   if (state === undefined) throw new Refusal(404, 'unit state does not exist')
   return { status: 200, body: state }
 }
 
-/** By name, then machine. */
+/** Sorted by name, then by machine. */
 function statesOf(call: Call, units: readonly SeenUnit[]): FleetUnitState[] {
   const machineOf = machineFinder(call)
   return units

@@ -1,20 +1,20 @@
 /**
- * Stops that have just been asked for. `fleetctl restart` sets a unit to loaded, looks 250 ms later whether it is launched
- * (sic), and only then sets it to launched; it waits for ever where that look comes too late. fleet's own agents took seconds
- * to stop a unit, so it always found it launched. `fleetctl stop` looks again until the unit is loaded.
+ * Tracks recently requested stops. `fleetctl restart` sets a unit to loaded, checks 250 ms later that it is still
+ * launched (sic), and only then sets it to launched. It hangs if the unit has already stopped, which never happened
+ * with fleet's slower agents. `fleetctl stop` polls until the unit is loaded.
  */
 export interface Stops {
-  /** It was launched, and is to be loaded from now on. */
+  /** Records a change from launched to loaded. */
   begin(name: string): void
-  /** Something else is to become of it; true when it was still being stopped for all that its client knows. */
+  /** Records another change of the desired state. Returns true if the client may still see the unit as stopping. */
   end(name: string): boolean
-  /** Whether a client that asks now is to hear that it is still launched. */
+  /** Whether the unit should still be reported as launched. */
   isShownRunning(name: string): boolean
 }
 
-/** The first look after 250 ms falls into it, the second one does not. */
+/** Covers fleetctl's first poll, after 250 ms, but not its second. */
 const LAG_MS = 400
-/** On a busy machine the first look may come later; it is the first all the same. */
+/** The first poll is covered for longer, because it may be late on a busy machine. */
 const FIRST_LOOK_MS = 5_000
 const MAX_STOPS = 10_000
 

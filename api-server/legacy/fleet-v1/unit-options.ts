@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto'
 
 /**
- * Unit files as fleet's API has them: a list of options, each with its section. They are read as fleet did it with
- * go-systemd: comments and empty lines are no options; a line that ends in a backslash goes on in the next one, and both
- * stay in the value; in a text made from options each section comes once, where it is first seen.
+ * Converts between unit files and fleet's option lists, following go-systemd. Comments and empty lines are dropped. A
+ * continued line keeps its backslash and newline in the value. Generated text has each section once, in order of first
+ * appearance.
  */
 
 export interface UnitOption {
@@ -12,7 +12,7 @@ export interface UnitOption {
   readonly value: string
 }
 
-/** What is no option and no section is passed over; so are options before the first section. */
+/** Ignores malformed lines and options before the first section. */
 export function optionsOf(text: string): UnitOption[] {
   const options: UnitOption[] = []
   const lines = text.split(/\r\n|\n/)
@@ -33,7 +33,7 @@ export function optionsOf(text: string): UnitOption[] {
   return options
 }
 
-/** The line and those that it goes on in; an empty one ends it. */
+/** The line and its continuation lines. An empty line ends the continuation. */
 function continued(lines: readonly string[], first: number): string[] {
   const whole = [lines[first] ?? '']
   while (whole.at(-1)?.endsWith('\\')) {
@@ -50,7 +50,7 @@ function optionIn(section: string, line: string): UnitOption | undefined {
   return name === '' || name.includes('\n') ? undefined : { section, name, value: line.slice(equals + 1).trim() }
 }
 
-/** The form in which fleet stores a unit file and takes its hash. */
+/** The canonical form that fleet stores and hashes. */
 export function textOf(options: readonly UnitOption[]): string {
   const sections = new Map<string, string[]>()
   for (const { section, name, value } of options) {
@@ -61,7 +61,7 @@ export function textOf(options: readonly UnitOption[]): string {
   return [...sections].map(([section, lines]) => `[${section}]\n${lines.join('')}`).join('\n')
 }
 
-/** Why a text made of these would say something else than they do; undefined when it says just that. */
+/** Returns an error if the options would not survive conversion to a unit file and back. */
 export function checkOptions(options: readonly UnitOption[]): string | undefined {
   for (const option of options) {
     const why = checkOption(option)
@@ -71,13 +71,15 @@ export function checkOptions(options: readonly UnitOption[]): string | undefined
 }
 
 function checkOption({ section, name, value }: UnitOption): string | undefined {
-  if (!/^[^[\]\n\r]+$/.test(section)) return 'its section must be one line without brackets'
+  if (!/^[^[\]\n\r]+$/.test(section)) return 'the section must be a single line without brackets'
   if (name.trim() === '' || /[=\n\r]/.test(name) || /^\s*[[#;]/.test(name))
-    return 'its name must be one line, without "=", that is no comment and no section'
-  return /(?<!\\)[\n\r]/.test(value) ? 'a line of its value that goes on must end in a backslash' : undefined
+    return 'the name must be a single line without "=", and must not start a comment or section'
+  return /(?<!\\)[\n\r]/.test(value)
+    ? 'each line of a multi-line value except the last must end in a backslash'
+    : undefined
 }
 
-/** SHA-1 of the text, 40 hex digits; equal texts have equal hashes, whatever the units are called. */
+/** The SHA-1 of the text as 40 hex digits. It does not depend on the unit's name. */
 export function hashOf(text: string): string {
   return createHash('sha1').update(text).digest('hex')
 }

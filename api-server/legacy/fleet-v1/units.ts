@@ -1,4 +1,4 @@
-/** `/units` and `/units/NAME`: what is stored, and what shall become of it. */
+/** Serves `/units` and `/units/NAME`. */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { ApiObject } from '../../../crds/kind.ts'
 import { checkUnitName, isTemplate } from '../../../crds/unit-name.ts'
@@ -40,7 +40,7 @@ export async function deleteUnit(call: Call): Promise<Answer> {
   return { status: 204 }
 }
 
-/** 201 for a new unit or a new text, whose desired state is inactive unless it says otherwise; 204 for a new state. */
+/** Returns 201 for a new unit or new content, whose desired state defaults to inactive, and 204 for a state change. */
 export async function putUnit(call: Call): Promise<Answer> {
   const item = call.item ?? ''
   const body = await call.bodies.read(call.request, UnitBody)
@@ -61,7 +61,7 @@ export async function putUnit(call: Call): Promise<Answer> {
   const isNewText = options.length > 0 && textOf(options) !== before.text
   if (isNewText) return changeUnit(call, { name, desired: desired ?? 'inactive', content: contentOf(options) }, 201)
   if (desired === undefined) throw new Refusal(409, 'must provide DesiredState to update existing unit')
-  // Who stops and starts a unit wants another process: an agent that saw only the second write would leave the old one.
+  // A restart must produce a new process, but an agent that saw only the second write would keep the old one.
   if (call.stops.end(name) && desired === 'launched') await untilStopped(call, name)
   const answer = await changeUnit(call, { name, desired }, 204)
   if (desired === 'loaded' && isLaunched(before)) call.stops.begin(name)
@@ -72,7 +72,7 @@ const isLaunched = ({ unit }: SeenUnit): boolean => unit.status?.currentState ==
 const STOP_SEEN_WITHIN_MS = 5_000
 const LOOK_MS = 25
 
-/** Until its agent says so, if it does in time. */
+/** Waits, with a timeout, until the agent reports that the unit has stopped. */
 async function untilStopped(call: Call, name: string): Promise<void> {
   const endMs = performance.now() + STOP_SEEN_WITHIN_MS
   for (let seen = lookUp(call, name); seen && isLaunched(seen) && performance.now() < endMs; seen = lookUp(call, name))
@@ -115,13 +115,14 @@ async function changeUnit(call: Call, { name, desired, content }: Change, status
   return { status }
 }
 
-/** fleet stored any state of an existing unit, which nobody could read afterwards; here it is refused. */
+/** Rejects invalid states, which fleet stored for existing units and then could not read. */
 function checkState(name: string, desired: string): void {
-  if (!STATES.has(desired)) throw new Refusal(400, `invalid DesiredState "${desired}": inactive, loaded or launched`)
+  if (!STATES.has(desired))
+    throw new Refusal(400, `invalid DesiredState "${desired}": must be inactive, loaded or launched`)
   if (isTemplate(name) && desired !== 'inactive') throw new Refusal(400, `cannot activate template "${name}"`)
 }
 
-/** New texts are held to the same rules as new units, which fleet forgot. */
+/** Unlike fleet, validates replacement content like that of a new unit. */
 function contentOf(options: readonly UnitOption[]): string {
   const content = textOf(options)
   const wrong = checkOptions(options) ?? checkPlacement(content)[0]?.message
@@ -131,7 +132,7 @@ function contentOf(options: readonly UnitOption[]): string {
 
 const placeOf = (name: string): Place => ({ kind: UNIT, namespace: undefined, name })
 
-/** What is being deleted is gone for fleet; copies of a global unit never were. */
+/** Hides terminating units and instances of Global units. */
 const isShown = ({ isCopy, isDeleting }: SeenUnit): boolean => !isCopy && !isDeleting
 
 function lookUp({ registry }: Call, name: string): SeenUnit | undefined {

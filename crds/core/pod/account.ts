@@ -1,6 +1,6 @@
 /**
- * The ServiceAccount that a pod runs as, in the way of Kubernetes' admission: a new pod names one, has its pull secrets, and
- * each container finds a token of it, unless the pod or the account says otherwise.
+ * ServiceAccount admission, as in Kubernetes: a new pod gets an account, its pull secrets, and a token mount in each
+ * container, unless the pod or the account opts out.
  */
 import type { ApiObject, Beside } from '../../kind.ts'
 import { isMirror } from '../../mirror.ts'
@@ -12,16 +12,16 @@ type Json = Record<string, unknown>
 const VOLUME = 'kube-api-access-'
 const FOLDER = '/var/run/secrets/kubernetes.io/serviceaccount'
 const LISTS = ['containers', 'initContainers']
-/** Seven seconds more than an hour: how Kubernetes tells its own volume by. */
+/** Kubernetes recognizes its own token volume by this value. */
 const TOKEN_SECONDS = 3607
 
-/** Returns why the pod cannot be made, if it cannot. A mirror shows a pod that runs already, as nobody. */
+/** Returns why the pod must be rejected, if it must. A mirror pod is already running and has no account. */
 export function joinAccount({ metadata, spec }: ApiObject, { find }: Pick<Beside, 'find'>): string | undefined {
   if (!isRecord(spec) || isMirror({ metadata })) return undefined
   const pod = spec
   const name = String(pod.serviceAccountName || 'default')
   const account = find(ServiceAccount, name)
-  // Each namespace has its default one within a moment.
+  // The default account is created shortly after its namespace.
   if (account === undefined && name !== 'default')
     return `error looking up service account ${metadata.namespace}/${name}: serviceaccount "${name}" not found`
   Object.assign(pod, { serviceAccountName: name, serviceAccount: name })
@@ -49,7 +49,7 @@ function addToken(pod: Json, name: string): void {
   addTo(pod, 'volumes', { name, projected: { sources, defaultMode: 0o644 } })
 }
 
-/** Whoever replaces a pod by the file that made it means no other account. */
+/** Replacing a pod with its original manifest must keep what admission added. */
 export function keepAccount(pod: Json, previous: Json): void {
   for (const field of ['serviceAccountName', 'serviceAccount', 'imagePullSecrets'])
     if (pod[field] === undefined && previous[field] !== undefined) pod[field] = structuredClone(previous[field])
@@ -65,7 +65,7 @@ export function keepAccount(pod: Json, previous: Json): void {
     }
 }
 
-/** At the end, where admission puts them, too. A list that is none is left for the schema to refuse. */
+/** Appends, as Kubernetes does. A value that is not a list is left for the schema to reject. */
 function addTo(owner: Json, list: string, element: Json): void {
   const before = owner[list] ?? []
   if (Array.isArray(before)) owner[list] = [...before, element]

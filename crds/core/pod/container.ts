@@ -1,4 +1,4 @@
-/** A container of a pod: its shape, what is filled into it, and what is refused, in a kube-apiserver's words. */
+/** Schema, defaults and validation of a container, with kube-apiserver's messages. */
 import * as z from 'zod'
 import type { Violation } from '../../kind.ts'
 import { Quantity } from '../../metadata.ts'
@@ -12,44 +12,67 @@ import { ContainerSecurityContext } from './security.ts'
 
 const Quantities = z.record(z.string(), Quantity)
 
-/** What a container asks for and may use. */
 export const Resources = z.strictObject({
-  limits: Quantities.optional().describe('The most that may be used, by resource: cpu, memory …'),
-  requests: Quantities.optional().describe('What is set aside; the limits where it is left out.'),
+  limits: Quantities.optional().describe('Maximum usage of each resource, such as cpu and memory.'),
+  requests: Quantities.optional().describe('Resources that the scheduler reserves. Defaults to the limits.'),
   claims: keyedList(z.strictObject({ name: z.string(), request: z.string().optional() }), 'name').optional(),
 })
 
-/** What is done to a container to learn something of it, or to tell it something. */
+/** The actions that probes and lifecycle hooks share. */
 const handlers = {
   exec: z
-    .strictObject({ command: atomicList(z.string()).optional() })
+    .strictObject({ command: atomicList(z.string()).optional().describe('Program and arguments. No shell is used.') })
     .optional()
-    .describe('A command in the container; 0 is success.'),
+    .describe('Runs a command. Exit status 0 means success.'),
   httpGet: z
     .strictObject({
-      host: z.string().optional(),
-      path: z.string().optional(),
-      port: PortNumberOrName,
-      scheme: z.enum(['HTTP', 'HTTPS']).optional(),
-      httpHeaders: atomicList(z.strictObject({ name: z.string(), value: z.string() })).optional(),
+      host: z.string().optional().describe('Host to connect to. Defaults to the address of the pod or unit.'),
+      path: z.string().optional().describe('Path to request. Defaults to /.'),
+      port: PortNumberOrName.describe('Port number or name.'),
+      scheme: z.enum(['HTTP', 'HTTPS']).optional().describe('HTTP (the default) or HTTPS.'),
+      httpHeaders: atomicList(
+        z.strictObject({ name: z.string().describe('Header name.'), value: z.string().describe('Header value.') }),
+      )
+        .optional()
+        .describe('Additional request headers.'),
     })
     .optional()
-    .describe('An HTTP request; 200 to 399 is success.'),
+    .describe('Sends an HTTP GET request. A status from 200 to 399 means success.'),
   tcpSocket: z
-    .strictObject({ host: z.string().optional(), port: PortNumberOrName })
+    .strictObject({
+      host: z.string().optional().describe('Host to connect to. Defaults to the address of the pod or unit.'),
+      port: PortNumberOrName.describe('Port number or name.'),
+    })
     .optional()
-    .describe('A connection; that it opens is success.'),
+    .describe('Opens a TCP connection. An accepted connection means success.'),
 }
 
 export const Probe = z.strictObject({
   ...handlers,
-  grpc: z.strictObject({ port: z.int(), service: z.string().optional() }).optional(),
-  initialDelaySeconds: z.int().optional(),
-  timeoutSeconds: z.int().optional(),
-  periodSeconds: z.int().optional(),
-  successThreshold: z.int().optional(),
-  failureThreshold: z.int().optional(),
-  terminationGracePeriodSeconds: z.int().optional(),
+  grpc: z
+    .strictObject({
+      port: z.int().describe('Port number.'),
+      service: z.string().optional().describe('Service name to send in the health check.'),
+    })
+    .optional()
+    .describe('Calls the standard gRPC health check.'),
+  initialDelaySeconds: z.int().optional().describe('Delay between the start and the first probe.'),
+  timeoutSeconds: z.int().optional().describe('Time after which an attempt fails. Defaults to 1.'),
+  periodSeconds: z.int().optional().describe('Interval between attempts. Defaults to 10.'),
+  successThreshold: z
+    .int()
+    .optional()
+    .describe('Consecutive successes that are required after a failure. Defaults to 1.'),
+  failureThreshold: z
+    .int()
+    .optional()
+    .describe('Consecutive failures after which the probe counts as failed. Defaults to 3.'),
+  terminationGracePeriodSeconds: z
+    .int()
+    .optional()
+    .describe(
+      'Grace period for stopping a container whose liveness or startup probe failed. Not used by readiness probes.',
+    ),
 })
 const PROBE_HANDLERS = ['exec', 'grpc', 'httpGet', 'tcpSocket']
 
@@ -57,8 +80,8 @@ const LifecycleHandler = z.strictObject({ ...handlers, sleep: z.strictObject({ s
 const LIFECYCLE_HANDLERS = ['exec', 'httpGet', 'sleep', 'tcpSocket']
 
 const Lifecycle = z.strictObject({
-  postStart: LifecycleHandler.optional().describe('Done right after the container started.'),
-  preStop: LifecycleHandler.optional().describe('Done before it is told to end.'),
+  postStart: LifecycleHandler.optional().describe('Hook that runs immediately after the container starts.'),
+  preStop: LifecycleHandler.optional().describe('Hook that runs before the container receives its stop signal.'),
   stopSignal: z.string().optional(),
 })
 
@@ -108,10 +131,10 @@ const Mount = z.strictObject({
 })
 
 const containerFields = {
-  name: z.string().describe('Unique in the pod.'),
+  name: z.string().describe('Name of the container, unique in the pod.'),
   image: z.string().optional(),
   imagePullPolicy: z.string().optional().describe('Always, IfNotPresent or Never.'),
-  command: atomicList(z.string()).optional().describe("Instead of the image's entry point."),
+  command: atomicList(z.string()).optional().describe('Overrides the entry point of the image.'),
   args: atomicList(z.string()).optional(),
   workingDir: z.string().optional(),
   env: keyedList(Variable, 'name').optional(),
@@ -121,12 +144,12 @@ const containerFields = {
   ports: keyedList(Port, 'containerPort', ['containerPort', 'protocol']).optional(),
   resources: Resources.optional(),
   resizePolicy: atomicList(z.strictObject({ resourceName: z.string(), restartPolicy: z.string() })).optional(),
-  restartPolicy: z.string().optional().describe('Always, for an init container that runs beside the others.'),
+  restartPolicy: z.string().optional().describe('Set to Always to run an init container as a sidecar.'),
   volumeMounts: keyedList(Mount, 'mountPath').optional(),
   volumeDevices: keyedList(z.strictObject({ name: z.string(), devicePath: z.string() }), 'devicePath').optional(),
-  livenessProbe: Probe.optional().describe('Fails: the container is started anew.'),
-  readinessProbe: Probe.optional().describe('Fails: the pod is not ready.'),
-  startupProbe: Probe.optional().describe('Until it succeeds the other probes wait.'),
+  livenessProbe: Probe.optional().describe('The container is restarted if this probe fails.'),
+  readinessProbe: Probe.optional().describe('The pod is not ready while this probe fails.'),
+  startupProbe: Probe.optional().describe('The other probes start only after this probe has succeeded.'),
   lifecycle: Lifecycle.optional(),
   securityContext: ContainerSecurityContext.optional(),
   terminationMessagePath: z.string().optional(),
@@ -142,7 +165,7 @@ export const EphemeralContainer = z.strictObject({ ...containerFields, targetCon
 type Json = Record<string, unknown>
 type Path = Violation['path']
 
-/** `volumes`: names that mounts may speak of. */
+/** `volumes` holds the names that mounts may refer to. */
 export function checkContainer(container: Json, path: Path, volumes: ReadonlySet<unknown>): Violation[] {
   const at = (field: string) => [...path, field]
   return [
@@ -229,7 +252,7 @@ function checkResources(container: Json, path: Path): Violation[] {
     }))
 }
 
-/** Devices (`example.com/gpu`) come whole; half a byte of memory is only warned of. */
+/** Extended resources (`example.com/gpu`) must be integers. Fractional bytes of memory only cause a warning. */
 export function checkAmounts(amounts: Json | undefined, path: Path): Violation[] {
   return Object.entries(amounts ?? {}).flatMap(([name, quantity]) => {
     const amount = quantityNumber(quantity)
@@ -278,7 +301,7 @@ export function completeContainer(container: Json): void {
   for (const hook of ['postStart', 'preStop']) completeHttp(recordAt(recordAt(container, 'lifecycle'), hook))
 }
 
-/** No tag, or the tag `latest`: whatever is newest. A digest is always the same image. */
+/** Whether the image has no tag or the tag `latest`. A digest always identifies the same image. */
 function isLatest(image: unknown): boolean {
   const name = String(image ?? '')
   if (name.includes('@')) return false

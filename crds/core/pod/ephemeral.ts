@@ -1,4 +1,4 @@
-/** Ephemeral containers: `kubectl debug` adds them to a pod that runs. They come by a subresource of their own, and stay. */
+/** Ephemeral containers, which `kubectl debug` adds to a running pod through a subresource. They cannot be removed. */
 import { isDeepStrictEqual } from 'node:util'
 import type { Subresource, Violation } from '../../kind.ts'
 import { recordAt, recordsAt } from '../built-in.ts'
@@ -7,14 +7,14 @@ type Json = Record<string, unknown>
 
 const LIST = 'ephemeralContainers'
 const PATH = ['spec', LIST]
-/** Nothing relies on one of them. */
+/** Not allowed, because a pod must not depend on an ephemeral container. */
 const REFUSED_FIELDS = [
   ...['lifecycle', 'livenessProbe', 'ports', 'readinessProbe', 'resizePolicy', 'resources'],
   ...['restartPolicy', 'startupProbe'],
 ]
 const REFUSED = 'cannot be set for an Ephemeral Container'
 
-/** Takes ephemeral containers alone, whatever else is sent. */
+/** Updates only the ephemeral containers. */
 export const EPHEMERAL: Subresource = {
   name: 'ephemeralcontainers',
   group: '',
@@ -29,7 +29,7 @@ export const EPHEMERAL: Subresource = {
   }),
 }
 
-/** Whoever replaces a pod by the file that made it leaves them alone. */
+/** Replacing a pod with its original manifest must keep its ephemeral containers. */
 export function keepEphemeral(spec: Json, previous: Json | undefined): void {
   if (previous?.[LIST] !== undefined) spec[LIST] ??= previous[LIST]
 }
@@ -38,7 +38,7 @@ export function refuseEphemeral(spec: Json, message: string): Violation[] {
   return recordsAt(spec, LIST).length > 0 ? [{ path: PATH, message, reason: 'FieldValueForbidden' }] : []
 }
 
-/** What was there before stays as it is. */
+/** Existing ephemeral containers are immutable. */
 export function checkEphemeral(spec: Json, previous: Json | undefined): Violation[] {
   const now = recordsAt(spec, LIST)
   const lost = recordsAt(previous, LIST).flatMap((before): Violation[] => {

@@ -22,7 +22,7 @@ import { POD_COLUMNS, PodStatus, qosClass } from './status.ts'
 
 type Json = Record<string, unknown>
 
-/** What the machine's agent answers. */
+/** A subresource that the agent serves. */
 function reached(name: string, kind: string, verbs: readonly Verb[]): Subresource {
   return { name, group: '', version: 'v1', kind, verbs }
 }
@@ -37,7 +37,7 @@ export const Pod = defineBuiltIn({
   answersDeleted: true,
   scope: 'Namespaced',
   status: true,
-  description: 'Containers that run together on one machine.',
+  description: 'A group of containers that run together on one machine.',
   selectableFields: [
     'spec.nodeName',
     'spec.restartPolicy',
@@ -63,7 +63,7 @@ export const Pod = defineBuiltIn({
       spec?: { nodeName?: string; terminationGracePeriodSeconds?: number }
       status?: { phase?: string }
     }
-    // Nobody holds an unbound pod, and nothing of an ended one runs: there is nobody to wait for.
+    // An unbound or terminated pod has nothing to stop, so it needs no grace period.
     if (!spec.nodeName || status.phase === 'Succeeded' || status.phase === 'Failed') return 0
     return asked ?? spec.terminationGracePeriodSeconds ?? GRACE_SECONDS
   },
@@ -116,7 +116,7 @@ function warnOfPod({ spec }: ApiObject): string[] {
 const REFUSED =
   'pod updates may not change fields other than `spec.containers[*].image`,`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)'
 
-/** A Pod is run as it was made: only a few fields may still change. */
+/** Only a few fields of a pod's spec are mutable. */
 function checkUpdate(object: ApiObject, previous: ApiObject): Violation[] {
   const [next, before] = [recordAt(object, 'spec') ?? {}, recordAt(previous, 'spec') ?? {}]
   if (isDeepStrictEqual(next, before)) return []
@@ -137,7 +137,6 @@ function checkFixed(next: Json, before: Json): Violation[] {
   return [{ path: ['spec'], message: REFUSED, reason: 'FieldValueForbidden' }]
 }
 
-/** Everything that must stay. */
 function fixedPart(spec: Json): Json {
   const { activeDeadlineSeconds: _deadline, tolerations: _tolerations, ...rest } = spec
   const fixed: Json = { ...rest }

@@ -1,4 +1,4 @@
-/** Where a pod may run. */
+/** Schemas of a pod's affinity, spread constraints and tolerations. */
 import * as z from 'zod'
 import type { Violation } from '../../kind.ts'
 import { LabelSelector } from '../../metadata.ts'

@@ -1,6 +1,6 @@
 /**
- * How urgent a pod is, in the way of Kubernetes' admission: a new pod has the number and the policy of the PriorityClass
- * that it names, or else of the one for all that name none.
+ * Priority admission, as in Kubernetes: a new pod gets the priority and preemption policy of its PriorityClass, or of
+ * the default class.
  */
 import type { ApiObject, Beside } from '../../kind.ts'
 import { isRecord } from '../built-in.ts'
@@ -9,18 +9,18 @@ import { PriorityClass } from '../quota.ts'
 type Json = Record<string, unknown>
 
 const POLICY = 'PreemptLowerPriority'
-/** Kubernetes' own two are there without an object. */
+/** The two system classes exist without an object. */
 const SYSTEM: Readonly<Record<string, number>> = {
   'system-cluster-critical': 2_000_000_000,
   'system-node-critical': 2_000_001_000,
 }
 const FIELDS = ['priorityClassName', 'priority', 'preemptionPolicy'] as const
 
-/** Returns why the pod cannot be made, if it cannot. */
+/** Returns why the pod must be rejected, if it must. */
 export function joinPriority({ spec }: ApiObject, beside: Beside): string | undefined {
   if (!isRecord(spec)) return undefined
   const given = spec.priorityClassName
-  // Unlike in Kubernetes, a pod may bring a number of its own.
+  // Unlike in Kubernetes, a pod may specify its own priority.
   if (!given && spec.priority !== undefined) return undefined
   const found = given ? classNamed(String(given), beside) : defaultClass(beside)
   if (given && found === undefined) return `no PriorityClass with name ${given} was found`
@@ -48,7 +48,7 @@ function classNamed(name: string, { find }: Beside): Urgency | undefined {
   return value === undefined ? undefined : { name, value }
 }
 
-/** Of several the least urgent, as in Kubernetes. */
+/** If there are several defaults, the lowest priority wins, as in Kubernetes. */
 function defaultClass({ list }: Beside): Urgency | undefined {
   const defaults = list(PriorityClass).filter(({ globalDefault }) => globalDefault === true)
   return defaults.map(urgencyOf).toSorted((one, other) => one.value - other.value)[0]
@@ -58,7 +58,7 @@ function urgencyOf({ metadata, value, preemptionPolicy = POLICY }: ApiObject): U
   return { name: metadata.name, value: Number(value), preemptionPolicy: String(preemptionPolicy) }
 }
 
-/** Whoever replaces a pod by the file that made it means no other urgency. */
+/** Replacing a pod with its original manifest must keep its priority. */
 export function keepPriority(pod: Json, previous: Json): void {
   for (const field of FIELDS)
     if (pod[field] === undefined && previous[field] !== undefined) pod[field] = previous[field]

@@ -1,4 +1,4 @@
-/** Users, rights and confinement of a pod and its containers. */
+/** Schemas of the pod and container security contexts. */
 import * as z from 'zod'
 import { atomicList } from '../lists.ts'
 

@@ -1,15 +1,15 @@
-/** What a pod takes something from, all of its own namespace. */
+/** The objects that a pod references, all in its own namespace. */
 import { recordAt, recordsAt } from '../built-in.ts'
 import { CONTAINER_LISTS } from './spec.ts'
 
 export interface PodSources {
-  /** Each once. */
+  /** Without duplicates. */
   readonly configMaps: readonly string[]
   readonly secrets: readonly string[]
   readonly claims: readonly string[]
 }
 
-/** Of a Pod's `spec`, as it is stored. */
+/** `spec` is the stored spec of a Pod. */
 export function podSources(spec: unknown): PodSources {
   const configMaps: unknown[] = []
   const secrets: unknown[] = []

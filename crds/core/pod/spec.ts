@@ -1,4 +1,4 @@
-/** What a pod runs: its shape, what is filled into it, and what is refused, in a kube-apiserver's words. */
+/** Schema, defaults and validation of a pod spec, with kube-apiserver's messages. */
 import * as z from 'zod'
 import type { Violation } from '../../kind.ts'
 import { Quantity, StringMap } from '../../metadata.ts'
@@ -40,12 +40,12 @@ const Projection = z.strictObject({
     .optional(),
 })
 
-/** The volumes that a machine can provide by itself, and the claim; cloud providers' own are unknown fields. */
+/** Cloud provider volume types are omitted, and are therefore reported as unknown fields. */
 const volumeSources = {
   emptyDir: z
     .strictObject({ medium: z.string().optional(), sizeLimit: Quantity.optional() })
     .optional()
-    .describe('Empty at the start, gone with the pod.'),
+    .describe('A directory that starts empty and is deleted with the pod.'),
   hostPath: z.strictObject({ path: z.string(), type: z.string().default('') }).optional(),
   configMap: z.strictObject({ ...Named, defaultMode: z.int().default(420) }).optional(),
   secret: z
@@ -78,7 +78,7 @@ const volumeSources = {
 }
 const VOLUME_SOURCES = Object.keys(volumeSources)
 
-const Volume = z.strictObject({ name: z.string().describe('What mounts call it.'), ...volumeSources })
+const Volume = z.strictObject({ name: z.string().describe('Name that volume mounts refer to.'), ...volumeSources })
 
 const HostAlias = z.strictObject({ ip: z.string(), hostnames: atomicList(z.string()).optional() })
 
@@ -89,10 +89,10 @@ const DnsConfig = z.strictObject({
 })
 
 const placement = {
-  nodeName: z.string().optional().describe('The machine it is bound to.'),
-  nodeSelector: atomic(StringMap).optional().describe('Labels that its machine must have.'),
+  nodeName: z.string().optional().describe('Machine that the pod is bound to.'),
+  nodeSelector: atomic(StringMap).optional().describe('Labels that the machine must have.'),
   affinity: Affinity.optional(),
-  tolerations: atomicList(PodToleration).optional().describe('Taints that do not keep it away.'),
+  tolerations: atomicList(PodToleration).optional().describe('Machine taints that the pod tolerates.'),
   topologySpreadConstraints: keyedList(SpreadConstraint, 'topologyKey', [
     'topologyKey',
     'whenUnsatisfiable',
@@ -108,7 +108,7 @@ const placement = {
 
 const identity = {
   serviceAccountName: z.string().optional(),
-  serviceAccount: z.string().optional().describe('The old name of serviceAccountName.'),
+  serviceAccount: z.string().optional().describe('Deprecated alias of serviceAccountName.'),
   automountServiceAccountToken: z.boolean().optional(),
   imagePullSecrets: keyedList(LocalObjectReference, 'name').optional(),
   securityContext: PodSecurityContext.optional(),
@@ -130,12 +130,14 @@ const network = {
 }
 
 export const PodSpec = z.strictObject({
-  containers: keyedList(Container, 'name').describe('What runs, all at once.'),
-  initContainers: keyedList(Container, 'name').optional().describe('What runs before, one after the other.'),
+  containers: keyedList(Container, 'name').describe('Containers that run concurrently in the pod.'),
+  initContainers: keyedList(Container, 'name')
+    .optional()
+    .describe('Containers that run in order before the main containers start.'),
   ephemeralContainers: keyedList(EphemeralContainer, 'name').optional(),
-  volumes: keyedUnions(Volume, 'name').optional().describe('Folders that containers may mount.'),
+  volumes: keyedUnions(Volume, 'name').optional().describe('Volumes that containers can mount.'),
   restartPolicy: z.string().optional().describe('Always, OnFailure or Never.'),
-  terminationGracePeriodSeconds: z.int().optional().describe('From being told to end to being killed.'),
+  terminationGracePeriodSeconds: z.int().optional().describe('Time between the request to stop and SIGKILL.'),
   activeDeadlineSeconds: z.int().optional(),
   shareProcessNamespace: z.boolean().optional(),
   readinessGates: atomicList(z.strictObject({ conditionType: z.string() })).optional(),
@@ -173,13 +175,13 @@ export function completePodSpec(spec: Json): void {
     if (!VOLUME_SOURCES.some((source) => source in volume)) volume.emptyDir = {}
 }
 
-/** The old name and the new one always say the same. */
+/** Keeps `serviceAccount` and `serviceAccountName` equal. */
 function completeAccount(spec: Json): void {
   const name = spec.serviceAccountName || spec.serviceAccount
   if (name) Object.assign(spec, { serviceAccountName: name, serviceAccount: name })
 }
 
-/** Finds mistakes that the author can only learn of here. Of a pod, or of what pods are made from: paths begin with `spec`. */
+/** Validates the spec of a pod or pod template. Paths begin with `spec`. */
 export function checkPodSpec(spec: Json): Violation[] {
   return [
     ...checkVolumes(spec),
@@ -191,7 +193,7 @@ export function checkPodSpec(spec: Json): Violation[] {
   ]
 }
 
-/** A pod's never change later. */
+/** A pod's quantities are immutable, so they are checked only on create. */
 export function checkQuantities(spec: Json): Violation[] {
   const ofContainers = CONTAINER_LISTS.flatMap((list) =>
     recordsAt(spec, list).flatMap((container, at) =>
@@ -228,7 +230,7 @@ function checkVolumes(spec: Json): Violation[] {
   })
 }
 
-/** Machines cannot make these yet. */
+/** Volume types that the agent does not support yet. */
 const MISSING_VOLUMES = ['ephemeral', 'nfs', 'image', 'csi']
 
 export function warnOfVolume(volume: Json, at: number): string[] {
@@ -238,7 +240,7 @@ export function warnOfVolume(volume: Json, at: number): string[] {
   )
 }
 
-/** Names are unique over all lists, because logs and exec name a container by nothing else. */
+/** Names must be unique across all lists, because logs and exec identify a container only by name. */
 function checkContainers(spec: Json): Violation[] {
   if (recordsAt(spec, 'containers').length === 0)
     return [{ path: ['spec', 'containers'], message: '', reason: 'FieldValueRequired' }]
@@ -252,7 +254,7 @@ function checkContainers(spec: Json): Violation[] {
   )
 }
 
-/** A name that no other in its list has; `seen` collects them. */
+/** Checks that the name is valid and not in `seen`, and adds it. */
 function checkName(path: Violation['path'], name: unknown, seen: Set<unknown>): Violation[] {
   if (!name) return [{ path, message: '', reason: 'FieldValueRequired' }]
   const message = dnsLabel(String(name))

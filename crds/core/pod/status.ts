@@ -1,4 +1,4 @@
-/** What a pod is doing, and the columns that show it. */
+/** Schema of a pod's status, and the columns of `kubectl get pods`. */
 import * as z from 'zod'
 import { age } from '../../age.ts'
 import type { ApiObject, Column } from '../../kind.ts'
@@ -63,33 +63,38 @@ export type PodStatus = z.output<typeof PodStatus>
 
 type Json = Record<string, unknown>
 
-/** What `kubectl get pods` shows of a Pod: one word for all that may be the matter with it. */
 export const POD_COLUMNS: readonly Column[] = [
   {
     name: 'Ready',
     type: 'string',
     jsonPath: '.status.containerStatuses',
-    description: 'Containers ready, of all.',
+    description: 'Ready and total containers.',
     cell: readyText,
   },
-  { name: 'Status', type: 'string', jsonPath: '.status.phase', description: 'What it is doing.', cell: statusText },
+  {
+    name: 'Status',
+    type: 'string',
+    jsonPath: '.status.phase',
+    description: 'Summary of the state of the pod.',
+    cell: statusText,
+  },
   {
     name: 'Restarts',
     type: 'string',
     jsonPath: '.status.containerStatuses',
-    description: 'How often containers were started anew, and when last.',
+    description: 'Number of container restarts, and time since the last one.',
     cell: restartsText,
   },
   AGE,
-  wide('IP', '.status.podIP', 'Its address.', (pod) => recordAt(pod, 'status')?.podIP),
-  wide('Node', '.spec.nodeName', 'The machine it is bound to.', (pod) => recordAt(pod, 'spec')?.nodeName),
+  wide('IP', '.status.podIP', 'IP address of the pod.', (pod) => recordAt(pod, 'status')?.podIP),
+  wide('Node', '.spec.nodeName', 'Machine that the pod is bound to.', (pod) => recordAt(pod, 'spec')?.nodeName),
   wide(
     'Nominated Node',
     '.status.nominatedNodeName',
-    'Where it may get room.',
+    'Node nominated for the pod by preemption.',
     (pod) => recordAt(pod, 'status')?.nominatedNodeName,
   ),
-  wide('Readiness Gates', '.spec.readinessGates', 'Further conditions of being ready that hold.', gatesText),
+  wide('Readiness Gates', '.spec.readinessGates', 'Satisfied and total readiness gates.', gatesText),
 ]
 
 function wide(name: string, jsonPath: string, description: string, read: (pod: ApiObject) => unknown): Column {
@@ -146,7 +151,7 @@ function initProgress(pod: ApiObject): string | undefined {
   return undefined
 }
 
-/** The first container's word goes first; a completed one counts as running while others run. */
+/** The first container's reason takes precedence. Completed is shown as running while other containers run. */
 function containersReason(pod: ApiObject): string | undefined {
   const all = statuses(pod, 'containerStatuses')
   let reason: string | undefined
@@ -178,7 +183,7 @@ function gatesText(pod: ApiObject): string {
 
 const COUNTED = ['cpu', 'memory']
 
-/** How a pod is treated when memory runs out: Guaranteed, Burstable or BestEffort. */
+/** Returns Guaranteed, Burstable or BestEffort. */
 export function qosClass(spec: Json): string {
   const all = ['initContainers', 'containers']
     .flatMap((list) => recordsAt(spec, list))

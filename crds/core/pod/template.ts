@@ -1,4 +1,4 @@
-/** The pod that workloads make copies of: the Pod's own shape, defaults and rules, one level further down. */
+/** Pod templates, which reuse the schema, defaults and validation of Pod. */
 import * as z from 'zod'
 import type { ApiObject, Column, Kind, Violation } from '../../kind.ts'
 import { type Selector, selects } from '../../label-selector.ts'
@@ -28,7 +28,7 @@ export function completeTemplate(owner: unknown): void {
   if (isRecord(template.spec)) completePodSpec(template.spec)
 }
 
-/** A selector that misses its own pods would have them made for ever. */
+/** A selector that does not match its template would make the controller create pods forever. */
 export function checkSelector(kind: string, spec: Json, template: Json | undefined): Violation[] {
   const asked = recordAt(spec, 'selector') ?? {}
   const isPlain = !('matchLabels' in asked || 'matchExpressions' in asked)
@@ -41,7 +41,7 @@ export function checkSelector(kind: string, spec: Json, template: Json | undefin
   return [{ path, value: labels, message: '`selector` does not match template `labels`' }]
 }
 
-/** `path` is where the template lies; `restarts` are the policies that its owner can work with. */
+/** `path` locates the template. `restarts` lists the restart policies that its owner supports. */
 export function checkTemplate(template: Json | undefined, path: Path, restarts: readonly string[]): Violation[] {
   const spec = recordAt(template, 'spec') ?? {}
   const at = [...path, 'spec']
@@ -95,14 +95,14 @@ export function checkTemplateFields(object: ApiObject): Violation[] {
 
 export const TEMPLATE_COLUMNS: readonly Column[] = [
   containers('Containers', 'name', 'Names of the containers.'),
-  containers('Images', 'image', 'Their images.'),
+  containers('Images', 'image', 'Images of the containers.'),
 ]
 
 export const SELECTOR_COLUMN: Column = {
   name: 'Selector',
   type: 'string',
   jsonPath: '.spec.selector',
-  description: 'Labels of its pods.',
+  description: 'Label selector for the pods.',
   priority: 1,
   cell: (object) => selectorText(recordAt(object, 'spec')?.selector),
 }
@@ -110,7 +110,7 @@ export const SELECTOR_COLUMN: Column = {
 function containers(name: string, field: string, description: string): Column {
   const cell = (object: ApiObject) => {
     const spec = recordAt(object, 'spec')
-    // A CronJob has the template of a Job, which has that of a pod.
+    // A CronJob nests the pod template inside its Job template.
     const owner = recordAt(recordAt(spec, 'jobTemplate'), 'spec') ?? spec ?? object
     const template = recordAt(owner, 'template')
     return recordsAt(recordAt(template, 'spec'), 'containers')
@@ -128,7 +128,7 @@ export const PodTemplate = defineBuiltIn({
   scope: 'Namespaced',
   generation: true,
   answersDeleted: true,
-  description: 'A pod that others may make copies of.',
+  description: 'A reusable template for creating pods.',
   fields: { template: PodTemplateSpec.optional() },
   columns: [
     ...TEMPLATE_COLUMNS.map((column) => ({ ...column, priority: 0 })),

@@ -1,4 +1,4 @@
-# Brings the machines of `flotilla up` to release 2.0, one after another. Watch them: kubectl get machines -w
+# Updates the machines of `flotilla up` to release 2.0, one at a time. To watch: kubectl get machines -w
 apiVersion: flotilla.dev/v1
 kind: UpdatePolicy
 metadata:

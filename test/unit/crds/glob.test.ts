@@ -46,7 +46,7 @@ for (const [pattern, name, matches] of ROWS)
   test(`${pattern} ${matches ? 'matches' : 'does not match'} ${name}`, () =>
     assert.is(compileGlob(pattern)(name), matches))
 
-test('a hostile pattern takes no time to notice', () => {
+test('a pathological pattern is matched quickly', () => {
   const before = process.cpuUsage()
   assert.not.ok(compileGlob(`${'*a'.repeat(100)}b`)('a'.repeat(253)))
   assert.ok(process.cpuUsage(before).user < ENDLESS_MS * 1_000)

@@ -4,7 +4,7 @@ import { selects } from '../../../crds/label-selector.ts'
 
 const test = suite('label selectors')
 
-test('selectors find by labels as everywhere', () => {
+test('selectors match labels as in Kubernetes', () => {
   const labels = { a: '1', b: '2' }
   const expression = (key: string, operator: string, ...values: string[]) => ({
     matchExpressions: [{ key, operator, values }],

@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { blackoutFault, type Hours, openingAt, windowFault } from '../../../crds/reboot-windows.ts'
 
-const test = suite('when machines may reboot')
+const test = suite('maintenance windows')
 
 /** 2026-05-01 is a Friday. */
 const NIGHTLY: Hours = { windows: [{ start: '23:00', length: '2h' }] }
@@ -60,33 +60,33 @@ function inWords(hours: Hours, at: string): string {
 for (const [why, hours, at, expected] of CASES)
   test(`${why}: ${expected} as of ${at}`, () => assert.is(inWords(hours, at), expected))
 
-test('what is wrong with a window is said', () => {
+test('an invalid window is reported', () => {
   const sound = { start: '04:00', length: '1h' }
   for (const [window, fault] of [
     [sound, /^$/],
     [{ ...sound, length: '24h' }, /^$/],
     [{ start: 'THU 23:00', length: '7d' }, /^$/],
-    [{ ...sound, start: '24:00' }, /"24:00" is no time/],
-    [{ ...sound, start: 'Thursday 04:00' }, /is no time/],
-    [{ ...sound, start: 'Xyz 04:00' }, /is no time/],
-    [{ ...sound, length: 'long' }, /"long" is no duration/],
-    [{ ...sound, length: '0s' }, /never open/],
-    [{ ...sound, length: '25h' }, /longer than the day/],
-    [{ start: 'Thu 04:00', length: '8d' }, /longer than the week/],
-    [{ ...sound, days: [] }, /on no day/],
-    [{ ...sound, start: 'Thu 04:00', days: ['Mon'] }, /given twice/],
-    [{ ...sound, timezone: 'Mars/Olympus' }, /no timezone "Mars\/Olympus"/],
+    [{ ...sound, start: '24:00' }, /"24:00" is not a valid time/],
+    [{ ...sound, start: 'Thursday 04:00' }, /is not a valid time/],
+    [{ ...sound, start: 'Xyz 04:00' }, /is not a valid time/],
+    [{ ...sound, length: 'long' }, /"long" is not a valid duration/],
+    [{ ...sound, length: '0s' }, /greater than 0/],
+    [{ ...sound, length: '25h' }, /must not exceed one day/],
+    [{ start: 'Thu 04:00', length: '8d' }, /must not exceed one week/],
+    [{ ...sound, days: [] }, /days must not be empty/],
+    [{ ...sound, start: 'Thu 04:00', days: ['Mon'] }, /both in start .* and in days/],
+    [{ ...sound, timezone: 'Mars/Olympus' }, /unknown time zone "Mars\/Olympus"/],
   ] as const)
     assert.match(windowFault(window) ?? '', fault)
 })
 
-test('what is wrong with a blackout is said', () => {
+test('an invalid blackout is reported', () => {
   for (const [blackout, fault] of [
     [{ start: '2026-12-24', end: '2026-12-24' }, /^$/],
-    [{ start: '2026-02-30', end: '2026-03-02' }, /start "2026-02-30" is no date/],
-    [{ start: '2026-12-24', end: '2026-12-24T18:00' }, /end .* is no date/],
-    [{ start: '2026-12-24', end: '2026-12-23' }, /ends before it starts/],
-    [{ start: '2026-12-24', end: '2026-12-25', timezone: 'here' }, /no timezone/],
+    [{ start: '2026-02-30', end: '2026-03-02' }, /start "2026-02-30" is not a valid date/],
+    [{ start: '2026-12-24', end: '2026-12-24T18:00' }, /end .* is not a valid date/],
+    [{ start: '2026-12-24', end: '2026-12-23' }, /end must be after start/],
+    [{ start: '2026-12-24', end: '2026-12-25', timezone: 'here' }, /unknown time zone/],
   ] as const)
     assert.match(blackoutFault(blackout) ?? '', fault)
 })

@@ -4,9 +4,9 @@ import { parseRange, rangeText } from '../../../crds/ipv4-range.ts'
 import type { Subnet } from '../../../crds/subnet.ts'
 import { freeRuns, readSubnets } from '../../../crds/subnet-network.ts'
 
-const test = suite('what all Subnets together say')
+const test = suite('the network derived from Subnets')
 
-/** The older, the further in front. */
+/** Subnets are listed oldest first. */
 function subnets(all: Readonly<Record<string, Subnet['spec']>>, status: Subnet['status'] = undefined): Subnet[] {
   return Object.entries(all).map(([name, spec], at) => ({
     apiVersion: 'flotilla.dev/v1',
@@ -20,7 +20,7 @@ function subnets(all: Readonly<Record<string, Subnet['spec']>>, status: Subnet['
 const ROOT = { cidr: '10.244.0.0/16' }
 const part = (cidr: string) => ({ cidr, parent: 'net', machineName: 'm1' })
 
-test('a root is read as flannel reads its configuration', () => {
+test('the root is interpreted like a flannel configuration', () => {
   for (const [spec, expected] of [
     [{ cidr: '10.244.0.0/16' }, ['10.244.1.0/24', '10.244.255.0/24']],
     [{ cidr: '10.1.0.0/23' }, ['10.1.0.128/25', '10.1.1.128/25']],
@@ -36,23 +36,33 @@ test('a root is read as flannel reads its configuration', () => {
   }
 })
 
-test('a Subnet that cannot be used says why, and nobody else suffers from it', () => {
+test('an invalid Subnet is reported and does not affect the others', () => {
   for (const [title, all, name, fault] of [
     ['no range', { net: { cidr: 'ten' } }, 'net', /^Invalid: spec.cidr "ten" is not an IPv4 range/],
     ['host bits', { net: { cidr: '10.1.2.3/16' } }, 'net', /^Invalid: .*without host bits/],
     ['IPv6', { net: { cidr: 'fd00::/48' } }, 'net', /^Invalid: .*not an IPv4 range/],
-    ['too small a root', { net: { cidr: '10.1.0.0/29' } }, 'net', /^Invalid: .*\/28 is the smallest/],
-    ['leases as large as the root', { net: { ...ROOT, prefixLength: 17 } }, 'net', /^Invalid: .*not from 18 to 30/],
+    ['too small a root', { net: { cidr: '10.1.0.0/29' } }, 'net', /^Invalid: .*minimum size is \/28/],
+    [
+      'leases as large as the root',
+      { net: { ...ROOT, prefixLength: 17 } },
+      'net',
+      /^Invalid: .*must be between 18 and 30/,
+    ],
     ['a bound between two', { net: { ...ROOT, min: '10.244.1.7' } }, 'net', /^Invalid: spec.min is not the first/],
     ['a bound outside', { net: { ...ROOT, max: '10.245.0.0' } }, 'net', /^Invalid: spec.max is not the first/],
     ['bounds the wrong way round', { net: { ...ROOT, min: '10.244.9.0', max: '10.244.3.0' } }, 'net', /higher/],
-    ['a second root', { net: ROOT, more: { cidr: '10.9.0.0/16' } }, 'more', /^SecondRoot: the network is that of net/],
+    [
+      'a second root',
+      { net: ROOT, more: { cidr: '10.9.0.0/16' } },
+      'more',
+      /^SecondRoot: the root Subnet is already net/,
+    ],
     ['too small a lease', { net: ROOT, a: part('10.244.3.0/31') }, 'a', /^Invalid: .*too small/],
     [
       'a lease outside',
       { net: ROOT, a: part('0.0.0.0/1') },
       'a',
-      /^OutsideOfRoot: 0.0.0.0\/1 is not a part of 10.244.0.0\/16/,
+      /^OutsideOfRoot: 0.0.0.0\/1 is outside 10.244.0.0\/16/,
     ],
     [
       'one lease in another',
@@ -67,7 +77,7 @@ test('a Subnet that cannot be used says why, and nobody else suffers from it', (
   }
 })
 
-test('ranges that the root had before count as long as its status names them', () => {
+test('previous root ranges stay valid while the status lists them', () => {
   const all = { net: { cidr: '10.9.0.0/16' }, old: part('10.244.3.0/24') }
   assert.is(readSubnets(subnets(all)).faults.get('old')?.reason, 'OutsideOfRoot')
   const { leases } = readSubnets(subnets(all, { ranges: ['10.244.0.0/16'] }))
@@ -77,7 +87,7 @@ test('ranges that the root had before count as long as its status names them', (
   )
 })
 
-test('what is free is found between whatever is taken', () => {
+test('free ranges are found between the taken ones', () => {
   const { network } = readSubnets(subnets({ net: { cidr: '10.1.0.0/20' } }))
   const taken = ['10.1.4.0/22', '10.1.5.0/24', '10.1.9.64/26', '10.1.15.0/24'].map((text) => parseRange(text))
   const runs = network

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import type { ApiObject } from '../../../crds/kind.ts'
 import { UNIT_COLUMNS } from '../../../crds/unit-columns.ts'
 
-const test = suite('why a unit is as it is, in its row')
+const test = suite('the columns of a Unit')
 
 const NOW = new Date('2026-01-01T00:10:00Z')
 
@@ -57,7 +57,7 @@ test('each port is shown once', () => {
   )
 })
 
-test('what was said of an older spec is no reason any more', () => {
+test('a condition for an older generation is not shown as the reason', () => {
   const unit = unitWith(['Scheduled=False NoMachineFits', 'Active=False Stopped'], {}, NOWHERE)
   unit.metadata.generation = 3
   assert.is(cellOf('Reason', unit), 'Stopped')

@@ -9,7 +9,10 @@ const spec = (rest: object) => ({ spec: { content: 'x', ...rest }, metadata: { n
 test("a drop-in may not have a name that is the agent's", () => {
   assert.equal(checkDropIns([{ name: '10-a.conf' }, { name: 'zz.conf' }]), [])
   assert.equal(checkDropIns([{ name: '10-a.conf' }, { name: 'zz-flotilla-fence.conf' }]), [
-    { path: ['spec', 'dropIns', 1, 'name'], message: "begins with zz-flotilla-, as only the agent's own may" },
+    {
+      path: ['spec', 'dropIns', 1, 'name'],
+      message: 'must not start with zz-flotilla-, which is reserved for the agent',
+    },
   ])
 })
 

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { Unit } from '../../../crds/unit.ts'
 import { isMachineItself } from '../../../crds/unit-name.ts'
 
-const test = suite('units that belong to the machine itself')
+const test = suite('essential host units')
 
 const OF_THE_MACHINE = [
   ...['dbus.service', 'dbus.socket', 'dbus-broker.service', 'dbus-org.freedesktop.login1.service'],
@@ -18,7 +18,7 @@ const OF_ANYBODY = [
   ...['system-web.slice', 'srv-data.mount', 'var-lib-data.mount', 'dev-vdb.swap', 'web.target', 'user-sync.service'],
 ]
 
-test('names that would lose the machine are told from all others', () => {
+test('essential unit names are distinguished from other names', () => {
   for (const name of OF_THE_MACHINE) assert.ok(isMachineItself(name), name)
   for (const name of OF_ANYBODY) assert.not(isMachineItself(name), name)
 })
@@ -31,20 +31,20 @@ const unit = (name: string, content = '[Service]\nExecStart=/bin/true\n') => ({
 })
 const alias = (name: string) => `[Service]\nExecStart=/bin/true\n[Install]\nAlias=other.service ${name}\n`
 
-test('a new unit of such a name, or with such an alias, is refused; a stored one is warned of', () => {
+test('a reserved name or alias is rejected on a new unit and causes a warning on a stored one', () => {
   const dbus = unit('dbus.service')
   const aliased = unit('bus.service', alias('dbus.service'))
-  assert.match(Unit.check?.(dbus, undefined)[0]?.message ?? '', /dbus\.service belongs to the machine itself/)
+  assert.match(Unit.check?.(dbus, undefined)[0]?.message ?? '', /dbus\.service is an essential host unit/)
   assert.match(Unit.check?.(aliased, undefined)[0]?.message ?? '', /choose another alias/)
   for (const stored of [dbus, aliased]) {
     assert.equal(Unit.check?.(stored, stored), [])
-    assert.match(Unit.warn?.(stored, stored)[0] ?? '', /dbus\.service belongs to the machine itself/)
+    assert.match(Unit.warn?.(stored, stored)[0] ?? '', /dbus\.service is an essential host unit/)
   }
   assert.match(Unit.check?.(aliased, unit('bus.service'))[0]?.message ?? '', /choose another alias/)
   assert.equal(Unit.warn?.(unit('web.service', alias('www.service')), undefined), [])
 })
 
-test('instances of a stored set come and go with it', () => {
+test('instances of a stored set are exempt', () => {
   const owner = { apiVersion: 'flotilla.dev/v1', kind: 'Unit', name: 'docker@.service', uid: '1', controller: true }
   const instance = unit('docker@1.service')
   assert.equal(

@@ -33,7 +33,7 @@ for (const [unit, limits] of ACCEPTED)
   })
 
 const REFUSED: readonly (readonly [string, Limits, string, RegExp])[] = [
-  ['a.timer', { cpu: 1 }, 'spec.resources.limits', /a timer unit has no processes of its own/],
+  ['a.timer', { cpu: 1 }, 'spec.resources.limits', /a timer unit has no processes to limit/],
   ['a.target', { memory: '1Gi' }, 'spec.resources.limits', /a target unit/],
   ['a.service', { cpu: 0 }, 'spec.resources.limits.cpu', /at least 0.0001/],
   ['a.service', { memory: '100' }, 'spec.resources.limits.memory', /at least 4096/],
@@ -69,13 +69,13 @@ for (const [name, amount, message] of REQUESTS)
     assert.equal(checkResources('a.service', { requests }), expected)
   })
 
-test('what is stored already may be written again, and nothing worse', () => {
+test('stored invalid amounts are accepted but new ones are not', () => {
   const stored: Resources = { requests: { memory: '-5Gi' }, limits: { tasks: '1500m' } }
   assert.equal(checkResources('a.service', { ...stored, limits: { ...stored.limits, cpu: 1 } }, stored), [])
   assert.is(checkResources('a.service', { requests: { memory: '-6Gi' } }, stored).length, 1)
 })
 
-test('instances of a stored set ask for what is taken today', () => {
+test('instances of a stored set get valid amounts', () => {
   const sound = soundResources({ requests: { memory: '-5Gi', cpu: '500m' }, limits: { tasks: '1500m' } })
   assert.equal(sound, { requests: { memory: 0, cpu: '500m' }, limits: { tasks: 1 } })
   assert.equal(checkResources('a.service', sound), [])

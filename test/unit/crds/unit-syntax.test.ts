@@ -4,7 +4,7 @@ import { parseUnit, parseUnitFile, UnitFileError } from '../../../crds/unit-synt
 
 const test = suite('unit files')
 
-test('sections merge, keys repeat, the last value counts', () => {
+test('sections merge, keys repeat and the last value wins', () => {
   const file = parseUnitFile('[Unit]\nA=1\n[Service]\nB=x\n[Unit]\nA=2\n')
   assert.equal(file.sections, ['Unit', 'Service'])
   assert.equal(file.all('Unit', 'A'), ['1', '2'])
@@ -12,14 +12,14 @@ test('sections merge, keys repeat, the last value counts', () => {
   assert.is(file.last('Unit', 'None'), undefined)
 })
 
-test('an empty assignment forgets the earlier ones', () => {
+test('an empty assignment resets the key', () => {
   const file = parseUnitFile('[S]\nE=a\nE=b\nE=\nE=c\n')
   assert.equal(file.all('S', 'E'), ['c'])
   assert.is(parseUnitFile('[S]\nE=a\nE=\n').last('S', 'E'), undefined)
   assert.is(parseUnitFile('[S]\nE=a\nE=\n').entries.length, 2)
 })
 
-test('a backslash joins lines, and comments between them vanish', () => {
+test('a backslash joins lines and skips comments between them', () => {
   const file = parseUnitFile('[S]\nE=one \\\n# not this\n; nor this\n  two \\\n  three\nF=4\n')
   assert.is(file.last('S', 'E')?.replace(/\s+/g, ' '), 'one two three')
   assert.is(file.last('S', 'F'), '4')
@@ -29,7 +29,7 @@ test('an escaped backslash at the end joins nothing', () => {
   assert.equal(parseUnitFile('[S]\nE=a\\\\\nF=b\n').last('S', 'F'), 'b')
 })
 
-test('blanks around the first equals sign go, others stay', () => {
+test('only whitespace around the first equals sign is trimmed', () => {
   assert.is(parseUnitFile('[S]\n  E =  a = b  \r\n').last('S', 'E'), 'a = b')
 })
 
@@ -42,7 +42,7 @@ test('lines that systemd ignores are warnings with their numbers', () => {
   assert.is(file.last('S', 'E'), '1')
 })
 
-test('entries know their lines', () => {
+test('entries have line numbers', () => {
   assert.equal(
     parseUnitFile('# c\n[S]\n\nE=\\\n1\nF=2\n').entries.map(({ key, line }) => [key, line]),
     [
@@ -70,7 +70,7 @@ for (const [what, text, line] of [
   })
 }
 
-test('drop-ins come after the file: lists go on or begin anew, and of single values the last counts', () => {
+test('drop-ins extend or reset lists and override single values', () => {
   const unit = parseUnit({
     content: '[S]\nE=a\nL=1',
     dropIns: [
@@ -81,13 +81,13 @@ test('drop-ins come after the file: lists go on or begin anew, and of single val
   assert.equal([unit.all('S', 'E'), unit.all('S', 'L'), unit.last('T', 'E')], [['a', 'b'], ['3'], 't'])
 })
 
-test('neither a section nor an open line reaches from one text into the next', () => {
+test('sections and line continuations do not carry over between files', () => {
   const unit = parseUnit({ content: '[S]\nE=a \\', dropIns: [{ name: '10.conf', content: 'F=stray\n[S]\nG=1' }] })
   assert.equal([unit.last('S', 'E'), unit.last('S', 'F'), unit.last('S', 'G')], ['a', undefined, '1'])
   assert.match(unit.warnings[0]?.message ?? '', 'outside of a section')
 })
 
-test('a drop-in that cannot be read is named', () => {
+test('a syntax error names the drop-in', () => {
   const read = () => parseUnit({ content: '[S]\nE=a', dropIns: [{ name: '10.conf', content: '[S\nE=b' }] })
   assert.throws(
     read,

@@ -6,7 +6,7 @@ import { failuresApproval, forgivenFailures, stageApproval } from '../../../crds
 import { UpdatePolicy } from '../../../crds/update-policy.ts'
 import { strategyOf } from '../../../crds/update-turns.ts'
 
-const test = suite('UpdatePolicies as they are written')
+const test = suite('UpdatePolicy validation')
 
 const policy = (spec: object) =>
   ({ apiVersion: 'flotilla.dev/v1', kind: 'UpdatePolicy', metadata: { name: 'base' }, spec }) as ApiObject
@@ -25,25 +25,28 @@ const REFUSED: readonly (readonly [spec: object, fault: RegExp])[] = [
         { start: '4 am', length: '1h' },
       ],
     },
-    /^spec\.windows\.1: .* is no time/,
+    /^spec\.windows\.1: .* is not a valid time/,
   ],
-  [{ windows: [{ start: '04:00', length: '25h' }] }, /longer than the day/],
-  [{ blackouts: [{ start: '2026-12-24', end: '2026-12-20' }] }, /^spec\.blackouts\.0: it ends before it starts/],
-  [{ soak: 'a while' }, /^spec\.soak: "a while" is no duration/],
+  [{ windows: [{ start: '04:00', length: '25h' }] }, /must not exceed one day/],
+  [{ blackouts: [{ start: '2026-12-24', end: '2026-12-20' }] }, /^spec\.blackouts\.0: end must be after start/],
+  [{ soak: 'a while' }, /^spec\.soak: "a while" is not a valid duration/],
   [{ drain: { timeout: '-5m' } }, /^spec\.drain\.timeout: /],
-  [{ healthGates: [{ timeout: '5m' }] }, /^spec\.healthGates\.0: it names nothing to look at/],
+  [{ healthGates: [{ timeout: '5m' }] }, /^spec\.healthGates\.0: must specify at least one check/],
   [{ healthGates: [{ unit: 'web.service', timeout: 'soon' }] }, /^spec\.healthGates\.0\.timeout: /],
-  [{ limits: { bandwidth: 'fast' } }, /^spec\.limits\.bandwidth: it is no rate/],
+  [{ limits: { bandwidth: 'fast' } }, /^spec\.limits\.bandwidth: must be a positive number/],
   [
     { groups: ['rack', 'rack'].map((label) => ({ label, maxUnavailable: 1 })) },
-    /^spec\.groups\.1\.label: rack is there twice/,
+    /^spec\.groups\.1\.label: rack is specified more than once/,
   ],
-  [{ stages: [{ name: 'canary', machines: 1 }] }, /^spec\.stages: stages are of a release, and none is given/],
-  [{ release, stages: ['a', 'b', 'a'].map((name) => ({ name })) }, /^spec\.stages\.2\.name: a is there twice/],
-  [{ release, stages: [{ name: 'a', percent: 10, machines: 3 }] }, /give either percent or machines/],
+  [{ stages: [{ name: 'canary', machines: 1 }] }, /^spec\.stages: stages require spec\.release/],
+  [
+    { release, stages: ['a', 'b', 'a'].map((name) => ({ name })) },
+    /^spec\.stages\.2\.name: a is specified more than once/,
+  ],
+  [{ release, stages: [{ name: 'a', percent: 10, machines: 3 }] }, /percent and machines are mutually exclusive/],
   [
     { release, stages: [50, 10].map((percent) => ({ name: `${percent}`, percent })) },
-    /^spec\.stages\.1\.percent: 10 would reach 10 % of the machines, fewer than the stages before it \(50 %\)/,
+    /^spec\.stages\.1\.percent: 10 would cover 10% of the machines, fewer than the stages before it \(50%\)/,
   ],
   [{ release, stages: [{ name: 'a', pause: 'long' }] }, /^spec\.stages\.0\.pause: /],
 ]
@@ -55,7 +58,7 @@ for (const [spec, fault] of REFUSED)
     assert.equal(others, [])
   })
 
-test('sound ones are taken', () => {
+test('valid policies are accepted', () => {
   const stages = [
     { name: 'canary', machines: 1, pause: '1h' },
     { name: 'lab', machineSelector: { matchLabels: { zone: 'lab' } }, percent: 5 },
@@ -67,7 +70,7 @@ test('sound ones are taken', () => {
   assert.equal(faults({}), [])
 })
 
-test('what is stored with a fault can be changed, but for the fault of another', () => {
+test('a stored invalid policy can be updated unless the update adds an error', () => {
   const stored = { windows: [{ start: 'noon', length: '1h' }] }
   assert.equal(faults({ ...stored, paused: true }, stored), [])
   assert.is(faults({ ...stored, soak: 'x' }, stored).length, 1)
@@ -85,7 +88,7 @@ test("locksmith's strategies are ours", () => {
     assert.is(strategyOf({ spec: { strategy, maxUnavailable: 1, failureAction: 'halt' } }), ours)
 })
 
-test('an approval forgives as many failures as it names, of its release alone', () => {
+test('an approval covers the stated number of failures of one release', () => {
   const approvals = [
     failuresApproval('2.0', 1),
     failuresApproval('2.0', 3),
@@ -97,7 +100,7 @@ test('an approval forgives as many failures as it names, of its release alone', 
   assert.is(forgivenFailures(approvals, '3.0'), 0)
 })
 
-test('an approval of failed boots is for these alone', () => {
+test('an approval of failed boots covers only those boots', () => {
   assert.is(failedBootsApproval(['a', 'b']), failedBootsApproval(['b', 'a']))
   assert.is.not(failedBootsApproval(['a']), failedBootsApproval(['a', 'b']))
 })

@@ -11,7 +11,7 @@ import {
   whyClosed,
 } from '../../../crds/update-turns.ts'
 
-const test = suite('turns to be down for an update')
+const test = suite('reboot locks')
 
 const AT = '2026-05-01T10:00:00Z'
 
@@ -21,7 +21,7 @@ function policy(maxUnavailable: number | string, holders: string[] = [], total =
   return { spec, status: { holders, grants, total } }
 }
 
-test('as many turns are free as there may be less those that are held', () => {
+test('the free locks are the limit minus the held locks', () => {
   for (const [most, holders, free] of [
     [1, [], 1],
     [1, ['a'], 0],
@@ -35,7 +35,7 @@ test('as many turns are free as there may be less those that are held', () => {
   assert.is(mostTurns(policy('50%'), 4), 2)
 })
 
-test('a turn is taken once, and only where one is free', () => {
+test('a lock is acquired once, and only if one is free', () => {
   const grant = { holder: 'b', grantedAt: AT }
   assert.equal(takeTurn(policy(2, ['c']), grant), {
     holders: ['b', 'c'],
@@ -46,13 +46,16 @@ test('a turn is taken once, and only where one is free', () => {
   assert.is(takeTurn(policy(1, ['c', 'd']), grant), 'none free')
 })
 
-test('turns rest while a policy is paused or halted, and outside its windows', () => {
+test('no locks are granted while a policy is paused, halted or outside its windows', () => {
   const { spec } = policy(1)
   const window = { start: '04:00', length: '1h' }
   const at = (time: string) => new Date(`2026-05-01T${time}:00Z`)
   assert.is(whyClosed({ spec }, at('12:00')), undefined)
-  assert.is(whyClosed({ spec: { ...spec, paused: true } }, at('12:00')), 'it is paused')
-  assert.is(whyClosed({ spec, status: { haltedReason: 'm1 fell back' } }, at('12:00')), 'it is halted: m1 fell back')
+  assert.is(whyClosed({ spec: { ...spec, paused: true } }, at('12:00')), 'the policy is paused')
+  assert.is(
+    whyClosed({ spec, status: { haltedReason: 'm1 fell back' } }, at('12:00')),
+    'the rollout is halted: m1 fell back',
+  )
   assert.is(whyClosed({ spec: { ...spec, windows: [window] } }, at('04:30')), undefined)
   assert.match(
     whyClosed({ spec: { ...spec, windows: [window] } }, at('12:00')) ?? '',
@@ -60,12 +63,12 @@ test('turns rest while a policy is paused or halted, and outside its windows', (
   )
 })
 
-test('a turn is given back by whom it was given to', () => {
+test('only the holder can release a lock', () => {
   assert.equal(returnTurn(policy(2, ['b', 'c']), 'b'), { holders: ['c'], grants: [{ holder: 'c', grantedAt: AT }] })
   assert.is(returnTurn(policy(2, ['c']), 'b'), undefined)
 })
 
-test('what is known of nobody is no turn', () => {
+test('a grant without a holder is ignored', () => {
   const { spec } = policy(1)
   assert.equal(turnsOf({ spec, status: { holders: ['z', 'a', 'a'], grants: [{ holder: 'gone', grantedAt: AT }] } }), {
     holders: ['a', 'z'],
@@ -74,7 +77,7 @@ test('what is known of nobody is no turn', () => {
   assert.equal(turnsOf({ spec }), { holders: [], grants: [] })
 })
 
-test('a reboot is asked of the boot that runs, and is done with the next one', () => {
+test('a reboot request applies only to the current boot', () => {
   const metadata = { name: 'm1', annotations: { [REBOOT_REQUEST]: 'first' } }
   assert.ok(wantsReboot({ metadata, status: { bootID: 'first' } }))
   assert.not(wantsReboot({ metadata, status: { bootID: 'second' } }))

@@ -8,7 +8,7 @@ const section = (...lines: string[]) =>
   `[Service]\nMachineOf=no\n[X-Fleet]\n${lines.join('\n')}\n[Install]\nGlobal=true\n`
 const read = (...lines: string[]) => readXFleet(section(...lines), 'web@7.service')
 
-test('quotes part a value, repeated options have several, comments and other sections none', () => {
+test('quotes split values, repeated options accumulate, and comments and other sections are ignored', () => {
   assert.equal(read('MachineMetadata="region=east" "disk=ssd"').machineMetadata, ['region=east', 'disk=ssd'])
   assert.equal(read('MachineMetadata=region=a disk=b').machineMetadata, ['region=a disk=b'])
   assert.equal(read('MachineOf = a.service', '# MachineOf=b.service', 'MachineOf=c d.service').machineOf, [
@@ -20,7 +20,7 @@ test('quotes part a value, repeated options have several, comments and other sec
   assert.is(read('machineof=a.service').given.size, 0)
 })
 
-test('of the spellings of MachineID the newest that is there counts, and its first value', () => {
+test('MachineID uses the first value of its newest spelling', () => {
   assert.is(read('X-ConditionMachineBootID=old', 'X-ConditionMachineID=newer').machineId, 'newer')
   assert.is(read('X-ConditionMachineID=newer', 'MachineID=a', 'MachineID=b').machineId, 'a')
 })
@@ -30,7 +30,7 @@ test('Global is decided by its last value', () => {
   for (const value of ['false', '2', 'y', '']) assert.not(read('Global=true', `Global=${value}`).global, value)
 })
 
-test('specifiers are the name, its stem, prefix and instance', () => {
+test('specifiers expand to the name, stem, prefix and instance', () => {
   assert.equal(read('MachineOf=%p-db@%i.service', 'Conflicts=%n %N.timer').machineOf, ['web-db@7.service'])
   assert.equal(read('Conflicts=%n %N.timer').conflicts, ['web@7.service', 'web@7.timer'])
 })
@@ -59,20 +59,17 @@ for (const lines of [
 ])
   test(`allowed: ${lines.join(' + ')}`, () => assert.equal(checkPlacement(section(...lines)), []))
 
-test('fields are held to the same, and to sound selectors', () => {
+test('placement fields follow the same rules and need valid selectors', () => {
   const messages = (placement: Parameters<typeof checkPlacement>[1]) =>
     checkPlacement('', placement).map(({ path, message }) => `${path.join('.')}: ${message}`)
   assert.equal(messages({ machineID: 'x', conflicts: ['y'] }), [
     'spec.placement: MachineID cannot be used with Conflicts',
   ])
   assert.equal(messages({ machineMetadata: ['a=b', 'a b'] }), [
-    'spec.placement.machineMetadata.1: must be one key=value',
+    'spec.placement.machineMetadata.1: must be a single key=value pair',
   ])
   const machineSelector = { matchExpressions: [{ key: 'cpus', operator: 'Gt' as const, values: ['many'] }] }
-  assert.match(
-    messages({ machineSelector })[0] ?? '',
-    /machineSelector\.matchExpressions\.0\.values: .*one whole number/,
-  )
+  assert.match(messages({ machineSelector })[0] ?? '', /machineSelector\.matchExpressions\.0\.values: .*one integer/)
 })
 
 test.run()

@@ -1,7 +1,7 @@
 /**
- * What is ready and asks for it is a key, `/services/<annotation>/<name>` = `host:port`, as the sidekicks of CoreOS wrote them.
- * Beside each such key lies a record of the write that made it, where no client sees it: a key that was written since, or that
- * was there before, is somebody else's and stays as it is. Key and record change in one transaction.
+ * Publishes ready, annotated Pods and Units as `/services/<annotation>/<name>` = `host:port`, like CoreOS sidekick
+ * units. A hidden record, updated in the same transaction, identifies the write that created each key. A key that
+ * existed before or was overwritten since belongs to a client and is left alone.
  */
 
 import { Namespace, Pod } from '../../../../crds/core/index.ts'
@@ -19,18 +19,18 @@ import { AnnounceNames } from './names.ts'
 import { ANNOUNCE, type Said, saidOf } from './said.ts'
 
 export interface Announced {
-  /** All that are or were announced. */
+  /** All keys that are or were announced. */
   keys(): Iterable<string>
-  /** Whether it is announced, by whomever it was written. */
+  /** Whether an object announces the key, regardless of who wrote it. */
   concerns(key: string): boolean
   isAligned(key: string): boolean
-  /** Makes the key say what its object does, where it may. Undefined: as well as it can. */
+  /** Syncs the key with its object, unless a client owns it. */
   align(draft: Draft, key: string, nowMs: number): Failure | undefined
-  /** Calls `told` with keys that may have to change, until the result is called. */
+  /** Calls `told` with keys that may need a sync. Returns a function that unsubscribes. */
   follow(told: (keys: Iterable<string>) => void): () => void
 }
 
-/** Below a node that no key of a client can name, as users and roles are. */
+/** Outside the root that client keys can address, like users and roles. */
 const RECORDS = '_announced'
 
 export function createAnnounced(registry: Registry, tree: () => Tree, reportFault: ReportFault): Announced {
@@ -73,7 +73,7 @@ export function createAnnounced(registry: Registry, tree: () => Tree, reportFaul
   }
 }
 
-/** What all objects say, by key. */
+/** Indexes the announcements of all objects by key. */
 function createSayings() {
   const said = new Map<string, Said>()
   const idsAt = new Map<string, Set<string>>()
@@ -92,7 +92,7 @@ function createSayings() {
       const [oldest = ''] = [...(idsAt.get(key) ?? [])].toSorted((one, other) => (age(one) < age(other) ? -1 : 1))
       return said.get(oldest)
     },
-    /** The keys that may have to change. */
+    /** Returns the keys that may need a sync. */
     put: (id: string, now: Said | undefined): ReadonlySet<string> => {
       const before = said.get(id)
       if (before) remove(id, before)
@@ -108,7 +108,7 @@ function createSayings() {
 }
 
 function read(entry: Entry, names: AnnounceNames, reportFault: ReportFault): Said | undefined {
-  // Most say nothing, and are not parsed for it.
+  // Avoids parsing the many objects without the annotation.
   if (!entry.bytes.includes(ANNOUNCE)) return undefined
   const object: ApiObject = objectOf(entry)
   const found = saidOf(object, names)
@@ -131,7 +131,7 @@ function* recorded(tree: Tree, at: string): Iterable<string> {
 
 type Step = 'nothing' | 'write' | 'remove' | 'forget'
 
-/** `forget`: somebody else has written or removed it. */
+/** `forget` means that a client has overwritten or deleted the key. */
 function nextStep(nodes: NodeLookup, key: string, value: string | undefined): Step {
   const node = nodes.get(key)
   const record = nodes.get(RECORDS + key)

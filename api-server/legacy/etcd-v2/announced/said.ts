@@ -1,4 +1,4 @@
-/** What an object wants announced: ready Pods and Units with the annotation, by the first port that they name. Pure. */
+/** Derives the announcement of a ready, annotated Pod or Unit, using its first port. Pure. */
 import type { Pod } from '../../../../crds/core/index.ts'
 import type { ApiObject } from '../../../../crds/kind.ts'
 import type { Unit } from '../../../../crds/unit.ts'
@@ -8,7 +8,7 @@ import { ANNOUNCE_NAMES, type AnnounceNames } from './names.ts'
 
 export const ANNOUNCE = 'flotilla.dev/announce'
 const ROOT = '/services'
-/** One component of a key, and none that etcd hides. */
+/** A single key component that etcd does not treat as hidden. */
 export const SERVICE_NAME = /^[A-Za-z0-9][\w.-]*$/
 
 export interface Said {
@@ -19,20 +19,20 @@ export interface Said {
   readonly createdAt: string
 }
 
-/** Undefined: nothing now. */
+/** Returns undefined if there is currently nothing to announce. */
 export function saidOf(object: ApiObject, names: Pick<AnnounceNames, 'allows'>): Said | Fault | undefined {
   const { annotations, deletionTimestamp, creationTimestamp, name, namespace } = object.metadata
   const service = annotations?.[ANNOUNCE]
   if (service === undefined) return undefined
   if (!SERVICE_NAME.test(service))
-    return { fault: `${ANNOUNCE}: "${service}" is not a name of letters, digits, "-", "_" and "."` }
+    return { fault: `${ANNOUNCE}: "${service}" must consist of letters, digits, "-", "_" and "."` }
   if (namespace !== undefined && !names.allows(namespace, service))
     return {
       fault: `${ANNOUNCE}: the namespace "${namespace}" may not announce "${service}"; an administrator can add the name to its annotation ${ANNOUNCE_NAMES}`,
     }
   const isUnit = object.kind === 'Unit'
   const port = isUnit ? (object as unknown as Unit).spec.ports?.[0]?.port : firstPort(object as unknown as Pod)
-  if (port === undefined) return { fault: `${ANNOUNCE}: it names no port` }
+  if (port === undefined) return { fault: `${ANNOUNCE}: the object must declare a port` }
   const at = isUnit ? placeOfUnit(object as unknown as Unit) : placeOfPod(object as unknown as Pod)
   if (at === undefined || deletionTimestamp !== undefined) return undefined
   return { key: `${ROOT}/${service}/${name}`, port, at, createdAt: creationTimestamp ?? '' }

@@ -1,4 +1,4 @@
-/** Who asks, by name and password or by certificate, and what etcd's users and roles let them do. */
+/** Authenticates by password or certificate, and authorizes by etcd users and roles. */
 import type { IncomingMessage } from 'node:http'
 import type { Replica } from '../replica.ts'
 import type { Caller } from '../request.ts'
@@ -11,9 +11,9 @@ export interface Asking {
 }
 
 export interface Access {
-  /** Without it everybody may do everything. */
+  /** If false, all requests are allowed. */
   readonly enabled: boolean
-  /** Both reject when too many passwords are being checked. */
+  /** Both methods reject if too many password checks are pending. */
   mayUseKey(asking: Asking, access: KeyAccess): Promise<boolean>
   isRoot(asking: Asking): Promise<boolean>
 }
@@ -36,7 +36,7 @@ export function createAccess(replica: Replica, passwords: Passwords): Access {
     if (!isEnabled(replica.tree) || isOurAdministrator(asking)) return true
     const user = await whoIs(asking)
     if (user) return (user.roles ?? []).some((name) => allows(name, access))
-    // As in etcd, guests need no pattern with a star to ask for a whole directory.
+    // As in etcd, guests do not need a wildcard pattern for recursive requests.
     return !asking.request.headers.authorization && allows(GUEST, { ...access, recursive: false })
   }
   const allows = (name: string, access: KeyAccess) => {
@@ -55,7 +55,7 @@ export function createAccess(replica: Replica, passwords: Passwords): Access {
   }
 }
 
-/** On the API's TLS port, and under no other name: so nobody is locked out for good. */
+/** A Flotilla administrator on the TLS port who sends no other credentials. Prevents a permanent lockout. */
 function isOurAdministrator({ request, caller }: Asking): boolean {
   return caller.isAdministrator === true && !request.headers.authorization
 }

@@ -26,9 +26,9 @@ import {
   userOf,
 } from './records.ts'
 
-/** What can be done to users and roles, in etcd's rules and words. */
+/** Operations on users and roles, with etcd's rules and messages. */
 
-/** All reject with `AuthRefusal` for what etcd refuses. */
+/** All methods reject with `AuthRefusal` where etcd would reject the request. */
 export interface Accounts {
   readonly users: Users
   readonly roles: Roles
@@ -37,7 +37,7 @@ export interface Accounts {
 }
 
 interface Users {
-  /** The password comes in plain, and is hashed in what is returned. */
+  /** Takes a plaintext password and returns the user with its hash. */
   create(user: User): Promise<User>
   update(name: string, change: UserChange): Promise<User>
   remove(name: string): Promise<void>
@@ -126,7 +126,7 @@ function createSwitch({ replica, catchUp }: AccountsDeps, { create, change }: Re
   }
 }
 
-/** The record as it was put in place. */
+/** Returns the record as stored. */
 async function changeTo<T extends User | Role>(change: Resources['change'], key: string, next: () => T): Promise<T> {
   let record = next()
   await change(key, () => {
@@ -137,23 +137,23 @@ async function changeTo<T extends User | Role>(change: Resources['change'], key:
 }
 
 /**
- * The nodes that hold users and roles. Each change is decided on the newest state and put in place only while that
- * still is the newest, so that two servers cannot undo each other's changes.
+ * Stores users and roles. Each change is a compare-and-swap on the latest state, so that two servers cannot overwrite
+ * each other's changes.
  */
 
 interface Resources {
-  /** False where there is one. */
+  /** Returns false if the key exists. */
   create(key: string, value: string): Promise<boolean>
-  /** `next` is asked again when another server was faster; it may refuse by throwing. */
+  /** `next` is called again after a conflict, and may throw to abort. */
   change(key: string, next: () => string): Promise<void>
-  /** False where there is none. */
+  /** Returns false if the key does not exist. */
   remove(key: string): Promise<boolean>
 }
 
 interface ResourcesDeps {
   readonly replica: Replica
   readonly writer: Writer
-  /** Resolves when the tree holds everything that anybody was told is written. */
+  /** Resolves when the tree contains all acknowledged writes. */
   readonly catchUp: () => Promise<void>
 }
 
@@ -177,7 +177,7 @@ function createResources({ replica, writer, catchUp }: ResourcesDeps): Resources
         const prevIndex = BigInt(replica.tree.get(key)?.modified ?? 0)
         if (isDone(await submit({ do: 'swap', key, value, prevIndex }), 100, 101)) return
       }
-      throw new Error('others keep changing it')
+      throw new Error('the update conflicted with concurrent changes too many times')
     },
     remove: async (key) => {
       await ensureFolders(replica, submit)
@@ -186,14 +186,14 @@ function createResources({ replica, writer, catchUp }: ResourcesDeps): Resources
   }
 }
 
-/** Made before the first change, as etcd makes them: four changes of the index. */
+/** Creates the directories before the first change, as etcd does. This advances the index by four. */
 async function ensureFolders(replica: Replica, submit: Submit): Promise<void> {
   if (replica.tree.get(ENABLED)) return
   for (const key of [TOP, USERS, ROLES]) isDone(await submit({ do: 'create', key, dir: true }), 105)
   isDone(await submit({ do: 'create', key: ENABLED, value: 'false' }), 105)
 }
 
-/** False where it was refused for one of the expected reasons; throws for all others. */
+/** Returns false for an expected failure and throws for any other. */
 function isDone(answer: Answer, ...expected: readonly Failure['code'][]): boolean {
   if (answer.ok) return true
   if (expected.includes(answer.failure.code)) return false

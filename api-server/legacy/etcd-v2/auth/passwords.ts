@@ -1,16 +1,16 @@
-/** Passwords are kept as scrypt hashes. Trying one is made expensive on purpose, so few are tried at once. */
+/** Passwords are stored as scrypt hashes. Hashing is deliberately expensive, so its concurrency is limited. */
 import { createHmac, randomBytes, type ScryptOptions, scrypt, timingSafeEqual } from 'node:crypto'
 
-/** 16 MiB and some tens of milliseconds each; beyond these many the next are told that the server is busy. */
+/** Each hash takes 16 MiB and tens of milliseconds. Requests beyond the queue limit are rejected as busy. */
 const COST = { N: 16_384, r: 8, p: 1, maxmem: 64 * 1024 * 1024 } as const
 const MAX_AT_ONCE = 2
 const MAX_WAITING = 500
 const HASH_BYTES = 32
 
 export interface Passwords {
-  /** Both reject when too many wait. `password`: bytes. */
+  /** Both methods reject if the queue is full. */
   hash(password: Buffer): Promise<string>
-  /** `owner` remembers what was right, so that a client with the right password pays once. */
+  /** Caches a correct password per `owner`, so that a valid client pays for one hash only. */
   verify(owner: object, hashed: string, password: Buffer): Promise<boolean>
 }
 

@@ -1,7 +1,7 @@
 import { bytesOfText, quote } from '../bytes.ts'
 import { isHidden, type Tree, type TreeNode } from '../tree.ts'
 
-/** What /v2/auth refuses, in etcd's words (etcdserver/api/v2auth of etcd 3.4). */
+/** An error of /v2/auth, with etcd's message (etcdserver/api/v2auth in etcd 3.4). */
 export class AuthRefusal extends Error {
   readonly status: number
 
@@ -11,15 +11,14 @@ export class AuthRefusal extends Error {
   }
 }
 
-/** Of the users and roles themselves: etcd puts its name before these. */
+/** An error about a user or role, which etcd reports with a prefix. */
 export function refused(status: number, sentence: string): AuthRefusal {
   return new AuthRefusal(status, `auth: ${sentence}`)
 }
 
 /**
- * Users and roles as they lie in the tree, below a node that no key of a client can name: those begin with a slash.
- * So they share the index, the log and the checkpoints with the keys (as in etcd, where they lie beside them), and
- * `operations.ts` marks their events as told to nobody.
+ * Users and roles are stored in the tree outside the client root (client keys begin with a slash). As in etcd, they
+ * share the index, log and checkpoints with ordinary keys. `operations.ts` hides their events from watchers.
  */
 
 export const TOP = '_auth'
@@ -29,12 +28,12 @@ export const ROLES = `${TOP}/roles`
 export const ROOT = 'root'
 export const GUEST = 'guest'
 
-/** As Go tells `null` from `[]`, clients can too. */
+/** Clients can distinguish `null` from `[]`, as Go does. */
 export type Names = readonly string[] | null
 
 export interface User {
   readonly user: string
-  /** Hashed where it is kept. */
+  /** Hashed when stored. */
   readonly password: string
   readonly roles: Names
 }
@@ -52,9 +51,9 @@ export interface Role {
 }
 
 const EVERYTHING: Permissions = { read: ['/*'], write: ['/*'] }
-/** It cannot be changed, and is never stored. */
+/** Immutable and never stored. */
 const ROOT_ROLE: Role = { role: ROOT, permissions: EVERYTHING }
-/** What whoever shows no name may do, until an operator says otherwise. */
+/** The default permissions of unauthenticated clients. */
 export const GUEST_ROLE: Role = { role: GUEST, permissions: EVERYTHING }
 
 export const keyOfUser = (name: string) => `${USERS}/${bytesOfText(name)}`
@@ -62,7 +61,7 @@ export const keyOfRole = (name: string) => `${ROLES}/${bytesOfText(name)}`
 
 const parsed = new WeakMap<TreeNode, unknown>()
 
-/** Each node is parsed once: it is replaced, never changed. */
+/** Cached per node, because nodes are immutable. */
 function read<T>(tree: Tree, key: string): T | undefined {
   const node = tree.get(key)
   if (node?.value === undefined) return undefined
@@ -80,7 +79,7 @@ export function userOf(tree: Tree, name: string): User | undefined {
   return user && asRoot(user)
 }
 
-/** The user root has the role root, whatever was stored. */
+/** The root user always has the root role, regardless of the stored record. */
 export function asRoot(user: User): User {
   if (user.user !== ROOT || user.roles?.includes(ROOT)) return user
   return { ...user, roles: [...(user.roles ?? []), ROOT] }
@@ -98,7 +97,7 @@ export function roleNames(tree: Tree): string[] {
   return [ROOT, ...namesIn(tree, ROLES)].sort(byBytes)
 }
 
-/** Hidden ones are not listed: etcd lists them as it lists keys. */
+/** Omits hidden names, as etcd's key listing does. */
 function namesIn(tree: Tree, folder: string): string[] {
   const keys = [...(tree.get(folder)?.children?.keys() ?? [])].filter((key) => !isHidden(key))
   return keys.map((key) => Buffer.from(key.slice(folder.length + 1), 'latin1').toString('utf8')).sort(byBytes)
@@ -108,7 +107,6 @@ function byBytes(a: string, b: string): number {
   return Buffer.compare(Buffer.from(a), Buffer.from(b))
 }
 
-/** For the store. */
 export function encode(record: User | Role): string {
   return bytesOfText(JSON.stringify(record))
 }
@@ -117,7 +115,7 @@ const text = (value: string) => quote(bytesOfText(value))
 const list = (names: Names) => (names === null ? 'null' : `[${names.map(text).join(',')}]`)
 const kv = ({ read, write }: Permissions) => `{"kv":{"read":${list(read)},"write":${list(write)}}}`
 
-/** As Go's encoding/json writes it; byte strings from here on. */
+/** Matches the output of Go's encoding/json. The render functions return byte strings. */
 export function renderRole({ role, permissions, grant, revoke }: Role): string {
   const more = `${grant ? `,"grant":${kv(grant)}` : ''}${revoke ? `,"revoke":${kv(revoke)}` : ''}`
   return `{"role":${text(role)},"permissions":${kv(permissions)}${more}}`
@@ -136,16 +134,16 @@ export function renderMessage(message: string): string {
   return `{"message":${text(message)}}`
 }
 
-/** What becomes of a user or a role that is updated, and whom a role lets do what: pure, in etcd's rules and words. */
+/** Pure functions that update users and roles and check permissions, with etcd's rules and messages. */
 
 export interface UserChange {
-  /** Hashed; '' keeps the old one. */
+  /** Hashed. An empty string keeps the current password. */
   readonly password: string
   readonly grant: Names
   readonly revoke: Names
 }
 
-/** Throws `AuthRefusal` when nothing would change, or what is granted is there, or what is revoked is not. */
+/** Throws `AuthRefusal` for a no-op, a duplicate grant, or the revocation of a role that was not granted. */
 export function changedUser(old: User, { password, grant, revoke }: UserChange): User {
   const roles = new Set(old.roles)
   for (const role of grant ?? []) {
@@ -159,7 +157,7 @@ export function changedUser(old: User, { password, grant, revoke }: UserChange):
   return user
 }
 
-/** Throws as above, but revoking what is not there is no fault. */
+/** Like `changedUser`, except that revoking a missing permission is not an error. */
 export function changedRole(old: Role, { grant, revoke }: Pick<Role, 'grant' | 'revoke'>): Role {
   const granted = grant ? granting(old.permissions, grant) : old.permissions
   const role: Role = { role: old.role, permissions: revoke ? revoking(granted, revoke) : granted }
@@ -192,10 +190,10 @@ const sorted = (names: ReadonlySet<string>) => [...names].sort(byBytes)
 const same = (a: User | Role, b: User | Role) => JSON.stringify(a) === JSON.stringify(b)
 
 export interface KeyAccess {
-  /** As in the request's path: with a trailing slash where it had one, '' for the root. A byte string. */
+  /** A byte string as in the request path, including any trailing slash. Empty for the root. */
   readonly key: string
   readonly write: boolean
-  /** Only a pattern with a star covers a whole directory. */
+  /** Recursive access requires a wildcard pattern. */
   readonly recursive: boolean
 }
 

@@ -23,7 +23,7 @@ import {
   userOf,
 } from './records.ts'
 
-/** /v2/auth: users, roles, and whether they count (etcdserver/api/v2http/client_auth.go of etcd 3.4). */
+/** Serves /v2/auth (etcdserver/api/v2http/client_auth.go in etcd 3.4). */
 
 export interface AuthDeps {
   readonly replica: Replica
@@ -62,7 +62,7 @@ export function serveAuth(deps: AuthDeps, exchange: AuthExchange, { path, query 
 
 interface Reply {
   readonly status: number
-  /** '' for none. */
+  /** Empty if there is no body. */
   readonly body: string
 }
 
@@ -71,7 +71,7 @@ const EMPTY: Reply = { status: 200, body: '' }
 
 interface Serving {
   readonly methods: readonly string[]
-  /** To everybody. */
+  /** True if no credentials are required. */
   readonly isOpen: boolean
   readonly work: () => Promise<Reply>
 }
@@ -115,7 +115,7 @@ function listed({ replica: { tree } }: AuthDeps, kind: 'users' | 'roles', query:
   return ok(`{"users":${shown.length === 0 ? 'null' : `[${shown.join(',')}]`}}`)
 }
 
-/** Nothing is read from it; that it can be read is asked all the same. */
+/** The form is not used, but a malformed one must still be rejected. */
 function checkForm(query: string): void {
   if (parseForm(query, undefined, undefined).fault !== undefined) throw new AuthRefusal(500, 'Internal Server Error')
 }
@@ -205,7 +205,7 @@ async function bodyAs<T>({ bodies }: AuthDeps, { request }: AuthExchange, read: 
   }
 }
 
-/** Users and roles as clients send them, read as Go's encoding/json reads them into etcd's structures. */
+/** Request bodies, decoded as Go's encoding/json decodes them into etcd's structs. */
 
 interface SentUser {
   readonly name: string
@@ -222,7 +222,7 @@ interface SentRole {
   readonly revoke: Permissions | undefined
 }
 
-/** All throw `TypeError` or `SyntaxError`; nobody is told more than that it is no JSON. */
+/** The readers throw `TypeError` or `SyntaxError`. Clients see only a generic invalid JSON error. */
 function readUser(body: string): SentUser {
   const sent = fieldsOf(parseFirst(body))
   const [roles, grant, revoke] = [stringsOf(sent.roles), stringsOf(sent.grant), stringsOf(sent.revoke)]
@@ -240,7 +240,7 @@ function isEmpty(permissions: Permissions | undefined): boolean {
   return !permissions?.read?.length && !permissions?.write?.length
 }
 
-/** What follows the first value is not read. */
+/** Ignores anything after the first JSON value. */
 function parseFirst(body: string): unknown {
   const json = Buffer.from(body, 'latin1').toString('utf8')
   let depth = 0

@@ -1,4 +1,4 @@
-/** What a decision on a key that shows an object begins with and ends in. */
+/** Inputs and results of a write decision on a projected key. */
 import type { Identity } from '../../../auth/identity.ts'
 import { StatusError } from '../../../registry/errors.ts'
 import type { PreparedWrite } from '../../../registry/prepared-write.ts'
@@ -8,7 +8,7 @@ import { type Failure, failure } from '../failure.ts'
 import type { Done, Expiry, Write } from '../operations.ts'
 import { isBelow } from '../tree.ts'
 
-/** Brings a key in line with its object; nobody waits for an answer. */
+/** An internal task that syncs a key with its object. */
 interface Alignment {
   readonly do: 'align'
   readonly key: string
@@ -16,17 +16,17 @@ interface Alignment {
 
 export type Task = Write | Expiry | Alignment
 
-/** `nothing`: no change was due. `later`: not in this batch. */
+/** `nothing` means that no change was needed. `later` defers the task to another batch. */
 export type Verdict = Done | Failure | 'nothing' | 'later'
 
 export interface Turn {
   readonly batch: ObjectBatch
   readonly nowMs: number
-  /** Undefined: the server itself. */
+  /** Undefined for the server's own writes. */
   readonly identity: Identity | undefined
 }
 
-/** What the registry refuses is an invalid value to an old client. */
+/** Reports registry errors to legacy clients as invalid values. */
 export function prepared(write: () => PreparedWrite | Failure): PreparedWrite | Failure {
   try {
     return write()
@@ -46,9 +46,9 @@ export function textOf(bytes: string): string {
 
 export const WRITE = { dir: false, recursive: false, value: '', refresh: false, prevValue: '', prevIndex: 0n }
 
-/** What the writes of one batch do to objects: it goes into the batch's own transaction. */
+/** The object writes of one batch, which are committed in the same transaction as its keys. */
 
-/** Beside the log's and the index's, and what one write brings. */
+/** Leaves room in the transaction for the log, the index and the operations of one more write. */
 export const MAX_KEYS = 100
 
 export class ObjectBatch {
@@ -64,7 +64,9 @@ export class ObjectBatch {
     return this.#operations
   }
 
-  /** False: not in this batch. Each key is decided once a batch, from its object as the store has it. */
+  /**
+   * Returns false if the keys must wait for the next batch. Each key is decided once per batch, from its stored object.
+   */
   take(keys: readonly string[]): boolean {
     if (keys.some((key) => this.#keys.has(key)) || this.#keys.size + keys.length > MAX_KEYS) return false
     for (const key of keys) this.#keys.add(key)
@@ -77,7 +79,7 @@ export class ObjectBatch {
     return false
   }
 
-  /** False: another write of this batch changes the same object, and this one has to wait for the next. */
+  /** Returns false if another write in this batch changes the same object, so this one must wait. */
   add({ compare, operations }: { compare: readonly Compare[]; operations: readonly Operation[] }): boolean {
     const isTaken = operations.some(({ key }) => this.#operations.some((other) => other.key === key))
     if (isTaken) return false

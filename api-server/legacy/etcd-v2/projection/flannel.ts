@@ -5,17 +5,17 @@ import { type Failure, failure, isFailure } from '../failure.ts'
 import type { Fault, Projection, ShownNode, Standing } from './projection.ts'
 
 /**
- * Flannel's keys as Subnets (flannel's subnet/etcdv2 and its configuration document): `/coreos.com/network/config` is the
- * root range, `/coreos.com/network/subnets/10.1.5.0-24` a leased one. A lease's time to live is `status.expiry`; one
- * without is a reservation. JSON that an object has no place for stays in the key until the object changes.
+ * Projects Subnets to flannel's keys (flannel's subnet/etcdv2). `/coreos.com/network/config` is the root range, and
+ * `/coreos.com/network/subnets/10.1.5.0-24` is a lease. A lease's TTL is `status.expiry`; a lease without a TTL is a
+ * reservation. JSON that has no Subnet field stays in the key until the object changes.
  */
 
 const NETWORK = '/coreos.com/network'
 const CONFIG = `${NETWORK}/config`
 const SUBNETS = `${NETWORK}/subnets`
-/** Of a root range that is made here, and of leases that are there before any. */
+/** The name of a root Subnet created through this API, and the parent of leases created before any root. */
 const ROOT_NAME = 'flannel'
-/** Older times are a clock that ran over. */
+/** An earlier time means that the TTL overflowed. */
 const FIRST_BELIEVABLE_MS = Date.UTC(2000)
 
 export const FLANNEL: Projection = {
@@ -36,7 +36,10 @@ function standing(key: string): Standing {
   if (!key.startsWith(`${SUBNETS}/`)) return 'plain'
   const [name = '', below] = key.slice(SUBNETS.length + 1).split('/', 2)
   if (parseRange(name, '-') === undefined)
-    return failure(209, `"${name}" is not the key of a subnet: an IPv4 range such as 10.1.5.0-24, without host bits`)
+    return failure(
+      209,
+      `"${name}" is not a valid subnet key: expected an IPv4 range such as 10.1.5.0-24, without host bits`,
+    )
   return below === undefined ? 'object' : failure(104, `${SUBNETS}/${name}`)
 }
 
@@ -47,17 +50,17 @@ function toNodes(object: Subnet): readonly ShownNode[] | Fault {
   if (range === undefined) return { fault: `spec.cidr "${spec.cidr}" is not an IPv4 range without host bits` }
   const expires = endOf(object)
   if (expires !== undefined && !(expires >= FIRST_BELIEVABLE_MS))
-    return { fault: `status.expiry "${status?.expiry}" is not a time` }
+    return { fault: `status.expiry "${status?.expiry}" is not a valid time` }
   const node =
     spec.parent === undefined
       ? { key: CONFIG, value: writeConfig(spec), expires }
       : { key: `${SUBNETS}/${rangeText(range, '-')}`, value: writeLease(spec), expires }
-  // What flanneld could not read, it must not be shown.
+  // Never publish a value that flanneld could not parse.
   const back = toObject(node, object as unknown as ApiObject, () => undefined)
   return isFailure(back) ? { fault: back.cause } : [node]
 }
 
-/** NaN where the object names no time. */
+/** Returns NaN if the expiry is not a valid time. */
 function endOf({ spec, status }: Pick<Subnet, 'spec' | 'status'>): number | undefined {
   return spec.reservation || status?.expiry === undefined ? undefined : Date.parse(status.expiry)
 }
@@ -109,7 +112,7 @@ function assemble(
   return Object.keys(status).length === 0 ? { ...bare, spec } : { ...bare, spec, status }
 }
 
-/** The JSON in flannel's keys (flannel's subnet.Config and LeaseAttrs) and what it says of a Subnet. */
+/** Conversion between flannel's JSON (subnet.Config and LeaseAttrs) and a Subnet spec. */
 
 type Spec = Subnet['spec']
 type Backend = NonNullable<Spec['backend']>
@@ -129,7 +132,7 @@ function writeConfig({ cidr, prefixLength, min, max, backend }: Spec): string {
   })
 }
 
-/** `before` keeps what the configuration has no word for. Throws WrongField. */
+/** Fields that the configuration cannot express are kept from `before`. Throws WrongField. */
 function readConfig(text: string, before: Spec | undefined): Spec {
   const config = JsonFields.parse(text)
   const network = config.text('Network') ?? config.refuse('Network', 'is required')
@@ -158,7 +161,7 @@ function writeLease({ publicIP, vtepMAC, backend }: Spec): string {
   return JSON.stringify({ PublicIP: publicIP, BackendType: type, BackendData: data })
 }
 
-/** As `readConfig`; the range is in the key. */
+/** Like `readConfig`. The range comes from the key. */
 function readLease(text: string, before: Spec): Spec {
   const lease = JsonFields.parse(text)
   const publicIP = readAddress(lease, 'PublicIP', undefined)
@@ -172,10 +175,10 @@ function readLease(text: string, before: Spec): Spec {
   return present({ ...before, publicIP, vtepMAC, backend })
 }
 
-/** flannel's own default up to 0.10: named or not, it means the same. */
+/** flannel's default up to version 0.10, equivalent to omitting the type. */
 const FLANNEL_DEFAULT = 'udp'
 
-/** What a lease must be whose object does not say it. */
+/** The backend type of a lease whose object does not specify one. */
 const defaultType = (vtepMAC: string | undefined) => (vtepMAC === undefined ? 'host-gw' : 'vxlan')
 
 function readType(fields: JsonFields, name: string): Backend['type'] | undefined {
@@ -185,7 +188,7 @@ function readType(fields: JsonFields, name: string): Backend['type'] | undefined
   return known ?? fields.refuse(name, `"${text}" is not one of ${TYPES.join(', ')}`)
 }
 
-/** Bounds in objects may be written as ranges: flannel wants their first address. */
+/** A Subnet may give its bounds as ranges, but flannel expects their first address. */
 function addressOf(text: string | undefined): string | undefined {
   return text?.split('/', 1)[0]
 }
@@ -197,15 +200,15 @@ function readAddress(fields: JsonFields, name: string, before: string | undefine
   return addressOf(before) === text ? before : text
 }
 
-/** Without what is undefined: stored objects have no such fields. */
+/** Drops undefined fields, which stored objects never have. */
 function present<T extends object>(fields: T): { [K in keyof T]: Exclude<T[K], undefined> } {
   const defined = Object.entries(fields).filter(([, value]) => value !== undefined)
   return Object.fromEntries(defined) as { [K in keyof T]: Exclude<T[K], undefined> }
 }
 
 /**
- * Reads JSON as Go's encoding/json does for flanneld: names in any case, null as absent, unknown fields passed over. What
- * has the wrong type is refused by its path.
+ * Decodes JSON as Go's encoding/json does for flanneld: names are case insensitive, null means absent, and unknown
+ * fields are ignored. Type errors are reported with their path.
  */
 class WrongField extends Error {}
 
@@ -250,7 +253,6 @@ class JsonFields {
     return value && new JsonFields(value, `${this.#path}${name}.`)
   }
 
-  /** Throws for this field. */
   refuse(name: string, why: string): never {
     throw new WrongField(`${this.#path}${name}: ${why}`)
   }

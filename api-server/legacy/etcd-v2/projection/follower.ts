@@ -1,7 +1,6 @@
 /**
- * Watches for keys and objects that disagree and has them brought in line, at the start and ever after. Level-triggered:
- * an object that changed while no server ran is found like one that changes now. All servers do it; the first one wins,
- * and the others find nothing left to do.
+ * Keeps projected keys in sync with their objects. Level-triggered, so it also catches changes made while no server was
+ * running. All servers run it; the first write wins, and the others find nothing to do.
  */
 import type { Logger } from 'pino'
 import type { Entry } from '../events.ts'
@@ -15,12 +14,12 @@ export interface Following {
   close(): void
 }
 
-/** Keys that say what objects do, among others that are people's own. */
+/** Keys that are derived from objects, but share a directory with client keys. */
 interface Beside {
-  /** All that may have to say something. */
+  /** All keys that may need a sync. */
   keys(): Iterable<string>
   concerns(key: string): boolean
-  /** True of keys that are none of these. */
+  /** Also true for unrelated keys. */
   isAligned(key: string): boolean
   follow(told: (keys: Iterable<string>) => void): () => void
 }
@@ -34,11 +33,11 @@ interface Followed {
 }
 
 const RETRY_MS = 1_000
-/** Only for what nobody thought of: every change is told. */
+/** A safety net; every change normally triggers a sync. */
 const LOOK_EVERY_MS = 60_000
 const STORE_FAILED = 300
 
-/** Resolves when what disagreed at the start was looked at once. */
+/** Resolves after the initial sync has attempted every key once. */
 export async function follow(followed: Followed): Promise<Following> {
   const { shown, beside, replica } = followed
   const follower = new Follower(followed)
@@ -58,7 +57,7 @@ export async function follow(followed: Followed): Promise<Following> {
 
 class Follower {
   readonly #followed: Followed
-  /** Under way; true: to be looked at again, since there was news meanwhile. */
+  /** Keys being synced. True means that the key changed meanwhile and must be synced again. */
   readonly #pending = new Map<string, boolean>()
   readonly #retries = new Set<NodeJS.Timeout>()
   #closed = false
@@ -114,7 +113,7 @@ class Follower {
     if (!answer.ok && answer.failure.code === STORE_FAILED) this.#retry(key)
     else if (again) void this.#look(key)
     else if (!answer.ok && answer.failure.code !== 100)
-      log.warn({ key, failure: answer.failure }, 'an object cannot be shown as an etcd v2 key')
+      log.warn({ key, failure: answer.failure }, 'failed to project an object to an etcd v2 key')
   }
 
   #isAligned(key: string): boolean {

@@ -14,11 +14,11 @@ import { type ObjectVerb, Projector, refusalOf } from './projector.ts'
 import { Semaphores } from './semaphores.ts'
 import { createFaultReporter, createShown } from './shown.ts'
 
-/** The projections of the etcd v2 API, and all that it takes to have them. */
+/** Sets up the projections of the etcd v2 API. */
 
 const PROJECTIONS: readonly Projection[] = [FLANNEL]
 
-/** The objects above the store, for an API that shows some of them. */
+/** Access to the API objects that are projected. */
 export interface ObjectsAbove {
   readonly registry: Registry
   readonly authorizer: Authorizer
@@ -32,9 +32,9 @@ interface Reading {
 
 export interface Projecting {
   readonly projector: Projector
-  /** Undefined: allowed. */
+  /** Returns undefined if the read is allowed. */
   mayRead(identity: Identity, reading: Reading): Failure | undefined
-  /** Resolves when keys and objects agree, but for those that the store does not take now. */
+  /** Resolves when keys and objects are in sync, except for writes that the store currently rejects. */
   follow(writer: Writer): Promise<Following>
 }
 

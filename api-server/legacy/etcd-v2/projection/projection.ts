@@ -3,52 +3,52 @@ import type { Failure } from '../failure.ts'
 import { isBelow } from '../tree.ts'
 
 /**
- * A projection shows the objects of one kind as keys, and takes writes on those keys as writes of the objects. This file
- * is the contract; a view of one old client's keys is one more file beside `flannel.ts` and a line in `index.ts`.
+ * A projection exposes the objects of one kind as keys, and translates writes of those keys into object writes. To add
+ * one, create a file like `flannel.ts` and list it in `index.ts`.
  *
- * The object is the truth: wherever a node says something else, the node is written anew. All functions are pure and
- * total; strings are text (the API's byte strings are converted outside), times milliseconds since 1970. They owe:
+ * The object is the source of truth: a node that differs from it is rewritten. All functions are pure and total. They
+ * take Unicode strings rather than byte strings, and times in Unix milliseconds.
  *
- * - `toObject(n, o)` gives back `o` for every node `n` that `toNodes(o)` shows: reading and writing back changes nothing.
- * - What a view does not show of an object, a write through it keeps.
+ * Two invariants must hold: `toObject(n, o)` returns `o` for every node `n` in `toNodes(o)`, and a write preserves the
+ * fields that the projection does not expose.
  */
 
 export interface ShownNode {
   readonly key: string
   readonly value: string
-  /** Undefined: for ever. */
+  /** Undefined if the node does not expire. */
   readonly expires: number | undefined
 }
 
-/** Why an object cannot be shown, in words for its owner. */
+/** A message for the object's owner that explains why it cannot be projected. */
 export interface Fault {
   readonly fault: string
 }
 
 /**
- * What a key is: `object`: one of the view's nodes, there or not; `plain`: nobody's, kept as any other; or why there can
- * be no such key.
+ * Classifies a key: `object` for a projected key, whether or not it exists, `plain` for an ordinary key, or a failure
+ * if the key is not allowed.
  */
 export type Standing = 'object' | 'plain' | Failure
 
 export interface Projection {
   readonly kind: Kind
-  /** They hold the nodes and stay directories; the outermost first. Every node lies directly in one of them. */
+  /** The directories that contain the nodes, outermost first. Every node is a direct child of one of them. */
   readonly directories: readonly [string, ...string[]]
-  /** Of keys below `directories[0]`. */
+  /** Classifies a key below `directories[0]`. */
   standing(key: string): Standing
-  /** Nothing for objects that this view leaves out on purpose. */
+  /** Returns no nodes for objects that the projection deliberately omits. */
   toNodes(object: ApiObject): readonly ShownNode[] | Fault
   /**
-   * The object as a write of `node` means it. `current` is the one that holds the key, to be copied and not changed;
-   * without one the object is new, and its name a proposal. `nameAt` tells which object holds another key.
+   * Returns the object that results from writing `node`. `current` owns the key and must not be modified; without it,
+   * the object is new and its name is a proposal. `nameAt` returns the name of the object that owns another key.
    */
   toObject(
     node: ShownNode,
     current: ApiObject | undefined,
     nameAt: (key: string) => string | undefined,
   ): ApiObject | Failure
-  /** A new object as a machine has it that made it; as it is where no machine can have it. */
+  /** Assigns a new object to the machine that created it, if the object can belong to a machine. */
   heldBy(object: ApiObject, machine: string): ApiObject
 }
 
@@ -56,11 +56,11 @@ export function isFault(showing: readonly ShownNode[] | Fault): showing is Fault
   return 'fault' in showing
 }
 
-/** What a key is to the projections: an object, a place where none can be, a directory that holds some, or nothing. */
+/** A key is a projected object, an invalid location, a directory of projected keys, or unrelated. */
 
 type Location =
   | { readonly is: 'object'; readonly projection: Projection }
-  /** It is one of the directories, or holds them. */
+  /** The key is one of a projection's directories or an ancestor of them. */
   | { readonly is: 'above'; readonly projections: readonly Projection[] }
   | { readonly is: 'refused'; readonly why: Failure }
   | { readonly is: 'plain' }
@@ -74,7 +74,7 @@ export function locate(projections: readonly Projection[], key: string): Locatio
   return standing === 'object' ? { is: 'object', projection } : { is: 'refused', why: standing }
 }
 
-/** Whether `locate` may say anything but `plain`. Asked of every key that is written, so it copies nothing. */
+/** Whether `locate` can return anything other than `plain`. Called for every write, so it does not allocate. */
 export function isNear(projections: readonly Projection[], key: string): boolean {
   return projections.some(({ directories: [outer] }) =>
     key.length < outer.length

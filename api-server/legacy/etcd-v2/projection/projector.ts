@@ -20,10 +20,10 @@ import type { Semaphores } from './semaphores.ts'
 import type { Claim, Shown } from './shown.ts'
 
 /**
- * Decides writes on keys that show objects. A decision first brings the key in line with its object, if that has changed,
- * then does what etcd would, then puts the object's own write beside it: all of it goes into one transaction, under the
- * compares of `/v2/index` and of each object that was looked at. So node and object cannot disagree, whoever writes and
- * wherever it ends, and each change is told once by each side.
+ * Decides writes of projected keys. Each decision syncs the key with its object, applies etcd's semantics, and adds the
+ * corresponding object write. Everything is committed in one transaction that compares `/v2/index` and every object
+ * that was read. Node and object therefore stay consistent across concurrent writers and crashes, and each API reports
+ * a change exactly once.
  */
 
 interface ProjectorDeps {
@@ -46,7 +46,7 @@ export class Projector {
     this.#deps = deps
   }
 
-  /** Whether a write on this key is this projector's to decide. */
+  /** Whether this projector handles writes of the key. */
   concerns(key: string): boolean {
     return isNear(this.#deps.shown.projections, key) || isNearTurns(key)
   }
@@ -56,8 +56,8 @@ export class Projector {
   }
 
   /**
-   * Resolves when the watch cache shows every object that the tree knows of. Decisions must follow in the same turn:
-   * a tree that is ahead would take objects it has just made for gone. Rejects where others write without end.
+   * Resolves when the watch cache has caught up with the tree. Decide in the same tick, because a tree that is ahead
+   * would treat newly created objects as deleted. Rejects if continuous writes prevent catching up.
    */
   async upToDate(): Promise<void> {
     const { registry, replica } = this.#deps
@@ -66,7 +66,7 @@ export class Projector {
       await registry.fresh.ensure()
       if (before === replica.indexRevision) return
     }
-    throw new Error('other servers write faster than this one can follow')
+    throw new Error('other servers write faster than this one can catch up')
   }
 
   decide(draft: Draft, task: Task, turn: Turn): Verdict {
@@ -110,7 +110,7 @@ export class Projector {
     }
     const keys = projections.flatMap((each) => [...this.#deps.shown.keysOf(each)]).filter((each) => isBelow(each, key))
     if (keys.length > MAX_KEYS)
-      return failure(108, `${key} holds ${keys.length} objects; at most ${MAX_KEYS} go at once`)
+      return failure(108, `${key} holds ${keys.length} objects; at most ${MAX_KEYS} can be deleted at once`)
     if (turn.batch.isBusyBelow(key) || !turn.batch.take(keys)) return 'later'
     for (const each of keys) this.#align(draft, each, turn)
     const claims = keys.flatMap((each) => this.#deps.shown.at(each) ?? [])
@@ -121,7 +121,7 @@ export class Projector {
     return this.#together(draft, task, turn, () => this.#removeAll(claims))
   }
 
-  /** The node's part and the object's, or neither. */
+  /** Applies both the node change and the object write, or neither. */
   #together(draft: Draft, task: Write | Expiry, turn: Turn, write: () => PreparedWrite | Failure): Verdict {
     const undo = draft.save()
     const done = decide(draft, task, turn.nowMs)
@@ -149,7 +149,7 @@ export class Projector {
   #objectWrite(
     projection: Projection,
     claim: Claim | undefined,
-    /** Its key alone where it is gone. */
+    /** Only the key, if the node was deleted. */
     node: Node | string,
     { identity }: Turn,
   ): PreparedWrite | Failure {
@@ -171,7 +171,7 @@ export class Projector {
     return prepareWrite(registry, place, { ...copy, metadata: { ...copy.metadata, name: place.name } }, OWNERSHIP)
   }
 
-  /** An object of that name may be there that shows another key, or none. */
+  /** The proposed name may be taken by an object that has a different key, or none. */
   #freePlace({ kind }: Projection, { metadata }: ApiObject): Place | undefined {
     for (let n = 1; n <= MAX_NAMES; n++) {
       const place = { kind, namespace: metadata.namespace, name: n === 1 ? metadata.name : `${metadata.name}-${n}` }
@@ -204,12 +204,12 @@ function keyOf({ kind, namespace, name }: Place): string {
   return storeKey(kind, namespace, name)
 }
 
-/** Whether a node says what its object says, and the change that makes it so: one event, none where it does already. */
+/** Syncing a node with its object, which produces at most one event. */
 
-/** Wordings that were compared already, while neither changes. */
+/** Caches values that are known to be equivalent to their object. */
 const proven = new WeakMap<Claim, string>()
 
-/** A client's own wording counts as long as it means the object as it is. */
+/** A value written by a client is kept as long as it is equivalent to the object. */
 export function isAligned(node: Node | undefined, claim: Claim | undefined): boolean {
   if (claim === undefined || node === undefined) return claim === undefined && node === undefined
   const { projection, object, node: shown } = claim
@@ -222,7 +222,7 @@ export function isAligned(node: Node | undefined, claim: Claim | undefined): boo
   return true
 }
 
-/** A failure where something that is not a directory is in the way; undefined: changed. */
+/** Returns a failure if a parent of the key is not a directory. */
 function alignNode(
   draft: Draft,
   key: string,
@@ -235,7 +235,7 @@ function alignNode(
   if (isInTheWay) apply(draft, { ...WRITE, do: 'delete', key, dir: true, recursive: true, expires: undefined }, nowMs)
   if (claim === undefined) return undefined
   const { value, expires } = claim.node
-  // An update keeps the index of its creation: it is still the same object.
+  // An update keeps the creation index, because it is still the same object.
   const verb = draft.get(key) === undefined ? 'create' : 'update'
   return apply(draft, { ...WRITE, do: verb, key, value, expires }, nowMs)
 }
@@ -245,21 +245,21 @@ function apply(draft: Draft, write: Write, nowMs: number): Failure | undefined {
   return done !== undefined && isFailure(done) ? done : undefined
 }
 
-/** Projected keys need the right that the object itself would need: RBAC is asked in the object's words. */
+/** Access to a projected key requires the RBAC permission for its object. */
 
 export type ObjectVerb = 'get' | 'list' | 'watch' | 'create' | 'update' | 'delete'
 
 interface Wanted {
   readonly verb: ObjectVerb
   readonly kind: Kind
-  /** Of the object, where it is about one. */
+  /** The object's name, if the request concerns a single object. */
   readonly name?: string | undefined
-  /** Left out as long as there is none: what depends on it is asked when it is known what it will be. */
+  /** Omitted while the object does not exist. Conditions on it are checked once the new object is known. */
   readonly object?: ConditionSubject | undefined
   readonly next?: ConditionSubject
 }
 
-/** Undefined: allowed. Else etcd's refusal, with RBAC's reason as the cause. */
+/** Returns undefined if allowed, and otherwise etcd's error with the RBAC message as its cause. */
 export function refusalOf(authorizer: Authorizer, identity: Identity, wanted: Wanted): Failure | undefined {
   const { verb, kind, name, object, next = object } = wanted
   const asked = { verb, group: kind.group, resource: kind.plural, name }

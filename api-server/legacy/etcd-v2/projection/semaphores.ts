@@ -1,9 +1,9 @@
 /**
- * locksmith's semaphores, which are those of UpdatePolicies where there are any. They are no projection: a key that shows no
- * policy is somebody's own and stays, and no write on a key makes or removes a policy.
+ * Maps locksmith's semaphores to the reboot locks of UpdatePolicies. Unlike in a projection, a key without a policy is
+ * an ordinary key, and writing a key never creates or deletes a policy.
  *
- * A new policy takes over who holds a turn in the semaphore that is there. A record beside the key, where no client sees it,
- * says which policy has done so; it is written in the same transaction.
+ * A new policy adopts the holders of the existing semaphore. A hidden record, written in the same transaction,
+ * identifies the policy that has done so.
  */
 import type { ApiObject, Kind } from '../../../../crds/kind.ts'
 import { Machine } from '../../../../crds/machine.ts'
@@ -37,12 +37,12 @@ import { inBytes, prepared, type Task, type Turn, textOf, type Verdict, WRITE } 
 
 const POLICY = UpdatePolicy as Kind
 const OWNERSHIP = updatedBy({ manager: 'etcd-v2' })
-/** Below a node that no key of a client can name, as users and roles are. */
+/** Outside the root that client keys can address, like users and roles. */
 const RECORDS = '_turns'
-/** Who may write who holds a turn, and how many there are. */
+/** The permission to change any holder and the number of locks. */
 const ALL_TURNS = { verb: 'update', group: 'flotilla.dev', resource: 'updatepolicies', subresource: 'status' }
 
-/** What a semaphore shows. */
+/** The policy behind a semaphore. */
 interface Shown {
   readonly place: Place
   readonly policy: Readonly<UpdatePolicy>
@@ -59,7 +59,7 @@ export class Semaphores {
     this.#tree = tree
   }
 
-  /** All that show a policy. */
+  /** All semaphore keys that have a policy. */
   keys(): string[] {
     return [...this.#registry.feed.cache(POLICY).entries.from('')].flatMap(({ name }) => semaphoresOf(name))
   }
@@ -73,13 +73,13 @@ export class Semaphores {
     return shown === undefined || isInLine(this.#tree(), key, shown)
   }
 
-  /** Calls `told` with keys that may have to change, until the result is called. */
+  /** Calls `told` with keys that may need a sync. Returns a function that unsubscribes. */
   follow(told: (keys: Iterable<string>) => void): () => void {
     const deliver = ({ key }: { key: string }) => told(semaphoresOf(key.slice(key.indexOf('/') + 1)))
     return this.#registry.feed.cache(POLICY).watchers.add({ deliver }, undefined)
   }
 
-  /** Why the machine that asks may not remove, or let end, a folder of semaphores. */
+  /** Prevents a machine from deleting, or setting a TTL on, a directory of semaphores. */
   refusal(draft: Draft, task: Task, { identity }: Turn): Failure | undefined {
     if (task.do === 'align' || !isNearTurns(task.key)) return undefined
     const machine = this.#boundMachine(identity)
@@ -87,7 +87,7 @@ export class Semaphores {
     return machine !== undefined && takesAll ? ownTurnOnly(machine) : undefined
   }
 
-  /** Decides on a semaphore: what etcd would, and beside it the write of the policy that it shows. */
+  /** Applies etcd's semantics to the semaphore and adds the corresponding policy write. */
   decide(draft: Draft, task: Task, turn: Turn): Verdict {
     const { key } = task
     const shown = this.#shownAt(key)
@@ -96,7 +96,7 @@ export class Semaphores {
     const now = new Date(turn.nowMs)
     const policy = shown && bringInLine(draft, key, shown, now)
     const before = draft.get(key)?.value
-    // Decided first: who was overtaken is to hear that, and tries again.
+    // Decide first, so that a client that lost a race gets a compare failure and retries.
     const verdict = task.do === 'align' ? 'nothing' : (decide(draft, task, turn.nowMs) ?? 'nothing')
     const isChange = typeof verdict !== 'string' && !isFailure(verdict)
     const refused = isChange ? this.#turnRefusal(draft, task, before, turn.identity) : undefined
@@ -112,12 +112,12 @@ export class Semaphores {
     if (name === undefined) return undefined
     const place = { kind: POLICY, namespace: undefined, name }
     const entry = this.#registry.find(place)
-    // For old clients it is gone.
+    // Legacy clients see a terminating policy as deleted.
     if (entry === undefined || isDeleting(entry)) return undefined
     return { place, policy: objectOf(entry) as unknown as UpdatePolicy }
   }
 
-  /** The machine that asks, unless it may write all turns. */
+  /** The requesting machine, unless it may change all locks. */
   #boundMachine(identity: Identity | undefined): string | undefined {
     const machine = identity && machineOf(identity)
     return machine === undefined || this.#authorizer.decide(identity as Identity, ALL_TURNS).allowed
@@ -137,11 +137,14 @@ export class Semaphores {
     const node = draft.get(key)
     const next = isChange ? policyAfter(policy, textOf(node?.value ?? ''), now) : policy
     if (node?.expires !== undefined || node?.value === undefined)
-      return failure(209, `these are the turns of UpdatePolicy ${place.name}: take or give back some, or delete that`)
+      return failure(
+        209,
+        `this key holds the reboot locks of UpdatePolicy ${place.name}; acquire or release a lock, or delete the policy`,
+      )
     if (next === undefined) return failure(209, 'the value must be {"semaphore":FREE,"max":ALL,"holders":[…]}')
     const closed = givesTurns(policy, next) ? whyClosed(policy, now) : undefined
-    // locksmith takes it for a race that it has lost, and tries again later.
-    if (closed) return inBytes(failure(101, `[UpdatePolicy ${place.name} gives no turns: ${closed}]`))
+    // locksmith treats this as a lost race and retries later.
+    if (closed) return inBytes(failure(101, `[UpdatePolicy ${place.name} is not granting reboot locks: ${closed}]`))
     const object = structuredClone(next) as unknown as ApiObject
     const written = prepared(() => prepareWrite(this.#registry, place, object, OWNERSHIP))
     return isFailure(written) ? inBytes(written) : written
@@ -153,7 +156,7 @@ const NOTHING: PreparedWrite = { compare: [], operations: [] }
 const endsLater = (task: Task): boolean => 'expires' in task && task.expires !== undefined
 
 function ownTurnOnly(machine: string): Failure {
-  return failure(110, `machine ${bytesOfText(machine)} may only take and give back its own turn to reboot`)
+  return failure(110, `machine ${bytesOfText(machine)} may only acquire and release its own reboot lock`)
 }
 
 const hasTakenOver = (nodes: NodeLookup, key: string, { policy }: Shown): boolean =>
@@ -167,7 +170,7 @@ const says = (nodes: NodeLookup, key: string, policy: Readonly<UpdatePolicy>): b
 const isInLine = (nodes: NodeLookup, key: string, shown: Shown): boolean =>
   hasTakenOver(nodes, key, shown) && says(nodes, key, shown.policy)
 
-/** Makes the key say what the policy does, and returns the policy with those it takes over. */
+/** Syncs the key with the policy, and returns the policy including the adopted holders. */
 function bringInLine(draft: Draft, key: string, shown: Shown, now: Date): Readonly<UpdatePolicy> {
   const node = draft.get(key)
   const write = (one: Pick<Write, 'do' | 'key'> & Partial<Write>) =>
@@ -175,7 +178,7 @@ function bringInLine(draft: Draft, key: string, shown: Shown, now: Date): Readon
   const isNew = !hasTakenOver(draft, key, shown)
   const policy = isNew ? takenOver(shown.policy, textOf(node?.value ?? ''), now) : shown.policy
   if (node && node.value === undefined) write({ do: 'delete', key, recursive: true })
-  // An update keeps the index of its creation.
+  // An update keeps the creation index.
   if (!says(draft, key, policy))
     write({ do: draft.get(key) ? 'update' : 'create', key, value: bytesOfText(semaphoreText(policy)) })
   if (isNew) write({ do: 'set', key: RECORDS + key, value: policy.metadata.uid ?? '' })

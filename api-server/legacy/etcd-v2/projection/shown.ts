@@ -9,14 +9,14 @@ import { bytesOfText } from '../bytes.ts'
 import type { Tree } from '../tree.ts'
 import { isFault, locate, type Projection, type ShownNode } from './projection.ts'
 
-/** All projections with what they show now: fed by the watch cache, in the very turn in which an object changes there. */
+/** The current nodes of all projections, updated synchronously from the watch cache. */
 
 export interface Shown {
   readonly projections: readonly Projection[]
   at(key: string): Claim | undefined
   /** Every key of the projection that has an object, or a node in the tree. */
   keysOf(projection: Projection): ReadonlySet<string>
-  /** Calls `told` with the keys of each object that changes, until the result is called. */
+  /** Calls `told` with the keys of each changed object. Returns a function that unsubscribes. */
   follow(told: (keys: ReadonlySet<string>) => void): () => void
 }
 
@@ -58,8 +58,8 @@ function* nodesOf(tree: Tree, projection: Projection): Iterable<string> {
 }
 
 /**
- * Which object each key shows, as the watch cache has the objects now. Where several would be the same key the oldest has
- * it, so that no newcomer takes a key away; the others wait for it and are told.
+ * Maps each key to its object. If several objects map to one key, the oldest owns it, so that a new object cannot take
+ * over a key. The others are reported and wait.
  */
 
 export interface Claim {
@@ -70,7 +70,7 @@ export interface Claim {
   readonly node: ShownNode
 }
 
-/** Told of objects that cannot be shown, each time they change. */
+/** Called whenever an object that cannot be projected changes. */
 export type ReportFault = (claimant: Pick<Claim, 'entry' | 'object'>, why: string) => void
 
 export class Claims {
@@ -93,7 +93,7 @@ export class Claims {
     return this.#byKey.keys()
   }
 
-  /** Takes over what became of an object; returns the keys that may have to change. */
+  /** Records a change of an object and returns the keys that may need a sync. */
   changed(key: string, entry: Entry | undefined): ReadonlySet<string> {
     const before = this.#keysOf.get(key) ?? []
     for (const each of before) this.#drop(each, key)
@@ -123,7 +123,7 @@ export class Claims {
     this.#byKey.set(claim.node.key, claims)
     const [first] = claims
     for (const other of claims.slice(1))
-      this.#reportFault(other, `the key ${claim.node.key} is already that of ${first?.entry.name}`)
+      this.#reportFault(other, `the key ${claim.node.key} is already used by ${first?.entry.name}`)
   }
 
   #drop(key: string, object: string): void {
@@ -146,9 +146,9 @@ function ageKey({ object, entry }: Claim): string {
   return `${object.metadata.creationTimestamp} ${entry.key}`
 }
 
-/** Objects that cannot be shown: said once each, in the log and as an Event beside the object. */
+/** Reports each object that cannot be projected once, in the log and as an Event. */
 
-/** Then what was said is forgotten and may be said again. */
+/** At this size the set of reported errors is cleared, so reports may repeat. */
 const MAX_REMEMBERED = 10_000
 
 export function createFaultReporter(registry: Registry, log: Logger): ReportFault {
@@ -159,19 +159,19 @@ export function createFaultReporter(registry: Registry, log: Logger): ReportFaul
     if (said.has(id)) return
     if (said.size >= MAX_REMEMBERED) said.clear()
     said.add(id)
-    log.warn({ kind: object.kind, name: entry.name, why }, 'an object cannot be shown as an etcd v2 key')
+    log.warn({ kind: object.kind, name: entry.name, why }, 'failed to project an object to an etcd v2 key')
     registry
       .create(Event as Kind, entry.namespace ?? 'default', eventOf(object, entry.name, why, id))
       .catch((error) => {
-        // Another server, or this one before it was restarted, has said it.
+        // Already reported by another server or before a restart.
         if (error instanceof StatusError && error.status.code === 409) return
-        log.debug({ err: error }, 'the event about an object that cannot be shown was not written')
+        log.debug({ err: error }, 'failed to record the Event for an object that cannot be projected')
       })
   }
 }
 
 const MAX_NAME_LENGTH = 200
-/** Users choose what it quotes. */
+/** The reason quotes user input, so its length must be bounded. */
 const MAX_REASON_LENGTH = 500
 
 function eventOf({ apiVersion, kind, metadata }: ApiObject, name: string, why: string, id: string): ApiObject {
@@ -184,7 +184,7 @@ function eventOf({ apiVersion, kind, metadata }: ApiObject, name: string, why: s
     metadata: { name: `${name.slice(0, MAX_NAME_LENGTH)}.${hash}`, namespace: namespace ?? 'default' },
     involvedObject: { apiVersion, kind, name, uid, resourceVersion, ...(namespace !== undefined && { namespace }) },
     reason: 'NotShownInEtcdV2',
-    message: `Old clients do not see it: ${why}`,
+    message: `Not visible to etcd v2 clients: ${why}`,
     type: 'Warning',
     source: { component: 'flotilla-etcd-v2' },
     firstTimestamp: now,

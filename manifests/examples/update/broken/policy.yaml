@@ -1,4 +1,4 @@
-# Release 3.0 boots, but one of its units fails: the first machine returns to the release before, and no other gets it.
+# Release 3.0 boots, but one of its units fails. The first machine falls back to the previous release, and the rollout halts.
 apiVersion: flotilla.dev/v1
 kind: UpdatePolicy
 metadata:

@@ -4,7 +4,7 @@ import { isTimeZone, parseSchedule } from '../../../../crds/core/cron-schedule.t
 
 const test = suite('schedules of CronJobs')
 
-/** Schedule, time zone, after when, the next starts. */
+/** Schedule, time zone, reference time and the next start times. */
 const rows: readonly [string, string | undefined, string, ...string[]][] = [
   ['*/20 * * * *', undefined, '2026-01-01T00:00:00Z', '2026-01-01T00:20:00Z', '2026-01-01T00:40:00Z'],
   ['5/25 8 * * *', undefined, '2026-01-01T08:05:00Z', '2026-01-01T08:30:00Z', '2026-01-01T08:55:00Z'],
@@ -39,7 +39,7 @@ for (const [schedule, timeZone, after, ...expected] of rows)
     }
   })
 
-test('a day that never comes has no start', () => {
+test('an impossible date never starts', () => {
   const parsed = parseSchedule('0 0 30 2 *')
   assert.is(typeof parsed === 'string' ? parsed : parsed.next(Date.UTC(2026, 0, 1)), undefined)
 })
@@ -48,12 +48,12 @@ const wrong: readonly [string, RegExp][] = [
   ['TZ=UTC * * * * *', /use timeZone/],
   ['@reboot', /unrecognized descriptor: @reboot/],
   ['* * * *', /expected exactly 5 fields, found 4/],
-  ['60 * * * *', /"60" is no minute/],
-  ['* * * * 7', /"7" is no day of week/],
-  ['*/0 * * * *', /"\*\/0" is no minute/],
-  ['9-5 * * * *', /"9-5" is no minute/],
-  ['1-2-3 * * * *', /is no minute/],
-  ['* * , * *', /is no day of month/],
+  ['60 * * * *', /"60" is not a valid minute/],
+  ['* * * * 7', /"7" is not a valid day of week/],
+  ['*/0 * * * *', /"\*\/0" is not a valid minute/],
+  ['9-5 * * * *', /"9-5" is not a valid minute/],
+  ['1-2-3 * * * *', /is not a valid minute/],
+  ['* * , * *', /is not a valid day of month/],
 ]
 for (const [schedule, why] of wrong)
   test(`refuses ${schedule}`, () => assert.match(String(parseSchedule(schedule)), why))

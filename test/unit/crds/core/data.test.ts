@@ -5,7 +5,7 @@ import { cell, take } from './support.ts'
 
 const data = suite('ConfigMap and Secret')
 
-data('text given as stringData is kept in base64, over what data says', () => {
+data('stringData is stored as base64 and overrides data', () => {
   const { object, refused } = take(Secret, { data: { a: 'b2xk', b: 'Yg==' }, stringData: { a: 'new' } })
   assert.equal(refused, [])
   assert.equal(object.data, { a: 'bmV3', b: 'Yg==' })
@@ -13,17 +13,17 @@ data('text given as stringData is kept in base64, over what data says', () => {
   assert.is(object.type, 'Opaque')
 })
 
-data('line ends inside base64 are taken out', () => {
+data('line breaks in base64 are removed', () => {
   assert.equal(take(Secret, { data: { a: 'YW\r\nJj' } }).object.data, { a: 'YWJj' })
 })
 
-data('what is no base64 is malformed', () => {
+data('invalid base64 is malformed', () => {
   assert.equal(take(Secret, { data: { a: '%%%' } }).refused, ['data[a] Malformed'])
   assert.equal(take(Secret, { data: { a: 'YWJ' } }).refused, ['data[a] Malformed'])
   assert.equal(take(ConfigMap, { binaryData: { a: 'x' } }).refused, ['binaryData[a] Malformed'])
 })
 
-data('keys are file names', () => {
+data('keys must be valid file names', () => {
   for (const key of ['..', '.', '..x', 'a/b', 'a b', 'x'.repeat(254)])
     assert.equal(take(ConfigMap, { data: { [key]: '' } }).refused, [`data[${key}] FieldValueInvalid`])
   assert.equal(take(ConfigMap, { data: { '.dockercfg': '', 'A_b-c.d': '' } }).refused, [])
@@ -37,7 +37,7 @@ data('more than a mebibyte is too long', () => {
   assert.equal(take(ConfigMap, { data: { a: 'x'.repeat(1024 * 1024 + 1) } }).refused, ['[] FieldValueTooLong'])
 })
 
-data('of base64 the bytes count that it stands for', () => {
+data('base64 values count with their decoded size', () => {
   const [full, over] = [0, 1].map((more) => Buffer.alloc(1024 * 1024 + more).toString('base64'))
   assert.equal(take(Secret, { data: { a: full } }).refused, [])
   assert.equal(take(Secret, { data: { a: over } }).refused, ['data FieldValueTooLong'])
@@ -45,7 +45,7 @@ data('of base64 the bytes count that it stands for', () => {
   assert.equal(take(ConfigMap, { data: { b: 'x' }, binaryData: { a: full } }).refused, ['[] FieldValueTooLong'])
 })
 
-data('what is immutable stays so, labels aside', () => {
+data('only the metadata of an immutable object can change', () => {
   const { object } = take(ConfigMap, { data: { a: 'x' }, immutable: true })
   assert.equal(
     take(ConfigMap, { data: { a: 'x' }, immutable: true, metadata: { name: 'x', labels: { a: 'b' } } }, object).refused,
@@ -55,7 +55,7 @@ data('what is immutable stays so, labels aside', () => {
   assert.equal(take(ConfigMap, { data: { a: 'x' } }, object).refused, ['immutable FieldValueForbidden'])
 })
 
-data('a type promises its keys', () => {
+data('a Secret must have the keys that its type requires', () => {
   assert.equal(take(Secret, { type: 'kubernetes.io/tls', stringData: { 'tls.crt': 'x' } }).refused, [
     'data[tls.key] FieldValueRequired',
   ])
@@ -74,7 +74,7 @@ data('the type of a secret never changes', () => {
   assert.equal(take(Secret, { type: 'yours' }, object).refused, ['type FieldValueInvalid'])
 })
 
-data('null is absence, wherever it stands', () => {
+data('null means absent at any depth', () => {
   const { object, refused } = take(ConfigMap, { data: null, immutable: null })
   assert.equal(refused, [])
   assert.equal(Object.keys(object), ['apiVersion', 'kind', 'metadata'])

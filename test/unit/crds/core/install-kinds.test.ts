@@ -1,4 +1,4 @@
-/** Kinds of ordinary install files: what is filled in, and what is refused in them. */
+/** Defaults and validation of the kinds in typical install manifests. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { CORE_KINDS } from '../../../../crds/index.ts'
@@ -20,7 +20,7 @@ const template = (spec: object = {}) => ({ metadata: { labels: { app: 'web' } },
 const selector = { matchLabels: { app: 'web' } }
 const specOf = ({ object }: { readonly object: ApiObject }) => object.spec as Record<string, unknown>
 
-test('a Deployment is filled up as Kubernetes does it, its pods too', () => {
+test('a Deployment and its pod template get the Kubernetes defaults', () => {
   const taken = take(kindOf('Deployment'), { spec: { selector, template: template() } })
   assert.equal(taken.refused, [])
   const { replicas, strategy, revisionHistoryLimit, progressDeadlineSeconds, template: pod } = specOf(taken)
@@ -44,7 +44,7 @@ const hook = {
   clientConfig: { url: 'https://x' },
 }
 
-/** Kind, fields, what is refused. */
+/** Kind, fields and the expected errors. */
 const CASES: readonly (readonly [string, object, readonly string[]])[] = [
   [
     'Deployment',
@@ -120,7 +120,7 @@ for (const [kind, fields, refused] of CASES)
     assert.equal(take(kindOf(kind), fields).refused, refused)
   })
 
-test('a StatefulSet mounts its claims, and nothing that nobody has', () => {
+test('a StatefulSet may mount its claims but no undefined volume', () => {
   const volumeClaimTemplates = [
     {
       metadata: { name: 'data' },
@@ -141,7 +141,7 @@ test('a StatefulSet mounts its claims, and nothing that nobody has', () => {
   assert.equal(mounting('other'), ['spec.template.spec.containers[0].volumeMounts[0].name FieldValueNotFound'])
 })
 
-test('what a workload is about stays as it was', () => {
+test('immutable fields of a workload cannot change', () => {
   const deployment = take(kindOf('Deployment'), { spec: { selector, template: template() } }).object
   const labels = { app: 'web', tier: 'front' }
   const other = { selector: { matchLabels: labels }, template: { ...template(), metadata: { labels } } }
@@ -154,7 +154,7 @@ test('what a workload is about stays as it was', () => {
   ])
 })
 
-test('a Job knows its own pods by its uid, and keeps that when it is written again', () => {
+test('a Job selects its pods by UID and keeps the selector on update', () => {
   const metadata = { name: 'x', uid: 'u1' }
   const made = take(kindOf('Job'), { metadata, spec: job() })
   assert.equal(specOf(made).selector, { matchLabels: { 'batch.kubernetes.io/controller-uid': 'u1' } })
@@ -164,7 +164,7 @@ test('a Job knows its own pods by its uid, and keeps that when it is written aga
   ])
 })
 
-test('the older autoscaler is the newer one seen differently, and takes nothing from it', () => {
+test('the v1 autoscaler is a lossless view of v2', () => {
   const { view } = kindOf('HorizontalPodAutoscaler')
   const memory = {
     type: 'Resource',
@@ -185,7 +185,7 @@ test('the older autoscaler is the newer one seen differently, and takes nothing 
   )
 })
 
-test('columns say what kubectl shows', () => {
+test('columns match those of Kubernetes', () => {
   const spec = {
     replicas: 3,
     selector: { matchLabels: { app: 'web' }, matchExpressions: [{ key: 'x', operator: 'Exists' }] },

@@ -41,7 +41,7 @@ const machine: ApiObject = {
 
 const nodes = suite('Node, a view of Machine')
 
-nodes('a machine is seen as a node, valid by the schema', () => {
+nodes('a Machine converts to a valid Node', () => {
   const node = projectNode(machine)
   assert.ok(Node.schema.safeParse(node).success)
   assert.is(node.metadata.resourceVersion, '7')
@@ -59,11 +59,11 @@ nodes('a machine is seen as a node, valid by the schema', () => {
   assert.is(status.nodeInfo?.kubeletVersion, '0.1.0')
 })
 
-nodes('a node that is written back unchanged changes nothing of its machine', () => {
+nodes('writing back an unchanged Node does not change its Machine', () => {
   assert.equal(absorbNode(machine, projectNode(machine)), machine)
 })
 
-nodes('cordon and taints go into the spec, beside what the node does not show', () => {
+nodes('cordon and taints update the spec and preserve its other fields', () => {
   const node = projectNode(machine)
   node.spec = { unschedulable: true, taints: [{ key: 'a', effect: 'NoSchedule' }] }
   assert.equal(absorbNode(machine, node).spec, {
@@ -74,7 +74,7 @@ nodes('cordon and taints go into the spec, beside what the node does not show', 
   assert.equal(absorbNode({ ...machine, spec: { unschedulable: true } }, projectNode(machine)).spec, {})
 })
 
-nodes('labels are the users own, those of the view stay out', () => {
+nodes('labels added by the view are not stored', () => {
   const node = projectNode(machine)
   node.metadata.labels = { ...node.metadata.labels, rack: 'b', new: 'yes' }
   assert.equal(absorbNode(machine, node).metadata.labels, { rack: 'b', new: 'yes' })
@@ -83,12 +83,12 @@ nodes('labels are the users own, those of the view stay out', () => {
   assert.is(absorbNode(machine, node).metadata.labels, undefined)
 })
 
-nodes('what a node says of its status does not reach the machine', () => {
+nodes('the status of a Node is not written to the Machine', () => {
   const node = { ...projectNode(machine), status: { capacity: { cpu: '1000' } } }
   assert.equal(absorbNode(machine, node).status, machine.status)
 })
 
-nodes('the table says whether it is ready and takes work', () => {
+nodes('the table shows readiness and schedulability', () => {
   assert.is(cell(Node, 'Status', projectNode(machine)), 'Ready')
   assert.is(
     cell(Node, 'Status', projectNode({ ...machine, spec: { unschedulable: true } })),

@@ -19,7 +19,7 @@ import { cell, take } from './support.ts'
 const kinds = suite('the other built-in kinds')
 const GROUP = 'rbac.authorization.k8s.io'
 
-kinds('a namespace is born with its finalizer and its name as a label', () => {
+kinds('a new namespace gets its finalizer and name label', () => {
   const { object } = take(Namespace, { spec: {} })
   assert.equal(object.spec, { finalizers: ['kubernetes'] })
   assert.equal(object.metadata.labels, { 'kubernetes.io/metadata.name': 'x' })
@@ -27,7 +27,7 @@ kinds('a namespace is born with its finalizer and its name as a label', () => {
   assert.equal(emptied.object.spec, { finalizers: [] })
 })
 
-kinds('a rule is about resources or paths', () => {
+kinds('a rule covers either resources or non-resource URLs', () => {
   const rules = (...all: object[]) => ({ rules: all })
   assert.equal(take(Role, rules({ verbs: ['get'], apiGroups: [''], resources: ['pods'] })).refused, [])
   assert.equal(take(Role, rules({ verbs: [], apiGroups: [''], resources: ['pods'] })).refused, [
@@ -42,7 +42,7 @@ kinds('a rule is about resources or paths', () => {
   assert.equal(take(ClusterRole, rules({ verbs: ['get'], nonResourceURLs: ['/x'] })).refused, [])
 })
 
-kinds('a binding names its role for good', () => {
+kinds('the role of a binding is immutable', () => {
   const roleRef = { kind: 'Role', name: 'r' }
   const subjects = [
     { kind: 'User', name: 'ann' },
@@ -64,7 +64,7 @@ kinds('a binding names its role for good', () => {
   assert.is(cell(RoleBinding, 'Role', object), 'Role/r')
 })
 
-kinds('a budget says one amount, as a number or in percent', () => {
+kinds('a budget has one amount, as a number or percentage', () => {
   const refused = (spec: object) => take(PodDisruptionBudget, { spec }).refused
   assert.equal(refused({ minAvailable: 0 }), [])
   assert.equal(refused({ maxUnavailable: '25%' }), [])
@@ -75,7 +75,7 @@ kinds('a budget says one amount, as a number or in percent', () => {
   assert.is(cell(PodDisruptionBudget, 'Max Unavailable', { spec: {} }), 'N/A')
 })
 
-kinds('an endpoint slice keeps its type of address', () => {
+kinds('the address type of an EndpointSlice is immutable', () => {
   const { object } = take(EndpointSlice, {
     addressType: 'IPv4',
     ports: [{ port: 6443 }],
@@ -106,7 +106,7 @@ const definition = (spec: object, name = 'toys.example.com') =>
     },
   })
 
-kinds('a definition fills in the names that follow from others', () => {
+kinds('a CustomResourceDefinition gets its derived names', () => {
   const { object, refused } = definition({})
   assert.equal(refused, [])
   assert.equal((object.spec as { names: object }).names, {
@@ -117,7 +117,7 @@ kinds('a definition fills in the names that follow from others', () => {
   })
 })
 
-kinds('a definition that could not live is refused with its field', () => {
+kinds('an invalid CustomResourceDefinition is rejected with the field name', () => {
   assert.equal(definition({}, 'toy.example.com').refused, ['metadata.name FieldValueInvalid'])
   assert.equal(definition({ scope: 'Galaxy' }).refused, ['spec.scope FieldValueNotSupported'])
   assert.equal(definition({ versions: [version({ storage: false })] }).refused, ['spec.versions FieldValueInvalid'])
@@ -138,7 +138,7 @@ kinds('a definition that could not live is refused with its field', () => {
   ])
 })
 
-kinds('no two kinds answer to one name', () => {
+kinds('no two kinds share a name', () => {
   const resources = new Map(KINDS.map((kind) => [qualifiedResource(kind), kind])).values()
   // Events and Ingresses are in two groups each, under the same names, as in Kubernetes.
   const names = [...resources]
@@ -153,12 +153,12 @@ function* lists(schema: JsonSchema, path: string): Generator<[string, JsonSchema
   for (const [name, one] of Object.entries(inner)) yield* lists(one, `${path}.${name}`)
 }
 
-kinds('every list of a built-in kind says how it is merged', () => {
+kinds('every list of a built-in kind declares its merge type', () => {
   for (const kind of CORE_KINDS)
     for (const [name, schema] of Object.entries(fieldSchemas(kind).properties))
       for (const [path, list] of lists(schema, `${kind.kind}.${name}`)) {
         if (path.includes('matchExpressions')) continue
-        assert.ok(list['x-kubernetes-list-type'] ?? list.description?.includes('Rules that must'), path)
+        assert.ok(list['x-kubernetes-list-type'] ?? list.description?.includes('requirements that must'), path)
         const keys = list['x-kubernetes-list-map-keys'] as string[] | undefined
         for (const key of keys ?? []) assert.ok(list.items?.properties?.[key], `${path} has elements without ${key}`)
       }

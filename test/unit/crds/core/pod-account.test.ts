@@ -1,10 +1,10 @@
-/** What a new Pod gets from its ServiceAccount. */
+/** ServiceAccount admission of new Pods. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { joinAccount, keepAccount } from '../../../../crds/core/pod/account.ts'
 import type { ApiObject } from '../../../../crds/kind.ts'
 
-const test = suite('Pod: the ServiceAccount it runs as')
+const test = suite('Pod: ServiceAccount admission')
 
 type Json = Record<string, unknown>
 
@@ -26,7 +26,7 @@ function joined(spec: Json, account: Json = {}): Json {
   return object.spec as Json
 }
 
-test('it is the default one, with a token in each container', () => {
+test('a pod gets the default account and a token in each container', () => {
   const spec = joined({ initContainers: [{ name: 'i' }] })
   assert.equal([spec.serviceAccountName, spec.serviceAccount], ['default', 'default'])
   assert.equal(spec.containers, [{ name: 'c', volumeMounts: [token] }])
@@ -53,13 +53,13 @@ test("the account's pull secrets count where the pod names none", () => {
   assert.equal(joined({ imagePullSecrets: [{ name: 'own' }] }, account).imagePullSecrets, [{ name: 'own' }])
 })
 
-test('an account that does not exist is refused, but for the default one, which is to come', () => {
+test('a missing account is rejected, except for the default account', () => {
   const why = 'error looking up service account apps/nobody: serviceaccount "nobody" not found'
   assert.is(joinAccount(pod({ serviceAccountName: 'nobody' }), accounts(undefined)), why)
   assert.is(joinAccount(pod(), accounts(undefined)), undefined)
 })
 
-test('who replaces the pod by the file that made it changes none of it', () => {
+test('replacing a pod with its original manifest keeps the admitted fields', () => {
   const before = joined({}, { imagePullSecrets: [{ name: 'corp' }] })
   const next: Json = { containers: [{ name: 'c' }] }
   keepAccount(next, before)

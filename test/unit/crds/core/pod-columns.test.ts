@@ -15,7 +15,7 @@ const pod = (status: object, spec: object = { containers: [{}, {}] }, metadata: 
 })
 const status = (object: object) => cell(Pod, 'Status', object)
 
-columns('ready containers are counted of all', () => {
+columns('the Ready column shows ready and total containers', () => {
   assert.is(cell(Pod, 'Ready', pod({ containerStatuses: [running] })), '1/2')
   assert.is(cell(Pod, 'Ready', pod({})), '0/2')
 })
@@ -77,7 +77,7 @@ columns('restarts are counted, with the time of the last', () => {
   )
 })
 
-columns('wide columns say <none> for what is not there', () => {
+columns('wide columns show <none> for missing values', () => {
   for (const name of ['IP', 'Node', 'Nominated Node', 'Readiness Gates']) assert.is(cell(Pod, name, pod({})), '<none>')
   assert.is(cell(Pod, 'Node', pod({}, { nodeName: 'm1' })), 'm1')
   const gates = { readinessGates: [{ conditionType: 'A' }, { conditionType: 'B' }] }

@@ -1,11 +1,11 @@
-/** How urgent a new Pod is, by the PriorityClasses that there are. */
+/** Priority admission of new Pods. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { joinPriority, keepPriority } from '../../../../crds/core/pod/priority.ts'
 import { PriorityClass } from '../../../../crds/core/quota.ts'
 import type { ApiObject } from '../../../../crds/kind.ts'
 
-const test = suite('Pod: how urgent it is')
+const test = suite('Pod: priority admission')
 
 type Json = Record<string, unknown>
 type Row = readonly [title: string, spec: Json, expect: Json | string, defaults?: readonly string[]]
@@ -60,7 +60,7 @@ for (const [title, spec, expect, defaults = []] of ROWS)
     else assert.equal([refusal, pod.spec], [undefined, expect])
   })
 
-test('there is one default class', () => {
+test('only one class can be the default', () => {
   const make = (globalDefault: boolean, defaults: readonly string[]) =>
     PriorityClass.join?.({ metadata: { name: 'new' }, globalDefault } as unknown as ApiObject, {
       find: () => undefined,
@@ -70,7 +70,7 @@ test('there is one default class', () => {
   assert.match(make(true, ['high']) ?? '', /^PriorityClass high is already marked as default/)
 })
 
-test('who replaces the pod by the file that made it changes none of it', () => {
+test('replacing a pod with its original manifest keeps its priority', () => {
   const before = { priorityClassName: 'high', priority: 1000, preemptionPolicy: 'Never' }
   const next: Json = {}
   keepPriority(next, before)

@@ -10,7 +10,7 @@ const pod = (container: object = {}, spec: object = {}) => ({ spec: { containers
 const specOf = (input: object) => take(Pod, input).object.spec as Spec
 const pods = suite('Pod')
 
-pods('a pod of one line gets everything that users see in one', () => {
+pods('a minimal pod gets all user-visible defaults', () => {
   const { object, refused } = take(Pod, { spec: { containers: [{ name: 'web', image: 'nginx' }] } })
   assert.equal(refused, [])
   assert.equal(object.spec, {
@@ -34,13 +34,13 @@ pods('a pod of one line gets everything that users see in one', () => {
   assert.equal(object.status, { phase: 'Pending', qosClass: 'BestEffort' })
 })
 
-pods('an image is pulled always only where its tag can move', () => {
+pods('the pull policy defaults to Always only for the latest tag', () => {
   const policy = (image: string) => specOf(pod({ image })).containers[0]?.imagePullPolicy
   assert.equal(['a', 'r:5000/a', 'a:latest'].map(policy), ['Always', 'Always', 'Always'])
   assert.equal(['a:1', 'r:5000/a:1', 'a@sha256:0'].map(policy), ['IfNotPresent', 'IfNotPresent', 'IfNotPresent'])
 })
 
-pods('probes, ports, volumes and requests are filled up', () => {
+pods('probes, ports, volumes and requests get defaults', () => {
   const probe = { httpGet: { port: 80 } }
   const input = pod(
     { livenessProbe: probe, ports: [{ containerPort: 80 }], resources: { limits: { cpu: '1' } } },
@@ -177,13 +177,13 @@ const changed = (container: object, spec: object = {}) =>
     before,
   ).refused
 
-pods('a pod may get another image, more tolerations and a nearer deadline', () => {
+pods('an update may change the image, add tolerations and shorten the deadline', () => {
   assert.equal(changed({ image: 'nginx:2', imagePullPolicy: 'IfNotPresent' }), [])
   const more = [{ key: 'a', operator: 'Exists' }, { operator: 'Exists' }]
   assert.equal(changed({}, { tolerations: more, activeDeadlineSeconds: 5 }), [])
 })
 
-pods('nothing else of a pod may change', () => {
+pods('all other fields of a pod are immutable', () => {
   assert.equal(changed({ command: ['x'] }), ['spec FieldValueForbidden'])
   assert.equal(changed({}, { nodeName: 'elsewhere' }), ['spec FieldValueForbidden'])
   assert.equal(changed({}, { containers: [web(), { name: 'b', image: 'b' }] }), ['spec.containers FieldValueForbidden'])
@@ -191,7 +191,7 @@ pods('nothing else of a pod may change', () => {
   assert.equal(changed({}, { activeDeadlineSeconds: 20 }), ['spec.activeDeadlineSeconds FieldValueInvalid'])
 })
 
-pods('half a byte of memory is warned of', () => {
+pods('fractional bytes of memory cause a warning', () => {
   const { object, refused } = take(Pod, pod({ resources: { limits: { memory: '512m', cpu: '512m' } } }))
   assert.equal(refused, [])
   assert.equal(
@@ -203,7 +203,7 @@ pods('half a byte of memory is warned of', () => {
   )
 })
 
-pods('ephemeral containers come by their subresource, do little, and stay', () => {
+pods('ephemeral containers are added through their subresource, restricted and permanent', () => {
   const plain = take(Pod, pod()).object
   const [one, other] = ['one', 'other'].map((name) => ({ name, image: 'busybox', targetContainerName: 'web' }))
   const having = (...all: (object | undefined)[]) => pod({}, { ephemeralContainers: all })
@@ -224,7 +224,7 @@ pods('ephemeral containers come by their subresource, do little, and stay', () =
   ])
 })
 
-pods('only a pod that a machine holds is given time to end', () => {
+pods('only a pod that a machine holds gets a grace period', () => {
   const { graceSeconds } = Pod
   const bound = { ...before, spec: { ...(before.spec as object), nodeName: 'm1' } }
   assert.is(graceSeconds?.(before, undefined), 0)
@@ -234,7 +234,7 @@ pods('only a pod that a machine holds is given time to end', () => {
   assert.is(graceSeconds?.({ ...bound, status: { phase: 'Succeeded' } }, undefined), 0)
 })
 
-pods('what kubectl run sends is taken', () => {
+pods('the pod that kubectl run sends is accepted', () => {
   const sent = {
     metadata: { name: 'x', creationTimestamp: null, labels: { run: 'x' } },
     spec: {

@@ -3,11 +3,11 @@ import * as assert from 'uvu/assert'
 import { SERVICE_ALLOTMENT as allotment } from '../../../../crds/core/service-allotment.ts'
 import type { ApiObject } from '../../../../crds/kind.ts'
 
-const test = suite('what Services are given')
+const test = suite('allocation of cluster IPs and node ports')
 
 type Spec = Record<string, unknown>
 
-/** What a Service `default/web` is given while others have `taken`, and what is refused. */
+/** Allocates for the Service `default/web` while `taken` is in use, and returns the result and errors. */
 function give(spec: Spec, taken: readonly string[] = [], dice = 0, name = 'web') {
   const object: ApiObject = { apiVersion: 'v1', kind: 'Service', metadata: { name, namespace: 'default' }, spec }
   const wrong = allotment.allot(object, { isTaken: (claim) => taken.includes(claim), dice: () => dice })
@@ -124,7 +124,7 @@ test("the API's address is the Service kubernetes' own, and no other is given it
   )
 })
 
-test('families are said as Kubernetes says them', () => {
+test('IP families are set as in Kubernetes', () => {
   const families = (spec: Spec) => [give(spec).spec.ipFamilyPolicy, give(spec).spec.ipFamilies]
   assert.equal(families({}), ['SingleStack', ['IPv4']])
   assert.equal(families({ ipFamilyPolicy: 'PreferDualStack' }), ['PreferDualStack', ['IPv4']])

@@ -7,7 +7,7 @@ const services = suite('Service')
 const FILLED = { protocol: 'TCP', port: 80, targetPort: 80 }
 const port = (fields: object = {}) => ({ port: 80, ...fields })
 
-services('ports are filled up, types and policies defaulted', () => {
+services('ports, types and policies get defaults', () => {
   const { object, refused } = take(Service, { spec: { ports: [port()] } })
   assert.equal(refused, [])
   assert.equal(object.spec, {
@@ -52,7 +52,7 @@ for (const [what, spec, filled] of DEFAULTS)
     for (const [field, value] of Object.entries(filled)) assert.equal(found[field], value, field)
   })
 
-services('a change of type alone takes along what the new type does not have', () => {
+services('changing only the type drops fields that the new type does not support', () => {
   const { object } = take(Service, { spec: { type: 'LoadBalancer', clusterIP: '10.0.0.1', ports: [port()] } })
   const spec = { ...(object.spec as object), type: 'ExternalName', externalName: 'a.b' }
   const changed = take(Service, { spec }, object)
@@ -119,7 +119,7 @@ services('a headless service needs no port', () => {
   assert.equal((object.spec as { clusterIPs?: string[] }).clusterIPs, ['None'])
 })
 
-services('an address once set stays, also when a write leaves it out', () => {
+services('the cluster IP is immutable and is kept when an update omits it', () => {
   const { object } = take(Service, { spec: { clusterIP: '10.0.0.1', ports: [port()] } })
   const kept = take(Service, { spec: { ports: [port({ port: 81 })] } }, object)
   assert.equal(kept.refused, [])
@@ -135,7 +135,7 @@ services('names are DNS labels that begin with a letter', () => {
   assert.is(Service.checkName?.('web-1'), undefined)
 })
 
-services('the table says <none> for what is not there', () => {
+services('the table shows <none> for missing values', () => {
   const spec = { type: 'ClusterIP' }
   assert.is(cell(Service, 'Cluster-IP', { spec }), '<none>')
   assert.is(cell(Service, 'External-IP', { spec }), '<none>')
@@ -143,7 +143,7 @@ services('the table says <none> for what is not there', () => {
   assert.is(cell(Service, 'Selector', { spec }), '<none>')
 })
 
-services('the table shows ports, selectors and outside addresses', () => {
+services('the table shows ports, selectors and external addresses', () => {
   const ports = [
     { port: 80, nodePort: 30080, protocol: 'TCP' },
     { port: 53, protocol: 'UDP' },

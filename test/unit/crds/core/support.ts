@@ -1,4 +1,4 @@
-/** A kind's own part of a write, in the order in which the registry does it: complete, schema, rules. */
+/** Runs a kind's own write steps in the registry's order: defaults, schema, rules. */
 import { dropNulls } from '../../../../crds/core/built-in.ts'
 import type { ApiObject, Kind, Violation } from '../../../../crds/kind.ts'
 

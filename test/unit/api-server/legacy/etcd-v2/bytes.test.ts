@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { quote } from '../../../../../api-server/legacy/etcd-v2/bytes.ts'
 
-const test = suite('byte strings as the JSON of Go')
+const test = suite('Go-compatible JSON quoting of byte strings')
 
 const bytes = (...values: number[]) => String.fromCharCode(...values)
 

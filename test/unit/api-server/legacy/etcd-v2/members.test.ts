@@ -27,10 +27,10 @@ async function ask(method: string, path: string, body: string, type = 'applicati
   return [answer.status, message] as const
 }
 
-const NOT_HERE = "members are Flotilla's to manage: add or remove its servers, not members of this API"
+const NOT_HERE = 'members cannot be changed through this API; add or remove Flotilla servers instead'
 const GOOD = '{"peerURLs":["http://10.0.0.2:2380"]}'
 
-test('a body that is no valid JSON is a bad request', async () => {
+test('invalid JSON is a bad request', async () => {
   for (const method of ['POST', 'PUT'])
     for (const body of [
       '',
@@ -49,7 +49,7 @@ test('a body that is no valid JSON is a bad request', async () => {
       )
 })
 
-/** What is sent, and what etcd says of it. */
+/** Request bodies with etcd's error messages. */
 const BAD_URLS: Readonly<Record<string, string>> = {
   '{}': 'no valid URLs given',
   null: 'no valid URLs given',
@@ -59,19 +59,19 @@ const BAD_URLS: Readonly<Record<string, string>> = {
   '{"peerURLs":["http://h:2380/é"]}': 'URL must not contain a path: http://h:2380/é',
 }
 
-test('so are members without URLs, or with wrong ones', async () => {
+test('a member with missing or invalid URLs is a bad request', async () => {
   for (const [body, message] of Object.entries(BAD_URLS))
     assert.equal(await ask('POST', '/v2/members', body), [400, message])
 })
 
-test('another type is refused before the body is read, a member that is not there after it, what is no id first', async () => {
+test("the ID, content type, body and member are checked in etcd's order", async () => {
   const refused = 'Bad Content-Type text/plain, accept application/json'
   assert.equal(await ask('POST', '/v2/members', '{', 'text/plain; charset=utf-8'), [415, refused])
   assert.equal(await ask('PUT', '/v2/members/12', GOOD), [404, 'No such member: 12'])
   assert.equal(await ask('PUT', '/v2/members/zz', '{', 'text/plain'), [404, 'No such member: zz'])
 })
 
-test('what etcd would do is refused with the reason', async () => {
+test('a valid membership change is rejected with an explanation', async () => {
   for (const body of [GOOD, '{"PEERURLS":[" http://[::1]:2380 "]}'])
     assert.equal(await ask('POST', '/v2/members', body), [403, NOT_HERE])
   assert.equal(await ask('PUT', `/v2/members/${member.id}`, GOOD), [403, NOT_HERE])

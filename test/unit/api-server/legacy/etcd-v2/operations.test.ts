@@ -20,7 +20,7 @@ function treeOf(...nodes: Node[]): Tree {
   return tree
 }
 
-test('what it changes, it alone shows', () => {
+test('changes are visible only in the draft', () => {
   const tree = treeOf(file('/a'))
   const draft = new Draft(tree, 4)
   draft.put(file('/a', 5))
@@ -28,7 +28,7 @@ test('what it changes, it alone shows', () => {
   assert.is(tree.get('/a')?.created, 1)
 })
 
-test('a directory that is cut takes all with it, and may come again', () => {
+test('deleting a directory deletes its contents, and it can be recreated', () => {
   const draft = new Draft(treeOf(dir('/a'), dir('/a/b'), file('/a/b/c')), 4)
   draft.put(file('/a/b/d', 5))
   draft.cut('/a')
@@ -40,7 +40,7 @@ test('a directory that is cut takes all with it, and may come again', () => {
   assert.ok(draft.hasChildren('/a'))
 })
 
-test('a directory is empty when the draft has taken its last child', () => {
+test('a directory is empty after the draft deletes its last child', () => {
   const draft = new Draft(treeOf(dir('/a'), file('/a/1'), file('/a/2')), 4)
   draft.cut('/a/1')
   assert.ok(draft.hasChildren('/a'))
@@ -48,7 +48,7 @@ test('a directory is empty when the draft has taken its last child', () => {
   assert.not(draft.hasChildren('/a'))
 })
 
-test('a cut of a neighbour with the same beginning takes nothing', () => {
+test('deleting a sibling with the same prefix has no effect', () => {
   const draft = new Draft(treeOf(dir('/a'), file('/ab')), 4)
   draft.put(file('/abc', 5))
   draft.cut('/a')
@@ -56,7 +56,7 @@ test('a cut of a neighbour with the same beginning takes nothing', () => {
   assert.ok(draft.get('/abc'))
 })
 
-test('what was decided since it was saved can be taken back, and nothing before', () => {
+test('a rollback undoes only the changes since the save', () => {
   const draft = new Draft(treeOf(dir('/a'), file('/a/1')), 4)
   draft.put(file('/kept', 5))
   const undo = draft.save()

@@ -11,7 +11,7 @@ import {
 } from '../../../../../api-server/legacy/etcd-v2/reboot-turns.ts'
 import type { UpdatePolicy } from '../../../../../crds/update-policy.ts'
 
-const test = suite("a machine's own turn to reboot")
+const test = suite("a machine's own reboot lock")
 
 const free = (semaphore: number, max: number, ...holders: string[]) => JSON.stringify({ semaphore, max, holders })
 const NEW = '{"semaphore":1,"max":1,"holders":null}'
@@ -45,7 +45,7 @@ const ROWS: readonly (readonly [
 for (const [what, before, after, isOwn] of ROWS)
   test(`${what}: ${isOwn ? 'yes' : 'no'}`, () => assert.is(isOwnTurn('me', before, after), isOwn))
 
-test('a machine that has no ID takes no turn', () => {
+test('a machine without an ID cannot acquire a lock', () => {
   assert.not(isOwnTurn(undefined, free(1, 1), free(0, 1, 'me')))
 })
 
@@ -65,7 +65,7 @@ test("a policy's turns are locksmith's JSON, to the letter", () => {
   assert.not(saysTurnsOf(policy(3, ['a']), free(3, 3)))
 })
 
-test('a written semaphore changes who holds a turn, how many there are, and nothing else', () => {
+test('writing a semaphore changes only the holders and the limit', () => {
   const before = policy('25%', ['a', 'b'])
   const after = policyAfter(before, free(0, 2, 'b', 'c'), NOW)
   assert.equal(after?.spec, before.spec)
@@ -83,7 +83,7 @@ test('a written semaphore changes who holds a turn, how many there are, and noth
   assert.is(takenOver(before, 'x', NOW), before)
 })
 
-test('each group has its policy, and no group is the group default', () => {
+test('each group maps to its policy, and the unnamed group to default', () => {
   for (const name of ['default', 'db.rack-1']) for (const key of semaphoresOf(name)) assert.is(policyAt(key), name, key)
   assert.is(policyAt('/coreos.com/updateengine/rebootlock/semaphore'), 'default')
   assert.is(policyAt('/coreos.com/updateengine/rebootlock/groups/a/b/semaphore'), undefined)

@@ -15,11 +15,11 @@ import {
 } from '../../../../../api-server/legacy/etcd-v2/records.ts'
 import { MAX_KEY_BYTES } from '../../../../../api-server/store/store.ts'
 
-const test = suite('what the etcd v2 API keeps in the store')
+const test = suite('the storage format of the etcd v2 API')
 
 const node = { key: '/a b\n\u00ff', value: '1 2\n3\u0000', created: 4, modified: 7, expires: undefined }
 
-test('a node comes back as it went in: any bytes, with and without an end, file or directory', () => {
+test('files and directories round-trip with arbitrary bytes, with and without a TTL', () => {
   for (const each of [
     node,
     { ...node, value: undefined },
@@ -51,7 +51,7 @@ test("a transaction's events come back in order", () => {
   assert.equal(decodeLog(encodeLog(record, 5)), record)
 })
 
-test('each value is in the log once: events refer to it where it was written since the checkpoint', () => {
+test('a value written since the checkpoint is logged once and then referenced', () => {
   const bytes = encodeLog(record, 4)
   for (const value of ['first', 'second'])
     assert.is(Buffer.from(bytes).toString('latin1').split(value).length, 2, value)
@@ -61,7 +61,7 @@ test('each value is in the log once: events refer to it where it was written sin
   assert.is(typeof told === 'object' && told.before, 5)
 })
 
-test('for servers of earlier releases events hold the answers themselves', () => {
+test('events contain rendered responses for servers of earlier releases', () => {
   const { entries, puts } = decodeLog(encodeLog(record, undefined))
   assert.equal(puts, record.puts)
   assert.equal(
@@ -71,23 +71,23 @@ test('for servers of earlier releases events hold the answers themselves', () =>
   assert.match(String(entries[0]?.told), /^\{"action":"set","node":\{.*"first".*"prevNode":\{.*"old".*\}\}\n$/)
 })
 
-test('where a record lies in the log is told without reading it', () => {
+test('the position of a record is read without decoding it', () => {
   for (const offset of [0, 7, 2 ** 50]) {
     const value = encodeLog({ ...record, offset }, 5)
     assert.equal(placeInLog({ key: logKey(11), value }), { index: 11, logged: offset })
   }
 })
 
-test('the head comes back', () => {
+test('the head round-trips', () => {
   assert.equal(decodeHead(encodeHead({ index: 5, logged: 77 })), { index: 5, logged: 77 })
 })
 
-test('log keys sort as indices do', () => {
+test('log keys sort in index order', () => {
   const keys = [3, 15, 16, 255, 4_096, 2 ** 40].map(logKey)
   assert.equal(keys.toSorted(), keys)
 })
 
-test('any key has one of the store, and no two share one', () => {
+test('every key maps to a distinct valid store key', () => {
   const keys = ['/', '/a', '/a/b', '/ ', '/\u00ff', `/${'k'.repeat(5_000)}`, `/${'k'.repeat(5_001)}`, '/h', '/k/a']
   const kept = keys.map(nodeKey)
   assert.is(new Set(kept).size, keys.length)

@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { parseTarget } from '../../../../../api-server/legacy/etcd-v2/request.ts'
 
-const test = suite('paths as the mux of Go takes them')
+const test = suite('Go-compatible path parsing')
 
 const TARGETS: readonly (readonly [url: string, taken: ReturnType<typeof parseTarget>])[] = [
   ['/v2/keys/a?x=1', { path: '/v2/keys/a', query: 'x=1' }],

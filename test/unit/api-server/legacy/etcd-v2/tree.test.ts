@@ -3,9 +3,9 @@ import * as assert from 'uvu/assert'
 import { ExpiryHeap } from '../../../../../api-server/legacy/etcd-v2/tree.ts'
 import { seeded } from '../../../../support/random.ts'
 
-const test = suite('what ends when')
+const test = suite('the expiry heap')
 
-test('what is due comes out in order, and the rest stays', () => {
+test('due entries are returned in order and the rest are kept', () => {
   const heap = new ExpiryHeap()
   const dice = seeded(7)
   const times = Array.from({ length: 500 }, () => dice.below(1_000))
@@ -16,14 +16,14 @@ test('what is due comes out in order, and the rest stays', () => {
   assert.is(heap.size, times.length - expected.length)
 })
 
-test('no more than asked for', () => {
+test('no more entries than the limit are returned', () => {
   const heap = new ExpiryHeap()
   for (let at = 0; at < 10; at += 1) heap.push(at, `/${at}`)
   assert.is(heap.takeDue(100, 3).length, 3)
   assert.is(heap.size, 7)
 })
 
-test('a sweep forgets what is no more', () => {
+test('a sweep drops stale entries', () => {
   const heap = new ExpiryHeap()
   for (let at = 0; at < 100; at += 1) heap.push(100 - at, '/a')
   heap.sweep(({ atMs }) => atMs === 50)

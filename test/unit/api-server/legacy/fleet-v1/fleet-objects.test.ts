@@ -13,7 +13,7 @@ import { Machine, Unit } from '../../../../../crds/index.ts'
 import type { Kind } from '../../../../../crds/kind.ts'
 import { machine, unit } from '../../../../support/objects.ts'
 
-const test = suite('our objects in the words of fleet')
+const test = suite('conversion to fleet objects')
 
 const ID = '1'.repeat(32)
 const entryOf = (kind: unknown, object: { metadata: { name: string } }) =>
@@ -30,13 +30,13 @@ const running = { machineName: 'm1', currentState: 'launched', systemd } as cons
 const owner = { apiVersion: 'flotilla.dev/v1', kind: 'Unit', name: 'web.service', uid: 'u', controller: true }
 const GLOBAL = '[Service]\nExecStart=/bin/true\n\n[X-Fleet]\nGlobal=true\n'
 
-test('what is not placed has no machine and is inactive', () => {
+test('an unscheduled unit has no machine and is inactive', () => {
   const { options, ...shown } = shownUnit(seen(unit('a.service')), machines(m1))
   assert.equal(shown, { currentState: 'inactive', desiredState: 'launched', name: 'a.service' })
   assert.equal(options, [{ name: 'ExecStart', section: 'Service', value: '/bin/true' }])
 })
 
-test('what runs says where, and what systemd says of it', () => {
+test('a running unit has its machine and systemd state', () => {
   const web = seen(unit('a.service', { spec: { machineName: 'm1' }, status: running }))
   assert.is(shownUnit(web, machines(m1)).machineID, ID)
   assert.is(shownUnit(web, machines(m1)).currentState, 'launched')
@@ -50,14 +50,14 @@ test('what runs says where, and what systemd says of it', () => {
   })
 })
 
-test('of a lost machine nothing is known any more', () => {
+test('a lost machine and its unit states are omitted', () => {
   const web = seen(unit('a.service', { spec: { machineName: 'm1' }, status: running }))
   assert.is(shownUnit(web, machines(lost)).currentState, 'inactive')
   assert.is(shownState(web, machines(lost)), undefined)
   assert.is(shownState(web, machines()), undefined)
 })
 
-test('while it is being stopped it is still somewhere', () => {
+test('a stopping unit still has its machine', () => {
   const web = seen(unit('a.service', { spec: { desiredState: 'inactive' }, status: running }))
   assert.is(shownUnit(web, machines(m1)).machineID, ID)
 })
@@ -68,7 +68,7 @@ test('a global unit has neither a state nor a machine', () => {
   assert.ok(seen(unit('web.service', { spec: { placement: { global: true } } })).isGlobal)
 })
 
-test('its copies are states under its name, and no units', () => {
+test('instances of a global unit appear only as its states', () => {
   const spec = { content: GLOBAL, unitName: 'web.service', machineName: 'm1' }
   const copy = seen(unit('web.m1.service', { spec, status: running, metadata: { ownerReferences: [owner] } }))
   assert.ok(copy.isCopy)
@@ -79,7 +79,7 @@ test('an instance of a template is a unit of its own', () => {
   assert.not.ok(seen(unit('web@1.service', { metadata: { ownerReferences: [owner] } })).isCopy)
 })
 
-test('the hash is that of the text in the form of fleet, or of the older text that the machine still has', () => {
+test('the hash covers the canonical content, or the older content that the machine still has', () => {
   const content = '# mine\n[Service]\nExecStart = /bin/true'
   const state = (hash: string) =>
     shownState(seen(unit('a.service', { spec: { content }, status: { ...running, hash } })), machines(m1))
@@ -87,7 +87,7 @@ test('the hash is that of the text in the form of fleet, or of the older text th
   assert.is(state('f'.repeat(40))?.hash, 'f'.repeat(40))
 })
 
-test('metadata of a machine are its labels without a domain, by name', () => {
+test('machine metadata is the sorted labels without a domain', () => {
   const labels = { zone: 'b', 'example.org/x': '1', disk: 'ssd' }
   const addresses = [
     { type: 'Hostname', address: 'm1' },

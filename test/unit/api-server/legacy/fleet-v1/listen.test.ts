@@ -9,7 +9,7 @@ import { until } from '../../../../support/until.ts'
 
 const test = suite("the listener of fleet's API")
 
-/** Says what it was asked. */
+/** Echoes the request. */
 const api: Parameters<typeof listenFleetV1>[0] = {
   handle: (request, response) => {
     const chunks: Buffer[] = []
@@ -52,7 +52,7 @@ const SLOPPY: Readonly<Record<string, readonly [sent: string, wanted: RegExp]>> 
 }
 
 for (const [what, [sent, wanted]] of Object.entries(SLOPPY))
-  test(`old clients may send ${what}`, async () => {
+  test(`legacy clients may send ${what}`, async () => {
     await answerTo({ host: '127.0.0.1', port: 0 }, sent, wanted)
     await answerTo({ socket: join(tempDir(), 'fleet.sock') }, sent, wanted)
   })

@@ -2,9 +2,9 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { createStops } from '../../../../../api-server/legacy/fleet-v1/stops.ts'
 
-const test = suite('units that a fleet client has just asked to stop')
+const test = suite('recently stopped units')
 
-/** Each look at a unit after so many ms, and whether it is shown as running. */
+/** Each poll's time in milliseconds, and whether the unit is shown as running. */
 const LOOKS: readonly (readonly [title: string, looks: readonly (readonly [atMs: number, isRunning: boolean])[]])[] = [
   ['fleetctl restart finds it running at its only look', [[250, true]]],
   ['also on a busy machine', [[3_000, true]]],
@@ -42,7 +42,7 @@ for (const [title, looks] of LOOKS)
     )
   })
 
-test('started again, it is shown as it is', () => {
+test('a restarted unit shows its actual state', () => {
   const stops = createStops(() => 0)
   stops.begin('a.service')
   assert.is(stops.end('a.service'), true)

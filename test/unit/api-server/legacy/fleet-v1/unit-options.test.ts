@@ -40,7 +40,7 @@ for (const [text, options] of TEXTS)
 
 test('a canonical file comes back byte for byte', () => assert.is(textOf(optionsOf(CANONICAL)), CANONICAL))
 
-test('sections that come twice are merged where they are first seen, and the hash is of that', () => {
+test('repeated sections are merged at their first position before hashing', () => {
   const text = textOf(optionsOf('[S]\nA=1\n# why\n[T]\nB=2\n[S]\nC = 3'))
   assert.is(text, '[S]\nA=1\nC=3\n\n[T]\nB=2\n')
   assert.is(hashOf('[Service]\nExecStart=/bin/true\n').length, 40)
@@ -61,7 +61,7 @@ const WRONG: readonly (readonly [section: string, name: string, value: string])[
 ]
 
 for (const [section, name, value] of WRONG)
-  test(`an option that would say more than it does is refused: ${JSON.stringify([section, name, value])}`, () => {
+  test(`an option that would inject other settings is rejected: ${JSON.stringify([section, name, value])}`, () => {
     assert.match(checkOptions([{ section, name, value }]) ?? '', /^invalid option ".*": its? ?|^invalid option/)
   })
 
@@ -77,7 +77,7 @@ function randomOptions(seed: number): UnitOption[] {
   }))
 }
 
-test('a thousand random lists come back as they went, grouped by section', () => {
+test('1000 random option lists round-trip, grouped by section', () => {
   for (let seed = 0; seed < 1000; seed++) {
     const options = randomOptions(seed)
     assert.is(checkOptions(options), undefined)

@@ -5,7 +5,7 @@ import { createPasswords } from '../../../../../../api-server/legacy/etcd-v2/aut
 const test = suite('passwords of etcd v2 users')
 const bytes = (text: string) => Buffer.from(text)
 
-test('the right one is right, at once and again; others never are, and equal ones have unlike hashes', async () => {
+test('only the correct password verifies, also when cached, and hashes are salted', async () => {
   const passwords = createPasswords()
   const [hashed, again] = await Promise.all([passwords.hash(bytes('secret')), passwords.hash(bytes('secret'))])
   assert.is.not(hashed, again)
@@ -21,7 +21,7 @@ test('the right one is right, at once and again; others never are, and equal one
   assert.not.ok(await passwords.verify({}, hashed, bytes('')))
 })
 
-test('a flood is refused before it costs memory, and those before it are answered', async () => {
+test('checks beyond the queue limit are rejected and earlier ones complete', async () => {
   const passwords = createPasswords()
   const hashed = await passwords.hash(bytes('secret'))
   const tries = Array.from({ length: 510 }, () =>

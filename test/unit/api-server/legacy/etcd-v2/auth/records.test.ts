@@ -7,7 +7,7 @@ import {
   roleAllows,
 } from '../../../../../../api-server/legacy/etcd-v2/auth/records.ts'
 
-const access = suite('whom a role lets do what')
+const access = suite('role permissions')
 
 const ROLE = { role: 'r', permissions: { read: ['/a', '/dir/*', '/é*', ''], write: null } }
 const ALLOWED = [
@@ -38,12 +38,12 @@ const changes = suite('changes of users and roles')
 const isRefused = (message: RegExp) => (error: unknown) => error instanceof AuthRefusal && message.test(error.message)
 const user = { user: 'u', password: 'hash', roles: ['b', 'a'] }
 
-changes('granted roles are sorted in, revoked ones taken out, the password kept', () => {
+changes('an update sorts granted roles, removes revoked ones and keeps the password', () => {
   const changed = changedUser(user, { password: '', grant: ['c'], revoke: ['b'] })
   assert.equal(changed, { user: 'u', password: 'hash', roles: ['a', 'c'] })
 })
 
-changes('what is there cannot be granted, what is not cannot be revoked, nothing is no change', () => {
+changes('duplicate grants, revocations of missing roles and empty updates are rejected', () => {
   const none = { password: '', grant: null, revoke: null }
   assert.throws(() => changedUser(user, { ...none, grant: ['a'] }), isRefused(/duplicate role a for user u/))
   assert.throws(() => changedUser(user, { ...none, revoke: ['x'] }), isRefused(/ungranted role x/))

@@ -75,7 +75,7 @@ const UNSHOWN: readonly (readonly [what: string, object: ApiObject, fault?: RegE
 ]
 
 for (const [what, object, fault] of UNSHOWN)
-  test(`an object that cannot be a key is left out and says why: ${what}`, () => {
+  test(`an object that cannot be projected is omitted with a reason: ${what}`, () => {
     const showing = FLANNEL.toNodes(object)
     if (fault === undefined) assert.equal(showing, [])
     else assert.match(isFault(showing) ? showing.fault : '', fault)
@@ -92,7 +92,7 @@ test("flanneld's lease becomes an object that ends when the key does", () => {
   assert.equal(object, { ...subnet(spec, { expiry: END }), metadata: { name: '10.1.5.0-24' } })
 })
 
-test('a key without an end is a reservation, and one that gets an end is none any more', () => {
+test('a key without a TTL is a reservation until it gets one', () => {
   const key = `${SUBNETS}/10.1.5.0-24`
   const made = FLANNEL.toObject({ key, value: '{}', expires: undefined }, undefined, nobody) as ApiObject
   assert.equal(made.spec, { cidr: '10.1.5.0/24', parent: 'flannel', reservation: true })
@@ -101,7 +101,7 @@ test('a key without an end is a reservation, and one that gets an end is none an
   assert.equal(leased.status, { expiry: END })
 })
 
-test('what the keys have no word for stays as it was', () => {
+test('fields that the keys cannot express are preserved', () => {
   const spec = { cidr: '10.1.5.0/24', parent: 'r', machineName: 'm1', backend: { type: 'vxlan' as const, port: 9 } }
   const before = subnet(spec, { programmedGeneration: 3 })
   const node = { key: `${SUBNETS}/10.1.5.0-24`, value: '{"BackendType":"host-gw"}', expires: Date.parse(END) }
@@ -129,7 +129,7 @@ const REFUSED: readonly (readonly [key: string, value: string, cause: RegExp])[]
 ]
 
 for (const [key, value, cause] of REFUSED)
-  test(`a value that means no object is refused by its field: ${value}`, () => {
+  test(`an invalid value is rejected with the name of the field: ${value}`, () => {
     const refused = FLANNEL.toObject({ key, value, expires: undefined }, undefined, nobody)
     assert.ok(isFailure(refused))
     assert.is(refused.code, 209)
@@ -149,7 +149,7 @@ const STANDINGS: readonly (readonly [key: string, standing: unknown])[] = [
   [`${SUBNETS}/_hidden`, 209],
 ]
 
-test('each key below the prefix is an object, plain, or refused', () => {
+test('each key below the prefix is projected, ordinary or rejected', () => {
   for (const [key, expected] of STANDINGS) {
     const standing = FLANNEL.standing(key)
     assert.is(typeof standing === 'string' ? standing : standing.code, expected, key)
@@ -193,7 +193,7 @@ const lease = fc.record(
   { requiredKeys: ['cidr', 'parent'] },
 )
 
-test('writing back what a key shows changes nothing, whatever the object', () => {
+test('writing back a projected value never changes the object', () => {
   fc.assert(
     fc.property(fc.oneof(root, lease), status, (spec, itsStatus) => {
       const object = structuredClone(subnet(spec, itsStatus)) // of ordinary objects, as JSON gives them
@@ -205,7 +205,7 @@ test('writing back what a key shows changes nothing, whatever the object', () =>
   )
 })
 
-test('an object made from a key shows a key that means the same object', () => {
+test('an object created from a key projects to an equivalent key', () => {
   const text = fc.oneof(fc.json(), fc.string())
   fc.assert(
     fc.property(
@@ -230,7 +230,7 @@ test('an object made from a key shows a key that means the same object', () => {
   )
 })
 
-test('flannel means the same by its default backend and by the name of it', () => {
+test("naming flannel's default backend is equivalent to omitting it", () => {
   const read = (value: string) =>
     FLANNEL.toObject({ key: CONFIG, value, expires: undefined }, undefined, () => undefined)
   const unsaid = read('{"Network":"10.1.0.0/16"}')

@@ -6,7 +6,7 @@ import { type Entry, entryMaker } from '../../../../../../api-server/registry/en
 import { Subnet } from '../../../../../../crds/index.ts'
 import type { Kind } from '../../../../../../crds/kind.ts'
 
-const test = suite('which object a key shows')
+const test = suite('ownership of projected keys')
 
 const KEY = '/coreos.com/network/subnets/10.1.5.0-24'
 const OTHER = '/coreos.com/network/subnets/10.1.6.0-24'
@@ -30,15 +30,15 @@ function claims() {
   return { held, said, ownerOf: (key: string) => held.at(key)?.entry.name }
 }
 
-test('the oldest of several, whatever order they come in; the others are told', () => {
+test('the oldest object owns a key regardless of arrival order, and the others are reported', () => {
   const { held, said, ownerOf } = claims()
   held.changed('-/young', entry('young', { year: 2022 }))
   held.changed('-/old', entry('old', { year: 2021 }))
   assert.is(ownerOf(KEY), 'old')
-  assert.equal(said, [`young: the key ${KEY} is already that of old`])
+  assert.equal(said, [`young: the key ${KEY} is already used by old`])
 })
 
-test('the next one, once the oldest is gone or going', () => {
+test('the next object takes over when the oldest is deleted or terminating', () => {
   for (const end of [undefined, entry('old', { deletionTimestamp: '2026-01-01T00:00:00Z' })]) {
     const { held, ownerOf } = claims()
     held.changed('-/old', entry('old'))
@@ -48,7 +48,7 @@ test('the next one, once the oldest is gone or going', () => {
   }
 })
 
-test('an object that moves to another key leaves its own, and both are told', () => {
+test('an object that moves releases its key, and both keys are reported as changed', () => {
   const { held, ownerOf } = claims()
   held.changed('-/a', entry('a'))
   assert.equal([...held.changed('-/a', entry('a', { cidr: '10.1.6.0/24' }))], [KEY, OTHER])
@@ -56,7 +56,7 @@ test('an object that moves to another key leaves its own, and both are told', ()
   assert.is(ownerOf(OTHER), 'a')
 })
 
-test('an object that cannot be shown any more leaves its key', () => {
+test('an object that can no longer be projected releases its key', () => {
   const { held, said, ownerOf } = claims()
   held.changed('-/a', entry('a'))
   held.changed('-/a', entry('a', { cidr: 'nonsense' }))
