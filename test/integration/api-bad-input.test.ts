@@ -98,7 +98,7 @@ for (const [title, text, code] of [
     'POST / HTTP/1.1\r\nhost: x\r\ncontent-length: 1\r\ntransfer-encoding: chunked\r\n\r\n0\r\n\r\n',
     400,
   ],
-  ['chunks that are none', `POST ${UNITS} HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n\r\nzz\r\n`, 400],
+  ['malformed chunked encoding', `POST ${UNITS} HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n\r\nzz\r\n`, 400],
 ] as const)
   test(`${title} is answered with ${code} and a Status`, async ({ api }) => {
     const heard = await spoken(api, text)

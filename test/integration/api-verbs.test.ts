@@ -33,7 +33,7 @@ async function made(
 const merge = (api: Api, path: string, body: unknown): Promise<Answer> => api.ask('PATCH', path, { type: MERGE, body })
 
 const PROMISES: Readonly<Record<string, (api: Api) => Promise<void>>> = {
-  'a new object comes back as it is stored': async (api) => {
+  'a create returns the stored object': async (api) => {
     const { path, object } = await made(api, { labels: { a: 'b' } })
     const { uid, creationTimestamp, resourceVersion, generation } = object.metadata
     assert.match(uid, /^[0-9a-f-]{36}$/)
@@ -60,7 +60,7 @@ const PROMISES: Readonly<Record<string, (api: Api) => Promise<void>>> = {
     assert.equal([code, object.spec?.content], [201, '[Service]\nExecStart=/bin/true\n'])
   },
 
-  'generateName makes a name': async (api) => {
+  'generateName generates a name': async (api) => {
     const body = { metadata: { generateName: 'gen-' } }
     const { body: lease } = await api.ask('POST', LEASES, { body })
     assert.match(lease.metadata.name, /^gen-[bcdfghjklmnpqrstvwxz2456789]{5}$/)
@@ -107,7 +107,7 @@ const PROMISES: Readonly<Record<string, (api: Api) => Promise<void>>> = {
       assert.equal([code, body.metadata.resourceVersion], [200, resourceVersion])
   },
 
-  'the generation counts changes of the spec alone': async (api) => {
+  'only spec changes increment the generation': async (api) => {
     const { path } = await made(api)
     const generation = async (answer: Promise<Answer>) => (await answer).body.metadata.generation
     assert.is(await generation(merge(api, path, { metadata: { labels: { a: 'b' } } })), 1)
@@ -115,7 +115,7 @@ const PROMISES: Readonly<Record<string, (api: Api) => Promise<void>>> = {
     assert.is(await generation(merge(api, path, { spec: { desiredState: 'loaded' } })), 2)
   },
 
-  'the status is written at its own path, and only there': async (api) => {
+  'the status can be written only through its subresource': async (api) => {
     const { path } = await made(api)
     await merge(api, path, { status: { currentState: 'launched' } })
     assert.is((await api.ask('GET', path)).body.status, undefined)
@@ -150,7 +150,7 @@ const PROMISES: Readonly<Record<string, (api: Api) => Promise<void>>> = {
     assert.equal([code, body.metadata.labels.a], [200, 'b'])
   },
 
-  'of 64 patches at once that name no version all land, and none is told of a conflict': async (api) => {
+  '64 concurrent unconditional patches all succeed without a conflict': async (api) => {
     const { path } = await made(api)
     const patches = Array.from({ length: 64 }, (_, n) =>
       merge(api, path, { metadata: { annotations: { [`a${n}`]: '1' } } }),
@@ -160,7 +160,7 @@ const PROMISES: Readonly<Record<string, (api: Api) => Promise<void>>> = {
     assert.is(Object.keys(metadata.annotations).length, 64)
   },
 
-  'of 16 patches at once that name the same version exactly one wins': async (api) => {
+  'exactly one of 16 concurrent patches of the same version succeeds': async (api) => {
     const { path, object } = await made(api)
     const { resourceVersion } = object.metadata
     const claim = (n: number) => merge(api, path, { metadata: { resourceVersion, labels: { n: String(n) } } })
@@ -168,7 +168,7 @@ const PROMISES: Readonly<Record<string, (api: Api) => Promise<void>>> = {
     assert.equal(codes.sort(), [200, ...Array.from({ length: 15 }, () => 409)])
   },
 
-  'a JSON patch claims what its test names, and nobody claims it twice': async (api) => {
+  'a JSON patch with a test operation succeeds only once': async (api) => {
     const { path } = await made(api, {}, { machineName: 'm1' })
     await merge(api, `${path}/status`, { status: { machineName: '' } })
     const claim = (machine: string) => [
@@ -193,7 +193,7 @@ const PROMISES: Readonly<Record<string, (api: Api) => Promise<void>>> = {
     )
   },
 
-  'kubectl scale’s three ways all scale': async (api) => {
+  'all three request types of kubectl scale work': async (api) => {
     const { path } = await made(api, {}, { replicas: 1 }, `web${++count}@.service`)
     const patched = await merge(api, `${path}/scale`, { spec: { replicas: 3 } })
     assert.equal(
@@ -208,7 +208,7 @@ const PROMISES: Readonly<Record<string, (api: Api) => Promise<void>>> = {
     assert.equal([unit.spec.replicas, unit.metadata.generation], [5, 3])
   },
 
-  'a dry run answers as the real one would, and leaves nothing': async (api) => {
+  'a dry run returns the real response and stores nothing': async (api) => {
     const { path, object } = await made(api)
     const patched = await api.ask('PATCH', `${path}?dryRun=All`, {
       type: MERGE,
@@ -228,7 +228,7 @@ const PROMISES: Readonly<Record<string, (api: Api) => Promise<void>>> = {
     assert.is((await api.ask('DELETE', path)).code, 404)
   },
 
-  'what has finalizers answers with the object and goes with the last of them': async (api) => {
+  'deleting an object with finalizers returns it, and removing the last finalizer deletes it': async (api) => {
     const { path } = await made(api, { finalizers: ['x/y'] })
     const { code, body } = await api.ask('DELETE', path)
     assert.equal(
@@ -241,14 +241,14 @@ const PROMISES: Readonly<Record<string, (api: Api) => Promise<void>>> = {
     assert.is((await api.ask('GET', path)).code, 404)
   },
 
-  'a collection is deleted by selector, and told': async (api) => {
+  'deleting a collection by selector returns the deleted objects': async (api) => {
     for (let n = 0; n < 5; n++) await made(api, { labels: { sweep: n < 3 ? 'yes' : 'no' } })
     const { code, body } = await api.ask('DELETE', `${UNITS}?labelSelector=sweep%3Dyes`)
     assert.equal([code, body.kind, body.items.length], [200, 'UnitList', 3])
     assert.is((await api.ask('GET', `${UNITS}?labelSelector=sweep`)).body.items.length, 2)
   },
 
-  'a namespace goes with what is in it': async (api) => {
+  'deleting a namespace deletes its contents': async (api) => {
     const name = `ns${++count}`
     const path = `${NAMESPACES}/${name}`
     const inside = `/apis/coordination.k8s.io/v1/namespaces/${name}/leases`
@@ -262,7 +262,7 @@ const PROMISES: Readonly<Record<string, (api: Api) => Promise<void>>> = {
     assert.equal((await api.ask('GET', inside)).body.items, [])
   },
 
-  'a list tells its version, and pages all tell the first one’s': async (api) => {
+  'a list reports its version, and every page reports that of the first': async (api) => {
     for (let n = 0; n < 5; n++) await made(api, { labels: { page: 'me' } })
     const path = `${UNITS}?labelSelector=page&limit=2`
     const first = (await api.ask('GET', path)).body

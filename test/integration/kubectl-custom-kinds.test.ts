@@ -37,7 +37,7 @@ async function refused(kubectl: BoundKubectl, object: Json, ...more: string[]): 
   return stderr
 }
 
-promise('a kind is there as soon as its definition is applied', async (kubectl) => {
+promise('a kind is served as soon as its definition is applied', async (kubectl) => {
   const group = groupOf(kubectl)
   await applied(kubectl, cronTabs(group, { categories: ['all'] }))
   await kubectl('wait', '--for=condition=established', `crd/crontabs.${group}`, '--timeout=5s')
@@ -57,12 +57,12 @@ promise('columns are those of the definition, more of them when wide', async (ku
   assert.is(wide?.image, 'busybox')
 })
 
-promise('explain tells what the schema says', async (kubectl) => {
+promise('explain shows the schema', async (kubectl) => {
   const told = await kubectl('explain', 'crontabs.spec', `--api-version=${groupOf(kubectl)}/v1`)
   assert.match(told, /cronSpec\s+<string> -required-\s+When it runs\./)
 })
 
-promise('what the schema and its rules forbid is refused, unknown fields by name', async (kubectl) => {
+promise('schema and rule violations are rejected, and unknown fields are named', async (kubectl) => {
   const group = groupOf(kubectl)
   const unknown = await refused(kubectl, cronTab(group, 'bad', { bogus: 1 }))
   assert.match(unknown, /unknown field "?\S*bogus/)
@@ -79,7 +79,7 @@ promise('what the schema and its rules forbid is refused, unknown fields by name
   assert.is(await field(kubectl, '.spec.bogus', 'pruned'), '')
 })
 
-promise('scale and status have ways of their own', async (kubectl) => {
+promise('the scale and status subresources work', async (kubectl) => {
   await kubectl('scale', type(kubectl), 'my', '--replicas=3')
   assert.is(await field(kubectl, '.spec.replicas', 'my'), '3')
   const { stderr } = await kubectl.ends('scale', type(kubectl), 'my', '--replicas=30')
@@ -102,7 +102,7 @@ promise('objects are selected by the fields that the definition names', async (k
   assert.match(stderr, /field label not supported: spec\.image/)
 })
 
-promise('who applies from the server side owns what it said, and others are told', async (kubectl) => {
+promise('server-side apply owns the applied fields, and other managers get a conflict', async (kubectl) => {
   const group = groupOf(kubectl)
   const by = (manager: string, ...more: string[]) => [
     'apply',
@@ -151,7 +151,7 @@ promise('a changed definition changes the table of the next get, and a watch goe
   }
 })
 
-promise('a definition goes with its objects', async (kubectl) => {
+promise('deleting a definition deletes its objects', async (kubectl) => {
   const group = groupOf(kubectl)
   assert.match(await kubectl('delete', 'crd', `crontabs.${group}`), /deleted/)
   assert.is((await api.ask('GET', collection(group))).code, 404)

@@ -175,7 +175,7 @@ for (const kubectl of await kubectls()) {
     assert.equal(created, [])
   })
 
-  promise('what the server takes is not refused: null, int or string, unknown fields where they are kept', async () => {
+  promise('null, int-or-string and preserved unknown fields pass client validation', async () => {
     for (const port of [80, 'http']) {
       const { code, stderr } = await create(kubectl, { content: 'x', note: null, port, extra: { a: { b: [1] } } })
       assert.is(code, 0, stderr)

@@ -37,7 +37,7 @@ promise('watch units shows the applied quickstart going active', async () => {
   assert.match(await run('apply', '-f', QUICKSTART), /^(\S+ unchanged\n?){8}$/)
 })
 
-promise('status says in a few lines that all is well', async () => {
+promise('status briefly reports a healthy fleet', async () => {
   const text = await until(
     async () => {
       const said = await run('status')
@@ -55,7 +55,7 @@ promise('exec runs a command on a machine and ends with its exit code', async ()
   assert.equal([ended.code, ended.stdout, ended.stderr], [7, 'out\n', 'err\n'])
 })
 
-promise('journal -f shows what the unit said and goes on with what it says', async () => {
+promise('journal -f shows past output and follows new output', async () => {
   await using journal = await startFlotilla(['journal', 'web.service', '-f'], product.kubeconfig)
   await journal.waitForLine(/listening on port 8080/)
   const get = 'exec 3<>/dev/tcp/127.0.0.1/8080; printf "GET /seen HTTP/1.0\\r\\n\\r\\n" >&3; cat <&3'
@@ -63,7 +63,7 @@ promise('journal -f shows what the unit said and goes on with what it says', asy
   await journal.waitForLine(/request: GET \/seen/)
 })
 
-promise('what is refused is told by status, and why says why', async () => {
+promise('status reports a rejected unit, and "why" explains it', async () => {
   const content = '[Service]\nExecStart=/no/such/program\n'
   const unit = { apiVersion: 'flotilla.dev/v1', kind: 'Unit', metadata: { name: 'gone.service' }, spec: { content } }
   const applied = await flotilla(['apply', '-f', '-'], { ...product, input: JSON.stringify(unit) })
@@ -74,7 +74,7 @@ promise('what is refused is told by status, and why says why', async () => {
   assert.match(await run('status'), /nothing is wrong/)
 })
 
-promise('delete stops the units and leaves no file of theirs', async () => {
+promise('delete stops the units and removes their files', async () => {
   const machine = await holderOf('web.service')
   await run('delete', '-f', QUICKSTART)
   assert.is(rowsOf(await run('get', 'units')).filter(({ name }) => name?.includes('.')).length, 0)

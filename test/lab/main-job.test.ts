@@ -90,13 +90,13 @@ promise('get units -w shows the applied quickstart scheduled and going active', 
   assert.match(await kubectl('apply', '-f', QUICKSTART), /^(\S+ unchanged\n?){8}$/)
 })
 
-promise('wait --for=condition=Active comes back for everything that was started', async (kubectl) => {
+promise('wait --for=condition=Active returns for every started unit', async (kubectl) => {
   const units = STARTED.map((name) => `unit/${name}`)
   const met = await kubectl('wait', '--for=condition=Active', '--timeout=10s', ...units)
   assert.is(met.match(/condition met/g)?.length, STARTED.length)
 })
 
-promise('nothing on the way there was worth a warning', async (kubectl) => {
+promise('the quickstart causes no warnings', async (kubectl) => {
   assert.is(await kubectl('get', 'events', '--field-selector=type=Warning', '-o', 'name'), '')
 })
 
@@ -105,7 +105,7 @@ promise('the web server answers on its machine', async () => {
   assert.match(await answer.text(), /hello from the fleet/)
 })
 
-promise('the timer runs its service, which is only loaded, beside it', async () => {
+promise('the timer starts its loaded service on the same machine', async () => {
   const [timer, ticked] = await Promise.all(['tick.timer', 'tick.service'].map((unit) => unitWhen(unit, () => true)))
   assert.is(timer?.status?.machineName, ticked?.status?.machineName)
   const finished = () => onMachineOf('tick.service', 'journalctl -u tick.service -g Finished --no-pager -q')
@@ -128,7 +128,7 @@ promise('two instances of a template each know their own name', async () => {
   }
 })
 
-promise('describe unit tells what is wanted, what is so, and what happened', async (kubectl) => {
+promise('describe unit shows the desired state, the current state and Events', async (kubectl) => {
   const shown = () => kubectl('describe', 'unit', 'web.service')
   await until(async () => /Normal +Started/.test(await shown()), { what: 'the Started event' })
   const text = await shown()
@@ -149,36 +149,33 @@ promise('new content replaces the unit on its machine', async (kubectl) => {
   assert.match(await onMachineOf('echo.service', `tr '\\0' ' ' < /proc/${pidOf(second)}/cmdline`), /sleep 1002/)
 })
 
-promise('a oneshot that ends well at once is Completed', async (kubectl) => {
+promise('a oneshot that succeeds immediately is Completed', async (kubectl) => {
   await kubectl.given(service('brief.service', 'Type=oneshot\n    ExecStart=/bin/true'), 'apply', '-f', '-')
   assert.is((await unitWhen('brief.service', because('Completed'))).status?.systemd?.restarts, 0)
   await kubectl('delete', 'unit/brief.service')
 })
 
-promise(
-  'loaded stops the unit and keeps its file, inactive takes both away, launched brings them back',
-  async (kubectl) => {
-    const desire = (state: string) =>
-      kubectl('patch', 'unit', 'echo.service', '--type=merge', '-p', JSON.stringify({ spec: { desiredState: state } }))
-    const running = await unitWhen('echo.service', because('Running'))
-    const machine = running.status?.machineName ?? ''
-    const load = async () => {
-      const argv = ['exec', machine, '--', 'systemctl', 'show', '-P', 'LoadState,ActiveState', 'echo.service']
-      return (await flotilla(argv, product)).stdout.trim().split('\n').join(' ')
-    }
-    await desire('loaded')
-    const loaded = await unitWhen('echo.service', because('Stopped'))
-    assert.is(loaded.status?.currentState, 'loaded')
-    assert.is(loaded.status?.machineName, machine)
-    assert.is(await load(), 'loaded inactive')
-    await desire('inactive')
-    const stored = await unitWhen('echo.service', ({ status }) => status?.machineName === undefined)
-    assert.is(stored.status?.currentState, 'inactive')
-    await until(async () => (await load()) === 'not-found inactive', { what: 'the file to go' })
-    await desire('launched')
-    assert.is((await unitWhen('echo.service', because('Running'))).status?.currentState, 'launched')
-  },
-)
+promise('loaded stops the unit and keeps its file, inactive removes it, and launched restores it', async (kubectl) => {
+  const desire = (state: string) =>
+    kubectl('patch', 'unit', 'echo.service', '--type=merge', '-p', JSON.stringify({ spec: { desiredState: state } }))
+  const running = await unitWhen('echo.service', because('Running'))
+  const machine = running.status?.machineName ?? ''
+  const load = async () => {
+    const argv = ['exec', machine, '--', 'systemctl', 'show', '-P', 'LoadState,ActiveState', 'echo.service']
+    return (await flotilla(argv, product)).stdout.trim().split('\n').join(' ')
+  }
+  await desire('loaded')
+  const loaded = await unitWhen('echo.service', because('Stopped'))
+  assert.is(loaded.status?.currentState, 'loaded')
+  assert.is(loaded.status?.machineName, machine)
+  assert.is(await load(), 'loaded inactive')
+  await desire('inactive')
+  const stored = await unitWhen('echo.service', ({ status }) => status?.machineName === undefined)
+  assert.is(stored.status?.currentState, 'inactive')
+  await until(async () => (await load()) === 'not-found inactive', { what: 'the file to go' })
+  await desire('launched')
+  assert.is((await unitWhen('echo.service', because('Running'))).status?.currentState, 'launched')
+})
 
 promise("kill -9 of the unit's process shows the restart in its status within 2 s", async (kubectl) => {
   const before = await unitWhen('web.service', because('Running'))
@@ -220,7 +217,7 @@ promise('deleting a unit stops it and removes its file', async (kubectl) => {
   await until(async () => (await left()) === 'inactive', { what: 'nothing of it to be left' })
 })
 
-promise('delete -f takes the whole quickstart away', async (kubectl) => {
+promise('delete -f removes the whole quickstart', async (kubectl) => {
   const deleted = await kubectl('delete', '-f', QUICKSTART)
   assert.is(deleted.match(/deleted/g)?.length, STARTED.length + LOADED.length)
   assert.is(await kubectl('get', 'units', '-o', 'name'), '')

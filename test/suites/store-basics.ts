@@ -33,7 +33,7 @@ async function increment(store: Store, key: string): Promise<void> {
 
 /** Revisions, transactions, compares and plain reads. */
 export const BASICS: Promises = {
-  'a transaction that writes raises the revision by one, and all its operations carry it': async (store) => {
+  'a write transaction increments the revision once, for all its operations': async (store) => {
     const before = store.revision
     assert.is(await write(store, put('/a'), put('/b'), put('/c')), before + 1n)
     const { items, revision } = await store.list(ALL)
@@ -45,14 +45,14 @@ export const BASICS: Promises = {
     assert.is(store.revision, before + 1n)
   },
 
-  'a transaction that writes nothing raises nothing': async (store) => {
+  'a transaction without writes keeps the revision': async (store) => {
     const revision = await write(store, put('/a'))
     assert.is(await write(store), revision)
     assert.is(await write(store, remove('/absent')), revision)
     assert.is(store.revision, revision)
   },
 
-  'a key knows when it was created and last changed, anew after a delete': async (store) => {
+  'a key has create and modify revisions, which a delete resets': async (store) => {
     const created = await write(store, put('/a', '1'))
     const modified = await write(store, put('/a', '2'))
     assert.equal((await store.get('/a')).kv, { key: '/a', value: bytes('2'), created, modified })
@@ -62,7 +62,7 @@ export const BASICS: Promises = {
     assert.equal((await store.get('/a')).kv, { key: '/a', value: bytes('3'), created: again, modified: again })
   },
 
-  'a lost compare is a value that tells what is there, and writes nothing': async (store) => {
+  'a failed compare returns the current value and writes nothing': async (store) => {
     const first = await write(store, put('/a', '1'))
     const result = await store.txn({
       compare: [
@@ -80,13 +80,13 @@ export const BASICS: Promises = {
     assert.is(store.revision, first)
   },
 
-  'a compare with zero creates only where nothing is': async (store) => {
+  'a compare with revision zero succeeds only for an absent key': async (store) => {
     const create = { compare: [{ key: '/a', modified: 0n }], operations: [put('/a')] }
     assert.is((await store.txn(create)).ok, true)
     assert.is((await store.txn(create)).ok, false)
   },
 
-  'of many writers that count up one key by compare and write, none is lost': async (store) => {
+  'concurrent compare-and-swap increments are never lost': async (store) => {
     const writer = async () => {
       for (let i = 0; i < 10; i++) await increment(store, '/count')
     }
@@ -94,7 +94,7 @@ export const BASICS: Promises = {
     assert.is(text((await store.get('/count')).kv), '160')
   },
 
-  'a range is half open and in the order of the keys bytes': async (store) => {
+  'a range is half-open and sorted bytewise by key': async (store) => {
     const inOrder = ['/', '/a', '/a\0', '/a/b', '/a0', '/b', '/é', '/\uffee', '/\u{1f600}']
     await write(store, ...inOrder.toReversed().map((key) => put(key)))
     const keysOf = async (start: string, end: string) => (await store.list({ start, end })).items.map(({ key }) => key)
@@ -114,7 +114,7 @@ export const BASICS: Promises = {
     assert.equal([rest.items.map(({ key }) => key), rest.more], [['/c'], false])
   },
 
-  'values of every size come back byte for byte': async (store) => {
+  'values of every size are preserved exactly': async (store) => {
     for (const size of [0, 1, 1_000, 4_096, 70_000, 1_500_000]) {
       const value = Buffer.alloc(size, `${size}:`)
       await store.txn({ compare: [], operations: [{ do: 'put', key: `/${size}`, value }] })
@@ -132,7 +132,7 @@ export const BASICS: Promises = {
     assert.equal((await store.list(ALL)).items, [])
   },
 
-  'a transaction of as many operations as allowed is written whole': async (store) => {
+  'a transaction with the maximum number of operations succeeds': async (store) => {
     const keys = Array.from({ length: MAX_OPERATIONS }, (_, i) => `/${String(i).padStart(3, '0')}`)
     await write(store, ...keys.map((key) => put(key)))
     assert.equal(
@@ -176,7 +176,7 @@ export const BASICS: Promises = {
       await following
     },
 
-  'a closed store takes no writes': async (store) => {
+  'a closed store rejects writes': async (store) => {
     await store[Symbol.asyncDispose]()
     assert.instance(await failure(store.txn({ compare: [], operations: [put('/a')] })), UnavailableError)
   },

@@ -8,7 +8,7 @@ async function stateAt(store: Store, at: bigint): Promise<string[]> {
 
 /** Old revisions: reads, watches, compaction and persistence across restarts. */
 export const HISTORY: Promises = {
-  'every kept revision can be read as it was': async (store) => {
+  'every retained revision can be read': async (store) => {
     const first = await write(store, put('/a', '1'), put('/b', '1'))
     const second = await write(store, put('/a', '2'), remove('/b'))
     const third = await write(store, put('/c', '3'), put('/b', '3'))
@@ -20,7 +20,7 @@ export const HISTORY: Promises = {
     assert.is((await store.get('/b', { at: second })).kv, undefined)
   },
 
-  'the pages of a list at one revision fit together while the store changes': async (store) => {
+  'the pages of a list at one revision are consistent while the store changes': async (store) => {
     const at = await write(store, ...['/a', '/b', '/c', '/d', '/e'].map((key) => put(key, 'old')))
     const seen: string[] = []
     let start = ''
@@ -40,7 +40,7 @@ export const HISTORY: Promises = {
     assert.instance(await failure(store.list(ALL, { at })), FutureRevisionError)
   },
 
-  'what was compacted cannot be read or watched; from there on all can': async (store) => {
+  'compacted revisions cannot be read or watched, but later ones can': async (store) => {
     const first = await write(store, put('/a', '1'), put('/gone', '1'))
     await write(store, put('/a', '2'), remove('/gone'))
     const third = await write(store, put('/a', '3'))
@@ -61,7 +61,7 @@ export const HISTORY: Promises = {
     )
   },
 
-  'compacting everything keeps the present': async (store) => {
+  'compacting all history keeps the current state': async (store) => {
     for (let i = 0; i < 50; i++) await write(store, put(`/${i % 7}`, String(i)), i % 5 === 0 ? remove('/x') : put('/x'))
     const before = (await store.list(ALL)).items
     await store.compact(store.revision + 1_000n)
@@ -71,7 +71,7 @@ export const HISTORY: Promises = {
 }
 
 export const RESTARTS: Promises = {
-  'a restart keeps keys, revisions, history and what was compacted': async (_, { open, reopen }) => {
+  'a restart keeps keys, revisions, history and the compaction point': async (_, { open, reopen }) => {
     if (reopen === undefined) return
     let store = await open()
     const first = await write(store, put('/a', '1'), put('/b', '1'))

@@ -20,7 +20,7 @@ async function firstOf(deliveries: AsyncIterator<readonly Event[]>): Promise<rea
 
 /** Watch delivery is complete, ordered, atomic per transaction, bounded, and in step with write responses. */
 export const WATCHES: Promises = {
-  'a watch tells the past and then the present without gap or repeat while writers go on': async (store) => {
+  'a watch delivers past and live events without gaps or duplicates during writes': async (store) => {
     const after = store.revision
     const writer = async (name: string) => {
       for (let i = 0; i < 40; i++) await write(store, put(`/${name}/${i % 5}`, String(i)))
@@ -43,9 +43,7 @@ export const WATCHES: Promises = {
     assert.equal(early.seen.map(shown), all.flat().map(shown))
   },
 
-  'a watch with an end tells what lies up to there, all of it and nothing beyond, and ends by itself': async (
-    store,
-  ) => {
+  'a watch with an end revision delivers exactly the events up to it and then ends': async (store) => {
     const after = await write(store, put('/a', '1'))
     await write(store, put('/a', '2'), put('/b', '2'))
     const end = await write(store, remove('/a'))
@@ -63,9 +61,7 @@ export const WATCHES: Promises = {
     assert.equal(await within(5_000, read(after), 'the end'), [])
   },
 
-  'the events of a transaction come together, in the order of its operations, with what was there before': async (
-    store,
-  ) => {
+  'the events of a transaction arrive together and in order, with previous values': async (store) => {
     const after = await write(store, put('/a', '1'), put('/b', '1'))
     const until = await write(store, put('/c', '2'), remove('/b'), put('/a', '2'))
     for (const batch of await watched(store, { after, until })) {
@@ -79,7 +75,7 @@ export const WATCHES: Promises = {
     }
   },
 
-  'a watcher sees live what one who replays sees later, byte for byte': async (store) => {
+  'live and replayed events are identical': async (store) => {
     const after = store.revision
     const live = following(store, after)
     await write(store, put('/a', '1'))
@@ -92,7 +88,7 @@ export const WATCHES: Promises = {
     assert.equal(plain(live.seen), plain(replayed))
   },
 
-  'a watch is told of its range only': async (store) => {
+  'a watch receives only events in its range': async (store) => {
     const after = store.revision
     const watch = following(store, after, prefixRange('/a/'))
     await write(store, put('/a/1'), put('/b/1'))
@@ -121,7 +117,7 @@ export const WATCHES: Promises = {
     assert.equal(watch.seen.map(shown), [`put /a=3 @${until}`])
   },
 
-  'who waits for a change is told of it together with its writer': async (store) => {
+  'a waiting watcher is notified together with the writer': async (store) => {
     const stop = new AbortController()
     const watch = store.watch(ALL, { after: store.revision, signal: stop.signal })[Symbol.asyncIterator]()
     for (let i = 0; i < 5; i++) {
@@ -165,7 +161,7 @@ export const WATCHES: Promises = {
       { watchBounds: { maxEvents: 10, maxBytes: 1_000_000 } },
     ),
 
-  'a watcher that leaves its loop is forgotten': async (store) => {
+  'a watcher that exits its loop is released': async (store) => {
     const until = await write(store, put('/a'))
     const signal = new AbortController().signal
     for await (const batch of store.watch(ALL, { after: until - 1n, signal })) {

@@ -51,7 +51,12 @@ export const APPLIES: readonly Row[] = [
     owned({ a: '2', b: '2' }),
     contested('Apply failed with 2 conflicts: conflicts with "first":\n- .data.a\n- .data.b', '.data.a', '.data.b'),
   ),
-  apply('by nobody', owned({}), invalidPart(OPTIONS, required('fieldManager', 'is required for apply patch')), ''),
+  apply(
+    'without a field manager',
+    owned({}),
+    invalidPart(OPTIONS, required('fieldManager', 'is required for apply patch')),
+    '',
+  ),
   apply(
     'by a name too long',
     owned({}),
@@ -59,7 +64,7 @@ export const APPLIES: readonly Row[] = [
     `fieldManager=${'x'.repeat(129)}`,
   ),
   apply(
-    'by a name nobody can read',
+    'with an unprintable field manager',
     owned({}),
     invalidPart(OPTIONS, wrong('fieldManager', 'a\u0001', 'should only contain printable characters')),
     'fieldManager=a%01',
@@ -76,7 +81,7 @@ export const APPLIES: readonly Row[] = [
     conflict('configmaps', 'owned', /Precondition failed: UID in precondition: u, UID in object meta: [0-9a-f-]{36}/),
   ),
   apply(
-    'to a uid that is not there',
+    'with the UID of a missing object',
     { ...owned({}), metadata: { name: 'none', uid: 'u' } },
     conflict(
       'configmaps',
@@ -96,7 +101,7 @@ export const APPLIES: readonly Row[] = [
     [],
     bad('the object provided is unrecognized (must be of type ConfigMap): json: the body must be an object'),
   ),
-  apply('of no YAML', '{', unreadable('ConfigMap', /couldn't get version\/kind; yaml parse error: /)),
+  apply('with invalid YAML', '{', unreadable('ConfigMap', /couldn't get version\/kind; yaml parse error: /)),
   apply(
     'of an unknown field under Strict',
     { ...owned({}), bogus: 1 },
@@ -104,14 +109,14 @@ export const APPLIES: readonly Row[] = [
     'fieldManager=second&fieldValidation=Strict',
   ),
   apply(
-    'into a namespace that is not there',
+    'into a missing namespace',
     owned({}),
     notFound('namespaces', 'none'),
     undefined,
     '/api/v1/namespaces/none/configmaps/owned',
   ),
   apply(
-    'the status of nothing',
+    'the status of a missing object',
     unitBody('none.service'),
     notFound('units.flotilla.dev', 'none.service'),
     undefined,

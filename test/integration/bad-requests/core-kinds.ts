@@ -32,14 +32,14 @@ const KEY =
   "a valid config key must consist of alphanumeric characters, '-', '_' or '.' (e.g. 'key.name',  or 'KEY_NAME',  or 'key-name', regex used for validation is '[-._a-zA-Z0-9]+')"
 
 export const DATA: readonly Row[] = [
-  map('a key that is none', { data: { 'a b': 'x' } }, wrong('data[a b]', 'a b', KEY)),
+  map('an invalid key', { data: { 'a b': 'x' } }, wrong('data[a b]', 'a b', KEY)),
   map(
     'a key in both maps',
     { data: { a: 'x' }, binaryData: { a: 'eA==' } },
     wrong('data[a]', 'a', 'duplicate of key present in binaryData'),
   ),
   map('data too long', { data: { a: 'x'.repeat(1_100_000) } }, tooLong('[]', 1_048_576)),
-  secret('a secret’s key that is none', { data: { 'a/b': 'eA==' } }, wrong('data[a/b]', 'a/b', KEY)),
+  secret('an invalid Secret key', { data: { 'a/b': 'eA==' } }, wrong('data[a/b]', 'a/b', KEY)),
   secret(
     'a TLS secret without its keys',
     { type: 'kubernetes.io/tls' },
@@ -47,17 +47,17 @@ export const DATA: readonly Row[] = [
     required('data[tls.key]'),
   ),
   secret(
-    'an account’s token of nobody',
+    'a token Secret without a service account',
     { type: 'kubernetes.io/service-account-token' },
     required('metadata.annotations[kubernetes.io/service-account.name]'),
   ),
   secret(
-    'a registry login that is no JSON',
+    'registry credentials with invalid JSON',
     { type: 'kubernetes.io/dockerconfigjson', data: { '.dockerconfigjson': 'eA==' } },
     wrong('data[.dockerconfigjson]', '<secret contents redacted>', 'invalid JSON'),
   ),
   row(
-    'a secret that is no base64',
+    'a Secret with invalid base64',
     `POST ${SECRETS}`,
     { body: { metadata: { name: 's' }, data: { a: '%' } } },
     undecodable('Secret', 'illegal base64 data at input byte 0'),
@@ -95,7 +95,7 @@ const RANGE = 'must be between 1 and 65535, inclusive'
 export const SERVICE_RULES: readonly Row[] = [
   service('no ports', {}, required('spec.ports')),
   service(
-    'a port that is none',
+    'an invalid port',
     { ports: [{ port: 0 }] },
     wrong('spec.ports[0].port', 0, RANGE),
     wrong('spec.ports[0].targetPort', 0, RANGE),
@@ -127,18 +127,18 @@ export const SERVICE_RULES: readonly Row[] = [
     duplicate('spec.ports[1]', { port: 1, protocol: 'TCP' }),
   ),
   service(
-    'a type that is none',
+    'an unknown type',
     { type: 'Door', ports: [{ port: 1 }] },
     unsupported('spec.type', 'Door', 'ClusterIP', 'ExternalName', 'LoadBalancer', 'NodePort'),
   ),
   service(
-    'an address that is none',
+    'an invalid address',
     { clusterIP: 'x', ports: [{ port: 1 }] },
     wrong('spec.clusterIPs[0]', 'x', 'must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)'),
   ),
-  service('an alias of nothing', { type: 'ExternalName' }, required('spec.externalName')),
+  service('an ExternalName Service without a name', { type: 'ExternalName' }, required('spec.externalName')),
   row(
-    'a port that is a text',
+    'a port that is a string',
     `POST ${SERVICES}`,
     { body: { metadata: { name: 's' }, spec: { ports: [{ port: 'x' }] } } },
     undecodable(

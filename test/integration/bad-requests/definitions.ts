@@ -72,7 +72,7 @@ export const DEFINITIONS_ROWS: readonly Row[] = [
     wrong('spec.versions', ['v1', 'v1beta1', 'v1'], 'must contain unique version names'),
   ),
   define(
-    'a version that is no name',
+    'an invalid version name',
     ({ spec }) => Object.assign(spec.versions[0], { name: 'V 1' }),
     wrong('spec.versions[0].name', 'V 1', LABEL),
   ),

@@ -23,8 +23,8 @@ const POLICIES = ['Foreground', 'Background', 'Orphan', 'nil']
 const NO_OPTIONS = bad('the object provided is unrecognized (must be of type DeleteOptions)')
 
 export const DELETES: readonly Row[] = [
-  row('what is not there', `DELETE ${UNITS}/none.service`, {}, notFound(units, 'none.service')),
-  row('a core object that is not there', `DELETE ${CONFIG_MAPS}/none`, {}, notFound('configmaps', 'none')),
+  row('a missing object', `DELETE ${UNITS}/none.service`, {}, notFound(units, 'none.service')),
+  row('a missing core object', `DELETE ${CONFIG_MAPS}/none`, {}, notFound('configmaps', 'none')),
   ...['default', 'kube-system'].map((name) =>
     row(
       `namespace ${name}`,
@@ -37,12 +37,12 @@ export const DELETES: readonly Row[] = [
   remove('options that are a text', '"x"', bad('DeleteOptions must be an object')),
   remove('options of another kind', { kind: 'Unit' }, NO_OPTIONS),
   remove(
-    'options that are no JSON',
+    'options with invalid JSON',
     '{',
     unreadable('DeleteOptions', /couldn't get version\/kind; json parse error: /),
   ),
   remove(
-    'a strange policy',
+    'an unknown policy',
     { propagationPolicy: 'Sideways' },
     invalidPart(OPTIONS, unsupported('propagationPolicy', 'Sideways', ...POLICIES)),
   ),
@@ -52,7 +52,7 @@ export const DELETES: readonly Row[] = [
     invalidPart(OPTIONS, unsupported('propagationPolicy', 5, ...POLICIES)),
   ),
   row(
-    'a strange policy in the query',
+    'an unknown policy in the query',
     `DELETE ${THERE}?propagationPolicy=Down`,
     {},
     invalidPart(OPTIONS, unsupported('propagationPolicy', 'Down', ...POLICIES)),
@@ -70,7 +70,7 @@ export const DELETES: readonly Row[] = [
     { orphanDependents: 'maybe' },
     bad('DeleteOptions: orphanDependents must be true or false'),
   ),
-  remove('a strange dry run', { dryRun: ['Some'] }, invalidPart(OPTIONS, unsupported('dryRun', ['Some'], 'All'))),
+  remove('an unknown dryRun value', { dryRun: ['Some'] }, invalidPart(OPTIONS, unsupported('dryRun', ['Some'], 'All'))),
   remove('a dry run that is a text', { dryRun: 'All' }, bad('DeleteOptions: dryRun must be a list of strings')),
   remove(
     'a grace period of words',
@@ -107,7 +107,7 @@ export const DELETES: readonly Row[] = [
     ),
   ),
   row(
-    'another uid of a namespace',
+    'a namespace with a different UID',
     'DELETE /api/v1/namespaces/ending',
     { body: { preconditions: { uid: 'other' } } },
     conflict(
@@ -117,7 +117,7 @@ export const DELETES: readonly Row[] = [
     ),
   ),
   remove(
-    'a collection with strange options',
+    'a collection with invalid options',
     { dryRun: ['Some'] },
     invalidPart(OPTIONS, unsupported('dryRun', ['Some'], 'All')),
     UNITS,

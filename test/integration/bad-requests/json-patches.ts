@@ -20,11 +20,11 @@ export const JSON_PATCHES: readonly Row[] = [
   operation('an unknown operation', [{ op: 'spam', path: '/' }], rejected('Unexpected kind: spam')),
   operation('an operation of every object', [{ op: 'constructor' }], rejected('Unexpected kind: constructor')),
   operation('no path', [{ op: 'remove' }], lacking('remove', 'path')),
-  operation('a path that is no pointer', [{ op: 'remove', path: 'spec' }], nowhere('remove', 'spec')),
+  operation('an invalid JSON pointer', [{ op: 'remove', path: 'spec' }], nowhere('remove', 'spec')),
   operation('no from', [{ op: 'move', path: '/spec/x' }], lacking('move', 'from')),
   operation('a path too deep', [{ op: 'add', path: DEEP, value: 1 }], nowhere('add', DEEP)),
   operation(
-    'to where nothing is',
+    'a missing target',
     [{ op: 'remove', path: '/spec/none' }],
     rejected('Unable to remove nonexistent key: none: missing value'),
   ),
@@ -40,7 +40,7 @@ export const JSON_PATCHES: readonly Row[] = [
     rejected('testing value /spec failed: test failed'),
   ),
   operation(
-    'a test of what every object has',
+    'a test of an inherited property',
     [{ op: 'test', path: '/constructor', value: {} }],
     rejected('testing value /constructor failed: test failed'),
   ),

@@ -62,7 +62,7 @@ export const SELECTORS: readonly Row[] = [
   field('metadata.name>a', "invalid selector: 'metadata.name>a'; can't understand 'metadata.name>a'"),
   list(`fieldSelector=${'x'.repeat(20_000)}`, bad('field selector is too long'), 'a field selector too long'),
   row(
-    'a field of no pod',
+    'an unknown pod field',
     `GET ${PODS}?fieldSelector=spec.image%3Dx`,
     {},
     bad('field label not supported: spec.image'),
@@ -99,7 +99,7 @@ export const PAGES: readonly Row[] = [
   page('a list', token([])),
   page('of another server', token({ v: 'meta.k8s.io/v1', rv: 5, start: 'a' })),
   page('a version that is a number', token({ v: 'flotilla.dev/v1', rv: 5, start: 'a' })),
-  page('a version that is none', token({ v: 'flotilla.dev/v1', rv: 'x', start: 'a' })),
+  page('an invalid resourceVersion', token({ v: 'flotilla.dev/v1', rv: 'x', start: 'a' })),
   page('a version of the future', token({ v: 'flotilla.dev/v1', rv: '999999999', start: 'a' })),
   page('no start', token({ v: 'flotilla.dev/v1', rv: '5' })),
   page('a start that is an object', token({ v: 'flotilla.dev/v1', rv: '5', start: {} })),
@@ -119,7 +119,7 @@ const NEEDS_MATCH = forbidden(MATCH, 'sendInitialEvents requires setting resourc
 const NEEDS_BOOKMARKS = forbidden('sendInitialEvents', 'sendInitialEvents requires setting allowWatchBookmarks')
 const future = (path: string): Row =>
   row(
-    `a version of the future of ${path}`,
+    `a future version of ${path}`,
     `GET ${path}?resourceVersion=999999`,
     {},
     {

@@ -48,7 +48,7 @@ export const NAMES: readonly Row[] = [
   post('metadata that is null', { ...unitBody(''), metadata: null }, NO_NAME),
   post('metadata that is a list', { ...unitBody(''), metadata: [] }, bad('metadata must be an object')),
   named('a name without a type', 'web', 'unit name must contain "."'),
-  named('a name of no unit type', 'web.exe', 'invalid unit type: "exe"'),
+  named('a name without a valid unit type', 'web.exe', 'invalid unit type: "exe"'),
   named('a name with a space', 'a b.service', "invalid character ' ' in unit name"),
   named('a name with a slash', '../../etc/passwd.service', "may not contain '/'"),
   named('a name of two dots', '..', "may not be '..'"),
@@ -71,27 +71,27 @@ export const NAMES: readonly Row[] = [
       bad(`metadata.${field} must be a string`),
     ),
   ),
-  post('what is there already', unitBody('there.service'), exists('units.flotilla.dev', 'there.service')),
+  post('an existing object', unitBody('there.service'), exists('units.flotilla.dev', 'there.service')),
   post(
-    'what is being deleted',
+    'an object that is being deleted',
     unitBody('going.service'),
     exists('units.flotilla.dev', 'going.service', 'object is being deleted: '),
   ),
   row(
-    'a core object that is there',
+    'an existing core object',
     `POST ${CONFIG_MAPS}`,
     { body: { metadata: { name: 'map' } } },
     exists('configmaps', 'map'),
   ),
   post(
-    'a version in what is new',
+    'a resourceVersion on create',
     unitBody('new.service', {}, { resourceVersion: '5' }),
     bad('resourceVersion should not be set on objects to be created'),
   ),
 ]
 
 export const METADATA: readonly Row[] = [
-  meta('a label key that is none', { labels: { 'a b': 'x' } }, wrong('metadata.labels', 'a b', NAME_PART)),
+  meta('an invalid label key', { labels: { 'a b': 'x' } }, wrong('metadata.labels', 'a b', NAME_PART)),
   meta(
     'a label key with a bad prefix',
     { labels: { 'A_/b': 'x' } },
@@ -103,19 +103,15 @@ export const METADATA: readonly Row[] = [
     wrong('metadata.labels', 'a.b/', 'name part must be non-empty'),
     wrong('metadata.labels', 'a.b/', NAME_PART),
   ),
-  meta('a label value that is none', { labels: { a: 'web@1' } }, wrong('metadata.labels', 'web@1', LABEL_VALUE)),
+  meta('an invalid label value', { labels: { a: 'web@1' } }, wrong('metadata.labels', 'web@1', LABEL_VALUE)),
   meta(
     'a label value too long',
     { labels: { a: 'x'.repeat(64) } },
     wrong('metadata.labels', 'x'.repeat(64), 'must be no more than 63 characters'),
   ),
-  meta(
-    'an annotation key that is none',
-    { annotations: { 'a b': 'x' } },
-    wrong('metadata.annotations', 'a b', NAME_PART),
-  ),
+  meta('an invalid annotation key', { annotations: { 'a b': 'x' } }, wrong('metadata.annotations', 'a b', NAME_PART)),
   meta('annotations too long', { annotations: { a: 'x'.repeat(300_000) } }, tooLong('metadata.annotations', 262_144)),
-  meta('a finalizer that is none', { finalizers: ['a b'] }, wrong('metadata.finalizers', 'a b', NAME_PART)),
+  meta('an invalid finalizer', { finalizers: ['a b'] }, wrong('metadata.finalizers', 'a b', NAME_PART)),
   meta(
     'both ways to wait for dependents',
     { finalizers: ['orphan', 'foregroundDeletion'] },
@@ -159,19 +155,19 @@ export const METADATA: readonly Row[] = [
 const ENDING = '/api/v1/namespaces/ending/configmaps'
 export const NAMESPACED: readonly Row[] = [
   row(
-    'something in a namespace that is not there',
+    'an object in a missing namespace',
     'POST /apis/coordination.k8s.io/v1/namespaces/nowhere/leases',
     { body: { metadata: { name: 'a' } } },
     notFound('namespaces', 'nowhere'),
   ),
   row(
-    'something for another namespace',
+    'an object for another namespace',
     `POST ${LEASES}`,
     { body: { metadata: { name: 'a', namespace: 'other' } } },
     bad('the namespace of the provided object does not match the namespace sent on the request'),
   ),
   row(
-    'something in a namespace that ends',
+    'an object in a terminating namespace',
     `POST ${ENDING}`,
     { body: { metadata: { name: 'new' } } },
     {

@@ -13,9 +13,9 @@ const NOT_ACCEPTABLE = {
 }
 
 export const PATHS: readonly Row[] = [
-  row('what is not there', `GET ${UNITS}/none.service`, {}, notFound('units.flotilla.dev', 'none.service')),
-  row('a core object that is not there', 'GET /api/v1/namespaces/default/pods/none', {}, notFound('pods', 'none')),
-  row('an object in a namespace that is not there', 'GET /api/v1/namespaces/no/pods/x', {}, notFound('pods', 'x')),
+  row('a missing object', `GET ${UNITS}/none.service`, {}, notFound('units.flotilla.dev', 'none.service')),
+  row('a missing core object', 'GET /api/v1/namespaces/default/pods/none', {}, notFound('pods', 'none')),
+  row('an object in a missing namespace', 'GET /api/v1/namespaces/no/pods/x', {}, notFound('pods', 'x')),
   ...rows(
     [
       'GET /apis/flotilla.dev/v1/boats',
@@ -44,15 +44,15 @@ export const PATHS: readonly Row[] = [
     ],
     NO_PATH,
   ),
-  row('a step up', 'GET /apis/flotilla.dev/v1/../v1/units', {}, segment('..', "may not be '..'")),
-  row('an encoded step up', `GET ${UNITS}/%2e%2e`, {}, segment('..', "may not be '..'")),
+  row('a parent path segment', 'GET /apis/flotilla.dev/v1/../v1/units', {}, segment('..', "may not be '..'")),
+  row('an encoded parent path segment', `GET ${UNITS}/%2e%2e`, {}, segment('..', "may not be '..'")),
   row('a single dot', `GET ${UNITS}/.`, {}, segment('.', "may not be '.'")),
   row('an encoded slash', `GET ${UNITS}/a%2fb`, {}, segment('a/b', "may not contain '/'")),
   row('an encoded zero byte', `GET ${UNITS}/a%00`, {}, segment('a\u0000', 'may not contain control characters')),
   row('an encoded line feed', `GET ${UNITS}/a%0a`, {}, segment('a\n', 'may not contain control characters')),
   row('double encoding', `GET ${UNITS}/%252e%252e`, {}, segment('%2e%2e', "may not contain '%'")),
-  row('an encoding that is none', `GET ${UNITS}/%zz`, {}, bad(`'${UNITS}/%zz' is not a valid url component`)),
-  row('an encoding of no text', `GET ${UNITS}/%ff`, {}, bad(`'${UNITS}/%ff' is not a valid url component`)),
+  row('invalid percent-encoding', `GET ${UNITS}/%zz`, {}, bad(`'${UNITS}/%zz' is not a valid url component`)),
+  row('percent-encoding of invalid UTF-8', `GET ${UNITS}/%ff`, {}, bad(`'${UNITS}/%ff' is not a valid url component`)),
   row(
     'a name too long',
     `GET ${UNITS}/${'x'.repeat(300)}`,
@@ -101,11 +101,11 @@ const accepting = (title: string, accept: string, path = UNITS) =>
 export const FORMS: readonly Row[] = [
   accepting('XML of a list', 'text/xml'),
   accepting('HTML of an object', 'text/html', THERE),
-  accepting('a form nobody knows', `${AS}=Drawing;v=v1;g=meta.k8s.io`),
+  accepting('an unknown response format', `${AS}=Drawing;v=v1;g=meta.k8s.io`),
   accepting('a form of an old version alone', `${AS}=Table;v=v1beta1;g=meta.k8s.io`),
   accepting('a form that every object has', `${AS}=constructor`),
   row(
-    'a table of strange objects',
+    'a table with an unknown includeObject',
     `GET ${UNITS}?includeObject=Some`,
     { headers: { accept: `${AS}=Table;v=v1;g=meta.k8s.io` } },
     bad(

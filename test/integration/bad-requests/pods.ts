@@ -48,17 +48,17 @@ export const POD_RULES: readonly Row[] = [
     duplicate('spec.volumes[1].name', 'v'),
   ),
   pod(
-    'a strange restart policy',
+    'an unknown restart policy',
     { restartPolicy: 'Sometimes' },
     unsupported('spec.restartPolicy', 'Sometimes', 'Always', 'Never', 'OnFailure'),
   ),
   pod(
-    'a deadline of nothing',
+    'a zero deadline',
     { activeDeadlineSeconds: 0 },
     wrong('spec.activeDeadlineSeconds', 0, 'must be between 1 and 2147483647, inclusive'),
   ),
   one(
-    'a mount of no volume',
+    'a mount of a missing volume',
     { volumeMounts: [{ name: 'v', mountPath: '/x' }] },
     missing(`${first}.volumeMounts[0].name`, 'v'),
   ),
@@ -78,11 +78,15 @@ export const POD_RULES: readonly Row[] = [
     duplicate(`${first}.ports[1].name`, 'a'),
   ),
   one(
-    'a strange protocol',
+    'an unknown protocol',
     { ports: [{ containerPort: 1, protocol: 'ICMP' }] },
     unsupported(`${first}.ports[0].protocol`, 'ICMP', 'SCTP', 'TCP', 'UDP'),
   ),
-  one('a probe of nothing', { livenessProbe: {} }, required(`${first}.livenessProbe`, 'must specify a handler type')),
+  one(
+    'a probe without a handler',
+    { livenessProbe: {} },
+    required(`${first}.livenessProbe`, 'must specify a handler type'),
+  ),
   change(
     'a pod’s command',
     POD,

@@ -33,7 +33,7 @@ export const AUTH: readonly Row[] = [
     { as: 'anonymous' },
   ).map((one) => ({ ...one, title: `nobody: ${one.title}` })),
   row(
-    'nobody asks what they may',
+    'an anonymous access review',
     'POST /apis/authorization.k8s.io/v1/selfsubjectaccessreviews',
     { as: 'anonymous', body: {} },
     UNAUTHORIZED,
@@ -90,7 +90,7 @@ export const AUTH: readonly Row[] = [
     message: 'forbidden: User "alice" cannot get path "/nothing"',
   }),
   row(
-    'a viewer who writes',
+    'a write by a viewer',
     `POST ${CONFIG_MAPS}`,
     { as: 'viewer', body: {} },
     mayNot(
@@ -100,7 +100,7 @@ export const AUTH: readonly Row[] = [
     ),
   ),
   row(
-    'a viewer who looks at secrets',
+    'a viewer reading Secrets',
     `GET ${CONFIG_MAPS.replace('configmaps', 'secrets')}`,
     { as: 'viewer' },
     mayNot(
@@ -115,7 +115,7 @@ const like = (title: string, headers: Record<string, string>, refused: Refusal, 
   row(title, `GET ${UNITS}`, { headers, as }, refused)
 export const IMPERSONATION: readonly Row[] = [
   like(
-    'as somebody else',
+    'as another user',
     { 'impersonate-user': 'bob' },
     mayNot('users', 'bob', one('impersonate', 'users', 'bob', 'at the cluster scope')),
   ),
@@ -126,7 +126,7 @@ export const IMPERSONATION: readonly Row[] = [
     'admin',
   ),
   like(
-    'as somebody who may not',
+    'as an unauthorized user',
     { 'impersonate-user': 'bob' },
     mayNot(units, undefined, cluster('list', units, 'bob')),
     'admin',

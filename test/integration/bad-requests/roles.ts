@@ -30,7 +30,7 @@ const LOCAL = `${REVIEWS}/namespaces/default/localsubjectaccessreviews`
 
 export const ACCESS_REVIEWS: readonly Row[] = [
   review(
-    'nothing asked',
+    'without attributes',
     'SelfSubjectAccessReview',
     {},
     spec('SelfSubjectAccessReview', 'resourceAttributes', 'null', EITHER),
@@ -46,7 +46,7 @@ export const ACCESS_REVIEWS: readonly Row[] = [
     }),
   ),
   review(
-    'of nobody',
+    'without a user or group',
     'SubjectAccessReview',
     { resourceAttributes: {} },
     spec('SubjectAccessReview', 'user', '', 'at least one of user or group must be specified'),
@@ -61,7 +61,7 @@ export const ACCESS_REVIEWS: readonly Row[] = [
     ),
     LOCAL,
   ),
-  review('rules of no namespace', 'SelfSubjectRulesReview', {}, bad('no namespace on request')),
+  review('a rules review without a namespace', 'SelfSubjectRulesReview', {}, bad('no namespace on request')),
   review('a spec that is a text', 'SelfSubjectAccessReview', 'x', unreadable('SelfSubjectAccessReview', /spec: /)),
   row(
     'another kind',
@@ -136,11 +136,11 @@ export const ROLES: readonly Row[] = [
   ),
   binding('to no name', { roleRef: { kind: 'ClusterRole', name: '' } }, required('roleRef.name')),
   binding(
-    'of a strange subject',
+    'an unknown subject kind',
     { subjects: [{ kind: 'Cat', name: 'x' }] },
     unsupported('subjects[0].kind', 'Cat', 'ServiceAccount', 'User', 'Group'),
   ),
-  binding('of nobody', { subjects: [{ kind: 'User', name: '' }] }, required('subjects[0].name')),
+  binding('a subject without a name', { subjects: [{ kind: 'User', name: '' }] }, required('subjects[0].name')),
   binding(
     'of an account nowhere',
     { subjects: [{ kind: 'ServiceAccount', name: 'x' }] },

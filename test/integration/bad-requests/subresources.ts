@@ -77,13 +77,13 @@ export const STATUS_AND_SCALE: readonly Row[] = [
     JSON_PATCH,
   ),
   row(
-    'a scale of nothing',
+    'the scale of a missing object',
     `PATCH ${UNITS}/none@.service/scale`,
     { type: MERGE, body: {} },
     notFound(units, 'none@.service'),
   ),
   status(
-    'a state that is none',
+    'an invalid state',
     { status: { currentState: 'flying' } },
     invalid('Unit.flotilla.dev', 'there.service', unsupported('status.currentState', 'flying', ...STATES)),
   ),
@@ -108,7 +108,7 @@ export const STATUS_AND_SCALE: readonly Row[] = [
     bad('the name of the object (b.service) does not match the name on the URL (there.service)'),
   ),
   row(
-    'the status of nothing',
+    'the status of a missing object',
     `PUT ${UNITS}/none.service/status`,
     { body: unitBody('none.service') },
     notFound(units, 'none.service'),
@@ -145,9 +145,9 @@ export const EVICTIONS: readonly Row[] = [
     { metadata: { name: 'b' } },
     bad('name in URL does not match name in Eviction object: pod in the URL'),
   ),
-  evict('of nothing', {}, notFound('pods', 'none'), `${PODS}/none`),
+  evict('of a missing pod', {}, notFound('pods', 'none'), `${PODS}/none`),
   evict(
-    'with strange options',
+    'with invalid options',
     { deleteOptions: { dryRun: ['x'] } },
     invalidPart(OPTIONS, unsupported('dryRun', ['x'], 'All')),
   ),
@@ -187,15 +187,10 @@ const HANDSHAKES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
 }
 
 export const AGENT_PATHS: readonly Row[] = [
-  row('the log of what is nowhere', `GET ${THERE}/log`, {}, NOWHERE),
-  row('the log of nothing', `GET ${UNITS}/none.service/log`, {}, notFound(units, 'none.service')),
+  row('the log of an unscheduled object', `GET ${THERE}/log`, {}, NOWHERE),
+  row('the log of a missing object', `GET ${UNITS}/none.service/log`, {}, notFound(units, 'none.service')),
   row('the log from a machine whose agent is silent', `GET ${UNITS}/placed.service/log`, {}, SILENT),
-  row(
-    'exec on a machine that is not there',
-    `GET ${MACHINES}/none/exec`,
-    {},
-    notFound('machines.flotilla.dev', 'none'),
-  ),
+  row('exec on a missing machine', `GET ${MACHINES}/none/exec`, {}, notFound('machines.flotilla.dev', 'none')),
   ...Object.entries(HANDSHAKES).map(([how, headers]) =>
     row(`exec by ${how}, on a machine whose agent is silent`, `GET ${UNITS}/placed.service/exec`, { headers }, SILENT),
   ),
@@ -207,5 +202,5 @@ export const AGENT_PATHS: readonly Row[] = [
   ...Object.entries(HANDSHAKES).map(([how, headers]) =>
     row(`port-forward to no pod, by ${how}`, `GET ${PODS}/none/portforward`, { headers }, notFound('pods', 'none')),
   ),
-  row('exec in what is nowhere', `GET ${THERE}/exec`, {}, NOWHERE),
+  row('exec in an unscheduled object', `GET ${THERE}/exec`, {}, NOWHERE),
 ]

@@ -50,7 +50,7 @@ export const RULES: readonly Row[] = [
   ),
   spec('a list that is an object', { environment: {} }, typed('spec.environment', 'object', 'array')),
   row(
-    'a template that is to run',
+    'a launched template',
     `POST ${UNITS}`,
     { body: unitBody('t@.service', { desiredState: 'launched' }) },
     invalid(
@@ -64,7 +64,7 @@ export const RULES: readonly Row[] = [
     ),
   ),
   row(
-    'a taint of no effect',
+    'a taint without a valid effect',
     `POST ${MACHINES}`,
     { body: { metadata: { name: 'm' }, spec: { taints: [{ key: 'a', effect: 'Never' }] } } },
     invalid(

@@ -33,7 +33,7 @@ const OTHER_NAME = bad('the name of the object (b.service) does not match the na
 
 export const UPDATES: readonly Row[] = [
   put(
-    'PUT of nothing',
+    'PUT with an empty body',
     '',
     unreadable('Unit', /couldn't get version\/kind; json parse error: Unexpected end of JSON input$/),
   ),
@@ -42,7 +42,7 @@ export const UPDATES: readonly Row[] = [
     ...invalid(units, 'there.service', { ...NO_VERSION, message: NO_VERSION.message.replace('0:', '0x0:') }),
   }),
   put('PUT with a stale version', there({ resourceVersion: '1' }), conflict(units, 'there.service')),
-  put('PUT with a version that is none', there({ resourceVersion: 'x' }), conflict(units, 'there.service')),
+  put('PUT with an invalid resourceVersion', there({ resourceVersion: 'x' }), conflict(units, 'there.service')),
   put(
     'PUT with a version that is a number',
     there({ resourceVersion: 1 }),
@@ -57,13 +57,13 @@ export const UPDATES: readonly Row[] = [
     ),
   ),
   put(
-    'PUT of what is not there',
+    'PUT of a missing object',
     unitBody('none.service', {}, { resourceVersion: '1' }),
     notFound(units, 'none.service'),
     `${UNITS}/none.service`,
   ),
   put(
-    'PUT of a core object that is not there',
+    'PUT of a missing core object',
     { metadata: { name: 'none' } },
     notFound('configmaps', 'none'),
     `${CONFIG_MAPS}/none`,
@@ -75,19 +75,19 @@ export const UPDATES: readonly Row[] = [
     `${CONFIG_MAPS}/map`,
   ),
   row(
-    'PUT of a strange validation',
+    'PUT with an unknown fieldValidation',
     `PUT ${THERE}?fieldValidation=Maybe`,
     { body: there({ resourceVersion: '1' }) },
     invalidPart('UpdateOptions.meta.k8s.io', unsupported('fieldValidation', 'Maybe', '', 'Ignore', 'Strict', 'Warn')),
   ),
   row(
-    'POST of a strange dry run',
+    'POST with an unknown dryRun',
     `POST ${UNITS}?dryRun=Some`,
     { body: unitBody('a.service') },
     invalidPart('CreateOptions.meta.k8s.io', unsupported('dryRun', ['Some'], 'All')),
   ),
   row(
-    'POST by a manager nobody can read',
+    'POST with an unprintable fieldManager',
     `POST ${UNITS}?fieldManager=a%0Ab`,
     { body: unitBody('a.service') },
     invalidPart('CreateOptions.meta.k8s.io', wrong('fieldManager', 'a\nb', 'should only contain printable characters')),
@@ -99,10 +99,10 @@ const patch = (title: string, type: string, body: unknown, refused: Refusal, pat
 const PATCHES = media(JSON_PATCH, MERGE, STRATEGIC, APPLY)
 
 export const MERGES: readonly Row[] = [
-  patch('a patch of no type', 'application/json', {}, PATCHES),
+  patch('a patch with an unsupported type', 'application/json', {}, PATCHES),
   patch('a patch in YAML', 'application/yaml', {}, PATCHES),
   row('a patch without a type', `PATCH ${THERE}`, { type: null, body: '{}' }, PATCHES),
-  patch('of what is not there', MERGE, {}, notFound(units, 'none.service'), `${UNITS}/none.service`),
+  patch('of a missing object', MERGE, {}, notFound(units, 'none.service'), `${UNITS}/none.service`),
   patch('no JSON', MERGE, '{', unreadable('Unit', /couldn't get version\/kind; json parse error: /)),
   patch('a text', MERGE, '"x"', noPatch('string')),
   patch('null', MERGE, 'null', noPatch('null')),
@@ -191,7 +191,7 @@ export const MERGES: readonly Row[] = [
     invalid(UNIT, 'there.service', duplicate('spec.environment[1]', { name: 'A' })),
   ),
   patch(
-    'a new finalizer on what goes',
+    'a new finalizer on a terminating object',
     MERGE,
     { metadata: { finalizers: ['x/y', 'x/z'] } },
     invalid(
@@ -212,7 +212,7 @@ export const MERGES: readonly Row[] = [
     `${THERE}?force=true`,
   ),
   patch(
-    'with a strange dry run',
+    'with an unknown dryRun value',
     MERGE,
     {},
     invalidPart('PatchOptions.meta.k8s.io', unsupported('dryRun', ['Most'], 'All')),

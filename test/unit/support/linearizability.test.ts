@@ -45,7 +45,7 @@ const IMPOSSIBLE: Record<string, Operation[]> = {
   'a stale read': [create(0, 1, 'a'), replace(2, 3, 'a', 'b'), read(4, 5, 'a')],
   'a lost update': [create(0, 1, 'a'), replace(2, 5, 'a', 'b'), replace(3, 6, 'a', 'c')],
   'an acknowledged write that is gone': [create(0, 1, 'a'), read(2, 3, undefined)],
-  'a value that nobody wrote': [read(0, 1, 'x')],
+  'a value that was never written': [read(0, 1, 'x')],
   'two creates that both win': [create(0, 5, 'a'), create(1, 6, 'b')],
   'new, then old again': [create(0, 1, 'a'), replace(2, 20, 'a', 'b'), read(3, 4, 'b'), read(5, 6, 'a')],
   'a refusal without a reason': [create(0, 1, 'a'), replace(2, 3, 'a', 'b', false)],

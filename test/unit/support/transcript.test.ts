@@ -23,11 +23,11 @@ const EXPECTATIONS: readonly [title: string, expected: readonly string[], output
   ['any text', ['a … c'], 'a big c', true],
   ['any text is of one line', ['a … c'], 'a\nc', false],
   ['any lines', ['a', '...', 'z'], 'a\nb\nc\nz', true],
-  ['any lines may be none', ['a', '...'], 'a', true],
-  ['what comes after any lines has to come', ['...', 'z'], 'a\nz\nb', false],
+  ['the line wildcard matches zero lines', ['a', '...'], 'a', true],
+  ['lines after the wildcard are required', ['...', 'z'], 'a\nz\nb', false],
   ['signs of patterns are text', ['[a.b]* (c)'], '[a.b]* (c)', true],
   ['nothing', [], '\n', true],
-  ['nothing is not something', [], 'x', false],
+  ['empty and nonempty output differ', [], 'x', false],
 ]
 
 for (const [title, expected, output, verdict] of EXPECTATIONS)

@@ -37,10 +37,10 @@ const FAULTS: readonly (readonly [string, readonly Told[], RegExp])[] = [
   ['a change that was missed', [added, deleted], /never told: MODIFIED/],
   ['a delete that was missed', [added, modified], /never told: DELETED/],
   ['an event at the version before', [added, added, modified, deleted], /5 was told after 5/],
-  ['an event told again later', [added, modified, deleted, told('DELETED', 'b', 9n)], /told twice/],
+  ['an event that is repeated later', [added, modified, deleted, told('DELETED', 'b', 9n)], /told twice/],
   ['two in the wrong order', [added, deleted, modified], /7 was told after 8/],
-  ['another version than the writer was told', [added, told('MODIFIED', 'b', 6n), deleted], /MODIFIED/],
-  ['what nobody wrote', [added, modified, deleted, told('ADDED', 'c', 9n)], /nobody wrote/],
+  ['a version that differs from the acknowledged one', [added, told('MODIFIED', 'b', 6n), deleted], /MODIFIED/],
+  ['an event without a write', [added, modified, deleted, told('ADDED', 'c', 9n)], /nobody wrote/],
 ]
 
 for (const [what, events, message] of FAULTS)
