@@ -1,12 +1,13 @@
 /**
- * What a Unit's status says about it, from what was seen: pure, so that the same facts never make two writes.
- * The Active condition's reasons are a contract: scripts wait on them.
+ * Derives a Unit's status from its observed state. Pure, so that an unchanged state never causes a second write. The
+ * reasons of the Active condition are a stable interface: scripts wait on them.
  */
 import type { UnitListens } from '../../crds/listens.ts'
 import type { ActiveReason } from '../../crds/unit-conditions.ts'
+import type { SystemdStatus } from '../../crds/unit-systemd.ts'
 import type { AgentState, UnitRecord } from './agent-state.ts'
 import type { ObservedUnit, Rest } from './observed-unit.ts'
-import { describeJobResult, describeRest, isRunning, isStopping } from './observed-unit.ts'
+import { describeJobResult, describeRest, isRunning, isStopping, toSystemdStatus } from './observed-unit.ts'
 import type { DesiredUnit } from './plan.ts'
 
 interface ActiveVerdict {
@@ -20,41 +21,31 @@ export interface UnitFacts {
   readonly observed: ObservedUnit | undefined
   readonly record: UnitRecord | undefined
   readonly installedHash: string | undefined
-  /** The manager's words when it would not take the unit. */
+  /** The manager's error, if it rejected the unit. */
   readonly refusal: string | undefined
   /** Name of the older Unit that has this unit's name on this machine. */
   readonly takenBy: string | undefined
 }
 
-interface SystemdState {
-  readonly loadState: string
-  readonly activeState: string
-  readonly subState: string
-  readonly result: string
-  readonly mainPID: number
-  readonly restarts: number
-  readonly exitStatus: number
-}
-
 export interface UnitReport {
   readonly currentState: 'inactive' | 'loaded' | 'launched'
-  readonly systemd: SystemdState | undefined
-  /** Of the content that the machine has; undefined when it has none. */
+  readonly systemd: SystemdStatus | undefined
+  /** Hash of the installed content, if any. */
   readonly hash: string | undefined
   readonly active: ActiveVerdict
-  /** Undefined: on nothing; absent: nobody has looked yet. */
+  /** Undefined if the unit has no sockets; absent before the first scan. */
   readonly listens?: UnitListens | undefined
-  /** Of the spec that all this is about. */
+  /** The generation of the spec that the report describes. */
   readonly generation: number | undefined
-  /** The manager may know more than the verdict says. */
+  /** The manager may have more detail than the verdict. */
   readonly worthExplaining: boolean
-  /** The manager has forgotten how it came to rest: what was said of it before is more. */
+  /** The manager no longer knows why the unit is inactive, so the previous status is more accurate. */
   readonly isGuess: boolean
 }
 
 /**
- * The report on a unit that this machine holds; `owner` has its name here. Undefined while there is nothing worth saying: it is
- * on its way to its first start.
+ * Builds the report for a held unit; `owner` is the Unit entitled to its name. Returns undefined while the first start
+ * is pending.
  */
 export function reportOf(unit: DesiredUnit, owner: DesiredUnit | undefined, state: AgentState): UnitReport | undefined {
   const takenBy = owner === undefined || owner.uid === unit.uid ? undefined : owner.name
@@ -85,7 +76,7 @@ export function report(facts: UnitFacts): UnitReport {
   const active = verdict(facts, isHere)
   return {
     currentState: isHere ? (isLaunched(facts) ? 'launched' : 'loaded') : 'inactive',
-    systemd: isHere && facts.observed ? systemdState(facts.observed) : undefined,
+    systemd: isHere && facts.observed ? toSystemdStatus(facts.observed) : undefined,
     hash: isHere ? facts.installedHash : undefined,
     active,
     generation: facts.unit.generation,
@@ -94,7 +85,7 @@ export function report(facts: UnitFacts): UnitReport {
   }
 }
 
-/** What is being stopped is no longer only when it has stopped: fleetctl waits for that. */
+/** A stopping unit stays `launched` until it has stopped, because fleetctl waits for that transition. */
 function isLaunched({ record, observed }: UnitFacts): boolean {
   return record?.started === true || isStopping(observed)
 }
@@ -110,14 +101,14 @@ function verdict(facts: UnitFacts, isHere: boolean): ActiveVerdict {
   return byActiveState(observed, facts)
 }
 
-/** systemd knows its own machine only: what a unit requires may run on another one. */
+/** systemd knows only its own machine, but the required unit may run on another. */
 function withHint(refusal: string, unitName: string): string {
   const [, needed] = /^Unit (\S+) not found\.?$/.exec(refusal) ?? []
   if (needed === undefined || needed === unitName) return refusal
-  return `Unit ${needed} not found here: if the fleet has it, [X-Fleet] MachineOf=${needed} brings both together`
+  return `Unit ${needed} not found here: if it is a fleet unit, add [X-Fleet] MachineOf=${needed} to schedule both on one machine`
 }
 
-/** What was started before with the same spec goes on, and says so itself. */
+/** A unit that is already running with the same spec is not blocked, and reports its own state. */
 function waits({ unit, record, observed }: UnitFacts): boolean {
   if (unit.missing === undefined || unit.missing.isPending) return false
   return record?.hash !== unit.hash || !record.started || !isRunning(observed)
@@ -127,17 +118,17 @@ function missingText(facts: UnitFacts): string {
   return notingThatItRuns(facts.unit.missing?.message ?? '', facts)
 }
 
-/** What cannot be had does not end what is there. */
+/** A rejected update does not stop the running unit. */
 function notingThatItRuns(text: string, { observed }: UnitFacts): string {
   if (observed === undefined || !isRunning(observed)) return text
   const process = observed.mainPID > 0 ? ` as process ${observed.mainPID}` : ''
-  return `${text.replace(/\.$/, '')}; until then it runs on as it was${process}`
+  return `${text.replace(/\.$/, '')}; the previous version is still running${process}`
 }
 
 function byActiveState(seen: ObservedUnit, facts: UnitFacts): ActiveVerdict {
   switch (seen.activeState) {
     case 'active':
-      return seen.subState === 'exited' ? yes('Completed', 'finished with success, kept active') : running(seen)
+      return seen.subState === 'exited' ? yes('Completed', 'finished successfully and remains active') : running(seen)
     case 'reloading':
     case 'refreshing':
       return running(seen)
@@ -154,7 +145,7 @@ function byActiveState(seen: ObservedUnit, facts: UnitFacts): ActiveVerdict {
 
 function running(seen: ObservedUnit): ActiveVerdict {
   if (seen.mainPID > 0) return yes('Running', `running as process ${seen.mainPID}`)
-  // A busy mount that was to be replaced stays as it is.
+  // A busy mount that fails to be replaced stays mounted.
   return yes('Running', isWell(seen) ? seen.subState : `${seen.subState}; its last change failed: ${seen.result}`)
 }
 
@@ -179,7 +170,7 @@ const REASONS: Readonly<Record<Rest['how'], ActiveReason>> = {
 }
 
 function restarting(seen: ObservedUnit): string {
-  return `waiting for its restart ${seen.restarts + 1}: ${seen.result}${exitText(seen)}`
+  return `waiting for restart ${seen.restarts + 1}: ${seen.result}${exitText(seen)}`
 }
 
 function exitText(seen: ObservedUnit): string {
@@ -192,11 +183,6 @@ function yes(reason: ActiveReason, message: string): ActiveVerdict {
 
 function no(reason: ActiveReason, message: string): ActiveVerdict {
   return { status: 'False', reason, message }
-}
-
-function systemdState(seen: ObservedUnit): SystemdState {
-  const { loadState, activeState, subState, result, mainPID, restarts, exitStatus } = seen
-  return { loadState, activeState, subState, result, mainPID, restarts, exitStatus }
 }
 
 export interface UnitEvent {
@@ -219,7 +205,7 @@ const EVENTS: Readonly<Record<ActiveReason, UnitEvent | undefined>> = {
   ConfigMissing: { type: 'Warning', reason: 'ConfigMissing' },
 }
 
-/** The Event that a change of the Active reason is worth; a unit that never ran has not stopped. */
+/** The Event for a change of the Active reason. A unit that never ran emits no Stopped event. */
 export function eventOf(before: string | undefined, after: ActiveReason): UnitEvent | undefined {
   if (before === after) return undefined
   if (after === 'Stopped' && before !== 'Running') return undefined

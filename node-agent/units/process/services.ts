@@ -1,4 +1,4 @@
-/** A unit driver for services over any launcher: real child processes, or the fake's imagined ones. */
+/** A unit driver for services, on top of a real or simulated process launcher. */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Logger } from 'pino'
 import { parseUnit, type UnitEntry, UnitFileError } from '../../../crds/unit-syntax.ts'
@@ -14,7 +14,7 @@ import {
   type UnitReach,
 } from '../driver.ts'
 import { entryJson } from '../journal-entry.ts'
-import { describeResult, type ObservedUnit, type Rest } from '../observed-unit.ts'
+import { describeResult, NO_FACTS, type ObservedUnit, type Rest } from '../observed-unit.ts'
 import { badDropIn, inOrder, type UnitDirectory } from '../unit-directory.ts'
 import { isUnitName, splitUnitName } from '../unit-name.ts'
 import { type Host, specifierExpander } from './command-line.ts'
@@ -29,7 +29,7 @@ interface ServiceBackend {
   readonly kind: 'process' | 'fake'
   readonly files: Pick<UnitDirectory, 'write' | 'remove' | 'read'>
   readonly launcher: Launcher
-  /** What these processes use together. */
+  /** The combined resource usage of these processes. */
   readonly usageOf: (pids: readonly number[]) => Usage
   readonly logs: {
     note(unit: string, message: string): void
@@ -43,7 +43,7 @@ interface ServiceBackend {
   }
   readonly host: Host
   readonly log: Logger
-  /** After the last service was let go. */
+  /** Called after the last service is detached. */
   readonly onClose: () => void
   /** How long `remove` waits for a service to stop before it kills all of its processes. */
   readonly stopDeadlineMs?: number
@@ -116,7 +116,7 @@ function supervisorsOf(backend: ServiceBackend, contents: ReadonlyMap<string, Un
     if (contents.has(unit)) create(unit, state)
     else records.remove(unit)
   }
-  if (supervisors.size > 0) log.info({ units: [...supervisors.keys()] }, 'took up what an earlier agent supervised')
+  if (supervisors.size > 0) log.info({ units: [...supervisors.keys()] }, 'adopted the services of a previous agent')
   return {
     load,
     all: () => supervisors.values(),
@@ -147,7 +147,7 @@ async function installServices(
   return outcomes
 }
 
-/** The first file of a name may be wrong, and then its start is refused; a later one must not take the place of a good one. */
+/** An invalid first file is installed and fails to start, but an invalid update must not replace an installed file. */
 function badReplacement(file: UnitFile, contents: ReadonlyMap<string, UnitFile>, host: Host): string | undefined {
   const { name } = file
   if (!contents.has(name)) return undefined
@@ -228,6 +228,7 @@ function observe(name: string, contents: ReadonlyMap<string, UnitFile>, supervis
   const known = contents.has(name) && !splitUnitName(name).isTemplate
   const loadState = !known ? 'not-found' : loadError(name, supervisors) ? 'bad-setting' : 'loaded'
   return {
+    ...NO_FACTS,
     name,
     loadState,
     activeState,
@@ -241,7 +242,7 @@ function observe(name: string, contents: ReadonlyMap<string, UnitFile>, supervis
   }
 }
 
-/** Only a unit that stays active after its process is stopped without that having ended. */
+/** Only a service with RemainAfterExit= can be reported as stopped; any other is reported by how its process ended. */
 function restOf(invocation: string, { type, remainAfterExit }: ServiceSpec): Rest {
   if (invocation === '' || remainAfterExit) return { how: 'stopped' }
   return { how: type === 'oneshot' ? 'done' : 'exited' }
@@ -267,7 +268,7 @@ function explain(name: string, contents: ReadonlyMap<string, UnitFile>, supervis
   return [loadError(name, supervisors), failure].filter(Boolean).join('; ')
 }
 
-/** As journald names the source of a line: SyslogIdentifier=, else the program's own name. */
+/** As in journald: SyslogIdentifier=, or else the program name. */
 function identifierOf(name: string, contents: ReadonlyMap<string, UnitFile>, supervisors: Supervisors): string {
   if (!contents.has(name) || loadError(name, supervisors)) return splitUnitName(name).prefix
   const { identifier, start } = supervisors.load(name)
@@ -288,7 +289,7 @@ function serviceReach(
   return {
     async signal(name, signal, who) {
       const { mainPID = 0, invocation = '' } = supervisorOf(name)?.state() ?? {}
-      if (who === 'control') return { name, refused: 'only systemd tells the control process of a unit' }
+      if (who === 'control') return { name, refused: 'signaling the control process requires systemd' }
       if (mainPID === 0) return { name, refused: `No main process to kill: ${name} is not running.` }
       const pids = who === 'main' ? [mainPID] : await launcher.membersOf(invocation, mainPID)
       for (const pid of pids) launcher.signal(pid, signal)
@@ -303,7 +304,7 @@ function serviceReach(
     log: (name, options) => {
       if (name === undefined)
         throw new DriverUnavailableError(
-          'without systemd this machine has no journal; its units have logs of their own',
+          'this machine has no journal because it does not run systemd; request the log of a single unit',
         )
       return asJournal(logs.read(name, identifierOf(name), options))
     },
@@ -327,14 +328,14 @@ const HONOURED: Readonly<Record<string, ReadonlySet<string>>> = {
     LimitSIGPENDING LimitMSGQUEUE LimitNICE LimitRTPRIO LimitRTTIME`),
 }
 
-/** Ordering without a manager that orders is harmless, since every unit is started by name; so are the descriptions. */
+/** Safe to ignore: descriptions have no effect, and every unit is started explicitly, so ordering has none either. */
 const HARMLESS: Readonly<Record<string, ReadonlySet<string>>> = {
   Unit: words(`Description Documentation After Before Wants DefaultDependencies IgnoreOnIsolate CollectMode SourcePath
     StopWhenUnneeded RefuseManualStart RefuseManualStop AllowIsolate`),
   Service: words('GuessMainPID SyslogFacility SyslogLevel SyslogLevelPrefix LogRateLimitIntervalSec LogRateLimitBurst'),
 }
 
-/** Honoured options of which only some values can be. */
+/** Options for which only some values are supported. */
 const VALUES: Readonly<Record<string, ReadonlySet<string>>> = {
   Type: words('simple exec oneshot idle'),
   KillMode: words('control-group process mixed'),
@@ -344,9 +345,8 @@ const VALUES: Readonly<Record<string, ReadonlySet<string>>> = {
 }
 
 /**
- * Which options of a unit file the process driver honours, which change nothing here, and (all others) which it must
- * refuse: an option that is silently dropped would run something other than what was asked for. One sentence that names
- * the first option which cannot be honoured; undefined when all can. Syntax is not judged.
+ * Returns a message naming the first option that the process driver neither supports nor can safely ignore. Dropping it
+ * silently would run something other than what was requested. Does not check syntax.
  */
 export function unsupportedOption(file: UnitFile): string | undefined {
   const { type } = splitUnitName(file.name)
@@ -376,7 +376,7 @@ function words(text: string): ReadonlySet<string> {
   return new Set(text.trim().split(/\s+/))
 }
 
-/** Who wants to hear of units that may have changed: whatever changes one tells all of them its name. */
+/** Broadcasts the names of units that may have changed. */
 function hintListeners() {
   const listeners = new Set<(name: string) => void>()
   return {

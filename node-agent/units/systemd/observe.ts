@@ -1,17 +1,18 @@
 /**
- * What systemd says of units: their state, and why one is refused or has failed.
+ * Reads the state of units from systemd, and explains load errors and failures.
  *
- * Many are read cheaply: one call for the list, then only those properties that can say something in the state the unit is in. A
- * service's interface has 300 properties; fetching all of them costs more than everything else.
+ * One call lists the units, and only the properties that their state does not imply are read individually. Fetching all
+ * 300 properties of a service would dominate the cost.
  *
- * systemd keeps no unit in memory that has nothing to do. Whoever asks about one makes it load the file, forget it again and
- * tell everybody of both, which would make the asker ask again, for ever. So what a unit at rest was like is remembered.
+ * systemd unloads inactive units. Querying one loads and unloads it and emits signals for both, which would trigger the
+ * next query in an endless loop. The state of inactive units is therefore cached.
  */
+
 import { setTimeout as delay } from 'node:timers/promises'
+import type { SystemdProperty } from '../../../crds/unit-systemd.ts'
 import {
   describeJobResult,
   describeResult,
-  type Fact,
   NO_FACTS,
   type ObservedFacts,
   type ObservedUnit,
@@ -40,11 +41,11 @@ interface Listed extends UnitState {
 
 interface UnitObserver {
   observe(names: readonly string[]): Promise<ReadonlyMap<string, ObservedUnit>>
-  /** Their files have changed: what is remembered of them no longer holds. */
+  /** Invalidates the cached state after the files have changed. */
   forget(names: readonly string[]): void
 }
 
-/** Looks that let rest what rests: its file is loaded once after a job, a change of files or a reload, and not again. */
+/** Caches the state of inactive units until a job, a file change or a reload. */
 export function unitObserver(bus: SystemdBus): UnitObserver {
   const atRest = new Map<string, ObservedUnit>()
   let forgotten = 0
@@ -69,7 +70,7 @@ export function unitObserver(bus: SystemdBus): UnitObserver {
         bus,
         names.filter((name) => !resting.has(name)),
       )
-      // What ended or changed while it was looked at is looked at again.
+      // Do not cache results that were invalidated during the read.
       if (forgotten === before)
         for (const [name, unit] of seen) if (unit.activeState === 'inactive') atRest.set(name, unit)
       return new Map([...resting, ...seen])
@@ -83,7 +84,7 @@ async function isLoaded(bus: SystemdBus, name: string): Promise<boolean> {
 }
 
 async function observeUnits(bus: SystemdBus, names: readonly string[]): Promise<ReadonlyMap<string, ObservedUnit>> {
-  // One name that is not valid (or is a template) makes systemd refuse the whole list: such a name is simply not found.
+  // systemd rejects the whole list if one name is invalid or a template, so those are reported as not found.
   const asked = [...new Set(names)].filter(isConcreteUnitName)
   const listed = asked.length > 0 ? await list(bus, asked) : []
   const observed = await Promise.all(listed.map((unit) => observeUnit(bus, unit)))
@@ -95,7 +96,7 @@ function notFound(name: string): ObservedUnit {
   return { name, loadState: 'not-found', activeState: 'inactive', subState: 'dead', ...NO_FACTS }
 }
 
-/** The answer keeps the order of the names and gives primary names: an alias is told apart by its place. */
+/** The reply has primary names in request order, so aliases are matched by position. */
 async function list(bus: SystemdBus, names: readonly string[]): Promise<Listed[]> {
   const [rows] = await bus.manager('ListUnitsByNames', 'as', [names])
   return (rows as unknown[][]).map((row, index) => ({
@@ -118,21 +119,21 @@ async function observeUnit(bus: SystemdBus, { path, ...unit }: Listed): Promise<
     ])
     return { ...unit, ...facts, ...(rest && { rest }), ...(jobResult === '' ? {} : { jobResult }) }
   } catch (error) {
-    // The unit may vanish between the list and the look; the others' states must not be lost with it.
+    // The unit may have vanished since the list call, which must not fail the other units.
     if (error instanceof BusRefusedError) return { ...unit, ...NO_FACTS }
     throw error
   }
 }
 
 async function factsOf(bus: SystemdBus, path: string, unit: UnitState): Promise<ObservedFacts> {
-  return await readFacts(async ({ property, of, none, known }: Fact) => {
+  return await readFacts(async ({ property, of, empty, implied }) => {
     const has = interfaceOf(unit, of)
-    return has === undefined ? none : (known?.(unit) ?? (await bus.property(path, has, property)))
+    return has === undefined ? empty : (implied?.(unit) ?? (await bus.property(path, has, property)))
   })
 }
 
 /** Undefined where units of this type have no such interface. */
-function interfaceOf({ name }: UnitState, of: Fact['of']): string | undefined {
+function interfaceOf({ name }: UnitState, of: SystemdProperty['of']): string | undefined {
   if (of === 'Unit') return UNIT
   const ofType = INTERFACE_WITH_RESULT[splitUnitName(name).type]
   return of === 'type' || ofType === SERVICE ? ofType : undefined
@@ -144,7 +145,7 @@ async function restOf(bus: SystemdBus, path: string, isService: boolean): Promis
     bus.property(path, UNIT, 'ConditionResult'),
     isService ? restOfService(bus, path) : undefined,
   ])
-  // Each start checks the conditions, also where there are none.
+  // Every start sets the condition timestamp, even without conditions.
   if (checkedAt === 0) return { how: service?.how === 'done' ? 'done' : 'stopped', isGuess: true }
   if (isMet || service?.how === 'skipped') return service ?? { how: 'stopped' }
   return { how: 'skipped', unmet: unmetOf((await bus.property(path, UNIT, 'Conditions')) as readonly Condition[]) }
@@ -165,11 +166,11 @@ async function restOfService(bus: SystemdBus, path: string): Promise<Rest> {
   }
   if (isKept) return { how: 'stopped' }
   if (type === 'oneshot') return { how: 'done' }
-  // Of a service that is stopped the process ends after that has begun.
+  // When a service is stopped, its process exits after the unit leaves the active state.
   return { how: Number(endedAt) > 0 && Number(endedAt) <= Number(leftAt) ? 'exited' : 'stopped' }
 }
 
-/** Of several with `|` one is enough. The state is below zero where it did not hold, and 0 once systemd has reloaded. */
+/** One trigger (`|`) condition suffices. The state is negative if the condition failed, and 0 after a reload. */
 type Condition = readonly [name: string, isTrigger: boolean, isNegated: boolean, parameter: string, state: number]
 
 function unmetOf(lastFirst: readonly Condition[]): string {
@@ -187,14 +188,14 @@ function unmetOf(lastFirst: readonly Condition[]): string {
 const JOURNAL_DEADLINE_MS = 3000
 const MAX_JOURNAL_LINES = 3
 const JOURNAL_LAG_MS = [0, 20, 50, 100, 200]
-/** systemd notes the time of a start after the fork, and the child may have complained by then. */
+/** systemd records the start time after the fork, when the child may already have logged. */
 const START_SLACK_US = 200_000
-/** mount(8) and swapon(8) say in their output what is wrong; what a service writes is its own affair. */
+/** The output of mount(8) and swapon(8) explains a failure. The output of a service is not included. */
 const SAYS_WHY = /\.(?:mount|swap)$/
-/** The last line about a failure; it repeats what the unit's Result says. */
+/** The last line of a failure, which repeats the unit's Result. */
 const CLOSING = /: Failed with result '/
 
-/** '' for a unit that is well. `unitField` is the journal's field for this manager's units: UNIT or USER_UNIT. */
+/** Returns '' for a healthy unit. `unitField` is this manager's journal field: UNIT or USER_UNIT. */
 export async function explainUnit(bus: SystemdBus, name: string, unitField: string): Promise<string> {
   if (!isConcreteUnitName(name)) return ''
   const unit = (await observeUnits(bus, [name])).get(name)
@@ -224,8 +225,8 @@ async function readLoadError(bus: SystemdBus, name: string): Promise<string> {
 }
 
 /**
- * Warnings of this run only: the journal also has those of earlier ones, and of earlier units of that name. It lags
- * behind the failure, so it is read again until the line is there by which systemd closes every failure.
+ * Returns the warnings of the current run only. The journal lags behind the failure, so it is polled until the line
+ * that systemd logs at the end of every failure appears.
  */
 async function failureLines(
   bus: SystemdBus,
@@ -251,7 +252,7 @@ async function readComplaints(match: readonly string[]): Promise<readonly string
   try {
     for await (const { message } of readJournal(match, options)) lines.add(message)
   } catch {
-    // The properties alone are an answer; a machine without a readable journal still has those.
+    // Without a readable journal, the properties alone explain the failure.
   }
   return [...lines]
 }
