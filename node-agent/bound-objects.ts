@@ -1,7 +1,6 @@
 /**
- * The objects placed on this machine, as new as this process can know them: what the informer has, or the answer to our
- * own write while its event is still on the way. Without the second half every write would be followed by a round that
- * still sees the object without it.
+ * The objects scheduled to this machine: the informer's cache, overlaid with the responses to our own writes until
+ * their watch events arrive. Without the overlay, the pass after each write would see a stale object.
  */
 import type { ApiObject } from '../crds/kind.ts'
 import { MIRROR } from '../crds/mirror.ts'
@@ -10,9 +9,9 @@ import { versionOf } from '../lib/informer.ts'
 export interface BoundObjects<T extends ApiObject> {
   list(): readonly Readonly<T>[]
   get(uid: string): Readonly<T> | undefined
-  /** Takes in the answer to a write. */
+  /** Records the response to a write. */
   learn(object: Readonly<T>): void
-  /** The informer has news: what was put together before no longer holds. */
+  /** Call when the informer's cache changes. */
   invalidate(): void
 }
 
@@ -59,12 +58,12 @@ export function boundObjects<T extends ApiObject>(
   }
 }
 
-/** Under which this machine knows it: a mirror by what it shows. */
+/** The UID used on this machine. For a mirror, it is that of its static object. */
 export function uidOf({ metadata }: Readonly<ApiObject>): string {
   return metadata.annotations?.[MIRROR] ?? metadata.uid ?? ''
 }
 
-/** So begin the uids of what this machine runs from its own files: a server has no say in it. */
+/** UID prefix of static objects, which the API server does not control. */
 export const FROM_FILE = 'file-'
 
 export function isFromFile(uid: string): boolean {

@@ -1,9 +1,9 @@
-/** What goes wrong in every round is said once. */
+/** Deduplicates warnings that would repeat on every pass. */
 import type { Logger } from 'pino'
 
 export type Complain = (what: string, error: unknown) => void
 
-/** Says each thing once, and again when the reason is another. */
+/** Logs each message once, and again when its error changes. */
 export function complaints(log: Logger): Complain {
   const said = new Map<string, string>()
   return (what, error) => {

@@ -1,8 +1,8 @@
 /**
- * The objects that this machine holds, one file each, so that it can start them when no server answers.
+ * Caches this machine's objects on disk, one file each, so that it can start them without a server.
  *
- * A copy is durable before anything is done with it: written beside its place, fsynced, renamed, and the folder fsynced
- * once for a whole batch. A file cut short by a power loss never has the final name.
+ * A copy is durable before it is acted on: it is written to a temporary file, fsynced and renamed, and the directory is
+ * fsynced once per batch. A file truncated by a power loss never has the final name.
  */
 import { mkdir, readdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -10,9 +10,9 @@ import type { ApiObject } from '../crds/kind.ts'
 import { replaceSynced, syncFolder } from '../lib/durable-file.ts'
 
 export interface Copies<T extends ApiObject> {
-  /** Everything kept, by uid. Files that cannot be read as an object are passed to `onDamaged` and left alone. */
+  /** Returns all objects by UID. Unreadable files are reported to `onDamaged` and left in place. */
   load(onDamaged: (file: string, error: unknown) => void): Promise<ReadonlyMap<string, T>>
-  /** Resolves when all of them are on disk. Rejects when one is not: then none may be acted on. */
+  /** Resolves once all objects are durable. If it rejects, none of them may be acted on. */
   keep(objects: readonly T[]): Promise<void>
   forget(uids: readonly string[]): Promise<void>
 }
@@ -59,11 +59,11 @@ async function listJson(folder: string): Promise<string[]> {
     return (await readdir(folder)).filter((file) => file.endsWith('.json')).toSorted()
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return []
-    throw new Error(`reading the copies in ${folder}`, { cause: error })
+    throw new Error(`cannot read the cached objects in ${folder}`, { cause: error })
   }
 }
 
-/** A uid is the server's word and becomes a file name: nothing but a uid's letters gets through. */
+/** The UID comes from the server and becomes a file name, so it is validated. */
 function fileOf(folder: string, uid: string | undefined): string {
   if (uid === undefined || !UID.test(uid)) throw new Error(`not a uid: ${JSON.stringify(uid)}`)
   return join(folder, `${uid}.json`)

@@ -1,6 +1,6 @@
 /**
- * Follows single objects by name, as a kubelet does: one list and watch each, narrowed to the name, so that a machine
- * needs no right to see any other. What comes is first taken in (made durable), then told.
+ * Watches individual objects by name, as the kubelet does, so that a machine needs no permission for any other object.
+ * Each version is persisted before it is published.
  */
 import type { Logger } from 'pino'
 import type { Kind, ObjectOf } from '../crds/kind.ts'
@@ -9,29 +9,29 @@ import { sleep, systemClock } from '../lib/clock.ts'
 import { createInformer } from '../lib/informer.ts'
 import { fieldEquals } from '../lib/query.ts'
 
-/** An object that is told may be absent; one that is not told yet may say why. */
+/** `told`: the state is known, although the object may not exist. Otherwise `why` may hold the error. */
 export type Known<T> =
   | { readonly told: true; readonly object: Readonly<T> | undefined }
   | { readonly told: false; readonly why?: string }
 
 export interface Following<T> {
-  /** Follows these and no others from now on. */
+  /** Watches exactly these names from now on. */
   keepTo(names: ReadonlySet<string>): void
   get(name: string): Known<T>
-  /** Takes the object in once more: something else is to be made of it. */
+  /** Runs `takeIn` for the object again. */
   again(name: string): void
 }
 
 export interface FollowingOptions<K extends Kind> {
   readonly client: ApiReader
   readonly kind: K
-  /** Where objects of a namespaced kind lie. */
+  /** Required for namespaced kinds. */
   readonly namespace?: string
-  /** Before the object is told; a rejection is told instead, and it is tried again. */
+  /** Runs before the object is published. If it rejects, the error is published and the call is retried. */
   readonly takeIn: (name: string, object: Readonly<ObjectOf<K>> | undefined) => Promise<void>
   readonly onChange: () => void
   readonly log: Logger
-  /** Ends all of them. */
+  /** Stops all watches. */
   readonly signal: AbortSignal
 }
 
@@ -41,7 +41,7 @@ interface Followed<T> {
   readonly takeIn: () => void
 }
 
-/** An answer comes within milliseconds; only when it does not is there a reason to ask for. */
+/** A sync normally takes milliseconds; only after this delay is the cause investigated. */
 const PROBE_MS = 1_000
 const RETRY_MS = 10_000
 
@@ -85,7 +85,7 @@ function begin<K extends Kind>(name: string, options: FollowingOptions<K>): Foll
       await options.takeIn(name, object)
       tell({ told: true, object })
     } catch (error) {
-      log.warn({ kind: kind.kind, name, err: error }, 'what is taken from it cannot be kept')
+      log.warn({ kind: kind.kind, name, err: error }, 'failed to store a referenced object')
       tell({ told: false, why: (error as Error).message })
       if (await sleep(systemClock, RETRY_MS, stopping.signal)) takeIn()
     }
@@ -100,7 +100,7 @@ function begin<K extends Kind>(name: string, options: FollowingOptions<K>): Foll
   return entry
 }
 
-/** An informer goes on in silence; people want to know what it is waiting for. */
+/** An informer retries silently, so a direct GET obtains the error to show to the user. */
 async function probe<K extends Kind>(
   name: string,
   { client, kind, namespace }: FollowingOptions<K>,
@@ -117,7 +117,7 @@ async function probe<K extends Kind>(
   }
 }
 
-/** Runs `work` for every call, one at a time; calls during a run are one more run after it. */
+/** Runs `work` serially. Calls during a run are coalesced into one further run. */
 function inTurn(work: () => Promise<void>): () => void {
   let isRunning = false
   let isAsked = false
@@ -135,7 +135,7 @@ function inTurn(work: () => Promise<void>): () => void {
   }
 }
 
-/** What an object holds under a key; `constructor` is none that every object has. */
+/** Reads own keys only, so that `constructor` is not found on every object. */
 export function valueAt(data: Readonly<Record<string, string>> | undefined, key: string): string | undefined {
   return data !== undefined && Object.hasOwn(data, key) ? data[key] : undefined
 }

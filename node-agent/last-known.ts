@@ -1,14 +1,14 @@
-/** What this machine last acted on of objects that all machines share, on its disk: after a boot without any server it goes on by it. */
+/** Persists the last applied state of fleet-wide objects, for a boot without a server. */
 import { mkdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { writeDurable } from '../lib/durable-file.ts'
 
 export interface LastKnown<T> {
-  /** Undefined where there was nothing. */
+  /** Undefined if nothing is stored. */
   read(): Promise<T | undefined>
   /**
-   * Not more than once a minute, unless it is the last time: a fleet that grows changes all the time. Resolves with whether
-   * it is on disk now.
+   * Writes at most once a minute unless `isLast`, because a growing fleet changes constantly. Returns whether the value
+   * is now on disk.
    */
   keep(value: T, isLast?: boolean): Promise<boolean>
   remove(): Promise<void>
@@ -26,7 +26,7 @@ export function lastKnown<T>(dataDir: string, name: string, nowMs: () => number)
       try {
         return JSON.parse(await readFile(file, 'utf8')) as T
       } catch {
-        return undefined // none, or none that can be used: the server will tell
+        return undefined // missing or corrupt: wait for the server
       }
     },
     keep: async (value, isLast = false) => {

@@ -1,4 +1,4 @@
-/** The agent of one machine: says that it lives, what it is, and runs the units placed on it. */
+/** The node agent: sends heartbeats, reports the Machine's status, and runs the units and pods scheduled to it. */
 import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
@@ -45,39 +45,39 @@ interface AgentOptions {
   readonly name: string
   /** Owned by the caller, who closes it after this has settled. */
   readonly driver: UnitDriver
-  /** Copies of the objects and what was done with them lie in `<dataDir>/agent`. */
+  /** Cached objects and records are stored in `<dataDir>/agent`. */
   readonly dataDir: string
-  /** The endpoint for logs and commands; none unless given. */
+  /** The endpoint for logs and commands. Disabled by default. */
   readonly serve?: ServeSettings
-  /** Renews the certificate of both endpoints; without it they show the same for ever. */
+  /** Renews the certificate of both endpoints. */
   readonly renewal?: Renewal
-  /** Kept current while the agent runs; `client` has their list. Without them it has one server. */
+  /** The server list that `client` uses, kept up to date. Without it the agent uses a single server. */
   readonly servers?: KnownServers
-  /** The machine's own plain etcd v2 listeners, answered by the API servers; none unless given. */
+  /** Local plain-HTTP etcd v2 listeners that forward to the API servers. Disabled by default. */
   readonly etcdV2?: EtcdV2Settings
-  /** The folder of files that this machine runs without being told; `<dataDir>/manifests` unless given. */
+  /** The static manifest directory. Defaults to `<dataDir>/manifests`. */
   readonly manifests?: string
   readonly log: Logger
   readonly signal: AbortSignal
-  /** How long the machine counts as alive after a heartbeat. Default 8 000. */
+  /** How long a heartbeat is valid. Defaults to 8,000. */
   readonly leaseDurationMs?: number
-  /** How long to wait for a server before starting from the copies on disk. Default 5 000. */
+  /** How long to wait for a server before starting from the disk cache. Defaults to 5,000. */
   readonly serverWaitMs?: number
-  /** Where others reach this machine; its first outside address unless given. */
+  /** The advertised address. Defaults to the machine's first external address. */
   readonly address?: string
-  /** Docker's socket; its usual place unless given. */
+  /** Overrides the default path of Docker's socket. */
   readonly dockerSocket?: string
   /** Hard eviction thresholds, such as `memory.available<500Mi`. */
   readonly evictionHard?: string | undefined
   /** Names and `prefix*` patterns that pods may set in addition to the safe sysctls. */
   readonly allowedUnsafeSysctls?: readonly string[]
-  /** The fleet's network is taken down when the agent stops. */
+  /** Tears down the fleet network when the agent stops. */
   readonly isTemporary?: boolean
 }
 
 /**
- * Runs until `signal` fires, then lets go without stopping a single unit. Rejects when it cannot start (the endpoint's
- * address is taken, the data directory cannot be read); a server or manager that is away is waited for.
+ * Runs until `signal` aborts, and leaves all units running. Rejects if startup fails (the endpoint's address is in use,
+ * or the data directory is unreadable). Waits for an unreachable server or service manager.
  */
 export async function runAgent(options: AgentOptions): Promise<void> {
   const { client, name, driver, dataDir, renewal, log, signal } = options
@@ -197,7 +197,6 @@ function servicesOf(
   return servicesRunnable({ ...options, machineName: options.name, network, hasNamesService, onNames })
 }
 
-/** What runs beside the machine's own work. */
 function companionsOf({ client, servers, etcdV2, renewal, log }: AgentOptions): Runnable[] {
   const followTls = renewal && { followTls: renewal.follow }
   return [
@@ -209,20 +208,19 @@ function companionsOf({ client, servers, etcdV2, renewal, log }: AgentOptions): 
 
 function tellAction({ subject, reason, message }: ActionNews, events: EventRecorder, log: Logger): void {
   const { name, uid, unitName, actor } = subject
-  log.info({ unit: name, unitName, actor, message }, 'done by hand')
+  log.info({ unit: name, unitName, actor, message }, 'manual unit action')
   events.record(
     { apiVersion: Unit.apiVersion, kind: Unit.kind, metadata: { name, uid } },
     { type: 'Normal', reason, message },
   )
 }
 
-/** The fleet may have another authority than the machine knows. */
+/** The fleet's CAs may differ from those that the machine trusts. */
 function heedAuthorities(renewal: Renewal | undefined, { metadata }: Readonly<Machine>): void {
   const wanted = metadata.annotations?.[AUTHORITIES_ANNOTATION]
   if (wanted) renewal?.want(wanted.split(','))
 }
 
-/** Who says what the machine is, and who heeds what its Machine asks of the system itself. */
 async function registered(
   { client, name, driver, dataDir, renewal, log }: AgentOptions,
   manager: ManagerNews,
@@ -250,22 +248,22 @@ async function guardName(options: AgentOptions): Promise<void> {
   await nameIsOurs({ ...options, machineName, machineID, leaseDurationMs }, options.signal)
 }
 
-/** What is known of the machine since it was last looked at. */
+/** The latest state reported by the agent's subsystems. */
 interface ManagerNews {
   trouble: string | undefined
   hostAddress: string
-  /** Undefined where the fleet has no network. */
+  /** Undefined if the fleet has no network. */
   network: NetworkState | undefined
-  /** Undefined where there is nothing to tell. */
+  /** Undefined if there is nothing to report. */
   names: NamesState | undefined
   docker: EngineState
-  /** As they were when Docker was last asked. */
+  /** The pods as of the last Docker query. */
   pods: readonly ObservedPod[]
-  /** Undefined before the first file. */
+  /** Undefined until the first manifest is found. */
   manifests: ManifestState | undefined
-  /** Undefined until it has looked. */
+  /** Undefined until the first update pass. */
   update: UpdateState | undefined
-  /** What listens here beside units and pods; undefined until somebody has looked. */
+  /** Listening sockets outside units and pods; undefined until the first scan. */
   listens: MachineListens | undefined
 }
 
@@ -338,7 +336,7 @@ function lookAt(
   }
 }
 
-/** An endpoint open on every address is reached at the machine's own. */
+/** A wildcard endpoint is advertised at the machine's own address. */
 function endpointAddress(endpoint: AgentEndpoint, facts: Facts): string {
   const isEverywhere = endpoint.host === '0.0.0.0' || endpoint.host === '::'
   return isEverywhere ? addressOf(facts) : endpoint.host

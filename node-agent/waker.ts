@@ -1,7 +1,7 @@
-/** A flag that a loop sleeps on: set any number of times, it wakes the loop once. */
+/** A flag that a loop waits on. Setting it any number of times wakes the loop once. */
 export interface Waker {
   readonly wake: () => void
-  /** Resolves when woken (also if that happened before), after `timeoutMs`, or when `signal` fires. */
+  /** Resolves when the flag is or becomes set, after `timeoutMs`, or when `signal` aborts. */
   wait(timeoutMs: number, signal: AbortSignal): Promise<void>
 }
 

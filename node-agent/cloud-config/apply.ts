@@ -1,4 +1,4 @@
-/** Makes a machine what a plan says. Each step looks first, and does nothing where all is so already. */
+/** Applies a cloud-config plan. Each step is idempotent and skipped if the machine already matches. */
 import { chmod, lstat, mkdir, readFile, readlink, realpath, rm, symlink } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { dirname, join } from 'node:path'
@@ -10,20 +10,20 @@ import type { CommandStep, FileStep, Step } from './plan.ts'
 import { fingerprint } from './record.ts'
 
 export interface Target {
-  /** `/`, or a tree of files that does not run: nothing is started there. */
+  /** `/`, or an offline root filesystem, in which nothing is started. */
   readonly root: string
-  /** True where the same file was applied in this boot: what it restarts was restarted then. */
+  /** The same file was already applied in this boot, so its restarts are not repeated. */
   readonly isRepeated: boolean
   readonly say: (text: string) => Promise<void>
 }
 
-/** What was written, by its path, and its fingerprint. */
+/** Fingerprints of the written files, by path. */
 type WrittenFiles = Map<string, string>
 
 const SYSTEMCTL_TIMEOUT_MS = 60_000
 const FOLDER_MODE = 0o755
 
-/** Rejects at the first step that fails; what was done before it stays. */
+/** Rejects at the first failing step. Earlier steps are not rolled back. */
 export async function carryOut(steps: readonly Step[], target: Target): Promise<WrittenFiles> {
   const files: WrittenFiles = new Map()
   const changed = new Set<string>()
@@ -43,13 +43,13 @@ export async function carryOut(steps: readonly Step[], target: Target): Promise<
     await target.say(done)
     if (!('unit' in step) || step.unit === undefined) continue
     changed.add(step.unit)
-    mustReload ||= step.do !== 'enable' // which does it itself
+    mustReload ||= step.do !== 'enable' // enable reloads by itself
   }
   if (mustReload && isLive) await systemctl('daemon-reload')
   return files
 }
 
-/** Resolves with what was done, or undefined. */
+/** Describes the change, or resolves with undefined if there was none. */
 function make(step: Exclude<Step, CommandStep>, { root }: Target): Promise<string | undefined> {
   switch (step.do) {
     case 'hostname':
@@ -85,12 +85,12 @@ async function makeUser(user: Extract<Step, { do: 'user' }>['user'], root: strin
   const isNew = !hostAt(root).hasUser(name)
   if (isNew) await must('useradd', [...useraddOptions(user), ...(root === '/' ? [] : ['--prefix', root]), name])
   if (passwd === undefined || (!isNew && (await hashOf(name, root)) === passwd))
-    return isNew ? `user ${name}: made` : undefined
+    return isNew ? `user ${name}: created` : undefined
   await must('chpasswd', ['-e', ...(root === '/' ? [] : ['-R', root])], { input: `${name}:${passwd}\n` })
-  return `user ${name}: ${isNew ? 'made' : 'password changed'}`
+  return `user ${name}: ${isNew ? 'created' : 'password changed'}`
 }
 
-/** Without a password nobody logs in with one; keys work, as they do not for a locked account. */
+/** Password `*` disables password login but, unlike a locked account, allows SSH keys. */
 function useraddOptions(user: Extract<Step, { do: 'user' }>['user']): string[] {
   const named = (option: string, value: string | undefined) => (value === undefined ? [] : [option, value])
   return [
@@ -122,14 +122,14 @@ async function writeFile({ path, content, mode, owner = 'root' }: FileStep, root
   const gid = group === undefined ? 0 : group === '' ? (account?.gid ?? 0) : (host.gidOf(group) ?? 0)
   const file = await placeFor(path, root)
   const present = await lstat(file).catch(() => undefined)
-  if (present?.isDirectory()) throw new Error(`${path} is a folder on this machine: name another path`)
+  if (present?.isDirectory()) throw new Error(`${path} is a directory on this machine: use another path`)
   const isSame = present?.isFile() && (present.mode & 0o7777) === mode && present.uid === uid && present.gid === gid
   if (isSame && (await readFile(file)).equals(content)) return undefined
   await writeDurable(file, content, mode, { uid, gid })
   return `${path}: written`
 }
 
-/** The file's own name in its real folder, which is made where it is missing. A tree's links lead to nowhere else. */
+/** Creates missing parent directories and resolves their symlinks, which must stay inside `root`. */
 async function placeFor(path: string, root: string): Promise<string> {
   const file = join(root, path)
   const parts = dirname(path)
@@ -145,11 +145,11 @@ async function placeFor(path: string, root: string): Promise<string> {
         return false
       },
     )
-    if (isNew) await chmod(folder, FOLDER_MODE) // the umask may have taken bits away
+    if (isNew) await chmod(folder, FOLDER_MODE) // the umask may have cleared bits
   }
   const [real, realRoot] = [await realpath(folder), await realpath(root)]
   if (realRoot !== '/' && real !== realRoot && !real.startsWith(`${realRoot}/`))
-    throw new Error(`${path} leads out of ${root} by a link: mend the link`)
+    throw new Error(`${path} resolves outside ${root} through a symlink: fix the link`)
   return join(real, file.slice(dirname(file).length))
 }
 
@@ -184,14 +184,16 @@ async function enable(
   return `${unit}: enabled`
 }
 
-/** Does not wait for the unit, which may wait for the one that runs this. Networks are there before anything else starts. */
+/**
+ * Does not wait for the unit, which may be ordered after this service. Waits only for networkd, which other units need.
+ */
 async function command(
   { unit, command: verb }: CommandStep,
   isChanged: boolean,
   { isRepeated, say }: Target,
 ): Promise<void> {
   const shown = await systemctl('show', '--property', 'ActiveState,Type,Result,NeedDaemonReload', unit)
-  // A run that was cut off has written what systemd does not know.
+  // An interrupted run may have written files without reloading.
   if (/^NeedDaemonReload=yes$/m.test(shown)) await systemctl('daemon-reload')
   if (isDone(verb, shown, isRepeated && !isChanged)) return
   await systemctl(verb, ...(unit === 'systemd-networkd.service' ? [] : ['--no-block']), unit)
@@ -202,6 +204,6 @@ function isDone(verb: CommandStep['command'], shown: string, isRepeated: boolean
   if (verb !== 'start' && verb !== 'stop') return isRepeated
   const isUp = /^ActiveState=(active|activating|reloading)$/m.test(shown)
   if (verb === 'stop') return !isUp
-  // What does one thing and ends has done it.
+  // A successful oneshot service has already run.
   return isUp || (isRepeated && /^Type=oneshot$/m.test(shown) && /^Result=success$/m.test(shown))
 }

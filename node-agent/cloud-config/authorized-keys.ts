@@ -1,4 +1,4 @@
-/** The keys of a cloud-config among those with which a user logs in. They lie between two lines of ours; all others stay. */
+/** Manages a marked block in a user's authorized_keys, preserving all other lines. */
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { must } from '../../lib/command.ts'
@@ -7,7 +7,7 @@ import { hostAt } from './host.ts'
 const BEGIN = '# from cloud-config'
 const END = '# end of cloud-config'
 
-/** With the keys, or without any where there are none. */
+/** Replaces the block, or removes it if there are no keys. */
 function withKeys(text: string, keys: readonly string[]): string {
   const lines = text === '' ? [] : text.replace(/\n$/, '').split('\n')
   const [from, to] = [lines.indexOf(BEGIN), lines.indexOf(END)]
@@ -17,18 +17,18 @@ function withKeys(text: string, keys: readonly string[]): string {
   return all.length === 0 ? '' : `${all.join('\n')}\n`
 }
 
-/** Resolves with what was done, or undefined. */
+/** Describes the change, or resolves with undefined if there was none. */
 export async function writeKeys(
   { user, keys }: { readonly user: string; readonly keys: readonly string[] },
   root: string,
 ): Promise<string | undefined> {
   const account = hostAt(root).account(user)
-  if (account === undefined) throw new Error(`there is no user ${user} on this machine, so nobody can have its keys`)
+  if (account === undefined) throw new Error(`cannot install SSH keys: there is no user ${user} on this machine`)
   const home = join(root, account.home)
   const present = await readFile(join(home, '.ssh/authorized_keys'), 'utf8').catch(() => '')
   const wanted = withKeys(present, keys)
   if (present === wanted) return undefined
-  // As the user itself, to whom the folder belongs: a link there leads root nowhere.
+  // Write as the user who owns the directory, so that a symlink cannot redirect a write by root.
   const identity = ['--reuid', String(account.uid), '--regid', String(account.gid), '--clear-groups']
   await must('setpriv', [...identity, 'sh', '-c', WRITE, 'sh', home], { input: wanted })
   return `user ${user}: ${keys.length === 1 ? '1 key' : `${keys.length} keys`} for ssh`

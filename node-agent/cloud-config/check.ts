@@ -1,4 +1,4 @@
-/** What several values of a cloud-config mean together, and what its machine must have for it. */
+/** Checks a cloud-config across fields and against its target machine. */
 import { ignoredSettings } from '../../crds/ignored-settings.ts'
 import { contentOf } from './content.ts'
 import type { Findings } from './findings.ts'
@@ -8,7 +8,7 @@ import type { Addresses } from './placeholders.ts'
 import { type CloudConfig, isNetworkFile } from './schema.ts'
 import type { Written } from './tree.ts'
 
-/** The machine on which it is applied, or that it is checked for. */
+/** The target machine. */
 export interface Host {
   readonly addresses: Addresses
   /** By name or number. */
@@ -20,12 +20,12 @@ export interface Host {
 }
 
 export interface Checking {
-  /** Of a value, by its path: the key or list where it is missing. */
+  /** The text offset of a value, or of its parent if the value is missing. */
   readonly placeOf: (...path: readonly PropertyKey[]) => number
   readonly findings: Findings
-  /** Undefined: nothing is known of it. */
+  /** Undefined skips the checks against the machine. */
   readonly host?: Host | undefined
-  /** Why an address of `discovery` admits no machine. */
+  /** Returns the reason if a `discovery` URL cannot be used to join. */
   readonly discoveryFault?: ((url: string) => string | undefined) | undefined
 }
 
@@ -50,19 +50,19 @@ function checkParts({ coreos = {} }: CloudConfig, { placeOf, findings, host, dis
   if (wanted !== undefined && host && !host.hasInterface(wanted))
     findings.error(
       placeOf('coreos', 'flannel', 'interface'),
-      `there is no interface ${wanted} on this host: name another`,
+      `there is no interface ${wanted} on this host: use an existing one`,
     )
   const group = settingOf(coreos, 'update', 'group')
   if (group !== undefined && !isLabel(group))
     findings.error(
       placeOf('coreos', 'update', 'group'),
-      `${group} can be no label: use letters, digits, - _ and . alone`,
+      `${group} is not a valid label: use only letters, digits, - _ and .`,
     )
   const { wrong } = readMetadata(settingOf(coreos, 'fleet', 'metadata') ?? '')
   if (wrong !== undefined)
     findings.error(
       placeOf('coreos', 'fleet', 'metadata'),
-      `${wrong} can be no label of the machine: write key=value, with letters, digits, - _ and . alone`,
+      `${wrong} is not a valid machine label: write key=value, with only letters, digits, - _ and .`,
     )
 }
 
@@ -73,7 +73,7 @@ function checkUsers({ users = [] }: CloudConfig, { placeOf, findings, host }: Ch
     if (no_create_home && keys)
       findings.error(
         placeOf('users', at, 'ssh_authorized_keys'),
-        'keys lie in the home folder: leave no_create_home out',
+        'keys are stored in the home directory: remove no_create_home',
       )
     if (!host) continue
     for (const [index, group] of groups.entries())
@@ -85,7 +85,7 @@ function checkUsers({ users = [] }: CloudConfig, { placeOf, findings, host }: Ch
 }
 
 const noneHere = (what: 'group' | 'user', name: string): string =>
-  `there is no such ${what} on this host: ${what === 'user' ? `add ${name} under users, or name another` : `name another than ${name}`}`
+  `there is no such ${what} on this host: ${what === 'user' ? `add ${name} under users, or use an existing one` : `replace ${name} with an existing one`}`
 
 function checkFiles(config: CloudConfig, checking: Checking): void {
   const { placeOf, findings } = checking
@@ -93,9 +93,9 @@ function checkFiles(config: CloudConfig, checking: Checking): void {
     const place = (key: string) => placeOf('write_files', at, key)
     if (path === undefined) findings.error(placeOf('write_files', at), 'this file has no path: add path')
     if (path !== undefined && checking.host?.hasFolder(path))
-      findings.error(place('path'), `${path} is a folder on this host: write the name of a file`)
+      findings.error(place('path'), `${path} is a directory on this host: write the name of a file`)
     if (path === '/etc/hosts' && config.manage_etc_hosts)
-      findings.warn(place('path'), 'manage_etc_hosts replaces this file: leave one of the two out')
+      findings.warn(place('path'), 'manage_etc_hosts replaces this file: remove one of the two')
     const doubt = permissions && permissionsDoubt(permissions)
     if (doubt) findings.warn(place('permissions'), doubt)
     try {
@@ -137,7 +137,7 @@ function checkUnit({ name, content, command, enable, mask, drop_ins }: Unit, pla
   if (host && !isKnown && (command ?? enable) !== undefined)
     findings.error(
       place(command ? 'command' : 'enable'),
-      `there is no unit ${name} on this host: add its content, or mend its name`,
+      `there is no unit ${name} on this host: add its content, or fix its name`,
     )
 }
 
@@ -149,7 +149,7 @@ function checkDropIns(unit: string, dropIns: Unit['drop_ins'], place: PlaceOf, c
   }
 }
 
-/** What systemd would pass over, in the line where it stands. */
+/** Warns about the lines that systemd would ignore. */
 function checkUnitText(name: string, { text, block, at }: Written, { findings }: Checking): void {
   if (isNetworkFile(name)) return
   for (const message of ignoredSettings(name, text)) {

@@ -1,4 +1,4 @@
-/** What a file of write_files holds once its encoding is undone. */
+/** Decodes the content of a write_files entry. */
 import { gunzipSync } from 'node:zlib'
 import type { ENCODINGS } from './schema.ts'
 import type { Written } from './tree.ts'
@@ -7,7 +7,7 @@ type Encoding = (typeof ENCODINGS)[number]
 
 const MAX_BYTES = 64 * 1024 * 1024
 
-/** Throws a sentence where the content is not encoded so. */
+/** Throws if the content does not match the encoding. */
 export function contentOf(content: Written | undefined, encoding: Encoding | undefined): Buffer {
   if (content === undefined) return Buffer.alloc(0)
   const steps = encoding?.split('+').toReversed() ?? []
@@ -19,13 +19,13 @@ export function contentOf(content: Written | undefined, encoding: Encoding | und
 
 function fromBase64(bytes: Buffer, { block, bytes: decoded }: Written): Buffer {
   const text = bytes.toString('latin1').replaceAll(/[\r\n]/g, '')
-  if (decoded && !isBase64(text)) throw new Error('!!binary has decoded it already: leave b64 out of encoding')
+  if (decoded && !isBase64(text)) throw new Error('!!binary has already decoded it: remove b64 from encoding')
   if (/\s/.test(text.trimEnd()) && block === '>')
     throw new Error(
-      'a block that begins with > gets spaces where its lines end, which base64 does not allow: begin it with |',
+      'a block that begins with > turns line breaks into spaces, which base64 does not allow: begin it with |',
     )
-  if (/[^a-z0-9+/=]/i.test(text)) throw new Error('this is no base64: encode it anew, or leave out encoding')
-  if (!isBase64(text)) throw new Error('the end of this base64 is missing, or its padding of =: encode it anew')
+  if (/[^a-z0-9+/=]/i.test(text)) throw new Error('this is not valid base64: encode it again, or remove encoding')
+  if (!isBase64(text)) throw new Error('this base64 is truncated or lacks its = padding: encode it again')
   return Buffer.from(text, 'base64')
 }
 
@@ -33,10 +33,10 @@ const isBase64 = (text: string): boolean => text.length % 4 === 0 && /^[a-z0-9+/
 
 function unpack(bytes: Buffer): Buffer {
   if (bytes[0] !== 0x1f || bytes[1] !== 0x8b)
-    throw new Error('this is not gzip data: pack it with gzip, or leave gzip out of encoding')
+    throw new Error('this is not gzip data: compress it with gzip, or remove gzip from encoding')
   try {
     return gunzipSync(bytes, { maxOutputLength: MAX_BYTES })
   } catch (cause) {
-    throw new Error('this gzip data is damaged or cut off: pack it anew', { cause })
+    throw new Error('this gzip data is damaged or truncated: compress it again', { cause })
   }
 }

@@ -1,16 +1,18 @@
-/** What is wrong with a cloud-config, and where. An error keeps all of it from being applied, a warning nothing but its own line. */
+/**
+ * A problem in a cloud-config. An error prevents the whole file from being applied; a warning affects only its line.
+ */
 export interface Finding {
   readonly severity: 'error' | 'warning'
-  /** Both from 1. */
+  /** Line and column are 1-based. */
   readonly line: number
   readonly column: number
-  /** A sentence that also says what to write instead. */
+  /** Includes the suggested fix. */
   readonly message: string
 }
 
 type Place = Pick<Finding, 'line' | 'column'>
 
-/** Collects them by their place in the text, counted in characters. */
+/** Collects findings by character offset. */
 export class Findings {
   readonly #found = new Map<string, Finding>()
   readonly #placeOf: (at: number) => Place
@@ -23,12 +25,12 @@ export class Findings {
     this.#add('error', at, message)
   }
 
-  /** `linesBelow`: of a block of text that begins there. */
+  /** `linesBelow`: the line offset within a block scalar that starts at `at`. */
   warn(at: number, message: string, linesBelow = 0): void {
     this.#add('warning', at, message, linesBelow)
   }
 
-  /** Once each: an alias repeats what is wrong where its anchor stands. */
+  /** Deduplicates, because each alias repeats the findings of its anchor. */
   #add(severity: Finding['severity'], at: number, message: string, linesBelow = 0): void {
     const place = this.#placeOf(at)
     const line = place.line + linesBelow
@@ -40,7 +42,7 @@ export class Findings {
     return this.#placeOf(at).line
   }
 
-  /** In the order of the text. */
+  /** Sorted by position. */
   all(): Finding[] {
     return [...this.#found.values()].toSorted((a, b) => a.line - b.line || a.column - b.column)
   }

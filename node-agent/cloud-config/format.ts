@@ -1,21 +1,22 @@
-/** Tells by its first line what a file of user data is. */
+/** Detects the format of user data from its first line. */
 import { gunzipSync } from 'node:zlib'
 import { decodeText } from '../../lib/text-encoding.ts'
 
 const HEADER = '#cloud-config'
-/** Of the whole file once unpacked; metadata services hand out 64 KiB at most. */
+/** Limit after decompression. Metadata services provide at most 64 KiB. */
 export const MAX_BYTES = 16 * 1024 * 1024
 
 type UserData =
   | { readonly is: 'cloud-config' | 'script'; readonly text: string }
   | { readonly is: 'empty' }
-  /** `column` counts from 1; the line is the first. */
+  /** `column` is 1-based, on the first line. */
   | { readonly is: 'unknown'; readonly column: number; readonly why: string }
 
-/** A file that was packed as a whole is unpacked first. */
+/** Decompresses gzipped input first. */
 export function recognize(bytes: Buffer): UserData {
   const unpacked = unpack(bytes)
-  if (unpacked === undefined) return unknown('the file begins like gzip data and cannot be unpacked: pack it again')
+  if (unpacked === undefined)
+    return unknown('the file begins like gzip data and cannot be decompressed: compress it again')
   if (unpacked.length > MAX_BYTES) return unknown(`the file has more than ${MAX_BYTES / 1024 / 1024} MiB`)
   const text = textOf(unpacked)
   if (text instanceof Error) return unknown(text.message)
@@ -32,7 +33,7 @@ function unknown(why: string, column = 1): UserData {
   return { is: 'unknown', column, why }
 }
 
-/** Or why it is none. A mark of UTF-8 stays: other tools do not know a file that begins with one. */
+/** Keeps a UTF-8 byte-order mark so that it is reported: other tools do not recognize such a file. */
 function textOf(bytes: Buffer): string | Error {
   try {
     return bytes.indexOf('\ufeff') === 0 ? bytes.toString() : decodeText(bytes)
@@ -50,14 +51,14 @@ function unpack(bytes: Buffer): Buffer | undefined {
   }
 }
 
-/** What people have there instead, the most particular first. */
+/** Common wrong headers, most specific first. */
 const OTHERS: readonly (readonly [RegExp, string])[] = [
   [/^\s*$/, `${FIRST_LINE}: delete the blank line above it`],
   [/^\ufeff/, 'the file begins with a byte-order mark, which editors do not show: save it as UTF-8 without one'],
   [/^\s+#cloud-config/, `${FIRST_LINE}: delete the space before it`],
-  [/^#\s+cloud-config\s*$/, `${FIRST_LINE}: delete the space behind #`],
-  [/^#cloud-config\s/, `${FIRST_LINE}: delete the text behind it`],
-  [/^#cloud-config\s*$/i, `${FIRST_LINE}, in small letters`],
+  [/^#\s+cloud-config\s*$/, `${FIRST_LINE}: delete the space after #`],
+  [/^#cloud-config\s/, `${FIRST_LINE}: delete the text after it`],
+  [/^#cloud-config\s*$/i, `${FIRST_LINE}, in lowercase`],
   [/^#cloud-boothook/, 'boothooks are not supported: write a unit that runs Before=network-pre.target'],
   [/^#include/, '#include is not supported: put the text itself here, or fetch it with cloud-config-url='],
   [/^#cloud-config-archive/, 'archives are not supported: write one cloud-config'],

@@ -1,4 +1,4 @@
-/** The machine that a cloud-config is applied to, or the tree of files of one: who and what is there already. */
+/** Inspects the users, groups, units and addresses of the target machine or root filesystem. */
 import { existsSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { outsideAddress } from '../../lib/own-address.ts'
@@ -11,7 +11,7 @@ const UNIT_FOLDERS = [
   ...['/usr/lib/systemd/system', '/lib/systemd/system', '/run/systemd/transient'],
 ]
 
-/** Groups by which distributions let people administrate, as far as they have them. */
+/** The groups that grant administrative access, where they exist. */
 const ADMINISTRATORS = ['sudo', 'wheel', 'docker', 'systemd-journal']
 
 export interface Account {
@@ -25,7 +25,7 @@ interface KnownHost extends Host, Pick<Known, 'environment' | 'coreGroups'> {
   readonly gidOf: (group: string) => number | undefined
 }
 
-/** Of the moment: users may come. */
+/** Accounts are read on each lookup, since applying the plan adds users. */
 export function hostAt(root: string): KnownHost {
   const lines = (file: string): string[][] =>
     textOf(join(root, file))
@@ -58,7 +58,7 @@ export function hostAt(root: string): KnownHost {
   }
 }
 
-/** What the file says goes before what the machine finds: the address of the interface that leads out. */
+/** /etc/environment takes precedence over the detected address of the outbound interface. */
 export function addressesOf(environment: string, outside: string | undefined): Addresses {
   const found = PLACEHOLDERS.flatMap((name) => {
     const said = new RegExp(`^[ \\t]*(?:export[ \\t]+)?${variableOf(name)}=["']?([^"'\\s]+)`, 'm').exec(
@@ -75,6 +75,6 @@ function textOf(file: string): string {
   try {
     return readFileSync(file, 'utf8')
   } catch {
-    return '' // a tree may lack it
+    return '' // may be missing in an offline root
   }
 }

@@ -1,18 +1,18 @@
 /**
- * What the sections of CoreOS' daemons mean here. etcd, fleet, flannel, locksmith and update-engine are parts of Flotilla, so
- * their settings say how the machine joins, how it is labelled, and what the fleet as a whole does. Pure.
+ * Interprets the sections of the CoreOS daemons. Flotilla replaces etcd, fleet, flannel, locksmith and update-engine,
+ * so their settings determine how the machine joins, its labels, and fleet-wide configuration. Pure.
  */
 import type { CloudConfig } from './schema.ts'
 
 export interface Parts {
-  /** What admits the machine to its fleet: the URL of a token. */
+  /** The token URL with which the machine joins. */
   readonly discovery?: string | undefined
   readonly name?: string | undefined
-  /** Where other machines reach it, or the interface that has the address. */
+  /** The advertised address, or the interface that has it. */
   readonly address?: string | undefined
   readonly interface?: string | undefined
   readonly labels: Readonly<Record<string, string>>
-  /** For the whole fleet. */
+  /** Applies to the whole fleet. */
   readonly reboots?: Reboots | undefined
   /** flannel's configuration, as JSON. */
   readonly network?: string | undefined
@@ -25,16 +25,16 @@ export interface Reboots {
 
 type CoreOS = NonNullable<CloudConfig['coreos']>
 
-/** Units of CoreOS that stand for parts of Flotilla: nothing of theirs is written or started. */
+/** CoreOS units that Flotilla replaces. They are neither written nor started. */
 export const UNITS_OF_PARTS = [
   ...['etcd.service', 'etcd2.service', 'fleet.service', 'fleet.socket'],
   ...['flanneld.service', 'locksmithd.service', 'update-engine.service'],
 ]
 
-/** They reboot machines for updates; without one of them none reboots. */
+/** Masking or stopping either of these disables update reboots. */
 const REBOOTING = ['locksmithd.service', 'update-engine.service']
 
-/** The settings that mean something here. */
+/** The settings that Flotilla honors. */
 const EFFECTIVE: Readonly<Record<string, readonly string[]>> = {
   etcd: ['discovery', 'name'],
   etcd2: ['discovery', 'name'],
@@ -45,15 +45,15 @@ const EFFECTIVE: Readonly<Record<string, readonly string[]>> = {
 }
 
 const INSTEAD: Readonly<Record<string, string>> = {
-  etcd: 'every machine answers the clients of etcd at http://127.0.0.1:4001 by itself',
-  etcd2: 'every machine answers the clients of etcd at http://127.0.0.1:4001 by itself',
-  fleet: 'the agent knows its servers from joining',
-  flannel: 'the agent knows its servers from joining, and the network is that of the fleet',
-  locksmith: 'an UpdatePolicy says who reboots when',
+  etcd: 'every machine already serves etcd clients at http://127.0.0.1:4001',
+  etcd2: 'every machine already serves etcd clients at http://127.0.0.1:4001',
+  fleet: 'the agent learns its servers when it joins',
+  flannel: 'the agent learns its servers when it joins, and uses the fleet network',
+  locksmith: 'an UpdatePolicy controls when machines reboot',
   update: 'an UpdatePolicy names the release to run',
 }
 
-/** Those of a section that change nothing; `message` says what does it instead. */
+/** Finds the settings of a section that have no effect. `message` names their replacement. */
 export function idleSettings(
   section: string,
   settings: object,
@@ -66,7 +66,7 @@ export function idleSettings(
   return { first, message: `${idle.join(', ')} of ${section} ${have} no effect here: ${INSTEAD[section]}` }
 }
 
-/** As text; undefined where it is not given. */
+/** The setting as a string, or undefined if unset. */
 export function settingOf(coreos: CoreOS, section: keyof CoreOS, key: string): string | undefined {
   const value = (coreos[section] as Readonly<Record<string, unknown>> | undefined)?.[key]
   return value ? String(value) : undefined
@@ -99,7 +99,7 @@ function rebootsOf({ update = {}, locksmith = {}, units = [] }: CoreOS): Reboots
   return strategy || window ? { strategy, window } : undefined
 }
 
-/** How a machine says for itself what only the whole fleet can do. */
+/** Labels by which a machine requests fleet-wide reboot settings. */
 export function labelsOfReboots({ strategy, window }: Reboots): Record<string, string> {
   return {
     ...(strategy && { [`${PREFIX}/reboot-strategy`]: strategy }),
@@ -107,7 +107,7 @@ export function labelsOfReboots({ strategy, window }: Reboots): Record<string, s
   }
 }
 
-/** People put it into etcd with a drop-in of flanneld.service, before that starts. */
+/** Extracts the configuration that a flanneld.service drop-in conventionally writes to etcd. */
 function networkOf({ units = [] }: CoreOS): string | undefined {
   const texts = units.flatMap(({ name, content, drop_ins = [] }) =>
     name === 'flanneld.service' ? [content, ...drop_ins.map((dropIn) => dropIn.content)] : [],
@@ -119,7 +119,7 @@ function networkOf({ units = [] }: CoreOS): string | undefined {
 
 export const isLabel = (text: string): boolean => /^[a-z\d]([\w.-]{0,61}[a-z\d])?$/i.test(text)
 
-/** `region=us,disk=ssd` as labels; `wrong` is the first pair that cannot be one. */
+/** Parses `region=us,disk=ssd` into labels. `wrong` is the first invalid pair. */
 export function readMetadata(text: string): { labels: Record<string, string>; wrong: string | undefined } {
   const pairs = text
     .split(',')

@@ -1,9 +1,9 @@
-/** `$private_ipv4` and its like, anywhere in a text, stand for addresses of the machine; `\$private_ipv4` is left as it looks. */
+/** Substitutes `$private_ipv4` and related placeholders anywhere in a text. `\$private_ipv4` is kept literally. */
 
 export const PLACEHOLDERS = ['private_ipv4', 'public_ipv4', 'private_ipv6', 'public_ipv6'] as const
 export type Addresses = Readonly<Partial<Record<(typeof PLACEHOLDERS)[number], string>>>
 
-/** For a file that is checked elsewhere than on its machine: these are nobody's (RFC 5737, RFC 3849). */
+/** Documentation addresses (RFC 5737, RFC 3849), for validating a file away from its machine. */
 export const EXAMPLE_ADDRESSES: Addresses = {
   private_ipv4: '192.0.2.1',
   public_ipv4: '192.0.2.1',
@@ -11,15 +11,15 @@ export const EXAMPLE_ADDRESSES: Addresses = {
   public_ipv6: '2001:db8::1',
 }
 
-/** For private use, so no text holds it: stands for the backslash, which YAML would refuse in double quotes. */
+/** A private-use character that stands in for the backslash, which YAML would reject in double quotes. */
 const KEPT = '\ue000'
 const ESCAPED = /\\(?=\$(?:private|public)_ipv[46])/g
 const PLACEHOLDER = /(\ue000?)\$((?:private|public)_ipv[46])/g
 
-/** Before a text is parsed; everything stays in its column. */
+/** Applied before parsing; preserves columns. */
 export const protectEscaped = (text: string): string => text.replaceAll(ESCAPED, KEPT)
 
-/** `onUnknown` is told of a placeholder whose address nobody knows. */
+/** Calls `onUnknown` for each placeholder without an address. */
 export function fillIn(text: string, addresses: Addresses, onUnknown: (name: string, at: number) => void): string {
   return text.replaceAll(PLACEHOLDER, (whole, kept: string, name: keyof Addresses, at: number) => {
     if (kept !== '') return whole.slice(KEPT.length)

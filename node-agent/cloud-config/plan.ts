@@ -1,4 +1,4 @@
-/** What a machine has to be like for a cloud-config, step by step in CoreOS' order. Pure. */
+/** Plans the steps that apply a cloud-config, in the order that CoreOS uses. Pure. */
 import { contentOf } from './content.ts'
 import { UNITS_OF_PARTS } from './parts.ts'
 import { modeOf } from './permissions.ts'
@@ -10,9 +10,9 @@ export interface FileStep {
   readonly path: string
   readonly content: Buffer
   readonly mode: number
-  /** As chown takes it; root unless given. */
+  /** In chown syntax. Defaults to root. */
   readonly owner?: string | undefined
-  /** The unit that must hear of it. */
+  /** The unit that the file belongs to. */
   readonly unit?: string
 }
 
@@ -28,17 +28,16 @@ export interface CommandStep {
 export type Step =
   | { readonly do: 'hostname'; readonly name: string }
   | { readonly do: 'user'; readonly user: User & { readonly name: string } }
-  /** These and no others of ours. */
+  /** Replaces the managed keys. */
   | { readonly do: 'keys'; readonly user: string; readonly keys: readonly string[] }
   | FileStep
-  /** Nothing can start the unit. */
   | { readonly do: 'mask'; readonly unit: string; readonly path: string }
-  /** Ends a mask that lasts until the next boot. */
+  /** Removes a runtime mask. */
   | { readonly do: 'unmask'; readonly unit: string; readonly path: string }
   | { readonly do: 'enable'; readonly unit: string; readonly runtime: boolean }
   | CommandStep
 
-/** The administrator of CoreOS, who was there before any file was read. */
+/** The built-in administrator account of CoreOS. */
 const CORE = 'core'
 export const SUDOERS = '/etc/sudoers.d/core'
 const SUDOERS_MODE = 0o440
@@ -47,9 +46,9 @@ const FILE_MODE = 0o644
 export interface Known {
   readonly hostname: string
   readonly addresses: Addresses
-  /** What /etc/environment says. */
+  /** The content of /etc/environment. */
   readonly environment: string
-  /** Those that administrators are in here; undefined where `core` was made by somebody else. */
+  /** The administrator groups of this host; undefined if `core` was not created by cloud-config. */
   readonly coreGroups?: readonly string[] | undefined
 }
 
@@ -68,7 +67,7 @@ export function planOf(config: CloudConfig, known: Known): Step[] {
   ])
 }
 
-/** Of a path that comes twice the last one counts, so that nothing is written to and fro. */
+/** The last entry for a path wins, so that the file is not rewritten on every run. */
 function eachFileOnce(steps: readonly Step[]): Step[] {
   const last = new Map(steps.flatMap((step) => (step.do === 'file' ? [[step.path, step] as const] : [])))
   return steps.flatMap((step) => {
@@ -78,7 +77,7 @@ function eachFileOnce(steps: readonly Step[]): Step[] {
   })
 }
 
-/** Keys that stand at the top are for `core`, together with those that this user has under `users`. */
+/** Top-level keys belong to `core`, in addition to its keys under `users`. */
 function usersOf({ users = [], ssh_authorized_keys: top }: CloudConfig, coreGroups: Known['coreGroups']): Step[] {
   const named = users.flatMap(({ name, ...user }) => (name === undefined ? [] : [{ ...user, name }]))
   const isNamed = named.some(({ name }) => name === CORE)
@@ -98,7 +97,7 @@ function usersOf({ users = [], ssh_authorized_keys: top }: CloudConfig, coreGrou
   ]
 }
 
-/** The file comes first: it tells later that `core` was made here, also where this was cut off. */
+/** The sudoers file comes first: it marks `core` as created by cloud-config, even if the run is interrupted. */
 function administrator(user: User & { readonly name: string }, groups: readonly string[]): Step[] {
   const content = Buffer.from(`${CORE} ALL=(ALL) NOPASSWD: ALL\n`)
   return [
@@ -137,7 +136,7 @@ const ENVIRONMENT = '/etc/environment'
 
 export const variableOf = (placeholder: string): string => `COREOS_${placeholder.toUpperCase()}`
 
-/** The addresses that units of CoreOS read there; what else it says stays. */
+/** Adds the address variables that CoreOS units read, preserving the rest of the file. */
 function environmentFile({ addresses, environment }: { addresses: Addresses; environment: string }): FileStep[] {
   const missing = PLACEHOLDERS.filter(
     (name) => addresses[name] !== undefined && !new RegExp(`^${variableOf(name)}=`, 'm').test(environment),

@@ -1,4 +1,4 @@
-/** From the text of a cloud-config to what it says, and all that is wrong with it, each with its place. */
+/** Parses and validates user data, reporting each problem with its position. */
 
 import { LineCounter } from 'yaml'
 import type * as z from 'zod'
@@ -15,13 +15,13 @@ import { explainUnknown } from './unknown-keys.ts'
 export type UserDataRead = { readonly findings: readonly Finding[] } & (
   | { readonly is: 'cloud-config'; readonly config: CloudConfig }
   | { readonly is: 'script'; readonly script: string }
-  /** Nothing can be applied: `findings` say why, and none is there where the file is empty. */
+  /** Nothing to apply. `findings` has the reasons, or is empty for an empty file. */
   | { readonly is: 'nothing' }
 )
 
 type Surroundings = Pick<Checking, 'host' | 'discoveryFault'>
 
-/** Without a host, addresses are examples, and nothing is said of users and units that must be there. */
+/** Without a host, uses example addresses and does not check that users and units exist. */
 export function readUserData(bytes: Buffer, surroundings: Surroundings = {}): UserDataRead {
   const data = recognize(bytes)
   if (data.is === 'empty') return { is: 'nothing', findings: [] }
@@ -41,7 +41,7 @@ export function readUserData(bytes: Buffer, surroundings: Surroundings = {}): Us
 
 const BUDGET = { tokens: Number.POSITIVE_INFINITY, marks: 10_000, characters: MAX_BYTES }
 
-/** Or why nobody reads such a text: it is nested too deeply, for example. */
+/** Returns a finding if the text exceeds a parser limit, such as the nesting depth. */
 function compose(text: string): Composed | Finding {
   try {
     return composeDocuments(protectEscaped(text), BUDGET)
@@ -53,7 +53,7 @@ function compose(text: string): Composed | Finding {
 function controlCharacter(text: string, { index, 0: character }: RegExpExecArray): Finding {
   const before = text.slice(0, index).split('\n')
   const code = character.charCodeAt(0).toString(16).padStart(4, '0')
-  const message = `a control character (U+${code}), which editors do not show, stands here: delete it, or encode the text as b64`
+  const message = `invisible control character (U+${code}): delete it, or encode the text as b64`
   return { severity: 'error', line: before.length, column: (before.at(-1)?.length ?? 0) + 1, message }
 }
 
@@ -106,7 +106,7 @@ function readConfig(composed: Composed, addresses: Addresses, surroundings: Surr
   return config && !hasErrors(all) ? { is: 'cloud-config', config, findings: all } : nothing()
 }
 
-/** Of the `---` that begins the document. */
+/** The offset of the `---` that starts the document. */
 function startOf({ text }: Composed, at: number): number {
   const mark = text.lastIndexOf('\n---', at)
   return mark < 0 ? at : mark + 1
@@ -116,11 +116,11 @@ const placeholderAt = (text: string, name: string, from: number): number =>
   Math.max(text.indexOf(`$${name}`, from), from)
 
 function whyNoMapping(tree: Tree): string {
-  if (Array.isArray(tree)) return 'keys such as hostname: are wanted at the top, not a list'
-  return 'keys such as hostname: are wanted here; is a space missing behind the colon?'
+  if (Array.isArray(tree)) return 'expected keys such as hostname: at the top level, not a list'
+  return 'expected keys such as hostname: here; is a space missing after the colon?'
 }
 
-/** Unknown keys are told and taken away, so that they hide nothing else that is wrong. */
+/** Unknown keys are reported and removed, so that they do not mask other errors. */
 function judge(reader: TreeReader, tree: Mapping, findings: Findings): CloudConfig | undefined {
   const { error } = CloudConfig.safeParse(tree)
   for (const issue of error?.issues ?? []) {
@@ -144,7 +144,6 @@ function dropUnknown(
   }
 }
 
-/** Those that may stand there. */
 function keysOf(path: readonly PropertyKey[]): string[] {
   let schema: unknown = CloudConfig
   for (const key of [...path, undefined]) {
@@ -156,7 +155,7 @@ function keysOf(path: readonly PropertyKey[]): string[] {
   return Object.keys((schema as { shape?: object }).shape ?? {})
 }
 
-/** Without what is around a mapping or list. */
+/** Strips optional and pipe wrappers. */
 function bare(schema: unknown): unknown {
   const { def } = schema as { def?: { type: string; innerType?: unknown; out?: unknown } }
   if (def?.type === 'optional') return bare(def.innerType)

@@ -1,4 +1,4 @@
-/** What was applied to this machine last, kept beside the agent's data, and what is no longer so. */
+/** Records the last applied cloud-config in the data directory, and detects drift from it. */
 import { createHash } from 'node:crypto'
 import { lstat, mkdir, readFile } from 'node:fs/promises'
 import { hostname } from 'node:os'
@@ -8,7 +8,7 @@ import { writeDurable } from '../../lib/durable-file.ts'
 
 const CloudConfigRecord = z.object({
   source: z.string(),
-  /** Of the file as it came. */
+  /** Digest of the original file. */
   sha256: z.string(),
   appliedAt: z.string(),
   bootID: z.string(),
@@ -18,19 +18,19 @@ const CloudConfigRecord = z.object({
 })
 type CloudConfigRecord = z.infer<typeof CloudConfigRecord>
 
-/** More than people read, and than an object should hold. */
+/** Bounds the size of the Machine's status. */
 const MAX_TOLD = 20
 
 const recordIn = (dataDir: string): string => join(dataDir, 'cloud-config.json')
 
-/** Undefined where nothing was applied. */
+/** Undefined if nothing was applied. */
 export async function readRecord(dataDir: string): Promise<CloudConfigRecord | undefined> {
   const text = await readFile(recordIn(dataDir), 'utf8').catch(() => undefined)
   if (text === undefined) return undefined
   try {
     return CloudConfigRecord.parse(JSON.parse(text))
   } catch {
-    return undefined // as if nothing had been applied: the next one writes it anew
+    return undefined // corrupt: the next apply rewrites it
   }
 }
 
@@ -39,21 +39,23 @@ export async function keepRecord(dataDir: string, record: CloudConfigRecord): Pr
   await writeDurable(recordIn(dataDir), `${JSON.stringify(record, undefined, 2)}\n`, 0o600)
 }
 
-/** Of a file's content and permissions. */
+/** Covers a file's content and mode. */
 export const fingerprint = (content: Buffer, mode: number): string => `${mode.toString(8)}:${sha256Of(content)}`
 
 export const sha256Of = (bytes: Buffer): string => createHash('sha256').update(bytes).digest('hex')
 
-/** What its Machine shows. */
+/** The state reported in the Machine's status. */
 interface CloudConfigState {
   readonly source: string
   readonly sha256: string
   readonly appliedAt: string
-  /** In words, such as `/etc/motd was changed`. */
+  /** Messages such as `/etc/motd was changed`. */
   readonly drifted: string[]
 }
 
-/** Looks whether all is as it was applied; undefined where nothing was. A file is read again only after it has changed. */
+/**
+ * Returns a drift check, which yields undefined if nothing was applied. A file is hashed again only after it changes.
+ */
 export function cloudConfigWatch(
   dataDir: string,
   { root = '/', hostName = hostname }: { readonly root?: string; readonly hostName?: () => string } = {},

@@ -1,4 +1,4 @@
-/** Every key that CoreOS' cloud-config had, and what may stand there. */
+/** The schema of CoreOS cloud-config. */
 import type * as z from 'zod'
 import { windowFault } from '../../crds/reboot-windows.ts'
 import { checkUnitName } from '../../crds/unit-name.ts'
@@ -8,9 +8,7 @@ import { checked, flag, listOf, mappingOf, oneOf, settings, text, written } from
 const User = mappingOf(
   {
     name: checked((name) =>
-      /^[a-z_][\w.-]{0,31}$/i.test(name)
-        ? undefined
-        : `"${name}" is no name that a user may have: use letters and digits`,
+      /^[a-z_][\w.-]{0,31}$/i.test(name) ? undefined : `"${name}" is not a valid user name: use letters and digits`,
     ).optional(),
     passwd: text.optional(),
     gecos: text.optional(),
@@ -42,8 +40,8 @@ const File = mappingOf({
 
 function pathFault(path: string): string | undefined {
   if (!path.startsWith('/')) return `${path} is relative: begin it with /`
-  if (path.split('/').includes('..')) return `${path} leads up with ..: write where it ends`
-  if (path.endsWith('/')) return `${path} is a folder: write the name of a file in it`
+  if (path.split('/').includes('..')) return `${path} contains ..: write the resolved path`
+  if (path.endsWith('/')) return `${path} is a directory: write the name of a file in it`
   return /^\/usr\/(?!local\/)/.test(path)
     ? `${path} is below /usr, which belongs to the system's packages and is read-only on images: use /opt or /etc`
     : undefined
@@ -75,11 +73,11 @@ export const isNetworkFile = (name: string): boolean => /^[^/]+\.(network|netdev
 
 function unitNameFault(name: string): string | undefined {
   const why = isNetworkFile(name) ? undefined : checkUnitName(name)
-  return why && `${why}: give "${name}" its whole name, with a suffix such as .service`
+  return why && `${why}: give "${name}" its full name, with a suffix such as .service`
 }
 
 function dropInFault(name: string): string | undefined {
-  return /^[^/]+\.conf$/.test(name) ? undefined : `systemd reads no drop-in "${name}": let its name end in .conf`
+  return /^[^/]+\.conf$/.test(name) ? undefined : `systemd ignores the drop-in "${name}": its name must end in .conf`
 }
 
 const ETCD = {
@@ -135,15 +133,15 @@ const Locksmith = mappingOf({
 
 function faultOfWindow(window: { readonly start: string; readonly length: string }): string | undefined {
   const why = windowFault(window)
-  return why && (/:\d/.test(window.start) && / is no time/.test(why) ? `${why}; hours go from 0 to 23` : why)
+  return why && (/:\d/.test(window.start) && / is not a valid time/.test(why) ? `${why}; hours go from 0 to 23` : why)
 }
 
 const STRATEGIES = ['reboot', 'etcd-lock', 'off'] as const
 
 const Update = mappingOf({
   reboot_strategy: oneOf(STRATEGIES, {
-    false: 'off is what turns reboots off',
-    no: 'off is what turns reboots off',
+    false: 'write off to disable reboots',
+    no: 'write off to disable reboots',
     'best-effort': 'etcd-lock is the nearest',
   }).optional(),
   group: text.optional(),
@@ -156,7 +154,7 @@ export const CloudConfig = mappingOf({
   hostname: checked((name) =>
     /^[a-z\d]([a-z\d.-]{0,62}[a-z\d])?$/i.test(name)
       ? undefined
-      : `"${name}" is no name that a host may have: use letters, digits, - and . alone, at most 64`,
+      : `"${name}" is not a valid host name: use at most 64 letters, digits, - and .`,
   ).optional(),
   ssh_authorized_keys: listOf(text).optional(),
   users: listOf(User).optional(),

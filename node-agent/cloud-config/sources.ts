@@ -1,14 +1,14 @@
-/** Where a machine that boots finds its cloud-config: the kernel's command line, a config drive, a file of its own. */
+/** Finds the cloud-config at boot: on the kernel command line, on a config drive, or in a local file. */
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { withDeadline } from '../../lib/deadline.ts'
 import { MAX_BYTES } from './format.ts'
 
 export interface Source {
-  /** The path or URL, as people know it. */
+  /** The path or URL to show to the user. */
   readonly name: string
   readonly bytes: Buffer
-  /** Said by the platform beside the file. */
+  /** Platform metadata provided with the file. */
   readonly metadata?: Metadata | undefined
 }
 
@@ -21,10 +21,10 @@ const CONFIG_DRIVE = '/media/configdrive'
 const OWN_FILE = '/etc/flotilla/cloud-config.yaml'
 const FETCH_TIMEOUT_MS = 10_000
 
-/** Nobody answers yet; asking again later may help. */
+/** The source is unreachable; a retry may succeed. */
 export class SourceAwayError extends Error {}
 
-/** The first that there is; undefined where there is none. No metadata service is asked. */
+/** Returns the first source that exists. Never queries a metadata service. */
 export async function findSource(root: string, signal: AbortSignal): Promise<Source | undefined> {
   const url = urlOfKernel((await read(join(root, 'proc/cmdline')))?.toString() ?? '')
   if (url !== undefined) return fetchSource(url, signal)
@@ -37,20 +37,21 @@ export async function findSource(root: string, signal: AbortSignal): Promise<Sou
   return bytes && { name: OWN_FILE, bytes }
 }
 
-/** Of `cloud-config-url=`, which may be written with underscores; the last one counts. */
+/** Reads the last `cloud-config-url=`, which may be spelled with underscores. */
 export function urlOfKernel(commandLine: string): string | undefined {
   const found = commandLine.split(/\s+/).flatMap((word) => /^cloud[-_]config[-_]url=(.+)$/.exec(word)?.[1] ?? [])
   return found.at(-1)
 }
 
-/** Rejects with a sentence; with a SourceAwayError where the same may work later. */
+/** Rejects with SourceAwayError if a retry may succeed. */
 export async function fetchSource(url: string, signal: AbortSignal): Promise<Source> {
   if (!/^https?:\/\//.test(url) || !URL.canParse(url))
-    throw new Error(`${url} is no address of a cloud-config: it begins with http:// or https://`)
+    throw new Error(`${url} is not a valid cloud-config URL: it must begin with http:// or https://`)
   const bytes = await withDeadline(signal, FETCH_TIMEOUT_MS, async (deadline) => {
     const response = await fetch(url, { signal: deadline })
-    if (response.status >= 500) throw new Error(`it answers ${response.status}`)
-    if (!response.ok) throw new RangeError(`${url} answers ${response.status}: put the cloud-config there`)
+    if (response.status >= 500) throw new Error(`the server returned ${response.status}`)
+    if (!response.ok)
+      throw new RangeError(`${url} returned ${response.status}: check that the cloud-config is at this URL`)
     return boundedBody(response, url)
   }).catch((cause: Error) => {
     if (signal.aborted || cause instanceof RangeError) throw cause
@@ -71,7 +72,7 @@ async function boundedBody({ body }: Response, url: string): Promise<Buffer> {
   return Buffer.concat(chunks)
 }
 
-/** Of OpenStack's meta_data.json. */
+/** Parses OpenStack's meta_data.json. */
 function metadataOf(text: string | undefined): Metadata | undefined {
   if (text === undefined) return undefined
   const { hostname, public_keys: keys } = JSON.parse(text) as { hostname?: unknown; public_keys?: unknown }

@@ -1,4 +1,4 @@
-/** Says what is behind a mistake of YAML, which its parser tells in terms of grammar. */
+/** Translates the YAML parser's grammar errors into their likely cause. */
 import { visit } from 'yaml'
 import type { Composed } from '../../lib/yaml-documents.ts'
 
@@ -7,7 +7,7 @@ interface Mistake {
   readonly message: string
 }
 
-/** The first of a text; those behind it are mostly its consequences. */
+/** Later errors are mostly consequences of the first. */
 export function firstSyntaxError({ text, documents, lines }: Composed): Mistake | undefined {
   const errors = documents.flatMap((document) => document.errors).toSorted((a, b) => a.pos[0] - b.pos[0])
   const [first] = errors
@@ -25,7 +25,7 @@ export function firstSyntaxError({ text, documents, lines }: Composed): Mistake 
   return { at, message: explain(before, written[line - 1] ?? '', after) ?? plain(first.message) }
 }
 
-/** Where the innermost value begins that has this sign first and goes on to that place. */
+/** The start of the innermost value that opens with `sign` and extends to the error. */
 function lastOpened({ text, documents }: Composed, sign: string, errorAt: number): number | undefined {
   let found: number | undefined
   for (const document of documents)
@@ -43,19 +43,19 @@ const indentOf = (line: string): number => line.search(/[^ ]|$/)
 function explain(before: readonly string[], line: string, after: string): string | undefined {
   const above = before.findLast((each) => each.trim() !== '') ?? ''
   const key = /(?<![\w-])([\w-]+): *[|>][-+\d]*\s*$/.exec(above)?.[1]
-  if (/^ *\t/.test(line)) return 'a tab stands where the line is indented: use spaces'
+  if (/^ *\t/.test(line)) return 'the line is indented with a tab: use spaces'
   if (key !== undefined) return `the text of ${key} is not indented: begin its lines further right than ${key}`
   const mistaken = /^\s*(?:- +)?([\w-]+):(?=[^\s/])(\S*)/.exec(line)
-  if (mistaken) return `a space is missing behind the colon: write ${mistaken[1]}: ${mistaken[2]}`
+  if (mistaken) return `a space is missing after the colon: write ${mistaken[1]}: ${mistaken[2]}`
   const start = /:\s+([@`%])/.exec(line)?.[1]
-  if (start !== undefined) return `no plain text begins with ${start}: put quotes around it`
-  if (/^\s*(?:- +)?[\w-]+: .*: /.test(line)) return 'a second colon stands in the value: put quotes around it'
+  if (start !== undefined) return `an unquoted value cannot begin with ${start}: put quotes around it`
+  if (/^\s*(?:- +)?[\w-]+: .*: /.test(line)) return 'the value contains a second colon: put quotes around it'
   if (!/:(\s|$)/.test(line))
-    return 'this line has no key: write KEY: VALUE, or indent it if it belongs to what is above'
-  if (/: +["'].*["']/.test(line)) return 'text stands behind the closing quote: put one pair of quotes around all of it'
+    return 'this line has no key: write KEY: VALUE, or indent it if it belongs to the entry above'
+  if (/: +["'].*["']/.test(line)) return 'text follows the closing quote: put one pair of quotes around all of it'
   if (indentOf(after) > indentOf(line))
     return 'the next line is indented further than this one: begin both in one column'
-  if (indentOf(above) !== indentOf(line)) return 'this line begins in another column than those it belongs to: align it'
+  if (indentOf(above) !== indentOf(line)) return 'this line is indented differently from its siblings: align it'
   return undefined
 }
 

@@ -1,14 +1,14 @@
-/** YAML as a tree in which each value still knows how and where it was written: `off`, `0644` and `1.50` are what they look like. */
+/** A YAML tree whose values keep their source text and position, so `off`, `0644` and `1.50` are not coerced. */
 import { type Alias, isAlias, isMap, isScalar, isSeq, type Scalar, type YAMLMap } from 'yaml'
 import type { Findings } from './findings.ts'
 
 export class Written {
   readonly text: string
-  /** Of `!!binary`: what it stands for. */
+  /** The decoded bytes of a `!!binary` value. */
   readonly bytes: Buffer | undefined
   /** Without quotes. */
   readonly isPlain: boolean
-  /** A text below its key: `|` keeps its lines, `>` folds them. */
+  /** The block scalar style: `|` is literal, `>` is folded. */
   readonly block: '|' | '>' | undefined
   readonly at: number
 
@@ -26,7 +26,7 @@ export interface Mapping {
 }
 export type Tree = Written | readonly Tree[] | Mapping
 
-/** Where a mapping or list begins, and the keys in it. */
+/** The offsets of a mapping or list and of its keys. */
 interface Place {
   readonly at: number
   readonly keys: ReadonlyMap<string, number>
@@ -34,27 +34,30 @@ interface Place {
 
 const BINARY = 'tag:yaml.org,2002:binary'
 const BASE64 = /^([a-z0-9+/]{4})*([a-z0-9+/]{2}==|[a-z0-9+/]{3}=)?$/i
-/** With all aliases written out: a few lines can stand for millions. */
+/** Limit after alias expansion, which can turn a few lines into millions of values. */
 const MAX_VALUES = 200_000
 
 export class TreeReader {
   readonly #findings: Findings
   readonly #fillIn: (text: string, at: number) => string
   readonly #places = new WeakMap<object, Place>()
-  /** Read once more for each alias, so that each has values of its own. */
+  /** An anchor is read again for each alias, so that aliases share no values. */
   readonly #anchors = new Map<string, { readonly node: unknown; readonly isOpen: boolean }>()
   #values = 0
 
-  /** `fillIn` puts addresses into each text. */
+  /** `fillIn` substitutes the address placeholders in each scalar. */
   constructor(findings: Findings, fillIn: (text: string, at: number) => string) {
     this.#findings = findings
     this.#fillIn = fillIn
   }
 
-  /** Undefined: nothing stands there, or what cannot be read. */
+  /** Undefined for a null or invalid node. */
   read(node: unknown): Tree | undefined {
     if (++this.#values > MAX_VALUES) {
-      this.#findings.error(0, `with its aliases written out this has more than ${MAX_VALUES} values: use fewer of them`)
+      this.#findings.error(
+        0,
+        `with its aliases expanded, the file has more than ${MAX_VALUES} values: use fewer of them`,
+      )
       return undefined
     }
     if (isAlias(node)) return this.#aliased(node)
@@ -75,7 +78,7 @@ export class TreeReader {
     return list
   }
 
-  /** Of a value, or of its key where the value has none. */
+  /** The offset of a value, or of its key if the value is not a scalar. */
   placeOf(tree: Tree | undefined, path: readonly PropertyKey[]): number {
     let value = tree
     let at = this.#beginOf(tree) ?? 0
@@ -110,7 +113,7 @@ export class TreeReader {
     if (node.type === 'PLAIN' && /^(~|null|)$/i.test(text)) return undefined
     const written = new Written(node, text)
     if (written.bytes && !BASE64.test(text.replaceAll(/\s/g, '')))
-      this.#findings.error(written.at, 'this is not the base64 that !!binary promises: encode it again')
+      this.#findings.error(written.at, 'this is not valid base64, which !!binary requires: encode it again')
     return written
   }
 
@@ -131,7 +134,7 @@ export class TreeReader {
       if (name === '<<') merged.push(...[read].flat().filter(isMapping))
       else this.#put(mapping, keys, name, { at, value: read })
     }
-    // What stands here itself goes before what is merged, and the first that is merged before the others.
+    // Explicit keys override merged ones, and earlier merges override later ones.
     for (const source of merged)
       for (const [name, value] of Object.entries(source)) {
         if (name in mapping) continue
@@ -142,7 +145,7 @@ export class TreeReader {
     return mapping
   }
 
-  /** Of a key that comes again lists are joined, mappings merged, and of other values the last one counts. */
+  /** For a duplicate key, lists are concatenated, mappings are merged, and otherwise the last value wins. */
   #put(
     mapping: Mapping,
     keys: Map<string, number>,
@@ -151,7 +154,7 @@ export class TreeReader {
   ) {
     const first = keys.get(name)
     if (first === undefined) keys.set(name, at)
-    else this.#findings.warn(at, `${name} stands in line ${this.#findings.lineOf(first)} already: put both into one`)
+    else this.#findings.warn(at, `${name} is already set on line ${this.#findings.lineOf(first)}: merge the two`)
     if (value === undefined) return
     const before = mapping[name]
     if (Array.isArray(before) && Array.isArray(value)) {

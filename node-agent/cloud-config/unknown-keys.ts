@@ -1,12 +1,12 @@
-/** What to do instead of a key that is not read here: most are cloud-init's, of another section, or mistyped. */
+/** Suggests alternatives for unknown keys, most of which are cloud-init keys, misplaced or misspelled. */
 import { meant } from '../../crds/ignored-settings.ts'
 
-/** Keys of plain cloud-init, and what does that job on a machine of this kind. */
+/** cloud-init keys and their equivalents here. */
 const CLOUD_INIT: Readonly<Record<string, string>> = {
   packages: 'machines install no packages: run an image as a Pod, or a container in a unit',
-  package_update: 'machines install no packages: an UpdatePolicy brings a newer system',
-  package_upgrade: 'machines install no packages: an UpdatePolicy brings a newer system',
-  package_reboot_if_required: 'an UpdatePolicy says when machines reboot',
+  package_update: 'machines install no packages: an UpdatePolicy updates the system',
+  package_upgrade: 'machines install no packages: an UpdatePolicy updates the system',
+  package_reboot_if_required: 'an UpdatePolicy controls when machines reboot',
   apt: 'machines install no packages: run an image as a Pod, or a container in a unit',
   yum_repos: 'machines install no packages: run an image as a Pod, or a container in a unit',
   snap: 'machines install no packages: run an image as a Pod, or a container in a unit',
@@ -16,19 +16,19 @@ const CLOUD_INIT: Readonly<Record<string, string>> = {
   ntp: 'write /etc/systemd/timesyncd.conf with write_files, and restart systemd-timesyncd.service',
   swap: 'write a unit under coreos.units whose name ends in .swap',
   mounts: 'write units under coreos.units whose names end in .mount',
-  disk_setup: 'disks are not divided here, because that destroys what is on them: do it before the first boot',
-  fs_setup: 'no file systems are made here, because that destroys data: do it before the first boot',
+  disk_setup: 'disks are not partitioned here, because that destroys data: do it before the first boot',
+  fs_setup: 'no file systems are created here, because that destroys data: do it before the first boot',
   growpart: 'systemd-repart does that',
   resize_rootfs: 'systemd-growfs does that',
-  final_message: 'the journal of flotilla-cloud-config.service says when all is done',
-  ssh_keys: 'these are keys of the host: write them to /etc/ssh with write_files and permissions 0600',
+  final_message: 'the journal of flotilla-cloud-config.service reports completion',
+  ssh_keys: 'these are host keys: write them to /etc/ssh with write_files and permissions 0600',
   ssh_pwauth: 'write a file to /etc/ssh/sshd_config.d with write_files',
   disable_root: 'write a file to /etc/ssh/sshd_config.d with write_files',
   ssh_import_id: 'write the keys themselves under ssh_authorized_keys',
   chpasswd: 'write the hash of the password as passwd of a user',
   password: 'write the hash of the password as passwd of a user',
   user: 'write the user under users',
-  groups: 'name the groups at each user',
+  groups: 'list the groups under each user',
   system_info: 'write the user under users',
   locale: 'write /etc/locale.conf with write_files',
   keyboard: 'write /etc/vconsole.conf with write_files',
@@ -40,7 +40,7 @@ const CLOUD_INIT: Readonly<Record<string, string>> = {
   network: 'write .network files under coreos.units',
   ca_certs: 'write the certificates with write_files, and run update-ca-certificates in a unit',
   phone_home: 'write a unit under coreos.units that runs curl',
-  rsyslog: 'the journal keeps what is logged',
+  rsyslog: 'the journal stores the logs',
   puppet: 'units and Pods of the fleet do that',
   chef: 'units and Pods of the fleet do that',
   ansible: 'units and Pods of the fleet do that',
@@ -65,11 +65,11 @@ const USER: Readonly<Record<string, string>> = {
 
 const FILE: Readonly<Record<string, string>> = {
   append: 'a file is replaced as a whole: write all of it',
-  defer: 'files are written when the users are there',
+  defer: 'files are written after the users are created',
   source: 'write the text itself as content',
 }
 
-/** etcd's options before and after its second version. */
+/** etcd 1 options and their etcd 2 replacements. */
 const ETCD2: Readonly<Record<string, string>> = {
   addr: 'it is an option of etcd 1: write advertise_client_urls',
   bind_addr: 'it is an option of etcd 1: write listen_client_urls',
@@ -95,14 +95,14 @@ const HINTS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
 const UNDER_COREOS = ['etcd', 'etcd2', 'fleet', 'flannel', 'locksmith', 'update', 'oem', 'units']
 const AT_TOP = ['hostname', 'users', 'ssh_authorized_keys', 'write_files', 'manage_etc_hosts']
 
-/** `section` is where the key stands, such as `coreos.units`; '' is the top. `known` are the keys that may stand there. */
+/** `section` is the key's parent, such as `coreos.units`, or '' at the top level. `known` lists the valid keys. */
 export function explainUnknown(section: string, key: string, known: readonly string[]): string {
   const name = section === '' ? key : `${section}.${key}`
   const hint = HINTS[section]
-  if (hint && Object.hasOwn(hint, key)) return `${name} is not supported and left out: ${hint[key]}`
-  if (section === '' && UNDER_COREOS.includes(key)) return `${key} belongs under coreos and is left out: move it there`
+  if (hint && Object.hasOwn(hint, key)) return `${name} is not supported and is ignored: ${hint[key]}`
+  if (section === '' && UNDER_COREOS.includes(key)) return `${key} belongs under coreos and is ignored: move it there`
   if (section === 'coreos' && AT_TOP.includes(key))
-    return `${key} belongs at the top and is left out here: move it to the left, out of coreos`
+    return `${key} belongs at the top and is ignored here: move it to the left, out of coreos`
   const near = meant(key, known) ?? known.find((each) => each.replaceAll('_', '') === key.replaceAll('_', ''))
-  return `there is no ${name}, and it is left out: ${near ? `did you mean ${near}?` : `known are ${known.join(', ')}`}`
+  return `unknown key ${name} is ignored: ${near ? `did you mean ${near}?` : `valid keys are ${known.join(', ')}`}`
 }

@@ -1,13 +1,13 @@
-/** The kinds of values in a cloud-config. Each takes what its author wrote, and says what to write instead. */
+/** The value types of a cloud-config. Each parses the source text and suggests a fix on error. */
 import * as z from 'zod'
 import { isMapping, Written } from './tree.ts'
 
 type Judge<T> = (written: Written) => { readonly value: T } | { readonly why: string }
 
-/** Text, whatever YAML would make of it: `off` stays off, and `0644` stays 0644. */
+/** Parses the source text without YAML coercion: `off` and `0644` stay as written. */
 function scalar<T>(wanted: string, judge: Judge<T>) {
   return z.unknown().transform((given, context): T => {
-    const judged = given instanceof Written ? judge(given) : { why: `${wanted} is wanted here, not ${whatIs(given)}` }
+    const judged = given instanceof Written ? judge(given) : { why: `expected ${wanted}, not ${whatIs(given)}` }
     if ('value' in judged) return judged.value
     context.addIssue({ code: 'custom', message: judged.why })
     return z.NEVER
@@ -17,12 +17,12 @@ function scalar<T>(wanted: string, judge: Judge<T>) {
 function whatIs(given: unknown): string {
   if (!isMapping(given)) return 'a list: write one value'
   const isMistaken = Object.keys(given).some((key) => key.includes(' '))
-  return isMistaken ? 'a mapping, which a colon and a space have made of it: put quotes around it' : 'a mapping'
+  return isMistaken ? 'a mapping (caused by a colon and a space): put quotes around it' : 'a mapping'
 }
 
 export const text = scalar('text', ({ text: value }) => ({ value }))
 
-/** With how it was written, for what is decoded later. */
+/** Keeps the source form, for content that is decoded later. */
 export const written = scalar('text', (value) => ({ value }))
 
 const FLAGS: Readonly<Record<string, boolean>> = {
@@ -32,28 +32,28 @@ const FLAGS: Readonly<Record<string, boolean>> = {
 
 export const flag = scalar('true or false', ({ text: given, isPlain }) => {
   const value = FLAGS[given.toLowerCase()]
-  if (value === undefined) return { why: `true or false is wanted here, a boolean, not ${given}` }
-  return isPlain ? { value } : { why: `true or false is wanted here, a boolean: drop the quotes around ${given}` }
+  if (value === undefined) return { why: `expected a boolean (true or false), not ${given}` }
+  return isPlain ? { value } : { why: `expected a boolean (true or false): drop the quotes around ${given}` }
 })
 
 const number = (wanted: string, pattern: RegExp) =>
   scalar(wanted, ({ text: given, isPlain }) => {
-    if (!pattern.test(given)) return { why: `${wanted} is wanted here, not ${given}` }
-    return isPlain ? { value: Number(given) } : { why: `${wanted} is wanted here: drop the quotes around ${given}` }
+    if (!pattern.test(given)) return { why: `expected ${wanted}, not ${given}` }
+    return isPlain ? { value: Number(given) } : { why: `expected ${wanted}: drop the quotes around ${given}` }
   })
 export const integer = number('an integer', /^[-+]?\d+$/)
 export const float = number('a number', /^[-+]?(\d+(\.\d*)?|\.\d+)$/)
 
-/** `hints`: what people write, and what they mean. */
+/** `hints` maps common mistakes to advice. */
 export function oneOf<const T extends string>(values: readonly T[], hints: Readonly<Record<string, string>> = {}) {
   return scalar('text', ({ text: given }) => {
     const value = values.find((each) => each === given)
     if (value !== undefined) return { value }
-    return { why: `${given} is none of ${values.join(', ')}${hints[given] ? `: ${hints[given]}` : ''}` }
+    return { why: `${given} is not one of ${values.join(', ')}${hints[given] ? `: ${hints[given]}` : ''}` }
   })
 }
 
-/** Text that `fault` finds nothing wrong with. */
+/** A string that passes `fault`. */
 export const checked = (fault: (text: string) => string | undefined) =>
   scalar('text', ({ text: value }) => {
     const why = fault(value)
@@ -64,16 +64,16 @@ export function listOf<T extends z.ZodType>(item: T) {
   return z.array(item, {
     error: ({ input }) => {
       const given = input instanceof Written ? input.text : '-'
-      return `a list is wanted here: ${given.startsWith('-') ? 'begin each entry with "- "' : `write [${given}]`}`
+      return `expected a list: ${given.startsWith('-') ? 'begin each entry with "- "' : `write [${given}]`}`
     },
   })
 }
 
-/** Of these keys alone. */
+/** A mapping with only these keys. */
 export function mappingOf<T extends z.ZodRawShape>(shape: T, what = 'a mapping of keys') {
   return z
     .custom<Record<string, unknown>>(isMapping, {
-      error: ({ input }) => `${what} is wanted here, not ${input instanceof Written ? input.text : 'a list'}`,
+      error: ({ input }) => `expected ${what}, not ${input instanceof Written ? input.text : 'a list'}`,
     })
     .pipe(z.strictObject(shape))
 }

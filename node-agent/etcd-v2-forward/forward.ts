@@ -12,17 +12,17 @@ import type { OwnTls, Renewal } from '../machine/certificate.ts'
 import { listen } from '../serve/listen.ts'
 import { type RelayLimits, refuseCaller, relay, sendNotFound, type Upstreams } from './relay.ts'
 
-/** The agent's etcd v2 listeners as parts of it: a taken address is no reason for a machine to be without an agent. */
+/** The agent's etcd v2 listeners. An address in use does not prevent the agent from running. */
 
 export interface EtcdV2Settings extends Pick<ForwardOptions, 'allowedHosts' | 'tls' | 'followTls'> {
-  /** Where the machine's own clients find it; several where containers are to reach it too. */
+  /** The addresses for local clients. Several are needed to serve containers as well. */
   readonly listen: readonly { readonly host: string; readonly port: number }[]
   readonly servers: ServerList
 }
 
 interface EtcdV2Options extends EtcdV2Settings {
   readonly log: Logger
-  /** How long until a taken address is tried again; 10 000 unless given. */
+  /** Delay before retrying an unavailable address. Defaults to 10,000. */
   readonly retryMs?: number
 }
 
@@ -51,7 +51,7 @@ interface Retrying {
   readonly signal: AbortSignal
 }
 
-/** Another program may have the address for now, or the bridge may come up later. Undefined when `signal` fired first. */
+/** The address may be in use, or its bridge may come up later. Returns undefined if `signal` aborts first. */
 async function openWithRetries(
   options: ForwardOptions,
   { log, retryMs, signal }: Retrying,
@@ -61,11 +61,11 @@ async function openWithRetries(
   while (!signal.aborted) {
     try {
       const forward = await forwardEtcdV2(options)
-      log.info({ host, port: forward.port }, 'etcd v2 is served')
+      log.info({ host, port: forward.port }, 'serving etcd v2')
       return forward
     } catch (error) {
       const why = (error as NodeJS.ErrnoException).code ?? String(error)
-      if (why !== said) log.warn({ host, port, err: error }, 'etcd v2 is not served: the address cannot be had')
+      if (why !== said) log.warn({ host, port, err: error }, 'cannot listen for etcd v2 clients; retrying')
       said = why
     }
     await sleep(systemClock, retryMs, signal)
@@ -74,8 +74,8 @@ async function openWithRetries(
 }
 
 /**
- * 127.0.0.1:4001 of a machine, as on every CoreOS host: etcd's v2 API in plain HTTP, answered by the API servers, to
- * whom we speak TLS with the machine's own certificate.
+ * Serves the etcd v2 API over plain HTTP on 127.0.0.1:4001, as on CoreOS hosts, and forwards requests to the API
+ * servers over TLS with the machine's certificate.
  */
 
 interface ForwardOptions {
@@ -83,38 +83,38 @@ interface ForwardOptions {
   /** 0 is any free port. */
   readonly port: number
   readonly servers: ServerList
-  /** PEM: our certificate and key, and the authority that servers must come from. */
+  /** PEM: the machine's certificate and key, and the CA for verifying servers. */
   readonly tls: OwnTls
-  /** Where `tls` is renewed. */
+  /** Subscribes to renewals of `tls`. */
   readonly followTls?: Renewal['follow']
   readonly limits?: Partial<ForwardLimits>
-  /** Names by which this machine's programs call it, beside those it knows itself. */
+  /** Additional host names that local clients may use. */
   readonly allowedHosts?: readonly string[]
 }
 
 export interface ForwardLimits extends RelayLimits {
-  /** Those beyond are closed as they come, unless idle ones make room. Each holds at most one connection to a server. */
+  /** Further connections are closed unless an idle one can be evicted. Each uses at most one upstream connection. */
   readonly connections: number
 }
 
 export interface Forward {
   readonly port: number
-  /** Ends every connection, waits included. */
+  /** Closes all connections, including long polls. */
   close(): Promise<void>
 }
 
 const LIMITS: ForwardLimits = { connections: 1_024, connectMs: 2_000, headMs: 15_000 }
-/** Shorter than any server's own, so that a server does not close what we are about to use. */
+/** Shorter than the servers' idle timeout, so that a server does not close a connection that is about to be reused. */
 const IDLE_UPSTREAM_MS = 4_000
 const MAX_IDLE_UPSTREAM = 32
-/** Resolves when it listens. Rejects with the system's error where the address cannot be had. */
+/** Resolves once listening. Rejects with the system error if the address is unavailable. */
 export async function forwardEtcdV2(options: ForwardOptions): Promise<Forward> {
   const { host, port, servers, tls, allowedHosts = [] } = options
   const { connections, ...limits } = { ...LIMITS, ...options.limits }
   const agent = new Agent({
     ...tls,
     ...{ keepAlive: true, timeout: IDLE_UPSTREAM_MS, maxFreeSockets: MAX_IDLE_UPSTREAM },
-    // Every connection shows our certificate anew: who we are is not to depend on what a server remembers.
+    // No TLS session resumption: every connection must present the current certificate.
     maxCachedSessions: 0,
   })
   options.followTls?.((renewed) => Object.assign(agent.options, renewed))
@@ -139,7 +139,7 @@ export async function forwardEtcdV2(options: ForwardOptions): Promise<Forward> {
 /** Never rejects. */
 async function serve(request: IncomingMessage, response: ServerResponse, upstreams: Upstreams): Promise<void> {
   if (isForwarded(request.url ?? '')) {
-    // Node may still refuse to send on what its parser has let in.
+    // Node may refuse to send a request that the parser accepted.
     await relay(request, response, upstreams).catch(() => response.destroy())
     return
   }
@@ -148,26 +148,26 @@ async function serve(request: IncomingMessage, response: ServerResponse, upstrea
 }
 
 /**
- * What may go through: what old clients of etcd ask and nothing else. The agent's certificate opens more of the API
- * server than a caller of this plain listener may see, so a path is judged as any server along the way could read it.
+ * The allowlist covers only the paths that legacy etcd clients use. The agent's certificate grants more than callers of
+ * this unauthenticated listener may access, so a path must be allowed however an upstream server might interpret it.
  */
 
-/** Of etcd's paths outside /v2; what else etcd serves there is about the process, not the keys. */
+/** The allowed etcd paths outside /v2. The others concern the etcd process, not the keys. */
 const PROBES: ReadonlySet<string> = new Set(['/version', '/health'])
 
-/** The discovery service's: new tokens, and what members ask below one. Nothing in them needs decoding. */
+/** The discovery service: new tokens and the keys below a token. These paths need no decoding. */
 const DISCOVERY = /^\/(?:new|[0-9a-f]{32}(?:\/\w+)*\/?)$/
 
-/** What hosts ask before they reboot. */
+/** The FleetLock reboot protocol. */
 const FLEET_LOCK: ReadonlySet<string> = new Set(['/fleetlock/v1/pre-reboot', '/fleetlock/v1/steady-state'])
 
-/** True for a request target (path and query, as received) that belongs to etcd's v2 API, or to what is served beside it. */
+/** Whether a raw request target (path and query) may be forwarded. */
 export function isForwarded(target: string): boolean {
   const [raw = ''] = target.split('?', 1)
   if (PROBES.has(raw) || FLEET_LOCK.has(raw) || DISCOVERY.test(raw)) return true
   if (!isBelowV2(raw)) return false
   const decoded = decode(raw)
-  // Sent elsewhere by some servers: a path that leads out of /v2 once it is decoded or cleaned.
+  // Reject paths that leave /v2 after decoding or normalization.
   return decoded === undefined || isBelowV2(posix.normalize(decoded))
 }
 
@@ -175,7 +175,7 @@ function isBelowV2(path: string): boolean {
   return path === '/v2' || path.startsWith('/v2/')
 }
 
-/** Undefined for what is no escape; the server says so in etcd's words. */
+/** Undefined for an invalid escape, which the server rejects with etcd's error. */
 function decode(raw: string): string | undefined {
   if (/%(?![0-9a-fA-F]{2})/.test(raw)) return undefined
   return raw.replace(/%[0-9a-fA-F]{2}/g, (hex) => String.fromCharCode(Number.parseInt(hex.slice(1), 16)))

@@ -5,23 +5,23 @@ import type { TLSSocket } from 'node:tls'
 import type { ServerAddress, ServerList } from '../../lib/server-list.ts'
 
 /**
- * One request from the plain side to one of the API servers, and its answer back.
+ * Relays one request to an API server and its response to the client.
  *
- * A server is left for the next one when it cannot be connected to, or, for a request that changes nothing, when it does
- * not begin to answer. A write that was sent is never sent twice: the client is told that nobody knows (503).
+ * Fails over to the next server if the connection fails or, for read-only requests, if no response begins. A write is
+ * never sent twice: the client gets a 503 because its outcome is unknown.
  */
 
 export interface Upstreams {
   readonly servers: ServerList
-  /** Holds our certificate and the authority; keeps idle connections. */
+  /** Holds the client certificate and CA, and pools idle connections. */
   readonly agent: Agent
   readonly limits: RelayLimits
 }
 
 export interface RelayLimits {
-  /** Until the TLS connection stands. */
+  /** Timeout for the TLS handshake. */
   readonly connectMs: number
-  /** Until the head of an answer; servers send that of a wait at once. */
+  /** Timeout for the response headers. Servers send those of a long poll immediately. */
   readonly headMs: number
 }
 
@@ -36,12 +36,12 @@ export async function relay(request: IncomingMessage, response: ServerResponse, 
     if (outcome.sent && !mayRepeat(request)) break
   }
   const cause = failures.length === 0 ? 'no API server is known' : failures.join('; ')
-  // What is left of the body would be read as the next request.
+  // The unread rest of the body would be parsed as the next request.
   if (!request.complete) response.setHeader('Connection', 'close')
   sendUnavailable(response, request.url ?? '', cause)
 }
 
-/** The server may have closed an idle connection in the moment we used it again; a new one tells. */
+/** Retries once, since the server may have closed an idle connection just as it was reused. */
 async function askTwice(
   request: IncomingMessage,
   response: ServerResponse,
@@ -70,22 +70,20 @@ async function ask(
   return outcome
 }
 
-/** Changes nothing, and has no body that the first server has read. */
+/** Read-only, and without a body that the first attempt has consumed. */
 function mayRepeat({ method = '', headers }: IncomingMessage): boolean {
   const hasBody = headers['content-length'] !== undefined || headers['transfer-encoding'] !== undefined
   return ['GET', 'HEAD', 'OPTIONS'].includes(method) && !hasBody
 }
-
-/** One request to one server, up to the head of its answer, with a deadline for each part of the way. */
 
 type Outcome =
   | { readonly ended: 'answered'; readonly answer: IncomingMessage }
   | { readonly ended: 'client-gone' }
   | {
       readonly ended: 'failed'
-      /** The request may have been carried out. */
+      /** The request may have been executed. */
       readonly sent: boolean
-      /** On a connection that had been idle. */
+      /** The attempt reused an idle connection. */
       readonly reused: boolean
       readonly why: string
     }
@@ -93,23 +91,26 @@ type Outcome =
 interface Attempt {
   /** Never rejects. */
   readonly outcome: Promise<Outcome>
-  /** The client has left: the server need not go on. */
+  /** Cancels the upstream request after the client disconnects. */
   readonly abandon: () => void
 }
 
-/** libuv probes every second after so long a silence: a server that lost power under a long wait is noticed. */
+/** TCP keepalive, probing every second after this idle time, detects a server that lost power during a long poll. */
 const KEEP_ALIVE_MS = 10_000
 
-/** The body is sent only once there is somebody to read it, so that the next server can still have it. */
+/**
+ * Runs one request up to its response headers. The body is sent only once connected, so that it is available for
+ * failover.
+ */
 function startAttempt(request: IncomingMessage, server: ServerAddress, upstreams: Upstreams): Attempt {
   const { limits } = upstreams
   const upstream = openRequest(request, server, upstreams)
   const progress = { sent: false, isAbandoned: false }
-  let cancel = giveUpAfter(upstream, limits.connectMs, 'no connection in time')
+  let cancel = giveUpAfter(upstream, limits.connectMs, 'timed out connecting')
   onConnected(upstream, () => {
     cancel()
     if (upstream.destroyed) return
-    cancel = giveUpAfter(upstream, limits.headMs, 'no answer in time')
+    cancel = giveUpAfter(upstream, limits.headMs, 'timed out waiting for a response')
     progress.sent = true
     sendBody(request, upstream)
   })
@@ -137,7 +138,7 @@ function openRequest(
   const own = { 'x-forwarded-proto': 'http', 'x-flotilla-door': 'etcd-v2' }
   return open({
     ...{ agent, host, port, servername: serverName, method, path: url, setHost: false },
-    // The client's Host goes on: it is the address under which the client can come back.
+    // Forward the client's Host header: it is the address at which the client can reach this API.
     headers: { host: `${host}:${port}`, ...requestHeaders(rawHeaders), ...own },
   })
 }
@@ -156,25 +157,23 @@ function onConnected(upstream: ClientRequest, fn: () => void): void {
   })
 }
 
-/** Ends with the client's body. A client that leaves half-way abandons the attempt. */
+/** A client that disconnects mid-body abandons the attempt. */
 function sendBody(request: IncomingMessage, upstream: ClientRequest): void {
   const { headers } = request
   if (headers['content-length'] === undefined && headers['transfer-encoding'] === undefined) upstream.end()
   else request.pipe(upstream)
 }
 
-/** An answer on its way to the client: as fast as the client reads, and ended as etcd would end it. */
-
 const NEW_LINE = 10
 
-/** Resolves once the answer is passed on or broken off. A client that leaves breaks off the server's answer too. */
+/** Streams the response with backpressure until it ends or fails. A client disconnect aborts the upstream response. */
 function passOn(answer: IncomingMessage, response: ServerResponse): Promise<void> {
   if (response.destroyed) {
     answer.destroy()
     return Promise.resolve()
   }
   response.writeHead(answer.statusCode ?? 502, answer.statusMessage, responseHeaders(answer.rawHeaders))
-  // The head of a wait is all there is for minutes.
+  // A long poll may send nothing but its headers for minutes.
   response.flushHeaders()
   return new Promise((resolve) => {
     response.once('close', () => {
@@ -187,8 +186,8 @@ function passOn(answer: IncomingMessage, response: ServerResponse): Promise<void
 }
 
 /**
- * A watch that breaks between two events ends as etcd ends it when it shuts down, so that the client asks again; whatever
- * else breaks must look broken.
+ * A watch that breaks between two events ends cleanly, as when etcd shuts down, so that the client retries. Any other
+ * broken response must appear broken.
  */
 function endAsEtcd(answer: IncomingMessage, response: ServerResponse): void {
   const hasLength = answer.headers['content-length'] !== undefined
@@ -202,18 +201,17 @@ function endAsEtcd(answer: IncomingMessage, response: ServerResponse): void {
   })
 }
 
-/** Headers from one connection to another (RFC 9110 §7.6.1): what is about a connection stays on it. */
-
+/** Headers that apply to one connection and are not forwarded (RFC 9110 §7.6.1). */
 const HOP_BY_HOP: ReadonlySet<string> = new Set([
   ...['connection', 'keep-alive', 'proxy-connection', 'proxy-authenticate', 'proxy-authorization'],
   ...['te', 'trailer', 'transfer-encoding', 'upgrade'],
 ])
-/** Node has said "100 Continue" already by the time we have the request. */
+/** Node has already sent "100 Continue". */
 const ANSWERED_HERE: ReadonlySet<string> = new Set(['expect'])
-/** Who calls is told by our certificate; these would be taken for our word on it. */
+/** The server would trust these identity headers because of the agent's certificate. */
 const OURS_TO_SAY = /^(?:x-forwarded-|x-flotilla-|x-remote-|impersonate-|forwarded$)/
 
-/** Flat `[name, value, …]`, as received; names keep their spelling. */
+/** Flat `[name, value, …]`, with the original case. */
 type RawHeaders = readonly string[]
 
 export function responseHeaders(raw: RawHeaders): string[] {
@@ -223,11 +221,13 @@ export function responseHeaders(raw: RawHeaders): string[] {
     .flat()
 }
 
-/** What the old API reads. Others, cookies for one, may be longer than a server takes from a machine: they stay here. */
+/**
+ * The headers that the v2 API reads. Others, such as cookies, are dropped if long, since the server limits header size.
+ */
 const READ: ReadonlySet<string> = new Set(['host', 'origin', 'content-type', 'content-length', 'authorization'])
 const MAX_UNREAD_CHARS = 1024
 
-/** A name that comes twice keeps both values. */
+/** Repeated headers keep all their values. */
 export function requestHeaders(raw: RawHeaders): Record<string, string[]> {
   const dropped = droppedBy(raw)
   const headers: Record<string, string[]> = Object.create(null)
@@ -240,12 +240,12 @@ export function requestHeaders(raw: RawHeaders): Record<string, string[]> {
   return headers
 }
 
-/** The known ones, and those that Connection names. */
+/** The standard hop-by-hop headers and those listed in Connection. */
 function droppedBy(raw: RawHeaders): ReadonlySet<string> {
   const named = pairs(raw)
     .filter(([name]) => name.toLowerCase() === 'connection')
     .flatMap(([, value]) => value.split(',').map((token) => token.trim().toLowerCase()))
-  // A length is not about the connection, whoever says so: without it the next message would begin in this one's body.
+  // Never drop Content-Length: the body would be parsed as the next message.
   return new Set([...HOP_BY_HOP, ...named.filter((name) => name !== 'content-length' && name !== 'host')])
 }
 
@@ -253,9 +253,7 @@ function pairs(raw: RawHeaders): [string, string][] {
   return Array.from({ length: raw.length / 2 }, (_, at) => [raw[at * 2] ?? '', raw[at * 2 + 1] ?? ''])
 }
 
-/** What the forwarder says itself, in etcd's words (etcd documentation, "v2 error code"), so that clients understand. */
-
-/** 300, "Raft Internal Error", is etcd's own word for "not now"; with 503 its clients go on to their next endpoint. */
+/** etcd's error code for temporary unavailability. With status 503, clients try their next endpoint. */
 const NOT_NOW = 300
 
 function sendUnavailable(response: ServerResponse, path: string, cause: string): void {
@@ -266,7 +264,7 @@ function sendUnavailable(response: ServerResponse, path: string, cause: string):
   else send(response, 503, 'application/json', `${JSON.stringify(body)}\n`)
 }
 
-/** The words in which a server's own listener refuses. */
+/** Uses the same error as a server's own listener. */
 export function refuseCaller(response: ServerResponse, cause: string): void {
   const body = { errorCode: 110, message: 'The request requires user authentication', cause, index: 0 }
   send(response, 403, 'application/json', `${JSON.stringify(body)}\n`)

@@ -1,22 +1,21 @@
 /**
- * What the kernel counts for groups of processes. On cgroup v2 everything lies in one tree. On v1 each controller has its
- * own, and mostly v2's beside them, where processor time is counted even if no controller is on.
+ * Reads resource usage from cgroups. v2 has one hierarchy. v1 has one per controller, usually alongside a v2 hierarchy
+ * that accounts CPU time even without controllers.
  *
- * The files are made by the kernel when they are read, a few microseconds each: reading them at once is cheaper than
- * waiting for them.
+ * The kernel generates these files in microseconds, so synchronous reads are cheaper than asynchronous ones.
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { MemoryUsage, Usage } from './usage.ts'
 
 type Tree = 'cpuacct' | 'memory' | 'pids' | 'unified'
-/** Where a group lies in each tree. */
+/** The path of a cgroup in each hierarchy. */
 export type Group = (tree: Tree) => string | undefined
 
 export interface Cgroups {
-  /** Leaves out what is not counted. Whose processes have done nothing since `known` is as it was: no more is read of it. */
+  /** Omits values that are not accounted. Returns `known` without further reads if the CPU time is unchanged. */
   usageOf(group: Group, known?: Usage): Usage
-  /** The groups of a systemd's units, by the units' names. `from` is that systemd's own group. */
+  /** The cgroups of a systemd instance's units, by unit name. `from` is that instance's own cgroup. */
   units(from: string): ReadonlyMap<string, Group>
 }
 
@@ -45,7 +44,7 @@ export function openCgroups(root = '/sys/fs/cgroup'): Cgroups {
   }
 }
 
-/** Of `/proc/PID/cgroup`. */
+/** Parses `/proc/PID/cgroup`. */
 export function groupIn(text: string): Group {
   const paths = new Map<string, string>()
   for (const line of text.split('\n')) {
@@ -55,12 +54,12 @@ export function groupIn(text: string): Group {
   return (tree) => paths.get(tree)
 }
 
-/** Only slices hold units; what is in a unit's own group is the unit's affair. */
+/** Only slices contain units; deeper cgroups belong to their unit. */
 function collectUnits(tree: string, path: string, found: Map<string, Group>): void {
   for (const name of foldersIn(join(tree, path))) {
     const below = join(path, name)
     if (name.endsWith('.slice')) collectUnits(tree, below, found)
-    // systemd puts `_` before names that the kernel could take for files of its own.
+    // systemd prefixes `_` to names that could collide with the kernel's control files.
     else found.set(name.replace(/^_/, ''), () => below)
   }
 }
@@ -69,12 +68,12 @@ function foldersIn(path: string): string[] {
   try {
     return readdirSync(path, { withFileTypes: true }).flatMap((entry) => (entry.isDirectory() ? entry.name : []))
   } catch {
-    // A slice may go while it is looked at; and there may be no cgroups here at all.
+    // The slice may have been removed, or cgroups may be unavailable.
     return []
   }
 }
 
-/** '' for a file that is not there: the group has ended, or nobody counts that for it. */
+/** Returns '' for a missing file: the cgroup is gone or the controller is disabled. */
 export function readText(path: string): string {
   try {
     return readFileSync(path, 'latin1')
@@ -112,7 +111,7 @@ function memoryOf(
   return { usageBytes, workingSetBytes, rssBytes: fieldOf(text, names.rss) ?? 0 }
 }
 
-/** Of lines `name value`. */
+/** Reads a field from `name value` lines. */
 function fieldOf(text: string, name: string): number | undefined {
   const [, value] = new RegExp(`^${name} (\\d+)`, 'm').exec(text) ?? []
   return value === undefined ? undefined : Number(value)

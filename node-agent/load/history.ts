@@ -1,6 +1,6 @@
 /**
- * The load of the last quarter of an hour, in memory: a point each 10 s for the machine and for each of its units and pods.
- * Points lie on the same moments of the clock everywhere, so that those of several machines can be put together.
+ * Keeps 15 minutes of usage in memory, with a point every 10 s for the machine and each unit and pod. Points are
+ * aligned to the wall clock, so that series from different machines can be combined.
  */
 import type { LoadSeries } from '../../lib/load-history.ts'
 import type { Look } from './look.ts'
@@ -8,7 +8,7 @@ import type { Usage } from './usage.ts'
 
 export const STEP_MS = 10_000
 const POINTS = 90
-/** Whoever comes when so many are remembered waits until others are forgotten. */
+/** Further subjects are not tracked until others expire. */
 const MAX_SUBJECTS = 1_000
 
 const GROUP = ['cpu', 'memory'] as const
@@ -16,14 +16,14 @@ const MACHINE = [...GROUP, 'diskUsed', 'diskRead', 'diskWritten', 'networkReceiv
 type Field = (typeof MACHINE)[number]
 type Point = Readonly<Partial<Record<Field, number | undefined>>>
 
-/** Whose load it is: `''` of the machine, `unit/NAME` or `pod/UID`. */
+/** `''` for the machine, `unit/NAME` or `pod/UID`. */
 export type Subject = '' | `unit/${string}` | `pod/${string}`
 
 interface Track {
   readonly fields: readonly Field[]
-  /** One ring for each field, one behind the other; NaN where nothing was measured. */
+  /** Consecutive ring buffers, one per field. NaN marks a missing point. */
   readonly values: Float32Array
-  /** The last step at which there was something to measure. */
+  /** The last step with a measurement. */
   seenAt: number
 }
 
@@ -33,10 +33,10 @@ export class LoadHistory {
   #first = 0
   #last = 0
 
-  /** What was used between two looks. */
+  /** Records the usage between two samples. */
   record(before: Look, now: Look): void {
     const step = Math.round(Date.parse(now.time) / STEP_MS)
-    // A clock that was set back: what it said before has no place in the order any more.
+    // The clock was set back, so the existing points are out of order.
     if (step <= this.#last) this.#tracks.clear()
     if (this.#tracks.size === 0) this.#first = step
     for (const track of this.#tracks.values()) clear(track, Math.max(this.#last + 1, step - POINTS + 1), step)
@@ -58,7 +58,7 @@ export class LoadHistory {
       track.values[at * POINTS + (this.#last % POINTS)] = point[field] ?? Number.NaN
   }
 
-  /** The points after `sinceMs`, or all; the same moments for every subject. */
+  /** The points after `sinceMs`. All subjects share the same timestamps. */
   read(subject: Subject, sinceMs = 0): Pick<LoadSeries, 'stepSeconds' | 'end' | 'series'> {
     const first = Math.max(this.#first, this.#last - POINTS + 1, Math.floor(sinceMs / STEP_MS) + 1)
     const count = this.#tracks.size === 0 ? 0 : Math.max(0, this.#last - first + 1)
@@ -81,7 +81,7 @@ function clear({ fields, values }: Track, from: number, to: number): void {
     for (let at = 0; at < fields.length; at++) values[at * POINTS + (step % POINTS)] = Number.NaN
 }
 
-/** Bytes are whole; of processors more than a ten-thousandth is noise. */
+/** Rounds bytes to integers and cores to four decimal places. */
 function shown(field: Field, value: number): number | null {
   if (Number.isNaN(value)) return null
   return field === 'cpu' ? Math.round(value * 1e4) / 1e4 : Math.round(value)
@@ -114,13 +114,13 @@ function* pointsOf(before: Look, now: Look): Generator<readonly [Subject, Point]
   }
 }
 
-/** What was counted before it began anew is not known. */
+/** After a counter reset, only the usage since the reset is known. */
 function rate(before: number | undefined, now: number | undefined, per: number): number | undefined {
   if (before === undefined || now === undefined) return undefined
   return (now < before ? now : now - before) / per
 }
 
-/** Undefined where nobody knows anything. */
+/** Undefined if no point has the field. */
 function sum(points: readonly Point[], field: Field): number | undefined {
   const known = points.flatMap((point) => point[field] ?? [])
   return known.length === 0 ? undefined : known.reduce((total, value) => total + value, 0)

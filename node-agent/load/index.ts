@@ -1,6 +1,6 @@
 /**
- * The load of this machine. What it is now is looked at when somebody asks: processors are counted in time used, so that takes
- * two looks: the last one, if somebody asked not long ago, or else one a moment earlier. What it was is remembered.
+ * The resource usage of this machine and its history. Current usage is measured on demand. A CPU rate needs two
+ * samples, so a recent one is reused or an extra one is taken.
  */
 import { availableParallelism, totalmem } from 'node:os'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -18,25 +18,25 @@ import { summarize } from './summarize.ts'
 interface LoadOptions {
   readonly machineName: string
   readonly driver: Pick<UnitDriver, 'usage'>
-  /** What Docker had of each pod when it was last asked. */
+  /** The pods as of the last Docker query. */
   readonly pods: () => readonly ObservedPod[]
-  /** The disk that this lies on is the one that fills up. */
+  /** Disk usage is reported for the filesystem of this directory. */
   readonly dataDir: string
 }
 
 export interface MachineLoad {
   summary(): Promise<StatsSummary>
-  /** What came after `sinceMs`, or all that is remembered. */
+  /** The points after `sinceMs`, or the whole history. */
   history(subject: Subject, sinceMs?: number): LoadSeries
-  /** Remembers. */
+  /** Records the history. */
   readonly remember: Runnable
 }
 
-/** Two looks are at least so far apart: less says little. */
+/** A shorter sampling window is too noisy. */
 const LEAST_WINDOW_MS = 1_000
-/** What was used before is not what is used now. */
+/** An older sample does not reflect current usage. */
 const LONGEST_WINDOW_MS = 60_000
-/** How long the first who asks waits. */
+/** The sampling window, and thus the latency, of the first request. */
 const FIRST_WINDOW_MS = 500
 
 export function machineLoad(options: LoadOptions): MachineLoad {
@@ -93,7 +93,7 @@ function remembering(look: (known?: Look) => Promise<Look>): Pick<MachineLoad, '
   }
 }
 
-/** The one after the nearest: timers are a little early at times. */
+/** Targets the step after the nearest one, because timers may fire slightly early. */
 function untilNextStepMs(nowMs: number): number {
   return (Math.round(nowMs / STEP_MS) + 1) * STEP_MS - nowMs
 }

@@ -1,4 +1,4 @@
-/** One look at what the machine, its units and its containers have used so far. */
+/** Samples the cumulative usage of the machine, its units and its containers. */
 import { existsSync } from 'node:fs'
 import { statfs } from 'node:fs/promises'
 import { totalmem } from 'node:os'
@@ -11,14 +11,14 @@ import { busyNs, type DiskTraffic, defaultInterface, diskTraffic, machineMemory,
 import type { Usage } from './usage.ts'
 
 export interface Look {
-  /** Of the monotonic clock. */
+  /** Monotonic time. */
   readonly atMs: number
   readonly time: string
   readonly machine: Usage & { readonly capacityBytes: number }
   readonly disk?: Omit<FsStats, 'time'>
   readonly disks: DiskTraffic
   readonly interfaces: readonly InterfaceStats[]
-  /** The name of the one that leads outside. */
+  /** The interface of the default route. */
   readonly outside: string | undefined
   readonly units: ReadonlyMap<string, Usage>
   readonly pods: readonly PodLook[]
@@ -27,9 +27,9 @@ export interface Look {
 export interface PodLook {
   readonly pod: Pick<ObservedPod, 'uid' | 'namespace' | 'name'>
   readonly startedAt: string
-  /** By Docker's id. */
+  /** By container ID. */
   readonly containers: ReadonlyMap<string, ContainerLook>
-  /** Undefined where the pod has none of its own. */
+  /** Undefined if the pod has no network namespace of its own. */
   readonly interfaces: readonly InterfaceStats[] | undefined
 }
 
@@ -45,7 +45,7 @@ interface LookOptions {
   readonly dataDir: string
 }
 
-/** Never rejects: what cannot be had just now is left out. Of units and containers that rest it may say what `known` says. */
+/** Never rejects: unavailable values are omitted. Idle units and containers may reuse their values from `known`. */
 export async function lookAt({ cgroups, driver, pods, dataDir }: LookOptions, known?: Look): Promise<Look> {
   const containers = new Map(known?.pods.flatMap((pod) => [...pod.containers]))
   const [units, disk] = await Promise.all([
@@ -66,8 +66,8 @@ export async function lookAt({ cgroups, driver, pods, dataDir }: LookOptions, kn
 }
 
 /**
- * An isolated machine, or a container, sees the groups that it was given as its root, and all of the box in /proc. Where the root
- * is the box's own, v2 counts no memory for it.
+ * Prefers the root cgroup, because /proc shows the whole host inside a container or isolated machine. On the host's
+ * real root, cgroup v2 reports no memory.
  */
 function machineUsage(cgroups: Cgroups): Look['machine'] {
   const root = cgroups.usageOf(() => '/')
@@ -78,7 +78,7 @@ function machineUsage(cgroups: Cgroups): Look['machine'] {
   }
 }
 
-/** Loops, what is held in memory and what is made of other disks have no device of their own. */
+/** Excludes loop, RAM and stacked devices, which have no `device` link. */
 function isDisk(name: string): boolean {
   return existsSync(`/sys/block/${name}/device`)
 }

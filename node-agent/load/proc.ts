@@ -1,11 +1,11 @@
-/** What /proc tells of the machine, of its network and of single processes. */
+/** Parses machine, network and process statistics from /proc. */
 import { readText } from './cgroups.ts'
 import type { MemoryUsage, Usage } from './usage.ts'
 
-/** Linux counts time for programs in hundredths of a second, whatever it does inside. */
+/** USER_HZ is 100 regardless of the kernel's tick rate. */
 const TICK_NS = 10_000_000
 
-/** Time that the processors of the machine have worked, from `/proc/stat`. */
+/** The machine's busy CPU time, from `/proc/stat`. */
 export function busyNs(stat: string): number | undefined {
   const [, numbers] = /^cpu +(.+)$/m.exec(stat) ?? []
   if (numbers === undefined) return undefined
@@ -34,7 +34,7 @@ export interface InterfaceTraffic {
   readonly txErrors: number
 }
 
-/** From `/proc/net/dev` or that of a process in another network; without the loopback. */
+/** Parses `/proc/net/dev` or `/proc/PID/net/dev`, excluding loopback. */
 export function traffic(dev: string): readonly InterfaceTraffic[] {
   return dev.split('\n').flatMap((line) => {
     const [, name = 'lo', counts = ''] = /^ *([^\s:]+): *(\d.*)$/.exec(line) ?? []
@@ -48,10 +48,10 @@ export interface DiskTraffic {
   readonly writtenBytes: number
 }
 
-/** The kernel counts in these, whatever the disk has. */
+/** The kernel's unit, regardless of the disk's sector size. */
 const SECTOR_BYTES = 512
 
-/** From `/proc/diskstats`: of whole disks, since their parts and what is made of them count the same bytes again. */
+/** Sums whole disks from `/proc/diskstats`. Partitions and stacked devices would count the same bytes twice. */
 export function diskTraffic(diskstats: string, isDisk: (name: string) => boolean): DiskTraffic {
   const disks = diskstats.split('\n').map((line) => line.trim().split(/ +/))
   const sum = (column: number): number =>
@@ -59,12 +59,12 @@ export function diskTraffic(diskstats: string, isDisk: (name: string) => boolean
   return { readBytes: sum(5) * SECTOR_BYTES, writtenBytes: sum(9) * SECTOR_BYTES }
 }
 
-/** The interface that the machine's default route leaves by, from `/proc/net/route`. */
+/** The interface of the default route, from `/proc/net/route`. */
 export function defaultInterface(route: string): string | undefined {
   return /^(\S+)\t00000000\t/m.exec(route)?.[1]
 }
 
-/** Of processes that no cgroup of their own holds together. Children that have ended count with who waited for them. */
+/** The usage of processes without their own cgroup. Exited children are charged to the parent that reaped them. */
 export function usageOfProcesses(pids: readonly number[]): Usage {
   const each = pids.flatMap((pid) => processUsage(readText(`/proc/${pid}/stat`), readText(`/proc/${pid}/status`)) ?? [])
   const sum = (of: (one: ProcessUsage) => number): number => each.reduce((total, one) => total + of(one), 0)
@@ -79,7 +79,7 @@ export function usageOfProcesses(pids: readonly number[]): Usage {
 interface ProcessUsage {
   readonly cpuNs: number
   readonly residentBytes: number
-  /** Without files, which others may have in memory too. */
+  /** Excludes file pages, which may be shared. */
   readonly ownBytes: number
   readonly threads: number
 }
@@ -87,7 +87,7 @@ interface ProcessUsage {
 /** Undefined when the process is gone. */
 export function processUsage(stat: string, status: string): ProcessUsage | undefined {
   if (stat === '' || status === '') return undefined
-  // The name in parentheses may itself hold spaces and parentheses.
+  // The command name may itself contain spaces and parentheses.
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
   const ticks = fields.slice(11, 15).reduce((total, one) => total + Number(one), 0)
   const field = (name: string) => Number(new RegExp(`^${name}:\\s+(\\d+)`, 'm').exec(status)?.[1] ?? 0)

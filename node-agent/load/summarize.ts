@@ -1,4 +1,4 @@
-/** A kubelet's summary, from two looks at the machine. Pure. */
+/** Builds a kubelet stats summary from two samples. Pure. */
 import type {
   ContainerStats,
   CpuStats,
@@ -45,7 +45,7 @@ export function summarize(nodeName: string, before: Look, now: Look): StatsSumma
   }
 }
 
-/** Of a group that was not there before, or began anew, nothing is known before the next look. */
+/** A new or reset cgroup reports a rate of zero until the next sample. */
 function cpuStats(time: string, usedNs: number, earlierNs: number, windowMs: number): CpuStats {
   const usageNanoCores = Math.round((Math.max(0, usedNs - earlierNs) * 1_000) / windowMs)
   return { time, usageNanoCores, usageCoreNanoSeconds: usedNs }

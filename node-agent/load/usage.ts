@@ -1,7 +1,7 @@
-/** What a group of processes uses: the common word of units, containers and whole machines. */
+/** Resource usage of a unit, container or machine. */
 
 export interface Usage {
-  /** Processor time since the group was made. */
+  /** Cumulative CPU time. */
   readonly cpuNs?: number | undefined
   readonly memory?: MemoryUsage | undefined
   readonly tasks?: number | undefined
@@ -9,7 +9,7 @@ export interface Usage {
 
 export interface MemoryUsage {
   readonly usageBytes: number
-  /** Without files that nobody has read lately: what cannot be had back without harm. */
+  /** Excludes inactive file pages, which the kernel can reclaim. */
   readonly workingSetBytes: number
   readonly rssBytes: number
 }

@@ -1,6 +1,6 @@
 /**
- * How a host gets a certificate, and a machine a new one before it ends or when the fleet's authority is replaced: the key stays
- * here, the API signs its public half.
+ * Requests a host's certificate, and renews a machine's before it expires or when the fleet's CA is rotated. The
+ * private key never leaves the host.
  */
 import { randomBytes, X509Certificate } from 'node:crypto'
 import type { Logger } from 'pino'
@@ -15,20 +15,20 @@ import type { Runnable } from '../../lib/runnable.ts'
 import { createWaker } from '../waker.ts'
 
 export interface CertificateOptions {
-  /** As whoever asks: the holder of a token, or the machine itself. */
+  /** Authenticated with a join token or as the machine. */
   readonly client: Pick<ApiReader & ApiWriter, 'get' | 'create'>
-  /** The request's name begins with it. */
+  /** Prefix of the request's name. */
   readonly host: string
   readonly signerName: string
   readonly subject: Subject
   /** PEM (PKCS #8), ECDSA P-256. */
   readonly key: string
-  /** Told once, when nobody has decided at once: somebody has to approve. */
+  /** Called once if the request is not approved automatically. */
   readonly onWaiting?: (request: string) => void
   readonly signal: AbortSignal
 }
 
-/** The request was refused; the message says why and what to do. */
+/** The request was denied. The message gives the reason and the next step. */
 export class RequestDenied extends Error {}
 
 const LOOK_EVERY_MS = 50
@@ -64,7 +64,7 @@ export async function requestCertificate(options: CertificateOptions): Promise<s
   }
 }
 
-/** PEM: what a machine shows to whoever it talks with, and the authority that they must come from. */
+/** PEM: the machine's certificate and key, and the CA for verifying peers. */
 export interface OwnTls {
   readonly cert: string | Buffer
   readonly key: string | Buffer
@@ -72,34 +72,34 @@ export interface OwnTls {
 }
 
 export interface RenewalOptions {
-  /** As the machine. */
+  /** Authenticated as the machine. */
   readonly client: CertificateOptions['client']
   readonly machineName: string
   readonly subject: Subject
   readonly tls: OwnTls
-  /** Where the certificate lies; clients that read it from there go on with the new one. */
+  /** Clients that read this file pick up the renewed certificate. */
   readonly certificateFile: string
-  /** Keeps the authorities that count (PEM) where `client` and the next start find them. */
+  /** Persists the trusted CAs (PEM) for `client` and for the next start. */
   readonly keepTrust: (ca: string) => Promise<void>
   readonly log: Logger
 }
 
 export interface Renewal extends Runnable {
-  /** Those that the machine trusts, by the hashes of their keys; the first signed its certificate. */
+  /** Key hashes of the trusted CAs. The first signed the machine's certificate. */
   readonly authorities: readonly string[]
-  /** The fleet has these: where the machine has others it gets a new certificate, which brings them along. */
+  /** Sets the fleet's CAs. If the machine's differ, it requests a new certificate, which includes them. */
   want(authorities: readonly string[]): void
-  /** Calls `listener` with every certificate that comes, and at once where one has come already. */
+  /** Calls `listener` after every renewal, and immediately if one has already happened. */
   follow(listener: (tls: OwnTls) => void): void
 }
 
 const RETRIES_PER_LIFE = 100
 const EXPIRED_RETRY_MS = 10_000
 const MAX_SLEEP_MS = 86_400_000
-/** While the fleet waits for this machine. */
+/** Backoff while a CA rotation waits for this machine. */
 const WANTED_RETRIES = { firstMs: 1_000, maxMs: 300_000 }
 
-/** Replaces the machine's certificate once two thirds of its life are over, and when other authorities are wanted. */
+/** Renews the machine's certificate after two thirds of its lifetime, and when the fleet's CAs change. */
 export function certificateRenewal(options: RenewalOptions): Renewal {
   const { tls, log } = options
   const listeners: ((tls: OwnTls) => void)[] = []
@@ -109,7 +109,7 @@ export function certificateRenewal(options: RenewalOptions): Renewal {
   const isWanted = () => wanted !== undefined && wanted !== authoritiesOf(own).join()
   const renew = async (signal: AbortSignal): Promise<void> => {
     own = await renewed(options, own, signal)
-    log.info({ until: new X509Certificate(own.cert).validTo }, "the machine's certificate is renewed")
+    log.info({ until: new X509Certificate(own.cert).validTo }, "renewed the machine's certificate")
     for (const listener of listeners) listener(own)
   }
   return {
@@ -142,10 +142,10 @@ export function certificateRenewal(options: RenewalOptions): Renewal {
             // An expired certificate cannot renew itself, which the heartbeat reports. Retries pick up a new join.
             const level = Date.parse(until) <= Date.now() ? 'debug' : 'warn'
             if (!signal.aborted)
-              log[level]({ err: error, until }, "the machine's certificate is not renewed, will retry")
+              log[level]({ err: error, until }, "failed to renew the machine's certificate; will retry")
           },
         )
-        // The server that signed may not have heard of all authorities yet.
+        // The signing server may not know all CAs yet.
         if (!isRenewed || isWanted()) await sleep(systemClock, isWanted() ? pause.nextMs() : retryMs(current), signal)
       }
     },
@@ -157,7 +157,7 @@ function retryMs({ validFrom, validTo }: X509Certificate): number {
   return Math.min((Date.parse(validTo) - Date.parse(validFrom)) / RETRIES_PER_LIFE, MAX_SLEEP_MS)
 }
 
-/** Whom to trust is kept first: a crash in between leaves a machine that trusts the server, and is trusted. */
+/** Stores the CAs first, so that after a crash in between the machine and the server still trust each other. */
 async function renewed(options: RenewalOptions, own: OwnTls, signal: AbortSignal): Promise<OwnTls> {
   const { client, machineName: host, subject, certificateFile, keepTrust } = options
   const key = String(own.key)

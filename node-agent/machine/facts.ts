@@ -1,4 +1,4 @@
-/** What this machine is: read from the machine itself, once at start and again when the agent reports. */
+/** Reads the machine's properties, at startup and for each status report. */
 import { execFile } from 'node:child_process'
 import { readFile } from 'node:fs/promises'
 import {
@@ -18,7 +18,7 @@ import { isOfFleet } from '../network/names.ts'
 
 type Status = NonNullable<Machine['status']>
 
-/** Facts that do not change while the machine is up, addresses excepted. */
+/** Constant while the machine is up, except for the addresses. */
 export type Facts = Pick<
   Status,
   | 'machineID'
@@ -34,15 +34,15 @@ export type Facts = Pick<
   | 'systemdVersion'
 >
 
-/** As many as one manager handles well; placement counts against it. */
+/** The number of units that one service manager handles well. The scheduler enforces it. */
 const MAX_UNITS = 500
-/** Kept back for the agent and the system itself. */
+/** Reserved for the agent and the system. */
 const RESERVED_MEMORY_KIB = 128 * 1024
 const BOOT_ID = '/proc/sys/kernel/random/boot_id'
 const SYSTEMCTL_DEADLINE_MS = 2_000
 const ARCHITECTURES: Readonly<Record<string, string>> = { x64: 'amd64', ia32: '386' }
 
-/** `address` overrides the one found. */
+/** `address` overrides the detected address. */
 export async function readFacts(options: {
   readonly hasSystemd: boolean
   readonly address?: string | undefined
@@ -67,12 +67,12 @@ export async function readFacts(options: {
 }
 
 /**
- * Changes when everything that ran here is gone: at a boot, and when a container is started again, which keeps its host's
- * boot id but not its first process.
+ * Changes whenever all processes are lost: at boot, and when a container restarts, which keeps the host's boot ID but
+ * gets a new init process.
  */
 export async function readEpoch(): Promise<string> {
   const [bootId, init] = await Promise.all([readTrimmed(BOOT_ID), readTrimmed('/proc/1/stat')])
-  // Field 22, counted after the name in parentheses, which may hold anything: the start of process 1 in clock ticks.
+  // Field 22, counted from the end of the command name, is the start time of PID 1 in clock ticks.
   const startTicks = init.slice(init.lastIndexOf(')') + 2).split(' ')[19] ?? ''
   return `${bootId}/${startTicks}`
 }
@@ -99,12 +99,12 @@ export function addresses(host: string, found: string | undefined): NonNullable<
 
 type Interfaces = NodeJS.Dict<NetworkInterfaceInfo[]>
 
-/** The fleet's network is no part of them. */
+/** Excludes the interfaces of the fleet network. */
 function ownInterfaces(): Interfaces {
   return Object.fromEntries(Object.entries(networkInterfaces()).filter(([name]) => !isOfFleet(name)))
 }
 
-/** In order. */
+/** The machine's IPv4 subnets, sorted. */
 export function networks(interfaces: Interfaces): string[] {
   const found = Object.values(interfaces).flatMap((infos = []) =>
     infos.filter(({ family, internal }) => family === 'IPv4' && !internal),
@@ -123,7 +123,7 @@ async function readOsRelease(): Promise<Pick<Facts, 'osImage' | 'osVersion'>> {
   }
 }
 
-/** os-release is shell-like: KEY=value, the value perhaps in quotes. */
+/** Parses KEY=value lines with optional quotes. */
 export function parseOsRelease(text: string): ReadonlyMap<string, string> {
   const fields = new Map<string, string>()
   for (const line of text.split('\n')) {
@@ -138,7 +138,7 @@ async function readSystemdVersion(): Promise<string | undefined> {
     const { stdout } = await promisify(execFile)('systemctl', ['--version'], { timeout: SYSTEMCTL_DEADLINE_MS })
     return /^systemd (\S+)/.exec(stdout)?.[1]
   } catch {
-    // The version is for people to read; a machine without the tool still works over D-Bus.
+    // The version is informational; D-Bus works without systemctl.
     return undefined
   }
 }

@@ -1,6 +1,6 @@
 /**
- * The machine's sign of life: a Lease that is renewed four times as often as it runs out. Observers count from when they
- * saw it change, so what is written in it is for people.
+ * The machine's heartbeat: a Lease that is renewed four times per lease duration. Observers measure from when they saw
+ * it change, so its timestamps are informational.
  */
 import type { Logger } from 'pino'
 import { Lease } from '../../crds/core/index.ts'
@@ -15,7 +15,7 @@ interface HeartbeatOptions {
   readonly client: Pick<ApiClient, 'create' | 'get' | 'patch'>
   readonly machineName: string
   readonly leaseDurationMs: number
-  /** A renewal was answered; when it was sent, in µs of the machine's monotonic clock. Must not reject. */
+  /** Called after a successful renewal with its send time, in monotonic µs. Must not reject. */
   readonly onRenewed?: (sentAtUs: number) => Promise<void>
   /** Called after every attempt, with its error or undefined. */
   readonly onOutcome?: (error: unknown) => void
@@ -39,13 +39,13 @@ async function beat(options: HeartbeatOptions, signal: AbortSignal): Promise<voi
   do {
     const beganMs = performance.now()
     try {
-      // A machine that is heard but hears nothing would live on for as long as it has open connections to say so on.
+      // Read first: a machine that can send but not receive would otherwise keep renewing over its open connections.
       if (failures > 0) await ask(options, signal)
       const sentAtUs = monotonicUs()
       await renew(options, signal)
-      // Not waited for: a manager that is slow to be told must not delay the next sign of life.
+      // Not awaited: a slow service manager must not delay the next heartbeat.
       void options.onRenewed?.(sentAtUs)
-      if (failures > 0) options.log.info({ failures }, 'heartbeat answered again')
+      if (failures > 0) options.log.info({ failures }, 'heartbeat recovered')
       failures = 0
       options.onOutcome?.(undefined)
     } catch (error) {
@@ -54,7 +54,7 @@ async function beat(options: HeartbeatOptions, signal: AbortSignal): Promise<voi
       logFailure(error, failures)
       options.onOutcome?.(error)
     }
-    // From beat to beat, however long the answer took.
+    // The interval includes the duration of the request.
     const intervalMs = failures > 0 ? Math.min(everyMs, RETRY_MS) : everyMs
     if (!(await sleep(systemClock, Math.max(0, intervalMs - (performance.now() - beganMs)), signal))) return
   } while (!signal.aborted)
@@ -68,11 +68,11 @@ function failureLogger(log: Logger): (error: unknown, failures: number) => void 
     if (isApiError(error, 401) && error.message !== rejection) {
       rejection = error.message
       log.error(`the API server rejects this machine: ${rejection}`)
-    } else log[failures === 1 ? 'warn' : 'debug']({ failures, err: error }, 'heartbeat not answered')
+    } else log[failures === 1 ? 'warn' : 'debug']({ failures, err: error }, 'heartbeat failed')
   }
 }
 
-/** Resolves when the server answers at all. */
+/** Resolves on any response from the server. */
 async function ask(options: HeartbeatOptions, signal: AbortSignal): Promise<void> {
   await options.client.get(Lease, options.machineName, callOf(options, signal)).catch((error: unknown) => {
     if (!isApiError(error)) throw error

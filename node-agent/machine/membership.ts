@@ -1,7 +1,7 @@
 /**
- * What follows when this machine's Machine is deleted. The server then rejects every request, so the informers would never
- * see the units and pods go. Once the server confirms the deletion they are given empty lists, and the reconcilers stop
- * everything in their usual way. No other failure has that effect: not an outage, and not any other 401.
+ * Handles the deletion of this machine's Machine. The server then rejects every request, so the informers would never
+ * see the units and pods disappear. Once the server confirms the deletion they get empty lists, and the reconcilers
+ * stop everything. Neither an outage nor any other 401 has this effect.
  */
 import type { Logger } from 'pino'
 import { Pod, Unit } from '../../crds/index.ts'

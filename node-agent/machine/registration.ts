@@ -1,6 +1,6 @@
 /**
- * Keeps this machine's Machine object: makes it when it is missing, and says what the machine is when that changes (also
- * when somebody else has changed what only we can know, such as a Ready that was turned Unknown in our absence).
+ * Creates this machine's Machine and keeps its status current, also after another writer changed it, for example by
+ * setting Ready to Unknown during an outage.
  */
 import type { Logger } from 'pino'
 import { Lease } from '../../crds/core/index.ts'
@@ -17,14 +17,14 @@ import { createWaker, type Waker } from '../waker.ts'
 import { type MachineFacts, statusChange } from './status.ts'
 
 /**
- * Two machines with one name (a cloned image, a host name given twice) would run every unit of that name twice and
- * contradict each other about it for ever. So an agent that finds its Machine to be that of another machine-id first looks
- * whether that machine lives: as long as its lease is renewed, this one does nothing at all, and says so.
+ * Two machines with the same name (from a cloned image or a duplicate host name) would run every unit twice and
+ * overwrite each other's status. An agent whose Machine has a different machine ID therefore logs an error and does
+ * nothing for as long as the other machine renews its lease.
  */
 interface NameGuardOptions {
   readonly client: Pick<ApiClient, 'get'>
   readonly machineName: string
-  /** Of this machine; '' where it has none, which is nobody's. */
+  /** This machine's ID. '' disables the check. */
   readonly machineID: string
   readonly leaseDurationMs: number
   readonly log: Pick<Logger, 'error' | 'info'>
@@ -34,8 +34,8 @@ interface NameGuardOptions {
 const DEADLINE_MS = 1_000
 
 /**
- * Resolves when nobody else lives under the name, or `signal` fires. A server that does not answer is no reason to wait:
- * what this machine has on its disk was placed on it.
+ * Resolves when no other live machine uses the name, or `signal` aborts. Does not wait if the server is unreachable at
+ * startup: the cached objects were scheduled to this machine.
  */
 export async function nameIsOurs(options: NameGuardOptions, signal: AbortSignal): Promise<void> {
   const { machineName, machineID, leaseDurationMs, log, clock = systemClock } = options
@@ -44,14 +44,17 @@ export async function nameIsOurs(options: NameGuardOptions, signal: AbortSignal)
   while (!signal.aborted) {
     const before = await leaseVersion(options, signal)
     if (!(await sleep(clock, leaseDurationMs, signal))) return
-    // One that has died or was installed anew is silent for a whole lease.
+    // A dead or reinstalled machine does not renew for a whole lease duration.
     if (before !== undefined && (await leaseVersion(options, signal)) === before) {
-      log.info({ machine: machineName, machineID, other }, 'the name was that of a machine that is gone')
+      log.info(
+        { machine: machineName, machineID, other },
+        'taking over the name of a machine that no longer renews its lease',
+      )
       return
     }
     log.error(
       { machine: machineName, machineID, other },
-      'another machine lives under this name: give this one its own',
+      'another running machine uses this name; give this machine a unique name',
     )
   }
 }
@@ -63,7 +66,7 @@ async function otherOwner({ client, machineName, machineID }: NameGuardOptions, 
   return !owner || !machineID || owner === machineID ? undefined : owner
 }
 
-/** Undefined while the server does not answer. */
+/** Undefined if the server is unreachable. */
 async function leaseVersion(
   { client, machineName }: NameGuardOptions,
   signal: AbortSignal,
@@ -83,21 +86,21 @@ async function leaseVersion(
 interface RegistrationOptions {
   readonly client: ApiClient
   readonly machineName: string
-  /** What the machine is now; asked once a minute and after `wake`. */
+  /** Reads the machine's state, once a minute and after `wake`. */
   readonly look: () => Promise<MachineFacts>
-  /** Is told of the Machine whenever it has changed. */
+  /** Called whenever the Machine changes. */
   readonly onMachine?: (machine: Readonly<Machine>) => void
   readonly log: Logger
 }
 
 export interface Registration extends Runnable {
-  /** Something about the machine changed. */
+  /** Requests a status update. */
   readonly wake: () => void
 }
 
 const LOOK_EVERY_MS = 60_000
 const RETRY_MS = 1_000
-/** A manager that restarts is gone and back within this: one write, not two. */
+/** A service manager that restarts within this window causes one write instead of two. */
 const COALESCE_MS = 50
 
 export function registration(options: RegistrationOptions): Registration {
@@ -118,12 +121,12 @@ async function run(options: RegistrationOptions, waker: Waker, signal: AbortSign
     },
   })
   const watching = informer.start(signal)
-  // The first word does not wait for the watch: placement can begin as soon as the machine is there.
+  // Register without waiting for the watch, so that scheduling can begin sooner.
   let known: Readonly<Machine> | undefined
   let said: string | undefined
   const tell = (error: unknown): void => {
     const why = String(error)
-    log[why === said ? 'debug' : 'warn']({ err: error }, 'machine not registered')
+    log[why === said ? 'debug' : 'warn']({ err: error }, 'failed to register the machine')
     said = why
   }
   while (!signal.aborted) {

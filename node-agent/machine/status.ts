@@ -1,4 +1,4 @@
-/** What a Machine's status says, and whether it has to be said again: pure. */
+/** Computes a Machine's status and the patch that updates it. Pure. */
 import { isDeepStrictEqual } from 'node:util'
 import { AUTHORITIES_ANNOTATION } from '../../crds/authority.ts'
 import type { Machine } from '../../crds/machine.ts'
@@ -12,13 +12,13 @@ import type { UnitDriver } from '../units/driver.ts'
 import { type UpdateState, updateStatus } from '../update/status.ts'
 import type { Facts } from './facts.ts'
 
-/** Only where there are pods, or none can be. */
+/** Present only if the machine has pods or cannot run any. */
 const DOCKER_READY = 'DockerReady'
-/** Only where the fleet has a network. */
+/** Present only if the fleet has a network. */
 const NETWORK_READY = 'NetworkReady'
-/** Only where a name server leads back to the machine. */
+/** Present only if a DNS server loops back to the machine. */
 const NAMES_READY = 'NamesReady'
-/** Only where the machine has files of its own to run. */
+/** Present only if the machine has static manifests. */
 const MANIFESTS_READ = 'ManifestsRead'
 const SOMETIMES: readonly string[] = [NETWORK_READY, NAMES_READY, MANIFESTS_READ]
 
@@ -28,9 +28,9 @@ export interface MachineFacts {
   readonly facts: Facts
   readonly agentVersion: string
   readonly driver: UnitDriver['kind']
-  /** Why the unit manager cannot be reached; undefined when it can. */
+  /** Why the service manager is unreachable. */
   readonly trouble: string | undefined
-  /** Whether the machine is in the fleet's network; undefined where there is none. */
+  /** Undefined if the fleet has no network. */
   readonly network?:
     | { readonly isReady: boolean; readonly reason?: string | undefined; readonly message: string }
     | undefined
@@ -40,19 +40,18 @@ export interface MachineFacts {
   readonly manifests?: ManifestState | undefined
   /** Undefined until it is known. */
   readonly update?: UpdateState | undefined
-  /** Undefined where none was applied. */
+  /** Undefined if no cloud-config was applied. */
   readonly cloudConfig?: Status['cloudConfig']
-  /** What runs pods here. */
   readonly docker?: EngineState
-  /** What listens here beside units and pods; undefined until somebody has looked. */
+  /** Listening sockets outside units and pods; undefined until the first scan. */
   readonly listens?: Status['listens']
-  /** Where this agent's own endpoint is; undefined when it has none. */
+  /** The agent's endpoint, if it has one. */
   readonly endpoint: { readonly address: string; readonly port: number } | undefined
-  /** The authorities that it trusts; said where the fleet has asked for some. */
+  /** The trusted CAs, reported only if the Machine has the CA annotation. */
   readonly authorities?: readonly string[] | undefined
 }
 
-/** The fields that differ from `before`, ready for a merge patch; undefined when the status says all this already. */
+/** The changed fields as a merge patch, or undefined if the status is up to date. */
 export function statusChange(
   machine: Pick<Machine, 'status' | 'metadata'>,
   seen: MachineFacts,
@@ -83,7 +82,7 @@ export function statusChange(
   )
 }
 
-/** As a merge patch that leaves nothing of what was there. */
+/** Builds a merge patch that replaces the whole value. */
 function replacing(before: unknown, after: unknown): unknown {
   if (!isFields(before) || !isFields(after)) return after
   const gone = Object.keys(before).filter((field) => after[field] === undefined)
@@ -95,7 +94,7 @@ function isFields(value: unknown): value is Readonly<Record<string, unknown>> {
   return typeof value === 'object' && value !== null && !Array.isArray(value)
 }
 
-/** No pods are placed where their number is not said. In a merge patch null takes a field away. */
+/** No pods are scheduled to a machine without allocatable pods. In a merge patch, null removes a field. */
 function allocatable(before: Status, { allocatable = {} }: Facts, { trouble }: EngineState): Status['allocatable'] {
   if (trouble === undefined) return { ...allocatable, pods: String(MAX_PODS) }
   return before.allocatable?.pods === undefined ? allocatable : { ...allocatable, pods: null as never }
@@ -111,7 +110,7 @@ function conditionsOf(
   const systemd = { type: 'SystemdReady', ...systemdReady(driver, trouble) }
   const ready =
     trouble === undefined
-      ? { status: 'True' as const, reason: 'AgentReady', message: 'the agent answers and can run units' }
+      ? { status: 'True' as const, reason: 'AgentReady', message: 'the agent is running and can run units' }
       : { status: 'False' as const, reason: 'DriverUnavailable', message: `cannot run units: ${trouble}` }
   const said = [systemd, ...pressure].reduce(
     (all, one) => setCondition(all, { ...one, ...about }, now),
@@ -159,21 +158,21 @@ function manifestsRead({ files, troubles }: ManifestState) {
   return { status: 'False' as const, reason: 'BrokenFile', message: `${said}${more}` }
 }
 
-/** It is there, and nobody has needed it. */
+/** Docker is installed and no pod has needed it. */
 function isAsleep({ isUsed, trouble }: EngineState): boolean {
   return !isUsed && trouble === undefined
 }
 
 function dockerReady({ isUsed, trouble }: EngineState) {
-  if (trouble === undefined) return { status: 'True' as const, reason: 'Answers', message: 'Docker answers' }
+  if (trouble === undefined) return { status: 'True' as const, reason: 'Answers', message: 'Docker is responding' }
   return { status: 'False' as const, reason: isUsed ? 'Unreachable' : 'NoDocker', message: trouble }
 }
 
 function systemdReady(driver: UnitDriver['kind'], trouble: string | undefined) {
   if (trouble !== undefined) return { status: 'False' as const, reason: 'Unreachable', message: trouble }
-  if (driver === 'system') return { status: 'True' as const, reason: 'SystemManager', message: 'systemd answers' }
+  if (driver === 'system') return { status: 'True' as const, reason: 'SystemManager', message: 'systemd is responding' }
   if (driver === 'user')
-    return { status: 'True' as const, reason: 'UserManager', message: "the user's systemd answers" }
-  const message = 'no systemd here: services run as child processes of the agent'
+    return { status: 'True' as const, reason: 'UserManager', message: "the user's systemd is responding" }
+  const message = 'systemd is not available: services run as child processes of the agent'
   return { status: 'False' as const, reason: 'ProcessDriver', message }
 }

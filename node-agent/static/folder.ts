@@ -1,4 +1,4 @@
-/** The files of the manifest folder as people save them, and when it is worth reading them anew. */
+/** Reads and watches the static manifest directory. */
 import type { Stats } from 'node:fs'
 import { access, readdir, readFile, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
@@ -9,21 +9,21 @@ import { decodeText } from '../../lib/text-encoding.ts'
 
 export type Found =
   | { readonly text: string }
-  /** It cannot be used, in one sentence. */
+  /** The file is unusable. */
   | { readonly why: string }
-  /** Somebody may still be writing it. */
+  /** The file may still be being written. */
   | { readonly isFresh: true }
 
-/** Neither hidden files nor those that editors leave behind. */
+/** Excludes hidden files and editor backups. */
 const MANIFEST = /^[^.].*\.(?:ya?ml|json)$/i
 const MAX_FILES = 250
 const MAX_FILE_BYTES = 1024 * 1024
-/** Who writes a file in place does so at once, or in pieces that follow each other faster. */
+/** A file that is written in place is assumed complete after this long without a change. */
 export const WRITTEN_WITHIN_MS = 150
-/** Where the system tells of no changes, the files are read so often. */
+/** The fallback when file watches are unavailable. */
 const LOOK_EVERY_MS = 20_000
 
-/** By name, in order; none where the folder is missing. Rejects when it cannot be read. */
+/** Returns the files sorted by name, or none if the directory is missing. Rejects if it is unreadable. */
 export async function readFolder(folder: string): Promise<ReadonlyMap<string, Found>> {
   const names = await readdir(folder).catch((error: NodeJS.ErrnoException) => {
     if (error.code === 'ENOENT') return []
@@ -37,7 +37,7 @@ export async function readFolder(folder: string): Promise<ReadonlyMap<string, Fo
   return files
 }
 
-/** Undefined for what is no file, or no more. */
+/** Undefined for a directory or a file that has been removed. */
 async function readOne(path: string): Promise<Found | undefined> {
   try {
     const file = await stat(path)
@@ -53,15 +53,15 @@ async function readOne(path: string): Promise<Found | undefined> {
 }
 
 function whyUnusable(file: Stats): string | undefined {
-  if (!file.isFile()) return 'it is no file'
-  // A full disk leaves such files. Who wants nothing to run removes it.
-  if (file.size === 0) return 'it is empty'
-  return file.size > MAX_FILE_BYTES ? `it has more than ${MAX_FILE_BYTES / 1024} KiB` : undefined
+  if (!file.isFile()) return 'not a regular file'
+  // A full disk leaves empty files. To stop the objects, the user removes the file.
+  if (file.size === 0) return 'the file is empty'
+  return file.size > MAX_FILE_BYTES ? `the file is larger than ${MAX_FILE_BYTES / 1024} KiB` : undefined
 }
 
 /**
- * Calls `onChange` once the folder is followed, and after whatever happens in it, until `signal` fires. chokidar is deaf for
- * a folder that is made later, or anew: until it is there, the nearest one above it is followed.
+ * Calls `onChange` once the watch is ready and after every change, until `signal` aborts. chokidar misses a directory
+ * that is created later or recreated, so the nearest existing ancestor is watched until then.
  */
 export async function followFolder(
   folder: string,
@@ -72,12 +72,12 @@ export async function followFolder(
     const place = await nearest(folder)
     const error = await followPlace(place, folder, onChange, signal)
     if (error === undefined) continue
-    log.warn({ err: error, folder }, 'changes of the manifest folder are not told: it is read now and then')
+    log.warn({ err: error, folder }, 'cannot watch the manifest directory; falling back to polling')
     await sleep(systemClock, LOOK_EVERY_MS, signal)
   }
 }
 
-/** Settles when another place is to be followed; with what went wrong, if anything did. */
+/** Resolves when a different directory must be watched, with the error if there was one. */
 async function followPlace(place: string, folder: string, onChange: () => void, signal: AbortSignal): Promise<unknown> {
   const watcher = watch(place, { depth: 0, ignoreInitial: true, ignorePermissionErrors: true })
   let end = (): void => {}
@@ -88,7 +88,7 @@ async function followPlace(place: string, folder: string, onChange: () => void, 
       if ((await nearest(folder)) !== place) end()
     }
     watcher.on('ready', look).on('error', resolve)
-    // The one that is there again in a moment is another one.
+    // A recreated directory needs a new watch.
     watcher.on('all', (event, path) => (event === 'unlinkDir' && path === place ? end() : void look()))
   })
   signal.addEventListener('abort', end)

@@ -1,6 +1,6 @@
 /**
- * Pods and Units that this machine runs from files of its own, whatever servers say. What a file says last and could be used
- * is kept on the disk: when the file is broken later, all of it runs on, also after a restart.
+ * Static Pods and Units, which run from local files regardless of the API server. The last valid content of each file
+ * is cached on disk, so its objects keep running, even across restarts, if the file becomes invalid.
  */
 import { createHash } from 'node:crypto'
 import { isDeepStrictEqual } from 'node:util'
@@ -15,10 +15,10 @@ import { createWaker } from '../waker.ts'
 import { type Found, followFolder, readFolder, WRITTEN_WITHIN_MS } from './folder.ts'
 import { type Manifest, readManifest } from './manifest.ts'
 
-/** What is run of one kind. */
+/** The static objects of one kind. */
 export interface FromFiles<T> {
   list(): readonly Readonly<T>[]
-  /** Calls `told` whenever the list is another, until the result is called. */
+  /** Calls `told` whenever the list changes. Returns the function that unsubscribes. */
   subscribe(told: () => void): () => void
 }
 
@@ -29,12 +29,12 @@ export interface StaticObjects extends Runnable {
 
 export interface ManifestState {
   readonly files: number
-  /** `web.yaml: why`, for each file that cannot be used as it is. */
+  /** `web.yaml: reason`, for each unusable file. */
   readonly troubles: readonly string[]
 }
 
 interface Options {
-  /** It may be missing, and made later. */
+  /** May be created later. */
   readonly folder: string
   readonly machineName: string
   readonly dataDir: string
@@ -42,7 +42,7 @@ interface Options {
   readonly log: Logger
 }
 
-/** The last text of a file that could be used. */
+/** The last valid content of a file. */
 interface Kept extends ApiObject {
   readonly text: string
 }
@@ -53,11 +53,11 @@ interface Used {
 }
 
 const MAX_OBJECTS = 500
-/** Only a change brings another look. */
+/** The wait when no change is pending. */
 const LONG_MS = 3_600_000
 const NOTHING: Manifest = { pods: [], units: [] }
 
-/** Resolves when the files have been read once: nothing that they ask for is stopped for want of having been read. */
+/** Resolves after the first read, so that no static object is stopped because its file has not been read yet. */
 export async function openStaticObjects(options: Options): Promise<StaticObjects> {
   const { folder, log, onState } = options
   const waker = createWaker()
@@ -68,12 +68,12 @@ export async function openStaticObjects(options: Options): Promise<StaticObjects
   const look = async (): Promise<boolean> => {
     const { manifest, isFresh, ...now } = await files.read()
     for (const trouble of now.troubles)
-      if (!state.troubles.includes(trouble)) log.warn({ folder, trouble }, 'manifest not used')
+      if (!state.troubles.includes(trouble)) log.warn({ folder, trouble }, 'ignoring invalid manifest')
     if (!isDeepStrictEqual(now, state)) onState(now)
     state = now
     if (!isSame(all, manifest)) {
       all = manifest
-      log.info({ folder, pods: all.pods.length, units: all.units.length }, 'runs what its own files say')
+      log.info({ folder, pods: all.pods.length, units: all.units.length }, 'loaded static manifests')
       for (const told of listeners) told()
     }
     return isFresh
@@ -96,7 +96,7 @@ export async function openStaticObjects(options: Options): Promise<StaticObjects
   }
 }
 
-/** Files that say the same have the same objects still. */
+/** Unchanged files keep the identity of their objects. */
 function isSame(one: Manifest, other: Manifest): boolean {
   const [before, now] = [one, other].map(({ pods, units }) => [...pods, ...units])
   return before?.length === now?.length && before?.every((object, at) => object === now?.[at]) === true
@@ -110,7 +110,7 @@ interface Read extends ManifestState {
 
 async function openFiles({ folder, machineName, dataDir, log }: Options): Promise<{ read(): Promise<Read> }> {
   const copies = openCopies<Kept>(dataDir, 'Manifest')
-  const kept = await copies.load((file, error) => log.error({ file, err: error }, 'copy unreadable, left alone'))
+  const kept = await copies.load((file, error) => log.error({ file, err: error }, 'skipping unreadable cached object'))
   const used = new Map<string, Used>()
   for (const { metadata, text } of kept.values()) {
     const found = use(text, machineName)
@@ -134,7 +134,9 @@ async function openFiles({ folder, machineName, dataDir, log }: Options): Promis
       }
       const gone = [...used.keys()].filter((name) => !before.has(name))
       for (const name of gone) used.delete(name)
-      await copies.forget(gone.map(uidOfFile)).catch((error) => log.warn({ err: error }, 'old copy not removed'))
+      await copies
+        .forget(gone.map(uidOfFile))
+        .catch((error) => log.warn({ err: error }, 'failed to remove unused cached manifest'))
       const { manifest, refused } = together(used)
       const isFresh = [...before.values()].some((found) => 'isFresh' in found)
       return { manifest, isFresh, files: before.size, troubles: [...troubles, ...refused] }
@@ -142,7 +144,7 @@ async function openFiles({ folder, machineName, dataDir, log }: Options): Promis
   }
 }
 
-/** Why not, in one line, where it cannot be. */
+/** Returns a one-line error message if the text is invalid. */
 function use(text: string, machineName: string): Used | string {
   try {
     return { text, manifest: readManifest(text, machineName) }
@@ -157,7 +159,7 @@ async function keep(copies: Copies<Kept>, name: string, text: string, log: Logge
   } catch (error) {
     log.warn(
       { err: error, file: name },
-      'no copy kept: were the file broken at the next start, nothing of it would run',
+      'failed to cache the manifest; its objects will not run if the file is invalid at the next start',
     )
   }
 }
@@ -166,7 +168,7 @@ function uidOfFile(name: string): string {
   return createHash('sha256').update(name).digest('hex').slice(0, 32)
 }
 
-/** What several files ask for is run as the first of them says, by their names. */
+/** If several files define the same object, the first by name wins. */
 function together(used: ReadonlyMap<string, Used>): {
   readonly manifest: Manifest
   readonly refused: readonly string[]
@@ -180,7 +182,7 @@ function together(used: ReadonlyMap<string, Used>): {
       return [object]
     }
     refused.push(
-      `${file}: ${owner === undefined ? `more than ${MAX_OBJECTS} objects` : `${key} is in ${owner} already`}`,
+      `${file}: ${owner === undefined ? `more than ${MAX_OBJECTS} objects` : `${key} is already defined in ${owner}`}`,
     )
     return []
   }

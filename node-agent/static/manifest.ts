@@ -1,4 +1,4 @@
-/** What a file of the manifest folder asks for: Pods and Units, as they run on this machine and are shown in the API. Pure. */
+/** Parses a static manifest into the Pods and Units that run on this machine and are mirrored in the API. Pure. */
 import { createHash } from 'node:crypto'
 import { dropNulls, isRecord } from '../../crds/core/built-in.ts'
 import { asWritten } from '../../crds/core/go-form.ts'
@@ -20,10 +20,10 @@ export interface Manifest {
   readonly units: readonly Readonly<Unit>[]
 }
 
-/** Nobody is served meanwhile: a tenth of a second. */
+/** Parsing blocks the event loop, so it is bounded to about 100 ms. */
 const BUDGET = { tokens: 15_000, marks: 500, characters: 3 * 1024 * 1024 }
 
-/** Throws a sentence about the first thing that is wrong. */
+/** Throws on the first error. */
 export function readManifest(text: string, machineName: string): Manifest {
   const objects = yamlToJson(text, BUDGET).map(parseJson).flatMap(itemsOf)
   const pods: Pod[] = []
@@ -31,7 +31,8 @@ export function readManifest(text: string, machineName: string): Manifest {
   for (const object of objects) {
     if (isOf(Pod, object)) pods.push(podOf(object, machineName))
     else if (isOf(Unit, object)) units.push(...unitOf(object, machineName))
-    else throw new Error(`${nameOf(object)}: a machine runs Pods (v1) and Units (${Unit.apiVersion}) from files`)
+    else
+      throw new Error(`${nameOf(object)}: a static manifest may contain only Pods (v1) and Units (${Unit.apiVersion})`)
   }
   return { pods, units }
 }
@@ -50,7 +51,7 @@ function nameOf(object: unknown): string {
   return name === undefined ? String(kind) : `${kind} ${name}`
 }
 
-/** Its uid stays as long as its spec says the same, in whatever order: another one is another pod. */
+/** The UID is a hash of the canonical spec, so a changed spec is a new pod. */
 function podOf(input: ApiObject, machineName: string): Pod {
   const name = nameOf(input)
   const written = canonicalJson(input.spec)
@@ -59,7 +60,7 @@ function podOf(input: ApiObject, machineName: string): Pod {
   const account = spec.serviceAccountName ? [`ServiceAccount ${spec.serviceAccountName}`] : []
   const needs = [...configMaps.map((one) => `ConfigMap ${one}`), ...secrets.map((one) => `Secret ${one}`), ...account]
   if (needs.length > 0)
-    throw new Error(`${name}: it needs ${needs[0]}, and a Pod of a file may need nothing of the API`)
+    throw new Error(`${name}: references ${needs[0]}, but a static Pod cannot reference API objects`)
   const { namespace = 'default' } = metadata
   const shownAs = `${metadata.name}-${machineName}`
   const wrong = [...shownAs.split('.'), namespace].map(dnsLabel).find(Boolean)
@@ -74,7 +75,7 @@ function podOf(input: ApiObject, machineName: string): Pod {
   }
 }
 
-/** None for one that is to be inactive. */
+/** Empty for an inactive Unit. */
 function unitOf(input: ApiObject, machineName: string): Unit[] {
   const name = nameOf(input)
   const { apiVersion, kind, metadata, spec } = admitted(Unit, input)
@@ -95,7 +96,7 @@ function unitOf(input: ApiObject, machineName: string): Unit[] {
   ]
 }
 
-/** What was copied from a mirror is none itself. */
+/** Strips the mirror annotations, in case the manifest was copied from a mirror. */
 function notesOf({ labels, annotations }: Metadata): Pick<Metadata, 'labels' | 'annotations'> {
   const { [MIRROR]: _mirror, [CONFIG_HASH]: _hash, ...own } = annotations ?? {}
   return { ...(labels && { labels }), annotations: { ...own, [CONFIG_SOURCE]: 'file' } }
@@ -104,28 +105,28 @@ function notesOf({ labels, annotations }: Metadata): Pick<Metadata, 'labels' | '
 function whyNotFromFile(spec: Unit['spec']): string | undefined {
   const { replicas, failover, environment = [], credentials = [] } = spec
   if (replicas !== undefined || isGlobal(spec))
-    return 'a file runs one unit, on its own machine: no replicas, no Global'
-  if (failover === 'exclusive') return 'failover: exclusive is for units that may move'
+    return 'a static Unit runs only on its own machine: remove replicas and Global'
+  if (failover === 'exclusive') return 'failover: exclusive is not supported for a static Unit, which never moves'
   const source =
     environment.find(({ configMapKeyRef }) => configMapKeyRef)?.configMapKeyRef ?? credentials[0]?.secretKeyRef
-  return source && `it needs ${source.name}, and a Unit of a file may need no ConfigMap and no Secret`
+  return source && `references ${source.name}, but a static Unit cannot reference a ConfigMap or Secret`
 }
 
 function uidFor(...parts: readonly string[]): string {
   return `${FROM_FILE}${createHash('sha256').update(JSON.stringify(parts)).digest('hex').slice(0, 32)}`
 }
 
-/** As the API server would store it. Unlike there, fields that nobody knows are mistakes: no warning would reach anybody. */
+/** Defaults and validates like the API server, but rejects unknown fields because there is no client to warn. */
 function admitted<K extends Kind>(kind: K, input: ApiObject): ObjectOf<K> {
   const name = nameOf(input)
   const object = structuredClone(input)
   dropNulls(object, schemaOf(kind))
   delete object.status
   if (!isRecord(object.metadata) || typeof object.metadata.name !== 'string' || !isRecord(object.spec))
-    throw new Error(`${name}: it needs metadata.name and spec`)
+    throw new Error(`${name}: metadata.name and spec are required`)
   kind.complete?.(object, undefined)
   const { data, error } = kind.schema.safeParse(object)
-  // A field that is mistyped may be missed under its right name, too.
+  // Report the unknown key first: a misspelled field also appears as a missing one.
   const issue = error?.issues.find(({ code }) => code === 'unrecognized_keys') ?? error?.issues[0]
   if (issue) throw new Error(`${name}: ${said(issue.path, issue.message)}`)
   const whole = (kind.builtIn ? asWritten(kind, data as unknown as ApiObject) : data) as unknown as ApiObject
@@ -138,11 +139,11 @@ function said(path: readonly PropertyKey[], message: string): string {
   return `${path.map(String).join('.')}: ${message}`
 }
 
-/** Those without a message say all by their reason. */
+/** Describes a violation that has only a reason. */
 function inWords({ reason = 'FieldValueInvalid' }: Violation): string {
   return reason === 'FieldValueRequired'
     ? 'is missing'
     : reason === 'FieldValueDuplicate'
-      ? 'is there twice'
-      : 'is wrong'
+      ? 'is duplicated'
+      : 'is invalid'
 }

@@ -1,6 +1,6 @@
 /**
- * Shows in the API what this machine runs from its own files: an object of each, made anew when somebody has deleted or
- * changed it, and gone with what it shows. Its status is written as that of any other Pod or Unit of the machine.
+ * Mirrors static objects in the API. A mirror is recreated if it is deleted or changed, and deleted with its static
+ * object. Its status is written like that of any other Pod or Unit.
  */
 import { createHash } from 'node:crypto'
 import type { Logger } from 'pino'
@@ -23,7 +23,7 @@ interface MirrorsOptions<K extends Kind> {
   readonly client: Pick<ApiClient, 'get' | 'create' | 'delete'>
   readonly kind: K
   readonly machineName: string
-  /** Of what is bound to this machine. */
+  /** Watches the objects bound to this machine. */
   readonly informer: Informer<ObjectOf<K>>
   readonly own: FromFiles<ObjectOf<K>>
   readonly log: Logger
@@ -37,7 +37,7 @@ const AT_ONCE = 8
 const LOOK_ANYWAY_MS = 3_600_000
 const RETRY = { firstMs: 500, maxMs: 30_000 }
 
-/** Until `signal` fires, whatever the server does; the mirrors stay. */
+/** Runs until `signal` aborts, retrying on errors. The mirrors remain afterward. */
 export async function keepMirrors<K extends Kind>(options: MirrorsOptions<K>, signal: AbortSignal): Promise<void> {
   const { kind, informer, own, log } = options
   const waker = createWaker()
@@ -59,15 +59,15 @@ export async function keepMirrors<K extends Kind>(options: MirrorsOptions<K>, si
     const failures = (await Promise.all(actions.map((action) => limit(() => attempt(action))))).filter(Boolean)
     const failure = failures[0] ?? ''
     last = { failure, times: failure === last.failure ? last.times + 1 : 1 }
-    // The first may only say that the informer has not told yet of what was done before.
-    if (failure !== '' && last.times === 2) log.warn({ failure }, 'what runs from a file is not shown as it is')
+    // The first failure may only mean that the informer has not seen our previous write.
+    if (failure !== '' && last.times === 2) log.warn({ failure }, 'failed to sync the mirror of a static object')
     if (failure === '') backoff.reset()
     await waker.wait(failure === '' ? LOOK_ANYWAY_MS : backoff.nextMs(), signal)
   }
   for (const unsubscribe of unsubscribes) unsubscribe()
 }
 
-/** Every kind's objects are. */
+/** Every kind's objects are ApiObjects. */
 function objectsIn(list: { list(): readonly unknown[] }): readonly Readonly<ApiObject>[] {
   return list.list() as readonly ApiObject[]
 }
@@ -90,7 +90,7 @@ export function planMirrors(own: readonly Readonly<ApiObject>[], bound: readonly
   ]
 }
 
-/** Still as it was made. Of a Unit the server counts the changes; of a Pod nothing but images can be changed that runs. */
+/** Whether the mirror is unchanged. A Unit's generation shows changes; in a Pod, only the images are mutable. */
 function isMirrorOf(mirror: Readonly<ApiObject>, shown: Readonly<ApiObject>, hash: string | undefined): boolean {
   const { annotations, deletionTimestamp, generation = 1 } = mirror.metadata
   if (deletionTimestamp !== undefined || generation !== 1) return false

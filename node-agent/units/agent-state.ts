@@ -1,6 +1,6 @@
 /**
- * What the agent knows between two rounds. Only the reconciler and its parts touch it; bounded by the units of a machine. The
- * records of what was done outlive the agent.
+ * The state that the reconciler keeps between passes, bounded by the number of units on the machine. Only the records
+ * are persisted.
  */
 import { mkdir, readFile, rename, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -9,50 +9,50 @@ import type { Unit } from '../../crds/unit.ts'
 import type { ObservedUnit } from './observed-unit.ts'
 
 export interface AgentState {
-  /** Uid to the object on disk. */
+  /** The objects cached on disk, by UID. */
   readonly copies: Map<string, Readonly<Unit>>
   readonly records: Map<string, UnitRecord>
   /** By unit name. */
   readonly installed: Map<string, Installed>
   readonly observed: Map<string, ObservedUnit>
-  /** Unit names whose observed state may be old. */
+  /** Names of units whose observed state may be stale. */
   readonly dirty: Set<string>
-  /** What the manager tells about units comes in through here. */
+  /** Receives the manager's change notifications. */
   readonly hints: Hints
-  /** Everything may have changed: look at all again. */
+  /** Forces a full resync. */
   isStale: boolean
   readonly refusals: Map<string, Refusal>
-  /** Uids with a claim or a release on its way. */
+  /** UIDs with a claim or release in flight. */
   readonly busy: Set<string>
-  /** Uid to the time of a start after which it has not been seen doing anything yet. */
+  /** Start time by UID, until the unit has been observed to leave the inactive state. */
   readonly justStarted: Map<string, number>
-  /** How many files have come since the agent began. */
+  /** Number of files installed since the agent started. */
   installs: number
-  /** Uid to the number of files that had come when it was started. */
+  /** By UID, the value of `installs` when the unit was started. */
   readonly startedAfter: Map<string, number>
-  /** Forgets `justStarted` of what was seen other than inactive, and of what has had its time to be seen so. */
+  /** Removes the `justStarted` entries of units that have left the inactive state or timed out. */
   endStarts(nowMs: number): void
 }
 
-/** What is on the disk of a unit, by its hashes. */
+/** Hashes of a unit's installed files. */
 export interface Installed {
   readonly filesHash: string
   readonly contentHash: string
 }
 
 interface Refusal {
-  /** The spec that was refused; another one is tried at once. */
+  /** Identifies the rejected spec. A different spec is tried without backoff. */
   readonly key: string
   readonly text: string
-  /** False when it would not stop or go away: that says nothing about whether it can run. */
+  /** False for a failed stop or removal, which does not imply that the unit cannot run. */
   readonly isAboutRunning: boolean
-  /** Its file was taken; what the start lacked may come by itself. */
+  /** The file was installed but the start failed, possibly for a dependency that arrives later. */
   readonly atStart: boolean
   readonly attempts: number
   readonly retryAtMs: number
 }
 
-/** A start that was not seen doing anything for so long has ended already. */
+/** A started unit that is still inactive after this time is assumed to have exited already. */
 export const START_SHOWS_WITHIN_MS = 300
 
 export function createAgentState(
@@ -95,20 +95,20 @@ const UnitRecord = z.object({
   name: z.string(),
   unitName: z.string(),
   hash: z.string(),
-  /** The boot (or the life of a driver without its own) in which it was done. */
+  /** The boot, or the lifetime of a driver without boots, that the record applies to. */
   epoch: z.string(),
   /** Started once with this hash in this epoch. */
   started: z.boolean(),
 })
-/** What this agent did with a unit; survives its restart. */
+/** The agent's actions on a unit. Survives an agent restart. */
 export type UnitRecord = Readonly<z.infer<typeof UnitRecord>>
 
 /**
- * All records in one small file. It must survive the agent, not the machine: a record counts only in the boot it names, so it is
- * renamed into place but not fsynced.
+ * Stores all records in one file. A record is valid for one boot only, so the file is renamed into place but not
+ * fsynced.
  */
 export interface RecordFile {
-  /** No records when the file is missing or damaged: then what is installed is looked at anew. */
+  /** Returns no records if the file is missing or corrupt; the installed units are then inspected again. */
   load(): Promise<Map<string, UnitRecord>>
   save(records: ReadonlyMap<string, UnitRecord>): Promise<void>
 }
@@ -122,7 +122,7 @@ export function openRecords(dataDir: string): RecordFile {
         const records = z.array(UnitRecord).parse(JSON.parse(await readFile(place, 'utf8')))
         return new Map(records.map((record) => [record.uid, record]))
       } catch {
-        // Missing on the first start, cut short after a power loss: both mean that nothing is known of this boot.
+        // Missing on the first start, or truncated by a power loss. Either way there are no records for this boot.
         return new Map()
       }
     },
@@ -135,33 +135,32 @@ export function openRecords(dataDir: string): RecordFile {
 }
 
 /**
- * Damps the manager's hints: a service may chatter about itself, and others may ask systemd about an idle unit again and
- * again, each time loading it. A unit that was looked at many times and stayed as it was is therefore looked at ever less
- * often, down to twice a second.
+ * Rate-limits the manager's notifications. A service may send frequent status updates, and each query about an idle
+ * unit makes systemd load it. A unit that repeatedly proves unchanged is checked with backoff, down to twice a second.
  */
 interface Hints {
-  /** The manager says that these units may have changed. */
+  /** Reports that these units may have changed. */
   tell(names: readonly string[]): void
-  /** A look at the unit found it changed, or as it was. */
+  /** Records the result of a check. */
   looked(name: string, isChanged: boolean): void
-  /** Something was done to the unit: what is told next is news. */
+  /** Resets the backoff after the agent has acted on the unit. */
   acted(name: string): void
 }
 
 interface HintsOptions {
-  /** Look at these units now. */
+  /** Called with the units to check now. */
   readonly onDue: (names: readonly string[]) => void
   readonly signal: AbortSignal
   readonly nowMs?: () => number
 }
 
-/** So many looks in vain are normal: a start alone is told several times. */
+/** Checks without a change before backoff begins. A single start causes several notifications. */
 const FREE_LOOKS = 4
 const FIRST_DELAY_MS = 20
 const MAX_DELAY_MS = 500
 
 interface UnchangedLooks {
-  /** In a row. */
+  /** Consecutive checks without a change. */
   readonly looks: number
   readonly lastMs: number
 }

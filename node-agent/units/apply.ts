@@ -1,6 +1,6 @@
 /**
- * Carries out a round's actions: batch by batch, because one fsync, one reload and one bus turn serve many units. A unit
- * that fails drops out of the later batches and waits for its own next try; the others never notice.
+ * Applies the planned actions in batches, so that many units share one fsync, reload and D-Bus round trip. A unit that
+ * fails is excluded from later batches and retried with backoff, without affecting the others.
  */
 import type { Logger } from 'pino'
 import type { Unit } from '../../crds/unit.ts'
@@ -23,13 +23,13 @@ export interface ApplyDeps {
   readonly log: Logger
 }
 
-/** Verbs that the machine does; claims and releases are the API's. */
+/** Actions on the machine. Claims and releases are API requests. */
 type LocalVerb = Exclude<Verb, 'claim' | 'release'>
 
 const RETRY_FIRST_MS = 1_000
 const RETRY_MAX_MS = 60_000
 
-/** Rejects only with DriverUnavailableError or what the disk says about the records; the next round starts over. */
+/** Rejects only with DriverUnavailableError or if the records cannot be saved. The next pass starts over. */
 export async function apply(
   actions: readonly Action[],
   { epoch, gates, desired }: Observation,
@@ -54,7 +54,7 @@ export async function apply(
   }
 }
 
-/** Unit name to the manager's refusal; no entry is success. */
+/** Returns the manager's error by unit name. Units without an entry succeeded. */
 async function perform(verb: LocalVerb, actions: readonly Action[], round: Round): Promise<Map<string, string>> {
   for (const { unitName } of actions) {
     round.state.dirty.add(unitName)
@@ -73,7 +73,7 @@ function change(
   return driver.install(actions.flatMap(({ uid }) => desired.get(uid)?.file ?? []))
 }
 
-/** Nothing is started of which no durable copy exists; when the disk refuses, all of the batch waits. */
+/** A unit starts only after its object is durably cached. If the write fails, the whole batch waits. */
 async function keep(actions: readonly Action[], { copies, state, unit }: ApplyDeps): Promise<readonly Outcome[]> {
   const objects = actions.flatMap(({ uid }) => unit(uid) ?? [])
   try {
@@ -81,14 +81,14 @@ async function keep(actions: readonly Action[], { copies, state, unit }: ApplyDe
     for (const object of objects) state.copies.set(uidOf(object), object)
     return []
   } catch (error) {
-    const refused = `cannot keep a copy: ${(error as Error).message}`
+    const refused = `cannot keep a copy of the Unit on disk: ${(error as Error).message}`
     return actions.map(({ unitName }) => ({ name: unitName, refused }))
   }
 }
 
 interface Round extends ApplyDeps, Pick<Observation, 'epoch' | 'gates'> {
   readonly desired: ReadonlyMap<string, DesiredUnit>
-  /** Uids that drop out of this round's later batches. */
+  /** UIDs excluded from the remaining batches of this pass. */
   readonly failed: Set<string>
 }
 
@@ -101,7 +101,7 @@ function recordOutcome(action: Action, refused: string | undefined, round: Round
     return
   }
   failed.add(uid)
-  // Its file may lie there all the same.
+  // The file may have been written despite the error.
   if (verb === 'install') state.isStale = true
   const unit = desired.get(uid)
   const attempts = (state.refusals.get(uid)?.attempts ?? 0) + 1
@@ -116,7 +116,7 @@ function recordOutcome(action: Action, refused: string | undefined, round: Round
   log.warn({ unit: name, unitName, action: verb, reason, refused }, 'action refused')
 }
 
-/** A file that came may be what another unit could not be started without: a socket its service, a timer its own. */
+/** A new file may be the dependency that another start lacked, such as the service of a socket or timer. */
 function retryStartsNow({ refusals }: AgentState): void {
   for (const [uid, refusal] of refusals) if (refusal.atStart) refusals.set(uid, { ...refusal, retryAtMs: 0 })
 }
@@ -140,7 +140,7 @@ function recordSuccess({ do: verb, uid, name, unitName }: Action, { state, nowMs
     state.refusals.delete(uid)
     state.installs++
     retryStartsNow(state)
-    // Looked at before it was here: what was seen then would be taken for the manager's refusal.
+    // An observation from before the install would be mistaken for a load failure.
     if (state.observed.get(unitName)?.loadState === 'not-found') state.observed.delete(unitName)
     if (state.records.get(uid)?.epoch !== epoch) put({ epoch, started: false })
   } else if (verb === 'stop') {
@@ -163,11 +163,10 @@ interface Target {
 interface Gated {
   readonly driver: Pick<UnitControl, GatedVerb>
   readonly exclusive: Pick<Exclusive, 'open' | 'close'>
-  /** Whether a uid is that of an exclusive unit. */
   readonly isExclusive: (uid: string) => boolean
 }
 
-/** The driver's verbs with the gates of exclusive units before them: opened before a start, closed before a stop. */
+/** Calls the driver, opening the gates of exclusive units before a start and closing them before a stop. */
 export async function drive(verb: GatedVerb, targets: readonly Target[], gated: Gated): Promise<readonly Outcome[]> {
   const { driver, exclusive } = gated
   if (verb === 'stop' || verb === 'remove') {

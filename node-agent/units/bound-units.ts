@@ -1,13 +1,13 @@
-/** The Units of this machine: those placed on it, and those of its own files. */
+/** The Units of this machine: those scheduled to it and its static Units. */
 import { isMirror } from '../../crds/mirror.ts'
 import type { Unit } from '../../crds/unit.ts'
 import { type BoundObjects, boundObjects, uidOf } from '../bound-objects.ts'
 import type { FromFiles } from '../static/index.ts'
 
 export interface BoundUnits extends BoundObjects<Unit> {
-  /** What is to run. */
+  /** The Units to run. */
   list(): readonly Readonly<Unit>[]
-  /** What tells others of it: of a Unit from a file its mirror, undefined while there is none. */
+  /** The API object. For a static Unit this is its mirror, or undefined until the mirror exists. */
   get(uid: string): Readonly<Unit> | undefined
 }
 
@@ -23,7 +23,7 @@ export function boundUnits(
 ): BoundUnits {
   const bound = boundObjects(cache, ({ spec }) => spec.machineName === machineName)
   const known = new WeakMap<Readonly<Unit>, Shown>()
-  /** Another object whenever its mirror is another one, so that the mirror is told what it does not say. */
+  /** Returns a new object whenever the mirror changes, so that the mirror's status is reconciled again. */
   const shown = (unit: Readonly<Unit>): Readonly<Unit> => {
     const mirror = bound.get(uidOf(unit))
     const before = known.get(unit)

@@ -1,11 +1,11 @@
-/** Turns hints about units into batches: coalesced for a few milliseconds, never more than a bound, '' = look at all. */
+/** Coalesces unit change notifications into bounded batches. The name '' requests a full resync. */
 
 const COALESCE_MS = 10
 const MAX_NAMES = 4096
 
 /**
- * @param subscribe registers a listener and returns the way to stop; called when iteration starts.
- * Yields `['']` first, since anything may have happened before, then batches until `signal` aborts.
+ * Yields `['']` first, since earlier changes were missed, then batches until `signal` aborts. `subscribe` is called
+ * when iteration starts and returns the function that unsubscribes.
  */
 export async function* coalesce(
   subscribe: (listener: (name: string) => void) => () => void,
@@ -14,7 +14,7 @@ export async function* coalesce(
   const names = new Set<string>([''])
   let wake = () => {}
   const unsubscribe = subscribe((name) => {
-    // A reader this far behind looks at everything anyway.
+    // A consumer this far behind falls back to a full resync.
     names.add(names.size < MAX_NAMES ? name : '')
     wake()
   })

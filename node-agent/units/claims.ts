@@ -1,6 +1,6 @@
 /**
- * Takes units and gives them back at the API, beside the rounds: a slow server delays one unit's claim, never another
- * unit's stop. While one is on its way the unit is `busy` and no round touches it.
+ * Claims and releases units through the API, outside the reconcile loop, so that a slow server never delays stopping
+ * another unit. The loop skips a unit while it is `busy` with a request.
  */
 import type { Logger } from 'pino'
 import { Unit } from '../../crds/unit.ts'
@@ -24,16 +24,16 @@ interface ClaimsDeps {
   readonly state: AgentState
   readonly copies: Copies<Unit>
   readonly exclusive: Pick<Exclusive, 'term' | 'claimed' | 'refusal'>
-  /** Another round is worth it. */
+  /** Requests another reconcile pass. */
   readonly wake: () => void
   readonly signal: AbortSignal
   readonly log: Logger
 }
 
 export interface Claims {
-  /** Begins a claim or a release; returns at once. */
+  /** Starts a claim or release in the background. */
   begin(action: Action): void
-  /** Settles when nothing is on its way any more. */
+  /** Resolves when no request is in flight. */
   idle(): Promise<void>
 }
 
@@ -54,7 +54,10 @@ export function createClaims(deps: ClaimsDeps): Claims {
     failures.set(action.uid, count + 1)
     const afterMs = backoffMs(RETRY, count)
     const isLost = isApiError(error, 403, 404, 409, 422)
-    log[isLost ? 'debug' : 'warn']({ unit: action.name, action: action.do, afterMs, err: error }, 'holder not changed')
+    log[isLost ? 'debug' : 'warn'](
+      { unit: action.name, action: action.do, afterMs, err: error },
+      'failed to claim or release unit',
+    )
     if (!signal.aborted) setTimeout(() => done(action.uid), afterMs).unref()
   }
   const work = async (action: Action): Promise<void> => {
@@ -85,20 +88,20 @@ async function claim({ uid }: Action, deps: ClaimsDeps): Promise<void> {
   const term = exclusive.term()
   if (unit === undefined) return
   if (isExclusive(unit) && term === undefined && exclusive.refusal(unit) === undefined)
-    throw new Error('the lease of this machine ran out')
+    throw new Error('the lease of this machine has expired')
   const body = claimPatch(unit, machineName, new Date())
   units.learn(await patchStatus(client, unit.metadata.name, body, signal))
   if (isExclusive(unit) && term !== undefined) beginAnew(uid, term, deps)
 }
 
-/** What was started under an earlier claim has ended with it. */
+/** A start under an earlier claim ended with that claim. */
 function beginAnew(uid: string, term: number, { state, exclusive }: ClaimsDeps): void {
   exclusive.claimed(uid, term)
   const record = state.records.get(uid)
   if (record !== undefined) state.records.set(uid, { ...record, started: false })
 }
 
-/** Reads first: the object may be another's by now, or a new one of the same name, and then there is nothing to say. */
+/** Reads the object first: it may have been claimed by another machine or recreated, and then needs no patch. */
 async function release(action: Action, deps: ClaimsDeps): Promise<void> {
   const { client, machineName, units, state, copies, signal } = deps
   const unit = await read(client, action.name, signal)
@@ -122,10 +125,7 @@ function patchStatus(client: ClaimsDeps['client'], name: string, body: unknown, 
   return client.patch(Unit, name, { type: 'json', subresource: 'status', body, signal })
 }
 
-/**
- * What the API is told about who holds a unit is one JSON patch that carries its own proof: the tests in it fail when the
- * object has changed meanwhile, and then nothing was said.
- */
+/** Claims and releases are single JSON patches whose `test` operations reject them if the object has changed. */
 export interface PatchOperation {
   readonly op: 'test' | 'add' | 'remove' | 'replace'
   readonly path: string
@@ -133,9 +133,9 @@ export interface PatchOperation {
 }
 
 /**
- * Takes a unit that is placed here and held by nobody, or an exclusive one again. `test` on a path that is absent fails, so
- * what the object lacked is proved by its resourceVersion instead; of an exclusive one everything is. That version, older
- * than the claim and younger than any claim before it, is its fencing token.
+ * Claims an unclaimed unit that is scheduled here, or reclaims an exclusive one. `test` fails on an absent path, so the
+ * resourceVersion is tested in that case, and always for exclusive units. That version is newer than every earlier
+ * claim and serves as the fencing token.
  */
 export function claimPatch(unit: Readonly<Unit>, machineName: string, now: Date): PatchOperation[] {
   const { status, metadata } = unit
@@ -165,7 +165,7 @@ export function claimPatch(unit: Readonly<Unit>, machineName: string, now: Date)
   ]
 }
 
-/** Gives a unit back after its stop: the holder and what the machine said of it go together. */
+/** Releases a stopped unit, clearing the holder and the status that it reported in one write. */
 export function releasePatch(unit: Readonly<Unit>, machineName: string, now: Date): PatchOperation[] {
   const { status, metadata } = unit
   const active = {

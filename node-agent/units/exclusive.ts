@@ -1,10 +1,10 @@
 /**
- * Exclusive units on this machine: may they run now, and which of them was claimed under the lease of now.
+ * Tracks whether exclusive units may run on this machine, and which were claimed under the current lease.
  *
- * A *term* lasts as long as each renewal was answered before the time that the one before had bought was over. With a
- * term end all claims of the term, and all gates are closed: a unit is started again only after it was claimed anew, so
- * after the API server itself has said that it is still ours. Whoever takes units from silent machines writes to the
- * same object, and one of the two writes fails.
+ * A *term* lasts as long as each renewal is acknowledged before the previous one expires. When it ends, its claims
+ * become invalid and all gates close. A unit restarts only after a new claim, by which the API server confirms that it
+ * is still ours. The controller that takes units from unresponsive machines writes to the same object, so one of the
+ * two writes fails.
  */
 import type { Logger } from 'pino'
 import type { Unit } from '../../crds/unit.ts'
@@ -19,38 +19,38 @@ import {
   type UnitFile,
 } from './driver.ts'
 
-/** `open`: it may be started. `claimed`: we may open it. `closed`: it has to be claimed first. */
+/** `open`: the unit may start. `claimed`: the agent may open the gate. `closed`: the unit must be claimed first. */
 export type Gate = 'open' | 'claimed' | 'closed'
 
 interface ExclusiveOptions {
   readonly driver: Pick<UnitDriver, 'kind' | 'fence'>
   readonly leaseDurationMs: number
-  /** Of the machine's monotonic clock. */
+  /** The machine's monotonic clock. */
   readonly nowUs: () => number
   readonly log: Logger
 }
 
 export interface Exclusive {
-  /** A renewal of the lease that was sent then has been answered. Rejects never. */
+  /** Reports an acknowledged lease renewal and when it was sent. Never rejects. */
   renewed(sentAtUs: number): Promise<void>
-  /** Calls back when a term has begun. */
+  /** Registers a listener for the start of a term. */
   onTerm(listener: () => void): void
-  /** Number of the term; undefined while there is none. */
+  /** The current term, or undefined between terms. */
   term(): number | undefined
-  /** The gates of these units, by uid; as long as there are any, the lease is watched for them. */
+  /** Returns the gates by UID. The fence is extended only while the list is not empty. */
   gates(uids: readonly string[]): Promise<ReadonlyMap<string, Gate>>
-  /** The server has answered a claim that was sent in that term. */
+  /** Records an accepted claim that was sent during `term`. */
   claimed(uid: string, term: number): void
-  /** Lets it be started. Why not, in one sentence; undefined: done. */
+  /** Allows the unit to start. Returns the reason on failure. */
   open(uid: string): Promise<string | undefined>
   close(uid: string): Promise<void>
-  /** Why it cannot be exclusive here, in one sentence. */
+  /** Returns the reason if the unit cannot be exclusive on this machine. */
   refusal(unit: Readonly<Unit>): string | undefined
-  /** What it gets besides its own files. */
+  /** The generated drop-ins that fence the unit. */
   dropIns(unit: Readonly<Unit>): readonly DropIn[]
 }
 
-/** Asked for, or still held so: what is no longer exclusive stays fenced until its object says that it is not. */
+/** A unit that is no longer exclusive stays fenced until its fencing token is removed from the status. */
 export function isExclusive({ spec, status }: Readonly<Unit>): boolean {
   return spec.failover === 'exclusive' || status?.fencingToken !== undefined
 }
@@ -100,30 +100,30 @@ export function createExclusive(options: ExclusiveOptions): Exclusive {
   }
 }
 
-/** What a person wrote of it. */
+/** The unit's files without generated drop-ins. */
 function written(unit: Readonly<Unit>): UnitFile {
   return { name: unitNameOf(unit), content: unit.spec.content, dropIns: unit.spec.dropIns ?? [] }
 }
 
 function refusalOf({ kind }: Pick<UnitDriver, 'kind'>): string {
   const here = kind === 'user' ? "the user's systemd" : 'no systemd'
-  return `failover: exclusive needs the machine's own systemd, which stops the unit when the agent cannot; here is ${here}`
+  return `failover: exclusive requires the system instance of systemd, which stops the unit if the agent cannot; this agent uses ${here}`
 }
 
 function termOf({ options, untilUs, term }: State): number | undefined {
   return options.nowUs() < untilUs ? term : undefined
 }
 
-/** At once, while `extend` may have to wait for a manager that is busy. */
+/** Takes effect immediately, whereas `extend` may wait for a busy manager. */
 function keepRunning({ options, fence, sentAtUs, stopAfterUs }: State): void {
   try {
     fence?.keepRunning(sentAtUs + stopAfterUs)
   } catch (error) {
-    options.log.warn({ err: error }, 'the lease was renewed, but that cannot be written down')
+    options.log.warn({ err: error }, 'failed to write the renewed lease to the fence file')
   }
 }
 
-/** One at a time; what was answered meanwhile is what the next one goes by. */
+/** Serializes extensions. Each uses the latest acknowledged renewal. */
 function extend(state: State): Promise<void> {
   state.extending = state.extending.then(() => extendOnce(state))
   return state.extending
@@ -139,8 +139,8 @@ async function extendOnce(state: State): Promise<void> {
     await prepare(state, fence)
     await fence.extend(untilUs)
   } catch (error) {
-    // The time bought before still runs, and ends by itself.
-    options.log.warn({ err: error }, 'the lease was renewed, but exclusive units cannot be told')
+    // The previous deadline still applies.
+    options.log.warn({ err: error }, 'failed to extend the fence after renewing the lease')
     return
   }
   state.untilUs = untilUs
@@ -166,7 +166,7 @@ async function gatesOf(state: State, uids: readonly string[]): Promise<ReadonlyM
   return new Map(uids.map((uid) => [uid, open.has(uid) ? 'open' : isClaimed(state, uid) ? 'claimed' : 'closed']))
 }
 
-/** A fence that cannot be put up closes its gates; it holds up no other unit. */
+/** If the fence cannot be installed, its gates are treated as closed and other units are unaffected. */
 async function openNow(state: State, fence: Fence): Promise<ReadonlySet<string>> {
   try {
     await prepare(state, fence)
@@ -184,12 +184,12 @@ function isClaimed(state: State, uid: string): boolean {
   return term !== undefined && state.claims.get(uid) === term
 }
 
-/** A claim opens the gate once: should it close, the next start takes another claim. */
+/** A claim opens the gate once. After it closes, the next start needs a new claim. */
 async function open(state: State, uid: string): Promise<string | undefined> {
   const { fence } = state
   if (fence === undefined) return refusalOf(state.options.driver)
   if (!isClaimed(state, uid)) return (await fence.openGates()).has(uid) ? undefined : 'not claimed under this lease'
-  // Sent at once after the look at the clock, over the connection that extends: the order of the two is systemd's too.
+  // Sent right after the clock check, on the connection that extends the fence, so systemd sees the same order.
   const refused = await fence.open(uid)
   state.claims.delete(uid)
   return refused

@@ -1,6 +1,6 @@
 /**
- * What of a unit's content is passed over, for a condition: the machine's own systemd is asked once about each content, some
- * time after it has come, many units at once, because whoever waits for a start must not wait for this.
+ * Computes the condition that lists a unit's ignored settings. systemd checks each content once, in delayed batches, so
+ * that the check never holds up a start.
  */
 import type { Logger } from 'pino'
 import { ignoredSettings } from '../../crds/ignored-settings.ts'
@@ -13,13 +13,13 @@ import type { UnitDriver, UnitFile } from './driver.ts'
 import { filesHash } from './render.ts'
 
 export interface Ignored {
-  /** Undefined: there is nothing to say, or nothing is known yet. */
+  /** Undefined if there is nothing to report or the check is pending. */
   conditionOf(unit: Readonly<Unit>): NewCondition | undefined
 }
 
 interface IgnoredDeps {
   readonly driver: Pick<UnitDriver, 'ignored'>
-  /** Now there is something to say about this unit. */
+  /** Called when the check of a unit completes. */
   readonly onKnown: (uid: string) => void
   readonly signal: AbortSignal
   readonly log: Logger
@@ -43,7 +43,7 @@ export function createIgnored({ driver, onKnown, signal, log }: IgnoredDeps): Ig
     const batch = [...waiting].slice(0, AT_ONCE)
     const files = new Map(batch.map(([, { file }]) => [file.name, file]))
     const said = await driver.ignored?.([...files.values()]).catch((err: unknown) => {
-      log.warn({ err, units: files.size }, 'nobody knows what systemd ignores of these units')
+      log.warn({ err, units: files.size }, 'failed to check units for settings that systemd ignores')
       return undefined
     })
     for (const [key, { uid, file }] of batch) {
@@ -76,7 +76,7 @@ export function createIgnored({ driver, onKnown, signal, log }: IgnoredDeps): Ig
   }
 }
 
-/** systemd passes over [X-Fleet] in silence; where no systemd is asked, the text has to tell everything. */
+/** systemd ignores [X-Fleet] silently. Without systemd, all warnings come from our own parser. */
 function told({ name, content }: UnitFile, said: readonly string[] | undefined): readonly string[] {
   const inText = ignoredSettings(name, content)
   return said === undefined ? inText : [...said, ...inText.filter((line) => line.includes('[X-Fleet]'))]
@@ -86,5 +86,5 @@ function condition({ metadata, status }: Readonly<Unit>, lines: readonly string[
   const about = { type: CONTENT_UNDERSTOOD, observedGeneration: metadata.generation ?? 1 }
   if (lines.length > 0) return { ...about, status: 'False', reason: 'Ignored', message: lines.join('; ') }
   const wasTold = findCondition(status?.conditions, CONTENT_UNDERSTOOD) !== undefined
-  return wasTold ? { ...about, status: 'True', reason: 'Understood', message: 'nothing of it is ignored' } : undefined
+  return wasTold ? { ...about, status: 'True', reason: 'Understood', message: 'no settings are ignored' } : undefined
 }

@@ -1,4 +1,4 @@
-/** Units on this machine: the informer of what is placed here, the rounds, and the writes that come of them. */
+/** Wires together the Unit informer, the reconcile loop and the API writers of this machine. */
 import { setMaxListeners } from 'node:events'
 import type { Logger } from 'pino'
 import { Unit } from '../../crds/unit.ts'
@@ -29,15 +29,15 @@ export interface UnitsOptions extends Pick<ListensOptions, 'isOfPod' | 'onOthers
   readonly machineName: string
   readonly driver: UnitDriver
   readonly dataDir: string
-  /** The boot id, or whatever else changes when everything that was started is gone. */
+  /** The boot ID, or another value that changes whenever all started units are lost. */
   readonly epoch: string
-  /** How long to wait for a server before starting from the copies. Default 5 000. */
+  /** How long to wait for a server before starting from the disk cache. Defaults to 5,000. */
   readonly serverWaitMs?: number
   readonly onDriver: (trouble: string | undefined) => void
   readonly onEvent: (unit: Readonly<Unit>, event: UnitEvent, message: string) => void
-  /** Whose renewals let exclusive units run. */
+  /** Lets exclusive units run while the lease is renewed. */
   readonly exclusive: Exclusive
-  /** Run whatever servers say. */
+  /** Static Units, which run regardless of the API server. */
   readonly own: FromFiles<Unit>
   readonly log: Logger
 }
@@ -45,16 +45,16 @@ export interface UnitsOptions extends Pick<ListensOptions, 'isOfPod' | 'onOthers
 const MAX_WRITES = 64
 const SERVER_WAIT_MS = 5_000
 const CHANGES_RETRY_MS = 1_000
-/** Writes under way when the agent stops get so long to arrive. */
+/** Time allowed for in-flight writes at shutdown. */
 const DRAIN_MS = 1_000
 
-/** The runnable; it stops nothing when it ends: units outlive their agent. */
+/** Units keep running when this runnable stops. */
 export function unitsRunnable(options: UnitsOptions): Runnable {
   return { name: 'units', start: (signal) => run(options, signal) }
 }
 
 async function run(options: UnitsOptions, signal: AbortSignal): Promise<void> {
-  // Every write under way listens to it: more than the ten that Node takes for a leak.
+  // Every in-flight write adds a listener, exceeding the ten at which Node warns of a leak.
   setMaxListeners(MAX_WRITES, signal)
   const { client, machineName, driver, dataDir, epoch, log, exclusive, own, onDriver } = options
   const waker = createWaker()
@@ -102,7 +102,7 @@ async function run(options: UnitsOptions, signal: AbortSignal): Promise<void> {
   unsubscribe()
 }
 
-/** With a server its word comes first; without one for a while, what is on disk has to do. */
+/** Prefers the server's state, and falls back to the disk cache after `waitMs`. */
 async function serverOrCopies(informer: Informer<Unit>, waitMs: number, signal: AbortSignal): Promise<void> {
   const waited = new AbortController()
   await Promise.race([informer.ready, sleep(systemClock, waitMs, waited.signal), aborted(signal)])
@@ -116,7 +116,7 @@ async function drainWrites(writes: readonly Promise<void>[]): Promise<void> {
 }
 
 function loadCopies(copies: Copies<Unit>, log: Logger): Promise<ReadonlyMap<string, Unit>> {
-  return copies.load((file, error) => log.error({ file, err: error }, 'copy unreadable, left alone'))
+  return copies.load((file, error) => log.error({ file, err: error }, 'skipping unreadable cached object'))
 }
 
 async function followDriver(
@@ -132,7 +132,7 @@ async function followDriver(
       }
     } catch (error) {
       if (signal.aborted) return
-      log.warn({ err: error }, 'lost facts of the unit manager')
+      log.warn({ err: error }, 'failed to watch the service manager')
     }
     state.isStale = true
     wake()

@@ -1,6 +1,6 @@
 /**
- * One line of the journal as `journalctl --output=json` writes it (systemd: Journal JSON Format). This is also how a log
- * travels: the machine passes journalctl's bytes on, and whoever shows them takes them apart.
+ * A line of `journalctl --output=json` (systemd's Journal JSON Format). This is also the wire format for logs: the
+ * agent forwards journalctl's output, and the client parses it.
  */
 import type { LogLine } from './driver.ts'
 
@@ -9,14 +9,14 @@ export interface JournalEntry extends LogLine {
   readonly priority: number
 }
 
-/** Undefined for what is no entry: an empty line (a sign of life), or one that was cut off. */
+/** Returns undefined for an empty line (a keepalive) or a truncated one. */
 export function parseEntry(line: string): JournalEntry | undefined {
   if (line === '') return undefined
   let fields: Record<string, unknown>
   try {
     fields = JSON.parse(line) as Record<string, unknown>
   } catch {
-    // journalctl was killed in mid-line, or wrote a notice of its own.
+    // journalctl was killed mid-line, or printed a notice.
     return undefined
   }
   const pid = Number(fields._PID)
@@ -30,7 +30,7 @@ export function parseEntry(line: string): JournalEntry | undefined {
   return pid > 0 ? { ...entry, pid } : entry
 }
 
-/** The same for a log that is no journal's. */
+/** Formats a line from another log source as a journal entry. */
 export function entryJson({ cursor, timestampUs, message, identifier, pid }: LogLine): string {
   return JSON.stringify({
     __CURSOR: cursor,
@@ -41,7 +41,7 @@ export function entryJson({ cursor, timestampUs, message, identifier, pid }: Log
   })
 }
 
-/** A field that is no UTF-8 comes as numbers, a repeated one as a list of values. */
+/** A field that is not UTF-8 is an array of bytes; a repeated field is an array of values. */
 function text(field: unknown): string {
   if (typeof field === 'string') return field
   if (!Array.isArray(field)) return ''

@@ -1,4 +1,4 @@
-/** Runs at most `atOnce` tasks at the same time; the others wait in order. */
+/** Runs at most `atOnce` tasks concurrently and queues the rest in order. */
 export function limiter(atOnce: number): <T>(task: () => Promise<T>) => Promise<T> {
   const waiting: (() => void)[] = []
   let running = 0
@@ -9,7 +9,7 @@ export function limiter(atOnce: number): <T>(task: () => Promise<T>) => Promise<
     }
     return new Promise((resolve) => waiting.push(resolve))
   }
-  // The place is handed on, not given up: `running` stays while somebody waits.
+  // The slot passes directly to the next waiter, so `running` does not change.
   const leave = (): void => {
     const next = waiting.shift()
     if (next) next()

@@ -1,6 +1,6 @@
 /**
- * What the units of this machine listen on, and what listens here beside them. A server may take its time to begin: after
- * other processes run than before it is looked a few times, then rarely, since each look costs 20 ms of a processor.
+ * Tracks the listening sockets of units and of other processes on the machine. A server may be slow to bind, so the
+ * sockets are scanned a few times after the running processes change, then rarely: each scan costs 20 ms of CPU time.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { MAX_MACHINE_LISTENS, MAX_UNIT_LISTENS, type MachineListens, type UnitListens } from '../../crds/listens.ts'
@@ -10,9 +10,9 @@ import { isActive } from './observed-unit.ts'
 import type { DesiredUnit } from './plan.ts'
 
 export interface Listens {
-  /** These are the units of now. */
+  /** Sets the units to track. */
   follow(desired: readonly DesiredUnit[]): void
-  /** Empty as long as nobody has looked. */
+  /** Empty until the first scan. */
   of(unitName: string): { readonly listens?: UnitListens | undefined }
 }
 
@@ -20,18 +20,18 @@ export interface ListensOptions {
   readonly driver: Pick<UnitDriver, 'listening'>
   readonly machineName: string
   readonly state: Pick<AgentState, 'observed'>
-  /** Pods say themselves on which ports they answer. */
+  /** Pods declare their own ports, so their sockets are excluded. */
   readonly isOfPod: (container: string) => boolean
-  /** Something else listens beside the units. */
+  /** Called when the sockets outside the units change. */
   readonly onOthers: (others: MachineListens) => void
-  /** There is something else to say about this unit. */
+  /** Called when the sockets of a unit change. */
   readonly onChange: (uid: string) => void
   readonly signal: AbortSignal
 }
 
 const PAUSES_MS = [2_000, 15_000, 60_000]
 const RARELY_MS = 300_000
-/** Units that fall over all the time are no reason to look all the time. */
+/** Keeps crash-looping units from causing constant scans. */
 const LEAST_PAUSE_MS = 10_000
 
 export function createListens(options: ListensOptions): Listens {
@@ -80,7 +80,7 @@ export function createListens(options: ListensOptions): Listens {
   }
 }
 
-/** What does its work and ends never gets here: timers start such units all the time. */
+/** Excludes oneshot services, which timers may start constantly. */
 function runningOf(names: readonly string[], { observed }: ListensOptions['state']): string {
   return names
     .flatMap((name) => {
@@ -95,10 +95,10 @@ interface Listening {
   readonly others: MachineListens
 }
 
-/** Below it are the ports of services, above it those that the kernel picks for whoever asks something. */
+/** Start of the kernel's ephemeral port range. */
 const FIRST_PICKED_PORT = 32_768
 
-/** Whoever waits for an answer over UDP listens for a moment: that is no service before it is seen twice. */
+/** A UDP client listens briefly for its response, so an ephemeral UDP port is reported only when seen twice. */
 export function steady(now: readonly ListeningSocket[], before: readonly ListeningSocket[]): ListeningSocket[] {
   return now.filter(
     (one) =>
@@ -106,7 +106,7 @@ export function steady(now: readonly ListeningSocket[], before: readonly Listeni
   )
 }
 
-/** `names`: the units that speak for themselves. */
+/** `names`: the units that report sockets in their own status. */
 export function sorted(
   sockets: readonly ListeningSocket[],
   names: ReadonlySet<string>,

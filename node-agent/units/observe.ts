@@ -1,4 +1,4 @@
-/** Gathers what is desired and what is there into the one observation that `plan` decides on. */
+/** Collects the desired and actual state into the observation that `plan` takes. */
 import { isDeepStrictEqual } from 'node:util'
 import type { Unit } from '../../crds/unit.ts'
 import { isKeptUntilStopped } from '../../crds/unit-exclusive.ts'
@@ -18,16 +18,16 @@ export interface ObserveInput {
   readonly online: boolean
   readonly units: readonly Readonly<Unit>[]
   readonly nowMs: number
-  /** The same object as long as nothing in it has changed. */
+  /** Keeps its identity until its content changes. */
   readonly sources: Sources
-  /** It names a template that may still come. */
+  /** Whether the unit references a template that may still be created. */
   readonly isWaiting: (unit: Readonly<Unit>) => boolean
   readonly exclusive: Pick<Exclusive, 'gates' | 'refusal' | 'term' | 'dropIns'>
 }
 
 type Observer = Pick<UnitDriver, 'kind' | 'installed' | 'observe' | 'unsupported'>
 
-/** Rejects with DriverUnavailableError while the manager is away; nothing is forgotten then. */
+/** Rejects with DriverUnavailableError while the manager is unreachable, without discarding state. */
 export async function observe(driver: Observer, state: AgentState, now: ObserveInput): Promise<Observation> {
   if (state.isStale) await readInstalled(driver, state)
   const desired = now.units.map((unit) => desiredUnit(unit, driver, state, now))
@@ -59,7 +59,7 @@ function forget(name: string, { observed, hints }: AgentState): void {
   hints.acted(name)
 }
 
-/** What a refusal was about: with another spec the unit is tried at once. */
+/** Identifies the spec that failed, so that a changed spec is tried without backoff. */
 export function attemptKey(unit: Pick<DesiredUnit, 'hash' | 'filesHash' | 'desiredState' | 'deleting'>): string {
   return `${unit.hash} ${unit.filesHash} ${unit.desiredState} ${unit.deleting}`
 }
@@ -94,10 +94,10 @@ async function readStates(driver: Observer, state: AgentState, desired: readonly
   for (const name of state.observed.keys()) if (!relevant.has(name)) forget(name, state)
 }
 
-/** What was made of an object, and of what else: the same as long as all of these are. */
+/** Memoizes `readUnit` by object and by the other inputs in `madeOf`. */
 const known = new WeakMap<Readonly<Unit>, { readonly madeOf: readonly unknown[]; readonly desired: DesiredUnit }>()
 
-/** Objects are immutable, and every round looks at all of them: each is rendered, hashed, compared and checked once. */
+/** Objects are immutable and every pass visits all of them, so each is rendered, hashed and validated once. */
 function desiredUnit(unit: Readonly<Unit>, driver: Observer, state: AgentState, now: ObserveInput): DesiredUnit {
   const copy = state.copies.get(uidOf(unit))
   const madeOf = [copy, now.online, now.isWaiting(unit), takesFromOthers(unit) && now.sources]
@@ -119,7 +119,7 @@ function readUnit(
   { online, machineName, sources, exclusive, isWaiting }: ObserveInput,
 ): DesiredUnit {
   const { content, desiredState } = unit.spec
-  // One that is here lies here for others.
+  // Templates are installed, never started.
   const isForOthers = isTemplate(unitNameOf(unit))
   const isFenced = isExclusive(unit)
   const missing = isWaiting(unit) ? TEMPLATE_MAY_COME : missingSources(unit, sources)
@@ -147,7 +147,7 @@ function readUnit(
   }
 }
 
-const TEMPLATE_MAY_COME = { message: 'a template that it names may still come', isPending: true }
+const TEMPLATE_MAY_COME = { message: 'waiting for a referenced template', isPending: true }
 
 function claimOf(unit: Readonly<Unit>): NonNullable<DesiredUnit['exclusive']> {
   return { claimable: isKeptUntilStopped(unit), confirmed: unit.status?.fencingToken !== undefined }
@@ -157,7 +157,7 @@ function isSameSpec(copy: Readonly<Unit>, unit: Readonly<Unit>): boolean {
   return copy === unit || copy.spec === unit.spec || isDeepStrictEqual(copy.spec, unit.spec)
 }
 
-/** What was refused of a spec that is no longer asked for is forgotten: the new one may be what runs already. */
+/** Drops failures of specs that are no longer desired: the new spec may already be running. */
 function refusedLately(desired: readonly DesiredUnit[], state: AgentState, nowMs: number): string[] {
   const keys = new Map(desired.map((unit) => [unit.uid, attemptKey(unit)]))
   for (const [uid, { key }] of state.refusals) if (key !== (keys.get(uid) ?? '')) state.refusals.delete(uid)
@@ -165,9 +165,9 @@ function refusedLately(desired: readonly DesiredUnit[], state: AgentState, nowMs
 }
 
 /**
- * Starts that the manager took and then would not do: systemd refuses a timer, a path or a socket as long as it knows no
- * unit of the name that they start, and that one may come a moment later. A file that came since the start may be what
- * was lacking, so the start is due again: once for all files that came, not again and again.
+ * Retries starts whose job was accepted and then failed. systemd fails a timer, path or socket until the unit that it
+ * activates exists, which may be installed a moment later. The start is retried once if any file has been installed
+ * since.
  */
 export function forgetFailedStarts({ records, observed, installs, startedAfter }: AgentState): void {
   for (const [uid, record] of records) {

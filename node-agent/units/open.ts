@@ -7,26 +7,26 @@ import { openProcessDriver } from './process/driver.ts'
 import type { BusAddress } from './systemd/bus.ts'
 import { defaultAddress, openSystemdDriver } from './systemd/driver.ts'
 
-/** There exactly while systemd is the machine's init: what sd_booted(3) looks at. */
+/** Exists only if systemd is the init system; see sd_booted(3). */
 const BOOTED = '/run/systemd/system'
 
 interface OpenUnitDriverOptions {
   readonly kind: 'auto' | 'system' | 'user' | 'process'
-  /** The driver keeps to `agent/units`, `agent/run` and `agent/logs` below it. */
+  /** The driver uses its subdirectories `agent/units`, `agent/run` and `agent/logs`. */
   readonly dataDir: string
   readonly log: Logger
 }
 
 interface OpenedUnitDriver {
   readonly driver: UnitDriver
-  /** One sentence for the person who started the agent. */
+  /** Explains the choice to the user. */
   readonly reason: string
 }
 
-/** Rejects with DriverUnavailableError when a systemd was asked for, or should be there, and does not answer. */
+/** Rejects with DriverUnavailableError if a requested or detected systemd does not respond. */
 export async function openUnitDriver({ kind, dataDir, log }: OpenUnitDriverOptions): Promise<OpenedUnitDriver> {
   const unitDir = join(dataDir, 'agent/units')
-  const { choice, reason } = kind === 'auto' ? choose() : { choice: kind, reason: `the ${kind} driver was asked for` }
+  const { choice, reason } = kind === 'auto' ? choose() : { choice: kind, reason: `the ${kind} driver was requested` }
   if (choice === 'process') {
     const driver = await openProcessDriver({
       unitDir,
@@ -45,14 +45,17 @@ function choose(): { readonly choice: 'system' | 'user' | 'process'; readonly re
   const isRoot = process.getuid?.() === 0
   const isBooted = existsSync(BOOTED)
   if (isRoot && isBooted)
-    return { choice: 'system', reason: 'root on a machine run by systemd: units are units of the machine' }
+    return { choice: 'system', reason: 'running as root under systemd: units run as system units' }
   if (userAddress())
-    return { choice: 'user', reason: "not root, and the user's systemd runs: units are the user's own" }
-  const why = isBooted ? "not root, and the user's systemd does not run" : 'systemd does not run on this machine'
-  return { choice: 'process', reason: `${why}: services are child processes, and what needs systemd is refused` }
+    return { choice: 'user', reason: "not root, and the user's systemd is running: units run as user units" }
+  const why = isBooted ? "not root, and the user's systemd is not running" : 'systemd is not running on this machine'
+  return {
+    choice: 'process',
+    reason: `${why}: services run as child processes, and units that require systemd are rejected`,
+  }
 }
 
-/** The user's bus where there is one, else the manager's own socket; undefined when the manager does not run. */
+/** The user's bus, or else the manager's private socket; undefined if the manager is not running. */
 function userAddress(): BusAddress | undefined {
   const runtimeDir = process.env.XDG_RUNTIME_DIR ?? `/run/user/${process.getuid?.()}`
   const own = join(runtimeDir, 'systemd/private')

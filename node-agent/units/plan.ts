@@ -1,8 +1,8 @@
 /**
- * What to do on this machine, decided purely: the same observation always gives the same sorted actions, each with its reason.
+ * Plans the actions for this machine. Pure: the same observation always yields the same sorted actions.
  *
- * One step at a time is planned for a unit that has to go (stop, then remove, then release), because a service may take
- * minutes to stop and nothing else may wait for it; the next change of its state brings the next round.
+ * Removal is planned one step per pass (stop, remove, release), because a service may take minutes to stop and must not
+ * block other units. Its next state change triggers the next pass.
  */
 import { isMachineItself } from '../../crds/unit-name.ts'
 import { isFromFile } from '../bound-objects.ts'
@@ -12,41 +12,40 @@ import type { Gate } from './exclusive.ts'
 import { isRunning, isStopping, type ObservedUnit } from './observed-unit.ts'
 import type { Missing } from './render.ts'
 
-/** A Unit object bound to this machine, reduced to what decides. */
+/** The parts of a bound Unit that planning depends on. */
 export interface DesiredUnit {
   readonly uid: string
   readonly name: string
   readonly unitName: string
-  /** With another one it is another unit, to be restarted: `restartHash`. */
+  /** The `restartHash`. A change restarts the unit. */
   readonly hash: string
-  /** What should be installed, generated drop-ins too; undefined while something of it is missing. */
+  /** The files to install, including generated drop-ins; undefined while a source is missing. */
   readonly file: UnitFile | undefined
   readonly filesHash: string | undefined
-  /** Of the content alone, as status.hash reports it. */
+  /** Hash of the content only, as reported in status.hash. */
   readonly contentHash: string
   readonly desiredState: 'inactive' | 'loaded' | 'launched'
   readonly createdAt: string
   readonly generation: number | undefined
-  /** `status.machineName`: who holds it; '' is nobody. */
+  /** `status.machineName`, or '' if unclaimed. */
   readonly holder: string
   readonly deleting: boolean
-  /** The copy on disk says what the object says. */
+  /** The object cached on disk is up to date. */
   readonly kept: boolean
-  /** Why the driver cannot run this content at all. */
+  /** Why the driver cannot run this content. */
   readonly unsupported: string | undefined
-  /** What it cannot be started without and is not there, in one sentence; it waits. */
+  /** A missing source that blocks the start. */
   readonly missing: Missing | undefined
-  /** False while nobody may start it: an exclusive unit while the API is away. */
+  /** False for an exclusive unit while the API server is unreachable. */
   readonly startable: boolean
-  /** Never to run twice: it stands behind a gate. */
+  /** Present for exclusive units. */
   readonly exclusive?: ExclusiveClaim
 }
 
-/** What an object says of a unit that is never to run twice. */
 interface ExclusiveClaim {
-  /** False while its object could vanish although somebody holds it. */
+  /** False while the object could be deleted despite having a holder. */
   readonly claimable: boolean
-  /** Its object says that its holder keeps it behind a gate. */
+  /** The status confirms that the holder fences the unit. */
   readonly confirmed: boolean
 }
 
@@ -56,24 +55,24 @@ interface UnitId {
   readonly unitName: string
 }
 
-/** What a round goes by: the units that should be here, and what is here. */
+/** The desired and actual state that one pass plans from. */
 export interface Observation {
   readonly machineName: string
   readonly epoch: string
-  /** False while the objects come from the copies: then nothing of a server's is taken, stopped or given back. */
+  /** False while objects come from the disk cache. API-managed units are then not claimed, stopped or released. */
   readonly online: boolean
   readonly desired: readonly DesiredUnit[]
-  /** Units that this machine holds according to its own disk. */
+  /** The units that this machine holds according to its disk cache. */
   readonly copies: readonly UnitId[]
   readonly records: ReadonlyMap<string, UnitRecord>
   /** By unit name. */
   readonly installed: ReadonlyMap<string, Installed>
   readonly observed: ReadonlyMap<string, ObservedUnit>
-  /** Of exclusive units, by uid. */
+  /** Gates of exclusive units, by UID. */
   readonly gates: ReadonlyMap<string, Gate>
-  /** The machine's lease is good: exclusive units may be claimed. */
+  /** The machine's lease is valid, so exclusive units may be claimed. */
   readonly hasLease: boolean
-  /** Uids that failed lately and wait for their next try. */
+  /** UIDs that are busy or in backoff. */
   readonly waiting: ReadonlySet<string>
 }
 
@@ -99,15 +98,15 @@ export function plan(observation: Observation): Action[] {
   return actions.filter((action) => !observation.waiting.has(action.uid)).toSorted(byStage)
 }
 
-/** Several Units of the fleet may have one name, and a machine knows one unit by it. */
+/** Several Units may share a unit name, but a machine can run only one of them. */
 interface ByName {
-  /** The Unit that may have the name here. */
+  /** The Unit entitled to each name. */
   readonly owners: ReadonlyMap<string, DesiredUnit>
-  /** The unit that has it now. */
+  /** The unit currently installed under each name. */
   readonly records: ReadonlyMap<string, UnitRecord>
 }
 
-/** Of several Units with one name on this machine that of a file has it, or else the oldest; of those made in one second, the one that is here. */
+/** Picks the owner of each unit name: a static Unit, else the oldest. Ties go to the Unit that is already installed. */
 export function nameOwners(
   desired: readonly DesiredUnit[],
   records: ReadonlyMap<string, UnitRecord>,
@@ -133,9 +132,9 @@ function isOlder(one: DesiredUnit, other: DesiredUnit, records: ReadonlyMap<stri
 function planDesired(unit: DesiredUnit, observation: Observation, byName: ByName): Action[] {
   if (!isToBeHere(unit)) return []
   if (unit.holder === '')
-    return isClaimable(unit, observation) ? [act('claim', unit, 'placed here and held by nobody')] : []
+    return isClaimable(unit, observation) ? [act('claim', unit, 'scheduled here and unclaimed')] : []
   if (unit.holder !== observation.machineName) return []
-  const keep = unit.kept ? [] : [act('keep', unit, 'the copy on disk is missing or old')]
+  const keep = unit.kept ? [] : [act('keep', unit, 'the cached object is missing or stale')]
   const isNameFree = (byName.records.get(unit.unitName)?.uid ?? unit.uid) === unit.uid
   if (!isNameFree || byName.owners.get(unit.unitName) !== unit || unit.unsupported !== undefined) return keep
   return [...keep, ...planRun(unit, observation)]
@@ -144,7 +143,7 @@ function planDesired(unit: DesiredUnit, observation: Observation, byName: ByName
 function planRun(unit: DesiredUnit, observation: Observation): Action[] {
   const installed = observation.installed.get(unit.unitName)?.filesHash
   const record = observation.records.get(unit.uid)
-  // What runs goes on with what it has: only the next start needs what is missing.
+  // A running unit is unaffected: only the next start needs the missing source.
   if (unit.missing !== undefined) return unit.desiredState === 'loaded' ? planLoaded(unit, observation) : []
   const first = beforeGate(unit, observation)
   if (first !== undefined) return first === 'wait' ? [] : [act(first.do, unit, first.reason)]
@@ -156,8 +155,8 @@ function planRun(unit: DesiredUnit, observation: Observation): Action[] {
 }
 
 /**
- * Behind a closed gate it is stopped if it still runs (it has only now become exclusive) and claimed anew before it is
- * started. Undefined where nothing stands in its way, and offline, where it is not started anyhow.
+ * Plans the step required by a closed gate: stop the unit if it is running (it has just become exclusive), then claim
+ * it again. Returns undefined if the gate does not block the unit, and when offline, where it is not started anyway.
  */
 export function beforeGate(
   unit: Pick<DesiredUnit, 'uid' | 'unitName' | 'desiredState' | 'startable' | 'unsupported' | 'exclusive'>,
@@ -168,11 +167,11 @@ export function beforeGate(
   if (gate === 'claimed' || (gate === 'open' && unit.exclusive.confirmed)) return undefined
   const seen = observation.observed.get(unit.unitName)
   if (isStopping(seen)) return 'wait'
-  if (isRunning(seen)) return { do: 'stop', reason: 'it runs and was not claimed as exclusive' }
-  return isClaimable(unit, observation) ? { do: 'claim', reason: 'to be claimed again before it is started' } : 'wait'
+  if (isRunning(seen)) return { do: 'stop', reason: 'running without an exclusive claim' }
+  return isClaimable(unit, observation) ? { do: 'claim', reason: 'a new claim is required to start' } : 'wait'
 }
 
-/** What will not be started here may be held without a lease: somebody has to say why. */
+/** An unsupported unit may be claimed without a lease, so that the agent can report why it does not start. */
 export function isClaimable(
   { exclusive, unsupported }: Pick<DesiredUnit, 'exclusive' | 'unsupported'>,
   { online, hasLease }: Pick<Observation, 'online' | 'hasLease'>,
@@ -180,7 +179,7 @@ export function isClaimable(
   return online && (exclusive === undefined || (exclusive.claimable && (hasLease || unsupported !== undefined)))
 }
 
-/** After a boot the files are still there, but what made them known to the manager was not meant to last. */
+/** The files survive a reboot, but the runtime links to them do not. */
 function installReason(
   unit: DesiredUnit,
   installed: string | undefined,
@@ -194,8 +193,8 @@ function installReason(
 }
 
 /**
- * Stops what we started, also if it has ended by itself: a later `launched` then starts it again. What its timer or its
- * socket started is left alone, for that is what such a service is loaded for (fleet did the same).
+ * Stops a unit that the agent started, even if it has exited, so that a later `launched` starts it again. As in fleet,
+ * a service activated by its timer or socket keeps running.
  */
 function planLoaded(unit: DesiredUnit, observation: Observation): Action[] {
   if (isStopping(observation.observed.get(unit.unitName))) return []
@@ -203,8 +202,8 @@ function planLoaded(unit: DesiredUnit, observation: Observation): Action[] {
 }
 
 /**
- * Started once per content and boot; starting what runs already is success. Files that differ in what was generated alone
- * (a ConfigMap's new value) are installed and count from the next start. Without a record nobody knows what differs.
+ * Starts a unit once per content and boot. Changes to generated drop-ins only (a new ConfigMap value) are installed and
+ * apply from the next start. Without a record the difference is unknown, so the unit restarts.
  */
 function planLaunched(unit: DesiredUnit, observation: Observation, installed: string | undefined): Action[] {
   const record = observation.records.get(unit.uid)
@@ -217,12 +216,12 @@ function planLaunched(unit: DesiredUnit, observation: Observation, installed: st
   return [act('start', unit, 'launched is desired')]
 }
 
-/** Running again after a stop by hand is not ours to decide: what counts is that we started it once. */
+/** A unit that the agent has started once is not started again after a manual stop. */
 function wasStarted(record: UnitRecord | undefined, unit: Pick<DesiredUnit, 'hash'>, epoch: string): boolean {
   return record?.started === true && record.hash === unit.hash && record.epoch === epoch
 }
 
-/** Everything installed that no Unit asks for any more. While no server has said so, only the machine's own files count. */
+/** Removes installed units that are no longer desired. When offline, only static Units can cause a removal. */
 function planDrops(observation: Observation, byName: ByName): Action[] {
   const byUid = new Map(observation.desired.map((unit) => [unit.uid, unit]))
   const isDecided = ({ uid, unitName }: UnitRecord) =>
@@ -258,13 +257,13 @@ function dropReason(
 
 function drop(unit: UnitId & Partial<UnitRecord>, reason: string, observation: Observation): Action[] {
   const seen = observation.observed.get(unit.unitName)
-  // What runs under the name may be the machine's: removing it tells the two apart.
+  // The running unit may be the machine's own; the driver's `remove` distinguishes the two.
   const isOurs = (unit.epoch ?? observation.epoch) === observation.epoch && !isMachineItself(unit.unitName)
   if (isOurs && isStopping(seen)) return []
   return [act(isOurs && isRunning(seen) ? 'stop' : 'remove', unit, reason)]
 }
 
-/** Units that we hold, that are gone from this machine, and whose object should say so. */
+/** Releases held units that have been removed from this machine. */
 function planReleases(observation: Observation): Action[] {
   const byUid = new Map(observation.desired.map((unit) => [unit.uid, unit]))
   const heldOnDisk = observation.copies.filter(({ uid }) => {
@@ -277,10 +276,10 @@ function planReleases(observation: Observation): Action[] {
   )
   return [...heldOnDisk, ...heldByName]
     .filter((unit) => !observation.records.has(unit.uid) && !isStray(unit.unitName, observation))
-    .map((unit) => act('release', unit, 'nothing of it is left here'))
+    .map((unit) => act('release', unit, 'removed from this machine'))
 }
 
-/** Installed, and no record says for whom: it may be this one that still runs. */
+/** Installed without a record, so it may belong to this Unit and still be running. */
 function isStray(unitName: string, { installed, records }: Observation): boolean {
   return installed.has(unitName) && ![...records.values()].some((record) => record.unitName === unitName)
 }

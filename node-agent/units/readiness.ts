@@ -1,6 +1,6 @@
 /**
- * Whether units that have a readinessProbe want callers, for a condition. They are asked on their machine, as containers are in
- * their pods. A unit without a probe costs nothing.
+ * Runs the readiness probes of units on their machine and computes the Ready condition. Units without a probe cost
+ * nothing.
  */
 import type { Unit } from '../../crds/unit.ts'
 import { READY } from '../../crds/unit-conditions.ts'
@@ -17,9 +17,9 @@ import type { DesiredUnit } from './plan.ts'
 import type { UnitEvent } from './status.ts'
 
 export interface Readiness {
-  /** Asks those that run here and have a probe, and nobody else any more. */
+  /** Probes the running units that have a probe, and stops all other probes. */
   follow(desired: readonly DesiredUnit[]): void
-  /** Undefined: it has no probe. */
+  /** Undefined if the unit has no probe. */
   conditionOf(unit: Readonly<Unit>): NewCondition | undefined
 }
 
@@ -29,13 +29,13 @@ interface ReadinessOptions {
   readonly units: Pick<BoundUnits, 'get'>
   readonly state: Pick<AgentState, 'observed'>
   readonly onEvent: (unit: Readonly<Unit>, event: UnitEvent, message: string) => void
-  /** There is something else to say about this unit. */
+  /** Called when a probe has a new result. */
   readonly onChange: (uid: string) => void
   readonly signal: AbortSignal
 }
 
 interface Asked {
-  /** Another process, or another probe, is asked from the beginning. */
+  /** Probing restarts when the process or the probe settings change. */
   readonly key: string
   readonly wasReady: boolean
   readonly probe: Probe
@@ -44,7 +44,7 @@ interface Asked {
 
 type Settings = NonNullable<Unit['spec']['readinessProbe']>
 
-/** Where a unit listens that does not say `host`. */
+/** The default for `host`. */
 const LOOPBACK = '127.0.0.1'
 const UNHEALTHY: UnitEvent = { type: 'Warning', reason: 'Unhealthy' }
 
@@ -86,7 +86,7 @@ function begin(
   options: ReadinessOptions,
 ): Asked {
   const { onEvent, onChange, signal } = options
-  // An agent that starts anew changes nothing by it, and does not ask all that is well at once.
+  // A restarted agent keeps the reported readiness and spreads the first probes over one period.
   const isKnown = unit.status?.systemd?.mainPID === mainPID
   const wasReady = isKnown && findCondition(unit.status?.conditions, READY)?.status === 'True'
   const { initialDelaySeconds = 0, periodSeconds = 10, timeoutSeconds = 1 } = settings
@@ -113,11 +113,11 @@ function placeOf({ metadata: { name }, spec }: Readonly<Unit>): Place {
 
 function condition(asked: Asked | undefined): NewCondition {
   const no = (reason: string, message: string) => ({ type: READY, status: 'False', reason, message }) as const
-  if (asked === undefined) return no('NotRunning', 'it does not run')
+  if (asked === undefined) return no('NotRunning', 'the unit is not running')
   const { probe, wasReady, failure } = asked
   if (probe.result ?? wasReady)
-    return { type: READY, status: 'True', reason: 'ProbeSucceeded', message: 'its probe succeeds' }
-  return probe.result === false ? no('ProbeFailed', failure) : no('NotAnswered', failure || 'not asked yet')
+    return { type: READY, status: 'True', reason: 'ProbeSucceeded', message: 'the readiness probe succeeded' }
+  return probe.result === false ? no('ProbeFailed', failure) : no('NotAnswered', failure || 'not probed yet')
 }
 
 const MAX_OUTPUT_BYTES = 10_240

@@ -1,9 +1,9 @@
 /**
- * The loop of one machine: observe what is desired and what is there, plan, apply. One round for all units, however many changes
- * asked for it; rounds never overlap. Running one twice changes nothing.
+ * The machine's reconcile loop: observe, plan, apply. One pass covers all units and all pending changes. Passes are
+ * idempotent and never overlap.
  *
- * Owns: everything the driver has installed. Reads: Units placed here. Writes: who holds them, through `claims`. What became of
- * them is for the status writer to say.
+ * Owns everything that the driver has installed. Reads the Units scheduled here and writes their holder through
+ * `claims`. The status writer reports the rest of the status.
  */
 import { sleep, systemClock } from '../../lib/clock.ts'
 import type { Waker } from '../waker.ts'
@@ -28,25 +28,25 @@ export interface ReconcilerDeps extends Omit<ApplyDeps, 'unit'> {
   readonly claims: Claims
   readonly sources: UnitSources['of']
   readonly exclusive: Exclusive
-  /** A round is over: these are the units of now, and the state says what became of them. */
+  /** Called after each pass with the desired units. */
   readonly onRound: (desired: readonly DesiredUnit[]) => void
-  /** The manager answered (undefined) or is away, in its words. */
+  /** Called with the error while the manager is unreachable, and with undefined once it responds. */
   readonly onDriver: (trouble: string | undefined) => void
 }
 
 interface RoundResult {
-  /** Another round has work at once: something was changed and should be looked at. */
+  /** The pass changed something, so another must observe the result immediately. */
   readonly again: boolean
-  /** Look again after so long at the latest. */
+  /** Maximum delay before the next pass. */
   readonly afterMs: number
 }
 
 const SLOW_MS = 10_000
 const RETRY_MS = 1_000
-/** Changes that come within this belong to one round. */
+/** Changes within this window share one pass. */
 const COALESCE_MS = 3
 
-/** Runs until `signal` fires. Rejects never: trouble is logged, reported, and met again in the next round. */
+/** Runs until `signal` aborts. Never rejects: errors are logged, reported and retried in the next pass. */
 export async function reconcile(deps: ReconcilerDeps, waker: Waker, signal: AbortSignal): Promise<void> {
   while (!signal.aborted) {
     const { again, afterMs } = await tryRound(deps)
@@ -63,7 +63,7 @@ async function tryRound(deps: ReconcilerDeps): Promise<RoundResult> {
     deps.state.isStale = true
     const isAway = error instanceof DriverUnavailableError
     if (isAway) deps.onDriver(error.message)
-    deps.log[isAway ? 'warn' : 'error']({ err: error }, 'round failed')
+    deps.log[isAway ? 'warn' : 'error']({ err: error }, 'failed to reconcile units')
     return { again: false, afterMs: RETRY_MS }
   }
 }
@@ -86,9 +86,9 @@ function observeInput(deps: ReconcilerDeps): ObserveInput {
   const online = isOnline()
   const copies = [...state.copies.values()]
   const bound = units.list()
-  // Before the server's first word only those of files are bound.
+  // Until the first sync, only static Units are bound.
   const objects = online ? [...bound, ...templates.neededBy(bound, copies)] : [...copies, ...bound]
-  // What is held and no longer wanted may still be started by its manager.
+  // The manager may still start a unit that is held but no longer desired.
   const named = [...objects, ...copies]
   return {
     machineName,
@@ -102,7 +102,7 @@ function observeInput(deps: ReconcilerDeps): ObserveInput {
   }
 }
 
-/** A stop shows itself through the manager's hints: asking at once again would only ask for the same stop. */
+/** The manager signals when a stop completes; an immediate pass would only repeat the request. */
 function lookAgain(done: readonly Action[], { state, nowMs }: ReconcilerDeps): RoundResult {
   const isStopping = done.some(({ do: verb }) => verb === 'stop')
   const again = done.some(({ do: verb }) => verb !== 'stop' && verb !== 'keep')

@@ -1,6 +1,6 @@
 /**
- * A Unit object as the files that a manager reads: its content, the drop-ins its author wrote, and those that we generate; what
- * it lacks for that, and which files are the same. Pure: equal units and sources give equal files.
+ * Renders a Unit into its unit file, user drop-ins and generated drop-ins, and detects missing sources. Pure: equal
+ * units and sources yield equal files.
  */
 import { quantityNumber } from '../../crds/quantity.ts'
 import type { Unit } from '../../crds/unit.ts'
@@ -12,7 +12,7 @@ import type { DropIn, UnitDriver, UnitFile } from './driver.ts'
 import { inOrder } from './unit-directory.ts'
 import { splitUnitName } from './unit-name.ts'
 
-/** `sources` must have all that the unit asks for (`missingSources`); what is missing and optional is left out. */
+/** `sources` must contain every required value (see `missingSources`). Missing optional values are omitted. */
 export function renderUnit(unit: Readonly<Unit>, sources: Sources, extra: readonly DropIn[] = []): UnitFile {
   const { content, dropIns = [], environment = [], credentials = [] } = unit.spec
   const name = unitNameOf(unit)
@@ -28,25 +28,25 @@ export function renderUnit(unit: Readonly<Unit>, sources: Sources, extra: readon
   return { name, content, dropIns: all.map((dropIn) => ({ name: dropIn.name, content: dropIn.content })) }
 }
 
-/** What of the spec cannot be had in such a unit with such a driver, in one sentence; the files are not looked at. */
+/** Returns a message if the unit type or driver does not support a spec field. Does not inspect the files. */
 export function unsupportedFields(unit: Readonly<Unit>, driver: UnitDriver['kind']): string | undefined {
   const { dropIns = [], environment = [], credentials = [] } = unit.spec
   const taken = dropIns.find(({ name }) => name.startsWith(GENERATED))
-  if (taken) return `the drop-in ${taken.name} has a name that begins with ${GENERATED}, as only the agent's own may`
+  if (taken) return `the drop-in ${taken.name} uses the prefix ${GENERATED}, which is reserved for the agent; rename it`
   const name = unitNameOf(unit)
   const isLimited = Object.keys(unit.spec.resources?.limits ?? {}).length > 0
   const unlimited = isLimited ? unlimitable(name) : undefined
   if (unlimited) return unlimited
   const odd = credentials.find((credential) => !CREDENTIAL_NAME.test(credential.name))
-  if (odd) return `${JSON.stringify(odd.name)} is not the name of a credential: letters, digits, '_', '-' and '.'`
+  if (odd) return `${JSON.stringify(odd.name)} is not a valid credential name: use letters, digits, '_', '-' and '.'`
   const field = environment.length > 0 ? 'environment' : credentials.length > 0 ? 'credentials' : undefined
   if (field && execSection(name) === undefined)
-    return `spec.${field} is for units that run processes, and ${name} is none`
+    return `spec.${field} applies only to units that run processes, which ${name} does not`
   if (credentials.length === 0 || driver === 'system') return undefined
-  return "spec.credentials needs the machine's own systemd: nobody else can decrypt them, and in plain they are kept nowhere"
+  return 'spec.credentials requires the system instance of systemd: only it can decrypt credentials, which are never stored unencrypted'
 }
 
-/** Types of units that run processes, and the section in which these get their environment and credentials. */
+/** The section that takes the environment and credentials, for each unit type that runs processes. */
 const SECTIONS: Readonly<Record<string, string>> = {
   service: 'Service',
   socket: 'Socket',
@@ -65,7 +65,7 @@ export interface Sources {
     name: string,
     key: string,
   ): { readonly value: string } | { readonly absent: Absence; readonly why?: string }
-  /** The file that holds the encrypted value for a credential of that name, or why there is none. */
+  /** The path of the encrypted value for the named credential, or why there is none. */
   secretKey(
     name: string,
     key: string,
@@ -73,20 +73,20 @@ export interface Sources {
   ): { readonly blobPath: string } | { readonly absent: Absence | 'not-encrypted'; readonly why?: string }
 }
 
-/** An object that is not there, or that nobody could tell us of yet. */
+/** `unknown`: the object has not been read yet. */
 type Absence = 'unknown' | 'no-object' | 'no-key'
 
 type EnvironmentVariable = NonNullable<Unit['spec']['environment']>[number]
 type Credential = NonNullable<Unit['spec']['credentials']>[number]
 
 export interface Missing {
-  /** One sentence that names what is missing and what to do. */
+  /** Names the missing source and the next step. */
   readonly message: string
-  /** Only a matter of time: the answer is on its way. */
+  /** The lookup is still in progress. */
   readonly isPending: boolean
 }
 
-/** The first thing that the unit cannot be started without. */
+/** Returns the first missing source that blocks the start. */
 export function missingSources({ spec }: Readonly<Unit>, sources: Sources): Missing | undefined {
   for (const variable of spec.environment ?? []) {
     const { name, configMapKeyRef: ref } = variable
@@ -109,7 +109,7 @@ interface Reference {
   readonly optional?: boolean | undefined
 }
 
-/** What is optional may be absent, but that has to be known: else a value would be left out that is there. */
+/** An optional source may be omitted only when it is known to be absent. */
 function isNeeded({ optional }: Reference, absent: Absence | 'not-encrypted'): boolean {
   return !optional || absent === 'unknown' || absent === 'not-encrypted'
 }
@@ -125,13 +125,13 @@ function missing(
   const texts = {
     unknown: `${what} comes from ${object}, which could not be read${why ? `: ${why}` : ' yet'}`,
     'no-object': `${what} comes from ${object}, which does not exist: kubectl -n default create ${example} ${name} --from-literal=${key}=VALUE`,
-    'no-key': `${what} comes from the key ${key} of ${object}, which it does not have: add the key, or make it optional`,
-    'not-encrypted': `${what} comes from ${object}, and cannot be kept on this machine: ${why ?? 'not encrypted yet'}`,
+    'no-key': `${what} comes from the key ${key} of ${object}, which has no such key: add the key, or make it optional`,
+    'not-encrypted': `${what} comes from ${object}, and cannot be stored on this machine: ${why ?? 'not encrypted yet'}`,
   }
   return { message: texts[absent], isPending: absent === 'unknown' && why === undefined }
 }
 
-/** EnvironmentFile= still wins over it, as it does over every Environment=. */
+/** EnvironmentFile= overrides it, as it overrides every Environment=. */
 const ENVIRONMENT_DROP_IN = 'zz-flotilla-environment.conf'
 
 function environmentDropIn(
@@ -146,7 +146,7 @@ function environmentDropIn(
   return lines.length === 0 ? [] : [{ name: ENVIRONMENT_DROP_IN, content: `[${section}]\n${lines.join('')}` }]
 }
 
-/** Undefined when it comes from where there is none. */
+/** Undefined if the referenced source is absent. */
 function environmentValue(variable: EnvironmentVariable, sources: Sources): string | undefined {
   const { value, configMapKeyRef: ref } = variable
   if (ref === undefined) return value ?? ''
@@ -163,9 +163,8 @@ const ESCAPES: Readonly<Record<string, string>> = {
 }
 
 /**
- * Writes `NAME=VALUE` as one word of an Environment= line, so that systemd reads exactly that value again: specifiers
- * doubled, the rest in double quotes with systemd.syntax(7)'s escapes. `$` means nothing in Environment=. `wrongValue` must have let the
- * value through.
+ * Quotes `NAME=VALUE` as one word of an Environment= line: `%` is doubled and the escapes of systemd.syntax(7) apply.
+ * `$` is not special there. The value must have passed `wrongValue`.
  */
 function quoteAssignment(name: string, value: string): string {
   return `"${name}=${value.replace(/[\\"%\n\t]/g, (char) => ESCAPES[char] ?? char)}"`
@@ -173,22 +172,20 @@ function quoteAssignment(name: string, value: string): string {
 
 // biome-ignore lint/suspicious/noControlCharactersInRegex: these are what systemd refuses (env_value_is_valid)
 const CONTROL = /[\u0000-\u0008\u000b-\u001f\u007f]/
-/** A string of the kernel's (MAX_ARG_STRLEN), NAME= and the end included. */
+/** The kernel's MAX_ARG_STRLEN, which includes `NAME=` and the terminating NUL. */
 const MAX_BYTES = 128 * 1024
 
-/** Why no process can be given this value by systemd, which would leave the variable out and say so in its log alone. */
+/** Returns the reason if systemd would drop the variable, which it reports only in its log. */
 export function wrongValue(name: string, value: string): string | undefined {
   const control = CONTROL.exec(value)?.[0]
   if (control !== undefined)
-    return `holds the control character 0x${control.charCodeAt(0).toString(16).padStart(2, '0')}, and only line feeds and tabs can be in an environment: give it as a file`
+    return `contains the control character 0x${control.charCodeAt(0).toString(16).padStart(2, '0')}; only line feeds and tabs are allowed, so pass it as a file`
   if (/\p{Surrogate}/u.test(value)) return 'is not valid Unicode'
   const bytes = Buffer.byteLength(`${name}=${value}`) + 1
-  return bytes > MAX_BYTES
-    ? `is ${bytes} bytes with its name, and ${MAX_BYTES} is the most that Linux takes`
-    : undefined
+  return bytes > MAX_BYTES ? `is ${bytes} bytes including its name; Linux allows at most ${MAX_BYTES}` : undefined
 }
 
-/** systemd decrypts the file into $CREDENTIALS_DIRECTORY, which never is on a disk. */
+/** systemd decrypts the file into $CREDENTIALS_DIRECTORY, which is never on disk. */
 const CREDENTIALS_DROP_IN = 'zz-flotilla-credentials.conf'
 
 function credentialsDropIn(section: string, credentials: readonly Credential[], sources: Sources): readonly DropIn[] {
@@ -199,7 +196,7 @@ function credentialsDropIn(section: string, credentials: readonly Credential[], 
   return lines.length === 0 ? [] : [{ name: CREDENTIALS_DROP_IN, content: `[${section}]\n${lines.join('')}` }]
 }
 
-/** The value is one word with specifiers. */
+/** systemd parses the value as one word and expands specifiers. */
 function escapePath(path: string): string {
   return path
     .replace(/%/g, '%%')
@@ -207,12 +204,12 @@ function escapePath(path: string): string {
 }
 
 /**
- * `spec.resources.limits` as a drop-in. systemd puts changed limits of a running unit in force at the reload that follows
- * any changed file, without touching its processes; a limit that is taken away leaves what the unit's own file says.
+ * The drop-in for `spec.resources.limits`. systemd applies changed limits at the next reload, without restarting the
+ * unit. A removed limit reverts to the value in the unit file.
  */
 export const LIMITS_DROP_IN = 'zz-flotilla-limits.conf'
 
-/** Nothing for a unit without limits, and for one that can have none (`unlimitable`). */
+/** Empty if the unit has no limits or its type supports none (`unlimitable`). */
 export function limitsDropIn(unitName: string, limits: Limits | undefined): readonly DropIn[] {
   const lines = [
     ...line('CPUQuota', limits?.cpu, (processors) => `${percent(processors)}%`),
@@ -227,12 +224,12 @@ function line(option: string, quantity: string | number | undefined, write: (val
   return quantity === undefined ? [] : [`${option}=${write(quantityNumber(quantity))}\n`]
 }
 
-/** systemd reads two digits behind the point, and no quota at all is none. */
+/** systemd accepts two decimal places and no quota of zero. */
 function percent(processors: number): number {
   return Math.max(0.01, Math.round(processors * 10_000) / 100)
 }
 
-/** A large number has an exponent in JavaScript; systemd wants digits. */
+/** Avoids exponent notation, which systemd does not parse. */
 function wholeNumber(value: number): string {
   return BigInt(Math.floor(Math.min(value, Number.MAX_SAFE_INTEGER))).toString()
 }
@@ -242,7 +239,7 @@ function sectionOf(unitName: string): string {
   return `${type.charAt(0).toUpperCase()}${type.slice(1)}`
 }
 
-/** `filesHash` of lib/unit-hash.ts. */
+/** Hashes a unit file together with its drop-ins. */
 export function filesHash(file: UnitFile): string {
   const { content, dropIns = [] } = inOrder(file)
   return hashTogether(content, dropIns.length === 0 ? [] : dropIns.map(({ name, content: text }) => [name, text]))

@@ -1,6 +1,6 @@
 /**
- * Secrets that units name: followed at the server, and kept on disk encrypted only. In plain they are in this process's
- * memory and, while a service runs, in its $CREDENTIALS_DIRECTORY, which is memory too.
+ * Watches the Secrets that units reference and stores them encrypted. Plaintext exists only in this process and, while
+ * a service runs, in its memory-backed $CREDENTIALS_DIRECTORY.
  */
 import { spawn } from 'node:child_process'
 import { createHash } from 'node:crypto'
@@ -20,9 +20,9 @@ interface SecretsOptions extends Omit<FollowingOptions<typeof Secret>, 'kind' | 
 }
 
 export interface Secrets {
-  /** Follows these and no others; the blobs of all others go. */
+  /** Watches exactly these Secrets and deletes the blobs of all others. */
   keepTo(uses: ReadonlyMap<string, readonly SecretUse[]>): void
-  /** `online`: the server's word is waited for; else the blob of before has to do. */
+  /** When `online`, waits for the server's response; otherwise uses the stored blob. */
   key(use: SecretUse, online: boolean): ReturnType<Sources['secretKey']>
 }
 
@@ -46,7 +46,7 @@ export function followSecrets(options: SecretsOptions): Secrets {
       for (const name of uses.keys()) following.again(name)
       encrypted
         .keepTo([...uses.values()].flat())
-        .catch((error) => log.warn({ err: error }, 'old credential not removed'))
+        .catch((error) => log.warn({ err: error }, 'failed to remove unused credential'))
     },
     key(use, online) {
       const known = following.get(use.secret)
@@ -64,7 +64,7 @@ export function followSecrets(options: SecretsOptions): Secrets {
   }
 }
 
-/** Encrypts each use once a version. Every agent does so anew: nothing on disk may tell whether a value is the same. */
+/** Encrypts each use once per version and agent run: nothing on disk may reveal whether a value is unchanged. */
 function encryptedSecrets({ blobs, encrypt, signal }: SecretsOptions) {
   const limit = limiter(AT_ONCE)
   const versions = new Map<string, string>()
@@ -72,7 +72,7 @@ function encryptedSecrets({ blobs, encrypt, signal }: SecretsOptions) {
   const holds = (use: SecretUse, object: Readonly<Secret>) => versions.get(useId(use)) === versionOf(object)
   return {
     holds,
-    /** Why it could not be encrypted. */
+    /** The last encryption error. */
     failure: (use: SecretUse) => failures.get(useId(use)),
     async takeIn(use: SecretUse, object: Readonly<Secret>): Promise<void> {
       const value = valueAt(object.data, use.key)
@@ -98,7 +98,7 @@ function versionOf({ metadata }: Readonly<Secret>): string {
   return `${metadata.uid} ${metadata.resourceVersion}`
 }
 
-/** One key of one Secret under the name that a service knows it by. */
+/** A key of a Secret, and the credential name under which a service reads it. */
 export interface SecretUse {
   readonly secret: string
   readonly key: string
@@ -110,14 +110,13 @@ export function useId({ secret, key, credential }: SecretUse): string {
 }
 
 /**
- * Secrets as they are kept on this machine: one encrypted file for each key of a Secret and credential name, below
- * `agent/credentials`. Its path stays the same when the value changes, so services take the new one at their next start
- * without anything being reloaded; a file is durable before anybody is told of it.
+ * One encrypted file per Secret key and credential name, in `agent/credentials`. The path does not depend on the value,
+ * so a service picks up a new value at its next start without a reload. A file is durable before it is used.
  */
 interface CredentialBlobs {
   pathOf(use: SecretUse): string
   has(use: SecretUse): boolean
-  /** Resolves when it is on disk. */
+  /** Resolves once the file is durable. */
   put(use: SecretUse, blob: string): Promise<void>
   /** Removes all others. */
   keepTo(uses: readonly SecretUse[]): Promise<void>
@@ -156,16 +155,16 @@ async function listFiles(folder: string): Promise<string[]> {
     return (await readdir(folder)).filter((file) => file.endsWith(SUFFIX))
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return []
-    throw new Error(`reading the credentials in ${folder}`, { cause: error })
+    throw new Error(`cannot read the credentials in ${folder}`, { cause: error })
   }
 }
 
 /**
- * Encrypts with the machine's own key (/var/lib/systemd/credential.secret), which systemd makes at the first use and with
- * which it decrypts when a service starts. Not with a TPM: what a firmware update changes must not stop services.
+ * Encryption uses the host key (/var/lib/systemd/credential.secret), which systemd creates on first use. The TPM is not
+ * used, because a firmware update must not prevent services from starting.
  */
 
-/** Answers the blob for a credential of that name. Rejects with what systemd-creds says; the value is in no message. */
+/** Returns the blob for the named credential. Rejects with the output of systemd-creds, never with the value. */
 export type Encrypt = (credential: string, plain: Uint8Array, signal: AbortSignal) => Promise<string>
 
 const DEADLINE_MS = 10_000
@@ -178,7 +177,7 @@ export const encryptForHost: Encrypt = (credential, plain, signal) =>
       child.once('error', (error) => reject(explained(error)))
       child.once('close', resolve)
     })
-    // A child that ends early closes the pipe: its own words say more.
+    // A child that exits early closes the pipe; its stderr is the more useful error.
     child.stdin.on('error', () => undefined)
     child.stdin.end(plain)
     const [code, blob, complaint] = await Promise.all([exit, text(child.stdout), text(child.stderr)])
@@ -188,5 +187,5 @@ export const encryptForHost: Encrypt = (credential, plain, signal) =>
 
 function explained(error: Error): Error {
   const isMissing = (error as NodeJS.ErrnoException).code === 'ENOENT'
-  return isMissing ? new Error('systemd-creds is not on this machine; it comes with systemd 250') : error
+  return isMissing ? new Error('systemd-creds is not installed; it requires systemd 250 or later') : error
 }

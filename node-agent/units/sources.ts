@@ -1,4 +1,4 @@
-/** What units take from ConfigMaps and Secrets of the API: followed while a unit of this machine names it. */
+/** Watches the ConfigMaps and Secrets that the units of this machine reference. */
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import { type ConfigMap, ConfigMap as ConfigMapKind } from '../../crds/core/index.ts'
@@ -20,28 +20,28 @@ import {
 interface UnitSourcesOptions {
   readonly client: ApiReader
   readonly dataDir: string
-  /** Something is known now that was not before. */
+  /** Called when a source changes. */
   readonly wake: () => void
   readonly log: Logger
   readonly signal: AbortSignal
-  /** False where no manager could decrypt them: then no Secret is asked for either. */
+  /** False if the manager cannot decrypt credentials. Secrets are then never requested. */
   readonly readsSecrets: boolean
   readonly encrypt?: Encrypt
 }
 
 export interface UnitSources {
   /**
-   * What these units take, as far as it is known; follows it from now on, and nothing else. The same answer as before as
-   * long as nothing has changed. `online`: the server's word is waited for, else what is on disk has to do.
+   * Returns the known sources of these units and watches exactly those from now on. The result keeps its identity until
+   * a source changes. When `online`, waits for the server's response; otherwise uses the disk cache.
    */
   of(units: Iterable<Readonly<Unit>>, online: boolean): Sources
 }
 
-/** Copies and blobs of an earlier agent are taken up; nothing is asked before a unit needs it. */
+/** Loads the disk cache of a previous agent. Requests nothing until a unit needs it. */
 export async function openUnitSources(options: UnitSourcesOptions): Promise<UnitSources> {
   const { client, dataDir, wake, log, signal, readsSecrets, encrypt = encryptForHost } = options
   const copies = openCopies<ConfigMap>(dataDir, 'ConfigMap')
-  const kept = await copies.load((file, error) => log.error({ file, err: error }, 'copy unreadable, left alone'))
+  const kept = await copies.load((file, error) => log.error({ file, err: error }, 'skipping unreadable cached object'))
   const blobs = await openCredentialBlobs(dataDir)
   let answer: { readonly online: boolean; readonly sources: Sources } | undefined
   const onChange = (): void => {
@@ -74,10 +74,10 @@ function sourcesOf(configMaps: ConfigMaps, secrets: Secrets, online: boolean): S
   }
 }
 
-/** Which ConfigMaps and Secrets the units of a machine name, all in namespace `default`. */
+/** The ConfigMaps and Secrets that units reference, all in namespace `default`. */
 interface Needs {
   readonly configMaps: ReadonlySet<string>
-  /** By the Secret's name; each use once. */
+  /** By Secret name, without duplicates. */
   readonly secrets: ReadonlyMap<string, readonly SecretUse[]>
 }
 
@@ -96,16 +96,16 @@ export function needsOf(units: Iterable<Readonly<Unit>>): Needs {
   return { configMaps, secrets }
 }
 
-/** ConfigMaps that units name: followed at the server, and kept on disk as objects are, for a boot without one. */
+/** Referenced ConfigMaps are cached on disk so that the machine can boot without a server. */
 interface ConfigMapsOptions extends Omit<FollowingOptions<typeof ConfigMapKind>, 'kind' | 'takeIn'> {
   readonly copies: Copies<ConfigMap>
   readonly kept: ReadonlyMap<string, ConfigMap>
 }
 
 interface ConfigMaps {
-  /** Follows these and no others; copies of all others go. */
+  /** Watches exactly these ConfigMaps and deletes the cached copies of all others. */
   keepTo(names: ReadonlySet<string>): void
-  /** `online`: the server's word is waited for; else the copy has to do. */
+  /** When `online`, waits for the server's response; otherwise uses the cached copy. */
   key(name: string, key: string, online: boolean): ReturnType<Sources['configMapKey']>
 }
 
@@ -132,7 +132,9 @@ function followConfigMaps({ copies, kept, ...options }: ConfigMapsOptions): Conf
       following.keepTo(names)
       for (const name of byName.keys())
         if (!names.has(name))
-          forget(name, undefined).catch((error) => options.log.warn({ err: error }, 'old copy not removed'))
+          forget(name, undefined).catch((error) =>
+            options.log.warn({ err: error }, 'failed to remove unused cached ConfigMap'),
+          )
     },
     key(name, key, online) {
       const known = following.get(name)

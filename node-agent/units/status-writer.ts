@@ -1,6 +1,6 @@
 /**
- * Tells the API what became of each unit, in as few writes as that takes: states that follow each other within 20 ms are
- * one write, and a unit that keeps falling over costs four a second, not one a fall.
+ * Writes the status of each unit. Changes within 20 ms are coalesced, and a crash-looping unit causes at most four
+ * writes a second.
  */
 import type { Logger } from 'pino'
 import { isMirror } from '../../crds/mirror.ts'
@@ -33,9 +33,9 @@ interface StatusWriterDeps extends Pick<ListensOptions, 'isOfPod' | 'onOthers'> 
 }
 
 interface StatusWriter {
-  /** Takes in the units of a round. Soon after, the status of each is written that has to change. */
+  /** Schedules a write for each unit whose status may have changed. */
   update(desired: readonly DesiredUnit[]): void
-  /** Settles when what is being written is written. */
+  /** Resolves when no write is in flight. */
   idle(): Promise<void>
 }
 
@@ -43,7 +43,7 @@ const AT_ONCE = 16
 const COALESCE_MS = 20
 const MIN_INTERVAL_MS = 250
 const RETRY_MS = 1_000
-/** Claims let units start, so for so long they go first; whether any are left is looked at so often. */
+/** Claims unblock starts, so status writes yield to them for up to this long. */
 const CLAIMS_FIRST_MS = 300
 const CLAIMS_POLL_MS = 25
 
@@ -78,10 +78,10 @@ export function createStatusWriter(deps: StatusWriterDeps): StatusWriter {
       if (await limit(() => writeStatus(uid, reports.of(uid), askers, deps))) lastWriteMs.set(uid, performance.now())
       else if (deps.units.get(uid) === undefined) lastWriteMs.delete(uid)
     } catch (error) {
-      // A failed test means that the unit is no longer ours to report on; the informer will say so.
+      // A failed `test` means that this machine no longer holds the unit, which the informer will report.
       // Rejected credentials are reported once, by the heartbeat.
-      if (isApiError(error, 401, 403, 404, 409, 422)) deps.log.debug({ uid, err: error }, 'status not ours to write')
-      else if (!deps.signal.aborted) deps.log.warn({ uid, err: error }, 'status not written')
+      if (isApiError(error, 401, 403, 404, 409, 422)) deps.log.debug({ uid, err: error }, 'unit status write rejected')
+      else if (!deps.signal.aborted) deps.log.warn({ uid, err: error }, 'failed to write unit status')
       schedule(uid, RETRY_MS)
     }
   }
@@ -111,10 +111,10 @@ function claimsFirst({ busy }: AgentState): () => boolean {
   }
 }
 
-/** Everything a report is made of, by reference: as long as these are the same, so is the report. */
+/** The inputs of a report, compared by identity. */
 type ReportParts = readonly unknown[]
 
-/** Reports on the units of the last round that this machine holds. */
+/** Tracks the reports of the units that this machine held in the last pass. */
 function reportsOf({ state, machineName }: StatusWriterDeps) {
   let held: ReadonlyMap<string, DesiredUnit> = new Map()
   let owners: ReadonlyMap<string, DesiredUnit> = new Map()
@@ -125,7 +125,7 @@ function reportsOf({ state, machineName }: StatusWriterDeps) {
     return [unit, ...onMachine, state.records.get(uid), state.refusals.get(uid), state.justStarted.has(uid)]
   }
   return {
-    /** Uids of the units whose report may have become another one. */
+    /** Returns the UIDs of the units whose report may have changed. */
     update(desired: readonly DesiredUnit[]): string[] {
       const before = parts
       held = new Map(desired.filter(({ holder }) => holder === machineName).map((unit) => [unit.uid, unit]))
@@ -135,7 +135,7 @@ function reportsOf({ state, machineName }: StatusWriterDeps) {
         now.some((part, index) => part !== before.get(uid)?.[index])
       return [...parts].filter(isOther).map(([uid]) => uid)
     },
-    /** As of now; undefined when there is nothing to say (gone, not held, still in the making). */
+    /** Undefined if the unit is gone, not held or not yet started. */
     of(uid: string): UnitReport | undefined {
       const unit = held.get(uid)
       return unit && reportOf(unit, owners.get(unit.unitName), state)
@@ -143,14 +143,14 @@ function reportsOf({ state, machineName }: StatusWriterDeps) {
   }
 }
 
-/** Who find out what the manager does not say by itself. */
+/** Sources of status other than the service manager's unit state. */
 interface Askers {
   readonly ignored: Ignored
   readonly readiness: Readiness
   readonly listens: Listens
 }
 
-/** `onNews`: there is something else to say about this unit. */
+/** `onNews` is called when the status of a unit needs an update. */
 function askersOf(deps: StatusWriterDeps, onNews: (uid: string) => void): Askers {
   return {
     ignored: createIgnored({ ...deps, onKnown: onNews }),
@@ -159,7 +159,7 @@ function askersOf(deps: StatusWriterDeps, onNews: (uid: string) => void): Askers
   }
 }
 
-/** True when something was written. */
+/** Returns whether the status was written. */
 async function writeStatus(
   uid: string,
   reportNow: UnitReport | undefined,
@@ -176,7 +176,7 @@ async function writeStatus(
     deps.units.learn(written)
     return written
   }
-  // What it shows is held by this machine, whoever asks.
+  // A mirror is always held by the machine that has the static Unit.
   const isNew = isMirror(found) && !found.status?.machineName
   const unit = isNew ? await send(claimPatch(found, deps.machineName, new Date())) : found
   const said = { ...report, ...listens.of(unitNameOf(unit)) }
@@ -202,12 +202,12 @@ async function explained(
   const why = await driver.explain(unit.spec.unitName ?? unit.metadata.name)
   if (why === '' || report.active.message.includes(why)) return report
   const said = report.active.message
-  // The explanation often begins with what was said already: it is told once.
+  // The explanation often starts with the existing message; avoid repeating it.
   const message = report.active.reason === 'Failed' || why.startsWith(said) ? why : `${said}: ${why}`
   return { ...report, active: { ...report.active, message } }
 }
 
-/** The patch that makes the object say `report`; undefined when it says so already. */
+/** Returns the patch that applies `report`, or undefined if the status is up to date. */
 export function statusPatch(
   unit: Readonly<Unit>,
   report: UnitReport,
@@ -217,11 +217,11 @@ export function statusPatch(
 ): PatchOperation[] | undefined {
   const { status } = unit
   if (status === undefined || status.machineName !== machineName) return undefined
-  // One that had a probe says no more how that went.
+  // Drop the Ready condition when the probe is removed.
   const before = status.conditions?.filter(({ type }) => type !== READY || unit.spec.readinessProbe !== undefined)
   const said = [activeOf(report, unit), ...also].filter((one) => one !== undefined)
   const conditions = said.reduce((list, one) => setCondition(list, one, now), before ?? [])
-  // Said before the fence is taken down: as long as it stands, its machine counts as one that stops the unit by itself.
+  // Clear the token before removing the fence: while it is set, controllers assume that the machine fences the unit.
   const isFreed = unit.spec.failover !== 'exclusive' && status.fencingToken !== undefined
   const changes = [
     ...(isFreed ? change('fencingToken', status.fencingToken, undefined) : []),
@@ -237,7 +237,7 @@ export function statusPatch(
   return [{ op: 'test', path: '/status/machineName', value: machineName }, ...(isFreed ? [seen] : []), ...changes]
 }
 
-/** Why a unit is at rest outlives an agent and a manager that have forgotten it. */
+/** Preserves the reported reason for an inactive unit after the agent and the manager have lost it. */
 function activeOf({ active, isGuess, generation }: UnitReport, { status }: Readonly<Unit>): NewCondition {
   const about = { type: ACTIVE, ...(generation === undefined ? {} : { observedGeneration: generation }) }
   const before = findCondition(status?.conditions, ACTIVE)
@@ -249,7 +249,7 @@ function activeOf({ active, isGuess, generation }: UnitReport, { status }: Reado
 const AT_REST: ReadonlySet<string> = new Set<ActiveReason>(['Completed', 'Exited', 'Skipped'])
 
 function change(field: string, before: unknown, after: unknown): PatchOperation[] {
-  // Servers may store members in another order.
+  // Servers may reorder keys.
   if (canonicalJson(before) === canonicalJson(after)) return []
   const path = `/status/${field}`
   return after === undefined ? [{ op: 'remove', path }] : [{ op: 'add', path, value: after }]

@@ -1,6 +1,6 @@
 /**
- * Templates that the units of this machine may need. systemd makes instances of them by itself (for a connection, a failure, a
- * timer), so they lie on the machine as files and have no object of their own there: a unit that names one brings it along.
+ * Tracks the templates that the units of this machine reference. systemd instantiates them on its own (for a
+ * connection, failure or timer), so they are installed with the referencing unit instead of being scheduled.
  */
 import type { Logger } from 'pino'
 import { Unit } from '../../crds/unit.ts'
@@ -15,10 +15,10 @@ import { unitNameOf } from './bound-units.ts'
 import { isUnitName, splitUnitName } from './unit-name.ts'
 
 export interface Templates {
-  /** Those that these units need, directly or through other templates; follows them from now on, and no others. */
+  /** Returns the templates that these units need, transitively, and watches exactly those from now on. */
   neededBy(units: readonly Readonly<Unit>[], copies: Iterable<Readonly<Unit>>): readonly Readonly<Unit>[]
   get(uid: string): Readonly<Unit> | undefined
-  /** It names one that may still come: who applies a folder sends its files one after another. */
+  /** Whether a referenced template may still be created: `apply` sends a directory's files one by one. */
   isWaiting(unit: Readonly<Unit>): boolean
 }
 
@@ -29,7 +29,7 @@ interface TemplatesOptions {
   readonly signal: AbortSignal
 }
 
-/** How long a unit that is to be started waits for a template that it names and nobody has. */
+/** How long a start waits for a referenced template that does not exist. */
 const MAY_COME_MS = 1_000
 
 export function followTemplates({ client, wake, log, signal }: TemplatesOptions): Templates {
@@ -44,7 +44,7 @@ export function followTemplates({ client, wake, log, signal }: TemplatesOptions)
     absent.add(name)
     wake()
   }
-  /** What was there before counts until the server has said more. */
+  /** Uses the cached copy until the server responds. */
   const find = (name: string, copies: ReadonlyMap<string, Readonly<Unit>>): Readonly<Unit> | undefined => {
     const known = following.get(name)
     const object = known.told ? known.object : copies.get(name)
@@ -56,7 +56,7 @@ export function followTemplates({ client, wake, log, signal }: TemplatesOptions)
       const before = new Map([...copies].filter(isBrought).map((copy) => [unitNameOf(copy), copy]))
       const names = new Set(units.flatMap(templatesOf))
       const found = new Map<string, Readonly<Unit>>()
-      // The set grows while it is gone through.
+      // The set grows during iteration.
       for (const name of names) {
         const template = find(name, before)
         if (template === undefined) continue
@@ -84,7 +84,7 @@ function isBrought(unit: Readonly<Unit>): boolean {
 
 const named = new WeakMap<Readonly<Unit>, readonly string[]>()
 
-/** Names of the templates that a unit's text asks for; objects are immutable, so each is read once. */
+/** Memoized, since objects are immutable. */
 function templatesOf(unit: Readonly<Unit>): readonly string[] {
   const before = named.get(unit)
   if (before !== undefined) return before
@@ -93,7 +93,7 @@ function templatesOf(unit: Readonly<Unit>): readonly string[] {
   return names
 }
 
-/** Where units are named; a word that only looks like one is followed in vain. */
+/** Sections that reference units. A word that only resembles a unit name causes a harmless watch. */
 const SECTIONS = new Set(['Unit', 'Timer', 'Path', 'Socket', 'Automount'])
 const STARTED_BY_NAME = new Set(['timer', 'path', 'socket'])
 const TRUE = /^(?:1|yes|y|true|t|on)$/i
@@ -104,7 +104,7 @@ function readTemplates(unit: Readonly<Unit>): readonly string[] {
   const own = unitNameOf(unit)
   const words = text.entries.filter(({ section }) => SECTIONS.has(section)).flatMap(({ value }) => value.split(/\s+/))
   const { prefix, instance, type, isTemplate: isOne } = splitUnitName(own)
-  // A timer, path or socket starts the service of its own name; for each connection, an instance of it.
+  // A timer, path or socket activates the service of the same name, or an instance of it per connection.
   const isSplit = instance !== '' || isOne || TRUE.test(text.last('Socket', 'Accept') ?? '')
   const implied = STARTED_BY_NAME.has(type) && isSplit ? [`${prefix}@.service`] : []
   const asked = words.filter((word) => /[@%]/.test(word)).map((word) => templateOf(withSpecifiers(word, own)))
@@ -117,19 +117,19 @@ function read({ spec }: Readonly<Unit>): UnitSections | undefined {
   try {
     return parseUnit({ content: spec.content, dropIns: spec.dropIns ?? [] })
   } catch (error) {
-    // systemd says what is wrong with it.
+    // systemd reports the syntax error.
     if (error instanceof UnitFileError) return undefined
     throw error
   }
 }
 
-/** `mail@.service` of `mail@web.service.service`; '' of what is no instance. */
+/** Returns `mail@.service` for `mail@web.service.service`, and '' if the word is not an instance name. */
 function templateOf(word: string): string {
   const [at, dot] = [word.indexOf('@'), word.lastIndexOf('.')]
   return at < 1 || dot < at ? '' : `${word.slice(0, at)}@${word.slice(dot)}`
 }
 
-/** Those that a unit's name is made of; which instance it will be does not matter. */
+/** Expands the specifiers derived from the unit name. The actual instance does not matter. */
 function withSpecifiers(word: string, name: string): string {
   const { prefix, instance, type, isTemplate: isOne } = splitUnitName(name)
   const known = isOne ? 'x' : instance

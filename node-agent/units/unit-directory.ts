@@ -1,8 +1,7 @@
 /**
- * The folder of installed unit files: one file a unit and its drop-ins in `NAME.d`, renamed into place so that a reader
- * sees the old or the new content. Nothing is fsynced: what must outlive a power loss is the agent's copy of the object
- * (copies.ts), from which a file that was cut short is written anew at the next start. With 67 units at once that saves
- * as many fsyncs.
+ * The directory of installed unit files, with drop-ins in `NAME.d`. Files are replaced atomically but not fsynced,
+ * which saves one fsync per unit: the cached object (copies.ts) is durable, and a truncated file is rewritten from it
+ * at the next start.
  */
 import { mkdir, readdir, readFile, rename, rm, rmdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -13,20 +12,20 @@ export type Written = 'new' | 'changed' | 'same'
 
 export interface UnitDirectory {
   pathOf(name: string): string
-  /** The folder of the unit's drop-ins; it is there only when the unit has some. */
+  /** The drop-in directory, which exists only if the unit has drop-ins. */
   dropInsOf(name: string): string
-  /** Where one may note something of each unit, under its name. */
+  /** A directory for per-unit notes, by unit name. */
   readonly notes: string
-  /** Names must have passed `isUnitName`. Tells of each what the write meant; drop-ins no longer named are gone. */
+  /** Names must have passed `isUnitName`. Removes obsolete drop-ins and reports whether each unit changed. */
   write(files: readonly UnitFile[]): Promise<ReadonlyMap<string, Written>>
   remove(names: readonly string[]): Promise<void>
   names(): Promise<readonly string[]>
-  /** All that is there, or of these names what is. */
+  /** Reads all installed units, or those among `names`. */
   read(names?: readonly string[]): Promise<ReadonlyMap<string, UnitFile>>
 }
 
 const SUFFIX = '.d'
-/** A file's name and nothing else: what comes from an object never leaves its folder, nor hides in it. */
+/** A plain file name, so that an object can neither escape the directory nor create a hidden file. */
 const DROP_IN_NAME = /^[0-9A-Za-z:_-][0-9A-Za-z:_.-]*\.conf$/
 
 export async function openUnitDirectory(dir: string): Promise<UnitDirectory> {
@@ -61,7 +60,7 @@ export async function openUnitDirectory(dir: string): Promise<UnitDirectory> {
         ),
       )
     },
-    // The unit file last: as long as it is there, the removal is tried again.
+    // Remove the unit file last: the removal is retried as long as it exists.
     async remove(names) {
       await Promise.all(names.map((name) => rm(dropInsOf(name), { recursive: true, force: true })))
       await Promise.all(names.map((name) => rm(pathOf(name), { force: true })))
@@ -69,17 +68,17 @@ export async function openUnitDirectory(dir: string): Promise<UnitDirectory> {
   }
 }
 
-/** Why the drop-ins of a file cannot be written, in one sentence. */
+/** Returns a message if a drop-in name is invalid or duplicated. */
 export function badDropIn({ dropIns = [] }: UnitFile): string | undefined {
   const names = dropIns.map(({ name }) => name)
   const wrong = names.find((name) => !DROP_IN_NAME.test(name))
   if (wrong !== undefined)
-    return `'${wrong}' is not the name of a drop-in: letters, digits, ':', '_', '-', '.', and .conf`
+    return `'${wrong}' is not a valid drop-in name: use letters, digits, ':', '_', '-' and '.', and end it with .conf`
   const twice = names.find((name, index) => names.indexOf(name) !== index)
-  return twice === undefined ? undefined : `there are two drop-ins ${twice}`
+  return twice === undefined ? undefined : `duplicate drop-in ${twice}`
 }
 
-/** With its drop-ins in the order in which systemd reads them: that of their bytes. Without the field when there are none. */
+/** Sorts drop-ins bytewise, as systemd reads them. Omits the field if there are none. */
 export function inOrder({ name, content, dropIns = [] }: UnitFile): UnitFile {
   if (dropIns.length === 0) return { name, content }
   return { name, content, dropIns: dropIns.toSorted((one, other) => (one.name < other.name ? -1 : 1)) }
@@ -101,7 +100,7 @@ async function readDropIns(folder: string): Promise<DropIn[]> {
   return Promise.all(names.map(async (name) => ({ name, content: await readFile(join(folder, name), 'utf8') })))
 }
 
-/** The unit file first: drop-ins without one would be seen by nobody, and so never be removed. */
+/** Writes the unit file first: drop-ins without one would never be listed or removed. */
 async function writeUnit(
   dir: string,
   file: UnitFile,

@@ -1,6 +1,6 @@
 /**
- * Names of units as systemd understands them. Everything that turns a name into a path or a bus call passes here first:
- * a name that got through has no slash, so it cannot leave a directory.
+ * systemd unit names. Every name is validated here before it is used in a path or D-Bus call. A valid name has no
+ * slash, so it cannot escape a directory.
  */
 
 const TYPES = 'automount|device|mount|path|scope|service|slice|socket|swap|target|timer'
@@ -20,7 +20,7 @@ export function isUnitName(name: string): boolean {
   return name.length <= MAX_NAME_BYTES && NAME.test(name) && !name.startsWith('@') && !name.startsWith('.')
 }
 
-/** Valid and startable: a template (`web@.service`) is a file, not a unit, and the manager refuses lists that hold one. */
+/** Valid and startable. A template (`web@.service`) is not, and systemd rejects any list that contains one. */
 export function isConcreteUnitName(name: string): boolean {
   return isUnitName(name) && !splitUnitName(name).isTemplate
 }

@@ -1,4 +1,4 @@
-/** What each step of the plan does to the machine. All are safe to take again. */
+/** The handlers for the steps of an update plan. All are idempotent. */
 import { DownloadError, type Downloads } from './download.ts'
 import { type UpdateEngine, UpdateRefusedError } from './engine.ts'
 import type { Health } from './health.ts'
@@ -18,14 +18,14 @@ interface Work extends Parts {
   readonly view: View
   readonly step: Action
   readonly rules: Rules
-  /** On the disk once it has resolved. */
+  /** Resolves once the change is durable. */
   readonly write: (change: Partial<Journal>) => Promise<void>
   readonly tell: (phase: Phase, message: string, percent?: number) => void
   readonly signal: AbortSignal
 }
 
 const MAX_REJECTED = 10
-/** Then the release is given up: whoever offers it has to mend it. */
+/** The release is rejected after this many failed attempts. */
 const MAX_ATTEMPTS = 12
 const AWAY: ReadonlySet<DownloadError['reason']> = new Set(['Unreachable', 'Stalled', 'NoSpace'])
 
@@ -63,7 +63,7 @@ export const DEEDS: Readonly<Record<Deed, (work: Work) => Promise<void>>> = {
   withdraw: async ({ engine, view: { journal }, write, signal }) => {
     const { progress } = journal
     const isImage = progress.at === 'leaving' && progress.trip.fromSlot !== undefined
-    // Otherwise the old release, booted by a power cut after the rejection, would look like a fall back.
+    // Otherwise a power loss after the rejection would boot the old release and be mistaken for a fallback.
     if (isImage && progress.isActivated) await write({ progress: { ...progress, isActivated: false } })
     if (isImage) await engine.reject(signal)
     await write({ progress: isImage ? { at: 'staged', release: progress.trip.release } : { at: 'steady' } })
@@ -101,7 +101,7 @@ export const DEEDS: Readonly<Record<Deed, (work: Work) => Promise<void>>> = {
     const { journal, bootID } = view
     const isFailure = journal.progress.at === 'trial'
     const release = journal.progress.at === 'trial' ? journal.progress.trip.release : { version: view.engine.version }
-    const why = isFailure ? step.message : 'the previous release is wanted'
+    const why = isFailure ? step.message : 'a rollback was requested'
     const log = isFailure && { failedBootLog: await health.lastWords('this', signal) }
     const leaves = bootedSlot(view) ?? ''
     await write({ progress: { at: 'returning', release, leaves, bootID, why, isFailure, tries: 0, ...log } })
@@ -120,7 +120,7 @@ export const DEEDS: Readonly<Record<Deed, (work: Work) => Promise<void>>> = {
   },
 }
 
-/** The plan names a deed only where the journal is there. */
+/** The plan selects a step only when the journal is in the matching state. */
 function progressAt<At extends Progress['at']>({ journal }: View, at: At): ProgressAt<At> {
   if (journal.progress.at !== at) throw new Error(`the update is at ${journal.progress.at}, not ${at}`)
   return journal.progress as ProgressAt<At>
@@ -142,20 +142,20 @@ async function stage({ engine, downloads, rules, write, tell, signal }: Work, re
   const { version, compatible, allowDowngrade = false } = release
   const path = await downloads.fetch(release, {
     bytesPerSecond: rules.bytesPerSecond,
-    onPercent: (percent) => tell('Downloading', `${version} is fetched`, percent),
+    onPercent: (percent) => tell('Downloading', `downloading ${version}`, percent),
     signal,
   })
-  tell('Verified', `${version} is here`)
+  tell('Verified', `downloaded ${version}`)
   await write({ progress: { at: 'staging', release } })
   const file = { path, version, compatible, allowDowngrade, diskWriteBytesPerSecond: rules.diskWriteBytesPerSecond }
-  const onPercent = (percent: number): void => tell('Staging', `${version} is written to the spare slot`, percent)
+  const onPercent = (percent: number): void => tell('Staging', `writing ${version} to the spare slot`, percent)
   onPercent(0)
   await engine.stage(file, onPercent, signal)
   await write({ progress: { at: 'staged', release }, attempts: undefined })
   await downloads.clear()
 }
 
-/** What a server or the machine has failed to do is tried again; what is wrong with the release itself is not. */
+/** Server and machine failures are retried. A faulty release is rejected. */
 async function noteFailure({ view, downloads, write }: Work, release: Release, error: unknown): Promise<void> {
   const { attempts } = view.journal
   const { reason, message, isRefusal, isAway } = failureOf(error)
@@ -172,13 +172,13 @@ interface Failure {
   readonly message: string
   /** The release itself is at fault. */
   readonly isRefusal: boolean
-  /** Nobody answered: that says nothing about the release, however often it happens. */
+  /** A transient failure, which never counts against the release. */
   readonly isAway: boolean
 }
 
 function failureOf(error: unknown): Failure {
   const message = error instanceof Error ? error.message : String(error)
-  // Somebody makes room some day.
+  // Space may be freed later.
   if (error instanceof UpdateRefusedError)
     return { reason: error.reason, message, isRefusal: error.reason !== 'NoSpace', isAway: error.reason === 'NoSpace' }
   if (error instanceof DownloadError)

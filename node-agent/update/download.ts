@@ -1,6 +1,6 @@
 /**
- * Brings the file of a release here, whatever the server does: resumes after a cut, keeps to the limits, and trusts nothing but
- * the digest. One file is kept, and only while it is needed.
+ * Downloads a release. Resumes interrupted transfers, enforces the limits and verifies the digest. At most one file is
+ * kept, and only while it is needed.
  */
 import { createHash, type Hash } from 'node:crypto'
 import { createReadStream } from 'node:fs'
@@ -14,9 +14,9 @@ import type { Release } from './journal.ts'
 import { createThrottle, type Throttle } from './throttle.ts'
 
 export interface Downloads {
-  /** Resolves with the path of the whole file, at once where it is here. Rejects with DownloadError. */
+  /** Returns the path of the complete file, reusing an earlier download. Rejects with DownloadError. */
   fetch(release: Release, options: DownloadOptions): Promise<string>
-  /** Nothing of them is needed any more. */
+  /** Deletes all downloads. */
   clear(): Promise<void>
 }
 
@@ -48,7 +48,7 @@ export class DownloadError extends Error {
 }
 
 interface Limits {
-  /** So long may nothing come. */
+  /** Maximum time without data. */
   readonly stallMs?: number
   readonly maxBytes?: number
 }
@@ -57,9 +57,9 @@ const ANSWER_MS = 30_000
 const STALL_MS = 30_000
 const MAX_BYTES = 16 * 2 ** 30
 const MAX_REDIRECTS = 5
-/** Of one call, each after some of the file has come. */
+/** Per call; each resumption requires progress since the previous one. */
 const MAX_RESUMPTIONS = 10
-/** Left to others on the disk: this much, or a twentieth of a small one. */
+/** Disk space to leave free: this much, or 5% of a small disk. */
 const RESERVED_BYTES = 256 * 2 ** 20
 
 export function openDownloads(folder: string, { stallMs = STALL_MS, maxBytes = MAX_BYTES }: Limits = {}): Downloads {
@@ -83,7 +83,7 @@ export function openDownloads(folder: string, { stallMs = STALL_MS, maxBytes = M
 function addressOf({ url = '' }: Release): URL {
   const parsed = URL.canParse(url) ? new URL(url) : undefined
   if (parsed?.protocol === 'https:' || parsed?.protocol === 'http:') return parsed
-  throw new DownloadError('BadAddress', `"${url}" is no address of a web server`)
+  throw new DownloadError('BadAddress', `"${url}" is not an HTTP or HTTPS URL`)
 }
 
 async function removeAllBut(folder: string, kept: readonly string[]): Promise<void> {
@@ -110,9 +110,9 @@ interface Fetching extends DownloadOptions, Required<Limits> {
 
 async function fetchWhole(fetching: Fetching): Promise<void> {
   const { release, part, url } = fetching
-  // Without a digest nothing says that the rest belongs to what is here.
+  // Without a digest, a resumed download cannot be verified.
   if (release.sha256 === undefined) await rm(part, { force: true })
-  // With one, what an earlier call has left may still be of another file.
+  // With one, a partial file from an earlier call may still belong to a different file.
   const isMixed = (await sizeOf(part)) > 0
   for (const isLast of isMixed ? [false, true] : [true]) {
     await fetchInParts(fetching)
@@ -124,7 +124,7 @@ async function fetchWhole(fetching: Fetching): Promise<void> {
   }
 }
 
-/** Goes on after each cut, as long as more comes each time. */
+/** Resumes after each interruption, as long as the transfer makes progress. */
 async function fetchInParts(fetching: Fetching): Promise<void> {
   const { release, part, bytesPerSecond, signal } = fetching
   const throttle = createThrottle(bytesPerSecond)
@@ -143,7 +143,7 @@ async function fetchInParts(fetching: Fetching): Promise<void> {
 async function sizeOf(path: string): Promise<number> {
   return await stat(path).then(
     ({ size }) => size,
-    () => 0, // there is none yet
+    () => 0, // no partial file yet
   )
 }
 
@@ -152,11 +152,11 @@ async function fetchRest(fetching: Fetching, throttle: Throttle, have: number): 
   const answer = await ask(url, have, signal)
   const from = have > 0 && answer.statusCode === 206 ? startOf(answer) : 0
   try {
-    // 416: nothing comes after what is here. Whether it is the release, its digest tells.
+    // 416: the partial file is already complete. The digest check decides whether it is the release.
     if (answer.statusCode === 416 && have > 0) return
     refuseStatus(url, answer.statusCode)
     if (from !== have && from !== 0)
-      throw new DownloadError('NotGiven', `${url.href} gives another part than was asked for`)
+      throw new DownloadError('NotGiven', `${url.href} returned a different range than requested`)
     const length = Number(answer.headers['content-length'] ?? Number.NaN)
     await checkRoom(fetching, from, length)
     const file = await open(part, from === 0 ? 'w' : 'a', 0o600)
@@ -175,11 +175,11 @@ async function fetchRest(fetching: Fetching, throttle: Throttle, have: number): 
 
 function refuseStatus({ href }: URL, status: number): void {
   if (status === 200 || status === 206) return
-  if (status === 404 || status === 410) throw new DownloadError('NotFound', `there is no ${href}`)
-  throw new DownloadError(status >= 500 ? 'Unreachable' : 'NotGiven', `${href} answers with status ${status}`)
+  if (status === 404 || status === 410) throw new DownloadError('NotFound', `${href} was not found`)
+  throw new DownloadError(status >= 500 ? 'Unreachable' : 'NotGiven', `${href} returned status ${status}`)
 }
 
-/** NaN where the server does not say. */
+/** NaN if Content-Range is missing. */
 function startOf({ headers }: Dispatcher.ResponseData): number {
   return Number(/^bytes (\d+)-/.exec(String(headers['content-range']))?.[1] ?? Number.NaN)
 }
@@ -193,28 +193,31 @@ async function ask(first: URL, have: number, signal: AbortSignal): Promise<Dispa
     answer.body.on('error', () => {}).destroy()
     url = redirected(url, String(location))
   }
-  throw new DownloadError('BadRedirect', `${first.href} leads on and on`)
+  throw new DownloadError('BadRedirect', `${first.href} redirects too many times`)
 }
 
-/** Throws where a redirect leads away from the web, or from a connection that nobody can read. */
+/** Throws on a redirect to another scheme, except from HTTP to HTTPS. */
 export function redirected(from: URL, location: string): URL {
   const to = URL.canParse(location, from.href) ? new URL(location, from.href) : undefined
   const isWeb = to?.protocol === 'https:' || (to?.protocol === 'http:' && from.protocol === 'http:')
   if (to && isWeb) return to
-  throw new DownloadError('BadRedirect', `${from.href} leads to ${location}, which is not followed`)
+  throw new DownloadError(
+    'BadRedirect',
+    `${from.href} redirects to ${location}, which is not followed: it must use HTTPS`,
+  )
 }
 
 async function askOnce(url: URL, have: number, signal: AbortSignal): Promise<Dispatcher.ResponseData> {
   const range = have > 0 ? { range: `bytes=${have}-` } : {}
   const headers = { 'accept-encoding': 'identity', ...range }
   try {
-    // The body outlives the deadline, so this bounds the answer alone. The signal that ends both is the caller's.
+    // The deadline covers only the response headers. The caller's signal also aborts the body.
     return await withDeadline(signal, ANSWER_MS, () =>
       request(url, { headers, signal, headersTimeout: ANSWER_MS, bodyTimeout: 0 }),
     )
   } catch (cause) {
     signal.throwIfAborted()
-    throw new DownloadError('Unreachable', `${url.href} does not answer: ${wordsOf(cause)}`, { cause })
+    throw new DownloadError('Unreachable', `${url.href} is unreachable: ${wordsOf(cause)}`, { cause })
   }
 }
 
@@ -224,10 +227,11 @@ function wordsOf(error: unknown): string {
 }
 
 async function checkRoom({ part, url, maxBytes }: Fetching, from: number, length: number): Promise<void> {
-  if (from + length > maxBytes) throw new DownloadError('TooBig', `${url.href} has ${from + length} bytes`)
-  // What it replaces is gone by then.
+  if (from + length > maxBytes) throw new DownloadError('TooBig', `${url.href} is too large: ${from + length} bytes`)
+  // A restarted download frees the partial file.
   const free = (await freeBytes(part)) + (from === 0 ? await sizeOf(part) : 0)
-  if (length > free) throw new DownloadError('NoSpace', `no room for ${length} bytes: ${Math.max(0, free)} are free`)
+  if (length > free)
+    throw new DownloadError('NoSpace', `not enough disk space for ${length} bytes: ${Math.max(0, free)} are free`)
 }
 
 async function freeBytes(part: string): Promise<number> {
@@ -247,7 +251,7 @@ interface Incoming {
   readonly answer: Dispatcher.ResponseData
   readonly file: FileHandle
   readonly from: number
-  /** NaN where the server does not say. */
+  /** NaN if Content-Length is missing. */
   readonly total: number
 }
 
@@ -259,10 +263,11 @@ async function receive(fetching: Fetching, throttle: Throttle, { answer, file, f
   let lookedAt = from
   for await (const chunk of lively(answer.body, stallMs, url)) {
     size += chunk.length
-    if (size > maxBytes) throw new DownloadError('TooBig', `${url.href} does not end after ${maxBytes} bytes`)
+    if (size > maxBytes) throw new DownloadError('TooBig', `${url.href} exceeds the limit of ${maxBytes} bytes`)
     if (size - lookedAt > LOOK_AT_ROOM_EVERY_BYTES) {
       lookedAt = size
-      if ((await freeBytes(part)) < 0) throw new DownloadError('NoSpace', `no room for more than ${size} bytes`)
+      if ((await freeBytes(part)) < 0)
+        throw new DownloadError('NoSpace', `not enough disk space for more than ${size} bytes`)
     }
     await file.writeFile(chunk)
     if (total > 0) onPercent(Math.floor((size / total) * 100))
@@ -272,14 +277,14 @@ async function receive(fetching: Fetching, throttle: Throttle, { answer, file, f
   if (size < total) throw new DownloadError('Incomplete', `${url.href} ended after ${size} of ${total} bytes`)
 }
 
-/** The chunks of a body, as long as they come. */
+/** Yields the chunks of a body, and throws if it stalls. */
 async function* lively(body: Readable, stallMs: number, { href }: URL): AsyncGenerator<Buffer> {
   const chunks = body[Symbol.asyncIterator]() as AsyncIterator<Buffer>
   for (;;) {
     const next = await withDeadline(undefined, stallMs, () => chunks.next()).catch((cause: unknown) => {
       if ((cause as Error).name === 'DeadlineError')
-        throw new DownloadError('Stalled', `nothing came from ${href} for ${stallMs} ms`, { cause })
-      throw new DownloadError('Incomplete', `${href} was cut off: ${wordsOf(cause)}`, { cause })
+        throw new DownloadError('Stalled', `no data received from ${href} for ${stallMs} ms`, { cause })
+      throw new DownloadError('Incomplete', `${href} was interrupted: ${wordsOf(cause)}`, { cause })
     })
     if (next.done) return
     yield next.value

@@ -1,29 +1,29 @@
 /**
- * What puts another system release on this machine. An engine never touches the release that runs, and nothing that it has
- * staged is booted before `activate`: a power loss in between boots the old one.
+ * The interface for installing a system release. An engine never modifies the running release, and a staged release is
+ * not booted before `activate`, so a power loss in between boots the old one.
  *
- * Verbs are idempotent, have deadlines, and may be cut off at any moment: what is there then is found out by `look`, never
- * remembered here.
+ * Operations are idempotent, have timeouts and may be interrupted at any point. Engines are stateless: `look` reads the
+ * actual state.
  */
 
 export interface Slot {
   readonly name: string
   readonly version: string | undefined
   readonly isBooted: boolean
-  /** It has proved itself, or is still on trial where it is booted. */
+  /** The slot is confirmed, or is booted and still on trial. */
   readonly isGood: boolean
-  /** It is booted next. */
+  /** The next boot uses this slot. */
   readonly isNext: boolean
 }
 
 export interface EngineFacts {
-  /** None where packages are replaced in place. */
+  /** Empty on machines that update packages in place. */
   readonly slots: readonly Slot[]
-  /** What runs. */
+  /** The running version. */
   readonly version: string
-  /** What images must say they are for. */
+  /** The compatible string that images must declare. */
   readonly compatible: string | undefined
-  /** Installed by somebody already; a reboot brings it. */
+  /** Packages that are installed and take effect after a reboot. */
   readonly waiting: string | undefined
 }
 
@@ -32,22 +32,24 @@ export interface ReleaseFile {
   readonly version: string
   readonly compatible: string | undefined
   readonly allowDowngrade: boolean
-  /** How fast the spare slot may be written; as fast as it goes when undefined. */
+  /** Write rate limit for the spare slot; undefined for none. */
   readonly diskWriteBytesPerSecond: number | undefined
 }
 
 export interface UpdateEngine {
   readonly name: 'rauc' | 'packages'
   look(signal: AbortSignal): Promise<EngineFacts>
-  /** Writes a release to the spare slot and checks what it wrote. Rejects with `UpdateRefusedError` when it may not run here. */
+  /**
+   * Writes a release to the spare slot and verifies it. Rejects with `UpdateRefusedError` if the release is unsuitable.
+   */
   stage(release: ReleaseFile, onPercent: (percent: number) => void, signal: AbortSignal): Promise<void>
-  /** From now on the next boot tries the spare slot: so many boots at most, unless one of them is confirmed. */
+  /** Boots the spare slot from the next boot on, at most `bootTries` times unless it is confirmed. */
   activate(bootTries: number, signal: AbortSignal): Promise<void>
-  /** The booted release stays. */
+  /** Marks the booted release as good. */
   confirm(signal: AbortSignal): Promise<void>
-  /** The spare slot is not booted, whatever happens, until it is activated again. What is in it stays. */
+  /** Makes the spare slot unbootable until it is activated again. Its content is kept. */
   reject(signal: AbortSignal): Promise<void>
-  /** The next boot returns to the spare slot, and the booted one is not tried again. */
+  /** Boots the spare slot next and marks the booted one as bad. */
   goBack(signal: AbortSignal): Promise<void>
 }
 
@@ -61,7 +63,7 @@ export type RefusalReason =
   | 'NoSpace'
   | 'Unsupported'
 
-/** The release is at fault: trying again would end the same way. */
+/** The release is at fault, so a retry would fail the same way. */
 export class UpdateRefusedError extends Error {
   readonly reason: RefusalReason
 

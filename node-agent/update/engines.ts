@@ -1,4 +1,4 @@
-/** Which engine a machine has. */
+/** Detects the machine's update engine. */
 import { access } from 'node:fs/promises'
 import type { UnitDriver } from '../units/driver.ts'
 import type { UpdateEngine } from './engine.ts'
@@ -6,9 +6,9 @@ import { packagesEngine } from './packages.ts'
 import { openRaucEngine } from './rauc/index.ts'
 
 export interface FoundEngine {
-  /** One that can do nothing but reboot, where the machine cannot update itself; undefined where it cannot do that either. */
+  /** Can only reboot if the machine cannot update itself; undefined if it cannot reboot either. */
   readonly engine: UpdateEngine | undefined
-  /** Why the machine cannot update itself, in one sentence; undefined when it can. */
+  /** Why the machine cannot update itself. */
   readonly lacks: string | undefined
 }
 
@@ -16,7 +16,10 @@ const APT = '/usr/bin/apt-get'
 
 export async function findEngine({ kind }: Pick<UnitDriver, 'kind'>): Promise<FoundEngine> {
   if (kind !== 'system')
-    return { engine: undefined, lacks: 'this machine cannot update itself: its agent does not have the whole machine' }
+    return {
+      engine: undefined,
+      lacks: 'this machine cannot update itself: its agent does not use the system instance of systemd',
+    }
   const rauc = await openRaucEngine()
   if (rauc) return { engine: rauc, lacks: undefined }
   const hasApt = await access(APT).then(

@@ -1,7 +1,4 @@
-/**
- * Whether the machine is as its policy asks for after the boot of another release. Everything is asked of the machine itself, so
- * it can be judged without a server.
- */
+/** Evaluates the policy's health gates after a new release boots. All checks are local, so they need no API server. */
 import { connect } from 'node:net'
 import { durationOr } from '../../crds/duration.ts'
 import type { Condition } from '../../crds/metadata.ts'
@@ -16,21 +13,20 @@ import type { Terms } from './journal.ts'
 import type { Workload } from './workloads.ts'
 
 export interface Health {
-  /** What a later boot is compared with. */
+  /** Captures the baseline that the next boot is compared with. */
   before(signal: AbortSignal): Promise<Terms['before']>
-  /** What is not as the terms ask for, and how long after the boot that may be; undefined when all is well. */
+  /** Returns the failing gate with the shortest timeout since boot, or undefined if all pass. */
   illness(terms: Terms, signal: AbortSignal): Promise<{ readonly why: string; readonly withinMs: number } | undefined>
-  /** The end of the machine's journal of this boot or the one before; '' when there is none. */
+  /** The last journal lines of this or the previous boot; '' if there are none. */
   lastWords(boot: 'this' | 'previous', signal: AbortSignal): Promise<string>
 }
 
 interface HealthOptions {
   readonly driver: Pick<UnitDriver, 'observe'>
-  /** Names of all units that have failed. */
   readonly failedUnits: (signal: AbortSignal) => Promise<readonly string[]>
-  /** What is to run here, by what is on the disk. */
+  /** The expected workloads, according to the disk cache. */
   readonly workloads: (signal: AbortSignal) => Promise<readonly Workload[]>
-  /** Of the Machine; the first of a type counts. */
+  /** The Machine's conditions. The first of each type is used. */
   readonly conditions: () => Promise<readonly Condition[]>
 }
 
@@ -59,14 +55,14 @@ export function machineHealth(options: HealthOptions): Health {
     },
     lastWords: async (boot, signal) => {
       const args = [`--boot=${boot === 'this' ? 0 : -1}`, `--lines=${LOG_LINES}`, '--no-pager', '--quiet']
-      // A machine without a journal has no last words.
+      // The machine may have no journal.
       const said = await run('journalctl', args, { signal }).catch(() => undefined)
       return said?.code === 0 ? said.stdout.slice(-MAX_LOG_CHARACTERS) : ''
     },
   }
 }
 
-/** Who does not answer is not well. */
+/** A check that throws or times out fails. */
 async function answerTo(question: Question, signal: AbortSignal): Promise<string | undefined> {
   try {
     return await withDeadline(signal, ANSWER_MS, question)
@@ -76,7 +72,7 @@ async function answerTo(question: Question, signal: AbortSignal): Promise<string
   }
 }
 
-/** Each resolves with what is not well. */
+/** Each check resolves with its failure message, or undefined. */
 function questionsOf(gate: Gate, before: Terms['before'], options: HealthOptions): Question[] {
   const { unit, condition, http, tcp, exec } = gate
   return [
@@ -92,7 +88,7 @@ function questionsOf(gate: Gate, before: Terms['before'], options: HealthOptions
 
 async function unitGate({ driver }: HealthOptions, name: string): Promise<string | undefined> {
   const seen = (await driver.observe([name])).get(name)
-  return seen && isActive(seen) ? undefined : `${name} is ${seen?.activeState ?? 'not there'}`
+  return seen && isActive(seen) ? undefined : `${name} is ${seen?.activeState ?? 'missing'}`
 }
 
 async function conditionGate({ conditions }: HealthOptions, type: string): Promise<string | undefined> {
@@ -116,7 +112,7 @@ async function workloadsGate(
 ): Promise<string | undefined> {
   if (before.running.length === 0) return undefined
   const missing = (await workloads(signal)).filter(({ name, isRunning }) => !isRunning && before.running.includes(name))
-  return missing.length === 0 ? undefined : `not back yet: ${someOf(missing.map(({ name }) => name))}`
+  return missing.length === 0 ? undefined : `not running again yet: ${someOf(missing.map(({ name }) => name))}`
 }
 
 const SHOWN = 5
@@ -139,11 +135,11 @@ function tcpGate(port: number, signal: AbortSignal): Promise<string | undefined>
       socket.destroy()
       resolve(answer)
     }
-    socket.once('connect', () => settle(undefined)).on('error', () => settle(`nobody listens on port ${port}`))
+    socket.once('connect', () => settle(undefined)).on('error', () => settle(`cannot connect to port ${port}`))
   })
 }
 
 async function execGate([file = '', ...args]: readonly string[], signal: AbortSignal): Promise<string | undefined> {
   const { code, stdout, stderr } = await run(file, args, { signal, timeoutMs: ANSWER_MS })
-  return code === 0 ? undefined : `${file} ended with status ${code}: ${(stderr || stdout).trim().slice(0, 200)}`
+  return code === 0 ? undefined : `${file} exited with status ${code}: ${(stderr || stdout).trim().slice(0, 200)}`
 }

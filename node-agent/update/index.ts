@@ -1,6 +1,6 @@
 /**
- * Brings this machine to the release that its Machine asks for, in its turn, and judges the boot that follows. Writes
- * `status.update` and `status.updateSlots` through the registration.
+ * Updates this machine to the release in its Machine, reboots when it holds a reboot slot, and checks the health of the
+ * next boot. Writes `status.update` and `status.updateSlots` through the registration.
  */
 import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
@@ -36,43 +36,43 @@ export interface UpdatesOptions {
   readonly driver: Pick<UnitDriver, 'kind' | 'observe'>
   readonly dataDir: string
   readonly bootID: string
-  /** As they were when Docker was last asked. */
+  /** The pods as of the last Docker query. */
   readonly pods: () => readonly ObservedPod[]
-  /** Of the Machine, as this agent would say them now. */
+  /** The Machine conditions that this agent would report now. */
   readonly conditions: () => Promise<readonly Condition[]>
   readonly onState: (state: UpdateState) => void
   readonly log: Logger
-  /** What does the work; the machine's own unless given. */
+  /** Overrides the default dependencies. */
   readonly parts?: Partial<Parts>
 }
 
 export interface MachineUpdates extends Runnable {
-  /** Is told of the Machine whenever it has changed. */
+  /** Called whenever the Machine changes. */
   readonly heed: (machine: Readonly<Machine>) => void
 }
 
-/** A server that is away is not waited for longer: a boot may have to be judged. */
+/** Bounds the wait for an unreachable server, because a trial boot may need to be evaluated. */
 const SERVER_WAIT_MS = 5_000
 const RETRY_MS = 5_000
-/** Timers reach no further than 24 days; nothing is due by itself. */
+/** The wait when nothing is due. Timers cannot exceed 24 days. */
 const LONG_MS = 86_400_000
 const PERCENT_EVERY_MS = 5_000
-/** In a row. */
+/** Consecutive failures before the status reports them. */
 const TOLD_FAILURES = 6
-const OTHER_WANTED = new Error('another release is wanted')
+const OTHER_WANTED = new Error('the desired release changed')
 
 export function machineUpdates(options: UpdatesOptions): MachineUpdates {
   const ear = createEar(options.bootID)
   return { name: 'updates', heed: ear.heed, start: (signal) => run(options, ear, signal) }
 }
 
-/** What was last heard of the Machine. */
+/** Tracks the last observed Machine. */
 interface Ear {
   readonly waker: Waker
   readonly heed: (machine: Readonly<Machine>) => void
   readonly wish: () => Wish
   readonly conditions: () => readonly Condition[]
-  /** `work` is cut off when another release is wanted meanwhile. */
+  /** Aborts `work` if the desired release changes. */
   whileWanted<T>(signal: AbortSignal, work: (signal: AbortSignal) => Promise<T>): Promise<T>
 }
 
@@ -150,9 +150,9 @@ function open(
 }
 
 interface Teller {
-  /** Percents alone are told now and then. */
+  /** Progress-only updates are rate-limited. */
   readonly news: (news: News) => void
-  /** A round has failed. A service that is restarted is back before anybody hears of it. */
+  /** Records a failed pass. Only repeated failures are reported, which hides a brief service restart. */
   readonly trouble: (error: unknown) => void
 }
 
@@ -193,14 +193,14 @@ async function rounds(
       againMs = await ear.whileWanted(signal, (cut) => updater.round(wish, () => readRules(client, wish, cut), cut))
     } catch (error) {
       if (signal.aborted || error === OTHER_WANTED) continue
-      complain('the update does not go on', error)
+      complain('update step failed', error)
       teller.trouble(error)
     }
     if (againMs !== 0) await ear.waker.wait(againMs ?? LONG_MS, signal)
   }
 }
 
-/** Read when it counts: a watch would tell every machine of every turn of the others. */
+/** Reads the policy on demand: a watch would send every machine each reboot slot change of all the others. */
 async function readRules(client: Pick<ApiClient, 'get'>, { desired }: Wish, signal: AbortSignal): Promise<Rules> {
   if (desired?.policy === undefined) return rulesOf(undefined, new Date())
   try {

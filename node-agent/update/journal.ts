@@ -1,6 +1,6 @@
 /**
- * What this agent is doing about the release of its machine: on the disk before it is done, so that the agent of the next boot,
- * which may be another release, knows what it finds.
+ * The write-ahead record of the machine's update. It lets the agent of the next boot, which may be a different release,
+ * resume.
  */
 import { mkdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -18,13 +18,13 @@ const Release = z.object({
 })
 export type Release = Readonly<z.infer<typeof Release>>
 
-/** By what a boot is judged, without asking a server. */
+/** The settings for evaluating a boot without an API server. */
 const Terms = z.object({
-  /** An older release may have to read what a newer one has written: what it does not know it does not judge by. */
+  /** An older release may read gates written by a newer one, and ignores those it does not know. */
   gates: z.array(z.custom<HealthGate>((gate) => typeof gate === 'object')),
   bootTries: z.int(),
   soakMs: z.number(),
-  /** What was so before: units that had failed, units and pods that ran. */
+  /** The baseline before the reboot: failed units, and running units and pods. */
   before: z.object({ failedUnits: z.array(z.string()), running: z.array(z.string()) }),
 })
 export type Terms = Readonly<z.infer<typeof Terms>>
@@ -32,7 +32,7 @@ export type Terms = Readonly<z.infer<typeof Terms>>
 const Trip = z.object({
   release: Release,
   fromVersion: z.string(),
-  /** Absent where the next boot is of the same slot, or there are none. */
+  /** Absent if the next boot uses the same slot or the machine has no slots. */
   fromSlot: z.string().optional(),
   terms: Terms,
 })
@@ -40,23 +40,23 @@ export type Trip = Readonly<z.infer<typeof Trip>>
 
 const Progress = z.discriminatedUnion('at', [
   z.object({ at: z.literal('steady') }),
-  /** The spare slot holds nothing that can be relied on. */
+  /** The spare slot is being written and is not usable. */
   z.object({ at: z.literal('staging'), release: Release }),
   z.object({ at: z.literal('staged'), release: Release }),
-  /** The boot `bootID` is about to be ended. Once activated, whatever ends it brings the release. */
+  /** Boot `bootID` is about to end. Once activated, any reboot starts the release. */
   z.object({ at: z.literal('leaving'), trip: Trip, bootID: z.string(), isActivated: z.boolean() }),
-  /** The release was booted `boots` times and has not proved itself. Times are of the boot's own clock. */
+  /** The release has booted `boots` times and is not yet confirmed. Times use the boot's monotonic clock. */
   z.object({
     ...{ at: z.literal('trial'), trip: Trip, bootID: z.string(), boots: z.int() },
     arrivedMs: z.number(),
     wellSinceMs: z.number().optional(),
   }),
-  /** The slot `leaves` is to be left for the other one. */
+  /** The machine is rolling back from slot `leaves`. */
   z.object({
     ...{ at: z.literal('returning'), release: Release, leaves: z.string(), bootID: z.string(), why: z.string() },
-    /** Nobody asked for it: the release has failed. */
+    /** The release failed, as opposed to a requested rollback. */
     isFailure: z.boolean(),
-    /** Boots in which it was tried. */
+    /** Number of boots in which the rollback was attempted. */
     tries: z.int(),
     failedBootLog: z.string().optional(),
   }),
@@ -65,16 +65,16 @@ export type Progress = Readonly<z.infer<typeof Progress>>
 export type ProgressAt<At extends Progress['at']> = Extract<Progress, { at: At }>
 
 const Journal = z.object({
-  /** A step that only a newer release knows was taken by it, so it is over. */
+  /** An unknown state was written by a newer release and is treated as finished. */
   progress: Progress.catch({ at: 'steady' }),
-  /** The last boot of which the boot loader was told that it went well. */
+  /** The last boot that was marked as good in the boot loader. */
   keptBootID: z.string().optional(),
-  /** The image that was confirmed last: its digest is known to nobody else. */
+  /** The last confirmed image. Its digest is not recorded anywhere else. */
   running: Release.optional(),
   rejected: z.array(z.object({ version: z.string(), sha256: z.string().optional(), reason: z.string() })),
-  /** Of getting a release here, in vain. */
+  /** Failed attempts to stage a release. */
   attempts: z.object({ release: Release, count: z.int(), reason: z.string(), message: z.string() }).optional(),
-  /** How the last update ended. */
+  /** The result of the last update. */
   outcome: z
     .object({
       phase: z.enum(['Confirmed', 'FellBack', 'RolledBack']),
@@ -88,7 +88,7 @@ export type Journal = Readonly<z.infer<typeof Journal>>
 
 export interface JournalFile {
   load(): Promise<Journal>
-  /** It outlives a power loss once this has resolved. */
+  /** Resolves once the journal is durable. */
   save(journal: Journal): Promise<void>
 }
 
@@ -102,9 +102,9 @@ export function openJournal(dataDir: string, log: Pick<Logger, 'error'>): Journa
       try {
         return Journal.parse(JSON.parse(await readFile(place, 'utf8')))
       } catch (error) {
-        // Only a broken disk, or somebody's hand, leaves one that cannot be read: what runs now is then taken for good.
+        // Only disk corruption or a manual edit makes it unreadable. The running release is then assumed to be good.
         if ((error as NodeJS.ErrnoException).code !== 'ENOENT')
-          log.error({ err: error, place }, 'update journal is lost')
+          log.error({ err: error, place }, 'cannot read the update journal; assuming no update is in progress')
         return NOTHING_DONE
       }
     },
@@ -115,7 +115,7 @@ export function openJournal(dataDir: string, log: Pick<Logger, 'error'>): Journa
   }
 }
 
-/** A release is another one where its digest is; without digests, where its version is. */
+/** Compares digests, or versions if either release has no digest. */
 export function isSameRelease(one: Partial<Release>, other: Partial<Release>): boolean {
   if (one.sha256 !== undefined && other.sha256 !== undefined) return one.sha256 === other.sha256
   return one.version === other.version

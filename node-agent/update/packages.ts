@@ -1,6 +1,6 @@
 /**
- * Machines whose packages are replaced in place, by unattended-upgrades or by hand: what is left to do is the reboot that some
- * of them ask for in /run/reboot-required. There is no way back.
+ * The engine for machines that update packages in place, with unattended-upgrades or manually. It only performs the
+ * reboot that /run/reboot-required requests, and cannot roll back.
  */
 import { type FSWatcher, watch } from 'node:fs'
 import { access, readFile } from 'node:fs/promises'
@@ -13,8 +13,8 @@ import { type UpdateEngine, UpdateRefusedError } from './engine.ts'
 const FOLDER = '/run'
 const REQUIRED = 'reboot-required'
 const SHOWN = 3
-const LATE = 'packages that ask for a reboot are seen late'
-/** Where the system tells of no changes. */
+const LATE = 'cannot watch for reboot-required; falling back to polling'
+/** The fallback when file watches are unavailable. */
 const LOOK_EVERY_MS = 3_600_000
 
 export function packagesEngine({ folder = FOLDER, kernel = release() } = {}): UpdateEngine {
@@ -34,14 +34,14 @@ export function packagesEngine({ folder = FOLDER, kernel = release() } = {}): Up
   }
 }
 
-/** Those that ask for a reboot, in words; undefined when none does. */
+/** Lists the packages that require a reboot, or returns undefined if none does. */
 async function waitingPackages(folder: string): Promise<string | undefined> {
   const isRequired = await access(join(folder, REQUIRED)).then(
     () => true,
-    () => false, // no package has asked since the boot
+    () => false, // no reboot requested since boot
   )
   if (!isRequired) return undefined
-  // A package may ask without saying who it is.
+  // A package may request a reboot without listing its name.
   const text = await readFile(join(folder, `${REQUIRED}.pkgs`), 'utf8').catch(() => '')
   const names = [...new Set(text.split('\n').map((line) => line.trim()))].filter((name) => name !== '').toSorted()
   if (names.length === 0) return 'packages'
@@ -49,7 +49,7 @@ async function waitingPackages(folder: string): Promise<string | undefined> {
   return names.slice(0, SHOWN).join(', ') + more
 }
 
-/** Calls `onChange` whenever packages may have asked for a reboot, until `signal` fires. */
+/** Calls `onChange` whenever a reboot may have been requested, until `signal` aborts. */
 export async function followPackages(
   onChange: () => void,
   { log, signal, folder = FOLDER }: { readonly log: Logger; readonly signal: AbortSignal; readonly folder?: string },
@@ -61,7 +61,7 @@ export async function followPackages(
     })
     watcher.on('error', (error) => log.warn({ err: error, folder }, LATE))
   } catch (error) {
-    // The system gives no more watches.
+    // The inotify watch limit is exhausted.
     log.warn({ err: error, folder }, LATE)
   }
   while (await sleep(systemClock, LOOK_EVERY_MS, signal)) onChange()

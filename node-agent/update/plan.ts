@@ -1,4 +1,4 @@
-/** What an agent does next about the release of its machine, and why: pure. */
+/** Plans the next step of a machine's update. Pure. */
 import type { Machine, UPDATE_PHASES } from '../../crds/machine.ts'
 import type { EngineFacts, Slot } from './engine.ts'
 import { isSameRelease, type Journal, type ProgressAt, type Release, type Trip } from './journal.ts'
@@ -7,54 +7,53 @@ export type Phase = (typeof UPDATE_PHASES)[number]
 export type Desired = NonNullable<NonNullable<Machine['spec']>['desiredUpdate']>
 
 export interface Illness {
-  /** What is not as it should be, in words. */
   readonly why: string
-  /** How long after the boot it may be so. */
+  /** The gate's timeout, measured from boot. */
   readonly withinMs: number
   readonly lastsMs: number
 }
 
 export interface View {
   readonly desired: Readonly<Desired> | undefined
-  /** Somebody wants a reboot, whatever release runs. */
+  /** A reboot was requested independently of the release. */
   readonly isRebootAsked: boolean
   readonly journal: Journal
   readonly engine: EngineFacts
   readonly bootID: string
-  /** Since some moment of this boot; never jumps. */
+  /** Monotonic time within this boot. */
   readonly bootMs: number
-  /** Until the turn that was given ends. */
+  /** Time left in the granted reboot slot. */
   readonly turnLeftMs: number
-  /** Why the policy lets no machine reboot now, such as a window that is closed. */
+  /** Why the policy forbids reboots now, such as a closed window. */
   readonly closed: string | undefined
-  /** Why no release is staged now, such as a failure a moment ago. */
+  /** Why staging is postponed, such as backoff after a failure. */
   readonly delay: Omit<Rest, 'do'> | undefined
-  /** Who or what on the machine is in the way of a reboot. Looked for only where one would come. */
+  /** A local reboot blocker. Checked only when a reboot is imminent. */
   readonly obstacle: string | undefined
-  /** Looked for only in a trial. */
+  /** Checked only during a trial. */
   readonly illness: Illness | undefined
 }
 
 export type Deed =
-  /** Tell the boot loader that this boot went well. */
+  /** Mark this boot as good in the boot loader. */
   | 'keep'
-  /** Fetch the release and write it to the spare slot. */
+  /** Download the release and write it to the spare slot. */
   | 'stage'
-  /** Use the turn: note what runs, and that this boot is about to end. */
+  /** Use the reboot slot: record the baseline and the imminent reboot. */
   | 'depart'
   | 'activate'
   | 'reboot'
-  /** The turn is over before the reboot began: what is staged stays so. */
+  /** The reboot slot ended before the reboot. The release stays staged. */
   | 'withdraw'
-  /** The release is booted: it has to prove itself. */
+  /** The release has booted; start its trial. */
   | 'arrive'
-  /** It is well from now on, or no more. */
+  /** The health gates started passing (`soak`) or failing again (`relapse`). */
   | 'soak'
   | 'relapse'
   | 'confirm'
-  /** The boot loader has given the release up. */
+  /** The boot loader fell back to the previous release. */
   | 'fallBack'
-  /** Give the release up, or leave it because somebody wants the previous one. */
+  /** Begin a rollback, after a failed trial or on request. */
   | 'giveUp'
   | 'goBack'
   | 'returned'
@@ -69,17 +68,17 @@ export interface Rest {
   readonly do: 'rest'
   readonly phase: Phase
   readonly message: string
-  /** Look again then; until something changes when absent. */
+  /** Delay before the next check. If absent, waits for a change. */
   readonly againMs?: number
 }
 
 export type Step = Action | Rest
 
-/** Whoever is ill for so short a time only has a unit that restarts. */
+/** A shorter failure may only be a unit restarting. */
 const BLIP_MS = 30_000
 const LOOK_AT_HEALTH_MS = 1_000
 const LOOK_AT_SOAKING_MS = 5_000
-/** What failed and cannot be undone is looked at until somebody has mended it. */
+/** A failure that cannot be rolled back is polled until it is fixed. */
 const LOOK_AT_FAILED_MS = 30_000
 const LOOK_AT_OBSTACLE_MS = 5_000
 const MOST_RETURNS = 3
@@ -90,9 +89,9 @@ export function plan(view: View): Step {
   if (progress.at === 'trial') return onTrial(view, progress)
   if (progress.at === 'returning') return returning(view, progress)
   const { slots } = view.engine
-  if (slots.length > 0 && view.journal.keptBootID !== view.bootID) return step('keep', 'Idle', 'the boot went well')
+  if (slots.length > 0 && view.journal.keptBootID !== view.bootID) return step('keep', 'Idle', 'the boot succeeded')
   if (slots.length === 0 && progress.at !== 'steady')
-    return step('withdraw', 'Idle', 'what was staged went with the slots of this machine')
+    return step('withdraw', 'Idle', 'the staged release was discarded: this machine no longer has slots')
   if (slots.length === 0) return packages(view)
   return view.desired === undefined ? atRest(view) : towards(view, view.desired)
 }
@@ -105,20 +104,20 @@ function rest(phase: Phase, message: string, againMs?: number): Rest {
   return { do: 'rest', phase, message, ...(againMs !== undefined && { againMs }) }
 }
 
-/** Nothing is wanted, or it runs. */
+/** No release is desired, or the desired release is running. */
 function atRest(view: View): Step {
   const { outcome, progress } = view.journal
   const { version } = view.engine
-  if (view.isRebootAsked) return inTurn(view, { version }, 'depart', 'somebody has asked for a reboot')
+  if (view.isRebootAsked) return inTurn(view, { version }, 'depart', 'a reboot was requested')
   if (progress.at === 'staged') return rest('Staged', `${progress.release.version} is staged`)
-  return outcome ? rest(outcome.phase, outcome.message) : rest('Idle', `${version} runs`)
+  return outcome ? rest(outcome.phase, outcome.message) : rest('Idle', `${version} is running`)
 }
 
-/** Whoever installed them has replaced them already; what is left is the reboot. */
+/** The packages are already installed; only the reboot remains. */
 function packages(view: View): Step {
   const { desired, engine } = view
   if (desired?.url !== undefined && !view.isRebootAsked)
-    return rest('Blocked', 'no image can be put on this machine: its packages are replaced in place')
+    return rest('Blocked', 'cannot install an image on this machine: it updates packages in place')
   if (engine.waiting === undefined) return atRest(view)
   return inTurn(view, { version: engine.waiting }, 'depart', `${engine.waiting} needs a reboot`)
 }
@@ -131,8 +130,8 @@ function towards(view: View, desired: Readonly<Desired>): Step {
   if (refusal) return rejectedBefore(view, refusal)
   if (progress.at === 'staged' && isSameRelease(progress.release, desired))
     return inTurn(view, progress.release, 'depart', `${desired.version} is staged`)
-  if (desired.url === undefined) return rest('Blocked', `no address is given for ${desired.version}`)
-  return view.delay ? { do: 'rest', ...view.delay } : step('stage', 'Downloading', `${desired.version} is fetched`)
+  if (desired.url === undefined) return rest('Blocked', `no URL is specified for ${desired.version}`)
+  return view.delay ? { do: 'rest', ...view.delay } : step('stage', 'Downloading', `downloading ${desired.version}`)
 }
 
 function isRunning({ engine, journal: { running } }: View, { version, sha256 }: Readonly<Desired>): boolean {
@@ -142,38 +141,38 @@ function isRunning({ engine, journal: { running } }: View, { version, sha256 }: 
 
 function rejectedBefore({ journal: { outcome } }: View, refusal: Journal['rejected'][number]): Rest {
   if (outcome?.phase === 'FellBack' && isSameRelease(outcome.release, refusal)) return rest('FellBack', outcome.message)
-  return rest('Blocked', `${refusal.version} is not tried again: ${refusal.reason}`)
+  return rest('Blocked', `${refusal.version} will not be retried: ${refusal.reason}`)
 }
 
 function backOnRequest(view: View, desired: Readonly<Desired>): Step {
   const spare = spareSlot(view.engine)
   if (view.engine.version === desired.version || view.journal.outcome?.phase === 'RolledBack') return atRest(view)
-  if (!spare?.isGood) return rest('Blocked', 'there is no previous release to return to')
+  if (!spare?.isGood) return rest('Blocked', 'there is no previous release to roll back to')
   const previous = { version: spare.version ?? 'the previous release' }
-  return inTurn(view, previous, 'giveUp', `${previous.version} is there to return to`)
+  return inTurn(view, previous, 'giveUp', `${previous.version} is available for rollback`)
 }
 
 function spareSlot({ slots }: EngineFacts): Slot | undefined {
   return slots.find(({ isBooted }) => !isBooted)
 }
 
-/** `deed` once the machine may go down and nothing on it is in the way. */
+/** Plans `deed` once the machine holds a valid reboot slot and nothing blocks the reboot. */
 function inTurn(view: View, release: Release, deed: 'depart' | 'giveUp', ready: string): Step {
   if (!view.desired?.allowReboot) return rest('Staged', ready)
   const why = whyNotNow(view, release)
-  if (why !== undefined) return rest('Staged', `${ready}; the turn is left unused: ${why}`, LOOK_AT_OBSTACLE_MS)
+  if (why !== undefined) return rest('Staged', `${ready}; the reboot slot cannot be used: ${why}`, LOOK_AT_OBSTACLE_MS)
   if (view.obstacle !== undefined) return rest('Granted', `${ready}; ${view.obstacle}`, LOOK_AT_OBSTACLE_MS)
-  return step(deed, 'Granted', `${ready}, and it is the machine's turn`)
+  return step(deed, 'Granted', `${ready}, and the machine holds a reboot slot`)
 }
 
-/** Why the turn that was given cannot be used; undefined when it can. */
+/** Returns the reason if the granted reboot slot cannot be used. */
 export function whyNotNow({ desired, bootID, turnLeftMs, closed, engine }: View, release: Release): string | undefined {
-  if (!desired?.allowReboot) return 'it was taken back'
-  if (desired.bootID !== bootID) return 'it was given for another boot'
+  if (!desired?.allowReboot) return 'it was revoked'
+  if (desired.bootID !== bootID) return 'it was granted for another boot'
   const isImage = engine.slots.length > 0 && !desired.rollback
-  if (isImage && !isSameRelease(desired, release)) return `it was given for ${desired.version}`
-  // Where its end cannot be read, no time is left.
-  if (!(turnLeftMs > 0)) return `it ended at ${desired.until}`
+  if (isImage && !isSameRelease(desired, release)) return `it was granted for ${desired.version}`
+  // An unparsable end time is treated as expired.
+  if (!(turnLeftMs > 0)) return `it expired at ${desired.until}`
   return closed
 }
 
@@ -181,15 +180,15 @@ function leaving(view: View, { trip, bootID, isActivated }: ProgressAt<'leaving'
   const { version } = trip.release
   if (bootID !== view.bootID) {
     if (!isOldSlot(view, trip)) return step('arrive', 'Trial', `${version} is booted`)
-    // Power that fails before the activation boots what ran.
+    // A power loss before activation boots the old release.
     return isActivated
       ? step('fallBack', 'FellBack', `${version} did not boot`)
       : step('withdraw', 'Staged', `the machine went down before ${version} was activated`)
   }
   const why = whyNotNow(view, trip.release) ?? view.obstacle
-  if (why !== undefined) return step('withdraw', 'Staged', `the turn is left unused: ${why}`)
-  if (!isActivated) return step('activate', 'Activating', `the next boot brings ${version}`)
-  return step('reboot', 'Rebooting', `the machine reboots for ${version}`)
+  if (why !== undefined) return step('withdraw', 'Staged', `the reboot slot cannot be used: ${why}`)
+  if (!isActivated) return step('activate', 'Activating', `the next boot starts ${version}`)
+  return step('reboot', 'Rebooting', `rebooting for ${version}`)
 }
 
 function isOldSlot({ engine }: View, { fromSlot }: Trip): boolean {
@@ -199,45 +198,50 @@ function isOldSlot({ engine }: View, { fromSlot }: Trip): boolean {
 function onTrial(view: View, progress: ProgressAt<'trial'>): Step {
   const { trip, bootID, boots, arrivedMs, wellSinceMs } = progress
   const { version } = trip.release
-  if (isOldSlot(view, trip)) return step('fallBack', 'FellBack', `${version} did not prove itself in ${boots} boots`)
+  if (isOldSlot(view, trip)) return step('fallBack', 'FellBack', `${version} did not become healthy in ${boots} boots`)
   if (bootID !== view.bootID) return step('arrive', 'Trial', `${version} is booted again`)
   const { illness, bootMs } = view
   if (illness === undefined) return soaking(progress, bootMs)
   if (wellSinceMs !== undefined) return step('relapse', 'Trial', illness.why)
   const isOver = bootMs - arrivedMs >= illness.withinMs && illness.lastsMs >= Math.min(BLIP_MS, illness.withinMs)
-  if (!isOver) return rest('Trial', `${version} is not well yet: ${illness.why}`, LOOK_AT_HEALTH_MS)
+  if (!isOver) return rest('Trial', `${version} is not healthy yet: ${illness.why}`, LOOK_AT_HEALTH_MS)
   return failed(view, progress, illness)
 }
 
 function soaking({ trip, wellSinceMs }: ProgressAt<'trial'>, bootMs: number): Step {
   const { version } = trip.release
-  if (wellSinceMs === undefined) return step('soak', 'Soaking', `${version} is well`)
+  if (wellSinceMs === undefined) return step('soak', 'Soaking', `${version} is healthy`)
   const leftMs = wellSinceMs + trip.terms.soakMs - bootMs
-  if (leftMs <= 0) return step('confirm', 'Confirmed', `${version} runs and is well`)
-  return rest('Soaking', `${version} is well and has to stay so`, Math.min(leftMs, LOOK_AT_SOAKING_MS))
+  if (leftMs <= 0) return step('confirm', 'Confirmed', `${version} is running and healthy`)
+  return rest(
+    'Soaking',
+    `${version} is healthy; waiting for the soak period to end`,
+    Math.min(leftMs, LOOK_AT_SOAKING_MS),
+  )
 }
 
 function failed(view: View, { trip, boots }: ProgressAt<'trial'>, { why }: Illness): Step {
   const { release, terms, fromSlot } = trip
-  const said = `${release.version} is not well: ${why}`
+  const said = `${release.version} is unhealthy: ${why}`
   if (fromSlot === undefined) return rest('Failed', said, LOOK_AT_FAILED_MS)
   if (boots >= terms.bootTries) return step('giveUp', 'RollingBack', said)
   if (view.obstacle !== undefined) return rest('Trial', `${said}; ${view.obstacle}`, LOOK_AT_OBSTACLE_MS)
-  return step('reboot', 'Trial', `${said}; it is booted once more`)
+  return step('reboot', 'Trial', `${said}; rebooting to try again`)
 }
 
-/** What has failed is left without another turn: the one of the trial is not over. */
+/** Rolling back a failed release needs no new reboot slot: the machine still holds the one for the trial. */
 function returning(view: View, progress: ProgressAt<'returning'>): Step {
   const { release, leaves, why, isFailure, bootID, tries } = progress
   const isBack = view.engine.slots.some(({ name, isBooted }) => isBooted && name !== leaves)
-  if (isBack) return step('returned', isFailure ? 'FellBack' : 'RolledBack', `${release.version} was left: ${why}`)
+  if (isBack)
+    return step('returned', isFailure ? 'FellBack' : 'RolledBack', `${release.version} was rolled back: ${why}`)
   const inTheWay = (isFailure ? undefined : whyNotNow(view, release)) ?? view.obstacle
   if (bootID !== view.bootID || !spareSlot(view.engine)?.isNext) {
-    // A machine whose boot loader takes the same slot again and again must not reboot for ever.
-    if (tries >= MOST_RETURNS) return rest('Failed', `${release.version} could not be left: ${why}`)
+    // Do not reboot forever if the boot loader keeps choosing the same slot.
+    if (tries >= MOST_RETURNS) return rest('Failed', `${release.version} could not be rolled back: ${why}`)
     if (isFailure || inTheWay === undefined) return step('goBack', 'RollingBack', why)
-    return step('withdraw', 'Confirmed', `the turn is left unused: ${inTheWay}`)
+    return step('withdraw', 'Confirmed', `the reboot slot cannot be used: ${inTheWay}`)
   }
-  if (inTheWay === undefined) return step('reboot', 'RollingBack', `the machine leaves ${release.version}: ${why}`)
-  return rest('RollingBack', `the next boot leaves ${release.version}; ${inTheWay}`, LOOK_AT_OBSTACLE_MS)
+  if (inTheWay === undefined) return step('reboot', 'RollingBack', `rolling back ${release.version}: ${why}`)
+  return rest('RollingBack', `the next boot rolls back ${release.version}; ${inTheWay}`, LOOK_AT_OBSTACLE_MS)
 }

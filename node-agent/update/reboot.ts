@@ -1,6 +1,6 @@
 /**
- * Reboots through logind. It lets root pass whoever blocks a shutdown, so those are asked for first, and whoever is logged in is
- * told and given time. Small systems have no logind: there nobody logs in or blocks anything, and systemd itself is asked.
+ * Reboots through logind. logind lets root override inhibitors, so they are checked first, and logged-in users get a
+ * warning and a grace period. Without logind there are no sessions or inhibitors, and systemd is called directly.
  */
 import type { Logger } from 'pino'
 import { type Clock, sleep, systemClock } from '../../lib/clock.ts'
@@ -9,9 +9,9 @@ import { BusRefusedError } from '../units/systemd/dbus-connection.ts'
 import { type AskBus, startUnit } from './system-bus.ts'
 
 export interface Power {
-  /** Who or what is in the way of a reboot, in words. */
+  /** Describes the inhibitor or users that block a reboot. */
   obstacle(signal: AbortSignal): Promise<string | undefined>
-  /** Ends this boot: settles only when that did not come about, or `signal` fires. */
+  /** Reboots the machine. Settles only if the reboot fails or `signal` aborts. */
   reboot(signal: AbortSignal): Promise<void>
 }
 
@@ -19,20 +19,20 @@ interface PowerOptions {
   readonly ask: AskBus
   readonly log: Pick<Logger, 'info'>
   readonly clock?: Clock
-  /** Tells everybody who is logged in. */
+  /** Broadcasts a message to logged-in users. */
   readonly tellAll?: (text: string) => Promise<void>
 }
 
 const LOGIN = { destination: 'org.freedesktop.login1', path: '/org/freedesktop/login1' }
 const MANAGER = { ...LOGIN, interface: 'org.freedesktop.login1.Manager' }
 const BUS = { destination: 'org.freedesktop.DBus', path: '/org/freedesktop/DBus', interface: 'org.freedesktop.DBus' }
-/** What people get to finish their work. */
+/** Time for users to finish their work. */
 const USERS_MS = 600_000
-/** Services may take their time to stop. */
+/** Services may be slow to stop. */
 const GOES_DOWN_MS = 600_000
 
 export function logindPower({ ask, log, clock = systemClock, tellAll = wall }: PowerOptions): Power {
-  /** When somebody was first found logged in; undefined while nobody is. */
+  /** When a logged-in user was first seen; undefined while there are none. */
   let usersSinceMs: number | undefined
   return {
     obstacle: async () => {
@@ -48,13 +48,13 @@ export function logindPower({ ask, log, clock = systemClock, tellAll = wall }: P
       const leftMs = usersSinceMs + USERS_MS - clock.monotonicMs()
       if (leftMs <= 0) return undefined
       if (isNews) await tellAll(`This machine reboots for an update in ${USERS_MS / 60_000} minutes.`)
-      return `${users.join(', ')} logged in, and given ${USERS_MS / 60_000} minutes`
+      return `${users.join(', ')} logged in; waiting up to ${USERS_MS / 60_000} minutes`
     },
     reboot: async (signal) => {
-      log.info('the machine reboots for its update')
+      log.info('rebooting for an update')
       if (await findInhibitors(ask)) await ask({ ...MANAGER, member: 'Reboot', signature: 'b', body: [false] })
       else await startUnit(ask, 'reboot.target', 'replace-irreversibly')
-      if (await sleep(clock, GOES_DOWN_MS, signal)) throw new Error('the machine was asked to reboot, and is still up')
+      if (await sleep(clock, GOES_DOWN_MS, signal)) throw new Error('the machine is still up after the reboot request')
     },
   }
 }
@@ -62,7 +62,7 @@ export function logindPower({ ask, log, clock = systemClock, tellAll = wall }: P
 /** What, who, why, mode. */
 type Inhibitor = readonly [string, string, string, string]
 
-/** Undefined where there is no logind: the question would have started it. Why it did not has many names. */
+/** Undefined if logind is absent. Activation errors have many names, so this checks for a name owner instead. */
 async function findInhibitors(ask: AskBus): Promise<readonly Inhibitor[] | undefined> {
   try {
     const [inhibitors] = (await ask({ ...MANAGER, member: 'ListInhibitors' })) as [readonly Inhibitor[]]
@@ -75,7 +75,7 @@ async function findInhibitors(ask: AskBus): Promise<readonly Inhibitor[] | undef
   }
 }
 
-/** Names of people; greeters and services have sessions, too. */
+/** Excludes the sessions of greeters and services. */
 async function loggedIn(ask: AskBus): Promise<string[]> {
   const [sessions] = (await ask({ ...MANAGER, member: 'ListSessions' })) as [[string, number, string, string, string][]]
   const users = await Promise.all(
@@ -106,6 +106,6 @@ async function sessionProperty(ask: AskBus, path: string, name: string): Promise
 }
 
 async function wall(text: string): Promise<void> {
-  // Only a courtesy: a machine without the command reboots in silence.
+  // Best effort: `wall` may not be installed.
   await run('wall', [text]).catch(() => undefined)
 }

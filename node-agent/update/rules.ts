@@ -1,4 +1,4 @@
-/** What an UpdatePolicy says to one machine, now: pure. */
+/** Evaluates an UpdatePolicy for one machine at a given time. Pure. */
 import { durationOr } from '../../crds/duration.ts'
 import { quantityNumber } from '../../crds/quantity.ts'
 import { openingAt } from '../../crds/reboot-windows.ts'
@@ -6,9 +6,9 @@ import { type UpdatePolicy, USUAL } from '../../crds/update-policy.ts'
 import type { Terms } from './journal.ts'
 
 export interface Rules {
-  /** Why no machine may reboot now; undefined when one may. */
+  /** Why reboots are forbidden now. */
   readonly closed: string | undefined
-  /** Why no release is fetched now; undefined when one may be. */
+  /** Why downloads are forbidden now. */
   readonly held: string | undefined
   readonly bytesPerSecond: number | undefined
   readonly diskWriteBytesPerSecond: number | undefined
@@ -17,7 +17,7 @@ export interface Rules {
 
 const DEFAULT_GATES = [{ noFailedUnits: true }, { workloadsBack: true }]
 
-/** Without a policy there is nothing to keep to but what is usual. */
+/** Uses the defaults if there is no policy. */
 export function rulesOf(policy: Pick<Readonly<UpdatePolicy>, 'spec'> | undefined, now: Date): Rules {
   const { healthGates, bootTries, soak, limits, paused = false, ...hours } = policy?.spec ?? {}
   const opening = openingAt(hours, now)
@@ -36,12 +36,12 @@ export function rulesOf(policy: Pick<Readonly<UpdatePolicy>, 'spec'> | undefined
   }
 }
 
-/** Where the policy cannot be read, nothing may be done that it might forbid. */
+/** Forbids reboots and downloads while the policy cannot be read. */
 export function unknownRules(why: string): Rules {
   return { ...rulesOf(undefined, new Date(0)), closed: why, held: why }
 }
 
-/** What cannot be read counts as not said. */
+/** An invalid rate is treated as unset. */
 function rateOf(text: string | undefined): number | undefined {
   const rate = quantityNumber(text)
   return rate > 0 ? rate : undefined

@@ -1,4 +1,4 @@
-/** What a Machine's status says about its update: pure. */
+/** Builds the update status of a Machine. Pure. */
 import type { Machine } from '../../crds/machine.ts'
 import { type NewCondition, setCondition } from '../../lib/conditions.ts'
 import type { Slot, UpdateEngine } from './engine.ts'
@@ -8,7 +8,7 @@ import type { News } from './updater.ts'
 type Status = NonNullable<Machine['status']>
 type UpdateStatus = NonNullable<Status['update']>
 
-/** All of it but the times, which depend on what was said before. */
+/** The status without timestamps, which depend on the previous status. */
 export interface UpdateState {
   readonly update: Omit<UpdateStatus, 'since' | 'conditions'>
   readonly conditions: readonly NewCondition[]
@@ -22,12 +22,12 @@ export interface About {
   readonly lacks: string | undefined
 }
 
-/** Of a machine without an engine. */
+/** The state of a machine without an engine. */
 export function unableState(lacks: string): UpdateState {
   return { update: { phase: 'Unable', message: lacks }, conditions: [engineReady(lacks)], slots: undefined }
 }
 
-/** What was said last stays true, but nothing goes on. */
+/** Keeps the last state and reports that the update is stalled. */
 export function troubledState(last: UpdateState | undefined, { engine, bootID }: About, message: string): UpdateState {
   const update = last?.update ?? { phase: 'Failed' as const, engine, bootID }
   const others = last?.conditions.filter(({ type }) => type !== 'EngineReady') ?? []
@@ -77,13 +77,13 @@ function engineReady(lacks: string | undefined): NewCondition {
 function rebootRequired(version: string | undefined): NewCondition {
   const type = 'RebootRequired'
   if (version === undefined) return { type, status: 'False', reason: 'NothingStaged', message: 'no reboot is needed' }
-  return { type, status: 'True', reason: 'Staged', message: `a reboot brings ${version}` }
+  return { type, status: 'True', reason: 'Staged', message: `a reboot activates ${version}` }
 }
 
 const WELL: ReadonlySet<Phase> = new Set(['Soaking', 'Confirmed'])
 const ILL: ReadonlySet<Phase> = new Set(['FellBack', 'RollingBack'])
 
-/** Only after a boot that had to prove itself. */
+/** Present only after a trial boot. */
 function healthy(phase: Phase, message: string): readonly NewCondition[] {
   const type = 'BootHealthy'
   if (phase === 'Trial') return [{ type, status: 'Unknown', reason: 'OnTrial', message }]
@@ -91,7 +91,7 @@ function healthy(phase: Phase, message: string): readonly NewCondition[] {
   return ILL.has(phase) ? [{ type, status: 'False', reason: 'GatesFailed', message }] : []
 }
 
-/** With the times: `since` moves with the phase, a condition's own with its status. */
+/** Adds timestamps: `since` changes with the phase, and a condition's time with its status. */
 export function updateStatus(
   before: UpdateStatus | undefined,
   { update, conditions }: UpdateState,

@@ -1,4 +1,4 @@
-/** Single questions to services on the machine's own bus. They are rare, so no connection is kept. */
+/** One-off calls on the system bus. They are rare, so each opens its own connection. */
 import { type BusCall, connectBus } from '../units/systemd/dbus-connection.ts'
 
 /** Resolves with the body of the reply. Rejects with BusRefusedError or DriverUnavailableError. */
@@ -24,14 +24,13 @@ const SYSTEMD = {
   interface: 'org.freedesktop.systemd1.Manager',
 }
 
-/** Names of all units that have failed. */
 export async function failedUnits(ask: AskBus): Promise<readonly string[]> {
   const call = { ...SYSTEMD, member: 'ListUnitsFiltered', signature: 'as', body: [['failed']] }
   const [units] = (await ask(call)) as [[string][]]
   return units.map(([name]) => name).toSorted()
 }
 
-/** Resolves once systemd has taken the job. */
+/** Resolves once systemd has queued the job. */
 export async function startUnit(ask: AskBus, name: string, mode: string): Promise<void> {
   await ask({ ...SYSTEMD, member: 'StartUnit', signature: 'ss', body: [name, mode] })
 }

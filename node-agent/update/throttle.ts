@@ -1,8 +1,8 @@
-/** Keeps a stream to so many bytes a second: a token bucket that may be a second ahead. */
+/** Limits the byte rate of a stream with a token bucket that allows a one-second burst. */
 import { type Clock, sleep, systemClock } from '../../lib/clock.ts'
 
 export interface Throttle {
-  /** Resolves when the bytes that were taken are within the limit, or `signal` fires. */
+  /** Resolves when the bytes are within the limit or `signal` aborts. */
   take(bytes: number, signal: AbortSignal): Promise<void>
 }
 
@@ -11,7 +11,7 @@ const BURST_MS = 1_000
 /** No limit when `bytesPerSecond` is undefined. */
 export function createThrottle(bytesPerSecond: number | undefined, clock: Clock = systemClock): Throttle {
   if (bytesPerSecond === undefined) return { take: async () => {} }
-  /** When all that was taken is paid for. */
+  /** The time at which all bytes taken so far are within the limit. */
   let paidMs = clock.monotonicMs()
   return {
     take: async (bytes, signal) => {

@@ -1,6 +1,6 @@
 /**
- * One round of a machine's update: looks, asks `plan` for the next step, and takes it. Whatever changes the machine is in the
- * journal first, so a round may be cut off anywhere: the next one, perhaps in another boot, goes on from there.
+ * One pass of a machine's update: observe, plan, execute one step. Every change is journaled first, so a pass may be
+ * interrupted at any point and the next one, possibly in another boot, resumes.
  */
 import type { Logger } from 'pino'
 import { DEEDS, type Parts } from './deeds.ts'
@@ -9,14 +9,14 @@ import { isSameRelease, type Journal, type JournalFile } from './journal.ts'
 import { type Phase, plan, type Step, type View } from './plan.ts'
 import { type Rules, rulesOf } from './rules.ts'
 
-/** What a status is made of. */
+/** The input for the update status. */
 export interface News {
   readonly phase: Phase
   readonly message: string
   readonly percent?: number | undefined
   readonly facts: EngineFacts
   readonly journal: Journal
-  /** Of the Machine that was heard. */
+  /** The observed generation of the Machine. */
   readonly generation: number | undefined
 }
 
@@ -24,35 +24,35 @@ export interface UpdaterOptions extends Parts {
   readonly journal: JournalFile
   readonly bootID: string
   readonly now: () => Date
-  /** Since some moment of this boot; never jumps. */
+  /** Monotonic time within this boot. */
   readonly bootMs: () => number
   readonly onNews: (news: News) => void
   readonly log: Pick<Logger, 'info'>
 }
 
-/** What the fleet wants of this machine. */
+/** The desired state from the Machine. */
 export interface Wish extends Pick<View, 'desired' | 'isRebootAsked'> {
-  /** Of the Machine that says so. */
   readonly generation: number | undefined
 }
 
-/** Asked for only where something may depend on them: a trial has its terms in the journal. */
+/** Not called during a trial, whose settings are in the journal. */
 export type ReadRules = () => Promise<Rules>
 
 export interface Updater {
-  /** Takes one step. Resolves with the time after which to look again; undefined: when something has changed. */
+  /** Executes one step. Returns the delay before the next pass, or undefined to wait for a change. */
   round(wish: Wish, readRules: ReadRules, signal: AbortSignal): Promise<number | undefined>
 }
 
 const FIRST_RETRY_MS = 5_000
 const LAST_RETRY_MS = 3_600_000
-/** Then the policy is read again. */
+/** How often a held update rereads the policy. */
 const HELD_MS = 60_000
-/** People are told of a reboot when they are found in its way, so nobody looks for them before. */
+/** Checking for blockers warns logged-in users, so it is done only before these steps. */
 const ENDS_BOOT: ReadonlySet<Step['do']> = new Set(['depart', 'activate', 'reboot', 'giveUp', 'goBack'])
 /**
- * How an update has ended is told by the rest that follows, with all that is known then: the next machine would have its turn for
- * a release of which nobody has heard yet that it was rejected. And nobody has to hear of what follows every boot.
+ * The result of an update is reported by the wait step that follows, once it is complete. Otherwise the next machine
+ * could get a reboot slot before the rejection of the release is visible. `keep` follows every boot and is not worth
+ * reporting.
  */
 const TOLD_WHEN_DONE: ReadonlySet<Step['do']> = new Set(['confirm', 'fallBack', 'returned', 'keep'])
 
@@ -76,7 +76,7 @@ export async function createUpdater(options: UpdaterOptions): Promise<Updater> {
         options.onNews({ phase, message, percent, facts: view.engine, journal: state.journal, generation })
       if (!TOLD_WHEN_DONE.has(step.do)) tell(step.phase, step.message)
       if (step.do === 'rest') return step.againMs
-      options.log.info({ step: step.do, why: step.message }, 'update goes on')
+      options.log.info({ step: step.do, why: step.message }, 'executing update step')
       await DEEDS[step.do]({ ...options, view, step, rules, write, tell, signal })
       if (step.do === 'stage') noteStaging(state, options.bootMs())
       return 0
@@ -84,14 +84,14 @@ export async function createUpdater(options: UpdaterOptions): Promise<Updater> {
   }
 }
 
-/** What is known between two rounds. */
+/** State kept between passes. */
 interface State {
   journal: Journal
   illSinceMs: number | undefined
-  /** To get a release here, in a row. */
+  /** Consecutive staging failures. */
   failures: number
   retryAtMs: number
-  /** The turn that was last heard of: when it ends by the clock of the boot. */
+  /** The last observed reboot slot and its end on the monotonic clock. */
   turn: { readonly until: string; readonly endsMs: number } | undefined
 }
 
@@ -118,7 +118,7 @@ async function look(
   }
 }
 
-/** A clock that is set back makes no turn longer. */
+/** Setting the clock back does not extend a reboot slot. */
 function turnLeftMs(state: State, until: string | undefined, now: Date, bootMs: number): number {
   if (until === undefined) return Number.POSITIVE_INFINITY
   const leftMs = Date.parse(until) - now.getTime()
@@ -132,7 +132,7 @@ function noteStaging(state: State, nowMs: number): void {
   state.failures = isDone ? 0 : state.failures + 1
 }
 
-/** Another release, or the same at another address, is tried at once. */
+/** A different release or URL is tried without backoff. */
 function delayOf({ journal, retryAtMs }: State, desired: View['desired'], nowMs: number): View['delay'] {
   const { attempts } = journal
   const isOther = !attempts || !desired || !isSameRelease(attempts.release, desired)

@@ -1,4 +1,4 @@
-/** What is to run on this machine by the copies on its disk, which are there before any server answers. */
+/** Lists the expected workloads from the disk cache, which is available before any server responds. */
 import type { Pod } from '../../crds/core/index.ts'
 import type { Unit } from '../../crds/unit.ts'
 import { isTemplate } from '../../crds/unit-name.ts'
@@ -17,12 +17,12 @@ export interface Workload {
 interface Options {
   readonly dataDir: string
   readonly driver: Pick<UnitDriver, 'observe'>
-  /** As they were when Docker was last asked. */
+  /** The pods as of the last Docker query. */
   readonly pods: () => readonly ObservedPod[]
 }
 
 export async function findWorkloads({ dataDir, driver, pods }: Options): Promise<readonly Workload[]> {
-  // The part that owns the copies says which are damaged.
+  // The owner of the cache reports corrupt files.
   const ignore = (): void => {}
   const units = await openCopies<Unit>(dataDir, 'Unit').load(ignore)
   const names = [...units.values()].map(unitNameOf).filter((name) => !isTemplate(name))

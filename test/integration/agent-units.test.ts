@@ -1,6 +1,6 @@
 /**
- * One agent against the real API server, with the driver in memory: what a user sees of units on a machine.
- * Long because every promise shares one server and the same few helpers.
+ * One agent with the in-memory driver against the real API server.
+ * The file is long because all tests share one server and the same helpers.
  */
 
 import { randomUUID } from 'node:crypto'
@@ -137,7 +137,7 @@ async function eventReasons(name: string): Promise<string[]> {
   return events.items.map(({ reason }) => reason ?? '')
 }
 
-test('a machine registers itself and says that it lives', () =>
+test('a machine registers itself and sends heartbeats', () =>
   withAgent(async ({ name }) => {
     const { status } = await admin.get(Machine, name)
     assert.match(status?.capacity?.memory as string, /^\d+Ki$/)
@@ -153,7 +153,7 @@ test('a machine registers itself and says that it lives', () =>
     assert.is(lease.spec?.leaseDurationSeconds, 8)
   }))
 
-test('a Machine that somebody else changed is put right', () =>
+test('a Machine status changed by another writer is restored', () =>
   withAgent(async ({ name }) => {
     const body = { status: { conditions: [], agentVersion: 'wrong' } }
     await admin.patch(Machine, name, { type: 'merge', subresource: 'status', body })
@@ -186,7 +186,7 @@ test('a placed unit is claimed, started and reported in two writes', () =>
     await until(async () => (await eventReasons(unit)).includes('Started'), { what: 'the Started event' })
   }))
 
-test('stopped, started again, and given back when inactive', () =>
+test('a unit is stopped, started again, and released when inactive', () =>
   withAgent(async ({ name, driver }) => {
     const unit = await createUnit(name)
     const desire = (desiredState: string) =>
@@ -210,7 +210,7 @@ test('stopped, started again, and given back when inactive', () =>
     assert.is((await driver.installed()).size, 0)
   }))
 
-test('a deleted unit is stopped and nothing of it stays', () =>
+test('a deleted unit is stopped and removed', () =>
   withAgent(async ({ name, driver }) => {
     const unit = await createUnit(name)
     await active(unit, 'Running')
@@ -252,7 +252,7 @@ test('new content restarts the unit and changes its hash', () =>
     )
   }))
 
-test('a failed unit is left failed, with its reason, and told as an event', () =>
+test('a failed unit stays failed, with its reason and an event', () =>
   withAgent(async ({ name, driver }) => {
     const unit = await createUnit(name, { content: service('/bin/false') })
     const failed = await active(unit, 'Failed')
@@ -262,7 +262,7 @@ test('a failed unit is left failed, with its reason, and told as an event', () =
     assert.equal(driver.running(), [])
   }))
 
-test('a oneshot that ended well is Completed and is not run again', () =>
+test('a successful oneshot is Completed and is not run again', () =>
   withAgent(async ({ name }) => {
     const unit = await createUnit(name, { content: service('/bin/true', 'Type=oneshot\n') })
     const done = await active(unit, 'Completed')
@@ -316,7 +316,7 @@ test('a unit with a readinessProbe is ready while that succeeds', () =>
     web.close()
   }))
 
-test('what the driver cannot run is said, not installed', () =>
+test('an unsupported unit is reported and not installed', () =>
   withAgent(async ({ name, driver }) => {
     const unit = `u${++count}.socket`
     await admin.create(Unit, {
@@ -352,7 +352,7 @@ test('one unit that cannot start does not stop the others', () =>
     await active(bad, 'Failed')
   }))
 
-test('an agent that comes back touches nothing that runs', async () => {
+test('a restarted agent does not touch running units', async () => {
   const first = await startAgent()
   const unit = await createUnit(first.name)
   const oneshot = await createUnit(first.name, { content: service('/bin/true', 'Type=oneshot\n') })
@@ -370,7 +370,7 @@ test('an agent that comes back touches nothing that runs', async () => {
   await second.driver.close({ stopUnits: true })
 })
 
-test("with a machine's own rights: a unit waits for its ConfigMap, says so, and starts when it is there", () =>
+test('with machine permissions, a unit waits for its ConfigMap and then starts', () =>
   withAgent(async ({ name, driver }) => {
     const environment = [{ name: 'A', configMapKeyRef: { name: 'late', key: 'a' } }]
     const unit = await createUnit(name, { environment })
@@ -384,20 +384,23 @@ test("with a machine's own rights: a unit waits for its ConfigMap, says so, and 
     assert.equal(dropIns, [{ name: 'zz-flotilla-environment.conf', content: '[Service]\nEnvironment="A=1"\n' }])
   }))
 
-test('credentials are refused by name where no systemd can decrypt them', () =>
+test('credentials are rejected without a systemd that can decrypt them', () =>
   withAgent(async ({ name }) => {
     const unit = await createUnit(name, { credentials: [{ name: 'c', secretKeyRef: { name: 's', key: 'k' } }] })
     const told = await active(unit, 'NotSupported')
     assert.match(condition(told, 'Active')?.message ?? '', 'spec.credentials')
   }))
 
-test('an exclusive unit is refused by name where no systemd can stop it without the agent', () =>
+test('an exclusive unit is rejected without a systemd that can fence it', () =>
   withAgent(async ({ name, driver }) => {
     const unit = await createUnit(name, { failover: 'exclusive' })
     const metadata = { finalizers: ['flotilla.dev/stopped'] }
     await admin.patch(Unit, unit, { type: 'merge', body: { metadata } })
     const told = await active(unit, 'NotSupported')
-    assert.match(condition(told, 'Active')?.message ?? '', "failover: exclusive needs the machine's own systemd")
+    assert.match(
+      condition(told, 'Active')?.message ?? '',
+      'failover: exclusive requires the system instance of systemd',
+    )
     assert.equal(driver.running(), [])
     await admin.patch(Unit, unit, { type: 'merge', body: { metadata: { finalizers: null } } })
   }))
@@ -420,7 +423,7 @@ async function whileRunning(
 }
 
 /** What a reboot leaves is the disk; the manager, made anew, knows nothing. */
-test('without a server a machine starts from disk what it held, but nothing exclusive', async () => {
+test('without a server a machine starts its cached units, except exclusive ones', async () => {
   const own = await startApiServer({ dataDir: tempDir(), listen: '127.0.0.1:0', store: 'memory', log })
   const parts = { client: connect({ kubeconfigPath: own.kubeconfigPath }), dataDir: tempDir() }
   const create = (name: string, failover: Unit['spec']['failover']) =>
@@ -439,7 +442,7 @@ test('without a server a machine starts from disk what it held, but nothing excl
   await parts.client.close()
 })
 
-test('a template lies on a machine as a file while a unit there names it, and changes of it arrive', () =>
+test('a template is installed and updated while a unit on the machine references it', () =>
   withAgent(async ({ name, driver }) => {
     const file = async (template: string) => (await driver.installed()).get(template)?.content
     const template = (content: string) => ({ content, desiredState: 'inactive' as const })

@@ -1,4 +1,4 @@
-/** A machine of two slots on its way to another release, as its Machine tells it: an agent before the reboot, another after. */
+/** The status of a two-slot machine during an update, with one agent before the reboot and another after it. */
 import { createHash } from 'node:crypto'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
@@ -101,7 +101,7 @@ async function want(turn: { allowReboot?: boolean; bootID?: string }): Promise<v
   await admin.patch(Machine, 'm1', { type: 'merge', body })
 }
 
-test('it is staged, waits for its turn, reboots, proves itself and stays', async () => {
+test('a release is staged, waits for a reboot slot, boots and is confirmed', async () => {
   const first = boot('first')
   assert.is((await reaches('Idle'))?.version, '1.0')
   await want({})

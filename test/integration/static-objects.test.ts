@@ -99,12 +99,12 @@ const isRunning = ({ status }: Unit) => findCondition(status?.conditions, 'Activ
 
 let web = 0
 
-test('without any server a unit runs as soon as its file is there, in a folder that is made later', async () => {
+test('a static unit runs without a server, from a directory that is created later', async () => {
   save('web.yaml', `\ufeff${unit('web.service').replaceAll('\n', '\r\n')}`)
   web = await runs('web.service')
 })
 
-test('what is no manifest is passed over, and each file is one of its own', async () => {
+test('files that are not manifests are ignored, and each file is independent', async () => {
   for (const name of ['.hidden.yaml', 'web.yaml~', '#web.yaml#', 'web.yaml.bak']) save(name, unit('other.service'))
   mkdirSync(join(manifests, 'folder.yaml'))
   save('two.json', JSON.stringify({ apiVersion: 'v1', kind: 'List', items: [] }))
@@ -115,7 +115,7 @@ test('what is no manifest is passed over, and each file is one of its own', asyn
   assert.is(await pidOf('web.service'), web)
 })
 
-test('a change restarts what it is about and nothing else; removed files end theirs', async () => {
+test('a change restarts only the affected object, and removing a file stops its objects', async () => {
   const [one, two] = [await pidOf('a1.service'), await pidOf('a2.service')]
   save('a.yaml', `${unit('a1.service')}---\n${unit('a2.service', 2_000)}`)
   await runs('a2.service', two)
@@ -140,7 +140,7 @@ test('a ConfigMap volume is read through its links', async () => {
   await ends('linked.service')
 })
 
-test('what a broken file said before runs on, also after a restart of the agent', async () => {
+test('the objects of a broken file keep running, even after an agent restart', async () => {
   save('web.yaml', 'apiVersion: flotilla.dev/v1\nkind: Unit\nmetadata: {name: web.service}\nspec: {contents: x}\n')
   await agent.stop()
   agent = startAgent()
@@ -149,7 +149,7 @@ test('what a broken file said before runs on, also after a restart of the agent'
   assert.is(await pidOf('web.service'), web)
 })
 
-test('the server that comes shows it, with the reason why a file is not used', async () => {
+test('a server that starts later shows the mirrors and why a file is unusable', async () => {
   const { host } = new URL(server.url)
   server = await startApiServer({ dataDir: serverDir, listen: host, store: 'embedded', log })
   admin = connect({ kubeconfigPath: server.kubeconfigPath })
@@ -163,7 +163,7 @@ test('the server that comes shows it, with the reason why a file is not used', a
   assert.match(why ?? '', /broken\.yaml: /)
 })
 
-test('whatever is done to a mirror, the machine goes on and shows it again', async () => {
+test('a changed or deleted mirror is restored without affecting the unit', async () => {
   const first = await mirror('web.m1.service', isRunning)
   await admin.delete(Unit, 'web.m1.service')
   const second = await mirror('web.m1.service', (unit) => unit.metadata.uid !== first.metadata.uid && isRunning(unit))
@@ -174,7 +174,7 @@ test('whatever is done to a mirror, the machine goes on and shows it again', asy
   assert.is(await pidOf('web.service'), web)
 })
 
-test('of a Unit of the same name the file wins, and gives way when it goes', async () => {
+test('a static Unit takes precedence over a Unit of the same name until it is removed', async () => {
   const content = '[Service]\nExecStart=/bin/sleep 3000\n'
   await admin.create(Unit, { metadata: { name: 'web.service' }, spec: { content, machineName: 'm1' } })
   const refused = await mirror('web.service', ({ status }) => findCondition(status?.conditions, 'Active'))
@@ -187,7 +187,7 @@ test('of a Unit of the same name the file wins, and gives way when it goes', asy
   await until(look, { what: 'the mirror goes with the file' })
 })
 
-test('a folder that is removed ends all, and one that is made anew counts', async () => {
+test('removing the directory stops everything, and a recreated one is read', async () => {
   rmSync(manifests, { recursive: true })
   await ends('later.service')
   save('again.yaml', unit('again.service'))

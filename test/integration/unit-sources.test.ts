@@ -1,4 +1,4 @@
-/** What units name of ConfigMaps and Secrets: followed at a real server, and kept on disk for a boot without one. */
+/** The ConfigMaps and Secrets of units are watched on a real server and cached for a boot without one. */
 
 import { randomUUID } from 'node:crypto'
 import { readdirSync, readFileSync } from 'node:fs'
@@ -17,7 +17,7 @@ import { tempDir } from '../support/temp-dir.ts'
 import { until } from '../support/until.ts'
 
 const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
-const test = suite('what units take from ConfigMaps and Secrets')
+const test = suite('ConfigMap and Secret sources of units')
 const IN_DEFAULT = { namespace: 'default' }
 /** The machine's systemd has its own test (test/lab/unit-files.test.ts); here it only matters what is asked of it. */
 const reversed: Encrypt = async (credential, plain) => `${credential}:${Buffer.from(plain).reverse().toString()}`
@@ -73,7 +73,7 @@ function told(sources: UnitSources, name: string, expected: object): Promise<unk
   return until(look, { what: `${name} to be ${JSON.stringify(expected)}` })
 }
 
-test('a ConfigMap is told from its creation over its changes to its end, and each wakes the agent', () =>
+test('the creation, changes and deletion of a ConfigMap each wake the agent', () =>
   withSources(async ({ sources, dataDir, wakes }) => {
     const name = freshName()
     assert.equal(sources.of([names(name)], true).configMapKey(name, 'k'), { absent: 'unknown' })
@@ -90,14 +90,14 @@ test('a ConfigMap is told from its creation over its changes to its end, and eac
     assert.equal(readdirSync(join(dataDir, 'agent/objects/ConfigMap')), [])
   }))
 
-test('the same answer is the same object as long as nothing has changed', () =>
+test('the result keeps its identity while nothing changes', () =>
   withSources(async ({ sources }) => {
     const name = freshName()
     await told(sources, name, { absent: 'no-object' })
     assert.is(sources.of([names(name)], true), sources.of([names(name)], true))
   }))
 
-test('without a server the copies and blobs of an earlier agent have to do; with one its word is waited for', async () => {
+test('cached sources are used offline, and the server is awaited when online', async () => {
   const dataDir = tempDir()
   const name = freshName()
   await admin.create(ConfigMap, { metadata: { name, ...IN_DEFAULT }, ...data('kept') })
@@ -132,7 +132,7 @@ function withServer<T extends { clusters: { server: string }[] }>(kubeconfig: T,
   return kubeconfig
 }
 
-test('a Secret is never told before its blob is there, and why it cannot be is said', async () => {
+test('a Secret is published only after its blob is stored, and errors are reported', async () => {
   const name = freshName()
   await admin.create(Secret, { metadata: { name, ...IN_DEFAULT }, stringData: { k: 'v' } })
   const refusing: Encrypt = () => Promise.reject(new Error('systemd-creds is not on this machine'))
@@ -147,7 +147,7 @@ test('a Secret is never told before its blob is there, and why it cannot be is s
   )
 })
 
-test('where nobody could decrypt it, no Secret is asked for', async () => {
+test('no Secret is requested if the manager cannot decrypt it', async () => {
   const name = freshName()
   await admin.create(Secret, { metadata: { name, ...IN_DEFAULT }, stringData: { k: 'v' } })
   const never: Encrypt = () => assert.unreachable('nothing may be encrypted') as never
@@ -161,7 +161,7 @@ test('where nobody could decrypt it, no Secret is asked for', async () => {
   )
 })
 
-test('what no unit names any more is neither followed nor kept', () =>
+test('an unreferenced source is neither watched nor cached', () =>
   withSources(async ({ sources, dataDir }) => {
     const name = freshName()
     await admin.create(ConfigMap, { metadata: { name, ...IN_DEFAULT }, ...data('x') })

@@ -1,4 +1,4 @@
-/** An agent to be killed: supervises what is installed in the folder given, starts it, and says when it runs. */
+/** An agent for tests to kill. Starts the services installed in the given directory and reports when they run. */
 import { join } from 'node:path'
 import pino from 'pino'
 import { openProcessDriver } from '../../node-agent/units/process/driver.ts'

@@ -100,7 +100,7 @@ test('a killed agent leaves its services running, and the next one takes them ov
   assert.equal(carriers(marker), [])
 })
 
-test('a service that died while no agent lived is started again as Restart= says', async () => {
+test('a service that died while the agent was down is restarted according to Restart=', async () => {
   const dir = tempDir()
   const marker = `CRASH_TEST=${dir}`
   const agent = await agentIn(dir, `${SLEEPER}Environment=${marker}\n`)
@@ -113,7 +113,7 @@ test('a service that died while no agent lived is started again as Restart= says
   await driver.close({ stopUnits: true })
 })
 
-test('a process that was started but not yet written down is found by its invocation, not started twice', async () => {
+test('an unrecorded process is found by its invocation ID and not started twice', async () => {
   const dir = tempDir()
   const marker = `CRASH_TEST=${dir}`
   const agent = await agentIn(dir, `${SLEEPER}Environment=${marker}\n`)
@@ -144,12 +144,12 @@ test('two agents never supervise the same services', async () => {
   const dir = tempDir()
   const agent = await agentIn(dir, SLEEPER)
   const refused = await openIn(dir).then(() => '', String)
-  assert.match(refused, /supervises these services already/)
+  assert.match(refused, /is already supervising these services/)
   await agent.crash()
   await (await openIn(dir)).close({ stopUnits: true })
 })
 
-test('what a service wrote while no agent lived is in its journal', async () => {
+test('output written while the agent was down appears in the log', async () => {
   const dir = tempDir()
   const gate = join(dir, 'gate')
   const waits = `[Service]\nExecStart=/bin/sh -c 'echo before; while [ ! -e ${gate} ]; do sleep 0.02; done; echo after; sleep 1000'\n`
@@ -198,7 +198,7 @@ test('starts and stops in quick succession never leave a second process', async 
   assert.equal(carriers(marker), [])
 })
 
-test('the commands around the main one run in their order, with what they may know', async () => {
+test('the commands around the main process run in order, with their environment', async () => {
   const dir = tempDir()
   const driver = await openIn(dir)
   const content = `[Service]
@@ -251,7 +251,7 @@ ExecStart=/bin/sh -c 'env; pwd; umask; ulimit -n; sleep 1000'
   await driver.close({ stopUnits: true })
 })
 
-test('a log past its bound is cut, keeps its newest lines, and positions stay true', async () => {
+test('an oversized log is rotated, keeping its newest lines and valid cursors', async () => {
   const dir = tempDir()
   const logs = captureLogs(dir, [], 1000)
   const path = join(dir, 'a.service.log')

@@ -14,7 +14,7 @@ import { suiteOf } from '../support/requirements.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { until } from '../support/until.ts'
 
-const test = suiteOf('machines from one file each', { needs: ['lab'] })
+const test = suiteOf('machines provisioned by cloud-config', { needs: ['lab'] })
 const ROOT = resolve(import.meta.dirname, '../..')
 const PROGRAM = '/opt/flotilla/node /opt/flotilla/dist/flotilla.js'
 const FILE = '/etc/flotilla/cloud-config.yaml'
@@ -219,7 +219,7 @@ test.after(async () => {
   await lab?.close({ removeData: true })
 })
 
-test('the first one is a server, and makes what all machines share', async () => {
+test('the first machine becomes a server and creates the fleet-wide objects', async () => {
   server = await boot('first', SERVER)
   await applied(server)
   const { spec } = await get<UpdatePolicy>('updatepolicy default')
@@ -231,7 +231,7 @@ test('the first one is a server, and makes what all machines share', async () =>
   )
 })
 
-test('the other joins it under its new name, with its labels and address', async () => {
+test('the second machine joins under its new name, with its labels and address', async () => {
   const present = { 'present.service': SLEEPER, 'ended.service': SLEEPER, 'old.service': SLEEPER }
   web = await boot('bare', webWith(await ask('token create --url 2>/dev/null')), {
     ...present,
@@ -244,14 +244,14 @@ test('the other joins it under its new name, with its labels and address', async
   assert.is(status?.addresses?.[0]?.address, web.address)
 })
 
-test('its users, files and units are as the file says', async () => {
+test('users, files and units match the cloud-config', async () => {
   const answers = []
   for (const [command] of AFTERWARDS) answers.push([command, await on(web, command)])
   assert.equal(answers, AFTERWARDS)
   assert.is(await on(web, 'cat /etc/app/settings'), `listen=${web.address} $private_ipv4`)
 })
 
-test('applied again, the file changes nothing, and the Machine shows what somebody else has changed', async () => {
+test('applying the file again changes nothing, and the Machine reports drift', async () => {
   assert.match(await on(web, `${PROGRAM} cloud-config apply --boot`), /^\S+cloud-config\.yaml: all is so already$/m)
   assert.is(await on(web, 'cat /var/lib/passed'), 'once')
   await on(web, 'echo changed >/etc/app/settings; systemctl restart flotilla-agent')
@@ -260,7 +260,7 @@ test('applied again, the file changes nothing, and the Machine shows what somebo
   assert.equal(await drifted(), ['/etc/app/settings was changed'])
 })
 
-test('what the platform says of a machine counts too, and a later file has its way', async () => {
+test('platform metadata is applied, and a later file overrides an earlier one', async () => {
   const drive = '/media/configdrive/openstack/latest'
   const config =
     '#cloud-config\\ncoreos: {update: {reboot-strategy: reboot}, units: [{name: started.service, command: stop}]}\\n'
@@ -279,13 +279,13 @@ test('what the platform says of a machine counts too, and a later file has its w
   )
 })
 
-test('packed, with other line ends and as JSON, a file is read just as well', async () => {
+test('gzip, other line endings and JSON are accepted', async () => {
   const json = '{"write_files": [{"path": "/srv/json", "content": "read"}]}'
   await on(web, `printf '#cloud-config  \\r\\n${json}' | gzip | ${PROGRAM} cloud-config apply -`)
   assert.is(await on(web, 'cat /srv/json'), 'read')
 })
 
-test('a script runs beside what waits for it', async () => {
+test('a script runs without blocking the service that applies it', async () => {
   const script = '#!/bin/sh\\necho $private_ipv4 >/var/lib/said.new && mv /var/lib/said.new /var/lib/said\\n'
   await on(web, `printf '${script}' | ${PROGRAM} cloud-config apply -`)
   await until(() => on(web, 'cat /var/lib/said || true'), { what: 'the script to run', timeoutMs: 20_000 })

@@ -1,4 +1,4 @@
-/** A release on a machine with its own systemd, logind, RAUC and boot loader, from the first byte to the fall back. */
+/** A release from download to fallback, on a machine with real systemd, logind, RAUC and boot loader. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
@@ -45,7 +45,7 @@ async function activate(version: string, diskWriteBytesPerSecond?: number): Prom
   await rauc.activate(2, signal)
 }
 
-test('a reboot by logind brings the release that was staged', async () => {
+test('a reboot through logind starts the staged release', async () => {
   await activate('2.0', 1_000_000)
   const { stdout } = await machine.exec(['systemctl', 'show', 'rauc.service', '--property=IOWriteBandwidthMax'])
   assert.match(stdout, / 1000000$/m)
@@ -57,7 +57,7 @@ test('a reboot by logind brings the release that was staged', async () => {
   await (await engine()).confirm(signal)
 })
 
-test('one that is never well is left after as many boots as it was given', async () => {
+test('an unhealthy release is rolled back after its boot attempts', async () => {
   await activate('3.0')
   const seen: string[] = []
   for (let boot = 0; boot < 3; boot++) {

@@ -1,6 +1,6 @@
 /**
- * Runs inside a machine: the shared suite against its systemd, and what only a real systemd can show. The one argument
- * says which manager, over which socket. Longer than other files because it is one program, run inside as one bundle.
+ * Runs inside a machine: the shared driver suite, and tests that need a real systemd. The argument selects the manager
+ * and socket. The file is long because it is bundled and run as one program.
  */
 import { execFileSync } from 'node:child_process'
 import {
@@ -148,7 +148,7 @@ function unitOfOddValues() {
 
 const test = suite(`unit driver: systemd itself (${way})`)
 
-test('links lie where a reboot removes them, and installing again brings them back', () =>
+test('links are in the runtime directory, and installing again restores them', () =>
   withDriver(async (driver) => {
     await driver.install([{ name: 'a.service', content: SLEEPER }])
     assert.ok(lstatSync(`${runtimeLinks}/a.service`).isSymbolicLink())
@@ -174,7 +174,7 @@ test('nothing is left after removal: no link, no file, no enablement', () =>
     assert.equal(readdirSync(unitDir), [])
   }))
 
-test('an install section that cannot be followed is refused in words', () =>
+test('an invalid [Install] section is rejected with a message', () =>
   withDriver(async (driver) => {
     const [bad] = await driver.install([
       { name: 'a.service', content: `${SLEEPER}[Install]\nAlias=wrong-type.socket\n` },
@@ -182,7 +182,7 @@ test('an install section that cannot be followed is refused in words', () =>
     assert.match(bad?.refused ?? '', /wrong-type\.socket|Invalid/)
   }))
 
-test('a unit that the machine defines itself is not taken over in silence', () =>
+test('a unit that the machine defines itself is not silently overridden', () =>
   withDriver(async (driver) => {
     const own = kind === 'system' ? '/etc/systemd/system' : join(homedir(), '.config/systemd/user')
     mkdirSync(own, { recursive: true })
@@ -196,7 +196,7 @@ test('a unit that the machine defines itself is not taken over in silence', () =
     }
   }))
 
-test('an alias is a second name of the one unit, and goes with it', () =>
+test('an alias refers to the same unit and is removed with it', () =>
   withDriver(async (driver) => {
     await driver.install([
       { name: 'store.service', content: `${SLEEPER}[Install]\nWantedBy=default.target\nAlias=database.service\n` },
@@ -209,7 +209,7 @@ test('an alias is a second name of the one unit, and goes with it', () =>
     assert.is(manager('show', '--property=LoadState', '--value', 'database.service').trim(), 'not-found')
   }))
 
-test("an alias never takes another unit's name, and a unit gets its own back from an alias", () =>
+test("an alias never takes another unit's name, and a unit reclaims its name from an alias", () =>
   withDriver(async (driver) => {
     const kv = { name: 'kv.service', content: SLEEPER }
     const server = { name: 'kv-server.service', content: `${SLEEPER}[Install]\nAlias=kv.service\n` }
@@ -242,7 +242,7 @@ test('new files cost no reload, a changed file of a loaded unit costs one', () =
     assert.is(await countReloads(() => install('Restart=always\n')), 1)
   }))
 
-test('links that [Install] made go with the content that asked for them; those of an Also= stay', () =>
+test('[Install] links are removed with their content, and those of an Also= are kept', () =>
   withDriver(async (driver) => {
     const a = (lines: string) => ({ name: 'a.service', content: `${SLEEPER}[Install]\n${lines}` })
     await driver.install([
@@ -260,7 +260,7 @@ test('links that [Install] made go with the content that asked for them; those o
     assert.ok(lstatSync(`${runtimeLinks}/b.target.wants/b.service`).isSymbolicLink())
   }))
 
-test('an install section that cannot be followed leaves the file and the links that were there', () =>
+test('an invalid [Install] section keeps the previous file and links', () =>
   withDriver(async (driver) => {
     const good = { name: 'a.service', content: `${SLEEPER}[Install]\nWantedBy=a.target\n` }
     await driver.install([good])
@@ -291,7 +291,7 @@ test('a service and its socket start in one call, and the socket restarts with i
     }
   }))
 
-test('a unit type that this manager cannot start is told by its job', () =>
+test('an unsupported unit type is reported through its job result', () =>
   withDriver(async (driver) => {
     if (readFileSync('/proc/filesystems', 'utf8').includes('autofs') && existsSync('/dev/autofs')) return
     await driver.install([
@@ -305,7 +305,7 @@ test('a unit type that this manager cannot start is told by its job', () =>
     assert.match(await driver.explain('srv-x.automount'), /not supported on this machine/)
   }))
 
-test('limits are possible where the kernel gives this manager the means, and refused in words elsewhere', () =>
+test('limits are accepted if the manager has the controllers, and rejected otherwise', () =>
   withDriver(async (driver) => {
     const dropIns = [{ name: LIMITS_DROP_IN, content: '[Service]\nCPUQuota=50%\n' }]
     const refused = driver.unsupported({ name: 'a.service', content: SLEEPER, dropIns })
@@ -315,7 +315,7 @@ test('limits are possible where the kernel gives this manager the means, and ref
     else assert.match(refused ?? '', /CPUQuota= cannot be enforced here: .*the cpu controller/)
   }))
 
-test('a unit that does not stop is killed when the patience of remove is over', () =>
+test('remove kills a unit that does not stop before the deadline', () =>
   withDriver(async (driver) => {
     const stubborn = `[Service]\nExecStart=/bin/sh -c 'trap "" TERM; sleep 1000 & wait; sleep 1000'\nTimeoutStopSec=60\n`
     await driver.install([{ name: 'a.service', content: stubborn }])
@@ -325,7 +325,7 @@ test('a unit that does not stop is killed when the patience of remove is over', 
     assert.is((await driver.observe(['a.service'])).get('a.service')?.loadState, 'not-found')
   }))
 
-test("a drop-in is a link where a reboot removes it, goes with its unit, and leaves a person's own alone", () =>
+test("a drop-in is a runtime link that is removed with its unit, unlike the user's own", () =>
   withDriver(async (driver) => {
     const folder = `${runtimeLinks}/a.service.d`
     const dropIns = [{ name: '10-a.conf', content: '[Unit]\nDescription=of the drop-in\n' }]
@@ -382,7 +382,7 @@ test('units of other types are observed by what their interface has', () =>
     assert.equal([all.get('a.timer')?.result, all.get('a.target')?.result], ['success', ''])
   }))
 
-test('the driver chosen by itself says why', async () => {
+test('automatic driver selection gives its reason', async () => {
   const { driver, reason } = await openUnitDriver({ kind: 'auto', dataDir: `/var/lib/flotilla-${way}`, log })
   assert.is(driver.kind, 'system')
   assert.match(reason, /root/)
@@ -390,7 +390,7 @@ test('the driver chosen by itself says why', async () => {
 })
 
 if (way === 'system') {
-  test("a package's running unit gives way to ours of its name, and runs again when ours is gone", async () => {
+  test("a package's running unit is replaced by ours and restored when ours is removed", async () => {
     const programOf = (name: string) => readFileSync(`/proc/${pidOf(name)}/cmdline`, 'utf8').split('\0')[1]
     const runs = (time: string) => until(() => programOf('pack.service') === time, { what: `sleep ${time}` })
     packageUnit('pack.service', '[Service]\nExecStart=/bin/sleep 1111')
@@ -411,18 +411,18 @@ if (way === 'system') {
     manager('daemon-reload')
   })
 
-  test('what runs for the machine itself is left alone by every verb', () =>
+  test('no operation touches an essential unit of the machine', () =>
     withDriver(async (driver) => {
       const before = pidOf('dbus.service')
       const [installed] = await driver.install([{ name: 'dbus.service', content: SLEEPER }])
-      assert.match(installed?.refused ?? '', /runs for the machine itself/)
+      assert.match(installed?.refused ?? '', /is an essential unit of the machine/)
       await driver.stop(['dbus.service'])
-      assert.match((await driver.restart(['dbus.service']))[0]?.refused ?? '', /runs for the machine itself/)
+      assert.match((await driver.restart(['dbus.service']))[0]?.refused ?? '', /is an essential unit of the machine/)
       await driver.remove(['dbus.service'])
       assert.is(pidOf('dbus.service'), before)
     }))
 
-  test('when the bus dies, calls say so, and the driver comes back by itself and asks to look at everything', () =>
+  test('calls fail while the bus is down, then the driver reconnects and requests a resync', () =>
     withDriver(async (driver) => {
       await driver.install([{ name: 'a.service', content: `${SLEEPER}Restart=always\n` }])
       await driver.start(['a.service'])
@@ -436,7 +436,7 @@ if (way === 'system') {
       assert.equal(await driver.restart(['a.service']), [{ name: 'a.service' }])
     }))
 
-  test('a re-executed systemd is still understood', () =>
+  test('the driver keeps working after systemd re-executes', () =>
     withDriver(async (driver) => {
       await driver.install([{ name: 'a.service', content: SLEEPER }])
       execFileSync('systemctl', ['daemon-reexec'])
@@ -446,7 +446,7 @@ if (way === 'system') {
     }))
 }
 
-test('no systemd at the socket is said within the deadline', async () => {
+test('a missing systemd is reported within the deadline', async () => {
   const nowhere = { socketPath: '/run/no-such-socket', isBus: true }
   const error = await openSystemdDriver({ kind, unitDir, log, address: nowhere, connectTimeoutMs: 200 }).then(
     () => undefined,

@@ -1,4 +1,4 @@
-/** The unit driver against real systemds: the suite is bundled and runs inside a machine, where its paths are true. */
+/** Tests the unit driver against real systemd instances. The suite is bundled and runs inside a machine. */
 import { realpathSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { build } from 'esbuild'
@@ -55,9 +55,9 @@ async function startUserManager(): Promise<void> {
   await until(hasBus, { what: "the user's bus" })
 }
 
-test("the machine's own systemd keeps every promise of a unit driver", () => runInside('system'))
+test('the system manager meets the unit driver contract', () => runInside('system'))
 
-test("so does a user's systemd, over the user's bus and over its own socket", async () => {
+test("a user manager meets the contract, over the user's bus and its private socket", async () => {
   await startUserManager()
   await runInside('user-bus')
   await runInside('user-private')

@@ -63,7 +63,7 @@ async function environmentOf(name: string): Promise<readonly string[]> {
 const decode = (base64: string) => Buffer.from(base64, 'base64').toString()
 const sha256 = (text: string) => createHash('sha256').update(text).digest('hex')
 
-test('a drop-in overrides the file, and taken away leaves nothing but the file', async () => {
+test('a drop-in overrides the file, and removing it leaves only the file', async () => {
   const writes = (word: string) => `ExecStart=/bin/sh -c 'echo ${word} > /run/says'\n`
   const content = `[Service]\nType=oneshot\nRemainAfterExit=yes\n${writes('file')}`
   const dropIns = [
@@ -82,7 +82,7 @@ test('a drop-in overrides the file, and taken away leaves nothing but the file',
   )
 })
 
-test('a unit waits for the ConfigMap that it names, says so, and starts by itself when it is there', async () => {
+test('a unit reports a missing ConfigMap and starts when it is created', async () => {
   const environment = [
     { name: 'LITERAL', value: ODD },
     { name: 'COLOUR', configMapKeyRef: { name: 'settings', key: 'colour' } },
@@ -109,7 +109,7 @@ test('a unit waits for the ConfigMap that it names, says so, and starts by itsel
 const setColour = (colour: string) =>
   product.admin.patch(ConfigMap, 'settings', { ...IN_DEFAULT, type: 'merge', body: { data: { colour } } })
 
-test('a new value restarts nothing and counts from the next start; a new reference restarts', async () => {
+test('a new value applies from the next start, and a new reference restarts the unit', async () => {
   const before = await pidOf('env.service')
   await setColour('green')
   await until(async () => (await onM1('systemctl show -P Environment env.service')).includes('COLOUR=green'), {
@@ -152,7 +152,7 @@ test('a service reads its credential, and the value is nowhere on the machine', 
   }
 })
 
-test('a new value of a Secret restarts nothing and counts from the next start', async () => {
+test('a new Secret value restarts nothing and applies from the next start', async () => {
   const before = await pidOf('cred.service')
   const blob = () => onM1('cat /var/lib/flotilla/agent/credentials/*.cred')
   const old = await blob()
@@ -183,7 +183,7 @@ async function answer(work: Promise<unknown>): Promise<string> {
   }
 }
 
-test('a machine reads the Secrets that its units name, and no others; another machine none of them', async () => {
+test('a machine can read only the Secrets that its own units reference', async () => {
   await product.admin.create(Secret, { metadata: { name: 'other', ...IN_DEFAULT }, stringData: { value: 'x' } })
   const [m1, m2] = [agentOf('m1'), agentOf('m2')]
   const named = { ...IN_DEFAULT, fieldSelector: 'metadata.name=token' }
@@ -201,7 +201,7 @@ test('a machine reads the Secrets that its units name, and no others; another ma
   assert.equal(answers, [...Array(3).fill('allowed'), ...Array(5).fill('forbidden')])
 })
 
-test('a machine that boots while no server answers starts its units with all that they had', async () => {
+test('a machine that boots without a server starts its units with their cached sources', async () => {
   await faults.cut('m1', 'both')
   await faults.reboot('m1')
   await until(async () => (await onM1('systemctl is-active env.service cred.service || true')) === 'active\nactive', {
@@ -213,7 +213,7 @@ test('a machine that boots while no server answers starts its units with all tha
   await faults.heal('m1')
 })
 
-test('what no unit names any more is on the machine no more', async () => {
+test('unreferenced sources are removed from the machine', async () => {
   await product.admin.delete(Unit, 'cred.service')
   await until(async () => (await onM1('find /var/lib/flotilla/agent/credentials -type f')) === '', {
     what: 'the blob to go',

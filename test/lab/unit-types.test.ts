@@ -88,7 +88,7 @@ async function enforced(unit: string): Promise<{ cpu: string; memory: number; ta
   return { cpu: quota?.split(' ')[0] ?? '', memory: Number(memory), tasks: Number(tasks) }
 }
 
-test('sockets, timers, paths, mounts, slices and targets are Active in the words of their type', async () => {
+test('sockets, timers, paths, mounts, slices and targets are Active with their own substates', async () => {
   const units: Readonly<Record<string, Spec>> = {
     'door.service': { content: SLEEPER, desiredState: 'loaded' },
     'door.socket': { content: '[Socket]\nListenStream=9101\n' },
@@ -123,7 +123,7 @@ test('sockets, timers, paths, mounts, slices and targets are Active in the words
   assert.is((await product.admin.get(Unit, 'wanted.service')).status?.currentState, 'loaded')
 })
 
-test('what answers on a port is told by its unit, or else by the machine', async () => {
+test('a listening port is reported by its unit, or else by the machine', async () => {
   const door = async () => (await product.admin.get(Unit, 'door.socket')).status?.listens
   await until(door, { what: 'the port of the socket', timeoutMs: 15_000 })
   assert.equal(await door(), [{ port: 9101, protocol: 'TCP', address: '::' }])
@@ -137,13 +137,13 @@ test('what answers on a port is told by its unit, or else by the machine', async
   assert.not(others.some(({ port }) => port === 9101))
 })
 
-test('a path starts its service when the file comes', async () => {
+test('a path unit starts its service when the file appears', async () => {
   await inside('touch /run/drop')
   await unitWhen('drop.service', 'Completed', ({ status }) => status?.systemd?.subState === 'exited')
   assert.is(await inside('ls /run/drop 2>/dev/null'), '')
 })
 
-test('what the machine cannot do at all is told in systemd’s words, or done', async () => {
+test("a unit type that the machine may not support runs or reports systemd's error", async () => {
   await inside('dd if=/dev/zero of=/srv/swapfile bs=1M count=4 && chmod 600 /srv/swapfile && mkswap /srv/swapfile')
   await Promise.all([
     apply('srv-swapfile.swap', { content: '[Swap]\nWhat=/srv/swapfile\n' }),
@@ -166,29 +166,29 @@ test('what the machine cannot do at all is told in systemd’s words, or done', 
   await remove('srv-swapfile.swap', 'srv-auto.automount', 'srv-auto.mount', 'srv-none.mount')
 })
 
-test('types that no file can make are not supported, in a sentence', async () => {
+test('types that cannot be loaded from a file are NotSupported', async () => {
   const names = ['made.scope', 'old.snapshot', 'old.busname']
   await Promise.all(names.map((name) => apply(name, { content: '[Unit]\nDescription=nothing\n' })))
-  assert.match(messageOf(await unitWhen('made.scope', 'NotSupported')), /cannot be made from a file/)
-  assert.match(messageOf(await unitWhen('old.snapshot', 'NotSupported')), /gone from systemd/)
-  assert.match(messageOf(await unitWhen('old.busname', 'NotSupported')), /gone from systemd/)
+  assert.match(messageOf(await unitWhen('made.scope', 'NotSupported')), /cannot be created from a file/)
+  assert.match(messageOf(await unitWhen('old.snapshot', 'NotSupported')), /removed in systemd/)
+  assert.match(messageOf(await unitWhen('old.busname', 'NotSupported')), /removed in systemd/)
   await remove(...names)
 })
 
-test('content that systemd would not load leaves what runs alone, and the condition says why', async () => {
+test('content that fails to load leaves the unit running, and the condition gives the reason', async () => {
   await apply('web.service', { content: SLEEPER })
   const before = await unitWhen('web.service', 'Running')
   await change('web.service', { content: `${SLEEPER}ExecStart=/bin/true\n` })
   const refused = await unitWhen('web.service', 'Refused')
   assert.match(messageOf(refused), /web\.service has a bad unit file setting.*more than one ExecStart=/)
-  assert.match(messageOf(refused), new RegExp(`runs on as it was as process ${pidOf(before)}`))
+  assert.match(messageOf(refused), new RegExp(`is still running as process ${pidOf(before)}`))
   assert.equal([pidOf(refused), refused.status?.hash], [pidOf(before), before.status?.hash])
   assert.is(await show('web.service', 'MainPID'), String(pidOf(before)))
   const candidates = () => inside('ls -A /var/lib/flotilla/agent/units | grep verify')
   await until(async () => (await candidates()) === '', { what: 'the candidate to be gone' })
 })
 
-test('what systemd ignores in content and drop-ins is a condition in its words, until it is mended', async () => {
+test('settings that systemd ignores are reported in a condition until they are fixed', async () => {
   const dropIns = [{ name: 'more.conf', content: '[Service]\nTimoutSec=3\n' }]
   const content = '[Service]\nMemoryMax=1 GB\nExecStart=/bin/sleep infinity\n[X-Fleet]\nMachineOF=a.service\n'
   await apply('vain.service', { content, dropIns })
@@ -205,7 +205,7 @@ test('what systemd ignores in content and drop-ins is a condition in its words, 
   await until(() => ignored(/^True /), { what: 'the condition to turn' })
 })
 
-test('the old content again is not a restart, and a good one replaces it', async () => {
+test('restoring the old content causes no restart, and valid new content replaces it', async () => {
   const pid = await show('web.service', 'MainPID')
   await change('web.service', { content: SLEEPER })
   assert.is(String(pidOf(await unitWhen('web.service', 'Running'))), pid)
@@ -248,7 +248,7 @@ test('a changed limit changes, one that is taken away leaves what the content sa
   assert.is(pidOf(await unitWhen('web.service', 'Running')), pid)
 })
 
-test('limits of a slice hold for what is in it, and nothing in it stops', async () => {
+test('the limits of a slice apply to its units without stopping them', async () => {
   const pid = pidOf(await unitWhen('celled.service', 'Running'))
   await change('cell.slice', { resources: { limits: { memory: '128Mi' } } })
   await until(async () => (await enforced('cell.slice')).memory === 128 * MIB, { what: "the slice's limit" })
@@ -257,7 +257,7 @@ test('limits of a slice hold for what is in it, and nothing in it stops', async 
   assert.is(pidOf(await unitWhen('celled.service', 'Running')), pid)
 })
 
-test('a limited unit is limited from its first moment, and a timer can have no limits', async () => {
+test('limits apply from the start, and a timer cannot have limits', async () => {
   await apply('small.service', { content: SLEEPER, resources: { limits: { tasks: 7 } } })
   await unitWhen('small.service', 'Running')
   assert.is((await enforced('small.service')).tasks, 7)
@@ -265,7 +265,7 @@ test('a limited unit is limited from its first moment, and a timer can have no l
   assert.match(String(refused), /a timer unit has no processes/)
 })
 
-test('new content of a target stops nothing, and starts what it has come to want', async () => {
+test('new content of a target stops nothing and starts its new dependencies', async () => {
   const pid = pidOf(await unitWhen('wanted.service', 'Running'))
   await apply('also.service', { content: SLEEPER, desiredState: 'loaded' })
   await unitWhen('also.service', 'Stopped')
@@ -274,7 +274,7 @@ test('new content of a target stops nothing, and starts what it has come to want
   assert.is(pidOf(await unitWhen('wanted.service', 'Running')), pid)
 })
 
-test('a socket with new content takes its running service with it, again and again', async () => {
+test('each update of a socket restarts its running service', async () => {
   await change('door.service', { desiredState: 'launched' })
   await change('door.socket', { content: '[Socket]\nListenStream=9102\n' })
   let pid = pidOf(await unitWhen('door.service', 'Running'))
@@ -287,7 +287,7 @@ test('a socket with new content takes its running service with it, again and aga
   }
 })
 
-test('a socket that comes after its service is listening all the same', async () => {
+test('a socket created after its service still listens', async () => {
   await apply('late.service', { content: SLEEPER })
   await unitWhen('late.service', 'Running')
   await apply('late.socket', { content: '[Socket]\nListenStream=9106\n' })
@@ -296,7 +296,7 @@ test('a socket that comes after its service is listening all the same', async ()
   await remove('late.socket', 'late.service')
 })
 
-test('a busy mount stays as it is, and says so', async () => {
+test('a busy mount stays mounted and reports the failure', async () => {
   await inside('systemd-run --unit=busy sh -c "cd /srv/disk && exec sleep 60"')
   await until(async () => (await inside('ls -l /proc/*/cwd | grep /srv/disk')) !== '', { what: 'the mount to be busy' })
   await change('srv-disk.mount', { content: '[Mount]\nWhat=tmpfs\nType=tmpfs\nWhere=/srv/disk\nOptions=size=2M\n' })
@@ -304,7 +304,7 @@ test('a busy mount stays as it is, and says so', async () => {
   await inside('systemctl stop busy.service')
 })
 
-test('links of [Install] come with the content that asks for them, and go with it', async () => {
+test('[Install] links are created and removed with their content', async () => {
   const install = (lines: string) => ({ content: `${SLEEPER}[Install]\n${lines}` })
   const links = (unit: string) => inside(`cd ${RUNTIME} && find . -type l -lname '*/${unit}' | sort`)
   await apply('main.service', install('WantedBy=multi-user.target\nAlias=chief.service\nAlso=aide.service\n'))
@@ -344,7 +344,7 @@ test('after a reboot limits and links are there again, and a mount is mounted', 
   assert.match(await inside(`ls ${RUNTIME}/set.target.requires`), /aide\.service/)
 })
 
-test('everything goes without a trace', async () => {
+test('deleting the units leaves nothing on the machine', async () => {
   const { items } = await product.admin.list(Unit)
   await remove(...items.map(({ metadata }) => metadata.name))
   const left = () =>
@@ -353,7 +353,7 @@ test('everything goes without a trace', async () => {
   assert.is(await inside('grep -c /srv/disk /proc/mounts'), '0')
 })
 
-test('systemd makes instances of templates: for a connection, for a failure, for a wish', async () => {
+test('systemd instantiates templates for a connection, a failure and a dependency', async () => {
   await apply('greet.socket', { content: '[Socket]\nListenStream=127.0.0.1:2007\nAccept=yes\n' })
   await apply('greet@.service', { content: '[Service]\nExecStart=-/bin/cat\nStandardInput=socket\n' })
   await apply('failing.service', { content: '[Unit]\nOnFailure=mail@%n.service\n[Service]\nExecStart=/bin/false\n' })

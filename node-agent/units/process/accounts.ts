@@ -7,7 +7,7 @@ const GROUP = 216
 const USER = 217
 
 export interface Account {
-  /** Undefined: as the agent itself. */
+  /** Undefined to run as the agent's user. */
   readonly uid: number | undefined
   readonly gid: number | undefined
   readonly home: string
@@ -15,7 +15,7 @@ export interface Account {
   readonly variables: readonly (readonly [string, string])[]
 }
 
-/** Rejects with LaunchError when there is no such user or group, or the agent may not become it. */
+/** Rejects with LaunchError if the user or group does not exist, or the agent may not switch to it. */
 export async function findAccount(user: string | undefined, group: string | undefined, host: Host): Promise<Account> {
   const gid = group === undefined ? undefined : Number((await lookUp('/etc/group', group, GROUP))[2])
   if (user === undefined) return { ...(await ownAccount(host)), gid: allowed(gid, host, GROUP) }
@@ -33,7 +33,7 @@ export async function findAccount(user: string | undefined, group: string | unde
   }
 }
 
-/** The system manager gives its services no HOME, the user's does. */
+/** The user manager sets HOME for its services; the system manager does not. */
 async function ownAccount({ uid, home, userName, runtimeDir }: Host): Promise<Account> {
   const variables = [
     ['HOME', home],

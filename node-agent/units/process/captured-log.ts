@@ -1,11 +1,11 @@
 /**
- * The output of services where there is no journal: children append raw lines to `<logDir>/<unit>.log` themselves, so
- * nothing is lost or blocked while no agent lives. Raw lines have no time: the driver looks five times a second and notes
- * how long the file was at its last modification (the marks); a line's time is that of the first mark behind it, so it is
- * right to about 0.2 s, and for lines written while no agent lived it is the time of the last of them.
+ * Captures service output without a journal. Children append directly to `<logDir>/<unit>.log`, so output is neither
+ * lost nor blocked while the agent is down. Five times a second the driver records the file's size and mtime (a mark).
+ * A line gets the time of the first mark after it, which is accurate to about 0.2 s. Lines written while the agent was
+ * down all get the time of the last one.
  *
- * A file past its bound is copied to `.log.1` and cut to nothing, as its writers hold it open; what is written in the few
- * microseconds between the last copy and the cut is lost. Positions (cursors) count from the unit's first byte ever.
+ * Writers hold the file open, so it is rotated by copying it to `.log.1` and truncating it; output in the microseconds
+ * between the two steps is lost. Cursors are offsets from the first byte that the unit ever wrote.
  */
 import {
   appendFileSync,
@@ -25,12 +25,12 @@ import type { JournalOptions, LogLine } from '../driver.ts'
 const MAX_BYTES = 4 * 1024 * 1024
 const MAX_MARKS = 8192
 const LOOK_MS = 200
-/** Opens a line that the driver itself wrote. */
+/** Prefix of the lines that the driver writes. */
 const OWN = '\x1e'
 
 interface CapturedLogs {
   openOutput(unit: string): number
-  /** A line of the driver's own, as systemd writes into the journal about its units. */
+  /** Appends a driver message, like systemd's own journal entries about a unit. */
   note(unit: string, message: string): void
   read(unit: string, identifier: string, options: JournalOptions): AsyncGenerator<LogLine>
   remove(unit: string): void
@@ -38,7 +38,7 @@ interface CapturedLogs {
 }
 
 interface Mark {
-  /** Position behind the last byte there was. */
+  /** Offset after the last byte at that time. */
   readonly end: number
   readonly atUs: number
 }
@@ -51,7 +51,7 @@ interface Segments {
   readonly current: string
 }
 
-/** `units`: those that may be writing already. */
+/** `units`: the units that may already be writing. */
 export function captureLogs(logDir: string, units: readonly string[], maxBytes = MAX_BYTES): CapturedLogs {
   mkdirSync(logDir, { recursive: true, mode: 0o750 })
   const logs = new Map<string, ReturnType<typeof unitLog>>()
@@ -142,7 +142,7 @@ function parseMark(line: string): Partial<Mark & { base: number }> | undefined {
   try {
     return JSON.parse(line) as Partial<Mark & { base: number }>
   } catch {
-    // The last line of a crash, or the empty one after the last newline.
+    // A line truncated by a crash, or the empty one after the last newline.
     return undefined
   }
 }
@@ -181,13 +181,13 @@ const NEWLINE = 10
 interface PositionedLine {
   readonly text: string
   readonly start: number
-  /** Position behind the newline: where to go on. */
+  /** Offset after the newline, where reading resumes. */
   readonly end: number
 }
 
 /**
- * Reads lines out of a log that lies in two files (the current and the one before), by position, following if asked.
- * Without `follow` ends at the end, an unfinished last line included; a line longer than a chunk is cut.
+ * Reads lines from the rotated and the current file. Without `follow`, stops at the end and includes an unterminated
+ * last line. Lines longer than a chunk are split.
  */
 async function* readLines(
   segments: () => Segments,
@@ -231,11 +231,11 @@ function splitChunk(bytes: Buffer, start: number, keepsRest: boolean): { found: 
 interface Chunk {
   readonly start: number
   readonly bytes: Buffer
-  /** Nothing follows it yet but what its writer still adds. */
+  /** The chunk is from the current file. */
   readonly isNewest: boolean
 }
 
-/** What lies at the position; from the oldest byte there is when that part is gone. */
+/** Reads from the oldest available byte if `position` has been rotated away. */
 async function readAt({ base, current, previous }: Segments, position: number): Promise<Chunk> {
   if (position < base) {
     const size = await sizeOf(previous)
@@ -250,7 +250,7 @@ async function readAt({ base, current, previous }: Segments, position: number): 
 async function startOfLast(segments: Segments, lines: number | undefined): Promise<number> {
   const oldest = segments.base - (await sizeOf(segments.previous))
   if (lines === undefined) return Math.max(0, oldest)
-  // The newline that ends the last line does not begin another, hence one more.
+  // The final newline does not start a line, hence one more.
   let missing = lines + 1
   for (let end = segments.end; end > oldest; end -= CHUNK_BYTES) {
     const from = Math.max(oldest, end - CHUNK_BYTES)

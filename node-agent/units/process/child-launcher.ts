@@ -1,6 +1,6 @@
 /**
- * Runs commands as children in sessions of their own. Their output goes straight to the unit's log file, so it survives
- * the agent; a pipe would fill up or break when the agent dies.
+ * Runs commands as child processes in their own sessions. Output goes directly to the unit's log file, because a pipe
+ * would fill up or break when the agent dies.
  */
 import { spawn } from 'node:child_process'
 import { accessSync, closeSync, constants, readdirSync, readFileSync, statSync } from 'node:fs'
@@ -16,9 +16,9 @@ const EXEC = 203
 const LIMITS = 205
 
 interface ChildLauncherOptions {
-  /** A new descriptor of the unit's log, open for appending; the launcher closes it. */
+  /** Opens the unit's log for appending. The launcher closes the descriptor. */
   readonly openOutput: (unit: string) => number
-  /** Ends the watch over what runs: the agent need not wait for its end. */
+  /** Stops watching the processes, so that the agent can exit before they do. */
   readonly signal: AbortSignal
 }
 
@@ -45,7 +45,7 @@ export function childLauncher({ openOutput, signal }: ChildLauncherOptions): Lau
       try {
         process.kill(pid, name)
       } catch {
-        // ESRCH: it is gone, which is what a signal to a dying process may find.
+        // ESRCH: the process has already exited.
       }
     },
   }
@@ -58,7 +58,7 @@ function spawnChild(request: LaunchRequest, output: number, signal: AbortSignal)
   const [program, args] =
     limits.length > 0 ? [prlimit(), [...limits, '--', path, ...request.args]] : [path, [...request.args]]
   return new Promise((resolve, reject) => {
-    // The umask is the process's; fork happens inside spawn, so nothing else can run under this one.
+    // The umask is process-wide, but spawn forks synchronously, so no other code runs with this value.
     const before = process.umask(request.umask)
     try {
       const child = spawn(program, args, {
@@ -124,7 +124,7 @@ function describe(path: string, error: unknown): string {
   return `Failed to locate executable ${path}: ${reason(error)}`
 }
 
-/** The errno in the C library's words, as systemd prints it. */
+/** The strerror text, as systemd prints it. */
 function reason(error: unknown): string {
   const known: Readonly<Record<string, string>> = {
     ENOENT: 'No such file or directory',
@@ -135,7 +135,7 @@ function reason(error: unknown): string {
   return known[code ?? ''] ?? message
 }
 
-/** No SIGCHLD comes for a process that is not our child, so it is looked at. */
+/** Polls, because there is no SIGCHLD for a process that is not our child. */
 function watch(pid: number, startTicks: number, signal: AbortSignal): Promise<Exit> {
   return new Promise((resolve) => {
     const look = () => {
@@ -156,22 +156,22 @@ interface ProcessStat {
   readonly pid: number
   readonly state: string
   readonly session: number
-  /** Clock ticks since boot: with the pid it names one process for good. */
+  /** Clock ticks since boot. Together with the PID, identifies a process uniquely. */
   readonly startTicks: number
 }
 
-/** Undefined when there is no such process, or it is dead and only waits to be reaped. */
+/** Undefined if the process does not exist or is a zombie. */
 export function readProcess(pid: number): ProcessStat | undefined {
   try {
     const text = readFileSync(`/proc/${pid}/stat`, 'latin1')
-    // The name in parentheses may itself hold spaces and parentheses.
+    // The command name may itself contain spaces and parentheses.
     const fields = text.slice(text.lastIndexOf(')') + 2).split(' ')
     const state = fields[0] ?? ''
     return state === 'Z' || state === 'X'
       ? undefined
       : { pid, state, session: Number(fields[3]), startTicks: Number(fields[19]) }
   } catch {
-    // It is gone, or was gone between the two reads.
+    // The process has exited.
     return undefined
   }
 }
@@ -182,15 +182,15 @@ interface Scanned extends ProcessStat {
 
 interface ProcessTable {
   /**
-   * Living processes started for this invocation: those of its session, and those that still carry its id. The look is
-   * taken after the call, so that an empty answer is the truth.
+   * The live processes in the leader's session or with this invocation ID. The scan starts after the call, so an empty
+   * result is reliable.
    */
   membersOf(invocation: string, leaderPid: number): Promise<readonly number[]>
 }
 
 /**
- * Looks at /proc: who is still alive, and which processes belong to a service. There is no cgroup to ask here. Many
- * services stop at once and each asks: one look at /proc serves all who asked before it.
+ * Finds the processes of a service in /proc, since there is no cgroup to query. Concurrent callers share one scan,
+ * because many services may stop at once.
  */
 function processTable(): ProcessTable {
   let next: Promise<readonly Scanned[]> | undefined
@@ -209,7 +209,7 @@ function processTable(): ProcessTable {
   }
 }
 
-/** A process that carries the invocation's id, the first of its session if there is one. */
+/** Finds a process with this invocation ID, preferring the session leader. */
 function findCarrier(invocation: string): ProcessStat | undefined {
   const carriers = scan().filter((found) => found.invocation === invocation)
   return carriers.find(({ pid, session }) => pid === session) ?? carriers[0]
@@ -228,7 +228,7 @@ function invocationOf(pid: number): string {
   try {
     return /(?:^|\0)INVOCATION_ID=([0-9a-f]{32})/.exec(readFileSync(`/proc/${pid}/environ`, 'latin1'))?.[1] ?? ''
   } catch {
-    // Another user's process, or one that is gone: not ours.
+    // The process belongs to another user or has exited.
     return ''
   }
 }

@@ -1,23 +1,23 @@
-/** ExecStart= and its kin: prefixes, quoting, several commands in one line, and variables at the time of execution. */
+/** Parses ExecStart= and related options: prefixes, quoting, multiple commands per line, and variables. */
 import { splitUnitName } from '../unit-name.ts'
 
-/** Prefixes that change what the command may do; without systemd there is nobody to grant it. */
+/** Prefixes that change a command's privileges, which requires systemd. */
 const PRIVILEGE_PREFIXES = '+!'
 
 export interface Command {
   /** Absolute, or a plain name that is looked up in systemd's fixed search path. */
   readonly path: string
-  /** What the program sees as its own name (`@`); its path otherwise. */
+  /** argv[0]: set by the `@` prefix, otherwise the path. */
   readonly argv0: string
   /** Specifiers are replaced, variables are not. */
   readonly args: readonly string[]
-  /** `-`: a failure counts as success. */
+  /** `-`: a failure is treated as success. */
   readonly ignoreFailure: boolean
-  /** `:` switches variables off. */
+  /** `:` disables variable expansion. */
   readonly expandsVariables: boolean
 }
 
-/** Throws with the reason when the line is not one that can be run. */
+/** Throws if the line is not a valid command. */
 export function parseCommands(value: string, expand: Expand): Command[] {
   const commands: Command[] = []
   let words: Word[] = []
@@ -33,7 +33,7 @@ export function parseCommands(value: string, expand: Expand): Command[] {
 function parseCommand([first, ...rest]: readonly Word[], expand: Expand): Command {
   const { prefixes, path: written } = splitPrefixes(first?.text ?? '')
   const path = expand(written)
-  if (path === '') throw new Error('no executable is named')
+  if (path === '') throw new Error('no executable specified')
   if (!path.startsWith('/') && path.includes('/'))
     throw new Error(`executable '${path}' must be absolute or a plain name`)
   const args = rest.map(({ text }) => expand(text))
@@ -54,7 +54,7 @@ function splitPrefixes(word: string): { readonly prefixes: string; readonly path
   return { prefixes, path: word.slice(prefixes.length) }
 }
 
-/** `$NAME` as a word of its own becomes as many words as its value has; `${NAME}` is replaced in place; `$$` is `$`. */
+/** A standalone `$NAME` is split into words; `${NAME}` is replaced in place; `$$` is a literal `$`. */
 export function expandVariables(args: readonly string[], environment: ReadonlyMap<string, string>): string[] {
   return args.flatMap((arg) => {
     const name = /^\$([A-Za-z_][A-Za-z0-9_]*)$/.exec(arg)?.[1]
@@ -73,9 +73,7 @@ export function unescapeName(text: string): string {
   return Buffer.from(bytes, 'latin1').toString('utf8')
 }
 
-/** Replaces systemd's % specifiers, of which those are known whose answer does not need systemd. */
-
-/** Facts about this machine and the user that the driver runs as. */
+/** The machine and user properties that % specifiers expand to. */
 export interface Host {
   readonly hostname: string
   readonly machineId: string
@@ -89,7 +87,7 @@ export interface Host {
 
 export type Expand = (text: string) => string
 
-/** The returned function throws on a specifier that it does not know. */
+/** Expands the % specifiers that do not require systemd. The returned function throws on any other. */
 export function specifierExpander(unitName: string, host: Host): Expand {
   const { prefix, instance } = splitUnitName(unitName)
   const values: Readonly<Record<string, string>> = {
@@ -136,14 +134,11 @@ const NUMERIC_ESCAPE = /^(?:x([0-9a-fA-F]{2})|([0-7]{3})|u([0-9a-fA-F]{4})|U([0-
 
 interface Word {
   readonly text: string
-  /** As it stood in the file, to tell `;` from `";"`. */
+  /** The source text, which distinguishes `;` from `";"`. */
   readonly raw: string
 }
 
-/**
- * Splits a value into words by systemd's quoting rules: quotes anywhere, C escapes, no shell. Throws when a quote stays
- * open.
- */
+/** Splits a value by systemd's quoting rules: quotes anywhere, C escapes, no shell. Throws on an unclosed quote. */
 export function splitWords(value: string): Word[] {
   const words: Word[] = []
   for (let at = skipBlanks(value, 0); at < value.length; ) {
@@ -186,7 +181,7 @@ function readWord(value: string, start: number): { readonly text: string; readon
   return { text, end: at }
 }
 
-/** `following` starts after the backslash. An unknown escape stays as it is written, as in systemd. */
+/** `following` starts after the backslash. An unknown escape is kept verbatim, as in systemd. */
 function readEscape(following: string): { readonly text: string; readonly length: number } {
   const simple = SIMPLE_ESCAPES[following[0] ?? '']
   if (simple !== undefined) return { text: simple, length: 1 }

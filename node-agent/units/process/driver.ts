@@ -17,7 +17,7 @@ import { superviseServices } from './services.ts'
 interface ProcessDriverOptions {
   /** `<data-dir>/agent/units`. */
   readonly unitDir: string
-  /** State that an agent after a crash goes on from: who runs, since when. */
+  /** Process state from which the agent recovers after a crash. */
   readonly runDir: string
   /** Output of the services, at most 8 MB each. */
   readonly logDir: string
@@ -26,7 +26,7 @@ interface ProcessDriverOptions {
   readonly stopDeadlineMs?: number
 }
 
-/** Takes over what an earlier agent left running; throws when another one is alive. `close` leaves services running. */
+/** Adopts the services of a previous agent; throws if that agent is still alive. `close` leaves services running. */
 export async function openProcessDriver(options: ProcessDriverOptions): Promise<UnitDriver> {
   const host = thisHost()
   const files = await openUnitDirectory(options.unitDir)
@@ -78,18 +78,18 @@ const LOCK = 'agent.lock'
 const SUFFIX = '.json'
 
 /**
- * What the next agent must know of the services: one small file each, plus a lock so that two agents never supervise the
- * same services. Nothing is fsynced: after a power loss the processes are gone too, and the boot id tells.
+ * Persists one state file per service for the next agent, and a lock that keeps two agents from supervising the same
+ * services. Nothing is fsynced: a power loss also ends the processes, which the boot ID reveals.
  */
 interface Records {
   load(): ReadonlyMap<string, ServiceState>
-  /** Synchronous: a state must be down before the process it speaks of can exist. */
+  /** Synchronous, because the state must be written before the process is spawned. */
   save(unit: string, state: ServiceState): void
   remove(unit: string): void
   unlock(): void
 }
 
-/** Throws when a living agent holds the folder. */
+/** Throws if a running agent holds the lock. */
 function openRecords(dir: string, bootId: string): Records {
   mkdirSync(dir, { recursive: true, mode: 0o700 })
   lock(join(dir, LOCK))
@@ -116,18 +116,18 @@ function readRecord(path: string, bootId: string, unit: string): [string, Servic
     const record = JSON.parse(readFileSync(path, 'utf8')) as { bootId?: string; state?: Partial<ServiceState> }
     return record.bootId === bootId ? [[unit, { ...NEVER_STARTED, ...record.state }]] : []
   } catch {
-    // A record that cannot be read says nothing; the unit starts from "never started".
+    // Treat an unreadable record as "never started".
     return []
   }
 }
 
-/** Pid and start time, so that a dead agent's number given to another process does not lock for ever. */
+/** The lock includes the start time, so that a reused PID does not hold it forever. */
 function lock(path: string): void {
   const mine = `${process.pid} ${readProcess(process.pid)?.startTicks ?? 0}`
   const holder = readHolder(path)
   const [pid = 0, startTicks] = holder.split(' ').map(Number)
   if (holder !== mine && pid > 0 && readProcess(pid)?.startTicks === startTicks) {
-    throw new Error(`process ${pid} supervises these services already (${path})`)
+    throw new Error(`process ${pid} is already supervising these services (${path})`)
   }
   writeFileSync(path, mine, { mode: 0o600 })
 }
@@ -136,7 +136,7 @@ function readHolder(path: string): string {
   try {
     return readFileSync(path, 'utf8').trim()
   } catch {
-    // No lock, or none that can be read: nobody holds it.
+    // A missing or unreadable lock is not held.
     return ''
   }
 }

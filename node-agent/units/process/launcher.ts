@@ -1,9 +1,9 @@
-/** The seam between the supervisor of a service and real processes: the fake driver puts imagined ones here. */
+/** The interface between a service's supervisor and the operating system. The fake driver simulates it. */
 import type { Exit } from './service-state.ts'
 
 export interface LaunchRequest {
   readonly unit: string
-  /** 32 hex digits, new for each start; every process of it carries them as $INVOCATION_ID. */
+  /** 32 hex digits, unique per start, passed to every process as $INVOCATION_ID. */
   readonly invocation: string
   readonly path: string
   readonly argv0: string
@@ -26,15 +26,15 @@ export interface RunningProcess {
 export interface Launcher {
   /** Resolves when the program runs; rejects with LaunchError when it could not be executed. */
   launch(request: LaunchRequest): Promise<RunningProcess>
-  /** A process that an earlier agent started, by pid and start, else by the invocation id it carries. */
+  /** Finds a previous agent's process by PID and start time, or else by invocation ID. */
   adopt(process: Pick<RunningProcess, 'pid' | 'startTicks'>, invocation: string): RunningProcess | undefined
-  /** Living processes of the invocation, the main one included. */
+  /** The live processes of the invocation, including the main process. */
   membersOf(invocation: string, leaderPid: number): Promise<readonly number[]>
-  /** A process that is gone already is fine. */
+  /** Ignores processes that have already exited. */
   signal(pid: number, signal: NodeJS.Signals): void
 }
 
-/** systemd's exit status for a step before the program (200 CHDIR, 203 EXEC, 217 USER …; 0: result `resources`), and why. */
+/** A failure before exec, with systemd's exit status (200 CHDIR, 203 EXEC, 217 USER …; 0 for result `resources`). */
 export class LaunchError extends Error {
   readonly status: number
   constructor(status: number, message: string) {

@@ -1,6 +1,6 @@
 /**
- * One run of a service from its first command to its last: start-pre, start, start-post, running, stop, stop-post.
- * It never throws for what the service does; an abort of `halt` is the wish to stop it.
+ * One run of a service: start-pre, start, start-post, running, stop, stop-post. Service failures are returned, not
+ * thrown. Aborting `halt` stops the service.
  */
 import { existsSync } from 'node:fs'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -34,7 +34,7 @@ export interface RunContext {
 type Phase = Pick<ServiceState, 'activeState' | 'subState'>
 const STOPPING: Phase = { activeState: 'deactivating', subState: 'stop-sigterm' }
 
-/** A run that an earlier agent began. Without a main process it is one that remains active after its exit. */
+/** A run started by a previous agent. Without a main process, the service is active through RemainAfterExit=. */
 export interface Resumed {
   readonly main?: RunningProcess
 }
@@ -70,7 +70,7 @@ function startPost(run: RunContext): Promise<Ending> {
   return inTurn(run, run.spec.startPost, { activeState: 'activating', subState: 'start-post' })
 }
 
-/** Until the main process ends, or for RemainAfterExit= until the wish to stop. */
+/** Waits until the main process exits or, with RemainAfterExit=, until a stop is requested. */
 async function stayUp(run: RunContext, main: RunningProcess | undefined): Promise<Ending> {
   const { spec, halt } = run
   let ending = WELL
@@ -92,7 +92,7 @@ function enterActive(run: RunContext, subState: string): void {
   run.show({ activeState: 'active', subState })
 }
 
-/** ExecStop= runs only for a service that had come up and is well; ExecStopPost= always. */
+/** ExecStop= runs only if the service started and has not failed. ExecStopPost= always runs. */
 async function bringDown(
   run: RunContext,
   main: RunningProcess | undefined,
@@ -128,11 +128,11 @@ async function endProcesses(run: RunContext, main: RunningProcess | undefined): 
   const exit = main && (await Promise.race([main.exited, delay(0)]))
   if (killed === 'timeout')
     return { result: 'timeout', exitStatus: exit ? statusOf(exit) : 0, detail: 'did not stop in time and was killed' }
-  // An adopted process that was told to stop has stopped: that its status was not seen is no failure.
+  // The exit status of an adopted process is unknown, which is not a failure after a requested stop.
   return exit && !exit.isUnknown ? endingOf(run.spec, exit, { isDaemon: true }) : WELL
 }
 
-/** Runs beside the service, whose state is its own. */
+/** Runs the reload commands without changing the service's state. */
 export function reloadService(run: RunContext, commands: readonly Command[], mainPID: number): Promise<Ending> {
   const environment = new Map(run.environment).set('MAINPID', String(mainPID))
   const phase: Phase = { activeState: 'active', subState: 'reload' }
@@ -225,7 +225,7 @@ function endingOf(
   return contains(spec.forceRestart, exit) ? { ...ending, forcedRestart: true } : ending
 }
 
-/** The first failure is the one that counts. */
+/** The first failure determines the result. */
 function worse(first: Ending, second: Ending): Ending {
   return first.result === 'success' && (second.result !== 'success' || first === WELL) ? second : first
 }
@@ -243,12 +243,12 @@ function never(signal: AbortSignal): Promise<undefined> {
 
 async function sleep(ms: number, signal: AbortSignal): Promise<void> {
   await delay(Math.min(ms, 2 ** 31 - 1), undefined, { signal }).catch(() => {
-    // Ended early because what it guards has ended.
+    // Aborted because the guarded command has finished.
   })
 }
 
 const POLL_MS = 20
-/** A process in uninterruptible sleep ignores even SIGKILL; it is not waited for any longer. */
+/** Bounds the wait for a process in uninterruptible sleep, which survives SIGKILL. */
 const KILL_WAIT_MS = 5000
 
 interface TerminationOptions {
@@ -260,8 +260,8 @@ interface TerminationOptions {
 }
 
 /**
- * Ends the processes of a service by its KillMode=: asked first, killed when the time is over. `timeout` when it had to be
- * killed. Nothing to end is success at once.
+ * Terminates the processes of a service according to KillMode=: the stop signal first, then SIGKILL after the timeout.
+ * Returns `timeout` if they did not exit in time.
  */
 async function terminate(options: TerminationOptions): Promise<'ended' | 'timeout'> {
   const { spec, main, show } = options
@@ -283,7 +283,7 @@ async function watchedProcesses({ spec, launcher, invocation, main }: Terminatio
   return spec.killMode === 'process' ? all.filter((pid) => pid === main?.pid) : all
 }
 
-/** Each process gets the signal once, those too that appear meanwhile. True when none is left in time. */
+/** Signals each process once, including those that appear meanwhile. Returns whether all exited in time. */
 async function endWith(
   { launcher, main }: TerminationOptions,
   signal: NodeJS.Signals,

@@ -1,4 +1,4 @@
-/** What a .service file asks for, typed and with systemd's defaults. Every message names the option it is about. */
+/** Parses a .service file and applies systemd's defaults. Every error names the option. */
 import { constants } from 'node:os'
 import { parseUnit, type UnitSections, type UnitTexts } from '../../../crds/unit-syntax.ts'
 import { type Command, type Expand, parseCommands, splitWords } from './command-line.ts'
@@ -43,14 +43,14 @@ export interface ServiceSpec {
 
 interface OptionalPath {
   readonly path: string
-  /** Written with `-`: missing is fine. */
+  /** Prefixed with `-`: the path may be missing. */
   readonly optional: boolean
 }
 
 const DEFAULT_TIMEOUT_MS = 90_000
 const DEFAULT_RESTART_MS = 100
 
-/** The file holds a setting that cannot be run: systemd's load state `bad-setting`. */
+/** Corresponds to systemd's load state `bad-setting`. */
 export class BadSettingError extends Error {}
 
 /** Throws BadSettingError, or UnitFileError when the syntax is broken. */
@@ -97,7 +97,7 @@ export function parseService(file: UnitTexts, expand: Expand): ServiceSpec {
   return spec
 }
 
-/** systemd's own words, so that the same mistake reads the same everywhere. */
+/** Uses systemd's messages, so that all drivers report the same error. */
 function checkWhole({ type, start, stop, restart, limits, ...spec }: ServiceSpec): void {
   if (start.length === 0 && stop.length === 0) {
     throw new BadSettingError('Service has no ExecStart=, ExecStop=, or SuccessAction=. Refusing.')
@@ -118,7 +118,7 @@ function checkWhole({ type, start, stop, restart, limits, ...spec }: ServiceSpec
     )
   }
   if (limits.length > 0 && start.some(({ path, argv0 }) => path !== argv0)) {
-    throw new BadSettingError("the prefix '@' cannot be had together with Limit*= without systemd")
+    throw new BadSettingError("the prefix '@' cannot be combined with Limit*= without systemd")
   }
 }
 
@@ -139,7 +139,7 @@ function reader(file: UnitSections, expand: Expand) {
     span,
     words: wordsOf,
     exits: (key: string) => about(key, () => parseExitSet(wordsOf(key))),
-    /** For time-outs 0 means none, and TimeoutSec= sets both. */
+    /** A timeout of 0 means none. TimeoutSec= sets both timeouts. */
     timeout: (key: string) => {
       const spanMs = span(key) ?? span('TimeoutSec')
       return spanMs === 0 ? Number.POSITIVE_INFINITY : spanMs
@@ -186,7 +186,7 @@ function assignment(text: string): readonly [string, string] {
 
 function oneOf<T extends string>(choices: readonly T[], value: string): T {
   const found = choices.find((choice) => choice === value)
-  if (found === undefined) throw new Error(`'${value}' is none of ${choices.join(', ')}`)
+  if (found === undefined) throw new Error(`'${value}' is not one of ${choices.join(', ')}`)
   return found
 }
 
@@ -259,8 +259,8 @@ const UNIT_MS: Readonly<Record<string, number>> = {
 }
 
 /**
- * systemd's time spans: `90`, `5min 20s`, `1.5h`, `infinity`; a bare number is seconds. Milliseconds, `Infinity` for
- * "infinity"; undefined when it is no time span.
+ * Parses a systemd time span (`90`, `5min 20s`, `1.5h`, `infinity`) into milliseconds. A bare number is seconds.
+ * Returns undefined for invalid input.
  */
 export function parseTimeSpanMs(text: string): number | undefined {
   const trimmed = text.trim()

@@ -1,4 +1,4 @@
-/** What is known of a service: what `observe` shows, and what the next agent needs to take it over. */
+/** The state of a service, as reported by `observe` and persisted for the next agent. */
 import { constants } from 'node:os'
 
 export interface ServiceState {
@@ -7,13 +7,13 @@ export interface ServiceState {
   readonly result: Result
   readonly exitStatus: number
   readonly mainPID: number
-  /** With mainPID names one process for good; 0 when there is none. */
+  /** Together with mainPID, identifies the process uniquely; 0 if there is none. */
   readonly mainStartTicks: number
   readonly restarts: number
   readonly activeEnterTimestampUs: number
-  /** Id of the newest start; written down before its first process exists. */
+  /** ID of the latest start, persisted before its first process is spawned. */
   readonly invocation: string
-  /** Why it is as it is, in words; '' when all is well. */
+  /** The failure message, or ''. */
   readonly detail: string
 }
 
@@ -34,21 +34,20 @@ export interface Ending {
   readonly result: Result
   readonly exitStatus: number
   readonly detail: string
-  /** RestartPreventExitStatus= or RestartForceExitStatus= has decided. */
+  /** Set by RestartPreventExitStatus= or RestartForceExitStatus=. */
   readonly forcedRestart?: boolean
 }
 
 export const WELL: Ending = { result: 'success', exitStatus: 0, detail: '' }
 
-/** How a process ended, and systemd's judgement of it. */
 export interface Exit {
   readonly code: number | null
   readonly signal: NodeJS.Signals | null
-  /** The process was not our child (an earlier agent's was), so nobody can say how it ended. */
+  /** The process was a child of a previous agent, so its exit status is unavailable. */
   readonly isUnknown?: boolean
 }
 
-/** SuccessExitStatus= and its kin: exit codes and signals. */
+/** The exit codes and signals of SuccessExitStatus= and related options. */
 export interface ExitSet {
   readonly codes: ReadonlySet<number>
   readonly signals: ReadonlySet<string>
@@ -97,7 +96,7 @@ export function contains({ codes, signals }: ExitSet, { code, signal }: Exit): b
   return signal === null ? code !== null && codes.has(code) : signals.has(signal)
 }
 
-/** `isDaemon`: a service that runs may be ended by the usual signals; a command must return 0. */
+/** `isDaemon`: the usual termination signals are a clean exit for a daemon, whereas a command must return 0. */
 export function judge(exit: Exit, success: ExitSet, isDaemon: boolean): Result {
   if (exit.isUnknown) return 'exit-code'
   if (exit.code === 0 || contains(success, exit)) return 'success'
@@ -111,6 +110,6 @@ export function statusOf({ code, signal }: Exit): number {
 }
 
 export function describeExit(exit: Exit): string {
-  if (exit.isUnknown) return 'its end was not seen: an earlier agent had started it'
+  if (exit.isUnknown) return 'status unknown because a previous agent started it'
   return exit.signal === null ? `status=${exit.code}` : `killed by ${exit.signal}`
 }

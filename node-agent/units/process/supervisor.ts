@@ -1,6 +1,6 @@
 /**
- * Supervises one service: runs it, restarts it as Restart= says, holds the start limit, and keeps its state written
- * down so that an agent that comes after a crash takes over what still runs instead of starting a second copy.
+ * Supervises one service, applying Restart= and the start limit. The state is persisted so that after a crash the next
+ * agent adopts the running service instead of starting a second copy.
  */
 import { randomBytes } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
@@ -12,7 +12,7 @@ import { type Resumed, type RunContext, reloadService, runService } from './serv
 import type { RestartPolicy, ServiceSpec } from './service-spec.ts'
 import { type Ending, NEVER_STARTED, type ServiceState } from './service-state.ts'
 
-/** In these nothing runs, and a start by hand takes effect at once. */
+/** No process runs in these states, so an explicit start takes effect immediately. */
 const AT_REST: ReadonlySet<string> = new Set(['dead', 'failed', 'auto-restart'])
 const HIT_LIMIT: Ending = { result: 'start-limit-hit', exitStatus: 0, detail: 'Start request repeated too quickly.' }
 
@@ -20,9 +20,9 @@ interface SupervisorOptions {
   readonly unit: string
   readonly host: Host
   readonly launcher: Launcher
-  /** The spec of the file as it is installed now; throws when it is bad. */
+  /** Parses the currently installed file; throws if it is invalid. */
   readonly load: () => ServiceSpec
-  /** Called on every change, before anything that follows from it is done. */
+  /** Called on every state change, before acting on it. */
   readonly save: (state: ServiceState) => void
   /** A line for the unit's log. */
   readonly note: (message: string) => void
@@ -31,15 +31,15 @@ interface SupervisorOptions {
 
 export interface Supervisor {
   state(): ServiceState
-  /** Leaves alone what runs or is about to; what is stopping is started again when it has stopped. */
+  /** Does nothing if the service is running or starting. A stopping service is started once it has stopped. */
   start(): void
   stop(): void
   restart(): void
-  /** Runs ExecReload=. Resolves with why it did not reload, in systemd's words. */
+  /** Runs ExecReload=. Resolves with systemd's message on failure. */
   reload(): Promise<string | undefined>
-  /** Resolves when nothing of it runs and nothing is about to. */
+  /** Resolves when no process is running or about to start. */
   idle(): Promise<void>
-  /** Lets go without stopping anything, and does nothing any more. */
+  /** Ends supervision and leaves the processes running. */
   detach(): void
 }
 
@@ -85,12 +85,12 @@ export function createSupervisor(options: SupervisorOptions, earlier: ServiceSta
 
 type ServiceRecord = ReturnType<typeof serviceRecord>
 
-/** The state and everything outside that a supervisor touches, which it no longer may once it is detached. */
+/** Holds the state and guards all side effects, which stop once the supervisor is detached. */
 function serviceRecord({ unit, save, note, launcher, nowUs }: SupervisorOptions, earlier: ServiceState) {
   let state = earlier
   let detached = false
   return {
-    // Once let go, whatever is still under way must not touch a process or the record: both may be another agent's.
+    // After detaching, the processes and the record may belong to another agent.
     launcher: onlyWhile(() => !detached, launcher),
     state: () => state,
     show(change: Partial<ServiceState>) {
@@ -108,7 +108,7 @@ function serviceRecord({ unit, save, note, launcher, nowUs }: SupervisorOptions,
   }
 }
 
-/** What follows from one start, until the service is stopped or has failed for good. Only one at a time. */
+/** Runs the service, with restarts, until it is stopped or fails permanently. One run at a time. */
 function serviceRuns({ load, unit, host }: SupervisorOptions, { state, show, note, launcher }: ServiceRecord) {
   const limit = startLimit()
   let halting = new AbortController()
@@ -124,7 +124,7 @@ function serviceRuns({ load, unit, host }: SupervisorOptions, { state, show, not
     current = context
     return runService(context, resumed)
   }
-  /** How it ended; undefined when it shall run again. */
+  /** Returns the outcome, or undefined if the service should restart. */
   const runOnce = async (resumed?: Resumed): Promise<Ending | undefined> => {
     const spec = load()
     if (!resumed && !limit.take(spec.startLimit)) return { ...HIT_LIMIT, exitStatus: state().exitStatus }
@@ -165,7 +165,7 @@ function stateAfter({ result, detail, exitStatus }: Ending): Partial<ServiceStat
   return { activeState, subState, result, detail, exitStatus, mainPID: 0, mainStartTicks: 0, activeEnterTimestampUs: 0 }
 }
 
-/** How to take up what an earlier agent left: a living main process, or the news that it ended unseen. */
+/** Resumes a previous agent's run, with its main process or with an unknown exit status. */
 function resumption(earlier: ServiceState, launcher: Launcher): Resumed | undefined {
   const { activeState, subState, invocation, mainPID, mainStartTicks } = earlier
   if (activeState === 'inactive' || activeState === 'failed') return undefined
@@ -193,7 +193,7 @@ function failureOf(error: unknown): Ending {
   return { result: status > 0 ? 'exit-code' : 'resources', exitStatus: status, detail: (error as Error).message }
 }
 
-/** Restart= and StartLimit*=, as systemd decides them. */
+/** Evaluates Restart= as systemd does. */
 export function shallRestart(policy: RestartPolicy, { result, forcedRestart }: Ending): boolean {
   if (forcedRestart !== undefined) return forcedRestart
   switch (policy) {
@@ -215,7 +215,7 @@ export function shallRestart(policy: RestartPolicy, { result, forcedRestart }: E
   }
 }
 
-/** The rate limit: at most `burst` starts in `intervalMs`, those by hand included. */
+/** Allows at most `burst` starts in `intervalMs`, including explicit starts. */
 export function startLimit(nowMs: () => number = () => performance.now()) {
   let starts: number[] = []
   return {
@@ -230,12 +230,12 @@ export function startLimit(nowMs: () => number = () => performance.now()) {
 }
 
 const PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
-/** No step of systemd's own numbering: the run ends with result `resources`. */
+/** Not one of systemd's exit statuses: the run ends with result `resources`. */
 const RESOURCES = 0
 
 /**
- * The environment of a service: systemd's small base, never the agent's own, then what the unit file adds. Rejects with
- * LaunchError when a file that is not optional cannot be read.
+ * Builds a service's environment from systemd's minimal base and the unit file, never inheriting the agent's. Rejects
+ * with LaunchError if a required file cannot be read.
  */
 async function serviceEnvironment(
   spec: ServiceSpec,
@@ -272,7 +272,7 @@ async function readText(path: string, optional: boolean): Promise<string> {
   }
 }
 
-/** Shell-like assignments without a shell: comments, quotes, backslash at the end joins lines; nothing is replaced. */
+/** Parses shell-like assignments with comments, quotes and line continuations. Variables are not expanded. */
 export function parseEnvironmentFile(text: string): Map<string, string> {
   const found = new Map<string, string>()
   for (const line of text.replace(/\\\r?\n/g, '').split(/\r?\n/)) {

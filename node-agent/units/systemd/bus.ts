@@ -1,6 +1,6 @@
 /**
- * systemd's D-Bus interface, kept connected: reconnects with backoff, subscribes again, tracks jobs, and turns signals
- * into hints about unit names. Signals are never truth here: a daemon-reload says UnitRemoved of everything.
+ * A client for systemd's D-Bus interface. Reconnects with backoff, resubscribes, tracks jobs and turns signals into
+ * change hints. Signals are only hints: a daemon-reload emits UnitRemoved for every unit.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Logger } from 'pino'
@@ -21,8 +21,8 @@ const PROPERTIES = 'org.freedesktop.DBus.Properties'
 const BACKOFF_MS = [20, 50, 100, 250, 500, 1000, 2000]
 
 /**
- * Only what the driver needs: every change of a unit is told twice, for its type and for Unit; the second alone is
- * asked for. That halves what has to be parsed when many units start at once.
+ * systemd signals each change twice, on the type's interface and on Unit. Matching only Unit halves the parsing when
+ * many units start at once.
  */
 const MATCHES = [
   ...['JobRemoved', 'UnitNew', 'UnitRemoved', 'Reloading'].map((m) => `type='signal',sender='${NAME}',member='${m}'`),
@@ -30,7 +30,7 @@ const MATCHES = [
   `type='signal',sender='org.freedesktop.DBus',member='NameOwnerChanged',arg0='${NAME}'`,
 ]
 
-/** Errors by which the bus says that systemd did not answer, as opposed to systemd saying no. */
+/** Errors that mean systemd did not respond, as opposed to rejecting the call. */
 const NOT_ANSWERED = new Set(
   ['NoReply', 'Disconnected', 'ServiceUnknown', 'NameHasNoOwner', 'Timeout', 'TimedOut', 'LimitsExceeded'].map(
     (name) => `org.freedesktop.DBus.Error.${name}`,
@@ -39,15 +39,15 @@ const NOT_ANSWERED = new Set(
 
 export interface BusAddress {
   readonly socketPath: string
-  /** False for systemd's own private socket, which is no bus. */
+  /** False for systemd's private peer-to-peer socket. */
   readonly isBus: boolean
 }
 
-/** `isAfterJob`: a job of the unit has ended; anything else may be no more than that systemd has loaded or forgotten it. */
+/** `isAfterJob`: a job of the unit has finished. Other hints may only mean that systemd loaded or unloaded it. */
 type HintListener = (name: string, isAfterJob: boolean) => void
 
 export interface SystemdBus {
-  /** Rejects with BusRefusedError (systemd's no) or DriverUnavailableError (no answer). */
+  /** Rejects with BusRefusedError (an error reply) or DriverUnavailableError (no reply). */
   manager(
     member: string,
     signature?: string,
@@ -56,12 +56,13 @@ export interface SystemdBus {
   ): Promise<readonly unknown[]>
   managerProperty(property: string): Promise<unknown>
   property(path: string, interfaceName: string, property: string): Promise<unknown>
-  /** How the job ended, in systemd's words (`done`, `failed`, `canceled`, …); '' when it did not within the time. */
+  /** The job's result (`done`, `failed`, `canceled`, …), or '' on timeout. */
   jobResult(job: string, timeoutMs: number): Promise<string>
-  /** How the unit's last job failed, in the same words; '' when it did not, as far as this connection has seen. */
+  /** The result of the unit's last job if this connection saw it fail, otherwise ''. */
   failedJob(unit: string): string
   /**
-   * Calls back with a unit's name when it may have changed, with '' after each (re)connect and reload. Returns the way to stop.
+   * Calls the listener with the name of a unit that may have changed, and with '' after each connect and reload.
+   * Returns the function that unsubscribes.
    */
   onHint(listener: HintListener): () => void
   close(): Promise<void>
@@ -70,12 +71,12 @@ export interface SystemdBus {
 interface SystemdBusOptions {
   readonly address: BusAddress
   readonly log: Logger
-  /** How long systemd is waited for at first; 5 000 when absent. */
+  /** Timeout for the first connection. Defaults to 5,000. */
   readonly connectTimeoutMs?: number
   readonly callTimeoutMs?: number
 }
 
-/** Rejects with DriverUnavailableError when systemd is not there in time. */
+/** Rejects with DriverUnavailableError if the first connection times out. */
 export async function openSystemdBus(options: SystemdBusOptions): Promise<SystemdBus> {
   const { connectTimeoutMs = scaledTimeout(5_000), callTimeoutMs = scaledTimeout(10_000) } = options
   const listeners = new Set<HintListener>()
@@ -106,7 +107,7 @@ export async function openSystemdBus(options: SystemdBusOptions): Promise<System
   }
 }
 
-/** Without a bus there are no match rules: signals come that were not asked for, about no unit. */
+/** The private socket has no match rules, so it also delivers signals that concern no unit. */
 function unitOfSignal({ member, path, body }: BusSignal): string | undefined {
   if (member === 'JobRemoved') return String(body[2])
   if (member === 'UnitNew' || member === 'UnitRemoved') return String(body[0])
@@ -156,14 +157,14 @@ function keepConnected(options: LinkOptions) {
   async function follow(): Promise<void> {
     let next: Promise<BusConnection> = firstUp
     for (;;) {
-      // Without a first connection there is nothing to keep (the opener got the error); later ones end only by close.
+      // A failed first connection is reported to the caller. Reconnects fail only on close.
       const connection = await next.catch(() => undefined)
       if (!connection) return
       options.onUp()
       last = await connection.closed
       current = undefined
       options.onDown(last)
-      if (!stopping.signal.aborted) options.log.warn({ err: last }, 'lost systemd, reconnecting')
+      if (!stopping.signal.aborted) options.log.warn({ err: last }, 'lost the connection to systemd; reconnecting')
       next = retry(up, Number.POSITIVE_INFINITY, stopping.signal)
     }
   }
@@ -173,9 +174,9 @@ function keepConnected(options: LinkOptions) {
       if (!current) throw last
       return current
     },
-    /** A new owner of the name knows nothing of our subscription. */
+    /** A new owner of the bus name does not have our subscription. */
     ownerChanged(isThere: boolean) {
-      // Losing this race means that the connection is closing, which is seen elsewhere.
+      // A failure here means that the connection is closing, which is handled elsewhere.
       if (isThere && current) void subscribe(current, false).then(options.onUp, () => current?.close())
     },
     async close() {
@@ -193,7 +194,7 @@ async function subscribe(connection: BusConnection, withMatches: boolean): Promi
   })
 }
 
-/** Tries until it works, the time is over (then the last error) or `signal` aborts. */
+/** Retries until `withinMs` elapses or `signal` aborts, then throws the last error. */
 async function retry<T>(work: () => Promise<T>, withinMs: number, signal: AbortSignal): Promise<T> {
   const endsAt = performance.now() + withinMs
   for (let attempt = 0; ; attempt++) {
@@ -217,7 +218,7 @@ async function answered<T>(reply: Promise<T>): Promise<T> {
   }
 }
 
-/** Answers systemd's refusal as text; an error of another kind (systemd is away) is thrown. */
+/** Returns the message of an error reply. Other errors, such as an unreachable systemd, are thrown. */
 export async function refusal(reply: Promise<unknown>): Promise<string | undefined> {
   try {
     await reply
@@ -246,19 +247,18 @@ export function pathOfUnit(name: string): string {
 
 const MAX_EARLY = 2000
 const MAX_FAILURES = 2000
-/** The others (done, canceled, skipped, …) leave a unit as it was asked to be, or as somebody else asked. */
+/** Other results (done, canceled, skipped, …) leave the unit in a state that some client requested. */
 const FAILURES = new Set(['failed', 'dependency', 'timeout', 'assert', 'unsupported'])
 
 /**
- * Waits for systemd's jobs, and knows of which units the last one failed. A job's end may be told before the reply that names
- * the job is read, so ends are kept.
+ * Tracks job results and each unit's last failure. Results are retained because JobRemoved may arrive before the reply
+ * that names the job.
  */
 interface JobTable {
-  /** The job is over, with systemd's word for how. */
   ended(job: string, unit: string, result: string): void
-  /** systemd's word for how the unit's last job failed; '' when it did not, as far as was seen. */
+  /** The result of the unit's last job if it was seen to fail, otherwise ''. */
   failureOf(unit: string): string
-  /** '' when the job has not ended within the time; rejects when the connection is lost meanwhile. */
+  /** Returns '' on timeout. Rejects if the connection is lost. */
   result(job: string, timeoutMs: number): Promise<string>
   rejectAll(error: Error): void
 }

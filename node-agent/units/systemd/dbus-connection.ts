@@ -1,9 +1,9 @@
 /**
- * One connection to a message bus (or to a peer that speaks the protocol without a bus) that cannot hang.
+ * A D-Bus connection, to a bus or a peer, on which every call has a timeout.
  *
- * History: dbus-next's MessageBus never settles a call whose connection ended, has no close event, keeps the handler of
- * every unanswered call, and throws into nowhere when Hello is refused. Its wire half (handshake, marshalling, framing)
- * has none of these faults, so only that is used; the table of calls is ours. `unix:socket=` always takes node:net.
+ * dbus-next's MessageBus never settles calls on a closed connection, has no close event, leaks the handlers of
+ * unanswered calls, and throws an uncatchable error if Hello is rejected. Only its wire layer (handshake, marshaling,
+ * framing) is used here. The `unix:socket=` address form always selects node:net.
  */
 import dbus from 'dbus-next'
 import createConnection, { type Connection } from 'dbus-next/lib/connection.js'
@@ -16,7 +16,7 @@ const PEER = {
   interface: 'org.freedesktop.DBus.Peer',
 }
 const PING_MS = 25
-/** A bus may allow only 128 unanswered calls a connection, and cuts who exceeds it. */
+/** A bus may allow only 128 pending calls per connection, and disconnects a client that exceeds the limit. */
 const MAX_UNANSWERED = 100
 const MAX_WAITING = 20_000
 
@@ -27,7 +27,7 @@ export interface BusCall {
   readonly member: string
   readonly signature?: string
   readonly body?: readonly unknown[]
-  /** Counted from the moment the call is asked for; default: the connection's. */
+  /** Includes time spent queued. Defaults to the connection's timeout. */
   readonly timeoutMs?: number
 }
 
@@ -39,10 +39,10 @@ export interface BusSignal {
 }
 
 export interface BusConnection {
-  /** The reply's body. Rejects with BusRefusedError (the peer's no) or DriverUnavailableError (no answer). */
+  /** Returns the reply body. Rejects with BusRefusedError (an error reply) or DriverUnavailableError (no reply). */
   call(call: BusCall): Promise<readonly unknown[]>
   addMatch(rule: string): Promise<void>
-  /** Settles when the connection is gone, with the reason. */
+  /** Resolves with the cause when the connection closes. */
   readonly closed: Promise<Error>
   close(): void
 }
@@ -51,11 +51,11 @@ interface BusConnectOptions {
   readonly socketPath: string
   readonly timeoutMs: number
   readonly onSignal: (signal: BusSignal) => void
-  /** False for a peer-to-peer socket: no bus, so no Hello, no AddMatch, and all signals arrive unasked. */
+  /** False for a peer-to-peer socket, which has no Hello or AddMatch and delivers all signals. */
   readonly isBus: boolean
 }
 
-/** The peer answered with an error: its D-Bus name and its own words. */
+/** An error reply, with its D-Bus error name and message. */
 export class BusRefusedError extends Error {
   readonly errorName: string
   constructor(errorName: string, message: string) {
@@ -96,9 +96,10 @@ export async function connectBus(options: BusConnectOptions): Promise<BusConnect
   }
 }
 
-/** dbus-next splits an address at these characters and does not decode it, so such a path cannot be said. */
+/** dbus-next splits addresses at these characters and does not decode escapes. */
 function encodePath(path: string): string {
-  if (/[;:,=]/.test(path)) throw new Error(`bus socket path has a character D-Bus addresses cannot carry: ${path}`)
+  if (/[;:,=]/.test(path))
+    throw new Error(`bus socket path contains a character that is not allowed in D-Bus addresses: ${path}`)
   return path
 }
 
@@ -110,7 +111,7 @@ function watchEnd(wire: Connection, rejectAll: (error: Error) => void): Promise<
   return new Promise((resolve) => {
     const end = (cause?: Error) => {
       const error = new DriverUnavailableError(
-        `connection to the service manager is gone${cause ? `: ${cause.message}` : ''}`,
+        `connection to the service manager was lost${cause ? `: ${cause.message}` : ''}`,
       )
       rejectAll(error)
       wire.stream.destroy()
@@ -123,8 +124,8 @@ function watchEnd(wire: Connection, rejectAll: (error: Error) => void): Promise<
 }
 
 /**
- * systemd's own socket sleeps on a first message that arrives together with the end of the handshake, until more bytes
- * come: so it is pinged, and pinged again, until it answers.
+ * systemd's private socket does not process a message that arrives together with the end of the handshake until more
+ * data follows, so this pings until it responds.
  */
 async function greet(
   wire: Connection,
@@ -181,14 +182,15 @@ function callTable(wire: Connection, defaultTimeoutMs: number) {
       try {
         wire.message(pending.message)
       } catch (error) {
-        fail(serial, new DriverUnavailableError('sending to the service manager', { cause: error }))
+        fail(serial, new DriverUnavailableError('failed to send to the service manager', { cause: error }))
       }
     }
   }
   const call = (request: BusCall): Promise<readonly unknown[]> =>
     new Promise((resolve, reject) => {
       if (gone) return reject(gone)
-      if (waiting.size >= MAX_WAITING) return reject(new DriverUnavailableError(`${MAX_WAITING} calls wait already`))
+      if (waiting.size >= MAX_WAITING)
+        return reject(new DriverUnavailableError(`${MAX_WAITING} calls are already queued`))
       const serial = ++lastSerial
       const { member, timeoutMs = defaultTimeoutMs } = request
       const late = () => {
@@ -230,12 +232,11 @@ function messageOf(call: BusCall, serial: number): dbus.Message {
   })
 }
 
-/** Wire values as plain ones: variants opened, 64-bit numbers (times, limits: all that matter are below 2^53) as numbers. */
+/** Unwraps variants and converts 64-bit integers to numbers; the times and limits we read are below 2^53. */
 export function plainValue(value: unknown): unknown {
   if (typeof value === 'bigint') return Number(value)
   if (value instanceof dbus.Variant) return plainValue(value.value)
   if (Array.isArray(value)) return value.map(plainValue)
-  // Bytes stay bytes.
   if (typeof value !== 'object' || value === null || Buffer.isBuffer(value)) return value
   return Object.fromEntries(Object.entries(value).map(([key, each]) => [key, plainValue(each)]))
 }

@@ -1,4 +1,6 @@
-/** The wire half of dbus-next, which its own typings leave out: see dbus-connection.ts for why it is used directly. */
+/**
+ * Types for the wire layer of dbus-next, which its typings omit. dbus-connection.ts explains why it is used directly.
+ */
 declare module 'dbus-next/lib/connection.js' {
   import type { EventEmitter } from 'node:events'
   import type { Socket } from 'node:net'

@@ -1,4 +1,4 @@
-/** The unit driver over systemd: the machine's own manager as root, the user's manager otherwise. */
+/** The systemd unit driver. Uses the system manager as root and the user manager otherwise. */
 import { readdir, readFile } from 'node:fs/promises'
 import { constants } from 'node:os'
 import { join } from 'node:path'
@@ -33,18 +33,18 @@ import { ignoredByUnits, sweepCandidates, verifier } from './verify.ts'
 
 interface SystemdDriverOptions {
   readonly kind: 'system' | 'user'
-  /** `<data-dir>/agent/units`: ours alone; systemd gets links to the files in it. */
+  /** `<data-dir>/agent/units`, owned by the agent. systemd gets links to the files in it. */
   readonly unitDir: string
   readonly log: Logger
   /** The bus socket; default: the system's, or the user's own. */
   readonly address?: BusAddress
-  /** How long systemd is waited for at first; 5 000 when absent. */
+  /** Timeout for the first connection. Defaults to 5,000. */
   readonly connectTimeoutMs?: number
   /** How long `remove` waits for a unit to stop before it kills all of its processes. */
   readonly stopDeadlineMs?: number
 }
 
-/** Rejects with DriverUnavailableError when this systemd does not answer in time. */
+/** Rejects with DriverUnavailableError if systemd does not respond in time. */
 export async function openSystemdDriver(options: SystemdDriverOptions): Promise<UnitDriver> {
   const { kind, log, connectTimeoutMs = 5000, stopDeadlineMs = STOP_DEADLINE_MS } = options
   const dir = await openUnitDirectory(options.unitDir)
@@ -95,7 +95,7 @@ export function defaultAddress(kind: 'system' | 'user'): BusAddress {
   return { socketPath: `${process.env.XDG_RUNTIME_DIR ?? `/run/user/${process.getuid?.()}`}/bus`, isBus: true }
 }
 
-/** By the groups that this systemd has made: it is not asked, since that would have it load units that rest. */
+/** Reads cgroups directly, because querying systemd would load inactive units. */
 async function unitUsage(bus: SystemdBus, dir: UnitDirectory): Promise<UnitDriver['usage']> {
   const cgroups = openCgroups()
   const own = String(await bus.managerProperty('ControlGroup'))
@@ -131,10 +131,10 @@ async function inOrder(names: readonly string[], act: (name: string) => Promise<
 }
 
 function refuse(name: string): never {
-  throw new BusRefusedError('Refused', `${name} runs for the machine itself and is left alone`)
+  throw new BusRefusedError('Refused', `${name} is an essential unit of the machine and cannot be replaced`)
 }
 
-/** Only what this driver installed: a name that it never wrote may be a service of the host's own. */
+/** Removes only units that this driver installed: any other name may be one of the host's own services. */
 async function removeUnits(
   bus: SystemdBus,
   dir: UnitDirectory,
@@ -162,7 +162,7 @@ async function removeUnits(
 function systemdReach(bus: SystemdBus, kind: 'system' | 'user'): UnitReach {
   const unitOption = kind === 'user' ? '--user-unit' : '--unit'
   const reach = async (name: string, act: () => Promise<unknown>): Promise<Outcome> => {
-    const refused = isConcreteUnitName(name) ? await refusal(act()) : `'${name}' is no unit that runs`
+    const refused = isConcreteUnitName(name) ? await refusal(act()) : `'${name}' is not the name of a runnable unit`
     return refused === undefined ? { name } : { name, refused }
   }
   return {
@@ -171,7 +171,7 @@ function systemdReach(bus: SystemdBus, kind: 'system' | 'user'): UnitReach {
     reload: (name) => reach(name, () => reloadUnit(bus, name)),
     async invocation(name) {
       let id = ''
-      // Asked of a unit that is not loaded, systemd says no: then there is no run to tell apart.
+      // systemd rejects the call for a unit that is not loaded, which has no invocation.
       await reach(name, async () => {
         const bytes = await bus.property(pathOfUnit(name), 'org.freedesktop.systemd1.Unit', 'InvocationID')
         id = Buffer.from(bytes as readonly number[]).toString('hex')
@@ -183,12 +183,12 @@ function systemdReach(bus: SystemdBus, kind: 'system' | 'user'): UnitReach {
 }
 
 const NOT_FROM_FILES: Readonly<Record<string, string>> = {
-  scope: 'a scope unit cannot be made from a file: systemd makes one when a program asks for it',
-  snapshot: 'snapshot units are gone from systemd since version 228',
-  busname: 'busname units are gone from systemd since version 236',
+  scope: 'a scope unit cannot be created from a file: systemd creates scopes at the request of a program',
+  snapshot: 'snapshot units were removed in systemd 228',
+  busname: 'busname units were removed in systemd 236',
 }
 
-/** Why systemd has no such unit from a file, in one sentence; names that fleet took, systemd need not. */
+/** Returns a message for the unit types that fleet accepted but systemd cannot load from a file. */
 function notFromFile(name: string): string | undefined {
   return NOT_FROM_FILES[name.slice(name.lastIndexOf('.') + 1)]
 }
@@ -197,8 +197,8 @@ const CGROUPS = '/sys/fs/cgroup'
 const CONTROLLERS: Readonly<Record<string, string>> = { CPUQuota: 'cpu', MemoryMax: 'memory', TasksMax: 'pids' }
 
 /**
- * Controllers of the kernel with which this systemd can enforce limits: a user's has what was delegated to it. On cgroup v1, and where v2 has none of them beside it, only the system's own manager has
- * any; `root` is where the hierarchies are mounted.
+ * The cgroup controllers with which this systemd can enforce limits. A user manager has only those delegated to it, and
+ * none on cgroup v1 or a hybrid hierarchy. `root` is the cgroup mount point.
  */
 export async function availableControllers(
   bus: Pick<SystemdBus, 'managerProperty'>,
@@ -209,12 +209,12 @@ export async function availableControllers(
   const listed = await readFile(join(root, ownGroup, 'cgroup.controllers'), 'utf8').catch(() => '')
   if (listed.trim() !== '') return new Set(listed.trim().split(/\s+/))
   if (kind === 'user') return new Set()
-  // v1: one folder a hierarchy, named by its controllers.
+  // cgroup v1 has one directory per hierarchy, named after its controllers.
   const folders = await readdir(root).catch(() => [])
   return new Set(folders.flatMap((folder) => folder.split(',')))
 }
 
-/** Why the limits of this file could not be enforced, in one sentence; undefined when they can. */
+/** Returns a message if a limit requires an unavailable controller. */
 export function unenforceable({ dropIns = [] }: UnitFile, available: ReadonlySet<string>): string | undefined {
   const limits = dropIns.find(({ name }) => name === LIMITS_DROP_IN)
   const lacking = limits && parseUnitFile(limits.content).entries.find(({ key }) => !isThere(key, available))

@@ -1,6 +1,6 @@
 /**
- * The units that make up the fence on a machine run by systemd, and what an exclusive unit's own files get in addition. They
- * live in /run: nothing starts them at boot.
+ * The systemd units that implement the fence, and the drop-in for exclusive units. They are in /run, so nothing starts
+ * them at boot.
  */
 import { parseUnit, UnitFileError } from '../../../crds/unit-syntax.ts'
 import type { DropIn, FencedClaim, FenceTimes, UnitFile } from '../driver.ts'
@@ -8,21 +8,20 @@ import { splitUnitName } from '../unit-name.ts'
 
 export const FENCE_FOLDER = '/run/flotilla-fence'
 /**
- * Until when exclusive units may run, in a file that needs no manager to be written or read: systemd fires no timer and answers
- * nobody while it reloads, which takes as long as its slowest generator. It is there only while they may be started: the
- * watchdog removes it.
+ * Holds the deadline for exclusive units. A file is used because systemd fires no timers and answers no calls during a
+ * reload, which lasts as long as its slowest generator. The watchdog removes the file once units may no longer start.
  */
 export const LEASE_FILE = `${FENCE_FOLDER}/until`
-/** Active while the machine's lease is good. */
+/** Active while the machine's lease is valid. */
 export const LEASE_TARGET = 'flotilla-lease.target'
-/** One of these per unit, by uid: active while the unit is claimed under this lease. */
+/** One gate per unit UID, active while the unit is claimed under the current lease. */
 export const GATES = 'flotilla-claim@*.target'
 export const TIMERS = 'flotilla-fence@*.timer'
 export const WATCHDOG = 'flotilla-watchdog.service'
 
 const FENCE_DROP_IN = 'zz-flotilla-fence.conf'
 export const SCRIPT = `${FENCE_FOLDER}/fence.sh`
-/** Succeeds while the lease is good, whatever systemd has heard of it. */
+/** Succeeds while the lease is valid, regardless of systemd's state. */
 const CHECK = `/bin/sh ${SCRIPT} check`
 
 export function gateOf(uid: string): string {
@@ -33,7 +32,7 @@ export function uidOfGate(name: string): string | undefined {
   return /^flotilla-claim@(.+)\.target$/.exec(name)?.[1]
 }
 
-/** A timer of one deadline; when it elapses it starts the service of the same instance. */
+/** The timer for one deadline. It starts the service with the same instance name. */
 export function timerOf(untilUs: number): string {
   return `flotilla-fence@${untilUs}.timer`
 }
@@ -42,7 +41,7 @@ export function untilOfTimer(name: string): number {
   return Number(/@(\d+)\.timer$/.exec(name)?.[1])
 }
 
-/** Only a timer that is on may bring it up. */
+/** Only an active timer may start the target. */
 const LEASE = `[Unit]
 Description=The lease of this machine is good: exclusive units may run
 RefuseManualStart=yes
@@ -56,8 +55,9 @@ After=${LEASE_TARGET}
 `
 
 /**
- * What an elapsed timer starts. systemd may have been held up and fire a timer whose lease was renewed long ago, so the file is
- * asked first. Stopping the target stops the gates and the units. No default dependencies: it works during a shutdown too.
+ * Started by an elapsed timer. A delayed systemd may fire a timer whose lease has since been renewed, so the service
+ * checks the file first. Stopping the target stops the gates and units. Without default dependencies it also works
+ * during shutdown.
  */
 const FENCE = `[Unit]
 Description=The lease of this machine ran out: exclusive units are stopped
@@ -71,8 +71,8 @@ ExecStart=-/bin/sh -c "${CHECK} || exec systemctl stop --no-block ${LEASE_TARGET
 `
 
 /**
- * Kills what is left after the grace, where it stands. A stop waits for whatever is ordered after the unit and must stop first,
- * which may take its own 90 s; and systemd stops nothing while it reloads.
+ * Kills the processes that remain after the grace period, bypassing systemd: a stop job waits for units ordered after
+ * it, which may take 90 s, and systemd stops nothing during a reload.
  */
 function watchdog({ graceMs }: FenceTimes): string {
   return `[Unit]
@@ -93,11 +93,12 @@ Nice=-10
 }
 
 /**
- * `check` succeeds while the lease is good. `watch GRACE` sleeps until it has been over for GRACE hundredths of a second, then kills
- * all processes of the units that have our drop-in, again and again, until it is renewed or there are none of these units.
+ * `check` succeeds while the lease is valid. `watch GRACE` sleeps until GRACE hundredths of a second after it expires,
+ * then repeatedly kills all processes of the units that have our drop-in, until the lease is renewed or no such unit
+ * remains.
  *
- * Units of this systemd are found in its slices alone: below services and scopes (a user's systemd, a container) others may have
- * units of the same names. systemd puts `_` before names that a control group cannot have, such as `memory.service`.
+ * The search descends only into slices, because a user manager or container below a service or scope may have units of
+ * the same name. systemd prefixes `_` to names that are invalid for a cgroup, such as `memory.service`.
  */
 export const SCRIPT_TEXT = `look() {
   until=0
@@ -164,9 +165,9 @@ export function fenceFiles(times: FenceTimes): readonly { readonly name: string;
   ]
 }
 
-/** Types that are gone as soon as systemd says so, or whose processes a signal ends. */
+/** Unit types that stop immediately or whose processes can be killed. */
 const TYPES = new Set(['service', 'socket', 'timer', 'path', 'target'])
-/** Commands that systemd runs one after another at a stop, each with a time of its own. */
+/** Commands that systemd runs in sequence during a stop, each with its own timeout. */
 const STOP_COMMANDS = [
   ['Service', 'ExecStop'],
   ['Service', 'ExecStopPost'],
@@ -174,19 +175,19 @@ const STOP_COMMANDS = [
   ['Socket', 'ExecStopPost'],
 ] as const
 
-/** It counts last, so nothing that the unit says prolongs its stop or lets something of it live on. */
+/** The drop-in sorts last, so that no setting of the unit can prolong its stop or leave processes behind. */
 export function fenceDropIn(file: UnitFile, { uid, token }: FencedClaim, { graceMs }: FenceTimes): DropIn {
   const { type } = splitUnitName(file.name)
   const both = `${LEASE_TARGET} ${gateOf(uid)}`
   const unit = ['[Unit]', `Requisite=${both}`, `PartOf=${both}`, `After=${both}`, 'RefuseManualStop=no']
-  // After a reload systemd may restart what was killed before it hears that the lease is over.
+  // After a reload, systemd may restart a killed unit before it learns that the lease has expired.
   unit.push(`ConditionPathExists=${LEASE_FILE}`)
   const lines = [...unit, ...(type === 'service' ? ofService(file, token, graceMs) : []), ...ofSocket(type, graceMs)]
   return { name: FENCE_DROP_IN, content: `${lines.join('\n')}\n` }
 }
 
 function ofService(file: UnitFile, token: string | undefined, graceMs: number): string[] {
-  // `mixed` ends everything too, and asks the main process alone to go: some services rely on that.
+  // `mixed` also kills everything, but sends SIGTERM to the main process only, which some services rely on.
   const isMixed = read(file)?.last('Service', 'KillMode') === 'mixed'
   return [
     '[Service]',
@@ -205,24 +206,27 @@ function killing(mode: string): string[] {
   return [`KillMode=${mode}`, 'SendSIGKILL=yes', 'FinalKillSignal=SIGKILL']
 }
 
-/** Why a unit cannot be exclusive, in one sentence; undefined when it can. */
+/** Returns the reason if the unit cannot be exclusive. */
 export function cannotBeFenced(file: UnitFile): string | undefined {
   const { type } = splitUnitName(file.name)
   if (!TYPES.has(type))
-    return `failover: exclusive is not for a ${type}: it cannot be taken away within the time that a lease leaves`
+    return `failover: exclusive is not supported for a ${type}: it cannot be reliably stopped before the lease expires`
   const sections = read(file)
   const command = STOP_COMMANDS.find(([section, key]) => (sections?.all(section, key).length ?? 0) > 0)
   if (command !== undefined)
-    return `failover: exclusive does not go with ${command[1]}=: it could outlast the lease; let the unit end on SIGTERM`
+    return `failover: exclusive cannot be combined with ${command[1]}=: it could outlast the lease; make the unit exit on SIGTERM`
   const later = file.dropIns?.find(({ name }) => name > FENCE_DROP_IN && !name.startsWith('zz-flotilla-'))
-  return later && `failover: exclusive does not go with a drop-in after ${FENCE_DROP_IN}: rename ${later.name}`
+  return (
+    later &&
+    `failover: exclusive cannot be combined with a drop-in that sorts after ${FENCE_DROP_IN}: rename ${later.name}`
+  )
 }
 
 function read(file: UnitFile): ReturnType<typeof parseUnit> | undefined {
   try {
     return parseUnit(file)
   } catch (error) {
-    // systemd, or `verify`, says what is wrong with it; it does not start.
+    // systemd or `verify` reports the syntax error, and the unit does not start.
     if (error instanceof UnitFileError) return undefined
     throw error
   }

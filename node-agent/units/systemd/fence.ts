@@ -1,7 +1,7 @@
 /**
- * The fence over systemd. Extending it starts a transient timer with the moment as its deadline, which in the same
- * transaction brings up the lease target; only then the timers before it are stopped. A message that is late (an agent
- * or a bus that was frozen) starts a timer that elapses at once. One timer is always on: an agent may die anywhere.
+ * The systemd fence. An extension starts a transient timer with an absolute deadline, which starts the lease target in
+ * the same transaction; only then are older timers stopped. A delayed message (from a frozen agent or bus) starts a
+ * timer that elapses immediately. One timer is always active, so the agent may crash at any point.
  */
 import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { mkdir, readFile, rename, writeFile } from 'node:fs/promises'
@@ -33,7 +33,7 @@ import { reload } from './files.ts'
 
 const FOLDER = '/run/systemd/system'
 const JOB_TIMEOUT_MS = 1_000
-/** Units get their grace before the target has stopped. */
+/** Stopping the target includes the grace period of its units. */
 const FALL_TIMEOUT_MS = 60_000
 const NO_UNITS: readonly unknown[] = []
 
@@ -43,12 +43,12 @@ export function systemdFence(bus: SystemdBus, times: FenceTimes): Fence {
     const name = timerOf(untilUs)
     const properties = await timerProperties(bus, untilUs, wants, times)
     const before = armed
-    // Known before it is there: one that was started though the answer was lost must not outlive the next.
+    // Recorded first: a timer that started although the reply was lost must be stopped by the next extension.
     armed = [...before, name]
     const [job] = await bus.manager('StartTransientUnit', 'ssa(sv)a(sa(sv))', [name, 'replace', properties, NO_UNITS])
     const result = await bus.jobResult(String(job), scaledTimeout(JOB_TIMEOUT_MS))
     if (result !== 'done') {
-      // The target must not be up without a timer.
+      // The target must not be active without a timer.
       await stop(bus, [LEASE_TARGET])
       throw new Error(`systemd did not start ${name}: ${result || 'no answer'}`)
     }
@@ -62,7 +62,7 @@ export function systemdFence(bus: SystemdBus, times: FenceTimes): Fence {
     prepare: async () => {
       armed = await activeUnits(bus, TIMERS)
       await mkdir(FENCE_FOLDER, { recursive: true, mode: 0o755 })
-      // An agent that knew no such file has extended by timers alone: the first of them is the deadline.
+      // An older agent used timers without the lease file; the earliest timer is the deadline.
       if (armed.length > 0 && !existsSync(SCRIPT)) writeLease(Math.min(...armed.map(untilOfTimer)))
       if (await writeFiles(times)) await reload(bus)
       if (armed.length > 0) await arm(monotonicUs() + times.stopAfterMs * 1_000, [])
@@ -81,7 +81,7 @@ export function systemdFence(bus: SystemdBus, times: FenceTimes): Fence {
   }
 }
 
-/** OnStartupSec counts from systemd's own start, also in a container. */
+/** OnStartupSec is relative to the start of systemd, even in a container. */
 async function timerProperties(bus: SystemdBus, untilUs: number, wants: readonly string[], times: FenceTimes) {
   const startedUs = Number(await bus.managerProperty('UserspaceTimestampMonotonic'))
   const afterUs = Math.max(1, Math.round(untilUs - startedUs))
@@ -95,7 +95,7 @@ async function timerProperties(bus: SystemdBus, untilUs: number, wants: readonly
   ]
 }
 
-/** A lease that was lost and comes back finds the target down, also where systemd has not heard yet that it was lost. */
+/** Stops the target before a lost lease is reacquired, even if systemd has not yet noticed the loss. */
 async function letFall(bus: SystemdBus): Promise<void> {
   const [job] = await bus.manager('StopUnit', 'ss', [LEASE_TARGET, 'replace']).catch(ifNotLoaded([undefined]))
   if (job === undefined) return
@@ -110,7 +110,7 @@ function ifNotLoaded<T>(value: T): (error: unknown) => T {
   }
 }
 
-/** True when systemd has to read them. */
+/** Returns whether systemd must reload. */
 async function writeFiles(times: FenceTimes): Promise<boolean> {
   await writeFresh(SCRIPT, SCRIPT_TEXT)
   const changes = await Promise.all(
@@ -119,7 +119,7 @@ async function writeFiles(times: FenceTimes): Promise<boolean> {
   return changes.includes(true)
 }
 
-/** True when it was another one. */
+/** Returns whether the content changed. */
 async function writeFresh(path: string, content: string): Promise<boolean> {
   if ((await readFile(path, 'utf8').catch(() => undefined)) === content) return false
   const fresh = join(dirname(path), `.${basename(path)}`)
@@ -137,10 +137,10 @@ async function open(bus: SystemdBus, uid: string): Promise<string | undefined> {
   )
   if (refused !== undefined) return refused
   const result = await bus.jobResult(String(job), scaledTimeout(JOB_TIMEOUT_MS))
-  return result === 'done' ? undefined : `the lease of this machine ran out before it could start (${result})`
+  return result === 'done' ? undefined : `the lease of this machine expired before the unit could start (${result})`
 }
 
-/** Those that are not loaded have stopped already. */
+/** Units that are not loaded are already stopped. */
 async function stop(bus: SystemdBus, names: readonly string[]): Promise<void> {
   await Promise.all(
     names.map(async (name) => {
@@ -154,7 +154,7 @@ async function activeUnits(bus: SystemdBus, pattern: string): Promise<readonly s
   return (rows as unknown[][]).map((row) => String(row[0]))
 }
 
-/** Hundredths of a second of /proc/uptime, which a shell can read; it goes on while the machine sleeps. */
+/** /proc/uptime in hundredths of a second. A shell can read it, and it advances during suspend. */
 function uptimeCs(): number {
   return Math.floor(Number(readFileSync('/proc/uptime', 'utf8').split(' ')[0]) * 100)
 }
@@ -168,7 +168,7 @@ function isLeaseGood(): boolean {
   }
 }
 
-/** The uptime is read first: being held up between the two clocks makes the time shorter, never longer. */
+/** Reads the uptime first, so that a delay between the two clocks can only shorten the lease. */
 function writeLease(untilUs: number): void {
   const nowCs = uptimeCs()
   const leftCs = Math.floor((untilUs - monotonicUs()) / 10_000)

@@ -1,6 +1,6 @@
 /**
- * Makes unit files known to systemd and makes it forget them. New files need no daemon-reload (it looks for a file when a
- * unit is first named); one reload a batch when a file changed under a unit that is loaded, since it costs 100 ms.
+ * Installs and removes unit files in systemd. New files need no daemon-reload, since systemd loads a unit on first use.
+ * A reload costs 100 ms, so there is one per batch, and only if the file of a loaded unit changed.
  */
 import type { Dirent } from 'node:fs'
 import { mkdir, readdir, readlink, rename, rm, rmdir, symlink } from 'node:fs/promises'
@@ -48,12 +48,11 @@ export async function installFiles(
   return files.map(({ name }) => outcome(name, refused))
 }
 
-/** What is wrong with the names alone. */
 function untakeable(file: UnitFile, outranking: Folders['outranking']): string | undefined {
   const { name } = file
   if (!isUnitName(name)) return `'${name}' is not a unit name`
   const folder = outranking.get(name)
-  const outranked = folder && `${name} is defined by the machine itself in ${folder}, which outranks any link`
+  const outranked = folder && `${name} is already defined in ${folder}, which outranks any link to a fleet unit`
   return badDropIn(file) ?? outranked
 }
 
@@ -61,13 +60,13 @@ interface Place {
   readonly bus: SystemdBus
   readonly dir: UnitDirectory
   readonly folders: Folders
-  /** What was there, of the files that were. */
+  /** The previously installed files. */
   readonly before: ReadonlyMap<string, UnitFile>
 }
 
 /**
- * Writes, links and enables; what systemd would not link or enable is added to `refused`. Answers the names under which systemd
- * may know another file.
+ * Writes, links and enables the files, adding failures to `refused`. Returns the names for which systemd may have
+ * loaded a different file.
  */
 async function place(
   files: readonly UnitFile[],
@@ -95,7 +94,7 @@ async function place(
   return new Set([...names.filter((name) => written.get(name) !== 'same' || packages.has(name)), ...owners])
 }
 
-/** Makes the links that [Install] asks for. Without force: a name that another unit has is not taken from it, and systemd says so. */
+/** Creates the [Install] links without force, so systemd rejects an alias that belongs to another unit. */
 async function enable(
   names: readonly string[],
   refused: Map<string, string>,
@@ -109,8 +108,8 @@ async function enable(
 }
 
 /**
- * The units are stopped. Links first, then what the machine ran under these names before, the file last: a crash in between
- * leaves the file, so removal is tried again.
+ * Removes stopped units: first the links, then any replaced package unit is restored, then the file. A crash in between
+ * leaves the file, so the removal is retried.
  */
 export async function removeFiles(bus: SystemdBus, dir: UnitDirectory, names: readonly string[]): Promise<void> {
   await Promise.all(names.map((name) => ignoringRefusal(bus.manager('ResetFailedUnit', 's', [name]))))
@@ -127,12 +126,12 @@ export async function reload(bus: SystemdBus): Promise<void> {
   await bus.manager('Reload', '', [], scaledTimeout(RELOAD_TIMEOUT_MS))
 }
 
-/** For verbs where a refusal means that there is nothing left to do: the unit is not loaded. */
+/** For calls whose error reply means that the unit is not loaded and nothing remains to do. */
 async function ignoringRefusal(reply: Promise<unknown>): Promise<void> {
   await refusal(reply)
 }
 
-/** One call for all; when systemd refuses it, one call each, so that a bad file fails alone. */
+/** Makes one call for all names. If systemd rejects it, makes one call per name to isolate the bad file. */
 async function eachOrAll(
   names: readonly string[],
   refused: Map<string, string>,
@@ -147,7 +146,7 @@ async function eachOrAll(
   )
 }
 
-/** Those of the names that systemd holds in memory, of templates their instances. Asking by pattern loads nothing. */
+/** The units, or instances of templates, that systemd has loaded. Listing by pattern loads nothing. */
 async function loadedOf(bus: SystemdBus, names: readonly string[]): Promise<readonly string[]> {
   if (names.length === 0) return []
   const patterns = names.map((name) => (splitUnitName(name).isTemplate ? name.replace('@', '@*') : name))
@@ -161,7 +160,7 @@ function hasInstallSection(file: UnitFile | undefined): boolean {
   try {
     return parseUnit(file).entries.some(({ section }) => section === 'Install')
   } catch (error) {
-    // systemd says itself what is wrong with it, when the unit is started.
+    // systemd reports the syntax error when the unit starts.
     if (error instanceof UnitFileError) return false
     throw error
   }
@@ -175,11 +174,12 @@ function outcome(name: string, refused: ReadonlyMap<string, string>): Outcome {
 const FOLDER_OF_LINKS = /\.(?:wants|requires|upholds)$/
 
 /**
- * The links that [Install] asks for (Alias=, WantedBy=, RequiredBy=, UpheldBy=), found by where they point to. systemd's own
- * disable would follow Also= and take the links of other units with it, units that are installed for their own sake.
+ * Removes the links of these units, including those from [Install] (Alias=, WantedBy=, RequiredBy=, UpheldBy=), which
+ * are found by their target. systemd's own disable would follow Also= and remove the links of independently installed
+ * units.
  *
- * Removes links of these units; with `except: 'unit'` the unit itself stays known under its own name. In a target's folder a link
- * bears the name of its unit, and leads there wherever it points.
+ * `except: 'unit'` keeps the unit's own link. In a dependency directory, a link refers to the unit that it is named
+ * after, whatever its target.
  */
 async function removeLinks(
   runtimeFolder: string,
@@ -207,8 +207,8 @@ async function removeLinks(
 }
 
 /**
- * Aliases lead to the unit's own link instead of its file, which lies outside of systemd's folders: systemd would take each
- * link to it for a unit of its own.
+ * Points aliases at the unit's link instead of its file. The file is outside systemd's search path, so systemd would
+ * treat each link to it as a separate unit.
  */
 async function pointAliases(
   runtimeFolder: string,
@@ -230,7 +230,7 @@ async function pointAliases(
   )
 }
 
-/** The units that have had one of these names as an alias. */
+/** The units that have one of these names as an alias. */
 async function aliasOwners(runtimeFolder: string, names: readonly string[]): Promise<readonly string[]> {
   const wanted = new Set(names)
   const links = (await entriesOf(runtimeFolder)).filter((entry) => entry.isSymbolicLink() && wanted.has(entry.name))
@@ -238,7 +238,7 @@ async function aliasOwners(runtimeFolder: string, names: readonly string[]): Pro
   return targets.filter((target) => dirname(target) === runtimeFolder).map((target) => basename(target))
 }
 
-/** How many links into `targets`, or of the names in `own`, were removed. */
+/** Removes links that point into `targets` or are named in `own`, and returns their number. */
 async function removeIn(
   folder: string,
   entries: readonly Dirent[],
@@ -266,9 +266,8 @@ async function entriesOf(folder: string): Promise<readonly Dirent[]> {
 }
 
 /**
- * Where systemd sees the drop-ins: `NAME.d` in its folder of runtime links, with one link a file into ours. LinkUnitFiles
- * links unit files only. The folder itself is not a link, for a person may have one there (`systemctl edit --runtime`).
- * Makes the links of these files, and removes those of drop-ins that they no longer have.
+ * Syncs the drop-in links in `NAME.d` of systemd's runtime directory; LinkUnitFiles handles only unit files. Each file
+ * is linked separately, because the user may have drop-ins there too (`systemctl edit --runtime`).
  */
 async function linkDropIns(
   runtimeFolder: string,
@@ -317,12 +316,12 @@ async function targetOf(path: string): Promise<string | undefined> {
   try {
     return await readlink(path)
   } catch (error) {
-    if (['EINVAL', 'ENOENT'].includes(codeOf(error))) return undefined // a file of somebody's own, or gone
+    if (['EINVAL', 'ENOENT'].includes(codeOf(error))) return undefined // not a link, or removed
     throw error
   }
 }
 
-/** Ours outranks a file of the same name, as `force` does for unit files. */
+/** Replaces a file of the same name, as `force` does for unit files. */
 async function link(target: string, path: string): Promise<void> {
   await rm(path, { force: true })
   await symlink(target, path)

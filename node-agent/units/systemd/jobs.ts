@@ -1,8 +1,8 @@
 /**
- * Jobs of systemd: starting, restarting and stopping, as each type of unit bears it.
+ * Starts, restarts and stops systemd units as their type allows.
  *
- * What starts other units (sockets, timers, paths, targets, slices) goes before services: systemd refuses a socket whose
- * service runs already. Where it does run, it has to be restarted with its socket, or it would never get the connections.
+ * Activating units (sockets, timers, paths, targets, slices) start before services, because systemd refuses to start a
+ * socket whose service is running. Such a service is restarted with its socket, or it would never receive connections.
  */
 import type { Logger } from 'pino'
 import { ONLY_STARTED } from '../../../lib/unit-hash.ts'
@@ -12,16 +12,16 @@ import { BusRefusedError } from './dbus-connection.ts'
 
 const UNIT = 'org.freedesktop.systemd1.Unit'
 
-/** Longer than systemd's own 90 s default for a stop or a reload, so that its SIGKILL, which it explains, normally comes first. */
+/** Exceeds systemd's default of 90 s, so that its own SIGKILL, which it logs, normally comes first. */
 export const STOP_DEADLINE_MS = 120_000
 const KILL_DEADLINE_MS = 10_000
 const SIGKILL = 9
-/** A connection may start the service again in the moment before systemd has heard of the socket's job. */
+/** A connection may reactivate the service just before systemd receives the socket's job. */
 const TRIES = 3
 
 type Bus = Pick<SystemdBus, 'manager' | 'property' | 'jobResult'>
 
-/** Services after all others, because those may be what services wait for or are started by. */
+/** Services start last, because they may depend on or be activated by the other units. */
 export function inStages(names: readonly string[]): readonly (readonly string[])[] {
   const isService = (name: string) => name.endsWith('.service')
   return [names.filter((name) => !isService(name)), names.filter(isService)].filter((stage) => stage.length > 0)
@@ -42,14 +42,14 @@ export async function restartUnit(bus: Bus, name: string, log: Logger): Promise<
 }
 
 /**
- * systemd forgets a unit as soon as it is at rest, and with it why: skipped, ended, stopped. It keeps what somebody on its
- * bus refers to; without a bus (its private socket) nobody can.
+ * systemd unloads an inactive unit, losing the reason (skipped, exited, stopped), unless a bus client holds a
+ * reference. References are not available on the private socket.
  */
 async function remember(bus: Bus, name: string): Promise<void> {
   await refusal(bus.manager('RefUnit', 's', [name]))
 }
 
-/** Each start has counted. */
+/** Each start added one reference. */
 export async function letForget(bus: Bus, name: string): Promise<void> {
   while ((await refusal(bus.manager('UnrefUnit', 's', [name]))) === undefined);
 }
@@ -57,9 +57,9 @@ export async function letForget(bus: Bus, name: string): Promise<void> {
 type JobVerb = 'StartUnit' | 'StopUnit' | 'RestartUnit' | 'ReloadUnit'
 
 /**
- * The services stop, the socket starts, the services start. systemd has the first two jobs at once and orders them; the
- * last one waits here, for it would take the place of the stop. Should we be gone by then, the next connection starts the
- * service. A socket that systemd would not load stops nothing.
+ * Stops the services, starts the socket, then starts the services. systemd orders the first two jobs. The last is
+ * deferred because it would replace the stop job; if the agent exits before then, the next connection activates the
+ * service. A socket that fails to load stops nothing.
  */
 async function withItsServices(bus: Bus, socket: string, verb: JobVerb, log: Logger): Promise<void> {
   const isLoaded = (await bus.property(pathOfUnit(socket), UNIT, 'LoadState')) === 'loaded'
@@ -71,7 +71,7 @@ async function withItsServices(bus: Bus, socket: string, verb: JobVerb, log: Log
     await untilStarted(bus, socket, verb, started)
     await Promise.all(services.map((name) => job(bus, 'StartUnit', name)))
   }
-  finish().catch((err: unknown) => log.warn({ err, socket, services }, 'services not started again after their socket'))
+  finish().catch((err: unknown) => log.warn({ err, socket, services }, 'failed to restart services after their socket'))
 }
 
 async function untilStarted(bus: Bus, socket: string, verb: JobVerb, first: string): Promise<void> {
@@ -89,7 +89,7 @@ async function runningServicesOf(bus: Bus, socket: string): Promise<readonly str
   return triggers.filter((_, index) => running[index])
 }
 
-/** Queues the job and answers its name. */
+/** Queues the job and returns its object path. */
 async function job(bus: Bus, verb: JobVerb, name: string): Promise<string> {
   return String((await bus.manager(verb, 'ss', [name, 'replace']))[0])
 }
@@ -99,7 +99,7 @@ async function isActive(bus: Bus, name: string): Promise<boolean> {
   return state !== 'inactive' && state !== 'failed'
 }
 
-/** Answers the job, '' when there is nothing to stop: the unit is not loaded. */
+/** Returns the job, or '' if the unit is not loaded. */
 export async function stopUnit(bus: Bus, name: string): Promise<string> {
   try {
     return await job(bus, 'StopUnit', name)
@@ -113,12 +113,12 @@ export async function stopCompletely(bus: Bus, name: string, deadlineMs: number)
   const stop = splitUnitName(name).isTemplate ? '' : await stopUnit(bus, name)
   if (stop === '' || (await bus.jobResult(stop, deadlineMs)) !== '') return
   await refusal(bus.manager('KillUnit', 'ssi', [name, 'all', SIGKILL]))
-  // A process that no signal ends (a disk that hangs) still runs: the unit is not given away.
+  // A process may survive SIGKILL (on a hung disk). The unit must not be released while it runs.
   const ended = await bus.jobResult(stop, KILL_DEADLINE_MS)
   if (ended === '') throw new BusRefusedError('Timeout', 'still running after SIGKILL')
 }
 
-/** Waits until it has read its configuration again. Rejects with systemctl's words for how the job ended. */
+/** Waits for the reload to finish. Rejects with systemctl's message if it fails. */
 export async function reloadUnit(bus: Bus, name: string): Promise<void> {
   const result = await bus.jobResult(await job(bus, 'ReloadUnit', name), STOP_DEADLINE_MS)
   if (result === 'done') return

@@ -1,10 +1,10 @@
-/** Reads the journal through journalctl, the only reader of its files whose format is a promise. */
+/** Reads the journal through journalctl, whose output format is stable, unlike that of the journal files. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { DriverUnavailableError, type JournalOptions } from '../driver.ts'
 import { entryJson, type JournalEntry, parseEntry } from '../journal-entry.ts'
 
-/** A journal entry may be larger than memory should be; longer lines are cut out, not buffered. */
+/** Longer entries are dropped to bound memory use. */
 const MAX_LINE_BYTES = 1024 * 1024
 const FIELDS = 'MESSAGE,SYSLOG_IDENTIFIER,_PID,PRIORITY'
 
@@ -17,15 +17,15 @@ function journalArguments(match: readonly string[], { lines, follow, after, sinc
     '--quiet',
     '--no-pager',
     ...(after === undefined ? [`--lines=${lines ?? 'all'}`] : [`--cursor=${after}`, '--no-tail']),
-    // journalctl takes one place to begin at, not two.
+    // journalctl accepts a cursor or a start time, not both.
     ...(after === undefined && sinceUs !== undefined ? [`--since=@${(sinceUs / 1e6).toFixed(6)}`] : []),
     ...(follow ? ['--follow'] : []),
   ]
 }
 
 /**
- * The entries that `match` (journalctl's options) selects. Ends quietly on abort; throws DriverUnavailableError with
- * journalctl's words when it fails. Reads no faster than its consumer.
+ * Yields the entries selected by the journalctl options in `match`, with backpressure. Returns on abort, and throws
+ * DriverUnavailableError with journalctl's message on failure.
  */
 export async function* readJournal(match: readonly string[], options: JournalOptions): AsyncGenerator<JournalEntry> {
   for await (const line of splitLines(streamJournal(match, options))) {
@@ -35,15 +35,15 @@ export async function* readJournal(match: readonly string[], options: JournalOpt
   }
 }
 
-/** The same, as the bytes that journalctl writes. */
+/** Like `readJournal`, but yields journalctl's raw output. */
 export function streamJournal(match: readonly string[], options: JournalOptions): AsyncIterable<Buffer> {
   const output = outputOf(journalArguments(match, options), options.signal)
   return options.after === undefined ? output : behind(options.after, output)
 }
 
 /**
- * Leaves out the entry at the cursor, with which the output begins. `--after-cursor` would do it, but journalctl before 254
- * also leaves out one that was not shown yet where the entry at the cursor is gone.
+ * Skips the first entry if it is the one at the cursor. `--after-cursor` is not used because before version 254 it
+ * skips an unread entry when the entry at the cursor has been rotated away.
  */
 export async function* behind(cursor: string, output: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
   let head: Buffer | undefined = Buffer.alloc(0)
@@ -63,12 +63,12 @@ export async function* behind(cursor: string, output: AsyncIterable<Buffer>): As
   }
 }
 
-/** Which journal numbers its entries: the same on one machine until its files are lost. */
+/** The journal's sequence number ID, which is constant on a machine until its journal files are lost. */
 function journalOf(cursor: string): string | undefined {
   return /(?:^|;)s=(\w+)/.exec(cursor)?.[1]
 }
 
-/** The machine's journal keeps a size: what was not read in time is gone, and people should know. */
+/** Tells the user that entries were rotated away before they were read. */
 function noteOfLoss(cursor: string, { timestampUs }: JournalEntry): Buffer {
   const message = 'the journal has removed old entries before they were read: lines may be missing here'
   return Buffer.from(`${entryJson({ cursor, timestampUs, message, identifier: 'flotilla' })}\n`)
@@ -82,7 +82,7 @@ async function* outputOf(args: readonly string[], signal: AbortSignal): AsyncGen
   signal.addEventListener('abort', stop)
   try {
     const ended = once(child, 'close')
-    // Awaited below; until then a failure to spawn must not count as unhandled.
+    // Awaited below; this prevents an unhandled rejection if the spawn fails.
     ended.catch(() => {})
     for await (const chunk of child.stdout) {
       if (signal.aborted) return
@@ -103,10 +103,10 @@ function collect(child: ChildProcess): () => string {
   child.stderr?.setEncoding('utf8').on('data', (chunk: string) => {
     if (text.length < 2000) text += chunk
   })
-  return () => text.trim() || `ended with status ${child.exitCode ?? child.signalCode}`
+  return () => text.trim() || `exited with status ${child.exitCode ?? child.signalCode}`
 }
 
-/** The for-await over the pipe is the back-pressure: nothing is read while the consumer has not asked for more. */
+/** Iterating over the pipe provides backpressure. */
 async function* splitLines(stream: AsyncIterable<Buffer>): AsyncGenerator<string> {
   let rest: Buffer[] = []
   let restBytes = 0

@@ -1,4 +1,4 @@
-/** Who listens on this machine, as `ss` of iproute2 tells it: the kernel knows the cgroup of each socket, and that its unit. */
+/** Lists listening sockets with `ss` from iproute2. The cgroup of each socket identifies its unit. */
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 import type { ListeningSocket } from '../driver.ts'
@@ -6,7 +6,7 @@ import type { ListeningSocket } from '../driver.ts'
 const DEADLINE_MS = 5_000
 const MAX_OUTPUT_BYTES = 4 * 1024 * 1024
 
-/** Undefined where `ss` is missing, or too old to know cgroups (before 5.8). */
+/** Undefined if `ss` is missing or has no cgroup support (before 5.8). */
 export async function listeningSockets(
   ownGroup: string,
   signal: AbortSignal,
@@ -22,7 +22,7 @@ export async function listeningSockets(
 
 // bounded input: short lines that ss writes
 const LINE = /^(tcp|udp)\s+\S+\s+\d+\s+\d+\s+(\S+):(\d+)\s.*?(?:\bcgroup:(\S+)|$)/gm
-/** Docker's containers have groups of that name, wherever these lie. */
+/** The cgroup name of a Docker container, at any depth. */
 const CONTAINER = /(?:^|[/-])([0-9a-f]{64})(?:\.scope)?(?:\/|$)/
 
 export function socketsIn(text: string, ownGroup: string): ListeningSocket[] {
@@ -32,7 +32,7 @@ export function socketsIn(text: string, ownGroup: string): ListeningSocket[] {
     return {
       port: Number(port),
       protocol: protocol === 'tcp' ? 'TCP' : 'UDP',
-      // `*` is what takes callers over IPv4 and IPv6.
+      // `*` is a dual-stack socket.
       address: host === '*' ? '::' : host.replace(/^\[|%[^\]]*|\]$/g, ''),
       ...(unit !== undefined && { unit }),
       ...(container !== undefined && { container }),
@@ -40,7 +40,7 @@ export function socketsIn(text: string, ownGroup: string): ListeningSocket[] {
   })
 }
 
-/** By the groups that this systemd has made: slices hold units, and what is in a unit's own group is the unit's affair. */
+/** The unit is the first path component below this manager's slices; deeper cgroups belong to that unit. */
 function unitOf(group: string, ownGroup: string): string | undefined {
   const above = ownGroup.replace(/\/$/, '')
   if (!group.startsWith(`${above}/`)) return undefined

@@ -1,7 +1,7 @@
 /**
- * Packages' units under the names of ours. Our file outranks the package's, but leaves alone what runs of it: that is stopped
- * first, by its own rules, and started again when ours is gone. What ran is noted beside our files, so that no restart of the
- * agent or the machine forgets it. What runs for the machine itself is never touched.
+ * Replaces package units that have the same name as ours. Our file takes precedence but does not affect a running unit,
+ * so that unit is stopped first, under its own settings, and started again when ours is removed. This is recorded on
+ * disk to survive agent restarts and reboots. Essential units of the machine are never touched.
  */
 import { lstat, mkdir, readdir, readFile, readlink, rm, rmdir } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -11,20 +11,16 @@ import type { UnitDirectory } from '../unit-directory.ts'
 import { isConcreteUnitName, isUnitName, splitUnitName } from '../unit-name.ts'
 import { pathOfUnit, refusal, type SystemdBus } from './bus.ts'
 
-/** A unit that takes longer to stop is waited for by later tries: others are not to wait with it. */
+/** A slower stop is awaited by later retries, so that it does not block other units. */
 const STOP_WAIT_MS = 2_000
-/** Where `runtime` links are made: /run/systemd/system, or /run/user/UID/systemd/user. */
+/** The directory of `runtime` links: /run/systemd/system or /run/user/UID/systemd/user. */
 const RUNTIME_FOLDER = /^\/run\/(?:systemd\/system|user\/\d+\/systemd\/user)$/
 
 export interface Folders {
-  /** Where runtime links go. */
   readonly runtimeFolder: string
-  /**
-   * Names in the folders that systemd searches before that one, and where: such a unit would go on running the machine's
-   * own file under our name.
-   */
+  /** Units in directories of higher precedence, with their directory. systemd would run that file instead of ours. */
   readonly outranking: ReadonlyMap<string, string>
-  /** Names in the folders after it: packages' units, which a link outranks. */
+  /** Units in directories of lower precedence: package units, which our link overrides. */
   readonly outranked: ReadonlySet<string>
 }
 
@@ -35,7 +31,8 @@ export async function foldersOf(bus: SystemdBus): Promise<Folders> {
     path.slice(0, at).map(async (folder) => (await namesIn(folder)).map((name) => [name, folder] as const)),
   )
   const runtimeFolder = path[at]
-  if (runtimeFolder === undefined) throw new Error(`systemd names no folder of runtime links among ${path.join(' ')}`)
+  if (runtimeFolder === undefined)
+    throw new Error(`systemd's unit search path has no runtime directory: ${path.join(' ')}`)
   const outranked = await Promise.all(path.slice(at + 1).map(namesIn))
   return { runtimeFolder, outranking: new Map(listed.flat()), outranked: new Set(outranked.flat()) }
 }
@@ -55,7 +52,7 @@ interface Ground {
   readonly folders: Folders
 }
 
-/** Stops what packages run under these names. Of each name that a package has: why it cannot be had yet, or undefined. */
+/** Stops the package units with these names. Maps each such name to the reason it is not yet free, or to undefined. */
 export async function takeOver(
   names: readonly string[],
   ground: Ground,
@@ -67,25 +64,26 @@ export async function takeOver(
 
 async function takeOverOne(name: string, { bus, dir }: Ground): Promise<string | undefined> {
   if (!isConcreteUnitName(name)) return undefined
-  // Its primary name: ours may be no more than an alias of it.
+  // Use the primary name, since ours may be an alias.
   const [rows] = await bus.manager('ListUnitsByNames', 'as', [[name]])
   const [id, , , activeState] = (rows as string[][])[0] ?? []
   if (id === undefined || activeState === 'inactive' || activeState === 'failed') return undefined
-  if (isMachineItself(name) || isMachineItself(id)) return `${id} runs for the machine itself and is left alone`
+  if (isMachineItself(name) || isMachineItself(id))
+    return `${id} is an essential unit of the machine and cannot be replaced`
   await note(dir.notes, name, id)
   const [job] = await bus.manager('StopUnit', 'ss', [id, 'replace'])
   const result = await bus.jobResult(String(job), STOP_WAIT_MS)
   if (result === 'done') return undefined
-  return `the machine's own ${id} has to stop first: ${result === '' ? 'it is still stopping' : `its stop ended as ${result}`}`
+  return `the machine's own ${id} has to stop first: ${result === '' ? 'it is still stopping' : `the stop job finished with result ${result}`}`
 }
 
-/** Starts what ran under these names before. Our links are gone, and systemd knows it. */
+/** Starts the units that ours replaced. Our links must be removed and systemd reloaded. */
 export async function giveBack(names: readonly string[], { bus, dir }: Pick<Ground, 'bus' | 'dir'>): Promise<void> {
   await Promise.all(
     names.map(async (name) => {
       const id = await readFile(join(dir.notes, name), 'utf8').catch(orElse(undefined, 'ENOENT'))
       if (id === undefined) return
-      // Refused when the package has gone meanwhile: then there is nothing to give back.
+      // Fails harmlessly if the package has since been removed.
       await refusal(bus.manager('StartUnit', 'ss', [id, 'replace']))
       await rm(join(dir.notes, name), { force: true })
     }),
@@ -93,7 +91,10 @@ export async function giveBack(names: readonly string[], { bus, dir }: Pick<Grou
   await rmdir(dir.notes).catch(orElse(undefined, 'ENOENT', 'ENOTEMPTY'))
 }
 
-/** Whether what runs under our name is the machine's: after a boot, and of what the machine stands on, if it ran before. */
+/**
+ * Whether the running unit is the machine's own: not yet overridden after a boot, or essential and started before our
+ * link.
+ */
 export async function runsForMachine(name: string, ground: Ground): Promise<boolean> {
   if (!isConcreteUnitName(name) || !hasPackageFile(name, ground.folders)) return false
   if (await isUntaken(name, ground)) return true
@@ -104,7 +105,7 @@ export async function runsForMachine(name: string, ground: Ground): Promise<bool
   return startedUs / 1_000 < ctimeMs
 }
 
-/** A package has a file of the name, and ours does not outrank it yet. */
+/** Whether a package has a file of this name that our link does not yet override. */
 async function isUntaken(name: string, { dir, folders }: Ground): Promise<boolean> {
   if (!hasPackageFile(name, folders)) return false
   const target = await readlink(join(folders.runtimeFolder, name)).catch(orElse('', 'ENOENT', 'EINVAL'))

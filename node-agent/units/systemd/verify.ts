@@ -1,9 +1,8 @@
 /**
- * Asks `systemd-analyze verify` whether systemd would load a unit, before the file of one that is there is replaced.
+ * Runs `systemd-analyze verify` before an installed unit file is replaced.
  *
- * Only what systemd would refuse to load counts. A key that it does not know is ignored by systemd as well; a program that
- * is missing now may be there when the unit starts; a dependency that is missing is told by the start itself, which then
- * leaves the running unit alone. All of these are complaints of verify, too, but none is worth refusing a file for.
+ * Only load failures reject a file. Other warnings do not: systemd ignores unknown keys, a missing program may exist by
+ * the time the unit starts, and a missing dependency fails the start job without affecting the running unit.
  */
 import { spawn } from 'node:child_process'
 import { mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises'
@@ -11,21 +10,21 @@ import { join } from 'node:path'
 import type { Logger } from 'pino'
 import type { UnitFile } from '../driver.ts'
 
-/** It takes some 15 ms for one unit and for thirty. */
+/** A run takes about 15 ms, for one unit or thirty. */
 const DEADLINE_MS = 10_000
 const MAX_OUTPUT_BYTES = 256 * 1024
 const PREFIX = '.verify-'
 
 interface VerifyOptions {
   readonly kind: 'system' | 'user'
-  /** Where the candidates are put while they are looked at, in a hidden folder. */
+  /** The candidates are written to a hidden directory in here. */
   readonly scratchDir: string
 }
 
-/** Unit name to the reason why its file must not replace the one that is there; no entry where it may. */
+/** Returns, by unit name, why a file must not replace the installed one. */
 export type Verify = (files: readonly UnitFile[]) => Promise<ReadonlyMap<string, string>>
 
-/** A machine that has no systemd-analyze gets its files unverified, and a warning each time; one that is too slow waits. */
+/** Without systemd-analyze, files are accepted with a warning. If it times out, they are rejected until the retry. */
 export function verifier({ log, ...options }: VerifyOptions & { readonly log: Logger }): Verify {
   return async (files) => {
     try {
@@ -41,15 +40,15 @@ export function verifier({ log, ...options }: VerifyOptions & { readonly log: Lo
   }
 }
 
-/** Removes what an agent that was killed in the middle of it has left. */
+/** Removes the candidates left by an agent that was killed during verification. */
 export async function sweepCandidates(scratchDir: string): Promise<void> {
   const left = (await readdir(scratchDir)).filter((name) => name.startsWith(PREFIX))
   await Promise.all(left.map((name) => rm(join(scratchDir, name), { recursive: true, force: true })))
 }
 
 /**
- * Unit name to systemd's words about why it would not load the file; no entry for what it would load. Names and drop-ins
- * must have passed as file names. Rejects when systemd-analyze is not there or does not come to an end.
+ * Returns systemd's load errors by unit name. Unit and drop-in names must have been validated. Rejects if
+ * systemd-analyze is missing or times out.
  */
 async function verifyUnits(files: readonly UnitFile[], options: VerifyOptions): Promise<ReadonlyMap<string, string>> {
   if (files.length === 0) return new Map()
@@ -57,10 +56,7 @@ async function verifyUnits(files: readonly UnitFile[], options: VerifyOptions): 
   return refusals(await saidOf(files, options), names)
 }
 
-/**
- * Unit name to what systemd passes over in its file and drop-ins, line by line, in its own words; no entry where it takes all.
- * Names and rejections as above.
- */
+/** Returns systemd's warnings about ignored lines by unit name. Same preconditions and errors as `verifyUnits`. */
 export async function ignoredByUnits(
   files: readonly UnitFile[],
   options: VerifyOptions,
@@ -68,10 +64,10 @@ export async function ignoredByUnits(
   return files.length === 0 ? new Map() : ignoredLines(await saidOf(files, options))
 }
 
-/** Only what systemd meets while it reads a file has a line number. */
+/** Only parser warnings have a line number. */
 const IGNORED = /^([^/:\s]+\.[a-z]+?)(?:\.d\/([^/:]+))?:(\d+): (.+)$/
 
-/** Exported for its table of cases. */
+/** Exported for tests. */
 export function ignoredLines(said: string): ReadonlyMap<string, readonly string[]> {
   const found = new Map<string, string[]>()
   for (const line of said.split('\n')) {
@@ -83,7 +79,7 @@ export function ignoredLines(said: string): ReadonlyMap<string, readonly string[
   return found
 }
 
-/** All that verify says about the files, which are named without a folder. */
+/** Returns the output of verify with the directory stripped from file names. */
 async function saidOf(files: readonly UnitFile[], { kind, scratchDir }: VerifyOptions): Promise<string> {
   const folder = await mkdtemp(join(scratchDir, PREFIX))
   try {
@@ -97,7 +93,7 @@ async function saidOf(files: readonly UnitFile[], { kind, scratchDir }: VerifyOp
   }
 }
 
-/** The unit's folder comes first in verify's search path, so these outrank what is installed under the same names. */
+/** The unit's directory comes first in verify's search path, so these files override installed ones. */
 async function putFile(folder: string, { name, content, dropIns = [] }: UnitFile): Promise<void> {
   await writeFile(join(folder, name), content)
   if (dropIns.length === 0) return
@@ -105,14 +101,14 @@ async function putFile(folder: string, { name, content, dropIns = [] }: UnitFile
   await Promise.all(dropIns.map((dropIn) => writeFile(join(folder, `${name}.d`, dropIn.name), dropIn.content)))
 }
 
-/** Of all that verify said, what belongs to units that systemd would not load. Exported for its table of cases. */
+/** Extracts the output about units that fail to load. Exported for tests. */
 export function refusals(said: string, names: readonly string[]): ReadonlyMap<string, string> {
   const lines = said.split('\n').filter((line) => line !== '')
   const verdicts = names.map((name) => [name, refusal(lines, name)] as const)
   return new Map(verdicts.filter((verdict): verdict is readonly [string, string] => verdict[1] !== undefined))
 }
 
-/** systemd closes its complaints with a sentence that begins so; before 250 with `Failed to load`. */
+/** systemd ends its errors with a line that starts with `Unit NAME`, or with `Failed to load` before version 250. */
 function refusal(lines: readonly string[], name: string): string | undefined {
   const verdict = lines.find(
     (line) =>
@@ -127,7 +123,7 @@ function isUnprepared(line: string, name: string): boolean {
   return line.startsWith(`Failed to prepare filename ${name}:`)
 }
 
-/** Both outputs; the exit status says no more than that there were complaints. */
+/** Returns stderr. The exit status only indicates that there were warnings. */
 function complaints(args: readonly string[]): Promise<string> {
   return new Promise((resolve, reject) => {
     const child = spawn('systemd-analyze', args, {
@@ -145,7 +141,7 @@ function complaints(args: readonly string[]): Promise<string> {
     child.on('error', reject)
     child.on('close', (_code, signal) => {
       if (signal === null) resolve(Buffer.concat(chunks).toString('utf8'))
-      else reject(new Error(`systemd-analyze verify was ended by ${signal}`))
+      else reject(new Error(`systemd-analyze verify was killed by ${signal}`))
     })
   })
 }

@@ -1,4 +1,4 @@
-/** RAUC's and systemd's answers on the machine's bus. RAUC does one thing at a time: who comes meanwhile is sent away, and waits. */
+/** D-Bus calls to RAUC and systemd. RAUC runs one operation at a time and rejects other calls, which are retried. */
 import { setTimeout as delay } from 'node:timers/promises'
 import { Variant } from 'dbus-next'
 import {
@@ -22,22 +22,22 @@ const MATCHES = [
 ]
 const SERVICE = 'rauc.service'
 
-/** RAUC is started by the first call. */
+/** The first call activates RAUC. */
 const ANSWER_MS = 25_000
-/** Longer than anything but an installation takes. */
+/** Longer than any operation except an installation. */
 const BUSY_MS = 60_000
 const BUSY = /already processing/i
 const RETRY_MS = 200
 
 export interface RaucBus {
-  /** Waits its turn. Rejects with BusRefusedError (RAUC's no) or DriverUnavailableError (no answer). */
+  /** Retries while RAUC is busy. Rejects with BusRefusedError (an error reply) or DriverUnavailableError (no reply). */
   call(member: string, signature?: string, body?: readonly unknown[]): Promise<readonly unknown[]>
   property(name: string): Promise<unknown>
-  /** Writes the release of a file to the spare slot. Resolves with 0 for success; rejects when RAUC ends meanwhile. */
+  /** Installs a bundle into the spare slot. Resolves with 0 on success; rejects if RAUC exits meanwhile. */
   install(path: string, onPercent: (percent: number) => unknown): Promise<number>
-  /** The only way to stop an installation: the slot is not bootable since it began. */
+  /** Stops RAUC, the only way to cancel an installation. The slot has been unbootable since the installation began. */
   stop(): Promise<void>
-  /** Undefined takes the limit away. The service is stopped and started by others: it holds until the next boot. */
+  /** Undefined removes the limit. The limit survives restarts of the service, until the next boot. */
   limitWrites(device: string, bytesPerSecond: number | undefined): Promise<void>
   close(): void
 }
@@ -58,7 +58,7 @@ export async function openRaucBus(socketPath: string, signal: AbortSignal): Prom
     install: async (path, onPercent) => {
       for (const match of MATCHES) await bus.addMatch(match)
       const completed = Promise.race([ear.completed(onPercent), bus.closed.then((error) => Promise.reject(error))])
-      completed.catch(() => {}) // told below, unless the call itself fails
+      completed.catch(() => {}) // returned below, unless the call itself fails
       const call = (await hasInstallBundle(bus))
         ? { member: 'InstallBundle', signature: 'sa{sv}', body: [path, {}] }
         : { member: 'Install', signature: 's', body: [path] }
@@ -75,7 +75,7 @@ export async function openRaucBus(socketPath: string, signal: AbortSignal): Prom
   }
 }
 
-/** Old versions have another verb. */
+/** Older versions have only Install. */
 async function hasInstallBundle(bus: BusConnection): Promise<boolean> {
   const [description] = await bus.call({ ...RAUC, interface: `${BUS}.Introspectable`, member: 'Introspect' })
   return String(description).includes('"InstallBundle"')
@@ -102,7 +102,7 @@ function createEar() {
   return {
     onSignal: ({ member, body }: { readonly member: string; readonly body: readonly unknown[] }) => {
       if (member === 'Completed') settle?.(Number(body[0]))
-      if (member === 'NameOwnerChanged' && body[2] === '') fail?.(new Error('RAUC ended while it wrote the release'))
+      if (member === 'NameOwnerChanged' && body[2] === '') fail?.(new Error('RAUC exited while writing the release'))
       if (member !== 'PropertiesChanged') return
       const progress = (plainValue(body[1]) as Record<string, unknown>).Progress
       if (Array.isArray(progress)) onPercent(Number(progress[0]))

@@ -1,7 +1,7 @@
 /**
- * GRUB's variables, as RAUC and the boot choice of `flotilla update init` use them. RAUC writes ORDER, X_OK and X_TRY. Ours are
- * PROVEN, the slot whose boots are not counted, TRIES, how many boots the other one has to prove itself, and X_VERSION, as RAUC
- * does not know what it has not installed itself.
+ * The GRUB variables used by RAUC and by the boot script of `flotilla update init`. RAUC writes ORDER, X_OK and X_TRY.
+ * Flotilla adds PROVEN (the slot whose boots are not counted), TRIES (the boot attempts allowed for the other slot) and
+ * X_VERSION (RAUC knows only the versions that it installed).
  */
 import { readFile } from 'node:fs/promises'
 import { must } from '../../../lib/command.ts'
@@ -15,7 +15,7 @@ export async function readVariables(path: string): Promise<Variables> {
   return Object.fromEntries(lines.map((line) => [line.slice(0, line.indexOf('=')), line.slice(line.indexOf('=') + 1)]))
 }
 
-/** Writes only what differs: while it writes, a power cut may leave none at all. */
+/** Writes only when a value differs, because a power loss during the write may lose all variables. */
 export async function writeVariables(path: string, wanted: Variables): Promise<void> {
   const now = await readVariables(path)
   const changed = Object.entries(wanted).filter(([name, value]) => now[name] !== value)
@@ -23,14 +23,14 @@ export async function writeVariables(path: string, wanted: Variables): Promise<v
   await must('grub-editenv', [path, 'set', ...changed.map(([name, value]) => `${name}=${value}`)])
 }
 
-/** A power cut has emptied it: the booted slot is on trial again, the other one is not to be relied on. */
+/** Recovers from a file emptied by a power loss: the booted slot is on trial again and the other is marked bad. */
 export async function renewVariables(path: string, booted: string, other: string): Promise<void> {
   await must('grub-editenv', [path, 'create'])
   const values = { ORDER: `${booted} ${other}`, [`${booted}_OK`]: '1', [`${booted}_TRY`]: '1', [`${other}_OK`]: '0' }
   await writeVariables(path, { ...values, [`${other}_TRY`]: '0' })
 }
 
-/** The slot that the next boot takes. */
+/** The slot that the next boot uses. */
 export function nextSlot(variables: Variables): string {
   const { ORDER = 'A B', PROVEN, TRIES = DEFAULT_TRIES } = variables
   const possible = ORDER.split(' ').filter((slot) => variables[`${slot}_OK`] === '1')

@@ -1,6 +1,6 @@
 /**
- * Updates by RAUC: a release is an image in one of two slots. RAUC's configuration says `activate-installed=false`
- * (`flotilla update init` writes such a one), so that what is written is not booted before its turn.
+ * The RAUC engine: a release is an image in one of two slots. RAUC must be configured with `activate-installed=false`,
+ * as `flotilla update init` does, so that a staged release is not booted before the machine holds a reboot slot.
  */
 import { constants } from 'node:fs'
 import { access, chmod, copyFile, mkdir, readFile, rm, stat } from 'node:fs/promises'
@@ -14,11 +14,11 @@ import { raucError, WRONG_PLACE } from './refusals.ts'
 import { checkWritten, deviceBytes, isOlder } from './release.ts'
 
 export interface RaucOptions {
-  /** Where the machine's own root is seen from here; '/' unless given. */
+  /** The machine's root directory. Defaults to '/'. */
   readonly root?: string
 }
 
-/** A slot as RAUC tells it; slots without a name for the boot loader belong to others. */
+/** A slot as RAUC reports it. Slots without a bootname are children of other slots. */
 interface RaucSlot {
   readonly bootname: string
   readonly device: string
@@ -32,18 +32,18 @@ interface RaucSlot {
 interface Seen {
   readonly booted: RaucSlot
   readonly spare: RaucSlot
-  /** Undefined where another boot loader than GRUB starts the machine. */
+  /** Undefined if the boot loader is not GRUB. */
   readonly variables: Variables | undefined
-  /** As RAUC says; without GRUB's variables nobody knows better. */
+  /** RAUC's primary slot, used when there are no GRUB variables. */
   readonly primary: string | undefined
 }
 
 const CONFIGURATION = '/etc/rauc/system.conf'
 const SOCKET = '/run/dbus/system_bus_socket'
-/** In memory, where nobody but root writes. */
+/** On tmpfs and writable only by root. */
 const SAFE_PLACE = '/run/flotilla-update'
 const INSTALL_MS = 3_600_000
-/** More than a signature takes. */
+/** Upper bound for the size of a signature. */
 const SIGNATURE_BYTES = 64 * 1024
 
 interface Work {
@@ -52,7 +52,7 @@ interface Work {
   readonly at: (path: string) => string
 }
 
-/** Undefined where RAUC does not look after this machine. */
+/** Undefined if RAUC is not installed and configured. */
 export async function openRaucEngine({ root = '/' }: RaucOptions = {}): Promise<UpdateEngine | undefined> {
   const at = (path: string): string => join(root, path)
   const configuration = await readFile(at(CONFIGURATION), 'utf8').catch(() => undefined)
@@ -127,7 +127,7 @@ async function runningVersion({ at }: Work): Promise<string> {
 async function activate(work: Work, bootTries: number): Promise<void> {
   const { booted, spare, variables = {} } = await see(work)
   if (work.grubenv !== undefined) {
-    // What is in the spare slot now has proved nothing, whatever was there before.
+    // The new content of the spare slot is unconfirmed, whatever the slot held before.
     const proven = variables.PROVEN === spare.bootname ? '' : (variables.PROVEN ?? '')
     const version = await runningVersion(work)
     const trial = { PROVEN: proven, TRIES: String(bootTries) }
@@ -136,7 +136,7 @@ async function activate(work: Work, bootTries: number): Promise<void> {
   await work.bus.call('Mark', 'ss', ['active', 'other'])
 }
 
-/** An ordinary boot of what was confirmed before writes nothing. */
+/** Writes nothing on a normal boot of a confirmed slot. */
 async function confirm(work: Work): Promise<void> {
   const { booted, variables = {} } = await see(work)
   const name = booted.bootname
@@ -169,7 +169,7 @@ async function stage(
   tell(100)
 }
 
-/** RAUC counts to 100 also where it fails, and begins again with another copy. */
+/** RAUC reports 100% even on failure, and starts over when retried with a copy. */
 function rising(onPercent: (percent: number) => void): (percent: number) => void {
   let highest = 0
   return (percent) => {
@@ -179,7 +179,7 @@ function rising(onPercent: (percent: number) => void): (percent: number) => void
   }
 }
 
-/** RAUC takes no files of disks whose device it cannot see, such as subvolumes: it gets a copy where only root writes. */
+/** RAUC rejects files whose device it cannot identify, such as on subvolumes, so it gets a root-only copy. */
 async function fromMemory<T>({ at }: Work, { path }: ReleaseFile, use: (copy: string) => Promise<T>): Promise<T> {
   const copy = join(SAFE_PLACE, basename(path))
   await rm(at(SAFE_PLACE), { recursive: true, force: true })
@@ -190,13 +190,13 @@ async function fromMemory<T>({ at }: Work, { path }: ReleaseFile, use: (copy: st
     return await use(copy)
   } catch (cause) {
     if ((cause as NodeJS.ErrnoException).code !== 'ENOSPC') throw cause
-    throw new UpdateRefusedError('NoSpace', 'the memory cannot hold the release while RAUC reads it', { cause })
+    throw new UpdateRefusedError('NoSpace', 'not enough memory to hold the release while RAUC reads it', { cause })
   } finally {
     await rm(at(SAFE_PLACE), { recursive: true, force: true })
   }
 }
 
-/** All that can be known before the slot is touched. What RAUC cannot read it does not install either, and then says why. */
+/** Runs all checks that are possible before writing the slot. An unreadable bundle is left for RAUC to reject. */
 async function check(work: Work, release: ReleaseFile, spare: RaucSlot): Promise<void> {
   const { bus, at } = work
   const info = await bus.call('Info', 's', [release.path]).catch((error: unknown) => {
@@ -207,32 +207,32 @@ async function check(work: Work, release: ReleaseFile, spare: RaucSlot): Promise
   const [compatible, version] = info.map(String) as [string, string]
   const own = String(await bus.property('Compatible'))
   if (compatible !== own || (release.compatible ?? own) !== own)
-    throw new UpdateRefusedError('Incompatible', `it is for ${compatible}, and this machine is ${own}`)
+    throw new UpdateRefusedError('Incompatible', `the release is for ${compatible}, and this machine is ${own}`)
   checkVersion(version, release)
   const running = await runningVersion(work)
   if (!release.allowDowngrade && isOlder(version, running))
-    throw new UpdateRefusedError('TooOld', `${version} is older than ${running}, which runs`)
+    throw new UpdateRefusedError('TooOld', `${version} is older than the running version ${running}`)
   const { size } = await stat(at(release.path))
   const room = await deviceBytes(at(spare.device))
-  // Images are packed already: the file has little else, and that is taken from its size.
+  // The image is stored compressed, so the bundle size minus the signature is a lower bound.
   if (room !== undefined && size - SIGNATURE_BYTES > room)
-    throw new UpdateRefusedError('TooBig', `it has ${size} bytes, and the slot ${room}`)
+    throw new UpdateRefusedError('TooBig', `the release has ${size} bytes, but the slot holds only ${room}`)
 }
 
 function checkVersion(found: string | undefined, { version }: ReleaseFile): void {
   if (found !== version)
-    throw new UpdateRefusedError('Incompatible', `the file holds ${found || 'no version'}, not ${version}`)
+    throw new UpdateRefusedError('Incompatible', `the file contains ${found || 'no version'}, not ${version}`)
 }
 
 async function limitWrites({ bus }: Work, { device }: RaucSlot, release: ReleaseFile): Promise<void> {
   const { diskWriteBytesPerSecond: bytes } = release
   await bus.limitWrites(device, bytes).catch((cause: unknown) => {
-    if (bytes === undefined) return // there is none, then
-    throw new Error('systemd does not limit how fast RAUC writes', { cause })
+    if (bytes === undefined) return // no limit was requested
+    throw new Error("systemd failed to limit RAUC's write rate", { cause })
   })
 }
 
-/** Resolves with RAUC's words where it did not install the release. */
+/** Resolves with RAUC's error message if the installation failed. */
 async function install(
   { bus }: Work,
   path: string,

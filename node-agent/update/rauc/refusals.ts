@@ -1,4 +1,4 @@
-/** Why RAUC does not take a release, out of its own words: it has no codes for that. */
+/** Classifies RAUC's errors by their text, since RAUC has no error codes. */
 import { type RefusalReason, UpdateRefusedError } from '../engine.ts'
 
 const REASONS: readonly (readonly [RegExp, RefusalReason])[] = [
@@ -10,10 +10,10 @@ const REASONS: readonly (readonly [RegExp, RefusalReason])[] = [
   [/format '[^']*' not allowed|\/dev\/mapper\/control|unsupported bundle|No handler|not supported/i, 'Unsupported'],
 ]
 
-/** The release does not lie where RAUC trusts nobody to change it meanwhile. */
+/** RAUC does not trust the bundle's filesystem to prevent concurrent changes. */
 export const WRONG_PLACE = /unable to find mounted device|unsafe filesystem|unkown filesystem|unknown filesystem/i
 
-/** What to throw: a refusal where the release is at fault, else an error that may pass. */
+/** Returns an UpdateRefusedError if the release is at fault, otherwise a retryable error. */
 export function raucError(words: string): Error {
   const reason = REASONS.find(([pattern]) => pattern.test(words))?.[1]
   return reason ? new UpdateRefusedError(reason, words) : new Error(`RAUC: ${words}`)

@@ -64,7 +64,7 @@ test.before.each(async (context) => {
 })
 test.after.each(({ host }) => host.close())
 
-test('what is refused leaves slots and variables as they were', async ({ host }) => {
+test('a rejected release leaves slots and variables unchanged', async ({ host }) => {
   const engine = host.engine()
   await engine.confirm(signal)
   truncateSync(host.at('/dev/slot-B'), 4096)
@@ -81,7 +81,7 @@ test('what is refused leaves slots and variables as they were', async ({ host })
   }
 })
 
-test('an older release is taken where that is allowed', async ({ host }) => {
+test('an older release is accepted if downgrades are allowed', async ({ host }) => {
   const file = await host.give(await made.file('0.9'), '0.9')
   await host.engine().stage({ ...file, allowDowngrade: true }, silent, signal)
   await host.engine().activate(3, signal)
@@ -89,9 +89,7 @@ test('an older release is taken where that is allowed', async ({ host }) => {
   assert.is((await host.engine().look(signal)).version, '0.9')
 })
 
-test('power that fails while a release is written leaves the old one, and the next attempt succeeds', async ({
-  host,
-}) => {
+test('a power loss during staging keeps the old release, and the next attempt succeeds', async ({ host }) => {
   const file = await host.give(await made.file('2.0'), '2.0')
   let cut: Promise<void> | undefined
   const onPercent = (percent: number): void => {
@@ -107,7 +105,7 @@ test('power that fails while a release is written leaves the old one, and the ne
   assert.is((await host.engine().look(signal)).version, '2.0', 'a cut in the trial is no failure')
 })
 
-test('variables that a power cut has emptied are made anew, and the machine goes on', async ({ host }) => {
+test('variables emptied by a power loss are recreated', async ({ host }) => {
   truncateSync(host.at('/boot/grubenv'), 0)
   await host.engine().confirm(signal)
   await host.cut()

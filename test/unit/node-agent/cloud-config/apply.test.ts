@@ -1,4 +1,4 @@
-/** Cloud-configs applied to the tree of files of a machine that does not run: what must be true of it afterwards. */
+/** Applies cloud-configs to an offline root filesystem and checks the result. */
 import {
   chmodSync,
   chownSync,
@@ -67,12 +67,12 @@ function machine() {
 
 const FILE = '#cloud-config\nwrite_files:\n- path: /srv/new/a\n'
 
-test('a file that says nothing changes nothing', async () => {
+test('an empty cloud-config changes nothing', async () => {
   const { apply } = machine()
   for (const text of ['', '#cloud-config\n', '#cloud-config  \r\n']) assert.equal(await apply(text), [])
 })
 
-test('however it is packed or written, a file is the same', async () => {
+test('equivalent encodings and formats yield the same result', async () => {
   for (const text of [
     '#cloud-config\r\nwrite-files:\r\n- path: /a\r\n  content: |\r\n    one\r\n    two\r\n',
     '#cloud-config\n{"write_files": [{"path": "/a", "content": "one\\ntwo\\n"}]}',
@@ -111,14 +111,14 @@ for (const [what, more, text, mode] of CONTENTS)
     assert.equal(await apply(FILE + more), [], 'applied again, it changes nothing')
   })
 
-test('a file has the owner that it names, and its new folder stays with root', async () => {
+test('a file gets the specified owner, and its new directory belongs to root', async () => {
   const { apply, at } = machine()
   await apply(`${FILE}  owner: old:docker\n`)
   const { uid, gid } = lstatSync(at('srv/new/a'))
   assert.equal([uid, gid, lstatSync(at('srv/new')).uid], [1500, 998, 0])
 })
 
-test('a link gives way to the file, and what it led to stays', async () => {
+test('a file replaces a symlink without changing its target', async () => {
   const { apply, at, text } = machine()
   mkdirSync(at('srv/new'), { recursive: true })
   writeFileSync(at('srv/target'), 'kept')
@@ -127,16 +127,16 @@ test('a link gives way to the file, and what it led to stays', async () => {
   assert.equal([text('srv/new/a'), text('srv/target'), lstatSync(at('srv/new/a')).isFile()], ['new', 'kept', true])
 })
 
-test('a folder that leads out of the tree is refused', async () => {
+test('a directory that resolves outside the root is rejected', async () => {
   const { apply, at } = machine()
   symlinkSync(tempDir(), at('srv'))
   await apply(FILE).then(
     () => assert.unreachable(),
-    (error) => assert.match(error.message, /leads out of/),
+    (error) => assert.match(error.message, /resolves outside/),
   )
 })
 
-test('hostname and hosts are text, and follow each other', async () => {
+test('the hostname is read as a string, and /etc/hosts matches it', async () => {
   const { apply, text } = machine()
   await apply('#cloud-config\nhostname: 0123\nmanage_etc_hosts: localhost\n')
   assert.equal([text('etc/hostname'), text('etc/hosts')], ['0123\n', '127.0.0.1 0123\n'])
@@ -146,7 +146,7 @@ test('a new user has a home, a group and no password, and those that exist keep 
   const { apply, line, at } = machine()
   const text =
     '#cloud-config\nusers:\n- name: a\n  groups: [sudo, docker]\n- name: b\n  no_create_home: true\n- name: old\n  passwd: $6$x$y\n  shell: /bin/zsh\n'
-  assert.equal(await apply(text), ['user a: made', 'user b: made', 'user old: password changed'])
+  assert.equal(await apply(text), ['user a: created', 'user b: created', 'user old: password changed'])
   assert.match(line('etc/passwd', 'a') ?? '', /:\/home\/a:\/bin\/bash$/)
   assert.match(line('etc/shadow', 'a') ?? '', /^a:\*:/)
   assert.equal([existsSync(at('home/a')), existsSync(at('home/b'))], [true, false])
@@ -156,7 +156,7 @@ test('a new user has a home, a group and no password, and those that exist keep 
   assert.equal(await apply(text), [])
 })
 
-test('keys at the top are for core, beside its own; they are replaced, and others stay', async () => {
+test('top-level keys are added to those of core; managed keys are replaced and others kept', async () => {
   const { apply, text } = machine()
   await apply('#cloud-config\nssh_authorized_keys: [K1]\nusers:\n- name: core\n  ssh_authorized_keys: [K2]\n')
   assert.is(text('home/core/.ssh/authorized_keys'), '# from cloud-config\nK1\nK2\n# end of cloud-config\n')
@@ -164,10 +164,10 @@ test('keys at the top are for core, beside its own; they are replaced, and other
   assert.is(text('home/old/.ssh/authorized_keys'), 'ssh-rsa FOREIGN\n# from cloud-config\nK4\n# end of cloud-config\n')
 })
 
-test('a core that is made here is the administrator, and one that was there stays as it is', async () => {
+test('a new core user is an administrator, and an existing one is unchanged', async () => {
   const text = '#cloud-config\nssh_authorized_keys: [K]\n'
   const { apply, at, line, mode } = machine()
-  assert.equal(await apply(text), ['/etc/sudoers.d/core: written', 'user core: made', 'user core: 1 key for ssh'])
+  assert.equal(await apply(text), ['/etc/sudoers.d/core: written', 'user core: created', 'user core: 1 key for ssh'])
   assert.equal([line('etc/group', 'sudo'), mode('etc/sudoers.d/core')], ['sudo:x:27:core', '440'])
   assert.equal(await apply(text), [])
   const own = `${text}write_files: [{path: /etc/sudoers.d/core, content: own}]\n`
@@ -197,13 +197,13 @@ test('units are written, enabled and masked', async () => {
   assert.is(readlinkSync(at('etc/systemd/system/a.service')), '/dev/null')
 })
 
-test('networks lie with those of systemd-networkd', async () => {
+test('network files go to the directory of systemd-networkd', async () => {
   const { apply, text } = machine()
   await apply('#cloud-config\ncoreos:\n  units:\n  - name: 10-a.network\n    content: "[Match]"\n')
   assert.is(text('etc/systemd/network/10-a.network'), '[Match]')
 })
 
-test('the vendor of a machine has a file, where it has an id', async () => {
+test('the OEM file is written only if it has an ID', async () => {
   const { apply, text, at } = machine()
   await apply('#cloud-config\ncoreos:\n  oem:\n    name: A\n')
   assert.not.ok(existsSync(at('etc/oem-release')))

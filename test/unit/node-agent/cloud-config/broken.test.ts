@@ -1,4 +1,4 @@
-/** Mistakes that people make in cloud-configs: each is found in its line, and told with what to write instead. */
+/** Common cloud-config mistakes are reported with their line and a fix. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Host } from '../../../../node-agent/cloud-config/check.ts'
@@ -21,10 +21,10 @@ type Row = readonly [text: string, line: number, says: RegExp]
 const HEADERS: readonly Row[] = [
   ['\n#cloud-config\n', 1, /first line .* blank line/],
   [' #cloud-config\n', 1, /space before/],
-  ['# cloud-config\n', 1, /space behind #/],
+  ['# cloud-config\n', 1, /space after #/],
   ['\ufeff#cloud-config\n', 1, /byte-order mark/],
-  ['#Cloud-Config\n', 1, /small letters/],
-  ['#cloud-config v2\n', 1, /text behind it/],
+  ['#Cloud-Config\n', 1, /lowercase/],
+  ['#cloud-config v2\n', 1, /text after it/],
   ['hostname: a\n', 1, /first line must be #cloud-config: it is missing/],
   ['#include\nhttp://a.example/b\n', 1, /not supported/],
   ['Content-Type: multipart/mixed; boundary="b"\n', 1, /MIME/],
@@ -32,25 +32,25 @@ const HEADERS: readonly Row[] = [
 ]
 
 const SYNTAX: readonly Row[] = [
-  ['hostname:a\nusers:\n- name: b', 2, /space is missing behind the colon: write hostname: a/],
+  ['hostname:a\nusers:\n- name: b', 2, /space is missing after the colon: write hostname: a/],
   ['coreos:\n\tunits:\n\t- name: a.service', 3, /tab/],
   ['hostname: "a', 2, /this " is never closed/],
   ['hostname: "a"\nand more', 3, /has no key/],
   ['hostname: "a"\nusers: [{name: b}\nmanage_etc_hosts: localhost', 3, /this \[ is never closed/],
-  ["hostname: 'it's'", 2, /behind the closing quote/],
+  ["hostname: 'it's'", 2, /follows the closing quote/],
   ['hostname: a\n  users: b', 2, /next line is indented further/],
   ['users:\n- name: a\n groups: [b]', 4, /align it/],
   ['ssh_authorized_keys:\n  -ssh-rsa AAAA', 3, /begin each entry with "- "/],
   ['coreos:\n  update:\n  reboot-strategy: off', 4, /belongs to update/],
-  ['hostname: @a', 2, /begins with @: put quotes/],
-  ['hostname: a: b', 2, /second colon .* quotes/],
+  ['hostname: @a', 2, /begin with @: put quotes/],
+  ['hostname: a: b', 2, /second colon: put quotes/],
   ['hostname: *a', 2, /no anchor "a": put quotes/],
   ['hostname: {{x}}', 2, /template that was not rendered/],
   ['write_files:\n- path: /a\n  content: |\ntext\nmore', 5, /text of content is not indented/],
   ['hostname: a\u0007', 2, /control character \(U\+0007\)/],
-  ['- a', 2, /at the top, not a list/],
+  ['- a', 2, /at the top level, not a list/],
   ['hostname: a\n---\nhostname: b', 3, /only the first is read/],
-  ['hostname: a\nhostname: b', 3, /line 2 already/],
+  ['hostname: a\nhostname: b', 3, /already set on line 2/],
 ]
 
 const KEYS: readonly Row[] = [
@@ -66,17 +66,17 @@ const KEYS: readonly Row[] = [
 ]
 
 const TYPES: readonly Row[] = [
-  ['ssh_authorized_keys: K', 2, /list is wanted/],
+  ['ssh_authorized_keys: K', 2, /expected a list/],
   ['ssh_authorized_keys:\n- ssh-rsa AAAA note: x', 3, /colon .* quotes/],
-  ['users:\n- name: a\n  groups: a, b', 4, /list is wanted/],
-  ['users:\n- default', 3, /user with its name is wanted here, not default/],
-  ['coreos:\n  units: {name: a.service}', 3, /list is wanted/],
-  ['coreos:\n  units:\n  - name: docker.service\n    enable: "true"', 5, /boolean: drop the quotes/],
+  ['users:\n- name: a\n  groups: a, b', 4, /expected a list/],
+  ['users:\n- default', 3, /expected a user with its name, not default/],
+  ['coreos:\n  units: {name: a.service}', 3, /expected a list/],
+  ['coreos:\n  units:\n  - name: docker.service\n    enable: "true"', 5, /boolean .*: drop the quotes/],
   ['coreos:\n  units:\n  - name: docker.service\n    enable: 1', 5, /boolean/],
-  ['coreos:\n  etcd2:\n    election_timeout: "9"', 4, /integer .* drop the quotes/],
+  ['coreos:\n  etcd2:\n    election_timeout: "9"', 4, /integer: drop the quotes/],
   ['coreos:\n  units:\n  - name: docker.service\n    command: enable', 5, /write enable: true/],
-  ['coreos:\n  update:\n    reboot_strategy: best-effort', 4, /none of reboot, etcd-lock, off/],
-  ['coreos:\n  update:\n    reboot_strategy: false', 4, /off is what/],
+  ['coreos:\n  update:\n    reboot_strategy: best-effort', 4, /not one of reboot, etcd-lock, off/],
+  ['coreos:\n  update:\n    reboot_strategy: false', 4, /write off/],
   ['manage_etc_hosts: true', 2, /write localhost/],
 ]
 
@@ -107,14 +107,14 @@ const REST: readonly Row[] = [
     7,
     /ExecStart=\?/,
   ],
-  ['users:\n- name: a\n  no_create_home: true\n  ssh_authorized_keys: [K]', 5, /home folder/],
-  ['coreos:\n  update:\n    group: a b', 4, /no label/],
-  ['coreos:\n  fleet:\n    metadata: a=b,c', 4, /c can be no label/],
+  ['users:\n- name: a\n  no_create_home: true\n  ssh_authorized_keys: [K]', 5, /home directory/],
+  ['coreos:\n  update:\n    group: a b', 4, /not a valid label/],
+  ['coreos:\n  fleet:\n    metadata: a=b,c', 4, /c is not a valid machine label/],
   ['coreos:\n  units:\n  - name: a.service\n    enable: true\n    content: "[Service]"', 5, /\[Install\]/],
-  ['write_files:\n- path: /etc', 3, /is a folder/],
+  ['write_files:\n- path: /etc', 3, /is a directory/],
   ['coreos:\n  flannel:\n    interface: eth9', 4, /no interface eth9/],
   ['write_files:\n- path: a/b', 3, /relative/],
-  ['write_files:\n- path: /a/../b', 3, /leads up/],
+  ['write_files:\n- path: /a/../b', 3, /write the resolved path/],
 ]
 
 const WITH_HEADER = [...SYNTAX, ...KEYS, ...TYPES, ...FILES, ...REST].map(
@@ -131,7 +131,7 @@ for (const [text, line, says] of [...HEADERS, ...WITH_HEADER])
     assert.is(findings.length, 1)
   })
 
-test('an older code page is named, and UTF-16 is read', () => {
+test('a legacy code page is reported, and UTF-16 is read', () => {
   const text = '#cloud-config\nhostname: web\nwrite_files: [{path: /a, content: Zürich}]\n'
   const [finding] = readUserData(Buffer.from(text, 'latin1'), { host: HOST }).findings
   assert.match(finding?.message ?? '', /line 3 is in an older code page/)
@@ -158,7 +158,7 @@ coreos:
   - <<: *name
 `
 
-test('wherever a file was cut off or lost a character, something is said of it or it can be applied', () => {
+test('a truncated or corrupted file is either reported or can be applied', () => {
   for (let at = 0; at <= WHOLE.length; at += 3)
     for (const text of [WHOLE.slice(0, at), WHOLE.slice(0, at) + WHOLE.slice(at + 1)]) {
       const { is, findings } = readUserData(Buffer.from(text), { host: HOST })
@@ -166,7 +166,7 @@ test('wherever a file was cut off or lost a character, something is said of it o
     }
 })
 
-test('what would take for ever is refused', () => {
+test('input that would take too long is rejected', () => {
   const bomb = ['a: &a0 [x, x]', ...Array.from({ length: 40 }, (_, at) => `b${at}: &a${at + 1} [*a${at}, *a${at}]`)]
   for (const text of [bomb.join('\n'), `a: ${'['.repeat(5_000)}`, 'a: &a [*a]'])
     assert.is(readUserData(Buffer.from(`#cloud-config\n${text}\n`)).is, 'nothing')

@@ -1,4 +1,4 @@
-/** What the sections of CoreOS' daemons say to the parts of Flotilla that do their work. */
+/** How the sections of the CoreOS daemons map to Flotilla settings. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { labelsOfReboots, type Parts, partsOf } from '../../../../node-agent/cloud-config/parts.ts'
@@ -48,7 +48,7 @@ for (const [sections, wanted] of ROWS)
     assert.equal(steps, [], 'nothing of the daemons themselves is written or started')
   })
 
-test('settings that nothing heeds are told once for each section', () => {
+test('ineffective settings are reported once per section', () => {
   const { findings } = configOf(
     'etcd:\n  name: a\n  addr: 10.0.0.5:4001\n  peer-addr: 10.0.0.5:7001\nfleet:\n  verbosity: 1',
   )
@@ -58,7 +58,7 @@ test('settings that nothing heeds are told once for each section', () => {
   )
 })
 
-test('a machine says as labels what only the whole fleet can do', () => {
+test('fleet-wide settings become machine labels', () => {
   const window = { start: 'Thu 04:00', length: '1h30m' }
   assert.equal(labelsOfReboots({ strategy: 'etcd-lock', window }), {
     'flotilla.dev/reboot-strategy': 'etcd-lock',

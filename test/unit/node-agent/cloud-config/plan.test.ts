@@ -1,4 +1,4 @@
-/** In which order a machine is set up: users are there before their files, and networks before what needs them. */
+/** The order of steps: users precede their files, and networks precede the units that need them. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { addressesOf } from '../../../../node-agent/cloud-config/host.ts'
@@ -21,7 +21,7 @@ function told(step: Step): string {
   return `${step.do} ${step.do === 'enable' ? step.unit : step.path}`
 }
 
-test('names and users come first, then files, units, the network, and what is started', () => {
+test('the order is hostname, users, files, units, network, commands', () => {
   const steps = planned(`coreos:
   units:
   - name: a.service
@@ -45,7 +45,7 @@ hostname: h
   ])
 })
 
-test('addresses that are known are written for units to read, unless the file does so', () => {
+test('known addresses are written to /etc/environment unless the cloud-config writes it', () => {
   const addresses = addressesOf('A=1\nCOREOS_PUBLIC_IPV4="192.0.2.7"\n', '10.0.0.5')
   assert.equal(addresses, { private_ipv4: '10.0.0.5', public_ipv4: '192.0.2.7' })
   assert.equal(planned('', { addresses }), ['file /etc/environment'])

@@ -1,4 +1,4 @@
-/** Where a machine finds its cloud-config, and how it tells later what has changed since. */
+/** Finding the cloud-config, and detecting drift after it is applied. */
 import { chmodSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
@@ -21,7 +21,7 @@ function treeOf(files: Readonly<Record<string, string>>): string {
   return root
 }
 
-test('a config drive goes before the file of the machine, and brings its metadata', async () => {
+test('a config drive takes precedence over the local file and provides metadata', async () => {
   const own = { 'etc/flotilla/cloud-config.yaml': 'own' }
   assert.is(await findSource(treeOf({}), signal), undefined)
   assert.is((await findSource(treeOf(own), signal))?.bytes.toString(), 'own')
@@ -35,12 +35,12 @@ test('a config drive goes before the file of the machine, and brings its metadat
   assert.equal(found?.metadata, { hostname: 'm7', keys: ['K1'] })
 })
 
-test('of the kernel command line the last URL counts', () => {
+test('the last URL on the kernel command line wins', () => {
   assert.is(urlOfKernel('ro cloud-config-url=http://a/1 cloud_config_url=http://b/2?x=y quiet\n'), 'http://b/2?x=y')
   assert.is(urlOfKernel('ro quiet'), undefined)
 })
 
-test('a file that is not there yet is asked for again, and one that was refused is not', async () => {
+test('an unavailable URL is retryable, and a rejected one is not', async () => {
   let code = 200
   const server = createServer((_request, response) => {
     response.statusCode = code
@@ -61,7 +61,7 @@ test('a file that is not there yet is asked for again, and one that was refused 
   assert.ok((await failure()) instanceof SourceAwayError)
 })
 
-test('what has changed since is told, and nothing where nothing was applied', async () => {
+test('drift is reported only after a cloud-config was applied', async () => {
   const root = treeOf({ 'etc/a': 'a', 'etc/b': 'b', 'etc/c': 'c', 'etc/d': 'd' })
   for (const name of 'abcd') chmodSync(join(root, 'etc', name), 0o644)
   const look = cloudConfigWatch(root, { root, hostName: () => 'm1' })

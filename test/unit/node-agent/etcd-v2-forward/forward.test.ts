@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { isForwarded } from '../../../../node-agent/etcd-v2-forward/forward.ts'
 
-const test = suite('what goes through a plain etcd v2 listener')
+const test = suite('paths forwarded by the plain etcd v2 listener')
 
 const THROUGH = [
   ...['/v2/keys', '/v2/keys/', '/v2/keys/a?wait=true', '/v2/members', '/v2/stats/self', '/v2', '/version', '/health'],

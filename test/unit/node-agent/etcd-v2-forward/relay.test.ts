@@ -4,12 +4,12 @@ import { requestHeaders, responseHeaders } from '../../../../node-agent/etcd-v2-
 
 const test = suite('headers through the etcd v2 listener')
 
-test("etcd's own go through as they are spelled", () => {
+test("etcd's headers keep their case", () => {
   const headers = ['Content-Type', 'application/json', 'X-Etcd-Index', '7', 'X-Raft-Term', '2']
   assert.equal(responseHeaders(headers), headers)
 })
 
-test('what is about one connection stays on it', () => {
+test('hop-by-hop headers are not forwarded', () => {
   const raw = [
     'Connection',
     'keep-alive, X-Hop',
@@ -23,7 +23,7 @@ test('what is about one connection stays on it', () => {
   assert.equal(responseHeaders([...raw, 'X-Etcd-Index', '7']), ['X-Etcd-Index', '7'])
 })
 
-test('no client takes the length out of a message, or says whom it comes from', () => {
+test('a client cannot remove Content-Length or set identity headers', () => {
   const raw = ['Host', 'a:4001', 'Connection', 'content-length, host', 'Content-Length', '5', 'Expect', '100-continue']
   const said = ['Impersonate-User', 'admin', 'X-Forwarded-For', '10.0.0.1', 'X-Remote-User', 'admin', '__proto__', 'x']
   const headers = requestHeaders([...raw, ...said])
@@ -34,7 +34,7 @@ test('no client takes the length out of a message, or says whom it comes from', 
   ])
 })
 
-test('a name that comes twice keeps both values', () => {
+test('a repeated header keeps both values', () => {
   assert.equal(requestHeaders(['Accept', 'a', 'accept', 'b']).accept, ['a', 'b'])
 })
 

@@ -1,4 +1,4 @@
-/** What is read of cgroups, in the three ways in which machines have them. */
+/** Reading usage from the three cgroup layouts. */
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { suite } from 'uvu'
@@ -71,7 +71,7 @@ for (const [name, [files, usage]] of Object.entries(MACHINES))
     assert.is(cgroups.usageOf(group, usage), usage, 'as it was known')
   })
 
-test('units are found in every slice, and what is in a unit is none', () => {
+test('units are found in every slice, but not inside other units', () => {
   const folders = [
     'init.scope',
     'system.slice/system-web.slice/web@1.service/own.service',
@@ -89,7 +89,7 @@ test('units are found in every slice, and what is in a unit is none', () => {
   assert.is(units('/none').size, 0)
 })
 
-test('a process says where it is in each tree', () => {
+test('the cgroup of a process is parsed for each hierarchy', () => {
   const group = groupIn('9:name=systemd:/a\n4:memory:/m:x\n2:cpu,cpuacct:/c\n0::/u\n')
   assert.equal([group('memory'), group('cpuacct'), group('unified'), group('pids')], ['/m:x', '/c', '/u', undefined])
   assert.is(groupIn('')('memory'), undefined)

@@ -1,4 +1,4 @@
-/** What is remembered of the looks at a machine, and for how long. */
+/** Recording and expiring usage samples. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { LoadHistory } from '../../../../node-agent/load/history.ts'
@@ -34,7 +34,7 @@ function remembered(looks: readonly Look[]): LoadHistory {
   return history
 }
 
-test('a point is what was used since the look before it', () => {
+test('a point is the usage since the previous sample', () => {
   const history = remembered([lookAt(0), lookAt(10), lookAt(20)])
   assert.equal(history.read(''), {
     stepSeconds: 10,
@@ -51,7 +51,7 @@ test('a point is what was used since the look before it', () => {
   })
 })
 
-test('nothing is made up: of what began, was away or began anew', () => {
+test('no values are invented for new, absent or reset subjects', () => {
   const history = remembered([
     lookAt(0),
     lookAt(10, { 'a.service': usage(1e9, 7) }),
@@ -67,13 +67,13 @@ test('nothing is made up: of what began, was away or began anew', () => {
   assert.equal(history.read('unit/none.service').series.cpu, Array(8).fill(null))
 })
 
-test('only what came after a moment is told, if that is asked for', () => {
+test('a query can be limited to points after a given time', () => {
   const history = remembered([lookAt(0), lookAt(10), lookAt(20), lookAt(30)])
   const since = (seconds: number) => history.read('', START_MS + seconds * 1_000).series.cpu?.length
   assert.equal([0, 10, 19, 20, 30, 99].map(since), [3, 2, 2, 1, 0, 0])
 })
 
-test('a quarter of an hour is kept, and who has gone for longer is forgotten', () => {
+test('15 minutes are kept, and subjects absent for longer are dropped', () => {
   const many = Array.from({ length: 200 }, (_, step) =>
     lookAt(step * 10, step < 50 ? { 'a.service': usage(step) } : {}),
   )
@@ -82,12 +82,12 @@ test('a quarter of an hour is kept, and who has gone for longer is forgotten', (
   assert.equal(new Set(history.read('unit/a.service').series.memory), new Set([null]))
 })
 
-test('a clock that is set back begins anew', () => {
+test('setting the clock back clears the history', () => {
   const history = remembered([lookAt(1_000), lookAt(1_010), lookAt(20), lookAt(30)])
   assert.equal([history.read('').end, history.read('').series.memory], ['2026-01-01T00:00:30Z', [70, 70]])
 })
 
-test('before the first point there is none', () => {
+test('the history is empty before the first point', () => {
   assert.equal(new LoadHistory().read('unit/a.service').series, { cpu: [], memory: [] })
 })
 

@@ -5,7 +5,7 @@ import { type Facts, parseOsRelease, readEpoch, readFacts, resources } from '../
 import { type MachineFacts, statusChange } from '../../../../node-agent/machine/status.ts'
 import type { EngineState } from '../../../../node-agent/pods/engine.ts'
 
-const test = suite('agent: what a machine says of itself')
+const test = suite('agent: machine status')
 
 const NOW = new Date('2026-01-02T03:04:05Z')
 const facts: Facts = {
@@ -25,31 +25,31 @@ const bare: Machine = { apiVersion: 'flotilla.dev/v1', kind: 'Machine', metadata
 const conditionsOf = (status: Machine['status']): string[] =>
   (status?.conditions ?? []).map(({ type, status: is, reason }) => `${type}=${is} ${reason}`)
 
-test('a new machine says everything', () => {
+test('a new machine reports all fields', () => {
   const status = statusChange(bare, machineFacts, NOW)
   assert.is(status?.machineID, facts.machineID)
   assert.equal(status?.agent, { address: '10.0.0.1', port: 10250 })
   assert.equal(conditionsOf(status), ['Ready=True AgentReady', 'SystemdReady=True SystemManager'])
 })
 
-test('nothing is said twice', () => {
+test('an unchanged status is not written again', () => {
   const status = statusChange(bare, machineFacts, NOW) ?? {}
   assert.is(statusChange({ ...bare, status }, machineFacts, new Date('2027-01-01T00:00:00Z')), undefined)
 })
 
-test('only what changed is said', () => {
+test('only changed fields are written', () => {
   const status = statusChange(bare, machineFacts, NOW) ?? {}
   const changed = statusChange({ ...bare, status }, { ...machineFacts, facts: { ...facts, bootID: 'c' } }, NOW)
   assert.equal(changed, { bootID: 'c' })
 })
 
-test('a manager that is away makes the machine not ready, and says why', () => {
+test('an unreachable manager makes the machine not ready, with the reason', () => {
   const status = statusChange(bare, { ...machineFacts, trouble: 'D-Bus is gone' }, NOW)
   assert.equal(conditionsOf(status), ['Ready=False DriverUnavailable', 'SystemdReady=False Unreachable'])
   assert.match(status?.conditions?.[0]?.message ?? '', 'D-Bus is gone')
 })
 
-test('a machine without systemd is ready, and says what runs its units', () => {
+test('a machine without systemd is ready and reports its driver', () => {
   const status = statusChange(bare, { ...machineFacts, driver: 'process' }, NOW)
   assert.equal(conditionsOf(status), ['Ready=True AgentReady', 'SystemdReady=False ProcessDriver'])
 })
@@ -71,7 +71,7 @@ for (const [name, docker, condition, pods] of DOCKER)
     assert.is(status?.allocatable?.pods, pods)
   })
 
-test('name servers are spoken of where one leads back to the machine', () => {
+test('the DNS condition appears when a server loops back to the machine', () => {
   const said = (names: { isReady: boolean; message: string } | undefined, before = {}) =>
     statusChange({ ...bare, status: before }, { ...machineFacts, names }, NOW) ?? {}
   const names = (status: Machine['status']) => conditionsOf(status).filter((one) => one.startsWith('Names'))
@@ -81,7 +81,7 @@ test('name servers are spoken of where one leads back to the machine', () => {
   assert.equal(names(said(undefined, broken)), [])
 })
 
-test('when Docker goes, the room for pods goes from what was said', () => {
+test('allocatable pods are removed when Docker becomes unavailable', () => {
   const status = statusChange(bare, { ...machineFacts, docker: { isUsed: true, trouble: undefined } }, NOW) ?? {}
   const seen = { ...machineFacts, docker: { isUsed: true, trouble: 'gone' } }
   const change = statusChange({ ...bare, status }, seen, NOW)
@@ -90,7 +90,7 @@ test('when Docker goes, the room for pods goes from what was said', () => {
   assert.is(statusChange({ ...bare, status: { ...status, ...change, allocatable } }, seen, NOW), undefined)
 })
 
-test('conditions of others are kept', () => {
+test('conditions of other writers are kept', () => {
   const other = { type: 'DockerReady', status: 'True' as const, reason: 'Up', message: '', lastTransitionTime: 'x' }
   const status = statusChange({ ...bare, status: { conditions: [other] } }, machineFacts, NOW)
   assert.equal(status?.conditions?.[0], other)
@@ -115,7 +115,7 @@ test('os-release is read with and without quotes', () => {
   )
 })
 
-test('this machine can be read', async () => {
+test('the properties of this machine can be read', async () => {
   const found = await readFacts({ hasSystemd: false })
   assert.match(found.bootID ?? '', /^[0-9a-f-]{36}$/)
   assert.match(found.kernelVersion ?? '', /^\d+\./)

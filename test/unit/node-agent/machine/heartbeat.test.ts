@@ -32,13 +32,13 @@ async function beatUntil(calls: string[], client: ApiClient, count: number) {
   await beating
 }
 
-test('a lease is renewed again and again, with nothing asked before', async () => {
+test('a lease is renewed repeatedly without a prior read', async () => {
   const { calls, client } = recorded(() => undefined)
   await beatUntil(calls, client, 4)
   assert.equal(calls.slice(0, 4), ['patch', 'renewed', 'patch', 'renewed'])
 })
 
-test('a machine that hears no answer does not go on saying that it lives: it asks until it is answered', async () => {
+test('a machine that receives no responses stops renewing until a read succeeds', async () => {
   const { calls, client } = recorded((_, count) => {
     if (count <= 4) throw new Error('no answer')
   })
@@ -46,7 +46,7 @@ test('a machine that hears no answer does not go on saying that it lives: it ask
   assert.equal(calls.slice(0, 7), ['patch', 'get', 'get', 'get', 'get', 'patch', 'renewed'])
 })
 
-test('an answer that says no is an answer too', async () => {
+test('an error response proves that the server is reachable', async () => {
   const { calls, client } = recorded((verb, count) => {
     if (count === 1) throw new Error('no answer')
     if (verb !== 'create' && count < 4) throw new ApiError(404, { message: 'not found' })

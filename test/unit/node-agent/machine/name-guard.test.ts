@@ -7,7 +7,7 @@ import { nameIsOurs } from '../../../../node-agent/machine/registration.ts'
 import { createFakeClock } from '../../../support/fake-clock.ts'
 import { machine } from '../../../support/objects.ts'
 
-const test = suite('one machine a name')
+const test = suite('unique machine names')
 const LEASE_MS = 8_000
 
 interface Case {
@@ -24,11 +24,11 @@ interface Case {
 
 const cases: readonly Case[] = [
   { title: 'a new name is free', owner: undefined, waits: 0 },
-  { title: 'a machine that starts again has its name', owner: 'mine', waits: 0 },
-  { title: 'a machine without an id cannot be told from another', owner: 'other', own: '', waits: 0 },
-  { title: 'a name whose machine is silent is free after a lease', owner: 'other', waits: 1 },
-  { title: 'as long as the other one lives this one waits', owner: 'other', livesFor: 3, waits: 4 },
-  { title: 'without a server nobody waits', owner: 'other', isServerAway: true, waits: 0 },
+  { title: 'a restarted machine keeps its name', owner: 'mine', waits: 0 },
+  { title: 'a machine without an ID skips the check', owner: 'other', own: '', waits: 0 },
+  { title: 'the name of a dead machine is free after one lease', owner: 'other', waits: 1 },
+  { title: 'the agent waits while the other machine is alive', owner: 'other', livesFor: 3, waits: 4 },
+  { title: 'the agent does not wait without a server', owner: 'other', isServerAway: true, waits: 0 },
 ]
 
 /** Answers as the server would while `leases` of the owner have passed. */
@@ -62,7 +62,7 @@ for (const row of cases)
     assert.is(said.length, row.livesFor ?? 0)
   })
 
-test('it ends when the agent is stopped', async () => {
+test('the wait ends when the agent stops', async () => {
   const stop = new AbortController()
   const clock = createFakeClock()
   const row: Case = { title: '', owner: 'other', livesFor: Number.POSITIVE_INFINITY, waits: 0 }

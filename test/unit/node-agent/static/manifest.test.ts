@@ -4,7 +4,7 @@ import { isMirror } from '../../../../crds/mirror.ts'
 import { readManifest } from '../../../../node-agent/static/manifest.ts'
 import { planMirrors } from '../../../../node-agent/static/mirrors.ts'
 
-const test = suite('what files ask a machine for')
+const test = suite('static manifests')
 
 const pod = (spec: string, metadata = 'name: web') =>
   `apiVersion: v1\nkind: Pod\nmetadata: {${metadata}}\nspec: {${spec}}\n`
@@ -13,7 +13,7 @@ const unit = (spec: string, name = 'web.service') =>
   `apiVersion: flotilla.dev/v1\nkind: Unit\nmetadata: {name: ${name}}\nspec: {${spec}}\n`
 const U = 'content: "[Service]\\nExecStart=/bin/true\\n"'
 
-test('both kinds bear the name of the machine, and a unit its own on the machine', () => {
+test('object names include the machine name, and a unit keeps its own unit name', () => {
   const { pods, units } = readManifest(`${pod(C)}---\n${unit(U)}---\n# nothing\n`, 'm1')
   assert.equal(
     [pods[0]?.metadata.name, pods[0]?.metadata.namespace, pods[0]?.spec.nodeName],
@@ -23,7 +23,7 @@ test('both kinds bear the name of the machine, and a unit its own on the machine
   assert.is(readManifest(unit(`${U}, desiredState: inactive`), 'm1').units.length, 0)
 })
 
-test('a pod is the same one until its spec says something else', () => {
+test('a pod keeps its UID until its spec changes', () => {
   const uidOf = (text: string) => readManifest(text, 'm1').pods[0]?.metadata.uid
   assert.is(
     uidOf(pod(`restartPolicy: Always, ${C}`)),
@@ -33,26 +33,34 @@ test('a pod is the same one until its spec says something else', () => {
 })
 
 const REFUSED: readonly (readonly [what: string, text: string, why: RegExp])[] = [
-  ['another kind', 'apiVersion: v1\nkind: Secret\nmetadata: {name: s}\n', /^Secret s: a machine runs Pods/],
+  [
+    'another kind',
+    'apiVersion: v1\nkind: Secret\nmetadata: {name: s}\n',
+    /^Secret s: a static manifest may contain only Pods/,
+  ],
   ['a list of texts', '[a]', /^a document without kind/],
   ['a mistyped field', pod(`container: [], ${C}`), /^Pod web: spec: .*"container"/],
   ['a pod without containers', pod('containers: []'), /^Pod web: spec\.containers: is missing$/],
   ['a name that no Pod may have', pod(C, 'name: Web'), /^Pod Web: metadata\.name: /],
-  ['a Pod that needs a Secret', pod(`${C}, imagePullSecrets: [{name: s}]`), /needs Secret s, and a Pod of a file/],
-  ['a Pod with an account', pod(`${C}, serviceAccountName: a`), /needs ServiceAccount a/],
+  ['a Pod that needs a Secret', pod(`${C}, imagePullSecrets: [{name: s}]`), /references Secret s, but a static Pod/],
+  ['a Pod with an account', pod(`${C}, serviceAccountName: a`), /references ServiceAccount a/],
   ['a unit of the machine itself', unit(U, 'dbus.service'), /dbus\.service belongs to the machine itself/],
-  ['replicas', unit(`${U}, replicas: 2`, 'web@.service'), /one unit, on its own machine/],
-  ['a unit that needs a Secret', unit(`${U}, credentials: [{name: c, secretKeyRef: {name: s, key: k}}]`), /needs s/],
+  ['replicas', unit(`${U}, replicas: 2`, 'web@.service'), /runs only on its own machine/],
+  [
+    'a unit that needs a Secret',
+    unit(`${U}, credentials: [{name: c, secretKeyRef: {name: s, key: k}}]`),
+    /references s/,
+  ],
 ]
 for (const [what, text, why] of REFUSED)
-  test(`${what} is refused in a sentence`, () => {
+  test(`${what} is rejected with a message`, () => {
     assert.throws(
       () => readManifest(text, 'm1'),
       ({ message }: Error) => why.test(message) || assert.is(message, String(why)),
     )
   })
 
-test('a mirror is made where there is none, and anew where it is not as it was made', () => {
+test('a missing mirror is created, and a modified one is recreated', () => {
   const own = readManifest(unit(U), 'm1').units
   const [create] = planMirrors(own, [])
   assert.is(create?.do, 'create')

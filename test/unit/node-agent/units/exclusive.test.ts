@@ -44,7 +44,7 @@ function world() {
   return { exclusive, state, log, gate, fall }
 }
 
-test('without exclusive units the manager is never asked', async () => {
+test('the manager is never called without exclusive units', async () => {
   const { exclusive, log } = world()
   await exclusive.renewed(0)
   await exclusive.gates([])
@@ -52,7 +52,7 @@ test('without exclusive units the manager is never asked', async () => {
   assert.equal(log, [])
 })
 
-test('a renewal counts from when it was sent, however late it was answered', async () => {
+test('a renewal is valid from when it was sent, however late the response', async () => {
   const { exclusive, state, log, gate } = world()
   await gate()
   state.nowUs = 900_000
@@ -63,7 +63,7 @@ test('a renewal counts from when it was sent, however late it was answered', asy
   assert.is(exclusive.term(), undefined)
 })
 
-test('an answer that comes when its time is over buys nothing', async () => {
+test('a response that arrives after its deadline extends nothing', async () => {
   const { exclusive, state, log, gate } = world()
   await gate()
   state.nowUs = 30_000_000
@@ -71,7 +71,7 @@ test('an answer that comes when its time is over buys nothing', async () => {
   assert.equal(log, ['prepare'])
 })
 
-test('a unit that comes between two renewals need not wait for the next', async () => {
+test('a unit added between two renewals does not wait for the next', async () => {
   const { exclusive, state, gate } = world()
   await exclusive.renewed(0)
   state.nowUs = 1_000_000
@@ -107,7 +107,7 @@ test('a claim of an earlier term opens nothing', async () => {
   assert.is(await exclusive.open('u'), 'not claimed under this lease')
 })
 
-test('a claim whose answer comes in the next term opens nothing either', async () => {
+test('a claim whose response arrives in the next term opens nothing', async () => {
   const { exclusive, state, gate } = world()
   await gate()
   await exclusive.renewed(1)
@@ -117,7 +117,7 @@ test('a claim whose answer comes in the next term opens nothing either', async (
   assert.is(await gate(), 'closed')
 })
 
-test('a term goes on as long as each renewal comes in time', async () => {
+test('a term continues while each renewal arrives in time', async () => {
   const { exclusive, state, gate } = world()
   await gate()
   for (let atUs = 0; atUs <= 60_000_000; atUs += 5_000_000) {
@@ -127,7 +127,7 @@ test('a term goes on as long as each renewal comes in time', async () => {
   assert.is(exclusive.term(), 1)
 })
 
-test('a manager that does not answer ends the term when the time is over', async () => {
+test('an unresponsive manager ends the term at the deadline', async () => {
   const { exclusive, state, gate } = world()
   await gate()
   await exclusive.renewed(0)
@@ -139,21 +139,21 @@ test('a manager that does not answer ends the term when the time is over', async
   assert.is(exclusive.term(), undefined)
 })
 
-test('a driver without a fence refuses in one sentence', () => {
+test('a driver without a fence rejects exclusive units with a message', () => {
   const options = { leaseDurationMs: LEASE_MS, nowUs: () => 0, log: pino({ level: 'silent' }) }
   const refusal = (kind: 'user' | 'process') =>
     createExclusive({ driver: { kind }, ...options }).refusal(unit('a.service'))
-  assert.match(refusal('user') ?? '', "here is the user's systemd")
+  assert.match(refusal('user') ?? '', "this agent uses the user's systemd")
   assert.match(refusal('process') ?? '', 'here is no systemd')
 })
 
-test('a unit stays fenced until its object says that it is not exclusive any more', () => {
+test('a unit stays fenced until its status shows that it is no longer exclusive', () => {
   assert.is(isExclusive(unit('a.service')), false)
   assert.is(isExclusive(unit('a.service', { spec: { failover: 'exclusive' } })), true)
   assert.is(isExclusive(unit('a.service', { status: { fencingToken: '5' } })), true)
 })
 
-test('gates open before starts and close before stops, each unit for itself', async () => {
+test('gates open before starts and close before stops, separately for each unit', async () => {
   const log: string[] = []
   const verb = (name: string) => async (names: readonly string[]) => {
     log.push(`${name} ${names.join()}`)

@@ -23,39 +23,39 @@ interface Row {
 }
 
 const ROWS: readonly Row[] = [
-  { title: 'behind a closed gate it is claimed again', gate: 'closed', expect: 'claim' },
-  { title: 'a gate that nobody knows of is closed', expect: 'claim' },
-  { title: 'it waits while the lease has run out', gate: 'closed', hasLease: false, expect: 'wait' },
+  { title: 'a unit with a closed gate is claimed again', gate: 'closed', expect: 'claim' },
+  { title: 'an unknown gate is treated as closed', expect: 'claim' },
+  { title: 'a unit waits while the lease is expired', gate: 'closed', hasLease: false, expect: 'wait' },
   {
-    title: 'it waits while its object could vanish',
+    title: 'a unit waits while its object could be deleted',
     unit: { exclusive: { ...FREE, claimable: false } },
     expect: 'wait',
   },
-  { title: 'what the fence is stopping is left to it', gate: 'closed', state: 'deactivating', expect: 'wait' },
-  { title: 'a claimed one may be started', gate: 'claimed', expect: 'nothing' },
-  { title: 'one that runs behind its open gate is left alone', gate: 'open', state: 'active', expect: 'nothing' },
+  { title: 'a unit that the fence is stopping needs no action', gate: 'closed', state: 'deactivating', expect: 'wait' },
+  { title: 'a claimed unit may be started', gate: 'claimed', expect: 'nothing' },
+  { title: 'a running unit with an open gate needs no action', gate: 'open', state: 'active', expect: 'nothing' },
   {
-    title: 'one that becomes exclusive while it runs is stopped first',
+    title: 'a running unit that becomes exclusive is stopped first',
     gate: 'closed',
     state: 'active',
     unit: { exclusive: { ...FREE, confirmed: false } },
     expect: 'stop',
   },
   {
-    title: 'an open gate counts for nothing once its object does not know of it',
+    title: 'an open gate is ignored unless the status confirms it',
     gate: 'open',
     state: 'active',
     unit: { exclusive: { ...FREE, confirmed: false } },
     expect: 'stop',
   },
   {
-    title: 'offline it is left as it is',
+    title: 'no action is taken when offline',
     gate: 'closed',
     state: 'active',
     unit: { startable: false },
     expect: 'nothing',
   },
-  { title: 'what is only loaded is not started', gate: 'closed', unit: { desiredState: 'loaded' }, expect: 'nothing' },
+  { title: 'a loaded unit is not started', gate: 'closed', unit: { desiredState: 'loaded' }, expect: 'nothing' },
 ]
 
 function seen(activeState: string): ObservedUnit {
@@ -74,14 +74,14 @@ for (const { title, gate, state = 'inactive', unit = {}, hasLease = true, expect
     assert.is(typeof step === 'string' ? step : step.do, expect)
   })
 
-test('it is claimed under a good lease only; any other unit is not asked', () => {
+test('only exclusive units need a valid lease to be claimed', () => {
   assert.is(isClaimable({ exclusive: FREE, unsupported: undefined }, ONLINE), true)
   assert.is(isClaimable({ exclusive: FREE, unsupported: undefined }, { ...ONLINE, hasLease: false }), false)
   assert.is(isClaimable({ unsupported: undefined }, { ...ONLINE, hasLease: false }), true)
   assert.is(isClaimable({ unsupported: undefined }, { online: false, hasLease: true }), false)
 })
 
-test('what cannot run here is held all the same, to say why', () => {
+test('an unsupported unit is still claimed, to report the reason', () => {
   assert.is(isClaimable({ exclusive: FREE, unsupported: 'no' }, { ...ONLINE, hasLease: false }), true)
 })
 

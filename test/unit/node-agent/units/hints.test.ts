@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { createHints } from '../../../../node-agent/units/agent-state.ts'
 import { until } from '../../../support/until.ts'
 
-const test = suite('agent: hints of the manager')
+const test = suite('agent: change notifications')
 
 /** A manager whose unit is told as changed whenever somebody looks at it. */
 function echo(isChanged: () => boolean) {
@@ -20,7 +20,7 @@ function echo(isChanged: () => boolean) {
   return { hints, looks, stop: () => stop.abort() }
 }
 
-test('a look that is told as a change does not become a loop', async () => {
+test('a check that triggers a notification does not cause a loop', async () => {
   const { hints, looks, stop } = echo(() => false)
   hints.tell(['a.service'])
   const begun = performance.now()
@@ -29,14 +29,14 @@ test('a look that is told as a change does not become a loop', async () => {
   assert.ok(looks.length <= 12, `${looks.length} looks`)
 })
 
-test('a unit that keeps changing is followed without delay', async () => {
+test('a unit that keeps changing is checked without delay', async () => {
   const { hints, looks, stop } = echo(() => true)
   hints.tell(['a.service'])
   await until(() => looks.length > 50, { what: '50 looks', timeoutMs: 1_000 })
   stop()
 })
 
-test('after something was done to a unit its news is news again', () => {
+test('acting on a unit resets its backoff', () => {
   const due: string[] = []
   const hints = createHints({ signal: new AbortController().signal, onDue: (names) => due.push(...names) })
   for (let look = 0; look < 10; look++) hints.looked('a.service', false)

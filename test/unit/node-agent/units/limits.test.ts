@@ -38,16 +38,16 @@ function unit(name: string, limits: Limits): Unit {
   return { metadata: { name }, spec } as unknown as Unit
 }
 
-test('another limit is no reason to restart', () => {
+test('a changed limit does not restart the unit', () => {
   assert.is(restartHash(unit('a.service', { cpu: 1 })), restartHash(unit('a.service', { cpu: 2 })))
 })
 
-test('a unit that can have no limits says so, whoever let it in', () => {
+test('limits on an unsupported unit type are reported, even if admitted', () => {
   assert.match(unsupportedFields(unit('a.timer', { cpu: 1 }), 'system') ?? '', /a timer unit has no processes/)
   assert.is(unsupportedFields(unit('a.service', { cpu: 1 }), 'system'), undefined)
 })
 
-test('without systemd a limit is refused by name', () => {
+test('the process driver rejects a limit and names the option', () => {
   const dropIns = limitsDropIn('a.service', { memory: '1Gi' })
   const refused = unsupportedOption({ name: 'a.service', content: '[Service]\nExecStart=/bin/true\n', dropIns })
   assert.match(refused ?? '', /MemoryMax= .*systemd/)
@@ -72,7 +72,7 @@ const TREES: readonly {
 ]
 
 for (const { title, kind, files = {}, folders = [], has } of TREES)
-  test(`what can be enforced: ${title}`, async () => {
+  test(`available controllers: ${title}`, async () => {
     const root = tempDir()
     for (const folder of ['u', ...folders]) mkdirSync(join(root, folder), { recursive: true })
     for (const [name, text] of Object.entries(files)) writeFileSync(join(root, name), text)
@@ -83,7 +83,7 @@ for (const { title, kind, files = {}, folders = [], has } of TREES)
     )
   })
 
-test('a limit without its controller is told, the others are not', () => {
+test('only a limit without its controller is reported', () => {
   const dropIns = limitsDropIn('a.service', { memory: '1Gi', cpu: 1 })
   const file = { name: 'a.service', content: '', dropIns }
   assert.match(unenforceable(file, new Set(['memory'])) ?? '', /CPUQuota= cannot be enforced.*cpu controller/)

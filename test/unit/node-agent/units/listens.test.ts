@@ -1,4 +1,4 @@
-/** What is made of ss's words, and whose port it is. */
+/** Parsing the output of ss, and attributing ports to their owners. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { ListeningSocket } from '../../../../node-agent/units/driver.ts'
@@ -7,7 +7,7 @@ import type { DesiredUnit } from '../../../../node-agent/units/plan.ts'
 import { socketsIn } from '../../../../node-agent/units/systemd/listening.ts'
 import { until } from '../../../support/until.ts'
 
-const test = suite('what listens')
+const test = suite('listening sockets')
 
 const ID = 'a'.repeat(64)
 const SAID = `udp UNCONN 0      0      127.0.0.53%lo:53    0.0.0.0:* cgroup:/system.slice/systemd-resolved.service
@@ -18,7 +18,7 @@ udp UNCONN 0      0      [fe80::1%eth0]:546     [::]:*
 udp UNCONN 0      0            0.0.0.0:51820 0.0.0.0:* cgroup:/
 `
 
-test('each socket has the unit whose group it was made in', () => {
+test('each socket belongs to the unit of its cgroup', () => {
   assert.equal(
     socketsIn(SAID, '/').map(({ protocol, address, port, unit, container }) => [
       `${protocol} ${address} ${port}`,
@@ -36,7 +36,7 @@ test('each socket has the unit whose group it was made in', () => {
   )
 })
 
-test("a user's systemd speaks of its own units alone", () => {
+test('a user manager reports only its own units', () => {
   const own = '/user.slice/user-1.slice/user@1.service'
   const said = (path: string) => socketsIn(`tcp LISTEN 0 5 0.0.0.0:1 0.0.0.0:* cgroup:${path}\n`, own)[0]?.unit
   assert.equal([said(`${own}/app.slice/web.service`), said('/system.slice/web.service')], ['web.service', undefined])
@@ -47,7 +47,7 @@ const socket = (port: number, unit?: string, more: Partial<ListeningSocket> = {}
   ...more,
 })
 
-test('a port belongs to its unit, to a pod, or to the machine: once, in order, and not without end', () => {
+test('ports are assigned to a unit, pod or the machine, deduplicated, sorted and bounded', () => {
   const many = Array.from({ length: 99 }, (_, at) => socket(at + 1_000, 'many.service'))
   const { units, others } = sorted(
     [socket(90, 'web.service'), socket(80, 'web.service'), socket(80, 'web.service'), socket(22, 'ssh.service')].concat(
@@ -67,7 +67,7 @@ test('a port belongs to its unit, to a pod, or to the machine: once, in order, a
   ])
 })
 
-test('whoever only waits for an answer over UDP is no service', () => {
+test('a transient UDP client socket is not reported', () => {
   const udp = (port: number) => socket(port, 'a.service', { protocol: 'UDP' })
   assert.equal(steady([udp(53), udp(40_000), udp(50_000), socket(40_000)], [udp(50_000)]), [
     udp(53),
@@ -76,7 +76,7 @@ test('whoever only waits for an answer over UDP is no service', () => {
   ])
 })
 
-test('where nobody can tell, nothing is said, and that is no reason to ask all the time', async () => {
+test('an unavailable scan reports nothing and is not retried constantly', async () => {
   const stop = new AbortController()
   const said: unknown[] = []
   let looks = 0
@@ -93,7 +93,7 @@ test('where nobody can tell, nothing is said, and that is no reason to ask all t
   stop.abort()
 })
 
-test('a unit that begins to listen is told of, and nobody looks where nothing changes', async () => {
+test('a new listener is reported, and no scan runs while nothing changes', async () => {
   const stop = new AbortController()
   const changed: string[] = []
   let looks = 0

@@ -4,7 +4,7 @@ import type { UnitRecord } from '../../../../node-agent/units/agent-state.ts'
 import type { ObservedUnit } from '../../../../node-agent/units/observed-unit.ts'
 import { type DesiredUnit, type Observation, plan } from '../../../../node-agent/units/plan.ts'
 
-const test = suite('agent: plan of a round')
+const test = suite('agent: unit plan')
 
 const web: DesiredUnit = {
   uid: 'u1',
@@ -76,13 +76,13 @@ const TABLE: readonly (readonly [title: string, world: Case, expected: readonly 
   [
     'a unit placed here is claimed before anything else happens to it',
     { desired: [{ ...web, holder: '', kept: false }] },
-    ['claim u1: placed here and held by nobody'],
+    ['claim u1: scheduled here and unclaimed'],
   ],
   ['a unit that another machine still holds is waited for', { desired: [{ ...web, holder: 'm2', kept: false }] }, []],
   [
     'a held unit is kept on disk, installed and started, in this order',
     { desired: [{ ...web, kept: false }] },
-    ['keep u1: the copy on disk is missing or old', 'install u1: not installed', 'start u1: launched is desired'],
+    ['keep u1: the cached object is missing or stale', 'install u1: not installed', 'start u1: launched is desired'],
   ],
   ['a running unit is left alone', { desired: [web], ...running }, []],
   ['a unit that ended is not started again', { desired: [web], ...ended }, []],
@@ -112,7 +112,7 @@ const TABLE: readonly (readonly [title: string, world: Case, expected: readonly 
     {
       desired: [{ ...web, kept: false, filesHash: undefined, missing: { message: 'no ConfigMap', isPending: false } }],
     },
-    ['keep u1: the copy on disk is missing or old'],
+    ['keep u1: the cached object is missing or stale'],
   ],
   [
     'what runs goes on when what it names is gone, also with another spec',
@@ -182,16 +182,16 @@ const TABLE: readonly (readonly [title: string, world: Case, expected: readonly 
   [
     'then gives the unit back',
     { desired: [{ ...web, desiredState: 'inactive' }], copies: [held] },
-    ['release u1: nothing of it is left here'],
+    ['release u1: removed from this machine'],
   ],
   ['and then is done', { desired: [{ ...web, desiredState: 'inactive', holder: '' }] }, []],
   ['a unit that is gone from the API is stopped', running, ['stop u1: deleted or placed elsewhere']],
   ['removed', ended, ['remove u1: deleted or placed elsewhere']],
-  ['and given back', { copies: [held] }, ['release u1: nothing of it is left here']],
+  ['and given back', { copies: [held] }, ['release u1: removed from this machine']],
   [
     'a claim whose agent died before it kept a copy is given back too',
     { desired: [{ ...web, desiredState: 'inactive', kept: false }] },
-    ['release u1: nothing of it is left here'],
+    ['release u1: removed from this machine'],
   ],
   [
     'a unit being deleted is stopped',
@@ -206,7 +206,7 @@ const TABLE: readonly (readonly [title: string, world: Case, expected: readonly 
   [
     'a running unit that lost its holder is claimed, not stopped',
     { desired: [{ ...web, holder: '' }], ...running },
-    ['claim u1: placed here and held by nobody'],
+    ['claim u1: scheduled here and unclaimed'],
   ],
   [
     'installed files that no object stands for are removed',
@@ -265,7 +265,7 @@ const TABLE: readonly (readonly [title: string, world: Case, expected: readonly 
 
 for (const [title, world, expected] of TABLE) test(title, () => assert.equal(actions(world), expected))
 
-test('the same world gives the same plan in whatever order it is told', () => {
+test('the plan does not depend on the order of its input', () => {
   const other = { ...web, uid: 'u2', name: 'api.service', unitName: 'api.service' }
   assert.equal(actions({ desired: [web, other] }), actions({ desired: [other, web] }))
 })

@@ -43,14 +43,14 @@ const fromMap = (name: string, key: string, optional = false) => ({
   configMapKeyRef: { name, key, optional },
 })
 
-test('a unit that is a file and nothing else has no drop-ins, and one hash for all questions', () => {
+test('a plain unit has no drop-ins, and all its hashes are equal', () => {
   assert.equal(renderUnit(unit(), NONE), { name: 'a.service', content: CONTENT })
   assert.is(filesHash(renderUnit(unit(), NONE)), contentHash(CONTENT))
   assert.is(restartHash(unit()), contentHash(CONTENT))
   assert.is(restartHash(unit({ dropIns: [], environment: [], credentials: [] })), contentHash(CONTENT))
 })
 
-test("generated drop-ins come after a person's own, in the section of the unit's type", () => {
+test("generated drop-ins follow the user's, in the section of the unit's type", () => {
   const dropIns = [{ name: 'zz-last.conf', content: '[Unit]\nDescription=own\n' }]
   const environment = [{ name: 'A', value: '1' }]
   const credentials = [{ name: 'login', secretKeyRef: { name: 's', key: 'there' } }]
@@ -66,7 +66,7 @@ test("generated drop-ins come after a person's own, in the section of the unit's
   ])
 })
 
-test('every value that a process can be given is read back as it was written', () => {
+test('every valid environment value survives a round trip', () => {
   const random = seeded(11)
   const letters = ['%', '%n', '$A', '"', "'", '\\', '\\x41', '\\n', '\n', '\t', ' ', ';', '#', '=', 'é', '🚢', 'x', '0']
   const expand = specifierExpander('a.service', {
@@ -90,7 +90,7 @@ test('every value that a process can be given is read back as it was written', (
   }
 })
 
-test('values that systemd would leave out are named', () => {
+test('values that systemd would drop are reported', () => {
   for (const value of ['', 'a\tb\nc', 'é', '\u0080', 'x'.repeat(100_000)]) assert.is(wrongValue('A', value), undefined)
   for (const [value, why] of [
     ['\0', /0x00/],
@@ -101,10 +101,10 @@ test('values that systemd would leave out are named', () => {
   ] as const)
     assert.match(wrongValue('A', value) ?? '', why)
   const environment = [{ name: 'A', value: 'a\rb' }]
-  assert.match(missingSources(unit({ environment }), NONE)?.message ?? '', /^the value of environment A holds/)
+  assert.match(missingSources(unit({ environment }), NONE)?.message ?? '', /^the value of environment A contains/)
 })
 
-test('what a unit lacks is named with what to do; what is optional is left out', () => {
+test('a missing source is reported with the next step, and an optional one is omitted', () => {
   const there = sources({ m: { k: 'v' } })
   const say = (name: string, key: string, optional = false) =>
     missingSources(unit({ environment: [fromMap(name, key, optional)] }), there)?.message
@@ -117,7 +117,7 @@ test('what a unit lacks is named with what to do; what is optional is left out',
   assert.match(missingSources(unit({ credentials }), there)?.message ?? '', 'the key gone of Secret default/s')
 })
 
-test('what nobody could ask for yet is waited for, even where it is optional', () => {
+test('a source that has not been read yet is awaited, even if optional', () => {
   const pending = { ...sources({}), configMapKey: () => ({ absent: 'unknown' as const }) }
   assert.is(missingSources(unit({ environment: [fromMap('m', 'k', true)] }), pending)?.isPending, true)
   const told = missingSources(unit({ environment: [fromMap('m', 'k')] }), NONE)
@@ -134,7 +134,7 @@ const RESTARTS: readonly (readonly [what: string, spec: Partial<Unit['spec']>, y
   ['a reference that becomes optional', { environment: [fromMap('m', 'k', true)] }, false],
 ]
 
-test('another hash, and so a restart, comes of what a person changed and of nothing else', () => {
+test('only changes by the user alter the restart hash', () => {
   const base = { environment: [fromMap('m', 'k')], credentials: [SECRET] }
   const before = restartHash(unit(base))
   for (const [what, spec, yes] of RESTARTS) assert.is(restartHash(unit({ ...base, ...spec })) !== before, yes, what)
@@ -142,7 +142,7 @@ test('another hash, and so a restart, comes of what a person changed and of noth
   assert.is.not(filesOf('one'), filesOf('two'))
 })
 
-test("the order of an object's lists by name changes no hash", () => {
+test('the order of named list entries does not affect any hash', () => {
   const [a, b] = [
     { name: 'A', value: '1' },
     { name: 'B', value: '2' },
@@ -150,18 +150,21 @@ test("the order of an object's lists by name changes no hash", () => {
   assert.is(restartHash(unit({ environment: [a, b] })), restartHash(unit({ environment: [b, a] })))
 })
 
-test('what such a unit or such a driver cannot have is named by its field', () => {
+test('an unsupported field is reported by name', () => {
   const environment = [{ name: 'A', value: '1' }]
   const dropIns = [{ name: 'zz-flotilla-own.conf', content: '' }]
   assert.is(unsupportedFields(unit({ environment, credentials: [SECRET] }), 'system'), undefined)
-  assert.match(unsupportedFields(unit({ environment }, 'a.timer'), 'system') ?? '', 'spec.environment is for units')
+  assert.match(
+    unsupportedFields(unit({ environment }, 'a.timer'), 'system') ?? '',
+    'spec.environment applies only to units',
+  )
   assert.match(unsupportedFields(unit({ dropIns }), 'system') ?? '', 'zz-flotilla-own.conf')
   for (const driver of ['user', 'process', 'fake'] as const)
-    assert.match(unsupportedFields(unit({ credentials: [SECRET] }), driver) ?? '', 'spec.credentials needs')
+    assert.match(unsupportedFields(unit({ credentials: [SECRET] }), driver) ?? '', 'spec.credentials requires')
   for (const name of ['a\nExecStart=/bin/evil', 'a:b', '../a', '.a', '%n', ''])
     assert.match(
       unsupportedFields(unit({ credentials: [{ ...SECRET, name }] }), 'system') ?? '',
-      'name of a credential',
+      'valid credential name',
     )
 })
 

@@ -3,14 +3,14 @@ import * as assert from 'uvu/assert'
 import type { Unit } from '../../../../crds/unit.ts'
 import { needsOf } from '../../../../node-agent/units/sources.ts'
 
-const test = suite('agent: what units take from elsewhere')
+const test = suite('agent: ConfigMap and Secret references')
 
 function unit(spec: Partial<Unit['spec']>): Unit {
   const whole = { desiredState: 'launched', failover: 'none', content: '', ...spec } as const
   return { apiVersion: 'flotilla.dev/v1', kind: 'Unit', metadata: { name: 'a.service' }, spec: whole }
 }
 
-test('each ConfigMap and each use of a Secret is needed once, however many units name it', () => {
+test('references from several units are deduplicated', () => {
   const login = { name: 'login', secretKeyRef: { name: 's', key: 'k' } }
   const needs = needsOf([
     unit({

@@ -10,7 +10,7 @@ import type { DesiredUnit } from '../../../../node-agent/units/plan.ts'
 import { createStatusWriter } from '../../../../node-agent/units/status-writer.ts'
 import { until } from '../../../support/until.ts'
 
-const test = suite('agent: writes of a status')
+const test = suite('agent: status writes')
 
 const CONTENT = '[Service]\nExecStart=/bin/true\n'
 const unit: Unit = {
@@ -41,7 +41,7 @@ function patched(before: Readonly<Unit>, body: readonly PatchOperation[]): Unit 
   }
 }
 
-test('what a round has changed of a unit is one write', async () => {
+test('the changes of one pass cause one write', async () => {
   const stop = new AbortController()
   const { signal } = stop
   const record = { uid: 'u1', name: 'web.service', unitName: 'web.service', hash: 'h1', epoch: 'e', started: true }

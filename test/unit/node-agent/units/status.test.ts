@@ -6,7 +6,7 @@ import type { ObservedUnit, Rest } from '../../../../node-agent/units/observed-u
 import { eventOf, report, type UnitFacts } from '../../../../node-agent/units/status.ts'
 import { statusPatch } from '../../../../node-agent/units/status-writer.ts'
 
-const test = suite('agent: what a unit status says')
+const test = suite('agent: unit status')
 
 const NOW = new Date('2026-01-02T03:04:05Z')
 const desired: UnitFacts['unit'] = {
@@ -152,7 +152,7 @@ const unit: Unit = {
   spec: { desiredState: 'launched', content: '', failover: 'reschedule', machineName: 'm1' },
 }
 
-test('a claim proves that nobody holds the unit, whatever its status lacks', () => {
+test('a claim tests that the unit is unclaimed, whichever status fields are absent', () => {
   const proof = (status: Unit['status']): unknown =>
     claimPatch(status ? { ...unit, status } : unit, 'm1', NOW).filter(({ op }) => op === 'test')
   const placed = { op: 'test', path: '/spec/machineName', value: 'm1' }
@@ -162,7 +162,7 @@ test('a claim proves that nobody holds the unit, whatever its status lacks', () 
   assert.equal(proof({ machineName: '' }), [placed, { op: 'test', path: '/status/machineName', value: '' }])
 })
 
-test('a claim of an exclusive unit proves all that was seen, and makes that version its fencing token', () => {
+test('an exclusive claim tests the resourceVersion and uses it as the fencing token', () => {
   const single: Unit = { ...unit, spec: { ...unit.spec, failover: 'exclusive' } }
   for (const status of [undefined, { machineName: '' }, { machineName: 'm1', fencingToken: '5' }]) {
     const patch = claimPatch(status ? { ...single, status } : single, 'm1', NOW)
@@ -173,7 +173,7 @@ test('a claim of an exclusive unit proves all that was seen, and makes that vers
   }
 })
 
-test('a unit that is not exclusive any more says so in a write that proves what was seen', () => {
+test('clearing the fencing token tests the resourceVersion', () => {
   const freed: Unit = { ...unit, status: { machineName: 'm1', fencingToken: '5' } }
   const said = report({
     unit: desired,
@@ -189,7 +189,7 @@ test('a unit that is not exclusive any more says so in a write that proves what 
   assert.equal(first, { op: 'remove', path: '/status/fencingToken' })
 })
 
-test('a claim says Scheduled in the same write', () => {
+test('a claim sets Scheduled in the same write', () => {
   const [, , status] = claimPatch(unit, 'm1', NOW)
   const { machineName, conditions } = (status ?? { value: {} }).value as NonNullable<Unit['status']>
   assert.is(machineName, 'm1')
@@ -215,7 +215,7 @@ test('a release clears the holder last, and only its own', () => {
   )
 })
 
-test('a status that says it already is not written again', () => {
+test('an up-to-date status is not written again', () => {
   const said = report(base)
   const status: NonNullable<Unit['status']> = {
     machineName: 'm1',
@@ -231,7 +231,7 @@ test('a status that says it already is not written again', () => {
   assert.equal(paths, ['test /status/machineName', 'add /status/systemd', 'add /status/conditions'])
 })
 
-test('why a unit rests is still said when its agent and systemd have forgotten', () => {
+test('the reason for an inactive unit is kept after the agent and systemd lose it', () => {
   const status: NonNullable<Unit['status']> = {
     machineName: 'm1',
     conditions: [
@@ -254,7 +254,7 @@ test('a unit that another machine holds is not reported on', () => {
   assert.is(statusPatch({ ...unit, status: { machineName: 'm2' } }, report(base), 'm1', NOW), undefined)
 })
 
-test('events tell transitions, not states', () => {
+test('events report transitions, not states', () => {
   assert.is(eventOf('Running', 'Running'), undefined)
   assert.equal(eventOf('Starting', 'Running'), { type: 'Normal', reason: 'Started' })
   assert.equal(eventOf('Running', 'Stopped'), { type: 'Normal', reason: 'Stopped' })
@@ -263,11 +263,11 @@ test('events tell transitions, not states', () => {
   assert.equal(eventOf(undefined, 'NotSupported'), { type: 'Warning', reason: 'NotSupported' })
 })
 
-test('what is refused while the unit runs says that it goes on', () => {
+test('a rejected update reports that the previous version is still running', () => {
   const { active } = report({ ...base, refusal: 'Unit web.service has a bad unit file setting.' })
   assert.is(
     active.message,
-    'Unit web.service has a bad unit file setting; until then it runs on as it was as process 42',
+    'Unit web.service has a bad unit file setting; the previous version is still running as process 42',
   )
 })
 

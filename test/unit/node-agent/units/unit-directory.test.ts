@@ -5,11 +5,11 @@ import * as assert from 'uvu/assert'
 import { badDropIn, openUnitDirectory } from '../../../../node-agent/units/unit-directory.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 
-const test = suite('folder of installed unit files')
+const test = suite('directory of installed unit files')
 const A = { name: 'a.service', content: 'a' }
 const withDropIns = (...names: string[]) => ({ ...A, dropIns: names.map((name) => ({ name, content: name })) })
 
-test('a write tells what it meant, drop-ins included', async () => {
+test('a write reports whether the unit or its drop-ins changed', async () => {
   const dir = await openUnitDirectory(tempDir())
   const write = async (file: typeof A) => (await dir.write([file])).get('a.service')
   assert.is(await write(A), 'new')
@@ -22,7 +22,7 @@ test('a write tells what it meant, drop-ins included', async () => {
   assert.equal([...(await dir.read()).values()], [A])
 })
 
-test('nothing is left of a unit: neither its drop-ins nor what a crash left half-written', async () => {
+test('removal deletes drop-ins and partially written files', async () => {
   const path = tempDir()
   const dir = await openUnitDirectory(path)
   await dir.write([withDropIns('1.conf'), { name: 'b.service', content: 'b' }])
@@ -31,7 +31,7 @@ test('nothing is left of a unit: neither its drop-ins nor what a crash left half
   assert.equal(readdirSync(path), ['b.service'])
 })
 
-test('what a crash left of drop-ins alone is no unit, and is cleared by the next write of the name', async () => {
+test('orphaned drop-ins are not listed as a unit, and the next write clears them', async () => {
   const dir = await openUnitDirectory(tempDir())
   await dir.write([withDropIns('1.conf')])
   await openUnitDirectory(dir.dropInsOf('b.service'))
@@ -41,11 +41,11 @@ test('what a crash left of drop-ins alone is no unit, and is cleared by the next
   assert.not(existsSync(dir.dropInsOf('b.service')))
 })
 
-test('names that lead elsewhere, and two of one name, are told', () => {
+test('path traversal and duplicate drop-in names are rejected', () => {
   assert.is(badDropIn(withDropIns('1.conf', 'a:b_c-d.e.conf')), undefined)
   for (const name of ['../x.conf', '.x.conf', 'x', 'a b.conf', 'x.conf\n', ''])
-    assert.match(badDropIn(withDropIns(name)) ?? '', 'is not the name of a drop-in', JSON.stringify(name))
-  assert.is(badDropIn(withDropIns('1.conf', '1.conf')), 'there are two drop-ins 1.conf')
+    assert.match(badDropIn(withDropIns(name)) ?? '', 'is not a valid drop-in name', JSON.stringify(name))
+  assert.is(badDropIn(withDropIns('1.conf', '1.conf')), 'duplicate drop-in 1.conf')
 })
 
 test.run()

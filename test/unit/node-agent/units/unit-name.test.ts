@@ -6,7 +6,7 @@ import { isConcreteUnitName, isUnitName, splitUnitName } from '../../../../node-
 
 const test = suite('unit names')
 
-test('names are what systemd takes, and can never leave a folder', () => {
+test('valid names match systemd and cannot escape a directory', () => {
   for (const name of ['a.service', 'a@b.service', 'a\\x2db.mount', 'a.b.c.timer', '-.slice'])
     assert.ok(isUnitName(name), name)
   const bad = [
@@ -23,7 +23,7 @@ test('names are what systemd takes, and can never leave a folder', () => {
   for (const name of [...bad, `${'a'.repeat(250)}.service`]) assert.not(isUnitName(name), name)
 })
 
-test('a template is a name but nothing to start', () => {
+test('a template is a valid name but cannot be started', () => {
   assert.ok(isUnitName('web@.service'))
   assert.not(isConcreteUnitName('web@.service'))
   assert.ok(isConcreteUnitName('web@1.service'))
@@ -46,7 +46,7 @@ test('object paths turn into names and back', () => {
   assert.is(unitOfPath('/org/freedesktop/systemd1/job/1'), undefined)
 })
 
-test('unescaping gives back what systemd-escape took', () => {
+test('unescaping reverses systemd-escape', () => {
   assert.is(unescapeName('var-lib-a\\x2db'), 'var/lib/a-b')
   assert.is(unescapeName('gr\\xc3\\xbcn'), 'grün')
 })

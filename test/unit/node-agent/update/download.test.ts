@@ -1,4 +1,4 @@
-/** Downloads from a web server of this test, which does what web servers do when they are not well. */
+/** Downloads from a local web server that simulates failures. */
 import { createHash } from 'node:crypto'
 import { readFileSync, statSync } from 'node:fs'
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
@@ -65,7 +65,7 @@ const cutAfter =
 
 const partSize = () => statSync(join(folder, `${sha256}.part`), { throwIfNoEntry: false })?.size ?? 0
 
-test('a file is fetched once, and is kept until it is not needed', async () => {
+test('a file is downloaded once and kept until cleared', async () => {
   answer = whole
   assert.equal(readFileSync(await fetchIt()), FILE)
   await fetchIt()
@@ -74,13 +74,13 @@ test('a file is fetched once, and is kept until it is not needed', async () => {
   assert.is(statSync(folder, { throwIfNoEntry: false }), undefined)
 })
 
-test('a download that was cut goes on from there', async () => {
+test('an interrupted download resumes', async () => {
   answer = (request, response) => (asked.length === 1 ? cutAfter(50_000) : whole)(request, response)
   assert.equal(readFileSync(await fetchIt()), FILE)
   assert.equal(asked, [undefined, 'bytes=50000-'])
 })
 
-test('an agent that was restarted goes on, too', async () => {
+test('a download resumes after an agent restart', async () => {
   const stopping = new AbortController()
   answer = (_, response) => {
     response.writeHead(200, { 'content-length': FILE.length })
@@ -95,7 +95,7 @@ test('an agent that was restarted goes on, too', async () => {
   assert.is(asked.at(-1), 'bytes=50000-')
 })
 
-test('a server that knows no ranges begins anew', async () => {
+test('a download restarts if the server does not support ranges', async () => {
   answer = (request, response) => (asked.length === 1 ? cutAfter(50_000)(request, response) : response.end(FILE))
   assert.equal(readFileSync(await fetchIt()), FILE)
 })
@@ -107,20 +107,20 @@ const redirect =
 
 const MISBEHAVIOUR: readonly { title: string; answer: Answer; reason: DownloadError['reason'] }[] = [
   { title: 'has no such file', answer: (_, response) => response.writeHead(404).end(), reason: 'NotFound' },
-  { title: 'is not well', answer: (_, response) => response.writeHead(503).end(), reason: 'Unreachable' },
-  { title: 'gives it to others', answer: (_, response) => response.writeHead(403).end(), reason: 'NotGiven' },
-  { title: 'gives another file', answer: (_, response) => response.end('another'), reason: 'WrongDigest' },
-  { title: 'never gives all it promised', answer: cutAfter(0), reason: 'Incomplete' },
-  { title: 'always begins anew and never ends', answer: cutAfter(50_000), reason: 'Incomplete' },
+  { title: 'is unavailable', answer: (_, response) => response.writeHead(503).end(), reason: 'Unreachable' },
+  { title: 'denies access', answer: (_, response) => response.writeHead(403).end(), reason: 'NotGiven' },
+  { title: 'returns a different file', answer: (_, response) => response.end('another'), reason: 'WrongDigest' },
+  { title: 'always truncates the response', answer: cutAfter(0), reason: 'Incomplete' },
+  { title: 'always restarts and never finishes', answer: cutAfter(50_000), reason: 'Incomplete' },
   {
-    title: 'promises too much',
+    title: 'announces an oversized file',
     answer: (_, response) => response.writeHead(200, { 'content-length': 2e6 }).write('a'),
     reason: 'TooBig',
   },
-  { title: 'does not end', answer: (_, response) => endless(response), reason: 'TooBig' },
-  { title: 'falls silent', answer: (_, response) => response.write('a'), reason: 'Stalled' },
-  { title: 'leads to a file of the machine', answer: redirect('file:///etc/passwd'), reason: 'BadRedirect' },
-  { title: 'leads in a circle', answer: redirect('/2.0'), reason: 'BadRedirect' },
+  { title: 'sends an endless body', answer: (_, response) => endless(response), reason: 'TooBig' },
+  { title: 'stalls', answer: (_, response) => response.write('a'), reason: 'Stalled' },
+  { title: 'redirects to a local file', answer: redirect('file:///etc/passwd'), reason: 'BadRedirect' },
+  { title: 'redirects in a loop', answer: redirect('/2.0'), reason: 'BadRedirect' },
 ]
 
 function endless(response: ServerResponse): void {
@@ -131,7 +131,7 @@ function endless(response: ServerResponse): void {
 }
 
 for (const { title, answer: given, reason } of MISBEHAVIOUR)
-  test(`a server that ${title} is told from others`, async () => {
+  test(`a server that ${title} yields its own reason`, async () => {
     answer = given
     const error = await fetchIt().catch((thrown: unknown) => thrown)
     assert.instance(error, DownloadError)
@@ -145,13 +145,13 @@ test('a redirect is followed', async () => {
   assert.equal(readFileSync(await fetchIt()), FILE)
 })
 
-test('a redirect never leads from https to http', () => {
+test('a redirect from https to http is rejected', () => {
   const from = new URL('https://images/2.0')
   assert.is(redirected(from, '//mirror/2.0').href, 'https://mirror/2.0')
   assert.throws(() => redirected(from, 'http://images/2.0'), /is not followed/)
 })
 
-test('what has no room is not begun', async () => {
+test('a download does not start without enough disk space', async () => {
   answer = (_, response) => response.writeHead(200, { 'content-length': 2 ** 52 }).write('a')
   const release = { version: '2.0', url: address(), sha256 }
   const options = { bytesPerSecond: undefined, onPercent: () => {}, signal: new AbortController().signal }
@@ -159,12 +159,12 @@ test('what has no room is not begun', async () => {
   assert.is(((await fetching.catch((error: unknown) => error)) as DownloadError).reason, 'NoSpace')
 })
 
-test('only web servers are asked', async () => {
+test('only HTTP and HTTPS URLs are accepted', async () => {
   for (const url of ['file:///etc/passwd', 'ftp://127.0.0.1/2.0', 'release', ''])
     assert.is(((await fetchIt({ url }).catch((error: unknown) => error)) as DownloadError).reason, 'BadAddress', url)
 })
 
-test('a limit is kept over any second but the first', async () => {
+test('the rate limit holds after the first second', async () => {
   const clock = createFakeClock()
   const throttle = createThrottle(1_000, clock)
   const { signal } = new AbortController()

@@ -49,20 +49,24 @@ const GATES: readonly { readonly title: string; readonly gate: () => HealthGate;
     { title: 'a unit that is active', gate: () => ({ unit: 'web.service' }), why: undefined },
     { title: 'a unit that has failed', gate: () => ({ unit: 'db.service' }), why: 'db.service is failed' },
     { title: 'a condition', gate: () => ({ condition: 'NetworkReady' }), why: 'no route' },
-    { title: 'a condition that nobody tells', gate: () => ({ condition: 'Other' }), why: 'Other is not True' },
-    { title: 'units that have failed anew', gate: () => ({ noFailedUnits: true }), why: 'failed: db.service' },
-    { title: 'what ran before', gate: () => ({ workloadsBack: true }), why: 'not back yet: unit db.service' },
-    { title: 'a page', gate: () => ({ http: { port: port(), path: '/well' } }), why: undefined },
-    { title: 'a page that is not well', gate: () => ({ http: { port: port() } }), why: 'statuscode: 500' },
+    { title: 'a missing condition', gate: () => ({ condition: 'Other' }), why: 'Other is not True' },
+    { title: 'newly failed units', gate: () => ({ noFailedUnits: true }), why: 'failed: db.service' },
+    {
+      title: 'previously running workloads',
+      gate: () => ({ workloadsBack: true }),
+      why: 'not running again yet: unit db.service',
+    },
+    { title: 'a healthy HTTP endpoint', gate: () => ({ http: { port: port(), path: '/well' } }), why: undefined },
+    { title: 'an unhealthy HTTP endpoint', gate: () => ({ http: { port: port() } }), why: 'statuscode: 500' },
     { title: 'a port', gate: () => ({ tcp: { port: port() } }), why: undefined },
-    { title: 'a port without a listener', gate: () => ({ tcp: { port: gonePort } }), why: 'nobody listens on port' },
+    { title: 'a port without a listener', gate: () => ({ tcp: { port: gonePort } }), why: 'cannot connect to port' },
     { title: 'a command', gate: () => ({ exec: { command: ['true'] } }), why: undefined },
     {
       title: 'a command that fails',
       gate: () => ({ exec: { command: ['sh', '-c', 'echo no; exit 3'] } }),
       why: 'status 3: no',
     },
-    { title: 'a command that is not there', gate: () => ({ exec: { command: ['/none'] } }), why: 'cannot run /none' },
+    { title: 'a missing command', gate: () => ({ exec: { command: ['/none'] } }), why: 'cannot run /none' },
   ]
 
 const before = { failedUnits: ['old.service'], running: ['unit web.service', 'unit db.service', 'unit gone.service'] }
@@ -75,12 +79,12 @@ for (const { title, gate, why } of GATES)
     else assert.match(illness?.why ?? '', why)
   })
 
-test('of all that is not well, what has the least time is told', async () => {
+test('the failing gate with the shortest timeout is reported', async () => {
   const gates = [{ unit: 'db.service' }, { unit: 'none.service', timeout: '30s' }]
   assert.equal(await health.illness(terms(gates), signal), { why: 'none.service is inactive', withinMs: 30_000 })
 })
 
-test('what runs and what has failed is noted before a reboot', async () => {
+test('running and failed units are recorded before a reboot', async () => {
   const noted = { failedUnits: ['db.service', 'old.service'], running: ['unit web.service'] }
   assert.equal(await health.before(signal), noted)
 })

@@ -27,7 +27,7 @@ function open(text?: string) {
   }
 }
 
-test('what was written is read by the next agent', async () => {
+test('the next agent reads the saved journal', async () => {
   const { file, place, errors } = open()
   assert.equal(await file.load(), NOTHING_DONE)
   const progress = { at: 'leaving' as const, trip: TRIP, bootID: 'first', isActivated: true }
@@ -38,7 +38,7 @@ test('what was written is read by the next agent', async () => {
   assert.equal(errors, [])
 })
 
-test('an older release reads what a newer one has written', async () => {
+test('an older release reads the journal of a newer one', async () => {
   const gates = [{ noFailedUnits: true, moonPhase: 'full' }]
   const trip = { ...TRIP, terms: { ...TERMS, gates }, fuel: 3 }
   const trial = { at: 'trial', trip, bootID: 'second', boots: 1, arrivedMs: 5 }
@@ -48,10 +48,10 @@ test('an older release reads what a newer one has written', async () => {
   assert.equal(unknown, { progress: { at: 'steady' }, rejected: REJECTED })
 })
 
-test('one that is broken is told, and what runs stays', async () => {
+test('a corrupt journal is logged and treated as empty', async () => {
   const { file, place, errors } = open('{"progress":')
   assert.equal(await file.load(), NOTHING_DONE)
-  assert.equal(errors, ['update journal is lost'])
+  assert.equal(errors, ['cannot read the update journal; assuming no update is in progress'])
   await file.save({ ...NOTHING_DONE, keptBootID: 'x' })
   assert.match(readFileSync(place, 'utf8'), '"keptBootID":"x"')
 })

@@ -8,7 +8,7 @@ import { followPackages, packagesEngine } from '../../../../node-agent/update/pa
 import { tempDir } from '../../../support/temp-dir.ts'
 import { until } from '../../../support/until.ts'
 
-const test = suite('packages that ask for a reboot')
+const test = suite('packages that require a reboot')
 const { signal } = new AbortController()
 
 /** As Debian's packages write it. */
@@ -18,10 +18,10 @@ async function ask(folder: string, packages: string | undefined): Promise<void> 
 }
 
 const CASES = [
-  { title: 'none asks', packages: null, waiting: undefined },
-  { title: 'one asks twice', packages: 'linux-image-6.2\nlinux-image-6.2\n', waiting: 'linux-image-6.2' },
-  { title: 'many ask', packages: 'e\nd\nc\nb\na\n', waiting: 'a, b, c and 2 more' },
-  { title: 'one does not say who it is', packages: undefined, waiting: 'packages' },
+  { title: 'no package', packages: null, waiting: undefined },
+  { title: 'a duplicate package', packages: 'linux-image-6.2\nlinux-image-6.2\n', waiting: 'linux-image-6.2' },
+  { title: 'many packages', packages: 'e\nd\nc\nb\na\n', waiting: 'a, b, c and 2 more' },
+  { title: 'an unnamed package', packages: undefined, waiting: 'packages' },
 ]
 
 for (const { title, packages, waiting } of CASES)
@@ -32,7 +32,7 @@ for (const { title, packages, waiting } of CASES)
     assert.equal([facts.version, facts.waiting, facts.slots], ['6.1', waiting, []])
   })
 
-test('it is seen when they begin to ask, and when nothing is left to ask', async () => {
+test('the appearance and removal of reboot-required are detected', async () => {
   const folder = tempDir()
   const stopping = new AbortController()
   let changes = 0

@@ -42,24 +42,24 @@ function casesWith(cases: readonly Case[], common: Partial<Case>): readonly Case
 }
 
 const BEFORE: readonly Case[] = [
-  { title: 'nothing is wanted', desired: undefined, next: ['rest', 'Idle', '1.0 runs'] },
-  { title: 'a boot that went well is kept first', journal: { keptBootID: 'before' }, next: ['keep', 'Idle'] },
-  { title: 'another release is wanted', next: ['stage', 'Downloading'] },
-  { title: 'it runs already', desired: { version: '1.0' }, next: ['rest', 'Idle'] },
-  { title: 'it has no address', desired: { version: '2.0' }, next: ['rest', 'Blocked', 'no address'] },
+  { title: 'no release is desired', desired: undefined, next: ['rest', 'Idle', '1.0 is running'] },
+  { title: 'a successful boot is marked as good first', journal: { keptBootID: 'before' }, next: ['keep', 'Idle'] },
+  { title: 'another release is desired', next: ['stage', 'Downloading'] },
+  { title: 'the release is already running', desired: { version: '1.0' }, next: ['rest', 'Idle'] },
+  { title: 'the release has no URL', desired: { version: '2.0' }, next: ['rest', 'Blocked', 'no URL'] },
   {
-    title: 'it was refused before',
+    title: 'the release was rejected before',
     journal: { rejected: [{ version: '2.0', sha256: RELEASE.sha256, reason: 'TooOld' }] },
     next: ['rest', 'Blocked', 'TooOld'],
   },
   {
-    title: 'another digest of a version that was refused is another release',
+    title: 'a rejected version with a new digest is a new release',
     journal: { rejected: [{ version: '2.0', sha256: 'c'.repeat(64), reason: 'TooOld' }] },
     next: ['stage', 'Downloading'],
   },
-  { title: 'it is staged and waits', progress: staged, next: ['rest', 'Staged'] },
+  { title: 'the staged release waits', progress: staged, next: ['rest', 'Staged'] },
   {
-    title: 'another one than was staged is wanted',
+    title: 'the desired release differs from the staged one',
     progress: staged,
     desired: { ...RELEASE, sha256: 'c'.repeat(64) },
     next: ['stage', 'Downloading'],
@@ -68,23 +68,23 @@ const BEFORE: readonly Case[] = [
 
 const IN_TURN = casesWith(
   [
-    { title: 'its turn comes', desired: TURN, next: ['depart', 'Granted'] },
+    { title: 'a reboot slot is granted', desired: TURN, next: ['depart', 'Granted'] },
     {
-      title: 'the turn is of another boot',
+      title: 'the reboot slot is for another boot',
       desired: { ...TURN, bootID: 'before' },
       next: ['rest', 'Staged', 'another boot'],
     },
     {
-      title: 'the turn names no boot',
+      title: 'the reboot slot names no boot',
       desired: { ...RELEASE, allowReboot: true },
       next: ['rest', 'Staged', 'another boot'],
     },
-    { title: 'the turn is over', desired: TURN, turnLeftMs: 0, next: ['rest', 'Staged', 'it ended'] },
+    { title: 'the reboot slot has expired', desired: TURN, turnLeftMs: 0, next: ['rest', 'Staged', 'it expired'] },
     {
-      title: 'the end of the turn cannot be read',
+      title: 'the end of the reboot slot is invalid',
       desired: TURN,
       turnLeftMs: Number.NaN,
-      next: ['rest', 'Staged', 'it ended'],
+      next: ['rest', 'Staged', 'it expired'],
     },
     {
       title: 'no window is open',
@@ -93,7 +93,7 @@ const IN_TURN = casesWith(
       next: ['rest', 'Staged', 'the window is closed'],
     },
     {
-      title: 'somebody blocks it',
+      title: 'an inhibitor blocks the reboot',
       desired: TURN,
       obstacle: 'apt blocks a shutdown',
       next: ['rest', 'Granted', 'apt blocks'],
@@ -104,22 +104,22 @@ const IN_TURN = casesWith(
 
 const ON_THE_WAY = casesWith(
   [
-    { title: 'the turn is used', next: ['activate', 'Activating'] },
-    { title: 'the next boot brings it', progress: { ...leaving, isActivated: true }, next: ['reboot', 'Rebooting'] },
+    { title: 'the reboot slot is used', next: ['activate', 'Activating'] },
+    { title: 'the release is activated', progress: { ...leaving, isActivated: true }, next: ['reboot', 'Rebooting'] },
     {
-      title: 'the turn is taken back at the last moment',
+      title: 'the reboot slot is revoked at the last moment',
       desired: RELEASE,
-      next: ['withdraw', 'Staged', 'taken back'],
+      next: ['withdraw', 'Staged', 'revoked'],
     },
     { title: 'the window closes at the last moment', closed: 'closed', next: ['withdraw', 'Staged', 'closed'] },
     {
-      title: 'it is booted',
+      title: 'the new release has booted',
       progress: { ...leaving, bootID: 'before', isActivated: true },
       engine: AFTER,
       next: ['arrive', 'Trial'],
     },
     {
-      title: 'the old one is booted again',
+      title: 'the old release has booted again',
       progress: { ...leaving, bootID: 'before', isActivated: true },
       next: ['fallBack', 'FellBack'],
     },
@@ -134,26 +134,39 @@ const ON_THE_WAY = casesWith(
 
 const ON_TRIAL = casesWith(
   [
-    { title: 'it is well', next: ['soak', 'Soaking'] },
-    { title: 'it stays well', progress: { ...trial, wellSinceMs: 390_000 }, next: ['rest', 'Soaking'] },
-    { title: 'it has stayed well', progress: { ...trial, wellSinceMs: 300_000 }, next: ['confirm', 'Confirmed'] },
+    { title: 'the release is healthy', next: ['soak', 'Soaking'] },
+    { title: 'the release is soaking', progress: { ...trial, wellSinceMs: 390_000 }, next: ['rest', 'Soaking'] },
     {
-      title: 'it is ill again',
+      title: 'the soak period has passed',
+      progress: { ...trial, wellSinceMs: 300_000 },
+      next: ['confirm', 'Confirmed'],
+    },
+    {
+      title: 'the release becomes unhealthy again',
       progress: { ...trial, wellSinceMs: 390_000 },
       illness: ILL,
       next: ['relapse', 'Trial'],
     },
-    { title: 'it is ill and has time', bootMs: 100_000, illness: ILL, next: ['rest', 'Trial', 'web is gone'] },
-    { title: 'a unit restarts late', illness: { ...ILL, lastsMs: 2_000 }, next: ['rest', 'Trial'] },
-    { title: 'it is ill and may try once more', illness: ILL, next: ['reboot', 'Trial'] },
     {
-      title: 'it is ill in the last boot it has',
+      title: 'the release is unhealthy within the timeout',
+      bootMs: 100_000,
+      illness: ILL,
+      next: ['rest', 'Trial', 'web is gone'],
+    },
+    { title: 'a unit restarts late', illness: { ...ILL, lastsMs: 2_000 }, next: ['rest', 'Trial'] },
+    { title: 'the release is unhealthy with a boot attempt left', illness: ILL, next: ['reboot', 'Trial'] },
+    {
+      title: 'the release is unhealthy in its last boot attempt',
       progress: { ...trial, boots: 3 },
       illness: ILL,
       next: ['giveUp', 'RollingBack', 'web is gone'],
     },
-    { title: 'it went down', progress: { ...trial, bootID: 'before' }, next: ['arrive', 'Trial'] },
-    { title: 'the boot loader has given it up', engine: ENGINE, next: ['fallBack', 'FellBack'] },
+    {
+      title: 'the machine rebooted during the trial',
+      progress: { ...trial, bootID: 'before' },
+      next: ['arrive', 'Trial'],
+    },
+    { title: 'the boot loader has fallen back', engine: ENGINE, next: ['fallBack', 'FellBack'] },
   ],
   { progress: trial, engine: AFTER, bootMs: 400_000 },
 )
@@ -161,33 +174,33 @@ const ON_TRIAL = casesWith(
 const OF_PACKAGES = casesWith(
   [
     {
-      title: 'packages ask for a reboot',
+      title: 'packages require a reboot',
       desired: undefined,
       next: ['rest', 'Staged', 'linux-image-6.2 needs a reboot'],
     },
     {
-      title: 'their turn comes',
+      title: 'a reboot slot is granted for packages',
       desired: { version: 'any', allowReboot: true, bootID: 'now' },
       next: ['depart', 'Granted'],
     },
     {
-      title: 'a release was staged when there still were slots',
+      title: 'a release was staged before the slots disappeared',
       progress: staged,
-      next: ['withdraw', 'Idle', 'went with the slots'],
+      next: ['withdraw', 'Idle', 'no longer has slots'],
     },
     {
-      title: 'packages ask for nothing',
+      title: 'packages require no reboot',
       engine: { ...PACKAGES, waiting: undefined },
       desired: undefined,
       next: ['rest', 'Idle'],
     },
     {
-      title: 'an image is wanted where there are packages',
+      title: 'an image is desired on a machine that uses packages',
       engine: { ...PACKAGES, waiting: undefined },
-      next: ['rest', 'Blocked', 'no image'],
+      next: ['rest', 'Blocked', 'cannot install an image'],
     },
     {
-      title: 'packages cannot be taken back',
+      title: 'packages cannot be rolled back',
       progress: { ...trial, trip: { ...TRIP, fromSlot: undefined } } as Progress,
       illness: ILL,
       bootMs: 400_000,
@@ -201,14 +214,14 @@ const GOOD_SPARE = { ...ENGINE, slots: [OLD, { ...SPARE, version: '0.9', isGood:
 const BACK: Desired = { ...TURN, rollback: true }
 const ON_REQUEST: readonly Case[] = [
   {
-    title: 'somebody asks for a reboot',
+    title: 'a reboot is requested',
     isRebootAsked: true,
     desired: { ...TURN, version: '1.0', sha256: undefined } as Desired,
     next: ['depart', 'Granted'],
   },
-  { title: 'the previous release is wanted', desired: BACK, engine: GOOD_SPARE, next: ['giveUp', 'Granted'] },
+  { title: 'a rollback is requested', desired: BACK, engine: GOOD_SPARE, next: ['giveUp', 'Granted'] },
   {
-    title: 'the previous release is wanted later',
+    title: 'a rollback is requested without a reboot slot',
     desired: { ...BACK, allowReboot: false },
     engine: GOOD_SPARE,
     next: ['rest', 'Staged'],

@@ -31,17 +31,17 @@ function logind({ inhibitors = [], sessions = [] }: Login, calls: string[] = [])
 const log = { info: () => {} }
 
 const CASES: readonly (Login & { readonly title: string; readonly why: string | undefined })[] = [
-  { title: 'nothing is in the way', why: undefined },
+  { title: 'nothing blocks the reboot', why: undefined },
   {
-    title: 'somebody blocks it',
+    title: 'a block inhibitor',
     inhibitors: [['shutdown:sleep', 'apt', 'packages are installed', 'block']],
     why: 'apt blocks a shutdown: packages are installed',
   },
-  { title: 'somebody only wants to know of it', inhibitors: [['shutdown', 'db', 'saves', 'delay']], why: undefined },
-  { title: 'somebody blocks sleep alone', inhibitors: [['sleep', 'backup', 'runs', 'block']], why: undefined },
-  { title: 'somebody is logged in', sessions: [['ann', 'user', 'active']], why: 'ann logged in, and given 10 minutes' },
-  { title: 'somebody has left', sessions: [['ann', 'user', 'closing']], why: undefined },
-  { title: 'a greeter waits for people', sessions: [['gdm', 'greeter', 'online']], why: undefined },
+  { title: 'a delay inhibitor', inhibitors: [['shutdown', 'db', 'saves', 'delay']], why: undefined },
+  { title: 'a sleep-only inhibitor', inhibitors: [['sleep', 'backup', 'runs', 'block']], why: undefined },
+  { title: 'a logged-in user', sessions: [['ann', 'user', 'active']], why: 'ann logged in; waiting up to 10 minutes' },
+  { title: 'a closing session', sessions: [['ann', 'user', 'closing']], why: undefined },
+  { title: 'a greeter session', sessions: [['gdm', 'greeter', 'online']], why: undefined },
 ]
 
 for (const { title, why, ...login } of CASES)
@@ -50,7 +50,7 @@ for (const { title, why, ...login } of CASES)
     assert.is(await power.obstacle(signal), why)
   })
 
-test('whoever is logged in is told once, and given ten minutes', async () => {
+test('logged-in users are warned once and get ten minutes', async () => {
   const clock = createFakeClock()
   const told: string[] = []
   const tellAll = async (text: string): Promise<void> => void told.push(text)
@@ -63,7 +63,7 @@ test('whoever is logged in is told once, and given ten minutes', async () => {
   assert.equal(told, ['This machine reboots for an update in 10 minutes.'])
 })
 
-test('without logind nobody is in the way, and systemd is asked', async () => {
+test('without logind nothing blocks the reboot, and systemd is called', async () => {
   const calls: string[] = []
   const stopping = new AbortController()
   const ask: AskBus = async ({ member, body = [] }) => {
@@ -80,7 +80,7 @@ test('without logind nobody is in the way, and systemd is asked', async () => {
   assert.equal(calls, ['StartUnit(reboot.target,replace-irreversibly)'])
 })
 
-test('a logind that refuses to answer is no reason to reboot', async () => {
+test('an error from logind prevents the reboot', async () => {
   const ask: AskBus = async ({ member }) => {
     if (member === 'NameHasOwner') return [true]
     throw new BusRefusedError('org.freedesktop.DBus.Error.AccessDenied', 'not for you')
@@ -89,7 +89,7 @@ test('a logind that refuses to answer is no reason to reboot', async () => {
   assert.match(refused ?? '', 'not for you')
 })
 
-test('logind is asked, and a machine that stays up is told', async () => {
+test('the reboot goes through logind, and fails if the machine stays up', async () => {
   const clock = createFakeClock()
   const calls: string[] = []
   const rebooting = logindPower({ ask: logind({}, calls), log, clock })

@@ -6,7 +6,7 @@ import type { Journal } from '../../../../node-agent/update/journal.ts'
 import { troubledState, type UpdateState, unableState, updateState } from '../../../../node-agent/update/status.ts'
 import type { News } from '../../../../node-agent/update/updater.ts'
 
-const test = suite('what a Machine says about its update')
+const test = suite('the update status of a Machine')
 
 const ABOUT = { engine: 'packages' as const, bootID: 'first', lacks: undefined }
 const FACTS = { slots: [], version: '6.1', compatible: undefined, waiting: undefined }
@@ -31,14 +31,14 @@ function written(update: UpdateState, before: Status = {}, now = new Date('2026-
 
 const conditionsOf = ({ update }: Status) => update?.conditions?.map(({ type, status }) => `${type}=${status}`)
 
-test('an idle machine says so once', () => {
+test('an idle status is written once', () => {
   const status = written(updateState(IDLE, ABOUT)) as Status
   assert.equal([status.update?.phase, status.update?.since], ['Idle', '2026-01-01T00:00:00Z'])
   assert.equal(conditionsOf(status), ['EngineReady=True', 'RebootRequired=False'])
   assert.is(written(updateState(IDLE, ABOUT), status, new Date('2026-01-02T00:00:00Z')), undefined)
 })
 
-test('what is over is taken away', () => {
+test('obsolete fields are removed', () => {
   const before = written(updateState(WAITING, ABOUT)) as Status
   assert.equal(before.update?.staged, { version: 'linux-image-6.2' })
   const patch = written(updateState(IDLE, ABOUT), before)?.update
@@ -46,7 +46,7 @@ test('what is over is taken away', () => {
   assert.is(patch?.phase, 'Idle')
 })
 
-test('a machine that cannot update itself says why in one sentence', () => {
+test('a machine that cannot update itself reports the reason', () => {
   const lacks = 'this machine cannot update itself: it has neither RAUC nor apt'
   for (const state of [unableState(lacks), updateState(IDLE, { ...ABOUT, lacks })]) {
     const status = written(state) as Status
@@ -55,7 +55,7 @@ test('a machine that cannot update itself says why in one sentence', () => {
   }
 })
 
-test('an engine that does not answer leaves the phase as it was', () => {
+test('an unresponsive engine leaves the phase unchanged', () => {
   const state = troubledState(updateState(WAITING, ABOUT), ABOUT, 'RAUC is away')
   const status = written(state) as Status
   assert.equal([status.update?.phase, status.update?.message], ['Staged', 'RAUC is away'])

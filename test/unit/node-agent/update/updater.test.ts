@@ -7,7 +7,7 @@ import { rulesOf, unknownRules } from '../../../../node-agent/update/rules.ts'
 import { createUpdater, type News } from '../../../../node-agent/update/updater.ts'
 import { FakeTwoSlots } from '../../../support/fake-update-engine.ts'
 
-const test = suite('the rounds of an update')
+const test = suite('the update loop')
 
 const NEW: Desired = { version: '2.0', url: 'http://images/2.0', sha256: 'b'.repeat(64) }
 const MOST_ROUNDS = 100
@@ -62,7 +62,7 @@ async function machine(fails: { fetch?: DownloadError | undefined; refuses?: boo
   }
 }
 
-test('a server that fails is asked again, ever later, and what came of it is told', async () => {
+test('a failed download is reported and retried with backoff', async () => {
   const { rest, fails, clocks, fetches } = await machine({ fetch: new DownloadError('NotFound', 'there is no file') })
   const pauses: (number | undefined)[] = []
   for (let attempt = 0; attempt < 3; attempt++) {
@@ -77,7 +77,7 @@ test('a server that fails is asked again, ever later, and what came of it is tol
   assert.is(fetches(), 4)
 })
 
-test('a release that never comes is given up, until its digest is another one', async () => {
+test('a release that keeps failing is rejected until its digest changes', async () => {
   const { rest, fails, clocks, fetches } = await machine({ fetch: new DownloadError('WrongDigest', 'another file') })
   let last = await rest(NEW)
   while (last.phase === 'Failed') {
@@ -90,7 +90,7 @@ test('a release that never comes is given up, until its digest is another one', 
   assert.is((await rest({ ...NEW, sha256: 'c'.repeat(64) })).phase, 'Staged')
 })
 
-test('a server that is away is never the fault of the release', async () => {
+test('an unreachable server never causes a release to be rejected', async () => {
   const { rest, clocks, saved } = await machine({ fetch: new DownloadError('Unreachable', 'nobody answers') })
   for (let attempt = 0; attempt < 50; attempt++) clocks.bootMs += (await rest(NEW)).againMs ?? 0
   assert.equal(saved().rejected, [])
@@ -105,13 +105,13 @@ test('a release that the engine refuses is not fetched again', async () => {
   assert.is(fetches(), 1)
 })
 
-test('where the policy cannot be read nothing is begun', async () => {
+test('nothing starts while the policy cannot be read', async () => {
   const { rest, fetches } = await machine()
   const { phase, message } = await rest(NEW, unknownRules('the policy cannot be read'))
   assert.equal([phase, message, fetches()], ['Held', 'the policy cannot be read', 0])
 })
 
-test('people are looked for, and told, only when the machine would reboot', async () => {
+test('users are checked and warned only when a reboot is imminent', async () => {
   const { rest, looks } = await machine({ obstacle: 'ann is logged in' })
   await rest(NEW)
   const turn = { ...NEW, allowReboot: true, bootID: 'now' }
@@ -122,7 +122,7 @@ test('people are looked for, and told, only when the machine would reboot', asyn
   assert.match(message, 'ann is logged in')
 })
 
-test('a clock that is set back makes no turn longer', async () => {
+test('setting the clock back does not extend a reboot slot', async () => {
   const { rest, clocks } = await machine()
   await rest(NEW)
   const turn = { ...NEW, allowReboot: true, bootID: 'now', until: new Date(600_000).toISOString() }
@@ -130,7 +130,7 @@ test('a clock that is set back makes no turn longer', async () => {
   assert.match((await rest(turn, closed)).message, 'the window is closed')
   clocks.bootMs = 600_000
   clocks.wallMs = -3_600_000
-  assert.match((await rest(turn)).message, 'it ended')
+  assert.match((await rest(turn)).message, 'it expired')
 })
 
 test.run()

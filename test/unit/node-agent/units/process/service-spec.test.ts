@@ -38,7 +38,7 @@ test('command lines follow systemd, not a shell', () => {
   assert.throws(() => words('+/bin/a'), /needs systemd/)
 })
 
-test('prefixes are told apart from the path', () => {
+test('prefixes are separated from the path', () => {
   const [command] = parseCommands('-@:/bin/sh name -c $X', expand)
   assert.equal(command, {
     path: '/bin/sh',
@@ -51,7 +51,7 @@ test('prefixes are told apart from the path', () => {
 
 const braced = (name: string) => `$\{${name}}`
 
-test('a variable alone becomes its words, in braces it stays one', () => {
+test('a standalone variable is split into words, and one in braces is not', () => {
   const environment = new Map([
     ['A', 'one "two three"'],
     ['E', ''],
@@ -100,7 +100,7 @@ for (const [lines, words] of [
   ['ExecStart=/bin/a\nWorkingDirectory=here', /WorkingDirectory=/],
   ['ExecStart=/bin/a %Z', /ExecStart=.*%Z/],
 ] as const) {
-  test(`a bad setting is named: ${lines.replaceAll('\n', '; ')}`, () => {
+  test(`the error names the bad setting: ${lines.replaceAll('\n', '; ')}`, () => {
     try {
       read(lines)
       assert.unreachable()
@@ -111,7 +111,7 @@ for (const [lines, words] of [
   })
 }
 
-test('what needs systemd is refused by name, what changes nothing is not', () => {
+test('options that require systemd are rejected by name, and harmless ones are accepted', () => {
   const verdict = (content: string, name = 'a.service') => unsupportedOption({ name, content })
   const why = 'needs systemd, which does not run on this machine'
   assert.is(verdict('[Service]\nDynamicUser=yes\nExecStart=/bin/a'), `DynamicUser= ${why}`)
@@ -139,7 +139,7 @@ test('environment files are assignments with quotes, not shell', () => {
   )
 })
 
-test('an end is judged as systemd judges it', () => {
+test('exits are classified as in systemd', () => {
   const set = parseExitSet(['143', 'TEMPFAIL', 'SIGKILL'])
   const results = [
     judge({ code: 0, signal: null }, set, true),
@@ -153,7 +153,7 @@ test('an end is judged as systemd judges it', () => {
   assert.equal(results, ['success', 'success', 'exit-code', 'success', 'signal', 'success', 'signal'])
 })
 
-test('Restart= restarts after the ends that systemd lists for it', () => {
+test('Restart= restarts after the same results as in systemd', () => {
   const after = (policy: Parameters<typeof shallRestart>[0]) =>
     (['success', 'exit-code', 'signal', 'timeout'] as const).map((result) =>
       shallRestart(policy, { result, exitStatus: 0, detail: '' }),
@@ -166,7 +166,7 @@ test('Restart= restarts after the ends that systemd lists for it', () => {
   assert.equal(after('on-abort'), [false, false, true, false])
 })
 
-test('the start limit lets through its burst in any interval', () => {
+test('the start limit allows its burst in any interval', () => {
   let now = 0
   const limit = startLimit(() => now)
   const take = () => limit.take({ burst: 2, intervalMs: 100 })

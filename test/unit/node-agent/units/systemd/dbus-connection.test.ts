@@ -1,4 +1,4 @@
-/** A peer that misbehaves, over a real socket: whatever it does, no call hangs. */
+/** No call hangs, however the peer on a real socket misbehaves. */
 import { createServer, type Server, type Socket } from 'node:net'
 import { join } from 'node:path'
 import { suite } from 'uvu'
@@ -68,13 +68,13 @@ async function rejects(work: Promise<unknown>): Promise<Error> {
   return error as Error
 }
 
-test('nobody at the socket is said at once', () => rejects(connect(join(tempDir(), 'none'))).then(() => undefined))
+test('a missing socket fails immediately', () => rejects(connect(join(tempDir(), 'none'))).then(() => undefined))
 
-test('a peer that never answers the greeting is given up', async (context) => {
+test('the handshake times out if the peer never responds', async (context) => {
   await rejects(connect(await peer(context, () => undefined)))
 })
 
-test('a call that is not answered ends at its deadline, and all calls end with the connection', async (context) => {
+test('an unanswered call times out, and closing the connection rejects all calls', async (context) => {
   const path = await peer(context, (socket, text) => {
     handshake(socket, text)
     if (text.includes('Hello')) socket.write(emptyReply(1))
@@ -88,12 +88,12 @@ test('a call that is not answered ends at its deadline, and all calls end with t
   await rejects(bus.call(CALL))
 })
 
-test('a socket path that an address cannot carry is refused in words', async () => {
+test('a socket path that is invalid in a D-Bus address is rejected', async () => {
   const error = await connect('/run/a,b=c').then(
     () => undefined,
     (failure: unknown) => failure,
   )
-  assert.match(String(error), /cannot carry/)
+  assert.match(String(error), /not allowed in D-Bus addresses/)
 })
 
 test.run()

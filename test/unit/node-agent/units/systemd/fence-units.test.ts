@@ -4,7 +4,7 @@ import { parseUnit } from '../../../../../crds/unit-syntax.ts'
 import { fenceTimes } from '../../../../../node-agent/units/driver.ts'
 import { cannotBeFenced, fenceDropIn, fenceFiles } from '../../../../../node-agent/units/systemd/fence-units.ts'
 
-const test = suite('what an exclusive unit gets')
+const test = suite('fence units and drop-ins')
 const TIMES = fenceTimes(8_000)
 const PLAIN = '[Service]\nExecStart=/bin/sleep 1\n'
 
@@ -14,21 +14,21 @@ function whole(content: string, name = 'web.service') {
   return parseUnit({ content, dropIns: [dropIn] })
 }
 
-test('of a lease of 8 s all is over before 7.2 s; a share of any other', () => {
+test('units stop within 7.2 s of an 8 s lease, and proportionally for other leases', () => {
   for (const leaseMs of [2_000, 8_000, 300_000]) {
     const { stopAfterMs, graceMs, accuracyMs } = fenceTimes(leaseMs)
     assert.is(stopAfterMs + graceMs + accuracyMs, leaseMs * 0.8875)
   }
 })
 
-test('it runs only under a good lease and behind its own gate, and stops with them', () => {
+test('a unit requires a valid lease and its gate, and stops with them', () => {
   const unit = whole(PLAIN)
   const both = 'flotilla-lease.target flotilla-claim@u1.target'
   for (const key of ['Requisite', 'PartOf', 'After']) assert.equal(unit.all('Unit', key), [both])
   assert.equal(unit.all('Service', 'Environment'), ['FLOTILLA_FENCING_TOKEN=42'])
 })
 
-test('nothing that its file says lets it live on', () => {
+test('no setting in the unit file lets a process survive', () => {
   const unit = whole(`[Unit]\nRefuseManualStop=yes\n${PLAIN}KillMode=none\nSendSIGKILL=no\nFinalKillSignal=SIGQUIT
 TimeoutStopSec=infinity\nTimeoutStopFailureMode=abort\nTimeoutAbortSec=1h\nExecStopPost=/bin/sleep 9\n`)
   const last = (key: string) => unit.last('Service', key)
@@ -44,7 +44,7 @@ TimeoutStopSec=infinity\nTimeoutStopFailureMode=abort\nTimeoutAbortSec=1h\nExecS
   assert.is(unit.last('Unit', 'RefuseManualStop'), 'no')
 })
 
-test('a service that has its main process alone asked to go keeps that', () => {
+test('KillMode=mixed is preserved', () => {
   assert.is(whole(`${PLAIN}KillMode=mixed\n`).last('Service', 'KillMode'), 'mixed')
 })
 
@@ -55,9 +55,9 @@ const REFUSED: readonly (readonly [
 ])[] = [
   ['a plain service', { name: 'a.service', content: PLAIN }, undefined],
   ['a timer', { name: 'a.timer', content: '[Timer]\nOnCalendar=daily\n' }, undefined],
-  ['a mount, which may be busy', { name: 'a.mount', content: '[Mount]\nWhat=/dev/x\n' }, /not for a mount/],
-  ['a swap', { name: 'a.swap', content: '' }, /not for a swap/],
-  ['a slice', { name: 'a.slice', content: '' }, /not for a slice/],
+  ['a mount, which may be busy', { name: 'a.mount', content: '[Mount]\nWhat=/dev/x\n' }, /not supported for a mount/],
+  ['a swap', { name: 'a.swap', content: '' }, /not supported for a swap/],
+  ['a slice', { name: 'a.slice', content: '' }, /not supported for a slice/],
   ['commands at the stop', { name: 'a.service', content: `${PLAIN}ExecStop=/bin/true\n` }, /ExecStop=/],
   ['commands that were reset', { name: 'a.service', content: `${PLAIN}ExecStop=/bin/true\nExecStop=\n` }, undefined],
   [

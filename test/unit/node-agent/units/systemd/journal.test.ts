@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { behind } from '../../../../../node-agent/units/systemd/journal.ts'
 
-const test = suite('a journal that is read on behind a cursor')
+const test = suite('resuming the journal after a cursor')
 
 const cursor = (journal: string, number: number) => `s=${journal};i=${number};b=1;m=1;t=1;x=1`
 const entry = (journal: string, number: number) =>
@@ -29,7 +29,7 @@ for (const pieceLength of [7, 100, 10_000]) {
     assert.equal(await messagesBehind(cursor('a', 3), entry('a', 3), pieceLength), [])
   })
 
-  test(`where it is gone nothing is skipped, and the loss is told (pieces of ${pieceLength} bytes)`, async () => {
+  test(`a rotated entry skips nothing and reports the gap (pieces of ${pieceLength} bytes)`, async () => {
     const [note, ...lines] = await messagesBehind(cursor('a', 1), entry('a', 5) + entry('a', 6), pieceLength)
     assert.match(note ?? '', 'lines may be missing here')
     assert.equal(lines, ['line 5', 'line 6'])

@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { ignoredLines, refusals } from '../../../../../node-agent/units/systemd/verify.ts'
 
-const test = suite('what systemd-analyze verify says')
+const test = suite('output of systemd-analyze verify')
 
 /** As systemd 252 says it, with the folder of the candidates taken out. */
 const SAID: readonly (readonly [title: string, said: string, refused: Readonly<Record<string, string>>])[] = [
@@ -51,7 +51,7 @@ for (const [title, said, refused] of SAID)
     assert.equal(Object.fromEntries(refusals(said, ['a.service', 'a.socket', 'b.scope'])), refused)
   })
 
-test('what is ignored is told with its line, in systemd’s own words', () => {
+test("ignored settings are reported with their line and systemd's message", () => {
   const said = [
     "a.service:4: Invalid memory limit '1 GB', ignoring: Invalid argument",
     "a.service.d/x.conf:2: Unknown key 'Restrat' in section [Service], ignoring.",

@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { isOlder } from '../../../../../node-agent/update/rauc/release.ts'
 
-const test = suite('ages of releases')
+const test = suite('release version order')
 
 const IN_ORDER = ['0.9', '1.0', '1.0.1', '1.2-rc1', '1.2-rc2', '1.2', '1.10', '2.0', '2026.1', '2026.12']
 
@@ -12,6 +12,6 @@ test('versions are ordered by their numbers, and a candidate comes before its re
       assert.is(isOlder(version, than), at < other, `${version} is older than ${than}`)
 })
 
-test('what was built again is not older', () => assert.not(isOlder('1.0+2', '1.0+10')))
+test('a rebuild is not older', () => assert.not(isOlder('1.0+2', '1.0+10')))
 
 test.run()
