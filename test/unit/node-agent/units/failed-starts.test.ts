@@ -21,10 +21,10 @@ function memoryWith(startedAfter: number, installs: number, jobResult: string | 
 }
 
 for (const [what, state, isStarted] of [
-  ['a file came since: the start is due again', memoryWith(1, 2, 'failed'), false],
-  ['the same for a start that lacked what it requires', memoryWith(1, 2, 'dependency'), false],
-  ['nothing came since: it is not tried again', memoryWith(2, 2, 'failed'), true],
-  ['stopped by somebody, not refused: that is theirs to decide', memoryWith(1, 2, undefined), true],
+  ['the start is retried after another file is installed', memoryWith(1, 2, 'failed'), false],
+  ['a start that failed on a dependency is also retried', memoryWith(1, 2, 'dependency'), false],
+  ['the start is not retried if nothing was installed', memoryWith(2, 2, 'failed'), true],
+  ['a manually stopped unit is not restarted', memoryWith(1, 2, undefined), true],
 ] as const)
   test(what, () => {
     forgetFailedStarts(state)

@@ -72,9 +72,9 @@ const running = { copies: [held], records: [record], installed: { 'web.service':
 const ended = { ...running, observed: [seen('inactive')] }
 
 const TABLE: readonly (readonly [title: string, world: Case, expected: readonly string[]])[] = [
-  ['nothing wanted, nothing there: nothing to do', {}, []],
+  ['an empty machine needs no action', {}, []],
   [
-    'a unit placed here is claimed before anything else happens to it',
+    'a scheduled unit is claimed first',
     { desired: [{ ...web, holder: '', kept: false }] },
     ['claim u1: scheduled here and unclaimed'],
   ],
@@ -84,11 +84,11 @@ const TABLE: readonly (readonly [title: string, world: Case, expected: readonly 
     { desired: [{ ...web, kept: false }] },
     ['keep u1: the cached object is missing or stale', 'install u1: not installed', 'start u1: launched is desired'],
   ],
-  ['a running unit is left alone', { desired: [web], ...running }, []],
-  ['a unit that ended is not started again', { desired: [web], ...ended }, []],
+  ['a running unit needs no action', { desired: [web], ...running }, []],
+  ['a unit that exited is not started again', { desired: [web], ...ended }, []],
   ['a unit that failed is left failed', { desired: [web], ...running, observed: [seen('failed')] }, []],
   [
-    'after a reboot what was launched is launched again',
+    'launched units are started again after a reboot',
     { desired: [web], ...ended, epoch: 'boot2' },
     ['install u1: first time in this boot', 'start u1: launched is desired'],
   ],
@@ -103,19 +103,19 @@ const TABLE: readonly (readonly [title: string, world: Case, expected: readonly 
     ['install u1: content changed'],
   ],
   [
-    'files that differ from what nobody remembers installing restart the unit',
+    'changed files without a record restart the unit',
     { desired: [{ ...web, filesHash: 'f2' }], installed: { 'web.service': 'h1' }, observed: [seen('active')] },
     ['install u1: content changed', 'restart u1: content changed'],
   ],
   [
-    'a unit that lacks something it names is kept on disk and neither installed nor started',
+    'a unit with a missing source is cached but neither installed nor started',
     {
       desired: [{ ...web, kept: false, filesHash: undefined, missing: { message: 'no ConfigMap', isPending: false } }],
     },
     ['keep u1: the cached object is missing or stale'],
   ],
   [
-    'what runs goes on when what it names is gone, also with another spec',
+    'a running unit keeps running when its source is deleted, even with a new spec',
     {
       desired: [{ ...web, hash: 'h2', filesHash: undefined, missing: { message: 'gone', isPending: false } }],
       ...running,
@@ -123,7 +123,7 @@ const TABLE: readonly (readonly [title: string, world: Case, expected: readonly 
     [],
   ],
   [
-    'what lacks something is stopped all the same when only loaded is desired',
+    'a unit with a missing source is still stopped when loaded is desired',
     {
       desired: [
         { ...web, desiredState: 'loaded', filesHash: undefined, missing: { message: 'gone', isPending: false } },
@@ -143,7 +143,7 @@ const TABLE: readonly (readonly [title: string, world: Case, expected: readonly 
     ['install u1: installed before, not on record', 'start u1: launched is desired'],
   ],
   [
-    'a file that somebody deleted is installed and its unit started again',
+    'a deleted file is installed and its unit started again',
     { desired: [web], ...ended, installed: {} },
     ['install u1: not installed', 'start u1: launched is desired'],
   ],
@@ -153,22 +153,22 @@ const TABLE: readonly (readonly [title: string, world: Case, expected: readonly 
     ['install u1: not installed'],
   ],
   [
-    'loaded stops what runs',
+    'loaded stops a running unit',
     { desired: [{ ...web, desiredState: 'loaded' }], ...running },
     ['stop u1: only loaded is desired'],
   ],
   [
-    'loaded waits for what is stopping',
+    'loaded waits for a stopping unit',
     { desired: [{ ...web, desiredState: 'loaded' }], ...running, observed: [seen('deactivating')] },
     [],
   ],
   [
-    'launched again after loaded starts anew',
+    'launched after loaded starts the unit again',
     { desired: [web], ...ended, records: [{ ...record, started: false }] },
     ['start u1: launched is desired'],
   ],
   [
-    'launched again while it still stops waits for the end of it',
+    'launched waits for a stop in progress',
     { desired: [web], ...running, records: [{ ...record, started: false }], observed: [seen('deactivating')] },
     [],
   ],
@@ -180,16 +180,16 @@ const TABLE: readonly (readonly [title: string, world: Case, expected: readonly 
   ['then waits', { desired: [{ ...web, desiredState: 'inactive' }], ...running, observed: [seen('deactivating')] }, []],
   ['then removes', { desired: [{ ...web, desiredState: 'inactive' }], ...ended }, ['remove u1: inactive is desired']],
   [
-    'then gives the unit back',
+    'an inactive unit is released after removal',
     { desired: [{ ...web, desiredState: 'inactive' }], copies: [held] },
     ['release u1: removed from this machine'],
   ],
-  ['and then is done', { desired: [{ ...web, desiredState: 'inactive', holder: '' }] }, []],
+  ['a released inactive unit needs no action', { desired: [{ ...web, desiredState: 'inactive', holder: '' }] }, []],
   ['a unit that is gone from the API is stopped', running, ['stop u1: deleted or placed elsewhere']],
   ['removed', ended, ['remove u1: deleted or placed elsewhere']],
-  ['and given back', { copies: [held] }, ['release u1: removed from this machine']],
+  ['a unit that is gone from the API is released', { copies: [held] }, ['release u1: removed from this machine']],
   [
-    'a claim whose agent died before it kept a copy is given back too',
+    'a claim is released even if the agent died before caching the unit',
     { desired: [{ ...web, desiredState: 'inactive', kept: false }] },
     ['release u1: removed from this machine'],
   ],
@@ -209,7 +209,7 @@ const TABLE: readonly (readonly [title: string, world: Case, expected: readonly 
     ['claim u1: scheduled here and unclaimed'],
   ],
   [
-    'installed files that no object stands for are removed',
+    'installed files without an object are removed',
     { installed: { 'old.service': 'h9' }, observed: [seen('failed', 'old.service')] },
     ['remove stray:old.service: no object'],
   ],
@@ -224,29 +224,29 @@ const TABLE: readonly (readonly [title: string, world: Case, expected: readonly 
     ['install u1: not installed', 'start u1: launched is desired'],
   ],
   [
-    'a younger unit that was first gives its name up to the older',
+    'a younger installed unit yields its name to the older one',
     { desired: [web, { ...web, uid: 'u0', name: 'a', createdAt: '2025-01-01T00:00:00Z' }], ...running },
     ['stop u1: an older Unit has this name'],
   ],
   [
-    'a unit made again under its name waits for the end of the former one',
+    'a recreated unit waits until its predecessor is removed',
     { desired: [{ ...web, uid: 'u2' }], ...running },
     ['stop u1: deleted or placed elsewhere'],
   ],
   ['offline nothing is claimed', { desired: [{ ...web, holder: '' }], online: false }, []],
-  ['offline nothing is stopped, removed or given back', { ...running, online: false }, []],
+  ['offline nothing is stopped, removed or released', { ...running, online: false }, []],
   [
-    'what ran from a file ends without it, offline too',
+    'a static unit stops when its file is removed, even offline',
     { ...running, copies: [], records: [{ ...record, uid: 'file-1' }], online: false },
     ['stop file-1: deleted or placed elsewhere'],
   ],
   [
-    'a file has its name before any other Unit, offline too',
+    'a static Unit takes precedence for its name, even offline',
     { ...running, desired: [web, { ...web, uid: 'file-1', createdAt: '' }], online: false },
     ['stop u1: an older Unit has this name'],
   ],
   [
-    'offline what is on disk is started after a reboot',
+    'offline cached units are started after a reboot',
     { desired: [web], online: false, copies: [held], epoch: 'boot2' },
     ['install u1: not installed', 'start u1: launched is desired'],
   ],
@@ -256,11 +256,11 @@ const TABLE: readonly (readonly [title: string, world: Case, expected: readonly 
     ['install u1: not installed'],
   ],
   [
-    'what is installed and on no record is not given back: it may still run',
+    'an installed unit without a record is not released, since it may be running',
     { copies: [held], installed: { 'web.service': 'h1' }, observed: [seen('active')] },
     ['stop stray:web.service: no object'],
   ],
-  ['a unit that waits for its next try is left out', { desired: [web], waiting: ['u1'] }, []],
+  ['a unit in backoff is skipped', { desired: [web], waiting: ['u1'] }, []],
 ]
 
 for (const [title, world, expected] of TABLE) test(title, () => assert.equal(actions(world), expected))

@@ -55,9 +55,9 @@ const GONE = { message: 'environment A comes from ConfigMap default/a, which doe
 const TABLE: readonly (readonly [title: string, facts: UnitFacts, expected: string, currentState: string])[] = [
   ['running', base, 'True Running', 'launched'],
   ['a oneshot that stays active is done and active', at({ subState: 'exited' }), 'True Completed', 'launched'],
-  ['a oneshot that ended well', atRest({ how: 'done' }), 'False Completed', 'launched'],
-  ['another service that ended by itself', atRest({ how: 'exited' }), 'False Exited', 'launched'],
-  ['a service that somebody stopped', atRest({ how: 'stopped' }), 'False Stopped', 'launched'],
+  ['a successful oneshot', atRest({ how: 'done' }), 'False Completed', 'launched'],
+  ['a service that exited on its own', atRest({ how: 'exited' }), 'False Exited', 'launched'],
+  ['a service that was stopped manually', atRest({ how: 'stopped' }), 'False Stopped', 'launched'],
   ['an unmet condition', atRest({ how: 'skipped', unmet: 'ConditionPathExists=/x' }), 'False Skipped', 'launched'],
   ['starting', at({ activeState: 'activating', subState: 'start' }), 'False Starting', 'launched'],
   [
@@ -76,7 +76,7 @@ const TABLE: readonly (readonly [title: string, facts: UnitFacts, expected: stri
   ['a bad unit file', at({ activeState: 'inactive', loadState: 'bad-setting' }), 'False Refused', 'launched'],
   ['refused', { ...base, refusal: 'Unit is masked' }, 'False Refused', 'launched'],
   [
-    'its job failed without a trace on it',
+    'a failed job that left no result on the unit',
     at({ activeState: 'inactive', subState: 'dead', jobResult: 'unsupported' }),
     'False Failed',
     'launched',
@@ -106,15 +106,15 @@ const TABLE: readonly (readonly [title: string, facts: UnitFacts, expected: stri
     'False ConfigMissing',
     'inactive',
   ],
-  ['a ConfigMap went while it runs', { ...base, unit: { ...desired, missing: GONE } }, 'True Running', 'launched'],
+  ['a ConfigMap is deleted while the unit runs', { ...base, unit: { ...desired, missing: GONE } }, 'True Running', 'launched'],
   [
-    'a ConfigMap is missing for what it should run now',
+    'a ConfigMap of the new spec is missing',
     { ...base, unit: { ...desired, hash: 'h2', missing: GONE } },
     'False ConfigMissing',
     'launched',
   ],
   [
-    'a ConfigMap that was not asked for yet',
+    'a ConfigMap that has not been read yet',
     { ...atRest({ how: 'done' }), unit: { ...desired, missing: { ...GONE, isPending: true } } },
     'False Completed',
     'launched',
@@ -130,7 +130,7 @@ const TABLE: readonly (readonly [title: string, facts: UnitFacts, expected: stri
     'loaded',
   ],
   [
-    'a timer that somebody stopped',
+    'a timer that was stopped manually',
     { ...at({ activeState: 'inactive', subState: 'dead', result: '' }), unit: { ...desired, unitName: 'web.timer' } },
     'False Stopped',
     'launched',

@@ -70,7 +70,7 @@ const REFUSED: readonly (readonly [
     /ExecStopPost=/,
   ],
   [
-    'a drop-in that would have the last word',
+    'a drop-in that sorts after the fence drop-in',
     { name: 'a.service', content: PLAIN, dropIns: [{ name: 'zzz.conf', content: '' }] },
     /rename zzz.conf/,
   ],

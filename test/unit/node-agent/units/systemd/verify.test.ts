@@ -6,9 +6,9 @@ const test = suite('output of systemd-analyze verify')
 
 /** As systemd 252 says it, with the folder of the candidates taken out. */
 const SAID: readonly (readonly [title: string, said: string, refused: Readonly<Record<string, string>>])[] = [
-  ['nothing is fine', '', {}],
+  ['empty output rejects nothing', '', {}],
   [
-    'a file that would not be loaded, with all that is said of it',
+    'a load failure is reported with all its messages',
     "a.service:3: Unknown key 'Bogus' in section [Service], ignoring.\na.service: Service has more than one ExecStart= setting. Refusing.\nUnit a.service has a bad unit file setting.\n",
     {
       'a.service':
@@ -31,7 +31,7 @@ const SAID: readonly (readonly [title: string, said: string, refused: Readonly<R
     {},
   ],
   [
-    'a bad drop-in is told with the file it is in',
+    'a bad drop-in is reported with its file name',
     'a.service.d/x.conf:2: Neither a valid executable name nor an absolute path: x/y\nUnit a.service has a bad unit file setting.\n',
     {
       'a.service':
@@ -39,11 +39,11 @@ const SAID: readonly (readonly [title: string, said: string, refused: Readonly<R
     },
   ],
   [
-    'another unit that is broken, and one whose name begins alike, are not ours',
+    'errors of other units, even with a similar name, are ignored',
     'Unit other.service has a bad unit file setting.\nUnit a.service.d.service has a bad unit file setting.\n',
     {},
   ],
-  ['a type that no file can make', 'Unit b.scope not found.\n', { 'b.scope': 'Unit b.scope not found.' }],
+  ['a type that cannot be loaded from a file', 'Unit b.scope not found.\n', { 'b.scope': 'Unit b.scope not found.' }],
 ]
 
 for (const [title, said, refused] of SAID)
