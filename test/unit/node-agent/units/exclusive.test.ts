@@ -144,7 +144,7 @@ test('a driver without a fence rejects exclusive units with a message', () => {
   const refusal = (kind: 'user' | 'process') =>
     createExclusive({ driver: { kind }, ...options }).refusal(unit('a.service'))
   assert.match(refusal('user') ?? '', "this agent uses the user's systemd")
-  assert.match(refusal('process') ?? '', 'here is no systemd')
+  assert.match(refusal('process') ?? '', 'this agent uses no systemd')
 })
 
 test('a unit stays fenced until its status shows that it is no longer exclusive', () => {

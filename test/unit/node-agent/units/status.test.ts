@@ -106,7 +106,12 @@ const TABLE: readonly (readonly [title: string, facts: UnitFacts, expected: stri
     'False ConfigMissing',
     'inactive',
   ],
-  ['a ConfigMap is deleted while the unit runs', { ...base, unit: { ...desired, missing: GONE } }, 'True Running', 'launched'],
+  [
+    'a ConfigMap is deleted while the unit runs',
+    { ...base, unit: { ...desired, missing: GONE } },
+    'True Running',
+    'launched',
+  ],
   [
     'a ConfigMap of the new spec is missing',
     { ...base, unit: { ...desired, hash: 'h2', missing: GONE } },
