@@ -11,7 +11,7 @@ import { until } from '../support/until.ts'
 const test = suiteOf('the network of a fleet', { needs: ['lab', 'nftables', 'kubectl'] })
 let fleet: LabFleet
 
-/** What the root Subnet is called that the first Pod brings. */
+/** The name of the root Subnet that the first Pod creates. */
 const ROOT = 'flannel'
 const PORT = 7_000
 const BYTES = 200_000
@@ -24,7 +24,7 @@ const POD = JSON.stringify({
   ...{ apiVersion: 'v1', kind: 'Pod', metadata: { name: 'first' } },
   spec: { nodeSelector: { nobody: 'has' }, containers: [{ name: 'a', image: 'a' }] },
 })
-/** Answers whoever connects with more than fits in any packet. */
+/** Responds to every connection with more data than fits in one packet. */
 const SERVER = `require("net").createServer((s) => s.end(Buffer.alloc(${BYTES}))).listen(${PORT}, "0.0.0.0")`
 
 test.before(async () => {
@@ -42,7 +42,7 @@ async function leases(): Promise<Readonly<Record<string, Subnet>>> {
 
 const addressOf = (subnet: Subnet | undefined, last: number) => subnet?.spec.cidr.replace(/\d+\/\d+$/, `${last}`) ?? ''
 
-/** What a container is to the network: a namespace with an address of the range, behind a bridge, on a machine that drops what it need not forward. */
+/** Simulates a container: a namespace with a pod address behind a bridge, on a machine whose forward policy is DROP. */
 async function addContainer(machine: string, subnet: Subnet): Promise<void> {
   const [gateway, address] = [addressOf(subnet, 1), addressOf(subnet, 2)]
   const lines = [
@@ -57,7 +57,7 @@ async function addContainer(machine: string, subnet: Subnet): Promise<void> {
   await fleet.on(machine, `set -e; ${lines.join('; ')}`)
 }
 
-/** Whose container gets the largest packets to whose, and all that is sent back. */
+/** Which containers can exchange full-size packets and receive the whole response. */
 async function reached(): Promise<string[]> {
   const held = await leases()
   const found = await Promise.all(

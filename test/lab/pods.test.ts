@@ -46,7 +46,7 @@ require('node:https').get({ host, port, path, headers, ca: read('ca.crt') }, asy
 const run = async (name: string, spec: Pod['spec'], more: Partial<Pod['metadata']> = {}): Promise<void> =>
   void (await fleet.product.admin.create(Pod, { metadata: { name, ...more }, spec }, IN_DEFAULT))
 
-/** Of a pod's program, once it has ended. */
+/** The exit code of a pod's program, once it has exited. */
 async function exitCodeOf(name: string): Promise<number> {
   const ended = async () => {
     const { status } = await fleet.product.admin.get(Pod, name, IN_DEFAULT)
@@ -143,7 +143,7 @@ test('an unready pod or unit is no longer reachable through its Service', async 
 test('connections and DNS lookups continue while agents restart and no API server is reachable', () =>
   stayConnected(fleet, faults, { restarts: 3 }))
 
-/** Calls back whoever calls, every few milliseconds for a second, and tells it whether that ever went well. */
+/** Connects back to each client every few milliseconds for a second, and reports whether that ever succeeded. */
 const CALLS_BACK = `
 const { connect, createServer } = require('node:net')
 const call = (host) => new Promise((resolve) => {

@@ -250,7 +250,7 @@ test('status has the format of systemctl, and exits with 3 for a unit that is no
 const SLEEP = '[Service]\nExecStart=/bin/sleep infinity\n'
 const ABSENT = 'ConditionPathExists=/etc/not-there'
 const beside = { placement: { machineOf: ['careful.service'] } }
-/** What `start` says of each and with which exit code, and what `why` does; each of them is inactive without a failure. */
+/** The output and exit code of `start`, and the output of `why`, for units that are inactive without a failure. */
 const AT_REST: readonly (readonly [
   name: string,
   spec: object,
@@ -274,7 +274,7 @@ const AT_REST: readonly (readonly [
     '=.a or .*=.b',
     'was skipped',
   ],
-  // For a moment it runs: whether "start" still sees that is not told.
+  // The unit runs only briefly, so "start" may or may not observe it.
   ['brief.service', { content: '[Service]\nExecStart=/bin/true\n' }, undefined, 'brief.service', 'Exited: '],
   ['once.service', { content: '[Service]\nType=oneshot\nExecStart=/bin/true\n' }, 0, 'has finished on', 'Completed: '],
   ['bound.service', { ...beside, content: `[Unit]\nBindsTo=careful.service\n${SLEEP}` }, 0, 'runs on m', 'runs on m'],

@@ -179,7 +179,7 @@ test('a volume that cannot be mounted is reported in the status and as an Event'
   await until(told, { what: 'the Event' })
 })
 
-/** A registry in the engine's own network, which tells who asks and has nothing. */
+/** An empty registry in the engine's network that reports the credentials it receives. */
 const REGISTRY = `require('node:http').createServer(({ headers: { authorization = '' } }, answer) => {
   console.log('asked by ' + Buffer.from(authorization.replace('Basic ', ''), 'base64'))
   answer.writeHead(authorization ? 404 : 401, { 'WWW-Authenticate': 'Basic realm="r"' }).end('{}')

@@ -221,7 +221,7 @@ test('an ephemeral container joins a pod that runs', async () => {
 
 /** Older ones speak of a kind that no Kubernetes has any more. */
 for (const { run } of clients.filter(({ version }) => version === '1.32')) {
-  /** What a container says before kubectl has attached to it is not shown: it waits for a line. */
+  /** Output from before kubectl attaches is not shown, so the container waits for a line of input. */
   const debug = async (command: string, ...words: readonly string[]) => {
     const options = { kubeconfig: machine.server.kubeconfigPath, input: 'go\n' }
     const line = ['debug', `--image=${BUSYBOX}`, '-i', ...words, '--', 'sh', '-c', `read go; ${command}`]

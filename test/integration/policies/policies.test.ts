@@ -72,14 +72,14 @@ test.after(async () => void (await fleet?.[Symbol.asyncDispose]()))
 
 const IN = { namespace: 'default' }
 
-/** `far>web`, `web>m1:53/udp`: whether somebody answers. */
+/** Whether a call such as `far>web` or `web>m1:53/udp` gets a response. */
 async function passes(text: string): Promise<boolean> {
   const [, from = '', to = '', port = PORT, protocol = 'tcp'] = /^(\w+)>(\w+)(?::(\d+))?(?:\/(\w+))?$/.exec(text) ?? []
   const said = await call(spots[from], protocol as 'tcp' | 'udp', ADDRESSES[to] ?? '', Number(port))
   return said !== 'refused' && !said.startsWith('silence')
 }
 
-/** Waits until machines do as they were told: each call until then, as the kernel answers only so many with a refusal. */
+/** Waits until the machines enforce the policies. Each call is retried, because the kernel rate-limits rejections. */
 async function expect(passing: string, refused: string): Promise<void> {
   const see = (text: string, isOpen: boolean) =>
     until(async () => (await passes(text)) === isOpen, {

@@ -23,20 +23,20 @@ moveToOwnNetwork()
 const test = suiteOf('the DNS server of a machine', { needs: [...NAMESPACES_NEED, 'kubectl'] })
 const ADDRESS = '10.96.0.53'
 const WEB = 'web.default.svc.cluster.local'
-/** One that answers, one that nobody is at, one that asks the machine in turn. */
+/** A working server, an address without a server, and a server that forwards back to the machine. */
 const [GOOD, ABSENT, LOOPING] = ['127.0.0.2', '127.0.0.3', '127.0.0.4']
 const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
 const dataDir = tempDir()
 const resolvConf = join(dataDir, 'resolv.conf')
 const stopping = new AbortController()
 const resolver = new Resolver({ timeout: 4_000, tries: 1 })
-/** What the good server was asked, as `PROTOCOL NAME`. */
+/** The queries that the working server received, as `PROTOCOL NAME`. */
 const heard: string[] = []
 /** How often the looping one was. */
 let rounds = 0
 let agent: { readonly names: NamesKeeper; readonly stopping: AbortController }
 let serving: Promise<void>
-/** What the agent has said of the machine's name servers. */
+/** The name server state that the agent reported. */
 let state: NamesState | undefined
 
 function answerOf(packet: Buffer, protocol: string): Buffer {
@@ -138,13 +138,13 @@ test('the server answers the queries of each C library and runtime', async () =>
   assert.equal(await udp(...both(WEB)), ['1 0 10.96.1.1', '2 0'])
   assert.equal(await udp(...both(`web.${WEB}`)), ['1 3', '2 3'])
   assert.equal(await udp(...both(WEB, { flags: flags | dnsPacket.AUTHENTIC_DATA })), ['1 0 10.96.1.1', '2 0'])
-  // Go tells how much it takes.
+  // Go advertises its buffer size.
   assert.equal(await udp(...both(WEB, { additionals: [EDNS] })), ['1 0 10.96.1.1', '2 0'])
   assert.equal(await resolver.resolve4('m1.machines.flotilla'), ['192.0.2.1'])
   assert.equal(await resolver.reverse('10.96.1.1'), [WEB])
 })
 
-/** What a program on this network finds with such a resolv.conf as pods have. */
+/** Resolves names as a program with a pod's resolv.conf would. */
 async function found(argv: readonly string[], options: string): Promise<string> {
   const own = join(tempDir(), 'resolv.conf')
   const domains = ['default.svc.cluster.local', 'svc.cluster.local', 'cluster.local']

@@ -39,7 +39,7 @@ const BOTH = [
 ]
 const at = (...addresses: readonly string[]): Endpoints => addresses.map((address) => ({ addresses: [address] }))
 const [ONE, TWO, FAR] = ['10.244.1.2', '10.244.1.3', '10.244.2.2']
-/** Where everybody finds those of m1. */
+/** The address at which the units of m1 are reached. */
 const UNITS = '10.244.1.1'
 
 async function serve(name: string, spec: Spec, endpoints: Endpoints, ports = TCP): Promise<void> {
@@ -178,7 +178,7 @@ test.after(async () => void (await fleet?.[Symbol.asyncDispose]()))
 
 const [M1, M2] = ['10.77.0.11', '10.77.0.12']
 
-/** Who calls what, who answers, and whom that one sees. */
+/** The client, the target, the responding endpoint, and the source address that it sees. */
 const CALLS: Readonly<Record<string, readonly (readonly [Caller, string, number, RegExp, 'udp'?])[]>> = {
   'a ClusterIP is reachable from everywhere and preserves pod source addresses': [
     ['one', '10.96.1.1', 80, /^10\.244\.2\.2 10\.244\.1\.2$/],

@@ -8,7 +8,7 @@ const may = (securityContext: Container['securityContext'], more: Partial<Contai
   container: { securityContext, ...more },
 })
 const status = (field: string) => `grep ${field} /proc/self/status | cut -f 2`
-/** Root's own capabilities. Where somebody has taken one from the whole box, no container can have them all. */
+/** Root's capabilities. If the host lacks one, no container can have them all. */
 const ofRoot = /^CapBnd:\t(\w+)$/m.exec(readFileSync('/proc/self/status', 'utf8'))?.[1] ?? ''
 const QUOTA = 'cd /sys/fs/cgroup; cat cpu/cpu.cfs_quota_us 2>/dev/null || cat cpu.max'
 const WHO = ['sh', '-c', 'echo $(id -u) $(id -g)']

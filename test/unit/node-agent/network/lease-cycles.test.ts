@@ -79,7 +79,7 @@ interface World {
   readonly deps: Omit<LeaseDeps, 'machineName'>
   readonly random: Random
   nowMs: number
-  /** What each machine that is awake uses now. */
+  /** The current range of each running machine. */
   readonly uses: Map<string, string>
   readonly last: Map<string, string>
   reused: number
@@ -131,7 +131,7 @@ async function start(registry: Registry, seed: number): Promise<World> {
     deps: { client, now, below: random.below },
   }
   for (const name of MACHINES) await client.create(Machine, { metadata: { name } })
-  // Fewer ranges than machines come back to at leisure: 30 and one that somebody keeps.
+  // Ranges are scarce, so returning machines compete: 30, plus one that is reserved.
   await client.create(Subnet, { metadata: { name: 'flannel' }, spec: { cidr: '10.1.0.0/19' } })
   await client.create(Subnet, {
     metadata: { name: 'db' },

@@ -12,7 +12,7 @@ const range = (text: string) => parseRange(text) ?? { first: 0, length: 0 }
 const UPLINK = { link: 'eth0', mtu: 1_500, address: '192.0.2.1', ranges: [range('192.0.2.0/24')] }
 const EMPTY: Seen = { devices: [], routes: new Map(), neighbours: new Map(), forwarding: new Map() }
 
-/** Of machine m1; m2 is beside it and m3 behind a router. */
+/** Seen from machine m1; m2 is on the same network and m3 is behind a router. */
 function mesh(
   backend: Subnet['spec']['backend'],
   others: Readonly<Record<string, Partial<Subnet['spec']>>> = {},

@@ -5,7 +5,7 @@ import { createEar } from '../../../../node-agent/network/table.ts'
 const test = suite('detection of outside changes to the table')
 
 const TABLE = 'ip flotilla'
-/** As `nft monitor` tells them. */
+/** In the format of `nft monitor`. */
 const MADE = [
   'add table ip flotilla',
   'add element ip flotilla stamp { 0x00000001 comment "" }',

@@ -7,7 +7,7 @@ import { openEngine } from '../../../../node-agent/pods/engine.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 import { until } from '../../../support/until.ts'
 
-/** Docker between the moment at which it tells of an end and the one at which its list shows it. */
+/** Simulates Docker after it has sent an exit event, but before its list shows the exit. */
 async function dockerWithOldList() {
   const socketPath = join(tempDir(), 'docker.sock')
   const asked: string[] = []
