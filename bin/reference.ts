@@ -2,6 +2,7 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Command } from 'commander'
+import { METRIC_DEFINITIONS } from '../api-server/http/metrics.ts'
 import { FLOTILLA_KINDS } from '../crds/index.ts'
 import { fieldSchemas, type JsonSchema } from '../crds/json-schema.ts'
 import { createProgram } from './program.ts'
@@ -58,12 +59,26 @@ function kindSections(): string[] {
   })
 }
 
+function metricSection(title: string, group: keyof typeof METRIC_DEFINITIONS): string {
+  const rows = METRIC_DEFINITIONS[group].map(
+    ({ name, type, labels, help }) => `| \`${name}\` | ${type} | ${labels.join(', ')} | ${cell(help)} |`,
+  )
+  return `## ${title}\n\n${['| name | type | labels | description |', '|---|---|---|---|', ...rows].join('\n')}`
+}
+
 const pages: Record<string, string[]> = {
   'commands.md': ['# Command reference', ...commandSections(createProgram(), 'flotilla')],
   'fields.md': [
     '# Field reference',
     'These kinds are cluster-scoped and belong to `flotilla.dev/v1`. `kubectl explain` shows the same text.',
     ...kindSections(),
+  ],
+  'metrics.md': [
+    '# Metrics reference',
+    'The API server serves Prometheus metrics at `/metrics` to [authorized users](../access.md#audit-log-and-metrics). They include the metrics of controllers that run in its process. A separate controller process serves its own with `flotilla controllers --metrics-listen HOST:PORT`.',
+    metricSection('API server', 'server'),
+    metricSection('Controllers', 'controllers'),
+    metricSection('Every process', 'process'),
   ],
 }
 
