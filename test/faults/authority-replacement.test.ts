@@ -74,7 +74,7 @@ test('an offline server blocks the CA rotation and catches up when it returns', 
   const replacing = authority('replace')
   await until(() => authorityOf(second).match(/BEGIN/g)?.length === 2, { what: 'the second server to trust both' })
   const { stderr } = await authority('finish')
-  assert.match(stderr, /not all servers know the next authority yet/)
+  assert.match(stderr, /not all servers trust the new CA yet/)
   servers[2] = await startAgain(third.dataDir)
   for (const { code, stderr } of [await replacing, await authority('finish')]) assert.is(code, 0, stderr)
   assert.is(new Set(servers.map(authorityOf)).size, 1)

@@ -74,14 +74,14 @@ test('a Service routes to a pod and a unit, and "why" reports a port without a l
     await until(look, { what: `why service/${name}`, timeoutMs: 20_000 })
   }
   const { clusterIP } = (await serve('both', 7070)).spec
-  await said('both', /^service\/both leads to 2 endpoints\n/)
+  await said('both', /^service\/both routes to 2 endpoints\n/)
   const call = `busybox nc -w 2 ${clusterIP} 80 </dev/null`
   const heard = new Set<string>()
   const isBoth = async () => heard.add(await fleet.on('m2', call)).size === 2
   await until(isBoth, { what: 'both have answered', timeoutMs: 10_000 })
   assert.equal([...heard].toSorted(), ['pod', 'unit'])
   await serve('deaf', 7071)
-  await said('deaf', /leads nowhere\n {2}pod\/both does not listen on port 7071\n {2}unit\/both.service does not /)
+  await said('deaf', /has no working endpoints\n {2}pod\/both does not listen on port 7071\n {2}unit\/both.service does not /)
 })
 
 /** Must run before other tests kill agents, because the machine shells go through them. */

@@ -42,7 +42,7 @@ test('a failed sync rejects the write with the cause, reads continue, and no ack
       disk.breakDown()
       const refusal = await writeUntilRefused(store, acknowledged)
       assert.instance(refusal, UnavailableError)
-      assert.match(String(refusal), /cannot write to its disk .*reads go on/)
+      assert.match(String(refusal), /cannot write to its disk .*reads still work/)
       await checkKept(store, acknowledged)
       disk.mend()
       // The kernel may still report errors from earlier writes.

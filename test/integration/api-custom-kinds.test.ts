@@ -61,7 +61,7 @@ test('with a conversion webhook, only requests that need a conversion fail', asy
   const webhook = { clientConfig: { url: 'https://127.0.0.1:1/convert' }, conversionReviewVersions: ['v1'] }
   definition.spec.conversion = { strategy: 'Webhook', webhook }
   const { headers } = await api.ask('POST', DEFINITIONS, { body: definition })
-  assert.match(headers.warning ?? '', /conversion webhook is not asked: use version v1, /)
+  assert.match(headers.warning ?? '', /conversion webhooks are not called; use version v1, /)
   const other = collection(group, 'v1beta1')
   await kinds.served('served', kinds.answers(other, 200))
   const watch = await watchOf(api, `${other}?watch=1`)
@@ -75,7 +75,7 @@ test('with a conversion webhook, only requests that need a conversion fail', asy
   }
   for (const [verb, { code, body }] of Object.entries(refused)) {
     assert.is(code, 501, verb)
-    assert.match(body.message, /would need their definition's conversion webhook.*; use converted.example.com\/v1$/)
+    assert.match(body.message, /requires a conversion webhook.*; use converted.example.com\/v1$/)
   }
   assert.is(await within(SOON_MS, watch.ended, 'the end of the watch'), 'clean')
   assert.equal([watch.events[0]?.type, watch.events[0]?.object.code], ['ERROR', 501])

@@ -71,7 +71,7 @@ const machineIssuer = () => new X509Certificate(readFileSync(join(configDir, 'pk
 test('after "replace" both CAs are trusted: the machine renews, and old and new join commands work', async () => {
   copyFileSync(server.kubeconfig, carried)
   const [before, issuer] = [await run('token', 'create'), machineIssuer()]
-  assert.match(await run('authority', 'replace'), /^the authority sha256:[0-9a-f]{64} signs from now on/)
+  assert.match(await run('authority', 'replace'), /^CA sha256:[0-9a-f]{64} now signs certificates/)
   await until(async () => /machine\/m1 +new/.test(await run('authority', 'status')), { what: 'the machine to renew' })
   assert.is.not(machineIssuer(), issuer)
   assert.is(await issuerShown(), issuer, 'who knows the old one alone still finds the server')
@@ -89,12 +89,12 @@ test('a client with an old certificate is accepted and reported', async () => {
 test('the rotation cannot finish while machines need the old CA', async () => {
   const { code, stderr } = await flotilla(['authority', 'finish'], server)
   assert.is(code, 1)
-  assert.match(stderr, /^error: m2, m3 still show certificates of the old authority: start the agent there/)
+  assert.match(stderr, /^error: m2, m3 still use certificates from the old CA: start the agent there/)
 })
 
 test('after "finish" only the new CA is trusted, the machine keeps working, and no request has failed', async () => {
   const [issuer, old] = [machineIssuer(), readFileSync(server.kubeconfig, 'utf8')]
-  assert.is(await run('authority', 'finish', '--force'), 'the old authority counts no more\n')
+  assert.is(await run('authority', 'finish', '--force'), 'the old CA is no longer trusted\n')
   assert.is(await issuerShown(), issuer)
   assert.is.not(readFileSync(server.kubeconfig, 'utf8'), old)
   const isAlone = async () => (await client.get(Machine, 'm1')).status?.authorities?.length === 1

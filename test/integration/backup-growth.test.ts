@@ -179,7 +179,7 @@ test('a store in use is not replaced; a forced restore stops its server with an 
   const refused = async (...more: string[]) =>
     (await flotilla([...restoring, ...more], { kubeconfig: '/nowhere' })).stderr
   assert.match(await refused(), 'already holds a store')
-  assert.match(await refused('--force'), 'a server writes to the store in that etcd: stop all servers first')
+  assert.match(await refused('--force'), 'a server is writing to the store in that etcd: stop all servers first')
   await etcd.ctl('del', '--prefix', '/flotilla/')
   await run(...restoring)
   await before.process.waitForLine(/flotilla: the store in etcd was deleted or restored meanwhile: restart this server/)

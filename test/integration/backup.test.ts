@@ -132,7 +132,7 @@ test('a killed restore marks the data directory as incomplete, and the next rest
   assert.not.ok(existsSync(join(dataDir, 'store')))
   const server = await run(['server', '--data-dir', dataDir, '--listen', '127.0.0.1:0'])
   assert.is(server.code, 1)
-  assert.match(server.stderr, /was broken off: run it again/)
+  assert.match(server.stderr, /was interrupted: run it again/)
   assert.is((await summaryOf(['restore', file, '--data-dir', dataDir])).keys, 12_000)
   assert.match((await run(['restore', file, '--data-dir', dataDir])).stderr, /already holds a store: .*--force/)
 })

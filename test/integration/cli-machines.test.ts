@@ -191,14 +191,14 @@ test('restart, kill, stop and start act on the unit, and cat prints its file', a
   )
   assert.is((await flotilla('kill hands -s USR1 --kill-who main')).code, 0)
   await until(async () => (await flotilla('journal hands -o cat')).stdout.includes('got it'), { what: 'the answer' })
-  assert.match((await flotilla('kill hands -s LOUD')).stderr, /there is no signal LOUD/)
+  assert.match((await flotilla('kill hands -s LOUD')).stderr, /unknown signal LOUD/)
   assert.match((await flotilla('cat hands')).stdout, /^# hands\.service\n\[Service\]\nExecStart=/)
   assert.is((await flotilla('stop hands')).stdout, `hands.service is loaded on ${status?.machineName}\n`)
   assert.is((await flotilla('status hands')).code, 3)
   assert.match((await flotilla('restart hands')).stderr, /is not launched .*: flotilla start hands\.service/)
   assert.is((await flotilla('start hands')).stdout, `hands.service runs on ${status?.machineName}\n`)
   const told = async () => (await flotilla('why hands')).stdout
-  await until(async () => /RestartedByHand: restarted by hand, by "admin"/.test(await told()), { what: 'why to tell' })
+  await until(async () => /RestartedByHand: restarted manually by "admin"/.test(await told()), { what: 'why to tell' })
   assert.is((await flotilla('delete unit hands.service')).code, 0)
 })
 

@@ -127,7 +127,7 @@ test('a timeout reports what blocks the drain, and Ctrl-C explains how to cancel
   await running.see(/^waiting: /m)
   const { code, stderr } = await running.interrupt()
   assert.is(code, 130)
-  assert.match(stderr, /the drain of m1 goes on; to end it: flotilla uncordon m1/)
+  assert.match(stderr, /the drain of m1 continues; to cancel it: flotilla uncordon m1/)
 })
 
 test('a unit that fits no other machine moves last and reports why it is pending', async () => {
@@ -135,7 +135,7 @@ test('a unit that fits no other machine moves last and reports why it is pending
   await startOnM1({ 'a.service': { placement: { machineMetadata: ['disk=ssd'] } }, 'b.service': {} })
   const { code, stdout } = await flotilla('drain', 'm1', '--timeout', '15s')
   assert.is(code, 0, stdout)
-  assert.match(stdout, /^unit\/a\.service left m1, for no machine yet$/m)
+  assert.match(stdout, /^unit\/a\.service left m1 and is not scheduled yet$/m)
   const told = await until(
     async () => {
       const { items } = await fleet.client.list(Event)

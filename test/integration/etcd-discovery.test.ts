@@ -36,7 +36,7 @@ test('three etcd members form a cluster from a URL that flotilla created', async
 test('invalid arguments and an unreachable server produce an error message', async () => {
   const none = await discovery('--size', '0', '--endpoint', registry.url)
   assert.is(none.code, 1)
-  assert.match(none.stderr, /--size 0: give a whole number/)
+  assert.match(none.stderr, /--size 0: expected a whole number/)
   const nobody = await discovery('--size', '3', '--endpoint', 'http://127.0.0.1:1')
   assert.is(nobody.code, 1)
   assert.match(nobody.stderr, /http:\/\/127\.0\.0\.1:1 does not answer: ECONNREFUSED/)

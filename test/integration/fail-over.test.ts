@@ -122,7 +122,7 @@ test('the server of their kubeconfig is killed: the machine stays Ready, nothing
 
 test('the etcd v2 API of a machine keeps working', async () => {
   await killFirstServer()
-  const [, port] = await agent.waitForLine(/"port":(\d+),"msg":"etcd v2 is served"/)
+  const [, port] = await agent.waitForLine(/"port":(\d+),"msg":"serving etcd v2"/)
   const put = await fetch(`http://127.0.0.1:${port}/v2/keys/x`, {
     method: 'PUT',
     body: new URLSearchParams({ value: '1' }),

@@ -164,12 +164,12 @@ test('an address in use is reported, and is an error if it was set explicitly', 
   const options = { dataDir: tempDir(), listen: '127.0.0.1:0', store: 'memory' as const, log }
   const without = await startApiServer({ ...options, fleetListen: { listen, isDefault: true } })
   assert.is(without.fleetV1Url, undefined)
-  assert.match(without.notices.join(), /the fleet v1 API is not on 127\.0\.0\.1:\d+, which is taken; --fleet-listen/)
+  assert.match(without.notices.join(), /the fleet v1 API is not listening on 127\.0\.0\.1:\d+ because the address is in use; choose another with --fleet-listen/)
   await without.close()
   const refused = await startApiServer({ ...options, fleetListen: listen }).catch((error: Error) => error.message)
   assert.match(
     String(refused),
-    /the fleet v1 API cannot listen on .*: the address is taken by another program .*; give another --fleet-listen/,
+    /the fleet v1 API cannot listen on .*: the address is already in use .*; choose another --fleet-listen/,
   )
   other.close()
 })
@@ -181,9 +181,9 @@ test('a stale socket is replaced, but a file or a live socket is not', async () 
     startApiServer({ ...options, fleetListen: `unix://${path}` }).catch((error: Error) => error.message)
   const file = join(dir, 'precious')
   writeFileSync(file, 'kept')
-  assert.match(String(await refused(file)), /the address is taken/)
+  assert.match(String(await refused(file)), /the address is already in use/)
   assert.is(readFileSync(file, 'utf8'), 'kept')
-  assert.match(String(await refused(socket)), /the address is taken/)
+  assert.match(String(await refused(socket)), /the address is already in use/)
   const left = join(dir, 'left.sock')
   const leave = `require('net').createServer().listen('${left}', () => process.kill(process.pid, 'SIGKILL'))`
   await runProcess([process.execPath, '-e', leave])

@@ -138,7 +138,7 @@ test('clock skew is reported with both times', async () => {
     assert.is(code, 1)
     assert.match(
       stderr,
-      /the clock of this host says \S+Z and the server's \S+Z: set the wrong one .*, then join again/,
+      /this host's clock reads \S+Z but the server's reads \S+Z: correct the wrong one .*, then join again/,
     )
   }
 })
@@ -170,45 +170,45 @@ test("a machine's certificate is renewed before it expires, and the agent uses t
 })
 
 const REFUSED: readonly (readonly [why: string, words: () => Promise<string[]>, name: string, said: RegExp])[] = [
-  ['a token that is used up', usedUp, 'x2', /the token could be used once and has been: make another with/],
-  ['a token that was deleted', deleted, 'x3', /no token \w{6} with this secret is known here: .* make another with/],
-  ['a token whose time is over', expired, 'x4', /the token \w{6} has ended at \S+: make another with/],
+  ['a token that is used up', usedUp, 'x2', /the token has already been used once, which is its limit; create another with/],
+  ['a token that was deleted', deleted, 'x3', /the token \w{6} is not valid: .* create another with/],
+  ['a token whose time is over', expired, 'x4', /the token \w{6} expired at \S+; create another with/],
   [
     'a mistyped token',
     async () => (await line()).map((word) => word.replace(/\.(\w{15})\w$/, '.$1_')),
     'x5',
-    /is no token: copy the whole line/,
+    /is not a valid token: copy the whole command/,
   ],
   [
     'the hash of another authority',
     async () => [...(await line()).slice(0, -1), `sha256:${'0'.repeat(64)}`],
     'x6',
-    /another authority than --ca-hash says answers at/,
+    /the CA of \S+ does not match --ca-hash/,
   ],
   [
     'a name that is taken',
     line,
     'x1',
-    /another machine is called x1: join with --name NAME, or remove the other first/,
+    /a machine named x1 already exists; join with --name NAME, or remove it first/,
   ],
-  ['an invalid name', line, 'Web_1', /"Web_1" cannot be a machine's name: give --name with small letters/],
+  ['an invalid name', line, 'Web_1', /"Web_1" is not a valid machine name: pass --name with only lowercase letters/],
   [
     'an address without a listener',
     async () => ['join', 'https://127.0.0.1:1', ...(await line()).slice(2)],
     'x7',
-    /no server answers at 127\.0\.0\.1:1: .*ECONNREFUSED/,
+    /cannot reach a server at 127\.0\.0\.1:1: .*ECONNREFUSED/,
   ],
   [
     'a port without TLS',
     async () => ['join', `https://127.0.0.1:${(plainHttp.address() as AddressInfo).port}`, ...(await line()).slice(2)],
     'x8',
-    /no server answers at \S+: something else than a Flotilla server listens there\. Check the port/,
+    /cannot reach a server at \S+: the service on this port is not a Flotilla server\. Check the port/,
   ],
   [
     'a line that a mail program changed',
     async () => (await line()).map((word) => word.replace('--token', '—token')),
     'x9',
-    /"—token" does not belong here: .*flotilla token create --url/,
+    /unexpected argument "—token": .*flotilla token create --url/,
   ],
 ]
 
@@ -243,7 +243,7 @@ test('an invalid join command fails with advice', async () => {
 test('a server without a managed etcd explains how other servers can join', async () => {
   const { code, stderr } = await admin('token', 'create', '--server')
   assert.is(code, 1)
-  assert.match(stderr, /runs no etcd of its own.* flotilla restore FILE --store etcd --cluster-init/)
+  assert.match(stderr, /runs no managed etcd.* flotilla restore FILE --store etcd --cluster-init/)
 })
 
 test('a kubeadm token admits a machine after approval', async () => {
@@ -260,7 +260,7 @@ test('a kubeadm token admits a machine after approval', async () => {
     [...words, '--name', 'byhand', '--config-dir', tempDir()],
     server.kubeconfig,
   )
-  const [, request = ''] = await joining.waitForLine(/waiting for somebody to run: kubectl certificate approve (\S+)/)
+  const [, request = ''] = await joining.waitForLine(/waiting for an administrator to run: kubectl certificate approve (\S+)/)
   const kubectl = ['kubectl', '--kubeconfig', server.kubeconfig, 'certificate', 'approve', request]
   const { code, stderr } = await runProcess(kubectl, { timeoutMs: 20_000 })
   assert.is(code, 0, stderr)

@@ -196,7 +196,7 @@ test('a denial through etcd v2 uses the etcd format and gives the reason', async
   assert.equal(rest, { errorCode: 110, message: 'The request requires user authentication', index: 0 })
   assert.match(cause, /^subnets\.flotilla\.dev "10\.1\.2\.0-24" is forbidden: User "machine:m1" cannot update/)
   const turn = await ask(`PUT ${TURNS}/semaphore`, turns(1, ID.m2))
-  assert.is(turn.body.cause, 'machine m1 may only take and give back its own turn to reboot')
+  assert.is(turn.body.cause, 'machine m1 may only acquire and release its own reboot lock')
 })
 
 test('a machine can confirm the deletion of its own pod', async () => {

@@ -74,17 +74,17 @@ test('only administrators get the CA key, and it is never logged', async () => {
   assert.is(caKey, readFileSync(join(first.dataDir, 'pki/ca.key'), 'utf8'))
   assert.equal(endpoints, [memberNotes(first.dataDir).clientUrl])
   const said = first.process.lines.join('\n') + readFileSync(join(first.dataDir, 'audit.log'), 'utf8')
-  assert.match(said, /the authority's key is handed out/)
+  assert.match(said, /sending the CA key to a client/)
   assert.not.match(said, /PRIVATE KEY/)
 })
 
 const MISTAKES: Readonly<Record<string, readonly [args: readonly string[], says: RegExp]>> = {
   'no etcd is named': [[], /no etcd is configured: use --etcd-endpoints .*--cluster-init .*--join/],
-  'two ways at once': [['--cluster-init', '--join', 'x'], /--cluster-init and --join exclude each other/],
+  'two ways at once': [['--cluster-init', '--join', 'x'], /--cluster-init and --join are mutually exclusive/],
   'no such etcd': [['--cluster-init', '--etcd-binary', '/nowhere/etcd'], /\/nowhere\/etcd not found: install/],
   'no such kubeconfig': [['--join', '/nowhere/config'], /there is no kubeconfig at \/nowhere\/config/],
-  'ours and theirs': [['--cluster-init', '--etcd-endpoints', 'http://127.0.0.1:1'], /say one of them/],
-  'no number': [['--cluster-init', '--etcd-quota-bytes', '8G'], /8G is no number of bytes/],
+  'ours and theirs': [['--cluster-init', '--etcd-endpoints', 'http://127.0.0.1:1'], /cannot be combined with --etcd-endpoints/],
+  'no number': [['--cluster-init', '--etcd-quota-bytes', '8G'], /8G is not a number of bytes/],
 }
 
 test('invalid flags are rejected with a one-line error', async () => {
@@ -169,9 +169,9 @@ test('a full etcd rejects writes with the next step, and recovers after deletes 
   const defragmented = await flotilla(['cluster', 'defrag'], first)
   assert.match(
     defragmented.stdout,
-    /: \d+\.\d MiB before, 0\.\d MiB now\nwrites are still refused: run "flotilla cluster disarm"/,
+    /: \d+\.\d MiB before, 0\.\d MiB now\nwrites are still rejected: run "flotilla cluster disarm"/,
   )
-  assert.match((await flotilla(['cluster', 'disarm'], first)).stdout, /writes are taken again/)
+  assert.match((await flotilla(['cluster', 'disarm'], first)).stdout, /etcd accepts writes again/)
   await first.admin.create(ConfigMap, { metadata: { name: 'after' }, data }, IN)
   assert.is((await status()).code, 0)
 })

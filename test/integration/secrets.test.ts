@@ -62,7 +62,7 @@ async function rotateUnderLoad(servers: readonly Product[]): Promise<void> {
   await until(() => load.calls() > 60, { what: 'some calls', timeoutMs: 20_000 })
   const [first] = servers as [Product]
   const { stdout } = await run(['secrets', 'rotate'], first)
-  const [, key] = /^new key (.+): .*\nall Secrets are under the new key, and the old one is gone\n$/.exec(stdout) ?? []
+  const [, key] = /^new key (.+): .*\nall Secrets are encrypted with the new key; the old key is deleted\n$/.exec(stdout) ?? []
   const after = load.calls()
   await until(() => load.calls() > after + 60, { what: 'more calls', timeoutMs: 20_000 })
   await load.stop()
@@ -78,7 +78,7 @@ test('no Secret plaintext is on disk before or after a rotation under load, and 
   assert.not.ok(isOnDisk(dataDir))
   await rotateUnderLoad([product])
   assert.not.ok(isOnDisk(dataDir))
-  const warning = /^it holds the keys of its Secrets, and is not encrypted: .*--encrypt-with\n$/
+  const warning = /^the backup is not encrypted and contains the keys of its Secrets: .*--encrypt-with\n$/
   assert.match((await run(['backup', file], product)).stderr, warning)
   await product.stop()
   // From the files, which are locked with the key beside them.
@@ -128,7 +128,7 @@ test('an etcd from an earlier release is encrypted by the first rotation, a join
   const backup = ['backup', join(tempDir(), 'backup'), '--etcd-endpoints', etcd.url]
   assert.match(
     (await run(backup, NOWHERE, 1)).stderr,
-    /the Secrets in this store are encrypted: give --keys FILE, the pki\/ca\.key/,
+    /the Secrets in this store are encrypted: pass --keys FILE, the pki\/ca\.key/,
   )
   await run([...backup, '--keys', join(one.dataDir, 'pki/ca.key')], NOWHERE)
 })

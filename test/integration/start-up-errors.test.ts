@@ -43,15 +43,15 @@ test('controllers with an expired certificate do not start', async () => {
   const kubeconfig = await kubeconfigOf(-1)
   const { code, stderr } = await flotilla(['controllers', '--kubeconfig', kubeconfig], { kubeconfig })
   assert.is(code, 1)
-  assert.match(stderr, /^flotilla: the certificate in .* ended on .*: join again .*\n$/)
+  assert.match(stderr, /^flotilla: the certificate in .* expired on .*: join again .*\n$/)
 })
 
 test('an agent with an expired certificate keeps its units running and logs the cause once', async () => {
   const kubeconfig = await kubeconfigOf(-1)
   const argv = ['agent', '--kubeconfig', kubeconfig, ...place, '--listen', '127.0.0.1:0', '--data-dir', tempDir()]
   await using agent = await startFlotilla(argv, kubeconfig)
-  await agent.waitForLine(/the certificate in .* ended on .*: join again/)
-  await agent.waitForLine(/API server at .* does not answer: nobody listens there/)
+  await agent.waitForLine(/the certificate in .* expired on .*: join again/)
+  await agent.waitForLine(/API server at .* does not answer: connection refused/)
 })
 
 test.run()

@@ -49,7 +49,7 @@ test('the controllers exit when up is killed, and down kills hung ones', async (
   await using product = await start(costume)
   const hanging = controllersOf(costume)
   for (const pid of hanging) process.kill(pid, 'SIGSTOP')
-  assert.match((await down()).stderr, /supervises these services already/)
+  assert.match((await down()).stderr, /is already supervising these services/)
   assert.equal(controllersOf(costume), hanging, 'those of a living up are left alone')
   await product.process.crash()
   assert.match((await down()).stdout, /^stopped the controllers$/m)

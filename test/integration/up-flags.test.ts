@@ -88,7 +88,7 @@ test('an invalid flag value gives an error with the flag and its valid values', 
     [['up', '--machines', 'three'], /--machines.*whole number from 0 to 50/],
     [['up', '--log-level', 'loud'], /--log-level.*debug, info, warn, error, silent/],
     [['server', '--store', 'paper'], /--store.*embedded, etcd, memory/],
-    [['server', '--tls-san', 'https://fleet.example.com'], /--tls-san.*give for example fleet\.example\.com/],
+    [['server', '--tls-san', 'https://fleet.example.com'], /--tls-san.*such as fleet\.example\.com/],
     [['up', '--listen', 'nowhere', '--machines', '0', '--data-dir', tempDir()], /nowhere/],
     [['upp'], /unknown command 'upp'/],
   ]

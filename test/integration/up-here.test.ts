@@ -98,7 +98,7 @@ const promise = (title: string, run: Promised) => void promises.push([title, run
 promise('up reports why it uses this host as the machine, and which driver it chose', async ({ product, args }) => {
   const said = product.process.lines.join('\n')
   if (args.length === 0) assert.match(said, /^.+ Using this host as the only machine \(--here\)\.$/m)
-  assert.match(said, /systemd does not run on this machine: services are child processes/)
+  assert.match(said, /systemd is not running on this machine: services run as child processes/)
   const [machine, ...others] = (await product.admin.list(Machine)).items
   assert.is(others.length, 0)
   assert.is(machine?.status?.unitDriver, 'process')

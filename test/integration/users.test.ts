@@ -31,7 +31,7 @@ test('a user has the role that was given, until the user is removed', async () =
   assert.match((await admin('user', 'list')).stdout, /^NAME +ROLE +SINCE\nanna +edit +20\S+\n$/)
   assert.match((await admin('user', 'create', 'anna', '--role', 'view')).stderr, /user anna already exists/)
   assert.match((await admin('user', 'remove', 'anna')).stdout, /^user anna removed/)
-  assert.match((await kubectl('get', 'configmaps')).stderr, /this access was taken back|must be logged in/)
+  assert.match((await kubectl('get', 'configmaps')).stderr, /not valid or was revoked|must be logged in/)
   assert.is((await admin('user', 'create', 'anna', '--role', 'view')).code, 0, 'the name is free again')
 })
 

@@ -218,7 +218,7 @@ test('the units of a hung agent or frozen machine move after the lease expires',
 
 test('the duplicate machine runs nothing while the original is alive, and reports why', async () => {
   assert.is((await sight.runs('m2', 'u-m1-')).length, 0)
-  const said = async () => /another machine lives under this name/.test(await faults.inside('m2', SAID))
+  const said = async () => /another running machine uses this name/.test(await faults.inside('m2', SAID))
   await until(said, { what: 'the reason', timeoutMs: 10_000 })
   await faults.inside('m2', 'systemctl stop impostor.service')
   const ids = [

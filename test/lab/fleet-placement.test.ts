@@ -88,7 +88,7 @@ test('kubectl gets the same rejections, for unit files and for fields', async ()
   }
   const said = await lab.applyRefused({ ...files, ...fields })
   for (const [why] of REFUSED) assert.ok(said.replaceAll('\\"', '"').includes(why), `${why}: ${said}`)
-  for (const why of ['spec.placement: ', 'must be one key=value', 'must hold exactly one whole number'])
+  for (const why of ['spec.placement: ', 'must be a single key=value pair', 'must contain exactly one integer'])
     assert.ok(said.includes(why), `${why}: ${said}`)
   const refused = [...Object.keys(files), ...Object.keys(fields)]
   const stored = new Set((await lab.fleet.listUnitFiles()).map(({ name }) => name))

@@ -85,7 +85,7 @@ test('both APIs reject a unit file without options', async () => {
   assert.equal([answer.status, refusal(answer)], [409, 'unit does not exist and options field empty'])
   assert.match(
     await lab.applyRefused({ 'empty.service': { spec: { content: ' \n' } } }),
-    /must hold a systemd unit file/,
+    /must contain a systemd unit file/,
   )
 })
 

@@ -186,11 +186,11 @@ test('exec passes stdin, stdout, stderr and the exit status, and enforces its ti
   const [m1] = machines
   const result = await m1.exec(['sh', '-c', 'cat; echo bad >&2; exit 7'], { input: 'said' })
   assert.equal(result, { code: 7, stdout: 'said', stderr: 'bad\n' })
-  await rejects(() => m1.exec(['sleep', '314'], { timeoutMs: 100 }), /no end after 100 ms/)
+  await rejects(() => m1.exec(['sleep', '314'], { timeoutMs: 100 }), /timed out after 100 ms/)
   await until(async () => (await m1.exec(['pgrep', '-f', 'sleep 314'])).code === 1, {
     what: 'the late command is gone',
   })
-  await rejects(() => m1.exec(['yes'], { maxOutputBytes: 10_000 }), /said more than it may/)
+  await rejects(() => m1.exec(['yes'], { maxOutputBytes: 10_000 }), /exceeded its output limit/)
 })
 
 test("a unit's memory limit is enforced", async () => {
@@ -266,7 +266,7 @@ test('a frozen machine does not respond, resumes when thawed and can be killed',
   await m2.freeze()
   assert.is(m2.state, 'frozen')
   assert.is(await heard(m1, m2.address), undefined)
-  await rejects(() => m2.exec(['true'], { timeoutMs: 200 }), /no end after/)
+  await rejects(() => m2.exec(['true'], { timeoutMs: 200 }), /timed out after/)
   await m2.thaw()
   assert.is(m2.state, 'on')
   await until(() => reaches(m1, m2), { what: 'm2 answers again' })

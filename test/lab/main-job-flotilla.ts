@@ -41,7 +41,7 @@ promise('status briefly reports a healthy fleet', async () => {
   const text = await until(
     async () => {
       const said = await run('status')
-      return said.includes('nothing is wrong') && said
+      return said.includes('no problems found') && said
     },
     { what: 'nothing wrong' },
   )
@@ -71,7 +71,7 @@ promise('status reports a rejected unit, and "why" explains it', async () => {
   await until(async () => (await run('status')).includes('gone.service'), { what: 'status to name it' })
   assert.match(await run('why', 'unit/gone.service'), /no\/such\/program/)
   await run('delete', 'unit', 'gone.service')
-  assert.match(await run('status'), /nothing is wrong/)
+  assert.match(await run('status'), /no problems found/)
 })
 
 promise('delete stops the units and removes their files', async () => {

@@ -212,12 +212,12 @@ test('invalid Subnets report the reason, and the network keeps working', async (
     subnet('tiny', { cidr: '10.244.0.0/31', parent: ROOT, machineName: 'm1' }),
   ]
   await fleet.kubectl.given(JSON.stringify({ apiVersion: 'v1', kind: 'List', items }), 'apply', '-f', '-')
-  await told('second', /^False SecondRoot: the network is that of flannel/)
+  await told('second', /^False SecondRoot: the root Subnet is already flannel/)
   await told('outside', /^False OutsideOfRoot/)
   await told('tiny', /^False Invalid: .*too small/)
   await fleet.kubectl('delete', 'subnet', 'second', 'outside', 'tiny')
   await setRoot({ cidr: '10.245.0.0/16' })
-  await told(ROOT, /^False LeasesOfBefore: .* stay as they are; delete them/)
+  await told(ROOT, /^False LeasesOfBefore: .* keep their previous ranges; delete them/)
   await allReached('9 of 9 with the ranges of before')
   await setRoot({ cidr: '10.244.0.0/16' })
   await told(ROOT, /^True/)

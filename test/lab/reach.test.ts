@@ -301,7 +301,7 @@ test('a rollout whose new content is skipped stops at the first instance', async
   const content = `[Unit]\n${ABSENT}\n${loop('true')}`
   await product.admin.patch(Unit, 'web@.service', { type: 'merge', body: { spec: { content } } })
   const said = async () => run('why', 'unit/web@.service')
-  await until(async () => /web@1\.service: skipped because .*; 1 of 4 have the newest content/.test(await said()), {
+  await until(async () => /web@1\.service: skipped because .*; 1 of 4 instances updated/.test(await said()), {
     what: 'the roll to stop',
   })
   assert.match(await said(), /3 of 4 instances run/)

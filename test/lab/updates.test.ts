@@ -80,7 +80,7 @@ test('an unhealthy release reaches only one machine, which falls back automatica
   const { stdout } = await flotilla(['update', 'status'], product)
   assert.match(
     stdout,
-    `updatepolicy/images Halted: ${canary}: 3.0 was left: 3.0 is not well: failed: flotilla-example.service`,
+    `updatepolicy/images Halted: ${canary}: 3.0 was rolled back: 3.0 is unhealthy: failed: flotilla-example.service`,
   )
 })
 

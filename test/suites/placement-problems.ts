@@ -88,7 +88,7 @@ function reasonsOf(problem: Problem, unit: ProblemUnit, placement: Placement): s
     if (reason === undefined) throw new Error(`${unit.name} is on no machine, and ${machine.name} would take it`)
     return `${machine.name}: ${reason}`
   })
-  return `0 of ${reasons.length} machines can take it: ${reasons.join('; ')}`
+  return `0 of ${reasons.length} machines are available: ${reasons.join('; ')}`
 }
 
 /** Earlier bindings may already exceed the capacity, so only new ones are checked. */

@@ -218,7 +218,7 @@ function dropInTests(test: Suite): void {
     for (const wrong of ['../../evil.conf', '.hidden.conf', 'a', 'a b.conf', '']) {
       const dropIns = [{ name: wrong, content: says('evil') }]
       const [outcome] = await driver.install([{ name: 'a.service', content: SLEEPER, dropIns }])
-      assert.match(outcome?.refused ?? '', 'is not the name of a drop-in')
+      assert.match(outcome?.refused ?? '', 'is not a valid drop-in name')
     }
     assert.is((await driver.installed()).size, 0)
   })

@@ -72,7 +72,7 @@ export const TYPES: readonly Row[] = [
   post(
     'empty protobuf',
     Buffer.from('k8s\0'),
-    bad('protobuf parse error: it does not say its apiVersion and kind'),
+    bad('protobuf parse error: apiVersion or kind is missing'),
     PROTOBUF,
   ),
   post('truncated protobuf', Buffer.from('k8s\0\n\x7f'), bad(/^protobuf parse error: /), PROTOBUF),

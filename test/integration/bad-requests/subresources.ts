@@ -165,12 +165,12 @@ export const EVICTIONS: readonly Row[] = [
 export const GUARDED: readonly Row[] = [evict('against its budget', {}, BUDGET, `${PODS}/guarded`)]
 
 const NOWHERE = bad(
-  'unit "there.service" is not on any machine: flotilla why unit/there.service says what it waits for',
+  'unit "there.service" is not on any machine; run "flotilla why unit/there.service" to see why',
 )
 const SILENT = {
   code: 503,
   reason: 'ServiceUnavailable',
-  message: 'machine "quiet" has not told where its agent listens; is the agent running there?',
+  message: 'machine "quiet" has not reported an agent address; check that its agent is running',
   details: { retryAfterSeconds: 1 },
 }
 

@@ -17,7 +17,7 @@ export const RULES: readonly Row[] = [
   spec(
     'an empty content',
     { content: ' ' },
-    wrong('spec.content', ' ', 'must hold a systemd unit file, for example "[Service]\\nExecStart=/bin/true"'),
+    wrong('spec.content', ' ', 'must contain a systemd unit file, for example "[Service]\\nExecStart=/bin/true"'),
   ),
   spec('a content that is a number', { content: 5 }, typed('spec.content', 'integer', 'string')),
   spec('a content too long', { content: 'x'.repeat(300_000) }, tooLong('spec.content', 262_144)),
@@ -59,7 +59,7 @@ export const RULES: readonly Row[] = [
       wrong(
         'spec.desiredState',
         'launched',
-        'cannot activate template "t@.service": give it replicas, or apply instances such as "t@1.service"',
+        'cannot activate template "t@.service": set spec.replicas, or apply instances such as "t@1.service"',
       ),
     ),
   ),

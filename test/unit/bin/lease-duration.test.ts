@@ -11,7 +11,7 @@ test('is whole seconds from two seconds to five minutes, in any spelling of a du
 
 for (const text of ['1s', '1999ms', '2500ms', '301s', '0', '-5s', '', 'soon'])
   test(`refuses "${text}" with a sentence`, () => {
-    assert.throws(() => parseLeaseDuration(text), /Whole seconds, from 2s to 5m|is no duration/)
+    assert.throws(() => parseLeaseDuration(text), /Whole seconds, from 2s to 5m|is not a valid duration/)
   })
 
 test.run()

@@ -30,10 +30,10 @@ const plain = file('plain', 'no folder')
 const URL = 'https://127.0.0.1:1'
 
 const ROWS: readonly (readonly [what: string, start: () => unknown, told: RegExp])[] = [
-  ['no kubeconfig', () => loadKubeconfig('/no/such'), /^there is no kubeconfig at \/no\/such: copy one/],
-  ['a folder for it', () => loadKubeconfig(dir), /is no kubeconfig: it is a folder; copy one/],
-  ['broken YAML', () => loadKubeconfig(file('broken', 'a: [1\n b: }')), /is no kubeconfig: .*; copy one/],
-  ['another file', () => loadKubeconfig(plain), /(?:is no kubeconfig|names no API server).* copy one/],
+  ['no kubeconfig', () => loadKubeconfig('/no/such'), /^there is not a valid kubeconfig at \/no\/such: copy one/],
+  ['a folder for it', () => loadKubeconfig(dir), /is not a valid kubeconfig: is a directory; copy one/],
+  ['broken YAML', () => loadKubeconfig(file('broken', 'a: [1\n b: }')), /is not a valid kubeconfig: .*; copy one/],
+  ['another file', () => loadKubeconfig(plain), /(?:is not a valid kubeconfig|names no API server).* copy one/],
   [
     'an empty one',
     () => loadKubeconfig(file('empty', 'apiVersion: v1\nkind: Config\n')),
@@ -43,19 +43,19 @@ const ROWS: readonly (readonly [what: string, start: () => unknown, told: RegExp
   [
     'files that are gone',
     () => loadKubeconfig(file('gone', kubeconfig(URL))),
-    /names \/no\/such.crt, which cannot be read: there is no/,
+    /names \/no\/such.crt, which cannot be read: no such file/,
   ],
   [
     'a file for a data directory',
     () => openDataDir(plain),
-    /nothing can be kept in .*: there is a file where a folder is needed; give another --data-dir/,
+    /cannot use data directory .*: not a directory; fix it or choose another --data-dir/,
   ],
-  ['one below a file', () => openDataDir(join(plain, 'x')), /there is a file where a folder is needed/],
-  ['one where none can be', () => openDataDir('/proc/x/y'), /no folder can be made there/],
+  ['one below a file', () => openDataDir(join(plain, 'x')), /not a directory/],
+  ['one where none can be', () => openDataDir('/proc/x/y'), /a directory cannot be created there/],
   [
     'a missing certificate',
     () => readTlsFiles('--etcd', { ca: '/no/ca' }),
-    /^--etcd-ca \/no\/ca cannot be read: there is no such file$/,
+    /^--etcd-ca \/no\/ca cannot be read: no such file or directory$/,
   ],
   [
     'text for a certificate',
@@ -76,12 +76,12 @@ for (const [what, start, told] of ROWS)
     assert.not.match(said, /\bE[A-Z]{4,}\b|\n/)
   })
 
-const CODES = { EADDRINUSE: /taken/, EADDRNOTAVAIL: /no such address/, EACCES: /below 1024/, ENOTFOUND: /no address/ }
+const CODES = { EADDRINUSE: /in use/, EADDRNOTAVAIL: /no such address/, EACCES: /below 1024/, ENOTFOUND: /not resolve/ }
 for (const [code, told] of Object.entries(CODES))
   test(`an unavailable address is reported with the flag that changes it: ${code}`, () => {
     const place = { api: 'the agent', where: '10.0.0.1:80', flag: '--listen HOST:PORT' }
     const { message } = cannotListen(place, Object.assign(new Error(`listen ${code}`), { code }))
-    assert.match(message, /^the agent cannot listen on 10\.0\.0\.1:80: .*; give another --listen HOST:PORT$/)
+    assert.match(message, /^the agent cannot listen on 10\.0\.0\.1:80: .*; choose another --listen HOST:PORT$/)
     assert.match(message, told)
     assert.not.match(message, code)
   })
@@ -93,8 +93,8 @@ test('an expired or not yet valid certificate is reported with its date', async 
     const path = file('dated', kubeconfig(URL, file('crt', certificate)))
     return whyOutdated(loadKubeconfig(path), path)
   }
-  assert.match((await ofDays(-1)) ?? '', /^the certificate in .* ended on .* GMT: join again .*flotilla token create/)
-  assert.match((await ofDays(9, Date.now() + 86_400_000)) ?? '', /counts from .* GMT on: set the clock/)
+  assert.match((await ofDays(-1)) ?? '', /^the certificate in .* expired on .* GMT: join again .*flotilla token create/)
+  assert.match((await ofDays(9, Date.now() + 86_400_000)) ?? '', /is not valid until .* GMT: correct this machine's clock/)
   assert.is(await ofDays(1), undefined)
 })
 
@@ -102,7 +102,7 @@ test('other file system errors are reported with the path', async () => {
   const refused = await mkdir(join(plain, 'store')).catch((error: unknown) => error)
   assert.is(
     sentenceOf(refused),
-    `${join(plain, 'store')} cannot be used: there is a file where a folder is needed; mend that, or name another place`,
+    `cannot use ${join(plain, 'store')}: not a directory; fix it or choose another path`,
   )
   assert.is(sentenceOf(new Error('as it is')), 'as it is')
 })

@@ -47,7 +47,7 @@ test('a unit file becomes a Unit named after the file', () => {
   const text = '[Service]\nExecStart=/bin/true\n'
   const [written] = readManifest(text, 'web.service').objects
   assert.is(written?.object.metadata.name, 'web.service')
-  assert.match(readManifest(text).marks[0]?.message ?? '', /takes its name from the file/)
+  assert.match(readManifest(text).marks[0]?.message ?? '', /is used as the Unit's name/)
 })
 
 test('server errors are marked at the fields that they name', () => {

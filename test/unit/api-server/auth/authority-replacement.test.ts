@@ -118,7 +118,7 @@ test('a joining host can verify the server with the hash of either CA', async ()
   assert.equal((await authoritiesFor(pki.caHash)).toSorted(), certificates.toSorted())
   const [client, byNewHash] = [await clientOf(), (await authoritiesFor(pki.caHash)).join('')]
   assert.is(await outcome({ ...client, ca: byNewHash }), 'in')
-  assert.match(String(await authoritiesFor(old.hash).catch(String)), /another authority than --ca-hash says/)
+  assert.match(String(await authoritiesFor(old.hash).catch(String)), /does not match --ca-hash/)
 })
 
 test('a server that crashed between two file writes keeps both CAs', async () => {

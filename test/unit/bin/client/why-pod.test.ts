@@ -34,7 +34,7 @@ const ROWS: readonly Row[] = [
   [
     'no room',
     pod('p', asking('3')),
-    /m1: has not enough cpu for 3 \(300m free\)/,
+    /m1: has insufficient cpu for 3 \(300m free\)/,
     /request at most 300m of cpu, or free some on m1/,
   ],
   [
@@ -48,8 +48,8 @@ const ROWS: readonly Row[] = [
   [
     'as many pods as there may be',
     pod('p'),
-    /m1: bears no more pods \(1\)/,
-    /take pods off m1/,
+    /m1: has reached its pod limit \(1\)/,
+    /move pods off m1/,
     [host('m1', { pods: '1' })],
   ],
   ['no Docker', pod('p'), /m1: has no Docker/, /install Docker on m1/, [host('m1', {})]],
@@ -64,14 +64,14 @@ const ROWS: readonly Row[] = [
     'the machine that it wants is full, and no other is to take its name',
     pod('p', { nodeSelector: { 'kubernetes.io/hostname': 'm1' } }),
     /m2: lacks label kubernetes.io\/hostname=m1/,
-    /on m1:\n *take pods off m1/,
+    /on m1:\n *move pods off m1/,
     [host('m1', { pods: '1' }), host('m2')],
   ],
   [
     'a peer that is not there',
     pod('p', {}, beside('a.service')),
     /a\.service is not placed/,
-    /take out flotilla.dev\/machine-of: a\.service/,
+    /remove flotilla.dev\/machine-of: a\.service/,
   ],
   [
     'a peer that waits itself',

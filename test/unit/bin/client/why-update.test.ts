@@ -66,7 +66,7 @@ const CASES: readonly (readonly [
     'a pause',
     STAGED,
     policy({ paused: true }),
-    /all grants no reboot slots: it is paused$/,
+    /all grants no reboot slots: the policy is paused$/,
     /^flotilla update resume all$/,
   ],
   ['a window', STAGED, policy({ windows: [WINDOW] }), /no window is open before 2026-05-02T04:00/, /^$/],
@@ -104,7 +104,7 @@ for (const [what, asked, known, answer, next] of CASES)
 test('a machine that holds a reboot slot shows its own reason', () => {
   const held = machine({ phase: 'Staged', message: 'anna logged in, and given 10 minutes' })
   assert.is(inBrief(held, policy({}, { holders: ['id1'] }), NOW), 'anna logged in, and given 10 minutes')
-  assert.is(inBrief(held, policy({ paused: true }), NOW), 'UpdatePolicy all grants no reboot slots: it is paused')
+  assert.is(inBrief(held, policy({ paused: true }), NOW), 'UpdatePolicy all grants no reboot slots: the policy is paused')
   assert.is(inBrief(machine({ phase: 'Idle', message: '1.0 runs' }), policy(), NOW), '')
 })
 
@@ -121,7 +121,7 @@ test('the explanation of a machine includes its update and the next command', ()
   const ready = { type: 'Ready', status: 'True', reason: 'AgentReady', message: '', lastTransitionTime: '' } as const
   const up = { ...STAGED, status: { ...STAGED.status, conditions: [ready] } }
   const { because, next } = whyMachine({ machine: up, units: [], policy: policy({ paused: true }) })
-  assert.ok(because.includes('UpdatePolicy all grants no reboot slots: it is paused'), because.join('; '))
+  assert.ok(because.includes('UpdatePolicy all grants no reboot slots: the policy is paused'), because.join('; '))
   assert.equal(next, ['flotilla update resume all'])
 })
 

@@ -66,7 +66,7 @@ const CASES: readonly (readonly [
       {},
       {
         conditions: [
-          condition('Scheduled', 'False', 'NoMachineFits', '0 of 1 machines can take it: m1: not ready (LeaseExpired)'),
+          condition('Scheduled', 'False', 'NoMachineFits', '0 of 1 machines are available: m1: not ready (LeaseExpired)'),
         ],
       },
     ),
@@ -107,10 +107,10 @@ for (const [title, subject, host, verdict, next] of CASES)
   })
 
 test('each machine that cannot take a unit has a line of its own', () => {
-  const message = '0 of 2 machines can take it: m1: not ready (X); m2: tainted gpu:NoSchedule'
+  const message = '0 of 2 machines are available: m1: not ready (X); m2: tainted gpu:NoSchedule'
   const subject = unit({}, { conditions: [condition('Scheduled', 'False', 'NoMachineFits', message)] })
   const { because } = whyUnit({ unit: subject, machine: undefined, now: NOW })
-  assert.equal(because, ['0 of 2 machines can take it', '  m1: not ready (X)', '  m2: tainted gpu:NoSchedule'])
+  assert.equal(because, ['0 of 2 machines are available', '  m1: not ready (X)', '  m2: tainted gpu:NoSchedule'])
 })
 
 test('machines are explained as ready, cordoned, silent or never seen', () => {

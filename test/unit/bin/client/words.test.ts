@@ -23,7 +23,7 @@ test('durations are read as Go and systemd write them', () => {
   assert.is(parseDurationMs('250ms'), 250)
   assert.is(parseDurationMs('0'), 0)
   for (const wrong of ['', 'soon', '5 minutes', '10x', '-5s'])
-    assert.throws(() => parseDurationMs(wrong), /is no duration/)
+    assert.throws(() => parseDurationMs(wrong), /is not a valid duration/)
 })
 
 test('--since accepts the formats of journalctl and rejects ambiguous ones', () => {

@@ -462,7 +462,7 @@ test('an invalid policy grants no slot and reports why', () => {
   const fleet = fleetOf({ soak: 'a while' })
   fleet.settle()
   assert.equal([fleet.versions(), fleet.policy.status?.phase], [{ '1.0': 3 }, 'Invalid'])
-  assert.match(condition(fleet, 'Accepted')?.message ?? '', /^spec\.soak: "a while" is no duration/)
+  assert.match(condition(fleet, 'Accepted')?.message ?? '', /^spec\.soak: "a while" is not a valid duration/)
 })
 
 test('the machines of a deleted policy are uncordoned', () => {

@@ -134,7 +134,7 @@ for (const [text, line, says] of [...HEADERS, ...WITH_HEADER])
 test('a legacy code page is reported, and UTF-16 is read', () => {
   const text = '#cloud-config\nhostname: web\nwrite_files: [{path: /a, content: Zürich}]\n'
   const [finding] = readUserData(Buffer.from(text, 'latin1'), { host: HOST }).findings
-  assert.match(finding?.message ?? '', /line 3 is in an older code page/)
+  assert.match(finding?.message ?? '', /line 3 is not valid UTF-8/)
   const read = readUserData(Buffer.from(`\ufeff${text}`, 'utf16le'), { host: HOST })
   assert.is(read.is, 'cloud-config')
   assert.match(JSON.stringify(read), /Zürich/)
