@@ -3,6 +3,7 @@ import pino from 'pino'
 import { type ApiServer, startApiServer } from '../../api-server/main.ts'
 import { runControllers } from '../../controllers/main.ts'
 import { type ApiClient, connect } from '../../lib/client.ts'
+import { DEFAULT_LEASE_DURATION_MS, scaledTimeout } from '../../lib/timeouts.ts'
 import { tempDir } from './temp-dir.ts'
 
 export interface ControlPlane extends AsyncDisposable {
@@ -17,7 +18,8 @@ export async function startControlPlane(prepare?: (admin: ApiClient) => Promise<
   const admin = connect({ kubeconfigPath: server.kubeconfigPath })
   await prepare?.(admin)
   const stopping = new AbortController()
-  const controllers = runControllers({ client: admin, identity: 'test', log, signal: stopping.signal })
+  const leaseDurationMs = scaledTimeout(DEFAULT_LEASE_DURATION_MS)
+  const controllers = runControllers({ client: admin, identity: 'test', log, leaseDurationMs, signal: stopping.signal })
   return {
     server,
     admin,
