@@ -81,7 +81,10 @@ test('a Service routes to a pod and a unit, and "why" reports a port without a l
   await until(isBoth, { what: 'both have answered', timeoutMs: 10_000 })
   assert.equal([...heard].toSorted(), ['pod', 'unit'])
   await serve('deaf', 7071)
-  await said('deaf', /has no working endpoints\n {2}pod\/both does not listen on port 7071\n {2}unit\/both.service does not /)
+  await said(
+    'deaf',
+    /has no working endpoints\n {2}pod\/both does not listen on port 7071\n {2}unit\/both.service does not /,
+  )
 })
 
 /** Must run before other tests kill agents, because the machine shells go through them. */

@@ -174,7 +174,10 @@ test('update commands show and control rollouts', async () => {
     (await flotilla('update status web')).stdout,
     /^updatepolicy\/web Paused: .*\n {2}flotilla update resume web\nMACHINE/,
   )
-  assert.match((await flotilla('why machine/m1')).stdout, /UpdatePolicy web grants no reboot slots: the policy is paused\n/)
+  assert.match(
+    (await flotilla('why machine/m1')).stdout,
+    /UpdatePolicy web grants no reboot slots: the policy is paused\n/,
+  )
   assert.is((await flotilla('update resume')).stderr, 'error: specify a policy: db, web\n')
   assert.is((await flotilla('update resume web')).stdout, 'updatepolicy/web resumed\n')
   assert.is((await spec()).paused, false)

@@ -164,7 +164,10 @@ test('an address in use is reported, and is an error if it was set explicitly', 
   const options = { dataDir: tempDir(), listen: '127.0.0.1:0', store: 'memory' as const, log }
   const without = await startApiServer({ ...options, fleetListen: { listen, isDefault: true } })
   assert.is(without.fleetV1Url, undefined)
-  assert.match(without.notices.join(), /the fleet v1 API is not listening on 127\.0\.0\.1:\d+ because the address is in use; choose another with --fleet-listen/)
+  assert.match(
+    without.notices.join(),
+    /the fleet v1 API is not listening on 127\.0\.0\.1:\d+ because the address is in use; choose another with --fleet-listen/,
+  )
   await without.close()
   const refused = await startApiServer({ ...options, fleetListen: listen }).catch((error: Error) => error.message)
   assert.match(

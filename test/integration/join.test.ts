@@ -170,7 +170,12 @@ test("a machine's certificate is renewed before it expires, and the agent uses t
 })
 
 const REFUSED: readonly (readonly [why: string, words: () => Promise<string[]>, name: string, said: RegExp])[] = [
-  ['a token that is used up', usedUp, 'x2', /the token has already been used once, which is its limit; create another with/],
+  [
+    'a token that is used up',
+    usedUp,
+    'x2',
+    /the token has already been used once, which is its limit; create another with/,
+  ],
   ['a token that was deleted', deleted, 'x3', /the token \w{6} is not valid: .* create another with/],
   ['a token whose time is over', expired, 'x4', /the token \w{6} expired at \S+; create another with/],
   [
@@ -185,12 +190,7 @@ const REFUSED: readonly (readonly [why: string, words: () => Promise<string[]>, 
     'x6',
     /the CA of \S+ does not match --ca-hash/,
   ],
-  [
-    'a name that is taken',
-    line,
-    'x1',
-    /a machine named x1 already exists; join with --name NAME, or remove it first/,
-  ],
+  ['a name that is taken', line, 'x1', /a machine named x1 already exists; join with --name NAME, or remove it first/],
   ['an invalid name', line, 'Web_1', /"Web_1" is not a valid machine name: pass --name with only lowercase letters/],
   [
     'an address without a listener',
@@ -260,7 +260,9 @@ test('a kubeadm token admits a machine after approval', async () => {
     [...words, '--name', 'byhand', '--config-dir', tempDir()],
     server.kubeconfig,
   )
-  const [, request = ''] = await joining.waitForLine(/waiting for an administrator to run: kubectl certificate approve (\S+)/)
+  const [, request = ''] = await joining.waitForLine(
+    /waiting for an administrator to run: kubectl certificate approve (\S+)/,
+  )
   const kubectl = ['kubectl', '--kubeconfig', server.kubeconfig, 'certificate', 'approve', request]
   const { code, stderr } = await runProcess(kubectl, { timeoutMs: 20_000 })
   assert.is(code, 0, stderr)

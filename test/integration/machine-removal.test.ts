@@ -95,7 +95,10 @@ test('an expired certificate stops nothing, and the log and "why" say to join ag
   await until(async () => (await readyOf('expired'))?.reason === 'CertificateExpired', { what: 'the reason' })
   const { stdout } = await flotilla(['why', 'machine/expired'], server)
   assert.match(stdout, /CertificateExpired: .*\nNext\n {2}on expired, join again .*flotilla token create/s)
-  assert.not.match(host.agent.lines.join('\n'), /data directory|failed to write unit status|status not written|failed to renew/)
+  assert.not.match(
+    host.agent.lines.join('\n'),
+    /data directory|failed to write unit status|status not written|failed to renew/,
+  )
 
   await host.joinFleet()
   await until(async () => (await readyOf('expired'))?.status === 'True', { what: 'the machine to return' })

@@ -77,7 +77,10 @@ test('incomplete OIDC flags produce a clear error', async () => {
   const refused = async (...flags: readonly string[]) =>
     (await flotilla(['server', '--data-dir', tempDir(), '--listen', '127.0.0.1:0', ...flags], server)).stderr
   assert.match(await refused('--oidc-issuer-url=http://a.example'), /https issuer URL, without user/)
-  assert.match(await refused('--oidc-issuer-url=https://a.example'), /requires both --oidc-issuer-url and --oidc-client-id/)
+  assert.match(
+    await refused('--oidc-issuer-url=https://a.example'),
+    /requires both --oidc-issuer-url and --oidc-client-id/,
+  )
   assert.match(await refused('--oidc-groups-prefix=system:'), /reserved for system components/)
   const whole = ['--oidc-issuer-url=https://a.example', '--oidc-client-id=a']
   assert.match(await refused(...whole, '--oidc-ca-file=/none'), /--oidc-ca-file \/none cannot be read: /)

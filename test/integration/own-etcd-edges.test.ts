@@ -83,7 +83,10 @@ const MISTAKES: Readonly<Record<string, readonly [args: readonly string[], says:
   'two ways at once': [['--cluster-init', '--join', 'x'], /--cluster-init and --join are mutually exclusive/],
   'no such etcd': [['--cluster-init', '--etcd-binary', '/nowhere/etcd'], /\/nowhere\/etcd not found: install/],
   'no such kubeconfig': [['--join', '/nowhere/config'], /there is no kubeconfig at \/nowhere\/config/],
-  'ours and theirs': [['--cluster-init', '--etcd-endpoints', 'http://127.0.0.1:1'], /cannot be combined with --etcd-endpoints/],
+  'ours and theirs': [
+    ['--cluster-init', '--etcd-endpoints', 'http://127.0.0.1:1'],
+    /cannot be combined with --etcd-endpoints/,
+  ],
   'no number': [['--cluster-init', '--etcd-quota-bytes', '8G'], /8G is not a number of bytes/],
 }
 

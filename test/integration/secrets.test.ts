@@ -62,7 +62,8 @@ async function rotateUnderLoad(servers: readonly Product[]): Promise<void> {
   await until(() => load.calls() > 60, { what: 'some calls', timeoutMs: 20_000 })
   const [first] = servers as [Product]
   const { stdout } = await run(['secrets', 'rotate'], first)
-  const [, key] = /^new key (.+): .*\nall Secrets are encrypted with the new key; the old key is deleted\n$/.exec(stdout) ?? []
+  const [, key] =
+    /^new key (.+): .*\nall Secrets are encrypted with the new key; the old key is deleted\n$/.exec(stdout) ?? []
   const after = load.calls()
   await until(() => load.calls() > after + 60, { what: 'more calls', timeoutMs: 20_000 })
   await load.stop()

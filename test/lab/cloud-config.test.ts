@@ -252,7 +252,7 @@ test('users, files and units match the cloud-config', async () => {
 })
 
 test('applying the file again changes nothing, and the Machine reports drift', async () => {
-  assert.match(await on(web, `${PROGRAM} cloud-config apply --boot`), /^\S+cloud-config\.yaml: all is so already$/m)
+  assert.match(await on(web, `${PROGRAM} cloud-config apply --boot`), /^\S+cloud-config\.yaml: unchanged$/m)
   assert.is(await on(web, 'cat /var/lib/passed'), 'once')
   await on(web, 'echo changed >/etc/app/settings; systemctl restart flotilla-agent')
   const drifted = async () => (await machineSeen()).status?.cloudConfig?.drifted ?? []

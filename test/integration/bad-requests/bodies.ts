@@ -69,12 +69,7 @@ export const TYPES: readonly Row[] = [
   post('a malformed media type', 'a=b', MEDIA, 'json'),
   post('protobuf without the magic', Buffer.from('hello'), bad(/^protobuf parse error: /), PROTOBUF),
   post('no protobuf', Buffer.alloc(0), bad(/^protobuf parse error: /), PROTOBUF),
-  post(
-    'empty protobuf',
-    Buffer.from('k8s\0'),
-    bad('protobuf parse error: apiVersion or kind is missing'),
-    PROTOBUF,
-  ),
+  post('empty protobuf', Buffer.from('k8s\0'), bad('protobuf parse error: apiVersion or kind is missing'), PROTOBUF),
   post('truncated protobuf', Buffer.from('k8s\0\n\x7f'), bad(/^protobuf parse error: /), PROTOBUF),
   post(
     'protobuf of another kind',

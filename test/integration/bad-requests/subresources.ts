@@ -164,9 +164,7 @@ export const EVICTIONS: readonly Row[] = [
 
 export const GUARDED: readonly Row[] = [evict('against its budget', {}, BUDGET, `${PODS}/guarded`)]
 
-const NOWHERE = bad(
-  'unit "there.service" is not on any machine; run "flotilla why unit/there.service" to see why',
-)
+const NOWHERE = bad('unit "there.service" is not on any machine; run "flotilla why unit/there.service" to see why')
 const SILENT = {
   code: 503,
   reason: 'ServiceUnavailable',

@@ -94,16 +94,16 @@ test('an expired or not yet valid certificate is reported with its date', async 
     return whyOutdated(loadKubeconfig(path), path)
   }
   assert.match((await ofDays(-1)) ?? '', /^the certificate in .* expired on .* GMT: join again .*flotilla token create/)
-  assert.match((await ofDays(9, Date.now() + 86_400_000)) ?? '', /is not valid until .* GMT: correct this machine's clock/)
+  assert.match(
+    (await ofDays(9, Date.now() + 86_400_000)) ?? '',
+    /is not valid until .* GMT: correct this machine's clock/,
+  )
   assert.is(await ofDays(1), undefined)
 })
 
 test('other file system errors are reported with the path', async () => {
   const refused = await mkdir(join(plain, 'store')).catch((error: unknown) => error)
-  assert.is(
-    sentenceOf(refused),
-    `cannot use ${join(plain, 'store')}: not a directory; fix it or choose another path`,
-  )
+  assert.is(sentenceOf(refused), `cannot use ${join(plain, 'store')}: not a directory; fix it or choose another path`)
   assert.is(sentenceOf(new Error('as it is')), 'as it is')
 })
 

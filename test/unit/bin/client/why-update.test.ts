@@ -104,7 +104,10 @@ for (const [what, asked, known, answer, next] of CASES)
 test('a machine that holds a reboot slot shows its own reason', () => {
   const held = machine({ phase: 'Staged', message: 'anna logged in, and given 10 minutes' })
   assert.is(inBrief(held, policy({}, { holders: ['id1'] }), NOW), 'anna logged in, and given 10 minutes')
-  assert.is(inBrief(held, policy({ paused: true }), NOW), 'UpdatePolicy all grants no reboot slots: the policy is paused')
+  assert.is(
+    inBrief(held, policy({ paused: true }), NOW),
+    'UpdatePolicy all grants no reboot slots: the policy is paused',
+  )
   assert.is(inBrief(machine({ phase: 'Idle', message: '1.0 runs' }), policy(), NOW), '')
 })
 

@@ -66,7 +66,12 @@ const CASES: readonly (readonly [
       {},
       {
         conditions: [
-          condition('Scheduled', 'False', 'NoMachineFits', '0 of 1 machines are available: m1: not ready (LeaseExpired)'),
+          condition(
+            'Scheduled',
+            'False',
+            'NoMachineFits',
+            '0 of 1 machines are available: m1: not ready (LeaseExpired)',
+          ),
         ],
       },
     ),

@@ -44,7 +44,7 @@ const REFUSED: readonly (readonly [what: string, text: string, why: RegExp])[] =
   ['a name that no Pod may have', pod(C, 'name: Web'), /^Pod Web: metadata\.name: /],
   ['a Pod that needs a Secret', pod(`${C}, imagePullSecrets: [{name: s}]`), /references Secret s, but a static Pod/],
   ['a Pod with an account', pod(`${C}, serviceAccountName: a`), /references ServiceAccount a/],
-  ['a unit of the machine itself', unit(U, 'dbus.service'), /dbus\.service belongs to the machine itself/],
+  ['a unit of the machine itself', unit(U, 'dbus.service'), /dbus\.service is an essential host unit/],
   ['replicas', unit(`${U}, replicas: 2`, 'web@.service'), /runs only on its own machine/],
   [
     'a unit that needs a Secret',
