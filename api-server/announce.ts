@@ -18,8 +18,8 @@ import { CLUSTER_ADDRESS, CLUSTER_PORT } from '../lib/cluster-address.ts'
 import { type Address, addressText, parseAddress } from './address.ts'
 import { objectOf, storeKey } from './registry/entry.ts'
 import { ignoreStatus } from './registry/errors.ts'
-import { changesOf } from './registry/kind-cache.ts'
-import type { Place, Registry } from './registry/registry.ts'
+import { createChangeNotifier } from './registry/kind-cache.ts'
+import type { ObjectLocation, Registry } from './registry/registry.ts'
 import { prefixRange, type Store } from './store/store.ts'
 
 const LEASE = Lease as Kind
@@ -72,7 +72,7 @@ async function announce(registry: Registry, self: Announced, log: Logger, signal
   const name = LEASE_PREFIX + createHash('sha256').update(text).digest('hex').slice(0, 12)
   const renewals: Renewals = new Map()
   while (!signal.aborted) {
-    await round(registry, name, self, renewals).catch((error: unknown) => {
+    await syncEndpoints(registry, name, self, renewals).catch((error: unknown) => {
       if (!signal.aborted) log.warn({ err: error }, 'failed to publish the API server endpoints, will retry')
     })
     await delay(RENEW_EVERY_MS, undefined, { signal }).catch(() => undefined)
@@ -88,9 +88,9 @@ async function announce(registry: Registry, self: Announced, log: Logger, signal
   await Promise.race([gone, delay(WITHDRAW_TIMEOUT_MS, undefined, { ref: false })])
 }
 
-async function round(registry: Registry, name: string, self: Announced, renewals: Renewals): Promise<void> {
+async function syncEndpoints(registry: Registry, name: string, self: Announced, renewals: Renewals): Promise<void> {
   await renew(registry, name, self)
-  noteRenewals(registry, name, renewals)
+  recordRenewals(registry, name, renewals)
   await deleteStale(registry, renewals)
   await publish(registry, unexpired(renewals))
 }
@@ -98,7 +98,7 @@ async function round(registry: Registry, name: string, self: Announced, renewals
 /** Ignores a race lost to another server. */
 const ignoreRace = ignoreStatus(404, 409)
 
-const leaseAt = (name: string): Place => ({ kind: LEASE, namespace: LEASES_NAMESPACE, name })
+const leaseAt = (name: string): ObjectLocation => ({ kind: LEASE, namespace: LEASES_NAMESPACE, name })
 
 async function renew(registry: Registry, name: string, { authority, ...address }: Announced): Promise<void> {
   const renewTime = `${new Date().toISOString().slice(0, -1)}000Z`
@@ -124,7 +124,7 @@ const AUTHORITY = 'flotilla.dev/authority'
 const authorityMark = (authority: string, renewTime: string) => `${renewTime} ${authority}`
 
 /** Addresses of the servers that do not report being able to read Secrets encrypted under `authority`. */
-export async function serversWithout(authority: string, store: Pick<Store, 'list'>): Promise<string[]> {
+export async function findServersWithoutCa(authority: string, store: Pick<Store, 'list'>): Promise<string[]> {
   const { items } = await store.list(prefixRange(storeKey(LEASE, LEASES_NAMESPACE, LEASE_PREFIX)))
   return items.flatMap(({ value }) => {
     const { metadata, spec } = JSON.parse(Buffer.from(value).toString()) as StoredLease
@@ -142,7 +142,7 @@ interface StoredLease {
  * Records the renewals since the last sync. An unpublished Lease of another server is valid only after it is seen to
  * change.
  */
-function noteRenewals(registry: Registry, own: string, renewals: Renewals): void {
+function recordRenewals(registry: Registry, own: string, renewals: Renewals): void {
   const nowMs = performance.now()
   const entries = [...registry.feed.cache(LEASE).entries.from('', `${LEASES_NAMESPACE}/${LEASE_PREFIX}`)]
   for (const entry of entries) {
@@ -176,13 +176,13 @@ async function deleteStale(registry: Registry, renewals: Renewals): Promise<void
  * Maintains the `kubernetes` Service for a single server. Resolves after the first sync; the returned function stops
  * it.
  */
-export async function keepKubernetesService(
+export async function maintainKubernetesService(
   registry: Registry,
   server: Address,
   log: Logger,
 ): Promise<() => Promise<void>> {
   const stop = new AbortController()
-  const changes = changesOf(registry.feed.cache(Service), stop.signal)
+  const changes = createChangeNotifier(registry.feed.cache(Service), stop.signal)
   const look = async () => {
     changes.seen()
     await publishKubernetesService(registry, [server]).catch((err: unknown) =>
@@ -191,7 +191,7 @@ export async function keepKubernetesService(
   }
   const keep = async () => {
     while (!stop.signal.aborted) {
-      await changes.next(LOOK_EVERY_MS)
+      await changes.next(RESYNC_INTERVAL_MS)
       if (!stop.signal.aborted) await look()
     }
   }
@@ -214,10 +214,10 @@ interface SliceContent {
 
 const SLICE = EndpointSlice as Kind
 const SERVICES_NAMESPACE = 'default'
-const FOR_AGENTS = SERVER_SLICES
-const FOR_CLIENTS = 'kubernetes'
+const AGENT_SLICE_NAME = SERVER_SLICES
+const KUBERNETES_SERVICE_NAME = 'kubernetes'
 /** The same interval as in kube-apiserver. */
-const LOOK_EVERY_MS = 10_000
+const RESYNC_INTERVAL_MS = 10_000
 
 const SERVICE_NAME = 'kubernetes.io/service-name'
 
@@ -229,7 +229,7 @@ type Labels = Readonly<Record<string, string | undefined>>
 
 const labelsOf = (service: string): Labels => ({
   ...WRITTEN_BY_SERVERS,
-  [SERVICE_NAME]: service === FOR_AGENTS ? undefined : service,
+  [SERVICE_NAME]: service === AGENT_SLICE_NAME ? undefined : service,
 })
 
 const hasLabels = (there: Readonly<Record<string, string>> | undefined, labels: Labels): boolean =>
@@ -244,7 +244,10 @@ function withLabels(there: Readonly<Record<string, string>> | undefined, labels:
  * Groups servers into slices, each with one port and address type. The largest group takes the Service's name. The
  * result is sorted so that all servers write the same content.
  */
-export function slicesOf(servers: readonly Address[], service = FOR_AGENTS): Map<string, SliceContent> {
+export function buildEndpointSlices(
+  servers: readonly Address[],
+  service = AGENT_SLICE_NAME,
+): Map<string, SliceContent> {
   const groups = new Map<string, Address[]>()
   for (const server of servers) {
     const key = `${addressTypeOf(server.host).toLowerCase()}-${server.port}`
@@ -272,7 +275,7 @@ function addressTypeOf(host: string): SliceContent['addressType'] {
 }
 
 function isPublished(registry: Registry, { host, port }: Address): boolean {
-  return [...managedSlices(registry, FOR_AGENTS).values()].some(
+  return [...managedSlices(registry, AGENT_SLICE_NAME).values()].some(
     ({ endpoints, ports }) =>
       ports.some((each) => each.port === port) && endpoints.some(({ addresses }) => addresses.includes(host)),
   )
@@ -280,28 +283,28 @@ function isPublished(registry: Registry, { host, port }: Address): boolean {
 
 /** Sets the slices to exactly `servers`. The next call corrects concurrent writes. */
 async function publish(registry: Registry, servers: readonly Address[]): Promise<void> {
-  await publishAs(FOR_AGENTS, registry, servers)
+  await publishAs(AGENT_SLICE_NAME, registry, servers)
   await publishKubernetesService(registry, servers)
 }
 
 async function publishAs(service: string, registry: Registry, servers: readonly Address[]): Promise<void> {
-  const wanted = slicesOf(servers, service)
+  const wanted = buildEndpointSlices(servers, service)
   for (const [name, content] of wanted) await writeSlice(registry, service, name, content)
   for (const name of managedSlices(registry, service).keys()) if (!wanted.has(name)) await deleteSlice(registry, name)
 }
 
 async function publishKubernetesService(registry: Registry, servers: readonly Address[]): Promise<void> {
-  await publishAs(FOR_CLIENTS, registry, servers)
+  await publishAs(KUBERNETES_SERVICE_NAME, registry, servers)
   await publishEndpoints(registry, servers)
   const kind = Service as Kind
   const [server] = servers
   if (server === undefined) return
-  const place = { kind, namespace: SERVICES_NAMESPACE, name: FOR_CLIENTS }
+  const place = { kind, namespace: SERVICES_NAMESPACE, name: KUBERNETES_SERVICE_NAME }
   const entry = registry.find(place)
   const address = { clusterIP: CLUSTER_ADDRESS, clusterIPs: [CLUSTER_ADDRESS] }
   if (entry === undefined) {
     const metadata = {
-      name: FOR_CLIENTS,
+      name: KUBERNETES_SERVICE_NAME,
       namespace: SERVICES_NAMESPACE,
       labels: { component: 'apiserver', provider: 'kubernetes' },
     }
@@ -321,10 +324,10 @@ async function publishKubernetesService(registry: Registry, servers: readonly Ad
 
 /** Writes the Endpoints object for older clients. It cannot hold host names. */
 async function publishEndpoints(registry: Registry, servers: readonly Address[]): Promise<void> {
-  const subsets = [...slicesOf(servers).values()]
+  const subsets = [...buildEndpointSlices(servers).values()]
     .filter(({ addressType }) => addressType !== 'FQDN')
     .map(({ endpoints, ports }) => ({ addresses: endpoints.map(({ addresses: [ip = ''] }) => ({ ip })), ports }))
-  const place = { kind: Endpoints as Kind, namespace: SERVICES_NAMESPACE, name: FOR_CLIENTS }
+  const place = { kind: Endpoints as Kind, namespace: SERVICES_NAMESPACE, name: KUBERNETES_SERVICE_NAME }
   if (subsets.length > 0)
     await write(registry, place, { 'endpointslice.kubernetes.io/skip-mirror': 'true' }, { subsets })
 }
@@ -335,7 +338,7 @@ function managedSlices(registry: Registry, service: string): Map<string, SliceCo
   return new Map(managed.map((entry) => [entry.name, objectOf(entry) as unknown as SliceContent]))
 }
 
-const sliceAt = (name: string): Place => ({ kind: SLICE, namespace: SERVICES_NAMESPACE, name })
+const sliceAt = (name: string): ObjectLocation => ({ kind: SLICE, namespace: SERVICES_NAMESPACE, name })
 
 async function writeSlice(registry: Registry, service: string, name: string, content: SliceContent): Promise<void> {
   const entry = registry.find(sliceAt(name))
@@ -346,7 +349,7 @@ async function writeSlice(registry: Registry, service: string, name: string, con
 }
 
 /** Creates or updates the object, keeping any other labels. */
-async function write(registry: Registry, place: Place, labels: Labels, content: object): Promise<void> {
+async function write(registry: Registry, place: ObjectLocation, labels: Labels, content: object): Promise<void> {
   const { kind, namespace = '', name } = place
   const entry = registry.find(place)
   if (entry === undefined) {

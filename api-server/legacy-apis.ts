@@ -6,7 +6,7 @@ import type { Authorizer } from './auth/rbac/authorizer.ts'
 import type { LegacyApi } from './http/legacy-routes.ts'
 import { createEtcdV2Api, type EtcdV2Api } from './legacy/etcd-v2/api.ts'
 import { createTlsHandler, type ListenerTls, listenEtcdV2 } from './legacy/etcd-v2/listen.ts'
-import type { ObjectsAbove } from './legacy/etcd-v2/projection/index.ts'
+import type { ObjectAccess } from './legacy/etcd-v2/projection/index.ts'
 import { createFleetV1Api, type FleetV1Api } from './legacy/fleet-v1/api.ts'
 import { createFleetTlsHandler, type FleetV1Listener, type ListenAt, listenFleetV1 } from './legacy/fleet-v1/listen.ts'
 import type { Registry } from './registry/registry.ts'
@@ -35,7 +35,7 @@ interface LegacyApis {
   readonly notices: readonly string[]
 }
 
-interface Above {
+interface LegacyApiDeps {
   readonly store: Store
   readonly running: RunningRegistry
   readonly log: Logger
@@ -44,7 +44,7 @@ interface Above {
 /** Rejects if an explicitly requested address is unavailable. Adds the close functions to `cleanups`. */
 export async function openLegacyApis(
   options: LegacyApiOptions,
-  { store, running, log }: Above,
+  { store, running, log }: LegacyApiDeps,
   cleanups: Cleanup[],
 ): Promise<LegacyApis> {
   const listen = etcdV2Address(options.legacyListen)
@@ -100,7 +100,7 @@ export interface EtcdV2Settings {
 interface EtcdV2ServerOptions extends EtcdV2Settings {
   readonly store: Store
   readonly listen: EtcdV2Listen | undefined
-  readonly objects: ObjectsAbove
+  readonly objects: ObjectAccess
   readonly allowedHosts?: readonly string[]
   readonly log: Logger
 }
@@ -198,7 +198,7 @@ function parseFleetListen(listen: string): ListenAt[] {
   })
 }
 
-interface WantedListener<T> {
+interface ListenerSpec<T> {
   /** Name for messages, such as `etcd v2`. */
   readonly api: string
   /** The flag that sets the address, such as `--legacy-listen HOST:PORT`. */
@@ -209,7 +209,7 @@ interface WantedListener<T> {
 }
 
 /** Returns a notice in place of the listener if a default address is in use. */
-async function openListener<T extends object>(wanted: WantedListener<T>): Promise<T | string> {
+async function openListener<T extends object>(wanted: ListenerSpec<T>): Promise<T | string> {
   const { api, flag, where, isDefault, open } = wanted
   try {
     return await open()

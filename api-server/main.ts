@@ -13,33 +13,33 @@ import { writeDurable } from '../lib/durable-file.ts'
 import type { Foresight } from '../lib/foresight.ts'
 import { cannotListen } from '../lib/serve.ts'
 import { type Address, addressText, parseListen } from './address.ts'
-import { announcedServers, keepKubernetesService, serversWithout, startAnnouncing } from './announce.ts'
+import { announcedServers, findServersWithoutCa, maintainKubernetesService, startAnnouncing } from './announce.ts'
 import { createAccountTokens } from './auth/account-tokens.ts'
 import { API_SERVER_USER, CONTROLLERS_USER } from './auth/identity.ts'
 import { type KubeconfigContent, renderKubeconfig, writeKubeconfig } from './auth/kubeconfig.ts'
 import { createIdTokens, type IdTokens, type OidcOptions } from './auth/oidc/id-tokens.ts'
 import { openPki, type Pki } from './auth/pki.ts'
-import { catchUpWithAuthority, followAuthority, type Servers } from './authority-replacement.ts'
+import { applyPendingCaRotation, type Servers, startCaRotation } from './authority-replacement.ts'
 import { createAgentProxy } from './http/agent-proxy.ts'
 import { createApp, type Services } from './http/app.ts'
 import { type AuditLog, type AuditOptions, openAuditLog } from './http/audit.ts'
-import type { Issuers } from './http/bearers.ts'
+import type { TokenIssuers } from './http/bearers.ts'
 import type { ControlPlane } from './http/control-plane.ts'
 import type { HealthCheck } from './http/documents.ts'
 import type { LegacyApi } from './http/legacy-routes.ts'
 import { createMetrics, type Metrics } from './http/metrics.ts'
-import { createOldClients, type OldClients } from './http/old-clients.ts'
+import { type OldCaClients, trackOldCaClients } from './http/old-clients.ts'
 import { createPriority } from './http/priority.ts'
 import type { Limits } from './http/tls-server.ts'
 import { type LegacyApiOptions, openLegacyApis } from './legacy-apis.ts'
 import { advertisedHost } from './own-etcd/member.ts'
 import { startReaching } from './reach.ts'
 import type { Registry } from './registry/registry.ts'
-import { keepRootCertificates } from './root-certificates.ts'
+import { startRootCaPublisher } from './root-certificates.ts'
 import { type Cleanup, type RunningRegistry, startRegistry } from './running-registry.ts'
 import { startSigner } from './signer.ts'
 import { type OpenOptions, openStore } from './store/open.ts'
-import { openSealedStore, type SealedStore } from './store/sealed/sealed.ts'
+import { type EncryptedStore, openSealedStore } from './store/sealed/sealed.ts'
 
 export interface ApiServerOptions extends LegacyApiOptions {
   readonly dataDir: string
@@ -120,26 +120,36 @@ async function assemble(
 ): Promise<ApiServer> {
   const { dataDir, log } = options
   const metrics = createMetrics()
-  const { store, pki } = await openSealed(options, metrics, cleanups)
+  const { store, pki } = await openEncryptedStore(options, metrics, cleanups)
   const running = await startRegistry(store, log, cleanups)
-  await catchUpWithAuthority({ registry: running.registry, pki, log })
-  const issuers = issuersOf(options, pki)
+  await applyPendingCaRotation({ registry: running.registry, pki, log })
+  const issuers = createIssuers(options, pki)
   const audit = await openAudit(options, cleanups)
-  const services = { ...servicesOf(options, running, audit, metrics, issuers), secretKeys: store.secretKeys }
+  const services = { ...createServices(options, running, audit, metrics, issuers), secretKeys: store.secretKeys }
   const { limits, advertise, advertiseHost, tlsSan = [], allowedHosts = [] } = options
   const names = [advertise, advertiseHost, ...tlsSan].filter((name) => name !== undefined)
   const legacy = { ...options, allowedHosts: [...allowedHosts, ...names] }
   const { apis: legacyApis, ...told } = await openLegacyApis(legacy, { store, running, log }, cleanups)
-  const serving = { ...running, services, issuers, legacyApis, pki, log, limits, names, oldClients: createOldClients() }
+  const serving = {
+    ...running,
+    services,
+    issuers,
+    legacyApis,
+    pki,
+    log,
+    limits,
+    names,
+    oldClients: trackOldCaClients(),
+  }
   const urls = await listenAll(addresses, serving, cleanups)
   const url = urls[0] ?? ''
   cleanups.push(startSigner(running.registry, pki, log), startReaching(running.registry, pki, log))
-  cleanups.push(keepRootCertificates(running.registry, pki, log))
+  cleanups.push(startRootCaPublisher(running.registry, pki, log))
   cleanups.push(await announce(options, running.registry, pki, addresses, urls))
   cleanups.push(async () => running.closing())
-  const kubeconfigPath = await keepCredentials(options, pki, at(advertiseHost, url), cleanups)
+  const kubeconfigPath = await maintainCredentials(options, pki, at(advertiseHost, url), cleanups)
   const servers = options.servers ?? serversOf(running.registry, advertise, url)
-  cleanups.push(followAuthority({ ...running, pki, servers, oldClients: serving.oldClients.seen, log }))
+  cleanups.push(startCaRotation({ ...running, pki, servers, oldClients: serving.oldClients.seen, log }))
   await writeEndpoints(dataDir, { api: url, etcdV2: told.etcdV2Url, fleetV1: told.fleetV1Url })
   return {
     url,
@@ -155,7 +165,7 @@ async function assemble(
 }
 
 /** Keeps the admin and controller credentials on disk renewed. Returns the path of the admin kubeconfig. */
-async function keepCredentials(
+async function maintainCredentials(
   { dataDir, log }: ApiServerOptions,
   pki: Pki,
   server: string,
@@ -174,12 +184,12 @@ async function pkiOf({ pki, dataDir, certificateDays }: ApiServerOptions): Promi
 }
 
 interface Opened {
-  readonly store: SealedStore
+  readonly store: EncryptedStore
   readonly pki: Pki
 }
 
 /** Opens the store, with Secrets encrypted under keys derived from the CA key. */
-async function openSealed(options: ApiServerOptions, metrics: Metrics, cleanups: Cleanup[]): Promise<Opened> {
+async function openEncryptedStore(options: ApiServerOptions, metrics: Metrics, cleanups: Cleanup[]): Promise<Opened> {
   const { dataDir, log } = options
   const opening = pkiOf(options)
   opening.catch(() => undefined) // awaited below, once the store is known to be closed with the rest
@@ -192,7 +202,7 @@ async function openSealed(options: ApiServerOptions, metrics: Metrics, cleanups:
   cleanups.push(async () => backend[Symbol.asyncDispose]())
   const pki = await opening
   const authorityKeys = () => pki.authorityKeys()
-  const strangers = () => serversWithout(pki.caHash, backend)
+  const strangers = () => findServersWithoutCa(pki.caHash, backend)
   const store = await openSealedStore(backend, { authorityKeys, strangers, log })
   const stop = new AbortController()
   const rotating = store.secretKeys.run(stop.signal)
@@ -213,7 +223,7 @@ async function announce(
 ): Promise<Cleanup> {
   const authority = () => pki.caHash
   if (advertise !== undefined) return startAnnouncing(registry, { host: advertise, url: urls[0] ?? '', authority }, log)
-  return await keepKubernetesService(registry, reachedAt(addresses, urls, advertiseHost), log)
+  return await maintainKubernetesService(registry, publishedAddress(addresses, urls, advertiseHost), log)
 }
 
 /** A server without an advertise address is the only user of its store. */
@@ -237,22 +247,26 @@ async function openAudit(
 }
 
 /** An unreachable OIDC provider affects only its own users. */
-function issuersOf({ oidc, log }: ApiServerOptions, pki: Pki): Issuers {
+function createIssuers({ oidc, log }: ApiServerOptions, pki: Pki): TokenIssuers {
   const people = oidc && createIdTokens(oidc, { log })
   people?.provider.start()
   return { accounts: createAccountTokens(pki.tokenKeys), people }
 }
 
-function servicesOf(
+function createServices(
   { controlPlane, foresight }: ApiServerOptions,
   { registry, authorizer, people, checks: own }: RunningRegistry,
   audit: AuditLog | undefined,
   metrics: Metrics,
-  { people: provided }: Issuers,
+  { people: provided }: TokenIssuers,
 ): Omit<Services, 'secretKeys'> {
   const priority = createPriority(registry)
   metrics.addSources(registry, priority)
-  const checks = [...own, ...(controlPlane ? [controlPlane.check] : []), ...(provided ? [checkOf(provided)] : [])]
+  const checks = [
+    ...own,
+    ...(controlPlane ? [controlPlane.check] : []),
+    ...(provided ? [createOidcCheck(provided)] : []),
+  ]
   return {
     authorizer,
     priority,
@@ -265,7 +279,7 @@ function servicesOf(
   }
 }
 
-function checkOf({ provider }: IdTokens): HealthCheck {
+function createOidcCheck({ provider }: IdTokens): HealthCheck {
   return { name: 'oidc', live: false, failing: () => undefined, lacking: () => provider.failure }
 }
 
@@ -274,12 +288,12 @@ interface Serving {
   readonly services: Services
   readonly legacyApis: readonly LegacyApi[]
   readonly pki: Pki
-  readonly issuers: Issuers
+  readonly issuers: TokenIssuers
   readonly log: Logger
   readonly limits?: Partial<Limits> | undefined
   /** Certificate names in addition to the listen addresses. */
   readonly names: readonly string[]
-  readonly oldClients: OldClients
+  readonly oldClients: OldCaClients
 }
 
 /** Returns the URLs in the order of `addresses`. */
@@ -342,7 +356,7 @@ async function adminKubeconfig(pki: Pki, server: string): Promise<KubeconfigCont
 }
 
 /** The address to publish: `advertiseHost`, or else the first non-loopback listen address. */
-function reachedAt(addresses: readonly Address[], urls: readonly string[], advertiseHost?: string): Address {
+function publishedAddress(addresses: readonly Address[], urls: readonly string[], advertiseHost?: string): Address {
   const hosts = addresses.map(({ host }) => advertisedHost(host))
   const found = hosts.findIndex((host) => !/^(?:127\..*|::1|localhost)$/.test(host))
   const at = advertiseHost === undefined && found > 0 ? found : 0

@@ -6,7 +6,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Logger } from 'pino'
 import type { ApiObject, Kind } from '../crds/kind.ts'
-import { managedAsIn, objectOf, type Place, storeKey } from './registry/entry.ts'
+import { type ObjectLocation, objectOf, storeKey, withManagedFieldsFrom } from './registry/entry.ts'
 import { updateGeneration } from './registry/prepare.ts'
 import type { Registry } from './registry/registry.ts'
 import type { Compare } from './store/store.ts'
@@ -72,14 +72,19 @@ async function migrateAll(registry: Registry, migration: Migration, log: Logger)
 }
 
 /** Returns whether the object was written. */
-async function migrateOne(registry: Registry, migration: Migration, place: Place, pending: Compare): Promise<boolean> {
+async function migrateOne(
+  registry: Registry,
+  migration: Migration,
+  place: ObjectLocation,
+  pending: Compare,
+): Promise<boolean> {
   const { kind, namespace, name } = place
   const key = storeKey(kind, namespace, name)
   for (;;) {
     const entry = registry.find(place)
     const migrated = entry && migration.migrate(objectOf(entry))
     if (entry === undefined || migrated === undefined) return false
-    const next = managedAsIn(entry, migrated)
+    const next = withManagedFieldsFrom(entry, migrated)
     updateGeneration(kind, objectOf(entry), next)
     const result = await registry.store.txn({
       compare: [pending, { key, modified: entry.version }],

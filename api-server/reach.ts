@@ -8,14 +8,14 @@ import { connect } from 'node:tls'
 import type { Logger } from 'pino'
 import type { ApiObject, Kind } from '../crds/kind.ts'
 import { Machine } from '../crds/machine.ts'
-import { findCondition, saysAlready, setCondition } from '../lib/conditions.ts'
+import { findCondition, hasSameCondition, setCondition } from '../lib/conditions.ts'
 import { forEachConcurrently } from '../lib/controller.ts'
 import { scaledTimeout } from '../lib/timeouts.ts'
 import { addressText } from './address.ts'
 import type { Pki } from './auth/pki.ts'
 import { objectOf } from './registry/entry.ts'
 import { ignoreStatus } from './registry/errors.ts'
-import { changesOf } from './registry/kind-cache.ts'
+import { createChangeNotifier } from './registry/kind-cache.ts'
 import type { Registry } from './registry/registry.ts'
 
 const REACHABLE = 'Reachable'
@@ -51,7 +51,7 @@ export function startReaching(registry: Registry, pki: Trust, log: Logger): () =
 
 async function reachForever(registry: Registry, pki: Trust, log: Logger, signal: AbortSignal): Promise<void> {
   const cache = registry.feed.cache(Machine as Kind)
-  const changes = changesOf(cache, signal)
+  const changes = createChangeNotifier(cache, signal)
   const attempts: Attempts = new Map()
   while (!signal.aborted) {
     changes.seen()
@@ -104,7 +104,7 @@ async function attempt({ registry, pki, attempts, signal }: Reaching, { metadata
     const condition = why === undefined ? answers(where) : isSilent(where, why)
     const change = (current: ApiObject): ApiObject => {
       const { status: now } = current as Machine
-      if (saysAlready(now?.conditions, condition)) return current
+      if (hasSameCondition(now?.conditions, condition)) return current
       return { ...current, status: { ...now, conditions: setCondition(now?.conditions, condition, new Date()) } }
     }
     await registry

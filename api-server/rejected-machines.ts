@@ -10,29 +10,29 @@ import { ConfigMap, Machine } from '../crds/index.ts'
 import type { ApiObject, Kind } from '../crds/kind.ts'
 import { CERTIFICATE_EXPIRED, JOIN_AGAIN, MACHINE_DELETED } from '../crds/machine-removal.ts'
 import { keyHash } from '../lib/certificates.ts'
-import { findCondition, saysAlready, setCondition } from '../lib/conditions.ts'
-import { hasEnded } from '../lib/serve.ts'
+import { findCondition, hasSameCondition, setCondition } from '../lib/conditions.ts'
+import { isPeerCertificateExpired } from '../lib/serve.ts'
 import { MACHINES_GROUP, machineOf } from './auth/identity.ts'
 import { objectOf } from './registry/entry.ts'
 import { ignoreStatus, StatusError, unauthorized } from './registry/errors.ts'
-import type { Place, Registry } from './registry/registry.ts'
-import type { Written } from './registry/writes.ts'
+import type { ObjectLocation, Registry } from './registry/registry.ts'
+import type { WriteResult } from './registry/writes.ts'
 
 const TOMBSTONE_PREFIX = 'deleted-key-'
 /** The oldest go first. A machine that returns after that keeps running its work, as after a restore. */
 const MAX_TOMBSTONES = 1_000
 const DELETED = 'Unauthorized: this machine was removed from the fleet, join it again: flotilla token create'
 
-function tombstoneOf(hash: string): Place & { readonly namespace: string } {
+function tombstoneOf(hash: string): ObjectLocation & { readonly namespace: string } {
   return { kind: ConfigMap as Kind, namespace: MACHINE_LEASES, name: TOMBSTONE_PREFIX + hash.replace('sha256:', '') }
 }
 
 /** `registry.delete` for a client's request. For a Machine or Node it adds the tombstone, and a warning if it is Ready. */
 export async function deleteWithTombstone(
   registry: Registry,
-  place: Place,
+  place: ObjectLocation,
   options: Parameters<Registry['delete']>[1] = {},
-): Promise<Written> {
+): Promise<WriteResult> {
   const { kind, name } = place
   const entry =
     (kind.view?.of ?? kind) === Machine && registry.find({ kind: Machine as Kind, namespace: undefined, name })
@@ -99,7 +99,7 @@ function claimOf(socket: TLSSocket): Claim | undefined {
 export function machineRejection(registry: Registry, socket: TLSSocket): StatusError | undefined {
   const claim = claimOf(socket)
   if (claim === undefined) return undefined
-  const place: Place = { kind: Machine as Kind, namespace: undefined, name: claim.name }
+  const place: ObjectLocation = { kind: Machine as Kind, namespace: undefined, name: claim.name }
   const entry = registry.find(place)
   const machine = entry && (objectOf(entry) as Machine)
   if (!machine?.status?.keyHashes?.includes(claim.keyHash)) {
@@ -107,7 +107,7 @@ export function machineRejection(registry: Registry, socket: TLSSocket): StatusE
     const cause = { reason: MACHINE_DELETED, message: `machine ${claim.name} was deleted`, field: '' }
     return new StatusError(401, 'Unauthorized', DELETED, { causes: [cause] })
   }
-  if (!hasEnded(socket)) return undefined
+  if (!isPeerCertificateExpired(socket)) return undefined
   const expiredOn = socket.getPeerX509Certificate()?.validTo
   const message = `the certificate of machine ${claim.name} expired on ${expiredOn}`
   // A failed write is repeated with the agent's next request.
@@ -120,7 +120,7 @@ export function machineRejection(registry: Registry, socket: TLSSocket): StatusE
 function withExpiry(machine: Machine, message: string): ApiObject {
   const { status } = machine
   const ready = { type: 'Ready', status: 'Unknown', reason: CERTIFICATE_EXPIRED, message } as const
-  if (findCondition(status?.conditions, 'Ready')?.status !== 'Unknown' || saysAlready(status?.conditions, ready))
+  if (findCondition(status?.conditions, 'Ready')?.status !== 'Unknown' || hasSameCondition(status?.conditions, ready))
     return machine
   return { ...machine, status: { ...status, conditions: setCondition(status?.conditions, ready, new Date()) } }
 }

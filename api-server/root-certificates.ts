@@ -9,19 +9,19 @@ import type { Pki } from './auth/pki.ts'
 import { isDeleting } from './registry/deletion.ts'
 import { objectOf } from './registry/entry.ts'
 import { ignoreStatus } from './registry/errors.ts'
-import { changesOf } from './registry/kind-cache.ts'
+import { createChangeNotifier } from './registry/kind-cache.ts'
 import type { Registry } from './registry/registry.ts'
 
 const ROOT_CERTIFICATES = 'kube-root-ca.crt'
 
 const KIND = ConfigMap as Kind
 const KEY = 'ca.crt'
-const LOOK_EVERY_MS = 5_000
+const RESYNC_INTERVAL_MS = 5_000
 
 /** Runs until the returned function is called. */
-export function keepRootCertificates(registry: Registry, pki: Pki, log: Logger): () => Promise<void> {
+export function startRootCaPublisher(registry: Registry, pki: Pki, log: Logger): () => Promise<void> {
   const stop = new AbortController()
-  const changes = changesOf(registry.feed.cache(Namespace), stop.signal)
+  const changes = createChangeNotifier(registry.feed.cache(Namespace), stop.signal)
   const told = new Map<string, string>()
   const keep = async () => {
     while (!stop.signal.aborted) {
@@ -29,7 +29,7 @@ export function keepRootCertificates(registry: Registry, pki: Pki, log: Logger):
       await writeAll(registry, pki.caCertificate, told).catch((err: unknown) => {
         if (!stop.signal.aborted) log.warn({ err }, `failed to publish ${ROOT_CERTIFICATES}, will retry`)
       })
-      await changes.next(LOOK_EVERY_MS)
+      await changes.next(RESYNC_INTERVAL_MS)
     }
   }
   const keeping = keep()

@@ -17,7 +17,7 @@ import type { UnitWithSources } from './auth/unit-sources.ts'
 import { type Entry, objectOf } from './registry/entry.ts'
 import { ignoreStatus } from './registry/errors.ts'
 import type { Feed } from './registry/feed.ts'
-import { changesOf, type KindCache } from './registry/kind-cache.ts'
+import { createChangeNotifier, type KindCache } from './registry/kind-cache.ts'
 import type { Registry } from './registry/registry.ts'
 
 export interface Rbac {
@@ -43,13 +43,13 @@ export async function startRbac(registry: Registry, log: Logger, signal: AbortSi
     for (let depth = 0; depth < MAX_DEPTH; depth++) if (!(await pass())) break
   } catch (error) {
     log.warn({ err: error }, 'failed to write the built-in roles, will retry')
-    supplement(grants, registry)
+    addMissingBuiltIns(grants, registry)
   }
-  return { authorizer, ended: keepCurrent(registry, pass, log, signal) }
+  return { authorizer, ended: runRoleAggregation(registry, pass, log, signal) }
 }
 
 /** Applies missing built-in roles in memory when the store rejects writes, so that health checks stay accessible. */
-function supplement(grants: Grants, registry: Registry): void {
+function addMissingBuiltIns(grants: Grants, registry: Registry): void {
   const isMissing = (kind: Kind, { metadata: { name } }: RoleObject | BindingObject) =>
     registry.find({ kind, namespace: undefined, name }) === undefined
   for (const role of BUILT_IN_ROLES) if (isMissing(ClusterRole as Kind, role)) grants.setRole(undefined, role)
@@ -83,13 +83,13 @@ async function ensure<T extends RoleObject | BindingObject>(
 const RETRY_AFTER_MS = 1_000
 
 /** Runs `pass` whenever a ClusterRole changes and after a failure, until `signal` aborts. */
-async function keepCurrent(
+async function runRoleAggregation(
   registry: Registry,
   pass: () => Promise<unknown>,
   log: Logger,
   signal: AbortSignal,
 ): Promise<void> {
-  const changes = changesOf(registry.feed.cache(ClusterRole), signal)
+  const changes = createChangeNotifier(registry.feed.cache(ClusterRole), signal)
   while (!signal.aborted) {
     changes.seen()
     try {
@@ -163,7 +163,7 @@ function liveSources(feed: Feed): MachineSources {
   const remove = ({ key }: Entry): void => sources.remove(key)
   follow(feed.cache(Unit), {
     put: (entry) => {
-      if (mayName(entry)) sources.put(entry.key, objectOf(entry) as UnitWithSources)
+      if (mayReferenceSources(entry)) sources.put(entry.key, objectOf(entry) as UnitWithSources)
       else remove(entry)
     },
     remove,
@@ -176,6 +176,6 @@ function liveSources(feed: Feed): MachineSources {
 }
 
 /** Avoids parsing on every status update of a Unit that references no ConfigMap or Secret. */
-function mayName({ bytes }: Entry): boolean {
+function mayReferenceSources({ bytes }: Entry): boolean {
   return bytes.includes('"configMapKeyRef"') || bytes.includes('"secretKeyRef"')
 }

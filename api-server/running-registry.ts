@@ -4,17 +4,17 @@ import { KINDS } from '../crds/index.ts'
 import { startAdmission } from './admission/index.ts'
 import type { Authorizer } from './auth/rbac/authorizer.ts'
 import { createCustomKinds, withDefinitions } from './custom/index.ts'
-import { expireForever } from './event-expiry.ts'
+import { runEventExpiry } from './event-expiry.ts'
 import type { HealthCheck } from './http/documents.ts'
 import { grantAnnouncedNames } from './legacy/etcd-v2/announced/migration.ts'
 import { startMigration } from './migration.ts'
 import { PAUSE_STORED_POLICIES } from './paused-policies.ts'
-import { createPeople, type People } from './people/index.ts'
+import { createUserEventRecorder, type UserEventRecorder } from './people/index.ts'
 import { Feed } from './registry/feed.ts'
-import { ensureNamespaces, keepNamespaces } from './registry/namespaces.ts'
+import { ensureNamespaces, runNamespaceController } from './registry/namespaces.ts'
 import { Registry } from './registry/registry.ts'
 import { startRbac } from './running-rbac.ts'
-import { addressStoredServices } from './service-addresses.ts'
+import { allocateStoredServiceAddresses } from './service-addresses.ts'
 import type { Store } from './store/store.ts'
 
 export type Cleanup = () => Promise<unknown>
@@ -22,7 +22,7 @@ export type Cleanup = () => Promise<unknown>
 export interface RunningRegistry {
   readonly registry: Registry
   readonly authorizer: Authorizer
-  readonly people: People
+  readonly people: UserEventRecorder
   readonly checks: readonly HealthCheck[]
   /** Resolves with the cause if the store watch fails. The caches are then stale until a restart. */
   readonly failed: Promise<Error>
@@ -55,14 +55,14 @@ export async function startRegistry(store: Store, log: Logger, cleanups: Cleanup
     return Promise.all(loops)
   })
   await ensureNamespaces(registry)
-  await addressStoredServices(registry, log)
+  await allocateStoredServiceAddresses(registry, log)
   loops.push((await startMigration(registry, PAUSE_STORED_POLICIES, log, stop.signal)).ended)
   loops.push((await startMigration(registry, grantAnnouncedNames(registry), log, stop.signal)).ended)
   loops.push((await startAdmission(registry, log, stop.signal)).ended)
   const rbac = await startRbac(registry, log, stop.signal)
-  loops.push(rbac.ended, custom.run(stop.signal), expireForever(registry, log, stop.signal))
-  loops.push(keepNamespaces(registry, log, stop.signal))
-  const people = createPeople(registry, log)
+  loops.push(rbac.ended, custom.run(stop.signal), runEventExpiry(registry, log, stop.signal))
+  loops.push(runNamespaceController(registry, log, stop.signal))
+  const people = createUserEventRecorder(registry, log)
   registry.witness = people.saw
   loops.push(people.run(stop.signal))
   const checks: HealthCheck[] = [

@@ -6,27 +6,27 @@
 import type { Logger } from 'pino'
 import { Service } from '../crds/index.ts'
 import type { ApiObject, Kind } from '../crds/kind.ts'
-import { type Allotted, allot } from './registry/allotment.ts'
-import { type Entry, managedAsIn, objectOf, storeKey } from './registry/entry.ts'
+import { type Allocation, allocate } from './registry/allotment.ts'
+import { type Entry, objectOf, storeKey, withManagedFieldsFrom } from './registry/entry.ts'
 import { StatusError } from './registry/errors.ts'
-import type { Place, Registry } from './registry/registry.ts'
+import type { ObjectLocation, Registry } from './registry/registry.ts'
 
 const SERVICE = Service as Kind
 /** Number of concurrent writes. */
-const TOGETHER = 64
+const WRITE_CONCURRENCY = 64
 
 /** Failures are logged and retried at the next start. */
-export async function addressStoredServices(registry: Registry, log: Logger): Promise<void> {
+export async function allocateStoredServiceAddresses(registry: Registry, log: Logger): Promise<void> {
   const entries = [...registry.feed.cache(SERVICE).entries.from('')]
-  for (let at = 0; at < entries.length; at += TOGETHER)
-    await Promise.all(entries.slice(at, at + TOGETHER).map((entry) => address(registry, entry, log)))
+  for (let at = 0; at < entries.length; at += WRITE_CONCURRENCY)
+    await Promise.all(entries.slice(at, at + WRITE_CONCURRENCY).map((entry) => address(registry, entry, log)))
 }
 
 async function address(registry: Registry, entry: Entry, log: Logger): Promise<void> {
   const place = { kind: SERVICE, namespace: entry.namespace, name: entry.name }
   try {
     for (let current: Entry | undefined = entry; current; current = registry.find(place))
-      if (await give(registry, place, current)) return
+      if (await tryAllocate(registry, place, current)) return
   } catch (error) {
     log.warn(
       { err: error, service: entry.key },
@@ -36,11 +36,11 @@ async function address(registry: Registry, entry: Entry, log: Logger): Promise<v
 }
 
 /** Returns false on a write conflict. */
-async function give(registry: Registry, place: Place, entry: Entry): Promise<boolean> {
-  const stored = managedAsIn(entry, objectOf(entry))
-  const { object, isWhole, compare, operations } = await allot(registry, place, stored, stored, false)
-    .catch(unlessTaken(() => allot(registry, place, withoutPorts(stored), stored, false)))
-    .catch(unlessTaken(() => allot(registry, place, withoutAddress(withoutPorts(stored)))))
+async function tryAllocate(registry: Registry, place: ObjectLocation, entry: Entry): Promise<boolean> {
+  const stored = withManagedFieldsFrom(entry, objectOf(entry))
+  const { object, isWhole, compare, operations } = await allocate(registry, place, stored, stored, false)
+    .catch(onAllocationConflict(() => allocate(registry, place, withoutPorts(stored), stored, false)))
+    .catch(onAllocationConflict(() => allocate(registry, place, withoutAddress(withoutPorts(stored)))))
   if (isWhole) return true
   const key = storeKey(place.kind, place.namespace, place.name)
   const value = registry.feed.cache(SERVICE).encoding.encode(object)
@@ -54,7 +54,7 @@ async function give(registry: Registry, place: Place, entry: Entry): Promise<boo
 }
 
 /** A `catch` handler that tries `next` if the requested value cannot be allocated. */
-function unlessTaken(next: () => Promise<Allotted>): (error: unknown) => Promise<Allotted> {
+function onAllocationConflict(next: () => Promise<Allocation>): (error: unknown) => Promise<Allocation> {
   return (error) => {
     if (!(error instanceof StatusError && error.status.code === 422)) throw error
     return next()

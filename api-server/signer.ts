@@ -11,32 +11,32 @@ import {
   JOINS_AS_SERVER,
   MACHINE_SIGNER,
   readTokenSecret,
+  recordTokenUse,
   SERVER_SIGNER,
   type StoredToken,
   TOKEN_NAMESPACE,
   tokenSecretName,
-  withUse,
 } from '../crds/bootstrap-token.ts'
 import { CertificateSigningRequest, Machine, Secret } from '../crds/index.ts'
 import type { ApiObject, Kind } from '../crds/kind.ts'
-import { keyHash, readRequest } from '../lib/certificates.ts'
+import { keyHash, parseCsr } from '../lib/certificates.ts'
 import { MACHINES_GROUP, MASTERS_GROUP, machineOf, machineUser, serverOf, serverUser } from './auth/identity.ts'
 import type { ClientRequest, Pki } from './auth/pki.ts'
 import { objectOf } from './registry/entry.ts'
 import { StatusError } from './registry/errors.ts'
-import { changesOf } from './registry/kind-cache.ts'
+import { createChangeNotifier } from './registry/kind-cache.ts'
 import { checkSubdomain } from './registry/names.ts'
 import { timestamp } from './registry/prepare.ts'
-import type { Place, Registry } from './registry/registry.ts'
+import type { ObjectLocation, Registry } from './registry/registry.ts'
 
-export interface Wanted {
+export interface CsrSubject {
   /** The machine or server name. */
   readonly name: string
   readonly keyHash: string
 }
 
-export interface Circumstances {
-  readonly wanted: Wanted | { readonly wrong: string }
+export interface CsrContext {
+  readonly wanted: CsrSubject | { readonly wrong: string }
   /** `status.keyHashes` of the Machine with that name, if it exists. */
   readonly keyHashes: readonly string[] | undefined
   /** The join token that created the request, if it still exists. */
@@ -84,10 +84,10 @@ const KEPT_DECIDED_MS = HOUR_MS
 const KEPT_UNDECIDED_MS = 24 * HOUR_MS
 const DAY_SECONDS = 86_400
 const LONGEST_DAYS = 365
-const LOOK_EVERY_MS = 60_000
+const RESYNC_INTERVAL_MS = 60_000
 const RETRY_AFTER_MS = 1_000
 
-export function judge({ metadata, spec, status }: Request, seen: Circumstances): Verdict {
+export function evaluateCsr({ metadata, spec, status }: Request, seen: CsrContext): Verdict {
   const { wanted, keyHashes, token, nowMs } = seen
   const conditions = status?.conditions ?? []
   const decision = conditions.find(({ type }) => type !== 'Approved' || status?.certificate !== undefined)
@@ -98,7 +98,7 @@ export function judge({ metadata, spec, status }: Request, seen: Circumstances):
   const { name } = wanted
   const { username = '', groups = [] } = spec
   if (spec.signerName === SERVER_SIGNER) {
-    if (groups.includes(JOINS_AS_SERVER)) return judgeToken(metadata.uid ?? '', token)
+    if (groups.includes(JOINS_AS_SERVER)) return evaluateJoinToken(metadata.uid ?? '', token)
     const message = 'joining as a server requires a server token; create one with flotilla token create --server'
     return { do: 'deny', reason: 'NoServerToken', message }
   }
@@ -107,20 +107,20 @@ export function judge({ metadata, spec, status }: Request, seen: Circumstances):
   if (conditions.some(({ type }) => type === 'Approved')) return { do: 'sign', counts: false }
   if (username === machineUser(name) && groups.includes(MACHINES_GROUP) && keyHashes?.includes(wanted.keyHash))
     return { do: 'sign', because: 'the machine is renewing its own certificate', counts: false }
-  if (groups.includes(JOINS_AS_MACHINE)) return judgeToken(metadata.uid ?? '', token)
+  if (groups.includes(JOINS_AS_MACHINE)) return evaluateJoinToken(metadata.uid ?? '', token)
   if (!groups.includes(JOINS_AS_SERVER)) return { do: 'wait' }
   const message =
     'this is a server token; run the full command that was printed with it, or create a machine token with flotilla token create'
   return { do: 'deny', reason: 'ServerToken', message }
 }
 
-function nameTaken({ name, keyHash: own }: Wanted, keyHashes: readonly string[] = []): Denial | undefined {
+function nameTaken({ name, keyHash: own }: CsrSubject, keyHashes: readonly string[] = []): Denial | undefined {
   if (keyHashes.length === 0 || keyHashes.includes(own)) return undefined
   const message = `a machine named ${name} already exists; join with --name NAME, or remove it first with flotilla machine remove ${name}`
   return { do: 'deny', reason: 'NameTaken', message }
 }
 
-function judgeToken(uid: string, token: Circumstances['token']): Verdict {
+function evaluateJoinToken(uid: string, token: CsrContext['token']): Verdict {
   if (token === undefined)
     return {
       do: 'deny',
@@ -140,23 +140,23 @@ function judgeToken(uid: string, token: Circumstances['token']): Verdict {
 /** The returned function stops the signer. */
 export function startSigner(registry: Registry, pki: Pki, log: Logger): () => Promise<void> {
   const stop = new AbortController()
-  const signing = signForever(registry, pki, log, stop.signal)
+  const signing = runSigner(registry, pki, log, stop.signal)
   return () => {
     stop.abort()
     return signing
   }
 }
 
-async function signForever(registry: Registry, pki: Pki, log: Logger, signal: AbortSignal): Promise<void> {
+async function runSigner(registry: Registry, pki: Pki, log: Logger, signal: AbortSignal): Promise<void> {
   const cache = registry.feed.cache(CertificateSigningRequest)
-  const changes = changesOf(cache, signal)
+  const changes = createChangeNotifier(cache, signal)
   while (!signal.aborted) {
     changes.seen()
     const requests = [...cache.entries.from('')].map((entry) => objectOf(entry) as Request)
     try {
       for (const request of requests)
-        if (SIGNERS.has(request.spec.signerName)) await answer(registry, pki, log, request)
-      await changes.next(requests.length > 0 ? LOOK_EVERY_MS : undefined)
+        if (SIGNERS.has(request.spec.signerName)) await processCsr(registry, pki, log, request)
+      await changes.next(requests.length > 0 ? RESYNC_INTERVAL_MS : undefined)
     } catch (error) {
       if (signal.aborted) return
       log.warn({ err: error }, 'failed to process certificate signing requests, will retry')
@@ -165,18 +165,22 @@ async function signForever(registry: Registry, pki: Pki, log: Logger, signal: Ab
   }
 }
 
-async function answer(registry: Registry, pki: Pki, log: Logger, request: Request): Promise<void> {
+async function processCsr(registry: Registry, pki: Pki, log: Logger, request: Request): Promise<void> {
   const { signerName } = request.spec
   const key = await keyOf(request)
-  const verdict = judge(request, {
+  const verdict = evaluateCsr(request, {
     wanted: key,
     keyHashes: 'wrong' in key || signerName === SERVER_SIGNER ? undefined : keyHashesOf(registry, key.name),
     token: tokenOf(registry, request),
     nowMs: Date.now(),
   })
-  const place: Place = { kind: CertificateSigningRequest as Kind, namespace: undefined, name: request.metadata.name }
+  const place: ObjectLocation = {
+    kind: CertificateSigningRequest as Kind,
+    namespace: undefined,
+    name: request.metadata.name,
+  }
   if (verdict.do === 'wait') return
-  if (verdict.do === 'delete') return void (await registry.delete(place).catch(unlessMissing))
+  if (verdict.do === 'delete') return void (await registry.delete(place).catch(ignoreNotFound))
   const deny = ({ reason, message }: Denial) => {
     log.info({ request: place.name, reason }, message)
     return decide(registry, place, { type: 'Denied', reason, message }, undefined)
@@ -185,9 +189,9 @@ async function answer(registry: Registry, pki: Pki, log: Logger, request: Reques
   if ('wrong' in key) return
   try {
     if (verdict.counts) await countUse(registry, request)
-    if (signerName === MACHINE_SIGNER) await admit(registry, key)
+    if (signerName === MACHINE_SIGNER) await registerMachineKey(registry, key)
   } catch (error) {
-    if (error instanceof TooLate) return deny(error.denial)
+    if (error instanceof LateDenialError) return deny(error.denial)
     throw error
   }
   const certificate = await pki.certify(key.publicKey, certificateFor(key.name, request.spec))
@@ -207,13 +211,13 @@ function certificateFor(name: string, { signerName, expirationSeconds }: Request
   }
 }
 
-interface RequestedKey extends Wanted {
+interface RequestedKey extends CsrSubject {
   readonly publicKey: KeyObject
 }
 
 async function keyOf({ spec }: Request): Promise<RequestedKey | { readonly wrong: string }> {
   try {
-    const { subject, publicKey } = await readRequest(Buffer.from(spec.request, 'base64').toString())
+    const { subject, publicKey } = await parseCsr(Buffer.from(spec.request, 'base64').toString())
     const { commonName, organizations = [] } = subject
     const identity = { user: commonName, groups: organizations }
     const name = spec.signerName === SERVER_SIGNER ? serverOf(identity) : machineOf(identity)
@@ -234,7 +238,7 @@ function keyHashesOf(registry: Registry, machine: string): readonly string[] | u
 
 const BOOTSTRAP_USER = /^system:bootstrap:([a-z0-9]{6})$/
 
-function tokenPlace({ spec }: Request): Place | undefined {
+function tokenPlace({ spec }: Request): ObjectLocation | undefined {
   const id = BOOTSTRAP_USER.exec(spec.username ?? '')?.[1]
   return id === undefined ? undefined : { kind: Secret as Kind, namespace: TOKEN_NAMESPACE, name: tokenSecretName(id) }
 }
@@ -246,7 +250,7 @@ function tokenOf(registry: Registry, request: Request): StoredToken | undefined 
 }
 
 /** Another server took the name or the token's last use after the request was evaluated. */
-class TooLate extends Error {
+class LateDenialError extends Error {
   readonly denial: Denial
 
   constructor(denial: Denial) {
@@ -260,15 +264,15 @@ async function countUse(registry: Registry, request: Request): Promise<void> {
   const place = tokenPlace(request)
   const { uid = '' } = request.metadata
   const count = (secret: ApiObject): ApiObject => {
-    const verdict = judgeToken(uid, readTokenSecret(secret))
-    if (verdict.do === 'deny') throw new TooLate(verdict)
-    return withUse(secret, uid)
+    const verdict = evaluateJoinToken(uid, readTokenSecret(secret))
+    if (verdict.do === 'deny') throw new LateDenialError(verdict)
+    return recordTokenUse(secret, uid)
   }
   if (place) await registry.update(place, count, undefined)
 }
 
 /** Registers the key. The machine's certificate is valid only while its key hash is in the Machine's status. */
-async function admit(registry: Registry, wanted: Wanted): Promise<void> {
+async function registerMachineKey(registry: Registry, wanted: CsrSubject): Promise<void> {
   const { name, keyHash: hash } = wanted
   const place = { kind: Machine as Kind, namespace: undefined, name }
   const object = { apiVersion: Machine.apiVersion, kind: 'Machine', metadata: { name } }
@@ -279,7 +283,7 @@ async function admit(registry: Registry, wanted: Wanted): Promise<void> {
   const withKey = (current: ApiObject): ApiObject => {
     const status = (current as Machine).status ?? {}
     const denial = nameTaken(wanted, status.keyHashes)
-    if (denial) throw new TooLate(denial)
+    if (denial) throw new LateDenialError(denial)
     return status.keyHashes?.includes(hash) ? current : { ...current, status: { ...status, keyHashes: [hash] } }
   }
   await registry.update(place, withKey, 'status')
@@ -290,7 +294,7 @@ type Decision = Pick<Condition, 'type' | 'reason' | 'message'>
 /** A denial or an issued certificate is never overwritten. */
 async function decide(
   registry: Registry,
-  place: Place,
+  place: ObjectLocation,
   decision: Decision | undefined,
   certificate: string | undefined,
 ): Promise<void> {
@@ -310,9 +314,9 @@ async function decide(
       },
     }
   }
-  await registry.update(place, change, 'status').catch(unlessMissing)
+  await registry.update(place, change, 'status').catch(ignoreNotFound)
 }
 
-function unlessMissing(error: unknown): void {
+function ignoreNotFound(error: unknown): void {
   if (!(error instanceof StatusError && error.status.code === 404)) throw error
 }

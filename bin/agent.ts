@@ -13,7 +13,7 @@ import { runAgent } from '../node-agent/main.ts'
 import { parseAllowedSysctls } from '../node-agent/pods/sandbox/sysctls.ts'
 import type { ServeSettings } from '../node-agent/serve/server.ts'
 import { openUnitDriver } from '../node-agent/units/open.ts'
-import { keepTrust, loadKubeconfig, whyOutdated } from './client/kubeconfig.ts'
+import { checkCertificateValidity, loadKubeconfig, updateKubeconfigCa } from './client/kubeconfig.ts'
 import { createLog, openDataDir, stopSignal } from './daemon.ts'
 import type { LeaseDurationFlag } from './flags.ts'
 import { machineNameFor } from './machine-name.ts'
@@ -41,20 +41,20 @@ export async function agent(flags: AgentFlags): Promise<void> {
   const kubeconfig = loadKubeconfig(flags.kubeconfig)
   await openDataDir(dataDir)
   // Not fatal: units must start and keep running without a server.
-  const outdated = whyOutdated(kubeconfig, flags.kubeconfig)
+  const outdated = checkCertificateValidity(kubeconfig, flags.kubeconfig)
   if (outdated !== undefined) log.error(outdated)
   const file = join(dataDir, 'agent', 'servers.json')
   const servers = knownServers({ configured: serverOf(kubeconfig), file, log })
   const name = flags.name ?? machineNameFor(kubeconfig)
   const tls = certificateOf(kubeconfig)
-  const serve = tls && { ...addressOf(flags.listen), tls }
-  const etcdV2 = tls && etcdV2Of(servers.list, flags, tls)
+  const serve = tls && { ...parseListenAddress(flags.listen), tls }
+  const etcdV2 = tls && resolveEtcdV2Settings(servers.list, flags, tls)
   if (serve === undefined)
     log.warn('the kubeconfig has no certificate for this machine; logs, exec and etcd v2 are disabled')
   const { driver, reason } = await openUnitDriver({ kind: flags.driver, dataDir, log })
   log.info({ name, driver: driver.kind, reason }, 'agent starts')
   const client = connect({ kubeconfig, servers: servers.list, userAgent: 'flotilla-agent' })
-  const renewal = renewalOf({ client, name, kubeconfig, path: flags.kubeconfig, tls, log })
+  const renewal = createRenewal({ client, name, kubeconfig, path: flags.kubeconfig, tls, log })
   try {
     await runAgent({
       client,
@@ -89,11 +89,11 @@ interface Renewable {
 }
 
 /** Undefined if the certificate is embedded in the kubeconfig, whose author must then renew it. */
-function renewalOf({ client, name, kubeconfig, path, tls, log }: Renewable): Renewal | undefined {
+function createRenewal({ client, name, kubeconfig, path, tls, log }: Renewable): Renewal | undefined {
   const { certFile: certificateFile } = kubeconfig.getCurrentUser() ?? {}
   if (tls === undefined || !certificateFile) return undefined
   const subject = { commonName: machineUser(name), organizations: [MACHINES_GROUP] }
-  const keep = (ca: string) => keepTrust(kubeconfig, path, ca)
+  const keep = (ca: string) => updateKubeconfigCa(kubeconfig, path, ca)
   return certificateRenewal({ client, machineName: name, subject, tls, certificateFile, keepTrust: keep, log })
 }
 
@@ -108,18 +108,18 @@ function certificateOf(kubeconfig: KubeConfig): ServeSettings['tls'] | undefined
   return { cert, key, ca }
 }
 
-function etcdV2Of(
+function resolveEtcdV2Settings(
   servers: ServerList,
   { etcdV2Listen, allowedHosts = [] }: AgentFlags,
   tls: ServeSettings['tls'],
 ): EtcdV2Settings | undefined {
   const addresses = etcdV2Listen.split(',').filter((text) => text.trim() !== '')
   if (addresses.length === 0) return undefined
-  return { listen: addresses.map((text) => addressOf(text.trim())), servers, tls, allowedHosts }
+  return { listen: addresses.map((text) => parseListenAddress(text.trim())), servers, tls, allowedHosts }
 }
 
 /** Parses `127.0.0.1:4001` or `[::1]:4001`. */
-function addressOf(listen: string): { readonly host: string; readonly port: number } {
+function parseListenAddress(listen: string): { readonly host: string; readonly port: number } {
   const [, host, port] = /^(.+):(\d{1,5})$/.exec(listen) ?? []
   if (host === undefined || Number(port) > 65_535)
     throw new Error(`cannot listen on "${listen}": expected HOST:PORT, for example 127.0.0.1:4001`)

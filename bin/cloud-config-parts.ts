@@ -8,17 +8,17 @@ import { isApiError } from '../lib/api-error.ts'
 import { collectionPath, objectPath } from '../lib/client.ts'
 import { run, waitFor } from '../lib/command.ts'
 import { scaledTimeout } from '../lib/timeouts.ts'
-import { labelsOfReboots, type Parts, type Reboots } from '../node-agent/cloud-config/parts.ts'
+import { type DaemonSettings, type RebootSettings, rebootLabels } from '../node-agent/cloud-config/parts.ts'
 import { type Api, openApi } from './client/api.ts'
 import { loadKubeconfig } from './client/kubeconfig.ts'
 import { CONFIG_DIR } from './flags.ts'
-import { installAgent, installServer, type Surroundings } from './install.ts'
-import { type Invitation, isInvitationUrl, readInvitation } from './invitation.ts'
+import { type InstallContext, installAgent, installServer } from './install.ts'
+import { isJoinUrl, type JoinCredentials, parseJoinCredentials } from './invitation.ts'
 import { join } from './join.ts'
 import { machineNameFor, machineNameOfHost } from './machine-name.ts'
 
 /** The machine is configured, but the fleet was unreachable or rejected it. */
-export class FleetAwayError extends Error {}
+export class FleetUnavailableError extends Error {}
 
 /** The kubeconfigs of a server and of a joined machine. */
 const ADMINISTRATOR = '/var/lib/flotilla/kubeconfig'
@@ -26,24 +26,24 @@ const MEMBER = joinPath(CONFIG_DIR, 'kubeconfig')
 const SERVER_TIMEOUT_MS = 60_000
 
 /** Checks the syntax of a join URL. Returns the problem, if any. */
-export function discoveryFault(url: string): string | undefined {
+export function validateDiscoveryUrl(url: string): string | undefined {
   const make = 'use the URL that "flotilla token create --url" prints'
-  if (!isInvitationUrl(url)) return `a machine cannot join a fleet with this discovery URL: ${make}`
+  if (!isJoinUrl(url)) return `a machine cannot join a fleet with this discovery URL: ${make}`
   try {
-    readInvitation({ server: url })
+    parseJoinCredentials({ server: url })
     return undefined
   } catch (error) {
     return `${(error as Error).message}: ${make}`
   }
 }
 
-/** Idempotent. Rejects with `FleetAwayError` if a required server request fails. */
-export async function applyParts(parts: Parts, session: Surroundings): Promise<void> {
+/** Idempotent. Rejects with `FleetUnavailableError` if a required server request fails. */
+export async function applyFleetSettings(parts: DaemonSettings, session: InstallContext): Promise<void> {
   try {
     await joinFleet(parts, session)
     const isServers = await hasServer(session.signal)
-    if (isServers) await agreeWithFleet(parts, session)
-    const labels = { ...parts.labels, ...(parts.reboots && !isServers ? labelsOfReboots(parts.reboots) : {}) }
+    if (isServers) await createFleetDefaults(parts, session)
+    const labels = { ...parts.labels, ...(parts.reboots && !isServers ? rebootLabels(parts.reboots) : {}) }
     if (existsSync(MEMBER)) await labelMachine(labels, session)
     else if (Object.keys(labels).length > 0)
       await session.say(
@@ -51,7 +51,7 @@ export async function applyParts(parts: Parts, session: Surroundings): Promise<v
       )
   } catch (cause) {
     if (session.signal.aborted) throw cause
-    throw new FleetAwayError((cause as Error).message, { cause })
+    throw new FleetUnavailableError((cause as Error).message, { cause })
   }
 }
 
@@ -68,28 +68,35 @@ async function hasServer(signal: AbortSignal): Promise<boolean> {
   return true
 }
 
-async function joinFleet({ discovery, name, address, interface: named }: Parts, session: Surroundings): Promise<void> {
+async function joinFleet(
+  { discovery, name, address, interface: named }: DaemonSettings,
+  session: InstallContext,
+): Promise<void> {
   const own = address ?? (named === undefined ? undefined : addressOf(named))
   const settings = new Map(own === undefined ? [] : [['FLOTILLA_ADDRESS', own]])
-  const invitation = discovery === undefined ? undefined : readInvitation({ server: discovery })
+  const invitation = discovery === undefined ? undefined : parseJoinCredentials({ server: discovery })
   if (invitation?.asServer) return joinAsServer(invitation, name, session)
   if (invitation === undefined && (settings.size === 0 || !existsSync(MEMBER))) return
   // A member keeps its name even if the host was renamed; a new name would require joining again.
   const present = existsSync(MEMBER) ? machineNameFor(loadKubeconfig(MEMBER)) : undefined
-  const quiet = { ...session, say: sayingNews(session) }
+  const quiet = { ...session, say: reportOnlyChanges(session) }
   const fleet = invitation && { invitation, name: present ?? (name && machineNameOfHost(name)) }
   await installAgent(settings, quiet, fleet)
 }
 
 /** Runs only once: the admission credentials expire after an hour. */
-async function joinAsServer(invitation: Invitation, name: string | undefined, session: Surroundings): Promise<void> {
+async function joinAsServer(
+  invitation: JoinCredentials,
+  name: string | undefined,
+  session: InstallContext,
+): Promise<void> {
   if (existsSync(ADMINISTRATOR)) return
   const { kubeconfig } = await join(invitation, { name, configDir: CONFIG_DIR }, session.say, session.signal)
   await installServer(new Map(Object.entries({ FLOTILLA_STORE: 'etcd', FLOTILLA_JOIN: kubeconfig })), session)
 }
 
 /** Suppresses the output of an installation that changed nothing. */
-function sayingNews({ say }: Surroundings): Surroundings['say'] {
+function reportOnlyChanges({ say }: InstallContext): InstallContext['say'] {
   let isNews = false
   return async (text) => {
     if (text.endsWith(': already running')) return
@@ -104,7 +111,7 @@ function addressOf(name: string): string {
   return found.address
 }
 
-async function labelMachine(labels: Readonly<Record<string, string>>, { say, signal }: Surroundings): Promise<void> {
+async function labelMachine(labels: Readonly<Record<string, string>>, { say, signal }: InstallContext): Promise<void> {
   if (Object.keys(labels).length === 0) return
   await withApi(MEMBER, async (api) => {
     const path = objectPath(Machine, machineNameFor(loadKubeconfig(MEMBER)))
@@ -123,15 +130,23 @@ async function withApi<T>(kubeconfig: string, work: (api: Api) => Promise<T>): P
 }
 
 /** Creates missing fleet-wide objects and never overwrites existing ones. */
-async function agreeWithFleet({ reboots, network }: Parts, { say, signal }: Surroundings): Promise<void> {
+async function createFleetDefaults(
+  { reboots, network }: DaemonSettings,
+  { say, signal }: InstallContext,
+): Promise<void> {
   if (!reboots && !network) return
   await withApi(ADMINISTRATOR, async (api) => {
-    if (reboots && (await makePolicy(api, reboots, signal))) await say('updatepolicy/default: created for all machines')
-    if (network && (await makeNetwork(api, network, signal))) await say('fleet network: created')
+    if (reboots && (await createDefaultPolicy(api, reboots, signal)))
+      await say('updatepolicy/default: created for all machines')
+    if (network && (await createNetworkConfig(api, network, signal))) await say('fleet network: created')
   })
 }
 
-async function makePolicy(api: Api, { strategy, window }: Reboots, signal: AbortSignal): Promise<boolean> {
+async function createDefaultPolicy(
+  api: Api,
+  { strategy, window }: RebootSettings,
+  signal: AbortSignal,
+): Promise<boolean> {
   const path = collectionPath(UpdatePolicy)
   const { items } = (await api.request('GET', path, { signal })).value as { items: readonly unknown[] }
   if (items.length > 0) return false
@@ -142,7 +157,7 @@ async function makePolicy(api: Api, { strategy, window }: Reboots, signal: Abort
 }
 
 /** Writes through the etcd v2 API, which understands flannel's configuration format. */
-async function makeNetwork(api: Api, value: string, signal: AbortSignal): Promise<boolean> {
+async function createNetworkConfig(api: Api, value: string, signal: AbortSignal): Promise<boolean> {
   try {
     await api.request('PUT', '/v2/keys/coreos.com/network/config', { query: { value, prevExist: 'false' }, signal })
     return true

@@ -3,32 +3,32 @@ import { chmod, mkdir, readFile } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { join } from 'node:path'
 import { buffer } from 'node:stream/consumers'
-import { must } from '../lib/command.ts'
+import { runOrThrow } from '../lib/command.ts'
 import { writeDurable } from '../lib/durable-file.ts'
-import { carryOut } from '../node-agent/cloud-config/apply.ts'
+import { applySteps } from '../node-agent/cloud-config/apply.ts'
 import type { Finding } from '../node-agent/cloud-config/findings.ts'
-import { hostAt } from '../node-agent/cloud-config/host.ts'
-import { partsOf } from '../node-agent/cloud-config/parts.ts'
-import { planOf } from '../node-agent/cloud-config/plan.ts'
+import { inspectHost } from '../node-agent/cloud-config/host.ts'
+import { readDaemonSettings } from '../node-agent/cloud-config/parts.ts'
+import { planCloudConfig } from '../node-agent/cloud-config/plan.ts'
 import { readUserData, type UserDataRead } from '../node-agent/cloud-config/read.ts'
-import { keepRecord, readRecord, sha256Of } from '../node-agent/cloud-config/record.ts'
+import { readRecord, sha256Of, writeRecord } from '../node-agent/cloud-config/record.ts'
 import type { CloudConfig } from '../node-agent/cloud-config/schema.ts'
 import {
   fetchSource,
   findSource,
   type Metadata,
   type Source,
-  SourceAwayError,
+  SourceUnavailableError,
 } from '../node-agent/cloud-config/sources.ts'
 import type { Io } from './client/io.ts'
-import type { Surroundings } from './client/session.ts'
-import { applyParts, discoveryFault, FleetAwayError } from './cloud-config-parts.ts'
-import { whyUnreadable } from './failure.ts'
+import type { CommandContext } from './client/session.ts'
+import { applyFleetSettings, FleetUnavailableError, validateDiscoveryUrl } from './cloud-config-parts.ts'
+import { describeFileError } from './failure.ts'
 
 /** Rejects on errors. Warnings are only printed. */
-export async function validateCloudConfig(file: string, io: Io, { say }: Surroundings): Promise<void> {
-  const { findings } = readUserData(await userDataOf(file, io), { discoveryFault })
-  for (const finding of findings) await say(lineOf(file, finding))
+export async function validateCloudConfig(file: string, io: Io, { say }: CommandContext): Promise<void> {
+  const { findings } = readUserData(await readUserDataFile(file, io), { discoveryFault: validateDiscoveryUrl })
+  for (const finding of findings) await say(formatFinding(file, finding))
   refuseErrors(file, findings)
   const warnings = findings.length === 0 ? '' : `, with ${counted(findings, 'warning')}`
   await say(`${file} can be applied${warnings}`)
@@ -47,57 +47,57 @@ export async function applyCloudConfig(
   file: string | undefined,
   flags: ApplyFlags,
   io: Io,
-  session: Surroundings,
+  session: CommandContext,
 ): Promise<void> {
   if ([file, flags.url, flags.boot].filter((each) => each !== undefined).length !== 1)
     throw new Error('specify exactly one of FILE, --url and --boot')
   if (process.getuid?.() !== 0) throw new Error('a cloud-config changes the whole machine: run this with sudo')
   try {
-    const source = await sourceOf(file, flags, io, session.signal)
+    const source = await loadSource(file, flags, io, session.signal)
     if (source === undefined) return await session.say('there is no cloud-config for this machine')
     await applySource(source, flags.dataDir, session)
   } catch (error) {
-    const isForLater = error instanceof SourceAwayError || error instanceof FleetAwayError
+    const isForLater = error instanceof SourceUnavailableError || error instanceof FleetUnavailableError
     if (!isForLater || !flags.boot) throw error
     session.note(`${error.message}; will retry`)
     io.setExitCode(TRY_AGAIN)
   }
 }
 
-async function sourceOf(
+async function loadSource(
   file: string | undefined,
   { url }: ApplyFlags,
   io: Io,
   signal: AbortSignal,
 ): Promise<Source | undefined> {
   if (url !== undefined) return fetchSource(url, signal)
-  return file === undefined ? findSource('/', signal) : { name: file, bytes: await userDataOf(file, io) }
+  return file === undefined ? findSource('/', signal) : { name: file, bytes: await readUserDataFile(file, io) }
 }
 
-async function applySource({ name, bytes, metadata }: Source, dataDir: string, session: Surroundings): Promise<void> {
+async function applySource({ name, bytes, metadata }: Source, dataDir: string, session: CommandContext): Promise<void> {
   const { say } = session
-  const host = hostAt('/')
-  const read = readUserData(bytes, { host, discoveryFault })
-  for (const finding of read.findings) await say(lineOf(name, finding))
+  const host = inspectHost('/')
+  const read = readUserData(bytes, { host, discoveryFault: validateDiscoveryUrl })
+  for (const finding of read.findings) await say(formatFinding(name, finding))
   refuseErrors(name, read.findings)
   const config = withMetadata(read, metadata)
   const sha256 = sha256Of(bytes)
   const bootID = (await readFile('/proc/sys/kernel/random/boot_id', 'utf8')).trim()
   const before = await readRecord(dataDir)
   const isRepeated = before?.sha256 === sha256 && before.bootID === bootID
-  const steps = planOf(config, { hostname: hostname(), ...host })
+  const steps = planCloudConfig(config, { hostname: hostname(), ...host })
   let changes = 0
   const tell = (text: string) => {
     changes++
     return say(text)
   }
-  const files = await carryOut(steps, { root: '/', isRepeated, say: tell })
-  await keepRecord(dataDir, {
+  const files = await applySteps(steps, { root: '/', isRepeated, say: tell })
+  await writeRecord(dataDir, {
     ...{ source: name, sha256, bootID, files: Object.fromEntries(files) },
     appliedAt: isRepeated ? before.appliedAt : new Date().toISOString(),
     ...(config.hostname !== undefined && { hostname: config.hostname }),
   })
-  await applyParts(partsOf(config), { ...session, say: tell })
+  await applyFleetSettings(readDaemonSettings(config), { ...session, say: tell })
   if (read.is === 'script' && !isRepeated) await startScript(read.script, dataDir, tell)
   await say(changes === 0 ? `${name}: unchanged` : `${name}: applied`)
 }
@@ -114,14 +114,14 @@ function withMetadata(read: UserDataRead, { hostname: name, keys = [] }: Partial
 }
 
 /** Runs the script in a transient unit, so that it has no time limit and has its own journal. */
-async function startScript(script: string, dataDir: string, say: Surroundings['say']): Promise<void> {
+async function startScript(script: string, dataDir: string, say: CommandContext['say']): Promise<void> {
   const folder = join(dataDir, 'scripts')
   await mkdir(folder, { recursive: true, mode: 0o700 })
   await chmod(folder, 0o700)
   const file = join(folder, 'user-data')
   await writeDurable(file, script, 0o700)
   const unit = 'flotilla-user-script'
-  await must('systemd-run', [`--unit=${unit}`, '--collect', '--no-block', '--quiet', file])
+  await runOrThrow('systemd-run', [`--unit=${unit}`, '--collect', '--no-block', '--quiet', file])
   await say(`${unit}.service: started; see "journalctl -u ${unit}" for its output`)
 }
 
@@ -136,13 +136,13 @@ function counted(findings: readonly Finding[], severity: Finding['severity']): s
 }
 
 /** Uses the compiler format, which editors can jump to. */
-function lineOf(file: string, { severity, line, column, message }: Finding): string {
+function formatFinding(file: string, { severity, line, column, message }: Finding): string {
   return `${file}:${line}:${column}: ${severity}: ${message}`
 }
 
-async function userDataOf(file: string, { stdin }: Io): Promise<Buffer> {
+async function readUserDataFile(file: string, { stdin }: Io): Promise<Buffer> {
   if (file === '-') return buffer(stdin)
   return readFile(file).catch((cause) => {
-    throw new Error(`${file} cannot be read: ${whyUnreadable(cause)}`, { cause })
+    throw new Error(`${file} cannot be read: ${describeFileError(cause)}`, { cause })
   })
 }

@@ -11,7 +11,7 @@ import { CONTROLLER_CONNECTIONS, runControllers } from '../controllers/main.ts'
 import { connect } from '../lib/client.ts'
 import { knownServers, serverOf } from '../lib/known-servers.ts'
 import { scaledTimeout } from '../lib/timeouts.ts'
-import { loadKubeconfig, whyOutdated } from './client/kubeconfig.ts'
+import { checkCertificateValidity, loadKubeconfig } from './client/kubeconfig.ts'
 import { createLog, stopSignal } from './daemon.ts'
 import type { LeaseDurationFlag } from './flags.ts'
 
@@ -24,7 +24,7 @@ export interface ControllersFlags extends LeaseDurationFlag {
 
 export async function controllers(flags: ControllersFlags): Promise<void> {
   const kubeconfig = loadKubeconfig(flags.kubeconfig)
-  const outdated = whyOutdated(kubeconfig, flags.kubeconfig)
+  const outdated = checkCertificateValidity(kubeconfig, flags.kubeconfig)
   if (outdated !== undefined) throw new Error(outdated)
   const [log, signal] = [createLog(flags.logLevel, 'controllers'), stopSignal()]
   const metrics = flags.metricsListen === undefined ? undefined : await listenForMetrics(flags.metricsListen, log)
@@ -34,7 +34,7 @@ export async function controllers(flags: ControllersFlags): Promise<void> {
   const client = connect({ kubeconfig, servers: servers.list, ...connection })
   // Controllers started by `up` use its PID, so that a restarted process resumes the leader lease immediately.
   const identity = `${hostname()}-${process.connected ? process.ppid : process.pid}`
-  endWithStarter()
+  exitWithParent()
   try {
     await runControllers({ client, identity, log, servers, leaseDurationMs: flags.leaseDuration, signal })
   } finally {
@@ -54,7 +54,7 @@ async function listenForMetrics(listen: string, log: Logger): Promise<{ close():
 const SECOND_SIGNAL_MS = 5_000
 
 /** Exits when the IPC channel from `up` closes. A second SIGTERM forces the exit if a request is still pending. */
-function endWithStarter(): void {
+function exitWithParent(): void {
   const end = () => process.kill(process.pid, 'SIGTERM')
   const endSoon = () => {
     end()

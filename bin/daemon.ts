@@ -4,7 +4,7 @@ import { constants } from 'node:fs'
 import { access, mkdir, stat } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
 import pino, { type Logger } from 'pino'
-import { whyUnreadable } from './failure.ts'
+import { describeFileError } from './failure.ts'
 
 /** Aborts on the first SIGINT, SIGTERM or SIGHUP. A second signal exits immediately. */
 export function stopSignal(): AbortSignal {
@@ -33,22 +33,22 @@ export function createLog(level: string, name: string): Logger {
 /** Creates the data directory with mode 0700 if it is missing. Rejects if it is not writable. */
 export async function openDataDir(dataDir: string): Promise<void> {
   try {
-    await make(resolve(dataDir))
+    await createDirectory(resolve(dataDir))
     await access(dataDir, constants.W_OK | constants.X_OK)
   } catch (cause) {
     const isBarren = (cause as NodeJS.ErrnoException).code === 'ENOENT'
-    const why = isBarren ? 'a directory cannot be created there' : whyUnreadable(cause)
+    const why = isBarren ? 'a directory cannot be created there' : describeFileError(cause)
     throw new Error(`cannot use data directory ${dataDir}: ${why}; fix it or choose another --data-dir`, { cause })
   }
 }
 
 /** Creates one level at a time: recursive mkdir loops forever on file systems such as /proc. */
-async function make(folder: string): Promise<void> {
+async function createDirectory(folder: string): Promise<void> {
   const found = await stat(folder).catch((error: NodeJS.ErrnoException) => {
     if (error.code !== 'ENOENT') throw error
   })
   if (found?.isDirectory()) return
-  if (found === undefined) await make(dirname(folder))
+  if (found === undefined) await createDirectory(dirname(folder))
   await mkdir(folder, { mode: 0o700 }).catch((error: NodeJS.ErrnoException) => {
     if (found || error.code !== 'EEXIST') throw error // otherwise created concurrently
   })

@@ -3,9 +3,9 @@ import { rm } from 'node:fs/promises'
 import { join as joinPath } from 'node:path'
 import { Option } from 'commander'
 import type { Logger } from 'pino'
-import type { Become, OwnEtcd } from '../api-server/own-etcd/index.ts'
+import type { BootstrapMode, ManagedEtcd } from '../api-server/own-etcd/index.ts'
 import { readTlsFiles } from './flags.ts'
-import { isInvitationUrl } from './invitation.ts'
+import { isJoinUrl } from './invitation.ts'
 import { hideInProcessList } from './process-list.ts'
 
 export interface EtcdFlags {
@@ -33,7 +33,7 @@ export const etcdOptions = () => [
 ]
 
 /** Returns undefined for other stores. Throws if the flags conflict or a file is unreadable. */
-export async function etcdOf(flags: EtcdFlags & { readonly store: string }): Promise<Etcd | undefined> {
+export async function resolveEtcdFlags(flags: EtcdFlags & { readonly store: string }): Promise<Etcd | undefined> {
   if (flags.store !== 'etcd') {
     if (flags.etcdEndpoints !== undefined) throw new Error('--etcd-endpoints requires --store etcd')
     return undefined
@@ -96,58 +96,62 @@ export const ownEtcdOptions = () => [
 ]
 
 /** Starts the managed etcd. Returns undefined for other stores and for an external etcd. */
-export async function ownEtcdOf(flags: WithEtcd, log: Logger, signal: AbortSignal): Promise<OwnEtcd | undefined> {
+export async function startManagedEtcdFromFlags(
+  flags: WithEtcd,
+  log: Logger,
+  signal: AbortSignal,
+): Promise<ManagedEtcd | undefined> {
   if (flags.store !== 'etcd' || flags.etcdEndpoints !== undefined) {
-    refuse(flags)
+    rejectBootstrapFlags(flags)
     return undefined
   }
-  const [{ startOwnEtcd }, advertise] = await Promise.all([
+  const [{ startManagedEtcd: startOwnEtcd }, advertise] = await Promise.all([
     import('../api-server/own-etcd/index.ts'),
-    advertiseOf(flags),
+    resolveAdvertiseHost(flags),
   ])
   const options = {
     dataDir: flags.dataDir,
-    become: becomeOf(flags, signal),
+    become: resolveBootstrap(flags, signal),
     listen: { client: flags.etcdListenClient, peer: flags.etcdListenPeer, advertise: advertise ?? '127.0.0.1' },
     binary: flags.etcdBinary,
-    quotaBytes: quotaOf(flags.etcdQuotaBytes),
+    quotaBytes: parseQuota(flags.etcdQuotaBytes),
     log: log.child({ name: 'etcd' }),
   }
   return startOwnEtcd(options, signal)
 }
 
 /** The host at which other servers and agents reach this server; undefined unless the store is etcd. */
-export async function advertiseOf({ store, advertiseHost, listen }: WithEtcd): Promise<string | undefined> {
+export async function resolveAdvertiseHost({ store, advertiseHost, listen }: WithEtcd): Promise<string | undefined> {
   if (store !== 'etcd') return undefined
   const { advertisedHost } = await import('../api-server/own-etcd/member.ts')
   const { parseListen } = await import('../api-server/address.ts')
   return advertiseHost ?? advertisedHost(parseListen(listen).host)
 }
 
-const BECOMING = { clusterInit: '--cluster-init', join: '--join', discovery: '--discovery' } as const
+const BOOTSTRAP_FLAGS = { clusterInit: '--cluster-init', join: '--join', discovery: '--discovery' } as const
 
-function given(flags: OwnEtcdFlags): (keyof typeof BECOMING)[] {
-  return (Object.keys(BECOMING) as (keyof typeof BECOMING)[]).filter((name) => flags[name] !== undefined)
+function givenBootstrapFlags(flags: OwnEtcdFlags): (keyof typeof BOOTSTRAP_FLAGS)[] {
+  return (Object.keys(BOOTSTRAP_FLAGS) as (keyof typeof BOOTSTRAP_FLAGS)[]).filter((name) => flags[name] !== undefined)
 }
 
-function refuse(flags: WithEtcd): void {
-  const [first] = given(flags)
+function rejectBootstrapFlags(flags: WithEtcd): void {
+  const [first] = givenBootstrapFlags(flags)
   if (first === undefined) return
   throw new Error(
     flags.store === 'etcd'
-      ? `${BECOMING[first]} starts a managed etcd and cannot be combined with --etcd-endpoints`
-      : `${BECOMING[first]} requires --store etcd`,
+      ? `${BOOTSTRAP_FLAGS[first]} starts a managed etcd and cannot be combined with --etcd-endpoints`
+      : `${BOOTSTRAP_FLAGS[first]} requires --store etcd`,
   )
 }
 
-function becomeOf(flags: WithEtcd, signal: AbortSignal): Become | undefined {
-  const [first, second] = given(flags)
+function resolveBootstrap(flags: WithEtcd, signal: AbortSignal): BootstrapMode | undefined {
+  const [first, second] = givenBootstrapFlags(flags)
   if (first !== undefined && second !== undefined)
-    throw new Error(`${BECOMING[first]} and ${BECOMING[second]} are mutually exclusive`)
+    throw new Error(`${BOOTSTRAP_FLAGS[first]} and ${BOOTSTRAP_FLAGS[second]} are mutually exclusive`)
   const { join, discovery } = flags
   if (join !== undefined) return { do: 'join', fetch: () => fetchFrom(join) }
-  if (discovery !== undefined && isInvitationUrl(discovery))
-    return { do: 'join', fetch: () => fetchInvited(discovery, flags.dataDir, signal) }
+  if (discovery !== undefined && isJoinUrl(discovery))
+    return { do: 'join', fetch: () => fetchWithJoinUrl(discovery, flags.dataDir, signal) }
   if (discovery !== undefined) return { do: 'discover', url: discovery }
   return flags.clusterInit ? { do: 'init' } : undefined
 }
@@ -158,8 +162,11 @@ async function fetchFrom(kubeconfig: string) {
 }
 
 /** The join URL grants admin access for one hour, which is enough to fetch the cluster's credentials. */
-async function fetchInvited(url: string, dataDir: string, signal: AbortSignal) {
-  const [{ readInvitation, secretOf }, { join }] = await Promise.all([import('./invitation.ts'), import('./join.ts')])
+async function fetchWithJoinUrl(url: string, dataDir: string, signal: AbortSignal) {
+  const [{ parseJoinCredentials: readInvitation, secretOf }, { join }] = await Promise.all([
+    import('./invitation.ts'),
+    import('./join.ts'),
+  ])
   const invitation = readInvitation({ server: url })
   hideInProcessList([secretOf(invitation)])
   if (!invitation.asServer)
@@ -173,7 +180,7 @@ async function fetchInvited(url: string, dataDir: string, signal: AbortSignal) {
   return credentials
 }
 
-function quotaOf(text: string | undefined): number | undefined {
+function parseQuota(text: string | undefined): number | undefined {
   if (text === undefined) return undefined
   const bytes = Number(text)
   if (Number.isSafeInteger(bytes) && bytes > 0) return bytes

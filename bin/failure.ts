@@ -1,15 +1,15 @@
 /** Prints a one-line error and sets exit code 1. FLOTILLA_DEBUG adds the stack trace. */
 export function failWith(error: unknown): void {
-  process.stderr.write(`flotilla: ${sentenceOf(error)}\n`)
+  process.stderr.write(`flotilla: ${formatCommandError(error)}\n`)
   if (process.env.FLOTILLA_DEBUG && error instanceof Error) process.stderr.write(`${error.stack}\n`)
   process.exitCode ||= 1
 }
 
-export function sentenceOf(error: unknown): string {
+export function formatCommandError(error: unknown): string {
   if (!(error instanceof Error)) return String(error)
   const { code, path } = error as NodeJS.ErrnoException
   if (code === undefined || path === undefined) return error.message
-  return `cannot use ${path}: ${whyUnreadable(error)}; fix it or choose another path`
+  return `cannot use ${path}: ${describeFileError(error)}; fix it or choose another path`
 }
 
 const REASONS: Readonly<Record<string, string>> = {
@@ -24,7 +24,7 @@ const REASONS: Readonly<Record<string, string>> = {
 }
 
 /** Describes a file system error. */
-export function whyUnreadable(error: unknown): string {
+export function describeFileError(error: unknown): string {
   const { code = '', message } = error as NodeJS.ErrnoException
   return REASONS[code] ?? message
 }

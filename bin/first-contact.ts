@@ -3,35 +3,39 @@ import { X509Certificate } from 'node:crypto'
 import type { IncomingMessage } from 'node:http'
 import { request } from 'node:https'
 import type { TLSSocket } from 'node:tls'
-import { trustedBy } from '../lib/certificates.ts'
+import { selectPinnedCas } from '../lib/certificates.ts'
 import { DeadlineError, withDeadline } from '../lib/deadline.ts'
 import { COMMAND_TIMEOUT_MS, scaledTimeout } from '../lib/timeouts.ts'
-import type { Invitation } from './invitation.ts'
+import type { JoinCredentials } from './invitation.ts'
 
 /** Certificates are backdated by this much. */
 const CLOCK_TOLERANCE_MS = 5 * 60_000
 
 /** Resolves to the server's CA certificate in PEM format, or to both CAs during a rotation. */
-export async function meetServer(
-  { server, caHash }: Pick<Invitation, 'server' | 'caHash'>,
+export async function verifyServer(
+  { server, caHash }: Pick<JoinCredentials, 'server' | 'caHash'>,
   signal: AbortSignal,
 ): Promise<string> {
   let isReached = false
   const onReached = () => {
     isReached = true
   }
-  const asking = withDeadline(signal, scaledTimeout(COMMAND_TIMEOUT_MS), (deadline) => ask(server, onReached, deadline))
+  const asking = withDeadline(signal, scaledTimeout(COMMAND_TIMEOUT_MS), (deadline) =>
+    probeServer(server, onReached, deadline),
+  )
   const { chain, date } = await asking.catch((cause) => {
     if (signal.aborted) throw cause
-    throw new Error(`cannot reach a server at ${server.host}: ${whySilent(server, cause, isReached)}`, { cause })
+    throw new Error(`cannot reach a server at ${server.host}: ${describeConnectError(server, cause, isReached)}`, {
+      cause,
+    })
   })
   // The presented chain is untrusted until a certificate matches the pinned key.
-  const authorities = trustedBy(caHash, chain)
+  const authorities = selectPinnedCas(caHash, chain)
   if (authorities.length === 0)
     throw new Error(
       `the CA of ${server.host} does not match --ca-hash: it belongs to another fleet, or the connection is intercepted. Get a new join command with flotilla token create`,
     )
-  if (date !== undefined) requireSameTime(Date.parse(date), Date.now())
+  if (date !== undefined) checkClockSkew(Date.parse(date), Date.now())
   return authorities.join('')
 }
 
@@ -40,7 +44,7 @@ interface Answer {
   readonly date: string | undefined
 }
 
-function ask({ hostname, port }: URL, onReached: () => void, signal: AbortSignal): Promise<Answer> {
+function probeServer({ hostname, port }: URL, onReached: () => void, signal: AbortSignal): Promise<Answer> {
   const host = hostname.replace(/^\[(.*)\]$/, '$1')
   return new Promise((resolve, reject) => {
     const options = { host, port: port || 443, path: '/livez', agent: false, rejectUnauthorized: false, signal }
@@ -66,7 +70,7 @@ function chainOf(socket: TLSSocket): X509Certificate[] {
 }
 
 /** Throws on clock skew, which would break certificate validation and log timestamps. */
-export function requireSameTime(serverMs: number, hereMs: number): void {
+export function checkClockSkew(serverMs: number, hereMs: number): void {
   if (Number.isNaN(serverMs) || Math.abs(serverMs - hereMs) <= CLOCK_TOLERANCE_MS) return
   const [here, there] = [hereMs, serverMs].map((ms) => new Date(ms).toISOString().slice(0, 16))
   throw new Error(
@@ -81,15 +85,15 @@ const REASONS: readonly (readonly [code: RegExp, reason: string])[] = [
   [/^E(?:HOST|NET)UNREACH$/, 'no route to host. Use an address in a network that both hosts share'],
 ]
 const WRONG_PORT = 'the service on this port is not a Flotilla server. Check the port'
-const ITSELF =
+const LOOPBACK_HINT =
   'connection refused (ECONNREFUSED), and this is a loopback address. Start the server with --listen 0.0.0.0:6443 and create a new token there'
 
-function whySilent({ hostname }: URL, cause: unknown, isReached: boolean): string {
+function describeConnectError({ hostname }: URL, cause: unknown, isReached: boolean): string {
   if (isReached && cause instanceof DeadlineError)
     return `${WRONG_PORT}. If the server is only overloaded (${cause.message}), pass a longer --lease-duration`
   if (isReached) return WRONG_PORT
   if (cause instanceof DeadlineError) return `${cause.message}. Check the address and any firewall in between`
   const { code = '', message = '' } = (cause ?? {}) as { code?: string; message?: string }
-  if (code === 'ECONNREFUSED' && LOOPBACK.test(hostname)) return ITSELF
+  if (code === 'ECONNREFUSED' && LOOPBACK.test(hostname)) return LOOPBACK_HINT
   return REASONS.find(([pattern]) => pattern.test(code))?.[1] ?? (message || code)
 }

@@ -6,7 +6,7 @@ import { createSecureContext } from 'node:tls'
 import { InvalidArgumentError, Option } from 'commander'
 import { parseDurationMs } from '../crds/duration.ts'
 import { DEFAULT_LEASE_DURATION_MS } from '../lib/timeouts.ts'
-import { whyUnreadable } from './failure.ts'
+import { describeFileError } from './failure.ts'
 
 // `--lease-duration`: how long a machine is considered alive after its last heartbeat.
 
@@ -90,7 +90,7 @@ export async function readTlsFiles(flag: '--etcd' | '--legacy-tls', files: TlsFi
     try {
       return { [what]: await readFile(file, 'utf8') }
     } catch (cause) {
-      throw new Error(`${flag}-${what} ${file} cannot be read: ${whyUnreadable(cause)}`, { cause })
+      throw new Error(`${flag}-${what} ${file} cannot be read: ${describeFileError(cause)}`, { cause })
     }
   }
   const [ca, cert, key] = await Promise.all([read('ca'), read('cert'), read('key')])

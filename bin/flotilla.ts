@@ -4,24 +4,24 @@ import { setFlagsFromString } from 'node:v8'
 import { failWith } from './failure.ts'
 import { createProgram } from './program.ts'
 
-const STAYING = ['up', 'server', 'controllers', 'agent', 'names']
+const DAEMON_COMMANDS = ['up', 'server', 'controllers', 'agent', 'names']
 /** Time allowed for loading modules, filling caches and opening watches. */
-const START_TAKES_MS = 5_000
+const STARTUP_MS = 5_000
 
 /**
  * Keeps startup from growing the heap permanently. V8 doubles its young generation whenever enough objects survive and
  * never shrinks it, and startup loads thousands of long-lived functions. Suspending growth saves an idle process about
  * 20 MB.
  */
-function startSmall(): void {
+function limitStartupHeap(): void {
   // V8 rereads this flag at each growth, unlike the size limits.
   setFlagsFromString('--semi-space-growth-factor=1')
-  setTimeout(() => setFlagsFromString('--semi-space-growth-factor=2'), START_TAKES_MS).unref()
+  setTimeout(() => setFlagsFromString('--semi-space-growth-factor=2'), STARTUP_MS).unref()
 }
 
 createProgram()
   .hook('preAction', (_program, action) => {
-    if (STAYING.includes(action.name())) startSmall()
+    if (DAEMON_COMMANDS.includes(action.name())) limitStartupHeap()
   })
   .parseAsync()
   .catch(failWith)

@@ -4,6 +4,8 @@ import type { Foresight } from '../lib/foresight.ts'
 let loading: Promise<Foresight> | undefined
 
 export const foresight: Foresight = async (change, stock) => {
-  loading ??= import('../controllers/foresight/index.ts').then(({ createForesight }) => createForesight())
+  loading ??= import('../controllers/foresight/index.ts').then(({ createPredictor: createForesight }) =>
+    createForesight(),
+  )
   return (await loading)(change, stock)
 }

@@ -17,19 +17,19 @@ import { openApi } from './client/api.ts'
 import { loadKubeconfig } from './client/kubeconfig.ts'
 import { createLog } from './daemon.ts'
 import { CONFIG_DIR } from './flags.ts'
-import type { Invitation } from './invitation.ts'
+import type { JoinCredentials } from './invitation.ts'
 import { join } from './join.ts'
 import { machineNameFor } from './machine-name.ts'
 
 /** Option values by environment variable name (FLOTILLA_*). */
 export type Settings = ReadonlyMap<string, string>
 
-export interface Surroundings {
+export interface InstallContext {
   readonly say: (text: string) => Promise<void>
   readonly signal: AbortSignal
 }
 
-type Part = 'server' | 'controllers' | 'agent' | 'names' | 'cloud-config'
+type Component = 'server' | 'controllers' | 'agent' | 'names' | 'cloud-config'
 
 const DATA_DIR = '/var/lib/flotilla'
 const KUBECONFIG = joinPath(CONFIG_DIR, 'kubeconfig')
@@ -46,7 +46,7 @@ const ASK_SYSTEMD_EVERY_MS = 500
 const PRIVATE = 0o600
 
 /** Enables and starts the API server and the controllers. */
-export async function installServer(settings: Settings, { say, signal }: Surroundings): Promise<void> {
+export async function installServer(settings: Settings, { say, signal }: InstallContext): Promise<void> {
   requireHost()
   const hidden = [...settings.values()].find((value) => /^\/(?:home|root|tmp|var\/tmp)\//.test(value))
   if (hidden !== undefined)
@@ -58,7 +58,7 @@ export async function installServer(settings: Settings, { say, signal }: Surroun
   const kubeconfig = joinPath(DATA_DIR, 'kubeconfig')
   const forControllers = joinPath(DATA_DIR, 'controllers.kubeconfig')
   await install('server', { settings, isOutdated: !existsSync(forControllers) }, say)
-  await untilReady('server', signal, async () => {
+  await waitUntilReady('server', signal, async () => {
     const api = openApi({ kubeconfig }, {})
     await api.request('GET', '/version', { signal }).finally(() => api.close())
     return existsSync(forControllers)
@@ -72,8 +72,8 @@ export async function installServer(settings: Settings, { say, signal }: Surroun
 /** Enables and starts the agent, joining `fleet` first if given. */
 export async function installAgent(
   settings: Settings,
-  { say, signal }: Surroundings,
-  fleet?: { readonly invitation: Invitation; readonly name?: string | undefined },
+  { say, signal }: InstallContext,
+  fleet?: { readonly invitation: JoinCredentials; readonly name?: string | undefined },
 ): Promise<void> {
   requireHost()
   const joined = fleet && (await join(fleet.invitation, { name: fleet.name, configDir: CONFIG_DIR }, say, signal))
@@ -82,13 +82,13 @@ export async function installAgent(
       'this host has not joined a fleet: run "flotilla token create" on a server, run the printed command here, then retry',
     )
   // Only installed here; the agent starts the DNS service on demand.
-  if (!(await isAdministrators('names')) && (await writeUnit('names'))) await systemctl('daemon-reload')
+  if (!(await hasCustomUnitFile('names')) && (await writeUnit('names'))) await systemctl('daemon-reload')
   await install('agent', { settings, isOutdated: joined?.isNew === true }, say)
-  if (await isAdministrators('agent')) return // a custom unit may use any machine name
+  if (await hasCustomUnitFile('agent')) return // a custom unit may use any machine name
   const chosen = /^FLOTILLA_NAME="?([^"\n]+)/m.exec((await textOf(settingsOf('agent'))) ?? '')?.[1]
   const name = chosen ?? machineNameFor(loadKubeconfig(KUBECONFIG))
   const api = openApi({ kubeconfig: KUBECONFIG }, {})
-  await untilReady('agent', signal, async () => {
+  await waitUntilReady('agent', signal, async () => {
     const { value } = await api.request('GET', objectPath(Machine, name), { signal })
     return findCondition((value as Machine).status?.conditions, 'Ready')?.status === 'True'
   }).finally(() => api.close())
@@ -96,20 +96,20 @@ export async function installAgent(
 }
 
 /** Enables the service that applies the cloud-config at every boot. */
-export async function installCloudConfig({ say }: Pick<Surroundings, 'say'>): Promise<void> {
+export async function installCloudConfig({ say }: Pick<InstallContext, 'say'>): Promise<void> {
   requireHost()
-  if (!(await isAdministrators('cloud-config')) && (await writeUnit('cloud-config'))) await systemctl('daemon-reload')
+  if (!(await hasCustomUnitFile('cloud-config')) && (await writeUnit('cloud-config'))) await systemctl('daemon-reload')
   await systemctl('enable', serviceOf('cloud-config'))
   await say('flotilla-cloud-config.service: runs at each boot; to apply now, run "flotilla cloud-config apply --boot"')
 }
 
 /** Stops and removes the services and stops the fleet's units. Keeps data and settings. */
-export async function uninstall({ say }: Pick<Surroundings, 'say'>): Promise<void> {
+export async function uninstall({ say }: Pick<InstallContext, 'say'>): Promise<void> {
   requireHost()
   for (const part of ['cloud-config', 'agent', 'names', 'controllers', 'server'] as const) {
     if ((await fragmentOf(part)) === '') continue
     await systemctl('disable', '--now', serviceOf(part))
-    if (!(await isAdministrators(part))) await rm(unitPath(part), { force: true })
+    if (!(await hasCustomUnitFile(part))) await rm(unitPath(part), { force: true })
     await say(`${serviceOf(part)}: stopped`)
   }
   await systemctl('daemon-reload')
@@ -125,7 +125,7 @@ export async function uninstall({ say }: Pick<Surroundings, 'say'>): Promise<voi
 }
 
 /** Whether the current user can install services on this host. */
-export function isHost(): boolean {
+export function canInstallServices(): boolean {
   return process.getuid?.() === 0 && existsSync('/run/systemd/system')
 }
 
@@ -135,9 +135,9 @@ function requireHost(): void {
     throw new Error('this host does not run systemd: start the components manually, see "flotilla server --help"')
 }
 
-const serviceOf = (part: Part) => `flotilla-${part}.service`
+const serviceOf = (part: Component) => `flotilla-${part}.service`
 
-interface Wanted {
+interface InstallOptions {
   readonly settings?: Settings
   /** Forces a restart, for example to load new credentials. */
   readonly isOutdated?: boolean
@@ -145,12 +145,12 @@ interface Wanted {
 
 /** Idempotent: a service that already runs with these settings is left alone. */
 async function install(
-  part: Part,
-  { settings = new Map(), isOutdated = false }: Wanted,
-  say: Surroundings['say'],
+  part: Component,
+  { settings = new Map(), isOutdated = false }: InstallOptions,
+  say: InstallContext['say'],
 ): Promise<void> {
   const service = serviceOf(part)
-  const isTheirs = await isAdministrators(part)
+  const isTheirs = await hasCustomUnitFile(part)
   if (isTheirs && settings.size > 0)
     throw new Error(
       `${unitPath(part)} was not written by this release and ignores settings: delete it and run this again, or add the settings to it`,
@@ -171,17 +171,17 @@ async function textOf(path: string): Promise<string | undefined> {
   })
 }
 
-const unitPath = (part: Part) => joinPath(WRITTEN, serviceOf(part))
-const settingsOf = (part: Part) => joinPath(CONFIG_DIR, `${part}.env`)
+const unitPath = (part: Component) => joinPath(WRITTEN, serviceOf(part))
+const settingsOf = (part: Component) => joinPath(CONFIG_DIR, `${part}.env`)
 
 /** Whether the unit file is custom or from an earlier release; such a file is left unchanged. */
-async function isAdministrators(part: Part): Promise<boolean> {
+async function hasCustomUnitFile(part: Component): Promise<boolean> {
   const text = await textOf(unitPath(part))
   return text !== undefined && !IS_OURS.test(text)
 }
 
 /** Returns true if systemd needs a daemon-reload. */
-async function writeUnit(part: Part): Promise<boolean> {
+async function writeUnit(part: Component): Promise<boolean> {
   const present = await textOf(unitPath(part))
   if (existsSync(joinPath(PACKAGED, serviceOf(part)))) {
     await rm(unitPath(part), { force: true }) // it would shadow the packaged unit
@@ -194,7 +194,7 @@ async function writeUnit(part: Part): Promise<boolean> {
 }
 
 /** Renders the template in manifests/install with this program's path. */
-async function unitFile(part: Part): Promise<string> {
+async function unitFile(part: Component): Promise<string> {
   const template = await readFile(joinPath(import.meta.dirname, '../manifests/install', serviceOf(part)), 'utf8')
   const program = [process.execPath, await realpath(process.argv[1] ?? '')]
   const hidden = program.find((path) => /^\/(?:home|root)\//.test(path))
@@ -209,7 +209,7 @@ async function unitFile(part: Part): Promise<string> {
 }
 
 /** Preserves other settings. Returns true if the file changed. */
-async function writeSettings(part: Part, settings: Settings): Promise<boolean> {
+async function writeSettings(part: Component, settings: Settings): Promise<boolean> {
   if (settings.size === 0) return false
   const path = settingsOf(part)
   const present = (await textOf(path)) ?? ''
@@ -231,11 +231,11 @@ async function systemctl(...argv: readonly string[]): Promise<string> {
   return stdout.trim()
 }
 
-const property = (part: Part, name: string) => systemctl('show', '--property', name, '--value', serviceOf(part))
-const fragmentOf = (part: Part) => property(part, 'FragmentPath')
+const property = (part: Component, name: string) => systemctl('show', '--property', name, '--value', serviceOf(part))
+const fragmentOf = (part: Component) => property(part, 'FragmentPath')
 
 /** If the service crashes, disables it to stop the restart loop and rejects with its last error. */
-async function untilReady(part: Part, signal: AbortSignal, isReady: () => Promise<boolean>): Promise<void> {
+async function waitUntilReady(part: Component, signal: AbortSignal, isReady: () => Promise<boolean>): Promise<void> {
   const restarts = await property(part, 'NRestarts')
   const endMs = performance.now() + scaledTimeout(READY_TIMEOUT_MS)
   let askAtMs = performance.now() + ASK_SYSTEMD_EVERY_MS
@@ -246,7 +246,7 @@ async function untilReady(part: Part, signal: AbortSignal, isReady: () => Promis
   }
   while (!(await isReady().catch(() => false))) {
     if (await hasEnded()) {
-      const why = await lastWords(part)
+      const why = await readLastError(part)
       await systemctl('disable', '--now', serviceOf(part))
       throw new Error(`${serviceOf(part)} failed to start: ${why}`)
     }
@@ -256,7 +256,7 @@ async function untilReady(part: Part, signal: AbortSignal, isReady: () => Promis
   }
 }
 
-async function lastWords(part: Part): Promise<string> {
+async function readLastError(part: Component): Promise<string> {
   const { stdout } = await promisify(execFile)('journalctl', ['-u', serviceOf(part), '-o', 'cat', '-n', '50'])
   const said = stdout.split('\n').findLast((line) => line.startsWith('flotilla: '))
   return said?.replace('flotilla: ', '') ?? `see "journalctl -u flotilla-${part}"`

@@ -4,7 +4,7 @@
  */
 import { parseToken } from '../crds/bootstrap-token.ts'
 
-export interface Invitation {
+export interface JoinCredentials {
   /** https://HOST:PORT */
   readonly server: URL
   readonly token: string
@@ -14,7 +14,7 @@ export interface Invitation {
   readonly asServer: boolean
 }
 
-export interface InvitationWords {
+export interface JoinArguments {
   /** A server address or a join URL. */
   readonly server?: string | undefined
   readonly token?: string | undefined
@@ -30,12 +30,12 @@ const AGAIN = 'copy the whole command that flotilla token create printed'
 const ROLES = { machine: false, server: true } as const
 const IN_URL = /#(machine|server):([^:]*):(.*)$/s
 
-export function lineOf({ server, token, caHash, asServer }: Invitation): string {
+export function formatJoinCommand({ server, token, caHash, asServer }: JoinCredentials): string {
   return `flotilla join ${withPort(server)} --token ${token} --ca-hash ${caHash}${asServer ? ' --server' : ''}`
 }
 
 /** The result needs no quoting in shells or YAML. */
-export function urlOf({ server, token, caHash, asServer }: Invitation): string {
+export function formatJoinUrl({ server, token, caHash, asServer }: JoinCredentials): string {
   return `${withPort(server)}/#${asServer ? 'server' : 'machine'}:${token}:${caHash}`
 }
 
@@ -45,37 +45,37 @@ function withPort({ hostname, port }: URL): string {
 }
 
 /** Whether the text is a join URL, even a damaged one, rather than a server or discovery address. */
-export function isInvitationUrl(text: string): boolean {
-  return IN_URL.test(unpacked(text))
+export function isJoinUrl(text: string): boolean {
+  return IN_URL.test(stripPasteArtifacts(text))
 }
 
 /** Parses join credentials, tolerating paste artifacts such as surrounding quotes and embedded whitespace. */
-export function readInvitation(words: InvitationWords): Invitation {
+export function parseJoinCredentials(words: JoinArguments): JoinCredentials {
   if (words.stray !== undefined)
     throw new Error(
       `unexpected argument "${words.stray}": the command was probably altered by an extra space or a long dash in place of --. Copy it again, or use the URL from flotilla token create --url`,
     )
-  const text = unpacked(words.server ?? '')
+  const text = stripPasteArtifacts(words.server ?? '')
   if (text === '') throw new Error(`the server's address is missing: ${AGAIN}`)
   const [found, role, inToken, inHash] = IN_URL.exec(text) ?? []
-  const server = addressOf(found === undefined ? text : text.slice(0, -found.length))
-  const token = unpacked(words.token ?? inToken ?? '')
+  const server = parseServerAddress(found === undefined ? text : text.slice(0, -found.length))
+  const token = stripPasteArtifacts(words.token ?? inToken ?? '')
   if (token === '') throw new Error(`the token is missing: ${AGAIN}`)
   if (parseToken(token) === undefined) throw new Error(`"${token.slice(0, 6)}…" is not a valid token: ${AGAIN}`)
-  const caHash = hashOf(unpacked(words.caHash ?? inHash ?? ''))
+  const caHash = parseCaHash(stripPasteArtifacts(words.caHash ?? inHash ?? ''))
   return { server, token, caHash, asServer: words.asServer ?? (role !== undefined && ROLES[role as 'machine']) }
 }
 
-export const secretOf = ({ token }: Pick<Invitation, 'token'>): string => token.slice(token.indexOf('.') + 1)
+export const secretOf = ({ token }: Pick<JoinCredentials, 'token'>): string => token.slice(token.indexOf('.') + 1)
 
-function unpacked(text: string): string {
+function stripPasteArtifacts(text: string): string {
   return text
     .replaceAll(/[\s\u200b\ufeff]+/g, '')
     .replaceAll(/^["'`<“”‘’]+|(?<!["'`>“”‘’])["'`>“”‘’]+$/g, '')
     .replaceAll(/%(?:23|3A)/gi, (code) => (code === '%23' ? '#' : ':'))
 }
 
-function hashOf(text: string): string {
+function parseCaHash(text: string): string {
   const digits = text.toLowerCase().replace(/^sha256:/, '')
   if (digits === '') throw new Error(`the CA hash (--ca-hash) is missing: ${AGAIN}`)
   if (!/^[0-9a-f]*$/.test(digits)) throw new Error(`"${text}" is not a valid CA hash: ${AGAIN}`)
@@ -84,7 +84,7 @@ function hashOf(text: string): string {
   return `sha256:${digits}`
 }
 
-function addressOf(given: string): URL {
+function parseServerAddress(given: string): URL {
   const text = given.includes('://') ? given : `https://${given}`
   if (/^https?:\/\/\[fe[89ab][0-9a-f]:/i.test(text))
     throw new Error(

@@ -13,13 +13,20 @@ import { checkSubdomain } from '../api-server/registry/names.ts'
 import { MACHINE_SIGNER, SERVER_SIGNER } from '../crds/bootstrap-token.ts'
 import { Machine } from '../crds/machine.ts'
 import { isApiError } from '../lib/api-error.ts'
-import { certificatesIn, newKey, readKey, readPair, writeCertificate, writeKey } from '../lib/certificates.ts'
+import {
+  generatePrivateKey,
+  readKey,
+  readPair,
+  splitPemCertificates,
+  writeCertificate,
+  writeKey,
+} from '../lib/certificates.ts'
 import { type ApiClient, connect } from '../lib/client.ts'
 import { COMMAND_TIMEOUT_MS, scaledTimeout } from '../lib/timeouts.ts'
 import { requestCertificate } from '../node-agent/machine/certificate.ts'
-import { whyUnreadable } from './failure.ts'
-import { meetServer } from './first-contact.ts'
-import type { Invitation } from './invitation.ts'
+import { describeFileError } from './failure.ts'
+import { verifyServer } from './first-contact.ts'
+import type { JoinCredentials } from './invitation.ts'
 import { machineNameOfHost } from './machine-name.ts'
 
 export interface JoinOptions {
@@ -65,7 +72,7 @@ const SERVER_NAME = 'flotilla'
 
 /** Writes a kubeconfig and its key pair. Idempotent, even after an interrupted run. */
 export async function join(
-  invitation: Invitation,
+  invitation: JoinCredentials,
   { name = nameOfHost(invitation), configDir }: JoinOptions,
   say: (text: string) => Promise<void>,
   signal: AbortSignal,
@@ -74,7 +81,7 @@ export async function join(
   if (wrong !== undefined)
     throw new Error(`"${name}" is not a valid machine name: pass --name with only lowercase letters, digits, - and .`)
   const { server, asServer } = invitation
-  const caCertificate = await meetServer(invitation, signal)
+  const caCertificate = await verifyServer(invitation, signal)
   const role = asServer ? SERVER : MACHINE
   const folder = joinPath(configDir, 'pki')
   const host: Host = {
@@ -85,14 +92,14 @@ export async function join(
     keyFile: joinPath(folder, `${role.pair}.key`),
     context: { server: server.origin, caCertificate, user: role.userOf(name), tlsServerName: SERVER_NAME },
   }
-  const standing = await standingOf(host, signal)
+  const standing = await checkMembership(host, signal)
   if (standing !== 'member') {
-    if (standing === 'stranger') await keep(() => makeKey(host))
-    const certificate = await certify(host, invitation, say, signal)
-    await keep(() => writeCertificate(folder, role.pair, certificate))
+    if (standing === 'stranger') await explainWriteErrors(() => generateHostKey(host))
+    const certificate = await obtainCertificate(host, invitation, say, signal)
+    await explainWriteErrors(() => writeCertificate(folder, role.pair, certificate))
   }
   const kubeconfig = joinPath(configDir, role.kubeconfig)
-  await keep(() => writeKubeconfig(kubeconfig, { ...host.context, ...host }))
+  await explainWriteErrors(() => writeKubeconfig(kubeconfig, { ...host.context, ...host }))
   return { name, kubeconfig, isNew: standing !== 'member' }
 }
 
@@ -111,13 +118,13 @@ interface Host {
 }
 
 /** Persists the key before it is used: a machine is identified by its key, so a retry must present the same one. */
-async function makeKey({ folder, role }: Host): Promise<void> {
+async function generateHostKey({ folder, role }: Host): Promise<void> {
   await mkdir(folder, { recursive: true, mode: 0o700 })
-  await writeKey(folder, role.pair, await newKey())
+  await writeKey(folder, role.pair, await generatePrivateKey())
 }
 
 /** `unfinished`: the key is usable, but the certificate is missing or invalid. A removed machine's key is unusable. */
-async function standingOf(host: Host, signal: AbortSignal): Promise<'member' | 'unfinished' | 'stranger'> {
+async function checkMembership(host: Host, signal: AbortSignal): Promise<'member' | 'unfinished' | 'stranger'> {
   const { name, role, folder, certificateFile, keyFile, context } = host
   if ((await readKey(folder, role.pair)) === undefined) return 'stranger'
   const pair = await readPair(folder, role.pair)
@@ -126,7 +133,7 @@ async function standingOf(host: Host, signal: AbortSignal): Promise<'member' | '
   if (certificate.toLegacyObject().subject.CN !== context.user) return 'stranger'
   if (Date.parse(certificate.validTo) <= Date.now()) return 'unfinished'
   // The CA may have been rotated while this host was offline.
-  const authorities = certificatesIn(context.caCertificate).map((one) => new X509Certificate(one))
+  const authorities = splitPemCertificates(context.caCertificate).map((one) => new X509Certificate(one))
   if (!authorities.some(({ publicKey }) => certificate.verify(publicKey))) return 'unfinished'
   const client = connectAs({ ...context, certificateFile, keyFile })
   try {
@@ -140,9 +147,9 @@ async function standingOf(host: Host, signal: AbortSignal): Promise<'member' | '
   }
 }
 
-async function certify(
+async function obtainCertificate(
   { name, role, folder, context }: Host,
-  { server, token }: Invitation,
+  { server, token }: JoinCredentials,
   say: (text: string) => Promise<void>,
   signal: AbortSignal,
 ): Promise<string> {
@@ -159,7 +166,7 @@ async function certify(
     })
   } catch (cause) {
     if (signal.aborted) throw cause
-    throw new Error(`${server.host} rejected this host: ${whyRefused(cause)}`, { cause })
+    throw new Error(`${server.host} rejected this host: ${describeRejection(cause)}`, { cause })
   } finally {
     await client.close()
   }
@@ -173,24 +180,24 @@ function connectAs(content: KubeconfigContent): ApiClient {
 }
 
 /** Rejects "localhost", because machine names must be unique. */
-function nameOfHost({ asServer }: Invitation): string {
+function nameOfHost({ asServer }: JoinCredentials): string {
   const name = machineNameOfHost()
   if (asServer || !/^localhost\b/.test(name)) return name
   throw new Error(`this host is named ${name}: join with --name NAME, or set a host name with hostnamectl first`)
 }
 
 /** Adds the path and the next step to a write error. */
-async function keep(write: () => Promise<void>): Promise<void> {
+async function explainWriteErrors(write: () => Promise<void>): Promise<void> {
   await write().catch((error: Error) => {
     const cause = error.cause ?? error
     const path = /^writing (.+)$/.exec(error.message)?.[1] ?? (error as NodeJS.ErrnoException).path
-    throw new Error(`${path} cannot be written: ${whyUnreadable(cause)}. Fix that and run the same command again`, {
+    throw new Error(`${path} cannot be written: ${describeFileError(cause)}. Fix that and run the same command again`, {
       cause,
     })
   })
 }
 
-function whyRefused(cause: unknown): string {
+function describeRejection(cause: unknown): string {
   if (isApiError(cause)) return cause.message.replace(/^Unauthorized: /, '')
   return cause instanceof Error ? cause.message : String(cause)
 }

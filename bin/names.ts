@@ -1,5 +1,5 @@
 /** `flotilla names`: the DNS server. It is a separate process so that it survives agent restarts. */
-import { serveNames } from '../node-agent/names/server.ts'
+import { serveDns } from '../node-agent/names/server.ts'
 import { createLog, openDataDir, stopSignal } from './daemon.ts'
 
 export interface NamesFlags {
@@ -9,5 +9,5 @@ export interface NamesFlags {
 
 export async function names({ dataDir, logLevel }: NamesFlags): Promise<void> {
   await openDataDir(dataDir)
-  await serveNames({ dataDir, log: createLog(logLevel, 'names') }, stopSignal())
+  await serveDns({ dataDir, log: createLog(logLevel, 'names') }, stopSignal())
 }

@@ -4,7 +4,7 @@ import { createSecureContext } from 'node:tls'
 import { InvalidArgumentError, Option } from 'commander'
 import { isSystemName } from '../api-server/auth/identity.ts'
 import type { ApiServerOptions } from '../api-server/main.ts'
-import { whyUnreadable } from './failure.ts'
+import { describeFileError } from './failure.ts'
 
 export interface OidcFlags {
   readonly oidcIssuerUrl?: string
@@ -23,7 +23,7 @@ const ALGORITHMS = ['RS256', 'RS384', 'RS512', 'ES256', 'ES384', 'ES512', 'PS256
 export const oidcOptions = () => [
   new Option('--oidc-issuer-url <url>', 'HTTPS URL of the OpenID Connect provider that issues ID tokens')
     .env('FLOTILLA_OIDC_ISSUER_URL')
-    .argParser(issuerOf),
+    .argParser(parseIssuerUrl),
   new Option('--oidc-client-id <id>', 'client ID that tokens must be issued for').env('FLOTILLA_OIDC_CLIENT_ID'),
   new Option('--oidc-username-claim <claim>', 'claim to use as the user name')
     .env('FLOTILLA_OIDC_USERNAME_CLAIM')
@@ -33,24 +33,24 @@ export const oidcOptions = () => [
     'prefix for user names; "-" for none (default: the issuer URL and "#"; none for the email claim)',
   )
     .env('FLOTILLA_OIDC_USERNAME_PREFIX')
-    .argParser(prefixOf),
+    .argParser(parsePrefix),
   new Option('--oidc-groups-claim <claim>', "claim to use as the user's groups").env('FLOTILLA_OIDC_GROUPS_CLAIM'),
   new Option('--oidc-groups-prefix <prefix>', 'prefix for group names')
     .env('FLOTILLA_OIDC_GROUPS_PREFIX')
-    .argParser(prefixOf),
+    .argParser(parsePrefix),
   new Option('--oidc-ca-file <file>', 'CA certificate for verifying the provider (default: the public CAs)').env(
     'FLOTILLA_OIDC_CA_FILE',
   ),
   new Option('--oidc-required-claim <key=value>', 'claim that tokens must contain (repeatable)')
     .env('FLOTILLA_OIDC_REQUIRED_CLAIM')
-    .argParser(claimsOf),
+    .argParser(parseRequiredClaims),
   new Option('--oidc-signing-algs <names>', 'comma-separated accepted signing algorithms (default: RS256)')
     .env('FLOTILLA_OIDC_SIGNING_ALGS')
-    .argParser(algorithmsOf),
+    .argParser(parseAlgorithms),
 ]
 
 /** Rejects if a required flag is missing or the CA file is invalid. */
-export async function oidcOf(flags: OidcFlags): Promise<Pick<ApiServerOptions, 'oidc'>> {
+export async function resolveOidcFlags(flags: OidcFlags): Promise<Pick<ApiServerOptions, 'oidc'>> {
   const { oidcIssuerUrl: issuerUrl, oidcClientId: clientId, oidcUsernameClaim: usernameClaim } = flags
   if (issuerUrl === undefined || clientId === undefined) {
     const others = Object.entries(flags).filter(([name]) => name.startsWith('oidc') && name !== 'oidcUsernameClaim')
@@ -68,14 +68,14 @@ export async function oidcOf(flags: OidcFlags): Promise<Pick<ApiServerOptions, '
       groupsPrefix: flags.oidcGroupsPrefix ?? '',
       requiredClaims: flags.oidcRequiredClaim ?? {},
       signingAlgs: flags.oidcSigningAlgs ?? ['RS256'],
-      ca: flags.oidcCaFile === undefined ? undefined : await authorityIn(flags.oidcCaFile),
+      ca: flags.oidcCaFile === undefined ? undefined : await readCaFile(flags.oidcCaFile),
     },
   }
 }
 
-async function authorityIn(file: string): Promise<string> {
+async function readCaFile(file: string): Promise<string> {
   const ca = await readFile(file, 'utf8').catch((cause: unknown) => {
-    throw new Error(`--oidc-ca-file ${file} cannot be read: ${whyUnreadable(cause)}`, { cause })
+    throw new Error(`--oidc-ca-file ${file} cannot be read: ${describeFileError(cause)}`, { cause })
   })
   try {
     if (!ca.includes('-----BEGIN CERTIFICATE-----')) throw new Error('the file contains none')
@@ -86,28 +86,29 @@ async function authorityIn(file: string): Promise<string> {
   }
 }
 
-function issuerOf(text: string): string {
+function parseIssuerUrl(text: string): string {
   const { protocol, username, password, search, hash } = URL.canParse(text) ? new URL(text) : {}
   if (protocol === 'https:' && !username && !password && !search && !hash) return text
   throw new InvalidArgumentError("Expected the provider's https issuer URL, without user, query or fragment.")
 }
 
-function prefixOf(text: string): string {
+function parsePrefix(text: string): string {
   if (!isSystemName(text)) return text
   throw new InvalidArgumentError('This prefix is reserved for system components.')
 }
 
 /** Parses `a=b`, or a comma-separated list as given in the environment. */
-function claimsOf(text: string, before: Readonly<Record<string, string>> = {}): Record<string, string> {
+function parseRequiredClaims(text: string, before: Readonly<Record<string, string>> = {}): Record<string, string> {
   const pairs = text.split(/,(?=[^,=]+=)/).map((pair) => /^([^=]+)=(.*)$/s.exec(pair))
   if (pairs.includes(null)) throw new InvalidArgumentError('Expected CLAIM=VALUE, such as hd=example.com')
   return { ...before, ...Object.fromEntries(pairs.map((pair) => [pair?.[1]?.trim(), pair?.[2]])) }
 }
 
-function algorithmsOf(text: string, before: readonly string[] = []): string[] {
+function parseAlgorithms(text: string, before: readonly string[] = []): string[] {
   const names = text.split(',').map((name) => name.trim())
   if (names.every((name) => ALGORITHMS.includes(name))) return [...before, ...names]
   throw new InvalidArgumentError(`Supported algorithms: ${ALGORITHMS.join(', ')}.`)
 }
 
-export const isRepeatable = ({ parseArg }: Option): boolean => parseArg === claimsOf || parseArg === algorithmsOf
+export const isRepeatable = ({ parseArg }: Option): boolean =>
+  parseArg === parseRequiredClaims || parseArg === parseAlgorithms

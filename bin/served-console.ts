@@ -2,7 +2,7 @@
 import type { Logger } from 'pino'
 import { parseListen } from '../api-server/address.ts'
 import type { ApiServer } from '../api-server/main.ts'
-import { type OidcFlags, oidcOf } from './oidc-flags.ts'
+import { type OidcFlags, resolveOidcFlags } from './oidc-flags.ts'
 import type { ListenFlags } from './server-flags.ts'
 
 /** Subject alternative names for the server certificate, including the console's. */
@@ -21,7 +21,7 @@ export function certificateNamesOf({ tlsSan = [], consoleListen, consoleOrigin }
  * Prints the console's URL, or the error if it fails to start; the server runs either way. Returns a function that
  * stops it.
  */
-export async function openServedConsole(
+export async function openSharedConsole(
   flags: ListenFlags & OidcFlags & { readonly dataDir: string },
   server: ApiServer,
   log: Logger,
@@ -30,10 +30,10 @@ export async function openServedConsole(
   const { consoleListen: listen, consoleOrigin: origin, dataDir } = flags
   if (listen === undefined) return async () => {}
   try {
-    const { serveToOthers } = await import('./console/server/served.ts')
+    const { startSharedConsole: serveToOthers } = await import('./console/server/served.ts')
     const { url, close } = await serveToOthers({
       ...{ listen, origin, server, dataDir, log },
-      openId: (await oidcOf(flags)).oidc,
+      openId: (await resolveOidcFlags(flags)).oidc,
     })
     say(`console for others: ${origin ?? url}`)
     return close

@@ -4,7 +4,7 @@ import { resolve } from 'node:path'
 import { InvalidArgumentError, Option } from 'commander'
 import type { EtcdV2Settings } from '../api-server/legacy-apis.ts'
 import type { ApiServerOptions } from '../api-server/main.ts'
-import { outsideAddress } from '../lib/own-address.ts'
+import { findExternalAddress } from '../lib/own-address.ts'
 import { readTlsFiles } from './flags.ts'
 
 export interface LegacyApiFlags {
@@ -21,10 +21,10 @@ export const allowedHostsOption = () =>
     "additional comma-separated Host names accepted without TLS (always accepted: IP addresses, this host's names, names without a dot)",
   )
     .env('FLOTILLA_ALLOWED_HOSTS')
-    .argParser(hostsOf)
+    .argParser(parseHostList)
 
 /** Parses a repeatable, comma-separated list of names and addresses. */
-export function hostsOf(text: string, before: readonly string[] = []): string[] {
+export function parseHostList(text: string, before: readonly string[] = []): string[] {
   const hosts = text.split(',').map((host) => host.trim().replace(/\.$/, ''))
   const wrong = hosts.find((host) => !isIP(host) && !/^(?:\*\.)?[\w-]+(?:\.[\w-]+)*$/.test(host))
   if (wrong === undefined) return [...before, ...hosts]
@@ -81,7 +81,7 @@ export const auditOptions = () => [
     .choices(['heartbeats']),
 ]
 
-export function auditOf({
+export function resolveAuditFlags({
   auditLog,
   auditLogMaxSize,
   auditExclude,
@@ -117,12 +117,12 @@ export function fleetListen(flags: ListenFlags): string | { readonly listen: str
 }
 
 /** Parses a name or IP address (brackets optional). A wildcard address resolves to the external address. */
-export function advertisedHostOf(text: string): string {
+export function parseAdvertiseHost(text: string): string {
   const host = text.trim().replace(/^\[(.*)\]$/, '$1')
   const give = 'expected a name or an address of this host, without scheme or port'
   if (/^fe[89ab][0-9a-f]:/i.test(host))
     throw new InvalidArgumentError(`${host} is a link-local address; use another address of this host`)
-  if (host === '0.0.0.0' || host === '::') return outsideAddress() ?? host
+  if (host === '0.0.0.0' || host === '::') return findExternalAddress() ?? host
   if (isIP(host) === 0 && !/^[\w-]+(?:\.[\w-]+)*\.?$/.test(host)) throw new InvalidArgumentError(`"${text}": ${give}`)
   return host
 }
@@ -140,10 +140,10 @@ export const listenOptions = () => [
     'host at which others reach this server, used in its kubeconfig and certificate (default: the listen address)',
   )
     .env('FLOTILLA_ADVERTISE_HOST')
-    .argParser(advertisedHostOf),
+    .argParser(parseAdvertiseHost),
   new Option('--tls-san <names>', 'additional comma-separated names and addresses for the serving certificate')
     .env('FLOTILLA_TLS_SAN')
-    .argParser(hostsOf),
+    .argParser(parseHostList),
   ...legacyApiOptions(),
   new Option(
     '--fleet-listen <host:port>',
@@ -154,10 +154,10 @@ export const listenOptions = () => [
   ),
   new Option('--console-origin <url>', 'public URL of the console, if it is not a name of this host')
     .env('FLOTILLA_CONSOLE_ORIGIN')
-    .argParser(originOf),
+    .argParser(parseConsoleOrigin),
 ]
 
-function originOf(text: string): string {
+function parseConsoleOrigin(text: string): string {
   const { protocol, origin, href } = URL.canParse(text) ? new URL(text) : {}
   if (protocol === 'https:' && href === `${origin}/`) return origin ?? ''
   throw new InvalidArgumentError('Expected an https origin without a path, such as https://fleet.example.com')

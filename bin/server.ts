@@ -3,18 +3,24 @@ import { join } from 'node:path'
 import { startApiServer } from '../api-server/main.ts'
 import { writeDurable } from '../lib/durable-file.ts'
 import { createLog, openDataDir, stopped, stopSignal } from './daemon.ts'
-import { advertiseOf, type EtcdFlags, etcdOf, type OwnEtcdFlags, ownEtcdOf } from './etcd-flags.ts'
+import {
+  type EtcdFlags,
+  type OwnEtcdFlags,
+  resolveAdvertiseHost,
+  resolveEtcdFlags,
+  startManagedEtcdFromFlags,
+} from './etcd-flags.ts'
 import { foresight } from './foresight.ts'
 import { explainStartFailure } from './full-disk.ts'
-import { type OidcFlags, oidcOf } from './oidc-flags.ts'
-import { certificateNamesOf, openServedConsole } from './served-console.ts'
+import { type OidcFlags, resolveOidcFlags } from './oidc-flags.ts'
+import { certificateNamesOf, openSharedConsole } from './served-console.ts'
 import {
   type AuditFlags,
-  auditOf,
   etcdV2Settings,
   fleetListen,
   type ListenFlags,
   legacyListen,
+  resolveAuditFlags,
 } from './server-flags.ts'
 
 export interface ServerFlags extends ListenFlags, EtcdFlags, OwnEtcdFlags, OidcFlags, AuditFlags {
@@ -32,10 +38,10 @@ async function serve(flags: ServerFlags): Promise<void> {
   const signal = stopSignal()
   const log = createLog(flags.logLevel, 'server')
   const etcdV2 = await etcdV2Settings(flags)
-  const own = await ownEtcdOf(flags, log, signal)
+  const own = await startManagedEtcdFromFlags(flags, log, signal)
   try {
-    const etcd = own ? own.etcd : await etcdOf(flags)
-    const advertise = await advertiseOf(flags)
+    const etcd = own ? own.etcd : await resolveEtcdFlags(flags)
+    const advertise = await resolveAdvertiseHost(flags)
     const running = await startApiServer({
       ...flags,
       foresight,
@@ -43,8 +49,8 @@ async function serve(flags: ServerFlags): Promise<void> {
       legacyListen: legacyListen(flags),
       fleetListen: fleetListen(flags),
       etcdV2,
-      ...(await oidcOf(flags)),
-      ...auditOf(flags),
+      ...(await resolveOidcFlags(flags)),
+      ...resolveAuditFlags(flags),
       ...(etcd && { etcd }),
       ...(own && { controlPlane: own.controlPlane, pki: own.pki, servers: own.servers }),
       ...(advertise !== undefined && { advertise }),
@@ -58,7 +64,7 @@ async function serve(flags: ServerFlags): Promise<void> {
     })
     for (const sentence of running.notices) console.log(sentence)
     console.log(`ready: kubeconfig ${running.kubeconfigPath}`)
-    const closeConsole = await openServedConsole(flags, running, log, console.log)
+    const closeConsole = await openSharedConsole(flags, running, log, console.log)
     const failure = await Promise.race([stopped(signal), running.failed])
     await closeConsole()
     await running.close()

@@ -40,7 +40,7 @@ import { createLoadBalancers } from './load-balancer/index.ts'
 import { createMachineLifecycle, type MachineLifecycle } from './machine-lifecycle/index.ts'
 import { createPersistentVolumes } from './persistent-volumes/index.ts'
 import { createScheduler } from './scheduler/index.ts'
-import { placeable } from './scheduler/pods.ts'
+import { mergeUnitsAndPods } from './scheduler/pods.ts'
 import { createSubnets } from './subnet/index.ts'
 import { createUnitSet } from './unit-set/index.ts'
 import { createUpdates } from './update/index.ts'
@@ -102,7 +102,7 @@ export function createControllers(options: ControllersOptions): Runnable & Pick<
     name: LEADER_LEASE,
     namespace: EVENT_NAMESPACE,
     timing: leaderTiming(options.leaseDurationMs),
-    lead: () => actingParts(shared, workloads, lifecycle),
+    lead: () => createLeaderControllers(shared, workloads, lifecycle),
   })
   const shared = { ...options, client: gatedClient(client, election.whileLeading), machines, units, leases, events }
   const lifecycle = createMachineLifecycle({ ...shared, pods: workloads.pods })
@@ -120,13 +120,13 @@ interface Shared extends ControllersOptions {
   readonly events: EventRecorder
 }
 
-function actingParts(shared: Shared, workloads: Workloads, lifecycle: MachineLifecycle): Runnable {
+function createLeaderControllers(shared: Shared, workloads: Workloads, lifecycle: MachineLifecycle): Runnable {
   const { client, log, units } = shared
   const { pods } = workloads
   const ofOurs = [
     leaseNamespace(client, log),
     lifecycle,
-    createScheduler({ ...shared, machines: lifecycle.schedulable, units: placeable({ ...workloads, units }) }),
+    createScheduler({ ...shared, machines: lifecycle.schedulable, units: mergeUnitsAndPods({ ...workloads, units }) }),
     createUnitSet({ ...shared, pods }),
   ]
   const all = { ...shared, ...workloads }
@@ -137,8 +137,8 @@ function actingParts(shared: Shared, workloads: Workloads, lifecycle: MachineLif
   // Start order follows latency sensitivity: networking, then workloads, then the rest.
   return group('controllers', [
     ...ofOurs,
-    ...waysToPods(shared, workloads),
-    ...makersOfPods(shared, workloads),
+    ...createNetworkControllers(shared, workloads),
+    ...createWorkloadControllers(shared, workloads),
     ...others,
   ])
 }
@@ -158,7 +158,7 @@ interface Workloads {
   readonly services: Informer<Service>
 }
 
-function waysToPods(shared: Shared, { pods, services }: Workloads): Runnable[] {
+function createNetworkControllers(shared: Shared, { pods, services }: Workloads): Runnable[] {
   return [
     createSubnets({ ...shared, pods, services }),
     createEndpointSlices({ ...shared, pods, services }),
@@ -166,7 +166,7 @@ function waysToPods(shared: Shared, { pods, services }: Workloads): Runnable[] {
   ]
 }
 
-function makersOfPods(
+function createWorkloadControllers(
   shared: Shared,
   { pods, deployments, sets, controllers, jobs, cronJobs, daemons, statefulSets, claims, revisions }: Workloads,
 ): Runnable[] {

@@ -22,7 +22,7 @@ export const AUTHORITIES_ANNOTATION = 'flotilla.dev/authorities'
 export const STAGES = ['wanted', 'trusted', 'signing', 'serving', 'alone'] as const
 export type Stage = (typeof STAGES)[number]
 
-const Replacement = z.object({
+const CaRotation = z.object({
   stage: z.enum(STAGES),
   /** The new CA's certificate as PEM. Absent in the stage `wanted`. */
   certificate: z.string().optional(),
@@ -35,17 +35,17 @@ const Replacement = z.object({
   /** When each user last authenticated with a certificate from the old CA. */
   clients: z.record(z.string(), z.string()).default({}),
 })
-export type Replacement = Readonly<z.output<typeof Replacement>>
-export const NEW_REPLACEMENT: Replacement = Replacement.parse({ stage: 'wanted' })
+export type CaRotation = Readonly<z.output<typeof CaRotation>>
+export const NEW_CA_ROTATION: CaRotation = CaRotation.parse({ stage: 'wanted' })
 
 export const hasReached = (stage: Stage | undefined, wanted: Stage): boolean =>
   stage !== undefined && STAGES.indexOf(stage) >= STAGES.indexOf(wanted)
 
 /** Throws if the Secret does not hold a valid rotation state. */
-export function readReplacement({ data }: ApiObject): Replacement {
+export function readCaRotation({ data }: ApiObject): CaRotation {
   const { replacement = '' } = (data ?? {}) as Record<string, string>
   try {
-    return Replacement.parse(JSON.parse(Buffer.from(replacement, 'base64').toString()))
+    return CaRotation.parse(JSON.parse(Buffer.from(replacement, 'base64').toString()))
   } catch (cause) {
     const secret = `secret/${AUTHORITY_SECRET}`
     throw new Error(
@@ -57,16 +57,16 @@ export function readReplacement({ data }: ApiObject): Replacement {
   }
 }
 
-export const replacementData = (replacement: Replacement) => ({
+export const encodeCaRotation = (replacement: CaRotation) => ({
   replacement: Buffer.from(JSON.stringify(replacement)).toString('base64'),
 })
 
-export function replacementSecret(replacement: Replacement): ApiObject {
+export function buildCaRotationSecret(replacement: CaRotation): ApiObject {
   return {
     apiVersion: 'v1',
     kind: 'Secret',
     metadata: { name: AUTHORITY_SECRET, namespace: AUTHORITY_NAMESPACE },
     type: TYPE,
-    data: replacementData(replacement),
+    data: encodeCaRotation(replacement),
   }
 }

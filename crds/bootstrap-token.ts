@@ -28,7 +28,7 @@ export interface TokenParts {
 /**
  * Returns a parser and a generator for tokens of the form `ID.SECRET`. The parser returns undefined for invalid input.
  */
-export function tokenForm(idLength: number, secretLength: number) {
+export function createTokenFormat(idLength: number, secretLength: number) {
   const pattern = new RegExp(`^([a-z0-9]{${idLength}})\\.([a-z0-9]{${secretLength}})$`)
   return {
     parse: (token: string): TokenParts | undefined => {
@@ -40,7 +40,7 @@ export function tokenForm(idLength: number, secretLength: number) {
 }
 
 /** The lengths match kubeadm's. */
-export const { parse: parseToken, make: newToken } = tokenForm(6, 16)
+export const { parse: parseToken, make: newToken } = createTokenFormat(6, 16)
 
 function randomText(length: number): string {
   return Array.from({ length }, () => ALPHABET[randomInt(ALPHABET.length)]).join('')
@@ -48,7 +48,7 @@ function randomText(length: number): string {
 
 export const tokenSecretName = (id: string): string => NAME_PREFIX + id
 
-export interface TokenTerms {
+export interface BootstrapTokenOptions {
   readonly expiresAt: Date | undefined
   /** Undefined means unlimited. */
   readonly uses: number | undefined
@@ -56,7 +56,7 @@ export interface TokenTerms {
   readonly description?: string | undefined
 }
 
-export function tokenSecret({ id, secret }: TokenParts, terms: TokenTerms): ApiObject {
+export function tokenSecret({ id, secret }: TokenParts, terms: BootstrapTokenOptions): ApiObject {
   const { expiresAt, uses, groups, description } = terms
   return {
     apiVersion: 'v1',
@@ -104,7 +104,7 @@ export function readTokenSecret(object: ApiObject): StoredToken | undefined {
     uses: uses === undefined ? undefined : Number(uses),
     usedBy: listOf(text('used-by')),
     authenticates: text('usage-bootstrap-authentication') === 'true',
-    isRight: (secret) => sameText(hashOf(secret), expected),
+    isRight: (secret) => isEqualConstantTime(hashOf(secret), expected),
   }
 }
 
@@ -113,7 +113,7 @@ export function hasExpired({ expiresAt }: Pick<StoredToken, 'expiresAt'>, nowMs:
 }
 
 /** Records that the request `uid` was approved with the token. Idempotent. */
-export function withUse(object: ApiObject, uid: string): ApiObject {
+export function recordTokenUse(object: ApiObject, uid: string): ApiObject {
   const usedBy = readTokenSecret(object)?.usedBy ?? []
   if (usedBy.includes(uid)) return object
   const text = [...usedBy, uid].join(',')
@@ -128,7 +128,7 @@ export function hashOf(secret: string): string {
   return createHash('sha256').update(secret).digest('hex')
 }
 
-export function sameText(one: string, other: string): boolean {
+export function isEqualConstantTime(one: string, other: string): boolean {
   const [a, b] = [Buffer.from(one), Buffer.from(other)]
   return a.length === b.length && timingSafeEqual(a, b)
 }

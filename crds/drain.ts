@@ -35,13 +35,13 @@ export function isDraining(machine: Pick<Machine, 'spec'>): boolean {
   return machine.spec?.unschedulable === true && drainTaint(machine) !== undefined
 }
 
-export function parallelOf(machine: Pick<Machine, 'spec'>): number {
+export function drainParallelism(machine: Pick<Machine, 'spec'>): number {
   const asked = Number(drainTaint(machine)?.value)
   return Number.isInteger(asked) && asked >= 1 ? Math.min(asked, MAX_PARALLEL) : DEFAULT_PARALLEL
 }
 
 /** Units that must be moved together. */
-export interface Party {
+export interface DrainGroup {
   /** Sorted by name, except that MachineOf targets precede the units that follow them. */
   readonly units: readonly Readonly<Unit>[]
   /** Why the units cannot be moved, or undefined if they can. */
@@ -52,22 +52,22 @@ export interface Party {
  * Groups the units assigned to the machine, sorted by each group's first name. Omits instances of Global units, which
  * are tied to the machine, and units that are already stopping.
  */
-export function partiesOn(machine: string, units: readonly Readonly<Unit>[]): Party[] {
+export function findDrainGroups(machine: string, units: readonly Readonly<Unit>[]): DrainGroup[] {
   const placed = units
     .filter((unit) => unit.spec.machineName === machine && isMovable(unit))
     .toSorted((a, b) => (a.metadata.name < b.metadata.name ? -1 : 1))
-  const followed = followedBy(placed)
-  const parties: Party[] = []
+  const followed = buildPeerGraph(placed)
+  const parties: DrainGroup[] = []
   const seen = new Set<Readonly<Unit>>()
   for (const unit of placed) {
     if (seen.has(unit)) continue
-    const members = reach(unit, followed.either)
+    const members = findConnected(unit, followed.either)
     for (const member of members) seen.add(member)
-    const inOrder = leadersFirst(
+    const inOrder = sortByPeerOrder(
       placed.filter((each) => members.has(each)),
       followed.by,
     )
-    parties.push({ units: inOrder, stays: whyTheyStay(inOrder) })
+    parties.push({ units: inOrder, stays: explainGroupPinned(inOrder) })
   }
   return parties
 }
@@ -80,7 +80,7 @@ function isMovable(unit: Readonly<Unit>): boolean {
 type Relation = ReadonlyMap<Readonly<Unit>, ReadonlySet<Readonly<Unit>>>
 
 /** The MachineOf relation among these units, directed (`by`) and undirected (`either`). */
-function followedBy(units: readonly Readonly<Unit>[]): { readonly by: Relation; readonly either: Relation } {
+function buildPeerGraph(units: readonly Readonly<Unit>[]): { readonly by: Relation; readonly either: Relation } {
   const named = new Map<string, Readonly<Unit>[]>()
   for (const unit of units)
     for (const name of new Set([unit.metadata.name, aliasOf(unit)])) named.set(name, [...(named.get(name) ?? []), unit])
@@ -100,14 +100,14 @@ function peersOf(unit: Readonly<Unit>): string[] {
   return peers.filter((peer) => peer !== alias)
 }
 
-function reach(from: Readonly<Unit>, relation: Relation): Set<Readonly<Unit>> {
+function findConnected(from: Readonly<Unit>, relation: Relation): Set<Readonly<Unit>> {
   const found = new Set([from])
   for (const unit of found) for (const next of relation.get(unit) ?? []) found.add(next)
   return found
 }
 
 /** Topological order that otherwise keeps the name order. In a cycle, the first unit visited comes last. */
-function leadersFirst(units: readonly Readonly<Unit>[], follows: Relation): Readonly<Unit>[] {
+function sortByPeerOrder(units: readonly Readonly<Unit>[], follows: Relation): Readonly<Unit>[] {
   const seen = new Set<Readonly<Unit>>()
   const ordered = new Set<Readonly<Unit>>()
   for (const unit of units) {
@@ -122,13 +122,13 @@ function leadersFirst(units: readonly Readonly<Unit>[], follows: Relation): Read
   return [...ordered]
 }
 
-function whyTheyStay(units: readonly Readonly<Unit>[]): string | undefined {
-  const [first, why] = units.map((unit) => [unit, whyItStays(unit)] as const).find(([, reason]) => reason) ?? []
+function explainGroupPinned(units: readonly Readonly<Unit>[]): string | undefined {
+  const [first, why] = units.map((unit) => [unit, explainUnitPinned(unit)] as const).find(([, reason]) => reason) ?? []
   if (first === undefined || why === undefined) return undefined
   return units.length === 1 ? why : `with ${first.metadata.name}: ${why}`
 }
 
-function whyItStays({ spec }: Readonly<Unit>): string | undefined {
+function explainUnitPinned({ spec }: Readonly<Unit>): string | undefined {
   if (spec.failover === 'none') return 'its failover is none'
   return spec.placement?.tolerations?.some(toleratesDrain) ? `it tolerates ${DRAIN_TAINT}` : undefined
 }

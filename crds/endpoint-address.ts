@@ -19,7 +19,7 @@ function familyOf(address: string): 'ipv4' | 'ipv6' {
 }
 
 /** Why the address cannot be an endpoint or an external IP; undefined if it can, or if it is not an IP address. */
-export function whySpecial(address: string): string | undefined {
+export function checkSpecialAddress(address: string): string | undefined {
   return isIP(address) ? SPECIAL.find(({ list }) => list.check(address, familyOf(address)))?.message : undefined
 }
 
@@ -36,7 +36,7 @@ export function checkSpecialAddresses<T>(
 ): Violation[] {
   const stored = new Set(previous === undefined ? [] : addressesOf(previous).map(({ value }) => value))
   return addressesOf(object).flatMap(({ path, value }) => {
-    const message = stored.has(value) ? undefined : whySpecial(value)
+    const message = stored.has(value) ? undefined : checkSpecialAddress(value)
     return message === undefined ? [] : [{ path, value, message }]
   })
 }

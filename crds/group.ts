@@ -11,4 +11,4 @@ export const CONTROLLERS_LEASE = 'flotilla-controllers'
 export const EVENT_NAMESPACE = 'default'
 
 /** The source component of Events that record user actions. */
-export const PEOPLE = 'people'
+export const USER_ACTION_SOURCE = 'people'

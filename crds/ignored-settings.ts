@@ -6,7 +6,7 @@ import { parseUnitName } from './unit-name.ts'
 import { parseUnitFile, type UnitEntry, UnitFileError, type UnitFileWarning } from './unit-syntax.ts'
 import { ignoredInXFleet } from './x-fleet.ts'
 
-const MAX_TOLD = 20
+const MAX_WARNINGS = 20
 const MAX_VALUE = 60
 
 /** Caches the last result, because the instances of a unit arrive consecutively with the same file. */
@@ -22,9 +22,9 @@ export function ignoredSettings(unitName: string, content: string): readonly str
 function ignoredLines(type: string, content: string): readonly string[] {
   try {
     const { entries, warnings } = parseUnitFile(content)
-    const found = [...warnings, ...bySection(entries).flatMap(([section, each]) => judge(type, section, each))]
+    const found = [...warnings, ...bySection(entries).flatMap(([section, each]) => checkSection(type, section, each))]
     const lines = found.toSorted((a, b) => a.line - b.line).map(({ line, message }) => `line ${line}: ${message}`)
-    return lines.slice(0, MAX_TOLD)
+    return lines.slice(0, MAX_WARNINGS)
   } catch (error) {
     // systemd would reject the whole file.
     if (error instanceof UnitFileError) return [error.message]
@@ -42,22 +42,22 @@ function bySection(entries: readonly UnitEntry[]): (readonly [section: string, e
   return [...sections]
 }
 
-function judge(type: string, section: string, entries: readonly UnitEntry[]): readonly UnitFileWarning[] {
+function checkSection(type: string, section: string, entries: readonly UnitEntry[]): readonly UnitFileWarning[] {
   const own = ['Unit', 'Install', `${type.charAt(0).toUpperCase()}${type.slice(1)}`]
   // Spelling suggestions are expensive, so only the entries that can be reported get one.
-  const first = (isIgnored: (entry: UnitEntry) => boolean) => entries.filter(isIgnored).slice(0, MAX_TOLD)
+  const first = (isIgnored: (entry: UnitEntry) => boolean) => entries.filter(isIgnored).slice(0, MAX_WARNINGS)
   if (section === 'X-Fleet')
-    return first(({ key, value }) => ignoredInXFleet(key, value).why !== undefined).flatMap(judgeForFleet)
+    return first(({ key, value }) => ignoredInXFleet(key, value).why !== undefined).flatMap(checkFleetOption)
   if (section.startsWith('X-')) return []
   const known = own.includes(section) ? SYSTEMD_OPTIONS[section] : undefined
   if (known === undefined) {
-    const hint = meant(section, [...own, 'X-Fleet'])
+    const hint = suggestSpelling(section, [...own, 'X-Fleet'])
     const message = `systemd ignores all of [${section}] in a ${type} unit${hint === undefined ? '' : `: did you mean [${hint}]?`}`
     return entries.slice(0, 1).map(({ line }) => ({ line, message }))
   }
   return first(({ key }) => !known.has(key) && !key.startsWith('X-')).flatMap(({ key, line }) => {
     const place = own.find((other) => SYSTEMD_OPTIONS[other]?.has(key))
-    const hint = place === undefined ? meant(key, [...known]) : undefined
+    const hint = place === undefined ? suggestSpelling(key, [...known]) : undefined
     const told = place
       ? `: it belongs in [${place}]`
       : hint
@@ -67,10 +67,10 @@ function judge(type: string, section: string, entries: readonly UnitEntry[]): re
   })
 }
 
-function judgeForFleet({ key, value, line }: UnitEntry): readonly UnitFileWarning[] {
+function checkFleetOption({ key, value, line }: UnitEntry): readonly UnitFileWarning[] {
   const { why, options } = ignoredInXFleet(key, value)
   if (why === undefined) return []
-  const hint = options && meant(key, options)
+  const hint = options && suggestSpelling(key, options)
   return [{ line, message: `[X-Fleet] ${cut(key)}=${hint ? ` is ignored: did you mean ${hint}=?` : why}` }]
 }
 
@@ -79,7 +79,7 @@ function cut(text: string): string {
 }
 
 /** Returns the closest of `words` if it is near enough to be a likely typo. */
-export function meant(word: string, words: readonly string[]): string | undefined {
+export function suggestSpelling(word: string, words: readonly string[]): string | undefined {
   const most = word.length < 5 ? 1 : 2
   const lower = word.toLowerCase()
   const close = words.map((other) => [distance(lower, other.toLowerCase(), most), other] as const)
@@ -144,7 +144,7 @@ const EXEC = words(`
     SystemCallErrorNumber SystemCallFilter SystemCallLog TTYColumns TTYPath TTYReset TTYRows TTYVHangup
     TTYVTDisallocate TemporaryFileSystem TimeoutCleanSec TimerSlackNSec UMask UnsetEnvironment User
     UserNamespacePath UtmpIdentifier UtmpMode WorkingDirectory`)
-const OF_PROCESSES = [...EXEC, ...KILL, ...CONTROL_GROUP]
+const PROCESS_OPTIONS = [...EXEC, ...KILL, ...CONTROL_GROUP]
 
 const set = (own: string, shared: readonly string[] = []): ReadonlySet<string> => new Set([...words(own), ...shared])
 
@@ -187,7 +187,7 @@ const SYSTEMD_OPTIONS: Readonly<Record<string, ReadonlySet<string>>> = {
     RootDirectoryStartOnly RuntimeMaxSec RuntimeRandomizedExtraSec Sockets StartLimitAction StartLimitBurst
     StartLimitInterval SuccessExitStatus TimeoutAbortSec TimeoutSec TimeoutStartFailureMode TimeoutStartSec
     TimeoutStopFailureMode TimeoutStopSec Type USBFunctionDescriptors USBFunctionStrings WatchdogSec`,
-    OF_PROCESSES,
+    PROCESS_OPTIONS,
   ),
   Socket: set(
     `
@@ -200,15 +200,15 @@ const SYSTEMD_OPTIONS: Readonly<Record<string, ReadonlySet<string>>> = {
     PollLimitIntervalSec Priority ReceiveBuffer RemoveOnStop ReusePort SELinuxContextFromNet SendBuffer Service
     SmackLabel SmackLabelIPIn SmackLabelIPOut SocketGroup SocketMode SocketProtocol SocketUser Symlinks
     TCPCongestion TimeoutSec Timestamping Transparent TriggerLimitBurst TriggerLimitIntervalSec Writable`,
-    OF_PROCESSES,
+    PROCESS_OPTIONS,
   ),
   Mount: set(
     `
     DirectoryMode ForceUnmount LazyUnmount Options ReadWriteOnly SloppyOptions TimeoutSec Type What Where`,
-    OF_PROCESSES,
+    PROCESS_OPTIONS,
   ),
   Automount: set('DirectoryMode ExtraOptions TimeoutIdleSec Where'),
-  Swap: set('Options Priority TimeoutSec What', OF_PROCESSES),
+  Swap: set('Options Priority TimeoutSec What', PROCESS_OPTIONS),
   Timer: set(
     `
     AccuracySec DeferReactivation FixedRandomDelay OnActiveSec OnBootSec OnCalendar OnClockChange OnStartupSec

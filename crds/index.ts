@@ -30,7 +30,7 @@ import {
   VOLUMES,
 } from './core/index.ts'
 import type { Kind } from './kind.ts'
-import { LOAD } from './load.ts'
+import { METRICS_KINDS } from './load.ts'
 import { Machine } from './machine.ts'
 import { Subnet } from './subnet.ts'
 import { Unit } from './unit.ts'
@@ -69,7 +69,7 @@ export const CORE_KINDS: readonly Kind[] = [
   IngressBeta,
 ]
 /** Metrics kinds come last, because kubectl resolves a name such as `units` to the first match. */
-export const KINDS: readonly Kind[] = [...CORE_KINDS, ...FLOTILLA_KINDS, ...LOAD]
+export const KINDS: readonly Kind[] = [...CORE_KINDS, ...FLOTILLA_KINDS, ...METRICS_KINDS]
 
 export * from './core/index.ts'
 export { NodeMetrics, PodMetrics, UnitMetrics } from './load.ts'

@@ -34,12 +34,12 @@ export function addressText(address: number): string {
 }
 
 /** Parses CIDR notation and clears the host bits. Returns undefined for invalid input. */
-export function rangeAround(text: string, separator: Separator = '/'): Ipv4Range | undefined {
+export function parseEnclosingRange(text: string, separator: Separator = '/'): Ipv4Range | undefined {
   const range = parseExactly(text, separator)
   return range && { ...range, first: range.first - (range.first % sizeOf(range)) }
 }
 
-/** Like `rangeAround`, but rejects set host bits, so that each range has exactly one spelling. */
+/** Like `parseEnclosingRange`, but rejects set host bits, so that each range has exactly one spelling. */
 export function parseRange(text: string, separator: Separator = '/'): Ipv4Range | undefined {
   const range = parseExactly(text, separator)
   return range && range.first % sizeOf(range) === 0 ? range : undefined

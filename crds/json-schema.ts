@@ -20,13 +20,13 @@ const INT32_MAX = 2 ** 31 - 1
 const COMMON_FIELDS = { spec: 'Desired state of the object.', status: 'Most recently observed state of the object.' }
 
 /** A kind is described by its `schema`, or by its `structure` if it is a custom resource. */
-interface Shaped {
+interface SchemaSource {
   readonly schema: z.ZodType
   readonly structure?: { readonly openApi: JsonSchema }
 }
 
 /** The schemas of all top-level fields except apiVersion, kind and metadata, and the names of the required ones. */
-export function fieldSchemas(kind: Shaped): { properties: Record<string, JsonSchema>; required: string[] } {
+export function fieldSchemas(kind: SchemaSource): { properties: Record<string, JsonSchema>; required: string[] } {
   const { required = [], ...schema } = kind.structure?.openApi ?? structuralSchema(kind.schema)
   const properties = { ...schema.properties }
   for (const envelope of ['apiVersion', 'kind', 'metadata']) delete properties[envelope]
@@ -56,21 +56,21 @@ export function structuralSchema(schema: z.ZodType): JsonSchema {
     reused: 'inline',
     cycles: 'throw',
     unrepresentable: 'throw',
-    override: ({ jsonSchema }) => mend(jsonSchema as JsonSchema),
+    override: ({ jsonSchema }) => normalizeSchema(jsonSchema as JsonSchema),
   }) as JsonSchema
   return rest
 }
 
-function mend(schema: JsonSchema): void {
+function normalizeSchema(schema: JsonSchema): void {
   if (schema.properties) delete schema.additionalProperties
   delete schema.propertyNames
-  if (schema.type === 'integer') mendInteger(schema)
+  if (schema.type === 'integer') normalizeInteger(schema)
   if (schema['x-kubernetes-int-or-string']) for (const keyword of ['anyOf', 'oneOf', 'type']) delete schema[keyword]
   else if (isEmpty(schema)) schema['x-kubernetes-preserve-unknown-fields'] = true
 }
 
 /** zod bounds every integer to the safe range of a double; Kubernetes expresses the range as a format. */
-function mendInteger(schema: JsonSchema): void {
+function normalizeInteger(schema: JsonSchema): void {
   if (schema.maximum === Number.MAX_SAFE_INTEGER) delete schema.maximum
   if (schema.minimum === Number.MIN_SAFE_INTEGER) delete schema.minimum
   schema.format = Number(schema.maximum ?? Number.POSITIVE_INFINITY) <= INT32_MAX ? 'int32' : 'int64'

@@ -89,7 +89,7 @@ export interface View {
 }
 
 /** Reads the objects that an object can refer to: those in its namespace and cluster-scoped ones. */
-export interface Beside {
+export interface RelatedObjects {
   find(kind: Kind, name: string): ApiObject | undefined
   /** `isMeant` filters by label before an object is decoded. */
   list(kind: Kind, isMeant?: (object: { readonly labels: Metadata['labels'] }) => boolean): readonly ApiObject[]
@@ -136,7 +136,7 @@ export interface Mirrors {
 }
 
 /** This server's view of which values are allocated. */
-export interface Market {
+export interface AllocationState {
   /** Whether another object of the kind holds the claim. */
   readonly isTaken: (claim: string) => boolean
   /** Returns a random number in [0, 1). */
@@ -151,13 +151,13 @@ export interface ClaimUser {
 }
 
 /** Allocates unique values, such as cluster IPs, to objects that do not specify them. */
-export interface Allotment {
+export interface Allocator {
   /** The values that the object holds, such as `address/10.96.0.7`. No two stored objects share one. */
   claims(object: ApiObject): readonly string[]
   /** Kinds that use the same values without claiming them. Values that they use are not allocated. */
   readonly users?: readonly ClaimUser[]
   /** Fills in missing values in place, and reports requested values that are unavailable. */
-  allot(object: ApiObject, market: Market): readonly Violation[]
+  allot(object: ApiObject, market: AllocationState): readonly Violation[]
 }
 
 /** A field validation error in Kubernetes' format. */
@@ -214,8 +214,8 @@ export interface KindOptions {
    * Fills in a new object from related objects. Returns the reason if creation must be rejected; the call is then
    * retried.
    */
-  readonly join?: (object: ApiObject, beside: Beside) => string | undefined
-  readonly allotment?: Allotment
+  readonly join?: (object: ApiObject, beside: RelatedObjects) => string | undefined
+  readonly allotment?: Allocator
   /** Records the creator in a new object, overriding any value from the client. */
   readonly authored?: (object: ApiObject, author: Author) => void
   /**
@@ -340,10 +340,10 @@ type CustomOptions = Omit<KindOptions, 'fields'> &
 
 /** Defines a kind at run time from a CustomResourceDefinition. */
 export function defineCustomKind({ storedAs, ...options }: CustomOptions): Kind {
-  return { ...defineKind({ ...options, fields: {} }), schema: METADATA_ALONE, storedAs }
+  return { ...defineKind({ ...options, fields: {} }), schema: METADATA_ONLY, storedAs }
 }
 
-const METADATA_ALONE = z.looseObject(envelope) as unknown as Kind['schema']
+const METADATA_ONLY = z.looseObject(envelope) as unknown as Kind['schema']
 
 /** The type of a kind's objects as the API returns them. */
 export type ObjectOf<K extends { readonly schema: z.ZodType }> = Omit<z.output<K['schema']>, 'metadata'> & {

@@ -19,15 +19,18 @@ export interface Selector {
  */
 export function selects({ matchLabels = {}, matchExpressions = [] }: Selector, labels: Labels = {}): boolean {
   for (const key in matchLabels) if (labelAt(labels, key) !== matchLabels[key]) return false
-  return matchExpressions.every((expression) => holds(expression, labels))
+  return matchExpressions.every((expression) => matchesRequirement(expression, labels))
 }
 
 /** Describes the first requirement that the labels do not meet, or returns undefined. */
-export function unmet({ matchLabels = {}, matchExpressions = [] }: Selector, labels: Labels): string | undefined {
+export function findUnmetRequirement(
+  { matchLabels = {}, matchExpressions = [] }: Selector,
+  labels: Labels,
+): string | undefined {
   const label = Object.entries(matchLabels).find(([key, value]) => labelAt(labels, key) !== value)
   if (label) return label.join('=')
-  const expression = matchExpressions.find((each) => !holds(each, labels))
-  return expression && inWords(expression)
+  const expression = matchExpressions.find((each) => !matchesRequirement(each, labels))
+  return expression && formatRequirement(expression)
 }
 
 /** Ignores inherited properties, because a label may be named `constructor`, for example. */
@@ -35,7 +38,7 @@ function labelAt(labels: Labels, key: string): string | undefined {
   return Object.hasOwn(labels, key) ? labels[key] : undefined
 }
 
-function holds({ key, operator, values = [] }: Expression, labels: Labels): boolean {
+function matchesRequirement({ key, operator, values = [] }: Expression, labels: Labels): boolean {
   const value = labelAt(labels, key)
   switch (operator) {
     case 'In':
@@ -59,7 +62,7 @@ function isNumber(text: string | undefined): text is string {
   return text !== undefined && /^-?\d+$/.test(text)
 }
 
-function inWords({ key, operator, values = [] }: Expression): string {
+function formatRequirement({ key, operator, values = [] }: Expression): string {
   switch (operator) {
     case 'In':
       return values.length === 1 ? `${key}=${values[0]}` : `${key} in (${values.join(', ')})`

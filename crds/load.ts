@@ -87,7 +87,7 @@ export const UnitMetrics = defineBuiltIn({
 })
 export type UnitMetrics = ObjectOf<typeof UnitMetrics>
 
-export const LOAD: readonly Kind[] = [NodeMetrics, PodMetrics, UnitMetrics]
+export const METRICS_KINDS: readonly Kind[] = [NodeMetrics, PodMetrics, UnitMetrics]
 
 /** For a pod, the cell is the sum over its containers. */
 function usageColumn(name: 'cpu' | 'memory', description: string): Column {

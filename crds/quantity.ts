@@ -17,7 +17,7 @@ export function quantityNumber(quantity: unknown): number {
  * fractions are likely typos (`512m` bytes for `512M`), except that the remainder of a value such as `0.1Gi` is
  * rounded.
  */
-export function wrongAmount(resource: string, quantity: unknown): string | undefined {
+export function checkResourceAmount(resource: string, quantity: unknown): string | undefined {
   const amount = quantityNumber(quantity)
   if (amount < 0) return 'must be greater than or equal to 0'
   const isInParts = resource !== 'cpu' && !Number.isInteger(amount) && !/[kMGTPEi]$/.test(String(quantity))

@@ -1,7 +1,7 @@
 /**
  * Evaluates the maintenance windows and blackouts of an UpdatePolicy. The controller checks them before it grants a
  * reboot lock, and the agent before it reboots. Pure and total: an invalid window never opens and an invalid blackout
- * never ends; `windowFault` and `blackoutFault` report why.
+ * never ends; `validateWindow` and `validateBlackout` report why.
  *
  * A window opens at the wall-clock time of its zone and lasts its full length, regardless of daylight saving changes. A
  * start time that is skipped is delayed by the shift, and one that occurs twice uses the first occurrence.
@@ -21,13 +21,13 @@ export interface Blackout {
   readonly timezone?: string | undefined
 }
 
-export interface Hours {
+export interface RebootSchedule {
   readonly windows?: readonly Window[] | undefined
   readonly blackouts?: readonly Blackout[] | undefined
 }
 
 /** An undefined `closesAt` or `opensAt` means never, or at least not within a week. */
-export type Opening =
+export type WindowState =
   | { readonly isOpen: true; readonly openedAt: Date | undefined; readonly closesAt: Date | undefined }
   | { readonly isOpen: false; readonly opensAt: Date | undefined }
 
@@ -41,7 +41,7 @@ interface Span {
   readonly endMs: number
 }
 
-export function openingAt({ windows = [], blackouts = [] }: Hours, now: Date): Opening {
+export function evaluateWindows({ windows = [], blackouts = [] }: RebootSchedule, now: Date): WindowState {
   const closed = merged(blackouts.map(spanOfBlackout))
   const opensMs = nextOpenMs(windows, closed, now.getTime())
   if (opensMs === undefined) return { isOpen: false, opensAt: undefined }
@@ -114,7 +114,7 @@ interface WindowRule {
   readonly timezone: string
 }
 
-export function windowFault(window: Window): string | undefined {
+export function validateWindow(window: Window): string | undefined {
   const rule = readWindow(window)
   return typeof rule === 'string' ? rule : undefined
 }
@@ -139,7 +139,7 @@ function readWindow({ start, length, days, timezone = 'UTC' }: Window): WindowRu
   return { startMs: (Number(hours) * 60 + Number(minutes)) * 60_000, lengthMs, days: every, timezone }
 }
 
-export function blackoutFault(blackout: Blackout): string | undefined {
+export function validateBlackout(blackout: Blackout): string | undefined {
   const span = readBlackout(blackout)
   return typeof span === 'string' ? span : undefined
 }
@@ -151,17 +151,17 @@ function spanOfBlackout(blackout: Blackout): Span {
 
 function readBlackout({ start, end, timezone = 'UTC' }: Blackout): Span | string {
   if (!isZone(timezone)) return `unknown time zone "${timezone}"; use a name such as Europe/Berlin`
-  const startMs = readMoment(start, 0, timezone)
-  const endMs = readMoment(end, DAY_MS, timezone)
-  if (startMs === undefined) return `start "${start}" ${NO_MOMENT}`
-  if (endMs === undefined) return `end "${end}" ${NO_MOMENT}`
+  const startMs = parseInstant(start, 0, timezone)
+  const endMs = parseInstant(end, DAY_MS, timezone)
+  if (startMs === undefined) return `start "${start}" ${INVALID_DATE}`
+  if (endMs === undefined) return `end "${end}" ${INVALID_DATE}`
   return endMs > startMs ? { startMs, endMs } : `end must be after start: ${start} to ${end}`
 }
 
-const NO_MOMENT = 'is not a valid date; use a value such as 2026-12-24 or 2026-12-24T18:00:00+01:00'
+const INVALID_DATE = 'is not a valid date; use a value such as 2026-12-24 or 2026-12-24T18:00:00+01:00'
 
 /** `dayMs` is the time of day to assume for a date without a time. */
-function readMoment(text: string, dayMs: number, timezone: string): number | undefined {
+function parseInstant(text: string, dayMs: number, timezone: string): number | undefined {
   const [, date, time] = /^(\d{4}-\d\d-\d\d)(T\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:Z|[+-]\d\d:\d\d))?$/.exec(text) ?? []
   const midnightMs = Date.parse(`${date}T00:00:00Z`)
   // Date.parse accepts 2026-02-30 as a day in March.

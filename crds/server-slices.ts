@@ -12,7 +12,7 @@ export const SERVERS_SELECTOR = Object.entries(WRITTEN_BY_SERVERS)
   .map((label) => label.join('='))
   .join()
 
-export function namesServers({ namespace, name, labels }: Pick<Metadata, 'namespace' | 'name' | 'labels'>): boolean {
+export function isServerSlice({ namespace, name, labels }: Pick<Metadata, 'namespace' | 'name' | 'labels'>): boolean {
   if (namespace !== 'default') return false
   const isWrittenByServers = Object.entries(WRITTEN_BY_SERVERS).every(([key, value]) => labels?.[key] === value)
   return name === SERVER_SLICES || (isWrittenByServers && name.startsWith(`${SERVER_SLICES}-`))

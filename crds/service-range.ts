@@ -5,11 +5,11 @@ export const SERVICE_RANGE: Ipv4Range = { first: (10 * 256 + 96) * 65_536, lengt
 /** The cluster IP of the Service `kubernetes`. */
 export const API_ADDRESS = '10.96.0.1'
 /** The cluster IP of the Service `kube-dns`. */
-export const NAMES_ADDRESS = '10.96.0.53'
+export const DNS_ADDRESS = '10.96.0.53'
 /** Maps each reserved address to the only Service that may use it. */
 export const RESERVED: ReadonlyMap<string, string> = new Map([
   [API_ADDRESS, 'default/kubernetes'],
-  [NAMES_ADDRESS, 'kube-system/kube-dns'],
+  [DNS_ADDRESS, 'kube-system/kube-dns'],
 ])
 
 export const FIRST_NODE_PORT = 30_000

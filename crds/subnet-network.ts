@@ -38,7 +38,7 @@ export interface Fault {
   readonly message: string
 }
 
-export interface SubnetsRead {
+export interface SubnetAnalysis {
   /**
    * The oldest Subnet without a parent, even if it is invalid, so that a mistake cannot promote another Subnet to root.
    */
@@ -56,12 +56,12 @@ export interface SubnetsRead {
 /** flannel's defaults. */
 export const DEFAULT_VNI = 1
 export const DEFAULT_PORT = 8472
-const USUAL_LEASE_LENGTH = 24
+const DEFAULT_LEASE_LENGTH = 24
 /** A longer prefix leaves fewer than two usable addresses. */
 const MAX_LEASE_LENGTH = 30
 const MIN_LEASES_BITS = 2
 
-export function readSubnets(subnets: readonly Readonly<Subnet>[]): SubnetsRead {
+export function readSubnets(subnets: readonly Readonly<Subnet>[]): SubnetAnalysis {
   const byAge = subnets
     .map((subnet) => ({ subnet, age: ageOf(subnet) }))
     .toSorted((one, other) => (one.age < other.age ? -1 : 1))
@@ -106,7 +106,7 @@ function readNetwork(root: Readonly<Subnet>): Network | Fault {
   if (range === undefined) return notARange(cidr)
   const least = range.length + MIN_LEASES_BITS
   if (least > MAX_LEASE_LENGTH) return invalid(`${cidr} is too small for a network: the minimum size is /28`)
-  const leaseLength = prefixLength ?? Math.max(USUAL_LEASE_LENGTH, least)
+  const leaseLength = prefixLength ?? Math.max(DEFAULT_LEASE_LENGTH, least)
   if (leaseLength < least || leaseLength > MAX_LEASE_LENGTH)
     return invalid(`spec.prefixLength ${leaseLength} must be between ${least} and ${MAX_LEASE_LENGTH}`)
   const bounds = readBounds(root.spec, range, leaseLength)

@@ -119,14 +119,14 @@ function activeCell(unit: ApiObject): string | null {
 
 /** `Failed: exit-code 1` */
 function reasonCell(unit: ApiObject): string | null {
-  const telling = tellingCondition(unit)
+  const telling = summaryCondition(unit)
   if (telling === undefined) return null
-  const ending = telling.type === ACTIVE && ENDED.has(telling.reason) ? endingOf(statusOf(unit)) : ''
+  const ending = telling.type === ACTIVE && ENDED.has(telling.reason) ? formatExitResult(statusOf(unit)) : ''
   return ending === '' ? telling.reason : `${telling.reason}: ${ending}`
 }
 
 function sinceCell(unit: ApiObject, now: Date): string | null {
-  const telling = tellingCondition(unit)
+  const telling = summaryCondition(unit)
   return telling ? age(telling.lastTransitionTime, now) : null
 }
 
@@ -135,13 +135,13 @@ const ENDED: ReadonlySet<string> = new Set<ActiveReason>(['Failed', 'Starting'])
 /** Results that come with an exit status or signal number. */
 const NUMBERED: ReadonlySet<string> = new Set(['exit-code', 'signal', 'core-dump'])
 
-function endingOf({ systemd: { result = '', exitStatus } = {} }: Status): string {
+function formatExitResult({ systemd: { result = '', exitStatus } = {} }: Status): string {
   if (result === 'success') return ''
   return NUMBERED.has(result) && exitStatus ? `${result} ${exitStatus}` : result
 }
 
 /** The condition that best summarizes the unit: the one that blocks it, if any. */
-function tellingCondition(unit: ApiObject): Condition | undefined {
+function summaryCondition(unit: ApiObject): Condition | undefined {
   const { machineName, conditions, desiredReplicas } = statusOf(unit)
   const find = (type: string) => conditions?.find((condition) => condition.type === type)
   if (desiredReplicas !== undefined) return find(PROGRESSING)

@@ -12,12 +12,12 @@ interface UnitLike {
   readonly spec: { readonly failover?: string | undefined }
 }
 
-export function isKeptUntilStopped({ metadata }: Pick<UnitLike, 'metadata'>): boolean {
+export function hasStoppedFinalizer({ metadata }: Pick<UnitLike, 'metadata'>): boolean {
   return metadata.finalizers?.includes(STOPPED) === true
 }
 
 /** The finalizers to set before binding the unit, or undefined if no change is needed. */
 export function finalizersForBinding(unit: UnitLike): readonly string[] | undefined {
-  if (unit.spec.failover !== 'exclusive' || isKeptUntilStopped(unit)) return undefined
+  if (unit.spec.failover !== 'exclusive' || hasStoppedFinalizer(unit)) return undefined
   return [...(unit.metadata.finalizers ?? []), STOPPED]
 }

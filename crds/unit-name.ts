@@ -76,7 +76,7 @@ export function instanceName(name: string, key: string): string {
  * Essential host units: systemd, D-Bus, sessions, networking, the container runtime and the agent. Stopping or
  * replacing one could disconnect the machine beyond remote repair. Matches names without instance and type.
  */
-const MACHINE_ITSELF =
+const ESSENTIAL_UNITS =
   /^(?:-|init|system|user|machine|user-runtime-dir|dbus(?:-.*)?|systemd-.*|flotilla(?:-.*)?|docker|containerd|udev|NetworkManager|networking|ifup|dhcpcd|wpa_supplicant|connman|iwd)$/
 /** Targets involved in boot, shutdown and sleep. */
 const MACHINE_TARGETS =
@@ -85,11 +85,11 @@ const MACHINE_TARGETS =
 const MACHINE_MOUNTS = /^(?:-|usr|etc|var|run|dev|proc|sys|sys-fs-cgroup)$/
 
 /** Whether the name is reserved for an essential host unit. */
-export function isMachineItself(name: string): boolean {
+export function isEssentialHostUnit(name: string): boolean {
   const { prefix, type } = parseUnitName(name)
   if (type === 'mount' || type === 'automount') return MACHINE_MOUNTS.test(prefix)
   if (type === 'swap' || type === 'device') return false
-  return MACHINE_ITSELF.test(prefix) || (type === 'target' && MACHINE_TARGETS.test(prefix))
+  return ESSENTIAL_UNITS.test(prefix) || (type === 'target' && MACHINE_TARGETS.test(prefix))
 }
 
 interface SpecLike {
@@ -99,21 +99,21 @@ interface SpecLike {
 }
 
 /**
- * Rejects reserved names on new units; `warnOfMachineNames` covers stored ones. Instances are exempt, so that a stored
+ * Rejects reserved names on new units; `warnAboutReservedNames` covers stored ones. Instances are exempt, so that a stored
  * unit set keeps working.
  */
-export function checkMachineNames(object: ApiObject, previous: ApiObject | undefined): Violation[] {
+export function checkReservedNames(object: ApiObject, previous: ApiObject | undefined): Violation[] {
   const spec = object.spec as SpecLike
   const violations: Violation[] = []
   const isMember = object.metadata.ownerReferences?.some(({ kind, controller }) => kind === 'Unit' && controller)
   const name = spec.unitName ?? object.metadata.name
-  if (previous === undefined && !isMember && isMachineItself(name))
+  if (previous === undefined && !isMember && isEssentialHostUnit(name))
     violations.push({
       path: spec.unitName === undefined ? ['metadata', 'name'] : ['spec', 'unitName'],
       message: `${reasonOf(name)}; choose another name`,
     })
   const known = new Set(previous && aliasesOf(previous))
-  const alias = isMember ? undefined : aliasesOf(object).find((each) => isMachineItself(each) && !known.has(each))
+  const alias = isMember ? undefined : aliasesOf(object).find((each) => isEssentialHostUnit(each) && !known.has(each))
   if (alias !== undefined)
     violations.push({
       path: ['spec', 'content'],
@@ -123,10 +123,10 @@ export function checkMachineNames(object: ApiObject, previous: ApiObject | undef
   return violations
 }
 
-export function warnOfMachineNames(object: ApiObject): string[] {
+export function warnAboutReservedNames(object: ApiObject): string[] {
   const names = [(object.spec as SpecLike).unitName ?? object.metadata.name, ...aliasesOf(object)]
   return names
-    .filter(isMachineItself)
+    .filter(isEssentialHostUnit)
     .map((name) => `${reasonOf(name)}; new units with this name are rejected, so rename this one`)
 }
 

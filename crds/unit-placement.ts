@@ -75,7 +75,7 @@ export type Placement = z.input<typeof Placement>
 /** Bounds validation cost: every peer is matched against every pattern. */
 const MAX_VALUES = 256
 
-interface Asked {
+interface PlacementRequest {
   readonly peers: readonly string[]
   readonly conflicts: readonly string[]
   readonly replaces: readonly string[]
@@ -115,7 +115,7 @@ function celHas(option: string): string {
 
 /** Specifiers are not expanded, as in fleet: %i is compared literally. */
 export function checkPlacement(content: string, placement?: Placement): Violation[] {
-  const inFile = unresolvable(askedInFile(content))
+  const inFile = unresolvable(requestFromFile(content))
   return [
     ...(inFile === undefined ? [] : [{ path: ['spec', 'content'], message: inFile }]),
     ...(placement === undefined ? [] : checkFields(placement)),
@@ -123,7 +123,7 @@ export function checkPlacement(content: string, placement?: Placement): Violatio
 }
 
 function checkFields(placement: Placement): Violation[] {
-  const inFields = unresolvable(askedInFields(placement))
+  const inFields = unresolvable(requestFromFields(placement))
   return [
     ...(inFields === undefined ? [] : [{ path: ['spec', 'placement'], message: inFields }]),
     ...(placement.machineMetadata ?? []).flatMap((text, at) =>
@@ -138,12 +138,12 @@ function checkFields(placement: Placement): Violation[] {
   ]
 }
 
-function askedInFile(content: string): Asked {
+function requestFromFile(content: string): PlacementRequest {
   const { machineOf: peers, conflicts, replaces, given } = readXFleet(content)
   return { peers, conflicts, replaces, has: (option) => given.has(option === 'Peers' ? 'MachineOf' : option) }
 }
 
-function askedInFields({ machineID, machineOf, conflicts, replaces, global }: Placement): Asked {
+function requestFromFields({ machineID, machineOf, conflicts, replaces, global }: Placement): PlacementRequest {
   const given: Readonly<Record<string, boolean>> = {
     MachineID: Boolean(machineID),
     Peers: Boolean(machineOf?.length),
@@ -159,7 +159,7 @@ function askedInFields({ machineID, machineOf, conflicts, replaces, global }: Pl
   }
 }
 
-function unresolvable({ peers, conflicts, replaces, has }: Asked): string | undefined {
+function unresolvable({ peers, conflicts, replaces, has }: PlacementRequest): string | undefined {
   if (Math.max(peers.length, conflicts.length, replaces.length) > MAX_VALUES)
     return `MachineOf, Conflicts and Replaces may have at most ${MAX_VALUES} values each`
   for (const [word, patterns] of [
@@ -180,12 +180,12 @@ type Path = readonly (string | number)[]
 
 function checkSelector(selector: LabelSelector | undefined, path: Path): Violation[] {
   return (selector?.matchExpressions ?? []).flatMap(({ operator, values = [] }, at) => {
-    const message = wrongValues(operator, values)
+    const message = checkOperatorValues(operator, values)
     return message === undefined ? [] : [{ path: [...path, 'matchExpressions', at, 'values'], message }]
   })
 }
 
-function wrongValues(operator: string, values: readonly string[]): string | undefined {
+function checkOperatorValues(operator: string, values: readonly string[]): string | undefined {
   if (operator === 'In' || operator === 'NotIn')
     return values.length > 0 ? undefined : 'must contain at least one value'
   if (operator === 'Gt' || operator === 'Lt')

@@ -3,7 +3,7 @@
  * a pod asks the controllers to move the unit; they decide the order and parallelism. The pod disappears once the
  * machine has released the unit.
  */
-import { EVICT_FROM, partiesOn } from './drain.ts'
+import { EVICT_FROM, findDrainGroups } from './drain.ts'
 import type { ApiObject, Kind, Mirror, Mirrors, Stored } from './kind.ts'
 import { Machine } from './machine.ts'
 import { Unit } from './unit.ts'
@@ -19,7 +19,7 @@ export const UNIT_PODS: Mirror = {
   command: 'kubectl drain',
   project: podOf,
   listed: { field: 'spec.nodeName', by: podsOn },
-  eviction: { refusal: whyItStays, request: askedToLeave },
+  eviction: { refusal: explainEvictionRefusal, request: requestEviction },
 }
 
 /**
@@ -47,7 +47,7 @@ function podOf(source: ApiObject): ApiObject | undefined {
 
 async function podsOn(machine: string, stored: Stored): Promise<Mirrors> {
   const units = await unitsOn(machine, stored)
-  const staying = partiesOn(machine, units).flatMap(({ units, stays }) =>
+  const staying = findDrainGroups(machine, units).flatMap(({ units, stays }) =>
     stays === undefined ? [] : units.map((unit) => ({ unit, stays })),
   )
   const stay = new Set(staying.map(({ unit }) => unit))
@@ -67,10 +67,13 @@ async function unitsOn(machine: string, stored: Stored): Promise<Unit[]> {
   return [...found.values()]
 }
 
-async function whyItStays({ metadata: { name }, spec }: ApiObject, stored: Stored): Promise<string | undefined> {
+async function explainEvictionRefusal(
+  { metadata: { name }, spec }: ApiObject,
+  stored: Stored,
+): Promise<string | undefined> {
   const { machineName: machine } = spec as Unit['spec']
   if (!machine) return undefined
-  const parties = partiesOn(machine, await unitsOn(machine, stored))
+  const parties = findDrainGroups(machine, await unitsOn(machine, stored))
   return parties.find(({ units }) => units.some(({ metadata }) => metadata.name === name))?.stays
 }
 
@@ -78,7 +81,7 @@ async function whyItStays({ metadata: { name }, spec }: ApiObject, stored: Store
  * kubectl does not say which machine it is draining, but it has cordoned that machine, except in a dry run. A unit on
  * an uncordoned machine has already moved, perhaps with its MachineOf peer, and must not be evicted again.
  */
-function askedToLeave(unit: ApiObject, stored: Stored, dryRun: boolean): ApiObject | undefined {
+function requestEviction(unit: ApiObject, stored: Stored, dryRun: boolean): ApiObject | undefined {
   const { machineName } = unit.spec as Unit['spec']
   // A unit without a machine is already being moved.
   if (!machineName) return unit

@@ -3,7 +3,7 @@ import * as z from 'zod'
 import { recordAt, recordsAt } from './core/built-in.ts'
 import { portName } from './core/names.ts'
 import { checkProbe, completeProbe, Probe } from './core/pod/container.ts'
-import { because } from './core/violations.ts'
+import { violationIf } from './core/violations.ts'
 import type { ApiObject, Violation } from './kind.ts'
 
 export { Probe }
@@ -27,7 +27,7 @@ export function checkPorts({ spec }: ApiObject): Violation[] {
       const path = ['spec', 'ports', at, 'name']
       if (name === undefined) return []
       if (names.indexOf(name) < at) return [{ path, message: '', reason: 'FieldValueDuplicate' }]
-      return because(path, portName(String(name)))
+      return violationIf(path, portName(String(name)))
     }),
     ...checkProbe(recordAt(spec, 'readinessProbe'), ['spec', 'readinessProbe']),
   ]

@@ -2,7 +2,7 @@
 import * as z from 'zod'
 import type { Violation } from './kind.ts'
 import { Quantity } from './metadata.ts'
-import { quantityNumber, wrongAmount } from './quantity.ts'
+import { checkResourceAmount, quantityNumber } from './quantity.ts'
 import { parseUnitName } from './unit-name.ts'
 
 export const Resources = z.strictObject({
@@ -29,10 +29,10 @@ const LIMITS = ['cpu', 'memory', 'tasks'] as const
 /** Unit types that have a control group (systemd.resource-control(5)). */
 const LIMITABLE = new Set(['service', 'socket', 'mount', 'swap', 'slice', 'scope'])
 /** systemd's minimums: 0.01% of a core, one page and one task. */
-const LEAST: Readonly<Record<keyof Limits, number>> = { cpu: 0.0001, memory: 4096, tasks: 1 }
+const MINIMUM_LIMITS: Readonly<Record<keyof Limits, number>> = { cpu: 0.0001, memory: 4096, tasks: 1 }
 
 /** Returns why this type of unit cannot have limits, or undefined if it can. */
-export function unlimitable(unitName: string): string | undefined {
+export function checkSupportsLimits(unitName: string): string | undefined {
   const { type } = parseUnitName(unitName)
   if (LIMITABLE.has(type)) return undefined
   return `a ${type} unit has no processes to limit; set the limits on the unit that runs the processes`
@@ -47,11 +47,11 @@ export function checkResources(unitName: string, asked: Resources | undefined, b
 function checkLimits(unitName: string, limits: Limits = {}, before: Limits = {}): Violation[] {
   const given = LIMITS.filter((limit) => limits[limit] !== undefined && limits[limit] !== before[limit])
   const path = ['spec', 'resources', 'limits']
-  const wrong = given.length > 0 ? unlimitable(unitName) : undefined
+  const wrong = given.length > 0 ? checkSupportsLimits(unitName) : undefined
   if (wrong !== undefined) return [{ path, message: wrong }]
   return given.flatMap((limit) => {
-    const isEnough = quantityNumber(limits[limit]) >= LEAST[limit]
-    const message = isEnough ? wrongAmount(limit, limits[limit]) : `must be at least ${LEAST[limit]}`
+    const isEnough = quantityNumber(limits[limit]) >= MINIMUM_LIMITS[limit]
+    const message = isEnough ? checkResourceAmount(limit, limits[limit]) : `must be at least ${MINIMUM_LIMITS[limit]}`
     return message === undefined ? [] : [{ path: [...path, limit], message }]
   })
 }
@@ -59,15 +59,16 @@ function checkLimits(unitName: string, limits: Limits = {}, before: Limits = {})
 /** A negative request would add capacity that does not exist. */
 function checkRequests(requests: Amounts = {}, before: Amounts = {}): Violation[] {
   return Object.entries(requests).flatMap(([name, amount]) => {
-    const message = amount === before[name] ? undefined : wrongAmount(name, amount)
+    const message = amount === before[name] ? undefined : checkResourceAmount(name, amount)
     return message === undefined ? [] : [{ path: ['spec', 'resources', 'requests', name], message }]
   })
 }
 
 /** Rounds invalid amounts, stored before they were validated, to valid ones. */
-export function soundResources<R extends Resources>(resources: R): R {
+export function sanitizeResources<R extends Resources>(resources: R): R {
   const { requests = {}, limits = {} } = resources
-  const isSound = ([name, amount]: readonly [string, unknown]): boolean => wrongAmount(name, amount) === undefined
+  const isSound = ([name, amount]: readonly [string, unknown]): boolean =>
+    checkResourceAmount(name, amount) === undefined
   if ([...Object.entries(requests), ...Object.entries(limits)].every(isSound)) return resources
   const rounded = (amounts: Amounts | Limits, round: (value: number) => number) =>
     Object.fromEntries(

@@ -122,7 +122,7 @@ function* logicalLines(
     if (raw.includes('\0')) throw new UnitFileError(line, 'NUL byte')
     if (/^\s*[#;]/.test(raw)) continue
     if (joined === undefined) start = line
-    const message = endsEarly(raw, joined !== undefined, lines[index + 1])
+    const message = checkContinuation(raw, joined !== undefined, lines[index + 1])
     if (message !== undefined) warnings.push({ line, message })
     const before: string = joined ?? ''
     const part: string = joined === undefined ? raw.trimStart() : raw
@@ -137,7 +137,7 @@ function* logicalLines(
 }
 
 /** Detects a broken line continuation, which silently truncates a command. */
-function endsEarly(line: string, isContinued: boolean, next = ''): string | undefined {
+function checkContinuation(line: string, isContinued: boolean, next = ''): string | undefined {
   if (/\\[ \t]+$/.test(line)) return 'whitespace after the backslash prevents line continuation'
   const isCut =
     isContinued && line.trim() === '' && next.trim() !== '' && !/^\s*(?:[[#;]|[A-Z][A-Za-z0-9]*\s*=)/.test(next)

@@ -12,7 +12,7 @@ interface SpecLike {
 }
 
 /** Returns why systemd cannot instantiate the template itself, or undefined if it can. */
-export function staysAtServer(spec: SpecLike): string | undefined {
+export function checkOnDemandTemplate(spec: SpecLike): string | undefined {
   const takes =
     (spec.credentials?.length ?? 0) > 0
       ? 'Secrets'
@@ -23,7 +23,7 @@ export function staysAtServer(spec: SpecLike): string | undefined {
   return spec.failover === 'exclusive' ? 'failover: exclusive requires a Unit object for each instance' : undefined
 }
 
-export function warnOfTemplate(name: string, spec: SpecLike): string[] {
-  const why = isTemplate(name) && spec.replicas === undefined ? staysAtServer(spec) : undefined
+export function warnAboutTemplate(name: string, spec: SpecLike): string[] {
+  const why = isTemplate(name) && spec.replicas === undefined ? checkOnDemandTemplate(spec) : undefined
   return why === undefined ? [] : [`systemd cannot instantiate ${name} on demand: ${why}`]
 }

@@ -7,13 +7,13 @@ import { Conditions, CountOrPercent, StringMap } from './metadata.ts'
 import { isMirror } from './mirror.ts'
 import { UNIT_COLUMNS } from './unit-columns.ts'
 import { Credentials, checkDropIns, DropIns, Environment, MAX_CONTENT_BYTES } from './unit-files.ts'
-import { checkMachineNames, checkUnitName, isTemplate, warnOfMachineNames } from './unit-name.ts'
+import { checkReservedNames, checkUnitName, isTemplate, warnAboutReservedNames } from './unit-name.ts'
 import { checkPlacement, PLACEMENT_CEL, Placement } from './unit-placement.ts'
 import { checkPorts, completeReadiness, Ports, Probe } from './unit-ports.ts'
 import { checkResources, Resources } from './unit-resources.ts'
 import { isGlobal } from './unit-set.ts'
 import { SYSTEMD_STATUS_FIELDS, type SystemdStatus } from './unit-systemd.ts'
-import { warnOfTemplate } from './unit-template.ts'
+import { warnAboutTemplate } from './unit-template.ts'
 
 const SystemdState = z.strictObject(
   Object.fromEntries(
@@ -126,7 +126,7 @@ export const Unit = defineKind({
   checkName: checkUnitName,
   complete: completeUnit,
   check: checkUnit,
-  warn: warnOfUnit,
+  warn: warnAboutUnit,
   cel: [
     { rule: "self.spec.content.trim() != ''", message: 'content must contain a systemd unit file' },
     ...PLACEMENT_CEL,
@@ -160,12 +160,12 @@ function completeUnit(object: ApiObject, previous: ApiObject | undefined): void 
 }
 
 /** Warns about unit file content only when it changes, so that labeling or binding does not repeat the warnings. */
-function warnOfUnit(object: ApiObject, previous: ApiObject | undefined): string[] {
+function warnAboutUnit(object: ApiObject, previous: ApiObject | undefined): string[] {
   const [spec, before] = [object.spec as SpecLike, previous?.spec as SpecLike | undefined]
   const { content = '', unitName = object.metadata.name, resources } = spec
   const stored = checkResources(unitName, resources).map(({ path, message }) => `${path.join('.')}: ${message}`)
   const ignored = content === before?.content ? [] : ignoredSettings(unitName, content)
-  const names = [...warnOfMachineNames(object), ...warnOfTemplate(unitName, spec)]
+  const names = [...warnAboutReservedNames(object), ...warnAboutTemplate(unitName, spec)]
   const vain =
     isMirror(object) && previous
       ? [`this unit is defined by a file on ${spec.machineName}; edit that file to change it`]
@@ -192,7 +192,7 @@ function checkUnit(object: ApiObject, previous: ApiObject | undefined): Violatio
   violations.push(...checkPlacement(spec.content ?? '', spec.placement))
   const before = previous?.spec as SpecLike | undefined
   violations.push(...checkResources(name, spec.resources, before?.resources), ...checkDropIns(spec.dropIns))
-  violations.push(...checkMachineNames(object, previous), ...checkPorts(object))
+  violations.push(...checkReservedNames(object, previous), ...checkPorts(object))
   if (spec.replicas !== undefined && isGlobal(spec))
     violations.push({ path: ['spec', 'replicas'], message: 'Global cannot be used with replicas' })
   if (previous && (before?.unitName ?? previous.metadata.name) !== name)

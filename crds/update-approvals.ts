@@ -19,7 +19,7 @@ export function rollbackApproval(version: string): string {
 }
 
 /** The highest number of failures that has been approved. */
-export function forgivenFailures(approvals: readonly string[], version: string): number {
+export function approvedFailures(approvals: readonly string[], version: string): number {
   const begin = failuresApproval(version, 0).slice(0, -1)
   const counts = approvals.flatMap((word) => (word.startsWith(begin) ? Number(word.slice(begin.length)) : []))
   return Math.max(0, ...counts.filter(Number.isInteger))

@@ -2,9 +2,9 @@
 import { parseDurationMs } from './duration.ts'
 import type { ApiObject, Violation } from './kind.ts'
 import { quantityNumber } from './quantity.ts'
-import { blackoutFault, type Hours, windowFault } from './reboot-windows.ts'
+import { type RebootSchedule, validateBlackout, validateWindow } from './reboot-windows.ts'
 
-interface Spec extends Hours {
+interface Spec extends RebootSchedule {
   readonly release?: object | undefined
   readonly groups?: readonly { readonly label: string }[] | undefined
   readonly healthGates?: readonly object[] | undefined
@@ -23,22 +23,22 @@ type Path = readonly (string | number)[]
 
 /** Ratcheted: errors that the stored object already has are accepted, so that it stays updatable. */
 export function checkUpdatePolicy(object: ApiObject, previous: ApiObject | undefined): Violation[] {
-  const known = new Set(previous && faultsOf(previous.spec as Spec).map(inWords))
-  return faultsOf(object.spec as Spec).filter((fault) => !known.has(inWords(fault)))
+  const known = new Set(previous && validatePolicySpec(previous.spec as Spec).map(formatViolation))
+  return validatePolicySpec(object.spec as Spec).filter((fault) => !known.has(formatViolation(fault)))
 }
 
-function inWords({ path, message }: Violation): string {
+function formatViolation({ path, message }: Violation): string {
   return `${path.join('.')}: ${message}`
 }
 
-export function faultsOf(spec: Spec): Violation[] {
+export function validatePolicySpec(spec: Spec): Violation[] {
   const { windows = [], blackouts = [], groups = [], healthGates = [] } = spec
   const faults = [
-    ...windows.map((window, at) => fault(['windows', at], windowFault(window))),
-    ...blackouts.map((blackout, at) => fault(['blackouts', at], blackoutFault(blackout))),
-    ...[['soak'], ['probation'], ['drain', 'timeout']].map((path) => faultOfDuration(spec, path)),
+    ...windows.map((window, at) => fault(['windows', at], validateWindow(window))),
+    ...blackouts.map((blackout, at) => fault(['blackouts', at], validateBlackout(blackout))),
+    ...[['soak'], ['probation'], ['drain', 'timeout']].map((path) => validateDuration(spec, path)),
     ...healthGates.flatMap((gate, at) => [
-      faultOfDuration(spec, ['healthGates', at, 'timeout']),
+      validateDuration(spec, ['healthGates', at, 'timeout']),
       fault(
         ['healthGates', at],
         Object.keys(gate).every((key) => key === 'timeout') && 'must specify at least one check',
@@ -47,10 +47,12 @@ export function faultsOf(spec: Spec): Violation[] {
     ...[
       ['limits', 'bandwidth'],
       ['limits', 'diskWrite'],
-    ].map((path) => faultOfRate(spec, path)),
-    ...groups.map(({ label }, at) => fault(['groups', at, 'label'], isRepeated(groups, 'label', at) && twice(label))),
+    ].map((path) => validateRate(spec, path)),
+    ...groups.map(({ label }, at) =>
+      fault(['groups', at, 'label'], isRepeated(groups, 'label', at) && duplicateMessage(label)),
+    ),
   ]
-  return [...faults.flat(), ...faultsOfStages(spec)]
+  return [...faults.flat(), ...validateStages(spec)]
 }
 
 function fault(path: Path, message: string | false | undefined): Violation[] {
@@ -61,7 +63,7 @@ function isRepeated<Key extends string>(list: readonly Readonly<Record<Key, unkn
   return list.findIndex((each) => each[key] === list[at]?.[key]) < at
 }
 
-function twice(name: string): string {
+function duplicateMessage(name: string): string {
   return `${name} is specified more than once`
 }
 
@@ -71,7 +73,7 @@ function textAt(spec: Spec, path: Path): string | undefined {
   return value as string | undefined
 }
 
-function faultOfDuration(spec: Spec, path: Path): Violation[] {
+function validateDuration(spec: Spec, path: Path): Violation[] {
   const text = textAt(spec, path)
   try {
     if (text !== undefined) parseDurationMs(text)
@@ -81,7 +83,7 @@ function faultOfDuration(spec: Spec, path: Path): Violation[] {
   }
 }
 
-function faultOfRate(spec: Spec, path: Path): Violation[] {
+function validateRate(spec: Spec, path: Path): Violation[] {
   const text = textAt(spec, path)
   return fault(
     path,
@@ -89,7 +91,7 @@ function faultOfRate(spec: Spec, path: Path): Violation[] {
   )
 }
 
-function faultsOfStages({ stages = [], release, approvals = [] }: Spec): Violation[] {
+function validateStages({ stages = [], release, approvals = [] }: Spec): Violation[] {
   // Packages differ between machines, so there is no common release for a stage to test.
   if (stages.length > 0 && release === undefined)
     return fault(['stages'], 'stages require spec.release: package updates cannot be rolled out in stages')
@@ -102,10 +104,10 @@ function faultsOfStages({ stages = [], release, approvals = [] }: Spec): Violati
     const message = `${name} would cover ${share}% of the machines, fewer than the stages before it (${reached}%)`
     reached = Math.max(reached, share)
     return [
-      ...fault([...path, 'name'], isRepeated(stages, 'name', at) && twice(name)),
+      ...fault([...path, 'name'], isRepeated(stages, 'name', at) && duplicateMessage(name)),
       ...fault(path, percent !== undefined && machines !== undefined && 'percent and machines are mutually exclusive'),
       ...fault([...path, 'percent'], isLess && message),
-      ...faultOfDuration({ stages }, [...path, 'pause']),
+      ...validateDuration({ stages }, [...path, 'pause']),
     ]
   })
   return [...faults, ...approvals.flatMap((word, at) => fault(['approvals', at], word === '' && 'must not be empty'))]

@@ -324,4 +324,4 @@ export const UpdatePolicy = defineKind({
 export type UpdatePolicy = ObjectOf<typeof UpdatePolicy>
 
 /** Defaults that the update controller and the agents must agree on. */
-export const USUAL = { bootTries: 3, soakMs: 60_000, gateMs: 300_000 } as const
+export const UPDATE_DEFAULTS = { bootTries: 3, soakMs: 60_000, gateMs: 300_000 } as const

@@ -5,14 +5,14 @@
  */
 import type { Machine } from './machine.ts'
 import { maxUnavailableOf } from './max-unavailable.ts'
-import { openingAt } from './reboot-windows.ts'
+import { evaluateWindows } from './reboot-windows.ts'
 import type { UpdatePolicy } from './update-policy.ts'
 
 type Status = NonNullable<UpdatePolicy['status']>
 export type Grant = NonNullable<Status['grants']>[number]
 
 /** The status fields that store the locks. */
-export interface Turns {
+export interface RebootLocks {
   /** Sorted. */
   readonly holders: string[]
   /** Only for current holders. A holder that supplied just its name has no grant. */
@@ -30,40 +30,44 @@ export function strategyOf({ spec }: Pick<Readonly<UpdatePolicy>, 'spec'>): 'coo
   return spec.strategy === 'immediate' || spec.strategy === 'reboot' ? 'immediate' : 'coordinated'
 }
 
-export function turnsOf({ status }: Policy): Turns {
+export function rebootLocksOf({ status }: Policy): RebootLocks {
   const holders = new Set(status?.holders)
   return { holders: [...holders].sort(), grants: (status?.grants ?? []).filter(({ holder }) => holders.has(holder)) }
 }
 
 /** `machines` is the number of machines in the policy, to which a percentage applies. */
-export function mostTurns({ spec, status }: Policy, machines = status?.total ?? 0): number {
+export function maxRebootLocks({ spec, status }: Policy, machines = status?.total ?? 0): number {
   return maxUnavailableOf(spec.maxUnavailable, machines)
 }
 
 /** Negative if more locks are held than the limit allows. */
-export function freeTurns(policy: Policy, machines?: number): number {
-  return mostTurns(policy, machines) - turnsOf(policy).holders.length
+export function freeRebootLocks(policy: Policy, machines?: number): number {
+  return maxRebootLocks(policy, machines) - rebootLocksOf(policy).holders.length
 }
 
 /** Returns why no lock can be granted now, even if some are free. */
-export function whyClosed({ spec, status }: Policy, now: Date): string | undefined {
+export function explainLocksSuspended({ spec, status }: Policy, now: Date): string | undefined {
   if (spec.paused) return 'the policy is paused'
   if (status?.haltedReason !== undefined) return `the rollout is halted: ${status.haltedReason}`
-  const opening = openingAt(spec, now)
+  const opening = evaluateWindows(spec, now)
   if (opening.isOpen) return undefined
   return `no window is open${opening.opensAt ? ` before ${opening.opensAt.toISOString()}` : ''}`
 }
 
-export function takeTurn(policy: Policy, grant: Grant, machines?: number): Turns | 'held already' | 'none free' {
-  const { holders, grants } = turnsOf(policy)
+export function acquireRebootLock(
+  policy: Policy,
+  grant: Grant,
+  machines?: number,
+): RebootLocks | 'held already' | 'none free' {
+  const { holders, grants } = rebootLocksOf(policy)
   if (holders.includes(grant.holder)) return 'held already'
-  if (freeTurns(policy, machines) <= 0) return 'none free'
+  if (freeRebootLocks(policy, machines) <= 0) return 'none free'
   return { holders: [...holders, grant.holder].toSorted(), grants: [...grants, grant] }
 }
 
 /** Returns undefined if `holder` holds no lock. */
-export function returnTurn(policy: Policy, holder: string): Turns | undefined {
-  const { holders, grants } = turnsOf(policy)
+export function releaseRebootLock(policy: Policy, holder: string): RebootLocks | undefined {
+  const { holders, grants } = rebootLocksOf(policy)
   if (!holders.includes(holder)) return undefined
   return {
     holders: holders.filter((each) => each !== holder),

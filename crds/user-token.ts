@@ -1,7 +1,7 @@
 /**
  * User tokens. The hash of each is stored in the Secret `kube-system/user-token-<id>`; deleting the Secret revokes it.
  */
-import { hashOf, sameText, type TokenParts, tokenForm } from './bootstrap-token.ts'
+import { createTokenFormat, hashOf, isEqualConstantTime, type TokenParts } from './bootstrap-token.ts'
 import type { ApiObject } from './kind.ts'
 
 export const USER_TOKEN_TYPE = 'flotilla.dev/user-token'
@@ -9,7 +9,7 @@ const NAME_PREFIX = 'user-token-'
 /** Excludes colons, which are reserved for system identities. */
 const USER = /^[A-Za-z0-9][\w.@+-]{0,127}$/
 
-export const { parse: parseUserToken, make: newUserToken } = tokenForm(8, 32)
+export const { parse: parseUserToken, make: newUserToken } = createTokenFormat(8, 32)
 
 export const isUserName = (name: string): boolean => USER.test(name)
 
@@ -31,5 +31,5 @@ export function userOf(object: ApiObject, secret?: string): string | undefined {
   const text = (key: string) => Buffer.from(data[key] ?? '', 'base64').toString()
   const user = text('user')
   if (object.type !== USER_TOKEN_TYPE || !isUserName(user)) return undefined
-  return secret === undefined || sameText(hashOf(secret), text('token-sha256')) ? user : undefined
+  return secret === undefined || isEqualConstantTime(hashOf(secret), text('token-sha256')) ? user : undefined
 }

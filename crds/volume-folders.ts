@@ -3,11 +3,11 @@ import { isDeepStrictEqual } from 'node:util'
 import type { Metadata } from './kind.ts'
 
 /** The provisioner's name in StorageClasses, claims and volumes. */
-export const FOLDERS = 'flotilla.dev/folders'
+export const DIRECTORY_PROVISIONER = 'flotilla.dev/folders'
 /** Claim annotation: the provisioner that is responsible for it. */
 export const PROVISIONER = 'volume.kubernetes.io/storage-provisioner'
 /** Volume annotation: the machine that stores the directory. */
-export const FOLDER_ON = 'flotilla.dev/folder-on'
+export const DIRECTORY_MACHINE = 'flotilla.dev/folder-on'
 /** Volume annotation: a `DirectoryState`. The controller sets `Pending`, the agent all others. Release 0.1.0 sets none. */
 export const DIRECTORY_STATE = 'flotilla.dev/directory'
 
@@ -24,8 +24,8 @@ interface Volume {
 }
 
 /** Undefined for a volume that Flotilla did not provision. */
-export function folderMachine({ metadata, spec }: Volume): string | undefined {
-  return spec.csi?.driver === FOLDERS ? metadata.annotations?.[FOLDER_ON] : undefined
+export function directoryMachine({ metadata, spec }: Volume): string | undefined {
+  return spec.csi?.driver === DIRECTORY_PROVISIONER ? metadata.annotations?.[DIRECTORY_MACHINE] : undefined
 }
 
 export function directoryState({ metadata }: Volume): DirectoryState | undefined {

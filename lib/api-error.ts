@@ -31,7 +31,7 @@ export function isApiError(error: unknown, ...codes: readonly number[]): error i
  * Runs a write with a version precondition. Returns false if the object changed or was deleted; the next reconcile
  * retries.
  */
-export async function unlessChanged(write: () => Promise<void>): Promise<boolean> {
+export async function writeUnlessChanged(write: () => Promise<void>): Promise<boolean> {
   try {
     await write()
     return true
@@ -42,24 +42,24 @@ export async function unlessChanged(write: () => Promise<void>): Promise<boolean
 }
 
 /** Explains why a request to `server` (a URL or address) failed, with the next step. */
-export function whyRefused(server: string, error: unknown): string {
+export function explainApiFailure(server: string, error: unknown): string {
   // A machine gets its instructions from the server; it must not use the admin kubeconfig.
   if (error instanceof ApiError && error.code === 401 && !error.message.includes('flotilla token create'))
     return `The API server at ${server} does not accept the certificate of this kubeconfig (${error.message}). Use a new kubeconfig from the server's data directory; for a machine, join again with "flotilla token create".`
   if (error instanceof ApiError) return `The API server at ${server} rejected the request: ${error.message}`
   if (error instanceof DeadlineError)
     return `The API server at ${server} does not answer: ${error.message}. Check that it is running.`
-  return whyUnreachable(server, error)
+  return explainUnreachable(server, error)
 }
 
 /** Whether authentication or TLS verification failed. The request had no effect and can be retried. */
-export function isStranger(error: unknown): boolean {
+export function isAuthenticationFailure(error: unknown): boolean {
   return isApiError(error, 401) || UNTRUSTED.test(innermost(error).code)
 }
 
 const UNTRUSTED = /CERT|SIGNATURE|ERR_TLS|SELF_SIGNED/
 
-export function whyUnreachable(server: string, cause: unknown): string {
+export function explainUnreachable(server: string, cause: unknown): string {
   const { code, message } = innermost(cause)
   if (code === 'CERT_HAS_EXPIRED')
     return `The certificate of the API server at ${server} has expired. Restart the server to renew it.`

@@ -26,7 +26,7 @@ const CERTIFICATE_MODE = 0o644
 const generate = promisify(generateKeyPair)
 
 /** A fresh ECDSA P-256 private key, PEM (PKCS #8). */
-export async function newKey(): Promise<string> {
+export async function generatePrivateKey(): Promise<string> {
   const { privateKey } = await generate('ec', { namedCurve: 'P-256' })
   return privateKey.export({ type: 'pkcs8', format: 'pem' }).toString()
 }
@@ -51,11 +51,11 @@ export async function readCertificate(folder: string, name: string): Promise<str
 /** Undefined unless both files exist and match; a crash may have updated only one. */
 export async function readPair(folder: string, name: string): Promise<KeyPair | undefined> {
   const [key, certificate] = await Promise.all([readKey(folder, name), readCertificate(folder, name)])
-  if (key === undefined || certificate === undefined || !belongTogether({ certificate, key })) return undefined
+  if (key === undefined || certificate === undefined || !keyMatchesCertificate({ certificate, key })) return undefined
   return { certificate, key }
 }
 
-export function belongTogether({ certificate, key }: KeyPair): boolean {
+export function keyMatchesCertificate({ certificate, key }: KeyPair): boolean {
   return new X509Certificate(certificate).checkPrivateKey(createPrivateKey(key))
 }
 
@@ -173,7 +173,7 @@ export async function signLeaf(issuer: Issuer, template: CertificateTemplate): P
 }
 
 /** A PKCS #10 request (PEM) for the public half of `key`, signed with it. */
-export async function newRequest(key: string, subject: Subject): Promise<string> {
+export async function createCsr(key: string, subject: Subject): Promise<string> {
   const x509 = await loadX509()
   const keys = await keyPair(key)
   const request = await x509.Pkcs10CertificateRequestGenerator.create({
@@ -185,7 +185,7 @@ export async function newRequest(key: string, subject: Subject): Promise<string>
 }
 
 /** Parses a PKCS #10 request (PEM) and verifies its signature. Throws if it is invalid. */
-export async function readRequest(pem: string): Promise<{ readonly subject: Subject; readonly publicKey: KeyObject }> {
+export async function parseCsr(pem: string): Promise<{ readonly subject: Subject; readonly publicKey: KeyObject }> {
   const x509 = await loadX509()
   const request = new x509.Pkcs10CertificateRequest(pem)
   const publicKey = createPublicKey({ key: Buffer.from(request.publicKey.rawData), format: 'der', type: 'spki' })
@@ -226,7 +226,7 @@ export async function signAuthority(issuer: Issuer, notBefore: Date, notAfter: D
 const PEM_CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----\n?/g
 
 /** Each certificate of a PEM text. */
-export function certificatesIn(pem: string): string[] {
+export function splitPemCertificates(pem: string): string[] {
   return pem.match(PEM_CERTIFICATE) ?? []
 }
 
@@ -234,7 +234,7 @@ export function certificatesIn(pem: string): string[] {
  * Returns the CA with this key hash and any CA that it cross-signed; servers present both during a rotation. Empty if
  * no certificate matches the hash.
  */
-export function trustedBy(hash: string, shown: readonly X509Certificate[]): X509Certificate[] {
+export function selectPinnedCas(hash: string, shown: readonly X509Certificate[]): X509Certificate[] {
   const all = shown.filter(({ ca }) => ca)
   const known = all.filter(({ publicKey }) => keyHash(publicKey) === hash)
   const vouchedFor = all.filter((one) => known.some(({ publicKey }) => one.verify(publicKey)))

@@ -18,7 +18,7 @@ export const systemClock: Clock = {
 }
 
 /** The wall clock can be adjusted, and timers are limited to 24 days. */
-const LOOK_EVERY_MS = 3_600_000
+const RECHECK_INTERVAL_MS = 3_600_000
 
 /** Calls `fn` at wall time `timeMs`, or now if that has passed. Returns a cancel function. The timer is unref'd. */
 export function atTime(timeMs: number, fn: () => void): () => void {
@@ -26,7 +26,7 @@ export function atTime(timeMs: number, fn: () => void): () => void {
   const look = (): void => {
     const leftMs = timeMs - Date.now()
     if (leftMs <= 0) fn()
-    else timer = setTimeout(look, Math.min(leftMs, LOOK_EVERY_MS)).unref()
+    else timer = setTimeout(look, Math.min(leftMs, RECHECK_INTERVAL_MS)).unref()
   }
   look()
   return () => clearTimeout(timer)

@@ -72,7 +72,7 @@ export function run(file: string, args: readonly string[], options: CommandOptio
 }
 
 /** Like `run`, but rejects on a nonzero exit status. Resolves with stdout. */
-export async function must(file: string, args: readonly string[], options: CommandOptions = {}): Promise<string> {
+export async function runOrThrow(file: string, args: readonly string[], options: CommandOptions = {}): Promise<string> {
   const { code, stdout, stderr } = await run(file, args, options)
   if (code !== 0) throw new Error(`${file} ${args.join(' ')} failed (${code}): ${(stderr || stdout).trim()}`)
   return stdout
@@ -135,9 +135,9 @@ export async function waitFor<T>(
 }
 
 /** Runs jobs one after another in the order they were given; a failed job does not stop those behind it. */
-export type InOrder = <T>(job: () => Promise<T>) => Promise<T>
+export type Serializer = <T>(job: () => Promise<T>) => Promise<T>
 
-export function inOrder(): InOrder {
+export function createSerializer(): Serializer {
   let last: Promise<unknown> = Promise.resolve()
   return (job) => {
     const result = last.then(job)

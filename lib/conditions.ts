@@ -16,7 +16,7 @@ export function findCondition(list: readonly Condition[] | undefined, type: stri
 }
 
 /** True if setting `condition` would not change its status, reason or message. */
-export function saysAlready(list: readonly Condition[] | undefined, condition: NewCondition): boolean {
+export function hasSameCondition(list: readonly Condition[] | undefined, condition: NewCondition): boolean {
   const before = findCondition(list, condition.type)
   return (
     before?.status === condition.status && before.reason === condition.reason && before.message === condition.message

@@ -4,17 +4,17 @@
  */
 import { isRecord, recordAt, recordsAt } from '../crds/core/built-in.ts'
 import { Deployment, ReplicaSet, ReplicationController, StatefulSet } from '../crds/core/index.ts'
-import type { ApiObject, Beside, Kind } from '../crds/kind.ts'
+import type { ApiObject, Kind, RelatedObjects } from '../crds/kind.ts'
 import { selects } from '../crds/label-selector.ts'
 import { Unit } from '../crds/unit.ts'
 import { isParent } from '../crds/unit-set.ts'
-import { isWell } from './unit-state.ts'
+import { isUnitHealthy } from './unit-state.ts'
 
 /** Units are cluster-scoped; budgets in this namespace cover them. */
 export const UNITS_NAMESPACE = 'default'
 
 /** The objects that a budget is evaluated against. */
-export interface Around extends Pick<Beside, 'find'> {
+export interface BudgetContext extends Pick<RelatedObjects, 'find'> {
   /** Pods in the budget's namespace. */
   readonly pods: readonly ApiObject[]
   /** Empty outside `UNITS_NAMESPACE`. */
@@ -22,7 +22,7 @@ export interface Around extends Pick<Beside, 'find'> {
 }
 
 /** The computed fields of a budget's status. */
-export interface Observed {
+export interface BudgetStatus {
   readonly expectedPods: number
   readonly desiredHealthy: number
   readonly currentHealthy: number
@@ -70,7 +70,7 @@ export function memberName({ metadata, spec }: Readonly<Unit>): string {
   return `${metadata.name}@${spec.machineName ?? ''}`
 }
 
-function membersOf(budget: ApiObject, { pods, units }: Around): Member[] {
+function membersOf(budget: ApiObject, { pods, units }: BudgetContext): Member[] {
   const isCounted = (unit: Readonly<Unit>) => !isParent(unit) && unit.spec.desiredState !== 'inactive'
   return [
     ...pods
@@ -78,15 +78,15 @@ function membersOf(budget: ApiObject, { pods, units }: Around): Member[] {
       .map((pod) => ({ name: pod.metadata.name, metadata: pod.metadata, isHealthy: isReady(pod) })),
     ...units
       .filter((unit) => covers(budget, unit) && isCounted(unit))
-      .map((unit) => ({ name: memberName(unit), metadata: unit.metadata, isHealthy: isWell(unit) })),
+      .map((unit) => ({ name: memberName(unit), metadata: unit.metadata, isHealthy: isUnitHealthy(unit) })),
   ]
 }
 
-export function observeBudget(budget: ApiObject, around: Around, now: Date): Observed {
+export function observeBudget(budget: ApiObject, around: BudgetContext, now: Date): BudgetStatus {
   const members = membersOf(budget, around)
   const staying = members.filter(({ metadata }) => metadata.deletionTimestamp === undefined)
   const names = new Set(staying.map(({ name }) => name))
-  const disruptedPods = Object.fromEntries(claimsOf(budget, now).filter(([name]) => names.has(name)))
+  const disruptedPods = Object.fromEntries(pendingDisruptions(budget, now).filter(([name]) => names.has(name)))
   const currentHealthy = staying.filter(({ name, isHealthy }) => isHealthy && !(name in disruptedPods)).length
   const expectedPods = expected(budget, members, around)
   const desiredHealthy = desired(budget, expectedPods)
@@ -102,7 +102,7 @@ export function observeBudget(budget: ApiObject, around: Around, now: Date): Obs
 }
 
 /** Recently granted evictions, which may not be observed yet. */
-function claimsOf(budget: ApiObject, now: Date): [name: string, at: string][] {
+function pendingDisruptions(budget: ApiObject, now: Date): [name: string, at: string][] {
   const known = (recordAt(recordAt(budget, 'status'), 'disruptedPods') ?? {}) as Record<string, string>
   return Object.entries(known).filter(([, at]) => now.getTime() - Date.parse(at) < SEEN_WITHIN_MS)
 }
@@ -111,7 +111,7 @@ function claimsOf(budget: ApiObject, now: Date): [name: string, at: string][] {
  * The expected number of members. With an integer minAvailable it is the current count, as in Kubernetes. Otherwise it
  * is the owners' replica count, so that a member awaiting replacement counts as missing.
  */
-function expected(budget: ApiObject, members: readonly Member[], around: Around): number {
+function expected(budget: ApiObject, members: readonly Member[], around: BudgetContext): number {
   const { minAvailable, maxUnavailable } = recordAt(budget, 'spec') ?? {}
   // Without a bound a budget expects none, and so allows no eviction.
   if (minAvailable === undefined && maxUnavailable === undefined) return 0
@@ -137,7 +137,7 @@ const SCALED: ReadonlyMap<string, Kind> = new Map(
 )
 
 /** The scale of the topmost owner that has one: a Deployment, not its ReplicaSets. */
-function scaleFor({ ownerReferences = [] }: ApiObject['metadata'], around: Around): Scale | undefined {
+function scaleFor({ ownerReferences = [] }: ApiObject['metadata'], around: BudgetContext): Scale | undefined {
   const owner = ownerReferences.find(({ controller }) => controller)
   const kind = owner && SCALED.get(`${owner.apiVersion} ${owner.kind}`)
   const found = kind && around.find(kind, owner.name)
@@ -159,14 +159,14 @@ function amount(value: unknown, expected: number): number {
 }
 
 /** Whether an unready pod may be evicted regardless of the budget, by `unhealthyPodEvictionPolicy`. */
-export function mayIgnore(budget: ApiObject, pod: ApiObject, status: Observed): boolean {
+export function canEvictUnready(budget: ApiObject, pod: ApiObject, status: BudgetStatus): boolean {
   if (isReady(pod)) return false
   if (recordAt(budget, 'spec')?.unhealthyPodEvictionPolicy === 'AlwaysAllow') return true
   return status.desiredHealthy > 0 && status.currentHealthy >= status.desiredHealthy
 }
 
 /** The budget with its status set to `observed`. */
-export function reported(budget: ApiObject, observed: Observed, now: Date): ApiObject {
+export function withBudgetStatus(budget: ApiObject, observed: BudgetStatus, now: Date): ApiObject {
   return { ...budget, status: { ...observed, conditions: conditionsOf(budget, observed, now) } }
 }
 
@@ -174,15 +174,20 @@ export function reported(budget: ApiObject, observed: Observed, now: Date): ApiO
  * The budget after granting these disruptions. Earlier grants are kept until the disruption controller observes them,
  * because its cache, which drains share, may lag behind the server.
  */
-export function claimed(budget: ApiObject, observed: Observed, names: readonly string[], now: Date): ApiObject {
+export function recordDisruptions(
+  budget: ApiObject,
+  observed: BudgetStatus,
+  names: readonly string[],
+  now: Date,
+): ApiObject {
   const at = `${now.toISOString().slice(0, 19)}Z`
-  const disruptedPods = Object.fromEntries([...claimsOf(budget, now), ...names.map((name) => [name, at])])
+  const disruptedPods = Object.fromEntries([...pendingDisruptions(budget, now), ...names.map((name) => [name, at])])
   const disruptionsAllowed = Math.max(0, observed.disruptionsAllowed - names.length)
-  return reported(budget, { ...observed, disruptionsAllowed, disruptedPods }, now)
+  return withBudgetStatus(budget, { ...observed, disruptionsAllowed, disruptedPods }, now)
 }
 
 /** Sets the DisruptionAllowed condition and keeps the others. */
-function conditionsOf(budget: ApiObject, { disruptionsAllowed }: Observed, now: Date): Record<string, unknown>[] {
+function conditionsOf(budget: ApiObject, { disruptionsAllowed }: BudgetStatus, now: Date): Record<string, unknown>[] {
   const type = 'DisruptionAllowed'
   const known = recordsAt(recordAt(budget, 'status'), 'conditions')
   const before = known.find((condition) => condition.type === type)
@@ -200,7 +205,9 @@ function conditionsOf(budget: ApiObject, { disruptionsAllowed }: Observed, now: 
 }
 
 /** When the next unobserved eviction expires, if any. */
-export function nextGivenUpMs({ disruptedPods = {} }: Pick<Observed, 'disruptedPods'>): number | undefined {
+export function nextDisruptionExpiryMs({
+  disruptedPods = {},
+}: Pick<BudgetStatus, 'disruptedPods'>): number | undefined {
   const times = Object.values(disruptedPods).map((at) => Date.parse(at) + SEEN_WITHIN_MS)
   return times.length === 0 ? undefined : Math.min(...times)
 }

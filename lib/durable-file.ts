@@ -24,7 +24,7 @@ export async function writeDurable(
     await unlink(temporary).catch(() => undefined) // it may not exist
     throw new Error(`writing ${path}`, { cause })
   }
-  await syncFolder(dirname(path))
+  await syncDirectory(dirname(path))
 }
 
 /** Removes temporary files left by killed writers. Recent ones are kept, because their writer may be alive. */
@@ -36,7 +36,7 @@ export async function sweepTemporaries(folder: string, nowMs: number): Promise<v
   }
 }
 
-/** Replaces a private file that has a single writer. It is durable after `syncFolder`, which can cover many files. */
+/** Replaces a private file that has a single writer. It is durable after `syncDirectory`, which can cover many files. */
 export async function replaceSynced(path: string, content: string): Promise<void> {
   const beside = `${path}.new`
   await writeSynced(beside, content, { mode: 0o600, flags: 'w' })
@@ -44,7 +44,7 @@ export async function replaceSynced(path: string, content: string): Promise<void
 }
 
 /** A new or renamed file survives a power loss only after its directory is synced. */
-export async function syncFolder(folder: string): Promise<void> {
+export async function syncDirectory(folder: string): Promise<void> {
   const handle = await open(folder, 'r')
   try {
     await handle.sync()

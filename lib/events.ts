@@ -19,7 +19,7 @@ export interface Subject {
   readonly kind: string
   readonly metadata: Pick<Metadata, 'name' | 'namespace' | 'uid' | 'resourceVersion'>
 }
-export interface Saying {
+export interface EventDetails {
   readonly type: 'Normal' | 'Warning'
   /** One CamelCase word. */
   readonly reason: string
@@ -30,7 +30,7 @@ export interface Saying {
 }
 
 export interface EventRecorder extends Runnable {
-  record(subject: Subject, saying: Saying): void
+  record(subject: Subject, saying: EventDetails): void
   /** The number of Events dropped by the queue limit or the rate limit. */
   readonly dropped: number
 }
@@ -53,9 +53,9 @@ const BURST = 25
 const REFILL_MS = 30_000
 const MAX_MESSAGE_LENGTH = 1_024
 
-interface Known {
+interface RecordedEvent {
   readonly subject: Subject
-  readonly saying: Saying
+  readonly saying: EventDetails
   readonly firstTimestamp: string
   lastTimestamp: string
   count: number
@@ -66,11 +66,11 @@ interface Known {
 export function createRecorder(options: RecorderOptions): EventRecorder {
   const { log, component, clock = systemClock } = options
   const queue = createQueue({ clock })
-  const known = createBounded<Known>(MAX_KNOWN)
+  const known = createBounded<RecordedEvent>(MAX_KNOWN)
   const allowed = createLimiter(clock)
   let dropped = 0
 
-  const record = (subject: Subject, saying: Saying): void => {
+  const record = (subject: Subject, saying: EventDetails): void => {
     const key = JSON.stringify([subject.kind, subject.metadata.name, subject.metadata.uid, saying])
     const now = timestamp(clock)
     const before = known.get(key)
@@ -108,7 +108,7 @@ export function createRecorder(options: RecorderOptions): EventRecorder {
   }
 }
 
-async function sendEvent(options: RecorderOptions, event: Known, signal: AbortSignal): Promise<void> {
+async function sendEvent(options: RecorderOptions, event: RecordedEvent, signal: AbortSignal): Promise<void> {
   const { client } = options
   const namespace = namespaceOf(event.subject)
   if (event.name !== undefined) {
@@ -125,7 +125,7 @@ async function sendEvent(options: RecorderOptions, event: Known, signal: AbortSi
   event.name = created.metadata.name
 }
 
-function eventObject({ component, host }: RecorderOptions, event: Known, namespace: string) {
+function eventObject({ component, host }: RecorderOptions, event: RecordedEvent, namespace: string) {
   const { subject, firstTimestamp, lastTimestamp, count } = event
   const { annotations, ...saying } = event.saying
   const { name, uid, resourceVersion } = subject.metadata

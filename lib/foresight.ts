@@ -8,11 +8,11 @@ export interface Stored {
 }
 
 /** A read-only view of the API server's cache. */
-export interface Stock {
+export interface StoreView {
   list(kind: Kind): Iterable<Stored>
   find(kind: Kind, namespace: string | undefined, name: string): Stored | undefined
   read(stored: Stored): ApiObject
 }
 
 /** Returns sentences without final periods; empty if nothing would start, stop or move. */
-export type Foresight = (change: Change, stock: Stock) => Promise<readonly string[]>
+export type Foresight = (change: Change, stock: StoreView) => Promise<readonly string[]>

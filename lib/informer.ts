@@ -66,7 +66,7 @@ export function createInformer<K extends Kind>(options: InformerOptions<K>): Inf
     lastContactMs = clock.monotonicMs()
     options.onContact?.()
   }
-  const follow = createFollower(sourceOf(options), options, { cache, contact, markReady, clock })
+  const follow = createReflector(sourceOf(options), options, { cache, contact, markReady, clock })
   return {
     name: `informer ${kind.plural}`,
     ready,
@@ -96,7 +96,7 @@ export interface Source {
   watch(options: WatchOptions): Promise<void>
 }
 
-export interface Parts {
+export interface ReflectorParts {
   readonly cache: Pick<ObjectCache, 'replace' | 'put' | 'remove'>
   readonly contact: () => void
   readonly markReady: () => void
@@ -104,10 +104,10 @@ export interface Parts {
 }
 
 /** The list-and-watch loop. Retries all errors until `signal` aborts. */
-export function createFollower(
+export function createReflector(
   source: Source,
   options: Pick<InformerOptions<Kind>, 'log' | 'backoff' | 'silenceMs'>,
-  { cache, contact, markReady, clock }: Parts,
+  { cache, contact, markReady, clock }: ReflectorParts,
 ) {
   const backoff = createBackoff(options.backoff ?? BACKOFF)
   let version: string | undefined
@@ -201,7 +201,7 @@ export function createObjectCache(log: Logger): ObjectCache {
   }
   const set = (key: string, object: ApiObject | undefined): void => {
     for (const index of indexes.values()) index.change(key, objects.get(key), object)
-    if (object) objects.set(key, lean(object))
+    if (object) objects.set(key, stripManagedFields(object))
     else objects.delete(key)
     tell(key)
   }
@@ -231,7 +231,7 @@ export function createObjectCache(log: Logger): ObjectCache {
     },
     replace: (list) => {
       const before = objects
-      objects = new Map(list.map((object) => [keyOf(object), lean(object)]))
+      objects = new Map(list.map((object) => [keyOf(object), stripManagedFields(object)]))
       // Rebuilt on next use.
       indexes.clear()
       for (const key of before.keys()) if (!objects.has(key)) tell(key)
@@ -245,7 +245,7 @@ export function createObjectCache(log: Logger): ObjectCache {
 }
 
 /** Drops managedFields, which no informer needs and which often make up most of an object. */
-function lean(object: ApiObject): ApiObject {
+function stripManagedFields(object: ApiObject): ApiObject {
   delete object.metadata.managedFields
   return object
 }

@@ -10,8 +10,8 @@ import { isDeepStrictEqual } from 'node:util'
 import type { KubeConfig } from '@kubernetes/client-node'
 import type { Logger } from 'pino'
 import { EndpointSlice } from '../crds/core/endpoint-slice.ts'
-import { namesServers } from '../crds/server-slices.ts'
-import { isApiError, whyRefused } from './api-error.ts'
+import { isServerSlice } from '../crds/server-slices.ts'
+import { explainApiFailure, isApiError } from './api-error.ts'
 import type { ApiReader } from './client.ts'
 import { sleep, systemClock } from './clock.ts'
 import { createBackoff } from './queue.ts'
@@ -36,16 +36,21 @@ export interface KnownServers {
 
 /** The name in every server's certificate. */
 const SERVER_NAME = 'flotilla'
-const ASK_EVERY_MS = 30_000
+const POLL_INTERVAL_MS = 30_000
 /** The first poll interval after a start, failure or change. */
-const ASK_AGAIN_MS = 2_000
+const FIRST_POLL_MS = 2_000
 const HTTPS_PORT = 6443
 
-export function knownServers({ configured, file, log, askEveryMs = ASK_EVERY_MS }: KnownServersOptions): KnownServers {
+export function knownServers({
+  configured,
+  file,
+  log,
+  askEveryMs = POLL_INTERVAL_MS,
+}: KnownServersOptions): KnownServers {
   let found = read(file)
   const list = createServerList([configured, ...found])
   const server = `${configured.host}:${configured.port}`
-  const pause = createBackoff({ firstMs: Math.min(ASK_AGAIN_MS, askEveryMs), maxMs: askEveryMs })
+  const pause = createBackoff({ firstMs: Math.min(FIRST_POLL_MS, askEveryMs), maxMs: askEveryMs })
 
   const ask = async (client: Pick<ApiReader, 'list'>, signal: AbortSignal): Promise<void> => {
     const { items } = await client.list(EndpointSlice, { namespace: 'default', signal })
@@ -62,7 +67,7 @@ export function knownServers({ configured, file, log, askEveryMs = ASK_EVERY_MS 
     do {
       const why = await ask(client, signal).then(
         () => undefined,
-        (error: unknown) => (isApiError(error, 403) ? undefined : whyRefused(server, error)),
+        (error: unknown) => (isApiError(error, 403) ? undefined : explainApiFailure(server, error)),
       )
       if (signal.aborted) return
       if (why !== undefined && why !== said) log.warn(why)
@@ -90,7 +95,7 @@ type Slice = Pick<EndpointSlice, 'endpoints' | 'ports' | 'metadata'>
 
 /** Every address on its slice's first TCP port; those that are not ready come last. */
 export function addressesOf(slices: readonly Slice[]): ServerAddress[] {
-  const ours = slices.filter(({ metadata }) => namesServers(metadata))
+  const ours = slices.filter(({ metadata }) => isServerSlice(metadata))
   const all = ours.flatMap(({ endpoints, ports }) => {
     const port = ports?.find(({ protocol }) => (protocol ?? 'TCP') === 'TCP')?.port ?? HTTPS_PORT
     return endpoints.flatMap(({ addresses, conditions }) =>

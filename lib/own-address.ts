@@ -11,9 +11,9 @@ const INNER = /^(?:flotilla|docker|br-|veth|virbr|podman|lxc|lxd|cni|cali|flanne
  * Prefers the default-route interface and IPv4, and uses container interfaces only as a last resort. Never returns a
  * link-local address.
  */
-export function outsideAddress(
+export function findExternalAddress(
   interfaces: Interfaces = networkInterfaces(),
-  leadingOut: ReadonlySet<string> = interfacesLeadingOut(),
+  leadingOut: ReadonlySet<string> = defaultRouteInterfaces(),
 ): string | undefined {
   const found = Object.entries(interfaces).flatMap(([name, infos = []]) =>
     infos
@@ -26,7 +26,7 @@ export function outsideAddress(
   return found.toSorted((one, other) => one.rank - other.rank)[0]?.address
 }
 
-function interfacesLeadingOut(): ReadonlySet<string> {
+function defaultRouteInterfaces(): ReadonlySet<string> {
   const v4 = linesOf('/proc/net/route').filter(([, destination, , , , , , mask]) => isZero(destination) && isZero(mask))
   const v6 = linesOf('/proc/net/ipv6_route').filter(([destination, prefix]) => isZero(destination) && isZero(prefix))
   return new Set([...v4.map(([name = '']) => name), ...v6.map((fields) => fields.at(-1) ?? '')])

@@ -10,7 +10,7 @@ import { atTime } from './clock.ts'
  * Protects unauthenticated APIs from DNS rebinding and cross-site request forgery by checking `Host` and `Origin`.
  * Returns the reason for rejecting a request, or undefined to allow it.
  */
-export type PageGuard = (headers: {
+export type BrowserGuard = (headers: {
   readonly host?: string | undefined
   readonly origin?: string | undefined
 }) => string | undefined
@@ -25,10 +25,10 @@ export interface PlainApi {
 
 /** The only permitted way to serve HTTP without TLS, as enforced by `npm run check`. */
 export function createPlainServer(options: ServerOptions, { allowedHosts, serve, refuse }: PlainApi): Server {
-  return createServer(options, guarded(createPageGuard(allowedHosts), serve, refuse))
+  return createServer(options, guarded(createBrowserGuard(allowedHosts), serve, refuse))
 }
 
-export function guarded(guard: PageGuard, serve: RequestListener, refuse: PlainApi['refuse']): RequestListener {
+export function guarded(guard: BrowserGuard, serve: RequestListener, refuse: PlainApi['refuse']): RequestListener {
   return (request, response) => {
     const why = guard(request.headers)
     if (why === undefined) return serve(request, response)
@@ -42,7 +42,7 @@ export function guarded(guard: PageGuard, serve: RequestListener, refuse: PlainA
  * Allows IP addresses, names without a dot (which cannot be registered), this machine's names and `allowedHosts`. With
  * `any`, for TLS and Unix sockets, allows every `Host`. `Origin` must be absent or match `Host`.
  */
-export function createPageGuard(allowedHosts: readonly string[] | 'any'): PageGuard {
+export function createBrowserGuard(allowedHosts: readonly string[] | 'any'): BrowserGuard {
   const allowed = new Set(allowedHosts === 'any' ? [] : allowedHosts.map(canonical))
   const isGiven = (name: string): boolean => allowed.has(name) || allowed.has(name.replace(/^[^.]+/, '*'))
   let last = ''
@@ -129,7 +129,7 @@ export function cannotListen({ api, where, flag }: Place, cause: unknown): Error
 const endsMs = new WeakMap<TLSSocket, number>()
 
 /** When the peer's certificate expires, in epoch milliseconds; `Infinity` if it presented none. */
-function certificateEndMs(socket: TLSSocket): number {
+function certificateExpiryMs(socket: TLSSocket): number {
   let endMs = endsMs.get(socket)
   if (endMs === undefined) {
     const certificate = socket.getPeerX509Certificate()
@@ -139,19 +139,19 @@ function certificateEndMs(socket: TLSSocket): number {
   return endMs
 }
 
-export function hasEnded(socket: TLSSocket): boolean {
-  return certificateEndMs(socket) <= Date.now()
+export function isPeerCertificateExpired(socket: TLSSocket): boolean {
+  return certificateExpiryMs(socket) <= Date.now()
 }
 
 /** Lets in-flight responses finish. New requests after expiry are rejected by authentication. */
 const GRACE_MS = 1_000
 
 /** Closes each connection, including watches and streams, when its client certificate expires. */
-export function cutAtCertificateEnd(server: TlsServer): void {
+export function closeOnCertificateExpiry(server: TlsServer): void {
   server.on('secureConnection', (socket) => {
     // A connection with an already expired certificate stays open to receive the error response.
-    if (certificateEndMs(socket) === Number.POSITIVE_INFINITY || hasEnded(socket)) return
-    const cancel = atTime(certificateEndMs(socket) + GRACE_MS, () => socket.destroy())
+    if (certificateExpiryMs(socket) === Number.POSITIVE_INFINITY || isPeerCertificateExpired(socket)) return
+    const cancel = atTime(certificateExpiryMs(socket) + GRACE_MS, () => socket.destroy())
     socket.once('close', cancel)
   })
 }

@@ -23,7 +23,7 @@ export interface ServerList {
 }
 
 /** How long a failed server is tried last. */
-const SHUNNED_MS = 5_000
+const PENALTY_MS = 5_000
 const MAX_SERVERS = 16
 /** Longer than a LAN handshake, but much shorter than a heartbeat. */
 const NEXT_AFTER_MS = 300
@@ -38,7 +38,7 @@ export function createServerList(servers: readonly ServerAddress[], clock: Clock
   const failures = new Map<string, number>()
   const rank = (server: ServerAddress): number => {
     const key = keyOf(server)
-    const isShunned = clock.monotonicMs() - (failures.get(key) ?? Number.NEGATIVE_INFINITY) < SHUNNED_MS
+    const isShunned = clock.monotonicMs() - (failures.get(key) ?? Number.NEGATIVE_INFINITY) < PENALTY_MS
     if (isShunned) return 2
     return key === preferred ? 0 : 1
   }

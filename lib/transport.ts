@@ -1,6 +1,6 @@
 /** HTTP requests to the API server: deadlines, connection reuse, and error responses as `ApiError`. */
 import { type Dispatcher, request as send } from 'undici'
-import { ApiError, isStranger } from './api-error.ts'
+import { ApiError, isAuthenticationFailure } from './api-error.ts'
 import type { Access, Credentials } from './credentials.ts'
 import { withDeadline } from './deadline.ts'
 import { scaledTimeout } from './timeouts.ts'
@@ -59,7 +59,7 @@ export function createTransport(
   userAgent: string,
   { silenceMs = scaledTimeout(SILENCE_MS), timeoutMs = scaledTimeout(TIMEOUT_MS), json = JSON }: TransportOptions = {},
 ): Transport {
-  const silence = createSilence(silenceMs, credentials.reconnect)
+  const silence = createOutageDetector(silenceMs, credentials.reconnect)
   const dispatch = (
     { dispatcher, headers }: Access,
     method: Dispatcher.HttpMethod,
@@ -81,7 +81,7 @@ export function createTransport(
       // Otherwise undici closes the connection after a DELETE with a body, which costs a TLS handshake.
       reset: false,
     })
-  const attempt = withNewest(credentials, async (access, method, path, options, signal) => {
+  const attempt = retryWithFreshCredentials(credentials, async (access, method, path, options, signal) => {
     const { dispatcher } = access
     try {
       const response = await dispatch(access, method, path, options, { signal })
@@ -124,13 +124,16 @@ export function createTransport(
 type Attempt = [method: Dispatcher.HttpMethod, path: string, options: RequestOptions, signal: AbortSignal]
 
 /** Certificate files are reread only periodically, so after an authentication or TLS failure, reread them and retry. */
-function withNewest(credentials: Credentials, attempt: (access: Access, ...call: Attempt) => Promise<ApiResponse>) {
+function retryWithFreshCredentials(
+  credentials: Credentials,
+  attempt: (access: Access, ...call: Attempt) => Promise<ApiResponse>,
+) {
   return async (...call: Attempt): Promise<ApiResponse> => {
     const access = await credentials.access()
     try {
       return await attempt(access, ...call)
     } catch (error) {
-      if (!isStranger(error)) throw error
+      if (!isAuthenticationFailure(error)) throw error
       credentials.refused()
       const newest = await credentials.access()
       if (newest.dispatcher === access.dispatcher) throw error
@@ -140,7 +143,7 @@ function withNewest(credentials: Credentials, attempt: (access: Access, ...call:
 }
 
 /** Calls `onEnd` on the first response after `longMs` in which requests timed out and none was answered. */
-function createSilence(longMs: number, onEnd: () => void) {
+function createOutageDetector(longMs: number, onEnd: () => void) {
   let answeredMs = performance.now()
   let hasMissed = false
   return {

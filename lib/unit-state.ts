@@ -63,22 +63,22 @@ export function isServing(unit: Readonly<Unit>): boolean {
 }
 
 /** Whether the unit is settled on its scheduled machine. */
-export function isWell(unit: Readonly<Unit>): boolean {
-  return isAtHome(unit) && isSettled(unit)
+export function isUnitHealthy(unit: Readonly<Unit>): boolean {
+  return isOnScheduledMachine(unit) && isSettled(unit)
 }
 
 /** Whether the unit has settled or failed on its new machine. */
 export function isMoveOver(unit: Readonly<Unit>): boolean {
   if (unit.metadata.deletionTimestamp || unit.spec.desiredState === 'inactive') return true
-  return isAtHome(unit) && (isSettled(unit) || failure(unit) !== undefined)
+  return isOnScheduledMachine(unit) && (isSettled(unit) || failure(unit) !== undefined)
 }
 
-function isAtHome({ spec, status }: Readonly<Unit>): boolean {
+function isOnScheduledMachine({ spec, status }: Readonly<Unit>): boolean {
   return Boolean(spec.machineName) && status?.machineName === spec.machineName
 }
 
 /** The scheduler's reason why the current generation is unschedulable, if it is. */
-export function whyUnplaced({ metadata, spec, status }: Readonly<Unit>): string | undefined {
+export function unschedulableReason({ metadata, spec, status }: Readonly<Unit>): string | undefined {
   if (spec.machineName || status?.machineName) return undefined
   const scheduled = findCondition(status?.conditions, SCHEDULED)
   if (scheduled?.status !== 'False' || scheduled.observedGeneration !== metadata.generation) return undefined
@@ -86,5 +86,7 @@ export function whyUnplaced({ metadata, spec, status }: Readonly<Unit>): string 
 }
 
 export function isMovingFrom(unit: Readonly<Unit>, from: string): boolean {
-  return unit.metadata.annotations?.[MOVED_FROM] === from && !isMoveOver(unit) && whyUnplaced(unit) === undefined
+  return (
+    unit.metadata.annotations?.[MOVED_FROM] === from && !isMoveOver(unit) && unschedulableReason(unit) === undefined
+  )
 }

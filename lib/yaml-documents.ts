@@ -71,7 +71,8 @@ function unescapeApostrophes(lexeme: string): string {
 export function parseDocuments(written: string, budget: Budget): Document.Parsed[] {
   const { text, documents, lines } = composeDocuments(written, budget)
   const error = documents.flatMap(({ errors }) => errors)[0]
-  if (error) throw new Error(`${oddBlank(text)}${error.message}${whereabouts(text, lines.linePos(error.pos[0]))}`)
+  if (error)
+    throw new Error(`${unicodeSpaceHint(text)}${error.message}${formatPosition(text, lines.linePos(error.pos[0]))}`)
   return documents
 }
 
@@ -113,7 +114,7 @@ const MARK = /^[!&*]/
 const SHOWN_CHARACTERS = 80
 
 /** Formats the position and the offending line with a caret. */
-function whereabouts(text: string, { line, col }: { line: number; col: number }): string {
+function formatPosition(text: string, { line, col }: { line: number; col: number }): string {
   const from = col > SHOWN_CHARACTERS ? col - SHOWN_CHARACTERS / 2 : 0
   const shown = (text.split('\n')[line - 1] ?? '').slice(from, from + SHOWN_CHARACTERS)
   return ` at line ${line}, column ${col}:\n\n${shown}\n${' '.repeat(col - from - 1)}^\n`
@@ -129,7 +130,7 @@ function lineOf(text: string, at: number): number {
 }
 
 /** Text copied from a web page may contain spaces that YAML does not treat as whitespace. */
-function oddBlank(text: string): string {
+function unicodeSpaceHint(text: string): string {
   const at = text.search(/[\u00a0\u2007\u202f\u3000\u200b]/)
   return at < 0 ? '' : `line ${lineOf(text, at)} holds a no-break or other special space; retype it. `
 }

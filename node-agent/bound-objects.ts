@@ -64,8 +64,8 @@ export function uidOf({ metadata }: Readonly<ApiObject>): string {
 }
 
 /** UID prefix of static objects, which the API server does not control. */
-export const FROM_FILE = 'file-'
+export const STATIC_UID_PREFIX = 'file-'
 
-export function isFromFile(uid: string): boolean {
-  return uid.startsWith(FROM_FILE)
+export function isStaticUid(uid: string): boolean {
+  return uid.startsWith(STATIC_UID_PREFIX)
 }

@@ -1,10 +1,10 @@
 /** Deduplicates warnings that would repeat on every pass. */
 import type { Logger } from 'pino'
 
-export type Complain = (what: string, error: unknown) => void
+export type WarnOnce = (what: string, error: unknown) => void
 
 /** Logs each message once, and again when its error changes. */
-export function complaints(log: Logger): Complain {
+export function createWarnOnce(log: Logger): WarnOnce {
   const said = new Map<string, string>()
   return (what, error) => {
     const why = error instanceof Error ? error.message : String(error)

@@ -7,9 +7,9 @@
 import { mkdir, readdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { ApiObject } from '../crds/kind.ts'
-import { replaceSynced, syncFolder } from '../lib/durable-file.ts'
+import { replaceSynced, syncDirectory } from '../lib/durable-file.ts'
 
-export interface Copies<T extends ApiObject> {
+export interface ObjectCache<T extends ApiObject> {
   /** Returns all objects by UID. Unreadable files are reported to `onDamaged` and left in place. */
   load(onDamaged: (file: string, error: unknown) => void): Promise<ReadonlyMap<string, T>>
   /** Resolves once all objects are durable. If it rejects, none of them may be acted on. */
@@ -20,7 +20,7 @@ export interface Copies<T extends ApiObject> {
 const UID = /^[0-9A-Za-z-]{1,64}$/
 
 /** Copies of one kind in `<dataDir>/agent/objects/<kind>`. */
-export function openCopies<T extends ApiObject>(dataDir: string, kind: string): Copies<T> {
+export function openObjectCache<T extends ApiObject>(dataDir: string, kind: string): ObjectCache<T> {
   const folder = join(dataDir, 'agent', 'objects', kind)
   return {
     load: (onDamaged) => load<T>(folder, onDamaged),
@@ -30,7 +30,7 @@ export function openCopies<T extends ApiObject>(dataDir: string, kind: string): 
       await Promise.all(
         objects.map((object) => replaceSynced(fileOf(folder, object.metadata.uid), JSON.stringify(object))),
       )
-      await syncFolder(folder)
+      await syncDirectory(folder)
     },
     forget: async (uids) => {
       await Promise.all(uids.map((uid) => rm(fileOf(folder, uid), { force: true })))

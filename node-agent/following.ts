@@ -10,19 +10,19 @@ import { createInformer } from '../lib/informer.ts'
 import { fieldEquals } from '../lib/query.ts'
 
 /** `told`: the state is known, although the object may not exist. Otherwise `why` may hold the error. */
-export type Known<T> =
+export type WatchedState<T> =
   | { readonly told: true; readonly object: Readonly<T> | undefined }
   | { readonly told: false; readonly why?: string }
 
-export interface Following<T> {
+export interface ObjectWatcher<T> {
   /** Watches exactly these names from now on. */
   keepTo(names: ReadonlySet<string>): void
-  get(name: string): Known<T>
+  get(name: string): WatchedState<T>
   /** Runs `takeIn` for the object again. */
   again(name: string): void
 }
 
-export interface FollowingOptions<K extends Kind> {
+export interface ObjectWatcherOptions<K extends Kind> {
   readonly client: ApiReader
   readonly kind: K
   /** Required for namespaced kinds. */
@@ -35,8 +35,8 @@ export interface FollowingOptions<K extends Kind> {
   readonly signal: AbortSignal
 }
 
-interface Followed<T> {
-  known: Known<T>
+interface WatchEntry<T> {
+  known: WatchedState<T>
   readonly stopping: AbortController
   readonly takeIn: () => void
 }
@@ -45,8 +45,8 @@ interface Followed<T> {
 const PROBE_MS = 1_000
 const RETRY_MS = 10_000
 
-export function followObjects<K extends Kind>(options: FollowingOptions<K>): Following<ObjectOf<K>> {
-  const followed = new Map<string, Followed<ObjectOf<K>>>()
+export function watchObjectsByName<K extends Kind>(options: ObjectWatcherOptions<K>): ObjectWatcher<ObjectOf<K>> {
+  const followed = new Map<string, WatchEntry<ObjectOf<K>>>()
   const stop = (name: string): void => {
     followed.get(name)?.stopping.abort()
     followed.delete(name)
@@ -56,14 +56,14 @@ export function followObjects<K extends Kind>(options: FollowingOptions<K>): Fol
     keepTo(names) {
       for (const name of followed.keys()) if (!names.has(name)) stop(name)
       if (options.signal.aborted) return
-      for (const name of names) if (!followed.has(name)) followed.set(name, begin(name, options))
+      for (const name of names) if (!followed.has(name)) followed.set(name, startWatch(name, options))
     },
     get: (name) => followed.get(name)?.known ?? { told: false },
     again: (name) => followed.get(name)?.takeIn(),
   }
 }
 
-function begin<K extends Kind>(name: string, options: FollowingOptions<K>): Followed<ObjectOf<K>> {
+function startWatch<K extends Kind>(name: string, options: ObjectWatcherOptions<K>): WatchEntry<ObjectOf<K>> {
   const { client, kind, namespace, log, onChange } = options
   const stopping = new AbortController()
   const where = namespace === undefined ? {} : { namespace }
@@ -72,13 +72,13 @@ function begin<K extends Kind>(name: string, options: FollowingOptions<K>): Foll
     fieldSelector: fieldEquals('metadata.name', name),
     onChange: () => entry.takeIn(),
   })
-  const tell = (known: Known<ObjectOf<K>>): void => {
+  const tell = (known: WatchedState<ObjectOf<K>>): void => {
     if (stopping.signal.aborted) return
     entry.known = known
     onChange()
   }
   let isReady = false
-  const takeIn = inTurn(async () => {
+  const takeIn = serializeRuns(async () => {
     if (!isReady || stopping.signal.aborted) return
     const object = informer.get(namespace === undefined ? name : `${namespace}/${name}`)
     try {
@@ -90,7 +90,7 @@ function begin<K extends Kind>(name: string, options: FollowingOptions<K>): Foll
       if (await sleep(systemClock, RETRY_MS, stopping.signal)) takeIn()
     }
   })
-  const entry: Followed<ObjectOf<K>> = { known: { told: false }, stopping, takeIn }
+  const entry: WatchEntry<ObjectOf<K>> = { known: { told: false }, stopping, takeIn }
   void informer.ready.then(() => {
     isReady = true
     takeIn()
@@ -103,10 +103,10 @@ function begin<K extends Kind>(name: string, options: FollowingOptions<K>): Foll
 /** An informer retries silently, so a direct GET obtains the error to show to the user. */
 async function probe<K extends Kind>(
   name: string,
-  { client, kind, namespace }: FollowingOptions<K>,
+  { client, kind, namespace }: ObjectWatcherOptions<K>,
   signal: AbortSignal,
   isReady: () => boolean,
-  tell: (known: Known<ObjectOf<K>>) => void,
+  tell: (known: WatchedState<ObjectOf<K>>) => void,
 ): Promise<void> {
   for (let waitMs = PROBE_MS; (await sleep(systemClock, waitMs, signal)) && !isReady(); waitMs = RETRY_MS) {
     try {
@@ -118,7 +118,7 @@ async function probe<K extends Kind>(
 }
 
 /** Runs `work` serially. Calls during a run are coalesced into one further run. */
-function inTurn(work: () => Promise<void>): () => void {
+function serializeRuns(work: () => Promise<void>): () => void {
   let isRunning = false
   let isAsked = false
   const run = async (): Promise<void> => {

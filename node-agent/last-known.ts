@@ -14,7 +14,7 @@ export interface LastKnown<T> {
   remove(): Promise<void>
 }
 
-const EVERY_MS = 60_000
+const MIN_WRITE_INTERVAL_MS = 60_000
 
 /** In `<dataDir>/agent/<name>.json`. */
 export function lastKnown<T>(dataDir: string, name: string, nowMs: () => number): LastKnown<T> {
@@ -30,7 +30,7 @@ export function lastKnown<T>(dataDir: string, name: string, nowMs: () => number)
       }
     },
     keep: async (value, isLast = false) => {
-      if (!isLast && written && nowMs() - written.atMs < EVERY_MS) return false
+      if (!isLast && written && nowMs() - written.atMs < MIN_WRITE_INTERVAL_MS) return false
       const text = JSON.stringify(value)
       if (written?.text !== text) {
         await mkdir(folder, { recursive: true, mode: 0o700 })

@@ -20,16 +20,16 @@ import type { Renewal } from './machine/certificate.ts'
 import { type Facts, readEpoch, readFacts } from './machine/facts.ts'
 import { heartbeat } from './machine/heartbeat.ts'
 import { createMembership } from './machine/membership.ts'
-import { nameIsOurs, type Registration, registration } from './machine/registration.ts'
+import { type Registration, registration, waitUntilNameIsFree } from './machine/registration.ts'
 import { type MachineFacts, statusChange } from './machine/status.ts'
-import type { NamesState } from './names/name-servers.ts'
-import { type MachineNetwork, machineNetwork, type NetworkState } from './network/index.ts'
-import { type EngineState, unusedEngine } from './pods/engine.ts'
+import type { DnsState } from './names/name-servers.ts'
+import { createMachineNetwork, type MachineNetwork, type NetworkState } from './network/index.ts'
+import { type EngineState, idleEngineState } from './pods/engine.ts'
 import { type PodsOptions, podsRunnable } from './pods/index.ts'
 import { hasContainer, type ObservedPod } from './pods/observed-pod.ts'
 import { openPressureMonitor, type PressureMonitor } from './pods/pressure/monitor.ts'
 import { createPolicies } from './policies/index.ts'
-import type { ActionNews } from './serve/action.ts'
+import type { ActionEvent } from './serve/action.ts'
 import { type AgentEndpoint, type ServeSettings, serveAgent } from './serve/server.ts'
 import { type MachineServices, servicesRunnable } from './services/index.ts'
 import { type ManifestState, openStaticObjects, type StaticObjects } from './static/index.ts'
@@ -84,30 +84,37 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const pressure = await openPressureMonitor(options)
   await guardName(options)
   const stopping = new AbortController()
-  const manager = nothingKnown()
+  const manager = initialSubsystemState()
   const events = createRecorder({ client, component: 'flotilla-agent', host: name, log })
   const load = machineLoad({ machineName: name, driver, pods: () => manager.pods, dataDir })
   const serving = {
     ...{ driver, load, dockerSocket: options.dockerSocket, log },
-    onAction: (news: ActionNews) => tellAction(news, events, log),
+    onAction: (news: ActionEvent) => recordManualAction(news, events, log),
     signal: stopping.signal,
     ...(renewal && { followTls: renewal.follow }),
   }
   const endpoint = options.serve && (await serveAgent({ ...options.serve, ...serving }))
-  const look = lookAt(options, endpoint, manager, pressure)
-  const { register, updates } = await registered(options, manager, look)
+  const look = createMachineFactsReader(options, endpoint, manager, pressure)
+  const { register, updates } = await createRegistrationAndUpdates(options, manager, look)
   renewal?.follow(register.wake)
   pressure.subscribe(register.wake)
-  const network = await networkOf(options, manager, register)
-  const own = await staticObjectsOf(options, manager, register)
+  const network = await createNetwork(options, manager, register)
+  const own = await openManifests(options, manager, register)
   const leaseDurationMs = options.leaseDurationMs ?? DEFAULT_LEASE_DURATION_MS
   const exclusive = createExclusive({ driver, leaseDurationMs, nowUs: monotonicUs, log })
   const membership = createMembership(client, log)
   const asMember = { ...options, client: membership.client }
-  const units = await unitsOf(asMember, manager, register, { events, exclusive, own: own.units })
-  const services = servicesOf(options, network, manager, register)
+  const units = await createUnitsRunnable(asMember, manager, register, { events, exclusive, own: own.units })
+  const services = createServicesRunnable(options, network, manager, register)
   const policies = createPolicies({ ...options, machineName: name, network })
-  const pods = podsOf(asMember, manager, register, { events, network, services, policies, pressure, own: own.pods })
+  const pods = createPodsRunnable(asMember, manager, register, {
+    events,
+    network,
+    services,
+    policies,
+    pressure,
+    own: own.pods,
+  })
   const beat = heartbeat({
     client,
     machineName: name,
@@ -117,7 +124,14 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     log,
   })
   const work = [network, services, policies, pressure, own, units, pods, updates]
-  const parts = [...companionsOf(options), events, beat, register, ...(endpoint ? [load.remember] : []), ...work]
+  const parts = [
+    ...createAuxiliaryRunnables(options),
+    events,
+    beat,
+    register,
+    ...(endpoint ? [load.remember] : []),
+    ...work,
+  ]
   try {
     await group('agent', parts).start(signal)
   } finally {
@@ -126,9 +140,9 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   }
 }
 
-async function unitsOf(
+async function createUnitsRunnable(
   { client, name: machineName, driver, dataDir, serverWaitMs, log }: AgentOptions,
-  manager: ManagerNews,
+  manager: SubsystemState,
   register: Registration,
   { events, ...others }: Pick<UnitsOptions, 'exclusive' | 'own'> & { readonly events: EventRecorder },
 ): Promise<Runnable> {
@@ -136,7 +150,7 @@ async function unitsOf(
     ...{ client, machineName, driver, dataDir, log, ...others },
     epoch: await readEpoch(),
     ...(serverWaitMs !== undefined && { serverWaitMs }),
-    onDriver: (trouble) => noteTrouble(manager, trouble, register),
+    onDriver: (trouble) => setDriverError(manager, trouble, register),
     isOfPod: (container) => manager.pods.some((pod) => hasContainer(pod, container)),
     onOthers: (others) => {
       manager.listens = others
@@ -150,7 +164,7 @@ async function unitsOf(
   })
 }
 
-function podsOf(
+function createPodsRunnable(
   {
     client,
     name: machineName,
@@ -161,7 +175,7 @@ function podsOf(
     allowedUnsafeSysctls,
     log,
   }: AgentOptions,
-  manager: ManagerNews,
+  manager: SubsystemState,
   register: Registration,
   others: Pick<PodsOptions, 'events' | 'network' | 'services' | 'policies' | 'pressure' | 'own'>,
 ): Runnable {
@@ -182,14 +196,14 @@ function podsOf(
   })
 }
 
-function servicesOf(
+function createServicesRunnable(
   options: AgentOptions,
   network: MachineNetwork,
-  manager: ManagerNews,
+  manager: SubsystemState,
   register: Registration,
 ): MachineServices {
   const hasNamesService = options.driver.kind === 'system' && !options.isTemporary
-  const onNames = (state: NamesState | undefined): void => {
+  const onNames = (state: DnsState | undefined): void => {
     const isNews = !isDeepStrictEqual(state, manager.names)
     manager.names = state
     if (isNews) register.wake()
@@ -197,7 +211,7 @@ function servicesOf(
   return servicesRunnable({ ...options, machineName: options.name, network, hasNamesService, onNames })
 }
 
-function companionsOf({ client, servers, etcdV2, renewal, log }: AgentOptions): Runnable[] {
+function createAuxiliaryRunnables({ client, servers, etcdV2, renewal, log }: AgentOptions): Runnable[] {
   const followTls = renewal && { followTls: renewal.follow }
   return [
     ...(servers ? [servers.follow(client)] : []),
@@ -206,7 +220,7 @@ function companionsOf({ client, servers, etcdV2, renewal, log }: AgentOptions): 
   ]
 }
 
-function tellAction({ subject, reason, message }: ActionNews, events: EventRecorder, log: Logger): void {
+function recordManualAction({ subject, reason, message }: ActionEvent, events: EventRecorder, log: Logger): void {
   const { name, uid, unitName, actor } = subject
   log.info({ unit: name, unitName, actor, message }, 'manual unit action')
   events.record(
@@ -216,19 +230,19 @@ function tellAction({ subject, reason, message }: ActionNews, events: EventRecor
 }
 
 /** The fleet's CAs may differ from those that the machine trusts. */
-function heedAuthorities(renewal: Renewal | undefined, { metadata }: Readonly<Machine>): void {
+function requestTrustedCAs(renewal: Renewal | undefined, { metadata }: Readonly<Machine>): void {
   const wanted = metadata.annotations?.[AUTHORITIES_ANNOTATION]
   if (wanted) renewal?.want(wanted.split(','))
 }
 
-async function registered(
+async function createRegistrationAndUpdates(
   { client, name, driver, dataDir, renewal, log }: AgentOptions,
-  manager: ManagerNews,
+  manager: SubsystemState,
   look: () => Promise<MachineFacts>,
 ): Promise<{ readonly register: Registration; readonly updates: MachineUpdates }> {
   const { bootID = '' } = await readFacts({ hasSystemd: false })
   const onMachine = (machine: Readonly<Machine>): void => {
-    heedAuthorities(renewal, machine)
+    requestTrustedCAs(renewal, machine)
     updates.heed(machine)
   }
   const register = registration({ client, machineName: name, log, look, onMachine })
@@ -245,17 +259,17 @@ async function registered(
 async function guardName(options: AgentOptions): Promise<void> {
   const { machineID = '' } = await readFacts({ hasSystemd: false })
   const { name: machineName, leaseDurationMs = DEFAULT_LEASE_DURATION_MS } = options
-  await nameIsOurs({ ...options, machineName, machineID, leaseDurationMs }, options.signal)
+  await waitUntilNameIsFree({ ...options, machineName, machineID, leaseDurationMs }, options.signal)
 }
 
 /** The latest state reported by the agent's subsystems. */
-interface ManagerNews {
+interface SubsystemState {
   trouble: string | undefined
   hostAddress: string
   /** Undefined if the fleet has no network. */
   network: NetworkState | undefined
   /** Undefined if there is nothing to report. */
-  names: NamesState | undefined
+  names: DnsState | undefined
   docker: EngineState
   /** The pods as of the last Docker query. */
   pods: readonly ObservedPod[]
@@ -267,14 +281,14 @@ interface ManagerNews {
   listens: MachineListens | undefined
 }
 
-function nothingKnown(): ManagerNews {
+function initialSubsystemState(): SubsystemState {
   const untold = { trouble: undefined, network: undefined, names: undefined, manifests: undefined }
-  return { ...untold, update: undefined, listens: undefined, hostAddress: '', docker: unusedEngine(), pods: [] }
+  return { ...untold, update: undefined, listens: undefined, hostAddress: '', docker: idleEngineState(), pods: [] }
 }
 
-function staticObjectsOf(
+function openManifests(
   { name: machineName, dataDir, manifests: folder = join(dataDir, 'manifests'), log }: AgentOptions,
-  manager: ManagerNews,
+  manager: SubsystemState,
   register: Registration,
 ): Promise<StaticObjects> {
   const onState = (state: ManifestState): void => {
@@ -284,9 +298,9 @@ function staticObjectsOf(
   return openStaticObjects({ folder, machineName, dataDir, onState, log })
 }
 
-async function networkOf(
+async function createNetwork(
   options: AgentOptions,
-  troubles: ManagerNews,
+  troubles: SubsystemState,
   register: Registration,
 ): Promise<MachineNetwork> {
   const { machineID = '' } = await readFacts({ hasSystemd: false })
@@ -297,19 +311,19 @@ async function networkOf(
   const isPodAddress = (address: string) =>
     troubles.pods.some(({ sandboxes }) => sandboxes.some((sandbox) => sandbox.address === address))
   const shared = { ...options, isPodAddress }
-  return machineNetwork({ ...shared, machineName: options.name, machineID, onState })
+  return createMachineNetwork({ ...shared, machineName: options.name, machineID, onState })
 }
 
-function noteTrouble(manager: ManagerNews, trouble: string | undefined, register: Registration): void {
+function setDriverError(manager: SubsystemState, trouble: string | undefined, register: Registration): void {
   if (manager.trouble === trouble) return
   manager.trouble = trouble
   register.wake()
 }
 
-function lookAt(
+function createMachineFactsReader(
   { driver, address, renewal, dockerSocket, dataDir }: AgentOptions,
   endpoint: AgentEndpoint | undefined,
-  manager: ManagerNews,
+  manager: SubsystemState,
   pressure: PressureMonitor,
 ): () => Promise<MachineFacts> {
   const cloudConfig = cloudConfigWatch(dataDir)
@@ -329,7 +343,7 @@ function lookAt(
       update: manager.update,
       listens: manager.listens,
       cloudConfig: await cloudConfig(),
-      docker: manager.docker.isUsed ? manager.docker : unusedEngine(dockerSocket),
+      docker: manager.docker.isUsed ? manager.docker : idleEngineState(dockerSocket),
       authorities: renewal?.authorities,
       endpoint: endpoint && { address: endpointAddress(endpoint, facts), port: endpoint.port },
     }

@@ -6,8 +6,8 @@
  */
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
-import { filesOf, GROUPS, type Group, type GroupName, type TestFile } from './runner/groups.ts'
-import { closingLine, reportTo, totalsOf } from './runner/report.ts'
+import { findTestFiles, GROUPS, type Group, type GroupName, type TestFile } from './runner/groups.ts'
+import { closingLine, createReport, totalsOf } from './runner/report.ts'
 import { BATCH_MAIN } from './runner/run-file.ts'
 import { type GroupResult, runGroup } from './runner/run-group.ts'
 import { bundle } from './support/bundle.ts'
@@ -44,7 +44,7 @@ interface Chosen {
 }
 
 function chosenFrom(group: Group, filters: readonly string[]): Chosen[] {
-  const all = filesOf(root, group, filters)
+  const all = findTestFiles(root, group, filters)
   const files = ci || filters.length > 0 ? all : all.filter(({ ciOnly }) => !ciOnly)
   return files.length === 0 ? [] : [{ group, files, left: all.length - files.length }]
 }
@@ -75,7 +75,7 @@ async function main([name, ...filters]: readonly string[]): Promise<number> {
     console.log(`no test file matches\n${closingLine({ passed: 0, failed: 1, skipped: 0 })}`)
     return 1
   }
-  const report = reportTo(console.log, process.stdout.isTTY === true && process.env.NO_COLOR === undefined)
+  const report = createReport(console.log, process.stdout.isTTY === true && process.env.NO_COLOR === undefined)
   using bundled = await bundle(root, [BATCH_MAIN, ...chosen.flatMap(({ files }) => files.map(({ path }) => path))])
   const rules = { ci, allowedToLack: ALLOWED_TO_LACK_IN_CI }
   const options = { ...rules, root, bundled, signal, onVerdict: report.file }

@@ -4,7 +4,7 @@
  * defaults, so nothing rolls. An update that changes the pods anyway drops those that the user did not ask for.
  */
 import { isRecord, recordAt, recordsAt } from '../../crds/core/built-in.ts'
-import { asWritten } from '../../crds/core/go-form.ts'
+import { toEncodedForm } from '../../crds/core/go-form.ts'
 import { withPodDefaults } from '../../crds/core/pod/pod-defaults.ts'
 import { hasTemplate, PodTemplate, PodTemplateSpec, templateOf, templatePath } from '../../crds/core/pod/template.ts'
 import type { ApiObject, Kind } from '../../crds/kind.ts'
@@ -50,7 +50,10 @@ export const TEMPLATE_DEFAULTS: AdmissionPlugin = {
 function producesSamePods(stored: Json | undefined, template: Json | undefined): boolean {
   const normalized = (one: Json | undefined) => {
     const object = { apiVersion: 'v1', kind: 'PodTemplate', metadata: { name: '' } }
-    return asWritten(PodTemplate as Kind, { ...object, template: PodTemplateSpec.safeParse(withPodDefaults(one)).data })
+    return toEncodedForm(PodTemplate as Kind, {
+      ...object,
+      template: PodTemplateSpec.safeParse(withPodDefaults(one)).data,
+    })
   }
   return isSameStored(normalized(stored), normalized(template))
 }

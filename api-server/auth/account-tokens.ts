@@ -4,10 +4,10 @@
  * token.
  */
 import { createHash, createPublicKey, type KeyObject, randomUUID } from 'node:crypto'
-import { TokenRefusal } from './bearer.ts'
+import { InvalidTokenError } from './bearer.ts'
 import { AUTHENTICATED_GROUP, type Credential } from './identity.ts'
 import { serviceAccountGroups } from './rbac/policy.ts'
-import { TokenMemory } from './token-memory.ts'
+import { TokenCache } from './token-memory.ts'
 
 /** The issuer and the default audience, as in Kubernetes. */
 export const API_AUDIENCE = 'https://kubernetes.default.svc.cluster.local'
@@ -18,7 +18,7 @@ export interface ObjectId {
 }
 
 /** The `kubernetes.io` claim. */
-export interface Holder {
+export interface KubernetesClaim {
   readonly namespace: string
   readonly serviceaccount: ObjectId
   /** A token is bound to at most one object. */
@@ -31,7 +31,7 @@ export interface TokenClaims {
   /** Unix time in seconds. */
   readonly exp: number
   readonly jti: string
-  readonly 'kubernetes.io': Holder
+  readonly 'kubernetes.io': KubernetesClaim
 }
 
 export interface TokenTerms {
@@ -41,7 +41,7 @@ export interface TokenTerms {
 }
 
 export interface AccountTokens {
-  sign(holder: Holder, terms: TokenTerms): Promise<string>
+  sign(holder: KubernetesClaim, terms: TokenTerms): Promise<string>
   /** Synchronous for a cached token. Rejects with a TokenRefusal. */
   read(token: string, nowMs: number): TokenClaims | Promise<TokenClaims>
 }
@@ -54,11 +54,11 @@ const JWT = /^[\w-]+\.[\w-]+\.[\w-]*$/
 
 export const isJwt = (token: string): boolean => JWT.test(token)
 
-const endMsOf = ({ exp }: TokenClaims): number => (exp + LEEWAY_SECONDS) * 1000
+const expiryMs = ({ exp }: TokenClaims): number => (exp + LEEWAY_SECONDS) * 1000
 
 /** The first key signs, and all keys verify. `signingKeys` must return the same array until the keys change. */
 export function createAccountTokens(signingKeys: () => readonly KeyObject[]): AccountTokens {
-  const remembered = new TokenMemory<TokenClaims>()
+  const remembered = new TokenCache<TokenClaims>()
   const opened = openKeys(signingKeys, () => remembered.clear())
 
   const check = async (token: string, nowMs: number): Promise<TokenClaims> => {
@@ -75,7 +75,7 @@ export function createAccountTokens(signingKeys: () => readonly KeyObject[]): Ac
     const { payload } = await jwtVerify<TokenClaims>(token, keyOf, options).catch((error: unknown) => {
       throw refusalOf(error)
     })
-    remembered.set(token, payload, endMsOf(payload))
+    remembered.set(token, payload, expiryMs(payload))
     return payload
   }
 
@@ -133,35 +133,40 @@ function keysOf(privateKey: KeyObject): Keys {
 
 const userOf = (namespace: string, name: string): string => `system:serviceaccount:${namespace}:${name}`
 
-const AGAIN = 'create another with kubectl create token'
+const RENEW_HINT = 'create another with kubectl create token'
 
 /** Converts jose's validation errors to a TokenRefusal. Other errors pass through. */
 function refusalOf(error: unknown): unknown {
   const { code, claim, payload } = error as { code?: string; claim?: string; payload?: { exp?: number; nbf?: number } }
   const time = (seconds = 0) => new Date(seconds * 1000).toISOString()
   if (!code?.startsWith('ERR_J')) return error
-  if (code === 'ERR_JWT_EXPIRED') return refuse(`the token expired at ${time(payload?.exp)}; ${AGAIN}`)
+  if (code === 'ERR_JWT_EXPIRED') return refuse(`the token expired at ${time(payload?.exp)}; ${RENEW_HINT}`)
   if (claim === 'nbf')
     return refuse(`the token is not valid before ${time(payload?.nbf)}; check the clocks of the hosts`)
-  if (code === 'ERR_JOSE_ALG_NOT_ALLOWED') return refuse(`only tokens signed with ${ALGORITHM} are accepted; ${AGAIN}`)
-  return refuse(`the token was not signed by this installation; ${AGAIN}`)
+  if (code === 'ERR_JOSE_ALG_NOT_ALLOWED')
+    return refuse(`only tokens signed with ${ALGORITHM} are accepted; ${RENEW_HINT}`)
+  return refuse(`the token was not signed by this installation; ${RENEW_HINT}`)
 }
 
-const refuse = (why: string): TokenRefusal => new TokenRefusal(`Unauthorized: ${why}`)
+const refuse = (why: string): InvalidTokenError => new InvalidTokenError(`Unauthorized: ${why}`)
 
 /** An object that a token references. */
-export interface Found {
+export interface BoundObjectState {
   readonly uid: string
   /** The deletionTimestamp, if set. */
   readonly deletedMs: number | undefined
 }
 
-export type FindHeld = (kind: 'ServiceAccount' | 'Pod' | 'Secret', namespace: string, name: string) => Found | undefined
+export type FindBoundObject = (
+  kind: 'ServiceAccount' | 'Pod' | 'Secret',
+  namespace: string,
+  name: string,
+) => BoundObjectState | undefined
 
 /** Returns the token's identity and which of `audiences` it is valid for. Throws a TokenRefusal. */
-export function identifyAccount(
+export function authenticateServiceAccount(
   claims: TokenClaims,
-  find: FindHeld,
+  find: FindBoundObject,
   nowMs: number,
   audiences: readonly string[] = [API_AUDIENCE],
 ): Credential & { readonly audiences: readonly string[] } {
@@ -170,7 +175,7 @@ export function identifyAccount(
   const shared = audiences.filter((one) => granted.has(one))
   if (shared.length === 0) throw refuse(`the token is for ${aud.join(', ')}, not for ${audiences.join(', ')}`)
   const { namespace, serviceaccount, pod, secret } = holder
-  const endMsWith = (kind: Parameters<FindHeld>[0], { name, uid }: ObjectId): number => {
+  const endMsWith = (kind: Parameters<FindBoundObject>[0], { name, uid }: ObjectId): number => {
     const found = find(kind, namespace, name)
     const { deletedMs = Number.POSITIVE_INFINITY } = found ?? {}
     const endMs = deletedMs + LEEWAY_SECONDS * 1000
@@ -178,7 +183,7 @@ export function identifyAccount(
     throw refuse(`the ${kind} ${namespace}/${name} that the token belongs to was deleted`)
   }
   const endMs = Math.min(
-    endMsOf(claims),
+    expiryMs(claims),
     endMsWith('ServiceAccount', serviceaccount),
     pod ? endMsWith('Pod', pod) : Number.POSITIVE_INFINITY,
     secret ? endMsWith('Secret', secret) : Number.POSITIVE_INFINITY,

@@ -6,7 +6,7 @@
  */
 import type { PeerCertificate, TLSSocket } from 'node:tls'
 import { keyHash } from '../../lib/certificates.ts'
-import { hasEnded } from '../../lib/serve.ts'
+import { isPeerCertificateExpired } from '../../lib/serve.ts'
 import { ANONYMOUS, AUTHENTICATED_GROUP, claimsToBeMachine, type Identity, machineOf } from './identity.ts'
 
 export interface AuthenticationDeps {
@@ -28,20 +28,20 @@ const known = new WeakMap<TLSSocket, Credential | 'refused'>()
  * ambiguous or belongs to a removed machine.
  */
 export function identify(socket: TLSSocket, deps: AuthenticationDeps): Identity | undefined {
-  const credential = known.get(socket) ?? examine(socket)
+  const credential = known.get(socket) ?? parsePeerCertificate(socket)
   known.set(socket, credential)
-  if (credential === 'refused' || hasEnded(socket)) return undefined
+  if (credential === 'refused' || isPeerCertificateExpired(socket)) return undefined
   const { identity, machine } = credential
   if (machine && !deps.machineKeyHashes(machine.name)?.includes(machine.keyHash)) return undefined
   return identity
 }
 
 /** Revokes the connection's certificate. */
-export function disown(socket: TLSSocket): void {
+export function revokeConnection(socket: TLSSocket): void {
   known.set(socket, 'refused')
 }
 
-function examine(socket: TLSSocket): Credential | 'refused' {
+function parsePeerCertificate(socket: TLSSocket): Credential | 'refused' {
   const certificate = socket.getPeerX509Certificate()
   // Checked before `authorized`, which Node.js also sets on a resumed TLS 1.3 session without a certificate.
   if (!certificate) return { identity: ANONYMOUS }

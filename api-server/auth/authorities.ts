@@ -6,18 +6,18 @@ import { X509Certificate } from 'node:crypto'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import {
-  belongTogether,
-  certificatesIn,
   expiresWithin,
+  generatePrivateKey,
   type Issuer,
   type KeyPair,
   keyHash,
-  newKey,
+  keyMatchesCertificate,
   publicKeyOf,
   readCertificate,
   readKey,
   readPair,
   signAuthority,
+  splitPemCertificates,
   validity,
   writeCertificate,
   writeKey,
@@ -51,9 +51,13 @@ export async function openAuthorities(folder: string, nowMs: number): Promise<Au
     readPair(folder, OLD),
   ])
   // A crash during `addAuthority` can leave the old certificate with the new key.
-  const isHalfWritten = text !== undefined && old !== undefined && belongTogether({ certificate: text, key: old.key })
+  const isHalfWritten =
+    text !== undefined && old !== undefined && keyMatchesCertificate({ certificate: text, key: old.key })
   const stored = isHalfWritten ? undefined : text
-  if (stored !== undefined && (storedKey === undefined || !belongTogether({ certificate: stored, key: storedKey })))
+  if (
+    stored !== undefined &&
+    (storedKey === undefined || !keyMatchesCertificate({ certificate: stored, key: storedKey }))
+  )
     throw new Error(
       `${folder}/ca.crt has no matching ca.key; restore the key from a backup, or remove ca.crt and ca.key to create a new CA, after which every machine must join again`,
     )
@@ -64,9 +68,9 @@ export async function openAuthorities(folder: string, nowMs: number): Promise<Au
     if (certificate !== text) await writeCertificate(folder, NEWEST, certificate)
     return [{ ...issuer, certificate, trusted: certificate, chain: certificate }]
   }
-  const [own = ''] = certificatesIn(stored ?? '')
+  const [own = ''] = splitPemCertificates(stored ?? '')
   const certificate = own !== '' && !expires(own, nowMs) ? own : await certify(issuer, nowMs)
-  const [oldCertificate = '', ...vouched] = certificatesIn(old.certificate)
+  const [oldCertificate = '', ...vouched] = splitPemCertificates(old.certificate)
   const both = certificate + oldCertificate
   if (both !== text) await writeCertificate(folder, NEWEST, both)
   const oldChain = [oldCertificate, ...vouched, certificate].join('')
@@ -78,7 +82,7 @@ export async function openAuthorities(folder: string, nowMs: number): Promise<Au
 
 /** Generates a CA without storing it. */
 export async function newAuthority(nowMs: number): Promise<KeyPair> {
-  const key = await newKey()
+  const key = await generatePrivateKey()
   return { key, certificate: await certify(issuerOf(key), nowMs) }
 }
 
@@ -109,7 +113,7 @@ function expires(certificate: string, nowMs: number): boolean {
 }
 
 async function makeKey(folder: string): Promise<string> {
-  const key = await newKey()
+  const key = await generatePrivateKey()
   await writeKey(folder, NEWEST, key)
   return key
 }

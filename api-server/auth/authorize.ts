@@ -7,9 +7,9 @@
  * would let one machine control another.
  */
 import { BOOTSTRAPPERS_GROUP } from '../../crds/bootstrap-token.ts'
-import { changesOnlyDirectoryState, FOLDER_ON } from '../../crds/volume-folders.ts'
+import { changesOnlyDirectoryState, DIRECTORY_MACHINE } from '../../crds/volume-folders.ts'
 import { API_SERVER_USER, CONTROLLERS_USER, type Identity, MASTERS_GROUP, machineOf } from './identity.ts'
-import { isMirrorOn, mayMirror } from './own-mirrors.ts'
+import { isAllowedMirror, isMirrorOn } from './own-mirrors.ts'
 
 export interface ResourceAttributes {
   /** get, list, watch, create, update, patch, delete, deletecollection. */
@@ -103,11 +103,11 @@ export function meetsCondition(identity: Identity, condition: Condition, object:
   // A machine may only confirm a requested deletion, or delete its own mirror pod.
   if (condition === 'ends-pod')
     return spec?.nodeName === machine && (metadata?.deletionTimestamp !== undefined || isMirrorOn(machine, object))
-  if (condition === 'holds-volume') return metadata?.annotations?.[FOLDER_ON] === machine
+  if (condition === 'holds-volume') return metadata?.annotations?.[DIRECTORY_MACHINE] === machine
   // A machine confirms that it removed the directory of a released volume.
   if (condition === 'ends-volume')
     return (
-      metadata?.annotations?.[FOLDER_ON] === machine &&
+      metadata?.annotations?.[DIRECTORY_MACHINE] === machine &&
       spec?.persistentVolumeReclaimPolicy === 'Delete' &&
       status?.phase === 'Released'
     )
@@ -118,14 +118,14 @@ export function meetsCondition(identity: Identity, condition: Condition, object:
  * Whether the caller may change `current` to `next`; both are the same object for a create. A machine cannot give away
  * its subnet or take another's. A new subnet lease must be named after its CIDR, which prevents duplicates.
  */
-export function mayBecome(
+export function isTransitionAllowed(
   identity: Identity,
   condition: Condition,
   current: ConditionSubject,
   next: ConditionSubject,
 ): boolean {
   if (condition === 'holds-volume') return changesOnlyDirectoryState(current, next)
-  if (condition === 'own-mirror') return mayMirror(machineOf(identity) ?? '', next)
+  if (condition === 'own-mirror') return isAllowedMirror(machineOf(identity) ?? '', next)
   if (condition !== 'own-subnet') return true
   const isCalledRight = next !== current || next.metadata?.name === next.spec?.cidr?.replace('/', '-')
   return isCalledRight && ownsSubnet(identity, next) && next.spec?.cidr === current.spec?.cidr
@@ -157,7 +157,7 @@ export function forbiddenMessage(identity: Identity, attributes: Attributes): st
 
 /** Superusers get no reason. */
 function allow(identity: Identity, condition?: Condition): Allowed {
-  const reason = rolesOf(identity).includes(EVERYTHING) ? '' : `the role of ${identity.user} allows it`
+  const reason = rolesOf(identity).includes(SUPERUSER) ? '' : `the role of ${identity.user} allows it`
   return condition ? { allowed: true, reason: `${reason} if ${condition}`, condition } : { allowed: true, reason }
 }
 
@@ -227,18 +227,18 @@ const READ = ['get', 'list', 'watch']
 const STORED = ['', 'status', 'scale']
 
 /** Components keep access to discovery even if the RBAC roles that grant it are changed. */
-const WAY: readonly PathRule[] = [
+const DISCOVERY_PATHS: readonly PathRule[] = [
   { verbs: ['get'], paths: ['/api', '/api/*', '/apis', '/apis/*', '/openapi', '/openapi/*', '/readyz', '/version'] },
 ]
 
-const PODS_AND_MAKERS = [
+const WORKLOAD_RESOURCES = [
   ...['pods', 'replicationcontrollers', 'replicasets', 'deployments', 'daemonsets', 'statefulsets'],
   ...['controllerrevisions', 'jobs', 'cronjobs'],
 ]
 
 const VOLUMES = ['persistentvolumes', 'persistentvolumeclaims']
 
-const EVERYTHING: Role = {
+const SUPERUSER: Role = {
   resources: [{ verbs: ALL, groups: ALL, resources: ALL, subresources: ALL }],
   paths: [{ verbs: ALL, paths: ALL }],
 }
@@ -254,7 +254,7 @@ const CONTROLLERS: Role = {
     {
       verbs: ['create', 'update', 'patch'],
       groups: ['', 'apps', 'batch'],
-      resources: PODS_AND_MAKERS,
+      resources: WORKLOAD_RESOURCES,
       subresources: STORED,
     },
     { verbs: ['create'], groups: [''], resources: ['pods'], subresources: ['binding', 'eviction'] },
@@ -264,7 +264,7 @@ const CONTROLLERS: Role = {
     { verbs: ['create'], groups: [''], resources: VOLUMES, subresources: OBJECT },
     { verbs: ['create'], groups: ['storage.k8s.io'], resources: ['storageclasses'], subresources: OBJECT },
   ],
-  paths: WAY,
+  paths: DISCOVERY_PATHS,
 }
 
 const CERTIFICATES = {
@@ -291,7 +291,7 @@ export function rolesOf(identity: Identity): readonly Role[] {
 
 function findRoles(identity: Identity): readonly Role[] {
   const { user, groups } = identity
-  if (groups.includes(MASTERS_GROUP) || user === API_SERVER_USER) return [EVERYTHING]
+  if (groups.includes(MASTERS_GROUP) || user === API_SERVER_USER) return [SUPERUSER]
   const machine = machineOf(identity)
   return [
     ...(groups.includes(BOOTSTRAPPERS_GROUP) ? [BOOTSTRAPPERS] : []),
@@ -353,6 +353,6 @@ function machineRole(name: string): Role {
       { verbs: ['create', 'get'], ...CERTIFICATES },
       { verbs: ['create', 'patch'], groups: ['', 'events.k8s.io'], resources: ['events'], subresources: OBJECT },
     ],
-    paths: WAY,
+    paths: DISCOVERY_PATHS,
   }
 }

@@ -17,7 +17,7 @@ export interface BearerDeps {
 }
 
 /** A rejected token. The message is sent to the client. */
-export class TokenRefusal extends Error {}
+export class InvalidTokenError extends Error {}
 
 const BEARER = /^Bearer +(\S+) *$/i
 
@@ -33,26 +33,26 @@ export function identifyToken(token: string, { secret }: BearerDeps, nowMs: numb
     const user = held && userOf(held, person.secret)
     if (user !== undefined)
       return { identity: { user, groups: [AUTHENTICATED_GROUP] }, endMs: Number.POSITIVE_INFINITY }
-    throw new TokenRefusal(
+    throw new InvalidTokenError(
       'Unauthorized: this user token is not valid or was revoked; ask an administrator to run flotilla user create',
     )
   }
   const parts = parseToken(token)
-  if (parts === undefined) throw new TokenRefusal('Unauthorized: the token format is not recognized')
+  if (parts === undefined) throw new InvalidTokenError('Unauthorized: the token format is not recognized')
   const { id } = parts
   const found = secret(TOKEN_NAMESPACE, tokenSecretName(id))
   const stored = found && readTokenSecret(found)
   if (!stored?.authenticates || !stored.isRight(parts.secret))
-    throw new TokenRefusal(
+    throw new InvalidTokenError(
       `Unauthorized: the token ${id} is not valid: it was mistyped or revoked; create another with flotilla token create`,
     )
-  if (hasExpired(stored, nowMs)) throw new TokenRefusal(whyExpired(id, stored.expiresAt))
+  if (hasExpired(stored, nowMs)) throw new InvalidTokenError(expiredMessage(id, stored.expiresAt))
   const groups = [BOOTSTRAPPERS_GROUP, ...stored.groups, AUTHENTICATED_GROUP]
   const endMs = stored.expiresAt?.getTime() ?? Number.POSITIVE_INFINITY
   return { identity: { user: `system:bootstrap:${id}`, groups }, endMs }
 }
 
-function whyExpired(id: string, expiresAt: Date | undefined): string {
+function expiredMessage(id: string, expiresAt: Date | undefined): string {
   const since = expiresAt && !Number.isNaN(expiresAt.getTime()) ? ` at ${expiresAt.toISOString()}` : ''
   return `Unauthorized: the token ${id} expired${since}; create another with flotilla token create`
 }

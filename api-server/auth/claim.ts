@@ -10,20 +10,23 @@ import { bearerToken } from './bearer.ts'
 
 const MAX_LENGTH = 200
 
-export type Claim = Readonly<Record<string, string>>
+export type ClaimedIdentity = Readonly<Record<string, string>>
 
 /** Returns undefined if the client presented no credential. */
-export function claimOf({ socket, headers }: Pick<IncomingMessage, 'socket' | 'headers'>): Claim | undefined {
+export function readClaimedIdentity({
+  socket,
+  headers,
+}: Pick<IncomingMessage, 'socket' | 'headers'>): ClaimedIdentity | undefined {
   const certificate = socket instanceof TLSSocket ? socket.getPeerX509Certificate() : undefined
   if (certificate) {
     const { subject, issuer, validTo } = certificate
     return texts({ certificate: subject, issuer, ends: validTo })
   }
   const token = bearerToken(headers.authorization)
-  return token === undefined ? undefined : claimOfToken(token)
+  return token === undefined ? undefined : readTokenIdentity(token)
 }
 
-function claimOfToken(token: string): Claim {
+function readTokenIdentity(token: string): ClaimedIdentity {
   const known = parseUserToken(token) ?? parseToken(token)
   if (known) return { token: known.id }
   const [head, body] = token.split('.').map(jsonOf)
@@ -42,7 +45,7 @@ function jsonOf(part: string): Record<string, unknown> | undefined {
   }
 }
 
-function texts(all: Readonly<Record<string, unknown>>): Claim {
+function texts(all: Readonly<Record<string, unknown>>): ClaimedIdentity {
   const found = Object.entries(all).filter((pair): pair is [string, string] => typeof pair[1] === 'string')
   return Object.fromEntries(found.map(([name, text]) => [name, text.replaceAll('\n', ', ').slice(0, MAX_LENGTH)]))
 }

@@ -6,7 +6,7 @@
 import { recordAt } from '../../crds/core/built-in.ts'
 import { CONTROLLERS_LEASE, FLOTILLA } from '../../crds/group.ts'
 import type { ApiObject } from '../../crds/kind.ts'
-import { namesServers, WRITTEN_BY_SERVERS } from '../../crds/server-slices.ts'
+import { isServerSlice, WRITTEN_BY_SERVERS } from '../../crds/server-slices.ts'
 import type { ResourceAttributes } from './authorize.ts'
 import type { Identity } from './identity.ts'
 import type { Authorizer } from './rbac/authorizer.ts'
@@ -24,7 +24,7 @@ const apiAddress: FleetUse = ({ metadata }) =>
 const serverSlice: FleetUse = ({ metadata }) => {
   const { labels = {} } = metadata
   const isFleetObject =
-    namesServers({ ...metadata, namespace: NAMESPACE }) ||
+    isServerSlice({ ...metadata, namespace: NAMESPACE }) ||
     metadata.name === API_SERVICE ||
     labels['kubernetes.io/service-name'] === API_SERVICE ||
     Object.entries(WRITTEN_BY_SERVERS).every(([key, value]) => labels[key] === value)

@@ -1,19 +1,19 @@
 import { writeDurable } from '../../lib/durable-file.ts'
 
 /** Certificates and keys are PEM. `cluster` names both the cluster and the context. */
-export type KubeconfigContent = Context & Trust & (Contained | Named | Bearer)
+export type KubeconfigContent = Context & Trust & (EmbeddedCertificate | CertificateFiles | Bearer)
 
 /** The CA bundle, embedded or in a file that can be updated separately. */
 type Trust = { readonly caCertificate: string } | { readonly caFile: string }
 
 /** An embedded client certificate. */
-interface Contained {
+interface EmbeddedCertificate {
   readonly certificate: string
   readonly key: string
 }
 
 /** A client certificate in files, which can be renewed without rewriting the kubeconfig. */
-interface Named {
+interface CertificateFiles {
   readonly certificateFile: string
   readonly keyFile: string
 }
@@ -49,7 +49,7 @@ export function renderKubeconfig(content: KubeconfigContent): string {
     'users:',
     `- name: ${user}`,
     '  user:',
-    ...proofOf(content),
+    ...renderCredentials(content),
     'contexts:',
     `- name: ${cluster}`,
     '  context:',
@@ -59,7 +59,7 @@ export function renderKubeconfig(content: KubeconfigContent): string {
   return `${lines.join('\n')}\n`
 }
 
-function proofOf(content: Contained | Named | Bearer): string[] {
+function renderCredentials(content: EmbeddedCertificate | CertificateFiles | Bearer): string[] {
   if ('token' in content) return [`    token: ${quote(content.token)}`]
   return 'certificate' in content
     ? [`    client-certificate-data: ${base64(content.certificate)}`, `    client-key-data: ${base64(content.key)}`]

@@ -7,7 +7,7 @@ import { podSources } from '../../crds/core/pod/sources.ts'
 import { isMirror } from '../../crds/mirror.ts'
 import { type Attributes, ownsUnit } from './authorize.ts'
 import { type Identity, machineOf } from './identity.ts'
-import { SOURCES_NAMESPACE, secretsNamedBy, type UnitWithSources } from './unit-sources.ts'
+import { referencedSecrets, SOURCES_NAMESPACE, type UnitWithSources } from './unit-sources.ts'
 
 const READ = new Set(['get', 'list', 'watch'])
 
@@ -89,7 +89,7 @@ function namedByUnit(unit: UnitWithSources): string[] {
   const configMaps = (unit.spec?.environment ?? []).flatMap(({ configMapKeyRef: ref }) => ref?.name ?? [])
   const all = [
     ...configMaps.map((name) => `configmaps/${name}`),
-    ...secretsNamedBy(unit).map((name) => `secrets/${name}`),
+    ...referencedSecrets(unit).map((name) => `secrets/${name}`),
   ]
   return [...new Set(all)].map((one) => `${SOURCES_NAMESPACE}/${one}`)
 }

@@ -28,15 +28,15 @@ export function isMirrorOn(machine: string, { metadata = {}, spec = {} }: Subjec
   return isMirror({ metadata }) && (spec.nodeName ?? spec.machineName) === machine
 }
 
-export function mayMirror(machine: string, object: Subject): boolean {
+export function isAllowedMirror(machine: string, object: Subject): boolean {
   const { metadata: { name = '', ownerReferences = [] } = {}, spec = {} } = object
   const isPod = spec.nodeName !== undefined
   const bearsName = isPod ? name.endsWith(`-${machine}`) : name.slice(0, name.lastIndexOf('.')).endsWith(`.${machine}`)
   const isOnlyOwner = ownerReferences.every((owner) => owner.kind === 'Machine' && owner.name === machine)
-  return isMirrorOn(machine, object) && bearsName && isOnlyOwner && !needsOthers(spec)
+  return isMirrorOn(machine, object) && bearsName && isOnlyOwner && !referencesOtherObjects(spec)
 }
 
-function needsOthers(spec: NonNullable<Subject['spec']>): boolean {
+function referencesOtherObjects(spec: NonNullable<Subject['spec']>): boolean {
   const { configMaps, secrets } = podSources(spec)
   const ofUnit = recordsAt(spec, 'environment').filter(({ configMapKeyRef }) => configMapKeyRef)
   const credentials = recordsAt(spec, 'credentials')

@@ -10,9 +10,9 @@ import { join } from 'node:path'
 import type { Logger } from 'pino'
 import {
   type CertificateTemplate,
+  generatePrivateKey,
   type KeyPair,
   keyHash,
-  newKey,
   publicKeyOf,
   readKey,
   readPair,
@@ -49,7 +49,7 @@ export interface ClientCredentials extends KeyPair {
 export type Signs = 'nothing' | 'clients' | 'everything'
 
 /** A stage of CA rotation. */
-export interface Turn {
+export interface RotationStep {
   readonly next: KeyPair
   readonly signs: Signs
   /** Whether the old CA is no longer trusted. */
@@ -67,7 +67,7 @@ export interface Pki {
    */
   authorityKeys(): readonly string[]
   /** Applies a rotation stage and resolves after all managed certificates are renewed for it. Idempotent. */
-  turn(turn: Turn): Promise<void>
+  turn(turn: RotationStep): Promise<void>
   /**
    * The serving pair, stored on disk. Its chain ends in the CA, which a joining machine checks against `--ca-hash`. It
    * is reissued if a name is missing or two thirds of its lifetime have passed, so call this periodically.
@@ -115,7 +115,7 @@ export async function openPki(dataDir: string, options: PkiOptions = {}): Promis
   await mkdir(folder, { recursive: true, mode: 0o700 })
   await sweepTemporaries(folder, now())
   let state: State = { authorities: await openAuthorities(folder, now()), signs: 'nothing' }
-  const inTurn = oneAtATime()
+  const inTurn = createSerializer()
 
   const certify = async (publicKey: KeyObject, template: Template, days = leafDays): Promise<string> => {
     const authority = signerOf(state, template)
@@ -128,7 +128,7 @@ export async function openPki(dataDir: string, options: PkiOptions = {}): Promis
       const signer = signerOf(state, template)
       if (found && isCurrent(found, template, [signer, state.authorities[0]], now())) return found
       // Reuse the key, so that a concurrent reader always gets a matching pair.
-      const key = found?.key ?? (await newKey())
+      const key = found?.key ?? (await generatePrivateKey())
       return writePair(folder, file, { key, certificate: await certify(publicKeyOf(key), template, days) })
     })
   const storedClient = async (file: string, request: ClientRequest): Promise<ClientCredentials> =>
@@ -145,12 +145,12 @@ export async function openPki(dataDir: string, options: PkiOptions = {}): Promis
     },
     authorityKeys: () => all(state.authorities).map(({ key }) => key),
     turn: async (turn) => {
-      state = await inTurn(() => turned(folder, state, turn, now()))
+      state = await inTurn(() => applyRotationStep(folder, state, turn, now()))
       await renewals.all()
     },
     serverCredentials: (names) => stored(SERVER, serverTemplate(names), leafDays),
     issueClient: async (request) => {
-      const key = await newKey()
+      const key = await generatePrivateKey()
       return withKeyHash({ key, certificate: await certify(publicKeyOf(key), clientTemplate(request), request.days) })
     },
     certify: (publicKey, request) => certify(publicKey, clientTemplate(request), request.days),
@@ -174,7 +174,12 @@ interface State {
   readonly signs: Signs
 }
 
-async function turned(folder: string, state: State, { next, signs, isAlone }: Turn, nowMs: number): Promise<State> {
+async function applyRotationStep(
+  folder: string,
+  state: State,
+  { next, signs, isAlone }: RotationStep,
+  nowMs: number,
+): Promise<State> {
   let { authorities } = state
   if (authorities[0].key !== next.key) authorities = await addAuthority(folder, authorities, next, nowMs)
   if (isAlone && authorities[1]) authorities = await dropOldAuthority(folder, authorities, nowMs)
@@ -198,7 +203,7 @@ function signingFirst(state: State): string[] {
 /** Runs the registered renewals serially, on a timer and on demand. */
 function renewalsEvery(everyMs: number) {
   const kept = new Set<() => Promise<unknown>>()
-  const inTurn = oneAtATime()
+  const inTurn = createSerializer()
   return {
     all: async () => {
       for (const renew of kept) await inTurn(renew)
@@ -278,7 +283,7 @@ function hasSubject(leaf: X509Certificate, { commonName, organizations = [] }: S
 }
 
 /** Serializes tasks, so that two callers never interleave writes to the files of a pair. */
-function oneAtATime(): <T>(run: () => Promise<T>) => Promise<T> {
+function createSerializer(): <T>(run: () => Promise<T>) => Promise<T> {
   let last: Promise<unknown> = Promise.resolve()
   return (run) => {
     const next = last.then(run, run)

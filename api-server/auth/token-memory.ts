@@ -1,7 +1,7 @@
 /** Capacity of the cache of verified tokens. The oldest entry is evicted first. */
-const MAX_REMEMBERED = 1_000
+const MAX_CACHED_TOKENS = 1_000
 
-export class TokenMemory<T> {
+export class TokenCache<T> {
   readonly #known = new Map<string, { readonly value: T; readonly untilMs: number }>()
 
   /** Returns undefined for an unknown or expired token. */
@@ -14,7 +14,7 @@ export class TokenMemory<T> {
 
   set(token: string, value: T, untilMs: number): void {
     const [oldest] = this.#known.keys()
-    if (this.#known.size >= MAX_REMEMBERED && oldest !== undefined) this.#known.delete(oldest)
+    if (this.#known.size >= MAX_CACHED_TOKENS && oldest !== undefined) this.#known.delete(oldest)
     this.#known.set(token, { value, untilMs })
   }
 

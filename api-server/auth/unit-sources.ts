@@ -25,7 +25,7 @@ export interface UnitWithSources {
 }
 
 /** The referenced Secrets, in order and including duplicates. */
-export function secretsNamedBy({ spec }: UnitWithSources): readonly string[] {
+export function referencedSecrets({ spec }: UnitWithSources): readonly string[] {
   return (spec?.credentials ?? []).flatMap(({ secretKeyRef: ref }) => ref?.name ?? [])
 }
 
@@ -35,14 +35,17 @@ export interface UnitWithSecrets {
 }
 
 /** Returns the denial for the first Secret that `next` references and the caller cannot get, if any. */
-export function secretRefusal(
+export function checkSecretAccess(
   authorizer: { decide(identity: Identity, attributes: Attributes): Decision },
   identity: Identity,
   next: UnitWithSecrets,
   previous: UnitWithSecrets | undefined,
 ): string | undefined {
-  const names = [...new Set(secretsNamedBy(next as UnitWithSources))].sort()
-  if (names.length === 0 || (previous !== undefined && isDeepStrictEqual(whatRuns(next), whatRuns(previous))))
+  const names = [...new Set(referencedSecrets(next as UnitWithSources))].sort()
+  if (
+    names.length === 0 ||
+    (previous !== undefined && isDeepStrictEqual(specWithoutScale(next), specWithoutScale(previous)))
+  )
     return undefined
   for (const name of names) {
     const asked = { verb: 'get', group: '', resource: 'secrets', namespace: SOURCES_NAMESPACE, name }
@@ -52,7 +55,7 @@ export function secretRefusal(
   return undefined
 }
 
-function whatRuns({ spec }: UnitWithSecrets): object {
+function specWithoutScale({ spec }: UnitWithSecrets): object {
   const { desiredState: _state, replicas: _replicas, ...rest } = (spec ?? {}) as Record<string, unknown>
   return rest
 }

@@ -5,7 +5,7 @@
 import { CustomResourceDefinition } from '../../crds/index.ts'
 import type { ApiObject, Kind, Violation } from '../../crds/kind.ts'
 import { type Entry, objectOf } from '../registry/entry.ts'
-import { jsonPath } from '../registry/json-path.ts'
+import { compileJsonPath } from '../registry/json-path.ts'
 import { checkSchema } from './schema/index.ts'
 
 export type Definition = Readonly<CustomResourceDefinition>
@@ -14,14 +14,14 @@ export type Names = Definition['spec']['names']
 export type Version = Definition['spec']['versions'][number]
 
 export const DEFINITION = CustomResourceDefinition as Kind
-const read = new WeakMap<Entry, Definition>()
+const definitionCache = new WeakMap<Entry, Definition>()
 
 /** Cached, because CRDs are large and every reconcile pass reads all of them. */
 export function definitionOf(entry: Entry): Definition {
-  let definition = read.get(entry)
+  let definition = definitionCache.get(entry)
   if (definition === undefined) {
     definition = objectOf(entry) as unknown as Definition
-    read.set(entry, definition)
+    definitionCache.set(entry, definition)
   }
   return definition
 }
@@ -38,8 +38,8 @@ export const definitionKind: Kind = {
   ...DEFINITION,
   complete: (object, previous) => {
     DEFINITION.complete?.(object, previous)
-    holdForCleanup(object)
-    noteStorage(object)
+    addCleanupFinalizer(object)
+    recordStoredVersion(object)
   },
   check: (object, previous) => {
     const violations = DEFINITION.check?.(object, previous) ?? []
@@ -53,15 +53,16 @@ export function withDefinitions(builtIn: readonly Kind[]): Kind[] {
 }
 
 /** Blocks a CRD's removal until all its objects are deleted. */
-export const CLEANUP = 'customresourcecleanup.apiextensions.k8s.io'
+export const CLEANUP_FINALIZER = 'customresourcecleanup.apiextensions.k8s.io'
 
-function holdForCleanup({ metadata }: ApiObject): void {
+function addCleanupFinalizer({ metadata }: ApiObject): void {
   const { finalizers = [], deletionTimestamp } = metadata
-  if (deletionTimestamp === undefined && !finalizers.includes(CLEANUP)) metadata.finalizers = [...finalizers, CLEANUP]
+  if (deletionTimestamp === undefined && !finalizers.includes(CLEANUP_FINALIZER))
+    metadata.finalizers = [...finalizers, CLEANUP_FINALIZER]
 }
 
 /** Adds the storage version to `status.storedVersions`. A client removes old entries after migrating the objects. */
-function noteStorage(object: ApiObject): void {
+function recordStoredVersion(object: ApiObject): void {
   const { spec, status = {} } = object as unknown as { spec?: Definition['spec']; status?: Definition['status'] }
   const versions = Array.isArray(spec?.versions) ? spec.versions : []
   const stored = versions.find((version) => version?.storage === true)?.name
@@ -92,7 +93,7 @@ function checkVersion({ schema, subresources, ...version }: Version, at: At): Vi
   const openApi = schema?.openAPIV3Schema
   const scale = subresources?.scale
   const scalePath = (name: keyof NonNullable<typeof scale>, roots: readonly string[]): Violation[] =>
-    scale?.[name] === undefined ? [] : checkRooted(scale[name], roots, at('subresources', 'scale', name))
+    scale?.[name] === undefined ? [] : checkScalePath(scale[name], roots, at('subresources', 'scale', name))
   return [
     ...(openApi === undefined ? [] : checkSchema(openApi, at('schema', 'openAPIV3Schema'))),
     ...additionalPrinterColumns.flatMap((column, index) => checkColumn(column, at, index)),
@@ -119,7 +120,7 @@ function checkColumn(column: NonNullable<Version['additionalPrinterColumns']>[nu
 function checkPath(text: string, path: Violation['path']): Violation[] {
   if (!text.startsWith('.')) return [{ path, message: 'must be a simple json path starting with .' }]
   try {
-    jsonPath(text)
+    compileJsonPath(text)
     return []
   } catch (error) {
     return [{ path, message: (error as Error).message }]
@@ -127,7 +128,7 @@ function checkPath(text: string, path: Violation['path']): Violation[] {
 }
 
 /** Scale paths are also written to, so they may contain only field names. */
-function checkRooted(text: string, roots: readonly string[], path: Violation['path']): Violation[] {
+function checkScalePath(text: string, roots: readonly string[], path: Violation['path']): Violation[] {
   if (!roots.some((root) => text.startsWith(root)))
     return [{ path, message: `should be a json path under ${roots.join(' or ')}` }]
   return FIELDS_ONLY.test(text) ? [] : [{ path, message: 'must name fields, without array notation' }]

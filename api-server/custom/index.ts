@@ -7,11 +7,11 @@ import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import type { ApiObject, Kind } from '../../crds/kind.ts'
 import { StatusError } from '../registry/errors.ts'
-import { changesOf, type KindCache } from '../registry/kind-cache.ts'
+import { createChangeNotifier, type KindCache } from '../registry/kind-cache.ts'
 import { timestamp } from '../registry/prepare.ts'
 import type { Registry } from '../registry/registry.ts'
-import { CLEANUP, DEFINITION, type Definition, definitionOf, isDeleting } from './definition.ts'
-import { acceptNames, type Verdict } from './names.ts'
+import { CLEANUP_FINALIZER, DEFINITION, type Definition, definitionOf, isDeleting } from './definition.ts'
+import { acceptNames, type NameAcceptance } from './names.ts'
 import { toKinds } from './to-kinds.ts'
 
 export { withDefinitions } from './definition.ts'
@@ -26,11 +26,11 @@ interface CustomKinds {
 const RETRY_MS = 1_000
 
 /** Poll interval while finalizers block the objects of a terminating CRD. */
-const ENDING_LOOK_MS = 200
+const TERMINATING_POLL_MS = 200
 
 export function createCustomKinds(registry: Registry, log: Logger): CustomKinds {
   const { feed } = registry
-  const maker = new KindMaker(log)
+  const maker = new KindCompiler(log)
   const serve = async (): Promise<Observed[]> => {
     const observed = observe(registry)
     await feed.follow(maker.kindsOf(observed))
@@ -41,17 +41,17 @@ export function createCustomKinds(registry: Registry, log: Logger): CustomKinds 
     const observed = await serve()
     for (const one of observed) await writeStatus(registry, one)
     const ending = observed.filter(({ definition }) => isDeleting(definition))
-    for (const { definition } of ending) await emptyAndRelease(registry, definition, maker.isServed(definition))
+    for (const { definition } of ending) await finalizeDefinition(registry, definition, maker.isServed(definition))
     return ending.length > 0
   }
   return {
     serve: async () => void (await serve()),
     run: async (signal) => {
-      const changes = changesOf(feed.cache(DEFINITION), signal)
+      const changes = createChangeNotifier(feed.cache(DEFINITION), signal)
       while (!signal.aborted) {
         changes.seen()
         try {
-          await changes.next((await pass()) ? ENDING_LOOK_MS : undefined)
+          await changes.next((await pass()) ? TERMINATING_POLL_MS : undefined)
         } catch (error) {
           if (signal.aborted) return
           log.warn({ err: error }, 'failed to reconcile CustomResourceDefinitions, will retry')
@@ -64,7 +64,7 @@ export function createCustomKinds(registry: Registry, log: Logger): CustomKinds 
 
 interface Observed {
   readonly definition: Definition
-  readonly verdict: Verdict
+  readonly verdict: NameAcceptance
 }
 
 function observe({ feed }: Registry): Observed[] {
@@ -76,14 +76,14 @@ function observe({ feed }: Registry): Observed[] {
   })
 }
 
-interface Made {
+interface CompiledKinds {
   readonly from: string
   readonly kinds: readonly Kind[]
 }
 
-class KindMaker {
+class KindCompiler {
   readonly #log: Logger
-  #made: ReadonlyMap<string, Made> = new Map()
+  #made: ReadonlyMap<string, CompiledKinds> = new Map()
 
   constructor(log: Logger) {
     this.#log = log
@@ -100,7 +100,7 @@ class KindMaker {
     return this.#made.has(metadata.name)
   }
 
-  #kindsOf({ definition, verdict }: Observed): Made {
+  #kindsOf({ definition, verdict }: Observed): CompiledKinds {
     const { uid, generation, name } = definition.metadata
     const from = JSON.stringify([uid, generation, isDeleting(definition), verdict.accepted])
     const known = this.#made.get(name)
@@ -122,41 +122,45 @@ async function writeStatus(registry: Registry, { definition, verdict }: Observed
     if (current.metadata.uid !== uid || current.metadata.generation !== generation) return current
     return { ...current, status: statusOf(current as unknown as Definition, verdict, new Date()) }
   }
-  await registry.update({ kind: DEFINITION, namespace: undefined, name }, change, 'status').catch(ignoreGone)
+  await registry.update({ kind: DEFINITION, namespace: undefined, name }, change, 'status').catch(ignoreNotFound)
 }
 
 type Status = NonNullable<Definition['status']>
 
 type Condition = NonNullable<Status['conditions']>[number]
 
-type Said = Pick<Condition, 'type' | 'status' | 'reason' | 'message'>
+type ConditionUpdate = Pick<Condition, 'type' | 'status' | 'reason' | 'message'>
 
 /** Computes the NamesAccepted, Established and Terminating conditions. */
-export function statusOf(definition: Definition, verdict: Verdict, now: Date): Status {
+export function statusOf(definition: Definition, verdict: NameAcceptance, now: Date): Status {
   const { status = {}, metadata } = definition
-  const said: Said[] = [names(verdict), established(verdict), ...(isDeleting(definition) ? [TERMINATING] : [])]
+  const said: ConditionUpdate[] = [
+    namesCondition(verdict),
+    establishedCondition(verdict),
+    ...(isDeleting(definition) ? [TERMINATING] : []),
+  ]
   return {
     ...status,
     acceptedNames: verdict.accepted,
-    conditions: said.reduce((conditions, one) => say(conditions, one, now), status.conditions ?? []),
+    conditions: said.reduce((conditions, one) => setCondition(conditions, one, now), status.conditions ?? []),
     ...(metadata.generation !== undefined && { observedGeneration: metadata.generation }),
   }
 }
 
-function names({ conflict }: Verdict): Said {
+function namesCondition({ conflict }: NameAcceptance): ConditionUpdate {
   return conflict
     ? { type: 'NamesAccepted', status: 'False', ...conflict }
     : { type: 'NamesAccepted', status: 'True', reason: 'NoConflicts', message: 'no conflicts found' }
 }
 
-function established({ isEstablished }: Verdict): Said {
+function establishedCondition({ isEstablished }: NameAcceptance): ConditionUpdate {
   const message = 'the initial names have been accepted'
   return isEstablished
     ? { type: 'Established', status: 'True', reason: 'InitialNamesAccepted', message }
     : { type: 'Established', status: 'False', reason: 'NotAccepted', message: 'not all names are accepted' }
 }
 
-const TERMINATING: Said = {
+const TERMINATING: ConditionUpdate = {
   type: 'Terminating',
   status: 'True',
   reason: 'InstanceDeletionInProgress',
@@ -164,48 +168,53 @@ const TERMINATING: Said = {
 }
 
 /** Sets a condition. lastTransitionTime changes only with its status. */
-function say(conditions: readonly Condition[], said: Said, now: Date): Condition[] {
+function setCondition(conditions: readonly Condition[], said: ConditionUpdate, now: Date): Condition[] {
   const before = conditions.find(({ type }) => type === said.type)
   const since = before?.status === said.status ? before.lastTransitionTime : timestamp(now)
   const condition = { ...said, lastTransitionTime: since ?? timestamp(now) }
   return before ? conditions.map((one) => (one === before ? condition : one)) : [...conditions, condition]
 }
 
-const DELETE_TOGETHER = 64
+const DELETE_CONCURRENCY = 64
 
 /**
  * Deletes a terminating CRD's objects, respecting their finalizers, and then removes the cleanup finalizer.
  * `hasObjects` is false if its names were never accepted: objects under those names belong to another kind.
  */
-async function emptyAndRelease(registry: Registry, definition: Definition, hasObjects: boolean): Promise<void> {
+async function finalizeDefinition(registry: Registry, definition: Definition, hasObjects: boolean): Promise<void> {
   const { name, uid } = definition.metadata
-  if (hasObjects && !(await empty(registry, definition))) return
+  if (hasObjects && !(await deleteInstances(registry, definition))) return
   const release = (current: ApiObject): ApiObject => {
     const { finalizers = [] } = current.metadata
     if (current.metadata.uid !== uid) return current
-    return { ...current, metadata: { ...current.metadata, finalizers: finalizers.filter((one) => one !== CLEANUP) } }
+    return {
+      ...current,
+      metadata: { ...current.metadata, finalizers: finalizers.filter((one) => one !== CLEANUP_FINALIZER) },
+    }
   }
-  await registry.update({ kind: DEFINITION, namespace: undefined, name }, release, undefined).catch(ignoreGone)
+  await registry.update({ kind: DEFINITION, namespace: undefined, name }, release, undefined).catch(ignoreNotFound)
 }
 
 /** Returns whether no objects remain. */
-async function empty(registry: Registry, { spec }: Definition): Promise<boolean> {
+async function deleteInstances(registry: Registry, { spec }: Definition): Promise<boolean> {
   const cache = [...registry.feed.collections].find(
     ({ kind }) => kind.structure && kind.group === spec.group && kind.plural === spec.names.plural,
   )
   if (cache === undefined) return false // not currently served, so its objects are unknown
   for (const entries of batches(cache))
     await Promise.all(
-      entries.map(({ namespace, name }) => registry.delete({ kind: cache.kind, namespace, name }).catch(ignoreGone)),
+      entries.map(({ namespace, name }) =>
+        registry.delete({ kind: cache.kind, namespace, name }).catch(ignoreNotFound),
+      ),
     )
   return cache.entries.size === 0
 }
 
 function* batches({ entries }: KindCache) {
   const all = [...entries.from('')]
-  for (let at = 0; at < all.length; at += DELETE_TOGETHER) yield all.slice(at, at + DELETE_TOGETHER)
+  for (let at = 0; at < all.length; at += DELETE_CONCURRENCY) yield all.slice(at, at + DELETE_CONCURRENCY)
 }
 
-function ignoreGone(error: unknown): void {
+function ignoreNotFound(error: unknown): void {
   if (!(error instanceof StatusError && error.status.code === 404)) throw error
 }

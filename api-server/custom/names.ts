@@ -5,7 +5,7 @@
 import type { Kind } from '../../crds/kind.ts'
 import { type Definition, hasCondition, type Names } from './definition.ts'
 
-export interface Verdict {
+export interface NameAcceptance {
   /** The requested names or, for those in conflict, the previously accepted ones. */
   readonly accepted: Names
   readonly conflict: Conflict | undefined
@@ -18,13 +18,14 @@ export interface Conflict {
 }
 
 /** The result is keyed by CRD name. */
-export function acceptNames(definitions: readonly Definition[], builtIn: readonly Kind[]): Map<string, Verdict> {
+export function acceptNames(definitions: readonly Definition[], builtIn: readonly Kind[]): Map<string, NameAcceptance> {
   const owners = builtInOwners(builtIn)
   const inOrder = definitions.toSorted(byAge)
-  for (const definition of inOrder) for (const key of heldBy(definition)) claim(owners, key, definition.metadata.name)
+  for (const definition of inOrder)
+    for (const key of acceptedNameKeys(definition)) claim(owners, key, definition.metadata.name)
   const established = inOrder.filter((definition) => hasCondition(definition, 'Established'))
   const others = inOrder.filter((definition) => !established.includes(definition))
-  return new Map([...established, ...others].map((one) => [one.metadata.name, judge(one, owners)]))
+  return new Map([...established, ...others].map((one) => [one.metadata.name, resolveNames(one, owners)]))
 }
 
 /** Maps group and name to the owning CRD; '' for a built-in kind. */
@@ -43,7 +44,7 @@ function byAge(a: Definition, b: Definition): number {
   return (one ?? '') < (other ?? '') ? -1 : 1
 }
 
-function heldBy({ spec, status }: Definition): string[] {
+function acceptedNameKeys({ spec, status }: Definition): string[] {
   return status?.acceptedNames ? keysOf(spec.group, status.acceptedNames) : []
 }
 
@@ -62,24 +63,24 @@ function claim(owners: Owners, key: string, owner: string): boolean {
   return holder === owner
 }
 
-function judge(definition: Definition, owners: Owners): Verdict {
+function resolveNames(definition: Definition, owners: Owners): NameAcceptance {
   const { spec, status, metadata } = definition
   const { names, group } = spec
   const before = status?.acceptedNames
   let conflict: Conflict | undefined
   const take = (key: string, name: string, reason: string): boolean => {
     if (claim(owners, key, metadata.name)) return true
-    conflict ??= { reason, message: taken(name, owners.get(key) ?? '') }
+    conflict ??= { reason, message: nameInUseMessage(name, owners.get(key) ?? '') }
     return false
   }
   const resource = (name: string, reason: string) => take(resourceKey(group, name), name, reason)
   const kind = (name: string, reason: string) => take(kindKey(group, name), name, reason)
   const { singular = '', listKind = '', shortNames = [], categories } = names
   const accepted: Names = {
-    plural: resource(names.plural, 'PluralConflict') ? names.plural : mine(before?.plural),
-    singular: resource(singular, 'SingularConflict') ? singular : mine(before?.singular),
-    kind: kind(names.kind, 'KindConflict') ? names.kind : mine(before?.kind),
-    listKind: kind(listKind, 'ListKindConflict') ? listKind : mine(before?.listKind),
+    plural: resource(names.plural, 'PluralConflict') ? names.plural : nameOrEmpty(before?.plural),
+    singular: resource(singular, 'SingularConflict') ? singular : nameOrEmpty(before?.singular),
+    kind: kind(names.kind, 'KindConflict') ? names.kind : nameOrEmpty(before?.kind),
+    listKind: kind(listKind, 'ListKindConflict') ? listKind : nameOrEmpty(before?.listKind),
     ...(shortNames.length > 0 && { shortNames: shortNames.filter((name) => resource(name, 'ShortNamesConflict')) }),
     ...(categories && { categories }),
   }
@@ -88,11 +89,11 @@ function judge(definition: Definition, owners: Owners): Verdict {
   return { accepted, conflict, isEstablished }
 }
 
-function mine(name: string | undefined): string {
+function nameOrEmpty(name: string | undefined): string {
   return name ?? ''
 }
 
-function taken(name: string, owner: string): string {
+function nameInUseMessage(name: string, owner: string): string {
   const why = owner === '' ? ': it is built into this server, which needs no definition for it' : ` by ${owner}`
   return `${JSON.stringify(name)} is already in use${why}`
 }

@@ -10,7 +10,7 @@ export function toKinds(definition: Definition, names: Names): Kind[] {
 }
 
 /** As in Kubernetes, a terminating CRD allows every verb except create. */
-const ENDING_VERBS = ALL_VERBS.filter((verb) => verb !== 'create')
+const TERMINATING_VERBS = ALL_VERBS.filter((verb) => verb !== 'create')
 
 function toKind(definition: Definition, names: Names, version: Version): Kind {
   const { group, scope, versions, conversion } = definition.spec
@@ -33,7 +33,7 @@ function toKind(definition: Definition, names: Names, version: Version): Kind {
     status: subresources?.status !== undefined,
     ...(subresources?.scale && { scale: scaleOf(subresources.scale) }),
     selectableFields: selectableFields.map(({ jsonPath }) => jsonPath.replace(/^\./, '')),
-    verbs: isEnding ? ENDING_VERBS : ALL_VERBS,
+    verbs: isEnding ? TERMINATING_VERBS : ALL_VERBS,
     isEnding,
     ...(version.deprecated && { deprecation: deprecationOf(version, group, kind) }),
     storedAs: `${group}/${stored.name}`,

@@ -3,13 +3,13 @@ import type { IncomingMessage } from 'node:http'
 import { TLSSocket } from 'node:tls'
 import { Machine, Unit } from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind.ts'
-import { hasEnded } from '../../lib/serve.ts'
+import { isPeerCertificateExpired } from '../../lib/serve.ts'
 import { identify } from '../auth/authenticate.ts'
 import {
   type Allowed,
   type Attributes,
   forbiddenMessage,
-  mayBecome,
+  isTransitionAllowed,
   meetsCondition,
   type ResourceAttributes,
 } from '../auth/authorize.ts'
@@ -17,14 +17,14 @@ import { fleetObjectGuard } from '../auth/fleet-objects.ts'
 import { ANONYMOUS, AUTHENTICATED_GROUP, type Credential, type Identity } from '../auth/identity.ts'
 import type { Authorizer } from '../auth/rbac/authorizer.ts'
 import { serviceAccountGroups, serviceAccountOf } from '../auth/rbac/policy.ts'
-import { secretRefusal } from '../auth/unit-sources.ts'
+import { checkSecretAccess } from '../auth/unit-sources.ts'
 import { type Entry, objectOf } from '../registry/entry.ts'
 import { badRequest, forbidden, unauthorized } from '../registry/errors.ts'
 import type { Registry } from '../registry/registry.ts'
 import { machineRejection } from '../rejected-machines.ts'
-import { type Bearers, createBearers, type Issuers } from './bearers.ts'
+import { createTokenAuthenticator, type TokenAuthenticator, type TokenIssuers } from './bearers.ts'
 import { escalationGuard } from './escalation.ts'
-import { Grounds } from './grounds.ts'
+import { RevocationWatcher } from './grounds.ts'
 import type { Caller, ResourceRequest, Verb } from './request.ts'
 
 /**
@@ -36,13 +36,13 @@ export type Guard = (object: ApiObject, next?: ApiObject) => void
 export interface Access {
   readonly authorizer: Authorizer
   /** Must be called first for each request, and awaited if it returns a promise. */
-  readonly prepare: Bearers['prepare']
+  readonly prepare: TokenAuthenticator['prepare']
   /** Throws 401, or 403 if impersonation is not allowed. */
   caller(request: IncomingMessage): Caller
   /** Calls `end` once when the request's credential is revoked or expires. Returns a cancel function. */
   whenGone(request: IncomingMessage, end: (why: unknown) => void): () => void
   /** Authenticates a bearer token. Rejects with 401. */
-  readonly ownerOfToken: Bearers['ownerOf']
+  readonly ownerOfToken: TokenAuthenticator['ownerOf']
   /** Throws 401 or 403. A returned guard must be called before any write. */
   authorize(request: IncomingMessage, verb: Verb, target: ResourceRequest, query?: URLSearchParams): Guard | undefined
   /** Authorizes a non-resource URL. Throws 401 or 403. */
@@ -52,16 +52,17 @@ export interface Access {
 }
 
 /** For a valid certificate whose key is not listed in any Machine. */
-const REMOVED = 'Unauthorized: this machine was removed from the fleet, join it again: flotilla token create'
-const ENDED = 'Unauthorized: the client certificate has expired; use a new kubeconfig'
+const MACHINE_REMOVED = 'Unauthorized: this machine was removed from the fleet, join it again: flotilla token create'
+const CERTIFICATE_EXPIRED = 'Unauthorized: the client certificate has expired; use a new kubeconfig'
 
 const ONE_CHECK = /^\/(?:livez|readyz)\/[^/]+$/
 
-export function createAccess(registry: Registry, authorizer: Authorizer, issuers: Issuers): Access {
-  const grounds = new Grounds(registry)
-  const bearers = createBearers(grounds, issuers)
-  const senderOf = senders(registry, grounds, bearers)
-  const caller = (request: IncomingMessage): Caller => actingAs(authorizer, senderOf(request).identity, request)
+export function createAccess(registry: Registry, authorizer: Authorizer, issuers: TokenIssuers): Access {
+  const grounds = new RevocationWatcher(registry)
+  const bearers = createTokenAuthenticator(grounds, issuers)
+  const senderOf = createAuthenticator(registry, grounds, bearers)
+  const caller = (request: IncomingMessage): Caller =>
+    applyImpersonation(authorizer, senderOf(request).identity, request)
   return {
     authorizer,
     prepare: bearers.prepare,
@@ -72,7 +73,7 @@ export function createAccess(registry: Registry, authorizer: Authorizer, issuers
       const { identity } = caller(request)
       const attributes = attributesOf(verb, target, query)
       const decision = authorizer.decide(identity, attributes)
-      const refuse = (message: string) => refusal(identity, message, target.kind, attributes.name)
+      const refuse = (message: string) => accessDenied(identity, message, target.kind, attributes.name)
       if (!decision.allowed) throw refuse(decision.reason)
       const guards = [
         conditionGuard(identity, decision, () => refuse(forbiddenMessage(identity, attributes))),
@@ -99,7 +100,7 @@ function conditionGuard(identity: Identity, { condition }: Allowed, refuse: () =
   if (condition === undefined) return undefined
   return (object, next) => {
     if (!meetsCondition(identity, condition, object)) throw refuse()
-    if (next !== undefined && !mayBecome(identity, condition, object, next)) throw refuse()
+    if (next !== undefined && !isTransitionAllowed(identity, condition, object, next)) throw refuse()
   }
 }
 
@@ -112,34 +113,40 @@ function unitSecretGuard(
   if (kind !== Unit || subresource !== undefined) return undefined
   return (object, next) => {
     if (next === undefined) return
-    const reason = secretRefusal(authorizer, identity, next, next === object ? undefined : object)
+    const reason = checkSecretAccess(authorizer, identity, next, next === object ? undefined : object)
     if (reason !== undefined)
       throw refuse(`units.flotilla.dev ${JSON.stringify(next.metadata.name)} is forbidden: ${reason}`)
   }
 }
 
 /** Returns a function that authenticates a request, ignoring impersonation, or throws 401. */
-function senders(registry: Registry, grounds: Grounds, bearers: Bearers): (request: IncomingMessage) => Credential {
+function createAuthenticator(
+  registry: Registry,
+  grounds: RevocationWatcher,
+  bearers: TokenAuthenticator,
+): (request: IncomingMessage) => Credential {
   const keyHashes = machineKeyHashes(grounds)
   return (request) => {
     const { socket } = request
-    if (!(socket instanceof TLSSocket)) return lasting(ANONYMOUS)
+    if (!(socket instanceof TLSSocket)) return nonExpiring(ANONYMOUS)
     const shown = identify(socket, { machineKeyHashes: keyHashes })
     if (shown === undefined)
       throw (
         machineRejection(registry, socket) ??
-        unauthorized(hasEnded(socket) ? ENDED : socket.authorized ? REMOVED : undefined)
+        unauthorized(
+          isPeerCertificateExpired(socket) ? CERTIFICATE_EXPIRED : socket.authorized ? MACHINE_REMOVED : undefined,
+        )
       )
     // A client certificate takes precedence over a token.
-    return (shown === ANONYMOUS ? bearers.ownerIn(request) : undefined) ?? lasting(shown)
+    return (shown === ANONYMOUS ? bearers.ownerIn(request) : undefined) ?? nonExpiring(shown)
   }
 }
 
 /** Certificates need no expiry here: the connection is closed when its certificate expires. */
-const lasting = (identity: Identity): Credential => ({ identity, endMs: Number.POSITIVE_INFINITY })
+const nonExpiring = (identity: Identity): Credential => ({ identity, endMs: Number.POSITIVE_INFINITY })
 
 /** Applies the impersonation headers, if any. Throws 403 if they are not allowed. */
-function actingAs(authorizer: Authorizer, identity: Identity, request: IncomingMessage): Caller {
+function applyImpersonation(authorizer: Authorizer, identity: Identity, request: IncomingMessage): Caller {
   const impersonation = impersonationOf(request)
   if (impersonation === undefined) return { identity }
   for (const need of impersonation.needs) requireAllowed(authorizer, { identity }, need)
@@ -151,11 +158,11 @@ function requireAllowed(authorizer: Authorizer, caller: Caller, attributes: Attr
   const decision = authorizer.decide(identity, attributes)
   if (decision.allowed) return caller
   const kind = attributes.path === undefined ? { group: attributes.group, plural: attributes.resource } : undefined
-  throw refusal(identity, decision.reason, kind, attributes.path === undefined ? attributes.name : undefined)
+  throw accessDenied(identity, decision.reason, kind, attributes.path === undefined ? attributes.name : undefined)
 }
 
 /** Anonymous requests get 401 instead of 403. */
-function refusal(
+function accessDenied(
   identity: Identity,
   message: string,
   kind: Pick<Kind, 'group' | 'plural'> | undefined,
@@ -239,7 +246,7 @@ function parse(rawHeaders: readonly string[]): Impersonation {
     ...(uid && { uid }),
     ...(Object.keys(extra).length > 0 && { extra }),
   }
-  return { identity, needs: needsOf(user, groups, uid, extra) }
+  return { identity, needs: impersonationPermissions(user, groups, uid, extra) }
 }
 
 function extraOf(values: ReadonlyMap<string, readonly string[]>): Record<string, readonly string[]> {
@@ -263,7 +270,7 @@ function withAuthenticated(user: string, groups: readonly string[]): string[] {
   return groups.includes(AUTHENTICATED_GROUP) || groups.includes(anonymously) ? [...groups] : [...groups, known]
 }
 
-function needsOf(
+function impersonationPermissions(
   user: string,
   groups: readonly string[],
   uid: string | undefined,

@@ -57,7 +57,7 @@ interface Route {
   readonly headers: Readonly<Record<string, string>>
 }
 
-type Reach = Pick<Route, 'machine' | 'path' | 'headers'>
+type AgentTarget = Pick<Route, 'machine' | 'path' | 'headers'>
 
 /** Marks a subresource that requires a connection upgrade. */
 const UPGRADE = 'upgrade'
@@ -76,7 +76,10 @@ function streams(methods: Readonly<Record<string, string>>): ReadonlyMap<string,
 
 type Credentials = () => KeyPair & { readonly ca: string }
 
-function dialler(registry: Registry, credentials: Credentials): (route: Route, query: URLSearchParams) => Outgoing {
+function createDialer(
+  registry: Registry,
+  credentials: Credentials,
+): (route: Route, query: URLSearchParams) => Outgoing {
   // No keep-alive: a pooled connection can close just as it is reused, and actions must not be retried.
   const agent = new Agent({ maxSockets: 256 })
   return (route, query) => {
@@ -101,7 +104,7 @@ function dialler(registry: Registry, credentials: Credentials): (route: Route, q
 
 /** `credentials` returns the server's client certificate and the CA that verifies agents. */
 export function createAgentProxy(registry: Registry, credentials: Credentials): AgentProxy {
-  const dial = dialler(registry, credentials)
+  const dial = createDialer(registry, credentials)
   const sessions = new Set<Duplex>()
   return {
     end: () => {
@@ -117,7 +120,7 @@ export function createAgentProxy(registry: Registry, credentials: Credentials): 
     },
     ask: (machine, path, timeoutMs) =>
       withDeadline(undefined, timeoutMs, (signal) =>
-        answerOf(dial({ machine, path, method: 'GET', headers: {} }, NO_QUERY), signal),
+        readJsonResponse(dial({ machine, path, method: 'GET', headers: {} }, NO_QUERY), signal),
       ),
     // As Kubernetes before 1.35: kubectl's WebSockets are a `get`, its SPDY a `create`.
     upgradeVerb: (target, query, { method = 'GET' }) =>
@@ -143,7 +146,7 @@ function isUpgradeHeader(name: string): boolean {
 }
 
 /** A unit is routed to the machine that runs it, or else to the one that it is assigned to. */
-function routeOf(registry: Registry, target: ResourceRequest, query: URLSearchParams): Reach {
+function routeOf(registry: Registry, target: ResourceRequest, query: URLSearchParams): AgentTarget {
   const { kind, namespace, name = '', subresource = '' } = target
   if (kind === Machine) return { machine: name, path: `/${subresource}`, headers: {} }
   if (kind === Node) return { machine: name, path: subresource.slice('proxy'.length) || '/', headers: {} }
@@ -156,14 +159,14 @@ function routeOf(registry: Registry, target: ResourceRequest, query: URLSearchPa
   const unit = objectOf(registry.get({ kind: Unit, namespace: undefined, name }))
   const { unitName = name, machineName } = unit.spec as { unitName?: string; machineName?: string }
   const machine = (unit.status as { machineName?: string } | undefined)?.machineName || machineName
-  if (!machine) throw badRequest(nowhere(unit))
+  if (!machine) throw badRequest(unscheduledMessage(unit))
   const verb = subresource === 'status-text' ? 'status' : subresource
   const path = verb === 'exec' ? '/exec' : `/units/${encodeURIComponent(unitName)}/${verb}`
   const headers = { 'flotilla-unit': encodeURIComponent(name), 'flotilla-unit-uid': unit.metadata.uid ?? '' }
   return { machine, path, headers }
 }
 
-function nowhere(unit: ApiObject): string {
+function unscheduledMessage(unit: ApiObject): string {
   const { name } = unit.metadata
   return isParent(unit as Readonly<UnitObject>)
     ? `unit "${name}" is a set, and only its instances run; flotilla journal, status and restart act on each instance`
@@ -181,17 +184,17 @@ function agentOf(registry: Registry, name: string): { readonly address: string; 
 type Outgoing = ReturnType<typeof httpsRequest>
 
 /** A failure before the agent responds becomes a 503. After that, the stream just ends. */
-function whileDialling(outgoing: Outgoing, reject: (error: Error) => void): void {
+function handleDialErrors(outgoing: Outgoing, reject: (error: Error) => void): void {
   outgoing.once('timeout', () =>
     outgoing.destroy(new Error(`no response within ${scaledTimeout(CONNECT_TIMEOUT_MS)} ms`)),
   )
   outgoing.on('error', (error) => reject(unavailable(`the agent cannot be reached: ${error.message}`)))
 }
 
-async function answerOf(outgoing: Outgoing, signal: AbortSignal): Promise<unknown> {
+async function readJsonResponse(outgoing: Outgoing, signal: AbortSignal): Promise<unknown> {
   signal.addEventListener('abort', () => outgoing.destroy(), { once: true })
   const incoming = await new Promise<IncomingMessage>((resolve, reject) => {
-    whileDialling(outgoing, reject)
+    handleDialErrors(outgoing, reject)
     outgoing.once('response', resolve)
     outgoing.end()
   })
@@ -199,7 +202,7 @@ async function answerOf(outgoing: Outgoing, signal: AbortSignal): Promise<unknow
   let bytes = 0
   for await (const piece of incoming as AsyncIterable<Buffer>) {
     bytes += piece.length
-    if (bytes > MAX_ANSWER_BYTES) throw unavailable('the response from the agent is too large')
+    if (bytes > MAX_RESPONSE_BYTES) throw unavailable('the response from the agent is too large')
     pieces.push(piece)
   }
   if (incoming.statusCode !== 200) throw unavailable(`the agent responded with status ${incoming.statusCode}`)
@@ -208,7 +211,7 @@ async function answerOf(outgoing: Outgoing, signal: AbortSignal): Promise<unknow
 
 async function forward(outgoing: Outgoing, reply: FastifyReply): Promise<void> {
   const incoming = await new Promise<IncomingMessage>((resolve, reject) => {
-    whileDialling(outgoing, reject)
+    handleDialErrors(outgoing, reject)
     outgoing.once('response', resolve)
     outgoing.end()
   })
@@ -224,16 +227,16 @@ async function forward(outgoing: Outgoing, reply: FastifyReply): Promise<void> {
   incoming.pipe(response)
 }
 
-const MAX_ANSWER_BYTES = 8 * 1024 * 1024
-const MAX_REFUSAL_BYTES = 16 * 1024
+const MAX_RESPONSE_BYTES = 8 * 1024 * 1024
+const MAX_ERROR_BYTES = 16 * 1024
 
 /** Returns the agent's own Status, so that its message reaches the user, or else a 503. */
-async function refusalOf(incoming: IncomingMessage): Promise<Error> {
+async function readAgentError(incoming: IncomingMessage): Promise<Error> {
   const pieces: Buffer[] = []
   let bytes = 0
   for await (const piece of incoming as AsyncIterable<Buffer>) {
     bytes += piece.length
-    if (bytes > MAX_REFUSAL_BYTES) break
+    if (bytes > MAX_ERROR_BYTES) break
     pieces.push(piece)
   }
   try {
@@ -253,9 +256,9 @@ interface Upgraded {
 
 async function upgrade(outgoing: Outgoing, socket: Duplex, head: Buffer): Promise<void> {
   const { incoming, remote, early } = await new Promise<Upgraded>((resolve, reject) => {
-    whileDialling(outgoing, reject)
+    handleDialErrors(outgoing, reject)
     outgoing.once('upgrade', (incoming, remote, early) => resolve({ incoming, remote, early }))
-    outgoing.once('response', (incoming) => void refusalOf(incoming).then(reject, reject))
+    outgoing.once('response', (incoming) => void readAgentError(incoming).then(reject, reject))
     outgoing.end()
   })
   outgoing.setTimeout(0)

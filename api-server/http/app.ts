@@ -4,15 +4,15 @@ import type { FastifyInstance } from 'fastify'
 import type { Logger } from 'pino'
 import type { KeyPair } from '../../lib/certificates.ts'
 import type { Foresight } from '../../lib/foresight.ts'
-import { cutAtCertificateEnd } from '../../lib/serve.ts'
+import { closeOnCertificateExpiry } from '../../lib/serve.ts'
 import type { Authorizer } from '../auth/rbac/authorizer.ts'
-import type { People } from '../people/index.ts'
+import type { UserEventRecorder } from '../people/index.ts'
 import type { Registry } from '../registry/registry.ts'
 import { createAccess } from './access.ts'
 import type { AgentProxy } from './agent-proxy.ts'
 import type { AuditLog } from './audit.ts'
 import { Backups, backupRoutes } from './backup.ts'
-import type { Issuers } from './bearers.ts'
+import type { TokenIssuers } from './bearers.ts'
 import { readBody } from './body.ts'
 import { DEFAULT_LIMITS } from './body-limits.ts'
 import type { ResourceDeps } from './call.ts'
@@ -25,11 +25,11 @@ import {
   openApiRoutes,
   versionRoutes,
 } from './documents.ts'
-import { Endings, InFlight } from './endings.ts'
-import { createForetelling } from './foretelling.ts'
+import { InFlight, RequestRecorder } from './endings.ts'
+import { createEffectPredictor } from './foretelling.ts'
 import { addHooks } from './hooks.ts'
 import { type LegacyApi, legacyRoutes } from './legacy-routes.ts'
-import { createLoad } from './load.ts'
+import { createResourceMetrics } from './load.ts'
 import type { Metrics } from './metrics.ts'
 import { handleNotFound } from './not-found.ts'
 import type { Priority } from './priority.ts'
@@ -44,7 +44,7 @@ export interface AppOptions {
   readonly registry: Registry
   readonly services: Services
   readonly tls: KeyPair & { readonly ca: string }
-  readonly issuers: Issuers
+  readonly issuers: TokenIssuers
   readonly proxy: AgentProxy
   readonly legacyApis?: readonly LegacyApi[]
   readonly log: Logger
@@ -55,7 +55,7 @@ export interface Services {
   readonly authorizer: Authorizer
   readonly priority: Priority
   /** Records user actions that do not write an object. */
-  readonly people: Pick<People, 'acted'>
+  readonly people: Pick<UserEventRecorder, 'acted'>
   readonly foresight?: Foresight | undefined
   readonly metrics: Metrics
   /** Undefined if audit logging is disabled. */
@@ -70,7 +70,7 @@ export function createApp(options: AppOptions): FastifyInstance {
   const { registry, services, issuers, proxy, log, legacyApis = [] } = options
   const { kinds } = registry.feed
   const limits = { ...LIMITS, ...options.limits }
-  const endings = new Endings(services)
+  const endings = new RequestRecorder(services)
   const inFlight = new InFlight()
   const access = createAccess(registry, services.authorizer, issuers)
   const backups = new Backups(registry)
@@ -80,13 +80,13 @@ export function createApp(options: AppOptions): FastifyInstance {
     access,
     streams,
     accountTokens: issuers.accounts,
-    load: createLoad(registry, proxy),
-    foretell: createForetelling(registry, services.foresight, log),
+    load: createResourceMetrics(registry, proxy),
+    foretell: createEffectPredictor(registry, services.foresight, log),
   }
   services.metrics.addStreams(streams)
 
   const app = createTlsServer(options, limits, endings)
-  cutAtCertificateEnd(app.server as Server)
+  closeOnCertificateExpiry(app.server as Server)
   // Handlers decode bodies, because decoding depends on the kind. The parser only collects the bytes.
   app.removeAllContentTypeParsers()
   app.addContentTypeParser('*', ({ limits = DEFAULT_LIMITS }, body, done) => readBody(body, limits.bytes, done))

@@ -8,7 +8,7 @@ import { type FileHandle, open, rename, rm } from 'node:fs/promises'
 import type { IncomingMessage } from 'node:http'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Logger } from 'pino'
-import type { Claim } from '../auth/claim.ts'
+import type { ClaimedIdentity } from '../auth/claim.ts'
 import type { RequestRecord } from './request.ts'
 
 const WRITES: ReadonlySet<string> = new Set(['create', 'update', 'patch', 'delete', 'deletecollection'])
@@ -99,7 +99,7 @@ export interface AuditRecord {
   readonly code: number | undefined
   /** The reason for a rejection. `claimed` is the client's unverified identity. */
   readonly why?: string | undefined
-  readonly claimed?: Claim | undefined
+  readonly claimed?: ClaimedIdentity | undefined
   /** Set by admission plugins, for example `pod-security.kubernetes.io/audit-violations`. */
   readonly annotations?: Readonly<Record<string, string>> | undefined
   /** Number of rejections from one address that this line summarizes. */

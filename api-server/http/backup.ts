@@ -14,7 +14,7 @@ import { addRoute } from './route.ts'
 export const BACKUP_PATH = '/flotilla.dev/backup'
 
 /** Each running backup makes the store retain an old revision. */
-const MAX_AT_ONCE = 2
+const MAX_CONCURRENT_BACKUPS = 2
 /** Disconnects a client that stops reading. */
 const STALLED_MS = 60_000
 
@@ -53,7 +53,7 @@ export class Backups {
 
   async send(reply: FastifyReply): Promise<void> {
     const response = reply.raw
-    if (this.#running.size >= MAX_AT_ONCE) throw tooManyRequests()
+    if (this.#running.size >= MAX_CONCURRENT_BACKUPS) throw tooManyRequests()
     const sent = stream(this.#registry, reply)
     this.#running.set(
       response,
@@ -74,7 +74,7 @@ async function stream(registry: Registry, reply: FastifyReply): Promise<void> {
   try {
     for await (const bytes of backup) {
       if (response.destroyed) return
-      if (!response.write(bytes)) await taken(response)
+      if (!response.write(bytes)) await waitForDrain(response)
     }
     response.end()
   } catch (error) {
@@ -84,7 +84,7 @@ async function stream(registry: Registry, reply: FastifyReply): Promise<void> {
   }
 }
 
-async function taken(response: ServerResponse): Promise<void> {
+async function waitForDrain(response: ServerResponse): Promise<void> {
   const stalled = setTimeout(() => response.destroy(), STALLED_MS)
   await drained(response)
   clearTimeout(stalled)

@@ -4,13 +4,13 @@ import { Pod, Secret, ServiceAccount } from '../../crds/index.ts'
 import type { Kind } from '../../crds/kind.ts'
 import {
   type AccountTokens,
-  type FindHeld,
-  type Found,
-  identifyAccount,
+  authenticateServiceAccount,
+  type BoundObjectState,
+  type FindBoundObject,
   isJwt,
   type TokenClaims,
 } from '../auth/account-tokens.ts'
-import { bearerToken, identifyToken, TokenRefusal } from '../auth/bearer.ts'
+import { bearerToken, InvalidTokenError, identifyToken } from '../auth/bearer.ts'
 import type { Credential } from '../auth/identity.ts'
 import type { IdTokens } from '../auth/oidc/id-tokens.ts'
 import { type Entry, objectOf } from '../registry/entry.ts'
@@ -22,7 +22,7 @@ export interface TokenOwner extends Credential {
   readonly audiences?: readonly string[]
 }
 
-export interface Bearers {
+export interface TokenAuthenticator {
   /** Verifies the signature of a JWT. A returned promise must be awaited before `ownerIn`. */
   prepare(request: IncomingMessage): Promise<void> | undefined
   /** Returns undefined if the request has no token. Throws 401. */
@@ -32,7 +32,7 @@ export interface Bearers {
 }
 
 /** The issuers of signed tokens. */
-export interface Issuers {
+export interface TokenIssuers {
   readonly accounts: AccountTokens
   /** Undefined unless an OIDC provider is configured. */
   readonly people: IdTokens | undefined
@@ -44,9 +44,12 @@ export interface Issuers {
 type FindOwner = (audiences?: readonly string[]) => TokenOwner
 
 /** Only reads objects that credentials depend on, because `Grounds` watches every object that is read. */
-export function createBearers(registry: Pick<Registry, 'find'>, { accounts, people }: Issuers): Bearers {
-  const find = finder(registry)
-  const prepared = new WeakMap<IncomingMessage, FindOwner | TokenRefusal>()
+export function createTokenAuthenticator(
+  registry: Pick<Registry, 'find'>,
+  { accounts, people }: TokenIssuers,
+): TokenAuthenticator {
+  const find = createBoundObjectLookup(registry)
+  const prepared = new WeakMap<IncomingMessage, FindOwner | InvalidTokenError>()
   const ofSecret = (token: string): TokenOwner => {
     const secret = (namespace: string, name: string) => {
       const entry = registry.find({ kind: Secret as Kind, namespace, name })
@@ -57,7 +60,7 @@ export function createBearers(registry: Pick<Registry, 'find'>, { accounts, peop
   const ofAccount =
     (claims: TokenClaims): FindOwner =>
     (audiences) =>
-      identifyAccount(claims, find, Date.now(), audiences)
+      authenticateServiceAccount(claims, find, Date.now(), audiences)
   const ofPerson =
     (person: Credential): FindOwner =>
     () =>
@@ -82,7 +85,7 @@ export function createBearers(registry: Pick<Registry, 'find'>, { accounts, peop
       if (token === undefined) return undefined
       const owner = prepared.get(request)
       try {
-        if (owner instanceof TokenRefusal) throw owner
+        if (owner instanceof InvalidTokenError) throw owner
         return owner === undefined ? ofSecret(token) : owner()
       } catch (error) {
         throw asStatus(error)
@@ -103,22 +106,22 @@ function then<T, U>(value: T | Promise<T>, turn: (value: T) => U): U | Promise<U
   return value instanceof Promise ? value.then(turn) : turn(value)
 }
 
-function refusalOnly(error: unknown): TokenRefusal {
-  if (error instanceof TokenRefusal) return error
+function refusalOnly(error: unknown): InvalidTokenError {
+  if (error instanceof InvalidTokenError) return error
   throw error
 }
 
 function asStatus(error: unknown): unknown {
-  return error instanceof TokenRefusal ? unauthorized(error.message) : error
+  return error instanceof InvalidTokenError ? unauthorized(error.message) : error
 }
 
-const HELD = { ServiceAccount, Pod, Secret }
+const BOUND_KINDS = { ServiceAccount, Pod, Secret }
 
 /** Cached per entry, because every request of a ServiceAccount needs it. */
-function finder(registry: Pick<Registry, 'find'>): FindHeld {
-  const remembered = new WeakMap<Entry, Found>()
+function createBoundObjectLookup(registry: Pick<Registry, 'find'>): FindBoundObject {
+  const remembered = new WeakMap<Entry, BoundObjectState>()
   return (kind, namespace, name) => {
-    const entry = registry.find({ kind: HELD[kind] as Kind, namespace, name })
+    const entry = registry.find({ kind: BOUND_KINDS[kind] as Kind, namespace, name })
     if (entry === undefined) return undefined
     let found = remembered.get(entry)
     if (found === undefined) {

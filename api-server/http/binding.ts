@@ -3,7 +3,7 @@ import { isRecord } from '../../crds/core/built-in.ts'
 import type { ApiObject } from '../../crds/kind.ts'
 import { badRequest, StatusError } from '../registry/errors.ts'
 import { decodeBody, mediaTypeOf } from './body.ts'
-import { authorOf, type Call, placeOf } from './call.ts'
+import { authorOf, type Call, objectRefOf } from './call.ts'
 import { parseWrite } from './parameters.ts'
 import { sendStatus } from './reply.ts'
 import { SUCCESS } from './write.ts'
@@ -15,7 +15,7 @@ export async function bind(call: Call): Promise<void> {
   const machine = target.name
   if (typeof machine !== 'string' || machine === '') throw badRequest('target.name: Required value: the machine')
   const { dryRun } = parseWrite(query, 'CreateOptions')
-  await registry.update(placeOf(call), (pod) => bound(pod, machine), undefined, {
+  await registry.update(objectRefOf(call), (pod) => bound(pod, machine), undefined, {
     guard,
     dryRun,
     by: 'binding',

@@ -3,11 +3,11 @@ import type { FastifyReply, FastifyRequest } from 'fastify'
 import type { Author } from '../../crds/kind.ts'
 import type { AccountTokens } from '../auth/account-tokens.ts'
 import { type Format, JSON_FORMAT } from '../registry/changes.ts'
-import type { Place, Registry } from '../registry/registry.ts'
+import type { ObjectLocation, Registry } from '../registry/registry.ts'
 import { PARTIAL_FORMAT, tableFormat } from '../registry/table.ts'
 import type { Access, Guard } from './access.ts'
-import type { Foretell } from './foretelling.ts'
-import type { Load } from './load.ts'
+import type { PredictEffects } from './foretelling.ts'
+import type { ResourceMetrics } from './load.ts'
 import { negotiate, parseInclude } from './reply.ts'
 import type { ResourceRequest } from './request.ts'
 import type { WatchStreams } from './watches.ts'
@@ -17,8 +17,8 @@ export interface ResourceDeps {
   readonly access: Access
   readonly accountTokens: AccountTokens
   readonly streams: WatchStreams
-  readonly load: Load
-  readonly foretell: Foretell
+  readonly load: ResourceMetrics
+  readonly foretell: PredictEffects
 }
 
 export interface Call extends ResourceDeps {
@@ -29,7 +29,7 @@ export interface Call extends ResourceDeps {
   readonly guard: Guard | undefined
 }
 
-export function placeOf({ target: { kind, namespace, name = '' } }: Call): Place {
+export function objectRefOf({ target: { kind, namespace, name = '' } }: Call): ObjectLocation {
   return { kind, namespace, name }
 }
 

@@ -4,10 +4,10 @@ import { EventEmitter, once } from 'node:events'
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Duplex } from 'node:stream'
 import { setTimeout as delay } from 'node:timers/promises'
-import { claimOf } from '../auth/claim.ts'
+import { readClaimedIdentity } from '../auth/claim.ts'
 import { type AuditLog, type AuditRecord, auditRecordOf, isWrite, nextRequestId } from './audit.ts'
 import type { Metrics } from './metrics.ts'
-import { Repeats } from './repeats.ts'
+import { RejectionLimiter } from './repeats.ts'
 import type { RequestRecord } from './request.ts'
 
 /** Status code recorded when the client disconnects before the response. */
@@ -20,11 +20,11 @@ export interface Refusal {
   readonly why: string
 }
 
-export class Endings {
+export class RequestRecorder {
   readonly #metrics: Pick<Metrics, 'requestEnded'>
   readonly #audit: AuditLog | undefined
   /** Unauthenticated clients can cause rejections, so these are rate-limited per address. */
-  readonly #refusals = new Repeats<AuditRecord>((record) => this.#audit?.write(record))
+  readonly #refusals = new RejectionLimiter<AuditRecord>((record) => this.#audit?.write(record))
   readonly #open = new WeakMap<Duplex, RequestRecord>()
 
   constructor({
@@ -51,7 +51,10 @@ export class Endings {
     const isKnown = code !== 401
     if (isWrite(record) && isKnown) this.#audit.write(auditRecordOf(record, request, code))
     else if (REFUSED.has(code))
-      this.#refusals.add({ ...auditRecordOf(record, request, code), claimed: isKnown ? undefined : claimOf(request) })
+      this.#refusals.add({
+        ...auditRecordOf(record, request, code),
+        claimed: isKnown ? undefined : readClaimedIdentity(request),
+      })
   }
 
   /** Flushes the pending summaries. */
@@ -68,7 +71,7 @@ export class Endings {
 }
 
 /** Sets the `audit-id` header of a write. Call it after the verb is known and before responding. */
-export function identifyWrite(record: RequestRecord, response: ServerResponse): void {
+export function assignAuditId(record: RequestRecord, response: ServerResponse): void {
   if (!isWrite(record)) return
   record.id = nextRequestId()
   response.setHeader('audit-id', record.id)

@@ -5,7 +5,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { ApiObject } from '../../crds/kind.ts'
 import type { Identity } from '../auth/identity.ts'
-import { type Authorizer, mayEverything } from '../auth/rbac/authorizer.ts'
+import { type Authorizer, isSuperuser } from '../auth/rbac/authorizer.ts'
 import {
   type BindingObject,
   isAggregated,
@@ -20,7 +20,7 @@ import { forbidden, notFound, type StatusError } from '../registry/errors.ts'
 import type { WriteOptions } from '../registry/writes.ts'
 import type { ResourceRequest } from './request.ts'
 
-interface Asker {
+interface EscalationContext {
   readonly authorizer: Authorizer
   readonly identity: Identity
   readonly target: ResourceRequest
@@ -37,17 +37,17 @@ export function escalationGuard(
   identity: Identity,
   target: ResourceRequest,
 ): WriteOptions['guard'] {
-  if (target.kind.group !== RBAC_GROUP || mayEverything(identity)) return undefined
+  if (target.kind.group !== RBAC_GROUP || isSuperuser(identity)) return undefined
   const asker = { authorizer, identity, target }
   const check = target.kind.plural.endsWith('bindings') ? checkBinding : checkRole
   return (object, next) => {
     if (next === undefined) return
     const previous = next === object ? undefined : object
-    if (previous === undefined || !differsInLifeOnly(next, previous)) check(asker, next, previous)
+    if (previous === undefined || !differsOnlyInGcFields(next, previous)) check(asker, next, previous)
   }
 }
 
-function checkRole(asker: Asker, next: ApiObject, previous: ApiObject | undefined): void {
+function checkRole(asker: EscalationContext, next: ApiObject, previous: ApiObject | undefined): void {
   const { authorizer, identity, target } = asker
   const { kind, namespace, name } = target
   const escalate = { verb: 'escalate', group: RBAC_GROUP, resource: kind.plural, namespace, name }
@@ -59,7 +59,7 @@ function checkRole(asker: Asker, next: ApiObject, previous: ApiObject | undefine
     throw refuse(asker, role.metadata.name, 'must have cluster-admin privileges to use the aggregationRule')
 }
 
-function checkBinding(asker: Asker, next: ApiObject): void {
+function checkBinding(asker: EscalationContext, next: ApiObject): void {
   const { authorizer, identity, target } = asker
   const { namespace } = target
   const { metadata, roleRef } = next as unknown as BindingObject
@@ -72,7 +72,7 @@ function checkBinding(asker: Asker, next: ApiObject): void {
   requireHeld(asker, metadata.name, rules)
 }
 
-function requireHeld(asker: Asker, name: string, rules: readonly PolicyRule[]): void {
+function requireHeld(asker: EscalationContext, name: string, rules: readonly PolicyRule[]): void {
   const held = heldRules(asker)
   if (comparisonCost(held, rules) > MAX_COMPARISON_COST)
     throw refuse(
@@ -88,7 +88,7 @@ function requireHeld(asker: Asker, name: string, rules: readonly PolicyRule[]): 
   throw refuse(asker, name, `${who} is attempting to grant RBAC permissions not currently held:\n${list}`)
 }
 
-function heldRules({ authorizer, identity, target }: Asker): readonly PolicyRule[] {
+function heldRules({ authorizer, identity, target }: EscalationContext): readonly PolicyRule[] {
   return authorizer.rulesFor(identity, target.namespace).rules
 }
 
@@ -106,12 +106,12 @@ function comparisonCost(held: readonly PolicyRule[], wanted: readonly PolicyRule
   return combinations * Math.max(MIN_COST_PER_COMBINATION, held.flatMap(Object.values).flat().length)
 }
 
-function refuse({ target: { kind } }: Asker, name: string, why: string): StatusError {
+function refuse({ target: { kind } }: EscalationContext, name: string, why: string): StatusError {
   return forbidden(`${kind.plural}.${kind.group} ${JSON.stringify(name)} is forbidden: ${why}`, kind, name)
 }
 
 /** Whether only finalizers and owner references differ. Garbage collection does not need the role's permissions. */
-function differsInLifeOnly(next: ApiObject, previous: ApiObject): boolean {
+function differsOnlyInGcFields(next: ApiObject, previous: ApiObject): boolean {
   const rest = ({ metadata, ...object }: ApiObject) => {
     const { ownerReferences: _o, finalizers: _f, managedFields: _m, resourceVersion: _r, ...meta } = metadata
     return { ...object, metadata: { ...meta, generation: 0 } }

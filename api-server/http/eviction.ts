@@ -4,22 +4,22 @@ import { Pod, PodDisruptionBudget } from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind.ts'
 import { Unit } from '../../crds/unit.ts'
 import {
-  type Around,
-  claimed,
+  type BudgetContext,
+  type BudgetStatus,
+  canEvictUnready,
   covers,
   isDisposable,
-  mayIgnore,
-  type Observed,
   observeBudget,
-  reported,
+  recordDisruptions,
   UNITS_NAMESPACE,
+  withBudgetStatus,
 } from '../../lib/disruption.ts'
-import { beside } from '../registry/beside.ts'
+import { createRelatedLookup } from '../registry/beside.ts'
 import { type Entry, objectOf } from '../registry/entry.ts'
 import { badRequest, StatusError } from '../registry/errors.ts'
 import type { Registry } from '../registry/registry.ts'
 import { decodeBody, mediaTypeOf } from './body.ts'
-import { authorOf, type Call, placeOf } from './call.ts'
+import { authorOf, type Call, objectRefOf } from './call.ts'
 import { evictMirror } from './mirrors.ts'
 import { parseDeleteOptions } from './parameters.ts'
 import { sendStatus } from './reply.ts'
@@ -29,11 +29,11 @@ import { SUCCESS } from './write.ts'
 export async function evict(call: Call): Promise<void> {
   const { registry, request, query, guard, reply } = call
   const { value } = await decodeBody(request.body, mediaTypeOf(request.headers['content-type']), 'Eviction')
-  const place = placeOf(call)
+  const place = objectRefOf(call)
   checkEviction(value, place.name)
   const options = parseDeleteOptions(query, value.deleteOptions ?? {})
   if (!(await evictMirror(call, options.dryRun === true))) {
-    await claimDisruption(registry, objectOf(registry.get(place)), options.dryRun === true)
+    await reserveDisruption(registry, objectOf(registry.get(place)), options.dryRun === true)
     await registry.delete(place, { ...options, guard, author: authorOf(call) })
   }
   sendStatus(reply, { ...SUCCESS, code: 201 })
@@ -52,10 +52,10 @@ const POD = Pod as unknown as Kind
 const UNIT = Unit as unknown as Kind
 
 /** Reserves a disruption for `pod`, or throws 429 naming the budget that forbids it. */
-export async function claimDisruption(registry: Registry, pod: ApiObject, dryRun: boolean): Promise<void> {
+export async function reserveDisruption(registry: Registry, pod: ApiObject, dryRun: boolean): Promise<void> {
   const { namespace = '' } = pod.metadata
   if (isDisposable(pod)) return
-  const budgets = beside(registry, namespace)
+  const budgets = createRelatedLookup(registry, namespace)
     .list(BUDGET)
     .filter((budget) => covers(budget, pod))
   const [budget, another] = budgets
@@ -67,21 +67,21 @@ export async function claimDisruption(registry: Registry, pod: ApiObject, dryRun
       'This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.',
     )
   const place = { kind: BUDGET, namespace, name: budget.metadata.name }
-  await registry.update(place, (current) => claimOne(registry, current, pod), 'status', { dryRun })
+  await registry.update(place, (current) => reserveInBudget(registry, current, pod), 'status', { dryRun })
 }
 
-function claimOne(registry: Registry, budget: ApiObject, pod: ApiObject): ApiObject {
+function reserveInBudget(registry: Registry, budget: ApiObject, pod: ApiObject): ApiObject {
   const now = new Date()
-  const status = observeBudget(budget, aroundBudget(registry, budget), now)
-  if (mayIgnore(budget, pod, status)) return reported(budget, status, now)
+  const status = observeBudget(budget, loadBudgetContext(registry, budget), now)
+  if (canEvictUnready(budget, pod, status)) return withBudgetStatus(budget, status, now)
   if (status.disruptionsAllowed <= 0) throw refusal(budget.metadata.name, status)
-  return claimed(budget, status, [pod.metadata.name], now)
+  return recordDisruptions(budget, status, [pod.metadata.name], now)
 }
 
 /** Parses only the objects that the budget selects; the namespace may hold thousands of others. */
-function aroundBudget(registry: Registry, budget: ApiObject): Around {
+function loadBudgetContext(registry: Registry, budget: ApiObject): BudgetContext {
   const { namespace = '' } = budget.metadata
-  const { find, list } = beside(registry, namespace)
+  const { find, list } = createRelatedLookup(registry, namespace)
   const isMeant = ({ labels }: Pick<Entry, 'labels'>) =>
     covers(budget, { metadata: { name: '', ...(labels && { labels }) } })
   return {
@@ -91,7 +91,7 @@ function aroundBudget(registry: Registry, budget: ApiObject): Around {
   }
 }
 
-function refusal(budget: string, { desiredHealthy, currentHealthy }: Observed): StatusError {
+function refusal(budget: string, { desiredHealthy, currentHealthy }: BudgetStatus): StatusError {
   const message = `The disruption budget ${budget} needs ${desiredHealthy} healthy pods and has ${currentHealthy} currently`
   return new StatusError(429, 'TooManyRequests', "Cannot evict pod as it would violate the pod's disruption budget.", {
     causes: [{ reason: 'DisruptionBudget', message, field: '' }],

@@ -2,7 +2,7 @@
 import type { Logger } from 'pino'
 import type { ApiObject, Change } from '../../crds/kind.ts'
 import { withDeadline } from '../../lib/deadline.ts'
-import type { Foresight, Stock } from '../../lib/foresight.ts'
+import type { Foresight, StoreView } from '../../lib/foresight.ts'
 import { scaledTimeout } from '../../lib/timeouts.ts'
 import { type Entry, objectOf } from '../registry/entry.ts'
 import type { Registry } from '../registry/registry.ts'
@@ -10,27 +10,31 @@ import type { Registry } from '../registry/registry.ts'
 const DEADLINE_MS = 5_000
 
 /** Never rejects: a failed prediction must not fail the dry run. */
-export type Foretell = (change: Change) => Promise<readonly string[]>
+export type PredictEffects = (change: Change) => Promise<readonly string[]>
 
-export function createForetelling(registry: Registry, foresight: Foresight | undefined, log: Logger): Foretell {
+export function createEffectPredictor(
+  registry: Registry,
+  foresight: Foresight | undefined,
+  log: Logger,
+): PredictEffects {
   if (foresight === undefined) return async () => []
-  const stock: Stock = {
+  const stock: StoreView = {
     list: (kind) => registry.feed.cache(kind).entries.from(''),
     find: (kind, namespace, name) => registry.find({ kind, namespace, name }),
     // `list` and `find` return only entries.
     read: (stored): ApiObject => objectOf(stored as Entry),
   }
   return (change) =>
-    withDeadline(undefined, scaledTimeout(DEADLINE_MS), () => foresight(behind(registry, change), stock)).catch(
-      (error: unknown) => {
-        log.warn({ err: error, kind: change.kind.kind }, 'failed to predict the effects of a dry run')
-        return []
-      },
-    )
+    withDeadline(undefined, scaledTimeout(DEADLINE_MS), () =>
+      foresight(resolveViewChange(registry, change), stock),
+    ).catch((error: unknown) => {
+      log.warn({ err: error, kind: change.kind.kind }, 'failed to predict the effects of a dry run')
+      return []
+    })
 }
 
 /** Converts a change to a view into the change to its source, such as Node to Machine. */
-function behind(registry: Registry, change: Change): Change {
+function resolveViewChange(registry: Registry, change: Change): Change {
   const { kind, before, after } = change
   if (kind.view === undefined || before === undefined) return change
   const { name, namespace } = before.metadata

@@ -8,19 +8,19 @@ import { atTime } from '../../lib/clock.ts'
 import type { Credential } from '../auth/identity.ts'
 import type { Entry } from '../registry/entry.ts'
 import { unauthorized } from '../registry/errors.ts'
-import type { Place, Registry } from '../registry/registry.ts'
+import type { ObjectLocation, Registry } from '../registry/registry.ts'
 
-export class Grounds {
+export class RevocationWatcher {
   readonly #registry: Registry
   /** Collects the objects that are read while `#placesOf` runs. */
-  #looked: Place[] | undefined
+  #looked: ObjectLocation[] | undefined
 
   constructor(registry: Registry) {
     this.#registry = registry
   }
 
   /** Authenticators must read all objects through this method, so that their dependencies are tracked. */
-  find(place: Place): Entry | undefined {
+  find(place: ObjectLocation): Entry | undefined {
     this.#looked?.push(place)
     return this.#registry.find(place)
   }
@@ -41,7 +41,7 @@ export class Grounds {
       cancelTimer()
       try {
         const { endMs } = identify()
-        if (endMs !== Number.POSITIVE_INFINITY) cancelTimer = atTime(endMs, () => finish(unauthorized(ENDED)))
+        if (endMs !== Number.POSITIVE_INFINITY) cancelTimer = atTime(endMs, () => finish(unauthorized(TOKEN_EXPIRED)))
       } catch (error) {
         finish(error)
       }
@@ -50,8 +50,8 @@ export class Grounds {
     return forget
   }
 
-  #placesOf(identify: () => unknown): readonly Place[] {
-    const looked: Place[] = []
+  #placesOf(identify: () => unknown): readonly ObjectLocation[] {
+    const looked: ObjectLocation[] = []
     this.#looked = looked
     try {
       identify()
@@ -63,7 +63,7 @@ export class Grounds {
     return looked
   }
 
-  #whenChanged({ kind, namespace, name }: Place, look: () => void): () => void {
+  #whenChanged({ kind, namespace, name }: ObjectLocation, look: () => void): () => void {
     const deliver = ({ entry, previous }: { entry: Entry | undefined; previous: Entry | undefined }): void => {
       if ((entry ?? previous)?.namespace === namespace) look()
     }
@@ -72,4 +72,4 @@ export class Grounds {
   }
 }
 
-const ENDED = 'Unauthorized: the token has expired'
+const TOKEN_EXPIRED = 'Unauthorized: the token has expired'

@@ -3,18 +3,18 @@ import type { FastifyInstance, FastifyReply, FastifyRequest, onRequestHookHandle
 import { StatusError } from '../registry/errors.ts'
 import type { Registry } from '../registry/registry.ts'
 import type { Access } from './access.ts'
-import { type Endings, type InFlight, identifyWrite } from './endings.ts'
+import { assignAuditId, type InFlight, type RequestRecorder } from './endings.ts'
 import { authorizeUnrouted } from './not-found.ts'
 import type { Priority } from './priority.ts'
 import { errorLine } from './read.ts'
-import { parseResourcePath, RequestRecord, splitUrl, verbOf, withoutLastSlash } from './request.ts'
+import { parseResourcePath, RequestRecord, splitUrl, trimTrailingSlashes, verbOf } from './request.ts'
 
 interface HookDeps {
   readonly registry: Registry
   readonly access: Access
   readonly priority: Priority
   readonly inFlight: InFlight
-  readonly endings: Endings
+  readonly endings: RequestRecorder
 }
 
 export function addHooks(app: FastifyInstance, deps: HookDeps): void {
@@ -29,7 +29,7 @@ function audit({ inFlight, endings }: HookDeps): onRequestHookHandler {
     // Only the router uses the rewritten URL; see `toRoutingPath`.
     request.raw.url = request.originalUrl
     const { path, query } = splitUrl(request.originalUrl)
-    request.path = withoutLastSlash(path)
+    request.path = trimTrailingSlashes(path)
     request.record = new RequestRecord(query, request.raw.socket.remoteAddress)
     inFlight.add(reply.raw)
     endings.follow(request.record, request.raw, reply.raw)
@@ -55,7 +55,7 @@ function resolveTarget({ registry }: HookDeps): onRequestHookHandler {
     try {
       if (record.target) record.verb = verbOf(method, record.target, record.query)
     } finally {
-      identifyWrite(record, reply.raw)
+      assignAuditId(record, reply.raw)
     }
     record.isLongRunning = record.verb === 'watch'
     done()

@@ -24,17 +24,20 @@ import { StatusError, unavailable } from '../registry/errors.ts'
 import type { Registry } from '../registry/registry.ts'
 import { selectablePaths } from '../registry/selectors.ts'
 import type { AgentProxy } from './agent-proxy.ts'
-import { type Amounts, setAside } from './set-aside.ts'
+import { type Amounts, sumRequestsByMachine } from './set-aside.ts'
 
-export interface Load {
+export interface ResourceMetrics {
   /** Returns the usage of `sources` as objects of `kind`, omitting those without data. */
   measure(kind: Kind, sources: readonly Entry[]): Promise<readonly Rendered[]>
   /** Returns the usage history of `source`. Rejects if it is unscheduled or its machine is unreachable. */
   history(kind: Kind, source: Entry, since: string | undefined): Promise<LoadSeries>
 }
 
-export function createLoad(registry: Pick<Registry, 'feed' | 'find'>, proxy: Pick<AgentProxy, 'ask'>): Load {
-  const ask = remembering((machine) => proxy.ask(machine, STATS_SUMMARY, scaledTimeout(TIMEOUT_MS)))
+export function createResourceMetrics(
+  registry: Pick<Registry, 'feed' | 'find'>,
+  proxy: Pick<AgentProxy, 'ask'>,
+): ResourceMetrics {
+  const ask = cacheSummaries((machine) => proxy.ask(machine, STATS_SUMMARY, scaledTimeout(TIMEOUT_MS)))
   /** Uses the Machine's conditions to avoid waiting for an agent that is known to be down. */
   const answers = (machine: string): boolean => {
     const entry = registry.find({ kind: Machine, namespace: undefined, name: machine })
@@ -59,15 +62,15 @@ export function createLoad(registry: Pick<Registry, 'feed' | 'find'>, proxy: Pic
       const { usageOf, machineOf } = measurementOf(kind)
       const machines = [...new Set(sources.map(machineOf))].filter(answers)
       const told = new Map(await Promise.all(machines.map(async (name) => [name, await ask(name)] as const)))
-      const promised = kind.kind === NodeMetrics.kind ? await setAside(registry) : undefined
+      const promised = kind.kind === NodeMetrics.kind ? await sumRequestsByMachine(registry) : undefined
       const measured: Rendered[] = []
       for (const [index, entry] of sources.entries()) {
-        if (index % AT_ONCE === AT_ONCE - 1) await nextTurn()
+        if (index % BATCH_SIZE === BATCH_SIZE - 1) await nextTurn()
         const machine = told.get(machineOf(entry))
         const source = machine && objectOf(entry)
         const usage = source && usageOf(source, machine)
         if (!usage) continue
-        const room = promised && roomOf(source, promised.get(entry.name))
+        const room = promised && capacityAndRequests(source, promised.get(entry.name))
         const object = { ...headOf(kind, source, machine), ...usage, ...room }
         measured.push({ version: entry.version, bytes: Buffer.from(toJson(object)) })
       }
@@ -77,7 +80,7 @@ export function createLoad(registry: Pick<Registry, 'feed' | 'find'>, proxy: Pic
 }
 
 /** A machine's capacity and total requests, which put its usage in context. */
-function roomOf({ status }: ApiObject, { cpu, memory }: Amounts = { cpu: 0, memory: 0 }) {
+function capacityAndRequests({ status }: ApiObject, { cpu, memory }: Amounts = { cpu: 0, memory: 0 }) {
   const { capacity = {} } = status as NonNullable<Machine['status']>
   return {
     capacity: { cpu: String(capacity.cpu ?? 0), memory: String(capacity.memory ?? 0) },
@@ -97,7 +100,7 @@ function measurementOf(kind: Kind): Measurement & { readonly machineOf: (source:
 }
 
 /** A machine's stats summary, indexed for lookup. */
-interface MachineLoad {
+interface MachineStats {
   readonly node: NodeStats
   readonly time: string
   readonly windowMs: number
@@ -108,26 +111,26 @@ interface MachineLoad {
 
 const TIMEOUT_MS = 2_000
 /** Objects rendered before yielding to the event loop. */
-const AT_ONCE = 500
+const BATCH_SIZE = 500
 /** Cache lifetime of a response. */
-const FRESH_MS = 1_500
+const SUMMARY_TTL_MS = 1_500
 /** Cache lifetime of a failure. */
-const SILENT_MS = 10_000
+const FAILURE_TTL_MS = 10_000
 
 /** Caches the agents' responses. The result resolves to undefined on failure and never rejects. */
-function remembering(
+function cacheSummaries(
   ask: (machine: string) => Promise<unknown>,
-): (machine: string) => Promise<MachineLoad | undefined> {
-  const answers = new Map<string, Promise<MachineLoad | undefined>>()
+): (machine: string) => Promise<MachineStats | undefined> {
+  const answers = new Map<string, Promise<MachineStats | undefined>>()
   const forgetAfter = (machine: string, ms: number) => void setTimeout(() => answers.delete(machine), ms).unref()
-  const askAnew = async (machine: string): Promise<MachineLoad | undefined> => {
+  const askAnew = async (machine: string): Promise<MachineStats | undefined> => {
     try {
-      const load = loadOf((await ask(machine)) as StatsSummary)
-      forgetAfter(machine, FRESH_MS)
+      const load = indexSummary((await ask(machine)) as StatsSummary)
+      forgetAfter(machine, SUMMARY_TTL_MS)
       return load
     } catch {
       // The machine is omitted from the list; its conditions report the cause.
-      forgetAfter(machine, SILENT_MS)
+      forgetAfter(machine, FAILURE_TTL_MS)
       return undefined
     }
   }
@@ -138,7 +141,7 @@ function remembering(
   }
 }
 
-function loadOf({ node, pods, units, windowMs }: StatsSummary): MachineLoad {
+function indexSummary({ node, pods, units, windowMs }: StatsSummary): MachineStats {
   return {
     ...{ node, windowMs, time: node.cpu?.time ?? new Date().toISOString() },
     pods: new Map(pods.map((pod) => [pod.podRef.uid, pod])),
@@ -150,7 +153,7 @@ interface Measurement {
   /** The selectable field of the source that names its machine. */
   readonly machineAt: string
   /** Returns undefined if the machine has no stats for the source. */
-  usageOf(source: ApiObject, machine: MachineLoad): Readonly<Record<string, unknown>> | undefined
+  usageOf(source: ApiObject, machine: MachineStats): Readonly<Record<string, unknown>> | undefined
   /** The query parameters that select the source's history on the agent. */
   subjectOf(source: ApiObject): Readonly<Record<string, string>>
 }
@@ -190,7 +193,7 @@ function amounts({ cpu, memory }: Stats): Record<string, string> {
   }
 }
 
-function headOf(kind: Kind, { metadata }: ApiObject, { time, windowMs }: MachineLoad): ApiObject {
+function headOf(kind: Kind, { metadata }: ApiObject, { time, windowMs }: MachineStats): ApiObject {
   const { name, namespace, labels } = metadata
   const timestamp = `${time.slice(0, 19)}Z`
   return {

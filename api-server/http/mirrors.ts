@@ -7,16 +7,16 @@ import { toJson } from '../../lib/json.ts'
 import { objectOf, type Rendered } from '../registry/entry.ts'
 import { notFound, StatusError } from '../registry/errors.ts'
 import { list } from '../registry/list.ts'
-import type { Place, Registry } from '../registry/registry.ts'
+import type { ObjectLocation, Registry } from '../registry/registry.ts'
 import { matchesLabels } from '../registry/selectors.ts'
 import type { Guard } from './access.ts'
-import { authorOf, type Call, placeOf } from './call.ts'
+import { authorOf, type Call, objectRefOf } from './call.ts'
 import { parseFilter } from './parameters.ts'
 import type { Verb } from './request.ts'
 
 /** Returns undefined if the target is not a mirror. Throws 403, or 404 if the source does not exist. */
 export function getMirror(call: Call): Rendered | undefined {
-  const mirror = mirrorMeant(call)
+  const mirror = findTargetMirror(call)
   if (mirror === undefined) return undefined
   const { kind, name } = call.target
   const place = sourceOf(mirror, call)
@@ -53,7 +53,7 @@ export async function listMirrors(call: Call): Promise<ListedMirrors | undefined
  */
 export async function evictMirror(call: Call, dryRun: boolean): Promise<boolean> {
   const { registry, target } = call
-  const mirror = mirrorMeant(call)
+  const mirror = findTargetMirror(call)
   if (mirror?.eviction === undefined) return false
   const { refusal, request } = mirror.eviction
   const place = sourceOf(mirror, call)
@@ -76,23 +76,23 @@ export async function evictMirror(call: Call, dryRun: boolean): Promise<boolean>
 }
 
 /** Returns undefined if the target is not a mirror or is hidden from this client. */
-function mirrorMeant(call: Call): Mirror | undefined {
+function findTargetMirror(call: Call): Mirror | undefined {
   const { kind, namespace, name } = call.target
   const { mirror } = kind
   if (mirror === undefined || namespace !== mirror.namespace || name === undefined) return undefined
-  return isShown(mirror, call) && call.registry.find(placeOf(call)) === undefined ? mirror : undefined
+  return isShown(mirror, call) && call.registry.find(objectRefOf(call)) === undefined ? mirror : undefined
 }
 
 function isShown({ command }: Mirror, { request }: Call): boolean {
   return command === undefined || request.headers['kubectl-command'] === command
 }
 
-function sourceOf({ source }: Mirror, { target: { kind, name = '' } }: Call): Place {
+function sourceOf({ source }: Mirror, { target: { kind, name = '' } }: Call): ObjectLocation {
   return typeof source === 'string' ? { kind, namespace: source, name } : { kind: source, namespace: undefined, name }
 }
 
 /** A source of another kind is authorized separately. Throws 403. */
-function authorize({ access, request, target }: Call, verb: Verb, { kind, name }: Place): Guard | undefined {
+function authorize({ access, request, target }: Call, verb: Verb, { kind, name }: ObjectLocation): Guard | undefined {
   if (kind === target.kind) return undefined
   const source = { kind, namespace: undefined, name: name || undefined, subresource: undefined, watchPath: false }
   return access.authorize(request.raw, verb, source)

@@ -4,10 +4,10 @@
  */
 import { type KeyObject, X509Certificate } from 'node:crypto'
 import type { Server, TLSSocket } from 'node:tls'
-import { certificatesIn } from '../../lib/certificates.ts'
-import { disown } from '../auth/authenticate.ts'
+import { splitPemCertificates } from '../../lib/certificates.ts'
+import { revokeConnection } from '../auth/authenticate.ts'
 
-export interface OldClients {
+export interface OldCaClients {
   /** When each user last connected with an old certificate, in Unix milliseconds. */
   readonly seen: ReadonlyMap<string, number>
   watch(server: Server): void
@@ -19,7 +19,7 @@ export interface OldClients {
 const GRACE_MS = 5_000
 const MAX_SEEN = 1_000
 
-export function createOldClients(): OldClients {
+export function trackOldCaClients(): OldCaClients {
   const open = new Set<TLSSocket>()
   const seen = new Map<string, number>()
   let last = ''
@@ -40,11 +40,11 @@ export function createOldClients(): OldClients {
     trust: (authorities) => {
       if (authorities === last) return
       last = authorities
-      keys = certificatesIn(authorities).map((one) => new X509Certificate(one).publicKey)
+      keys = splitPemCertificates(authorities).map((one) => new X509Certificate(one).publicKey)
       seen.clear()
       for (const socket of open) {
         if (signerOf(socket) !== -1) continue
-        disown(socket)
+        revokeConnection(socket)
         setTimeout(() => socket.destroy(), GRACE_MS).unref()
       }
     },

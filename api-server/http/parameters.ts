@@ -8,10 +8,10 @@ import {
   badRequest,
   type Cause,
   forbiddenValue,
+  formatErrorValue,
   invalidOptions,
   invalidValue,
   type OptionsKind,
-  shown,
   unsupportedValue,
 } from '../registry/errors.ts'
 import type { ListOptions } from '../registry/list.ts'
@@ -25,14 +25,15 @@ import type { ResourceRequest } from './request.ts'
 /** Returns undefined for "any version": absent, empty or 0. Throws 400. */
 export function parseVersion(text: string | null): bigint | undefined {
   if (text === null || text === '' || text === '0') return undefined
-  if (!/^\d{1,19}$/.test(text)) throw badRequest(`Invalid value: ${shown(text)}: resourceVersion must be a number`)
+  if (!/^\d{1,19}$/.test(text))
+    throw badRequest(`Invalid value: ${formatErrorValue(text)}: resourceVersion must be a number`)
   return BigInt(text)
 }
 
 /** Parses an int64 with Go's error messages. Negative values become 0. */
 function parseCount(text: string | null): number | undefined {
   if (text === null || text === '') return undefined
-  const wrong = (why: string) => badRequest(`strconv.ParseInt: parsing ${shown(text)}: ${why}`)
+  const wrong = (why: string) => badRequest(`strconv.ParseInt: parsing ${formatErrorValue(text)}: ${why}`)
   if (!/^[-+]?\d+$/.test(text)) throw wrong('invalid syntax')
   if (text.length > MAX_DIGITS || BigInt.asIntN(64, BigInt(text)) !== BigInt(text)) throw wrong('value out of range')
   return Math.max(0, Number(text))

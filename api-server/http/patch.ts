@@ -10,13 +10,13 @@ import { type ApplyRequest, applyTo, configurationOf } from '../registry/managed
 import { AS_APPLIED } from '../registry/managed-fields/ownership.ts'
 import { requireNamespace } from '../registry/namespaces.ts'
 import { jsonPatch } from '../registry/patch/json.ts'
-import { mergePatch, noPatch } from '../registry/patch/merge.ts'
+import { mergePatch, patchDecodeError } from '../registry/patch/merge.ts'
 import { mergeTypeOf, strategicPatch } from '../registry/patch/strategic.ts'
 import { alignWithPath, timestamp } from '../registry/prepare.ts'
 import { fromScale, replicaFields, toScale } from '../registry/scale.ts'
-import type { WriteOptions, Written } from '../registry/writes.ts'
+import type { WriteOptions, WriteResult } from '../registry/writes.ts'
 import { type Body, mediaTypeOf } from './body.ts'
-import { type Call, placeOf } from './call.ts'
+import { type Call, objectRefOf } from './call.ts'
 import { applierOf, isForced, ownershipOf, parseWrite } from './parameters.ts'
 import { bodyOf, partWriter, requesterOf, sendWritten, subresourceOf } from './write.ts'
 
@@ -54,7 +54,7 @@ export async function patch(call: Call): Promise<void> {
     ownership: ownershipOf(call, 'PatchOptions'),
     ...parseWrite(query, 'PatchOptions'),
   }
-  const written = await registry.update(placeOf(call), change, subresourceOf(target), options).catch((error) => {
+  const written = await registry.update(objectRefOf(call), change, subresourceOf(target), options).catch((error) => {
     throw error instanceof DecodeError ? error.asPatched(value) : error
   })
   await sendWritten(call, 200, written)
@@ -79,7 +79,7 @@ export function patchOf(kind: Kind, mediaType: string, body: unknown): (target: 
     case 'application/json-patch+json':
       return (target) => jsonPatch(target, body)
     case 'application/merge-patch+json':
-      if (!isRecord(body)) throw noPatch(body, 'map[string]interface {}')
+      if (!isRecord(body)) throw patchDecodeError(body, 'map[string]interface {}')
       return (target) => mergePatch(target, body)
     case 'application/strategic-merge-patch+json':
       return (target) => (kind.builtIn ? strategicPatch(target, body, mergeTypeOf(kind)) : mergePatch(target, body))
@@ -93,7 +93,7 @@ const APPLY_PATCH = 'application/apply-patch+yaml'
 interface AppliedPatch {
   /** 201 if the object was created. */
   readonly code: 200 | 201
-  readonly written: Written
+  readonly written: WriteResult
 }
 
 /** Attempts when the object is concurrently created or deleted. */
@@ -105,7 +105,7 @@ async function applyPatch(call: Call, body: Body): Promise<AppliedPatch> {
   const apply = applying(call, body)
   apply.request() // validates the request, whether or not the object exists
   for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
-    const isNew = target.subresource === undefined && registry.find(placeOf(call)) === undefined
+    const isNew = target.subresource === undefined && registry.find(objectRefOf(call)) === undefined
     const applied = await (isNew ? create(apply) : update(apply))
     if (applied !== undefined) return applied
   }
@@ -143,7 +143,7 @@ async function update({ call, options, request }: Applying): Promise<AppliedPatc
   const change = (live: ApiObject): ApiObject => applyTo(live, request())
   const part = target.subresource === 'status' ? 'status' : undefined
   try {
-    return { code: 200, written: await registry.update(placeOf(call), change, part, { ...options, guard }) }
+    return { code: 200, written: await registry.update(objectRefOf(call), change, part, { ...options, guard }) }
   } catch (error) {
     if (target.subresource === undefined && isA(error, 'NotFound')) return undefined
     throw error

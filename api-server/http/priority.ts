@@ -12,7 +12,7 @@ import type { RequestRecord } from './request.ts'
 export interface Priority {
   readonly levels: Readonly<Record<LevelName, PriorityLevel>>
   /** Returns undefined for exempt requests. */
-  enter(record: RequestRecord, turn: Turn): QueuedRequest | undefined
+  enter(record: RequestRecord, turn: SeatCallbacks): QueuedRequest | undefined
 }
 
 type LevelName = 'fleet' | 'others'
@@ -23,8 +23,8 @@ const LEVELS: Readonly<Record<LevelName, LevelOptions>> = {
 }
 
 /** The cost of a list grows with its number of objects. */
-const OBJECTS_A_SEAT = 300
-const MAX_SEATS_A_REQUEST = 32
+const OBJECTS_PER_SEAT = 300
+const MAX_SEATS_PER_REQUEST = 32
 
 export function createPriority(
   registry: Registry,
@@ -43,7 +43,7 @@ export function createPriority(
         return undefined
       }
       const { user } = caller.impersonatedBy ?? caller.identity
-      return levels[levelOf(record)].enter(user, seatsOf(registry, record), turn)
+      return levels[levelOf(record)].enter(user, estimateSeats(registry, record), turn)
     },
   }
 }
@@ -58,12 +58,12 @@ export function levelOf({ caller, target, verb }: RequestRecord): LevelName {
   return kind.plural === 'leases' || subresource === 'status' ? 'fleet' : 'others'
 }
 
-function seatsOf(registry: Registry, { target, verb, query }: RequestRecord): number {
+function estimateSeats(registry: Registry, { target, verb, query }: RequestRecord): number {
   if (target === undefined || (verb !== 'list' && verb !== 'watch')) return 1
   if (verb === 'watch' && Number(query.get('resourceVersion') ?? 0) > 0) return 1
   const { entries } = registry.feed.cache(storedKindOf(target.kind))
   const limit = Number(query.get('limit') ?? 0) || entries.size
-  return Math.min(MAX_SEATS_A_REQUEST, 1 + Math.floor(Math.min(entries.size, limit) / OBJECTS_A_SEAT))
+  return Math.min(MAX_SEATS_PER_REQUEST, 1 + Math.floor(Math.min(entries.size, limit) / OBJECTS_PER_SEAT))
 }
 
 /** The kind whose cache serves the list. */
@@ -84,7 +84,7 @@ export interface LevelOptions {
   readonly holdMs: number
 }
 
-interface Turn {
+interface SeatCallbacks {
   /** Called when seats are available, possibly synchronously. */
   start(): void
   /** Called with a 429 instead of `start`. */
@@ -98,12 +98,12 @@ export class QueuedRequest {
   readonly user: string
   /** The estimated cost. */
   readonly seats: number
-  readonly turn: Turn
+  readonly turn: SeatCallbacks
   readonly #level: { release(request: QueuedRequest): void }
   state: 'waiting' | 'seated' | 'overdue' | 'gone' = 'waiting'
   sinceMs = 0
 
-  constructor(level: { release(request: QueuedRequest): void }, user: string, seats: number, turn: Turn) {
+  constructor(level: { release(request: QueuedRequest): void }, user: string, seats: number, turn: SeatCallbacks) {
     this.#level = level
     this.user = user
     this.seats = seats
@@ -142,7 +142,7 @@ export class PriorityLevel {
   }
 
   /** May start or reject `turn` synchronously. */
-  enter(user: string, seats: number, turn: Turn): QueuedRequest {
+  enter(user: string, seats: number, turn: SeatCallbacks): QueuedRequest {
     const request = new QueuedRequest(this, user, seats, turn)
     if (this.#waiting === 0 && this.#fits(request)) this.#seat(request)
     else this.#enqueue(request)

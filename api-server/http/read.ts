@@ -6,12 +6,12 @@
 import { type Kind, qualifiedResource } from '../../crds/kind.ts'
 import type { Rendered } from '../registry/entry.ts'
 import { notFound, StatusError } from '../registry/errors.ts'
-import { list as listEntries, waitUntil } from '../registry/list.ts'
+import { list as listEntries, waitForRevision } from '../registry/list.ts'
 import type { Registry } from '../registry/registry.ts'
 import { toScale } from '../registry/scale.ts'
 import { PARTIAL_FORMAT, PARTIAL_KIND, tableHead, tableWriter } from '../registry/table.ts'
 import { watch as watchEntries } from '../registry/watch.ts'
-import { type Call, formatFor, formatOf, map, placeOf } from './call.ts'
+import { type Call, formatFor, formatOf, map, objectRefOf } from './call.ts'
 import { getMirror, listMirrors } from './mirrors.ts'
 import { parseListOptions, parseVersion, parseWatch } from './parameters.ts'
 import {
@@ -21,7 +21,7 @@ import {
   notAcceptable,
   parseInclude,
   sendBytes,
-  sendPieces,
+  sendList,
   wantsYaml,
   warningHeaders,
 } from './reply.ts'
@@ -32,15 +32,15 @@ import type { WatchOutput } from './watches.ts'
  * A read without a resourceVersion must include the writes of all servers. A continued list keeps the version of its
  * first page.
  */
-async function beFresh({ registry, query }: Pick<Call, 'registry' | 'query'>): Promise<void> {
+async function ensureFresh({ registry, query }: Pick<Call, 'registry' | 'query'>): Promise<void> {
   if (!query.get('resourceVersion') && !query.get('continue')) await registry.fresh.ensure()
 }
 
 export async function get(call: Call): Promise<void> {
   const version = parseVersion(call.query.get('resourceVersion'))
-  await beFresh(call)
-  if (version !== undefined) await waitUntil(call.registry, version)
-  const entry = (await getMeasured(call)) ?? getMirror(call) ?? call.registry.get(placeOf(call))
+  await ensureFresh(call)
+  if (version !== undefined) await waitForRevision(call.registry, version)
+  const entry = (await getMeasured(call)) ?? getMirror(call) ?? call.registry.get(objectRefOf(call))
   if (call.target.subresource === 'scale') sendBytes(call.reply, 200, toScale(call.target.kind, entry.bytes))
   else sendBytes(call.reply, 200, formatOf(call).render(entry))
 }
@@ -49,7 +49,7 @@ export async function get(call: Call): Promise<void> {
 async function getMeasured(call: Call): Promise<Rendered | undefined> {
   const { kind } = call.target
   if (kind.measures === undefined) return undefined
-  const place = { ...placeOf(call), kind: kind.measures }
+  const place = { ...objectRefOf(call), kind: kind.measures }
   const [measured] = await call.load.measure(kind, [call.registry.get(place)])
   if (measured === undefined) throw notFound(kind, place.name)
   return measured
@@ -59,7 +59,7 @@ export async function list(call: Call): Promise<void> {
   const { registry, query, target, reply, request } = call
   const { kind } = target
   const form = negotiate(request.headers.accept)
-  await beFresh(call)
+  await ensureFresh(call)
   const listed = await listEntries(registry, kind.measures ?? kind, parseListOptions(query, target))
   const { version, continueToken, remaining } = listed
   const entries = kind.measures ? await call.load.measure(kind, listed.entries) : listed.entries
@@ -71,7 +71,7 @@ export async function list(call: Call): Promise<void> {
   if (form === 'table') {
     const include = parseInclude(query.get('includeObject'))
     const now = new Date()
-    await sendPieces(
+    await sendList(
       reply,
       tableHead(kind, metadata),
       map(entries, (entry) => tableWriter(kind).row(entry, include, now)),
@@ -85,7 +85,7 @@ export async function list(call: Call): Promise<void> {
     if (mirrors && mirrors.warnings.length > 0)
       reply.raw.setHeader('warning', warningHeaders(mirrors.warnings).warning ?? [])
     const pieces = map(entries, (entry) => (form === 'partial' ? PARTIAL_FORMAT.render(entry) : entry.bytes))
-    await sendPieces(reply, head, mirrors ? [...pieces, ...mirrors.objects] : pieces, ']}\n')
+    await sendList(reply, head, mirrors ? [...pieces, ...mirrors.objects] : pieces, ']}\n')
   }
 }
 
@@ -112,7 +112,7 @@ export async function watchInto(
   const format = formatFor(call, accept)
   const version = () => registry.feed.revision
   const kind = format === PARTIAL_FORMAT ? PARTIAL_KIND : target.kind
-  await beFresh(call)
+  await ensureFresh(call)
   const stream = streams.open(await open(), { ...parameters, kind, version })
   const needsConversion = target.kind.needsWebhook && target.kind.apiVersion !== target.kind.storedAs
   const after = parameters.after === 'now' ? version() : parameters.after
@@ -152,7 +152,7 @@ export function withoutConversion(
   if (stored) return { ...target, kind: stored }
   const writes = verb === 'create' || verb === 'update' || verb === 'patch'
   if (writes && kind.apiVersion !== kind.storedAs) throw conversionNeeded(kind, kind.storedAs)
-  const other = storedOtherwise(registry, target)
+  const other = findOtherStoredVersion(registry, target)
   if (other !== undefined) throw conversionNeeded(kind, other)
   return target
 }
@@ -162,7 +162,7 @@ function storedKind({ feed }: Registry, { group, plural, storedAs }: Kind): Kind
 }
 
 /** The stored version of a matching object, if it differs from the requested version. */
-function storedOtherwise({ feed }: Registry, { kind, namespace, name }: ResourceRequest): string | undefined {
+function findOtherStoredVersion({ feed }: Registry, { kind, namespace, name }: ResourceRequest): string | undefined {
   for (const entry of feed.cache(kind).entries.from(''))
     if (
       entry.storedAs !== undefined &&

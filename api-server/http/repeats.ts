@@ -2,7 +2,7 @@
  * Rate-limits audit records of rejections so that they cannot fill the disk. The first few from an address are logged
  * individually. The rest are summarized once per PERIOD_MS, until the address has been quiet for that long.
  */
-const TOLD_SINGLY = 10
+const MAX_INDIVIDUAL_RECORDS = 10
 const PERIOD_MS = 60_000
 /** Addresses beyond this number share one summary. */
 const MAX_SOURCES = 100
@@ -23,7 +23,7 @@ interface Source<T> {
   last: T
 }
 
-export class Repeats<T extends Refused> {
+export class RejectionLimiter<T extends Refused> {
   readonly #write: (record: T | Refused) => void
   readonly #sources = new Map<string | undefined, Source<T>>()
   #timer: NodeJS.Timeout | undefined
@@ -35,7 +35,7 @@ export class Repeats<T extends Refused> {
   add(record: T): void {
     const source = this.#sourceOf(record)
     source.last = record
-    if (source.told < TOLD_SINGLY) {
+    if (source.told < MAX_INDIVIDUAL_RECORDS) {
       source.told++
       this.#write(record)
     } else source.more++
@@ -69,7 +69,7 @@ export class Repeats<T extends Refused> {
     const address = isNew && this.#sources.size >= MAX_SOURCES ? undefined : last.source
     let source = this.#sources.get(address)
     if (source === undefined) {
-      source = { told: address === undefined ? TOLD_SINGLY : 0, more: 0, last }
+      source = { told: address === undefined ? MAX_INDIVIDUAL_RECORDS : 0, more: 0, last }
       this.#sources.set(address, source)
     }
     return source

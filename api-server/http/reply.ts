@@ -8,7 +8,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 import { createGzip } from 'node:zlib'
 import type { FastifyReply } from 'fastify'
 import { parseJson, toJson } from '../../lib/json.ts'
-import { badRequest, type Status, StatusError, shown } from '../registry/errors.ts'
+import { badRequest, formatErrorValue, type Status, StatusError } from '../registry/errors.ts'
 import type { IncludeObject } from '../registry/table.ts'
 import { rendersAsYaml } from './body-limits.ts'
 
@@ -36,26 +36,26 @@ function sendAsIs(reply: FastifyReply, code: number, bytes: Buffer | string, hea
   // fastify would append a charset to the content type of a string.
   const body = typeof text === 'string' ? Buffer.from(text) : text
   const all = { 'content-type': JSON_TYPE, 'cache-control': CACHE_CONTROL, ...headers }
-  if (body.length >= PACKED_BYTES && takesGzip(reply.raw))
-    packing(reply.hijack().raw.writeHead(code, { ...all, ...packedHeaders(headers.vary) })).end(body)
+  if (body.length >= GZIP_MIN_BYTES && acceptsGzip(reply.raw))
+    createGzipStream(reply.hijack().raw.writeHead(code, { ...all, ...gzipHeaders(headers.vary) })).end(body)
   else reply.code(code).headers(all).send(body)
 }
 
 /** The same threshold as in kube-apiserver. Below it, compression costs more than it saves. */
-const PACKED_BYTES = 128 * 1024
+const GZIP_MIN_BYTES = 128 * 1024
 
-function takesGzip({ req }: ServerResponse): boolean {
+function acceptsGzip({ req }: ServerResponse): boolean {
   const codings = String(req.headers['accept-encoding'] ?? '').split(',')
   return (
     req.method !== 'HEAD' && codings.some((coding) => /^gzip(;q=(?!0(\.0*)?$).*)?$/.test(coding.replace(/\s/g, '')))
   )
 }
 
-function packedHeaders(vary: string | string[] = []): Headers {
+function gzipHeaders(vary: string | string[] = []): Headers {
   return { 'content-encoding': 'gzip', vary: [vary, 'Accept-Encoding'].flat().join(', ') }
 }
 
-function packing(response: ServerResponse): Writable {
+function createGzipStream(response: ServerResponse): Writable {
   const gzip = createGzip({ level: 1 })
   gzip.pipe(response)
   response.once('close', () => gzip.destroy())
@@ -107,7 +107,7 @@ export function warningHeaders(warnings: readonly string[]): Record<string, stri
 const MAX_WARNING_LENGTH = 1_024
 const MAX_WARNINGS_BYTES = 4096
 
-const PIECE_BYTES = PACKED_BYTES
+const PIECE_BYTES = GZIP_MIN_BYTES
 
 /** Disconnects a client that stops reading. */
 const STALLED_MS = 60_000
@@ -115,7 +115,7 @@ const STALLED_MS = 60_000
 /**
  * Sends `head`, which ends with `[`, then the comma-separated pieces, then `tail`. Buffers about PIECE_BYTES at most.
  */
-export async function sendPieces(
+export async function sendList(
   reply: FastifyReply,
   head: string,
   pieces: Iterable<Buffer | string>,
@@ -143,11 +143,11 @@ export async function sendPieces(
 }
 
 function begin(response: ServerResponse, type: string): NodeJS.WritableStream {
-  const isPacked = takesGzip(response)
-  const headers = { 'content-type': type, 'cache-control': CACHE_CONTROL, ...(isPacked && packedHeaders()) }
+  const isPacked = acceptsGzip(response)
+  const headers = { 'content-type': type, 'cache-control': CACHE_CONTROL, ...(isPacked && gzipHeaders()) }
   response.writeHead(200, headers)
   response.setTimeout(STALLED_MS, () => response.destroy())
-  return isPacked ? packing(response) : response
+  return isPacked ? createGzipStream(response) : response
 }
 
 const COMMA = Buffer.from(',')
@@ -224,12 +224,12 @@ interface Chosen {
   readonly form: Form
 }
 
-const AS_IT_IS: Chosen = { type: 'application/json', form: 'object' }
+const DEFAULT_FORMAT: Chosen = { type: 'application/json', form: 'object' }
 const SERVED = ['application/json', YAML_TYPE, '*/*', 'application/*']
 
 /** Selects the client's most preferred supported media range. A request for protobuf gets JSON. */
 function choose(accept: string | undefined): Chosen | undefined {
-  if (accept === undefined || accept === '') return AS_IT_IS
+  if (accept === undefined || accept === '') return DEFAULT_FORMAT
   for (const { type, parameters } of mediaRanges(accept)) {
     if (!SERVED.includes(type)) continue
     const as = parameters.find((parameter) => parameter.startsWith('as='))?.slice(3)
@@ -237,7 +237,7 @@ function choose(accept: string | undefined): Chosen | undefined {
     const form = AS.get(as)
     if (form && !parameters.includes('v=v1beta1')) return { type, form }
   }
-  return accept.includes('protobuf') ? AS_IT_IS : undefined
+  return accept.includes('protobuf') ? DEFAULT_FORMAT : undefined
 }
 
 interface MediaRange {
@@ -267,6 +267,6 @@ export function parseInclude(text: string | null): IncludeObject {
   if (text === null || text === '' || text === 'Metadata') return 'Metadata'
   if (text === 'None' || text === 'Object') return text
   throw badRequest(
-    `Unable to convert to Table as requested: includeObject: Invalid value: ${shown(text)}: must be 'Metadata', 'Object', 'None', or empty`,
+    `Unable to convert to Table as requested: includeObject: Invalid value: ${formatErrorValue(text)}: must be 'Metadata', 'Object', 'None', or empty`,
   )
 }

@@ -29,7 +29,7 @@ export function splitUrl(url: string): { path: string; query: URLSearchParams } 
 }
 
 /** Kubernetes ignores trailing slashes. The legacy APIs receive the original path. */
-export function withoutLastSlash(path: string): string {
+export function trimTrailingSlashes(path: string): string {
   return trimEnd(path, '/') || '/'
 }
 
@@ -119,7 +119,7 @@ export interface Caller {
   readonly impersonatedBy?: Identity
 }
 
-interface Wrote {
+interface WrittenObject {
   readonly name: string
   readonly resourceVersion: string | undefined
 }
@@ -135,7 +135,7 @@ export class RequestRecord {
   /** Undefined for non-resource URLs. */
   target: ResourceRequest | undefined
   caller: Caller | undefined
-  wrote: Wrote | undefined
+  wrote: WrittenObject | undefined
   /** The objects removed by a deletecollection, as `name` or `namespace/name`. */
   deleted: readonly string[] | undefined
   /** The client decides how long it stays open, as with a watch or a followed log. */

@@ -1,8 +1,8 @@
 /** The routes of all resources, including `metrics.k8s.io`. Handlers are generic, so a new kind needs no new route. */
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify'
 import { HISTORY } from '../../crds/load.ts'
-import type { People } from '../people/index.ts'
-import { methodNotAllowed, notWhileEnding } from '../registry/errors.ts'
+import type { UserEventRecorder } from '../people/index.ts'
+import { definitionTerminating, methodNotAllowed } from '../registry/errors.ts'
 import type { AgentProxy } from './agent-proxy.ts'
 import { bind } from './binding.ts'
 import { limitsFor } from './body-limits.ts'
@@ -30,7 +30,7 @@ const HANDLERS: Readonly<Record<Verb, (call: Call) => Promise<void> | void>> = {
 }
 
 /** Handlers of subresources that are not part of the object. */
-const OWN_HANDLERS: ReadonlyMap<string | undefined, (call: Call) => Promise<void>> = new Map([
+const SUBRESOURCE_HANDLERS: ReadonlyMap<string | undefined, (call: Call) => Promise<void>> = new Map([
   ['binding', bind],
   ['eviction', evict],
   [HISTORY.name, getHistory],
@@ -53,7 +53,7 @@ interface Plan {
 interface ResourceOptions {
   readonly resources: ResourceDeps
   readonly proxy: AgentProxy
-  readonly people: Pick<People, 'acted'>
+  readonly people: Pick<UserEventRecorder, 'acted'>
 }
 
 export async function resourceRoutes(app: FastifyInstance, options: ResourceOptions) {
@@ -86,8 +86,8 @@ function planResource(
   const guard = access.authorize(raw, verb, target, query)
   if (!serves(target)) return rejectUnlessProtobuf(request)
   const { kind, namespace, name } = target
-  if (kind.isEnding && verb === 'create') throw notWhileEnding()
-  if (!allows(target, verb)) throw methodNotAllowed(whyNot(target, verb))
+  if (kind.isEnding && verb === 'create') throw definitionTerminating()
+  if (!allows(target, verb)) throw methodNotAllowed(unsupportedVerbMessage(target, verb))
   if (name !== undefined && (verb === 'update' || verb === 'patch'))
     request.limits = limitsFor(registry.find({ kind, namespace, name })?.bytes)
   return { target, query, verb, guard }
@@ -113,7 +113,7 @@ async function serveResource(
 ): Promise<void> {
   const { kind, subresource } = plan.target
   if (kind.deprecation) reply.raw.setHeader('warning', warningHeaders([kind.deprecation]).warning ?? [])
-  const handle = OWN_HANDLERS.get(subresource) ?? HANDLERS[verb]
+  const handle = SUBRESOURCE_HANDLERS.get(subresource) ?? HANDLERS[verb]
   const target = withoutConversion(deps.registry, verb, plan.target, request.headers.accept)
   const { registry, access, accountTokens, streams, load, foretell } = deps
   const { query, guard } = plan
@@ -135,6 +135,6 @@ function allows({ kind, subresource }: ResourceRequest, verb: Verb): boolean {
 }
 
 /** Names the kind in the error, because kubectl create does not. */
-function whyNot({ kind, subresource }: ResourceRequest, verb: Verb): string | undefined {
+function unsupportedVerbMessage({ kind, subresource }: ResourceRequest, verb: Verb): string | undefined {
   return verb === 'create' && subresource === undefined ? `no ${kind.kind} can be created here` : undefined
 }

@@ -46,7 +46,7 @@ export function planReview(access: Access, path: string, request: IncomingMessag
   return async (bytes) => {
     const { value } = await decodeBody(bytes, mediaTypeOf(request.headers['content-type']), kind.kind)
     const body = parseBody(kind, value)
-    const status = await ANSWERS[kind.kind]({ access, caller, spec: body.spec ?? {}, namespace })
+    const status = await REVIEW_HANDLERS[kind.kind]({ access, caller, spec: body.spec ?? {}, namespace })
     const { metadata = {} } = body
     const { spec } = value as { spec?: Record<string, unknown> }
     const meta = { ...metadata, creationTimestamp: null, ...(namespace !== undefined && { namespace }) }
@@ -54,7 +54,7 @@ export function planReview(access: Access, path: string, request: IncomingMessag
   }
 }
 
-interface Question {
+interface ReviewRequest {
   readonly access: Pick<Access, 'authorizer' | 'ownerOfToken'>
   readonly caller: Caller
   readonly spec: Spec
@@ -70,7 +70,7 @@ const texts = z
   .nullish()
   .transform((value) => value ?? [])
 
-const ResourceQuestion = z.object({
+const ResourceAttributesSchema = z.object({
   namespace: text,
   verb: text,
   group: text,
@@ -81,7 +81,7 @@ const ResourceQuestion = z.object({
 })
 
 const Spec = z.object({
-  resourceAttributes: ResourceQuestion.nullish(),
+  resourceAttributes: ResourceAttributesSchema.nullish(),
   nonResourceAttributes: z.object({ path: text, verb: text }).nullish(),
   user: text,
   groups: texts,
@@ -118,9 +118,11 @@ function parseBody({ kind, group }: ReviewKind, value: unknown): z.output<typeof
   )
 }
 
-type Answer = Record<string, unknown>
+type ReviewStatus = Record<string, unknown>
 
-const ANSWERS: Readonly<Record<ReviewKind['kind'], (question: Question) => Answer | Promise<Answer>>> = {
+const REVIEW_HANDLERS: Readonly<
+  Record<ReviewKind['kind'], (question: ReviewRequest) => ReviewStatus | Promise<ReviewStatus>>
+> = {
   SelfSubjectAccessReview: ({ access: { authorizer }, caller, spec }) =>
     decide(authorizer, caller.identity, attributesOf(spec, 'SelfSubjectAccessReview')),
   SubjectAccessReview: ({ access: { authorizer }, spec }) =>

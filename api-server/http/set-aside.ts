@@ -42,16 +42,16 @@ const SOURCES: readonly Source[] = [
 ]
 
 /** Objects read before yielding to the event loop. */
-const AT_ONCE = 500
+const BATCH_SIZE = 500
 const NOTHING: Amounts = { cpu: 0, memory: 0 }
 
 /** Returns the totals by machine name. */
-export async function setAside({ feed }: Pick<Registry, 'feed'>): Promise<ReadonlyMap<string, Amounts>> {
+export async function sumRequestsByMachine({ feed }: Pick<Registry, 'feed'>): Promise<ReadonlyMap<string, Amounts>> {
   const sums = new Map<string, Amounts>()
   for (const source of SOURCES) {
     const place = selectablePaths(source.kind).indexOf(source.machineAt)
     for (const [index, entry] of [...feed.cache(source.kind).entries.from('')].entries()) {
-      if (index % AT_ONCE === AT_ONCE - 1) await nextTurn()
+      if (index % BATCH_SIZE === BATCH_SIZE - 1) await nextTurn()
       const machine = entry.fields[place]
       if (!machine) continue
       const { cpu, memory } = amountsOf(entry, source)

@@ -15,13 +15,13 @@ import {
   internal,
   type Status,
   StatusError,
-  storeRefusal,
+  toStoreStatusError,
   unsupportedMediaType,
 } from '../registry/errors.ts'
 import { ACCEPTED } from './body.ts'
-import type { Endings } from './endings.ts'
+import type { RequestRecorder } from './endings.ts'
 import { CACHE_CONTROL, JSON_TYPE, sendStatus } from './reply.ts'
-import { splitUrl, withoutLastSlash } from './request.ts'
+import { splitUrl, trimTrailingSlashes } from './request.ts'
 
 export interface TlsServerOptions {
   readonly tls: KeyPair & { readonly ca: string }
@@ -62,7 +62,7 @@ const TCP_KEEP_ALIVE_MS = 30_000
 export function createTlsServer(
   { tls, log }: TlsServerOptions,
   limits: Limits,
-  endings: Pick<Endings, 'cutOff'>,
+  endings: Pick<RequestRecorder, 'cutOff'>,
 ): FastifyInstance {
   const https: ServerOptions = {
     key: tls.key,
@@ -111,7 +111,7 @@ export function createTlsServer(
  * decode `/%6detrics` to `/metrics`, drop a fragment, and strip the host from an absolute URL.
  */
 function toRoutingPath(url: string): string {
-  const path = withoutLastSlash(splitUrl(url).path)
+  const path = trimTrailingSlashes(splitUrl(url).path)
   if (path.startsWith('/') && !/[%#]/.test(path)) return path
   try {
     decodeURI(path)
@@ -136,7 +136,7 @@ export function sendFailure(reply: FastifyReply, error: unknown, log: Logger): S
 
 function statusOf(log: Logger, error: unknown, about?: { readonly method: string; readonly url: string }): Status {
   if (error instanceof StatusError) return error.status
-  const refusal = storeRefusal(error)
+  const refusal = toStoreStatusError(error)
   if (refusal) return refusal.status
   const { code, statusCode } = (error ?? {}) as { code?: string; statusCode?: number }
   if (code === 'FST_ERR_CTP_INVALID_MEDIA_TYPE') return unsupportedMediaType(ACCEPTED).status

@@ -2,14 +2,14 @@
 import * as z from 'zod'
 import { Pod, Secret, ServiceAccount } from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind.ts'
-import { API_AUDIENCE, type Holder } from '../auth/account-tokens.ts'
+import { API_AUDIENCE, type KubernetesClaim } from '../auth/account-tokens.ts'
 import { machineOf } from '../auth/identity.ts'
 import { objectOf } from '../registry/entry.ts'
 import { badRequest, conflict, forbidden, invalidPart, invalidValue } from '../registry/errors.ts'
 import { timestamp } from '../registry/prepare.ts'
 import type { Registry } from '../registry/registry.ts'
 import { decodeBody, mediaTypeOf } from './body.ts'
-import { type Call, placeOf } from './call.ts'
+import { type Call, objectRefOf } from './call.ts'
 import { sendBytes } from './reply.ts'
 
 const GROUP = 'authentication.k8s.io'
@@ -44,7 +44,7 @@ export async function createToken(call: Call): Promise<void> {
   const { registry, accountTokens, request, guard, reply } = call
   const { value } = await decodeBody(request.body, mediaTypeOf(request.headers['content-type']), KIND)
   const { metadata, spec } = parseBody(value)
-  const account = objectOf(registry.get(placeOf(call)))
+  const account = objectOf(registry.get(objectRefOf(call)))
   guard?.(account)
   const { name, namespace = '', uid = '' } = account.metadata
   const seconds = spec?.expirationSeconds ?? DEFAULT_SECONDS
@@ -113,7 +113,7 @@ function boundTo(
   registry: Registry,
   { metadata: { name: account, namespace } }: ApiObject,
   { kind: type, apiVersion, name, uid: wanted }: z.output<typeof BoundObject>,
-): Pick<Holder, 'pod' | 'secret'> {
+): Pick<KubernetesClaim, 'pod' | 'secret'> {
   const kind = (apiVersion === 'v1' && { Pod, Secret }[type]) as Kind | undefined | false
   if (!kind) throw badRequest(`cannot bind token to object of type ${apiVersion}, Kind=${type}`)
   const object = objectOf(registry.get({ kind, namespace, name }))

@@ -6,14 +6,14 @@ import { noSuchPath } from '../registry/errors.ts'
 import type { AgentProxy } from './agent-proxy.ts'
 import { nextRequestId } from './audit.ts'
 import type { Call, ResourceDeps } from './call.ts'
-import type { Endings } from './endings.ts'
+import type { RequestRecorder } from './endings.ts'
 import { watchInto, withoutConversion } from './read.ts'
-import { parseResourcePath, RequestRecord, splitUrl, type Verb, verbOf, withoutLastSlash } from './request.ts'
+import { parseResourcePath, RequestRecord, splitUrl, trimTrailingSlashes, type Verb, verbOf } from './request.ts'
 import { endWithFailure } from './tls-server.ts'
 import { acceptWebSocket, isWebSocket } from './watches.ts'
 
 interface UpgradeDeps extends Pick<ResourceDeps, 'registry' | 'access' | 'streams'> {
-  readonly endings: Endings
+  readonly endings: RequestRecorder
   readonly proxy: AgentProxy
   readonly log: Logger
 }
@@ -31,7 +31,7 @@ export async function serveUpgrade(
   record.isLongRunning = true
   try {
     await access.prepare(request)
-    const target = parseResourcePath(withoutLastSlash(path), registry.feed.kinds)
+    const target = parseResourcePath(trimTrailingSlashes(path), registry.feed.kinds)
     if (target === undefined) throw noSuchPath()
     const isSession = proxy.handles(target)
     if (!isSession && !(isWebSocket(request) && verbOf('GET', target, query) === 'watch')) throw noSuchPath()

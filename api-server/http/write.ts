@@ -5,16 +5,16 @@ import { CONTROLLERS_USER } from '../auth/identity.ts'
 import { type Entry, objectOf } from '../registry/entry.ts'
 import { ignoreStatus, methodNotAllowed, type Status, StatusError, unsupportedMediaType } from '../registry/errors.ts'
 import { list as listEntries } from '../registry/list.ts'
-import { refuseProtected, requireNamespace } from '../registry/namespaces.ts'
+import { rejectProtectedNamespace, requireNamespace } from '../registry/namespaces.ts'
 import { alignWithPath, type Subresource } from '../registry/prepare.ts'
 import { fromScale, toScale } from '../registry/scale.ts'
-import type { WriteOptions, Written } from '../registry/writes.ts'
+import type { WriteOptions, WriteResult } from '../registry/writes.ts'
 import { deleteWithTombstone } from '../rejected-machines.ts'
 import { ACCEPTED, type Body, decodeBody, mediaTypeOf } from './body.ts'
-import { authorOf, type Call, formatOf, map, placeOf } from './call.ts'
+import { authorOf, type Call, formatOf, map, objectRefOf } from './call.ts'
 import { evictMirror } from './mirrors.ts'
 import { ownershipOf, parseDeleteOptions, parseListOptions, parseWrite } from './parameters.ts'
-import { sendBytes, sendPieces, sendStatus, warningHeaders } from './reply.ts'
+import { sendBytes, sendList, sendStatus, warningHeaders } from './reply.ts'
 import { type ResourceRequest, versionIn } from './request.ts'
 
 export async function bodyOf({ request, target }: Call, type = target.kind.kind): Promise<Body> {
@@ -78,9 +78,9 @@ async function isCreatedByPut(call: Call, { value }: Body): Promise<boolean> {
   const { registry, target } = call
   if (target.subresource !== undefined || !CREATED_BY_PUT.has(qualifiedResource(target.kind))) return false
   const metadata = recordAt(value, 'metadata')
-  if (metadata?.uid || metadata?.resourceVersion || registry.find(placeOf(call))) return false
+  if (metadata?.uid || metadata?.resourceVersion || registry.find(objectRefOf(call))) return false
   await registry.fresh.ensure()
-  return registry.find(placeOf(call)) === undefined
+  return registry.find(objectRefOf(call)) === undefined
 }
 
 export async function update(call: Call): Promise<void> {
@@ -97,7 +97,7 @@ export async function update(call: Call): Promise<void> {
       throw needsVersion(kind, name)
     return partWriter(target)?.(current, next) ?? next
   }
-  const written = await registry.update(placeOf(call), change, subresourceOf(target), {
+  const written = await registry.update(objectRefOf(call), change, subresourceOf(target), {
     by: target.subresource,
     ...requesterOf(call),
     strayFields: duplicates,
@@ -140,24 +140,24 @@ function partOf({ kind, subresource }: ResourceRequest) {
 export async function remove(call: Call): Promise<void> {
   const { registry, target, query, guard } = call
   const options = parseDeleteOptions(query, (await optionalBody(call)) ?? {})
-  const place = placeOf(call)
+  const place = objectRefOf(call)
   // kubectl drain --disable-eviction
   if (await evictMirror(call, options.dryRun === true)) return sendStatus(call.reply, SUCCESS)
   const entry = registry.get(place)
-  refuseProtected(target.kind, place.name)
+  rejectProtectedNamespace(target.kind, place.name)
   const { bytes, gone, warnings } = await deleteWithTombstone(registry, place, {
     ...options,
     guard,
     author: authorOf(call),
   })
-  noteWritten(call, { bytes, name: place.name })
+  recordWrite(call, { bytes, name: place.name })
   const isForetold = options.dryRun && options.propagation !== 'Orphan'
   const effects = isForetold
     ? await call.foretell({ kind: target.kind, before: objectOf(entry), after: undefined })
     : []
   appendWarnings(call, [...warnings, ...effects])
   if (!gone || target.kind.answersDeleted) {
-    sendBytes(call.reply, 200, shown(call, bytes))
+    sendBytes(call.reply, 200, renderResponse(call, bytes))
     return
   }
   const { uid } = (JSON.parse(bytes.toString()) as ApiObject).metadata
@@ -177,7 +177,7 @@ function appendWarnings({ reply }: Call, warnings: readonly string[]): void {
 export const SUCCESS: Status = { kind: 'Status', apiVersion: 'v1', metadata: {}, status: 'Success' }
 
 /** Number of concurrent deletes in a deletecollection. */
-const DELETE_TOGETHER = 64
+const DELETE_CONCURRENCY = 64
 
 export async function removeAll(call: Call): Promise<void> {
   const { registry, target, query, reply, guard } = call
@@ -193,12 +193,12 @@ export async function removeAll(call: Call): Promise<void> {
       deleted.push(namespace === undefined ? name : `${namespace}/${name}`)
       warnings.push(...written.warnings)
     }, ignoreStatus(404))
-  for (let at = 0; at < entries.length; at += DELETE_TOGETHER)
-    await Promise.all(entries.slice(at, at + DELETE_TOGETHER).map(remove))
+  for (let at = 0; at < entries.length; at += DELETE_CONCURRENCY)
+    await Promise.all(entries.slice(at, at + DELETE_CONCURRENCY).map(remove))
   appendWarnings(call, warnings)
   const metadata = { resourceVersion: String(version), ...(continueToken && { continue: continueToken }) }
   const head = `{"kind":"${kind.kind}List","apiVersion":"${kind.apiVersion}","metadata":${JSON.stringify(metadata)},"items":[`
-  await sendPieces(
+  await sendList(
     reply,
     head,
     map(entries, (entry) => entry.bytes),
@@ -212,32 +212,34 @@ async function optionalBody(call: Call): Promise<unknown> {
 }
 
 /** For the audit log. */
-function noteWritten({ request }: Call, { bytes, name }: Pick<Written, 'bytes' | 'name'>): void {
+function recordWrite({ request }: Call, { bytes, name }: Pick<WriteResult, 'bytes' | 'name'>): void {
   request.record.wrote = { name, resourceVersion: versionIn(bytes) }
 }
 
-export async function sendWritten(call: Call, code: 200 | 201, written: Written): Promise<void> {
+export async function sendWritten(call: Call, code: 200 | 201, written: WriteResult): Promise<void> {
   const { bytes } = written
-  const warnings = isDryRun(call) ? [...written.warnings, ...(await foretold(call, code, bytes))] : written.warnings
+  const warnings = isDryRun(call)
+    ? [...written.warnings, ...(await predictWarnings(call, code, bytes))]
+    : written.warnings
   const { deprecation } = call.target.kind
-  noteWritten(call, written)
+  recordWrite(call, written)
   const all = deprecation && warnings.length > 0 ? [deprecation, ...warnings] : warnings
-  sendBytes(call.reply, code, shown(call, bytes), warningHeaders(all))
+  sendBytes(call.reply, code, renderResponse(call, bytes), warningHeaders(all))
 }
 
 const isDryRun = ({ query }: Call) => query.getAll('dryRun').includes('All')
 
 /** Uses the currently stored object as the dry run's base, although a concurrent write may have changed it. */
-async function foretold(call: Call, code: 200 | 201, bytes: Buffer): Promise<readonly string[]> {
+async function predictWarnings(call: Call, code: 200 | 201, bytes: Buffer): Promise<readonly string[]> {
   const { registry, target, foretell } = call
   if (subresourceOf(target) === 'status') return []
-  const stored = code === 201 ? undefined : registry.find(placeOf(call))
+  const stored = code === 201 ? undefined : registry.find(objectRefOf(call))
   const after = JSON.parse(bytes.toString()) as ApiObject
   return await foretell({ kind: target.kind, before: stored && objectOf(stored), after })
 }
 
 /** Renders the object in the form that the client requested. */
-function shown(call: Call, bytes: Buffer): Buffer | string {
+function renderResponse(call: Call, bytes: Buffer): Buffer | string {
   const { kind, subresource } = call.target
   if (subresource === 'scale') return toScale(kind, bytes)
   if (!wantsOtherForm(call.request.headers.accept)) return bytes

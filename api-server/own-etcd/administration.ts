@@ -3,7 +3,13 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import { StatusError } from '../registry/errors.ts'
-import { type Alarm, type EtcdCluster, etcdCluster, type Member, type MemberState } from '../store/etcd/cluster.ts'
+import {
+  type Alarm,
+  createClusterClient,
+  type EtcdCluster,
+  type Member,
+  type MemberState,
+} from '../store/etcd/cluster.ts'
 import type { EtcdTls } from '../store/etcd/endpoint.ts'
 
 interface AdministrationDeps {
@@ -38,13 +44,13 @@ export interface Condition {
 const STATE_TIMEOUT_MS = 1_500
 const DEFRAGMENT_TIMEOUT_MS = 300_000
 
-interface Looked {
+interface ProbedMember {
   readonly member: Member
   readonly state: MemberState | undefined
   readonly problem: string | undefined
 }
 
-export function administration(deps: AdministrationDeps) {
+export function createEtcdAdmin(deps: AdministrationDeps) {
   const use = <T>(work: (cluster: EtcdCluster) => Promise<T>) => withCluster(deps, work)
   return {
     members: () => use(report),
@@ -58,7 +64,7 @@ async function withCluster<T>(
   { urls, tls }: AdministrationDeps,
   work: (cluster: EtcdCluster) => Promise<T>,
 ): Promise<T> {
-  const cluster = etcdCluster(urls(), tls)
+  const cluster = createClusterClient(urls(), tls)
   try {
     return await work(cluster)
   } catch (error) {
@@ -70,17 +76,17 @@ async function withCluster<T>(
 }
 
 async function report(cluster: EtcdCluster) {
-  const [looked, alarms] = await Promise.all([lookAtAll(cluster), cluster.alarms().catch((): Alarm[] => [])])
+  const [looked, alarms] = await Promise.all([probeMembers(cluster), cluster.alarms().catch((): Alarm[] => [])])
   const members = looked.map((each) => reportOf(each, alarms))
   return { members, conditions: conditionsOf(members) }
 }
 
-async function lookAtAll(cluster: EtcdCluster): Promise<Looked[]> {
+async function probeMembers(cluster: EtcdCluster): Promise<ProbedMember[]> {
   const members = await cluster.members()
-  return Promise.all(members.map((member) => look(cluster, member)))
+  return Promise.all(members.map((member) => probeMember(cluster, member)))
 }
 
-async function look(cluster: EtcdCluster, member: Member): Promise<Looked> {
+async function probeMember(cluster: EtcdCluster, member: Member): Promise<ProbedMember> {
   const [url] = member.clientURLs
   if (url === undefined) return { member, state: undefined, problem: 'its etcd has not started yet' }
   try {
@@ -90,13 +96,13 @@ async function look(cluster: EtcdCluster, member: Member): Promise<Looked> {
   }
 }
 
-const shownId = (id: string): string => BigInt(id).toString(16)
+const formatMemberId = (id: string): string => BigInt(id).toString(16)
 
-function reportOf({ member, state, problem }: Looked, alarms: readonly Alarm[]): MemberReport {
+function reportOf({ member, state, problem }: ProbedMember, alarms: readonly Alarm[]): MemberReport {
   const { ID, name, clientURLs, peerURLs } = member
   const answers = state?.leader !== undefined
   return {
-    id: shownId(ID),
+    id: formatMemberId(ID),
     name,
     role: roleOf(member, state),
     answers,
@@ -134,7 +140,7 @@ export function conditionsOf(members: readonly MemberReport[]): Condition[] {
       `${voters.length - silent.length} of ${voters.length} members are healthy${away}`,
     ),
     condition('FaultTolerant', spare > 0, toleranceText(spare)),
-    condition('SpaceLeft', full.length === 0, full.length === 0 ? 'no member is full' : fullText(full)),
+    condition('SpaceLeft', full.length === 0, full.length === 0 ? 'no member is full' : noSpaceMessage(full)),
   ]
 }
 
@@ -143,28 +149,28 @@ function toleranceText(spare: number): string {
   return 'losing one member stops all writes: restore the unreachable members, or join more servers (three tolerate one failure)'
 }
 
-function fullText(members: readonly string[]): string {
+function noSpaceMessage(members: readonly string[]): string {
   return `${members.join(', ')} ran out of space, so writes are rejected: delete unneeded objects and run "flotilla cluster defrag", or raise --etcd-quota-bytes on every server; then "flotilla cluster disarm"`
 }
 
 async function remove(cluster: EtcdCluster, name: string) {
-  const looked = await lookAtAll(cluster)
+  const looked = await probeMembers(cluster)
   const judged = looked.map(({ member, state }) => ({
     id: member.ID,
-    name: member.name || shownId(member.ID),
+    name: member.name || formatMemberId(member.ID),
     isLearner: member.isLearner,
     answers: state?.leader !== undefined,
   }))
-  const target = judged.find((each) => each.name === name || shownId(each.id) === name)
+  const target = judged.find((each) => each.name === name || formatMemberId(each.id) === name)
   const known = judged.map((each) => each.name).join(', ')
   if (target === undefined) throw new StatusError(404, 'NotFound', `member ${name} not found; members: ${known}`, {})
-  const refusal = removalRefusal(judged, target)
+  const refusal = checkMemberRemoval(judged, target)
   if (refusal !== undefined) throw new StatusError(409, 'Conflict', `${target.name} was not removed: ${refusal}`, {})
   await cluster.remove(target.id)
-  return { removed: target.name, id: shownId(target.id) }
+  return { removed: target.name, id: formatMemberId(target.id) }
 }
 
-interface Judged {
+interface MemberHealth {
   readonly id: string
   readonly name: string
   readonly isLearner: boolean
@@ -172,7 +178,7 @@ interface Judged {
 }
 
 /** Returns why `target` cannot be removed, if so. A quorum of the remaining members must be healthy. */
-export function removalRefusal(members: readonly Judged[], target: Judged): string | undefined {
+export function checkMemberRemoval(members: readonly MemberHealth[], target: MemberHealth): string | undefined {
   if (target.isLearner) return undefined
   const remaining = members.filter(({ id, isLearner }) => id !== target.id && !isLearner)
   if (remaining.length === 0) return `${target.name} is the only voting member, so removing it would destroy the store`
@@ -188,7 +194,7 @@ export function removalRefusal(members: readonly Judged[], target: Judged): stri
  * meanwhile, and the leader last, so that leadership changes at most once.
  */
 async function defragment(cluster: EtcdCluster) {
-  const looked = (await lookAtAll(cluster)).toSorted((one, other) => leads(one) - leads(other))
+  const looked = (await probeMembers(cluster)).toSorted((one, other) => leads(one) - leads(other))
   const away = looked.find(({ state, member }) => state === undefined && !member.isLearner)
   if (away !== undefined && looked.length > 1)
     throw new StatusError(
@@ -202,7 +208,7 @@ async function defragment(cluster: EtcdCluster) {
   for (const { member, state } of looked) {
     const [url = ''] = member.clientURLs
     const before = state ?? (await cluster.state(url, STATE_TIMEOUT_MS))
-    await untilFreed(cluster, url)
+    await waitForCompaction(cluster, url)
     await cluster.defragment(url, DEFRAGMENT_TIMEOUT_MS)
     const after = await cluster.state(url, STATE_TIMEOUT_MS)
     members.push({ name: member.name, bytesBefore: before.dbBytes, bytesAfter: after.dbBytes })
@@ -211,27 +217,27 @@ async function defragment(cluster: EtcdCluster) {
   return { members, isFull }
 }
 
-async function compact(cluster: EtcdCluster, looked: readonly Looked[]): Promise<void> {
+async function compact(cluster: EtcdCluster, looked: readonly ProbedMember[]): Promise<void> {
   const { member, state } = looked.findLast((each) => each.state !== undefined) ?? {}
   const [url] = member?.clientURLs ?? []
   if (url !== undefined && state !== undefined) await cluster.compact(url, state.revision, DEFRAGMENT_TIMEOUT_MS)
 }
 
-const FREED_LOOK_MS = 300
-const MAX_FREED_LOOKS = 400
+const COMPACTION_POLL_MS = 300
+const MAX_COMPACTION_POLLS = 400
 
 /** Each member frees compacted revisions asynchronously, in batches. */
-async function untilFreed(cluster: EtcdCluster, url: string): Promise<void> {
+async function waitForCompaction(cluster: EtcdCluster, url: string): Promise<void> {
   let inUse = Number.POSITIVE_INFINITY
-  for (let looks = 0; looks < MAX_FREED_LOOKS; looks++) {
+  for (let looks = 0; looks < MAX_COMPACTION_POLLS; looks++) {
     const { dbBytesInUse } = await cluster.state(url, STATE_TIMEOUT_MS)
     if (dbBytesInUse >= inUse) return
     inUse = dbBytesInUse
-    await delay(FREED_LOOK_MS)
+    await delay(COMPACTION_POLL_MS)
   }
 }
 
-const leads = ({ member, state }: Looked): number => Number(state?.leader === member.ID)
+const leads = ({ member, state }: ProbedMember): number => Number(state?.leader === member.ID)
 
 async function disarm(cluster: EtcdCluster) {
   const alarms = await cluster.alarms()
@@ -241,13 +247,13 @@ async function disarm(cluster: EtcdCluster) {
     throw new StatusError(
       409,
       'Conflict',
-      `the data of ${corrupt.map(({ memberId }) => shownId(memberId)).join(', ')} differs from the others': remove that member and join it again`,
+      `the data of ${corrupt.map(({ memberId }) => formatMemberId(memberId)).join(', ')} differs from the others': remove that member and join it again`,
       {},
     )
   return { disarmed: alarms.length }
 }
 
-interface MembersWatchDeps {
+interface MemberMonitorDeps {
   /** The local member, which is always listed first. */
   readonly ownUrl: string
   readonly urls: readonly string[]
@@ -256,7 +262,7 @@ interface MembersWatchDeps {
   readonly log: Logger
 }
 
-interface MembersWatch {
+interface MemberMonitor {
   readonly urls: readonly string[]
   /** The current problem with etcd and how to fix it. */
   readonly problem: string | undefined
@@ -264,17 +270,17 @@ interface MembersWatch {
   run(signal: AbortSignal): Promise<void>
 }
 
-const EVERY_MS = 3_000
+const POLL_MS = 3_000
 
 /** Polls the member list and alarms, to track client URLs, free space and quorum. */
-export function membersWatch(deps: MembersWatchDeps): MembersWatch {
+export function createMemberMonitor(deps: MemberMonitorDeps): MemberMonitor {
   let { urls } = deps
   let problem: string | undefined
   async function round(cluster: EtcdCluster, signal: AbortSignal): Promise<void> {
     const members = await cluster.members(signal)
     const alarms = await cluster.alarms(signal)
     problem = problemOf(members, alarms)
-    const now = answering(members, deps.ownUrl)
+    const now = voterClientUrls(members, deps.ownUrl)
     if (now.length === 0 || isDeepStrictEqual(now, urls)) return
     deps.log.info({ before: urls, now }, "etcd's members have changed")
     urls = now
@@ -288,7 +294,7 @@ export function membersWatch(deps: MembersWatchDeps): MembersWatch {
       return problem
     },
     async run(signal) {
-      let cluster = etcdCluster(urls, deps.tls)
+      let cluster = createClusterClient(urls, deps.tls)
       while (!signal.aborted) {
         const asked = urls
         await round(cluster, signal).catch((error: unknown) => {
@@ -296,9 +302,9 @@ export function membersWatch(deps: MembersWatchDeps): MembersWatch {
         })
         if (asked !== urls) {
           cluster.close()
-          cluster = etcdCluster(urls, deps.tls)
+          cluster = createClusterClient(urls, deps.tls)
         }
-        await delay(EVERY_MS, undefined, { signal }).catch(() => undefined)
+        await delay(POLL_MS, undefined, { signal }).catch(() => undefined)
       }
       cluster.close()
     },
@@ -306,7 +312,10 @@ export function membersWatch(deps: MembersWatchDeps): MembersWatch {
 }
 
 /** Client URLs of the voting members, the local one first. Learners do not serve requests. */
-export function answering(members: readonly Pick<Member, 'clientURLs' | 'isLearner'>[], ownUrl: string): string[] {
+export function voterClientUrls(
+  members: readonly Pick<Member, 'clientURLs' | 'isLearner'>[],
+  ownUrl: string,
+): string[] {
   const urls = members.filter(({ isLearner }) => !isLearner).flatMap(({ clientURLs }) => clientURLs)
   return urls.toSorted((one, other) => Number(other === ownUrl) - Number(one === ownUrl) || (one < other ? -1 : 1))
 }
@@ -319,5 +328,5 @@ function problemOf(members: readonly Member[], alarms: readonly Alarm[]): string
   const [full, corrupt] = [namesOf('NOSPACE'), namesOf('CORRUPT')]
   if (corrupt.length > 0)
     return `the data of ${corrupt.join(', ')} differs from the others': remove that member and join it again`
-  return full.length > 0 ? fullText(full) : undefined
+  return full.length > 0 ? noSpaceMessage(full) : undefined
 }

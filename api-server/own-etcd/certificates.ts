@@ -8,9 +8,9 @@ import { isIP } from 'node:net'
 import { networkInterfaces } from 'node:os'
 import { join } from 'node:path'
 import {
-  belongTogether,
   type KeyPair,
   keyHash,
+  keyMatchesCertificate,
   publicKeyOf,
   readCertificate,
   readKey,
@@ -44,7 +44,11 @@ export interface EtcdCertificates {
 }
 
 /** Issues the certificates that are missing, expiring or lack a name. `hosts` are this member's advertised hosts. */
-export async function etcdCertificates(pki: Pki, dataDir: string, hosts: readonly string[]): Promise<EtcdCertificates> {
+export async function ensureEtcdCertificates(
+  pki: Pki,
+  dataDir: string,
+  hosts: readonly string[],
+): Promise<EtcdCertificates> {
   const folder = join(dataDir, 'pki')
   const pair = (name: string) => ({ certificate: join(folder, `${name}.crt`), key: join(folder, `${name}.key`) })
   let client = await issue(pki, hosts)
@@ -104,8 +108,8 @@ type Authority = Omit<ControlPlaneCredentials, 'endpoints'>
  * Permanently adopts the CA of the cluster being joined. Throws if the data directory belongs to another installation,
  * or if key and certificate do not match.
  */
-export async function adoptAuthority(dataDir: string, { caCertificate, caKey, old }: Authority): Promise<void> {
-  if (!belongTogether({ certificate: caCertificate, key: caKey }))
+export async function adoptClusterCa(dataDir: string, { caCertificate, caKey, old }: Authority): Promise<void> {
+  if (!keyMatchesCertificate({ certificate: caCertificate, key: caKey }))
     throw new Error('the server returned an invalid CA: its key does not match its certificate')
   const folder = join(dataDir, 'pki')
   await mkdir(folder, { recursive: true, mode: 0o700 })
@@ -127,7 +131,7 @@ export async function adoptAuthority(dataDir: string, { caCertificate, caKey, ol
 }
 
 /** The CA material that a joining server receives. */
-export async function readAuthority(dataDir: string): Promise<Authority> {
+export async function readClusterCa(dataDir: string): Promise<Authority> {
   const folder = join(dataDir, 'pki')
   const [caKey, caCertificate, old] = await Promise.all([
     readKey(folder, 'ca'),

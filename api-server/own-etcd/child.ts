@@ -27,7 +27,7 @@ export interface EtcdChild {
   /** Undefined between two runs. */
   readonly pid: number | undefined
   /** Set once the supervisor stops restarting etcd. */
-  readonly gaveUp: GaveUp | undefined
+  readonly gaveUp: PermanentFailure | undefined
   /** The last significant log message, for error reports. */
   readonly lastError: string | undefined
   /** Records that etcd has served. From then on it is always restarted. */
@@ -38,14 +38,14 @@ export interface EtcdChild {
   stop(): Promise<void>
 }
 
-interface GaveUp {
+interface PermanentFailure {
   readonly why: string
   /** True if the member was removed from the cluster, false if etcd cannot run on this host. */
   readonly isRemoved: boolean
 }
 
-const FIRST_PAUSE_MS = 200
-const LONGEST_PAUSE_MS = 10_000
+const INITIAL_BACKOFF_MS = 200
+const MAX_BACKOFF_MS = 10_000
 /** A run of this length resets the backoff. */
 const HEALTHY_AFTER_MS = 30_000
 /** The supervisor gives up after MAX_SHORT_RUNS consecutive runs shorter than this. */
@@ -84,7 +84,7 @@ export async function superviseEtcd(options: ChildOptions): Promise<EtcdChild> {
       if (child === undefined) return
       state.isToRestart = true
       const closed = once(child, 'close')
-      void end(child)
+      void terminate(child)
       await closed
     },
     async stop() {
@@ -97,7 +97,7 @@ export async function superviseEtcd(options: ChildOptions): Promise<EtcdChild> {
 
 interface State {
   child: ChildProcess | undefined
-  gaveUp: GaveUp | undefined
+  gaveUp: PermanentFailure | undefined
   lastError: string | undefined
   hasServed: boolean
   /** The next exit is a requested restart. */
@@ -105,7 +105,7 @@ interface State {
 }
 
 async function keepRunning(options: ChildOptions, state: State, signal: AbortSignal): Promise<void> {
-  let pauseMs = FIRST_PAUSE_MS
+  let pauseMs = INITIAL_BACKOFF_MS
   let shortRuns = 0
   while (!signal.aborted) {
     const begun = performance.now()
@@ -128,17 +128,17 @@ async function keepRunning(options: ChildOptions, state: State, signal: AbortSig
       options.log.error({ why: state.gaveUp.why }, 'giving up on restarting etcd')
       return
     }
-    if (ranMs > HEALTHY_AFTER_MS) pauseMs = FIRST_PAUSE_MS
+    if (ranMs > HEALTHY_AFTER_MS) pauseMs = INITIAL_BACKOFF_MS
     options.log.warn({ how, said: state.lastError, pauseMs }, 'etcd exited, restarting it')
     await delay(pauseMs, undefined, { signal }).catch(() => undefined)
-    pauseMs = Math.min(pauseMs * 2, LONGEST_PAUSE_MS)
+    pauseMs = Math.min(pauseMs * 2, MAX_BACKOFF_MS)
   }
 }
 
 /** Resolves with a description of the exit. */
 async function runOnce(options: ChildOptions, state: State, signal: AbortSignal): Promise<string> {
   const { binary, pidFile, log } = options
-  const setpriv = inPath('setpriv')
+  const setpriv = findInPath('setpriv')
   const argv = [...(setpriv ? [setpriv, '--pdeathsig', 'KILL', '--'] : []), binary, ...options.arguments]
   const [program = binary, ...args] = argv
   // // A separate session shields etcd from Ctrl-C, so that the server can close its store before etcd stops.
@@ -146,8 +146,8 @@ async function runOnce(options: ChildOptions, state: State, signal: AbortSignal)
   const closed = once(child, 'close') as Promise<[number | null, NodeJS.Signals | null]>
   closed.catch(() => undefined)
   state.child = child
-  follow(child, state, log)
-  const stop = () => void end(child)
+  forwardLogs(child, state, log)
+  const stop = () => void terminate(child)
   signal.addEventListener('abort', stop, { once: true })
   if (signal.aborted) stop()
   try {
@@ -165,39 +165,39 @@ function environment(): NodeJS.ProcessEnv {
   return Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^ETCD|^FLOTILLA_|_proxy$/i.test(name)))
 }
 
-function follow({ stderr }: ChildProcess, state: State, log: Logger): void {
+function forwardLogs({ stderr }: ChildProcess, state: State, log: Logger): void {
   if (stderr === null) return
   let isFirst = true
   createInterface({ input: stderr }).on('line', (line) => {
     if (REMOVED.test(line)) state.gaveUp = REMOVED_BY_OTHERS
-    const said = etcdLogLine(line)
+    const said = parseEtcdLogLine(line)
     // // A flag error is the first line of the output; the usage text follows it.
     const isPlain = said.text === line
-    if ((isFirst && isPlain) || (said.level !== 'debug' && said.level !== 'info')) state.lastError = wordsOf(said)
+    if ((isFirst && isPlain) || (said.level !== 'debug' && said.level !== 'info')) state.lastError = formatLogLine(said)
     isFirst = false
     log[said.level]({ etcd: said.fields }, said.text)
   })
 }
 
-const REMOVED_BY_OTHERS: GaveUp = {
+const REMOVED_BY_OTHERS: PermanentFailure = {
   why: 'the other members have removed this one: to join again, remove etcd-member.json and etcd/ from the data directory first',
   isRemoved: true,
 }
 
-function wordsOf({ text, fields }: LogLine): string {
+function formatLogLine({ text, fields }: LogLine): string {
   return typeof fields.error === 'string' ? `${text}: ${fields.error}` : text
 }
 
-async function end(child: ChildProcess): Promise<void> {
+async function terminate(child: ChildProcess): Promise<void> {
   child.kill('SIGTERM')
   await delay(STOP_MS, undefined, { ref: false })
   if (child.exitCode === null && child.signalCode === null) child.kill('SIGKILL')
 }
 
 /** Kills an etcd that outlived its server, unless the pid has been reused. Throws if that server is still running. */
-export async function endLeftover(pidFile: string, dataFolder: string, log: Logger): Promise<void> {
+export async function killOrphanedEtcd(pidFile: string, dataFolder: string, log: Logger): Promise<void> {
   const pid = Number(await readFile(pidFile, 'utf8').catch(() => '0'))
-  for (let tries = 0; (await isOurs(pid, dataFolder)) && tries < STOP_MS / 100; tries++) {
+  for (let tries = 0; (await isManagedEtcd(pid, dataFolder)) && tries < STOP_MS / 100; tries++) {
     const parent = await parentOf(pid)
     if ((await commandOf(parent)).includes('server'))
       throw new Error(`another flotilla server (pid ${parent}) runs on this data directory: stop it first`)
@@ -211,7 +211,7 @@ export async function endLeftover(pidFile: string, dataFolder: string, log: Logg
   }
 }
 
-async function isOurs(pid: number, dataFolder: string): Promise<boolean> {
+async function isManagedEtcd(pid: number, dataFolder: string): Promise<boolean> {
   if (!Number.isInteger(pid) || pid <= 1) return false
   return (await commandOf(pid)).includes(`--data-dir=${dataFolder}`)
 }
@@ -227,8 +227,8 @@ async function parentOf(pid: number): Promise<number> {
 }
 
 /** Resolves a path, or a name in $PATH. Throws if there is no such executable. */
-export function etcdBinary(binary = 'etcd'): string {
-  const found = binary.includes('/') ? [binary].find(isExecutable) : inPath(binary)
+export function findEtcdBinary(binary = 'etcd'): string {
+  const found = binary.includes('/') ? [binary].find(isExecutable) : findInPath(binary)
   if (found !== undefined) return found
   throw new Error(
     `${binary} not found: install etcd 3.4 or newer (Debian: apt-get install etcd-server), or name one with --etcd-binary`,
@@ -243,12 +243,12 @@ export async function checkEtcd(binary: string, wantsDiscovery: boolean): Promis
     const options = { timeout: VERSION_TIMEOUT_MS, env: environment(), killSignal: 'SIGKILL' } as const
     execFile(binary, ['--version'], options, (_, stdout, stderr) => resolve(`${stdout}${stderr}`))
   })
-  const fault = versionFault(said, wantsDiscovery)
+  const fault = checkEtcdVersion(said, wantsDiscovery)
   if (fault !== undefined) throw new Error(`${binary} ${fault}`)
 }
 
 /** Returns the problem with this `etcd --version` output, if any. */
-export function versionFault(said: string, wantsDiscovery: boolean): string | undefined {
+export function checkEtcdVersion(said: string, wantsDiscovery: boolean): string | undefined {
   const [, version, major, minor] = /^etcd Version: ((\d+)\.(\d+)\S*)/m.exec(said) ?? []
   const [first = ''] = said.trim().split('\n')
   if (version === undefined)
@@ -262,7 +262,7 @@ export function versionFault(said: string, wantsDiscovery: boolean): string | un
   return undefined
 }
 
-function inPath(name: string): string | undefined {
+function findInPath(name: string): string | undefined {
   const folders = [...(process.env.PATH ?? '').split(delimiter), '/usr/sbin', '/usr/bin', '/usr/local/bin']
   return folders.map((folder) => join(folder, name)).find(isExecutable)
 }
@@ -368,7 +368,7 @@ const LEVELS: Readonly<Record<string, LogLine['level']>> = {
 /**
  * Converts a line of etcd's zap JSON log and lowers its level. Other lines, such as a Go panic, pass through unchanged.
  */
-export function etcdLogLine(line: string): LogLine {
+export function parseEtcdLogLine(line: string): LogLine {
   const parsed = parse(line)
   if (parsed === undefined) return { level: 'info', text: line, fields: {} }
   const { level, ts: _, caller: __, msg, ...fields } = parsed

@@ -12,35 +12,35 @@ import type { Logger } from 'pino'
 import { openPki, type Pki } from '../auth/pki.ts'
 import type { Servers } from '../authority-replacement.ts'
 import type { ControlPlane, ControlPlaneCredentials } from '../http/control-plane.ts'
-import { etcdCluster } from '../store/etcd/cluster.ts'
+import { createClusterClient } from '../store/etcd/cluster.ts'
 import type { OpenOptions } from '../store/open.ts'
-import { administration, membersWatch } from './administration.ts'
-import { adoptAuthority, type EtcdCertificates, etcdCertificates, readAuthority } from './certificates.ts'
+import { createEtcdAdmin, createMemberMonitor } from './administration.ts'
+import { adoptClusterCa, type EtcdCertificates, ensureEtcdCertificates, readClusterCa } from './certificates.ts'
 import {
   type Bootstrap,
   checkEtcd,
   type EtcdChild,
-  endLeftover,
   etcdArguments,
-  etcdBinary,
+  findEtcdBinary,
+  killOrphanedEtcd,
   superviseEtcd,
 } from './child.ts'
 import { joinCluster } from './join.ts'
 import {
   chooseAddresses,
-  type DataFolder,
-  dataFolderOf,
+  type EtcdDataDir,
   type ListenFlags,
   type MemberFile,
+  openEtcdDataDir,
   readMemberFile,
   writeMemberFile,
 } from './member.ts'
-import { followingMembers } from './trust.ts'
+import { createMemberCaRotation } from './trust.ts'
 
-export interface OwnEtcdOptions {
+export interface ManagedEtcdOptions {
   readonly dataDir: string
   /** How to bootstrap if this server is not a member yet. If undefined, it must already be one. */
-  readonly become?: Become | undefined
+  readonly become?: BootstrapMode | undefined
   readonly listen: ListenFlags
   /** Path, or name in $PATH. */
   readonly binary?: string | undefined
@@ -52,7 +52,7 @@ export interface OwnEtcdOptions {
   readonly log: Logger
 }
 
-export type Become =
+export type BootstrapMode =
   /** With `isAnew`, an existing member's data is moved aside. */
   | { readonly do: 'init'; readonly isAnew?: boolean }
   /** Forms a cluster of the discovery URL's size. All servers must have the same CA. */
@@ -60,7 +60,7 @@ export type Become =
   /** `fetch` requests the credentials from a running server, as an administrator. */
   | { readonly do: 'join'; readonly fetch: () => Promise<ControlPlaneCredentials> }
 
-export interface OwnEtcd {
+export interface ManagedEtcd {
   /** How the API server reaches its store. */
   readonly etcd: NonNullable<OpenOptions['etcd']>
   readonly controlPlane: ControlPlane
@@ -79,9 +79,9 @@ interface Started {
   readonly certificates: EtcdCertificates
 }
 
-interface Place {
-  readonly options: OwnEtcdOptions
-  readonly data: DataFolder
+interface MemberContext {
+  readonly options: ManagedEtcdOptions
+  readonly data: EtcdDataDir
   readonly binary: string
   readonly pidFile: string
 }
@@ -91,14 +91,14 @@ interface Place {
  * long writes stall.
  */
 const TIMEOUTS = { attemptMs: 1_000, callMs: 10_000 }
-const PAUSE_MS = 100
-const SILENCE_TOLD_AFTER_MS = 10_000
+const POLL_MS = 100
+const NO_LEADER_WARNING_MS = 10_000
 const PROBE_MS = 1_000
 
 /** Resolves when the store can be opened. On failure or abort, stops etcd and rejects. */
-export async function startOwnEtcd(options: OwnEtcdOptions, signal: AbortSignal): Promise<OwnEtcd> {
-  const place = await placeOf(options)
-  return serving(place, await started(place, signal))
+export async function startManagedEtcd(options: ManagedEtcdOptions, signal: AbortSignal): Promise<ManagedEtcd> {
+  const place = await prepareMemberContext(options)
+  return manageMember(place, await bootstrapMember(place, signal))
 }
 
 /**
@@ -106,28 +106,28 @@ export async function startOwnEtcd(options: OwnEtcdOptions, signal: AbortSignal)
  * member untouched. A member that was lagging lacks the latest writes.
  */
 export async function startMemberCopy(
-  options: Pick<OwnEtcdOptions, 'dataDir' | 'patienceMs' | 'log'>,
+  options: Pick<ManagedEtcdOptions, 'dataDir' | 'patienceMs' | 'log'>,
   signal: AbortSignal,
   copyPath?: string,
-): Promise<Pick<OwnEtcd, 'etcd' | 'stop'>> {
+): Promise<Pick<ManagedEtcd, 'etcd' | 'stop'>> {
   const listen = { client: '127.0.0.1:0', peer: '127.0.0.1:0', advertise: '127.0.0.1' }
-  const place = await placeOf({ ...options, listen })
+  const place = await prepareMemberContext({ ...options, listen })
   const { dataDir, log } = place.options
   const stored = await readMemberFile(dataDir)
-  if (stored?.phase !== 'member' || !(await place.data.hasData())) throw new Error(notAMember(stored))
+  if (stored?.phase !== 'member' || !(await place.data.hasData())) throw new Error(notAMemberMessage(stored))
   const copy = copyPath ?? `${place.data.path}.copy`
   const pidFile = copyPath === undefined ? join(dataDir, 'etcd-copy.pid') : `${copyPath}.pid`
-  await endLeftover(pidFile, copy, log)
+  await killOrphanedEtcd(pidFile, copy, log)
   const remove = () => rm(copy, { recursive: true, force: true })
   await remove()
   try {
     await cp(place.data.path, copy, { recursive: true, mode: constants.COPYFILE_FICLONE })
     const member: MemberFile = { ...stored, ...(await chooseAddresses(listen)) }
-    const certificates = await etcdCertificates(await openPki(dataDir), dataDir, [])
+    const certificates = await ensureEtcdCertificates(await openPki(dataDir), dataDir, [])
     const { client: tls, files } = certificates
-    const command = { member, dataFolder: copy, files, bootstrap: beginning(member, undefined), isForced: true }
+    const command = { member, dataFolder: copy, files, bootstrap: initialBootstrap(member, undefined), isForced: true }
     const child = await superviseEtcd({ binary: place.binary, arguments: etcdArguments(command), pidFile, log })
-    await untilServes(child, member, tls, place.options, signal)
+    await waitForLeader(child, member, tls, place.options, signal)
     const etcd = { endpoints: [member.clientUrl], tls, isAlone: true, timeouts: TIMEOUTS }
     return { etcd, stop: () => child.stop().finally(remove) }
   } catch (error) {
@@ -137,23 +137,26 @@ export async function startMemberCopy(
 }
 
 /** Throws if there is no usable etcd binary, or if another server uses the data directory. */
-async function placeOf(options: OwnEtcdOptions): Promise<Place> {
+async function prepareMemberContext(options: ManagedEtcdOptions): Promise<MemberContext> {
   const dataDir = resolve(options.dataDir)
   await mkdir(dataDir, { recursive: true, mode: 0o700 })
-  const data = dataFolderOf(dataDir)
-  const place: Place = {
+  const data = openEtcdDataDir(dataDir)
+  const place: MemberContext = {
     options: { ...options, dataDir },
     data,
-    binary: etcdBinary(options.binary),
+    binary: findEtcdBinary(options.binary),
     pidFile: join(dataDir, 'etcd.pid'),
   }
   await checkEtcd(place.binary, options.become?.do === 'discover' && !(await data.hasData()))
-  await endLeftover(place.pidFile, data.path, options.log)
+  await killOrphanedEtcd(place.pidFile, data.path, options.log)
   return place
 }
 
 /** Renames the existing data and gives the new member a new name. */
-async function putAside({ data, options: { dataDir, listen, log } }: Place): Promise<MemberFile | undefined> {
+async function moveMemberAside({
+  data,
+  options: { dataDir, listen, log },
+}: MemberContext): Promise<MemberFile | undefined> {
   const stored = await readMemberFile(dataDir)
   if (stored === undefined) return undefined
   const aside = `${data.path}.replaced-${new Date().toISOString().replace(/[:.]/g, '-')}`
@@ -168,15 +171,15 @@ async function putAside({ data, options: { dataDir, listen, log } }: Place): Pro
   return anew
 }
 
-async function started(place: Place, signal: AbortSignal): Promise<Started> {
+async function bootstrapMember(place: MemberContext, signal: AbortSignal): Promise<Started> {
   const { dataDir, become, listen, certificateDays } = place.options
   const isAnew = become?.do === 'init' && become.isAnew
-  const stored = isAnew ? await putAside(place) : await readMemberFile(dataDir)
-  if (stored !== undefined) refuseOtherAddresses(stored, listen)
+  const stored = isAnew ? await moveMemberAside(place) : await readMemberFile(dataDir)
+  if (stored !== undefined) rejectAddressChange(stored, listen)
   const isMember = stored?.phase === 'member' && (await place.data.hasData())
-  if (!isMember && become === undefined) throw new Error(notAMember(stored))
+  if (!isMember && become === undefined) throw new Error(notAMemberMessage(stored))
   // // A joining member may already vote, so initializing would create a second cluster with the same names.
-  if (stored?.phase === 'joining' && become?.do !== 'join') throw new Error(notAMember(stored))
+  if (stored?.phase === 'joining' && become?.do !== 'join') throw new Error(notAMemberMessage(stored))
   if (stored?.phase === 'member' && !isMember && become?.do !== 'join')
     throw new Error(`${place.data.path} is gone: restore it, or join the other servers again with --join KUBECONFIG`)
   const found = isMember || become?.do !== 'join' ? undefined : await fetchCredentials(place, become.fetch, stored)
@@ -186,21 +189,21 @@ async function started(place: Place, signal: AbortSignal): Promise<Started> {
   await writeMemberFile(dataDir, member)
   const hosts = [member.clientUrl, member.peerUrl].map((url) => new URL(url).hostname.replace(/^\[|\]$/g, ''))
   const pki = await openPki(dataDir, { ...(certificateDays && { leafDays: certificateDays }) })
-  const certificates = await etcdCertificates(pki, dataDir, hosts)
-  const child = await running(place, member, certificates, signal)
+  const certificates = await ensureEtcdCertificates(pki, dataDir, hosts)
+  const child = await launchEtcd(place, member, certificates, signal)
   child.hasServed()
   const done: MemberFile = { ...member, phase: 'member' }
   await writeMemberFile(dataDir, done)
   return { child, member: done, pki, certificates }
 }
 
-function notAMember(stored: MemberFile | undefined): string {
+function notAMemberMessage(stored: MemberFile | undefined): string {
   if (stored?.phase === 'joining') return 'this server has not finished joining: start it with --join KUBECONFIG again'
   return 'no etcd is configured: use --etcd-endpoints URL,… for an existing etcd, --cluster-init to create a cluster here, or --join KUBECONFIG to join existing servers'
 }
 
 /** The addresses are recorded in etcd's membership data, which the other members use. */
-function refuseOtherAddresses({ clientListen, peerListen }: MemberFile, { client, peer }: ListenFlags): void {
+function rejectAddressChange({ clientListen, peerListen }: MemberFile, { client, peer }: ListenFlags): void {
   const isAny = (asked: string) => asked.endsWith(':0')
   for (const [asked, kept] of [
     [client, clientListen],
@@ -214,7 +217,7 @@ function refuseOtherAddresses({ clientListen, peerListen }: MemberFile, { client
 
 /** Returns the members' client URLs. An interrupted join continues with the saved URLs if the server is unreachable. */
 async function fetchCredentials(
-  { options: { dataDir, log } }: Place,
+  { options: { dataDir, log } }: MemberContext,
   fetch: () => Promise<ControlPlaneCredentials>,
   stored: MemberFile | undefined,
 ): Promise<readonly string[]> {
@@ -224,7 +227,7 @@ async function fetchCredentials(
     return undefined
   })
   if (credentials === undefined) return stored?.endpoints ?? []
-  await adoptAuthority(dataDir, credentials)
+  await adoptClusterCa(dataDir, credentials)
   return credentials.endpoints
 }
 
@@ -236,8 +239,8 @@ async function plannedMember(listen: ListenFlags): Promise<MemberFile> {
 /** Unique, because hosts may share a name and a host that lost its disk returns as a new member. */
 const newName = () => `${hostname()}-${randomBytes(3).toString('hex')}`
 
-async function running(
-  place: Place,
+async function launchEtcd(
+  place: MemberContext,
   member: MemberFile,
   certificates: EtcdCertificates,
   signal: AbortSignal,
@@ -255,43 +258,43 @@ async function running(
   }
   // // An interrupted --cluster-init holds no objects, because no API server has opened it. A discovered cluster may.
   if (member.phase === 'initializing' && options.become?.do === 'init') await data.wipe()
-  const child = await start(beginning(member, options.become))
-  await untilServes(child, member, tls, options, signal)
+  const child = await start(initialBootstrap(member, options.become))
+  await waitForLeader(child, member, tls, options, signal)
   return child
 }
 
-function beginning({ name, peerUrl }: MemberFile, become: Become | undefined): Bootstrap {
+function initialBootstrap({ name, peerUrl }: MemberFile, become: BootstrapMode | undefined): Bootstrap {
   if (become?.do === 'discover') return { state: 'discovery', url: become.url }
   return { state: 'new', peers: [{ name, url: peerUrl }] }
 }
 
-const LOST_FOR_GOOD =
+const QUORUM_RECOVERY_HINT =
   'if they are permanently lost, stop this server, then run "flotilla backup FILE --data-dir DIR" and "flotilla restore FILE --data-dir DIR --store etcd --cluster-init --force" to create a new cluster from the data of this member'
 
 /** Needs a quorum: after a power failure, each member waits here for the others. */
-async function untilServes(
+async function waitForLeader(
   child: EtcdChild,
   { clientUrl }: MemberFile,
   tls: EtcdCertificates['client'],
-  { log, patienceMs = Number.POSITIVE_INFINITY }: Pick<OwnEtcdOptions, 'log' | 'patienceMs'>,
+  { log, patienceMs = Number.POSITIVE_INFINITY }: Pick<ManagedEtcdOptions, 'log' | 'patienceMs'>,
   signal: AbortSignal,
 ): Promise<void> {
-  const cluster = etcdCluster([clientUrl], tls)
+  const cluster = createClusterClient([clientUrl], tls)
   const giveUpAtMs = performance.now() + patienceMs
   try {
-    for (let tellAtMs = performance.now() + SILENCE_TOLD_AFTER_MS; ; ) {
+    for (let tellAtMs = performance.now() + NO_LEADER_WARNING_MS; ; ) {
       const state = await cluster.state(clientUrl, PROBE_MS, signal).catch(() => undefined)
       if (state?.leader !== undefined) return
       signal.throwIfAborted()
       if (child.gaveUp !== undefined) throw new Error(child.gaveUp.why)
       if (performance.now() > giveUpAtMs)
-        throw new Error(`its etcd has no leader: a majority of its members must run; ${LOST_FOR_GOOD}`)
+        throw new Error(`its etcd has no leader: a majority of its members must run; ${QUORUM_RECOVERY_HINT}`)
       if (performance.now() > tellAtMs) {
-        const waits = `etcd has no leader yet: a majority of its members must run; ${LOST_FOR_GOOD}`
+        const waits = `etcd has no leader yet: a majority of its members must run; ${QUORUM_RECOVERY_HINT}`
         log.warn({ said: child.lastError }, waits)
-        tellAtMs += SILENCE_TOLD_AFTER_MS
+        tellAtMs += NO_LEADER_WARNING_MS
       }
-      await delay(PAUSE_MS, undefined, { signal })
+      await delay(POLL_MS, undefined, { signal })
     }
   } catch (error) {
     await child.stop()
@@ -301,12 +304,12 @@ async function untilServes(
   }
 }
 
-function serving({ options }: Place, { child, member, pki, certificates }: Started): OwnEtcd {
+function manageMember({ options }: MemberContext, { child, member, pki, certificates }: Started): ManagedEtcd {
   const { dataDir, log, quotaBytes } = options
   const { client: tls } = certificates
   const followers = new Set<(urls: readonly string[]) => void>()
   const urls = [member.clientUrl, ...member.endpoints.filter((url) => url !== member.clientUrl)]
-  const watch = membersWatch({
+  const watch = createMemberMonitor({
     ownUrl: member.clientUrl,
     urls,
     tls,
@@ -319,11 +322,11 @@ function serving({ options }: Place, { child, member, pki, certificates }: Start
   const stop = new AbortController()
   const watching = watch.run(stop.signal)
   const endRenewal = pki.keepRenewed(certificates.renew, log)
-  const operations = administration({ urls: () => watch.urls, tls })
+  const operations = createEtcdAdmin({ urls: () => watch.urls, tls })
   const restart = async () => {
     for (const use of followers) use(watch.urls.filter((url) => url !== member.clientUrl))
     await child.restart()
-    await untilServes(child, member, tls, options, stop.signal)
+    await waitForLeader(child, member, tls, options, stop.signal)
     for (const use of followers) use(watch.urls)
   }
   return {
@@ -337,11 +340,11 @@ function serving({ options }: Place, { child, member, pki, certificates }: Start
     },
     controlPlane: {
       check: { name: 'etcd', live: false, failing: () => watch.problem },
-      credentials: async () => ({ ...(await readAuthority(dataDir)), endpoints: watch.urls }),
+      credentials: async () => ({ ...(await readClusterCa(dataDir)), endpoints: watch.urls }),
       ...operations,
     },
     pki,
-    servers: followingMembers({ pki, name: member.name, members: operations.members, restart }),
+    servers: createMemberCaRotation({ pki, name: member.name, members: operations.members, restart }),
     async stop() {
       stop.abort()
       await endRenewal()

@@ -4,22 +4,22 @@
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Logger } from 'pino'
-import { type EtcdCluster, etcdCluster, type Member } from '../store/etcd/cluster.ts'
+import { createClusterClient, type EtcdCluster, type Member } from '../store/etcd/cluster.ts'
 import type { EtcdTls } from '../store/etcd/endpoint.ts'
 import type { Bootstrap, EtcdChild } from './child.ts'
-import type { DataFolder, MemberFile } from './member.ts'
+import type { EtcdDataDir, MemberFile } from './member.ts'
 
 interface JoinDeps {
   readonly member: MemberFile
   /** Client URLs of the other members. */
   readonly endpoints: readonly string[]
   readonly tls: EtcdTls
-  readonly data: DataFolder
+  readonly data: EtcdDataDir
   readonly start: (bootstrap: Bootstrap) => Promise<EtcdChild>
   readonly log: Logger
 }
 
-const PAUSE_MS = 200
+const POLL_MS = 200
 const STATE_TIMEOUT_MS = 1_500
 
 /**
@@ -27,23 +27,23 @@ const STATE_TIMEOUT_MS = 1_500
  * concurrent join. On abort, or on an error that needs an operator, stops etcd and rejects.
  */
 export async function joinCluster(deps: JoinDeps, signal: AbortSignal): Promise<EtcdChild> {
-  const cluster = etcdCluster(deps.endpoints, deps.tls)
+  const cluster = createClusterClient(deps.endpoints, deps.tls)
   let child: EtcdChild | undefined
   try {
-    for (const told = toldOnce(deps.log); ; ) {
+    for (const told = createProgressLogger(deps.log); ; ) {
       signal.throwIfAborted()
-      child = await unlessGivenUp(child)
+      child = await checkChild(child)
       try {
-        const step = await look(deps, cluster, child, signal)
+        const step = await observeAndPlan(deps, cluster, child, signal)
         told(step.do, step.reason)
         if (step.do === 'done' && child !== undefined) return child
-        child = (await take(step, deps, cluster, signal)) ?? child
+        child = (await applyStep(step, deps, cluster, signal)) ?? child
         if (step.do !== 'promote') continue
       } catch (error) {
-        if (error instanceof NeedsPersonError) throw error
+        if (error instanceof FatalJoinError) throw error
         told('wait', error instanceof Error ? error.message : String(error))
       }
-      await delay(PAUSE_MS, undefined, { signal })
+      await delay(POLL_MS, undefined, { signal })
     }
   } catch (error) {
     await child?.stop()
@@ -53,17 +53,17 @@ export async function joinCluster(deps: JoinDeps, signal: AbortSignal): Promise<
   }
 }
 
-class NeedsPersonError extends Error {}
+class FatalJoinError extends Error {}
 
 /** A removed member starts over. An etcd that cannot run is a fatal error. */
-async function unlessGivenUp(child: EtcdChild | undefined): Promise<EtcdChild | undefined> {
+async function checkChild(child: EtcdChild | undefined): Promise<EtcdChild | undefined> {
   if (child?.gaveUp === undefined) return child
-  if (!child.gaveUp.isRemoved) throw new NeedsPersonError(child.gaveUp.why)
+  if (!child.gaveUp.isRemoved) throw new FatalJoinError(child.gaveUp.why)
   await child.stop()
   return undefined
 }
 
-async function look(
+async function observeAndPlan(
   { member, data }: JoinDeps,
   cluster: EtcdCluster,
   child: EtcdChild | undefined,
@@ -75,10 +75,10 @@ async function look(
     peerUrls: peerURLs,
     isLearner,
   }))
-  return nextStep({ members, peerUrl: member.peerUrl, hasData: await data.hasData(), runs: child !== undefined })
+  return planJoinStep({ members, peerUrl: member.peerUrl, hasData: await data.hasData(), runs: child !== undefined })
 }
 
-async function take(
+async function applyStep(
   step: Step,
   deps: JoinDeps,
   cluster: EtcdCluster,
@@ -89,7 +89,7 @@ async function take(
     await cluster.addLearner(deps.member.peerUrl, signal)
   }
   if (step.do === 'remove') {
-    await refuseLiving(step, cluster, signal)
+    await rejectLiveMember(step, cluster, signal)
     await cluster.remove(step.id, signal)
   }
   if (step.do === 'start') return deps.start(bootstrapOf(await cluster.members(signal), deps.member))
@@ -98,7 +98,7 @@ async function take(
 }
 
 /** A member that responds at this server's address has not lost its data: two servers were given the same address. */
-async function refuseLiving(
+async function rejectLiveMember(
   { id }: Extract<Step, { do: 'remove' }>,
   cluster: EtcdCluster,
   signal: AbortSignal,
@@ -111,7 +111,7 @@ async function refuseLiving(
     () => false,
   )
   if (lives)
-    throw new NeedsPersonError(
+    throw new FatalJoinError(
       `the member ${own.name} is already running at ${url}: give this server other addresses (--advertise-host, --etcd-listen-client, --etcd-listen-peer)`,
     )
 }
@@ -125,7 +125,7 @@ function bootstrapOf(members: readonly Member[], { name, peerUrl }: MemberFile):
 }
 
 /** Logs each reason once, not on every poll. */
-function toldOnce(log: Logger): (what: string, reason: string) => void {
+function createProgressLogger(log: Logger): (what: string, reason: string) => void {
   const told = new Set<string>()
   return (what, reason) => {
     if (told.has(reason)) return
@@ -143,7 +143,7 @@ export interface ListedMember {
   readonly isLearner: boolean
 }
 
-interface Seen {
+interface JoinState {
   readonly members: readonly ListedMember[]
   readonly peerUrl: string
   /** Whether the local etcd has ever written data. */
@@ -167,7 +167,7 @@ type Step =
  * Raft requires that a member ID never returns with less data than it acknowledged. A member is therefore resumed only
  * if its data is complete or it never ran. Otherwise it is removed and added under a new ID.
  */
-export function nextStep({ members, peerUrl, hasData, runs }: Seen): Step {
+export function planJoinStep({ members, peerUrl, hasData, runs }: JoinState): Step {
   const own = members.find(({ peerUrls }) => peerUrls.includes(peerUrl))
   if (own === undefined) return { do: 'add', reason: 'no member has our address' }
   const { id, isLearner } = own

@@ -6,7 +6,7 @@ import { createServer } from 'node:net'
 import { join } from 'node:path'
 import * as z from 'zod'
 import { writeDurable } from '../../lib/durable-file.ts'
-import { outsideAddress } from '../../lib/own-address.ts'
+import { findExternalAddress } from '../../lib/own-address.ts'
 
 const address = z.string().regex(/^(?:\[[0-9a-fA-F:]+\]|[^:/[\]\s]+):\d{1,5}$/)
 
@@ -75,13 +75,13 @@ const ANY = new Set(['0.0.0.0', '::'])
 
 /** The listen host or, for a wildcard, this host's external address. */
 export function advertisedHost(listenHost: string): string {
-  return ANY.has(listenHost) ? (outsideAddress() ?? '127.0.0.1') : listenHost
+  return ANY.has(listenHost) ? (findExternalAddress() ?? '127.0.0.1') : listenHost
 }
 
 /** Chooses a member's listen addresses and advertised URLs. */
 export async function chooseAddresses({ client, peer, advertise }: ListenFlags): Promise<Addresses> {
-  const clients = await settle(client ?? hostPort(advertise, CLIENT_PORT))
-  const peers = await settle(peer ?? hostPort(advertise, PEER_PORT))
+  const clients = await resolveListenAddress(client ?? hostPort(advertise, CLIENT_PORT))
+  const peers = await resolveListenAddress(peer ?? hostPort(advertise, PEER_PORT))
   return {
     clientListen: clients,
     peerListen: peers,
@@ -91,7 +91,7 @@ export async function chooseAddresses({ client, peer, advertise }: ListenFlags):
 }
 
 /** Replaces port 0 with a free port. Throws if the address is malformed. */
-async function settle(listen: string): Promise<string> {
+async function resolveListenAddress(listen: string): Promise<string> {
   const { host: given, port } = hostAndPort(listen)
   // etcd binds addresses, not names.
   const host = given === 'localhost' ? '127.0.0.1' : given
@@ -128,7 +128,7 @@ function freePort(host: string): Promise<number> {
 }
 
 /** etcd's own data, `<data-dir>/etcd`. */
-export interface DataFolder {
+export interface EtcdDataDir {
   readonly path: string
   /** Whether etcd has created its WAL here. */
   hasData(): Promise<boolean>
@@ -136,7 +136,7 @@ export interface DataFolder {
   wipe(): Promise<void>
 }
 
-export function dataFolderOf(dataDir: string): DataFolder {
+export function openEtcdDataDir(dataDir: string): EtcdDataDir {
   const path = join(dataDir, 'etcd')
   const going = `${path}.going`
   return {

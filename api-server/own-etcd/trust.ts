@@ -12,7 +12,7 @@ interface TrustDeps {
   readonly restart: () => Promise<void>
 }
 
-export function followingMembers({ pki, name, members, restart }: TrustDeps): Servers {
+export function createMemberCaRotation({ pki, name, members, restart }: TrustDeps): Servers {
   let trusted = pki.caCertificate
   const voters = async () => (await members()).members.filter(({ role }) => role === 'leader' || role === 'member')
   return {

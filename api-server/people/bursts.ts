@@ -4,13 +4,13 @@
  */
 import type { Clock } from '../../lib/clock.ts'
 
-const TOLD_SINGLY = 50
+const MAX_INDIVIDUAL_EVENTS = 50
 const FIRST_PERIOD_MS = 15_000
 const MAX_PERIOD_MS = 600_000
-const MAX_SORTS = 1_000
+const MAX_KEYS = 1_000
 const MAX_NAMES = 10
 
-export interface Sum<T> {
+export interface BurstSummary<T> {
   readonly count: number
   /** The first MAX_NAMES names. */
   readonly names: readonly string[]
@@ -30,10 +30,10 @@ interface Burst<T> {
 
 export class Bursts<T> {
   readonly #clock: Clock
-  readonly #tell: (sum: Sum<T>) => void
+  readonly #tell: (sum: BurstSummary<T>) => void
   readonly #bursts = new Map<string, Burst<T>>()
 
-  constructor(clock: Clock, tell: (sum: Sum<T>) => void) {
+  constructor(clock: Clock, tell: (sum: BurstSummary<T>) => void) {
     this.#clock = clock
     this.#tell = tell
   }
@@ -46,7 +46,7 @@ export class Bursts<T> {
     const burst = this.#bursts.get(sort) ?? this.#begin(sort, what)
     if (burst === undefined) return false
     burst.isQuiet = false
-    if (burst.told < TOLD_SINGLY && mayBe()) {
+    if (burst.told < MAX_INDIVIDUAL_EVENTS && mayBe()) {
       burst.told++
       return true
     }
@@ -63,7 +63,7 @@ export class Bursts<T> {
   }
 
   #begin(sort: string, last: T): Burst<T> | undefined {
-    if (this.#bursts.size >= MAX_SORTS) return undefined
+    if (this.#bursts.size >= MAX_KEYS) return undefined
     const look = () => this.#look(sort, burst)
     const cancel = this.#clock.timer(FIRST_PERIOD_MS, look)
     const burst = { told: 0, count: 0, names: [], last, periodMs: FIRST_PERIOD_MS, isQuiet: false, cancel }

@@ -6,7 +6,7 @@ import type { ApiObject, Change, Kind } from '../../crds/kind.ts'
 import { replicaFields } from '../registry/scale.ts'
 
 /** The Event's reason, and the verb of its message. */
-export interface Deed {
+export interface UserAction {
   readonly reason: string
   readonly did: string
 }
@@ -19,17 +19,17 @@ export interface Difference {
   readonly after: unknown
 }
 
-const CREATED: Deed = { reason: 'Created', did: 'created' }
-const DELETED: Deed = { reason: 'Deleted', did: 'deleted' }
-const EDITED: Deed = { reason: 'Edited', did: 'edited' }
+const CREATED: UserAction = { reason: 'Created', did: 'created' }
+const DELETED: UserAction = { reason: 'Deleted', did: 'deleted' }
+const EDITED: UserAction = { reason: 'Edited', did: 'edited' }
 
 /** Returns undefined if the write changed nothing but bookkeeping fields. */
-export function deedOf(change: Change, differences: readonly Difference[]): Deed | undefined {
+export function classifyChange(change: Change, differences: readonly Difference[]): UserAction | undefined {
   const { before, after } = change
   if (before === undefined) return CREATED
   if (after === undefined) return before.metadata.deletionTimestamp === undefined ? DELETED : undefined
   if (differences.length === 0) return undefined
-  return NAMED.find(({ isMeant }) => isMeant(differences, { ...change, before, after })) ?? EDITED
+  return NAMED_ACTIONS.find(({ isMeant }) => isMeant(differences, { ...change, before, after })) ?? EDITED
 }
 
 interface Update extends Change {
@@ -37,7 +37,7 @@ interface Update extends Change {
   readonly after: ApiObject
 }
 
-interface Named extends Deed {
+interface Named extends UserAction {
   readonly isMeant: (differences: readonly Difference[], update: Update) => boolean
 }
 
@@ -46,7 +46,7 @@ const RESTARTED_AT = 'spec.template.metadata.annotations.kubectl.kubernetes.io/r
 const PAUSES = ['spec.paused', 'spec.suspend']
 
 /** Stop, start, drain and cordon match regardless of other changes. The rest match only if nothing else changed. */
-const NAMED: readonly Named[] = [
+const NAMED_ACTIONS: readonly Named[] = [
   { reason: 'Stopped', did: 'stopped', isMeant: (all, { kind }) => kind.key === Unit.key && all.some(isStop) },
   { reason: 'Started', did: 'started', isMeant: (all, { kind }) => kind.key === Unit.key && all.some(isStart) },
   { reason: 'Drained', did: 'drained', isMeant: isDrain },
@@ -80,7 +80,7 @@ const isCordon = (differences: readonly Difference[], kind: Kind, isShut: boolea
   )
 
 /** Bookkeeping fields, which are ignored. */
-const NOTES = new Set([
+const IGNORED_FIELDS = new Set([
   'apiVersion',
   'status',
   'metadata.uid',
@@ -91,7 +91,7 @@ const NOTES = new Set([
   'metadata.annotations.kubectl.kubernetes.io/last-applied-configuration',
 ])
 
-export function differencesOf({ before, after }: Change): Difference[] {
+export function diffFields({ before, after }: Change): Difference[] {
   const found: Difference[] = []
   if (before !== undefined && after !== undefined) compare('', before, after, found)
   return found
@@ -99,7 +99,7 @@ export function differencesOf({ before, after }: Change): Difference[] {
 
 /** Lists of different lengths are reported as one change, because their elements cannot be paired. */
 function compare(field: string, before: unknown, after: unknown, found: Difference[]): void {
-  if (before === after || NOTES.has(field)) return
+  if (before === after || IGNORED_FIELDS.has(field)) return
   if (Array.isArray(before) && Array.isArray(after) && before.length === after.length)
     for (const [at, value] of before.entries()) compare(`${field}[${at}]`, value, after[at], found)
   else if (isMapOrNothing(before) && isMapOrNothing(after))

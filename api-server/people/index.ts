@@ -4,7 +4,7 @@
  */
 import { setImmediate } from 'node:timers'
 import type { Logger } from 'pino'
-import { PEOPLE } from '../../crds/group.ts'
+import { USER_ACTION_SOURCE } from '../../crds/group.ts'
 import {
   APPS,
   BATCH,
@@ -27,12 +27,12 @@ import { objectOf } from '../registry/entry.ts'
 import { StatusError } from '../registry/errors.ts'
 import { requireNamespace } from '../registry/namespaces.ts'
 import type { Registry } from '../registry/registry.ts'
-import { Bursts, type Sum } from './bursts.ts'
-import { type Deed, deedOf, differencesOf } from './deeds.ts'
-import { said, sayingOf } from './sayings.ts'
+import { type BurstSummary, Bursts } from './bursts.ts'
+import { classifyChange, diffFields, type UserAction } from './deeds.ts'
+import { buildUserEvent, describeChange } from './sayings.ts'
 
 /** The built-in kinds whose changes are recorded. */
-const TOLD: ReadonlySet<Kind> = new Set([
+const RECORDED_KINDS: ReadonlySet<Kind> = new Set([
   ...FLOTILLA_KINDS,
   ...APPS,
   ...BATCH,
@@ -42,13 +42,13 @@ const TOLD: ReadonlySet<Kind> = new Set([
 const TOKENS = /^(?:bootstrap\.kubernetes\.io\/token|flotilla\.dev\/user-token|kubernetes\.io\/service-account-token)$/
 
 const UNIT = Unit as unknown as Kind
-const ACTIONS: ReadonlyMap<string, Deed> = new Map([
+const ACTIONS: ReadonlyMap<string, UserAction> = new Map([
   ['restart', { reason: 'Restarted', did: 'restarted' }],
   ['reload', { reason: 'Reloaded', did: 'reloaded' }],
   ['kill', { reason: 'Signalled', did: 'sent a signal to' }],
 ])
 
-export interface People {
+export interface UserEventRecorder {
   /** Called after each client write is stored. */
   saw(author: Author, change: Change): void
   /** Called after an agent accepts a unit action: `restart`, `reload` or `kill`. */
@@ -58,24 +58,31 @@ export interface People {
 }
 
 /** Rate limit per user, across all kinds and namespaces. */
-const TOLD_SINGLY = 200
-const TOLD_EVERY_MS = 1_000
+const USER_BURST = 200
+const USER_REFILL_MS = 1_000
 
 interface Seen {
   readonly author: Author
   readonly change: Change
-  readonly deed: Deed
+  readonly deed: UserAction
 }
 
-export function createPeople(registry: Registry, log: Logger, clock: Clock = systemClock): People {
-  const recorder = createRecorder({ client: eventsIn(registry), component: PEOPLE, log, clock })
-  const tellSum = ({ count, names, last: { author, change, deed } }: Sum<Seen>) => {
+export function createUserEventRecorder(
+  registry: Registry,
+  log: Logger,
+  clock: Clock = systemClock,
+): UserEventRecorder {
+  const recorder = createRecorder({ client: eventsIn(registry), component: USER_ACTION_SOURCE, log, clock })
+  const tellSum = ({ count, names, last: { author, change, deed } }: BurstSummary<Seen>) => {
     const subject = subjectOf(change)
     const more = count > names.length ? ', …' : ''
-    recorder.record(subject, said(author, deed, `${count} more ${severalOf(change.kind)}: ${names.join(', ')}${more}`))
+    recorder.record(
+      subject,
+      buildUserEvent(author, deed, `${count} more ${pluralKind(change.kind)}: ${names.join(', ')}${more}`),
+    )
   }
   const bursts = new Bursts<Seen>(clock, tellSum)
-  const isFew = createLimiter(clock, TOLD_SINGLY, TOLD_EVERY_MS)
+  const isFew = createLimiter(clock, USER_BURST, USER_REFILL_MS)
   const isSingle = (seen: Seen) => {
     const { kind, metadata } = subjectOf(seen.change)
     const sort = [seen.author.user, seen.deed.reason, kind, metadata.namespace].join('\0')
@@ -83,12 +90,12 @@ export function createPeople(registry: Registry, log: Logger, clock: Clock = sys
   }
   return {
     saw: (author, change) => {
-      if (isSystemName(author.user) || !isTold(change)) return
-      const differences = differencesOf(change)
-      const deed = deedOf(change, differences)
+      if (isSystemName(author.user) || !isRecorded(change)) return
+      const differences = diffFields(change)
+      const deed = classifyChange(change, differences)
       if (deed === undefined || !isSingle({ author, change, deed })) return
       setImmediate(() => {
-        sayingOf(author, deed, change, differences).then(
+        describeChange(author, deed, change, differences).then(
           (saying) => recorder.record(subjectOf(change), saying),
           (error: unknown) => log.warn({ err: error }, 'failed to record a user action'),
         )
@@ -100,7 +107,7 @@ export function createPeople(registry: Registry, log: Logger, clock: Clock = sys
       if (isSystemName(author.user) || entry === undefined || deed === undefined) return
       const unit = objectOf(entry)
       if (isSingle({ author, change: { kind: UNIT, before: unit, after: unit }, deed }))
-        recorder.record(unit, said(author, deed, 'it'))
+        recorder.record(unit, buildUserEvent(author, deed, 'it'))
     },
     run: async (signal) => {
       await recorder.start(signal)
@@ -109,9 +116,9 @@ export function createPeople(registry: Registry, log: Logger, clock: Clock = sys
   }
 }
 
-function isTold({ kind, before, after }: Change): boolean {
+function isRecorded({ kind, before, after }: Change): boolean {
   if (kind.structure !== undefined) return true
-  return TOLD.has(kind) && !(kind.kind === 'Secret' && TOKENS.test(String((after ?? before)?.type)))
+  return RECORDED_KINDS.has(kind) && !(kind.kind === 'Secret' && TOKENS.test(String((after ?? before)?.type)))
 }
 
 function subjectOf({ before, after }: Change): ApiObject {
@@ -120,7 +127,7 @@ function subjectOf({ before, after }: Change): ApiObject {
   return object
 }
 
-const severalOf = ({ kind }: Kind) => (kind.endsWith('y') ? `${kind.slice(0, -1)}ies` : `${kind}s`)
+const pluralKind = ({ kind }: Kind) => (kind.endsWith('y') ? `${kind.slice(0, -1)}ies` : `${kind}s`)
 
 const EVENT = Event as unknown as Kind
 

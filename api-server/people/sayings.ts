@@ -1,8 +1,8 @@
 /** Builds the message and annotations of a user action Event. */
 import { isRecord } from '../../crds/core/built-in.ts'
 import type { ApiObject, Author, Change } from '../../crds/kind.ts'
-import type { Saying } from '../../lib/events.ts'
-import type { Deed, Difference } from './deeds.ts'
+import type { EventDetails } from '../../lib/events.ts'
+import type { Difference, UserAction } from './deeds.ts'
 import { boundedText, changedLines } from './line-diff.ts'
 
 export const USER_ANNOTATION = 'flotilla.dev/user'
@@ -13,20 +13,20 @@ const MAX_SCALAR_LENGTH = 60
 /** Larger values are not diffed, because rendering YAML is slow. */
 const MAX_STRUCTURE_LENGTH = 64 * 1024
 
-export async function sayingOf(
+export async function describeChange(
   author: Author,
-  deed: Deed,
+  deed: UserAction,
   change: Change,
   differences: readonly Difference[],
-): Promise<Saying> {
-  if (deed.reason === 'Restarted') return said(author, deed, 'it')
+): Promise<EventDetails> {
+  if (deed.reason === 'Restarted') return buildUserEvent(author, deed, 'it')
   const isSecret = change.kind.kind === 'Secret' && change.kind.group === ''
   const details = detailsOf(differences, isSecret)
   const diff = isSecret ? '' : await diffOf(change)
-  return said(author, deed, `it${details && `: ${details}`}`, diff)
+  return buildUserEvent(author, deed, `it${details && `: ${details}`}`, diff)
 }
 
-export function said(author: Author, { reason, did }: Deed, what: string, diff = ''): Saying {
+export function buildUserEvent(author: Author, { reason, did }: UserAction, what: string, diff = ''): EventDetails {
   const { user, impersonatedBy } = author
   const who = impersonatedBy === undefined ? user : `${user} (impersonated by ${impersonatedBy})`
   return {
@@ -39,12 +39,12 @@ export function said(author: Author, { reason, did }: Deed, what: string, diff =
 }
 
 function detailsOf(differences: readonly Difference[], isSecret: boolean): string {
-  const told = differences.slice(0, MAX_DETAILS).map((one) => (isSecret ? one.field : inWords(one)))
+  const told = differences.slice(0, MAX_DETAILS).map((one) => (isSecret ? one.field : formatDifference(one)))
   const more = differences.length - told.length
   return [...told, ...(more > 0 ? [`${more} more`] : [])].join(', ')
 }
 
-function inWords({ field, before, after }: Difference): string {
+function formatDifference({ field, before, after }: Difference): string {
   return isShort(before) && isShort(after) ? `${field} ${shown(before)} → ${shown(after)}` : field
 }
 

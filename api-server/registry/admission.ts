@@ -44,7 +44,7 @@ export interface Admission {
 }
 
 /** The admission of one write; undefined if no plugin handles the kind, so that most writes pay nothing. */
-export function admissionOf(
+export function createAdmission(
   plugins: readonly AdmissionPlugin[],
   write: AdmittedWrite,
   { by, author, annotate = () => {} }: Pick<WriteOptions, 'by' | 'author' | 'annotate'>,

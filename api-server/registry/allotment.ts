@@ -6,24 +6,24 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { ApiObject, Kind } from '../../crds/kind.ts'
 import type { Compare, Operation, Store, Transaction } from '../store/store.ts'
-import { type Entry, objectOf, type Place, storeKey } from './entry.ts'
+import { type Entry, type ObjectLocation, objectOf, storeKey } from './entry.ts'
 import { conflict, invalid } from './errors.ts'
 import type { Feed } from './feed.ts'
 import { causesIn } from './validate.ts'
 
-export interface Allotted extends Transaction {
+export interface Allocation extends Transaction {
   readonly object: ApiObject
   /** True if nothing had to be allocated or claimed. */
   readonly isWhole: boolean
 }
 
-interface Stock {
+interface RegistryReader {
   readonly store: Pick<Store, 'get'>
   readonly feed: Feed
-  find(place: Place): Entry | undefined
+  find(place: ObjectLocation): Entry | undefined
 }
 
-const NOTHING = { compare: [], operations: [] }
+const EMPTY_TRANSACTION = { compare: [], operations: [] }
 /** An attempt fails when another server claims the same value concurrently. */
 const MAX_ATTEMPTS = 16
 
@@ -31,16 +31,16 @@ const MAX_ATTEMPTS = 16
  * Returns `wanted` with its allocations, and the operations to commit with it; writes nothing. `stored` is the current
  * object, whose claims exist unless `isClaimed` is false. Throws 422 if a requested value is already allocated.
  */
-export async function allot(
-  registry: Stock,
-  place: Place,
+export async function allocate(
+  registry: RegistryReader,
+  place: ObjectLocation,
   wanted: ApiObject,
   stored?: ApiObject,
   isClaimed = true,
-): Promise<Allotted> {
+): Promise<Allocation> {
   const { kind } = place
   const { allotment } = kind
-  if (allotment === undefined) return { object: wanted, isWhole: true, ...NOTHING }
+  if (allotment === undefined) return { object: wanted, isWhole: true, ...EMPTY_TRANSACTION }
   const own = stored === undefined ? [] : allotment.claims(stored)
   const refused = new Set<string>()
   let others: ReadonlySet<string> | undefined
@@ -53,7 +53,7 @@ export async function allot(
     const object = structuredClone(wanted)
     const wrong = allotment.allot(object, { isTaken, dice: Math.random })
     if (wrong.length > 0) throw invalid(kind, place.name, causesIn(kind, object, wrong))
-    const change = await changeOf(registry, place, isClaimed ? own : [], allotment.claims(object))
+    const change = await planClaimChanges(registry, place, isClaimed ? own : [], allotment.claims(object))
     if (!('taken' in change))
       return { object, isWhole: change.operations.length === 0 && isDeepStrictEqual(object, wanted), ...change }
     for (const claim of change.taken) refused.add(claim)
@@ -64,14 +64,18 @@ export async function allot(
 }
 
 /** The operations to commit together with the object's deletion. */
-export async function freed(registry: Stock, place: Place, object: ApiObject): Promise<Transaction> {
-  const change = await changeOf(registry, place, place.kind.allotment?.claims(object) ?? [], [])
-  return 'taken' in change ? NOTHING : change
+export async function releaseAllocations(
+  registry: RegistryReader,
+  place: ObjectLocation,
+  object: ApiObject,
+): Promise<Transaction> {
+  const change = await planClaimChanges(registry, place, place.kind.allotment?.claims(object) ?? [], [])
+  return 'taken' in change ? EMPTY_TRANSACTION : change
 }
 
-async function changeOf(
-  registry: Stock,
-  place: Place,
+async function planClaimChanges(
+  registry: RegistryReader,
+  place: ObjectLocation,
   before: readonly string[],
   after: readonly string[],
 ): Promise<Transaction | { readonly taken: readonly string[] }> {
@@ -84,7 +88,8 @@ async function changeOf(
     const { kv } = await registry.store.get(key)
     const who = kv && Buffer.from(kv.value).toString()
     if (isWanted === (who === holder)) return
-    if (isWanted && kv && (await hasStill(registry, place.kind, who ?? '', claim, kv.modified))) taken.push(claim)
+    if (isWanted && kv && (await stillHoldsClaim(registry, place.kind, who ?? '', claim, kv.modified)))
+      taken.push(claim)
     else if (isWanted || who === holder) {
       compare.push({ key, modified: kv?.modified ?? 0n })
       operations.push(isWanted ? { do: 'put', key, value: Buffer.from(holder) } : { do: 'delete', key })
@@ -100,7 +105,13 @@ function claimKey(kind: Kind, claim: string): string {
   return `/claims/${kind.group || 'core'}/${kind.plural}/${claim}`
 }
 
-async function hasStill(registry: Stock, kind: Kind, holder: string, claim: string, since: bigint): Promise<boolean> {
+async function stillHoldsClaim(
+  registry: RegistryReader,
+  kind: Kind,
+  holder: string,
+  claim: string,
+  since: bigint,
+): Promise<boolean> {
   await registry.feed.reached(since)
   const [name = '', namespace = ''] = holder.split('/').toReversed()
   const entry = registry.find({ kind, namespace, name })
@@ -110,10 +121,10 @@ async function hasStill(registry: Stock, kind: Kind, holder: string, claim: stri
 const claimsOfEntries = new WeakMap<Entry, readonly string[]>()
 
 function claimsOf(kind: Kind, entry: Entry): readonly string[] {
-  return remembered(entry, () => kind.allotment?.claims(objectOf(entry)) ?? [])
+  return cachedClaims(entry, () => kind.allotment?.claims(objectOf(entry)) ?? [])
 }
 
-function remembered(entry: Entry, read: () => readonly string[]): readonly string[] {
+function cachedClaims(entry: Entry, read: () => readonly string[]): readonly string[] {
   const known = claimsOfEntries.get(entry)
   if (known) return known
   const claims = read()
@@ -121,7 +132,7 @@ function remembered(entry: Entry, read: () => readonly string[]): readonly strin
   return claims
 }
 
-function claimsOfOthers(registry: Stock, { kind, namespace, name }: Place): Set<string> {
+function claimsOfOthers(registry: RegistryReader, { kind, namespace, name }: ObjectLocation): Set<string> {
   const own = registry.find({ kind, namespace, name })
   const claims = new Set<string>()
   const add = (all: readonly string[]): void => {
@@ -130,6 +141,6 @@ function claimsOfOthers(registry: Stock, { kind, namespace, name }: Place): Set<
   for (const entry of registry.feed.cache(kind).entries.from('')) if (entry !== own) add(claimsOf(kind, entry))
   for (const { kind: other, mark, uses } of kind.allotment?.users ?? [])
     for (const entry of registry.feed.cache(other).entries.from(''))
-      add(remembered(entry, () => (entry.bytes.includes(mark) ? uses(objectOf(entry)) : [])))
+      add(cachedClaims(entry, () => (entry.bytes.includes(mark) ? uses(objectOf(entry)) : [])))
   return claims
 }

@@ -1,14 +1,14 @@
 /** Looks up the objects that an object may refer to: those in its namespace, and cluster-scoped ones. */
-import type { ApiObject, Beside, Kind } from '../../crds/kind.ts'
-import { type Entry, objectOf, type Place } from './entry.ts'
-import type { Feed, Freshness } from './feed.ts'
+import type { ApiObject, Kind, RelatedObjects } from '../../crds/kind.ts'
+import { type Entry, type ObjectLocation, objectOf } from './entry.ts'
+import type { CacheSync, Feed } from './feed.ts'
 
-interface Stock {
+interface RegistryReader {
   readonly feed: Feed
-  find(place: Place): Entry | undefined
+  find(place: ObjectLocation): Entry | undefined
 }
 
-export function beside(registry: Stock, own: string | undefined): Beside {
+export function createRelatedLookup(registry: RegistryReader, own: string | undefined): RelatedObjects {
   const namespaceOf = ({ scope }: Kind) => (scope === 'Cluster' ? undefined : own)
   return {
     find: (kind, name) => {
@@ -23,13 +23,13 @@ export function beside(registry: Stock, own: string | undefined): Beside {
 /**
  * Returns the reason to reject a create, if any. Syncs the cache first, in case another server just created a referent.
  */
-export async function join(
-  registry: Stock & { readonly fresh: Freshness },
+export async function resolveReferences(
+  registry: RegistryReader & { readonly fresh: CacheSync },
   kind: Kind,
   namespace: string | undefined,
   object: ApiObject,
 ): Promise<string | undefined> {
-  const others = beside(registry, namespace)
+  const others = createRelatedLookup(registry, namespace)
   if (kind.join?.(object, others) === undefined) return undefined
   await registry.fresh.ensure()
   return kind.join(object, others)

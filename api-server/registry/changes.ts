@@ -53,7 +53,7 @@ export class Change {
     const key = `${type} ${format.name}`
     const known = this.#lines?.get(key)
     if (known !== undefined) return known
-    const entry = type === 'DELETED' ? this.previous && lastState(this.previous, this.version) : this.entry
+    const entry = type === 'DELETED' ? this.previous && finalState(this.previous, this.version) : this.entry
     if (entry === undefined) return undefined
     const line = eventLine(type, entry, format)
     if (this.#lines === undefined) {
@@ -68,7 +68,7 @@ export class Change {
 }
 
 /** The object of a DELETED event: its last state, with the resourceVersion of the deletion. */
-function lastState({ bytes }: Entry, version: bigint): Rendered {
+function finalState({ bytes }: Entry, version: bigint): Rendered {
   const text = bytes.toString()
   // // The first match is the object's own, because no client-supplied field precedes it (see entry.ts).
   return { version, bytes: Buffer.from(text.replace(/"resourceVersion":"\d+"/, `"resourceVersion":"${version}"`)) }

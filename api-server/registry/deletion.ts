@@ -28,13 +28,13 @@ function hasContentFinalizers({ apiVersion, kind, spec }: ApiObject): boolean {
 }
 
 /** Whether a terminating object has no finalizers and no grace period left. */
-export function isFinished(object: ApiObject): boolean {
+export function isReadyForRemoval(object: ApiObject): boolean {
   const { deletionTimestamp, deletionGracePeriodSeconds = 0 } = object.metadata
   return deletionTimestamp !== undefined && deletionGracePeriodSeconds === 0 && !hasFinalizers(object)
 }
 
 /** The grace period in seconds. That of a terminating object is shortened only on request. */
-export function graceOf(kind: Kind, object: ApiObject, asked: number | undefined): number {
+export function resolveGracePeriod(kind: Kind, object: ApiObject, asked: number | undefined): number {
   const { deletionTimestamp, deletionGracePeriodSeconds = 0 } = object.metadata
   const seconds = kind.graceSeconds?.(object, asked) ?? 0
   if (deletionTimestamp === undefined) return seconds
@@ -50,17 +50,18 @@ export function finalizersFor(kind: Kind, object: ApiObject, propagation: Propag
   const before = object.metadata.finalizers ?? []
   if (kind.kind === 'Event') return before
   const own: readonly string[] = before.filter((one) => one === FOREGROUND || one === ORPHAN)
-  const wanted: readonly string[] = propagation === undefined ? own.slice(0, 1) : (ADDED.get(propagation) ?? [])
+  const wanted: readonly string[] =
+    propagation === undefined ? own.slice(0, 1) : (PROPAGATION_FINALIZERS.get(propagation) ?? [])
   if (own.length === wanted.length && wanted.every((one) => own.includes(one))) return before
   return [...before.filter((one) => !own.includes(one)), ...wanted]
 }
 
-const ADDED: ReadonlyMap<Propagation, readonly string[]> = new Map([
+const PROPAGATION_FINALIZERS: ReadonlyMap<Propagation, readonly string[]> = new Map([
   ['Foreground', [FOREGROUND]],
   ['Orphan', [ORPHAN]],
 ])
 
-/** The resolved options of a delete request: see `graceOf` and `finalizersFor`. */
+/** The resolved options of a delete request: see `resolveGracePeriod` and `finalizersFor`. */
 export interface Deletion {
   readonly graceSeconds: number
   readonly finalizers: readonly string[]
@@ -68,7 +69,7 @@ export interface Deletion {
 }
 
 /** The object marked as terminating; undefined if that changes nothing. */
-export function deleting(kind: Kind, object: ApiObject, deletion: Deletion): ApiObject | undefined {
+export function markForDeletion(kind: Kind, object: ApiObject, deletion: Deletion): ApiObject | undefined {
   const { finalizers: before = [], ...metadata } = object.metadata
   const sameFinalizers =
     before.length === deletion.finalizers.length && before.every((one, at) => one === deletion.finalizers[at])
@@ -76,7 +77,7 @@ export function deleting(kind: Kind, object: ApiObject, deletion: Deletion): Api
   const times = deletionTimes(object.metadata, deletion)
   if (times === undefined && sameFinalizers) return undefined
   const next = { ...metadata, ...(finalizers.length > 0 && { finalizers: [...finalizers] }), ...times }
-  return { ...object, metadata: next, ...(times && terminating(kind, object)) }
+  return { ...object, metadata: next, ...(times && terminatingStatus(kind, object)) }
 }
 
 /** Undefined if the object is already terminating and its deadline does not move forward. */
@@ -92,19 +93,19 @@ function deletionTimes(metadata: Metadata, { graceSeconds, now }: Deletion): Par
 }
 
 /** Cached per entry, because every write checks its namespace and its CRD. */
-const known = new WeakMap<Entry, boolean>()
+const deletingCache = new WeakMap<Entry, boolean>()
 
 export function isDeleting(entry: Entry): boolean {
-  let answer = known.get(entry)
+  let answer = deletingCache.get(entry)
   if (answer === undefined) {
     answer = objectOf(entry).metadata.deletionTimestamp !== undefined
-    known.set(entry, answer)
+    deletingCache.set(entry, answer)
   }
   return answer
 }
 
 /** Only a Namespace reports termination in its status. */
-function terminating(kind: Kind, object: ApiObject): Record<string, unknown> {
+function terminatingStatus(kind: Kind, object: ApiObject): Record<string, unknown> {
   return kind.kind === 'Namespace' && kind.group === ''
     ? { status: { ...(object.status as object | undefined), phase: 'Terminating' } }
     : {}

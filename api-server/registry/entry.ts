@@ -8,11 +8,11 @@
 
 import type { ApiObject, Kind } from '../../crds/kind.ts'
 import { parseJson, toJson } from '../../lib/json.ts'
-import { jsonPath } from './json-path.ts'
+import { compileJsonPath } from './json-path.ts'
 import { type FieldSelector, type LabelSelector, matchesLabels, selectablePaths } from './selectors.ts'
 
 /** Identifies an object; `namespace` is undefined exactly for cluster-scoped kinds. */
-export interface Place {
+export interface ObjectLocation {
   readonly kind: Kind
   readonly namespace: string | undefined
   readonly name: string
@@ -50,7 +50,7 @@ export function managedFieldsOf(entry: Entry): unknown[] | undefined {
 }
 
 /** `object` with the managedFields of the entry that it was read from. */
-export function managedAsIn(entry: Entry, object: ApiObject): ApiObject {
+export function withManagedFieldsFrom(entry: Entry, object: ApiObject): ApiObject {
   const managedFields = managedFieldsOf(entry)
   return managedFields === undefined ? object : { ...object, metadata: { ...object.metadata, managedFields } }
 }
@@ -59,7 +59,7 @@ export function managedAsIn(entry: Entry, object: ApiObject): ApiObject {
  * Parses the object, and its managedFields only on access, which few updates need. Until then the property is not
  * enumerable, so copies of the metadata omit it.
  */
-export function changeableObjectOf(entry: Entry): ApiObject {
+export function parseWithLazyManagedFields(entry: Entry): ApiObject {
   const object = objectOf(entry)
   const show = (value: unknown) =>
     Object.defineProperty(object.metadata, 'managedFields', {
@@ -81,10 +81,10 @@ export function changeableObjectOf(entry: Entry): ApiObject {
   return object
 }
 
-export type EntryMaker = (key: string, bytes: Buffer, version: bigint, storedAs?: string) => Entry
+export type EntryFactory = (key: string, bytes: Buffer, version: bigint, storedAs?: string) => Entry
 
-export function entryMaker(kind: Kind): EntryMaker {
-  const readers = selectablePaths(kind).map((path) => jsonPath(`.${kind.fieldAliases?.[path] ?? path}`))
+export function createEntryFactory(kind: Kind): EntryFactory {
+  const readers = selectablePaths(kind).map((path) => compileJsonPath(`.${kind.fieldAliases?.[path] ?? path}`))
   const select = (entry: Rendered): Selectable => {
     const object = objectOf(entry)
     return { labels: object.metadata.labels, fields: readers.map((read) => text(read(object))) }
@@ -195,7 +195,7 @@ interface Encoding {
   render(stored: Uint8Array, version: bigint | undefined): Buffer
 }
 
-export function encodingOf(kind: Kind): Encoding {
+export function createEncoding(kind: Kind): Encoding {
   const storedHead = header(kind.storedAs, kind.kind)
   const head = header(kind.apiVersion, kind.kind)
   return {
@@ -236,7 +236,7 @@ const MANAGED = '"managedFields":[{'
 const END = Buffer.from('}],"name":')
 
 /** The byte range of managedFields in a rendered object, including the key and the trailing comma. */
-function managedPart(bytes: Buffer): readonly [from: number, to: number] | undefined {
+function managedFieldsRange(bytes: Buffer): readonly [from: number, to: number] | undefined {
   const version = bytes.indexOf(VERSION)
   const from = bytes.indexOf(QUOTE, version + VERSION.length) + 2
   if (version < 0 || bytes.toString('latin1', from, from + MANAGED.length) !== MANAGED) return undefined
@@ -246,13 +246,13 @@ function managedPart(bytes: Buffer): readonly [from: number, to: number] | undef
 
 /** The JSON of a rendered object, without its managedFields. */
 export function textWithoutManagedFields(bytes: Buffer): string {
-  const part = managedPart(bytes)
+  const part = managedFieldsRange(bytes)
   return part === undefined ? bytes.toString() : bytes.toString('utf8', 0, part[0]) + bytes.toString('utf8', part[1])
 }
 
 /** The managedFields of a rendered object; undefined where it has none. */
 export function managedFieldsIn(bytes: Buffer): unknown[] | undefined {
-  const part = managedPart(bytes)
+  const part = managedFieldsRange(bytes)
   if (part === undefined) return undefined
   return JSON.parse(bytes.toString('utf8', part[0] + MANAGED.length - 2, part[1] - 1)) as unknown[]
 }

@@ -56,9 +56,9 @@ export function ignoreStatus(...codes: readonly number[]): (error: unknown) => v
   }
 }
 
-type Named = Pick<Kind, 'group' | 'plural'>
+type ResourceName = Pick<Kind, 'group' | 'plural'>
 
-const resourceDetails = (kind: Named, name?: string): StatusDetails => ({
+const resourceDetails = (kind: ResourceName, name?: string): StatusDetails => ({
   ...(name !== undefined && { name }),
   ...(kind.group !== '' && { group: kind.group }),
   kind: kind.plural,
@@ -82,10 +82,10 @@ export class DecodeError extends StatusError {
 
 export const unauthorized = (message = 'Unauthorized'): StatusError => new StatusError(401, 'Unauthorized', message)
 
-export const forbidden = (message: string, kind?: Named, name?: string): StatusError =>
+export const forbidden = (message: string, kind?: ResourceName, name?: string): StatusError =>
   new StatusError(403, 'Forbidden', message, kind && resourceDetails(kind, name))
 
-export const notFound = (kind: Named, name: string): StatusError =>
+export const notFound = (kind: ResourceName, name: string): StatusError =>
   new StatusError(404, 'NotFound', `${qualifiedResource(kind)} "${name}" not found`, resourceDetails(kind, name))
 
 export const noSuchPath = (): StatusError =>
@@ -96,10 +96,10 @@ export const methodNotAllowed = (why?: string): StatusError => {
   return new StatusError(405, 'MethodNotAllowed', why === undefined ? message : `${message}: ${why}`, {})
 }
 
-export const notWhileEnding = (): StatusError =>
+export const definitionTerminating = (): StatusError =>
   new StatusError(405, 'MethodNotAllowed', 'create not allowed while custom resource definition is terminating', {})
 
-export const alreadyExists = (kind: Named, name: string, deleting = false): StatusError =>
+export const alreadyExists = (kind: ResourceName, name: string, deleting = false): StatusError =>
   new StatusError(
     409,
     'AlreadyExists',
@@ -107,7 +107,7 @@ export const alreadyExists = (kind: Named, name: string, deleting = false): Stat
     resourceDetails(kind, name),
   )
 
-export const conflict = (kind: Named, name: string, why?: string): StatusError =>
+export const conflict = (kind: ResourceName, name: string, why?: string): StatusError =>
   new StatusError(
     409,
     'Conflict',
@@ -146,7 +146,7 @@ export const invalid = (kind: Kind, name: string, all: readonly Cause[]): Status
 const MAX_SHOWN_LENGTH = 200
 
 /** Formats a value for an error message, as truncated JSON. */
-export function shown(value: unknown): string {
+export function formatErrorValue(value: unknown): string {
   const text = typeof value === 'string' ? JSON.stringify(value.slice(0, MAX_SHOWN_LENGTH + 1)) : toJson(value)
   const whole = text ?? 'null'
   return whole.length > MAX_SHOWN_LENGTH ? `${whole.slice(0, MAX_SHOWN_LENGTH)}…` : whole
@@ -154,13 +154,13 @@ export function shown(value: unknown): string {
 
 export const invalidValue = (field: string, value: unknown, why: string): Cause => ({
   reason: 'FieldValueInvalid',
-  message: `Invalid value: ${shown(value)}: ${why}`,
+  message: `Invalid value: ${formatErrorValue(value)}: ${why}`,
   field,
 })
 
 export const unsupportedValue = (field: string, value: unknown, supported: readonly string[]): Cause => ({
   reason: 'FieldValueNotSupported',
-  message: `Unsupported value: ${shown(value)}: supported values: ${supported.map((one) => `"${one}"`).join(', ')}`,
+  message: `Unsupported value: ${formatErrorValue(value)}: supported values: ${supported.map((one) => `"${one}"`).join(', ')}`,
   field,
 })
 
@@ -205,7 +205,7 @@ export const internal = (): StatusError =>
   new StatusError(500, 'InternalError', 'Internal error occurred; the server log has the details')
 
 /** Maps a store error to its status; undefined for other errors. */
-export function storeRefusal(error: unknown): StatusError | undefined {
+export function toStoreStatusError(error: unknown): StatusError | undefined {
   if (error instanceof UnknownOutcomeError) return unknownOutcome(`the store did not answer in time: ${error.message}`)
   if (error instanceof UnavailableError) return unavailable(`the store does not take writes now: ${error.message}`)
   return error instanceof InvalidTransactionError ? badRequest(error.message) : undefined

@@ -123,7 +123,7 @@ export class Feed {
   /** Loads everything; afterwards `run` keeps it current. */
   async load(): Promise<void> {
     let at: Revision = 0n
-    for await (const { revision, items } of pages(this.#store, prefixRange(objectsPrefix))) {
+    for await (const { revision, items } of listPages(this.#store, prefixRange(objectsPrefix))) {
       at = revision
       for (const { key, value, modified } of items) {
         const place = this.#place(key)
@@ -243,7 +243,7 @@ export class Feed {
 
 const LIST_PAGE = 5_000
 /** Objects to load before yielding to the event loop. */
-const LOAD_TOGETHER = 128
+const LOAD_BATCH_SIZE = 128
 /** A load that falls this many changes behind is abandoned and restarted. */
 const MAX_CHANGES = 100_000
 
@@ -271,10 +271,10 @@ class LoadingCache {
 
   /** Every change after `at` must be passed to `note`. */
   async load(store: Store, at: Revision): Promise<void> {
-    for await (const { items } of pages(store, prefixRange(this.#prefix), at))
+    for await (const { items } of listPages(store, prefixRange(this.#prefix), at))
       for (const [index, { key, value, modified }] of items.entries()) {
         this.cache.load(key.slice(this.#prefix.length), value, modified)
-        if (index % LOAD_TOGETHER === LOAD_TOGETHER - 1) await nextTurn()
+        if (index % LOAD_BATCH_SIZE === LOAD_BATCH_SIZE - 1) await nextTurn()
       }
     this.cache.reset(at)
   }
@@ -293,7 +293,7 @@ class LoadingCache {
 }
 
 /** Lists a range at one revision: `at`, or the latest when the first page is read. */
-async function* pages(
+async function* listPages(
   store: Store,
   { start, end }: Range,
   at?: Revision,
@@ -310,7 +310,7 @@ async function* pages(
   }
 }
 
-export class Freshness {
+export class CacheSync {
   readonly #store: Pick<Store, 'readRevision'>
   readonly #feed: Pick<Feed, 'revision'>
   /** The feed has processed all revisions up to this one, including writes outside its prefix. */

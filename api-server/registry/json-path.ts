@@ -17,7 +17,7 @@ const STEP = new RegExp(
 )
 
 /** Returns a function that reads the path's value, or undefined, from an object. Throws on unsupported syntax. */
-export function jsonPath(path: string): (object: unknown) => unknown {
+export function compileJsonPath(path: string): (object: unknown) => unknown {
   const steps = parse(path)
   return (object) => find(object, steps, 0)
 }
@@ -29,15 +29,16 @@ function parse(path: string): Step[] {
     const match = STEP.exec(path)
     if (!match) throw new Error(`JSONPath "${path}" is not understood from "${path.slice(at)}" on`)
     at = STEP.lastIndex
-    steps.push(step(match))
+    steps.push(parseStep(match))
   }
   return steps
 }
 
-function step([, field, index, where, operator, double, single, bare, quoted, each]: RegExpExecArray): Step {
+function parseStep([, field, index, where, operator, double, single, bare, quoted, each]: RegExpExecArray): Step {
   if (index !== undefined) return { index: Number(index) }
   if (each !== undefined) return { each: true }
-  if (where !== undefined) return { where: test(jsonPath(where), operator, double ?? single ?? literal(bare)) }
+  if (where !== undefined)
+    return { where: compileFilterTest(compileJsonPath(where), operator, double ?? single ?? literal(bare)) }
   return { field: quoted ?? unescaped(field ?? '') }
 }
 
@@ -50,7 +51,7 @@ function literal(text: string | undefined): unknown {
   return text !== undefined && text !== '' && !Number.isNaN(Number(text)) ? numberOf(text) : text
 }
 
-function test(read: (element: unknown) => unknown, operator: string | undefined, value: unknown): Test {
+function compileFilterTest(read: (element: unknown) => unknown, operator: string | undefined, value: unknown): Test {
   return (element) => {
     const found = read(element)
     if (operator === undefined) return found !== undefined
@@ -77,7 +78,7 @@ function find(value: unknown, steps: readonly Step[], from: number): unknown {
     if (step === undefined || here === null || typeof here !== 'object') return undefined
     if ('field' in step) here = fieldOf(here, step.field)
     else if ('index' in step) here = Array.isArray(here) ? here.at(step.index) : undefined
-    else return firstOf(here, step, steps, at + 1)
+    else return findFirstMatch(here, step, steps, at + 1)
   }
   return here
 }
@@ -86,7 +87,7 @@ function fieldOf(value: object, field: string): unknown {
   return !Array.isArray(value) && Object.hasOwn(value, field) ? (value as Record<string, unknown>)[field] : undefined
 }
 
-function firstOf(value: object, step: Step, steps: readonly Step[], rest: number): unknown {
+function findFirstMatch(value: object, step: Step, steps: readonly Step[], rest: number): unknown {
   for (const element of Object.values(value)) {
     if ('where' in step && !step.where(element)) continue
     const found = find(element, steps, rest)

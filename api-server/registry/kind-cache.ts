@@ -7,9 +7,9 @@ import type { ApiObject, Kind, Structure, View } from '../../crds/kind.ts'
 import { parseJson, toJson } from '../../lib/json.ts'
 import { Change, WatcherIndex } from './changes.ts'
 import {
+  createEncoding,
+  createEntryFactory,
   type Entry,
-  encodingOf,
-  entryMaker,
   managedFieldsIn,
   storedVersion,
   textWithoutManagedFields,
@@ -32,8 +32,8 @@ export class KindCache {
 
   constructor(kind: Kind) {
     this.kind = kind
-    this.encoding = encodingOf(kind.view?.of ?? kind)
-    this.#makeEntry = entryMaker(kind)
+    this.encoding = createEncoding(kind.view?.of ?? kind)
+    this.#makeEntry = createEntryFactory(kind)
     this.#watchers = new WatcherIndex(kind)
   }
 
@@ -224,14 +224,14 @@ function positionIn(leaf: readonly Entry[], key: string): number {
   return low
 }
 
-interface Changes {
+interface ChangeNotifier {
   /** Marks all changes so far as handled. */
   seen(): void
   /** Resolves when something has changed since `seen`, when `signal` aborts, or after `withinMs` if given. */
   next(withinMs?: number): Promise<void>
 }
 
-export function changesOf(cache: KindCache, signal: AbortSignal): Changes {
+export function createChangeNotifier(cache: KindCache, signal: AbortSignal): ChangeNotifier {
   let changed = false
   let wake = (): void => {}
   const deliver = (): void => {

@@ -35,7 +35,7 @@ interface Token {
 
 export async function list(registry: Registry, kind: Kind, options: ListOptions): Promise<List> {
   const token = options.continueToken ? decodeToken(options.continueToken) : undefined
-  if (options.version !== undefined) await waitUntil(registry, options.version)
+  if (options.version !== undefined) await waitForRevision(registry, options.version)
   const version = token ? BigInt(token.rv) : options.exact ? options.version : undefined
   if (version !== undefined && version > registry.feed.revision) throw badToken()
   const cache = registry.feed.cache(kind)
@@ -44,9 +44,9 @@ export async function list(registry: Registry, kind: Kind, options: ListOptions)
   // Nothing of this kind has changed since: the cache itself is the state at that version.
   if (version === undefined || cache.since(version)?.length === 0) {
     const newest = version ?? registry.feed.revision
-    return page(take(cache.entries.from(query.start, query.prefix), query.filter, wanted), newest, options, cache)
+    return toPage(take(cache.entries.from(query.start, query.prefix), query.filter, wanted), newest, options, cache)
   }
-  return page(await past(registry, kind, query, { version, wanted }), version, options)
+  return toPage(await listAtRevision(registry, kind, query, { version, wanted }), version, options)
 }
 
 interface Query {
@@ -67,7 +67,7 @@ function take(entries: Iterable<Entry>, filter: Query['filter'], wanted: number)
 }
 
 /** Reads the state at an older version from the store, yielding to the event loop between pages. */
-async function past(
+async function listAtRevision(
   { store, feed }: Registry,
   kind: Kind,
   { filter, start, prefix }: Query,
@@ -80,7 +80,7 @@ async function past(
   for (let from = root + (start < prefix ? prefix : start); ; ) {
     const { items, more } = await store
       .list({ start: from, end }, { at: version, limit: STORE_PAGE })
-      .catch(refuseCompacted)
+      .catch(throwIfCompacted)
     const entries = items.map(({ key, value, modified }) => cache.entry(key.slice(root.length), value, modified))
     taken.push(...take(entries, filter, wanted - taken.length))
     const last = items.at(-1)
@@ -90,7 +90,7 @@ async function past(
   }
 }
 
-function refuseCompacted(error: unknown): never {
+function throwIfCompacted(error: unknown): never {
   if (!(error instanceof CompactedError)) throw error
   throw expired(
     'The provided continue parameter is too old to display a consistent list result. You can start a new list without the continue parameter.',
@@ -98,7 +98,7 @@ function refuseCompacted(error: unknown): never {
 }
 
 /** `taken` has one entry more than the limit if another page follows. */
-function page(taken: readonly Entry[], version: bigint, options: ListOptions, cache?: KindCache): List {
+function toPage(taken: readonly Entry[], version: bigint, options: ListOptions, cache?: KindCache): List {
   const { limit, continueToken, namespace, labels, fields } = options
   const next = limit ? taken[limit] : undefined
   if (next === undefined) return { version, entries: taken }
@@ -118,7 +118,7 @@ function namespacePrefix({ namespace }: Filter): string {
 }
 
 /** A resourceVersion from another API server may be slightly ahead of this server's cache. */
-export async function waitUntil({ feed }: Registry, version: bigint): Promise<void> {
+export async function waitForRevision({ feed }: Registry, version: bigint): Promise<void> {
   if (!(await feed.reachedWithin(version, FUTURE_WAIT_MS))) throw tooLargeVersion(version, feed.revision)
 }
 

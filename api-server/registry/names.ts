@@ -28,7 +28,9 @@ export function checkMetadata(kind: Kind, metadata: Metadata, previous?: Metadat
     ...(metadata.annotations ? checkAnnotations(metadata.annotations) : []),
     ...(metadata.ownerReferences ? checkOwners(metadata.ownerReferences) : []),
     ...(metadata.finalizers ? checkFinalizers(metadata.finalizers) : []),
-    ...(needsDomains(kind) ? unqualified(metadata, previous).map(refuseFinalizer) : []),
+    ...(requiresQualifiedFinalizers(kind)
+      ? unqualifiedFinalizers(metadata, previous).map(unqualifiedFinalizerCause)
+      : []),
   ]
 }
 
@@ -89,7 +91,7 @@ function checkOwners(owners: readonly OwnerReference[]): Cause[] {
 }
 
 /** Removes duplicate owner references and returns the warning for them. */
-export function dropRepeatedOwners(metadata: Metadata): string[] {
+export function dropDuplicateOwners(metadata: Metadata): string[] {
   const { ownerReferences: owners } = metadata
   if (!owners) return []
   const seen = new Set<string>()
@@ -118,26 +120,29 @@ function checkFinalizers(finalizers: readonly string[]): Cause[] {
 const STANDARD_FINALIZERS = ['kubernetes', 'orphan', 'foregroundDeletion']
 
 /** Finalizers without a domain, with their indexes. Those already on the object are tolerated. */
-function unqualified({ finalizers }: Metadata, previous: Metadata | undefined): (readonly [string, number])[] {
+function unqualifiedFinalizers(
+  { finalizers }: Metadata,
+  previous: Metadata | undefined,
+): (readonly [string, number])[] {
   if (!finalizers) return []
   const known = new Set([...STANDARD_FINALIZERS, ...(previous?.finalizers ?? [])])
   return finalizers.flatMap((name, at) => (name.includes('/') || known.has(name) ? [] : [[name, at] as const]))
 }
 
 /** The apiextensions.k8s.io group is exempt. */
-function needsDomains({ builtIn, group }: Kind): boolean {
+function requiresQualifiedFinalizers({ builtIn, group }: Kind): boolean {
   return builtIn === true && group !== 'apiextensions.k8s.io'
 }
 
-function refuseFinalizer([name, at]: readonly [string, number]): Cause {
+function unqualifiedFinalizerCause([name, at]: readonly [string, number]): Cause {
   const why = 'name is neither a standard finalizer name nor is it fully qualified'
   return invalidValue(`metadata.finalizers[${at}]`, name, why)
 }
 
 /** As in Kubernetes, unqualified finalizers are an error on built-in kinds and a warning on others. */
-export function adviceOnFinalizers(kind: Kind, metadata: Metadata, previous: Metadata | undefined): string[] {
+export function finalizerWarnings(kind: Kind, metadata: Metadata, previous: Metadata | undefined): string[] {
   if (kind.builtIn) return []
-  return unqualified(metadata, previous).map(
+  return unqualifiedFinalizers(metadata, previous).map(
     ([name]) =>
       `metadata.finalizers: "${name}": prefer a domain-qualified finalizer name including a path (/) to avoid accidental conflicts with other finalizer writers`,
   )
@@ -149,7 +154,7 @@ const SUFFIX_ALPHABET = 'bcdfghjklmnpqrstvwxz2456789'
 const MAX_GENERATED_LENGTH = 63
 
 /** Truncates `prefix` if needed and appends a random suffix; `random` yields 0 ≤ x < 1. */
-export function generatedName(prefix: string, random: () => number = Math.random): string {
+export function generateObjectName(prefix: string, random: () => number = Math.random): string {
   const suffix = Array.from({ length: 5 }, () => SUFFIX_ALPHABET[Math.floor(random() * SUFFIX_ALPHABET.length)])
   return prefix.slice(0, MAX_GENERATED_LENGTH - 5) + suffix.join('')
 }

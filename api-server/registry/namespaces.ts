@@ -12,18 +12,18 @@ import { type ApiObject, type Kind, qualifiedResource } from '../../crds/kind.ts
 import { isDeleting } from './deletion.ts'
 import { type Entry, objectOf } from './entry.ts'
 import { forbidden, ignoreStatus, notFound, StatusError } from './errors.ts'
-import { changesOf, type KindCache } from './kind-cache.ts'
+import { createChangeNotifier, type KindCache } from './kind-cache.ts'
 import { timestamp } from './prepare.ts'
 import type { Registry } from './registry.ts'
 
 /** Created at startup; cannot be deleted. */
-export const ALWAYS_THERE = ['default', 'kube-system', 'kube-public', NODE_LEASES, MACHINE_LEASES]
+export const SYSTEM_NAMESPACES = ['default', 'kube-system', 'kube-public', NODE_LEASES, MACHINE_LEASES]
 
-const placeOf = (name: string) => ({ kind: Namespace as Kind, namespace: undefined, name })
+const namespaceLocation = (name: string) => ({ kind: Namespace as Kind, namespace: undefined, name })
 
 export async function ensureNamespaces(registry: Registry): Promise<void> {
-  for (const name of ALWAYS_THERE) {
-    if (registry.find(placeOf(name))) continue
+  for (const name of SYSTEM_NAMESPACES) {
+    if (registry.find(namespaceLocation(name))) continue
     const object = {
       apiVersion: 'v1',
       kind: 'Namespace',
@@ -35,7 +35,7 @@ export async function ensureNamespaces(registry: Registry): Promise<void> {
 
 /** Throws if `namespace` is missing or terminating. */
 export function requireNamespace(registry: Registry, kind: Kind, namespace: string, name: string): void {
-  const entry = registry.find(placeOf(namespace))
+  const entry = registry.find(namespaceLocation(namespace))
   if (entry === undefined) throw notFound(Namespace, namespace)
   if (!isDeleting(entry)) return
   const message = `${kind.plural} "${name}" is forbidden: unable to create new content in namespace ${namespace} because it is being terminated`
@@ -47,32 +47,32 @@ export function requireNamespace(registry: Registry, kind: Kind, namespace: stri
   throw new StatusError(403, 'Forbidden', message, { name, kind: kind.plural, causes: [cause] })
 }
 
-export function refuseProtected(kind: Kind, name: string): void {
-  if (kind !== Namespace || !ALWAYS_THERE.includes(name)) return
+export function rejectProtectedNamespace(kind: Kind, name: string): void {
+  if (kind !== Namespace || !SYSTEM_NAMESPACES.includes(name)) return
   throw forbidden(`namespaces "${name}" is forbidden: this namespace may not be deleted`, kind, name)
 }
 
 /** The objects that block a deletion can disappear without any change to the namespace. */
-const LOOK_EVERY_MS = 2_000
+const RESYNC_MS = 2_000
 const ACCOUNT = ServiceAccount as Kind
 
 /** Reconciles on every namespace change and periodically, until `signal` aborts. The next pass retries failures. */
-export async function keepNamespaces(registry: Registry, log: Logger, signal: AbortSignal): Promise<void> {
-  const changes = changesOf(registry.feed.cache(Namespace), signal)
+export async function runNamespaceController(registry: Registry, log: Logger, signal: AbortSignal): Promise<void> {
+  const changes = createChangeNotifier(registry.feed.cache(Namespace), signal)
   while (!signal.aborted) {
     changes.seen()
-    await ensureAccounts(registry).catch((error: unknown) =>
+    await ensureDefaultServiceAccounts(registry).catch((error: unknown) =>
       log.warn({ err: error }, 'failed to create default service accounts, will retry'),
     )
     await emptyDeletedNamespaces(registry).catch((error: unknown) =>
       log.warn({ err: error }, 'failed to delete namespace content, will retry'),
     )
-    await changes.next(LOOK_EVERY_MS)
+    await changes.next(RESYNC_MS)
   }
 }
 
 /** Pods without a serviceAccountName use the `default` ServiceAccount. */
-export async function ensureAccounts(registry: Registry): Promise<void> {
+export async function ensureDefaultServiceAccounts(registry: Registry): Promise<void> {
   for (const entry of [...registry.feed.cache(Namespace).entries.from('')]) {
     const { name: namespace } = entry
     const place = { kind: ACCOUNT, namespace, name: 'default' }
@@ -82,7 +82,7 @@ export async function ensureAccounts(registry: Registry): Promise<void> {
   }
 }
 
-const DELETE_TOGETHER = 64
+const DELETE_CONCURRENCY = 64
 
 /** Empties every namespace that is being deleted, and removes those that are empty. */
 export async function emptyDeletedNamespaces(registry: Registry): Promise<void> {
@@ -114,8 +114,8 @@ async function deleteAll(registry: Registry, { kind, entries }: KindCache, names
       .delete({ kind, namespace, name })
       .catch(ignoreStatus(404))
       .catch((error: unknown) => failures.push(error instanceof Error ? error.message : String(error)))
-  for (let at = 0; at < all.length; at += DELETE_TOGETHER)
-    await Promise.all(all.slice(at, at + DELETE_TOGETHER).map(remove))
+  for (let at = 0; at < all.length; at += DELETE_CONCURRENCY)
+    await Promise.all(all.slice(at, at + DELETE_CONCURRENCY).map(remove))
 }
 
 function remaining(caches: readonly KindCache[], namespace: string): Remaining {
@@ -199,31 +199,31 @@ const DONE: Readonly<Record<'discovery' | 'parsing' | 'content' | 'remaining' | 
 const MAX_FAILURES = 10
 
 function conditionTexts({ resources, finalizers }: Remaining, failures: readonly string[]): ConditionText[] {
-  const holding = `Some content in the namespace has finalizers remaining: ${counted(finalizers, 'in')}`
+  const holding = `Some content in the namespace has finalizers remaining: ${formatCounts(finalizers, 'in')}`
   return [
     // // These two cannot fail here, but clients expect all five conditions.
     DONE.discovery,
     DONE.parsing,
-    failures.length === 0 ? DONE.content : failed(failures),
+    failures.length === 0 ? DONE.content : deletionFailedCondition(failures),
     resources.size === 0
       ? DONE.remaining
       : [
           DONE.remaining[0],
           'True',
           'SomeResourcesRemain',
-          `Some resources are remaining: ${counted(resources, 'has')}`,
+          `Some resources are remaining: ${formatCounts(resources, 'has')}`,
         ],
     finalizers.size === 0 ? DONE.finalizers : [DONE.finalizers[0], 'True', 'SomeFinalizersRemain', holding],
   ]
 }
 
-function failed(failures: readonly string[]): ConditionText {
+function deletionFailedCondition(failures: readonly string[]): ConditionText {
   const list = failures.slice(0, MAX_FAILURES).join(', ')
   const message = `Failed to delete all resource types, ${failures.length} remaining: ${list}`
   return [DONE.content[0], 'True', 'ContentDeletionFailed', message]
 }
 
-function counted(counts: ReadonlyMap<string, number>, word: string): string {
+function formatCounts(counts: ReadonlyMap<string, number>, word: string): string {
   return [...counts]
     .map(([what, count]) => `${what} ${word} ${count} resource instances`)
     .sort()

@@ -4,12 +4,12 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import { dropNulls } from '../../crds/core/built-in.ts'
-import { asRead } from '../../crds/core/go-form.ts'
+import { toDecodedForm } from '../../crds/core/go-form.ts'
 import { schemaOf } from '../../crds/json-schema.ts'
 import type { ApiObject, Kind, Metadata } from '../../crds/kind.ts'
 import { ObjectMeta } from '../../crds/metadata.ts'
 import { badRequest, type Cause, conflict, DecodeError, invalid } from './errors.ts'
-import { generatedName } from './names.ts'
+import { generateObjectName } from './names.ts'
 
 export type Subresource = 'status' | undefined
 
@@ -71,7 +71,7 @@ function normalize(kind: Kind, object: ApiObject): void {
   if (kind.structure) dropNulls(object.metadata, schemaOf({ schema: ObjectMeta }))
   else dropNulls(object, schemaOf(kind))
   if (!kind.builtIn) return
-  const form = asRead(kind, object)
+  const form = toDecodedForm(kind, object)
   if (form === object) return
   for (const field of Object.keys(object)) if (!Object.hasOwn(form, field)) delete object[field]
   Object.assign(object, form)
@@ -82,7 +82,7 @@ export function prepareCreate(kind: Kind, object: ApiObject, { uid, now }: Stamp
   const { metadata } = object
   if (metadata.resourceVersion) throw badRequest('resourceVersion should not be set on objects to be created')
   if (!metadata.name && typeof metadata.generateName === 'string' && metadata.generateName !== '')
-    metadata.name = generatedName(metadata.generateName)
+    metadata.name = generateObjectName(metadata.generateName)
   clean(metadata)
   delete metadata.deletionTimestamp
   delete metadata.deletionGracePeriodSeconds
@@ -116,7 +116,7 @@ export function prepareUpdate(kind: Kind, current: ApiObject, next: ApiObject, s
       `Precondition failed: UID in precondition: ${metadata.uid}, UID in object meta: ${current.metadata.uid}`,
     )
   clean(metadata)
-  keepServerFields(metadata, current.metadata)
+  preserveServerFields(metadata, current.metadata)
   if (kind.status) {
     delete next.status
     if (current.status !== undefined) next.status = current.status
@@ -168,7 +168,7 @@ const SERVER_FIELDS = [
   'generateName',
 ] as const
 
-function keepServerFields(metadata: Metadata, current: Metadata): void {
+function preserveServerFields(metadata: Metadata, current: Metadata): void {
   for (const field of SERVER_FIELDS) {
     delete metadata[field]
     if (current[field] !== undefined) Object.assign(metadata, { [field]: current[field] })

@@ -6,11 +6,11 @@
 import { randomUUID } from 'node:crypto'
 import type { ApiObject } from '../../crds/kind.ts'
 import type { Compare, Operation } from '../store/store.ts'
-import { deleting, finalizersFor, graceOf, hasFinalizers } from './deletion.ts'
-import { type Entry, managedAsIn, managedFieldsOf, objectOf, storeKey } from './entry.ts'
+import { finalizersFor, hasFinalizers, markForDeletion, resolveGracePeriod } from './deletion.ts'
+import { type Entry, managedFieldsOf, objectOf, storeKey, withManagedFieldsFrom } from './entry.ts'
 import { type Ownership, recordOwnership } from './managed-fields/ownership.ts'
 import { isNoOp, prepareCreate, prepareUpdate, updateGeneration } from './prepare.ts'
-import { definitionGuard, type Place, type Registry } from './registry.ts'
+import { definitionGuard, type ObjectLocation, type Registry } from './registry.ts'
 import { admit } from './validate.ts'
 
 export interface PreparedWrite {
@@ -20,14 +20,19 @@ export interface PreparedWrite {
 }
 
 /** Prepares a create or an update. Throws a StatusError if the object is invalid. */
-export function prepareWrite(registry: Registry, place: Place, next: ApiObject, ownership: Ownership): PreparedWrite {
+export function prepareWrite(
+  registry: Registry,
+  place: ObjectLocation,
+  next: ApiObject,
+  ownership: Ownership,
+): PreparedWrite {
   const entry = registry.find(place)
   return entry === undefined
     ? prepareNew(registry, place, next, ownership)
     : prepareChange(registry, place, entry, next, ownership)
 }
 
-function prepareNew(registry: Registry, place: Place, input: ApiObject, ownership: Ownership): PreparedWrite {
+function prepareNew(registry: Registry, place: ObjectLocation, input: ApiObject, ownership: Ownership): PreparedWrite {
   const { kind } = place
   const now = new Date()
   const { status } = input
@@ -36,12 +41,12 @@ function prepareNew(registry: Registry, place: Place, input: ApiObject, ownershi
   const write = { kind, before: undefined, after: object, held: () => undefined, given: undefined, now }
   recordOwnership(ownership, write, false)
   const also = definitionGuard(registry.feed, kind)
-  return putting(registry, place, object, [{ key: keyOf(place), modified: 0n }, ...also])
+  return preparePut(registry, place, object, [{ key: keyOf(place), modified: 0n }, ...also])
 }
 
 function prepareChange(
   registry: Registry,
-  place: Place,
+  place: ObjectLocation,
   entry: Entry,
   next: ApiObject,
   ownership: Ownership,
@@ -56,30 +61,35 @@ function prepareChange(
   const held = () => managedFieldsOf(entry)
   const write = { kind, before: current, after: object, held, given: undefined, now: new Date() }
   const isSame = recordOwnership(ownership, write, isNoOp(current, object))
-  return isSame ? { compare, operations: [] } : putting(registry, place, object, compare)
+  return isSame ? { compare, operations: [] } : preparePut(registry, place, object, compare)
 }
 
 /** Removes the object, or marks it as terminating if it has a finalizer or a grace period. Throws 404. */
-export function prepareDelete(registry: Registry, place: Place): PreparedWrite {
+export function prepareDelete(registry: Registry, place: ObjectLocation): PreparedWrite {
   const entry = registry.get(place)
   const object = objectOf(entry)
   const { kind } = place
   const compare = [{ key: keyOf(place), modified: entry.version }]
-  const graceSeconds = graceOf(kind, object, undefined)
+  const graceSeconds = resolveGracePeriod(kind, object, undefined)
   const finalizers = finalizersFor(kind, object, undefined)
-  const marked = deleting(kind, object, { graceSeconds, finalizers, now: new Date() })
+  const marked = markForDeletion(kind, object, { graceSeconds, finalizers, now: new Date() })
   if (graceSeconds === 0 && !hasFinalizers(marked ?? object))
     return { compare, operations: [{ do: 'delete', key: keyOf(place) }] }
   return marked === undefined
     ? { compare, operations: [] }
-    : putting(registry, place, managedAsIn(entry, marked), compare)
+    : preparePut(registry, place, withManagedFieldsFrom(entry, marked), compare)
 }
 
-function putting(registry: Registry, place: Place, object: ApiObject, compare: readonly Compare[]): PreparedWrite {
+function preparePut(
+  registry: Registry,
+  place: ObjectLocation,
+  object: ApiObject,
+  compare: readonly Compare[],
+): PreparedWrite {
   const value = registry.feed.cache(place.kind).encoding.encode(object)
   return { compare, operations: [{ do: 'put', key: keyOf(place), value }] }
 }
 
-function keyOf({ kind, namespace, name }: Place): string {
+function keyOf({ kind, namespace, name }: ObjectLocation): string {
   return storeKey(kind, namespace, name)
 }

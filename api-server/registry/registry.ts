@@ -12,38 +12,38 @@ import { CustomResourceDefinition } from '../../crds/index.ts'
 import type { ApiObject, Change, Kind } from '../../crds/kind.ts'
 import { snapshotBytes } from '../store/snapshot/file.ts'
 import { type Compare, MAX_OPERATIONS, type Operation, type Store, type Transaction } from '../store/store.ts'
-import { type AdmissionPlugin, type AdmittedWrite, admissionOf, rejection } from './admission.ts'
-import { allot, freed } from './allotment.ts'
-import { join } from './beside.ts'
+import { type AdmissionPlugin, type AdmittedWrite, createAdmission, rejection } from './admission.ts'
+import { allocate, releaseAllocations } from './allotment.ts'
+import { resolveReferences } from './beside.ts'
 import {
   checkPreconditions,
-  deleting,
   finalizersFor,
-  graceOf,
   hasFinalizers,
   isDeleting,
-  isFinished,
+  isReadyForRemoval,
+  markForDeletion,
+  resolveGracePeriod,
 } from './deletion.ts'
 import {
-  changeableObjectOf,
   type Entry,
-  managedAsIn,
   managedFieldsOf,
+  type ObjectLocation,
   objectOf,
-  type Place,
+  parseWithLazyManagedFields,
   storeKey,
+  withManagedFieldsFrom,
 } from './entry.ts'
-import { alreadyExists, conflict, noSuchPath, notFound, notWhileEnding, unavailable } from './errors.ts'
-import { type Feed, Freshness } from './feed.ts'
+import { alreadyExists, conflict, definitionTerminating, noSuchPath, notFound, unavailable } from './errors.ts'
+import { CacheSync, type Feed } from './feed.ts'
 import { KeyedQueue } from './keyed-queue.ts'
 import { AS_APPLIED, recordOwnership, takeManagedFields } from './managed-fields/ownership.ts'
 import { checkObjectSize } from './object-size.ts'
 import { isNoOp, prepareCreate, prepareUpdate, type Subresource, updateGeneration } from './prepare.ts'
 import { type Admitted, admit } from './validate.ts'
 import { createThroughView, deleteThroughView, hasView, isView, updateThroughView } from './view-writes.ts'
-import type { DeleteOptions, Witness, WriteOptions, Written } from './writes.ts'
+import type { DeleteOptions, WriteObserver, WriteOptions, WriteResult } from './writes.ts'
 
-export type { Place }
+export type { ObjectLocation }
 
 /** Attempts for an unconditional write before it fails with a conflict. */
 const MAX_ATTEMPTS = 16
@@ -51,22 +51,22 @@ const MAX_ATTEMPTS = 16
 export class Registry {
   readonly feed: Feed
   readonly store: Store
-  readonly fresh: Freshness
-  witness: Witness | undefined
+  readonly fresh: CacheSync
+  witness: WriteObserver | undefined
   plugins: readonly AdmissionPlugin[] = []
   readonly #queue = new KeyedQueue()
 
   constructor(store: Store, feed: Feed) {
     this.store = store
     this.feed = feed
-    this.fresh = new Freshness(store, feed)
+    this.fresh = new CacheSync(store, feed)
   }
 
-  find({ kind, namespace, name }: Place): Entry | undefined {
+  find({ kind, namespace, name }: ObjectLocation): Entry | undefined {
     return this.feed.cache(kind).entries.get(`${namespace ?? '-'}/${name}`)
   }
 
-  get(place: Place): Entry {
+  get(place: ObjectLocation): Entry {
     const entry = this.find(place)
     if (entry === undefined) throw notFound(place.kind, place.name)
     return entry
@@ -77,12 +77,12 @@ export class Registry {
     namespace: string | undefined,
     input: ApiObject,
     options: WriteOptions = {},
-  ): Promise<Written> {
+  ): Promise<WriteResult> {
     if (hasView(kind)) return createThroughView(this, kind, namespace, input, options)
     const now = new Date()
     const given = takeManagedFields(input.metadata)
     prepareCreate(kind, input, { uid: randomUUID(), now })
-    const refusal = kind.join && (await join(this, kind, namespace, input))
+    const refusal = kind.join && (await resolveReferences(this, kind, namespace, input))
     if (refusal !== undefined) throw rejection(kind, input, refusal)
     if (options.author) kind.authored?.(input, options.author)
     const { object, warnings } = await this.#admit({ kind, namespace, previous: undefined }, input, options)
@@ -94,12 +94,12 @@ export class Registry {
       false,
     )
     if (options.dryRun) {
-      const given = await allot(this, place, object)
+      const given = await allocate(this, place, object)
       return { warnings, ...this.#render(place, this.#encode(kind, given.object), undefined) }
     }
     return this.#serialize(place, async () => {
       if (this.find(place)) throw alreadyExists(kind, place.name)
-      const given = await allot(this, place, object)
+      const given = await allocate(this, place, object)
       const stored = this.#encode(kind, given.object)
       checkObjectSize(stored)
       const compare = [...definitionGuard(this.feed, kind), ...given.compare]
@@ -113,7 +113,7 @@ export class Registry {
   /** Validates a create or an update of the spec, between the mutating and the validating admission plugins. */
   async #admit(write: AdmittedWrite, input: ApiObject, options: WriteOptions): Promise<Admitted> {
     const { kind, previous } = write
-    const admission = admissionOf(this.plugins, write, options)
+    const admission = createAdmission(this.plugins, write, options)
     if (admission) await admission.run('mutate', input)
     const { object, warnings } = admit(kind, input, options.asNew ? undefined : previous, options)
     if (previous === undefined) options.guard?.(object, object)
@@ -122,7 +122,7 @@ export class Registry {
   }
 
   /** Throws 409, unless another server has just deleted the object. */
-  async #rejectExisting(place: Place): Promise<void> {
+  async #rejectExisting(place: ObjectLocation): Promise<void> {
     await this.fresh.ensure()
     const existing = this.find(place)
     if (existing) throw alreadyExists(place.kind, place.name, isDeleting(existing))
@@ -130,11 +130,11 @@ export class Registry {
 
   /** Writes the result of `change`, which may run several times and must not retain its argument. */
   async update(
-    place: Place,
+    place: ObjectLocation,
     change: (current: ApiObject) => ApiObject,
     subresource: Subresource,
     options: WriteOptions = {},
-  ): Promise<Written> {
+  ): Promise<WriteResult> {
     if (isView(place)) return updateThroughView(this, place, change, options)
     return this.#serialize(place, () => this.#tryUpdate(place, change, subresource, options))
   }
@@ -142,7 +142,7 @@ export class Registry {
   /**
    * Serializes writes per object and retries `attempt` while it returns undefined, after a race with another server.
    */
-  #serialize(place: Place, attempt: () => Promise<Written | undefined>): Promise<Written> {
+  #serialize(place: ObjectLocation, attempt: () => Promise<WriteResult | undefined>): Promise<WriteResult> {
     const { kind, namespace, name } = place
     return this.#queue.take(storeKey(kind, namespace, name), async () => {
       for (let attempts = 0; attempts < MAX_ATTEMPTS; attempts++) {
@@ -155,16 +155,16 @@ export class Registry {
 
   /** Returns undefined after a conflict, once the cache has the newer version. */
   async #tryUpdate(
-    place: Place,
+    place: ObjectLocation,
     change: (current: ApiObject) => ApiObject,
     subresource: Subresource,
     options: WriteOptions,
-  ): Promise<Written | undefined> {
+  ): Promise<WriteResult | undefined> {
     const { kind, namespace, name } = place
     const entry = this.get(place)
     const current = objectOf(entry)
     options.guard?.(current)
-    const changed = change(changeableObjectOf(entry))
+    const changed = change(parseWithLazyManagedFields(entry))
     const expected = changed.metadata.resourceVersion
     if (expected && expected !== String(entry.version)) throw conflict(kind, name)
     const given = takeManagedFields(changed.metadata)
@@ -178,11 +178,11 @@ export class Registry {
     if (subresource === undefined) updateGeneration(kind, current, object)
     const write = { kind, before: current, after: object, held, given, now: new Date() }
     const isSame = recordOwnership(options.ownership, write, isNoOp(current, object))
-    const allotted = await allot(this, place, isSame ? managedAsIn(entry, object) : object, current)
+    const allotted = await allocate(this, place, isSame ? withManagedFieldsFrom(entry, object) : object, current)
     if (isSame && allotted.isWhole) return { bytes: entry.bytes, name, warnings }
     options.guard?.(current, object)
     const stored = this.#encode(kind, allotted.object)
-    if (isFinished(object)) {
+    if (isReadyForRemoval(object)) {
       const gone = await this.#finish(place, entry, options.dryRun)
       if (gone) this.#notify(options, write)
       return gone ? { warnings, gone, ...this.#render(place, stored, entry.version) } : undefined
@@ -203,18 +203,18 @@ export class Registry {
    * Deletes the object, or marks it as terminating if a finalizer or grace period applies. Repeating that is not an
    * error.
    */
-  async delete(place: Place, options: DeleteOptions = {}): Promise<Written> {
+  async delete(place: ObjectLocation, options: DeleteOptions = {}): Promise<WriteResult> {
     if (isView(place)) return deleteThroughView(this, place, options)
     return this.#serialize(place, async () => {
       const entry = this.get(place)
       const object = objectOf(entry)
       options.guard?.(object)
       checkPreconditions(place.kind, object, options.preconditions)
-      const admission = admissionOf(this.plugins, { ...place, previous: object }, options)
+      const admission = createAdmission(this.plugins, { ...place, previous: object }, options)
       if (admission) await admission.run('validateDelete', object)
-      const graceSeconds = graceOf(place.kind, object, options.graceSeconds)
+      const graceSeconds = resolveGracePeriod(place.kind, object, options.graceSeconds)
       const finalizers = finalizersFor(place.kind, object, options.propagation)
-      const marked = deleting(place.kind, object, { graceSeconds, finalizers, now: new Date() })
+      const marked = markForDeletion(place.kind, object, { graceSeconds, finalizers, now: new Date() })
       const written = await (graceSeconds > 0 || hasFinalizers(marked ?? object)
         ? this.#markDeleted(place, entry, marked, options)
         : this.#remove(place, entry, options))
@@ -223,29 +223,29 @@ export class Registry {
     })
   }
 
-  async #remove(place: Place, entry: Entry, { dryRun }: DeleteOptions): Promise<Written | undefined> {
+  async #remove(place: ObjectLocation, entry: Entry, { dryRun }: DeleteOptions): Promise<WriteResult | undefined> {
     const gone = await this.#finish(place, entry, dryRun)
     return gone ? { bytes: entry.bytes, name: place.name, warnings: [], gone: true } : undefined
   }
 
   /** `marked` is undefined if the object is already terminating. */
   async #markDeleted(
-    place: Place,
+    place: ObjectLocation,
     entry: Entry,
     marked: ApiObject | undefined,
     { dryRun }: DeleteOptions,
-  ): Promise<Written | undefined> {
+  ): Promise<WriteResult | undefined> {
     if (marked === undefined) return { bytes: entry.bytes, name: place.name, warnings: [] }
-    const stored = this.#encode(place.kind, managedAsIn(entry, marked))
+    const stored = this.#encode(place.kind, withManagedFieldsFrom(entry, marked))
     const version = dryRun ? entry.version : await this.#commit(place, stored, entry.version)
     return version === null ? undefined : { warnings: [], ...this.#render(place, stored, version) }
   }
 
   /** Removes the key. Returns false if the object was modified concurrently. */
-  async #finish(place: Place, entry: Entry, dryRun: boolean | undefined): Promise<boolean> {
+  async #finish(place: ObjectLocation, entry: Entry, dryRun: boolean | undefined): Promise<boolean> {
     if (dryRun) return true
     const key = storeKey(place.kind, place.namespace, place.name)
-    const also = await freed(this, place, objectOf(entry))
+    const also = await releaseAllocations(this, place, objectOf(entry))
     const compare = [{ key, modified: entry.version }, ...also.compare]
     return (await this.#txn(compare, [{ do: 'delete', key }, ...also.operations])) !== null
   }
@@ -264,20 +264,29 @@ export class Registry {
   }
 
   /** The response to a committed write. Reuses the cache's buffer if it is still current. */
-  #written(place: Place, stored: Buffer, version: bigint): { bytes: Buffer; name: string } {
+  #written(place: ObjectLocation, stored: Buffer, version: bigint): { bytes: Buffer; name: string } {
     const entry = this.find(place)
     return entry?.version === version ? { bytes: entry.bytes, name: place.name } : this.#render(place, stored, version)
   }
 
   /** Renders `stored` for a response, without a resourceVersion if it has none yet. */
-  #render({ kind, name }: Place, stored: Buffer, version: bigint | undefined): { bytes: Buffer; name: string } {
+  #render(
+    { kind, name }: ObjectLocation,
+    stored: Buffer,
+    version: bigint | undefined,
+  ): { bytes: Buffer; name: string } {
     return {
       bytes: this.feed.cache(kind).encoding.render(stored, version),
       name,
     }
   }
 
-  #commit(place: Place, value: Buffer, expected: bigint, also: Transaction = NOTHING_ELSE): Promise<bigint | null> {
+  #commit(
+    place: ObjectLocation,
+    value: Buffer,
+    expected: bigint,
+    also: Transaction = EMPTY_TRANSACTION,
+  ): Promise<bigint | null> {
     const key = storeKey(place.kind, place.namespace, place.name)
     return this.#txn([{ key, modified: expected }, ...also.compare], [{ do: 'put', key, value }, ...also.operations])
   }
@@ -310,14 +319,14 @@ function appliedFields({ ownership }: WriteOptions, given: unknown): unknown {
 }
 
 const DEFINITION = CustomResourceDefinition as Kind
-const NOTHING: readonly Compare[] = []
-const NOTHING_ELSE: Transaction = { compare: NOTHING, operations: [] }
+const NO_COMPARES: readonly Compare[] = []
+const EMPTY_TRANSACTION: Transaction = { compare: NO_COMPARES, operations: [] }
 
 /** Throws 404 if the CRD is missing, 405 if it is terminating. */
 export function definitionGuard(feed: Feed, { structure, group, plural }: Kind): readonly Compare[] {
-  if (structure === undefined) return NOTHING
+  if (structure === undefined) return NO_COMPARES
   const entry = feed.cache(DEFINITION).entries.get(`-/${plural}.${group}`)
   if (entry === undefined) throw noSuchPath()
-  if (isDeleting(entry)) throw notWhileEnding()
+  if (isDeleting(entry)) throw definitionTerminating()
   return [{ key: storeKey(DEFINITION, undefined, entry.name), modified: entry.version }]
 }

@@ -2,13 +2,13 @@
 import { isRecord } from '../../crds/core/built-in.ts'
 import { selectorText } from '../../crds/core/columns.ts'
 import type { ApiObject, Kind } from '../../crds/kind.ts'
-import { badRequest, invalid, invalidValue, shown } from './errors.ts'
-import { jsonPath } from './json-path.ts'
+import { badRequest, formatErrorValue, invalid, invalidValue } from './errors.ts'
+import { compileJsonPath } from './json-path.ts'
 
 export function toScale(kind: Kind, bytes: Buffer): string {
   const object = JSON.parse(bytes.toString()) as ApiObject
   const { name, namespace, uid, resourceVersion, creationTimestamp } = object.metadata
-  const count = (path: string | undefined) => (path === undefined ? 0 : Number(jsonPath(path)(object) ?? 0))
+  const count = (path: string | undefined) => (path === undefined ? 0 : Number(compileJsonPath(path)(object) ?? 0))
   return JSON.stringify({
     kind: 'Scale',
     apiVersion: 'autoscaling/v1',
@@ -20,7 +20,7 @@ export function toScale(kind: Kind, bytes: Buffer): string {
 
 function selectorOf(kind: Kind, object: ApiObject): { readonly selector?: string } {
   const path = kind.scale?.labelSelectorPath
-  const selector = path === undefined ? undefined : jsonPath(path)(object)
+  const selector = path === undefined ? undefined : compileJsonPath(path)(object)
   if (typeof selector === 'string') return { selector }
   return isRecord(selector) ? { selector: selectorText(selector) } : {}
 }
@@ -56,10 +56,14 @@ function readScale(scale: unknown, name: string): { readonly spec: unknown; read
   if (!isRecord(scale)) throw badRequest('the object provided is unrecognized (must be of type Scale)')
   const { apiVersion = 'autoscaling/v1', kind = 'Scale', metadata, spec } = scale
   if (kind !== 'Scale' || apiVersion !== 'autoscaling/v1')
-    throw badRequest(`expected autoscaling/v1, Kind=Scale, got ${shown(apiVersion)}, Kind=${shown(kind)}`)
+    throw badRequest(
+      `expected autoscaling/v1, Kind=Scale, got ${formatErrorValue(apiVersion)}, Kind=${formatErrorValue(kind)}`,
+    )
   const meta = isRecord(metadata) ? metadata : {}
   if ((meta.name ?? name) !== name)
-    throw badRequest(`the name of the object (${shown(meta.name)}) does not match the name on the URL (${name})`)
+    throw badRequest(
+      `the name of the object (${formatErrorValue(meta.name)}) does not match the name on the URL (${name})`,
+    )
   const version = meta.resourceVersion ?? undefined
   if (version !== undefined && typeof version !== 'string')
     throw badRequest('metadata.resourceVersion must be a string')

@@ -3,18 +3,18 @@ import type { z } from 'zod'
 import { type JsonSchema, schemaOf } from '../../crds/json-schema.ts'
 import type { ApiObject, Kind } from '../../crds/kind.ts'
 import { isInteger } from '../../lib/json.ts'
-import { type Cause, shown } from './errors.ts'
+import { type Cause, formatErrorValue } from './errors.ts'
 
 type Issue = z.core.$ZodIssue
 type Path = readonly (string | number)[]
 
 export function causesOf(kind: Kind, issue: Issue, input: unknown): Cause[] {
   const path = issue.path as Path
-  const field = dotted(path)
+  const field = toDottedPath(path)
   const value = valueAt(input, path)
   const inBody = field === '' ? 'body' : `${field} in body`
   const say = (reason: string, message: string): Cause[] => [{ reason, message, field }]
-  const invalid = (why: string) => say('FieldValueInvalid', `Invalid value: ${shown(value)}: ${why}`)
+  const invalid = (why: string) => say('FieldValueInvalid', `Invalid value: ${formatErrorValue(value)}: ${why}`)
   if (value === undefined) return say('FieldValueRequired', 'Required value')
   switch (issue.code) {
     case 'invalid_type':
@@ -25,14 +25,14 @@ export function causesOf(kind: Kind, issue: Issue, input: unknown): Cause[] {
     case 'invalid_value':
       return say(
         'FieldValueNotSupported',
-        `Unsupported value: ${shown(value)}: supported values: ${issue.values.map((one) => JSON.stringify(one)).join(', ')}`,
+        `Unsupported value: ${formatErrorValue(value)}: supported values: ${issue.values.map((one) => JSON.stringify(one)).join(', ')}`,
       )
     case 'too_big':
       return tooBig(issue, value, kind.builtIn ? '' : inBody).flatMap(([reason, message]) => say(reason, message))
     case 'too_small':
       if (kind.builtIn && issue.origin !== 'string' && issue.origin !== 'array')
         return invalid(`must be greater than or equal to ${issue.minimum}`)
-      return invalid(`${inBody} should ${leastOf(issue.origin)} ${issue.minimum}${unitOf(issue.origin)}`)
+      return invalid(`${inBody} should ${minimumPhrase(issue.origin)} ${issue.minimum}${unitOf(issue.origin)}`)
     case 'invalid_format':
       return invalid(`${inBody} should match '${sourceOf(issue.pattern) ?? issue.format}'`)
     case 'invalid_union':
@@ -50,14 +50,14 @@ function tooBig(issue: Issue & { code: 'too_big' }, value: unknown, inBody: stri
     return [
       [
         'FieldValueInvalid',
-        `Invalid value: ${shown(value)}: ${inBody === '' ? 'must' : `${inBody} should`} be less than or equal to ${maximum}`,
+        `Invalid value: ${formatErrorValue(value)}: ${inBody === '' ? 'must' : `${inBody} should`} be less than or equal to ${maximum}`,
       ],
     ]
   const count = Array.isArray(value) ? value.length : 0
   return [['FieldValueTooMany', `Too many: ${count}: must have at most ${maximum} items`]]
 }
 
-function leastOf(origin: string): string {
+function minimumPhrase(origin: string): string {
   if (origin === 'string') return 'be at least'
   return origin === 'array' ? 'have at least' : 'be greater than or equal to'
 }
@@ -78,12 +78,12 @@ export function decoderError(kind: Kind, issues: readonly Issue[], input: unknow
     const value = valueAt(input, path)
     if (issue.code !== 'invalid_type' || value === undefined) continue
     const field = [kind.kind, ...path.filter((part) => typeof part === 'string')].join('.')
-    return `json: cannot unmarshal ${decoded(value)} into Go struct field ${field} of type ${typeName(kind, issue)}`
+    return `json: cannot unmarshal ${goTypeName(value)} into Go struct field ${field} of type ${typeName(kind, issue)}`
   }
   return undefined
 }
 
-function decoded(value: unknown): string {
+function goTypeName(value: unknown): string {
   const type = typeOf(value)
   return type === 'integer' ? 'number' : type === 'boolean' ? 'bool' : type
 }
@@ -108,7 +108,7 @@ function typeOf(value: unknown): string {
   return isInteger(value) ? 'integer' : typeof value
 }
 
-export function dotted(path: Path): string {
+export function toDottedPath(path: Path): string {
   return path.reduce<string>(
     (text, part) => (typeof part === 'number' ? `${text}[${part}]` : text === '' ? part : `${text}.${part}`),
     '',
@@ -127,9 +127,9 @@ export function valueAt(input: unknown, path: Path): unknown {
 
 /** Smaller objects, the common case, cannot produce enough issues to need the precheck. */
 const MIN_VALUES = 5_000
-const MAX_TOLD = 100
+const MAX_REPORTED = 100
 
-export interface LargeFaults {
+export interface PrecheckResult {
   /** Paths of the first unknown fields. All unknown fields have been removed. */
   readonly strays: string[]
   /** Paths of the first missing required fields, if there are so many that validation should stop. */
@@ -137,11 +137,11 @@ export interface LargeFaults {
 }
 
 /** Prunes unknown fields from a large object in place. Skips small objects. */
-export function faultsOfLarge(kind: Kind, input: ApiObject): LargeFaults {
+export function precheckLargeObject(kind: Kind, input: ApiObject): PrecheckResult {
   const strays: string[] = []
   const missing: string[] = []
   if (hasAtLeast(input, MIN_VALUES)) walk(input, schemaOf(kind), { path: [], strays, missing })
-  return { strays, missing: missing.length < MAX_TOLD ? [] : missing }
+  return { strays, missing: missing.length < MAX_REPORTED ? [] : missing }
 }
 
 interface Walk {
@@ -152,7 +152,7 @@ interface Walk {
 
 function walk(value: unknown, schema: JsonSchema | undefined, to: Walk): void {
   if (schema === undefined || value === null || typeof value !== 'object') return
-  if (Array.isArray(value)) for (let at = 0; at < value.length; at++) inside(value[at], schema.items, at, to)
+  if (Array.isArray(value)) for (let at = 0; at < value.length; at++) walkChild(value[at], schema.items, at, to)
   else walkObject(value as Record<string, unknown>, schema, to)
 }
 
@@ -160,18 +160,19 @@ function walkObject(object: Record<string, unknown>, schema: JsonSchema, to: Wal
   const { properties, additionalProperties, required = [] } = schema
   const free = typeof additionalProperties === 'object' ? additionalProperties : undefined
   for (const name of required)
-    if (to.missing.length < MAX_TOLD && object[name] === undefined) to.missing.push(dotted([...to.path, name]))
+    if (to.missing.length < MAX_REPORTED && object[name] === undefined)
+      to.missing.push(toDottedPath([...to.path, name]))
   for (const key in object) {
     const known = properties && Object.hasOwn(properties, key) ? properties[key] : free
-    if (known !== undefined) inside(object[key], known, key, to)
+    if (known !== undefined) walkChild(object[key], known, key, to)
     else if (properties !== undefined) {
       delete object[key]
-      if (to.strays.length < MAX_TOLD) to.strays.push(dotted([...to.path, key]))
+      if (to.strays.length < MAX_REPORTED) to.strays.push(toDottedPath([...to.path, key]))
     }
   }
 }
 
-function inside(one: unknown, known: JsonSchema | undefined, step: string | number, to: Walk): void {
+function walkChild(one: unknown, known: JsonSchema | undefined, step: string | number, to: Walk): void {
   if (one === null || typeof one !== 'object') return
   to.path.push(step)
   walk(one, known, to)

@@ -3,7 +3,7 @@
  * apimachinery's labels.Parse (1.32), which prefixes only the errors within a requirement.
  */
 import type { Kind } from '../../crds/kind.ts'
-import { badRequest, shown } from './errors.ts'
+import { badRequest, formatErrorValue } from './errors.ts'
 import { checkLabelValue, checkQualifiedName } from './names.ts'
 
 const MAX_SELECTOR_LENGTH = 16_384
@@ -28,13 +28,13 @@ const TERM = /(?:\\.|[^,\\])+|\\$/g
 
 function parseField(term: string, text: string, kind: Kind): FieldRequirement {
   const match = /^([^=!]+)(==|=|!=)((?:\\[,=\\]|[^,=\\])*)$/.exec(term)
-  if (!match) throw badRequest(`invalid selector: '${cut(text)}'; can't understand '${cut(term)}'`)
+  if (!match) throw badRequest(`invalid selector: '${truncate(text)}'; can't understand '${truncate(term)}'`)
   const path = (match[1] ?? '').trim()
   if (!selectablePaths(kind).includes(path)) throw badRequest(`field label not supported: ${path}`)
   return { path, value: (match[3] ?? '').replace(/\\(.)/g, '$1'), equal: match[2] !== '!=' }
 }
 
-function cut(text: string): string {
+function truncate(text: string): string {
   return text.length > MAX_SHOWN_LENGTH ? `${text.slice(0, MAX_SHOWN_LENGTH)}…` : text
 }
 
@@ -69,12 +69,13 @@ export function parseLabelSelector(text: string): LabelSelector {
   const tokens = new Tokens(text)
   const requirements: Requirement[] = []
   while (!tokens.isAt('')) {
-    if (!tokens.isWord() && !tokens.isAt('!')) throw found(tokens.next(), "expected: !, identifier, or 'end of string'")
+    if (!tokens.isWord() && !tokens.isAt('!'))
+      throw unexpectedToken(tokens.next(), "expected: !, identifier, or 'end of string'")
     requirements.push(inRequirement(() => parseRequirement(tokens)))
     const after = tokens.next()
     if (after === '') break
-    if (after !== ',') throw found(after, "expected: ',' or 'end of string'")
-    if (!tokens.isWord() && !tokens.isAt('!')) throw found(tokens.next(), "expected: identifier after ','")
+    if (after !== ',') throw unexpectedToken(after, "expected: ',' or 'end of string'")
+    if (!tokens.isWord() && !tokens.isAt('!')) throw unexpectedToken(tokens.next(), "expected: identifier after ','")
   }
   return requirements
 }
@@ -105,25 +106,26 @@ function inRequirement(parse: () => Requirement): Requirement {
   try {
     return parse()
   } catch (error) {
-    if (error instanceof Complaint) throw badRequest(`unable to parse requirement: ${error.message}`)
+    if (error instanceof RequirementError) throw badRequest(`unable to parse requirement: ${error.message}`)
     throw error
   }
 }
 
-class Complaint extends Error {}
+class RequirementError extends Error {}
 
 function parseRequirement(tokens: Tokens): Requirement {
   const isAbsent = tokens.isAt('!')
   if (isAbsent) tokens.next()
-  if (!tokens.isWord()) throw complaint(tokens.next(), ', expected: identifier')
+  if (!tokens.isWord()) throw unexpectedInRequirement(tokens.next(), ', expected: identifier')
   const key = tokens.next()
   const wrong = checkQualifiedName(key)
-  if (wrong.length > 0) throw new Complaint(`<nil>: Invalid value: ${shown(key)}: ${wrong.join('; ')}`)
+  if (wrong.length > 0)
+    throw new RequirementError(`<nil>: Invalid value: ${formatErrorValue(key)}: ${wrong.join('; ')}`)
   if (isAbsent) return { key, operator: 'absent', values: [] }
   if (tokens.isAt('') || tokens.isAt(',')) return { key, operator: 'exists', values: [] }
   const sign = tokens.next()
   const operator = BINARY.get(sign)
-  if (operator === undefined) throw complaint(sign, `, expected: ${OPERATORS}`)
+  if (operator === undefined) throw unexpectedInRequirement(sign, `, expected: ${OPERATORS}`)
   const values = sign === 'in' || sign === 'notin' ? parseSet(tokens) : [parseExact(tokens)]
   checkValues(key, operator, values)
   return { key, operator, values }
@@ -131,29 +133,29 @@ function parseRequirement(tokens: Tokens): Requirement {
 
 function parseExact(tokens: Tokens): string {
   if (tokens.isAt('') || tokens.isAt(',')) return ''
-  if (!tokens.isWord()) throw complaint(tokens.next(), ', expected: identifier')
+  if (!tokens.isWord()) throw unexpectedInRequirement(tokens.next(), ', expected: identifier')
   return tokens.next()
 }
 
 /** Returns the values sorted and deduplicated. */
 function parseSet(tokens: Tokens): string[] {
   const first = tokens.next()
-  if (first !== '(') throw complaint(first, " expected: '('")
+  if (first !== '(') throw unexpectedInRequirement(first, " expected: '('")
   if (!tokens.isWord() && !tokens.isAt(',') && !tokens.isAt(')'))
-    throw complaint(tokens.next(), ", expected: ',', ')' or identifier")
+    throw unexpectedInRequirement(tokens.next(), ", expected: ',', ')' or identifier")
   const values = new Set<string>()
   for (;;) {
     values.add(tokens.isWord() ? tokens.next() : '')
     const after = tokens.next()
     if (after === ')') return [...values].sort()
-    if (after !== ',') throw complaint(after, ", expected: ',' or ')'")
+    if (after !== ',') throw unexpectedInRequirement(after, ", expected: ',' or ')'")
   }
 }
 
 function checkValues(key: string, operator: Requirement['operator'], values: readonly string[]): void {
   const wrong: string[] = []
   const tell = (field: string, value: string, why: string) =>
-    wrong.push(`${field}: Invalid value: ${shown(value)}: ${why}`)
+    wrong.push(`${field}: Invalid value: ${formatErrorValue(value)}: ${why}`)
   for (const [at, value] of values.entries())
     if ((operator === 'gt' || operator === 'lt') && !isInteger(value))
       tell(`values[${at}]`, value, "for 'Gt', 'Lt' operators, the value must be an integer")
@@ -161,20 +163,20 @@ function checkValues(key: string, operator: Requirement['operator'], values: rea
     const why = checkLabelValue(value)
     if (why.length > 0) tell(`values[${at}][${key}]`, value, why.join('; '))
   }
-  if (wrong.length > 0) throw new Complaint(wrong.length === 1 ? wrong[0] : `[${wrong.join(', ')}]`)
+  if (wrong.length > 0) throw new RequirementError(wrong.length === 1 ? wrong[0] : `[${wrong.join(', ')}]`)
 }
 
-const found = (token: string, expected: string) => badRequest(`found '${token}', ${expected}`)
-const complaint = (token: string, expected: string) => new Complaint(`found '${token}'${expected}`)
+const unexpectedToken = (token: string, expected: string) => badRequest(`found '${token}', ${expected}`)
+const unexpectedInRequirement = (token: string, expected: string) => new RequirementError(`found '${token}'${expected}`)
 
 export function matchesLabels(selector: LabelSelector, labels: Readonly<Record<string, string>> | undefined): boolean {
   return selector.every((requirement) => {
     const value = labels !== undefined && Object.hasOwn(labels, requirement.key) ? labels[requirement.key] : undefined
-    return meets(requirement, value)
+    return meetsRequirement(requirement, value)
   })
 }
 
-function meets({ operator, values }: Requirement, value: string | undefined): boolean {
+function meetsRequirement({ operator, values }: Requirement, value: string | undefined): boolean {
   switch (operator) {
     case 'in':
       return value !== undefined && values.includes(value)

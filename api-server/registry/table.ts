@@ -4,7 +4,7 @@ import type { ApiObject, Column, Kind } from '../../crds/kind.ts'
 import { toJson } from '../../lib/json.ts'
 import type { Format } from './changes.ts'
 import { objectOf, type Rendered } from './entry.ts'
-import { jsonPath } from './json-path.ts'
+import { compileJsonPath } from './json-path.ts'
 
 export type IncludeObject = 'None' | 'Metadata' | 'Object'
 type Cell = string | number | bigint | boolean | null
@@ -25,13 +25,13 @@ let nextId = 0
 export function tableWriter(kind: Kind): TableWriter {
   let writer = writers.get(kind)
   if (writer === undefined) {
-    writer = makeWriter(kind)
+    writer = createTableWriter(kind)
     writers.set(kind, writer)
   }
   return writer
 }
 
-function makeWriter(kind: Kind): TableWriter {
+function createTableWriter(kind: Kind): TableWriter {
   const columns = kind.columns.some((column) => column.name === 'Name') ? kind.columns : [NAME, ...kind.columns]
   const cells = columns.map((column) => cellOf(column, kind.builtIn ? '' : null))
   return {
@@ -40,7 +40,7 @@ function makeWriter(kind: Kind): TableWriter {
     row: (entry, include, now) => {
       const object = objectOf(entry)
       const values = toJson(cells.map((cell) => cell(object, now)))
-      return `{"cells":${values},"object":${shownObject(entry, object, include)}}`
+      return `{"cells":${values},"object":${rowObject(entry, object, include)}}`
     },
   }
 }
@@ -52,17 +52,17 @@ function definition({ name, type, description, priority = 0 }: Column): Record<s
 /** `absent` is the cell for a missing string; built-in kinds use ''. */
 function cellOf(column: Column, absent: '' | null): (object: ApiObject, now: Date) => Cell {
   if (column.cell) return column.cell
-  const read = jsonPath(column.jsonPath)
-  return (object, now) => plain(column, read(object), now) ?? (column.type === 'string' ? absent : null)
+  const read = compileJsonPath(column.jsonPath)
+  return (object, now) => formatCell(column, read(object), now) ?? (column.type === 'string' ? absent : null)
 }
 
-function plain({ type }: Column, value: unknown, now: Date): Cell {
+function formatCell({ type }: Column, value: unknown, now: Date): Cell {
   if (value === undefined || value === null) return null
   if (type === 'date') return typeof value === 'string' ? age(value, now) : null
   return typeof value === 'object' ? toJson(value) : (value as Cell)
 }
 
-function shownObject(entry: Rendered, object: ApiObject, include: IncludeObject): string {
+function rowObject(entry: Rendered, object: ApiObject, include: IncludeObject): string {
   if (include === 'Object') return entry.bytes.toString()
   if (include === 'None') return 'null'
   return JSON.stringify(partialMetadata(object))

@@ -5,13 +5,20 @@
 
 import type { z } from 'zod'
 import { isRecord } from '../../crds/core/built-in.ts'
-import { asWritten } from '../../crds/core/go-form.ts'
+import { toEncodedForm } from '../../crds/core/go-form.ts'
 import { type JsonSchema, schemaOf } from '../../crds/json-schema.ts'
 import type { ApiObject, Kind, Violation } from '../../crds/kind.ts'
 import { toJson } from '../../lib/json.ts'
-import { type Cause, DecodeError, invalid, type StatusError, shown } from './errors.ts'
-import { adviceOnFinalizers, checkMetadata, dropRepeatedOwners } from './names.ts'
-import { causesOf, decoderError, dotted, faultsOfLarge, type LargeFaults, valueAt } from './schema-causes.ts'
+import { type Cause, DecodeError, formatErrorValue, invalid, type StatusError } from './errors.ts'
+import { checkMetadata, dropDuplicateOwners, finalizerWarnings } from './names.ts'
+import {
+  causesOf,
+  decoderError,
+  type PrecheckResult,
+  precheckLargeObject,
+  toDottedPath,
+  valueAt,
+} from './schema-causes.ts'
 
 export type FieldValidation = 'Strict' | 'Warn' | 'Ignore'
 
@@ -46,25 +53,25 @@ export function admit(
   { fieldValidation = 'Warn', strayFields = [], by, isFromTemplate = false }: Admission,
 ): Admitted {
   // // Older releases stored non-canonical forms.
-  const previous = stored && kind.builtIn ? asWritten(kind, stored) : stored
+  const previous = stored && kind.builtIn ? toEncodedForm(kind, stored) : stored
   const { result, unknown } = parse(kind, input)
   const pruned = kind.structure?.prune(input).map((path) => `unknown field "${path}"`) ?? []
-  const warnings = reportStrays(kind, [...strayFields, ...unknown, ...pruned], fieldValidation)
-  if (!result.success) throw malformed(kind, input, previous, result.error.issues)
+  const warnings = reportUnknownFields(kind, [...strayFields, ...unknown, ...pruned], fieldValidation)
+  if (!result.success) throw schemaError(kind, input, previous, result.error.issues)
   const parsed = result.data as unknown as ApiObject
-  const object = kind.builtIn ? asWritten(kind, parsed) : parsed
+  const object = kind.builtIn ? toEncodedForm(kind, parsed) : parsed
   kind.structure?.fillDefaults(object)
-  const repeated = dropRepeatedOwners(object.metadata)
+  const repeated = dropDuplicateOwners(object.metadata)
   const causes = checkMetadata(kind, object.metadata, previous?.metadata)
   // // The rules of Flotilla's kinds depend on the name, and would only repeat an error about it.
   if (kind.builtIn || !causes.some(({ field }) => field === 'metadata.name'))
     causes.push(...(kind.structure?.check(object, previous) ?? checkRules(kind, object, previous, by)))
   if (!isFromTemplate) causes.push(...newViolations(kind, object, previous))
-  causes.push(...duplicatesIn(kind, object, previous))
+  causes.push(...findDuplicateListKeys(kind, object, previous))
   if (causes.length > 0) throw invalid(kind, nameOf(object), causes)
   return {
     object,
-    warnings: [...warnings, ...repeated, ...adviceOnFinalizers(kind, object.metadata, previous?.metadata)],
+    warnings: [...warnings, ...repeated, ...finalizerWarnings(kind, object.metadata, previous?.metadata)],
   }
 }
 
@@ -72,14 +79,14 @@ export function admit(
 const MAX_CAUSES = 1_000
 
 /** Kubernetes decodes built-in kinds into Go structs, so a type mismatch there is a 400. */
-function malformed(
+function schemaError(
   kind: Kind,
   input: ApiObject,
   previous: ApiObject | undefined,
   issues: readonly Issue[],
 ): StatusError {
   const why = kind.builtIn ? decoderError(kind, issues, input) : undefined
-  if (why !== undefined) return undecodable(kind, why)
+  if (why !== undefined) return decodeError(kind, why)
   const causes = issues.slice(0, MAX_CAUSES).flatMap((issue) => causesOf(kind, issue, input))
   const isSound = !issues.some(({ path: [field] }) => field === 'metadata')
   const told = new Set(causes.map(({ field }) => field))
@@ -91,13 +98,13 @@ function malformed(
   return invalid(kind, nameOf(input), [...others.filter(({ field }) => !told.has(field)), ...causes])
 }
 
-function undecodable(kind: Kind, why: string): DecodeError {
+function decodeError(kind: Kind, why: string): DecodeError {
   return new DecodeError(`${kind.kind} in version "${kind.version}" cannot be handled as a ${kind.kind}: ${why}`, why)
 }
 
 /** Removes unknown fields and parses again, so that they do not mask other errors. */
 function parse(kind: Kind, input: ApiObject) {
-  const early: LargeFaults = kind.structure ? NO_FAULTS : faultsOfLarge(kind, input)
+  const early: PrecheckResult = kind.structure ? NO_FAULTS : precheckLargeObject(kind, input)
   if (early.missing.length > 0) throw invalid(kind, nameOf(input), early.missing.map(requiredValue))
   let unknown = early.strays.map((path) => `unknown field "${path}"`)
   let result = kind.schema.safeParse(input)
@@ -110,7 +117,7 @@ function parse(kind: Kind, input: ApiObject) {
   return { result, unknown }
 }
 
-const NO_FAULTS: LargeFaults = { strays: [], missing: [] }
+const NO_FAULTS: PrecheckResult = { strays: [], missing: [] }
 
 function requiredValue(field: string): Cause {
   return { reason: 'FieldValueRequired', message: 'Required value', field }
@@ -134,18 +141,18 @@ export function causesIn(kind: Kind, object: ApiObject, violations: readonly Vio
   return violations.map((violation) => {
     const { path, message, reason = 'FieldValueInvalid' }: Violation & { readonly reason?: string } = violation
     const value = 'value' in violation ? violation.value : valueAt(object, path)
-    if (reason === 'Malformed') throw undecodable(kind, message)
-    return { reason, message: worded(reason, value, message), field: dotted(path) }
+    if (reason === 'Malformed') throw decodeError(kind, message)
+    return { reason, message: formatCauseMessage(reason, value, message), field: toDottedPath(path) }
   })
 }
 
 /** Formats a cause as Kubernetes does; only some reasons include the value. */
-function worded(reason: string, value: unknown, message: string): string {
-  const [words, showsValue] = WORDS.get(reason) ?? ['Invalid value', true]
-  return [words, ...(showsValue ? [shown(value)] : []), ...(message === '' ? [] : [message])].join(': ')
+function formatCauseMessage(reason: string, value: unknown, message: string): string {
+  const [words, showsValue] = REASON_PREFIXES.get(reason) ?? ['Invalid value', true]
+  return [words, ...(showsValue ? [formatErrorValue(value)] : []), ...(message === '' ? [] : [message])].join(': ')
 }
 
-const WORDS: ReadonlyMap<string, readonly [string, boolean]> = new Map([
+const REASON_PREFIXES: ReadonlyMap<string, readonly [string, boolean]> = new Map([
   ['FieldValueInvalid', ['Invalid value', true]],
   ['FieldValueDuplicate', ['Duplicate value', true]],
   ['FieldValueNotFound', ['Not found', true]],
@@ -159,13 +166,13 @@ const MAX_STRAYS = 50
 const MAX_STRAY_LENGTH = 200
 
 /** 400 under Strict, warnings under Warn, silence under Ignore. */
-function reportStrays(kind: Kind, strays: readonly string[], mode: FieldValidation): readonly string[] {
+function reportUnknownFields(kind: Kind, strays: readonly string[], mode: FieldValidation): readonly string[] {
   if (strays.length === 0 || mode === 'Ignore') return []
   const told = strays
     .slice(0, MAX_STRAYS)
     .map((text) => (text.length > MAX_STRAY_LENGTH ? `${text.slice(0, MAX_STRAY_LENGTH)}…"` : text))
   if (mode === 'Warn') return told
-  throw undecodable(kind, `strict decoding error: ${told.join(', ')}`)
+  throw decodeError(kind, `strict decoding error: ${told.join(', ')}`)
 }
 
 type Issue = z.core.$ZodIssue
@@ -174,7 +181,7 @@ function removeKeys(input: unknown, issue: Issue & { code: 'unrecognized_keys' }
   const parent = valueAt(input, issue.path as (string | number)[])
   return issue.keys.map((key) => {
     if (parent !== null && typeof parent === 'object') delete (parent as Record<string, unknown>)[key]
-    return `unknown field "${dotted([...(issue.path as (string | number)[]), key])}"`
+    return `unknown field "${toDottedPath([...(issue.path as (string | number)[]), key])}"`
   })
 }
 
@@ -185,11 +192,11 @@ function nameOf(object: ApiObject): string {
 type Path = readonly (string | number)[]
 
 /** Duplicates are tolerated if the stored object already had some, so that it stays updatable. */
-export function duplicatesIn(kind: Kind, object: ApiObject, previous: ApiObject | undefined): Cause[] {
+export function findDuplicateListKeys(kind: Kind, object: ApiObject, previous: ApiObject | undefined): Cause[] {
   if (kind.builtIn || 'structure' in kind) return []
-  const keyed = keyedOf(kind)
+  const keyed = keyedListSchema(kind)
   if (keyed === null) return []
-  const check = (one: ApiObject) => [...inValue(one, keyed, [])]
+  const check = (one: ApiObject) => [...duplicatesInValue(one, keyed, [])]
   const causes = check(object)
   return causes.length > 0 && previous !== undefined && check(previous).length > 0 ? [] : causes
 }
@@ -197,7 +204,7 @@ export function duplicatesIn(kind: Kind, object: ApiObject, previous: ApiObject 
 const keyedParts = new WeakMap<Kind, JsonSchema | null>()
 
 /** The parts of the schema that lead to keyed lists or sets, cached so that most of an object is skipped. */
-function keyedOf(kind: Kind): JsonSchema | null {
+function keyedListSchema(kind: Kind): JsonSchema | null {
   let keyed = keyedParts.get(kind)
   if (keyed === undefined) {
     const { metadata: _, ...properties } = schemaOf(kind).properties ?? {}
@@ -227,12 +234,12 @@ function keyedPart({
   return leads || identityIn(part) !== undefined ? part : undefined
 }
 
-function* inValue(value: unknown, schema: JsonSchema, path: Path): Generator<Cause> {
-  if (Array.isArray(value)) yield* inList(value, schema, path)
+function* duplicatesInValue(value: unknown, schema: JsonSchema, path: Path): Generator<Cause> {
+  if (Array.isArray(value)) yield* duplicatesInList(value, schema, path)
   else if (isRecord(value))
     for (const field of Object.keys(value)) {
       const type = schemaOfField(schema, field)
-      if (type) yield* inValue(value[field], type, [...path, field])
+      if (type) yield* duplicatesInValue(value[field], type, [...path, field])
     }
 }
 
@@ -241,7 +248,7 @@ function schemaOfField({ properties = {}, additionalProperties: others }: JsonSc
   return typeof others === 'object' ? others : undefined
 }
 
-function* inList(list: readonly unknown[], schema: JsonSchema, path: Path): Generator<Cause> {
+function* duplicatesInList(list: readonly unknown[], schema: JsonSchema, path: Path): Generator<Cause> {
   const keyOf = identityIn(schema)
   const times = new Map<string, number>()
   for (const [at, element] of list.entries()) {
@@ -253,7 +260,7 @@ function* inList(list: readonly unknown[], schema: JsonSchema, path: Path): Gene
       // // Only the first duplicate of each key is reported.
       if (before === 1) yield duplicate([...path, at], key)
     }
-    if (schema.items) yield* inValue(element, schema.items, [...path, at])
+    if (schema.items) yield* duplicatesInValue(element, schema.items, [...path, at])
   }
 }
 
@@ -268,5 +275,9 @@ function identityIn(schema: JsonSchema): ((element: unknown) => unknown) | undef
 }
 
 function duplicate(path: Path, value: unknown): Cause {
-  return { reason: 'FieldValueDuplicate', message: `Duplicate value: ${shown(value)}`, field: dotted(path) }
+  return {
+    reason: 'FieldValueDuplicate',
+    message: `Duplicate value: ${formatErrorValue(value)}`,
+    field: toDottedPath(path),
+  }
 }

@@ -1,25 +1,25 @@
 /** Writes to a kind that is a view of another kind, such as a Node, which is stored as a Machine. */
 import { randomUUID } from 'node:crypto'
 import type { ApiObject, Kind, View } from '../../crds/kind.ts'
-import type { Entry, Place } from './entry.ts'
+import type { Entry, ObjectLocation } from './entry.ts'
 import { conflict, methodNotAllowed, StatusError } from './errors.ts'
 import { projectBytes } from './kind-cache.ts'
 import { takeManagedFields } from './managed-fields/ownership.ts'
 import { prepareCreate, prepareUpdate } from './prepare.ts'
 import { admit } from './validate.ts'
-import type { DeleteOptions, WriteOptions, Written } from './writes.ts'
+import type { DeleteOptions, WriteOptions, WriteResult } from './writes.ts'
 
 /** The registry's methods that a view writes through. */
 interface Writer {
-  get(place: Place): Entry
-  create(kind: Kind, namespace: string | undefined, input: ApiObject, options: WriteOptions): Promise<Written>
+  get(place: ObjectLocation): Entry
+  create(kind: Kind, namespace: string | undefined, input: ApiObject, options: WriteOptions): Promise<WriteResult>
   update(
-    place: Place,
+    place: ObjectLocation,
     change: (current: ApiObject) => ApiObject,
     subresource: undefined,
     options: WriteOptions,
-  ): Promise<Written>
-  delete(place: Place, options: DeleteOptions): Promise<Written>
+  ): Promise<WriteResult>
+  delete(place: ObjectLocation, options: DeleteOptions): Promise<WriteResult>
 }
 
 type KindView = Kind & { readonly view: View }
@@ -31,7 +31,7 @@ export async function createThroughView(
   namespace: string | undefined,
   input: ApiObject,
   options: WriteOptions,
-): Promise<Written> {
+): Promise<WriteResult> {
   if (!kind.view.creates) throw methodNotAllowed(`no ${kind.kind} can be created here`)
   prepareCreate(kind, input, { uid: randomUUID(), now: new Date() })
   const { object, warnings } = admit(kind, input, undefined, options)
@@ -46,10 +46,10 @@ export async function createThroughView(
 /** As `Registry.update`: `change` gets the object as the view shows it. */
 export async function updateThroughView(
   registry: Writer,
-  { kind, ...place }: Place & { readonly kind: KindView },
+  { kind, ...place }: ObjectLocation & { readonly kind: KindView },
   change: (current: ApiObject) => ApiObject,
   options: WriteOptions,
-): Promise<Written> {
+): Promise<WriteResult> {
   registry.get({ kind, ...place })
   let warnings: readonly string[] = []
   const changeSource = (source: ApiObject): ApiObject => {
@@ -62,29 +62,29 @@ export async function updateThroughView(
   }
   const written = await registry
     .update({ kind: kind.view.of, ...place }, changeSource, undefined, options)
-    .catch((error: unknown) => rename(kind, place.name, error))
+    .catch((error: unknown) => rethrowAsView(kind, place.name, error))
   return { ...written, bytes: projectBytes(kind.view, written.bytes), warnings }
 }
 
 /** Like `Registry.delete`: deletes the underlying object. */
 export async function deleteThroughView(
   registry: Writer,
-  { kind, ...place }: Place & { readonly kind: KindView },
+  { kind, ...place }: ObjectLocation & { readonly kind: KindView },
   options: DeleteOptions,
-): Promise<Written> {
+): Promise<WriteResult> {
   registry.get({ kind, ...place })
   const written = await registry
     .delete({ kind: kind.view.of, ...place }, options)
-    .catch((error: unknown) => rename(kind, place.name, error))
+    .catch((error: unknown) => rethrowAsView(kind, place.name, error))
   return { ...written, bytes: projectBytes(kind.view, written.bytes) }
 }
 
 /** Makes a conflict error name the view's kind. */
-function rename(kind: Kind, name: string, error: unknown): never {
+function rethrowAsView(kind: Kind, name: string, error: unknown): never {
   throw error instanceof StatusError && error.status.reason === 'Conflict' ? conflict(kind, name) : error
 }
 
-export function isView(place: Place): place is Place & { readonly kind: KindView } {
+export function isView(place: ObjectLocation): place is ObjectLocation & { readonly kind: KindView } {
   return hasView(place.kind)
 }
 

@@ -36,7 +36,7 @@ export async function watch(
   options: WatchOptions,
   send: (line: Buffer, version: bigint) => void,
 ): Promise<Subscription> {
-  const renderer = new Teller(options.format, compileFilter(kind, options))
+  const renderer = new EventRenderer(options.format, compileFilter(kind, options))
   const backlog = new Backlog(registry, renderer)
   let { after } = options
   // // The final check and the subscription happen synchronously, so no event is lost or repeated between them.
@@ -60,7 +60,7 @@ export async function watch(
 }
 
 /** Renders one watcher's events in order, because the first may use a longer format. */
-class Teller {
+class EventRenderer {
   #format: Format
   readonly #filter: ((entry: Entry) => boolean) | undefined
 
@@ -83,7 +83,7 @@ class Teller {
   everything(cache: KindCache, namespace: string | undefined): Iterable<Buffer> {
     const all = [...cache.entries.from('', namespace === undefined ? '' : `${namespace}/`)]
     const entries = this.#filter ? all.filter(this.#filter) : all
-    const lines = added(entries, this.#format)
+    const lines = renderAddedEvents(entries, this.#format)
     if (entries.length > 0) this.#format = afterFirst(this.#format)
     return lines
   }
@@ -93,7 +93,7 @@ function afterFirst(format: Format): Format {
   return format.next ?? format
 }
 
-function* added(entries: readonly Entry[], first: Format): Generator<Buffer> {
+function* renderAddedEvents(entries: readonly Entry[], first: Format): Generator<Buffer> {
   let format = first
   for (const entry of entries) {
     yield eventLine('ADDED', entry, format)
@@ -105,10 +105,10 @@ function* added(entries: readonly Entry[], first: Format): Generator<Buffer> {
 class Backlog {
   readonly lines: Buffer[] = []
   readonly #registry: Registry
-  readonly #renderer: Teller
+  readonly #renderer: EventRenderer
   #bytes = 0
 
-  constructor(registry: Registry, renderer: Teller) {
+  constructor(registry: Registry, renderer: EventRenderer) {
     this.#registry = registry
     this.#renderer = renderer
   }

@@ -20,7 +20,7 @@ export interface WriteOptions extends Strictness {
   readonly annotate?: ((key: string, value: string) => void) | undefined
 }
 
-export interface Written {
+export interface WriteResult {
   readonly bytes: Buffer
   readonly name: string
   readonly warnings: readonly string[]
@@ -40,4 +40,4 @@ export interface DeleteOptions {
 }
 
 /** Called after each committed write that has an author. Must not throw. */
-export type Witness = (author: Author, change: Change) => void
+export type WriteObserver = (author: Author, change: Change) => void

@@ -23,7 +23,7 @@ export interface FollowOptions {
   readonly signal: AbortSignal
 }
 
-export async function* follow(
+export async function* watchFromHistory(
   history: History,
   hub: WatchHub,
   range: Range,
@@ -39,7 +39,7 @@ export async function* follow(
       return
     }
     if (seen >= history.revision) {
-      yield* live(hub.subscribe(range), { events, seen, signal })
+      yield* streamLive(hub.subscribe(range), { events, seen, signal })
       return
     }
     if (events.length > 0) yield events
@@ -56,7 +56,7 @@ interface LiveOptions {
 }
 
 /** Yields `events`, then the subscription's events that are later than `seen`. */
-export async function* live(
+export async function* streamLive(
   subscription: Subscription,
   { events, seen, signal }: LiveOptions,
 ): AsyncGenerator<readonly Event[], void, undefined> {

@@ -18,13 +18,13 @@ export function compareKeys(a: string, b: string): number {
 }
 
 /** Compiles a range membership test that usually costs only two string comparisons. */
-export function rangeTest({ start, end }: Range): (key: string) => boolean {
+export function createRangeTest({ start, end }: Range): (key: string) => boolean {
   if (!HIGH_UNIT.test(start) && !HIGH_UNIT.test(end)) return (key) => key >= start && key < end
   return (key) => compareKeys(key, start) >= 0 && compareKeys(key, end) < 0
 }
 
 /** Why `key` cannot be a key, or undefined when it can. */
-export function keyFault(key: string): string | undefined {
+export function validateKey(key: string): string | undefined {
   if (key === '') return 'a key must not be empty'
   // // A UTF-16 unit takes at most three bytes, so short keys need no byte count.
   if (key.length * 3 > MAX_KEY_BYTES && Buffer.byteLength(key) > MAX_KEY_BYTES) {

@@ -1,7 +1,7 @@
 /** An in-memory store, for tests and as the reference implementation of the contract. */
 
-import { type FollowOptions, follow, type History } from './follow.ts'
-import { compareKeys, rangeTest } from './keys.ts'
+import { type FollowOptions, type History, watchFromHistory } from './follow.ts'
+import { compareKeys, createRangeTest } from './keys.ts'
 import { checkReadable, mergePast, type Undo } from './past.ts'
 import { type SnapshotSummary, writeSnapshot } from './snapshot/file.ts'
 import {
@@ -21,7 +21,7 @@ import {
   UnavailableError,
 } from './store.ts'
 import { type Change, changesOf, checkTransaction, comparesHold } from './transaction.ts'
-import { type Bounds, DEFAULT_BOUNDS, type WatchHub, watchHub } from './watch-hub.ts'
+import { type Bounds, createWatchHub, DEFAULT_BOUNDS, type WatchHub } from './watch-hub.ts'
 
 export interface MemoryOptions {
   readonly watchBounds?: Bounds
@@ -38,7 +38,7 @@ function eventOf({ type, key, value, created, before }: Change<KeyValue>, revisi
 }
 
 /** The current keys: a map for lookups and a sorted list for ranges. */
-class Present {
+class CurrentState {
   readonly #byKey = new Map<string, KeyValue>()
   readonly #keys: string[] = []
 
@@ -111,7 +111,7 @@ class Log implements History {
 
   eventsAfter(after: Revision, range: Range): { events: Event[]; through: Revision } {
     if (after < this.#compacted) throw new CompactedError(this.#compacted)
-    const wants = rangeTest(range)
+    const wants = createRangeTest(range)
     const events: Event[] = []
     let through = after
     while (through < this.revision && events.length < PAGE_EVENTS) {
@@ -124,14 +124,14 @@ class Log implements History {
 }
 
 class MemoryStore implements Store {
-  readonly #present = new Present()
+  readonly #present = new CurrentState()
   readonly #log = new Log()
   readonly #hub: WatchHub
   readonly #historyMaxChanges: number
   #closed = false
 
   constructor({ watchBounds = DEFAULT_BOUNDS, historyMaxChanges = 100_000 }: MemoryOptions) {
-    this.#hub = watchHub(watchBounds)
+    this.#hub = createWatchHub(watchBounds)
     this.#historyMaxChanges = historyMaxChanges
   }
 
@@ -151,7 +151,7 @@ class MemoryStore implements Store {
     { at = this.revision, limit = Number.POSITIVE_INFINITY, signal }: ListOptions = {},
   ): Promise<ListResult> {
     signal?.throwIfAborted()
-    const undo = this.#undoSince(at, rangeTest(range))
+    const undo = this.#undoSince(at, createRangeTest(range))
     const entries = mergePast(this.#present.entries(range, limit + 1 + undo.size), undo)
     const items = entries.slice(0, limit).map(([, kv]) => kv)
     return { revision: at, items, more: entries.length > items.length }
@@ -177,7 +177,7 @@ class MemoryStore implements Store {
   }
 
   watch(range: Range, options: FollowOptions): AsyncIterable<readonly Event[]> {
-    return follow(this.#log, this.#hub, range, options)
+    return watchFromHistory(this.#log, this.#hub, range, options)
   }
 
   async compact(before: Revision, { signal }: CallOptions = {}): Promise<void> {

@@ -5,14 +5,14 @@
 import { compareKeys } from './keys.ts'
 import { CompactedError, FutureRevisionError, type Revision } from './store.ts'
 
-export interface Span {
+export interface RevisionSpan {
   /** Oldest revision to read at, newest revision that exists. */
   readonly compacted: Revision
   readonly revision: Revision
 }
 
 /** Throws `CompactedError` or `FutureRevisionError` where `at` lies outside the span. */
-export function checkReadable(at: Revision, { compacted, revision }: Span): void {
+export function checkReadable(at: Revision, { compacted, revision }: RevisionSpan): void {
   if (at < compacted) throw new CompactedError(compacted)
   if (at > revision) throw new FutureRevisionError(at, revision)
 }

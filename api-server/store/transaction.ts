@@ -1,5 +1,5 @@
 /** Transaction semantics shared by the embedded and in-memory backends: limits, compares and the resulting changes. */
-import { keyFault } from './keys.ts'
+import { validateKey } from './keys.ts'
 import { InvalidTransactionError, MAX_OPERATIONS, type Operation, type Revision, type Transaction } from './store.ts'
 
 /** The revisions of a key's version. Backends extend it with a pointer or the value. */
@@ -32,7 +32,7 @@ export function checkTransaction({ compare, operations }: Transaction): void {
 }
 
 function checkKey(key: string): void {
-  const fault = keyFault(key)
+  const fault = validateKey(key)
   if (fault !== undefined) throw new InvalidTransactionError(fault)
 }
 

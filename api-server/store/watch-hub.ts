@@ -1,5 +1,5 @@
 /** Fans out events from one publisher to many watchers, each with a bounded buffer. Delivery is synchronous. */
-import { rangeTest } from './keys.ts'
+import { createRangeTest } from './keys.ts'
 import { type Event, type Range, SlowWatcherError } from './store.ts'
 
 export interface Bounds {
@@ -50,7 +50,7 @@ class Watcher implements Subscription {
   #ended = false
 
   constructor(range: Range, bounds: Bounds, leave: (watcher: Watcher) => void) {
-    this.wants = rangeTest(range)
+    this.wants = createRangeTest(range)
     this.#bounds = bounds
     this.#leave = leave
   }
@@ -105,7 +105,7 @@ class Watcher implements Subscription {
   }
 }
 
-export function watchHub(bounds: Bounds = DEFAULT_BOUNDS): WatchHub {
+export function createWatchHub(bounds: Bounds = DEFAULT_BOUNDS): WatchHub {
   const watchers = new Set<Watcher>()
 
   function publishOne({ key, event }: Publication): void {

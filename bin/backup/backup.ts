@@ -15,21 +15,21 @@ import {
   NODES,
 } from '../../api-server/legacy/etcd-v2/records.ts'
 import { parentOf } from '../../api-server/legacy/etcd-v2/tree.ts'
-import { readEmbeddedStore, storeFolder } from '../../api-server/store/embedded/embedded.ts'
+import { readEmbeddedStore, storeDirectory } from '../../api-server/store/embedded/embedded.ts'
 import { openExistingEtcdStore } from '../../api-server/store/etcd/etcd.ts'
-import { RECORD } from '../../api-server/store/sealed/record.ts'
+import { KEY_RECORD } from '../../api-server/store/sealed/record.ts'
 import { receiveSnapshot, writeSnapshot } from '../../api-server/store/snapshot/file.ts'
 import type { KeyValue, SnapshotContent, SnapshotSource } from '../../api-server/store/store.ts'
 import { isApiError } from '../../lib/api-error.ts'
 import { openApi, UnreachableError } from '../client/api.ts'
 import type { KubeconfigChoice } from '../client/kubeconfig.ts'
-import type { Surroundings } from '../client/session.ts'
-import { type EtcdFlags, etcdOf } from '../etcd-flags.ts'
+import type { CommandContext } from '../client/session.ts'
+import { type EtcdFlags, resolveEtcdFlags } from '../etcd-flags.ts'
 import { DEFAULT_DATA_DIR } from '../flags.ts'
 import { isDiskFull } from '../full-disk.ts'
-import { hasOwnEtcd, startedMemberCopy } from './own-etcd.ts'
-import { checkingKeys } from './own-keys.ts'
-import { everythingOf, readPki, secretOf } from './secrets.ts'
+import { hasOwnEtcd, startEtcdCopy } from './own-etcd.ts'
+import { verifyKeysMatch } from './own-keys.ts'
+import { readBackupKey, readPki, readStoreContent } from './secrets.ts'
 
 export interface BackupFlags extends SourceFlags {
   readonly encryptWith?: string
@@ -52,18 +52,18 @@ interface Summary extends Tally {
 export async function backup(
   file: string,
   flags: BackupFlags,
-  { env, signal, say, note }: Surroundings,
+  { env, signal, say, note }: CommandContext,
 ): Promise<void> {
   const folder = dirname(resolve(file))
   if (!existsSync(folder)) throw new Error(`cannot write the backup: directory ${folder} does not exist`)
-  const secret = await secretOf(flags.encryptWith, env)
+  const secret = await readBackupKey(flags.encryptWith, env)
   const dataDir = flags.dataDir || env.FLOTILLA_DATA_DIR || DEFAULT_DATA_DIR
   const files = flags.withPki ? await readPki(dataDir) : []
   const source = await openSource(flags, { env, signal, note, spare: `${resolve(file)}.etcd-copy` })
   try {
     const origin = { files, dataDir, from: source.from, isSameDirectory: source.isInDataDir === true }
-    const checked = flags.withPki ? checkingKeys(source.content.items, origin) : source.content.items
-    const { items, tally } = tallying(checked)
+    const checked = flags.withPki ? verifyKeysMatch(source.content.items, origin) : source.content.items
+    const { items, tally } = countItems(checked)
     const content = { ...source.content, items, files }
     await writeSnapshot(file, content, { signal, ...(secret && { secret }) }).catch((cause: unknown) => {
       if (!isDiskFull(cause)) throw cause
@@ -73,7 +73,7 @@ export async function backup(
     const facts = { file: resolve(file), from: source.from, revision: String(content.revision), bytes: size }
     const { store } = source.content
     const summary: Summary = { ...facts, ...tally(), store, encrypted: secret !== undefined, pki: files.length > 0 }
-    await say(flags.output === 'json' ? JSON.stringify(summary) : sentence(summary))
+    await say(flags.output === 'json' ? JSON.stringify(summary) : formatBackupSummary(summary))
     const keys = [source.content.hasSecretKeys && 'its Secrets', summary.pki && 'the control plane'].filter(Boolean)
     if (keys.length > 0 && !summary.encrypted)
       note(
@@ -84,7 +84,17 @@ export async function backup(
   }
 }
 
-function sentence({ file, from, revision, bytes, encrypted, pki, objects, v2Keys, v2Index }: Summary): string {
+function formatBackupSummary({
+  file,
+  from,
+  revision,
+  bytes,
+  encrypted,
+  pki,
+  objects,
+  v2Keys,
+  v2Index,
+}: Summary): string {
   const how = [encrypted ? 'encrypted' : 'not encrypted', pki ? 'with' : 'without'].join(', ')
   const lines = [
     `${file}: ${bytes} bytes, ${how} the keys of the control plane`,
@@ -114,7 +124,7 @@ const SILENCE_MS = 60_000
 
 type Environment = Readonly<Record<string, string | undefined>>
 
-interface Context extends Pick<Surroundings, 'env' | 'signal' | 'note'> {
+interface Context extends Pick<CommandContext, 'env' | 'signal' | 'note'> {
   /** A path beside the backup, for a temporary copy that does not fit into the data directory. */
   readonly spare: string
 }
@@ -139,7 +149,7 @@ async function openSource(flags: SourceFlags, context: Context): Promise<Source>
 /** Refuses to guess if both kinds of store are present, because one of them is stale. */
 async function fromDisk(dataDir: string, flags: SourceFlags, context: Context): Promise<Source> {
   const { store } = flags
-  const found = { embedded: existsSync(storeFolder(dataDir)), etcd: hasOwnEtcd(dataDir) }
+  const found = { embedded: existsSync(storeDirectory(dataDir)), etcd: hasOwnEtcd(dataDir) }
   if (found.embedded && found.etcd && store === undefined)
     throw new Error(
       `${dataDir} contains both an embedded store and an etcd: choose with --store embedded or --store etcd`,
@@ -162,7 +172,7 @@ async function fromDisk(dataDir: string, flags: SourceFlags, context: Context): 
 }
 
 async function fromOwnEtcd(dataDir: string, flags: SourceFlags, { spare, signal }: Context): Promise<Source> {
-  const own = await startedMemberCopy(dataDir, spare, signal)
+  const own = await startEtcdCopy(dataDir, spare, signal)
   try {
     const source = await contentOf(await openExistingEtcdStore(own.etcd), `the etcd in ${dataDir}`, flags, signal)
     return { ...source, close: () => source.close().finally(() => own.stop()) }
@@ -173,7 +183,7 @@ async function fromOwnEtcd(dataDir: string, flags: SourceFlags, { spare, signal 
 }
 
 async function fromEtcd(flags: SourceFlags, signal: AbortSignal): Promise<Source> {
-  const etcd = await etcdOf({ ...flags, store: 'etcd' })
+  const etcd = await resolveEtcdFlags({ ...flags, store: 'etcd' })
   if (etcd === undefined) throw new Error('--store etcd needs --etcd-endpoints https://HOST:2379,…')
   return contentOf(await openExistingEtcdStore(etcd), `the etcd at ${etcd.endpoints.join(', ')}`, flags, signal)
 }
@@ -186,7 +196,7 @@ async function contentOf(
 ): Promise<Source> {
   const close = async () => store[Symbol.asyncDispose]()
   try {
-    return { content: await everythingOf(store, flags, signal), from, close }
+    return { content: await readStoreContent(store, flags, signal), from, close }
   } catch (error) {
     await close()
     throw error
@@ -199,7 +209,7 @@ async function fromServer(flags: KubeconfigChoice, env: Environment, signal: Abo
     const accept = 'application/octet-stream'
     const stream = await api.stream(BACKUP_PATH, { silenceMs: SILENCE_MS, accept, signal })
     return {
-      content: await receiveSnapshot(unlessBroken(stream)),
+      content: await receiveSnapshot(explainInterruption(stream)),
       from: `the server at ${api.server}`,
       close: () => api.close(),
     }
@@ -210,7 +220,7 @@ async function fromServer(flags: KubeconfigChoice, env: Environment, signal: Abo
 }
 
 /** Distinguishes an interrupted stream from an unreachable server. */
-async function* unlessBroken(stream: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+async function* explainInterruption(stream: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
   try {
     yield* stream
   } catch (error) {
@@ -231,7 +241,7 @@ interface Tally {
 }
 
 /** Counts items as they pass through. Call `tally` after the last one. */
-function tallying(items: Iterable<KeyValue> | AsyncIterable<KeyValue>): {
+function countItems(items: Iterable<KeyValue> | AsyncIterable<KeyValue>): {
   readonly items: AsyncIterable<KeyValue>
   tally(): Tally
 } {
@@ -239,7 +249,7 @@ function tallying(items: Iterable<KeyValue> | AsyncIterable<KeyValue>): {
   const v2 = new V2Keys()
   async function* passing() {
     for await (const item of items) {
-      if (item.key.startsWith('/r/')) objects += Number(item.key !== RECORD)
+      if (item.key.startsWith('/r/')) objects += Number(item.key !== KEY_RECORD)
       else v2.note(item)
       yield item
     }

@@ -16,7 +16,7 @@ export interface OwnEtcdFlags {
 }
 
 /** Long enough for a single member to start on a slow disk. */
-const PATIENCE_MS = 60_000
+const START_TIMEOUT_MS = 60_000
 
 export interface OwnEtcd {
   readonly etcd: NonNullable<OpenOptions['etcd']>
@@ -34,11 +34,11 @@ const ETCD_HEADROOM_BYTES = 192 * 1024 * 1024
  * Starts a copy of a stopped server's member, whether or not the other members are reachable. The copy is made in the
  * data directory if it fits there, otherwise at `spare`. Rejects if a server is running.
  */
-export async function startedMemberCopy(dataDir: string, spare: string, signal: AbortSignal): Promise<OwnEtcd> {
+export async function startEtcdCopy(dataDir: string, spare: string, signal: AbortSignal): Promise<OwnEtcd> {
   const [{ startMemberCopy }, { createLog }] = await modules()
   const { bavail, bsize } = await statfs(dataDir)
   const fits = bavail * bsize > (await sizeOf(join(dataDir, 'etcd'))) + ETCD_HEADROOM_BYTES
-  const options = { dataDir, patienceMs: PATIENCE_MS, log: createLog('error', 'etcd') }
+  const options = { dataDir, patienceMs: START_TIMEOUT_MS, log: createLog('error', 'etcd') }
   return startMemberCopy(options, signal, fits ? undefined : spare)
 }
 
@@ -52,11 +52,11 @@ async function sizeOf(folder: string): Promise<number> {
 const modules = () => Promise.all([import('../../api-server/own-etcd/index.ts'), import('../daemon.ts')])
 
 /** Rejects if a server is running, or if there is no etcd and `clusterInit` is not set. */
-export async function startedOwnEtcd(dataDir: string, flags: OwnEtcdFlags, signal: AbortSignal): Promise<OwnEtcd> {
-  const [{ startOwnEtcd }, { createLog }] = await modules()
+export async function startEtcdForRestore(dataDir: string, flags: OwnEtcdFlags, signal: AbortSignal): Promise<OwnEtcd> {
+  const [{ startManagedEtcd: startOwnEtcd }, { createLog }] = await modules()
   const { etcdListenClient: client, etcdListenPeer: peer, advertiseHost: advertise = '127.0.0.1' } = flags
   const become = flags.clusterInit ? ({ do: 'init', isAnew: flags.force === true } as const) : undefined
   const listen = { client, peer, advertise }
   const log = createLog('warn', 'etcd')
-  return startOwnEtcd({ dataDir, become, listen, binary: flags.etcdBinary, patienceMs: PATIENCE_MS, log }, signal)
+  return startOwnEtcd({ dataDir, become, listen, binary: flags.etcdBinary, patienceMs: START_TIMEOUT_MS, log }, signal)
 }

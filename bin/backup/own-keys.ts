@@ -1,9 +1,9 @@
 /** `backup --with-pki` reads keys from a directory and objects from a server or store. Both must be of one fleet. */
 import { X509Certificate } from 'node:crypto'
 import { join } from 'node:path'
-import { authorityName } from '../../api-server/store/sealed/record.ts'
+import { caFingerprint } from '../../api-server/store/sealed/record.ts'
 import type { KeyValue, SnapshotContent, StoredFile } from '../../api-server/store/store.ts'
-import { certificatesIn, keyHash } from '../../lib/certificates.ts'
+import { keyHash, splitPemCertificates } from '../../lib/certificates.ts'
 import { authorityKeysIn } from './secrets.ts'
 
 /** Servers publish their CA in every namespace. Tenants cannot write to this one. */
@@ -19,10 +19,10 @@ export interface KeyOrigin {
 }
 
 /** Passes the items through, and throws before their end unless the keys belong to the fleet's CA. */
-export async function* checkingKeys(items: SnapshotContent['items'], origin: KeyOrigin): AsyncGenerator<KeyValue> {
+export async function* verifyKeysMatch(items: SnapshotContent['items'], origin: KeyOrigin): AsyncGenerator<KeyValue> {
   const { files, dataDir, from, isSameDirectory } = origin
   // While the CA is being replaced, either side may have two.
-  const own = authorityKeysIn(files).map(authorityName)
+  const own = authorityKeysIn(files).map(caFingerprint)
   const keys = `the keys in ${join(dataDir, 'pki')}`
   let isVerified = false
   for await (const item of items) {
@@ -43,5 +43,5 @@ export async function* checkingKeys(items: SnapshotContent['items'], origin: Key
 
 function publishedAuthorities(configMap: Uint8Array): string[] {
   const { data } = JSON.parse(Buffer.from(configMap).toString()) as { data?: Record<string, string> }
-  return certificatesIn(data?.['ca.crt'] ?? '').map((pem) => keyHash(new X509Certificate(pem).publicKey))
+  return splitPemCertificates(data?.['ca.crt'] ?? '').map((pem) => keyHash(new X509Certificate(pem).publicKey))
 }

@@ -1,16 +1,16 @@
 /** `flotilla restore`: restores a backup into the store of a stopped server. */
 import { existsSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { movedFolder, storeFolder } from '../../api-server/store/embedded/embedded.ts'
-import { takeOwnership } from '../../api-server/store/embedded/owner-lock.ts'
+import { migratedStoreDirectory, storeDirectory } from '../../api-server/store/embedded/embedded.ts'
+import { acquireLock } from '../../api-server/store/embedded/owner-lock.ts'
 import { restoreSnapshot } from '../../api-server/store/embedded/restore.ts'
 import { restoreIntoEtcd } from '../../api-server/store/etcd/restore.ts'
 import { type Progress, type RestoreOptions, verifySnapshot } from '../../api-server/store/snapshot/file.ts'
 import type { StoredFile } from '../../api-server/store/store.ts'
-import type { Surroundings } from '../client/session.ts'
-import { type EtcdFlags, etcdOf } from '../etcd-flags.ts'
-import { hasOwnEtcd, type OwnEtcdFlags, startedOwnEtcd } from './own-etcd.ts'
-import { checkPki, PASSPHRASE_VARIABLE, relocking, secretOf, writePki } from './secrets.ts'
+import type { CommandContext } from '../client/session.ts'
+import { type EtcdFlags, resolveEtcdFlags } from '../etcd-flags.ts'
+import { hasOwnEtcd, type OwnEtcdFlags, startEtcdForRestore } from './own-etcd.ts'
+import { checkPki, createKeyRewrapper, PASSPHRASE_VARIABLE, readBackupKey, writePki } from './secrets.ts'
 
 export interface RestoreFlags extends EtcdFlags, OwnEtcdFlags {
   readonly store: 'embedded' | 'etcd'
@@ -23,11 +23,11 @@ export interface RestoreFlags extends EtcdFlags, OwnEtcdFlags {
 export async function restore(
   file: string,
   flags: RestoreFlags,
-  { env, signal, say, note }: Surroundings,
+  { env, signal, say, note }: CommandContext,
 ): Promise<void> {
   const target = await targetOf(flags)
   if (!existsSync(file)) throw new Error(`there is no file ${file}`)
-  const secret = await secretOf(flags.decryptWith, env)
+  const secret = await readBackupKey(flags.decryptWith, env)
   const { dataDir, force = false } = flags
   const options = { signal, force, ...(secret && { secret }) }
   const verified = await verify(file, options)
@@ -38,13 +38,13 @@ export async function restore(
   const onFiles = async (files: readonly StoredFile[]) => {
     if (dataDir) await writePki(files, dataDir)
   }
-  const change = dataDir && verified.hasSecretKeys ? { change: await relocking(dataDir, storedFiles) } : {}
+  const change = dataDir && verified.hasSecretKeys ? { change: await createKeyRewrapper(dataDir, storedFiles) } : {}
   const done = await inPlace(flags, note, () =>
-    target.run(file, { ...options, ...change, verified, onFiles, onProgress: reporting(note) }),
+    target.run(file, { ...options, ...change, verified, onFiles, onProgress: createProgressReporter(note) }),
   )
   const pki = storedFiles.length > 0 && dataDir !== undefined
   const summary = { into: target.into, revision: String(done.revision), keys: done.keys, encrypted: isEncrypted, pki }
-  await say(flags.output === 'json' ? JSON.stringify(summary) : sentence(summary, flags))
+  await say(flags.output === 'json' ? JSON.stringify(summary) : formatRestoreSummary(summary, flags))
 }
 
 /** When restoring into etcd, moves any embedded store aside. */
@@ -54,7 +54,7 @@ async function inPlace<T>(
   run: () => Promise<T>,
 ): Promise<T> {
   if (store !== 'etcd' || !dataDir) return run()
-  const { done, aside } = await puttingAside(dataDir, run)
+  const { done, aside } = await moveStoreAside(dataDir, run)
   if (aside) note(`moved the old store in ${dataDir} to ${aside}: delete it once the restore is verified`)
   return done
 }
@@ -77,7 +77,7 @@ interface Target {
 
 async function targetOf(flags: RestoreFlags): Promise<Target> {
   if (flags.store === 'etcd' && flags.dataDir && !flags.etcdEndpoints) return ownEtcdTarget(flags.dataDir, flags)
-  const etcd = await etcdOf(flags)
+  const etcd = await resolveEtcdFlags(flags)
   if (etcd)
     return {
       into: `the etcd at ${etcd.endpoints.join(', ')}`,
@@ -98,7 +98,7 @@ function ownEtcdTarget(dataDir: string, flags: RestoreFlags): Target {
     into: `the etcd in ${dataDir}`,
     async run(file, { onFiles, ...options }) {
       await onFiles?.(options.verified?.storedFiles ?? [])
-      const own = await startedOwnEtcd(dataDir, flags, options.signal ?? new AbortController().signal)
+      const own = await startEtcdForRestore(dataDir, flags, options.signal ?? new AbortController().signal)
       try {
         return await restoreIntoEtcd(file, own.etcd, options)
       } finally {
@@ -108,7 +108,7 @@ function ownEtcdTarget(dataDir: string, flags: RestoreFlags): Target {
   }
 }
 
-function sentence(
+function formatRestoreSummary(
   { into, revision, keys, pki }: { into: string; revision: string; keys: number; pki: boolean },
   { store, dataDir, etcdEndpoints }: RestoreFlags,
 ): string {
@@ -133,11 +133,11 @@ interface Moved<T> {
 }
 
 /** Runs `move` while no server can open the store in `dataDir`. Throws where one has it open. */
-async function puttingAside<T>(dataDir: string, move: () => Promise<T>): Promise<Moved<T>> {
-  const folder = storeFolder(dataDir)
+async function moveStoreAside<T>(dataDir: string, move: () => Promise<T>): Promise<Moved<T>> {
+  const folder = storeDirectory(dataDir)
   if (!existsSync(folder)) return { done: await move() }
-  const aside = movedFolder(dataDir)
-  const release = takeOwnership(join(folder, 'owner'))
+  const aside = migratedStoreDirectory(dataDir)
+  const release = acquireLock(join(folder, 'owner'))
   try {
     const done = await move()
     rmSync(aside, { recursive: true, force: true })
@@ -152,7 +152,7 @@ async function puttingAside<T>(dataDir: string, move: () => Promise<T>): Promise
 const SILENT_MS = 2_000
 
 /** Reports progress during a long restore. */
-function reporting(note: (text: string) => void): (progress: Progress) => void {
+function createProgressReporter(note: (text: string) => void): (progress: Progress) => void {
   let saidMs = performance.now()
   return ({ written, keys }) => {
     if (performance.now() - saidMs < SILENT_MS || written >= keys) return

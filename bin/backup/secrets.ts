@@ -10,11 +10,11 @@ import { chmod, mkdir, readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { openPki } from '../../api-server/auth/pki.ts'
 import {
-  ForeignAuthorityError,
-  lockedRecord,
-  RECORD,
+  encodeWrappedRecord,
+  ForeignCaError,
+  KEY_RECORD,
   readRecord,
-  succeeded,
+  withNewKey,
 } from '../../api-server/store/sealed/record.ts'
 import { withSecretKeys } from '../../api-server/store/sealed/sealed.ts'
 import type { KeyValue, SnapshotContent, SnapshotSource, StoredFile } from '../../api-server/store/store.ts'
@@ -81,7 +81,7 @@ export async function writePki(files: readonly StoredFile[], dataDir: string): P
  * Reads a whole store without its server. `keysFile` is the CA key and defaults to the one in the data directory.
  * Throws if it cannot unwrap the data keys.
  */
-export async function everythingOf(
+export async function readStoreContent(
   store: SnapshotSource,
   { keys: keysFile, dataDir }: { readonly keys?: string; readonly dataDir?: string },
   signal: AbortSignal,
@@ -92,7 +92,7 @@ export async function everythingOf(
   const wrong = files.find((_, at) => !isPrivateKey(authorityKeys[at]))
   if (wrong !== undefined) throw new Error(`${wrong} is not a PEM private key`)
   return withSecretKeys(store, () => authorityKeys, { signal }).catch((error: unknown) => {
-    if (!(error instanceof ForeignAuthorityError)) throw error
+    if (!(error instanceof ForeignCaError)) throw error
     const tried = files.length === 0 ? '' : `, and ${files.join(' and ')} cannot decrypt them`
     const what = `the Secrets in this store are encrypted${tried}`
     throw new Error(`${what}: pass --keys FILE, the pki/ca.key of a server that uses this store`, { cause: error })
@@ -108,12 +108,15 @@ function isPrivateKey(pem = ''): boolean {
 }
 
 /** Wraps a backup's data keys with the CA key that the data directory will have after the restore. */
-export async function relocking(dataDir: string, files: readonly StoredFile[]): Promise<(item: KeyValue) => KeyValue> {
+export async function createKeyRewrapper(
+  dataDir: string,
+  files: readonly StoredFile[],
+): Promise<(item: KeyValue) => KeyValue> {
   const restored = authorityKeysIn(files)
   const authorityKeys = restored.length > 0 ? restored : (await openPki(dataDir)).authorityKeys()
   return (item) => {
-    if (item.key !== RECORD) return item
-    return { ...item, value: lockedRecord(succeeded(readRecord(item.value, authorityKeys)), authorityKeys) }
+    if (item.key !== KEY_RECORD) return item
+    return { ...item, value: encodeWrappedRecord(withNewKey(readRecord(item.value, authorityKeys)), authorityKeys) }
   }
 }
 
@@ -128,7 +131,7 @@ export const PASSPHRASE_VARIABLE = 'FLOTILLA_BACKUP_PASSPHRASE'
 const MIN_BYTES = 12
 
 /** Undefined if neither is set. Throws if the key is too short. */
-export async function secretOf(
+export async function readBackupKey(
   keyFile: string | undefined,
   env: Readonly<Record<string, string | undefined>>,
 ): Promise<Uint8Array | undefined> {

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs'
 import type { RequestOptions as HttpsOptions } from 'node:https'
 import { KubeConfig } from '@kubernetes/client-node'
-import { ApiError, whyUnreachable } from '../../lib/api-error.ts'
+import { ApiError, explainUnreachable } from '../../lib/api-error.ts'
 import { createCredentials } from '../../lib/credentials.ts'
 import { parseJson, toJson } from '../../lib/json.ts'
 import { COMMAND_TIMEOUT_MS, scaledTimeout } from '../../lib/timeouts.ts'
@@ -107,7 +107,7 @@ function messageOf(error: unknown): string {
 /** The server is down, has no route, or is not the one that the kubeconfig trusts. */
 export class UnreachableError extends Error {
   constructor(server: string, cause: unknown) {
-    super(whyUnreachable(server, cause), { cause })
+    super(explainUnreachable(server, cause), { cause })
     this.name = 'UnreachableError'
   }
 }

@@ -43,7 +43,12 @@ export async function applyObject(
 }
 
 /** Fills in the namespace, so that it also appears in the last-applied annotation, as with kubectl. */
-export function placed(object: ApiObject, type: ResourceType, wanted: string | undefined, usual: string): ApiObject {
+export function withDefaultNamespace(
+  object: ApiObject,
+  type: ResourceType,
+  wanted: string | undefined,
+  usual: string,
+): ApiObject {
   if (!type.namespaced) return object
   const { namespace } = object.metadata
   if (namespace && wanted && namespace !== wanted)
@@ -81,7 +86,7 @@ async function applyOnce(
   if (current === undefined) return await create(api, type, wanted, options)
   const last = lastApplied(current)
   const patch = threeWayPatch(last ?? {}, current, wanted)
-  const warnings = last === undefined ? [MADE_OTHERWISE] : []
+  const warnings = last === undefined ? [NOT_APPLIED_WARNING] : []
   if (patch === undefined) return { outcome: 'unchanged', object: current, warnings }
   const answer = await api.request('PATCH', pathOf(type, wanted), {
     query: writeQuery(options),
@@ -98,7 +103,7 @@ async function applyOnce(
   }
 }
 
-const MADE_OTHERWISE = 'the object was not created by apply; fields missing from the manifest are left unchanged'
+const NOT_APPLIED_WARNING = 'the object was not created by apply; fields missing from the manifest are left unchanged'
 
 async function find(
   api: Requests,

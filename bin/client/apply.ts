@@ -2,11 +2,11 @@
 import type { ApiObject } from '../../crds/kind.ts'
 import { isApiError } from '../../lib/api-error.ts'
 import { describeFailure } from './api.ts'
-import { applyObject, placed } from './apply-object.ts'
-import type { Manifest, Mistake } from './manifest-text.ts'
+import { applyObject, withDefaultNamespace } from './apply-object.ts'
+import type { Manifest, ManifestError } from './manifest-text.ts'
 import { readManifests } from './manifests.ts'
 import { isObjectFormat, renderName, renderObjects } from './objects.ts'
-import { inOrder } from './output.ts'
+import { mapConcurrentlyInOrder } from './output.ts'
 import { discover, qualifiedName, type ResourceType, typeOfObject } from './resources.ts'
 import type { Session } from './session.ts'
 
@@ -21,8 +21,8 @@ export interface ApplyCommandOptions {
   readonly output?: string
 }
 
-type Item = Manifest | Mistake
-interface Told {
+type Item = Manifest | ManifestError
+interface ApplyOutcome {
   readonly line?: string
   readonly type?: ResourceType
   readonly object?: ApiObject
@@ -31,7 +31,7 @@ interface Told {
 }
 
 /** Enough to fill the server's group commit, but few enough to limit the errors from a bad file. */
-const AT_ONCE = 16
+const CONCURRENCY = 16
 /** Kinds that other objects depend on. */
 const FIRST = new Set(['Namespace', 'CustomResourceDefinition'])
 
@@ -42,10 +42,10 @@ export async function apply(session: Session, options: ApplyCommandOptions): Pro
   const types = await createTypeLookup(session, items)
   const applied: ApiObject[] = []
   let failures = 0
-  for (const wave of wavesOf(items)) {
-    await inOrder(
+  for (const wave of splitIntoBatches(items)) {
+    await mapConcurrentlyInOrder(
       wave,
-      AT_ONCE,
+      CONCURRENCY,
       (item) => applyItem(session, types, item, options),
       async ({ line, type, object, notes, isFailed }) => {
         for (const note of notes) session.out.note(note)
@@ -69,7 +69,7 @@ function checkOptions({ output, serverSide, forceConflicts }: ApplyCommandOption
 }
 
 /** Splits the list into sequential batches: around dependencies, and before a repeated object. */
-export function wavesOf(items: readonly Item[]): Item[][] {
+export function splitIntoBatches(items: readonly Item[]): Item[][] {
   const waves: Item[][] = [[]]
   let seen = new Set<string>()
   for (const item of items) {
@@ -114,11 +114,11 @@ async function applyItem(
   types: TypeLookup,
   item: Item,
   options: ApplyCommandOptions,
-): Promise<Told> {
+): Promise<ApplyOutcome> {
   if (!('object' in item)) return { notes: [`error: ${item.source}: ${item.error.message}`], isFailed: true }
   try {
     const type = await types(item.object.apiVersion, item.object.kind)
-    const object = placed(item.object, type, options.namespace, api.namespace)
+    const object = withDefaultNamespace(item.object, type, options.namespace, api.namespace)
     const name = qualifiedName(type, object.metadata.name)
     const dryRun = isDryRun(options.dryRun)
     const serverSide = options.serverSide ? { force: options.forceConflicts === true } : undefined

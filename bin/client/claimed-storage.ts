@@ -5,7 +5,7 @@ import { claimNames, type Storage } from '../../controllers/scheduler/claimed.ts
 import type { PersistentVolume, PersistentVolumeClaim, Pod } from '../../crds/core/index.ts'
 import type { Machine } from '../../crds/machine.ts'
 import { isReachableFrom } from '../../crds/volume-affinity.ts'
-import { folderMachine, isToBeRemoved } from '../../crds/volume-folders.ts'
+import { directoryMachine, isToBeRemoved } from '../../crds/volume-folders.ts'
 import { isApiError } from '../../lib/api-error.ts'
 import { fieldEquals } from '../../lib/query.ts'
 import { listObjects, readObject } from './objects.ts'
@@ -70,7 +70,7 @@ export async function volumesOnlyOn(
     const isPinned = (volume: PersistentVolume) => volume.spec.nodeAffinity?.required !== undefined
     const used = byPath.every(isPinned) ? new Set() : await claimsUsedOn(session, name)
     const isHere = (volume: PersistentVolume) => {
-      if (!byPath.includes(volume)) return folderMachine(volume) === name && !isToBeRemoved(volume)
+      if (!byPath.includes(volume)) return directoryMachine(volume) === name && !isToBeRemoved(volume)
       return isPinned(volume) ? machine !== undefined && isReachableFrom(volume, machine) : used.has(claimKeyOf(volume))
     }
     return volumes.filter(isHere).map((volume) => ({ name: volume.metadata.name, claim: claimKeyOf(volume) }))

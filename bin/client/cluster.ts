@@ -26,15 +26,20 @@ interface Defragmented {
 const DEFRAG_TIMEOUT_MS = 900_000
 const COLUMNS = ['name', 'id', 'role', 'status', 'version', 'size', 'in use', 'address'].map((name) => ({ name }))
 
-async function ask(session: Session, method: 'GET' | 'POST' | 'DELETE', path: string, timeoutMs?: number) {
+async function requestControlPlane(
+  session: Session,
+  method: 'GET' | 'POST' | 'DELETE',
+  path: string,
+  timeoutMs?: number,
+) {
   const { api, signal } = session
   const options = { signal, ...(timeoutMs !== undefined && { timeoutMs }) }
   return (await api.request(method, `${CONTROL_PLANE}/${path}`, options)).value
 }
 
 export async function members(session: Session, { output }: ClusterOptions): Promise<number> {
-  requireKnown(output)
-  const cluster = (await ask(session, 'GET', 'members')) as Cluster
+  checkOutputFormat(output)
+  const cluster = (await requestControlPlane(session, 'GET', 'members')) as Cluster
   const { members: listed } = cluster
   if (output === 'json') await session.out.line(JSON.stringify(listed, null, 2))
   else await session.out.write(tableOf(listed, session.out.paint))
@@ -43,9 +48,9 @@ export async function members(session: Session, { output }: ClusterOptions): Pro
 
 /** Exits with 1 if the cluster is unhealthy. */
 export async function clusterStatus(session: Session, { output }: ClusterOptions): Promise<number> {
-  requireKnown(output)
+  checkOutputFormat(output)
   const { out } = session
-  const cluster = (await ask(session, 'GET', 'members')) as Cluster
+  const cluster = (await requestControlPlane(session, 'GET', 'members')) as Cluster
   if (output === 'json') await out.line(JSON.stringify(cluster, null, 2))
   else {
     for (const { type, status, message } of cluster.conditions) {
@@ -59,13 +64,20 @@ export async function clusterStatus(session: Session, { output }: ClusterOptions
 }
 
 export async function remove(session: Session, member: string): Promise<number> {
-  const { removed } = (await ask(session, 'DELETE', `members/${encodeURIComponent(member)}`)) as { removed: string }
+  const { removed } = (await requestControlPlane(session, 'DELETE', `members/${encodeURIComponent(member)}`)) as {
+    removed: string
+  }
   await session.out.line(`${removed} removed from the cluster`)
   return 0
 }
 
 export async function defrag(session: Session): Promise<number> {
-  const { members: done, isFull } = (await ask(session, 'POST', 'defrag', DEFRAG_TIMEOUT_MS)) as Defragmented
+  const { members: done, isFull } = (await requestControlPlane(
+    session,
+    'POST',
+    'defrag',
+    DEFRAG_TIMEOUT_MS,
+  )) as Defragmented
   for (const { name, bytesBefore, bytesAfter } of done)
     await session.out.line(`${name}: ${sizeOf(bytesBefore)} before, ${sizeOf(bytesAfter)} now`)
   if (isFull) await session.out.line('writes are still rejected: run "flotilla cluster disarm" to clear the alarm')
@@ -73,12 +85,12 @@ export async function defrag(session: Session): Promise<number> {
 }
 
 export async function disarm(session: Session): Promise<number> {
-  const { disarmed } = (await ask(session, 'POST', 'disarm')) as { disarmed: number }
+  const { disarmed } = (await requestControlPlane(session, 'POST', 'disarm')) as { disarmed: number }
   await session.out.line(disarmed === 0 ? 'no alarm was active' : 'alarm cleared: etcd accepts writes again')
   return 0
 }
 
-function requireKnown(output: string | undefined): void {
+function checkOutputFormat(output: string | undefined): void {
   if (output !== undefined && output !== 'json') throw new Error(`unknown output format "${output}"; use json`)
 }
 

@@ -7,7 +7,7 @@ import { sleep, systemClock } from '../../lib/clock.ts'
 import { describeFailure } from './api.ts'
 import { readManifests } from './manifests.ts'
 import { listObjects, readObject } from './objects.ts'
-import { inOrder } from './output.ts'
+import { mapConcurrentlyInOrder } from './output.ts'
 import { discover, objectPath, parseTargets, qualifiedName, type ResourceType, typeOfObject } from './resources.ts'
 import type { Session } from './session.ts'
 
@@ -29,9 +29,9 @@ interface DeleteTarget {
 }
 type Outcome = { readonly target: DeleteTarget; readonly uid?: string | undefined } | { readonly failure: unknown }
 
-const AT_ONCE = 16
-const FIRST_LOOK_MS = 50
-const LONGEST_PAUSE_MS = 1_000
+const CONCURRENCY = 16
+const FIRST_POLL_MS = 50
+const MAX_POLL_MS = 1_000
 
 export async function deleteObjects(
   session: Session,
@@ -44,9 +44,9 @@ export async function deleteObjects(
   if (targets.length === 0) out.note('No resources found')
   let failures = 0
   const going: { readonly target: DeleteTarget; readonly uid?: string | undefined }[] = []
-  await inOrder(
+  await mapConcurrentlyInOrder(
     targets,
-    AT_ONCE,
+    CONCURRENCY,
     (each) => deleteOne(session, each),
     async (outcome) => {
       if ('target' in outcome) {
@@ -129,9 +129,9 @@ async function waitForAll(
   // As in kubectl, 0 means no limit.
   const endMs = timeoutMs === 0 ? Number.POSITIVE_INFINITY : performance.now() + timeoutMs
   let remaining = 0
-  await inOrder(
+  await mapConcurrentlyInOrder(
     going,
-    AT_ONCE,
+    CONCURRENCY,
     async ({ target, uid }): Promise<string | undefined> => {
       try {
         return await waitUntilGone(session, target, uid, endMs)
@@ -155,10 +155,10 @@ async function waitUntilGone(
   uid: string | undefined,
   endMs: number,
 ): Promise<string | undefined> {
-  for (let pauseMs = FIRST_LOOK_MS; ; pauseMs = Math.min(pauseMs * 2, LONGEST_PAUSE_MS)) {
+  for (let pauseMs = FIRST_POLL_MS; ; pauseMs = Math.min(pauseMs * 2, MAX_POLL_MS)) {
     const object = await readObject(api, type, name, { namespace, signal }).catch(ignoreNotFound)
     if (object === undefined || (uid !== undefined && object.metadata.uid !== uid)) return undefined
-    if (performance.now() >= endMs) return stillThere(type, object)
+    if (performance.now() >= endMs) return describePendingDeletion(type, object)
     if (!(await sleep(systemClock, Math.min(pauseMs, endMs - performance.now()), signal))) return undefined
   }
 }
@@ -168,7 +168,7 @@ function ignoreNotFound(error: unknown): undefined {
   throw error
 }
 
-function stillThere(type: ResourceType, { metadata }: ApiObject): string {
+function describePendingDeletion(type: ResourceType, { metadata }: ApiObject): string {
   const { finalizers = [], name } = metadata
   const why = finalizers.length > 0 ? `; it is held by ${finalizers.join(', ')}` : ''
   return `error: ${qualifiedName(type, name)} is marked for deletion but still exists${why}`

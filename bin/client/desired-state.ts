@@ -11,32 +11,32 @@ import { readObject } from './objects.ts'
 import { printable } from './output.ts'
 import { objectPath, UNITS } from './resources.ts'
 import type { Session } from './session.ts'
-import { actOn, whyNotUp } from './unit-actions.ts'
+import { checkRestartResult, runUnitAction } from './unit-actions.ts'
 import { asUnit, instancesOf, unitNameOf } from './units.ts'
 
 export type DesiredState = Unit['spec']['desiredState']
 
-export interface DesireOptions {
+export interface DesiredStateOptions {
   readonly timeout: string
   /** `--no-wait` makes it false. */
   readonly wait: boolean
 }
 
-const LOOK_MS = 150
+const POLL_INTERVAL_MS = 150
 const MERGE = 'application/merge-patch+json'
 const FINISHED = 'has finished'
 const DONE: Readonly<Record<DesiredState, string>> = { launched: 'runs', loaded: 'is loaded', inactive: 'is unloaded' }
 /** Reasons that further waiting cannot change. */
-const HOPELESS = new Set(['Failed', 'Refused', 'NotSupported', 'Skipped', 'Exited'])
+const TERMINAL_REASONS = new Set(['Failed', 'Refused', 'NotSupported', 'Skipped', 'Exited'])
 /** With `--no-wait`, the time allowed for a start request to be sent. */
 const BEGIN_MS = 1_000
 
 /** Returns 1 if a unit failed or timed out. */
-export async function desire(
+export async function setDesiredState(
   session: Session,
   state: DesiredState,
   words: readonly string[],
-  { timeout, wait }: DesireOptions,
+  { timeout, wait }: DesiredStateOptions,
 ): Promise<number> {
   const { api, out, signal } = session
   const timeoutMs = parseDurationMs(timeout)
@@ -50,7 +50,7 @@ export async function desire(
       throw new Error(`${name} runs from a file on ${unit.spec.machineName}: change or remove it there`)
     patched.push(unit)
   }
-  const revived = await startAgain(session, state === 'launched' ? patched : [], wait)
+  const revived = await startStoppedUnits(session, state === 'launched' ? patched : [], wait)
   if (!wait) return 0
   const untilMs = performance.now() + timeoutMs
   const results = await Promise.all(
@@ -73,7 +73,7 @@ interface Result {
  * Starts units that are already launched but not running, as `systemctl start` would; no spec change can express that.
  * Returns the results by unit name. Sets are still awaited as a whole.
  */
-async function startAgain(
+async function startStoppedUnits(
   { api, signal }: Session,
   units: readonly Readonly<Unit>[],
   wait: boolean,
@@ -81,8 +81,8 @@ async function startAgain(
   const each = await Promise.all(units.map((unit) => (isParent(unit) ? instancesOf(api, unit, signal) : [unit])))
   const start = async (unit: Readonly<Unit>): Promise<readonly [string, Result]> => {
     const { name } = unit.metadata
-    const answer = await actOn(api, name, { do: 'restart' }, signal)
-    const why = answer.refused ?? whyNotUp(answer).refused
+    const answer = await runUnitAction(api, name, { do: 'restart' }, signal)
+    const why = answer.refused ?? checkRestartResult(answer).refused
     const word = answer.after?.rest?.how === 'done' ? FINISHED : DONE.launched
     const text = why === undefined ? `${name} ${word}${whereText(unit)}` : `${name}: ${printable(why)}`
     return [name, { name, isThere: why === undefined, text }]
@@ -104,24 +104,24 @@ async function follow(api: Api, patched: Readonly<Unit>, untilMs: number, signal
   const { name, generation = 0 } = patched.metadata
   for (;;) {
     const unit = asUnit(await readObject(api, UNITS, name, { signal }))
-    const verdict = verdictOf(unit, generation)
+    const verdict = checkConvergence(unit, generation)
     if (verdict !== undefined) return { name, ...verdict }
     if (performance.now() > untilMs)
-      return { name, isThere: false, text: `timed out waiting for ${name}: ${lastWord(unit)}` }
-    await sleep(systemClock, LOOK_MS, signal)
+      return { name, isThere: false, text: `timed out waiting for ${name}: ${describeLastStatus(unit)}` }
+    await sleep(systemClock, POLL_INTERVAL_MS, signal)
     signal.throwIfAborted()
   }
 }
 
 /** Undefined while the unit is converging. Status from an older generation is ignored. */
-export function verdictOf(unit: Readonly<Unit>, generation: number): Omit<Result, 'name'> | undefined {
+export function checkConvergence(unit: Readonly<Unit>, generation: number): Omit<Result, 'name'> | undefined {
   const { desiredState } = unit.spec
   const done = { isThere: true, text: `${unit.metadata.name} ${DONE[desiredState]}${whereText(unit)}` }
-  if (isParent(unit)) return isSetThere(unit, generation) ? done : undefined
+  if (isParent(unit)) return hasSetConverged(unit, generation) ? done : undefined
   if (desiredState === 'inactive') return unit.status?.machineName ? undefined : done
   const active = findCondition(unit.status?.conditions, 'Active')
   if (active === undefined || (active.observedGeneration ?? 0) < generation) return undefined
-  if (HOPELESS.has(active.reason))
+  if (TERMINAL_REASONS.has(active.reason))
     return { isThere: false, text: `${unit.metadata.name}: ${printable(active.message)}` }
   if (desiredState === 'launched' && active.reason === 'Completed')
     return { isThere: true, text: `${unit.metadata.name} ${FINISHED}${whereText(unit)}` }
@@ -130,7 +130,7 @@ export function verdictOf(unit: Readonly<Unit>, generation: number): Omit<Result
   return isAtRest && unit.status?.currentState === 'loaded' ? done : undefined
 }
 
-function isSetThere({ spec, status }: Readonly<Unit>, generation: number): boolean {
+function hasSetConverged({ spec, status }: Readonly<Unit>, generation: number): boolean {
   if ((status?.observedGeneration ?? 0) < generation) return false
   const { readyReplicas = 0, activeReplicas = 0, desiredReplicas = spec.replicas ?? 0 } = status ?? {}
   return spec.desiredState === 'launched' ? readyReplicas >= desiredReplicas : activeReplicas === 0
@@ -140,7 +140,7 @@ function whereText({ spec, status }: Readonly<Unit>): string {
   return spec.desiredState !== 'inactive' && status?.machineName ? ` on ${status.machineName}` : ''
 }
 
-function lastWord({ status }: Readonly<Unit>): string {
+function describeLastStatus({ status }: Readonly<Unit>): string {
   const conditions = status?.conditions ?? []
   const wrong = conditions.find(({ status: is }) => is === 'False') ?? conditions[0]
   return wrong ? printable(`${wrong.reason}: ${wrong.message}`) : 'no status has been reported'

@@ -16,7 +16,7 @@ import { listObjects, readObject } from './objects.ts'
 import { printable } from './output.ts'
 import { MACHINES, objectPath, UNITS } from './resources.ts'
 import type { Session } from './session.ts'
-import { isPassing } from './watching.ts'
+import { isTransientError } from './watching.ts'
 
 export interface DrainOptions {
   readonly timeout: string
@@ -28,7 +28,7 @@ type Spec = NonNullable<Machine['spec']>
 /** Returns undefined if no change is needed. */
 type Change = (machine: Readonly<Machine>) => Partial<Spec> | undefined
 
-const LOOK_MS = 200
+const POLL_INTERVAL_MS = 200
 const TRIES = 5
 
 /** Returns 0 when drained and 1 on timeout. The drain continues after Ctrl-C. */
@@ -42,16 +42,16 @@ export async function drain(session: Session, word: string, options: DrainOption
   const volumes = await volumesOnlyOn(session, name)
   try {
     warnOfVolumes(session, name, volumes)
-    await progress.begin(() => change(session, name, wish(parallel)))
+    await progress.begin(() => change(session, name, drainPatch(parallel)))
     const isDone = await follow(session, progress, endMs)
     if (options.output === 'json')
       await out.line(JSON.stringify({ ...progress.result(), ...(volumes?.length && { volumes }) }, null, 4))
     if (isDone) return 0
     out.note(`error: ${name} is not drained after ${options.timeout}: ${progress.result().message}`)
-    out.note(goesOn(name))
+    out.note(drainContinuesNote(name))
     return 1
   } catch (error) {
-    if (signal.aborted && !out.isBroken) out.note(goesOn(name))
+    if (signal.aborted && !out.isBroken) out.note(drainContinuesNote(name))
     throw error
   }
 }
@@ -68,7 +68,7 @@ function warnOfVolumes({ out }: Session, machine: string, volumes: readonly Loca
   out.note(`copy their data before you erase ${machine} or run "apt purge flotilla" on it`)
 }
 
-function goesOn(name: string): string {
+function drainContinuesNote(name: string): string {
   return `the drain of ${name} continues; to cancel it: flotilla uncordon ${name}`
 }
 
@@ -78,11 +78,11 @@ async function follow({ signal }: Session, progress: DrainProgress, endMs: numbe
       if (await progress.look()) return true
     } catch (error) {
       // The drain continues while the server restarts, so keep polling.
-      if (signal.aborted || !isPassing(error)) throw error
+      if (signal.aborted || !isTransientError(error)) throw error
     }
     const leftMs = endMs - performance.now()
     if (leftMs <= 0) return false
-    await sleep(systemClock, Math.min(LOOK_MS, leftMs), signal)
+    await sleep(systemClock, Math.min(POLL_INTERVAL_MS, leftMs), signal)
     signal.throwIfAborted()
   }
 }
@@ -97,12 +97,12 @@ export async function cordon(session: Session, words: readonly string[]): Promis
 /** Also cancels a drain. Moved workloads do not return. */
 export async function uncordon(session: Session, words: readonly string[]): Promise<void> {
   for (const name of words.map(machineNameOf)) {
-    const isNew = await change(session, name, letBack)
+    const isNew = await change(session, name, uncordonPatch)
     await session.out.line(`machine/${name} ${isNew ? 'uncordoned' : 'was not cordoned'}`)
   }
 }
 
-function letBack(machine: Readonly<Machine>): Partial<Spec> | undefined {
+function uncordonPatch(machine: Readonly<Machine>): Partial<Spec> | undefined {
   const taint = drainTaint(machine)
   if (!machine.spec?.unschedulable && taint === undefined) return undefined
   return { unschedulable: false, ...(taint && { taints: withoutDrain(machine) }) }
@@ -138,7 +138,7 @@ export async function removeMachine(
 }
 
 /** A drain in progress keeps its parallelism unless a new value is given. */
-function wish(parallel: string | undefined): Change {
+function drainPatch(parallel: string | undefined): Change {
   return (machine) => {
     if (isDraining(machine) && (parallel === undefined || drainTaint(machine)?.value === parallel)) return undefined
     const taint = {
@@ -196,8 +196,8 @@ interface DrainProgress {
 }
 
 /** Running controllers respond within milliseconds. */
-const UNHEARD_MS = 5_000
-const UNHEARD = 'no controller has started the drain: check that "flotilla controllers" is running'
+const NO_CONTROLLER_AFTER_MS = 5_000
+const NO_CONTROLLER = 'no controller has started the drain: check that "flotilla controllers" is running'
 
 function createDrainProgress(session: Session, name: string, talks: boolean): DrainProgress {
   const { out } = session
@@ -205,7 +205,7 @@ function createDrainProgress(session: Session, name: string, talks: boolean): Dr
   const moved = new Map<string, string>()
   let here = new Set<string>()
   let isDone = false
-  let message = UNHEARD
+  let message = NO_CONTROLLER
   let told = ''
   const say = async (text: string): Promise<void> => {
     if (talks) await out.line(printable(text))
@@ -216,7 +216,7 @@ function createDrainProgress(session: Session, name: string, talks: boolean): Dr
     told = text
   }
   const tellLeft = async (unit: string): Promise<void> => {
-    const found = await placeOf(session, unit)
+    const found = await readUnitMachine(session, unit)
     moved.set(unit, found ?? '')
     const where = found === undefined ? ': it is gone' : found === '' ? ' and is not scheduled yet' : ` for ${found}`
     await say(`unit/${unit} left ${name}${where}`)
@@ -233,12 +233,13 @@ function createDrainProgress(session: Session, name: string, talks: boolean): Dr
       const before = here
       here = await unitsOn(session, name)
       for (const unit of [...before].filter((each) => !here.has(each)).toSorted()) await tellLeft(unit)
-      const said = saidNow(machine)
+      const said = currentDrainCondition(machine)
       if (said) message = said.message
       isDone = said?.status === 'True'
       if (isDone) await say(`machine/${name} drained: ${message}`)
       else if (said?.reason === 'Held') await sayOnce(`waiting: ${message}`)
-      else if (message === UNHEARD && performance.now() - begunMs > UNHEARD_MS) await sayOnce(UNHEARD)
+      else if (message === NO_CONTROLLER && performance.now() - begunMs > NO_CONTROLLER_AFTER_MS)
+        await sayOnce(NO_CONTROLLER)
       return isDone
     },
     result: () => ({
@@ -253,7 +254,7 @@ async function readMachine({ api, signal }: Session, name: string): Promise<Read
 }
 
 /** The Drained condition, unless it is left over from an earlier drain. */
-function saidNow({ metadata, status }: Readonly<Machine>): Condition | undefined {
+function currentDrainCondition({ metadata, status }: Readonly<Machine>): Condition | undefined {
   const said = findCondition(status?.conditions, DRAINED)
   return said?.observedGeneration === metadata.generation ? said : undefined
 }
@@ -269,7 +270,7 @@ async function unitsOn({ api, signal }: Session, machine: string): Promise<Set<s
 }
 
 /** Undefined if the unit was deleted. */
-async function placeOf({ api, signal }: Session, name: string): Promise<string | undefined> {
+async function readUnitMachine({ api, signal }: Session, name: string): Promise<string | undefined> {
   try {
     const unit = (await readObject(api, UNITS, name, { signal })) as unknown as Readonly<Unit>
     return unit.spec.machineName ?? ''

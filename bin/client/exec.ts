@@ -56,7 +56,7 @@ export async function exec(
 const MAX_OUTPUT_BYTES = 64 * 1024
 
 /** Returns a command's standard output, truncated to `MAX_OUTPUT_BYTES`. */
-export async function outputOn(session: Session, machine: string, command: readonly string[]): Promise<string> {
+export async function captureOutput(session: Session, machine: string, command: readonly string[]): Promise<string> {
   const socket = await openSocket(session, pathOf(session, machine, command, {}))
   const onAbort = (): void => socket.terminate()
   session.signal.addEventListener('abort', onAbort, { once: true })
@@ -110,7 +110,7 @@ export async function openSocket({ api, signal }: Session, path: string): Promis
     await new Promise<void>((resolve, reject) => {
       socket.once('open', resolve)
       socket.once('error', (error) => reject(new UnreachableError(api.server, error)))
-      socket.once('unexpected-response', (_request, response) => void refusalOf(response).then(reject, reject))
+      socket.once('unexpected-response', (_request, response) => void readUpgradeError(response).then(reject, reject))
     })
     return socket
   } catch (error) {
@@ -123,7 +123,7 @@ export async function openSocket({ api, signal }: Session, path: string): Promis
 }
 
 /** Converts a rejected upgrade to an error. */
-async function refusalOf(response: IncomingMessage): Promise<ApiError> {
+async function readUpgradeError(response: IncomingMessage): Promise<ApiError> {
   let text = ''
   for await (const chunk of response) if (text.length < MAX_REFUSAL_BYTES) text += chunk
   const code = response.statusCode ?? 0

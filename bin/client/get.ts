@@ -172,7 +172,7 @@ interface Listing {
   readonly version: string
 }
 /** Lists and renders items in one output format. */
-interface Form {
+interface WatchFormat {
   readonly accept: string
   list(): Promise<Listing>
   itemOf(object: unknown): Item | undefined
@@ -191,10 +191,10 @@ async function watchTarget(
   if (name !== undefined) await readObject(api, type, name, selection)
   const selected = name === undefined ? selection : { ...selection, fieldSelector: fieldEquals('metadata.name', name) }
   const form = formOf(session, type, selected, options)
-  const { known, catchUp } = createMemory(form, (text) => out.write(text))
+  const { known, catchUp } = createPrintedCache(form, (text) => out.write(text))
   const resourceVersion = await catchUp()
   const { signal: _, ...where } = selected
-  const onConnection = (isUp: boolean): void => out.note(isUp ? 'connected again' : AWAY)
+  const onConnection = (isUp: boolean): void => out.note(isUp ? 'connected again' : DISCONNECTED)
   const follow = { ...where, accept: form.accept, resourceVersion, signal, relist: catchUp, onConnection }
   for await (const { type: change, object } of followChanges(api, type, follow)) {
     const item = form.itemOf(object)
@@ -206,7 +206,7 @@ async function watchTarget(
   return 0
 }
 
-const AWAY = 'lost the connection to the server; retrying'
+const DISCONNECTED = 'lost the connection to the server; retrying'
 
 function keyOf({ metadata }: Item): string {
   return `${metadata.namespace ?? ''}/${metadata.name}`
@@ -217,7 +217,7 @@ function isKnown(known: ReadonlyMap<string, Item>, item: Item, change: ChangeTyp
 }
 
 /** Tracks the printed objects. `catchUp` relists, prints the differences and returns the resource version. */
-function createMemory(form: Form, write: (text: string) => Promise<void>) {
+function createPrintedCache(form: WatchFormat, write: (text: string) => Promise<void>) {
   const known = new Map<string, Item>()
   const catchUp = async (): Promise<string> => {
     const { items, version } = await form.list()
@@ -233,13 +233,13 @@ function createMemory(form: Form, write: (text: string) => Promise<void>) {
   return { known, catchUp }
 }
 
-function formOf(session: Session, type: ResourceType, selection: Selection, options: WatchTargetOptions): Form {
+function formOf(session: Session, type: ResourceType, selection: Selection, options: WatchTargetOptions): WatchFormat {
   return isObjectFormat(options.output)
     ? objectForm(session, type, selection, options.output)
     : tableForm(session, type, selection, options)
 }
 
-function objectForm({ api }: Session, type: ResourceType, selection: Selection, format: ObjectFormat): Form {
+function objectForm({ api }: Session, type: ResourceType, selection: Selection, format: ObjectFormat): WatchFormat {
   const itemOf = (object: unknown): Item => ({ metadata: (object as ApiObject).metadata, object: object as ApiObject })
   const showOne = ({ object }: Item): string => {
     if (!object) return ''
@@ -262,7 +262,7 @@ function tableForm(
   type: ResourceType,
   selection: Selection,
   { output, outputWatchEvents, headers }: WatchTargetOptions,
-): Form {
+): WatchFormat {
   const leading = outputWatchEvents ? ['EVENT'] : []
   const options = {
     wide: output === 'wide',

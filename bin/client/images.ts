@@ -5,7 +5,7 @@ import { Readable } from 'node:stream'
 import { describeFailure } from './api.ts'
 import { openSocket, receive, sendInput } from './exec.ts'
 import { listObjects } from './objects.ts'
-import { inOrder } from './output.ts'
+import { mapConcurrentlyInOrder } from './output.ts'
 import { MACHINES, objectPath } from './resources.ts'
 import type { Session } from './session.ts'
 
@@ -35,7 +35,7 @@ export async function loadImages(session: Session, file: string, machines: reado
     }
   }
   try {
-    await inOrder(names, AT_ONCE, load, async ({ name, images, failure }) => {
+    await mapConcurrentlyInOrder(names, AT_ONCE, load, async ({ name, images, failure }) => {
       signal.throwIfAborted()
       if (failure === undefined) return out.line(`${name}: loaded ${images}`)
       code = 1

@@ -157,11 +157,11 @@ async function pump({ api, merge, request: { onNotice } }: Following, { source, 
       await merge.put(lines)
     }
   } catch (error) {
-    if (!stop.signal.aborted) onNotice(tellTrouble(source, error))
+    if (!stop.signal.aborted) onNotice(describeLogError(source, error))
   }
 }
 
-function tellTrouble(source: Source, error: unknown): string {
+function describeLogError(source: Source, error: unknown): string {
   const why = isApiError(error, 404) ? 'it is gone' : describeFailure(error)
   return `stopped following the log of ${sourceName(source)}: ${why}`
 }
@@ -182,7 +182,7 @@ export interface Subjects {
 const MACHINE = /^(?:machines?|ma)(?:\.flotilla\.dev)?\/(.+)$/i
 
 /** Rejects if an argument is invalid or a named unit does not exist. */
-export async function subjectsOf(
+export async function resolveLogSubjects(
   api: Api,
   words: readonly string[],
   labelSelector: string | undefined,

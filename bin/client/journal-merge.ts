@@ -112,16 +112,18 @@ export function createLiveMerge(): LiveMerge {
         if (count < FLOOD_LINES) await sleep(systemClock, WINDOW_MS, signal)
         const taken = waiting
         waiting = []
-        if (taken.length > 0) yield inTime(taken.map(({ batch }) => batch))
+        if (taken.length > 0) yield sortBatchesByTime(taken.map(({ batch }) => batch))
         for (const { onTaken } of taken) onTaken()
       }
-      if (waiting.length > 0) yield inTime(waiting.map(({ batch }) => batch))
+      if (waiting.length > 0) yield sortBatchesByTime(waiting.map(({ batch }) => batch))
     },
   }
 }
 
 /** Several logs as one, by time; each keeps its own order. */
-export function inTime<T extends Pick<JournalLine, 'timestampUs'>>(batches: readonly (readonly T[])[]): readonly T[] {
+export function sortBatchesByTime<T extends Pick<JournalLine, 'timestampUs'>>(
+  batches: readonly (readonly T[])[],
+): readonly T[] {
   if (batches.length === 1) return batches[0] as readonly T[]
   const keyed = batches.flatMap((batch) => {
     let untilUs = 0

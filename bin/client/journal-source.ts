@@ -12,7 +12,7 @@ import { type Api, describeFailure } from './api.ts'
 import { printable } from './output.ts'
 import { MACHINES, objectPath, UNITS } from './resources.ts'
 import { holderOf } from './units.ts'
-import { isPassing } from './watching.ts'
+import { isTransientError } from './watching.ts'
 
 export interface JournalLine extends JournalEntry {
   readonly machine: string
@@ -65,7 +65,7 @@ export async function* readSource(
     try {
       for await (const texts of openLog(api, source, options, state)) {
         if (signal.aborted) return
-        const lines = handOn(source, texts)
+        const lines = decodeLines(source, texts)
         if (lines.length === 0) continue
         backoff.reset()
         yield lines
@@ -73,7 +73,7 @@ export async function* readSource(
       if (!follow) return
     } catch (error) {
       if (signal.aborted) return
-      noteBreak(source, error, options, state)
+      recordDisconnect(source, error, options, state)
     }
     if (state.breaks === NOTED_BREAK) onNotice(`the log of ${sourceName(source)} is unavailable; retrying`)
     await sleep(systemClock, backoff.nextMs(), signal)
@@ -106,7 +106,7 @@ async function* openLog(
   yield* lineBatches(body, MAX_LINE_BYTES, () => onNotice(`skipped a line of more than ${MAX_LINE_BYTES} bytes`))
 }
 
-function handOn(source: Source, texts: readonly string[]): JournalLine[] {
+function decodeLines(source: Source, texts: readonly string[]): JournalLine[] {
   const { unit, machine, notBeforeUs } = source
   const whose = unit === undefined ? { machine } : { machine, unit }
   const shown: JournalLine[] = []
@@ -120,11 +120,11 @@ function handOn(source: Source, texts: readonly string[]): JournalLine[] {
 }
 
 /** Rethrows permanent errors. Retries only logs that are followed or were readable before. */
-function noteBreak(source: Source, error: unknown, { follow }: ReadOptions, state: State): void {
+function recordDisconnect(source: Source, error: unknown, { follow }: ReadOptions, state: State): void {
   // A moving unit is briefly on no machine, or on one that has not reported its address.
   const isMoving = follow && isApiError(error, 400, 404)
   const isKnown = follow || state.hasOpened || source.cursor !== undefined
-  if (!isKnown || !(isPassing(error) || isMoving)) throw error
+  if (!isKnown || !(isTransientError(error) || isMoving)) throw error
   state.breaks++
   if (!follow && state.breaks > MAX_BREAKS) throw error
 }
@@ -189,7 +189,12 @@ interface UnitLog {
 }
 
 /** Rejects only on abort: status must be shown even if the machine is unreachable. */
-export async function newestOf(api: Api, unit: Readonly<Unit>, lines: number, signal: AbortSignal): Promise<UnitLog> {
+export async function readLogTail(
+  api: Api,
+  unit: Readonly<Unit>,
+  lines: number,
+  signal: AbortSignal,
+): Promise<UnitLog> {
   const machine = holderOf(unit)
   const found: JournalLine[] = []
   if (machine === undefined || lines === 0) return { lines: found }

@@ -1,9 +1,9 @@
 /** `flotilla journal`: prints stored lines by time, then optionally follows. */
 import { type Api, describeFailure } from './api.ts'
-import { findUnits, followLogs, MAX_OPEN, type Subjects, subjectsOf } from './journal-follow.ts'
+import { findUnits, followLogs, MAX_OPEN, resolveLogSubjects, type Subjects } from './journal-follow.ts'
 import { mergeByTime, newestLines } from './journal-merge.ts'
 import { type JournalLine, lineRenderer, readSource, type Source, sourceName } from './journal-source.ts'
-import { inOrder, plain } from './output.ts'
+import { mapConcurrentlyInOrder, plain } from './output.ts'
 import type { Session } from './session.ts'
 import { parseSinceMs } from './since.ts'
 import { holderOf } from './units.ts'
@@ -27,7 +27,7 @@ export async function journal(session: Session, words: readonly string[], option
     throw new Error('--after-cursor cannot be combined with --since or -n')
   const lines = linesOf(options)
   const notBeforeUs = options.since === undefined ? 0 : parseSinceMs(options.since, Date.now()) * 1_000
-  const subjects = await subjectsOf(api, words, options.selector, signal)
+  const subjects = await resolveLogSubjects(api, words, options.selector, signal)
   const { units, versions } = await findUnits(api, subjects.selections, signal)
   const sources = [
     ...subjects.machines.map((machine): Source => ({ machine, cursor: options.afterCursor, notBeforeUs })),
@@ -41,7 +41,7 @@ export async function journal(session: Session, words: readonly string[], option
   const print = printer(session, options.output, isMixed(subjects, sources))
   const onNotice = (text: string): void => out.note(`-- ${text} --`)
   const request: Reading = { api, sources, lines, onNotice, signal, isStrict: sources.length === 1 }
-  const isWhole = await readKept(request, print)
+  const isWhole = await printStoredLines(request, print)
   if (!follow) return isWhole ? 0 : 1
   for await (const batch of followLogs(api, { subjects, versions, sources, signal, onNotice })) await print(batch)
   return 0
@@ -89,7 +89,7 @@ interface Reading {
 }
 
 /** Returns false if any log could not be read. */
-async function readKept(reading: Reading, print: Print): Promise<boolean> {
+async function printStoredLines(reading: Reading, print: Print): Promise<boolean> {
   const { sources, lines } = reading
   if (lines !== undefined && sources.length > 1) return await readTails(reading, lines, print)
   if (sources.length > MAX_OPEN)
@@ -97,7 +97,7 @@ async function readKept(reading: Reading, print: Print): Promise<boolean> {
       `${sources.length} logs selected; pass -n or select fewer (at most ${MAX_OPEN} can be read in full)`,
     )
   const trouble = { count: 0 }
-  const logs = sources.map((source) => orNotice(reading, source, trouble))
+  const logs = sources.map((source) => readOrWarn(reading, source, trouble))
   for await (const batch of mergeByTime(logs)) await print(batch)
   return trouble.count === 0
 }
@@ -108,15 +108,15 @@ async function readTails(reading: Reading, lines: number, print: Print): Promise
   const newest = newestLines(lines)
   const tail = async (source: Source): Promise<readonly JournalLine[]> => {
     const found: JournalLine[] = []
-    for await (const batch of orNotice(reading, source, trouble)) found.push(...batch)
+    for await (const batch of readOrWarn(reading, source, trouble)) found.push(...batch)
     return found
   }
-  await inOrder(reading.sources, TAILS_AT_ONCE, tail, async (found) => newest.add(found))
+  await mapConcurrentlyInOrder(reading.sources, TAILS_AT_ONCE, tail, async (found) => newest.add(found))
   await print(newest.lines())
   return trouble.count === 0
 }
 
-async function* orNotice(
+async function* readOrWarn(
   { api, lines, signal, onNotice, isStrict }: Reading,
   source: Source,
   trouble: { count: number },

@@ -7,7 +7,7 @@ import { KubeConfig } from '@kubernetes/client-node'
 import { machineUser } from '../../api-server/auth/identity.ts'
 import { JOIN_AGAIN } from '../../crds/machine-removal.ts'
 import { writeDurable } from '../../lib/durable-file.ts'
-import { whyUnreadable } from '../failure.ts'
+import { describeFileError } from '../failure.ts'
 import { DEFAULT_DATA_DIR } from '../flags.ts'
 
 export interface KubeconfigChoice {
@@ -49,7 +49,7 @@ export function loadKubeconfig(path: string): KubeConfig {
   } catch (cause) {
     if ((cause as NodeJS.ErrnoException).code === 'ENOENT')
       throw new Error(`there is no kubeconfig at ${path}: ${NEXT}`, { cause })
-    throw new Error(`${path} is not a valid kubeconfig: ${whyUnreadable(cause).split('\n')[0]}; ${NEXT}`, { cause })
+    throw new Error(`${path} is not a valid kubeconfig: ${describeFileError(cause).split('\n')[0]}; ${NEXT}`, { cause })
   }
   const [cluster, user] = [config.getCurrentCluster(), config.getCurrentUser()]
   if (!cluster || !URL.canParse(cluster.server)) throw new Error(`${path} names no API server: ${NEXT}`)
@@ -61,12 +61,12 @@ function readNamed(file: string, by: string): Buffer {
   try {
     return readFileSync(file)
   } catch (cause) {
-    throw new Error(`${by} names ${file}, which cannot be read: ${whyUnreadable(cause)}; ${NEXT}`, { cause })
+    throw new Error(`${by} names ${file}, which cannot be read: ${describeFileError(cause)}; ${NEXT}`, { cause })
   }
 }
 
 /** Replaces the cluster's CA with `ca` (PEM), both on disk and in the live `config`. */
-export async function keepTrust(config: KubeConfig, path: string, ca: string): Promise<void> {
+export async function updateKubeconfigCa(config: KubeConfig, path: string, ca: string): Promise<void> {
   const cluster = config.getCurrentCluster()
   if (cluster?.caFile) return writeDurable(cluster.caFile, ca, 0o644)
   if (!cluster?.caData) return
@@ -77,7 +77,7 @@ export async function keepTrust(config: KubeConfig, path: string, ca: string): P
 }
 
 /** Returns a message if the client certificate has expired or is not yet valid. */
-export function whyOutdated(config: KubeConfig, path: string): string | undefined {
+export function checkCertificateValidity(config: KubeConfig, path: string): string | undefined {
   const { certData, certFile } = config.getCurrentUser() ?? {}
   const pem = certData ? Buffer.from(certData, 'base64') : certFile && readFileSync(certFile)
   if (!pem) return undefined

@@ -2,7 +2,7 @@
 import { sleep, systemClock } from '../../lib/clock.ts'
 import { describeFailure } from './api.ts'
 import type { Session } from './session.ts'
-import { isPassing } from './watching.ts'
+import { isTransientError } from './watching.ts'
 
 const REFRESH_MS = 2_000
 const CLEAR = '\u001b[2J'
@@ -14,7 +14,7 @@ const CUT_LINES = '\u001b[?7l'
 const FOLD_LINES = '\u001b[?7h'
 
 /** Rejects if the first frame fails. Later transient errors are displayed and retried. */
-export async function keepShowing(session: Session, picture: (signal: AbortSignal) => Promise<string>): Promise<void> {
+export async function runLiveView(session: Session, picture: (signal: AbortSignal) => Promise<string>): Promise<void> {
   const { out } = session
   const { signal, release } = listenForEnd(session)
   let shown: string | undefined
@@ -27,7 +27,7 @@ export async function keepShowing(session: Session, picture: (signal: AbortSigna
         if (isFirst) await out.write(CUT_LINES + CLEAR)
       } catch (error) {
         if (signal.aborted) return
-        if (shown === undefined || !isPassing(error)) throw error
+        if (shown === undefined || !isTransientError(error)) throw error
         trouble = describeFailure(error)
       }
       await draw(session, shown, trouble)

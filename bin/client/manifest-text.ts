@@ -12,18 +12,18 @@ export interface Manifest {
   readonly repeated: readonly string[]
 }
 /** An invalid document. */
-export interface Mistake {
+export interface ManifestError {
   readonly source: string
   readonly error: Error
 }
 
 /** Throws if the text cannot be parsed at all. */
-export function manifestsIn(text: string, source: string): (Manifest | Mistake)[] {
-  return documentsOf(text).flatMap((json) => objectsIn(json, source))
+export function parseManifests(text: string, source: string): (Manifest | ManifestError)[] {
+  return documentsOf(text).flatMap((json) => parseDocumentObjects(json, source))
 }
 
 /** Parses one document. */
-export function objectsIn(json: string, source: string): (Manifest | Mistake)[] {
+export function parseDocumentObjects(json: string, source: string): (Manifest | ManifestError)[] {
   const repeated = scanJson(json).duplicates
   return expandList(parseJson(json)).map((document, at) => check(document, source, at === 0 ? repeated : []))
 }
@@ -73,7 +73,7 @@ function expandList(document: unknown): unknown[] {
   return kind === 'List' ? items : items.map((item) => ({ apiVersion, kind: kind.slice(0, -'List'.length), ...item }))
 }
 
-function check(document: unknown, source: string, repeated: readonly string[]): Manifest | Mistake {
+function check(document: unknown, source: string, repeated: readonly string[]): Manifest | ManifestError {
   const wrong = problemOf(document)
   return wrong ? { source, error: new Error(wrong) } : { source, object: document as ApiObject, repeated }
 }

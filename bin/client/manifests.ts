@@ -4,8 +4,8 @@ import { extname, join } from 'node:path'
 import type { Readable } from 'node:stream'
 import { checkUnitName } from '../../crds/unit-name.ts'
 import { decodeText } from '../../lib/text-encoding.ts'
-import { whyUnreadable } from '../failure.ts'
-import { type Manifest, type Mistake, manifestsIn } from './manifest-text.ts'
+import { describeFileError } from '../failure.ts'
+import { type Manifest, type ManifestError, parseManifests } from './manifest-text.ts'
 import { type DropIn, isUnitFile, unitOfFile } from './unit-file.ts'
 
 export interface ReadOptions {
@@ -22,8 +22,8 @@ const MAX_FILE_BYTES = 64 * 1024 * 1024
 export async function readManifests(
   paths: readonly string[],
   { recursive, stdin }: ReadOptions,
-): Promise<(Manifest | Mistake)[]> {
-  const found: (Manifest | Mistake)[] = []
+): Promise<(Manifest | ManifestError)[]> {
+  const found: (Manifest | ManifestError)[] = []
   for (const path of paths) {
     try {
       for (const file of await filesAt(path, recursive === true)) found.push(...(await readOne(file, stdin)))
@@ -35,12 +35,12 @@ export async function readManifests(
 }
 
 /** Adds the next step to a file system error. */
-function mistake(source: string, cause: unknown): Mistake {
+function mistake(source: string, cause: unknown): ManifestError {
   const error = cause as NodeJS.ErrnoException
   if (error.syscall === undefined) return { source, error }
   const next = /^https?:\/\//.test(source)
     ? `URLs are not supported: pipe "curl -fsSL ${source} |" into the command and pass -f -`
-    : `${whyUnreadable(error)}; -f takes a readable file or directory, or - for standard input`
+    : `${describeFileError(error)}; -f takes a readable file or directory, or - for standard input`
   return { source, error: new Error(next, { cause }) }
 }
 
@@ -59,12 +59,12 @@ function isManifestName(name: string): boolean {
   return EXTENSIONS.has(extname(name)) || checkUnitName(name) === undefined
 }
 
-async function readOne(path: string, stdin: Readable): Promise<(Manifest | Mistake)[]> {
+async function readOne(path: string, stdin: Readable): Promise<(Manifest | ManifestError)[]> {
   const source = path === '-' ? 'standard input' : path
   try {
     const text = decodeText(path === '-' ? await readStream(stdin) : await readBytes(path))
     if (isUnitFile(text)) return [{ source, object: unitOfFile(path, text, await readDropIns(path)), repeated: [] }]
-    return manifestsIn(text, source)
+    return parseManifests(text, source)
   } catch (error) {
     return [mistake(source, error)]
   }

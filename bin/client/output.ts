@@ -97,7 +97,7 @@ export function printable(text: string): string {
  * Calls `work` for each item, at most `limit` at a time, and `tell` with each result in order, as early as possible.
  * `work` must not reject; when `tell` does, no further item is begun.
  */
-export async function inOrder<T, R>(
+export async function mapConcurrentlyInOrder<T, R>(
   items: readonly T[],
   limit: number,
   work: (item: T) => Promise<R>,

@@ -4,7 +4,7 @@
  */
 import { isApiError } from '../../lib/api-error.ts'
 import { withDeadline } from '../../lib/deadline.ts'
-import { outputOn } from './exec.ts'
+import { captureOutput } from './exec.ts'
 import type { Session } from './session.ts'
 import type { Attempt, ReadyEndpoint } from './why-service.ts'
 
@@ -24,16 +24,18 @@ const LINE = /^(\S+) (\d+) (\d+)(.*)/
 const TIMED_OUT = 124
 
 /** Undefined if the caller may not exec on machines. Unreachable machines contribute no attempts. */
-export async function tryToConnect(
+export async function probeEndpoints(
   session: Session,
   machines: readonly string[],
   endpoints: readonly ReadyEndpoint[],
 ): Promise<Attempt[] | undefined> {
-  const answers = await Promise.all(machines.slice(0, MAX_MACHINES).map((name) => askOne(session, name, endpoints)))
+  const answers = await Promise.all(
+    machines.slice(0, MAX_MACHINES).map((name) => probeFromMachine(session, name, endpoints)),
+  )
   return answers.includes(undefined) ? undefined : answers.flatMap((answer) => answer ?? [])
 }
 
-async function askOne(
+async function probeFromMachine(
   session: Session,
   machine: string,
   endpoints: readonly ReadyEndpoint[],
@@ -44,7 +46,7 @@ async function askOne(
   const ways = tried.slice(0, MAX_ENDPOINTS).flatMap(({ address, port }) => [address, String(port)])
   try {
     const text = await withDeadline(session.signal, TIMEOUT_MS, (signal) =>
-      outputOn({ ...session, signal }, machine, ['bash', '-c', SCRIPT, 'reach', ...ways]),
+      captureOutput({ ...session, signal }, machine, ['bash', '-c', SCRIPT, 'reach', ...ways]),
     )
     return text.split('\n').flatMap((line) => attemptOf(machine, line))
   } catch (error) {

@@ -5,12 +5,12 @@ import { sleep, systemClock } from '../../lib/clock.ts'
 import type { Session } from './session.ts'
 import { tablePrinter } from './table.ts'
 
-const LOOK_EVERY_MS = 250
+const POLL_INTERVAL_MS = 250
 /** The server scans all Secrets to answer. */
 const TIMEOUT_MS = 60_000
 const COLUMNS = ['key', 'created', 'secrets'].map((name) => ({ name }))
 
-async function ask({ api, signal }: Session, method: 'GET' | 'POST'): Promise<SecretsReport> {
+async function requestKeyReport({ api, signal }: Session, method: 'GET' | 'POST'): Promise<SecretsReport> {
   return (await api.request(method, SECRET_KEYS_PATH, { signal, timeoutMs: TIMEOUT_MS })).value as SecretsReport
 }
 
@@ -20,7 +20,7 @@ const countOf = ({ keys, unencrypted }: SecretsReport): number =>
 /** Exits with 1 if any Secret is stored unencrypted. */
 export async function secretsStatus(session: Session, { output }: { readonly output?: string }): Promise<number> {
   const { out } = session
-  const report = await ask(session, 'GET')
+  const report = await requestKeyReport(session, 'GET')
   if (output === 'json') await out.line(JSON.stringify(report, null, 2))
   else {
     const { keys, unencrypted, isRotating, obstacle } = report
@@ -41,14 +41,14 @@ export async function secretsStatus(session: Session, { output }: { readonly out
 /** Resolves when the old keys are dropped. The rotation continues after Ctrl-C. */
 export async function rotateSecrets(session: Session): Promise<void> {
   const { out, signal } = session
-  let report = await ask(session, 'POST')
-  let pauseMs = LOOK_EVERY_MS
+  let report = await requestKeyReport(session, 'POST')
+  let pauseMs = POLL_INTERVAL_MS
   await out.line(`new key ${report.keys[0]?.name}: re-encrypting all Secrets`)
   while (report.isRotating && (await sleep(systemClock, pauseMs, signal))) {
     const askedMs = performance.now()
-    report = await ask(session, 'GET')
+    report = await requestKeyReport(session, 'GET')
     // Back off so that polling does not slow down the rotation.
-    pauseMs = Math.max(LOOK_EVERY_MS, 4 * (performance.now() - askedMs))
+    pauseMs = Math.max(POLL_INTERVAL_MS, 4 * (performance.now() - askedMs))
     if (out.isTerminal) await out.write(`\r${report.keys[0]?.secrets} of ${countOf(report)} `)
   }
   signal.throwIfAborted()

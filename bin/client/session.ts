@@ -74,7 +74,7 @@ async function exitCodeOf(error: unknown, out: Output, interrupted: AbortSignal)
 
 // The equivalent for commands that need no API client.
 
-export interface Surroundings {
+export interface CommandContext {
   readonly env: Readonly<Record<string, string | undefined>>
   /** Fires on Ctrl-C. */
   readonly signal: AbortSignal
@@ -84,7 +84,7 @@ export interface Surroundings {
 }
 
 /** Never rejects: errors go to stderr and the exit code. */
-export async function runWork(io: Io, work: (surroundings: Surroundings) => Promise<void>): Promise<void> {
+export async function runLocalCommand(io: Io, work: (surroundings: CommandContext) => Promise<void>): Promise<void> {
   const { signal, release } = io.interruption()
   const out = createOutput(io, () => undefined)
   try {

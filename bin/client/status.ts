@@ -8,12 +8,12 @@ import { renderLine } from '../../node-agent/serve/log-text.ts'
 import type { Api } from './api.ts'
 import { controllerProblems } from './controller-status.ts'
 import { type InactivePolicy, inactivePolicies } from './inactive.ts'
-import { newestOf } from './journal-source.ts'
+import { readLogTail } from './journal-source.ts'
 import { listObjects, readObject } from './objects.ts'
 import { type Output, printable } from './output.ts'
 import { MACHINES, objectPath, UNITS } from './resources.ts'
 import type { Session } from './session.ts'
-import { isActive, isSetWell, renderSetStatus, renderUnitStatus } from './unit-status.ts'
+import { isActive, isSetHealthy, renderSetStatus, renderUnitStatus } from './unit-status.ts'
 import { asUnit, instancesOf, unitNameOf } from './units.ts'
 import { type Policy, visiblePolicies } from './update-policies.ts'
 
@@ -95,9 +95,11 @@ async function unitsStatus(
   for (const [at, name] of names.entries()) {
     const unit = asUnit(await readObject(api, UNITS, name, { signal }))
     const isSet = isParent(unit)
-    isAllActive &&= isSet ? isSetWell(unit) : isActive(unit)
+    isAllActive &&= isSet ? isSetHealthy(unit) : isActive(unit)
     if (at > 0 && output === undefined) await out.line('')
-    const tell = isSet ? tellSet(session, unit, all, output) : tellUnit(session, unit, Number(lines), output)
+    const tell = isSet
+      ? printSetStatus(session, unit, all, output)
+      : printUnitStatus(session, unit, Number(lines), output)
     asked.push(await tell)
   }
   if (output === 'json') await out.write(`${JSON.stringify(asked.length === 1 ? asked[0] : asked, null, 2)}\n`)
@@ -105,7 +107,7 @@ async function unitsStatus(
 }
 
 /** Returns the JSON form, and prints the text form unless -o json is set. */
-async function tellSet(
+async function printSetStatus(
   { api, out, signal }: Session,
   set: Readonly<Unit>,
   isAll: boolean,
@@ -116,13 +118,13 @@ async function tellSet(
   return { unit: set, instances }
 }
 
-async function tellUnit(
+async function printUnitStatus(
   { api, out, signal }: Session,
   unit: Readonly<Unit>,
   lines: number,
   output: string | undefined,
 ): Promise<object> {
-  const [log, machineText] = await Promise.all([newestOf(api, unit, lines, signal), textOf(api, unit, signal)])
+  const [log, machineText] = await Promise.all([readLogTail(api, unit, lines, signal), textOf(api, unit, signal)])
   if (output === 'json') return { unit, log: log.lines, text: machineText }
   const shown = log.lines.map((line) => renderLine({ ...line, message: printable(line.message) }, line.machine))
   const text = renderUnitStatus({ unit, machineText }, out.paint, new Date())
@@ -148,7 +150,7 @@ async function textOf(api: Api, unit: Readonly<Unit>, signal: AbortSignal): Prom
 
 const SILENCE_MS = 10_000
 
-interface Trouble {
+interface StatusProblem {
   /** `unit/web.service` */
   readonly object: string
   readonly text: string
@@ -161,7 +163,7 @@ interface FleetSummary {
   readonly machines: { readonly total: number; readonly ready: number; readonly cordoned: number }
   /** `byState` is keyed by the values of `stateOf`. */
   readonly units: { readonly total: number; readonly byState: Readonly<Record<string, number>> }
-  readonly trouble: readonly Trouble[]
+  readonly trouble: readonly StatusProblem[]
   /** Absent if there are none. */
   readonly inactive?: readonly InactivePolicy[]
 }
@@ -203,7 +205,7 @@ function stateOf(unit: Readonly<Unit>): string {
   return status?.systemd?.activeState ?? 'not started'
 }
 
-function machineTrouble(machine: Readonly<Machine>): Trouble[] {
+function machineTrouble(machine: Readonly<Machine>): StatusProblem[] {
   const ready = readyOf(machine)
   const object = `machine/${machine.metadata.name}`
   if (ready?.status === 'True')
@@ -214,13 +216,13 @@ function machineTrouble(machine: Readonly<Machine>): Trouble[] {
   return [{ object, text, look: `flotilla why ${object}` }]
 }
 
-function updateTrouble({ metadata, status }: Policy): Trouble[] {
+function updateTrouble({ metadata, status }: Policy): StatusProblem[] {
   const text = status?.haltedReason ?? status?.awaiting?.message
   if (text === undefined) return []
   return [{ object: `updatepolicy/${metadata.name}`, text, look: `flotilla update status ${metadata.name}` }]
 }
 
-function unitTrouble(unit: Readonly<Unit>): Trouble[] {
+function unitTrouble(unit: Readonly<Unit>): StatusProblem[] {
   const text = unitProblem(unit)
   const object = `unit/${unit.metadata.name}`
   return text === undefined ? [] : [{ object, text, look: `flotilla why ${object}` }]

@@ -17,7 +17,7 @@ import { parseDurationMs } from '../../crds/duration.ts'
 import type { ApiObject } from '../../crds/kind.ts'
 import { isApiError } from '../../lib/api-error.ts'
 import { keyHash } from '../../lib/certificates.ts'
-import { lineOf, urlOf } from '../invitation.ts'
+import { formatJoinCommand, formatJoinUrl } from '../invitation.ts'
 import type { Session } from './session.ts'
 import { tablePrinter } from './table.ts'
 
@@ -50,12 +50,12 @@ export async function createToken(session: Session, options: TokenOptions): Prom
   if (options.server) await requireOwnEtcd(session)
   const [server, caHash] = [
     await reachableServer(session),
-    keyHash(new X509Certificate(authorityOf(session)).publicKey),
+    keyHash(new X509Certificate(requireCaCertificate(session)).publicKey),
   ]
   await api.request('POST', SECRETS, { body, signal })
   const token = `${parts.id}.${parts.secret}`
   const invitation = { server: new URL(server), token, caHash, asServer: options.server === true }
-  await out.line(options.url ? urlOf(invitation) : lineOf(invitation))
+  await out.line(options.url ? formatJoinUrl(invitation) : formatJoinCommand(invitation))
   const times = uses === undefined ? '' : uses === 1 ? ', single use' : `, ${uses} uses`
   out.note(
     `${options.url ? 'run "flotilla join URL" with it' : 'run it'} as root on the new ${options.server ? 'server' : 'machine'}; valid ${ttlMs === 0 ? 'until deleted' : `for ${options.ttl}`}${times}`,
@@ -80,7 +80,7 @@ function usesIn(text: string | undefined): number | undefined {
 }
 
 /** The server's CA certificate in PEM format. Throws if the kubeconfig has none. */
-export function authorityOf({ api }: Session): string {
+export function requireCaCertificate({ api }: Session): string {
   if (api.caCertificate !== undefined) return api.caCertificate
   throw new Error("the kubeconfig has no CA certificate: use the one in the server's data directory")
 }

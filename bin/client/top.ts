@@ -3,7 +3,7 @@ import type { ApiObject } from '../../crds/kind.ts'
 import type { NodeMetrics, PodMetrics, UnitMetrics } from '../../crds/load.ts'
 import type { Machine } from '../../crds/machine.ts'
 import { quantityNumber } from '../../crds/quantity.ts'
-import { keepShowing } from './live-picture.ts'
+import { runLiveView } from './live-picture.ts'
 import { listObjects, type Selection } from './objects.ts'
 import { MACHINES, type ResourceType } from './resources.ts'
 import type { Session } from './session.ts'
@@ -19,7 +19,7 @@ interface TopOptions {
 }
 
 /** Fields that the machine does not report are absent. */
-interface Used {
+interface UsageRow {
   readonly name: string
   readonly namespace?: string
   readonly machine?: string
@@ -34,8 +34,8 @@ interface Used {
 
 interface Subject {
   readonly columns: readonly string[]
-  read(session: Session, selection: Selection): Promise<readonly Used[]>
-  cells(used: Used): readonly unknown[]
+  read(session: Session, selection: Selection): Promise<readonly UsageRow[]>
+  cells(used: UsageRow): readonly unknown[]
 }
 
 export async function top(session: Session, word: string, options: TopOptions): Promise<number> {
@@ -50,7 +50,7 @@ export async function top(session: Session, word: string, options: TopOptions): 
     (await subject.read(session, { labelSelector: options.selector, namespace, signal })).toSorted(compare)
   if (options.output === 'json') await out.write(`${JSON.stringify(await look(session.signal), null, 2)}\n`)
   else if (out.isTerminal && !options.once)
-    await keepShowing(session, async (signal) => table(session, subject, await look(signal)))
+    await runLiveView(session, async (signal) => table(session, subject, await look(signal)))
   else {
     const used = await look(session.signal)
     if (used.length > 0) await out.write(table(session, subject, used))
@@ -59,7 +59,7 @@ export async function top(session: Session, word: string, options: TopOptions): 
   return 0
 }
 
-function table({ out }: Session, { columns, cells }: Subject, used: readonly Used[]): string {
+function table({ out }: Session, { columns, cells }: Subject, used: readonly UsageRow[]): string {
   const rows = used.map((each): Row => ({ cells: cells(each) }))
   return tablePrinter(
     columns.map((name) => ({ name })),
@@ -67,7 +67,7 @@ function table({ out }: Session, { columns, cells }: Subject, used: readonly Use
   ).print(rows)
 }
 
-type Compare = (one: Used, other: Used) => number
+type Compare = (one: UsageRow, other: UsageRow) => number
 
 const byName: Compare = (one, other) =>
   `${one.namespace}/${one.name}`.localeCompare(`${other.namespace}/${other.name}`, 'en', { numeric: true })
@@ -120,7 +120,7 @@ function subjectOf(word: string): Subject {
   return subject
 }
 
-async function readMachines({ api }: Session, { labelSelector, signal }: Selection): Promise<readonly Used[]> {
+async function readMachines({ api }: Session, { labelSelector, signal }: Selection): Promise<readonly UsageRow[]> {
   const selection = { labelSelector, ...(signal && { signal }) }
   const [machines, metrics] = await Promise.all([
     listObjects(api, MACHINES, selection),
@@ -143,7 +143,7 @@ async function readMachines({ api }: Session, { labelSelector, signal }: Selecti
   })
 }
 
-async function readUnits({ api }: Session, { namespace: _, ...selection }: Selection): Promise<readonly Used[]> {
+async function readUnits({ api }: Session, { namespace: _, ...selection }: Selection): Promise<readonly UsageRow[]> {
   const { items } = await listObjects(api, UNIT_METRICS, selection)
   return (items as unknown as UnitMetrics[]).map(({ metadata, machineName, tasks, ...load }) => ({
     name: metadata.name,
@@ -153,7 +153,7 @@ async function readUnits({ api }: Session, { namespace: _, ...selection }: Selec
   }))
 }
 
-async function readPods({ api }: Session, selection: Selection): Promise<readonly Used[]> {
+async function readPods({ api }: Session, selection: Selection): Promise<readonly UsageRow[]> {
   const { items } = await listObjects(api, POD_METRICS, selection)
   return (items as unknown as (PodMetrics & ApiObject)[]).map(({ metadata, containers }) => {
     const loads = containers.map(usageOf)
@@ -166,7 +166,7 @@ async function readPods({ api }: Session, selection: Selection): Promise<readonl
   })
 }
 
-function usageOf({ usage: { cpu, memory } }: Pick<NodeMetrics, 'usage'>): Pick<Used, 'cpu' | 'memoryBytes'> {
+function usageOf({ usage: { cpu, memory } }: Pick<NodeMetrics, 'usage'>): Pick<UsageRow, 'cpu' | 'memoryBytes'> {
   return given({
     cpu: cpu === undefined ? undefined : quantityNumber(cpu),
     memoryBytes: memory === undefined ? undefined : quantityNumber(memory),
@@ -180,7 +180,7 @@ function given<T extends object>(fields: T): { [Name in keyof T]?: Exclude<T[Nam
 const UNKNOWN = '<unknown>'
 
 /** Formatted as in kubectl top. */
-const cpuText = ({ cpu }: Used): string => (cpu === undefined ? UNKNOWN : `${Math.ceil(cpu * 1_000)}m`)
-const memoryText = ({ memoryBytes }: Used): string =>
+const cpuText = ({ cpu }: UsageRow): string => (cpu === undefined ? UNKNOWN : `${Math.ceil(cpu * 1_000)}m`)
+const memoryText = ({ memoryBytes }: UsageRow): string =>
   memoryBytes === undefined ? UNKNOWN : `${Math.round(memoryBytes / 2 ** 20)}Mi`
 const percent = (share: number | undefined): string => (share === undefined ? UNKNOWN : `${share}%`)

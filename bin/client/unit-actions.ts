@@ -5,11 +5,11 @@
 import { maxUnavailableOf } from '../../crds/max-unavailable.ts'
 import type { Unit } from '../../crds/unit.ts'
 import { isParent } from '../../crds/unit-set.ts'
-import type { ActionAnswer } from '../../node-agent/serve/action.ts'
+import type { ActionResponse } from '../../node-agent/serve/action.ts'
 import { describeRest } from '../../node-agent/units/observed-unit.ts'
 import { type Api, describeFailure } from './api.ts'
 import { readObject } from './objects.ts'
-import { inOrder, printable } from './output.ts'
+import { mapConcurrentlyInOrder, printable } from './output.ts'
 import { objectPath, UNITS } from './resources.ts'
 import type { Session } from './session.ts'
 import { isActive } from './unit-status.ts'
@@ -24,14 +24,14 @@ export async function restart(session: Session, words: readonly string[], verb: 
     const unit = asUnit(await readObject(api, UNITS, name, { signal }))
     const isUp = isParent(unit)
       ? await restartSet(session, unit, verb)
-      : await restartAll(session, [checked(unit, verb)], 1, verb)
+      : await restartAll(session, [requireLaunched(unit, verb)], 1, verb)
     if (!isUp) return 1
   }
   return 0
 }
 
 /** Refuses to restart a unit that is meant to be stopped. Reloads are validated by the machine. */
-function checked(unit: Readonly<Unit>, verb: Verb): Readonly<Unit> {
+function requireLaunched(unit: Readonly<Unit>, verb: Verb): Readonly<Unit> {
   const { name } = unit.metadata
   if (verb === 'reload' || unit.spec.desiredState === 'launched' || isActive(unit)) return unit
   throw new Error(`${name} is not launched (desiredState ${unit.spec.desiredState}): flotilla start ${name}`)
@@ -47,7 +47,7 @@ async function restartSet(session: Session, set: Readonly<Unit>, verb: Verb): Pr
   if (atOnce === 0)
     throw new Error(`${name} has maxUnavailable 0, which blocks restarts: restart its instances by name`)
   if (placed.length < instances.length) out.note(`${instances.length - placed.length} instances are not scheduled`)
-  const units = placed.map((unit) => checked(unit, verb))
+  const units = placed.map((unit) => requireLaunched(unit, verb))
   return await restartAll(session, units, atOnce, verb)
 }
 
@@ -62,7 +62,7 @@ async function restartAll(
   const work = async (unit: Readonly<Unit>) => ({ unit, answer: await restartOne(api, unit, verb, signal) })
   let told = 0
   try {
-    await inOrder(units, atOnce, work, async ({ unit, answer }) => {
+    await mapConcurrentlyInOrder(units, atOnce, work, async ({ unit, answer }) => {
       told++
       if (answer.refused === undefined) return await out.line(upText(unit, answer, verb))
       out.note(downText(unit, answer.refused, verb))
@@ -78,17 +78,17 @@ async function restartAll(
 }
 
 /** Never rejects: a failed request becomes a refusal in the answer. */
-async function restartOne(api: Api, unit: Readonly<Unit>, verb: Verb, signal: AbortSignal): Promise<ActionAnswer> {
+async function restartOne(api: Api, unit: Readonly<Unit>, verb: Verb, signal: AbortSignal): Promise<ActionResponse> {
   try {
-    const answer = await actOn(api, unit.metadata.name, { do: verb }, signal)
-    return { ...answer, ...whyNotUp(answer) }
+    const answer = await runUnitAction(api, unit.metadata.name, { do: verb }, signal)
+    return { ...answer, ...checkRestartResult(answer) }
   } catch (error) {
     return { refused: describeFailure(error) }
   }
 }
 
 /** Empty if the unit runs or completed successfully. Older agents do not report why a unit stopped. */
-export function whyNotUp({ refused, after }: ActionAnswer): Pick<ActionAnswer, 'refused'> {
+export function checkRestartResult({ refused, after }: ActionResponse): Pick<ActionResponse, 'refused'> {
   const { activeState = '', subState = '', result, rest } = after ?? {}
   if (refused !== undefined || activeState === 'active') return {}
   if (activeState !== 'inactive' || (result !== 'success' && !rest))
@@ -96,7 +96,7 @@ export function whyNotUp({ refused, after }: ActionAnswer): Pick<ActionAnswer, '
   return rest === undefined || rest.how === 'done' ? {} : { refused: describeRest(rest) }
 }
 
-function upText(unit: Readonly<Unit>, { before, after }: ActionAnswer, verb: Verb): string {
+function upText(unit: Readonly<Unit>, { before, after }: ActionResponse, verb: Verb): string {
   const { name } = unit.metadata
   const pids = before && after?.mainPID ? `, process ${before.mainPID || 'none'} -> ${after.mainPID}` : ''
   return `${name} ${verb}ed on ${holderOf(unit)}: ${after?.activeState} (${after?.subState})${pids}`
@@ -111,18 +111,18 @@ function downText(unit: Readonly<Unit>, why: string, verb: Verb): string {
 const TIMEOUT_MS = 220_000
 
 /** Calls `units/NAME/action` and waits for it. A systemd failure is returned in the answer, not thrown. */
-export async function actOn(
+export async function runUnitAction(
   api: Api,
   unit: string,
   query: Readonly<Record<string, string>>,
   signal: AbortSignal,
-): Promise<ActionAnswer> {
+): Promise<ActionResponse> {
   const path = objectPath(UNITS, unit)
   const { value } = await api.request('POST', `${path}/action?${new URLSearchParams(query)}`, {
     timeoutMs: TIMEOUT_MS,
     signal,
   })
-  return value as ActionAnswer
+  return value as ActionResponse
 }
 
 export interface KillOptions {
@@ -138,7 +138,7 @@ export async function kill(session: Session, words: readonly string[], options: 
     const unit = asUnit(await readObject(api, UNITS, name, { signal }))
     for (const each of isParent(unit) ? await instancesOf(api, unit, signal) : [unit]) {
       const query = { do: 'kill', signal: options.signal, who: options.killWho }
-      const { refused } = await actOn(api, each.metadata.name, query, signal)
+      const { refused } = await runUnitAction(api, each.metadata.name, query, signal)
       if (refused === undefined) await out.line(`${each.metadata.name} on ${holderOf(each)}: ${options.signal} sent`)
       else out.note(`${each.metadata.name} on ${holderOf(each)}: ${printable(refused)}`)
       if (refused !== undefined) missed++

@@ -70,11 +70,11 @@ function knownRows(unit: Readonly<Unit>, now: Date): string[] {
 
 /** False conditions that the other rows do not already show. */
 function conditionRows({ status }: Readonly<Unit>): string[] {
-  const wrong = (status?.conditions ?? []).filter((each) => each.status === 'False' && !TOLD_ABOVE.has(each.reason))
+  const wrong = (status?.conditions ?? []).filter((each) => each.status === 'False' && !SHOWN_REASONS.has(each.reason))
   return wrong.map(({ type, reason, message }) => row(type, printable(`${reason}: ${message}`)))
 }
 
-const TOLD_ABOVE = new Set(['Failed', 'Starting', 'Stopped', 'Completed'])
+const SHOWN_REASONS = new Set(['Failed', 'Starting', 'Stopped', 'Completed'])
 
 function coloured(line: string, tone: Tone | undefined, paint: Paint): string {
   return line.replace(/^(\s*Active: )(\S+ \([^)]*\))/, (_, label: string, state: string) => label + paint(tone, state))
@@ -116,13 +116,13 @@ interface SetView {
   readonly isAll: boolean
 }
 
-export function isSetWell({ status, spec }: Readonly<Unit>): boolean {
+export function isSetHealthy({ status, spec }: Readonly<Unit>): boolean {
   const { readyReplicas = 0, desiredReplicas = spec.replicas ?? 0 } = status ?? {}
   return readyReplicas >= desiredReplicas
 }
 
 export function renderSetStatus({ set, instances, isAll }: SetView, paint: Paint, now: Date): string {
-  const tone = isSetWell(set) ? 'good' : 'warn'
+  const tone = isSetHealthy(set) ? 'good' : 'warn'
   const what = isGlobal(set.spec) ? 'on every machine that matches' : `${set.spec.replicas} replicas`
   const ordered = isAll ? instances : [...instances.filter((unit) => !isActive(unit)), ...instances.filter(isActive)]
   const shown = isAll ? ordered : ordered.slice(0, SHOWN)

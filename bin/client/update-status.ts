@@ -1,5 +1,5 @@
 /** `flotilla update status`: summarizes each UpdatePolicy and its machines. */
-import { shareOut } from '../../controllers/update/members.ts'
+import { assignMachines } from '../../controllers/update/members.ts'
 import type { Machine } from '../../crds/machine.ts'
 import { findCondition } from '../../lib/conditions.ts'
 import { listObjects } from './objects.ts'
@@ -8,7 +8,7 @@ import { MACHINES } from './resources.ts'
 import type { Session } from './session.ts'
 import { tablePrinter } from './table.ts'
 import { allPolicies, NO_POLICY, namedPolicies, type Policy } from './update-policies.ts'
-import { inBrief } from './why-update.ts'
+import { summarizeUpdate } from './why-update.ts'
 
 export interface UpdateStatusOptions {
   readonly output?: string
@@ -49,7 +49,7 @@ export async function updateStatus(
   ])
   const machines = items as unknown as readonly Readonly<Machine>[]
   const now = new Date()
-  const shares = shareOut(all, machines)
+  const shares = assignMachines(all, machines)
   const statuses = shown.map((policy) => statusOf(policy, shares.get(policy.metadata.name)?.machines ?? [], now))
   if (output === 'json') await out.line(JSON.stringify(statuses, null, 4))
   else if (statuses.length === 0) out.note(NO_POLICY)
@@ -71,7 +71,7 @@ function statusOf(policy: Policy, own: readonly Readonly<Machine>[], now: Date):
       name: machine.metadata.name,
       phase: machine.status?.update?.phase ?? '',
       version: machine.status?.update?.version ?? '',
-      message: inBrief(machine, policy, now),
+      message: summarizeUpdate(machine, policy, now),
     })),
   }
 }

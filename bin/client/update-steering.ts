@@ -8,23 +8,25 @@ import { readObject } from './objects.ts'
 import { MACHINES, objectPath, type ResourceType, UPDATE_POLICIES } from './resources.ts'
 import type { Session } from './session.ts'
 import { allPolicies, NO_POLICY, namedPolicies, type Policy } from './update-policies.ts'
-import { type Step, WISHES, type Wish } from './update-wishes.ts'
+import { type PlannedPatch, ROLLOUT_ACTIONS, type Step } from './update-wishes.ts'
 import { policyOf } from './why-update.ts'
 
-export async function steer(session: Session, step: Step, words: readonly string[]): Promise<void> {
+export async function runRolloutAction(session: Session, step: Step, words: readonly string[]): Promise<void> {
   const policies = await namedPolicies(session, words)
   if (policies.length === 0) throw new Error(NO_POLICY)
   if (words.length === 0 && step !== 'pause' && policies.length > 1)
     throw new Error(`specify a policy: ${policies.map(({ metadata }) => metadata.name).join(', ')}`)
   for (const { metadata } of policies) {
     const { name } = metadata
-    const said = await change(session, UPDATE_POLICIES, name, (object) => WISHES[step](object as unknown as Policy))
+    const said = await change(session, UPDATE_POLICIES, name, (object) =>
+      ROLLOUT_ACTIONS[step](object as unknown as Policy),
+    )
     await session.out.line(`updatepolicy/${name} ${said}`)
-    if (step !== 'pause' && step !== 'resume') await tellIfPaused(session, name)
+    if (step !== 'pause' && step !== 'resume') await warnIfPaused(session, name)
   }
 }
 
-async function tellIfPaused({ api, signal, out }: Session, name: string): Promise<void> {
+async function warnIfPaused({ api, signal, out }: Session, name: string): Promise<void> {
   const { spec } = (await readObject(api, UPDATE_POLICIES, name, { signal })) as unknown as Policy
   if (spec.paused) out.note(`the policy is paused: flotilla update resume ${name}`)
 }
@@ -32,12 +34,14 @@ async function tellIfPaused({ api, signal, out }: Session, name: string): Promis
 export async function reboot(session: Session, words: readonly string[]): Promise<void> {
   const policies = await allPolicies(session)
   for (const name of words.map(machineNameOf)) {
-    const said = await change(session, MACHINES, name, (object) => wishToReboot(object as unknown as Machine, policies))
+    const said = await change(session, MACHINES, name, (object) =>
+      createRebootPatch(object as unknown as Machine, policies),
+    )
     await session.out.line(`machine/${name} ${said}`)
   }
 }
 
-function wishToReboot(machine: Readonly<Machine>, policies: readonly Policy[]): Wish {
+function createRebootPatch(machine: Readonly<Machine>, policies: readonly Policy[]): PlannedPatch {
   const { name } = machine.metadata
   const policy = policyOf(machine, policies)
   if (policy === undefined)
@@ -57,7 +61,7 @@ async function change(
   { api, signal }: Session,
   type: ResourceType,
   name: string,
-  wishFor: (object: ApiObject) => Wish,
+  wishFor: (object: ApiObject) => PlannedPatch,
 ): Promise<string> {
   for (let left = TRIES; ; left--) {
     const object = await readObject(api, type, name, { signal })

@@ -4,13 +4,13 @@ import type { UpdatePolicy } from '../../crds/update-policy.ts'
 
 export type Step = 'pause' | 'resume' | 'approve' | 'rollback'
 
-export interface Wish {
+export interface PlannedPatch {
   /** A merge patch; absent if nothing needs to change. */
   readonly patch?: object
   readonly said: string
 }
 
-export const WISHES: Readonly<Record<Step, (policy: Readonly<UpdatePolicy>) => Wish>> = {
+export const ROLLOUT_ACTIONS: Readonly<Record<Step, (policy: Readonly<UpdatePolicy>) => PlannedPatch>> = {
   pause: ({ spec }) =>
     spec.paused
       ? { said: 'was paused already' }

@@ -6,7 +6,7 @@ import { isUserName, newUserToken, USER_TOKEN_TYPE, userOf, userTokenSecret } fr
 import { isApiError } from '../../lib/api-error.ts'
 import type { Session } from './session.ts'
 import { tablePrinter } from './table.ts'
-import { authorityOf, reachableServer } from './tokens.ts'
+import { reachableServer, requireCaCertificate } from './tokens.ts'
 
 const SECRETS = `/api/v1/namespaces/${TOKEN_NAMESPACE}/secrets`
 const RBAC = '/apis/rbac.authorization.k8s.io/v1'
@@ -17,7 +17,7 @@ const USER_LABEL = 'flotilla.dev/user'
 export async function createUser(session: Session, name: string, { role }: { readonly role: string }): Promise<void> {
   const { api, out, signal } = session
   if (!isUserName(name)) throw new Error(`"${name}" is not a valid user name: use letters, digits, and . _ @ + -`)
-  const caCertificate = authorityOf(session)
+  const caCertificate = requireCaCertificate(session)
   if ((await tokensOf(session, name)).length > 0)
     throw new Error(`user ${name} already exists: revoke the old credentials with flotilla user remove ${name}`)
   await api.request('GET', `${RBAC}/clusterroles/${encodeURIComponent(role)}`, { signal }).catch((error) => {

@@ -48,21 +48,21 @@ export async function* followChanges(api: Api, type: ResourceType, options: Foll
     } catch (error) {
       if (signal.aborted) return
       if (isApiError(error, 410)) version = await relist()
-      else isAway = wentAway(error, isAway, onConnection)
+      else isAway = handleDisconnect(error, isAway, onConnection)
     }
     await sleep(systemClock, backoff.nextMs(), signal)
   }
 }
 
 /** Reports a transient failure once; rethrows any other error. */
-function wentAway(error: unknown, wasAway: boolean, tell: (isUp: boolean) => void): true {
-  if (!isPassing(error)) throw error
+function handleDisconnect(error: unknown, wasAway: boolean, tell: (isUp: boolean) => void): true {
+  if (!isTransientError(error)) throw error
   if (!wasAway) tell(false)
   return true
 }
 
 /** Whether a retry may succeed: the server is unreachable or temporarily unavailable. */
-export function isPassing(error: unknown): boolean {
+export function isTransientError(error: unknown): boolean {
   return error instanceof UnreachableError || isApiError(error, 429, 500, 503, 504)
 }
 

@@ -11,9 +11,9 @@ import type { UpdatePolicy } from '../../crds/update-policy.ts'
 import { findCondition } from '../../lib/conditions.ts'
 import { isActive } from '../../lib/unit-state.ts'
 import type { Explanation } from './why-unit.ts'
-import { nextOfUpdate, whyUpdate } from './why-update.ts'
+import { explainUpdate, suggestUpdateSteps } from './why-update.ts'
 
-interface MachineSight {
+interface MachineSnapshot {
   readonly machine: Readonly<Machine>
   /** Units bound to the machine. */
   readonly units: readonly Readonly<Unit>[]
@@ -22,10 +22,10 @@ interface MachineSight {
   readonly policy?: Readonly<UpdatePolicy> | undefined
 }
 
-export function whyMachine({ machine, units, pods = [], policy }: MachineSight): Explanation {
+export function explainMachine({ machine, units, pods = [], policy }: MachineSnapshot): Explanation {
   const { name } = machine.metadata
   const ready = findCondition(machine.status?.conditions, 'Ready')
-  const update = whyUpdate(machine, policy, new Date())
+  const update = explainUpdate(machine, policy, new Date())
   const isSilent = ready?.status === 'Unknown'
   const active = isSilent ? undefined : units.filter(isActive).length
   const facts = [
@@ -45,7 +45,7 @@ export function whyMachine({ machine, units, pods = [], policy }: MachineSight):
   const because = [`${ready.reason}: ${ready.message}`, ...facts]
   if (ready.status === 'True') {
     const { next, ...rest } = availability(machine)
-    return { ...rest, because, next: [...next, ...nextOfUpdate(machine, policy)] }
+    return { ...rest, because, next: [...next, ...suggestUpdateSteps(machine, policy)] }
   }
   const verdict = isSilent ? 'has stopped sending heartbeats' : 'is not ready'
   return { verdict, tone: 'bad', because, next: nextFor(name, ready) }

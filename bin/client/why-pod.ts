@@ -4,9 +4,9 @@ import type { Diagnosis } from '../../controllers/scheduler/simulate.ts'
 import type { Pod } from '../../crds/core/index.ts'
 import type { Machine } from '../../crds/machine.ts'
 import { findCondition } from '../../lib/conditions.ts'
-import { type Explanation, machinesSay } from './why-unit.ts'
+import { type Explanation, summarizeDiagnosis } from './why-unit.ts'
 
-export interface PodSight {
+export interface PodSnapshot {
   readonly pod: Readonly<Pod>
   /** Undefined if the pod is unscheduled or its machine does not exist. */
   readonly machine: Readonly<Machine> | undefined
@@ -14,7 +14,7 @@ export interface PodSight {
   readonly diagnosis: Diagnosis | undefined
 }
 
-export function whyPod({ pod, machine, diagnosis }: PodSight): Explanation {
+export function explainPod({ pod, machine, diagnosis }: PodSnapshot): Explanation {
   const { metadata, spec } = pod
   const where = { name: metadata.name, namespace: metadata.namespace ?? 'default' }
   const describe = `kubectl describe pod ${where.name} -n ${where.namespace}`
@@ -23,7 +23,7 @@ export function whyPod({ pod, machine, diagnosis }: PodSight): Explanation {
   if (metadata.deletionTimestamp) {
     const holders = (metadata.finalizers ?? []).map((finalizer) => `held by the finalizer ${finalizer}`)
     const because = [...holders, ...(spec.nodeName ? [`${spec.nodeName} is terminating it`] : [])]
-    const next = spec.nodeName && !isWell ? waysToFree(pod) : []
+    const next = spec.nodeName && !isWell ? forceDeleteHints(pod) : []
     return { verdict: `is being deleted since ${metadata.deletionTimestamp}`, tone: 'warn', because, next }
   }
   if (!spec.nodeName) return notPlaced(pod, diagnosis, describe)
@@ -40,7 +40,7 @@ export function whyPod({ pod, machine, diagnosis }: PodSight): Explanation {
       ],
       next: [
         machine ? `flotilla why machine/${spec.nodeName}` : 'flotilla get machines',
-        ...(isMember ? waysToFree(pod) : []),
+        ...(isMember ? forceDeleteHints(pod) : []),
       ],
     }
   }
@@ -52,7 +52,7 @@ export function whyPod({ pod, machine, diagnosis }: PodSight): Explanation {
 }
 
 /** How to release a pod from a machine that will not return. */
-function waysToFree({ metadata, spec }: Readonly<Pod>): string[] {
+function forceDeleteHints({ metadata, spec }: Readonly<Pod>): string[] {
   const pod = `kubectl delete pod ${metadata.name} -n ${metadata.namespace ?? 'default'} --force`
   return [`if ${spec.nodeName} is permanently down: kubectl delete machine ${spec.nodeName}, or ${pod}`]
 }
@@ -65,7 +65,7 @@ function onMachine(pod: Readonly<Pod>, next: readonly string[]): Explanation {
   return {
     verdict: isWell || phase === 'Failed' ? verdict : `${verdict}, and is not ready`,
     tone: isWell ? 'good' : phase === 'Failed' ? 'bad' : 'warn',
-    because: [...(message ? [message] : []), ...containersSay(pod)],
+    because: [...(message ? [message] : []), ...describeContainers(pod)],
     next: isWell ? [] : next,
   }
 }
@@ -97,7 +97,7 @@ function notPlaced({ spec }: Readonly<Pod>, diagnosis: Diagnosis | undefined, de
   const gates = (spec.schedulingGates ?? []).map(({ name }) => `waits for its scheduling gate ${name}`)
   if (gates.length > 0)
     return { verdict, tone: 'warn', because: gates, next: ['remove the gate, or wait for the controller that set it'] }
-  const said = diagnosis && machinesSay(diagnosis)
+  const said = diagnosis && summarizeDiagnosis(diagnosis)
   if (said) {
     const because = [...said.because, ...(lacksRoom(diagnosis) && (spec.priority ?? 0) > 0 ? [NO_PREEMPTION] : [])]
     return { verdict, tone: said.isRefused ? 'bad' : 'warn', because, next: said.next }
@@ -113,7 +113,7 @@ function lacksRoom({ machines }: Diagnosis): boolean {
   return machines.some(({ refusals }) => refusals.some(({ rule }) => rule === 'resources'))
 }
 
-function containersSay({ status }: Readonly<Pod>): string[] {
+function describeContainers({ status }: Readonly<Pod>): string[] {
   return [...(status?.initContainerStatuses ?? []), ...(status?.containerStatuses ?? [])].flatMap((container) => {
     const { name, state, restartCount } = container
     const { waiting, terminated } = state ?? {}

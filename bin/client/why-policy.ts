@@ -15,7 +15,7 @@ export function policiesOn(
   )
 }
 
-interface Door {
+interface TargetPort {
   readonly port: number
   readonly protocol: string
   /** The pod's named ports. */
@@ -23,14 +23,14 @@ interface Door {
 }
 
 /** Whether the policies deny all traffic to the port. */
-export function closedBy(policies: readonly Readonly<Policy>[], door: Door): boolean {
+export function deniesAllIngress(policies: readonly Readonly<Policy>[], door: TargetPort): boolean {
   const rules = policies.flatMap(({ spec }) => spec?.ingress ?? [])
   return policies.length > 0 && !rules.some(({ ports = [] }) => ports.length === 0 || ports.some(opens(door)))
 }
 
 type PolicyPort = NonNullable<NonNullable<NonNullable<Policy['spec']>['ingress']>[number]['ports']>[number]
 
-function opens({ port, protocol, names }: Door) {
+function opens({ port, protocol, names }: TargetPort) {
   return ({ port: first, endPort, protocol: own = 'TCP' }: PolicyPort): boolean => {
     if (own !== protocol) return false
     if (typeof first === 'string') return names.some((one) => one.name === first && one.port === port)

@@ -2,16 +2,16 @@
 import { backendOfPod, backendOfUnit } from '../../controllers/endpoint-slices/backends.ts'
 import { isReady, isTerminal } from '../../controllers/pod-state.ts'
 import type { EndpointSlice, Pod, Service } from '../../crds/core/index.ts'
-import { meant } from '../../crds/ignored-settings.ts'
-import { selects, unmet } from '../../crds/label-selector.ts'
+import { suggestSpelling } from '../../crds/ignored-settings.ts'
+import { findUnmetRequirement, selects } from '../../crds/label-selector.ts'
 import type { Machine } from '../../crds/machine.ts'
 import type { Unit } from '../../crds/unit.ts'
 import { READY } from '../../crds/unit-conditions.ts'
 import { INSTANCE_OF, isParent } from '../../crds/unit-set.ts'
 import { findCondition } from '../../lib/conditions.ts'
 import { isActive } from '../../lib/unit-state.ts'
-import { whyPod } from './why-pod.ts'
-import { closedBy, type Policy, policiesOn } from './why-policy.ts'
+import { explainPod } from './why-pod.ts'
+import { deniesAllIngress, type Policy, policiesOn } from './why-policy.ts'
 import type { Explanation } from './why-unit.ts'
 
 /** The result of a connection attempt from one machine. */
@@ -22,7 +22,7 @@ export interface Attempt {
   readonly answer: 'open' | 'refused' | 'silent'
 }
 
-export interface ServiceSight {
+export interface ServiceSnapshot {
   readonly service: Readonly<Service>
   /** Pods in the Service's namespace. */
   readonly pods: readonly Readonly<Pod>[]
@@ -59,7 +59,7 @@ interface Trouble {
 
 const MAX_SHOWN = 8
 
-export function whyService(sight: ServiceSight): Explanation {
+export function explainService(sight: ServiceSnapshot): Explanation {
   const { metadata, spec } = sight.service
   if (metadata.deletionTimestamp)
     return { verdict: `is being deleted since ${metadata.deletionTimestamp}`, tone: 'warn', because: [], next: [] }
@@ -71,15 +71,15 @@ export function whyService(sight: ServiceSight): Explanation {
       next: [],
     }
   if (!spec.ports?.length && spec.clusterIP !== 'None')
-    return { ...NOWHERE, because: ['it has no ports'], next: ['set spec.ports'] }
-  if (Object.keys(spec.selector ?? {}).length === 0) return ofWritten(sight)
+    return { ...NO_ENDPOINTS, because: ['it has no ports'], next: ['set spec.ports'] }
+  if (Object.keys(spec.selector ?? {}).length === 0) return explainManualEndpoints(sight)
   const members = membersOf(sight)
-  return members.length === 0 ? ofNobody(sight) : ofMembers(sight, members)
+  return members.length === 0 ? explainNoMatches(sight) : explainBackends(sight, members)
 }
 
-const NOWHERE = { verdict: 'has no working endpoints', tone: 'bad' } as const
+const NO_ENDPOINTS = { verdict: 'has no working endpoints', tone: 'bad' } as const
 
-function ofWritten({ service, slices, machines }: ServiceSight): Explanation {
+function explainManualEndpoints({ service, slices, machines }: ServiceSnapshot): Explanation {
   const { name, namespace = 'default' } = service.metadata
   const count = endpointsIn(slices).length
   if (count > 0)
@@ -88,18 +88,18 @@ function ofWritten({ service, slices, machines }: ServiceSight): Explanation {
       tone: 'good',
       because: [
         'it has no selector; its endpoints are managed manually',
-        ...outsiders(machines).map(({ fact }) => fact),
+        ...findNetworkProblems(machines).map(({ fact }) => fact),
       ],
       next: [],
     }
   return {
-    ...NOWHERE,
+    ...NO_ENDPOINTS,
     because: ['it has no selector and no manually created endpoints'],
     next: [`set spec.selector, or create Endpoints named ${name} in the namespace ${namespace}`],
   }
 }
 
-function ofNobody({ service, pods, units }: ServiceSight): Explanation {
+function explainNoMatches({ service, pods, units }: ServiceSnapshot): Explanation {
   const { metadata, spec } = service
   const { name, namespace = 'default' } = metadata
   const selector = spec.selector ?? {}
@@ -108,14 +108,14 @@ function ofNobody({ service, pods, units }: ServiceSight): Explanation {
   const nearest = nearestOf(selector, candidates)
   const because = [`nothing in the namespace ${namespace} has the labels ${wanted.join(',')}`]
   if (nearest === undefined)
-    return { ...NOWHERE, because, next: [`kubectl get pods -n ${namespace} --show-labels`, 'flotilla get units'] }
-  const missing = unmet({ matchLabels: selector }, nearest.labels) ?? ''
+    return { ...NO_ENDPOINTS, because, next: [`kubectl get pods -n ${namespace} --show-labels`, 'flotilla get units'] }
+  const missing = findUnmetRequirement({ matchLabels: selector }, nearest.labels) ?? ''
   const [key = ''] = missing.split('=')
   const own = Object.hasOwn(nearest.labels, key) ? nearest.labels[key] : undefined
   const patch = JSON.stringify({ spec: { selector: { [key]: own } } })
   const select = own === undefined ? [] : [`kubectl patch service ${name} -n ${namespace} -p '${patch}'`]
   return {
-    ...NOWHERE,
+    ...NO_ENDPOINTS,
     because: [
       ...because,
       `the closest match is ${nearest.name}: it has ${own === undefined ? 'no' : `${key}=${own}, not`} ${missing}`,
@@ -145,13 +145,15 @@ function nearestOf(selector: Readonly<Record<string, string>>, candidates: reado
     wanted.reduce((sum, [key, value]) => {
       const own = Object.hasOwn(labels, key) ? labels[key] : undefined
       if (own === undefined) return sum
-      return sum + (own === value ? 4 : meant(value, [own]) || own.includes(value) || value.includes(own) ? 2 : 1)
+      return (
+        sum + (own === value ? 4 : suggestSpelling(value, [own]) || own.includes(value) || value.includes(own) ? 2 : 1)
+      )
     }, 0)
   const [best] = candidates.map((each) => ({ each, points: points(each) })).toSorted((a, b) => b.points - a.points)
   return best && best.points > 0 ? best.each : undefined
 }
 
-function membersOf({ service, pods, units, machines }: ServiceSight): Member[] {
+function membersOf({ service, pods, units, machines }: ServiceSnapshot): Member[] {
   const isBehind = ({ metadata }: Readonly<Pod | Unit>) =>
     selects({ matchLabels: service.spec.selector }, metadata.labels ?? {})
   const named = (ports: readonly { readonly name?: string | undefined }[]) => ports.map(({ name = '' }) => name)
@@ -188,7 +190,7 @@ function podTrouble(pod: Readonly<Pod>, machines: readonly Readonly<Machine>[]):
   const { name, namespace = 'default' } = pod.metadata
   if (isReady(pod) && !pod.metadata.deletionTimestamp) return undefined
   const machine = machines.find(({ metadata }) => metadata.name === pod.spec.nodeName)
-  const { verdict, because } = whyPod({ pod, machine, diagnosis: undefined })
+  const { verdict, because } = explainPod({ pod, machine, diagnosis: undefined })
   const [reason = pod.status?.conditions?.find(({ type }) => type === 'Ready')?.message] = because
   return { fact: [verdict, reason].filter(Boolean).join(': '), next: `flotilla why pod/${namespace}/${name}` }
 }
@@ -213,20 +215,21 @@ function unitTrouble(unit: Readonly<Unit>): Trouble | undefined {
   return undefined
 }
 
-function ofMembers(sight: ServiceSight, members: readonly Member[]): Explanation {
+function explainBackends(sight: ServiceSnapshot, members: readonly Member[]): Explanation {
   const troubles = members.flatMap((member) => {
-    const trouble = member.trouble ?? lostPort(sight, member) ?? policyTrouble(sight, member) ?? deaf(sight, member)
+    const trouble =
+      member.trouble ?? findMissingPort(sight, member) ?? policyTrouble(sight, member) ?? findRefusedPort(sight, member)
     return trouble ? [{ ...trouble, fact: `${member.name} ${trouble.fact}` }] : []
   })
   const through = members.length - troubles.length
-  const ways = through > 0 ? [...outsiders(sight.machines), ...missingRoutes(sight)] : []
+  const ways = through > 0 ? [...findNetworkProblems(sight.machines), ...missingRoutes(sight)] : []
   const unwritten = through > 0 && endpointsIn(sight.slices).length === 0 ? [NOT_WRITTEN] : []
   const found = [...troubles, ...unwritten, ...ways]
   const isLost = through === 0 || unwritten.length > 0
   const verdict = troubles.length === 0 ? countOf(through, 'endpoint') : `${through} of ${members.length} endpoints`
   const rest = found.length - MAX_SHOWN
   return {
-    verdict: isLost ? NOWHERE.verdict : `routes to ${verdict}`,
+    verdict: isLost ? NO_ENDPOINTS.verdict : `routes to ${verdict}`,
     tone: isLost ? 'bad' : found.length > 0 ? 'warn' : 'good',
     because: [
       ...found.slice(0, MAX_SHOWN).map(({ fact }) => fact),
@@ -244,7 +247,7 @@ const NOT_WRITTEN: Trouble = {
 }
 
 /** The Service targets a port name that the member lacks, or a port number that a unit does not declare. */
-function lostPort({ service }: ServiceSight, { name, ports, reached, isUnit }: Member): Trouble | undefined {
+function findMissingPort({ service }: ServiceSnapshot, { name, ports, reached, isUnit }: Member): Trouble | undefined {
   const lost = (service.spec.ports ?? []).find((port) => !reached.includes(port.name ?? ''))
   if (lost === undefined) return undefined
   const own = ports.map((port) => (port.name ? `${port.name} (${port.port})` : String(port.port)))
@@ -260,11 +263,11 @@ function lostPort({ service }: ServiceSight, { name, ports, reached, isUnit }: M
   }
 }
 
-function policyTrouble(sight: ServiceSight, member: Member): Trouble | undefined {
+function policyTrouble(sight: ServiceSnapshot, member: Member): Trouble | undefined {
   if (member.isUnit) return undefined
   const ports = endpointsIn(sight.slices).filter(({ target }) => target === member.name)
   const about = policiesOn(sight.policies, member.labels)
-  const shut = ports.find((port) => closedBy(about, { ...port, names: member.ports }))
+  const shut = ports.find((port) => deniesAllIngress(about, { ...port, names: member.ports }))
   if (shut === undefined) return undefined
   const names = about.map(({ metadata }) => metadata.name)
   const namespace = sight.service.metadata.namespace ?? 'default'
@@ -275,7 +278,10 @@ function policyTrouble(sight: ServiceSight, member: Member): Trouble | undefined
 }
 
 /** Every machine that tried was refused. */
-function deaf({ slices, attempts = [] }: ServiceSight, { name, isUnit, ports }: Member): Trouble | undefined {
+function findRefusedPort(
+  { slices, attempts = [] }: ServiceSnapshot,
+  { name, isUnit, ports }: Member,
+): Trouble | undefined {
   for (const { target, address, port } of endpointsIn(slices)) {
     const tried = attempts.filter((attempt) => attempt.address === address && attempt.port === port)
     if (target !== name || tried.length === 0 || tried.some(({ answer }) => answer !== 'refused')) continue
@@ -288,7 +294,7 @@ function deaf({ slices, attempts = [] }: ServiceSight, { name, isUnit, ports }: 
   return undefined
 }
 
-function outsiders(machines: readonly Readonly<Machine>[]): Trouble[] {
+function findNetworkProblems(machines: readonly Readonly<Machine>[]): Trouble[] {
   return machines.flatMap(({ metadata, status }) => {
     const network = findCondition(status?.conditions, 'NetworkReady')
     if (network?.status !== 'False') return []
@@ -299,7 +305,7 @@ function outsiders(machines: readonly Readonly<Machine>[]): Trouble[] {
 const whyMachine = (name: string) => `flotilla why machine/${name}`
 
 /** One finding for each machine whose connection attempts timed out. */
-function missingRoutes({ slices, attempts = [] }: ServiceSight): Trouble[] {
+function missingRoutes({ slices, attempts = [] }: ServiceSnapshot): Trouble[] {
   const silent = attempts.filter(({ answer }) => answer === 'silent')
   return [...new Set(silent.map(({ machine }) => machine))].map((machine) => {
     const lost = endpointsIn(slices).filter(({ address, port }) =>
@@ -312,7 +318,7 @@ function missingRoutes({ slices, attempts = [] }: ServiceSight): Trouble[] {
 }
 
 /** TCP endpoints without a NetworkPolicy; a policy would make the probe's result meaningless. */
-export function endpointsToTry({ slices, pods, policies }: Omit<ServiceSight, 'attempts'>): ReadyEndpoint[] {
+export function endpointsToTry({ slices, pods, policies }: Omit<ServiceSnapshot, 'attempts'>): ReadyEndpoint[] {
   const guarded = new Set(
     pods
       .filter(({ metadata }) => policiesOn(policies, metadata.labels ?? {}).length > 0)

@@ -1,7 +1,7 @@
 /** Explains a unit's state: the first lifecycle step that has not completed, and who last changed the unit. */
 
 import type { Refusal } from '../../controllers/scheduler/rules/rule.ts'
-import type { Diagnosis, MachineAnswer } from '../../controllers/scheduler/simulate.ts'
+import type { Diagnosis, MachineVerdict } from '../../controllers/scheduler/simulate.ts'
 import { age } from '../../crds/age.ts'
 import { ignoredSettings } from '../../crds/ignored-settings.ts'
 import type { Machine } from '../../crds/machine.ts'
@@ -11,7 +11,7 @@ import { isTemplate } from '../../crds/unit-name.ts'
 import { isParent } from '../../crds/unit-set.ts'
 import { findCondition } from '../../lib/conditions.ts'
 
-export interface UnitSight {
+export interface UnitSnapshot {
   readonly unit: Readonly<Unit>
   /** Undefined if the unit is unscheduled or its machine does not exist. */
   readonly machine: Readonly<Machine> | undefined
@@ -20,14 +20,14 @@ export interface UnitSight {
   readonly now: Date
 }
 
-type Step = (sight: UnitSight) => Explanation | undefined
+type Step = (sight: UnitSnapshot) => Explanation | undefined
 
 /** The checks, in lifecycle order. */
 const STEPS: readonly Step[] = [deleted, notWanted, parent, notPlaced, machineGone, machineNotReady, notTaken, state]
 /** How long the scheduler may take before its silence is reported. */
 const PATIENCE_MS = 10_000
 
-export function whyUnit(sight: UnitSight): Explanation {
+export function explainUnit(sight: UnitSnapshot): Explanation {
   for (const step of STEPS) {
     const found = step(sight)
     if (found) return withSupport(found, sight.unit)
@@ -35,14 +35,14 @@ export function whyUnit(sight: UnitSight): Explanation {
   return { verdict: 'its agent has not reported yet', tone: 'warn', because: [], next: [again(sight)] }
 }
 
-function deleted({ unit }: UnitSight): Explanation | undefined {
+function deleted({ unit }: UnitSnapshot): Explanation | undefined {
   const { deletionTimestamp, finalizers = [] } = unit.metadata
   if (!deletionTimestamp) return undefined
   const because = finalizers.map((finalizer) => `held by the finalizer ${finalizer}`)
   return { verdict: `is being deleted since ${deletionTimestamp}`, tone: 'warn', because, next: [] }
 }
 
-function notWanted({ unit }: UnitSight): Explanation | undefined {
+function notWanted({ unit }: UnitSnapshot): Explanation | undefined {
   const { name } = unit.metadata
   if (unit.spec.desiredState !== 'inactive' || unit.status?.machineName) return undefined
   if (isTemplate(unit.spec.unitName ?? name))
@@ -60,7 +60,7 @@ function notWanted({ unit }: UnitSight): Explanation | undefined {
   }
 }
 
-function parent({ unit }: UnitSight): Explanation | undefined {
+function parent({ unit }: UnitSnapshot): Explanation | undefined {
   const { readyReplicas = 0, desiredReplicas = unit.spec.replicas } = unit.status ?? {}
   if (!isParent(unit) || desiredReplicas === undefined) return undefined
   const progressing = findCondition(unit.status?.conditions, 'Progressing')
@@ -78,12 +78,12 @@ function scheduledOf(unit: Readonly<Unit>): Condition | undefined {
   return findCondition(unit.status?.conditions, 'Scheduled')
 }
 
-function notPlaced(sight: UnitSight): Explanation | undefined {
+function notPlaced(sight: UnitSnapshot): Explanation | undefined {
   const { unit, now } = sight
   if (unit.spec.machineName) return undefined
   const scheduled = scheduledOf(unit)
   const verdict = 'does not run: it is not scheduled'
-  const asked = sight.diagnosis && machinesSay(sight.diagnosis)
+  const asked = sight.diagnosis && summarizeDiagnosis(sight.diagnosis)
   if (asked && (scheduled || asked.isRefused)) return { verdict, tone: 'bad', because: asked.because, next: asked.next }
   if (scheduled?.status === 'False')
     return { verdict, tone: 'bad', because: splitReasons(scheduled.message), next: nextForPlacement(scheduled) }
@@ -103,7 +103,7 @@ function nextForPlacement({ reason, message }: Condition): string[] {
   return machine === undefined ? ['flotilla get machines -o wide'] : [`flotilla why machine/${machine}`]
 }
 
-function machineGone({ unit, machine }: UnitSight): Explanation | undefined {
+function machineGone({ unit, machine }: UnitSnapshot): Explanation | undefined {
   const { machineName } = unit.spec
   if (!machineName || machine) return undefined
   return {
@@ -118,7 +118,7 @@ function machineGone({ unit, machine }: UnitSight): Explanation | undefined {
   }
 }
 
-function machineNotReady({ unit, machine }: UnitSight): Explanation | undefined {
+function machineNotReady({ unit, machine }: UnitSnapshot): Explanation | undefined {
   const ready = findCondition(machine?.status?.conditions, 'Ready')
   if (!machine || ready?.status === 'True') return undefined
   const { name } = machine.metadata
@@ -139,7 +139,7 @@ const FAILOVER: Readonly<Record<Unit['spec']['failover'], string>> = {
   none: 'it stays with its machine',
 }
 
-function notTaken(sight: UnitSight): Explanation | undefined {
+function notTaken(sight: UnitSnapshot): Explanation | undefined {
   const { unit } = sight
   const { machineName: wanted } = unit.spec
   const holder = unit.status?.machineName
@@ -150,12 +150,12 @@ function notTaken(sight: UnitSight): Explanation | undefined {
   return { verdict: `does not run yet: it is moving to ${wanted}`, tone: 'warn', because, next: [again(sight)] }
 }
 
-function state(sight: UnitSight): Explanation | undefined {
+function state(sight: UnitSnapshot): Explanation | undefined {
   const { unit } = sight
   const active = findCondition(unit.status?.conditions, 'Active')
   if (!active) return undefined
   const where = unit.status?.machineName ?? unit.spec.machineName
-  const because = [`${active.reason}: ${active.message}`, ...systemdWords(unit), ...changesOf(unit, sight.now)]
+  const because = [`${active.reason}: ${active.message}`, ...describeSystemdState(unit), ...changesOf(unit, sight.now)]
   const kind = VERDICTS[active.reason] ?? { tone: active.status === 'True' ? 'good' : 'bad', text: 'does not run' }
   return { verdict: `${kind.text} on ${where}`, tone: kind.tone, because, next: nextFor(active.reason, sight) }
 }
@@ -172,7 +172,7 @@ const VERDICTS: Readonly<Record<string, { readonly tone: Explanation['tone']; re
   NotSupported: { tone: 'bad', text: 'requires an unsupported feature' },
 }
 
-function systemdWords({ status }: Readonly<Unit>): string[] {
+function describeSystemdState({ status }: Readonly<Unit>): string[] {
   const { loadState, activeState, subState, result, restarts = 0, exitStatus = 0 } = status?.systemd ?? {}
   if (activeState === undefined) return []
   const words = [`systemd: ${loadState}, ${activeState} (${subState})`]
@@ -182,7 +182,7 @@ function systemdWords({ status }: Readonly<Unit>): string[] {
   return [words.join(', ')]
 }
 
-function nextFor(reason: string, { unit }: UnitSight): string[] {
+function nextFor(reason: string, { unit }: UnitSnapshot): string[] {
   const { name } = unit.metadata
   const machine = unit.status?.machineName ?? unit.spec.machineName
   switch (reason) {
@@ -242,7 +242,7 @@ function ignoredIn({ metadata, spec, status }: Readonly<Unit>): readonly string[
   return ignoredSettings(spec.unitName ?? metadata.name, spec.content)
 }
 
-function again({ unit }: UnitSight): string {
+function again({ unit }: UnitSnapshot): string {
   return `flotilla watch unit/${unit.metadata.name}`
 }
 
@@ -250,7 +250,7 @@ function olderThan(timestamp: string | null | undefined, now: Date, ageMs: numbe
   return now.getTime() - Date.parse(timestamp ?? '') > ageMs
 }
 
-interface MachinesSay {
+interface DiagnosisSummary {
   readonly isRefused: boolean
   readonly because: readonly string[]
   readonly next: readonly string[]
@@ -258,7 +258,7 @@ interface MachinesSay {
 
 const MAX_SHOWN = 20
 
-export function machinesSay({ machines, smallest }: Diagnosis): MachinesSay | undefined {
+export function summarizeDiagnosis({ machines, smallest }: Diagnosis): DiagnosisSummary | undefined {
   if (machines.length === 0) return undefined
   const free = machines.filter(({ refusals }) => refusals.length === 0)
   const rest = machines.length - MAX_SHOWN
@@ -275,15 +275,15 @@ export function machinesSay({ machines, smallest }: Diagnosis): MachinesSay | un
   }
 }
 
-function lineOf({ machine, refusals }: MachineAnswer): string {
-  return `  ${machine}: ${refusals.map(inWords).join('; ') || 'can take it'}`
+function lineOf({ machine, refusals }: MachineVerdict): string {
+  return `  ${machine}: ${refusals.map(formatRefusal).join('; ') || 'can take it'}`
 }
 
-function inWords({ reason, detail }: Refusal): string {
+function formatRefusal({ reason, detail }: Refusal): string {
   return detail === undefined ? reason : `${reason} (${detail})`
 }
 
-function fixesOf({ refusals }: MachineAnswer): string[] {
+function fixesOf({ refusals }: MachineVerdict): string[] {
   return [...new Set(refusals.map(({ fix }) => `  ${fix}`))]
 }
 
@@ -296,7 +296,7 @@ interface Entry {
 }
 
 /** The spec fields to report, with their descriptions. */
-const TOLD: Readonly<Record<string, string>> = {
+const REPORTED_FIELDS: Readonly<Record<string, string>> = {
   machineName: 'placed there',
   content: 'content set',
   desiredState: 'desiredState set',
@@ -307,7 +307,7 @@ function changesOf({ metadata, status }: Readonly<Unit>, now: Date): string[] {
   const revision = status?.hash ? [`revision ${status.hash.slice(0, 7)}, generation ${metadata.generation ?? 1}`] : []
   return [
     ...revision,
-    ...Object.entries(TOLD).flatMap(([field, words]) => {
+    ...Object.entries(REPORTED_FIELDS).flatMap(([field, words]) => {
       const newest = entries
         .filter(({ fields }) => `f:${field}` in fields)
         .toSorted(byTime)

@@ -1,14 +1,21 @@
 /** Explains what a machine is waiting for before it reboots into an update. */
-import { shareOut } from '../../controllers/update/members.ts'
+import { assignMachines } from '../../controllers/update/members.ts'
 import type { Machine } from '../../crds/machine.ts'
 import type { UpdatePolicy } from '../../crds/update-policy.ts'
-import { freeTurns, holderOf, strategyOf, turnsOf, wantsReboot, whyClosed } from '../../crds/update-turns.ts'
+import {
+  explainLocksSuspended,
+  freeRebootLocks,
+  holderOf,
+  rebootLocksOf,
+  strategyOf,
+  wantsReboot,
+} from '../../crds/update-turns.ts'
 
 export function policyOf(
   machine: Readonly<Machine>,
   policies: readonly Readonly<UpdatePolicy>[],
 ): Readonly<UpdatePolicy> | undefined {
-  const shares = shareOut(policies, [machine])
+  const shares = assignMachines(policies, [machine])
   return policies.find(({ metadata }) => (shares.get(metadata.name)?.machines.length ?? 0) > 0)
 }
 
@@ -16,7 +23,11 @@ const AT_REST: ReadonlySet<string> = new Set(['Idle', 'Confirmed'])
 const WAITING: ReadonlySet<string> = new Set(['Staged', 'Queued'])
 
 /** One fact per line; empty if no update is pending. */
-export function whyUpdate(machine: Readonly<Machine>, policy: Readonly<UpdatePolicy> | undefined, now: Date): string[] {
+export function explainUpdate(
+  machine: Readonly<Machine>,
+  policy: Readonly<UpdatePolicy> | undefined,
+  now: Date,
+): string[] {
   const { phase = 'Idle', staged, message } = machine.status?.update ?? {}
   const isAsked = wantsReboot(machine)
   const isAtRest = AT_REST.has(phase)
@@ -27,17 +38,17 @@ export function whyUpdate(machine: Readonly<Machine>, policy: Readonly<UpdatePol
   const own = isAtRest ? 'a reboot was requested' : `update: ${what}${message ? `: ${message}` : ''}`
   if (!isAsked && !WAITING.has(phase)) return [own]
   // A halted or unapproved release does not block a requested reboot.
-  return [own, waitsFor(machine, policy && isAsked ? regardless(policy) : policy, now)]
+  return [own, waitsFor(machine, policy && isAsked ? withoutHalts(policy) : policy, now)]
 }
 
 /** A one-line version. A machine that holds a reboot slot reports its own reason. */
-export function inBrief(machine: Readonly<Machine>, policy: Readonly<UpdatePolicy>, now: Date): string {
-  const hasTurn = turnsOf(policy).holders.includes(holderOf(machine))
+export function summarizeUpdate(machine: Readonly<Machine>, policy: Readonly<UpdatePolicy>, now: Date): string {
+  const hasTurn = rebootLocksOf(policy).holders.includes(holderOf(machine))
   const said = hasTurn ? machine.status?.update?.message : undefined
-  return said ?? whyUpdate(machine, policy, now).at(-1) ?? ''
+  return said ?? explainUpdate(machine, policy, now).at(-1) ?? ''
 }
 
-function regardless({ status, ...policy }: Readonly<UpdatePolicy>): Readonly<UpdatePolicy> {
+function withoutHalts({ status, ...policy }: Readonly<UpdatePolicy>): Readonly<UpdatePolicy> {
   const { awaiting: _, haltedReason: __, ...rest } = status ?? {}
   return { ...policy, status: rest }
 }
@@ -45,21 +56,21 @@ function regardless({ status, ...policy }: Readonly<UpdatePolicy>): Readonly<Upd
 function waitsFor(machine: Readonly<Machine>, policy: Readonly<UpdatePolicy> | undefined, now: Date): string {
   if (policy === undefined) return 'no UpdatePolicy selects it, so it cannot get a reboot slot'
   const { name } = policy.metadata
-  const { holders, grants } = turnsOf(policy)
+  const { holders, grants } = rebootLocksOf(policy)
   if (holders.includes(holderOf(machine))) return `it holds a reboot slot of UpdatePolicy ${name}`
   if (strategyOf(policy) === 'off') return `UpdatePolicy ${name} is off: its machines are rebooted manually`
-  const closed = whyClosed(policy, now)
+  const closed = explainLocksSuspended(policy, now)
   if (closed) return `UpdatePolicy ${name} grants no reboot slots: ${closed}`
   const { awaiting } = policy.status ?? {}
   if (awaiting) return `UpdatePolicy ${name} is waiting for approval: ${awaiting.message}`
   // Hosts that run locksmith have no Machine, only an ID.
   const names = holders.map((holder) => grants.find((grant) => grant.holder === holder)?.machine ?? holder)
-  if (freeTurns(policy) <= 0)
+  if (freeRebootLocks(policy) <= 0)
     return `it is waiting for a reboot slot of UpdatePolicy ${name}, held by ${names.join(', ')}`
   return `it is waiting for a reboot slot of UpdatePolicy ${name}`
 }
 
-export function nextOfUpdate(machine: Readonly<Machine>, policy: Readonly<UpdatePolicy> | undefined): string[] {
+export function suggestUpdateSteps(machine: Readonly<Machine>, policy: Readonly<UpdatePolicy> | undefined): string[] {
   const phase = machine.status?.update?.phase ?? 'Idle'
   if (!WAITING.has(phase) && !wantsReboot(machine)) return []
   const { name } = machine.metadata

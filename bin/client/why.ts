@@ -4,7 +4,7 @@ import { asUnits } from '../../controllers/scheduler/pods.ts'
 import { diagnose } from '../../controllers/scheduler/simulate.ts'
 import { age } from '../../crds/age.ts'
 import type { EndpointSlice, Event, Pod, Service } from '../../crds/core/index.ts'
-import { PEOPLE } from '../../crds/group.ts'
+import { USER_ACTION_SOURCE } from '../../crds/group.ts'
 import { contains, parseRange } from '../../crds/ipv4-range.ts'
 import type { ApiObject } from '../../crds/kind.ts'
 import type { Machine } from '../../crds/machine.ts'
@@ -18,7 +18,7 @@ import type { Api } from './api.ts'
 import { readStorage } from './claimed-storage.ts'
 import { listObjects, readObject, type Selection } from './objects.ts'
 import { type Output, printable } from './output.ts'
-import { tryToConnect } from './reach.ts'
+import { probeEndpoints } from './reach.ts'
 import {
   ENDPOINT_SLICES,
   EVENTS,
@@ -33,16 +33,16 @@ import {
 import type { Session } from './session.ts'
 import { unitNameOf } from './units.ts'
 import { visiblePolicies } from './update-policies.ts'
-import { whyMachine } from './why-machine.ts'
-import { whyPod } from './why-pod.ts'
+import { explainMachine } from './why-machine.ts'
+import { explainPod } from './why-pod.ts'
 import type { Policy } from './why-policy.ts'
-import { endpointsToTry, type ReadyEndpoint, whyService } from './why-service.ts'
-import { type Explanation, whyUnit } from './why-unit.ts'
+import { endpointsToTry, explainService, type ReadyEndpoint } from './why-service.ts'
+import { type Explanation, explainUnit } from './why-unit.ts'
 import { policyOf } from './why-update.ts'
 
 const SHOWN_EVENTS = 8
 /** User actions have their own quota, or newer Events would always displace them. */
-const SHOWN_DEEDS = 4
+const SHOWN_USER_EVENTS = 4
 
 export async function why(session: Session, word: string): Promise<number> {
   const { api, out, signal } = session
@@ -73,8 +73,8 @@ async function aboutUnit({ api, signal }: Session, name: string): Promise<Answer
   const { machineName } = unit.spec
   const machine = machineName ? await findMachine({ api, signal }, machineName) : undefined
   const now = new Date()
-  const diagnosis = machineName ? undefined : await askMachines({ api, signal }, unit, now)
-  return { object, explanation: whyUnit({ unit, machine, diagnosis, now }) }
+  const diagnosis = machineName ? undefined : await diagnoseScheduling({ api, signal }, unit, now)
+  return { object, explanation: explainUnit({ unit, machine, diagnosis, now }) }
 }
 
 async function aboutPod({ api, signal }: Session, namespace: string, name: string): Promise<Answer> {
@@ -84,12 +84,12 @@ async function aboutPod({ api, signal }: Session, namespace: string, name: strin
   const machine = nodeName ? await findMachine({ api, signal }, nodeName) : undefined
   const storage = nodeName ? undefined : await readStorage({ api, signal }, pod)
   const [unit] = nodeName ? [] : asUnits([pod], storage)
-  const diagnosis = unit && (await askMachines({ api, signal }, unit, new Date(), storage))
-  return { object, explanation: whyPod({ pod, machine, diagnosis }) }
+  const diagnosis = unit && (await diagnoseScheduling({ api, signal }, unit, new Date(), storage))
+  return { object, explanation: explainPod({ pod, machine, diagnosis }) }
 }
 
 /** Runs the scheduler's rules locally, because the Scheduled condition holds only a summary. */
-async function askMachines(
+async function diagnoseScheduling(
   { api, signal }: Pick<Session, 'api' | 'signal'>,
   unit: Readonly<Unit>,
   now: Date,
@@ -143,7 +143,7 @@ async function aboutMachine({ api, signal }: Session, name: string): Promise<Ans
     machine: object as unknown as Readonly<Machine>,
     units: items as unknown as readonly Readonly<Unit>[],
   }
-  return { object, explanation: whyMachine(sight) }
+  return { object, explanation: explainMachine(sight) }
 }
 
 async function aboutService(session: Session, namespace: string, name: string): Promise<Answer> {
@@ -169,8 +169,8 @@ async function aboutService(session: Session, namespace: string, name: string): 
   }
   const ready = machines.filter(({ status }) => findCondition(status?.conditions, 'Ready')?.status === 'True')
   const names = ready.map(({ metadata }) => metadata.name)
-  const attempts = await tryToConnect(session, names, endpointsToTry(sight).filter(isInside))
-  return { object, explanation: whyService({ ...sight, attempts }) }
+  const attempts = await probeEndpoints(session, names, endpointsToTry(sight).filter(isInside))
+  return { object, explanation: explainService({ ...sight, attempts }) }
 }
 
 function layOut(
@@ -193,9 +193,9 @@ function layOut(
 }
 
 function newest(events: readonly Readonly<Event>[]): readonly Readonly<Event>[] {
-  const isDeed = ({ source }: Readonly<Event>) => source?.component === PEOPLE
+  const isDeed = ({ source }: Readonly<Event>) => source?.component === USER_ACTION_SOURCE
   const others = events.filter((event) => !isDeed(event)).slice(-SHOWN_EVENTS)
-  const shown = new Set([...others, ...events.filter(isDeed).slice(-SHOWN_DEEDS)])
+  const shown = new Set([...others, ...events.filter(isDeed).slice(-SHOWN_USER_EVENTS)])
   return events.filter((event) => shown.has(event))
 }
 

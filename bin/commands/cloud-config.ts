@@ -1,7 +1,7 @@
 /** `flotilla cloud-config`: provisioning from a CoreOS-style cloud-config. */
 import type { Command } from 'commander'
 import { type Io, processIo } from '../client/io.ts'
-import { runWork, withExamples } from '../client/session.ts'
+import { runLocalCommand, withExamples } from '../client/session.ts'
 import { dataDirOption } from '../flags.ts'
 
 const load = () => import('../cloud-config.ts')
@@ -12,7 +12,9 @@ export function addCloudConfigCommands(program: Command, io: Io = processIo): vo
     .command('validate')
     .description('check a cloud-config and report each error with its line number')
     .argument('<file>', 'the file, or - for standard input')
-    .action((file: string) => runWork(io, async (session) => (await load()).validateCloudConfig(file, io, session)))
+    .action((file: string) =>
+      runLocalCommand(io, async (session) => (await load()).validateCloudConfig(file, io, session)),
+    )
   withExamples(validate, ['flotilla cloud-config validate user-data'])
   const apply = cloudConfig
     .command('apply')
@@ -22,7 +24,7 @@ export function addCloudConfigCommands(program: Command, io: Io = processIo): vo
     .option('--boot', 'read it from the kernel command line, a config drive or /etc/flotilla/cloud-config.yaml')
     .addOption(dataDirOption())
     .action((file, options) =>
-      runWork(io, async (session) => (await load()).applyCloudConfig(file, options, io, session)),
+      runLocalCommand(io, async (session) => (await load()).applyCloudConfig(file, options, io, session)),
     )
   withExamples(apply, [
     'flotilla cloud-config apply user-data',

@@ -1,6 +1,6 @@
 import { type Command, InvalidArgumentError } from 'commander'
 import type { Io } from '../client/io.ts'
-import { runWork, withExamples, withKubeconfig } from '../client/session.ts'
+import { runLocalCommand, withExamples, withKubeconfig } from '../client/session.ts'
 import type { ConsoleFlags } from '../console/server/command.ts'
 
 export function addConsoleCommand(program: Command, io: Io): void {
@@ -16,7 +16,7 @@ export function addConsoleCommand(program: Command, io: Io): void {
     )
     .action(async (flags: ConsoleFlags) => {
       const { serveConsole } = await import('../console/server/command.ts')
-      await runWork(io, (surroundings) => serveConsole(flags, surroundings))
+      await runLocalCommand(io, (surroundings) => serveConsole(flags, surroundings))
     })
   withExamples(command, [
     'flotilla console                                     print a link to open in a browser',

@@ -59,15 +59,15 @@ Examples:
 }
 
 /** With fewer cores, a second process only costs memory. */
-const PROCESSORS_FOR_APART = 4
+const MIN_CORES_FOR_SEPARATE_PROCESS = 4
 
 const controllersOption = () =>
   new Option('--controllers <where>', 'run the controllers inside the API server process, or apart in their own')
     .env('FLOTILLA_CONTROLLERS')
     .choices(['inside', 'apart'])
     .default(
-      availableParallelism() < PROCESSORS_FOR_APART ? 'inside' : 'apart',
-      `apart with ${PROCESSORS_FOR_APART} or more cores`,
+      availableParallelism() < MIN_CORES_FOR_SEPARATE_PROCESS ? 'inside' : 'apart',
+      `apart with ${MIN_CORES_FOR_SEPARATE_PROCESS} or more cores`,
     )
 
 function parseCount(text: string): number {

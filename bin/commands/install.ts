@@ -2,11 +2,11 @@
 import { resolve } from 'node:path'
 import type { Command, Option } from 'commander'
 import { type Io, processIo } from '../client/io.ts'
-import { runWork, withExamples } from '../client/session.ts'
+import { runLocalCommand, withExamples } from '../client/session.ts'
 import type { Settings } from '../install.ts'
 import { isRepeatable } from '../oidc-flags.ts'
 import { hideInProcessList } from '../process-list.ts'
-import { hostsOf } from '../server-flags.ts'
+import { parseHostList } from '../server-flags.ts'
 import { agentOptions, serverOptions } from './fleet.ts'
 
 export function addInstallCommands(program: Command, io: Io = processIo): void {
@@ -16,11 +16,11 @@ export function addInstallCommands(program: Command, io: Io = processIo): void {
   install
     .command('cloud-config')
     .description("apply this machine's cloud-config at every boot")
-    .action(() => runWork(io, async (session) => (await import('../install.ts')).installCloudConfig(session)))
+    .action(() => runLocalCommand(io, async (session) => (await import('../install.ts')).installCloudConfig(session)))
   program
     .command('uninstall')
     .description("remove the services and stop the fleet's units on this host; keeps data and settings")
-    .action(() => runWork(io, async (session) => (await import('../install.ts')).uninstall(session)))
+    .action(() => runLocalCommand(io, async (session) => (await import('../install.ts')).uninstall(session)))
 }
 
 function addInstallServer(install: Command, io: Io): void {
@@ -30,9 +30,9 @@ function addInstallServer(install: Command, io: Io): void {
     .description(
       'Enables and starts the API server and the controllers. Accepts the options of "flotilla server" and saves them in /etc/flotilla/server.env.',
     )
-  const settings = keepSettings(command, serverOptions(), { listen: '0.0.0.0:6443', logLevel: 'info' })
+  const settings = recordSettings(command, serverOptions(), { listen: '0.0.0.0:6443', logLevel: 'info' })
   command.action(() =>
-    runWork(io, async (session) => {
+    runLocalCommand(io, async (session) => {
       const isOwnEtcd = ['FLOTILLA_CLUSTER_INIT', 'FLOTILLA_JOIN', 'FLOTILLA_DISCOVERY'].some((name) =>
         settings.has(name),
       )
@@ -63,12 +63,12 @@ function addInstallAgent(install: Command, io: Io): void {
     .argument('[server]', 'server address, such as https://10.0.0.1:6443, or a URL from "token create --url"')
     .option('--token <token>', 'join token (ID.SECRET) from "flotilla token create"')
     .option('--ca-hash <hash>', "sha256:… hash of the fleet's CA, used to verify the server")
-  const settings = keepSettings(command, agentOptions(), { driver: 'system', logLevel: 'info' })
+  const settings = recordSettings(command, agentOptions(), { driver: 'system', logLevel: 'info' })
   command.action((server: string | undefined, { token, caHash, name }: JoinOptions) =>
-    runWork(io, async (session) => {
+    runLocalCommand(io, async (session) => {
       const { installAgent } = await import('../install.ts')
       if (server === undefined && token === undefined && caHash === undefined) return installAgent(settings, session)
-      const { readInvitation, secretOf } = await import('../invitation.ts')
+      const { parseJoinCredentials: readInvitation, secretOf } = await import('../invitation.ts')
       const invitation = readInvitation({ server, token, caHash })
       hideInProcessList([secretOf(invitation)])
       if (invitation.asServer)
@@ -83,7 +83,7 @@ function addInstallAgent(install: Command, io: Io): void {
 }
 
 /** Adds options and records the given values by environment variable. `defaults` are the service's defaults. */
-function keepSettings(
+function recordSettings(
   command: Command,
   options: readonly Option[],
   defaults: Readonly<Record<string, string>>,
@@ -95,7 +95,7 @@ function keepSettings(
     const byDefault = defaults[option.attributeName()]
     command.addOption(byDefault === undefined ? option : option.default(byDefault))
     command.on(`option:${option.name()}`, (text: string | null) => {
-      const before = option.parseArg === hostsOf || isRepeatable(option) ? settings.get(envVar) : undefined
+      const before = option.parseArg === parseHostList || isRepeatable(option) ? settings.get(envVar) : undefined
       const value = isPath(option, text) ? resolve(text) : (text ?? 'true')
       settings.set(envVar, before === undefined ? value : `${before},${value}`)
     })

@@ -2,7 +2,7 @@
 import type { Command } from 'commander'
 import { DEFAULT_LEASE_DURATION_MS } from '../../lib/timeouts.ts'
 import { type Io, processIo } from '../client/io.ts'
-import { runClient, runWork, type Surroundings, withExamples, withKubeconfig } from '../client/session.ts'
+import { type CommandContext, runClient, runLocalCommand, withExamples, withKubeconfig } from '../client/session.ts'
 import { CONFIG_DIR, configDirOption, dataDirOption, type LeaseDurationFlag, leaseDurationOption } from '../flags.ts'
 import { hideInProcessList } from '../process-list.ts'
 
@@ -69,7 +69,7 @@ function addCerts(program: Command, io: Io): void {
     .addOption(dataDirOption())
     .addOption(configDirOption())
     .action((options) =>
-      runWork(io, async ({ say }) => {
+      runLocalCommand(io, async ({ say }) => {
         const { certificateTable } = await import('../certificates.ts')
         await say((await certificateTable(options)).trimEnd())
       }),
@@ -110,7 +110,7 @@ function addJoin(program: Command, io: Io): void {
     .option('--no-start', 'only fetch credentials (by default, root on a systemd host also starts the service)')
     .allowExcessArguments()
     .action((server, options, { args }) =>
-      runWork(io, (session) => joinFleet([server, ...args.slice(1)], options, session)),
+      runLocalCommand(io, (session) => joinFleet([server, ...args.slice(1)], options, session)),
     )
   withExamples(command, [
     'flotilla join https://10.0.0.1:6443 --token abcdef.0123456789abcdef --ca-hash sha256:…',
@@ -132,12 +132,12 @@ interface JoinFlags extends LeaseDurationFlag {
 async function joinFleet(
   [server, stray]: readonly (string | undefined)[],
   { token, caHash, server: asServer, name, configDir, start, leaseDuration }: JoinFlags,
-  session: Surroundings,
+  session: CommandContext,
 ): Promise<void> {
-  const { readInvitation, secretOf } = await import('../invitation.ts')
+  const { parseJoinCredentials: readInvitation, secretOf } = await import('../invitation.ts')
   const invitation = readInvitation({ server, token, caHash, asServer, stray })
   hideInProcessList([secretOf(invitation)])
-  const { installAgent, installServer, isHost } = await import('../install.ts')
+  const { installAgent, installServer, canInstallServices: isHost } = await import('../install.ts')
   const { join, nextForServer } = await import('../join.ts')
   const { say, signal } = session
   const starts = start && configDir === CONFIG_DIR && isHost()

@@ -34,7 +34,7 @@ function addApply(program: Command, io: Io): void {
 }
 
 function addGet(program: Command, io: Io): void {
-  const command = selecting(
+  const command = addSelectionOptions(
     withKubeconfig(program.command('get').description('list or show objects, such as units, machines and events')),
   )
     .argument('<kind>', 'KIND, KIND,KIND or KIND/NAME')
@@ -83,7 +83,7 @@ function addDelete(program: Command, io: Io): void {
 }
 
 function addWatch(program: Command, io: Io): void {
-  const command = selecting(
+  const command = addSelectionOptions(
     withKubeconfig(program.command('watch').description('print a line for each change (same as get -w)')),
   )
     .argument('<kind>', 'KIND or KIND/NAME')
@@ -102,7 +102,7 @@ function addWatch(program: Command, io: Io): void {
 }
 
 /** Adds the options shared by `get` and `watch`. */
-function selecting(command: Command): Command {
+function addSelectionOptions(command: Command): Command {
   return command
     .option('-o, --output <format>', 'output format: wide, yaml, json or name')
     .option('-l, --selector <labels>', 'label selector, such as app=web,tier!=test')

@@ -36,7 +36,10 @@ function addBackup(program: Command, io: Io): void {
     .addOption(new Option('-o, --output <format>', 'output format of the summary').choices(['json']))
   for (const option of etcdOptions()) command.addOption(option)
   command.action(async (file, flags) => {
-    const [{ runWork }, { backup }] = await Promise.all([import('../client/session.ts'), import('../backup/backup.ts')])
+    const [{ runLocalCommand: runWork }, { backup }] = await Promise.all([
+      import('../client/session.ts'),
+      import('../backup/backup.ts'),
+    ])
     await runWork(io, (surroundings) => backup(file, flags, surroundings))
   })
   withExamples(command, [
@@ -67,7 +70,7 @@ function addRestore(program: Command, io: Io): void {
     .addOption(new Option('-o, --output <format>', 'output format of the summary').choices(['json']))
   for (const option of etcdOptions()) command.addOption(option)
   command.action(async (file, flags) => {
-    const [{ runWork }, { restore }] = await Promise.all([
+    const [{ runLocalCommand: runWork }, { restore }] = await Promise.all([
       import('../client/session.ts'),
       import('../backup/restore.ts'),
     ])

@@ -167,13 +167,13 @@ function addKill(program: Command, io: Io): void {
 }
 
 /** A fleetctl verb that sets a unit's desired state and waits for it. */
-interface Word {
+interface StateVerb {
   readonly word: string
   readonly state: DesiredState
   readonly description: string
 }
 
-const WORDS: readonly Word[] = [
+const STATE_VERBS: readonly StateVerb[] = [
   { word: 'start', state: 'launched', description: 'start units (desiredState: launched)' },
   { word: 'stop', state: 'loaded', description: 'stop units and leave them on their machines (desiredState: loaded)' },
   { word: 'load', state: 'loaded', description: 'schedule units without starting them (desiredState: loaded)' },
@@ -185,14 +185,14 @@ const WORDS: readonly Word[] = [
 ]
 
 function addDesiredStates(program: Command, io: Io): void {
-  for (const { word, state, description } of WORDS) {
+  for (const { word, state, description } of STATE_VERBS) {
     const command = withKubeconfig(program.command(word).description(description))
       .argument('<unit...>', 'unit or set names; ".service" is optional')
       .option('--no-wait', 'return without waiting for the new state')
       .option('--timeout <duration>', 'how long to wait for the new state', '60s')
       .action((units, options) =>
         runClient(io, options, async (session) =>
-          (await import('../client/desired-state.ts')).desire(session, state, units, options),
+          (await import('../client/desired-state.ts')).setDesiredState(session, state, units, options),
         ),
       )
     withExamples(command, [`flotilla ${word} web.service`, `flotilla ${word} web.service worker@.service --timeout 2m`])

@@ -1,7 +1,7 @@
 /** `flotilla update init` and `flotilla update example`. */
 import type { Command } from 'commander'
 import type { Io } from '../client/io.ts'
-import { runWork, withExamples } from '../client/session.ts'
+import { runLocalCommand, withExamples } from '../client/session.ts'
 
 interface Init {
   readonly dir: string
@@ -20,7 +20,7 @@ export function addUpdateHostCommands(update: Command, io: Io): void {
     )
     .option('--print', 'print the files instead of writing them')
     .action(({ dir, compatible, print }: Init) =>
-      runWork(io, async ({ say }) => {
+      runLocalCommand(io, async ({ say }) => {
         const { hostFiles, initHost, ownCompatible } = await import('../update/init.ts')
         if (!print) return initHost({ dir, compatible }, say)
         for (const [path, text] of hostFiles(compatible ?? (await ownCompatible(dir))))
@@ -37,7 +37,7 @@ export function addUpdateHostCommands(update: Command, io: Io): void {
     .argument('<dir>', 'output directory; its signing CA is created if missing')
     .argument('[version...]', 'versions to build (default: 2.0, and 3.0, which fails its health checks)')
     .action((dir: string, versions: string[]) =>
-      runWork(io, async ({ say }) => {
+      runLocalCommand(io, async ({ say }) => {
         const { EXAMPLES, exampleBundle } = await import('../update/example.ts')
         const wrong = versions.find((version) => !/^\w[\w.+-]*$/.test(version))
         if (wrong !== undefined) throw new Error(`"${wrong}" is not a valid version`)

@@ -7,7 +7,7 @@ import { addUpdateHostCommands } from './update-hosts.ts'
 export function addUpdateCommands(program: Command, io: Io = processIo): void {
   const update = program.command('update').description('monitor and control operating system updates')
   addStatus(update, io)
-  addSteering(update, io)
+  addRolloutCommands(update, io)
   addUpdateHostCommands(update, io)
   withExamples(update, [
     'flotilla update status',
@@ -39,13 +39,13 @@ const STEPS = [
   ['rollback', "return the policy's machines to their previous release", 'optional if there is only one'],
 ] as const
 
-function addSteering(update: Command, io: Io): void {
+function addRolloutCommands(update: Command, io: Io): void {
   for (const [step, description, which] of STEPS) {
     const command = withKubeconfig(update.command(step).description(description))
       .argument('[policy...]', `UpdatePolicy names (${which})`)
       .action((names, options) =>
         runClient(io, options, async (session) =>
-          (await import('../client/update-steering.ts')).steer(session, step, names),
+          (await import('../client/update-steering.ts')).runRolloutAction(session, step, names),
         ),
       )
     withExamples(command, [`flotilla update ${step}`, `flotilla update ${step} default`])

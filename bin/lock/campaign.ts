@@ -14,7 +14,7 @@ import {
   type KeysClient,
   UnavailableError,
 } from '../etcd-v2/keys-client.ts'
-import { type HeldKey, termsOf } from './keeper.ts'
+import { computeLockTiming, type HeldKey } from './keeper.ts'
 
 export interface Candidate {
   readonly keys: KeysClient
@@ -46,7 +46,7 @@ export async function acquire(candidate: Candidate, signal: AbortSignal): Promis
       const found = await attempt(candidate, clock, signal)
       if ('sentMs' in found) return found
       candidate.onHeldByOther(found.node)
-      if (await released(candidate, found, signal)) backoff.reset()
+      if (await waitForRelease(candidate, found, signal)) backoff.reset()
       else await sleep(clock, backoff.nextMs(), signal)
     } catch (error) {
       signal.throwIfAborted()
@@ -65,11 +65,12 @@ export async function attempt(candidate: Candidate, clock: Clock, signal: AbortS
   for (;;) {
     const sentMs = clock.monotonicMs()
     const made = await tryCreate(keys, key, value, { ...how, ttlSeconds })
-    const found = made ?? (await whatIsThere(keys, key, how))
+    const found = made ?? (await getIfExists(keys, key, how))
     if (found?.node.dir) throw new Error(`${key} is a directory, not a key`)
     // An earlier request may have succeeded although its response was lost.
     const isOurs = made !== undefined || (isValueUnique && found?.node.value === value)
-    const held = found && isOurs && (await fresh(candidate, found.node, made ? sentMs : undefined, clock, signal))
+    const held =
+      found && isOurs && (await renewIfStale(candidate, found.node, made ? sentMs : undefined, clock, signal))
     if (held) return held
     if (found && !isOurs) return found
   }
@@ -90,7 +91,7 @@ async function tryCreate(
   }
 }
 
-async function whatIsThere(
+async function getIfExists(
   keys: KeysClient,
   key: string,
   how: { readonly signal: AbortSignal; readonly timeoutMs: number },
@@ -104,14 +105,14 @@ async function whatIsThere(
 }
 
 /** Renews the key if a slow response used up much of its TTL. Undefined if the key was lost. */
-async function fresh(
+async function renewIfStale(
   { keys, key, value, ttlSeconds }: Candidate,
   { createdIndex }: KeyNode,
   madeMs: number | undefined,
   clock: Clock,
   signal: AbortSignal,
 ): Promise<HeldKey | undefined> {
-  const { renewEveryMs } = termsOf(ttlSeconds * 1_000)
+  const { renewEveryMs } = computeLockTiming(ttlSeconds * 1_000)
   for (let sentMs = madeMs; ; ) {
     if (sentMs !== undefined && clock.monotonicMs() - sentMs < renewEveryMs)
       return { key, value, ttlSeconds, createdIndex, sentMs }
@@ -127,7 +128,11 @@ async function fresh(
 }
 
 /** Waits for the key to change. True means retry immediately; false means back off. */
-async function released({ keys, key }: Candidate, { node, etcdIndex }: Answer, signal: AbortSignal): Promise<boolean> {
+async function waitForRelease(
+  { keys, key }: Candidate,
+  { node, etcdIndex }: Answer,
+  signal: AbortSignal,
+): Promise<boolean> {
   const leftMs = node.ttl === undefined ? MAX_WATCH_MS : node.ttl * 1_000 + EXPIRY_SLACK_MS
   const timeoutMs = Math.min(MAX_WATCH_MS, leftMs)
   try {
@@ -141,7 +146,7 @@ async function released({ keys, key }: Candidate, { node, etcdIndex }: Answer, s
   }
 }
 
-interface Mine {
+interface ReleaseTarget {
   readonly key: string
   /** Whether the node is the one that this process created. */
   readonly isOurs: (node: KeyNode) => boolean
@@ -153,14 +158,18 @@ interface Mine {
 const TRIES = 3
 
 /** Deletes the key if it is still ours, so that the next holder need not wait for the TTL. Rejects on timeout. */
-export function releaseKey(keys: KeysClient, mine: Mine): Promise<void> {
+export function releaseKey(keys: KeysClient, mine: ReleaseTarget): Promise<void> {
   return withDeadline(undefined, mine.timeoutMs, async (signal) => {
     for (let tries = 1; tries <= TRIES; tries++) if (await tryRelease(keys, mine, signal)) return
   })
 }
 
 /** False if the key changed concurrently. */
-async function tryRelease(keys: KeysClient, { key, isOurs, timeoutMs }: Mine, signal: AbortSignal): Promise<boolean> {
+async function tryRelease(
+  keys: KeysClient,
+  { key, isOurs, timeoutMs }: ReleaseTarget,
+  signal: AbortSignal,
+): Promise<boolean> {
   const how = { signal, timeoutMs }
   try {
     const { node } = await keys.get(key, how)

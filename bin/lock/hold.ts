@@ -14,7 +14,7 @@ import { createKeysClient, type KeyNode, type KeysClient, UnavailableError } fro
 import { hideInProcessList } from '../process-list.ts'
 import { acquire, attempt, type Candidate, releaseKey } from './campaign.ts'
 import { CannotRunError, type GuardedCommand, listenForSignals, runGuarded, type Signals } from './guarded-command.ts'
-import { type HeldKey, keep } from './keeper.ts'
+import { type HeldKey, startRenewer } from './keeper.ts'
 
 export interface Hold extends TermOptions {
   /** Absolute: `/locks/backup`. */
@@ -143,7 +143,7 @@ const RELEASE_AFTER_LOSS_MS = 500
 /** Resolves once the command has exited and the key is released. Rejects if the command cannot start. */
 async function runTerm({ keys, command, say }: TermOptions, held: HeldKey, signals: Signals): Promise<Term> {
   let running: GuardedCommand | undefined
-  const keeper = keep({
+  const keeper = startRenewer({
     keys,
     held,
     onTerminate: (reason) => {
@@ -171,7 +171,7 @@ async function runTerm({ keys, command, say }: TermOptions, held: HeldKey, signa
     signals.onSignal(undefined)
     running?.release()
     await keeper.stop()
-    await giveBack(keys, held, keeper.lost() === undefined ? say : undefined)
+    await releaseAfterTerm(keys, held, keeper.lost() === undefined ? say : undefined)
   }
 }
 
@@ -180,7 +180,11 @@ function environmentOf({ key, createdIndex }: HeldKey): NodeJS.ProcessEnv {
 }
 
 /** `say` is absent after a loss, when a failure is expected. */
-async function giveBack(keys: KeysClient, { key, createdIndex }: HeldKey, say?: TermOptions['say']): Promise<void> {
+async function releaseAfterTerm(
+  keys: KeysClient,
+  { key, createdIndex }: HeldKey,
+  say?: TermOptions['say'],
+): Promise<void> {
   const isOurs = (node: KeyNode): boolean => node.createdIndex === createdIndex
   try {
     await releaseKey(keys, { key, isOurs, timeoutMs: say ? RELEASE_TIMEOUT_MS : RELEASE_AFTER_LOSS_MS })

@@ -9,7 +9,7 @@ import { type Clock, systemClock } from '../../lib/clock.ts'
 import { CODE, isKeysError, type KeysClient } from '../etcd-v2/keys-client.ts'
 
 /** `terminateMs` and `killMs` are measured from when the last successful renewal was sent. */
-interface Terms {
+interface LockTiming {
   /** Between two renewals. */
   readonly renewEveryMs: number
   /** For one attempt to renew. */
@@ -22,7 +22,7 @@ interface Terms {
   readonly killMs: number
 }
 
-export function termsOf(ttlMs: number): Terms {
+export function computeLockTiming(ttlMs: number): LockTiming {
   return {
     renewEveryMs: ttlMs / 3,
     attemptMs: Math.min(5_000, ttlMs / 6),
@@ -59,12 +59,12 @@ interface Step {
 }
 
 /** `sentMs`: when the request that took the key was sent. */
-export function held(terms: Terms, sentMs: number): State {
+export function held(terms: LockTiming, sentMs: number): State {
   return { at: 'held', renewedMs: sentMs, askedMs: undefined, nextMs: sentMs + terms.renewEveryMs }
 }
 
 /** When the next `time` input is due, if any. */
-export function wakeAtMs(terms: Terms, state: State): number | undefined {
+export function wakeAtMs(terms: LockTiming, state: State): number | undefined {
   if (state.at === 'killed') return undefined
   if (state.at === 'ending') return state.killAtMs
   const terminateAtMs = state.renewedMs + terms.terminateMs
@@ -72,7 +72,7 @@ export function wakeAtMs(terms: Terms, state: State): number | undefined {
 }
 
 /** Termination is irreversible, because the command has already been signaled. */
-export function step(terms: Terms, state: State, input: Input, nowMs: number): Step {
+export function step(terms: LockTiming, state: State, input: Input, nowMs: number): Step {
   if (state.at === 'killed') return { state, effects: [] }
   if (state.at === 'ending') return nowMs < state.killAtMs ? { state, effects: [] } : kill(state.reason)
   switch (input.got) {
@@ -89,14 +89,14 @@ export function step(terms: Terms, state: State, input: Input, nowMs: number): S
   }
 }
 
-function onTime(terms: Terms, state: Extract<State, { at: 'held' }>, nowMs: number): Step {
+function onTime(terms: LockTiming, state: Extract<State, { at: 'held' }>, nowMs: number): Step {
   if (nowMs >= state.renewedMs + terms.terminateMs)
     return end(terms, state.renewedMs, 'could not be renewed before its TTL runs out', nowMs)
   if (state.askedMs !== undefined || nowMs < state.nextMs) return { state, effects: [] }
   return { state: { ...state, askedMs: nowMs }, effects: ['renew'] }
 }
 
-function end(terms: Terms, renewedMs: number, reason: string, nowMs: number): Step {
+function end(terms: LockTiming, renewedMs: number, reason: string, nowMs: number): Step {
   const graceMs = terms.killMs - terms.terminateMs
   const killAtMs = Math.min(nowMs + graceMs, renewedMs + terms.killMs)
   if (nowMs >= killAtMs) return kill(reason)
@@ -117,7 +117,7 @@ export interface HeldKey {
   readonly sentMs: number
 }
 
-export interface KeeperOptions {
+export interface RenewerOptions {
   readonly keys: Pick<KeysClient, 'refresh'>
   readonly held: HeldKey
   /** Called at most once, to stop the command gracefully. */
@@ -127,16 +127,16 @@ export interface KeeperOptions {
   readonly clock?: Clock
 }
 
-export interface Keeper {
+export interface Renewer {
   /** Why the key was lost; undefined while it is held. */
   lost(): string | undefined
   /** Stops renewing and waits for an in-flight renewal. Does not delete the key. */
   stop(): Promise<void>
 }
 
-export function keep(options: KeeperOptions): Keeper {
+export function startRenewer(options: RenewerOptions): Renewer {
   const { clock = systemClock, held: key } = options
-  const terms = termsOf(key.ttlSeconds * 1_000)
+  const terms = computeLockTiming(key.ttlSeconds * 1_000)
   const stopping = new AbortController()
   let state: State = held(terms, key.sentMs)
   let cancelTimer = (): void => {}
@@ -172,7 +172,7 @@ function reasonOf(state: State): string {
 }
 
 /** Never rejects. Ownership is checked by index, because several holders may use the same value. */
-async function renewOnce({ keys, held }: KeeperOptions, terms: Terms, signal: AbortSignal): Promise<Input> {
+async function renewOnce({ keys, held }: RenewerOptions, terms: LockTiming, signal: AbortSignal): Promise<Input> {
   const { key, value, ttlSeconds, createdIndex } = held
   try {
     const { node } = await keys.refresh(key, value, { ttlSeconds, timeoutMs: terms.attemptMs, signal })

@@ -2,24 +2,24 @@
 import { dirname } from 'node:path'
 import type { ApiServer } from '../../api-server/main.ts'
 import { readKubeconfigs } from '../client/api.ts'
-import { offerLinks } from '../console/server/link-socket.ts'
+import { serveLinks } from '../console/server/link-socket.ts'
 import { startConsole } from '../console/server/loopback.ts'
 import { versionOfFiles } from '../console/server/upstream.ts'
 
-interface OwnConsole {
+interface LocalConsole {
   /** Single use. */
   readonly link: string
   close(): Promise<void>
 }
 
-export async function startOwnConsole({ kubeconfigPath }: ApiServer): Promise<OwnConsole> {
+export async function startLocalConsole({ kubeconfigPath }: ApiServer): Promise<LocalConsole> {
   const paths = [kubeconfigPath] as const
   const running = await startConsole({
     source: { load: () => readKubeconfigs(paths), version: () => versionOfFiles(paths) },
   })
   const link = running.createLink()
   try {
-    const withdraw = await offerLinks(dirname(kubeconfigPath), running.createLink)
+    const withdraw = await serveLinks(dirname(kubeconfigPath), running.createLink)
     return { link, close: async () => void (await Promise.all([withdraw(), running.close()])) }
   } catch (error) {
     await running.close()

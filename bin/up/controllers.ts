@@ -22,8 +22,8 @@ export interface ControllersFlags extends LeaseDurationFlag {
   readonly logLevel: string
 }
 
-const FIRST_PAUSE_MS = 200
-const LONGEST_PAUSE_MS = 10_000
+const INITIAL_BACKOFF_MS = 200
+const MAX_BACKOFF_MS = 10_000
 /** A run of this length resets the backoff. */
 const HEALTHY_AFTER_MS = 30_000
 const STOP_MS = 10_000
@@ -60,7 +60,7 @@ function kubeconfigIn(dataDir: string): string {
 }
 
 async function keepRunning(argv: readonly string[], log: Logger, signal: AbortSignal): Promise<void> {
-  const pause = createBackoff({ firstMs: FIRST_PAUSE_MS, maxMs: LONGEST_PAUSE_MS })
+  const pause = createBackoff({ firstMs: INITIAL_BACKOFF_MS, maxMs: MAX_BACKOFF_MS })
   for (;;) {
     const begunMs = performance.now()
     const how = await runOnce(argv, signal)
@@ -94,7 +94,7 @@ async function runOnce(argv: readonly string[], signal: AbortSignal): Promise<st
 }
 
 /** Kills hung controllers whose `up` is no longer running. Returns their number. */
-export function endLeftControllers(dataDir: string): number {
+export function killOrphanedControllers(dataDir: string): number {
   const kubeconfig = kubeconfigIn(dataDir)
   if (!existsSync(kubeconfig)) return 0
   const isLeft = (pid: string) => commandOf(pid).includes(kubeconfig) && !commandOf(parentOf(pid)).includes('up')

@@ -3,8 +3,8 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { openUnitDriver } from '../../node-agent/units/open.ts'
 import { createLog } from '../daemon.ts'
-import { endLeftControllers } from './controllers.ts'
-import { removeResidue } from './lab/index.ts'
+import { killOrphanedControllers } from './controllers.ts'
+import { removeLeftovers } from './lab/index.ts'
 import { createProgress } from './progress.ts'
 
 export async function down(dataDir: string): Promise<void> {
@@ -13,9 +13,9 @@ export async function down(dataDir: string): Promise<void> {
     progress.say(`nothing to remove: ${dataDir} does not exist`)
     return
   }
-  const removed = process.getuid?.() === 0 ? await removeResidue(dataDir) : []
+  const removed = process.getuid?.() === 0 ? await removeLeftovers(dataDir) : []
   for (const what of removed) progress.say(`removed ${what}`)
-  const controllers = endLeftControllers(dataDir)
+  const controllers = killOrphanedControllers(dataDir)
   if (controllers > 0) progress.say('stopped the controllers')
   const units = await removeHereUnits(join(dataDir, 'here'))
   for (const name of units) progress.say(`stopped ${name}`)

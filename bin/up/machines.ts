@@ -57,7 +57,7 @@ WantedBy=multi-user.target
 `
 
 /** The DNS service, which the agent starts on demand. */
-const namesUnit = (node: string) => `[Unit]
+const dnsUnit = (node: string) => `[Unit]
 Description=Flotilla names
 StartLimitIntervalSec=0
 
@@ -127,7 +127,7 @@ export async function startLabMachine(lab: Lab, server: ApiServer, options: LabM
   const { name, serverUrl, releaseAuthority, signal } = options
   const { slots = false, files = [], units = [] } = releaseAuthority === undefined ? {} : withSlots(releaseAuthority)
   const identity = await machineIdentity(server, name, serverUrl, '127.0.0.1', PAIR)
-  const { node, binds } = await runtime()
+  const { node, binds } = await runtimeMounts()
   const secret = (path: string, content: string) => ({ path, content, mode: 0o600 })
   const machine = await lab.create(name, {
     binds,
@@ -141,7 +141,7 @@ export async function startLabMachine(lab: Lab, server: ApiServer, options: LabM
     units: [
       ...units,
       { name: 'flotilla-agent.service', content: agentUnit(node, options), enable: true },
-      { name: 'flotilla-names.service', content: namesUnit(node) },
+      { name: 'flotilla-names.service', content: dnsUnit(node) },
       ...dockerUnits(),
     ],
     signal,
@@ -164,7 +164,7 @@ export function supervise(machine: LabMachine, supervision: Supervision): void {
     if (signal.aborted || ending === 'reboot') return
     if (ending === 'poweroff') return progress.say(`${machine.name} was powered off`)
     progress.say(`${machine.name} crashed; restarting it in ${crashRebootMs(supervision) / 1_000} s`)
-    void bootAgain(machine, supervision)
+    void restartAfterCrash(machine, supervision)
   })
 }
 
@@ -172,7 +172,7 @@ function crashRebootMs({ leaseDurationMs }: Supervision): number {
   return leaseDurationMs * CRASH_REBOOT_LEASES
 }
 
-async function bootAgain(machine: LabMachine, supervision: Supervision): Promise<void> {
+async function restartAfterCrash(machine: LabMachine, supervision: Supervision): Promise<void> {
   const { progress, log, signal } = supervision
   if (!(await sleep(systemClock, crashRebootMs(supervision), signal))) return
   try {
@@ -184,7 +184,7 @@ async function bootAgain(machine: LabMachine, supervision: Supervision): Promise
 }
 
 /** Machines share the host's /usr. A Node.js installed elsewhere is bind-mounted, with its private libraries. */
-async function runtime(): Promise<{ node: string; binds: Bind[] }> {
+async function runtimeMounts(): Promise<{ node: string; binds: Bind[] }> {
   const bundle = await realpath(dirname(fileURLToPath(import.meta.url)))
   const node = await realpath(process.execPath)
   const binds: Bind[] = [{ source: bundle, target: BUNDLE }]
@@ -293,14 +293,14 @@ export async function machineIdentity(
     dnsNames: [`machine-${name}`],
     ipAddresses: [address],
   })
-  await admit(registry, name, keyHash)
+  await registerMachine(registry, name, keyHash)
   const ca = pki.caCertificate
   const held = { caCertificate: ca, ...(files ?? { certificate, key }) }
   const kubeconfig = renderKubeconfig({ server, user, tlsServerName: 'flotilla', ...held })
   return { kubeconfig, certificate, key, ca }
 }
 
-async function admit(registry: ApiServer['registry'], name: string, keyHash: string): Promise<void> {
+async function registerMachine(registry: ApiServer['registry'], name: string, keyHash: string): Promise<void> {
   const place = { kind: Machine as Kind, namespace: undefined, name }
   await registry
     .create(Machine, undefined, { apiVersion: Machine.apiVersion, kind: 'Machine', metadata: { name } })
@@ -320,7 +320,7 @@ function withKeyHash(machine: ApiObject, keyHash: string): ApiObject {
 const READY_TIMEOUT_MS = 60_000
 
 /** Waits for the machines to be Ready. On timeout or abort, rejects with the names of those that are not. */
-export function machinesReady(registry: Registry, names: readonly string[], signal: AbortSignal): Promise<void> {
+export function waitForMachinesReady(registry: Registry, names: readonly string[], signal: AbortSignal): Promise<void> {
   return new Promise((resolve, reject) => {
     const look = () => {
       if (missing(registry, names).length > 0) return

@@ -33,14 +33,14 @@ export function createProgress(out: NodeJS.WriteStream = process.stdout): Progre
 
 // How the command was invoked, so that hints can be copied verbatim.
 
-interface StartedAs {
+interface Invocation {
   /** The prefix for subcommands. */
   readonly command: string
   /** Path of the quickstart manifests, relative if they are below the working directory. */
   readonly examples: string
 }
 
-export function startedAs(env = process.env, cwd = process.cwd(), folder = import.meta.dirname): StartedAs {
+export function detectInvocation(env = process.env, cwd = process.cwd(), folder = import.meta.dirname): Invocation {
   // npm sets these variables only for scripts that it runs, not for an installed command.
   const isFromClone = env.npm_package_name === 'flotilla' && ['up', 'flotilla'].includes(env.npm_lifecycle_event ?? '')
   const places = [folder, join(folder, '..'), join(folder, '../..')].map((place) => join(place, 'manifests/quickstart'))

@@ -3,7 +3,7 @@ import { run } from '../../lib/command.ts'
 import { bootUnits } from '../update/boot-units.ts'
 import { EXAMPLE_COMPATIBLE } from '../update/example.ts'
 import { KEYRING, systemConf } from '../update/system-conf.ts'
-import { absentCommands, type CreateOptions } from './lab/index.ts'
+import { type CreateOptions, findMissingCommands } from './lab/index.ts'
 
 const LOOPS = 64
 const LOOP_FILE = '/etc/flotilla/loop-devices.conf'
@@ -24,7 +24,7 @@ const PACKAGES = 'rauc rauc-service grub-common squashfs-tools'
 /** Returns the reason why A/B slots are unavailable on this host, if they are. */
 export async function missingForSlots(): Promise<string | undefined> {
   const sorry = 'Machines have no A/B slots for OS updates'
-  const absent = await absentCommands(TOOLS)
+  const absent = await findMissingCommands(TOOLS)
   if (absent.length > 0) return `${sorry}: ${absent.join(', ')} not installed on this host (apt install ${PACKAGES}).`
   const { code } = await run('losetup', ['--find'])
   return code === 0 ? undefined : `${sorry}: no free loop device.`

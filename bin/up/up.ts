@@ -9,22 +9,22 @@ import { createLog, openDataDir, stopped, stopSignal } from '../daemon.ts'
 import { foresight } from '../foresight.ts'
 import { explainStartFailure } from '../full-disk.ts'
 import { machineNameOfHost } from '../machine-name.ts'
-import { type OidcFlags, oidcOf } from '../oidc-flags.ts'
-import { certificateNamesOf, openServedConsole } from '../served-console.ts'
+import { type OidcFlags, resolveOidcFlags } from '../oidc-flags.ts'
+import { certificateNamesOf, openSharedConsole } from '../served-console.ts'
 import {
   type AuditFlags,
-  auditOf,
   etcdV2Settings,
   fleetListen,
   type ListenFlags,
   legacyListen,
+  resolveAuditFlags,
 } from '../server-flags.ts'
 import { openSigner } from '../update/bundle.ts'
-import { startOwnConsole } from './console.ts'
+import { startLocalConsole } from './console.ts'
 import { type ControllersFlags, startControllersOfUp } from './controllers.ts'
 import { type Lab, missingForLab, openLab } from './lab/index.ts'
-import { machinesReady, startHere, startLabMachine, supervise, WITHOUT_DOCKER } from './machines.ts'
-import { createProgress, type Progress, startedAs } from './progress.ts'
+import { startHere, startLabMachine, supervise, WITHOUT_DOCKER, waitForMachinesReady } from './machines.ts'
+import { createProgress, detectInvocation, type Progress } from './progress.ts'
 import { serveReleases } from './releases.ts'
 import { missingForSlots } from './slots.ts'
 
@@ -53,7 +53,7 @@ export async function up(flags: UpFlags): Promise<void> {
   try {
     const running = { flags, progress, teardown, log, signal }
     const server = await bringUp(running)
-    if (!signal.aborted) await sayReady(running, server, performance.now() - begun)
+    if (!signal.aborted) await printReady(running, server, performance.now() - begun)
     await stopped(signal)
   } catch (error) {
     if (!signal.aborted) explainStartFailure(error, flags.dataDir)
@@ -64,7 +64,7 @@ export async function up(flags: UpFlags): Promise<void> {
 }
 
 /** Chooses the number of isolated machines, falling back to `--here` if the host cannot run them. */
-async function choose(
+async function chooseMachines(
   { machines, here = false }: UpFlags,
   progress: Progress,
 ): Promise<{ count: number; here: boolean }> {
@@ -77,7 +77,7 @@ async function choose(
 
 async function bringUp(running: Running): Promise<ApiServer> {
   const { flags, progress, teardown, log, signal } = running
-  const { count, here } = await choose(flags, progress)
+  const { count, here } = await chooseMachines(flags, progress)
   const lab =
     count === 0
       ? undefined
@@ -97,7 +97,8 @@ async function bringUp(running: Running): Promise<ApiServer> {
       bootAll(lab, server, names, running, authority),
     )
   const expected = [...names, ...(here ? [machineNameOfHost()] : [])]
-  if (expected.length > 0) await progress.step('machines Ready', () => machinesReady(server.registry, expected, signal))
+  if (expected.length > 0)
+    await progress.step('machines Ready', () => waitForMachinesReady(server.registry, expected, signal))
   for (const machine of lab?.machines() ?? [])
     supervise(machine, { progress, leaseDurationMs: flags.leaseDuration, log, signal })
   return server
@@ -115,8 +116,8 @@ async function startServer(flags: UpFlags, lab: Lab | undefined, log: Logger): P
     allowedHosts: flags.allowedHosts ?? [],
     tlsSan: certificateNamesOf(flags),
     ...(flags.advertiseHost !== undefined && { advertiseHost: flags.advertiseHost }),
-    ...(await oidcOf(flags)),
-    ...auditOf(flags),
+    ...(await resolveOidcFlags(flags)),
+    ...resolveAuditFlags(flags),
     alsoListen: lab ? [`${lab.hostAddress}:0`] : [],
     log,
   })
@@ -165,10 +166,10 @@ async function bootAll(
   await Promise.all(names.map((name) => startLabMachine(lab, server, { ...common, name })))
 }
 
-async function sayReady(running: Running, server: ApiServer, tookMs: number): Promise<void> {
+async function printReady(running: Running, server: ApiServer, tookMs: number): Promise<void> {
   const { say } = running.progress
   const { kubeconfigPath } = server
-  const { command, examples } = startedAs()
+  const { command, examples } = detectInvocation()
   say(`\nready: kubeconfig ${kubeconfigPath}`)
   await openConsoles(running, server)
   say(`
@@ -184,13 +185,13 @@ Ctrl-C stops everything.`)
 /** Prints each console's URL, or the error if it fails to start. The fleet runs either way. */
 async function openConsoles({ flags, progress: { say }, teardown, log }: Running, server: ApiServer): Promise<void> {
   try {
-    const { link, close } = await startOwnConsole(server)
+    const { link, close } = await startLocalConsole(server)
     teardown.add('console', close)
     say(`console: ${link}`)
   } catch (error) {
     say(`Cannot start the console: ${(error as Error).message}.`)
   }
-  teardown.add('shared console', await openServedConsole(flags, server, log, say))
+  teardown.add('shared console', await openSharedConsole(flags, server, log, say))
 }
 
 // Runs cleanup steps in reverse order. A failed step does not prevent the others.

@@ -2,7 +2,7 @@
 import { mkdir, mkdtemp, rename, rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import {
-  newKey,
+  generatePrivateKey,
   publicKeyOf,
   readPair,
   signAuthority,
@@ -12,7 +12,7 @@ import {
   writeKey,
 } from '../../lib/certificates.ts'
 import { systemClock } from '../../lib/clock.ts'
-import { must } from '../../lib/command.ts'
+import { runOrThrow } from '../../lib/command.ts'
 
 const DAYS = 3650
 const TOOL_TIMEOUT_MS = 60_000
@@ -40,7 +40,7 @@ export async function openSigner(folder: string): Promise<Signer> {
 
 async function newSigner(folder: string): Promise<string> {
   await mkdir(folder, { recursive: true })
-  const [authorityKey, key] = await Promise.all([newKey(), newKey()])
+  const [authorityKey, key] = await Promise.all([generatePrivateKey(), generatePrivateKey()])
   const issuer = { subject: { commonName: 'releases for trying' }, key: authorityKey }
   const { notBefore, notAfter } = validity(DAYS, systemClock.now().getTime())
   const authority = await signAuthority(issuer, notBefore, notAfter)
@@ -73,11 +73,11 @@ export async function buildBundle(path: string, { compatible, version, files }: 
     await mkdir(join(work, 'bundle'))
     const image = join(work, 'bundle/rootfs.squashfs')
     const quietly = { timeoutMs: TOOL_TIMEOUT_MS }
-    await must('mksquashfs', [join(work, 'image'), image, '-all-root', '-no-progress', '-quiet'], quietly)
+    await runOrThrow('mksquashfs', [join(work, 'image'), image, '-all-root', '-no-progress', '-quiet'], quietly)
     await writeFile(join(work, 'bundle/manifest.raucm'), manifest(compatible, version))
     const { certificateFile, keyFile, authorityFile } = signer
     const by = ['--cert', certificateFile, '--key', keyFile, '--keyring', authorityFile]
-    await must('rauc', ['bundle', ...by, join(work, 'bundle'), join(work, 'release.raucb')], quietly)
+    await runOrThrow('rauc', ['bundle', ...by, join(work, 'bundle'), join(work, 'release.raucb')], quietly)
     await rename(join(work, 'release.raucb'), path)
   } finally {
     await rm(work, { recursive: true, force: true })

@@ -2,10 +2,10 @@
 import { Deployment, type Pod, ReplicaSet, ReplicationController, StatefulSet } from '../../crds/core/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind.ts'
 import { Unit } from '../../crds/unit.ts'
-import { type Around, UNITS_NAMESPACE } from '../../lib/disruption.ts'
+import { type BudgetContext, UNITS_NAMESPACE } from '../../lib/disruption.ts'
 import { type Informer, namespaceOf } from '../../lib/informer.ts'
 
-export interface Counted {
+export interface BudgetSources {
   readonly pods: Pick<Informer<Pod>, 'inGroup'>
   readonly units: Pick<Informer<Unit>, 'get' | 'list'>
   readonly deployments: Pick<Informer<Deployment>, 'get'>
@@ -14,7 +14,7 @@ export interface Counted {
   readonly statefulSets: Pick<Informer<StatefulSet>, 'get'>
 }
 
-export function aroundIn(namespace: string, counted: Counted): Around {
+export function getBudgetContext(namespace: string, counted: BudgetSources): BudgetContext {
   const { pods, units, deployments, sets, controllers, statefulSets } = counted
   const makers = new Map<unknown, Pick<Informer<ApiObject>, 'get'>>([
     [Deployment, deployments],

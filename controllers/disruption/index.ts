@@ -13,15 +13,15 @@ import { UNITS_NAMESPACE } from '../../lib/disruption.ts'
 import type { EventRecorder } from '../../lib/events.ts'
 import { createInformer, type Informer, keyOf } from '../../lib/informer.ts'
 import { group, type Runnable } from '../../lib/runnable.ts'
-import { aroundIn, type Counted } from './around.ts'
+import { type BudgetSources, getBudgetContext } from './around.ts'
 import { plan } from './plan.ts'
 
 type Subscribable = Pick<Informer<unknown>, 'subscribe'>
 
-export interface DisruptionOptions extends Counted {
+export interface DisruptionOptions extends BudgetSources {
   readonly client: Pick<ApiReader, 'get' | 'list' | 'watch'> & Pick<ApiWriter, 'update'>
-  readonly pods: Counted['pods'] & Subscribable
-  readonly units: Counted['units'] & Subscribable
+  readonly pods: BudgetSources['pods'] & Subscribable
+  readonly units: BudgetSources['units'] & Subscribable
   readonly events: Pick<EventRecorder, 'record'>
   readonly log: Logger
   readonly clock?: Clock
@@ -31,7 +31,7 @@ const WORKERS = 4
 /**
  * Pause as a multiple of the last reconcile's duration. Caps the controller at 20% of the CPU time during heavy churn.
  */
-const PAUSE_PER_LOOK = 4
+const PAUSE_FACTOR = 4
 
 /** Must be started by the leader. Its informer runs only while it does. */
 export function createDisruption(options: DisruptionOptions): Runnable {
@@ -43,9 +43,9 @@ export function createDisruption(options: DisruptionOptions): Runnable {
     if (budget === undefined) return DONE
     const begunMs = clock.monotonicMs()
     if (begunMs < restUntilMs) return { requeueAfterMs: restUntilMs - begunMs }
-    const around = aroundIn(budget.metadata.namespace ?? '', options)
+    const around = getBudgetContext(budget.metadata.namespace ?? '', options)
     const { report, againAtMs } = plan({ budget, around, now: clock.now() })
-    restUntilMs = clock.monotonicMs() + PAUSE_PER_LOOK * (clock.monotonicMs() - begunMs)
+    restUntilMs = clock.monotonicMs() + PAUSE_FACTOR * (clock.monotonicMs() - begunMs)
     if (report !== undefined) {
       await write(client, { ...budget, status: report.status }, signal)
       log.debug({ budget: key, reason: report.reason }, 'status written')

@@ -2,11 +2,11 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { PodDisruptionBudget } from '../../crds/core/index.ts'
 import type { ApiObject } from '../../crds/kind.ts'
-import { type Around, nextGivenUpMs, observeBudget, reported } from '../../lib/disruption.ts'
+import { type BudgetContext, nextDisruptionExpiryMs, observeBudget, withBudgetStatus } from '../../lib/disruption.ts'
 
 export interface Observed {
   readonly budget: Readonly<PodDisruptionBudget>
-  readonly around: Around
+  readonly around: BudgetContext
   readonly now: Date
 }
 
@@ -20,13 +20,13 @@ export interface Plan {
 export function plan({ budget, around, now }: Observed): Plan {
   const object = budget as unknown as ApiObject
   const observed = observeBudget(object, around, now)
-  const { status } = reported(object, observed, now)
+  const { status } = withBudgetStatus(object, observed, now)
   const { currentHealthy, desiredHealthy, disruptionsAllowed } = observed
   const reason = `${currentHealthy} healthy, ${desiredHealthy} needed: ${disruptionsAllowed} disruptions allowed`
   return {
     report: isDeepStrictEqual(status, budget.status)
       ? undefined
       : { status: status as unknown as PodDisruptionBudget['status'], reason },
-    againAtMs: nextGivenUpMs(observed),
+    againAtMs: nextDisruptionExpiryMs(observed),
   }
 }

@@ -9,8 +9,8 @@ import type { Unit } from '../../crds/unit.ts'
 import { PROGRESSING } from '../../crds/unit-conditions.ts'
 import { parentUid } from '../../crds/unit-set.ts'
 import { findCondition } from '../../lib/conditions.ts'
-import { type Around, claimed, covers, memberName, observeBudget } from '../../lib/disruption.ts'
-import { isWell } from '../../lib/unit-state.ts'
+import { type BudgetContext, covers, memberName, observeBudget, recordDisruptions } from '../../lib/disruption.ts'
+import { isUnitHealthy } from '../../lib/unit-state.ts'
 
 export interface Budget {
   /** Reserves disruptions for the whole group, or reserves none and returns the limit that blocks it. */
@@ -33,7 +33,11 @@ interface Disruptions {
   readonly claimed: () => PodDisruptionBudget[]
 }
 
-export function createBudget(around: Around, budgets: readonly Readonly<PodDisruptionBudget>[], now: Date): Budget {
+export function createBudget(
+  around: BudgetContext,
+  budgets: readonly Readonly<PodDisruptionBudget>[],
+  now: Date,
+): Budget {
   let ofSets: AllowancesOf | undefined
   let disruptions: Disruptions | undefined
   return {
@@ -43,7 +47,7 @@ export function createBudget(around: Around, budgets: readonly Readonly<PodDisru
       disruptions ??= disruptionsOf(budgets, around, now)
       const needs = new Map<Allowance, Readonly<Unit>[]>()
       // Moving an unhealthy unit uses no budget.
-      for (const unit of party.filter(isWell))
+      for (const unit of party.filter(isUnitHealthy))
         for (const allowance of [...ofSets(unit), ...disruptions.of(unit)])
           needs.set(allowance, [...(needs.get(allowance) ?? []), unit])
       const short = [...needs].find(([allowance, units]) => units.length > allowance.left)
@@ -91,7 +95,7 @@ function allowanceOfSet(parent: Readonly<Unit>, children: readonly Readonly<Unit
   // A rolling update and a drain do not see each other's decisions, so both could take an instance down at once.
   if (isRolling(parent)) return { label: `${name} is rolling out`, left: 0, taken: [] }
   const desired = parent.spec.replicas ?? children.length
-  const well = children.filter((child) => !child.metadata.deletionTimestamp && isWell(child)).length
+  const well = children.filter((child) => !child.metadata.deletionTimestamp && isUnitHealthy(child)).length
   const most = maxUnavailableOf(parent.spec.maxUnavailable, desired)
   const away = Math.max(0, desired - well)
   return { label: `${name} allows ${most} unavailable and has ${away}`, left: Math.max(0, most - away), taken: [] }
@@ -104,7 +108,11 @@ function isRolling({ metadata, status }: Readonly<Unit>): boolean {
   return isBehind && findCondition(status?.conditions, PROGRESSING)?.reason === 'RollingOut'
 }
 
-function disruptionsOf(budgets: readonly Readonly<PodDisruptionBudget>[], around: Around, now: Date): Disruptions {
+function disruptionsOf(
+  budgets: readonly Readonly<PodDisruptionBudget>[],
+  around: BudgetContext,
+  now: Date,
+): Disruptions {
   const all = budgets.map((each) => {
     const budget = each as unknown as ApiObject
     const observed = observeBudget(budget, around, now)
@@ -123,7 +131,7 @@ function disruptionsOf(budgets: readonly Readonly<PodDisruptionBudget>[], around
     claimed: () =>
       all.flatMap(({ budget, observed, allowance: { taken } }) =>
         taken.length > 0
-          ? (claimed(budget, observed, taken.map(memberName), now) as unknown as PodDisruptionBudget)
+          ? (recordDisruptions(budget, observed, taken.map(memberName), now) as unknown as PodDisruptionBudget)
           : [],
       ),
   }

@@ -11,7 +11,7 @@ import { DRAINED, drainTaint, EVICT_FROM, MOVED_FROM, withoutDrain } from '../..
 import { Machine } from '../../crds/machine.ts'
 import { Unit } from '../../crds/unit.ts'
 import { isBoundByOwner } from '../../crds/unit-set.ts'
-import { type ApiError, isApiError, unlessChanged } from '../../lib/api-error.ts'
+import { type ApiError, isApiError, writeUnlessChanged } from '../../lib/api-error.ts'
 import type { ApiReader, ApiWriter } from '../../lib/client.ts'
 import { type Clock, systemClock } from '../../lib/clock.ts'
 import { findCondition, setCondition } from '../../lib/conditions.ts'
@@ -20,11 +20,11 @@ import { UNITS_NAMESPACE } from '../../lib/disruption.ts'
 import type { EventRecorder } from '../../lib/events.ts'
 import { createInformer, type Informer, versionOf } from '../../lib/informer.ts'
 import { group, type Runnable } from '../../lib/runnable.ts'
-import { aroundIn, type Counted } from '../disruption/around.ts'
+import { type BudgetSources, getBudgetContext } from '../disruption/around.ts'
 import { type Action, plan } from './plan.ts'
 import { podName } from './pods.ts'
 
-export interface DrainOptions extends Counted {
+export interface DrainOptions extends BudgetSources {
   readonly client: Pick<ApiReader, 'get' | 'list' | 'watch'> & Pick<ApiWriter, 'patch' | 'post' | 'update'>
   readonly machines: Pick<Informer<Machine>, 'get' | 'list' | 'subscribe'>
   readonly units: Pick<Informer<Unit>, 'get' | 'list' | 'subscribe'>
@@ -38,13 +38,13 @@ const ROUND = 'all machines'
 const WRITES_AT_ONCE = 8
 /** Pauses between reconciles cap the controller at 20% of the CPU time during heavy churn. */
 const PAUSE_MS = 20
-const PAUSE_PER_LOOK = 4
+const PAUSE_FACTOR = 4
 
 /** Must be started by the leader, after the informers have synced. */
 export function createDrain(options: DrainOptions): Runnable {
   const { client, machines, units, pods, log, clock = systemClock } = options
   const budgets = createInformer({ client, kind: PodDisruptionBudget, namespace: 'default', log })
-  const newest = createNewest(units)
+  const newest = createUnitOverlay(units)
   const refused = new Map<string, string>()
   let interest = NO_INTEREST
   let restUntilMs = 0
@@ -58,13 +58,13 @@ export function createDrain(options: DrainOptions): Runnable {
       refused.clear()
       return DONE
     }
-    const { find } = aroundIn(UNITS_NAMESPACE, options)
+    const { find } = getBudgetContext(UNITS_NAMESPACE, options)
     const observed = { machines: all, units: seen, pods: pods.list(), budgets: budgets.list(), refused, find }
     const actions = plan({ ...observed, now: clock.now() })
-    restUntilMs = clock.monotonicMs() + Math.max(PAUSE_MS, PAUSE_PER_LOOK * (clock.monotonicMs() - begunMs))
+    restUntilMs = clock.monotonicMs() + Math.max(PAUSE_MS, PAUSE_FACTOR * (clock.monotonicMs() - begunMs))
     const carryOut = async (action: Action): Promise<boolean> => {
       const isDone = await apply({ ...options, clock, learn: newest.learn, refused }, action, context.signal)
-      if (isDone) context.log.info({ ...inWords(action), reason: action.reason }, 'action applied')
+      if (isDone) context.log.info({ ...toLogFields(action), reason: action.reason }, 'action applied')
       return isDone
     }
     const claims = actions.filter((action) => action.do === 'claim')
@@ -81,12 +81,12 @@ export function createDrain(options: DrainOptions): Runnable {
   const sources = [
     {
       subscribe: machines.subscribe,
-      matters: (name: string) => interest.isMoving || isSo(machines.get(name), concernsMachine),
+      matters: (name: string) => interest.isMoving || existsAnd(machines.get(name), concernsMachine),
     },
     { subscribe: units.subscribe, matters: (name: string) => matters(units.get(name), interest) },
     {
       subscribe: pods.subscribe,
-      matters: (key: string) => interest.machines.size > 0 && matteringPod(pods.get(key), interest),
+      matters: (key: string) => interest.machines.size > 0 && isRelevantPod(pods.get(key), interest),
     },
     { subscribe: budgets.subscribe, matters: () => interest !== NO_INTEREST },
   ]
@@ -99,7 +99,7 @@ export function createDrain(options: DrainOptions): Runnable {
 const EVICT_AGAIN_MS = 5_000
 const RETRY = { firstMs: 50, maxMs: 1_000 }
 
-function isSo<T>(object: T | undefined, concerns: (object: T) => boolean): boolean {
+function existsAnd<T>(object: T | undefined, concerns: (object: T) => boolean): boolean {
   return object !== undefined && concerns(object)
 }
 
@@ -137,11 +137,11 @@ function matters(unit: Readonly<Unit> | undefined, { isMoving, machines }: Inter
   return isMoving || (unit === undefined ? machines.size > 0 : isMarked(unit) || isOnOne(unit, machines))
 }
 
-function matteringPod(pod: Readonly<Pod> | undefined, { machines }: Interest): boolean {
+function isRelevantPod(pod: Readonly<Pod> | undefined, { machines }: Interest): boolean {
   return pod === undefined || machines.has(pod.spec.nodeName ?? '')
 }
 
-function inWords(action: Action): object {
+function toLogFields(action: Action): object {
   switch (action.do) {
     case 'take-off':
       return { do: action.do, machine: action.machine, units: action.units.map(({ metadata }) => metadata.name) }
@@ -168,7 +168,7 @@ export interface ApplyDeps {
 
 /** Returns false if the object was changed or deleted in the meantime. The next reconcile handles it. */
 export function apply(deps: ApplyDeps, action: Action, signal: AbortSignal): Promise<boolean> {
-  return unlessChanged(() => perform(deps, action, signal))
+  return writeUnlessChanged(() => perform(deps, action, signal))
 }
 
 async function perform(deps: ApplyDeps, action: Action, signal: AbortSignal): Promise<void> {
@@ -177,7 +177,7 @@ async function perform(deps: ApplyDeps, action: Action, signal: AbortSignal): Pr
       return void (await deps.client.update(PodDisruptionBudget, action.budget, { subresource: 'status', signal }))
     case 'take-off':
       // Sequential, so that the scheduler moves followers with their target whichever of these writes it has seen.
-      for (const unit of action.units) await takeOff(deps, unit, action.machine, action.reason, signal)
+      for (const unit of action.units) await unbindUnit(deps, unit, action.machine, action.reason, signal)
       return
     case 'evict':
       return evict(deps, action, signal)
@@ -223,7 +223,7 @@ function whyRefused({ message, status }: ApiError): string {
 }
 
 /** Unbinds the unit. Its agent then stops and releases it, and the scheduler places it again. */
-async function takeOff(
+async function unbindUnit(
   deps: ApplyDeps,
   unit: Readonly<Unit>,
   machine: string,
@@ -272,12 +272,12 @@ async function report(
  * The informer's units, overlaid with this controller's writes until their watch events arrive. Otherwise the next
  * reconcile would undercount the moving units and evict too many.
  */
-interface Newest {
+interface UnitOverlay {
   list(): readonly Readonly<Unit>[]
   learn(unit: Readonly<Unit>): void
 }
 
-function createNewest(units: Pick<Informer<Unit>, 'get' | 'list'>): Newest {
+function createUnitOverlay(units: Pick<Informer<Unit>, 'get' | 'list'>): UnitOverlay {
   const learned = new Map<string, Readonly<Unit>>()
   const forgetShown = (): void => {
     for (const [name, unit] of learned) {

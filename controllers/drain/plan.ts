@@ -7,13 +7,13 @@ import { isDeepStrictEqual } from 'node:util'
 import type { Pod, PodDisruptionBudget } from '../../crds/core/index.ts'
 import {
   DRAINED,
+  type DrainGroup,
+  drainParallelism,
   drainTaint,
   EVICT_FROM,
+  findDrainGroups,
   isDraining,
   MOVED_FROM,
-  type Party,
-  parallelOf,
-  partiesOn,
 } from '../../crds/drain.ts'
 import type { ApiObject } from '../../crds/kind.ts'
 import type { Machine } from '../../crds/machine.ts'
@@ -21,10 +21,10 @@ import { isMirror } from '../../crds/mirror.ts'
 import type { Unit } from '../../crds/unit.ts'
 import { isBoundByOwner } from '../../crds/unit-set.ts'
 import { findCondition, type NewCondition } from '../../lib/conditions.ts'
-import { type Around, UNITS_NAMESPACE } from '../../lib/disruption.ts'
-import { isMoveOver, isMovingFrom, whyUnplaced } from '../../lib/unit-state.ts'
+import { type BudgetContext, UNITS_NAMESPACE } from '../../lib/disruption.ts'
+import { isMoveOver, isMovingFrom, unschedulableReason } from '../../lib/unit-state.ts'
 import { asUnits } from '../scheduler/pods.ts'
-import { elsewhere } from '../scheduler/simulate.ts'
+import { createFitCheck } from '../scheduler/simulate.ts'
 import { type Budget, createBudget } from './budget.ts'
 import { type PodsOn, podsOn } from './pods.ts'
 
@@ -37,7 +37,7 @@ export interface Observed {
   /** The budgets of namespace default. */
   readonly budgets: readonly Readonly<PodDisruptionBudget>[]
   /** Looks up the owners of pods in that namespace. */
-  readonly find?: Around['find']
+  readonly find?: BudgetContext['find']
   readonly now: Date
 }
 
@@ -81,9 +81,9 @@ export function plan(observed: Observed): Action[] {
   const pods = (observed.pods ?? []).filter(({ metadata }) => metadata.namespace === UNITS_NAMESPACE)
   const limits = {
     budget: createBudget({ find, units: observed.units, pods: pods as unknown as ApiObject[] }, budgets, now),
-    hasPlace: elsewhere({ ...observed, units: all }),
+    hasPlace: createFitCheck({ ...observed, units: all }),
   }
-  const leaves = machinesToLeave(observed).map((name) => leave(name, byMachine.get(name), observed, limits))
+  const leaves = machinesToLeave(observed).map((name) => planMachineDrain(name, byMachine.get(name), observed, limits))
   const drains = new Map(leaves.map(({ drain }) => [drain.name, drain]))
   return [
     ...limits.budget.claimed.map(
@@ -97,23 +97,23 @@ export function plan(observed: Observed): Action[] {
         ? []
         : [{ do: 'evict', pods: pods.leaving, atMost: room, machine: name, reason }],
     ),
-    ...observed.units.flatMap(forget),
-    ...observed.machines.filter(isLetBack).map((machine): Action => ({ do: 'end', machine, reason: LET_BACK })),
+    ...observed.units.flatMap(planAnnotationCleanup),
+    ...observed.machines.filter(isUncordoned).map((machine): Action => ({ do: 'end', machine, reason: UNCORDONED })),
     ...observed.machines.flatMap((machine) => {
       const drain = drains.get(machine.metadata.name)
-      return report(machine, drain && tell(drain))
+      return report(machine, drain && buildDrainedCondition(drain))
     }),
   ]
 }
 
 function machinesToLeave({ machines, units }: Observed): string[] {
   const names = machines.filter(isDraining).map(({ metadata }) => metadata.name)
-  const asked = units.filter(isAskedFor).flatMap(({ spec }) => spec.machineName ?? [])
+  const asked = units.filter(isEvicted).flatMap(({ spec }) => spec.machineName ?? [])
   return [...new Set([...names, ...asked])].toSorted()
 }
 
 /** Whether the unit was evicted individually, as kubectl drain does. */
-function isAskedFor({ metadata, spec }: Readonly<Unit>): boolean {
+function isEvicted({ metadata, spec }: Readonly<Unit>): boolean {
   return Boolean(spec.machineName) && metadata.annotations?.[EVICT_FROM] === spec.machineName
 }
 
@@ -134,7 +134,7 @@ interface Drain {
   /** False if only individually evicted units leave. */
   readonly isWhole: boolean
   readonly leaving: readonly Readonly<Unit>[]
-  readonly staying: readonly Party[]
+  readonly staying: readonly DrainGroup[]
   /** Units that must leave but are blocked. */
   readonly held: readonly Held[]
   /** Includes the units that start moving in this reconcile. */
@@ -154,20 +154,20 @@ interface Leave {
 /**
  * Decides which units leave one machine now and what blocks the others. `machine` is undefined if it does not exist.
  */
-function leave(
+function planMachineDrain(
   name: string,
   machine: Readonly<Machine> | undefined,
   { units, pods: allPods = [], refused }: Observed,
   limits: Limits,
 ): Leave {
   const isWhole = machine !== undefined && isDraining(machine)
-  const parties = partiesOn(name, units)
+  const parties = findDrainGroups(name, units)
   const leaving = parties
-    .filter(({ stays, units: party }) => stays === undefined && (isWhole || party.some(isAskedFor)))
+    .filter(({ stays, units: party }) => stays === undefined && (isWhole || party.some(isEvicted)))
     .map((party) => party.units)
   const away = units.filter((unit) => isMovingFrom(unit, name))
   const pods = isWhole ? podsOn(name, allPods, refused) : NO_PODS
-  const most = parallelOf(machine ?? {})
+  const most = drainParallelism(machine ?? {})
   // Units and pods share the concurrency limit.
   const { taken, held } = choose(leaving, away.length + pods.ending.length, most, limits)
   const room = Math.max(0, most - away.length - pods.ending.length - taken.flat().length)
@@ -192,7 +192,7 @@ function choose(
   most: number,
   { budget, hasPlace }: Limits,
 ): { readonly taken: readonly Group[]; readonly held: readonly Held[] } {
-  if (away >= most) return { taken: [], held: leaving.map(itsTurn) }
+  if (away >= most) return { taken: [], held: leaving.map(toQueued) }
   const placeable = new Set(leaving.filter(hasPlace))
   const isNext = (group: Group) => placeable.size === 0 || placeable.has(group)
   const taken: Group[] = []
@@ -201,7 +201,7 @@ function choose(
   for (const units of leaving) {
     // A group that exceeds the limit moves on its own.
     const hasTurn = count + units.length <= most || count === 0
-    const why = !isNext(units) ? 'moves last: it fits on no other machine' : hasTurn ? budget.claim(units) : TURN
+    const why = !isNext(units) ? 'moves last: it fits on no other machine' : hasTurn ? budget.claim(units) : QUEUED
     if (why === undefined) {
       taken.push(units)
       count += units.length
@@ -210,14 +210,14 @@ function choose(
   return { taken, held }
 }
 
-const TURN = 'queued behind other moves'
+const QUEUED = 'queued behind other moves'
 
-function itsTurn(units: Group): Held {
-  return { units, why: TURN }
+function toQueued(units: Group): Held {
+  return { units, why: QUEUED }
 }
 
 /** Removes the annotations of a finished move. */
-function forget(unit: Readonly<Unit>): Action[] {
+function planAnnotationCleanup(unit: Readonly<Unit>): Action[] {
   const { metadata, spec } = unit
   const { [EVICT_FROM]: wish, [MOVED_FROM]: trace } = metadata.annotations ?? {}
   if (metadata.deletionTimestamp || (wish === undefined && trace === undefined)) return []
@@ -227,9 +227,9 @@ function forget(unit: Readonly<Unit>): Action[] {
   return marks.length === 0 ? [] : [{ do: 'forget', unit, marks, reason: 'its move has finished' }]
 }
 
-const LET_BACK = 'the machine is no longer cordoned'
+const UNCORDONED = 'the machine is no longer cordoned'
 
-function isLetBack(machine: Readonly<Machine>): boolean {
+function isUncordoned(machine: Readonly<Machine>): boolean {
   return drainTaint(machine) !== undefined && !isDraining(machine)
 }
 
@@ -244,7 +244,7 @@ function report(machine: Readonly<Machine>, wanted: NewCondition | undefined): A
 }
 
 /** Builds the Drained condition, with a message of bounded length. Returns undefined if nothing is being drained. */
-function tell(drain: Drain): NewCondition | undefined {
+function buildDrainedCondition(drain: Drain): NewCondition | undefined {
   const { name, units, held, underWay, isWhole, pods } = drain
   const here = units.filter((unit) => isOn(unit, name))
   const left = leftOf(drain, here)
@@ -254,7 +254,7 @@ function tell(drain: Drain): NewCondition | undefined {
   const moving = [...new Set([...left, ...underWay])].filter((unit) => !waiting.has(unit)).toSorted(byName)
   const homeless = units
     .filter(({ metadata }) => metadata.annotations?.[MOVED_FROM] === name)
-    .filter(whyUnplaced)
+    .filter(unschedulableReason)
     .toSorted(byName)
   const bound = isWhole ? here.filter(isBoundByOwner) : []
   const mirrors = bound.filter(isMirror).length
@@ -263,12 +263,12 @@ function tell(drain: Drain): NewCondition | undefined {
     toGo(left.length, podsLeft),
     listed(
       'moving',
-      moving.map((unit) => `${unit.metadata.name} (${whereabouts(unit, name)})`),
+      moving.map((unit) => `${unit.metadata.name} (${describeMove(unit, name)})`),
     ),
     listed('waiting', [...held.map((each) => `${named(each.units)} (${each.why})`), ...pods.held]),
     listed(
       'on no machine',
-      homeless.map((unit) => `${unit.metadata.name} (${whyUnplaced(unit)})`),
+      homeless.map((unit) => `${unit.metadata.name} (${unschedulableReason(unit)})`),
     ),
     listed('staying', [
       ...(isWhole ? drain.staying : []).map((party) => `${named(party.units)} (${party.stays})`),
@@ -302,7 +302,7 @@ function isOn({ spec, status }: Readonly<Unit>, machine: string): boolean {
   return spec.machineName === machine || status?.machineName === machine
 }
 
-function whereabouts({ spec, status }: Readonly<Unit>, from: string): string {
+function describeMove({ spec, status }: Readonly<Unit>, from: string): string {
   if (spec.machineName === from || status?.machineName === from) return 'stopping'
   return spec.machineName ? `starting on ${spec.machineName}` : 'to be placed'
 }

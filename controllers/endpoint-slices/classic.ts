@@ -2,7 +2,7 @@
 import { isIPv6 } from 'node:net'
 import { isDeepStrictEqual } from 'node:util'
 import type { Endpoints, Service } from '../../crds/core/index.ts'
-import { whySpecial } from '../../crds/endpoint-address.ts'
+import { checkSpecialAddress } from '../../crds/endpoint-address.ts'
 import type { Backend } from './backends.ts'
 import type { Group } from './plan.ts'
 
@@ -15,13 +15,13 @@ const HEADLESS = 'service.kubernetes.io/headless'
 const MAX_ADDRESSES = 1_000
 const OVER_CAPACITY = 'endpoints.kubernetes.io/over-capacity'
 
-export interface ClassicContent {
+export interface EndpointsContent {
   readonly labels: Readonly<Record<string, string>>
   readonly annotations: Readonly<Record<string, string>>
   readonly subsets: readonly Subset[]
 }
 
-export function classicOf(service: Readonly<Service>, backends: readonly Backend[]): ClassicContent {
+export function buildEndpoints(service: Readonly<Service>, backends: readonly Backend[]): EndpointsContent {
   const shown = backends.filter(({ endpoint }) => !endpoint.conditions?.terminating || endpoint.conditions.ready)
   const subsets = new Map<string, Subset>()
   for (const { endpoint, ports } of shown.slice(0, MAX_ADDRESSES)) {
@@ -56,7 +56,7 @@ function sorted({ addresses, notReadyAddresses, ...rest }: Subset): Subset {
   }
 }
 
-export function saysClassic({ metadata, subsets = [] }: Readonly<Endpoints>, content: ClassicContent): boolean {
+export function endpointsMatch({ metadata, subsets = [] }: Readonly<Endpoints>, content: EndpointsContent): boolean {
   const { [OVER_CAPACITY]: cut } = metadata.annotations ?? {}
   return (
     isDeepStrictEqual(subsets, content.subsets) &&
@@ -79,7 +79,7 @@ export function mirrorOf({ subsets = [] }: Readonly<Endpoints>): Group[] {
     const endpoints = [
       ...addresses.map((address) => ({ address, ready: true })),
       ...notReadyAddresses.map((address) => ({ address, ready: false })),
-    ].filter(({ address }) => whySpecial(address.ip) === undefined)
+    ].filter(({ address }) => checkSpecialAddress(address.ip) === undefined)
     return ['IPv4', 'IPv6'].flatMap((addressType) => {
       const own = endpoints.filter(({ address }) => isIPv6(address.ip) === (addressType === 'IPv6'))
       if (own.length === 0) return []

@@ -110,11 +110,11 @@ function fill(group: Group, slices: readonly Readonly<EndpointSlice>[], labels: 
     const content = { addressType: group.addressType, ports: group.ports, endpoints, labels }
     if (slice === undefined) return [{ do: 'create', content }]
     if (endpoints.length === 0 && !(isEmpty && at === 0)) return [{ do: 'delete', slice }]
-    return says(slice, content) ? [] : [{ do: 'update', slice, content }]
+    return sliceMatches(slice, content) ? [] : [{ do: 'update', slice, content }]
   })
 }
 
-function says(slice: Readonly<EndpointSlice>, content: Content): boolean {
+function sliceMatches(slice: Readonly<EndpointSlice>, content: Content): boolean {
   const { endpoints, labels } = content
   return (
     keyOf(slice) === keyOf(content) &&

@@ -5,9 +5,9 @@ import { DONE, forEachConcurrently, type Reconcile } from '../../lib/controller.
 import type { MutationCache } from '../mutation-cache.ts'
 import { controllerUid } from '../owner-references.ts'
 import type { Backend } from './backends.ts'
-import { classicOf, isMirrored, mirrorOf, saysClassic } from './classic.ts'
+import { buildEndpoints, endpointsMatch, isMirrored, mirrorOf } from './classic.ts'
 import { type Group, groupsOf, plan } from './plan.ts'
-import { type WriterOptions, writeClassic, writeSlice } from './writer.ts'
+import { type WriterOptions, writeEndpoints, writeSlice } from './writer.ts'
 
 export interface RoundOptions {
   readonly client: WriterOptions['client']
@@ -55,10 +55,10 @@ export function createRound(options: RoundOptions): Reconcile {
     if (isSelecting) {
       const backends = backendsOf(service)
       await write(service, FROM_SELECTOR, groupsOf(backends))
-      const content = classicOf(service, backends)
+      const content = buildEndpoints(service, backends)
       const isOwn = classic !== undefined && controllerUid(classic) === service.metadata.uid
-      if (!(isOwn && saysClassic(classic, content)))
-        classics.learn(await writeClassic({ client, signal }, service, classic, content))
+      if (!(isOwn && endpointsMatch(classic, content)))
+        classics.learn(await writeEndpoints({ client, signal }, service, classic, content))
     }
     const isMirror = service !== undefined && !isSelecting && classic !== undefined && isMirrored(classic)
     if (isMirror) await write(classic, FROM_ENDPOINTS, mirrorOf(classic))

@@ -1,11 +1,11 @@
 /** Writes a Service's slices and Endpoints. A conflict leads to another reconcile. */
 import { EndpointSlice, Endpoints } from '../../crds/core/index.ts'
 import type { ApiObject } from '../../crds/kind.ts'
-import { unlessChanged } from '../../lib/api-error.ts'
+import { writeUnlessChanged } from '../../lib/api-error.ts'
 import type { ApiWriter } from '../../lib/client.ts'
 import type { MutationCache } from '../mutation-cache.ts'
 import { ownerReference } from '../owner-references.ts'
-import type { ClassicContent } from './classic.ts'
+import type { EndpointsContent } from './classic.ts'
 import type { Action, Content } from './plan.ts'
 
 export interface WriterOptions {
@@ -23,7 +23,9 @@ export async function writeSlice(
   const { name, namespace = '' } = owner.metadata
   if (action.do === 'delete') {
     const { name, resourceVersion = '' } = action.slice.metadata
-    return void (await unlessChanged(() => client.delete(EndpointSlice, name, { namespace, resourceVersion, signal })))
+    return void (await writeUnlessChanged(() =>
+      client.delete(EndpointSlice, name, { namespace, resourceVersion, signal }),
+    ))
   }
   const { labels, ...content } = contentOf(action.content)
   if (action.do === 'create') {
@@ -39,11 +41,11 @@ function contentOf({ labels, addressType, ports, endpoints }: Content) {
   return { labels: { ...labels }, addressType, ports: [...ports], endpoints: [...endpoints] }
 }
 
-export async function writeClassic(
+export async function writeEndpoints(
   { client, signal }: Pick<WriterOptions, 'client' | 'signal'>,
   service: Readonly<ApiObject>,
   before: Readonly<Endpoints> | undefined,
-  { labels, annotations, subsets }: ClassicContent,
+  { labels, annotations, subsets }: EndpointsContent,
 ): Promise<Endpoints> {
   const { name, namespace = '' } = service.metadata
   const said = { labels: { ...labels }, annotations: { ...annotations } }

@@ -2,7 +2,7 @@
 import type { Unit } from '../../crds/unit.ts'
 import { ONLY_STARTED, restartHash } from '../../lib/unit-hash.ts'
 import { isWanted } from '../scheduler/cache/index.ts'
-import { unplaceable } from '../scheduler/conditions.ts'
+import { buildUnschedulableCondition } from '../scheduler/conditions.ts'
 import { POD_PREFIX } from '../scheduler/rules/rule.ts'
 import type { Diagnosis } from '../scheduler/simulate.ts'
 import type { Place } from './places.ts'
@@ -47,11 +47,11 @@ const MAX_NAMED = 5
 const VERBS: readonly Verb[] = ['stop', 'restart', 'move', 'start']
 
 /** `pace` describes how many instances of a set restart or move at a time. */
-export function sentencesOf(effects: readonly Effect[], pace = ''): string[] {
+export function describeEffects(effects: readonly Effect[], pace = ''): string[] {
   const told = VERBS.flatMap((verb) => {
     const meant = effects.flatMap((effect) => (effect.do === verb ? effect : []))
     const isInTurn = meant.length > 1 && (verb === 'restart' || verb === 'move')
-    return meant.length === 0 ? [] : `would ${verb} ${listed(meant.map(inWords))}${isInTurn ? pace : ''}`
+    return meant.length === 0 ? [] : `would ${verb} ${listed(meant.map(describeEffect))}${isInTurn ? pace : ''}`
   })
   const waiting = effects.flatMap((effect) => (effect.do === 'wait' ? effect : []))
   const [first] = waiting
@@ -60,11 +60,11 @@ export function sentencesOf(effects: readonly Effect[], pace = ''): string[] {
   return [
     ...told,
     ...(stopped.length > 0 ? [`would stop ${listed(stopped)}, with no other machine available`] : []),
-    `${listed(waiting.map(({ name }) => shown(name)))} would wait: ${whyNowhere(first.why)}`,
+    `${listed(waiting.map(({ name }) => shown(name)))} would wait: ${explainUnschedulable(first.why)}`,
   ]
 }
 
-function inWords({ do: verb, name, machine, from }: Extract<Effect, { do: Verb }>): string {
+function describeEffect({ do: verb, name, machine, from }: Extract<Effect, { do: Verb }>): string {
   return verb === 'move' ? `${shown(name)} from ${from} to ${machine}` : `${shown(name)} on ${machine}`
 }
 
@@ -78,12 +78,12 @@ export function listed(items: readonly string[]): string {
 }
 
 /** The scheduler's message, plus the smallest change that would make the unit fit. */
-export function whyNowhere({ machines, smallest }: Diagnosis): string {
+export function explainUnschedulable({ machines, smallest }: Diagnosis): string {
   const named = machines.map(({ machine, refusals: [first] }) => ({ host: machine, reason: first?.reason ?? '' }))
   const counts = new Map<string, number>()
   for (const { reason } of named) counts.set(reason, (counts.get(reason) ?? 0) + 1)
   const told = Array.from(counts, ([text, count]) => ({ text, count }))
-  const { message } = unplaceable(machines.length, told, () => named)
+  const { message } = buildUnschedulableCondition(machines.length, told, () => named)
   const fixes = [...new Set(smallest?.refusals.map(({ fix }) => fix))]
   return fixes.length === 0 ? message : `${message}; the smallest change: ${fixes.join(' and ')}`
 }

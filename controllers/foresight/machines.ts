@@ -1,17 +1,21 @@
 /** Predicts the effects of a write to a Machine: a drain, a taint or a label may evict units. */
 import type { Pod } from '../../crds/core/index.ts'
-import { isDraining, partiesOn } from '../../crds/drain.ts'
+import { findDrainGroups, isDraining } from '../../crds/drain.ts'
 import type { Change } from '../../crds/kind.ts'
 import type { Machine } from '../../crds/machine.ts'
 import type { Unit } from '../../crds/unit.ts'
-import type { Stock } from '../../lib/foresight.ts'
+import type { StoreView } from '../../lib/foresight.ts'
 import { podsOn } from '../drain/pods.ts'
 import { asUnits } from '../scheduler/pods.ts'
 import { isPod } from '../scheduler/rules/rule.ts'
-import { effectOf, sentencesOf } from './effects.ts'
-import type { Places } from './places.ts'
+import { describeEffects, effectOf } from './effects.ts'
+import type { PlacementSimulator } from './places.ts'
 
-export function foreseeMachine({ before, after }: Change, places: Places, stock: Stock): readonly string[] {
+export function predictMachineWrite(
+  { before, after }: Change,
+  places: PlacementSimulator,
+  stock: StoreView,
+): readonly string[] {
   const [was, machine] = [before, after] as unknown as [Readonly<Machine> | undefined, Readonly<Machine>]
   const { name } = machine.metadata
   const here = places.on(name).map((stored) => stock.read(stored))
@@ -22,7 +26,7 @@ export function foreseeMachine({ before, after }: Change, places: Places, stock:
   const found = places.findWith(machine, isDrain ? leaving(name, units).map(unbound) : all)
   const going = all.filter(({ metadata }) => (found.get(metadata.name) ?? name) !== name)
   const evicted = isDrain ? asUnits(podsOn(name, pods).leaving) : going.filter(({ metadata }) => isPod(metadata))
-  return sentencesOf([
+  return describeEffects([
     ...going
       .filter(({ metadata }) => !isPod(metadata))
       .flatMap((unit) => effectOf({ before: unit, after: unit }, found.get(unit.metadata.name)) ?? []),
@@ -32,7 +36,7 @@ export function foreseeMachine({ before, after }: Change, places: Places, stock:
 }
 
 function leaving(machine: string, units: readonly Readonly<Unit>[]): readonly Readonly<Unit>[] {
-  return partiesOn(machine, units).flatMap((party) => (party.stays === undefined ? party.units : []))
+  return findDrainGroups(machine, units).flatMap((party) => (party.stays === undefined ? party.units : []))
 }
 
 function unbound({ spec: { machineName: _, ...spec }, ...unit }: Readonly<Unit>): Unit {

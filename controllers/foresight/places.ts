@@ -6,18 +6,18 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 import { Machine, PersistentVolume, PersistentVolumeClaim, Pod, Unit } from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind.ts'
 import { isBoundByOwner } from '../../crds/unit-set.ts'
-import type { Stock, Stored } from '../../lib/foresight.ts'
+import type { Stored, StoreView } from '../../lib/foresight.ts'
 import { controllerUid } from '../owner-references.ts'
 import { type ClusterCache, createCluster } from '../scheduler/cache/cluster.ts'
 import { isWanted } from '../scheduler/cache/index.ts'
-import { notToStay } from '../scheduler/choose.ts'
+import { findEvictionReason } from '../scheduler/choose.ts'
 import type { Storage } from '../scheduler/claimed.ts'
 import { placeGroup } from '../scheduler/plan.ts'
 import { asUnits } from '../scheduler/pods.ts'
-import { askOf } from '../scheduler/rules/ask.ts'
-import { type Ask, type Host, POD_PREFIX } from '../scheduler/rules/rule.ts'
+import { getPlacementRequest } from '../scheduler/rules/ask.ts'
+import { type Host, type PlacementRequest, POD_PREFIX } from '../scheduler/rules/rule.ts'
 import { type Diagnosis, diagnoseIn, machinesIn } from '../scheduler/simulate.ts'
-import { asksNamed, inOrder } from '../scheduler/together.ts'
+import { createRequestLookup, groupByDependency } from '../scheduler/together.ts'
 
 /** A machine name, or the reasons why no machine fits. */
 export type Place = string | Diagnosis
@@ -25,23 +25,23 @@ export type Place = string | Diagnosis
 interface Known {
   readonly stored: Stored
   /** Undefined for inactive units and pods. */
-  readonly ask: Ask | undefined
+  readonly ask: PlacementRequest | undefined
   readonly machine: string
   /** The uid of its controller. */
   readonly owner: string | undefined
 }
 
 const SLICE_MS = 10
-const STEPS_A_LOOK = 32
+const STEPS_PER_CHECK = 32
 const [MACHINE, UNIT, POD] = [Machine, Unit, Pod] as unknown as readonly [Kind, Kind, Kind]
 
-export class Places {
+export class PlacementSimulator {
   readonly #cluster: ClusterCache = createCluster({ isSnapshot: true })
   readonly #seen = new Map<Kind, ReadonlySet<Stored>>()
   readonly #known = new Map<string, Known>()
 
   /** Applies the changes since the last call. */
-  async learn(stock: Stock, now: Date): Promise<void> {
+  async learn(stock: StoreView, now: Date): Promise<void> {
     this.#cluster.setTime(now.getTime(), now.getTime())
     const slice = createSlice()
     const machines = this.#newsOf(MACHINE, stock)
@@ -66,7 +66,7 @@ export class Places {
   }
 
   /** An updated object appears in both lists: the old version in `gone`, the new one in `come`. */
-  #newsOf(kind: Kind, stock: Stock) {
+  #newsOf(kind: Kind, stock: StoreView) {
     const [before, now] = [this.#seen.get(kind) ?? NONE, new Set(stock.list(kind))]
     this.#seen.set(kind, now)
     return { gone: [...before].filter((each) => !now.has(each)), come: [...now].filter((each) => !before.has(each)) }
@@ -105,7 +105,7 @@ export class Places {
     const present = new Set(children.filter(isWanted).flatMap(({ spec }) => spec.machineName ?? []))
     const names = children.map(({ metadata }) => metadata.name)
     return this.#without([...names, parent.metadata.name], [parent], () =>
-      machinesIn(this.#cluster, askOf(parent), present),
+      machinesIn(this.#cluster, getPlacementRequest(parent), present),
     )
   }
 
@@ -113,11 +113,11 @@ export class Places {
     const cluster = this.#cluster
     const places = new Map<string, Place>()
     const from = new Map<string, Host>()
-    for (const unit of units) this.#place(askOf(unit), unit.spec.machineName ?? '')
+    for (const unit of units) this.#place(getPlacementRequest(unit), unit.spec.machineName ?? '')
     const pending = units.filter((unit) => {
-      const ask = askOf(unit)
+      const ask = getPlacementRequest(unit)
       const host = cluster.hostOf(ask)
-      if (host && (isBoundByOwner(unit) || !notToStay(ask, cluster, host))) {
+      if (host && (isBoundByOwner(unit) || !findEvictionReason(ask, cluster, host))) {
         places.set(ask.name, host.name)
         return false
       }
@@ -126,7 +126,7 @@ export class Places {
       return true
     })
     let diagnosis: Diagnosis | undefined
-    for (const group of inOrder(pending.map(askOf), asksNamed(pending))) {
+    for (const group of groupByDependency(pending.map(getPlacementRequest), createRequestLookup(pending))) {
       const host = placeGroup(group, from, cluster)
       for (const ask of group) {
         // A diagnosis evaluates every machine, so only the first unschedulable unit gets one.
@@ -141,7 +141,7 @@ export class Places {
   /** Runs `work` with the named units replaced by `units`, then restores the cache. */
   #without<T>(names: readonly string[], units: readonly Readonly<Unit>[], work: () => T): T {
     const away = [...new Set(names)].flatMap((name) => this.#known.get(name)?.ask ?? [])
-    const asks = units.map(askOf)
+    const asks = units.map(getPlacementRequest)
     for (const ask of away) this.#cluster.dropAsk(ask)
     for (const ask of asks) this.#cluster.addAsk(ask)
     try {
@@ -156,7 +156,7 @@ export class Places {
     }
   }
 
-  #place(ask: Ask, machine: string): void {
+  #place(ask: PlacementRequest, machine: string): void {
     const host = machine === '' || this.#cluster.hostOf(ask) ? undefined : this.#cluster.hostNamed(machine)
     if (host) this.#cluster.place(ask, host)
   }
@@ -180,19 +180,19 @@ const NONE: ReadonlySet<Stored> = new Set()
 /** The scheduler's name for the object. */
 const nameOf = ({ name, namespace }: Stored) => (namespace === undefined ? name : `${POD_PREFIX}${namespace}/${name}`)
 
-function read(stored: Stored, stock: Stock, storage: Storage): Known {
+function read(stored: Stored, stock: StoreView, storage: Storage): Known {
   const object = stock.read(stored)
   const [unit] =
     stored.namespace === undefined ? [object as unknown as Unit] : asUnits([object as unknown as Pod], storage)
   return {
     stored,
-    ask: unit && isWanted(unit) ? askOf(unit) : undefined,
+    ask: unit && isWanted(unit) ? getPlacementRequest(unit) : undefined,
     machine: unit?.spec.machineName ?? '',
     owner: controllerUid(object),
   }
 }
 
-export function storageIn(stock: Stock): Storage {
+export function storageIn(stock: StoreView): Storage {
   const reader = <T>(kind: unknown) => ({
     get: (key: string): T | undefined => {
       const [name = '', namespace] = key.split('/').toReversed()
@@ -213,7 +213,7 @@ function createSlice() {
   let steps = 0
   return {
     get isOver() {
-      return ++steps % STEPS_A_LOOK === 0 && performance.now() - begunMs > SLICE_MS
+      return ++steps % STEPS_PER_CHECK === 0 && performance.now() - begunMs > SLICE_MS
     },
     next: async () => {
       await nextTurn()

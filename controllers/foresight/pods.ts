@@ -1,31 +1,45 @@
 /** Predicts the effects of a write to a Pod or a workload. */
 import { type Deployment, type Pod, ReplicaSet } from '../../crds/core/index.ts'
 import type { ApiObject, Change, Kind } from '../../crds/kind.ts'
-import type { Stock } from '../../lib/foresight.ts'
+import type { StoreView } from '../../lib/foresight.ts'
 import { podName } from '../drain/pods.ts'
 import { controllerUid, ownerReference } from '../owner-references.ts'
 import { isActive } from '../pod-state.ts'
 import { asUnits } from '../scheduler/pods.ts'
 import { findNewReplicaSet } from '../workloads/deployment/plan.ts'
 import { limitsOf } from '../workloads/deployment/sizes.ts'
-import { type Effect, effectOf, listed, sentencesOf, whyNowhere } from './effects.ts'
-import { type Places, storageIn } from './places.ts'
+import { describeEffects, type Effect, effectOf, explainUnschedulable, listed } from './effects.ts'
+import { type PlacementSimulator, storageIn } from './places.ts'
 
 /** At most this many new pods are simulated. */
 const MAX_NEW = 50
 
-export function foreseePod({ before, after }: Change, places: Places, stock: Stock): readonly string[] {
+export function predictPodWrite(
+  { before, after }: Change,
+  places: PlacementSimulator,
+  stock: StoreView,
+): readonly string[] {
   if (before && after) return []
-  return sentencesOf(after ? comingOf([after as unknown as Pod], places, stock) : goingOf([before as unknown as Pod]))
+  return describeEffects(
+    after ? predictStarts([after as unknown as Pod], places, stock) : predictStops([before as unknown as Pod]),
+  )
 }
 
 /** Predicts the deletion of a workload: its pods stop, including those of a Deployment's ReplicaSets. */
-export function foreseeEnd(owner: Readonly<ApiObject>, places: Places, stock: Stock): readonly string[] {
+export function predictWorkloadDeletion(
+  owner: Readonly<ApiObject>,
+  places: PlacementSimulator,
+  stock: StoreView,
+): readonly string[] {
   const makers = owner.kind === 'Deployment' ? setsOf(owner, stock) : [owner]
-  return sentencesOf(goingOf(makers.flatMap((maker) => podsOf(maker, places, stock))))
+  return describeEffects(predictStops(makers.flatMap((maker) => podsOf(maker, places, stock))))
 }
 
-export function foreseeDeployment({ after }: Change, places: Places, stock: Stock): readonly string[] {
+export function predictDeploymentWrite(
+  { after }: Change,
+  places: PlacementSimulator,
+  stock: StoreView,
+): readonly string[] {
   const deployment = after as unknown as Readonly<Deployment>
   const sets = setsOf(deployment as unknown as ApiObject, stock) as unknown as Readonly<ReplicaSet>[]
   const newest = findNewReplicaSet(deployment, sets)
@@ -35,16 +49,16 @@ export function foreseeDeployment({ after }: Change, places: Places, stock: Stoc
   const missing = desired - old.length - (newest ? pods(newest).length : 0)
   // The pods that may be unavailable during the rollout free their capacity.
   const going = old.slice(0, unavailable)
-  const coming = comingOf(podsFor(deployment, old.length > 0 && missing <= 0 ? 1 : missing), places, stock, going)
+  const coming = predictStarts(podsFor(deployment, old.length > 0 && missing <= 0 ? 1 : missing), places, stock, going)
   if (old.length === 0 && missing < 0) return [`would stop ${counted(-missing)}`]
-  if (old.length === 0) return newcomers(coming)
+  if (old.length === 0) return describeNewPods(coming)
   // Replacement pods are reported only if they are unschedulable.
   const news = missing > 0 ? coming : coming.filter((effect) => effect.do === 'wait')
-  return [replacement(deployment, old.length), ...newcomers(news)]
+  return [replacement(deployment, old.length), ...describeNewPods(news)]
 }
 
 /** Reports new pods by count, because their names are not known yet. */
-function newcomers(effects: readonly Effect[]): string[] {
+function describeNewPods(effects: readonly Effect[]): string[] {
   const onMachine = new Map<string, number>()
   for (const effect of effects)
     if (effect.do !== 'wait') onMachine.set(effect.machine, (onMachine.get(effect.machine) ?? 0) + 1)
@@ -52,7 +66,7 @@ function newcomers(effects: readonly Effect[]): string[] {
   const waiting = effects.flatMap((effect) => (effect.do === 'wait' ? effect : []))
   return [
     ...(places.length > 0 ? [`would start ${listed(places)}`] : []),
-    ...waiting.slice(0, 1).map(({ why }) => `${counted(waiting.length)} would wait: ${whyNowhere(why)}`),
+    ...waiting.slice(0, 1).map(({ why }) => `${counted(waiting.length)} would wait: ${explainUnschedulable(why)}`),
   ]
 }
 
@@ -77,10 +91,10 @@ function podsFor(deployment: Readonly<Deployment>, count: number): Pod[] {
   })
 }
 
-function comingOf(
+function predictStarts(
   pods: readonly Readonly<Pod>[],
-  places: Places,
-  stock: Stock,
+  places: PlacementSimulator,
+  stock: StoreView,
   going: readonly Readonly<Pod>[] = [],
 ): Effect[] {
   const units = asUnits(pods, storageIn(stock))
@@ -88,13 +102,13 @@ function comingOf(
   return units.flatMap((unit) => effectOf({ before: undefined, after: unit }, found.get(unit.metadata.name)) ?? [])
 }
 
-function goingOf(pods: readonly Readonly<Pod>[]): Effect[] {
+function predictStops(pods: readonly Readonly<Pod>[]): Effect[] {
   return asUnits(pods).flatMap((unit) => effectOf({ before: unit, after: undefined }, undefined) ?? [])
 }
 
 const REPLICA_SET = ReplicaSet as unknown as Kind
 
-function setsOf({ metadata }: Readonly<ApiObject>, stock: Stock): Readonly<ApiObject>[] {
+function setsOf({ metadata }: Readonly<ApiObject>, stock: StoreView): Readonly<ApiObject>[] {
   const isNamedAfter = (name: string) => name.startsWith(`${metadata.name}-`)
   return [...stock.list(REPLICA_SET)]
     .filter(({ name, namespace }) => namespace === metadata.namespace && isNamedAfter(name))
@@ -102,7 +116,7 @@ function setsOf({ metadata }: Readonly<ApiObject>, stock: Stock): Readonly<ApiOb
     .filter((set) => controllerUid(set) === metadata.uid)
 }
 
-function podsOf({ metadata }: Readonly<ApiObject>, places: Places, stock: Stock): Readonly<Pod>[] {
+function podsOf({ metadata }: Readonly<ApiObject>, places: PlacementSimulator, stock: StoreView): Readonly<Pod>[] {
   const made = metadata.uid === undefined ? [] : places.madeBy(metadata.uid)
   return made.map((stored) => stock.read(stored) as unknown as Readonly<Pod>).filter(isActive)
 }

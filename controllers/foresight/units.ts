@@ -5,15 +5,19 @@ import type { ApiObject } from '../../crds/kind.ts'
 import { maxUnavailableOf } from '../../crds/max-unavailable.ts'
 import type { Unit } from '../../crds/unit.ts'
 import { INSTANCE_OF, isBoundByOwner, isGlobal, isParent } from '../../crds/unit-set.ts'
-import type { Stock } from '../../lib/foresight.ts'
+import type { StoreView } from '../../lib/foresight.ts'
 import { ownerReference } from '../owner-references.ts'
 import { isWanted } from '../scheduler/cache/index.ts'
-import { askOf } from '../scheduler/rules/ask.ts'
+import { getPlacementRequest } from '../scheduler/rules/ask.ts'
 import { type Instance, instancesOf, withBinding } from '../unit-set/instances.ts'
-import { effectOf, type Pair, sentencesOf } from './effects.ts'
-import type { Places } from './places.ts'
+import { describeEffects, effectOf, type Pair } from './effects.ts'
+import type { PlacementSimulator } from './places.ts'
 
-export function foreseeUnit({ before, after }: Pair, places: Places, stock: Stock): readonly string[] {
+export function predictUnitWrite(
+  { before, after }: Pair,
+  places: PlacementSimulator,
+  stock: StoreView,
+): readonly string[] {
   const children = before?.metadata.uid
     ? places.madeBy(before.metadata.uid).map((one) => stock.read(one) as unknown as Unit)
     : []
@@ -22,14 +26,14 @@ export function foreseeUnit({ before, after }: Pair, places: Places, stock: Stoc
     after: after && !isParent(after) ? after : undefined,
   }
   const pairs = [...(single.before || single.after ? [single] : []), ...pairsOf(after, children, places)]
-  return told(pairs, places, paceOf(after, pairs.length))
+  return describePairs(pairs, places, paceOf(after, pairs.length))
 }
 
 /** At most this many instances are simulated. */
 const MAX_PLACED = 500
 
-function told(pairs: readonly Pair[], places: Places, pace: string): string[] {
-  const settled = new Map(pairs.map((pair) => [pair, homeOf(pair)]))
+function describePairs(pairs: readonly Pair[], places: PlacementSimulator, pace: string): string[] {
+  const settled = new Map(pairs.map((pair) => [pair, findUnchangedMachine(pair)]))
   const open = pairs.filter((pair) => pair.after && settled.get(pair) === undefined)
   const looked = open.slice(0, MAX_PLACED)
   const going = pairs.filter(({ after }) => after === undefined)
@@ -42,19 +46,27 @@ function told(pairs: readonly Pair[], places: Places, pace: string): string[] {
     .filter((pair) => !left.has(pair))
     .flatMap((pair) => effectOf(pair, settled.get(pair) ?? found.get(pair.after?.metadata.name ?? '')) ?? [])
   const rest = left.size > 0 ? [`${left.size} more instances were not simulated`] : []
-  return [...sentencesOf(effects, pace), ...rest]
+  return [...describeEffects(effects, pace), ...rest]
 }
 
 /** Returns the unit's machine if its constraints are unchanged, or undefined if it must be simulated. */
-function homeOf({ before, after }: Pair): string | undefined {
+function findUnchangedMachine({ before, after }: Pair): string | undefined {
   const { machineName } = after?.spec ?? {}
   if (after && isWanted(after) && isBoundByOwner(after)) return machineName
   if (!before || !after || !machineName || before.spec.machineName !== machineName) return undefined
-  return isWanted(before) && isWanted(after) && isDeepStrictEqual(askOf(before), askOf(after)) ? machineName : undefined
+  return isWanted(before) &&
+    isWanted(after) &&
+    isDeepStrictEqual(getPlacementRequest(before), getPlacementRequest(after))
+    ? machineName
+    : undefined
 }
 
 /** Pairs each current instance with its desired version. */
-function pairsOf(parent: Readonly<Unit> | undefined, children: readonly Readonly<Unit>[], places: Places): Pair[] {
+function pairsOf(
+  parent: Readonly<Unit> | undefined,
+  children: readonly Readonly<Unit>[],
+  places: PlacementSimulator,
+): Pair[] {
   const known = new Map(children.map((child) => [child.metadata.name, child]))
   const wanted = parent && isParent(parent) ? instancesOf(parent, keysOf(parent, children, places)) : []
   const pairs = wanted.map((instance): Pair => {
@@ -65,7 +77,11 @@ function pairsOf(parent: Readonly<Unit> | undefined, children: readonly Readonly
   return [...pairs, ...Array.from(known.values(), (child): Pair => ({ before: child, after: undefined }))]
 }
 
-function keysOf(parent: Readonly<Unit>, children: readonly Readonly<Unit>[], places: Places): readonly string[] {
+function keysOf(
+  parent: Readonly<Unit>,
+  children: readonly Readonly<Unit>[],
+  places: PlacementSimulator,
+): readonly string[] {
   if (isGlobal(parent.spec)) return places.findGlobal(parent, children)
   return Array.from({ length: parent.spec.replicas ?? 0 }, (_, at) => String(at + 1))
 }

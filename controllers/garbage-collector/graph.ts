@@ -24,7 +24,7 @@ export interface GraphEvents {
 }
 
 /** Strips an object to the metadata that the graph reads. */
-export function lean({ apiVersion, kind, metadata }: ApiObject): ApiObject {
+export function stripMetadata({ apiVersion, kind, metadata }: ApiObject): ApiObject {
   const { name, namespace, uid, resourceVersion, deletionTimestamp, finalizers, ownerReferences } = metadata
   const isKept = ownerReferences !== undefined || deletionTimestamp !== undefined
   return {
@@ -71,7 +71,7 @@ export function createGraph({ changed, doubted }: GraphEvents): Graph {
     // A new uid under the same name means that the previous object was deleted, even if no event reported it.
     if (known !== undefined && known.uid !== item.uid) forget(id, known.uid)
     const before = items.get(id)
-    if (before !== undefined && says(before) === says(item)) return void items.set(id, item)
+    if (before !== undefined && serializeState(before) === serializeState(item)) return void items.set(id, item)
     const isKept = item.owners.length > 0 || isHeld(item)
     if (before !== undefined || isKept) store(id, before, isKept ? item : undefined)
     if (isWaiting(before) !== isWaiting(item)) wakeDependents(item.uid)
@@ -121,7 +121,7 @@ function itemOf(resource: Resource, { metadata }: ApiObject): Item {
 }
 
 /** Serializes the item's mutable state, without its version. */
-function says({ owners, finalizers, deleting }: Item): string {
+function serializeState({ owners, finalizers, deleting }: Item): string {
   return JSON.stringify([owners, finalizers, deleting])
 }
 

@@ -36,7 +36,7 @@ export function createGarbageCollector(options: GarbageCollectorOptions): Runnab
     for (const { id } of graph.items()) collector.enqueue(id)
   }
   const kinds = createKinds({ client, graph, onChange: lookAtAll, log, clock })
-  const misplaced = (item: Item, reference: OwnerReference) => tellMisplaced(options, item, reference)
+  const misplaced = (item: Item, reference: OwnerReference) => recordInvalidReference(options, item, reference)
   const owners = createOwners({ client, resolve: kinds.resolve, misplaced })
   const reconcile = createReconcile({ client, graph, owners, kinds, clock })
   const objectOf = (id: string): Subject | undefined => {
@@ -55,7 +55,7 @@ function subjectOf({ resource, name, namespace, uid }: Item): Subject {
 }
 
 /** Uses the same message as Kubernetes. */
-function tellMisplaced({ events }: GarbageCollectorOptions, item: Item, reference: OwnerReference): void {
+function recordInvalidReference({ events }: GarbageCollectorOptions, item: Item, reference: OwnerReference): void {
   const { namespace = '' } = item
   const owner = `[${reference.apiVersion}/${reference.kind}, namespace: ${namespace}, name: ${reference.name}, uid: ${reference.uid}]`
   const message = `ownerRef ${owner} does not exist in namespace ${JSON.stringify(namespace)}`
@@ -71,7 +71,7 @@ interface ReconcileDeps {
 }
 
 const WRITES_AT_ONCE = 16
-const LOOK_AGAIN_AFTER_MS = 50
+const REQUEUE_AFTER_MS = 50
 
 /** The request's name is an item's id. */
 function createReconcile(deps: ReconcileDeps): Reconcile {
@@ -80,9 +80,9 @@ function createReconcile(deps: ReconcileDeps): Reconcile {
   return async ({ name }, { signal, log }) => {
     const item = graph.get(name)
     const observed = item && (await observe(deps, item, signal))
-    if (!hasSettled(name, observed)) return { requeueAfterMs: LOOK_AGAIN_AFTER_MS }
+    if (!hasSettled(name, observed)) return { requeueAfterMs: REQUEUE_AFTER_MS }
     if (observed === undefined) return DONE
-    if (needsEveryKind(observed) && !deps.kinds.isComplete()) return { requeueAfterMs: LOOK_AGAIN_AFTER_MS }
+    if (needsEveryKind(observed) && !deps.kinds.isComplete()) return { requeueAfterMs: REQUEUE_AFTER_MS }
     await forEachConcurrently(plan(observed), WRITES_AT_ONCE, async (action) => {
       await apply(client, action, signal)
       const { id, uid } = action.item
@@ -132,8 +132,12 @@ function createOwners({ client, resolve, misplaced }: OwnersOptions): Owners {
 
   const ask = async (resource: Resource, item: Item, reference: OwnerReference, signal: AbortSignal) => {
     const place = resource.scope === 'Cluster' || item.namespace === undefined ? {} : { namespace: item.namespace }
-    const state = await look(client, resource, reference, { ...place, signal })
-    if (state === 'absent' && 'namespace' in place && (await liesElsewhere(client, resource, reference, signal)))
+    const state = await fetchOwnerState(client, resource, reference, { ...place, signal })
+    if (
+      state === 'absent' &&
+      'namespace' in place &&
+      (await existsInOtherNamespace(client, resource, reference, signal))
+    )
       misplaced(item, reference)
     return state
   }
@@ -158,7 +162,7 @@ function createOwners({ client, resolve, misplaced }: OwnersOptions): Owners {
   }
 }
 
-async function look(
+async function fetchOwnerState(
   client: OwnersOptions['client'],
   resource: Resource,
   { name, uid }: OwnerReference,
@@ -182,7 +186,7 @@ function isMissing(error: unknown, name: string): boolean {
   return (error.status as { details?: { name?: unknown } }).details?.name === name
 }
 
-async function liesElsewhere(
+async function existsInOtherNamespace(
   client: OwnersOptions['client'],
   resource: Resource,
   { name, uid }: OwnerReference,

@@ -8,9 +8,9 @@ import type { ApiObject } from '../../crds/kind.ts'
 import type { MetadataClient, Resource } from '../../lib/client.ts'
 import { type Clock, sleep, systemClock } from '../../lib/clock.ts'
 import { createController, type Reconcile } from '../../lib/controller.ts'
-import { createFollower, type Parts } from '../../lib/informer.ts'
+import { createReflector, type ReflectorParts } from '../../lib/informer.ts'
 import type { Runnable } from '../../lib/runnable.ts'
-import { type Graph, lean } from './graph.ts'
+import { type Graph, stripMetadata } from './graph.ts'
 
 export interface KindsOptions {
   readonly client: Pick<MetadataClient, 'resources' | 'list' | 'watch'>
@@ -27,9 +27,9 @@ export interface Kinds extends Runnable {
   isComplete(): boolean
 }
 
-const LOOK_EVERY_MS = 30_000
+const DISCOVERY_INTERVAL_MS = 30_000
 /** A new CRD's resource is served shortly after the CRD reports it. */
-const LOOK_AGAIN_AFTER_MS = 500
+const REDISCOVER_AFTER_MS = 500
 /** How long to wait for one resource's list before starting the next. */
 const LIST_WITHIN_MS = 200
 const NEEDED_VERBS = ['list', 'watch', 'delete']
@@ -55,7 +55,7 @@ export function createKinds(options: KindsOptions): Kinds {
     known = found
     await follower.adjust(followable(found.values()), signal)
     if (isNew) onChange()
-    return { requeueAfterMs: again ? LOOK_AGAIN_AFTER_MS : LOOK_EVERY_MS }
+    return { requeueAfterMs: again ? REDISCOVER_AFTER_MS : DISCOVERY_INTERVAL_MS }
   }
   const looking = createController({ name: 'garbage-collector kinds', reconcile: look, log, clock, backoff: RETRY })
   return {
@@ -92,7 +92,11 @@ function createFollowers(options: KindsOptions, clock: Clock, onDefinition: () =
       listed.abort()
     }
     const cache = cacheOf(graph, resource, key === DEFINITIONS ? onDefinition : () => {})
-    const run = createFollower(sourceOf(client, key, resource), { log }, { cache, clock, markReady, contact: () => {} })
+    const run = createReflector(
+      sourceOf(client, key, resource),
+      { log },
+      { cache, clock, markReady, contact: () => {} },
+    )
     entry.ended = run(entry.stop.signal)
     followed.set(key, entry)
     await sleep(clock, LIST_WITHIN_MS, listed.signal)
@@ -137,12 +141,12 @@ function sourceOf(client: KindsOptions['client'], key: string, resource: Resourc
   const selection = key === HEARTBEATS.key ? { fieldSelector: HEARTBEATS.fieldSelector } : {}
   return {
     name: key,
-    list: (signal: AbortSignal) => client.list(resource, { ...selection, signal, keep: lean }),
+    list: (signal: AbortSignal) => client.list(resource, { ...selection, signal, keep: stripMetadata }),
     watch: (watch: Parameters<MetadataClient['watch']>[1]) => client.watch(resource, { ...selection, ...watch }),
   }
 }
 
-function cacheOf(graph: KindsOptions['graph'], resource: Resource, changed: () => void): Parts['cache'] {
+function cacheOf(graph: KindsOptions['graph'], resource: Resource, changed: () => void): ReflectorParts['cache'] {
   return {
     put: (object: ApiObject) => {
       graph.put(resource, object)

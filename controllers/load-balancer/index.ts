@@ -2,7 +2,7 @@
 import type { Logger } from 'pino'
 import { Service } from '../../crds/core/index.ts'
 import type { Machine } from '../../crds/machine.ts'
-import { unlessChanged } from '../../lib/api-error.ts'
+import { writeUnlessChanged } from '../../lib/api-error.ts'
 import type { ApiWriter } from '../../lib/client.ts'
 import { createController, createTrigger, DONE, forEachConcurrently, type Reconcile } from '../../lib/controller.ts'
 import type { Informer } from '../../lib/informer.ts'
@@ -29,7 +29,7 @@ export function createLoadBalancers({ client, services, machines, log }: LoadBal
         status: { loadBalancer: { ingress: null, ...status.loadBalancer } },
       }
       const call = { namespace, type: 'merge', subresource: 'status', body, signal } as const
-      await unlessChanged(async () => void (await client.patch(Service, name, call)))
+      await writeUnlessChanged(async () => void (await client.patch(Service, name, call)))
     })
     return DONE
   }

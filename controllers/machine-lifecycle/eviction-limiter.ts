@@ -4,7 +4,7 @@
  * Machines without a zone label form one zone. Units are not affected.
  */
 import type { Machine } from '../../crds/machine.ts'
-import type { EventRecorder, Saying } from '../../lib/events.ts'
+import type { EventDetails, EventRecorder } from '../../lib/events.ts'
 import { isMarked } from './plan.ts'
 
 export interface Situation {
@@ -41,7 +41,7 @@ interface Zone {
 interface Limit {
   /** Between two machines; Infinity suspends eviction. */
   readonly intervalMs: number
-  readonly saying: Saying
+  readonly saying: EventDetails
   /** A limit outlasts its cause by a lease: machines return one by one, and the last must not be evicted for that. */
   readonly untilMs: number
   lastEvictionMs: number
@@ -111,7 +111,7 @@ function intervalOf({ size, unhealthy }: Zone, isAnyHealthy: boolean): number {
   return size > SMALL_ZONE ? LARGE_ZONE_INTERVAL_MS : Number.POSITIVE_INFINITY
 }
 
-function describe(name: string, { size, unhealthy }: Zone, intervalMs: number): Saying {
+function describe(name: string, { size, unhealthy }: Zone, intervalMs: number): EventDetails {
   const cause = `${unhealthy} of ${size} machines${name ? ` in zone ${name}` : ''} are unreachable`
   const next = 'Check the network; if a machine is gone for good, run: flotilla machine remove NAME --force'
   const [reason, effect] = Number.isFinite(intervalMs)

@@ -13,7 +13,7 @@ import { MACHINE_LEASES } from '../../crds/group.ts'
 import { Machine } from '../../crds/machine.ts'
 import { Unit } from '../../crds/unit.ts'
 import { STOPPED } from '../../crds/unit-exclusive.ts'
-import { unlessChanged } from '../../lib/api-error.ts'
+import { writeUnlessChanged } from '../../lib/api-error.ts'
 import type { ApiReader, ApiWriter } from '../../lib/client.ts'
 import { type Clock, systemClock } from '../../lib/clock.ts'
 import { findCondition, setCondition } from '../../lib/conditions.ts'
@@ -29,7 +29,7 @@ import type { Informer } from '../../lib/informer.ts'
 import { group, type Runnable } from '../../lib/runnable.ts'
 import { DEFAULT_LEASE_DURATION_MS } from '../../lib/timeouts.ts'
 import { createEvictionLimiter } from './eviction-limiter.ts'
-import { createJudge, type Judge } from './judge.ts'
+import { createLeaseMonitor, type LeaseMonitor } from './judge.ts'
 import { type Action, guard, LEASE_EXPIRED, placesOf, plan, READY, UNIQUE } from './plan.ts'
 import { applyToPod, type PodAction, planPods } from './pods.ts'
 import { type SchedulableMachines, schedulableMachines } from './schedulable.ts'
@@ -125,7 +125,7 @@ function guarded(units: LifecycleOptions['units']): Source {
 }
 
 function observe({ machines, leases }: LifecycleOptions, clock: Clock, leaseDurationMs: number) {
-  const judge = createJudge(leaseDurationMs)
+  const judge = createLeaseMonitor(leaseDurationMs)
   const deleted = new Set<string>()
   machines.subscribe((name) => {
     const isThere = machines.get(name) !== undefined
@@ -135,17 +135,22 @@ function observe({ machines, leases }: LifecycleOptions, clock: Clock, leaseDura
   })
   leases.subscribe((key) => {
     const lease = leases.get(key)
-    if (lease) hear(judge, lease, clock)
+    if (lease) observeLease(judge, lease, clock)
   })
   return { judge, deleted }
 }
 
-async function confirm({ client }: LifecycleOptions, judge: Judge, clock: Clock, signal: AbortSignal): Promise<void> {
+async function confirm(
+  { client }: LifecycleOptions,
+  judge: LeaseMonitor,
+  clock: Clock,
+  signal: AbortSignal,
+): Promise<void> {
   const { items } = await client.list(Lease, { namespace: MACHINE_LEASES, signal })
-  for (const lease of items) hear(judge, lease, clock)
+  for (const lease of items) observeLease(judge, lease, clock)
 }
 
-function hear(judge: Judge, { metadata, spec }: Readonly<Lease>, clock: Clock): void {
+function observeLease(judge: LeaseMonitor, { metadata, spec }: Readonly<Lease>, clock: Clock): void {
   const seconds = spec?.leaseDurationSeconds
   const ageMs = spec?.renewTime ? clock.now().getTime() - Date.parse(spec.renewTime) : 0
   judge.heard(
@@ -171,30 +176,34 @@ export interface ApplyDeps {
 
 /** Returns false if the object was changed or deleted in the meantime. The next reconcile handles it. */
 export function apply(deps: ApplyDeps, action: Action, signal: AbortSignal): Promise<boolean> {
-  return unlessChanged(() => perform(deps, action, signal))
+  return writeUnlessChanged(() => perform(deps, action, signal))
 }
 
 async function perform(deps: ApplyDeps, action: Action, signal: AbortSignal): Promise<void> {
-  if (action.do === 'mark' || action.do === 'tell') return say(deps, action, signal)
+  if (action.do === 'mark' || action.do === 'tell') return writeCondition(deps, action, signal)
   if (action.do === 'release') return release(deps, action, signal)
-  if (action.do === 'doubt') return doubt(deps, action, signal)
+  if (action.do === 'doubt') return markUnknown(deps, action, signal)
   if (action.do !== 'keep') return setFinalizer(deps, action, signal)
   deps.events.record(action.unit, { type: 'Warning', reason: 'NotMoved', message: action.reason })
 }
 
-type Said = Extract<Action, { do: 'mark' | 'tell' }>
+type ConditionAction = Extract<Action, { do: 'mark' | 'tell' }>
 
-async function say({ client, events, clock }: ApplyDeps, action: Said, signal: AbortSignal): Promise<void> {
+async function writeCondition(
+  { client, events, clock }: ApplyDeps,
+  action: ConditionAction,
+  signal: AbortSignal,
+): Promise<void> {
   const { machine, reason: message } = action
   const { name, resourceVersion } = machine.metadata
-  const condition = { ...wordsOf(action), message }
+  const condition = { ...buildCondition(action), message }
   const conditions = setCondition(machine.status?.conditions, condition, clock.now())
   const body = { metadata: { resourceVersion }, status: { conditions } }
   await client.patch(Machine, name, { type: 'merge', subresource: 'status', body, signal })
   if (condition.status !== 'True') events.record(machine, { type: 'Warning', reason: condition.reason, message })
 }
 
-function wordsOf(action: Said) {
+function buildCondition(action: ConditionAction) {
   if (action.do === 'mark') return { type: READY, status: 'Unknown', reason: LEASE_EXPIRED } as const
   const { status } = action
   return { type: UNIQUE, status, reason: status === 'True' ? 'Unique' : 'DuplicateMachineID' }
@@ -213,7 +222,7 @@ async function setFinalizer({ client }: ApplyDeps, { unit, ...action }: Guard, s
 type Doubt = Extract<Action, { do: 'doubt' }>
 
 /** Keeps the holder in the status, because the unit may still be running there. */
-async function doubt({ client, clock }: ApplyDeps, { unit, reason }: Doubt, signal: AbortSignal): Promise<void> {
+async function markUnknown({ client, clock }: ApplyDeps, { unit, reason }: Doubt, signal: AbortSignal): Promise<void> {
   const { name, resourceVersion } = unit.metadata
   const body = { metadata: { resourceVersion }, status: activeUnknown(unit, reason, clock) }
   await client.patch(Unit, name, { type: 'merge', subresource: 'status', body, signal })

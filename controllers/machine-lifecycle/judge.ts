@@ -8,7 +8,7 @@
  */
 import type { Verdict } from './plan.ts'
 
-export interface Judge {
+export interface LeaseMonitor {
   /** Registers a machine; its lease starts now if none was seen yet. */
   expect(machine: string, nowMs: number): void
   /**
@@ -25,7 +25,7 @@ export interface Judge {
   leaseMsOf(machine: string): number
 }
 
-interface Heard {
+interface LeaseRecord {
   readonly version: string | undefined
   readonly renewedAtMs: number
   readonly durationMs: number
@@ -40,8 +40,8 @@ interface Heard {
 const SILENT_SHARE = 0.55
 
 /** `leaseDurationMs` applies to a machine whose lease was not seen yet. */
-export function createJudge(leaseDurationMs: number): Judge {
-  const machines = new Map<string, Heard>()
+export function createLeaseMonitor(leaseDurationMs: number): LeaseMonitor {
+  const machines = new Map<string, LeaseRecord>()
   let lastHeardMs = Number.NEGATIVE_INFINITY
   const isAnyHeard = (nowMs: number): boolean =>
     nowMs - lastHeardMs <= SILENT_SHARE * longest(machines, leaseDurationMs)
@@ -70,7 +70,7 @@ export function createJudge(leaseDurationMs: number): Judge {
     },
     forget: (machine) => void machines.delete(machine),
     verdict: (nowMs) => {
-      const isStale = ({ countsFromMs, durationMs }: Heard) => nowMs - countsFromMs >= durationMs
+      const isStale = ({ countsFromMs, durationMs }: LeaseRecord) => nowMs - countsFromMs >= durationMs
       return {
         stale: new Set([...machines].filter(([, heard]) => isStale(heard)).map(([name]) => name)),
         trusted: isAnyHeard(nowMs),
@@ -82,7 +82,7 @@ export function createJudge(leaseDurationMs: number): Judge {
   }
 }
 
-function longest(machines: ReadonlyMap<string, Heard>, leaseDurationMs: number): number {
+function longest(machines: ReadonlyMap<string, LeaseRecord>, leaseDurationMs: number): number {
   if (machines.size === 0) return leaseDurationMs
   let durationMs = 0
   for (const heard of machines.values()) durationMs = Math.max(durationMs, heard.durationMs)

@@ -2,7 +2,7 @@
 import type { Machine } from '../../crds/machine.ts'
 import { isMirror } from '../../crds/mirror.ts'
 import type { Unit } from '../../crds/unit.ts'
-import { finalizersForBinding, isKeptUntilStopped } from '../../crds/unit-exclusive.ts'
+import { finalizersForBinding, hasStoppedFinalizer } from '../../crds/unit-exclusive.ts'
 import { isBoundByOwner } from '../../crds/unit-set.ts'
 import { findCondition } from '../../lib/conditions.ts'
 
@@ -21,7 +21,7 @@ export interface Verdict {
 }
 
 export type Action =
-  | Tell
+  | UniquenessUpdate
   /** Sets Ready=Unknown. */
   | { readonly do: 'mark'; readonly machine: Readonly<Machine>; readonly reason: string }
   /** Unbinds the unit for rescheduling. */
@@ -60,7 +60,7 @@ export function plan({ machines, units, verdict }: Observed): Action[] {
   })
   const kept = units.flatMap((unit) => keep(unit, toMark))
   const guards = units.flatMap((unit) => guard(unit) ?? [])
-  const actions = [...marks, ...twins(machines), ...unitActions, ...kept, ...guards]
+  const actions = [...marks, ...findDuplicateIds(machines), ...unitActions, ...kept, ...guards]
   return actions.toSorted((a, b) => (sortKey(a) < sortKey(b) ? -1 : 1))
 }
 
@@ -92,11 +92,11 @@ function expire(unit: Readonly<Unit>, machine: string): Action[] {
   const reason = `machine ${machine} is lost: its lease ran out`
   const stays = failover === 'none' || (failover === 'exclusive' && isUnconfirmed(unit, machine))
   if (!stays) return [{ do: 'release', unit, machine, reason }]
-  return isSaidToBeKnown(unit) ? [{ do: 'doubt', unit, machine, reason }] : []
+  return hasKnownState(unit) ? [{ do: 'doubt', unit, machine, reason }] : []
 }
 
 /** The agent reports the state again when it returns. */
-function isSaidToBeKnown({ status }: Readonly<Unit>): boolean {
+function hasKnownState({ status }: Readonly<Unit>): boolean {
   return (findCondition(status?.conditions, 'Active')?.status ?? 'Unknown') !== 'Unknown'
 }
 
@@ -131,7 +131,7 @@ export function guard(unit: Readonly<Unit>): Action | undefined {
   const { metadata, spec, status } = unit
   const machine = spec.machineName ?? ''
   const isGoing = metadata.deletionTimestamp !== undefined
-  if (!isKeptUntilStopped(unit)) {
+  if (!hasStoppedFinalizer(unit)) {
     if (isGoing || placesOf(unit).length === 0 || finalizersForBinding(unit) === undefined) return undefined
     return { do: 'guard', unit, machine, reason: 'it must not be deleted while it is held' }
   }
@@ -153,7 +153,7 @@ export const UNIQUE = 'UniqueMachineID'
 const MAX_NAMED = 5
 
 /** Sets the condition that reports whether the machine ID is unique. */
-interface Tell {
+interface UniquenessUpdate {
   readonly do: 'tell'
   readonly machine: Readonly<Machine>
   readonly status: 'True' | 'False'
@@ -161,9 +161,9 @@ interface Tell {
 }
 
 /** Returns only changes. A machine that never had a duplicate gets no condition. */
-export function twins(machines: readonly Readonly<Machine>[]): Tell[] {
+export function findDuplicateIds(machines: readonly Readonly<Machine>[]): UniquenessUpdate[] {
   const byId = grouped(machines)
-  return machines.flatMap((machine): Tell[] => {
+  return machines.flatMap((machine): UniquenessUpdate[] => {
     const others = (byId.get(machine.status?.machineID ?? '') ?? []).filter((other) => other !== machine)
     const said = findCondition(machine.status?.conditions, UNIQUE)
     if (others.length === 0)

@@ -6,7 +6,7 @@
 import { Pod } from '../../crds/core/index.ts'
 import type { Machine } from '../../crds/machine.ts'
 import { isMirror } from '../../crds/mirror.ts'
-import { unlessChanged } from '../../lib/api-error.ts'
+import { writeUnlessChanged } from '../../lib/api-error.ts'
 import type { ApiWriter } from '../../lib/client.ts'
 import { findCondition } from '../../lib/conditions.ts'
 import type { EventRecorder } from '../../lib/events.ts'
@@ -81,7 +81,7 @@ export function applyToPod(
   signal: AbortSignal,
 ): Promise<boolean> {
   const { name, namespace = '', uid = '', resourceVersion } = pod.metadata
-  return unlessChanged(async () => {
+  return writeUnlessChanged(async () => {
     const isUnknown = action.do === 'doubt' && { phase: 'Unknown', reason: LOST }
     const conditions = conditionsOf(pod, { ...action, reason }, now)
     const body = { metadata: { resourceVersion }, status: { conditions, ...isUnknown } }

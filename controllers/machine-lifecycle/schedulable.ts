@@ -8,7 +8,7 @@ import { type Clock, sleep } from '../../lib/clock.ts'
 import { findCondition, setCondition } from '../../lib/conditions.ts'
 import type { Informer } from '../../lib/informer.ts'
 import type { Runnable } from '../../lib/runnable.ts'
-import type { Judge } from './judge.ts'
+import type { LeaseMonitor } from './judge.ts'
 import { LEASE_EXPIRED, READY } from './plan.ts'
 
 type Machines = Pick<Informer<Machine>, 'get' | 'list' | 'subscribe'>
@@ -19,7 +19,7 @@ interface Options {
   readonly machines: Machines
   /** The judge must have subscribed first. */
   readonly leases: Pick<Informer<Lease>, 'get' | 'subscribe'>
-  readonly judge: Pick<Judge, 'isExpired'>
+  readonly judge: Pick<LeaseMonitor, 'isExpired'>
   readonly clock: Clock
   readonly intervalMs: number
 }

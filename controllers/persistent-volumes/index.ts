@@ -5,8 +5,8 @@
 import type { Logger } from 'pino'
 import { PersistentVolume, PersistentVolumeClaim, type Pod, StorageClass } from '../../crds/core/index.ts'
 import type { Machine } from '../../crds/machine.ts'
-import { FOLDERS, folderMachine } from '../../crds/volume-folders.ts'
-import { isApiError, unlessChanged } from '../../lib/api-error.ts'
+import { DIRECTORY_PROVISIONER, directoryMachine } from '../../crds/volume-folders.ts'
+import { isApiError, writeUnlessChanged } from '../../lib/api-error.ts'
 import type { ApiReader, ApiWriter } from '../../lib/client.ts'
 import { aborted } from '../../lib/clock.ts'
 import { createController, createTrigger, DONE, type Reconcile } from '../../lib/controller.ts'
@@ -30,7 +30,7 @@ export interface PersistentVolumesOptions {
 /** As k3s calls its own, so that manifests that name it find it here. */
 const OWN_CLASS = {
   metadata: { name: 'local-path' },
-  ...{ provisioner: FOLDERS, reclaimPolicy: 'Delete', volumeBindingMode: 'WaitForFirstConsumer' },
+  ...{ provisioner: DIRECTORY_PROVISIONER, reclaimPolicy: 'Delete', volumeBindingMode: 'WaitForFirstConsumer' },
 }
 
 /** Events expire after an hour, so a claim that waits repeats its reason. */
@@ -85,7 +85,7 @@ export function createPersistentVolumes(options: PersistentVolumesOptions): Runn
     if (now === undefined) machineLabels.delete(name)
     else machineLabels.set(name, now)
     if (available.size > 0) pending()
-    for (const { metadata } of volumes.inGroup(folderMachine, name)) ofVolumes.enqueue(metadata.name)
+    for (const { metadata } of volumes.inGroup(directoryMachine, name)) ofVolumes.enqueue(metadata.name)
   }
   const following: Runnable = {
     name: 'claims, volumes, pods and machines',
@@ -181,7 +181,7 @@ function claimRounds(
       events.record({ apiVersion: 'v1', kind: 'PersistentVolumeClaim', metadata: claim.metadata }, step.event)
     if (step?.do === 'wait') return { requeueAfterMs: REPEAT_MS }
     const call = { namespace, type: 'merge', signal } as const
-    await unlessChanged(async () => {
+    await writeUnlessChanged(async () => {
       if (step?.do === 'change') {
         const { metadata, ...rest } = step.body
         await client.patch(PersistentVolumeClaim, name, {
@@ -216,7 +216,7 @@ function volumeRounds({ client, claims, volumes, machines }: PersistentVolumesOp
     const claim = isReleasing ? await findClaim(client, claimName, namespace, signal) : cached
     const step = planVolume({ volume, claim, hasMachine: (machine) => machines.get(machine) !== undefined })
     const { uid: ownUid = '', resourceVersion } = volume.metadata
-    await unlessChanged(async () => {
+    await writeUnlessChanged(async () => {
       if (step?.do === 'delete') await client.delete(PersistentVolume, name, { uid: ownUid, signal })
       else if (step?.do === 'finalize') {
         const body = { metadata: { resourceVersion, finalizers: step.finalizers } }

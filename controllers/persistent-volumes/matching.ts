@@ -2,7 +2,7 @@
 import type { PersistentVolume, PersistentVolumeClaim } from '../../crds/core/index.ts'
 import { selects } from '../../crds/label-selector.ts'
 import { quantityNumber } from '../../crds/quantity.ts'
-import { FOLDERS, PROVISIONER } from '../../crds/volume-folders.ts'
+import { DIRECTORY_PROVISIONER, PROVISIONER } from '../../crds/volume-folders.ts'
 
 type Claim = Readonly<PersistentVolumeClaim>
 type Volume = Readonly<PersistentVolume>
@@ -73,7 +73,7 @@ export function whyNotProvisionable({ spec }: Claim): string | undefined {
 
 /** Whether Flotilla creates a directory for the claim if no existing volume matches. */
 export function isProvisionable(claim: Claim): boolean {
-  return claim.metadata.annotations?.[PROVISIONER] === FOLDERS && whyNotProvisionable(claim) === undefined
+  return claim.metadata.annotations?.[PROVISIONER] === DIRECTORY_PROVISIONER && whyNotProvisionable(claim) === undefined
 }
 
 /**

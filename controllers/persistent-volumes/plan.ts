@@ -3,17 +3,17 @@ import type { PersistentVolume, PersistentVolumeClaim, Pod, StorageClass } from 
 import type { Machine } from '../../crds/machine.ts'
 import { isReachableFrom } from '../../crds/volume-affinity.ts'
 import {
+  DIRECTORY_MACHINE,
+  DIRECTORY_PROVISIONER,
   DIRECTORY_STATE,
+  directoryMachine,
   directoryState,
-  FOLDER_ON,
-  FOLDERS,
-  folderMachine,
   hasHeldData,
   isToBeRemoved,
   PROVISIONER,
 } from '../../crds/volume-folders.ts'
 import type { Draft } from '../../lib/client.ts'
-import type { Saying } from '../../lib/events.ts'
+import type { EventDetails } from '../../lib/events.ts'
 import { keyOf } from '../../lib/informer.ts'
 import { isTerminal } from '../pod-state.ts'
 import {
@@ -53,13 +53,17 @@ export interface ObservedClaim {
 /** One step at a time: its write triggers the next. */
 export type ClaimStep =
   | { readonly do: 'change'; readonly body: { readonly metadata: object; readonly spec?: object } }
-  | { readonly do: 'report'; readonly status: NonNullable<PersistentVolumeClaim['status']>; readonly event?: Saying }
+  | {
+      readonly do: 'report'
+      readonly status: NonNullable<PersistentVolumeClaim['status']>
+      readonly event?: EventDetails
+    }
   | { readonly do: 'make'; readonly draft: Draft<typeof PersistentVolume> }
   /** Binds an existing volume. */
   | { readonly do: 'take'; readonly volume: Volume }
   /** Raises the volume's capacity to the claim's request. */
   | { readonly do: 'expand'; readonly volume: Volume }
-  | { readonly do: 'wait'; readonly event: Saying }
+  | { readonly do: 'wait'; readonly event: EventDetails }
 
 /** Keeps a claim while pods use it. */
 export const PROTECTION = 'kubernetes.io/pvc-protection'
@@ -68,8 +72,8 @@ export const VOLUME_PROTECTION = 'kubernetes.io/pv-protection'
 export const DEFAULT_CLASS = 'storageclass.kubernetes.io/is-default-class'
 const BETA_CLASS = 'volume.beta.kubernetes.io/storage-class'
 
-const warning = (reason: string, message: string): Saying => ({ type: 'Warning', reason, message })
-const wait = (event: Saying): ClaimStep => ({ do: 'wait', event })
+const warning = (reason: string, message: string): EventDetails => ({ type: 'Warning', reason, message })
+const wait = (event: EventDetails): ClaimStep => ({ do: 'wait', event })
 const without = (finalizers: readonly string[], one: string) => finalizers.filter((each) => each !== one)
 
 export function planClaim(observed: ObservedClaim): ClaimStep | undefined {
@@ -137,14 +141,14 @@ function keepBound(claim: Claim, volume: Volume): ClaimStep | undefined {
   if (directoryState(volume) === 'Missing') return wait(warning('DirectoryMissing', missingMessage(volume)))
   if (requestOf(claim) <= sizeOf(volume)) return undefined
   // The size of a directory is not enforced, so only the number changes.
-  if (folderMachine(volume) !== undefined) return { do: 'expand', volume }
+  if (directoryMachine(volume) !== undefined) return { do: 'expand', volume }
   const message = `volume ${volume.metadata.name} cannot be expanded automatically; enlarge its disk and raise its spec.capacity`
   return wait(warning('VolumeResizeFailed', message))
 }
 
 function missingMessage(volume: Volume): string {
   const { name } = volume.metadata
-  return `the directory of volume ${name} is missing on machine ${folderMachine(volume)}; for the next steps, run: kubectl describe pv ${name}`
+  return `the directory of volume ${name} is missing on machine ${directoryMachine(volume)}; for the next steps, run: kubectl describe pv ${name}`
 }
 
 /** A volume that is reserved for the claim, else the smallest that matches, else a new directory. */
@@ -158,7 +162,7 @@ function find(observed: ObservedClaim): ClaimStep | undefined {
   const machine = firstMachine(pods)
   const { storageClassName = '' } = claim.spec
   const storageClass = observed.classes.find(({ metadata }) => metadata.name === storageClassName)
-  const isOurs = storageClass?.provisioner === FOLDERS
+  const isOurs = storageClass?.provisioner === DIRECTORY_PROVISIONER
   const obstacle = whyNotProvisionable(claim)
   const hasCandidates = candidatesFor(claim, volumes).length > 0
   if (obstacle && !hasCandidates)
@@ -199,11 +203,15 @@ export function claimReference({ metadata: { name, namespace, uid } }: Claim) {
 function directoryFor(claim: Claim, { metadata, reclaimPolicy }: Readonly<StorageClass>, machine: string) {
   const name = `pvc-${claim.metadata.uid}`
   const matchFields = [{ key: 'metadata.name', operator: 'In', values: [machine] }]
-  const annotations = { [FOLDER_ON]: machine, [DIRECTORY_STATE]: 'Pending', 'pv.kubernetes.io/provisioned-by': FOLDERS }
+  const annotations = {
+    [DIRECTORY_MACHINE]: machine,
+    [DIRECTORY_STATE]: 'Pending',
+    'pv.kubernetes.io/provisioned-by': DIRECTORY_PROVISIONER,
+  }
   return {
     metadata: { name, annotations, finalizers: [VOLUME_PROTECTION] },
     spec: {
-      csi: { driver: FOLDERS, volumeHandle: name },
+      csi: { driver: DIRECTORY_PROVISIONER, volumeHandle: name },
       capacity: claim.spec.resources?.requests,
       accessModes: claim.spec.accessModes,
       claimRef: claimReference(claim),
@@ -235,7 +243,7 @@ export function planVolume({ volume, claim, hasMachine }: ObservedVolume): Volum
   if (!deletionTimestamp && !isProtected) return { do: 'finalize', finalizers: [...finalizers, VOLUME_PROTECTION] }
   const { uid } = spec.claimRef ?? {}
   const phase = !uid ? 'Available' : claim?.metadata.uid === uid ? 'Bound' : 'Released'
-  const machine = folderMachine(volume)
+  const machine = directoryMachine(volume)
   const isStranded = machine !== undefined && !hasMachine(machine)
   const problem = problemOf(volume, isStranded)
   if (phase !== status?.phase || problem?.reason !== status.reason) return { do: 'report', phase, ...problem }
@@ -248,7 +256,7 @@ export function planVolume({ volume, claim, hasMachine }: ObservedVolume): Volum
 
 function problemOf(volume: Volume, isStranded: boolean): { reason: string; message: string } | undefined {
   if (isStranded) {
-    const message = `machine ${folderMachine(volume)} stored the only copy and was removed; join it again under that name, or delete the claim`
+    const message = `machine ${directoryMachine(volume)} stored the only copy and was removed; join it again under that name, or delete the claim`
     return { reason: 'MachineRemoved', message }
   }
   return directoryState(volume) === 'Missing'

@@ -3,7 +3,7 @@ import { Pod } from '../../crds/core/index.ts'
 import type { ApiObject } from '../../crds/kind.ts'
 import type { Machine } from '../../crds/machine.ts'
 import { SCHEDULED } from '../../crds/unit-conditions.ts'
-import { unlessChanged } from '../../lib/api-error.ts'
+import { writeUnlessChanged } from '../../lib/api-error.ts'
 import type { ApiWriter } from '../../lib/client.ts'
 import type { EventRecorder } from '../../lib/events.ts'
 import { controllerUid } from '../owner-references.ts'
@@ -52,7 +52,7 @@ export async function applyToPod(
   }
   // A pod never moves: its controller replaces it. A pod without one is only deleted for a NoExecute taint.
   if (controllerUid(pod as ApiObject) === undefined && !isTaintEviction(action)) return
-  if (!(await unlessChanged(() => client.delete(Pod, name, { ...call, uid })))) return
+  if (!(await writeUnlessChanged(() => client.delete(Pod, name, { ...call, uid })))) return
   events.record(pod, {
     type: 'Warning',
     reason: 'TaintManagerEviction',

@@ -1,15 +1,15 @@
 /** Runs the filters and scores of all rules to select a machine for one unit. */
 import { type Eligible, TOO_MANY } from './cache/eligible.ts'
 import { FILTERS, PREFERENCES, SCORES } from './rules/index.ts'
-import type { Ask, Cluster, Filter, Host, Refusal, Rule, Score } from './rules/rule.ts'
+import type { Cluster, Filter, Host, PlacementRequest, Refusal, Rule, Score } from './rules/rule.ts'
 
 interface Candidates extends Cluster {
   /** The machines that pass the filters that depend only on the machine. */
-  eligible(ask: Ask): Eligible
+  eligible(ask: PlacementRequest): Eligible
 }
 
-const CHANGING = FILTERS.filter(({ fixed }) => !fixed)
-const KEEPING = FILTERS.filter(({ keeps }) => keeps)
+const DYNAMIC_FILTERS = FILTERS.filter(({ fixed }) => !fixed)
+const EXECUTION_FILTERS = FILTERS.filter(({ keeps }) => keeps)
 const RETURNING = FILTERS.filter(({ keeps, isRoom }) => keeps || isRoom)
 const NARROWING = FILTERS.filter(({ among }) => among)
 /** Preferences that are neither cached per constraint set nor part of the load heap. */
@@ -19,7 +19,11 @@ interface NamedFilter extends Filter {
   readonly rule: string
 }
 
-export function filtersOf(ask: Ask, cluster: Cluster, rules: readonly Rule[] = FILTERS): NamedFilter[] {
+export function prepareFilters(
+  ask: PlacementRequest,
+  cluster: Cluster,
+  rules: readonly Rule[] = FILTERS,
+): NamedFilter[] {
   const filters: NamedFilter[] = []
   for (const rule of rules) {
     const filter = rule.filter?.(rule.of(ask), ask, cluster)
@@ -39,23 +43,23 @@ export function refusals(filters: readonly NamedFilter[], host: Host): Refusal[]
 }
 
 /** Returns why a placed unit must be evicted from its machine. */
-export function notToStay(ask: Ask, cluster: Cluster, host: Host): Refusal | undefined {
-  return refusal(filtersOf(ask, cluster, KEEPING), host)
+export function findEvictionReason(ask: PlacementRequest, cluster: Cluster, host: Host): Refusal | undefined {
+  return refusal(prepareFilters(ask, cluster, EXECUTION_FILTERS), host)
 }
 
 /** Returns why an evicted unit cannot return. Its capacity may have been reassigned in the meantime. */
-export function notToReturn(ask: Ask, cluster: Cluster, host: Host): Refusal | undefined {
-  return refusal(filtersOf(ask, cluster, RETURNING), host)
+export function findReturnRejection(ask: PlacementRequest, cluster: Cluster, host: Host): Refusal | undefined {
+  return refusal(prepareFilters(ask, cluster, RETURNING), host)
 }
 
 /** Returns the best feasible machine, if any. */
-export function best(ask: Ask, cluster: Candidates): Host | undefined {
-  const filters = filtersOf(ask, cluster, CHANGING)
+export function selectBestHost(ask: PlacementRequest, cluster: Candidates): Host | undefined {
+  const filters = prepareFilters(ask, cluster, DYNAMIC_FILTERS)
   const accepts = (host: Host) => !filters.some(({ refuses }) => refuses(host))
   const eligible = cluster.eligible(ask)
   for (const rule of NARROWING) {
     const among = rule.among?.(rule.of(ask), cluster)
-    if (among) return scan(ask, cluster, inOrder(among).filter(eligible.has), accepts)
+    if (among) return scan(ask, cluster, sortHosts(among).filter(eligible.has), accepts)
   }
   const soft = CHANGING_PREFERENCES.flatMap((rule) => {
     const score = rule.score?.(rule.of(ask), ask, cluster)
@@ -65,13 +69,13 @@ export function best(ask: Ask, cluster: Candidates): Host | undefined {
   return found === TOO_MANY ? scan(ask, cluster, eligible.hosts(), accepts) : found
 }
 
-function inOrder(hosts: ReadonlySet<Host>): Host[] {
+function sortHosts(hosts: ReadonlySet<Host>): Host[] {
   return [...hosts].sort((a, b) => a.index - b.index)
 }
 
 /** Filters run only on machines that score better than the best so far. */
 function scan(
-  ask: Ask,
+  ask: PlacementRequest,
   cluster: Candidates,
   hosts: readonly Host[],
   accepts: (host: Host) => boolean,
@@ -96,7 +100,7 @@ function isBetter(scores: readonly Score[], host: Host, least: readonly number[]
 }
 
 /** Returns the scores in order of precedence. */
-export function scoresFor(ask: Ask, cluster: Candidates): Score[] {
+export function scoresFor(ask: PlacementRequest, cluster: Candidates): Score[] {
   const { scores } = cluster.eligible(ask)
   return SCORES.flatMap((rule) => {
     if (!rule.fixed) return rule.score?.(rule.of(ask), ask, cluster) ?? []

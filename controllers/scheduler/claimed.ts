@@ -9,7 +9,7 @@ import {
   whyNotProvisionable,
 } from '../persistent-volumes/matching.ts'
 import { termOf } from './pod-placement.ts'
-import type { ClaimWish } from './rules/pod-wishes.ts'
+import type { ClaimConstraint } from './rules/pod-wishes.ts'
 
 export interface Storage {
   readonly claims: Pick<Informer<PersistentVolumeClaim>, 'get'>
@@ -20,18 +20,21 @@ export function claimNames({ spec }: Readonly<Pod>): string[] {
   return (spec.volumes ?? []).flatMap(({ persistentVolumeClaim }) => persistentVolumeClaim?.claimName ?? [])
 }
 
-export function claimWishes(pod: Readonly<Pod>, { claims, volumes }: Storage): ClaimWish[] {
-  return claimNames(pod).map((claimName): ClaimWish => {
+export function buildClaimConstraints(pod: Readonly<Pod>, { claims, volumes }: Storage): ClaimConstraint[] {
+  return claimNames(pod).map((claimName): ClaimConstraint => {
     const name = `${pod.metadata.namespace}/${claimName}`
     const claim = claims.get(name)
     if (claim === undefined) return { name, trouble: 'does not exist' }
     if (claim.metadata.deletionTimestamp) return { name, trouble: 'is being deleted' }
     const isExclusive = claim.spec.accessModes?.includes('ReadWriteOncePod') === true
-    return { name, ...(isExclusive && { isExclusive }), ...volumeWish(claim, volumes) }
+    return { name, ...(isExclusive && { isExclusive }), ...buildVolumeConstraint(claim, volumes) }
   })
 }
 
-function volumeWish(claim: Readonly<PersistentVolumeClaim>, volumes: Storage['volumes']): Omit<ClaimWish, 'name'> {
+function buildVolumeConstraint(
+  claim: Readonly<PersistentVolumeClaim>,
+  volumes: Storage['volumes'],
+): Omit<ClaimConstraint, 'name'> {
   const { volumeName } = claim.spec
   if (volumeName) {
     const volume = volumes.get(volumeName)
@@ -52,7 +55,7 @@ function volumeWish(claim: Readonly<PersistentVolumeClaim>, volumes: Storage['vo
   return { trouble: whyNotProvisionable(claim) ?? 'has no volume' }
 }
 
-function affinityOf({ spec }: Readonly<PersistentVolume>): NonNullable<ClaimWish['volume']> {
+function affinityOf({ spec }: Readonly<PersistentVolume>): NonNullable<ClaimConstraint['volume']> {
   const anyOf = spec.nodeAffinity?.required?.nodeSelectorTerms.map(termOf)
   return anyOf ? { anyOf } : {}
 }

@@ -1,13 +1,13 @@
 /** The conditions that the scheduler sets on a unit. */
 import type { Unit } from '../../crds/unit.ts'
 import { SCHEDULED, type ScheduledReason } from '../../crds/unit-conditions.ts'
-import { findCondition, type NewCondition, saysAlready } from '../../lib/conditions.ts'
+import { findCondition, hasSameCondition, type NewCondition } from '../../lib/conditions.ts'
 import { FILTERS } from './rules/index.ts'
 
 /** False if the unit sets fields that are ignored. The message lists them. */
 export const SUPPORTED = 'PlacementSupported'
 
-export interface Unsaid {
+export interface ConditionUpdate {
   readonly conditions: readonly NewCondition[]
   /** Only the messages differ from the stored conditions. */
   readonly isRewording: boolean
@@ -17,17 +17,17 @@ export interface Unsaid {
 const said = new WeakMap<Readonly<Unit>, NewCondition>()
 
 /** Returns the conditions that need to be written, or undefined if there are none. */
-export function unsaid(unit: Readonly<Unit>, scheduled?: NewCondition): Unsaid | undefined {
+export function findConditionUpdate(unit: Readonly<Unit>, scheduled?: NewCondition): ConditionUpdate | undefined {
   if (scheduled && said.get(unit) === scheduled) return undefined
-  const news = lookFor(unit, scheduled)
+  const news = diffConditions(unit, scheduled)
   if (!news && scheduled) said.set(unit, scheduled)
   return news
 }
 
-function lookFor(unit: Readonly<Unit>, scheduled: NewCondition | undefined): Unsaid | undefined {
+function diffConditions(unit: Readonly<Unit>, scheduled: NewCondition | undefined): ConditionUpdate | undefined {
   const before = unit.status?.conditions
   const conditions = [...(scheduled ? [scheduled] : []), ...supportOf(unit)].filter(
-    (each) => !saysAlready(before, each),
+    (each) => !hasSameCondition(before, each),
   )
   if (conditions.length === 0) return undefined
   const isRewording = conditions.every(({ type, status, reason }) => {
@@ -38,7 +38,7 @@ function lookFor(unit: Readonly<Unit>, scheduled: NewCondition | undefined): Uns
 }
 
 /** Whether PlacementSupported is out of date. */
-export function isSupportUnsaid({ spec, status }: Readonly<Unit>): boolean {
+export function isSupportConditionStale({ spec, status }: Readonly<Unit>): boolean {
   const supported = findCondition(status?.conditions, SUPPORTED)?.status
   return (supported === 'False') !== notActedOn(spec).length > 0
 }
@@ -61,7 +61,7 @@ const MAX_REASONS = 10
 const MAX_REASON_LENGTH = 200
 
 /** A rejection reason and the number of machines that it applies to. */
-export interface Told {
+export interface ReasonCount {
   readonly text: string
   readonly count: number
 }
@@ -70,29 +70,31 @@ export interface Told {
  * Summarizes the rejections in a message of bounded length. `named` returns each machine's reason, sorted by name, and
  * is called only for small fleets.
  */
-export function unplaceable(
+export function buildUnschedulableCondition(
   total: number,
-  told: Iterable<Told>,
+  told: Iterable<ReasonCount>,
   named: () => Iterable<{ readonly host: string; readonly reason: string }>,
 ): NewCondition {
   const details =
-    total > MAX_NAMED ? counted([...told]) : Array.from(named(), ({ host, reason }) => `${host}: ${cut(reason)}`)
+    total > MAX_NAMED
+      ? summarizeReasons([...told])
+      : Array.from(named(), ({ host, reason }) => `${host}: ${truncateReason(reason)}`)
   const message = `0 of ${total} machines are available${total > 0 ? `: ${details.join('; ')}` : ''}`
   const reason: ScheduledReason = total > 0 ? 'NoMachineFits' : 'NoMachines'
   return { type: SCHEDULED, status: 'False', reason, message }
 }
 
-function counted(told: Told[]): string[] {
+function summarizeReasons(told: ReasonCount[]): string[] {
   const reasons = told.sort((a, b) => b.count - a.count || (a.text < b.text ? -1 : 1))
   const rest = reasons.slice(MAX_REASONS)
   const others = rest.reduce((sum, { count }) => sum + count, 0)
   return [
-    ...reasons.slice(0, MAX_REASONS).map(({ text, count }) => `${count} of them: ${cut(text)}`),
+    ...reasons.slice(0, MAX_REASONS).map(({ text, count }) => `${count} of them: ${truncateReason(text)}`),
     ...(rest.length > 0 ? [`${others} more for ${rest.length} other reasons`] : []),
   ]
 }
 
-function cut(reason: string): string {
+function truncateReason(reason: string): string {
   return reason.length > MAX_REASON_LENGTH ? `${reason.slice(0, MAX_REASON_LENGTH - 1)}…` : reason
 }
 
@@ -104,12 +106,12 @@ const memo = new WeakMap<Spec, readonly string[]>()
 function notActedOn(spec: Spec): readonly string[] {
   let known = memo.get(spec)
   if (!known) {
-    known = look(spec)
+    known = collectIgnoredFields(spec)
     memo.set(spec, known)
   }
   return known
 }
 
-function look(spec: Spec): readonly string[] {
+function collectIgnoredFields(spec: Spec): readonly string[] {
   return FILTERS.flatMap((rule) => rule.notActedOn?.(spec) ?? []).toSorted()
 }

@@ -7,7 +7,7 @@ import type { ApiWriter } from '../../lib/client.ts'
 import { type Clock, systemClock } from '../../lib/clock.ts'
 import { setCondition } from '../../lib/conditions.ts'
 import { createController, createTrigger, DONE, type Reconcile, type Source } from '../../lib/controller.ts'
-import type { EventRecorder, Saying } from '../../lib/events.ts'
+import type { EventDetails, EventRecorder } from '../../lib/events.ts'
 import type { Informer } from '../../lib/informer.ts'
 import { group, type Runnable } from '../../lib/runnable.ts'
 import { applyToPod, toleratedForMs } from './apply-to-pod.ts'
@@ -40,8 +40,8 @@ const LONG_MS = 5
 /** Must be started by the leader, after the informers have synced. */
 export function createScheduler(options: SchedulerOptions): Runnable {
   const { log, clock = systemClock } = options
-  const feed = createFeed({ ...options, checkEveryMs: CHECK_EVERY_MS, clock })
-  const rewording = createRewording()
+  const feed = createCacheSync({ ...options, checkEveryMs: CHECK_EVERY_MS, clock })
+  const rewording = createMessageRateLimiter()
   let [restUntilMs, rewordAtMs] = [0, Number.POSITIVE_INFINITY]
   const planOnce = (cache: Cache, nowMs: number): number => {
     rewording.begin(nowMs)
@@ -70,7 +70,7 @@ export function createScheduler(options: SchedulerOptions): Runnable {
   return group('scheduler', [writer, rounds, createTrigger('scheduler trigger', feed.sources, planAgain)])
 }
 
-interface FeedOptions {
+interface CacheSyncOptions {
   readonly machines: Pick<Informer<Machine>, 'get' | 'list' | 'subscribe'>
   readonly units: Pick<Informer<Unit>, 'get' | 'list' | 'subscribe'>
   readonly clock: Clock
@@ -79,7 +79,7 @@ interface FeedOptions {
 }
 
 /** Keeps the cache in sync with the informers and rebuilds it after any error. */
-interface Feed {
+interface CacheSync {
   readonly sources: readonly Source[]
   upToDate(): Cache
   /** Discards the cache if `work` throws, because it may be partially updated. */
@@ -89,7 +89,7 @@ interface Feed {
   readonly checkAtMs: number
 }
 
-export function createFeed({ machines, units, clock, log, checkEveryMs }: FeedOptions): Feed {
+export function createCacheSync({ machines, units, clock, log, checkEveryMs }: CacheSyncOptions): CacheSync {
   const changedMachines = new Set<string>()
   const changedUnits = new Set<string>()
   let cache: Cache | undefined
@@ -106,8 +106,8 @@ export function createFeed({ machines, units, clock, log, checkEveryMs }: FeedOp
   }
   const feed = (known: Cache): Cache => {
     known.setTime(clock.monotonicMs(), clock.now().getTime())
-    takeIn(changedMachines, machines.get, known.putMachine, known.dropMachine)
-    takeIn(changedUnits, units.get, known.putUnit, known.dropUnit)
+    applyChanges(changedMachines, machines.get, known.putMachine, known.dropMachine)
+    applyChanges(changedUnits, units.get, known.putUnit, known.dropUnit)
     if (clock.monotonicMs() < checkAtMs) return known
     checkAtMs = clock.monotonicMs() + checkEveryMs
     const drift = known.drift(machines.list(), units.list())
@@ -147,7 +147,7 @@ function collect(subscribe: Source['subscribe'], changed: Set<string>): Source {
   }
 }
 
-function takeIn<T>(
+function applyChanges<T>(
   changed: Set<string>,
   get: (name: string) => Readonly<T> | undefined,
   put: (object: Readonly<T>) => void,
@@ -180,7 +180,7 @@ async function apply(deps: ApplyDeps, action: Action, signal: AbortSignal): Prom
     const finalizers = action.do === 'bind' ? finalizersForBinding(action.unit) : undefined
     const body = { metadata: { ...metadata, ...(finalizers && { finalizers }) }, spec: { machineName } }
     await client.patch(Unit, name, { type: 'merge', body, signal })
-    if (action.moved) events.record(action.unit, tellMove(action.moved, machineName))
+    if (action.moved) events.record(action.unit, buildMoveEvent(action.moved, machineName))
     return
   }
   let conditions = action.unit.status?.conditions
@@ -193,7 +193,10 @@ async function apply(deps: ApplyDeps, action: Action, signal: AbortSignal): Prom
 }
 
 /** Only moves produce Events. An Event per placement would double the writes of a start and add no information. */
-function tellMove({ from, because }: { readonly from: string; readonly because: string }, machine: string): Saying {
+function buildMoveEvent(
+  { from, because }: { readonly from: string; readonly because: string },
+  machine: string,
+): EventDetails {
   return machine === ''
     ? { type: 'Warning', reason: 'TakenOff', message: `evicted from ${from}, and no other machine fits: ${because}` }
     : { type: 'Normal', reason: 'Moved', message: `moved from ${from} to ${machine}: ${because}` }
@@ -296,7 +299,7 @@ function machineOf(action: Action): string | undefined {
  * Rate-limits updates that change only the message of a pending unit, round-robin by name. Every placement can change
  * these messages, so 1,000 pending units would otherwise cost 1,000 writes per placement.
  */
-interface Rewording {
+interface MessageRateLimiter {
   begin(nowMs: number): void
   may(unit: Readonly<Unit>): boolean
   /** Returns the delay until throttled updates can be retried, or undefined if there were none. */
@@ -306,7 +309,7 @@ interface Rewording {
 const PER_SECOND = 50
 const PAUSE_MS = 500
 
-export function createRewording(): Rewording {
+export function createMessageRateLimiter(): MessageRateLimiter {
   let [tokens, filledMs] = [PER_SECOND, 0]
   /** The round-robin position: the last name that was served. */
   let turn = ''

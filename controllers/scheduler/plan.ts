@@ -9,12 +9,18 @@ import { isParent } from '../../crds/unit-set.ts'
 import type { NewCondition } from '../../lib/conditions.ts'
 import type { ClusterCache } from './cache/cluster.ts'
 import { type Cache, createCache } from './cache/index.ts'
-import type { Judge, Refused } from './cache/refusals.ts'
-import { best, filtersOf, notToReturn, notToStay, refusal } from './choose.ts'
-import { unsaid } from './conditions.ts'
-import { askOf } from './rules/ask.ts'
-import type { Ask, Host, Placement, Refusal } from './rules/rule.ts'
-import { asksNamed, type From, inOrder, placeTogether, refusedTogether } from './together.ts'
+import type { PendingRequest, RejectionCheck } from './cache/refusals.ts'
+import { findEvictionReason, findReturnRejection, prepareFilters, refusal, selectBestHost } from './choose.ts'
+import { findConditionUpdate } from './conditions.ts'
+import { getPlacementRequest } from './rules/ask.ts'
+import type { Host, Placement, PlacementRequest, Refusal } from './rules/rule.ts'
+import {
+  createRequestLookup,
+  findGroupRejection,
+  groupByDependency,
+  type PreviousHosts,
+  placeTogether,
+} from './together.ts'
 
 export interface Observed {
   readonly machines: readonly Readonly<Machine>[]
@@ -50,10 +56,10 @@ export function plan({ machines, units, assumed, now = new Date() }: Observed): 
 }
 
 /** Whether a message-only update of the unit's conditions is allowed now. */
-type MayReword = (unit: Readonly<Unit>) => boolean
+type MayUpdateMessage = (unit: Readonly<Unit>) => boolean
 
 /** Like `plan`, but reads from the cache and records the decisions there as assumed. */
-export function planRound(cache: Cache, mayReword: MayReword = () => true): Action[] {
+export function planRound(cache: Cache, mayReword: MayUpdateMessage = () => true): Action[] {
   const { pending, unbinding, unexplained } = cache.needing
   const decisions = placeAll(cache)
   const decided = new Set(unexplained.size > 0 ? decisions.map(({ unit }) => unit) : [])
@@ -82,8 +88,8 @@ function unbind(unit: Readonly<Unit>): Action {
 
 const NOTHING: readonly Action[] = []
 
-function explain(unit: Readonly<Unit>, mayReword: MayReword, scheduled?: NewCondition): readonly Action[] {
-  const news = unsaid(unit, scheduled)
+function explain(unit: Readonly<Unit>, mayReword: MayUpdateMessage, scheduled?: NewCondition): readonly Action[] {
+  const news = findConditionUpdate(unit, scheduled)
   const [first] = news?.conditions ?? []
   if (!news || !first || (news.isRewording && !mayReword(unit))) return NOTHING
   return [{ do: 'explain', unit, conditions: news.conditions, reason: first.message }]
@@ -94,7 +100,7 @@ type Decision = Move | (About & { readonly do: 'wait'; readonly condition: NewCo
 interface Round extends Pick<Cache, 'cluster' | 'refusals'> {
   readonly unitOf: ReadonlyMap<string, Readonly<Unit>>
   readonly evicted: ReadonlyMap<string, Evicted>
-  readonly from: From
+  readonly from: PreviousHosts
 }
 
 /**
@@ -103,67 +109,82 @@ interface Round extends Pick<Cache, 'cluster' | 'refusals'> {
  */
 function placeAll({ needing, heldUnit, cluster, refusals }: Cache): Decision[] {
   const evicted = new Map(evict(heldUnit, cluster).map((each) => [each.ask.name, each]))
-  const units = [...needing.pending.values(), ...[...evicted.values()].map(({ unit }) => unit)].sort(byTurn)
+  const units = [...needing.pending.values(), ...[...evicted.values()].map(({ unit }) => unit)].sort(byPriority)
   const round: Round = {
     ...{ cluster, refusals, evicted },
     unitOf: new Map(units.map((unit) => [unit.metadata.name, unit])),
     from: new Map([...evicted].map(([name, each]) => [name, each.from])),
   }
   const decisions: Decision[] = []
-  for (const group of inOrder(units.map(askOf), asksNamed(units))) decideOn(group, round, decisions)
+  for (const group of groupByDependency(units.map(getPlacementRequest), createRequestLookup(units)))
+    decideOn(group, round, decisions)
   refusals.tidy()
   return decisions
 }
 
-function decideOn(group: readonly Ask[], round: Round, decisions: Decision[]): void {
+function decideOn(group: readonly PlacementRequest[], round: Round, decisions: Decision[]): void {
   const { unitOf, evicted, from, cluster, refusals } = round
-  const told = knownRefusals(group, round)
+  const told = findCachedRejections(group, round)
   const host = told ? undefined : placeGroup(group, from, cluster)
   for (const [at, ask] of group.entries()) {
     const unit = unitOf.get(ask.name)
     const off = evicted.get(ask.name)
     if (!unit || (host && host === off?.from)) continue
     if (host) decisions.push(bind(unit, host, off))
-    else if (off) decisions.push(takeOff(off))
+    else if (off) decisions.push(buildEviction(off))
     else {
-      const condition = told?.[at] ?? refusals.learn(refusedOf(ask, group, from, cluster))
+      const condition = told?.[at] ?? refusals.learn(toPendingRequest(ask, group, from, cluster))
       decisions.push({ do: 'wait', unit, condition, reason: condition.message })
     }
   }
 }
 
 /** Returns the cached condition of each unit, or undefined if a machine may fit now. */
-function knownRefusals(group: readonly Ask[], round: Round): readonly NewCondition[] | undefined {
+function findCachedRejections(group: readonly PlacementRequest[], round: Round): readonly NewCondition[] | undefined {
   const { from, cluster, refusals } = round
   const told: NewCondition[] = []
   for (const ask of group) {
-    const condition = from.has(ask.name) ? undefined : refusals.known(refusedOf(ask, group, from, cluster))
+    const condition = from.has(ask.name) ? undefined : refusals.known(toPendingRequest(ask, group, from, cluster))
     if (!condition) return undefined
     told.push(condition)
   }
   return told
 }
 
-function refusedOf(ask: Ask, group: readonly Ask[], from: From, cluster: ClusterCache): Refused {
-  return { ask, group, judge: () => judgeOf(ask, group, from, cluster) }
+function toPendingRequest(
+  ask: PlacementRequest,
+  group: readonly PlacementRequest[],
+  from: PreviousHosts,
+  cluster: ClusterCache,
+): PendingRequest {
+  return { ask, group, judge: () => createRejectionCheck(ask, group, from, cluster) }
 }
 
-function judgeOf(ask: Ask, group: readonly Ask[], from: From, cluster: ClusterCache): Judge {
-  if (group.length > 1) return (host) => refusedTogether(ask, group, host, from, cluster)?.reason
-  const filters = filtersOf(ask, cluster)
+function createRejectionCheck(
+  ask: PlacementRequest,
+  group: readonly PlacementRequest[],
+  from: PreviousHosts,
+  cluster: ClusterCache,
+): RejectionCheck {
+  if (group.length > 1) return (host) => findGroupRejection(ask, group, host, from, cluster)?.reason
+  const filters = prepareFilters(ask, cluster)
   return (host) => refusal(filters, host)?.reason
 }
 
 /** Returns undefined if no machine fits the whole group. The previous machines in `from` are tried first. */
-export function placeGroup(group: readonly Ask[], from: From, cluster: ClusterCache): Host | undefined {
+export function placeGroup(
+  group: readonly PlacementRequest[],
+  from: PreviousHosts,
+  cluster: ClusterCache,
+): Host | undefined {
   return group.length > 1 ? placeTogether(group, from, cluster) : placeOne(group[0], from, cluster)
 }
 
 /** An evicted unit stays on its machine if the violation is gone. */
-function placeOne(ask: Ask | undefined, from: From, cluster: ClusterCache): Host | undefined {
+function placeOne(ask: PlacementRequest | undefined, from: PreviousHosts, cluster: ClusterCache): Host | undefined {
   if (!ask) return undefined
   const home = from.get(ask.name)
-  const host = home && !notToReturn(ask, cluster, home) ? home : best(ask, cluster)
+  const host = home && !findReturnRejection(ask, cluster, home) ? home : selectBestHost(ask, cluster)
   if (host) cluster.place(ask, host)
   return host
 }
@@ -173,7 +194,7 @@ function bind(unit: Readonly<Unit>, host: Host, off: Evicted | undefined): Decis
   return { do: 'bind', unit, machine: host.name, reason, ...(off && { moved: cause(off) }) }
 }
 
-function takeOff(off: Evicted): Decision {
+function buildEviction(off: Evicted): Decision {
   const { unit, from, refusal } = off
   return { do: 'unbind', unit, machine: from.name, reason: refusal.reason, moved: cause(off) }
 }
@@ -183,7 +204,7 @@ function cause({ from, refusal }: Evicted): NonNullable<Move['moved']> {
 }
 
 /** Units with a higher priority are placed first. There is no preemption. */
-function byTurn(a: Readonly<Unit>, b: Readonly<Unit>): number {
+function byPriority(a: Readonly<Unit>, b: Readonly<Unit>): number {
   const [first, second] = [priorityOf(a), priorityOf(b)]
   if (first !== second) return second - first
   return a.metadata.name < b.metadata.name ? -1 : 1
@@ -196,7 +217,7 @@ function priorityOf({ spec }: Readonly<Unit>): number {
 /** A placed unit that violates a rule on its machine. */
 interface Evicted {
   readonly unit: Readonly<Unit>
-  readonly ask: Ask
+  readonly ask: PlacementRequest
   readonly from: Host
   readonly refusal: Refusal
 }
@@ -222,9 +243,9 @@ function evict(heldUnit: Cache['heldUnit'], cluster: ClusterCache): Evicted[] {
 }
 
 function brokenRule(unit: Readonly<Unit>, cluster: ClusterCache): Evicted | undefined {
-  const ask = askOf(unit)
+  const ask = getPlacementRequest(unit)
   const from = cluster.hostOf(ask)
-  const refusal = from && notToStay(ask, cluster, from)
+  const refusal = from && findEvictionReason(ask, cluster, from)
   return refusal ? { unit, ask, from, refusal } : undefined
 }
 

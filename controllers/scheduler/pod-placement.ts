@@ -2,15 +2,15 @@
 import type { Pod } from '../../crds/core/index.ts'
 import type { Selector } from '../../crds/label-selector.ts'
 import { PRESSURES, toleratesPressure } from '../../crds/machine-pressure.ts'
-import { isMeant } from './rules/placed-pods.ts'
+import { matchesPodSelector } from './rules/placed-pods.ts'
 import type {
   HostPort,
+  InterPodConstraints,
+  InterPodTerm,
   MachineTerm,
-  MachineWishes,
-  NeighbourTerm,
-  NeighbourWishes,
-  PodsMeant,
-  PodWishes,
+  NodeAffinityConstraints,
+  PodConstraints,
+  PodSelector,
   SpreadTerm,
 } from './rules/pod-wishes.ts'
 import { type Tolerations, toleratedSeconds } from './rules/taints.ts'
@@ -27,16 +27,16 @@ type NodeTerm = NonNullable<
 const CORDON = { key: 'node.kubernetes.io/unschedulable', effect: 'NoSchedule' } as const
 
 /** `name` is the scheduler's name for the pod, `pod/NAMESPACE/NAME`. */
-export function wishesOf(pod: Readonly<Pod>, name: string): PodWishes {
+export function buildPodConstraints(pod: Readonly<Pod>, name: string): PodConstraints {
   const { spec } = pod
-  const machines = machinesOf(spec)
+  const machines = buildNodeAffinity(spec)
   const ports = portsOf(spec)
-  const neighbours = neighboursOf(pod, name)
+  const neighbours = buildPodAffinity(pod, name)
   const spread = (spec.topologySpreadConstraints ?? []).map((term): SpreadTerm => {
-    const meant = meantBy(pod, term)
+    const meant = buildPodSelector(pod, term)
     return {
       ...{ ...meant, topologyKey: term.topologyKey, maxSkew: term.maxSkew, minDomains: term.minDomains ?? 1 },
-      ...{ isHard: term.whenUnsatisfiable !== 'ScheduleAnyway', isSelf: isItself(pod, name, meant) },
+      ...{ isHard: term.whenUnsatisfiable !== 'ScheduleAnyway', isSelf: matchesSelf(pod, name, meant) },
     }
   })
   const toleratedPressures = PRESSURES.filter((type) => toleratesPressure(pod, type))
@@ -51,7 +51,7 @@ export function wishesOf(pod: Readonly<Pod>, name: string): PodWishes {
   }
 }
 
-function machinesOf({ nodeSelector, affinity }: Spec): MachineWishes | undefined {
+function buildNodeAffinity({ nodeSelector, affinity }: Spec): NodeAffinityConstraints | undefined {
   const {
     requiredDuringSchedulingIgnoredDuringExecution: required,
     preferredDuringSchedulingIgnoredDuringExecution: preferred,
@@ -79,12 +79,12 @@ function portsOf({ containers, initContainers = [] }: Spec): HostPort[] {
   )
 }
 
-function neighboursOf(pod: Readonly<Pod>, name: string): NeighbourWishes | undefined {
+function buildPodAffinity(pod: Readonly<Pod>, name: string): InterPodConstraints | undefined {
   const { podAffinity, podAntiAffinity } = pod.spec.affinity ?? {}
   if (!podAffinity && !podAntiAffinity) return undefined
-  const neighbour = (term: PodTerm): NeighbourTerm => {
-    const meant = meantBy(pod, term)
-    return { ...meant, topologyKey: term.topologyKey, isSelf: isItself(pod, name, meant) }
+  const neighbour = (term: PodTerm): InterPodTerm => {
+    const meant = buildPodSelector(pod, term)
+    return { ...meant, topologyKey: term.topologyKey, isSelf: matchesSelf(pod, name, meant) }
   }
   const required = (terms: typeof podAffinity) =>
     (terms?.requiredDuringSchedulingIgnoredDuringExecution ?? []).map(neighbour)
@@ -101,7 +101,7 @@ function neighboursOf(pod: Readonly<Pod>, name: string): NeighbourWishes | undef
   }
 }
 
-interface Meaning {
+interface PodSelectorTerm {
   readonly labelSelector?: Selector | undefined
   readonly namespaces?: readonly string[] | undefined
   readonly namespaceSelector?: Selector | undefined
@@ -109,7 +109,7 @@ interface Meaning {
   readonly mismatchLabelKeys?: readonly string[] | undefined
 }
 
-function meantBy({ metadata }: Readonly<Pod>, term: Meaning): PodsMeant {
+function buildPodSelector({ metadata }: Readonly<Pod>, term: PodSelectorTerm): PodSelector {
   const { labelSelector, namespaces = [], namespaceSelector, matchLabelKeys = [], mismatchLabelKeys = [] } = term
   const own = (operator: string) => (key: string) => {
     const value = metadata.labels?.[key]
@@ -126,6 +126,6 @@ function meantBy({ metadata }: Readonly<Pod>, term: Meaning): PodsMeant {
   }
 }
 
-function isItself({ metadata }: Readonly<Pod>, name: string, meant: PodsMeant): boolean {
-  return isMeant(meant, { name, labels: metadata.labels ?? {} })
+function matchesSelf({ metadata }: Readonly<Pod>, name: string, meant: PodSelector): boolean {
+  return matchesPodSelector(meant, { name, labels: metadata.labels ?? {} })
 }

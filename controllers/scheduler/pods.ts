@@ -12,18 +12,18 @@ import { SCHEDULED, type ScheduledReason } from '../../crds/unit-conditions.ts'
 import { type Informer, keyOf } from '../../lib/informer.ts'
 import { claimKeyOf, isUnclaimed } from '../persistent-volumes/matching.ts'
 import { isActive } from '../pod-state.ts'
-import { claimNames, claimWishes, type Storage } from './claimed.ts'
-import { wishesOf } from './pod-placement.ts'
-import type { ClaimWish } from './rules/pod-wishes.ts'
+import { buildClaimConstraints, claimNames, type Storage } from './claimed.ts'
+import { buildPodConstraints } from './pod-placement.ts'
+import type { ClaimConstraint } from './rules/pod-wishes.ts'
 import { type Placement, POD_PREFIX } from './rules/rule.ts'
 import type { Tolerations } from './rules/taints.ts'
-import { placesFor } from './simulate.ts'
+import { findDaemonMachines } from './simulate.ts'
 
 type Source<T> = Pick<Informer<T>, 'get' | 'list' | 'subscribe'>
 
 /** The Pod equivalent of a Unit's `spec.placement.machineOf`. */
 export const MACHINE_OF = 'flotilla.dev/machine-of'
-const OURS = 'default-scheduler'
+const DEFAULT_SCHEDULER = 'default-scheduler'
 
 interface Sources extends Storage {
   readonly units: Source<Unit>
@@ -33,7 +33,7 @@ interface Sources extends Storage {
 }
 
 /** Merges units and pods into one source. A change to a claim or volume counts as a change to the pods that use it. */
-export function placeable({ units, pods, claims, volumes }: Sources): Source<Unit> {
+export function mergeUnitsAndPods({ units, pods, claims, volumes }: Sources): Source<Unit> {
   const storage = { claims, volumes }
   const claimants = (isMeant: (claim: string) => boolean): string[] =>
     pods
@@ -83,9 +83,9 @@ export function podOf(unit: Readonly<Unit>): Readonly<Pod> | undefined {
 /** Returns undefined for inactive pods, and for unbound pods that are gated or belong to another scheduler. */
 function asUnit(pod: Readonly<Pod> | undefined, storage?: Storage): Readonly<Unit> | undefined {
   if (pod === undefined || !isActive(pod)) return undefined
-  const { schedulerName = OURS, schedulingGates = [], nodeName } = pod.spec
-  if (!nodeName && (schedulerName !== OURS || schedulingGates.length > 0)) return undefined
-  const claims = storage && claimNames(pod).length > 0 ? claimWishes(pod, storage) : undefined
+  const { schedulerName = DEFAULT_SCHEDULER, schedulingGates = [], nodeName } = pod.spec
+  if (!nodeName && (schedulerName !== DEFAULT_SCHEDULER || schedulingGates.length > 0)) return undefined
+  const claims = storage && claimNames(pod).length > 0 ? buildClaimConstraints(pod, storage) : undefined
   const known = units.get(pod)
   if (known && isDeepStrictEqual(claimsOf(known), claims)) return known
   const unit = translate(pod, claims)
@@ -96,7 +96,7 @@ function asUnit(pod: Readonly<Pod> | undefined, storage?: Storage): Readonly<Uni
 
 const claimsOf = ({ spec }: Readonly<Unit>) => (spec.placement as Placement | undefined)?.pod?.claims
 
-function translate(pod: Readonly<Pod>, claims?: readonly ClaimWish[]): Unit {
+function translate(pod: Readonly<Pod>, claims?: readonly ClaimConstraint[]): Unit {
   const { metadata, spec, status } = pod
   const name = `${POD_PREFIX}${metadata.namespace}/${metadata.name}`
   const scheduled = status?.conditions?.find(({ type }) => type === 'PodScheduled')
@@ -121,7 +121,7 @@ export function machinesForDaemon(
   machines: readonly Readonly<Machine>[],
   now: Date,
 ) {
-  return placesFor(translate({ apiVersion: 'v1', kind: 'Pod', ...pod } as Pod), machines, now)
+  return findDaemonMachines(translate({ apiVersion: 'v1', kind: 'Pod', ...pod } as Pod), machines, now)
 }
 
 /** Claims are ignored unless `storage` is given. */
@@ -137,12 +137,12 @@ function asScheduled({ message = '', lastTransitionTime }: PodCondition): Condit
   return { type: SCHEDULED, status: 'False', reason, message, lastTransitionTime: lastTransitionTime ?? '' }
 }
 
-function placementOf(pod: Readonly<Pod>, name: string, claims?: readonly ClaimWish[]): Placement {
+function placementOf(pod: Readonly<Pod>, name: string, claims?: readonly ClaimConstraint[]): Placement {
   const { tolerations } = pod.spec
   const machineOf = pod.metadata.annotations?.[MACHINE_OF]?.split(/[\s,]+/).filter(Boolean)
   return {
     ...(tolerations && { tolerations: tolerations as Tolerations }),
     ...(machineOf && { machineOf }),
-    pod: { ...wishesOf(pod, name), ...(claims && { claims }) },
+    pod: { ...buildPodConstraints(pod, name), ...(claims && { claims }) },
   } as Placement
 }

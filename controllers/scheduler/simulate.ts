@@ -8,14 +8,14 @@ import type { Unit } from '../../crds/unit.ts'
 import { isBoundByOwner, isParent, parentUid } from '../../crds/unit-set.ts'
 import { type ClusterCache, createCluster } from './cache/cluster.ts'
 import { isWanted } from './cache/index.ts'
-import { best, filtersOf, refusal, refusals } from './choose.ts'
-import { askOf } from './rules/ask.ts'
+import { prepareFilters, refusal, refusals, selectBestHost } from './choose.ts'
+import { getPlacementRequest } from './rules/ask.ts'
 import { FILTERS } from './rules/index.ts'
 import { nodeAffinity } from './rules/node-affinity.ts'
 import { ready } from './rules/ready.ts'
-import type { Ask, Host, Refusal, Rule } from './rules/rule.ts'
+import type { Host, PlacementRequest, Refusal, Rule } from './rules/rule.ts'
 import { noExecute } from './rules/taints.ts'
-import { asksNamed, inOrder, placeTogether, refusedTogether } from './together.ts'
+import { createRequestLookup, findGroupRejection, groupByDependency, placeTogether } from './together.ts'
 
 interface Observed {
   readonly machines: readonly Readonly<Machine>[]
@@ -25,20 +25,20 @@ interface Observed {
 }
 
 /** Units that are being deleted still occupy their machines. */
-function clusterOf({ machines, units, now }: Observed): ClusterCache {
+function buildCluster({ machines, units, now }: Observed): ClusterCache {
   const cluster = createCluster({ isSnapshot: true })
   cluster.setTime(now.getTime(), now.getTime())
   for (const machine of machines) cluster.setMachine(machine)
   const wanted = units.filter(isWanted)
-  for (const unit of wanted) cluster.addAsk(askOf(unit))
+  for (const unit of wanted) cluster.addAsk(getPlacementRequest(unit))
   for (const unit of wanted) {
     const host = cluster.hostNamed(unit.spec.machineName ?? '')
-    if (host) cluster.place(askOf(unit), host)
+    if (host) cluster.place(getPlacementRequest(unit), host)
   }
   return cluster
 }
 
-export interface MachineAnswer {
+export interface MachineVerdict {
   readonly machine: string
   /** Empty if the unit fits. */
   readonly refusals: readonly Refusal[]
@@ -47,9 +47,9 @@ export interface MachineAnswer {
 /** Why each machine rejects a unit, and how to fix it. */
 export interface Diagnosis {
   /** Sorted by machine name. */
-  readonly machines: readonly MachineAnswer[]
+  readonly machines: readonly MachineVerdict[]
   /** The machine that needs the smallest change. Undefined if there are no machines or one already fits. */
-  readonly smallest: MachineAnswer | undefined
+  readonly smallest: MachineVerdict | undefined
 }
 
 /** Returns undefined for parents and inactive units, which are not scheduled. */
@@ -60,74 +60,78 @@ export function diagnose(unit: Readonly<Unit>, { units, ...observed }: Observed)
 }
 
 /** Diagnoses `ask` as a member of `group`. No member of the group may be placed in the cluster. */
-export function diagnoseIn(cluster: ClusterCache, ask: Ask, group: readonly Ask[]): Diagnosis {
+export function diagnoseIn(
+  cluster: ClusterCache,
+  ask: PlacementRequest,
+  group: readonly PlacementRequest[],
+): Diagnosis {
   return diagnosisOf(answersIn(cluster, ask, group))
 }
 
-function diagnosisOf(machines: readonly MachineAnswer[]): Diagnosis {
+function diagnosisOf(machines: readonly MachineVerdict[]): Diagnosis {
   const isFree = machines.some(({ refusals }) => refusals.length === 0)
   const [smallest] = isFree ? [] : machines.toSorted((a, b) => effort(a) - effort(b))
   return { machines, smallest }
 }
 
-function answersOf(unit: Readonly<Unit>, observed: Observed): MachineAnswer[] {
-  const ask = askOf(unit)
-  const cluster = clusterOf(observed)
+function answersOf(unit: Readonly<Unit>, observed: Observed): MachineVerdict[] {
+  const ask = getPlacementRequest(unit)
+  const cluster = buildCluster(observed)
   cluster.remove(ask)
   const wanted = observed.units.filter((each) => isWanted(each) && !each.metadata.deletionTimestamp)
-  const group = inOrder([ask], asksNamed(wanted)).find((each) => each.includes(ask)) ?? [ask]
+  const group = groupByDependency([ask], createRequestLookup(wanted)).find((each) => each.includes(ask)) ?? [ask]
   // Units tied by MachineOf would be rescheduled together.
   for (const each of group) cluster.remove(each)
   return answersIn(cluster, ask, group)
 }
 
-function answersIn(cluster: ClusterCache, ask: Ask, group: readonly Ask[]): MachineAnswer[] {
+function answersIn(cluster: ClusterCache, ask: PlacementRequest, group: readonly PlacementRequest[]): MachineVerdict[] {
   if (group.length === 1) {
-    const filters = filtersOf(ask, cluster)
+    const filters = prepareFilters(ask, cluster)
     return cluster.hosts.map((host) => ({ machine: host.name, refusals: refusals(filters, host) }))
   }
   return cluster.hosts.map((host) => {
-    const found = refusedTogether(ask, group, host, new Map(), cluster)
+    const found = findGroupRejection(ask, group, host, new Map(), cluster)
     return { machine: host.name, refusals: found ? [found] : [] }
   })
 }
 
 const HARD = new Set(FILTERS.filter(({ isHardToMend }) => isHardToMend).map(({ name }) => name))
 
-function effort({ refusals: found }: MachineAnswer): number {
+function effort({ refusals: found }: MachineVerdict): number {
   return found.reduce((sum, { rule, isOther }) => sum + (isOther ? 5 : HARD.has(rule) ? 3 : 1), 0)
 }
 
-export interface GlobalQuestion extends Observed {
+export interface GlobalPlacementInput extends Observed {
   readonly parent: Readonly<Unit>
   /** Machines that already have an instance. Only the rules that apply during execution are checked there. */
   readonly present: ReadonlySet<string>
 }
 
-export interface GlobalAnswer {
+export interface GlobalPlacement {
   /** Sorted by name. */
   readonly machines: readonly string[]
   /** A machine was excluded because of its units, so changes to other units may change the result. */
   readonly dependsOnUnits: boolean
 }
 
-const COMING = FILTERS.filter(({ distributes }) => !distributes)
-const STAYING = FILTERS.filter(({ keeps }) => keeps)
-const ABOUT_OTHERS = COMING.filter(({ fixed }) => !fixed)
+const ADMISSION_FILTERS = FILTERS.filter(({ distributes }) => !distributes)
+const EXECUTION_FILTERS = FILTERS.filter(({ keeps }) => keeps)
+const ABOUT_OTHERS = ADMISSION_FILTERS.filter(({ fixed }) => !fixed)
 const MUTUAL = FILTERS.filter(({ isMutual }) => isMutual)
 const FIXED = new Set(FILTERS.filter(({ fixed }) => fixed).map(({ name }) => name))
 
 /** Returns the machines that a Global unit belongs on. Each machine is evaluated independently. */
-export function machinesForGlobal(question: GlobalQuestion): GlobalAnswer {
+export function machinesForGlobal(question: GlobalPlacementInput): GlobalPlacement {
   const { parent, machines, units, present, now } = question
-  const ask = askOf(parent)
+  const ask = getPlacementRequest(parent)
   const { uid } = parent.metadata
   const others = units.filter((unit) => unit.spec.machineName && parentUid(unit) !== uid && matters(unit, ask))
-  const coming = refuserIn({ machines, units: others, now }, parent, COMING)
+  const coming = createRuleCheck({ machines, units: others, now }, parent, ADMISSION_FILTERS)
   // The scheduler evicts a conflicting ordinary unit. Of two Global units, the name that sorts first stays, as in
   // fleet.
   const lesser = others.filter((unit) => isLesserGlobal(unit, parent))
-  const staying = refuserIn({ machines, units: lesser, now }, parent, STAYING)
+  const staying = createRuleCheck({ machines, units: lesser, now }, parent, EXECUTION_FILTERS)
   const changing = changingInstances(question, others)
   let dependsOnUnits = false
   const names = machines.map(({ metadata }) => metadata.name).toSorted()
@@ -144,7 +148,7 @@ export function machinesForGlobal(question: GlobalQuestion): GlobalAnswer {
  * yields to everything on its machine. An instance that is about to get new constraints yields to older units.
  */
 function changingInstances(
-  { parent, machines, units, now }: GlobalQuestion,
+  { parent, machines, units, now }: GlobalPlacementInput,
   others: readonly Readonly<Unit>[],
 ): (machine: string) => string | undefined {
   const instances = units.filter((unit) => parentUid(unit) === parent.metadata.uid)
@@ -154,31 +158,31 @@ function changingInstances(
     (metadata.creationTimestamp ?? '') <= (parent.metadata.creationTimestamp ?? '')
   const refuser = (changing: readonly Readonly<Unit>[], rivals: readonly Readonly<Unit>[], rules: readonly Rule[]) => {
     const names = new Set(changing.map(({ spec }) => spec.machineName))
-    const refuse = names.size > 0 ? refuserIn({ machines, units: rivals, now }, parent, rules) : undefined
+    const refuse = names.size > 0 ? createRuleCheck({ machines, units: rivals, now }, parent, rules) : undefined
     return (machine: string) => (names.has(machine) ? refuse?.(machine) : undefined)
   }
   const inactive = instances.filter((unit) => !isWanted(unit))
   const older = others.filter((unit) => !isBoundByOwner(unit) && isOlder(unit))
   const starting = refuser(inactive, others, ABOUT_OTHERS)
-  const updating = refuser(instances.filter(isOutdated), older, STAYING)
+  const updating = refuser(instances.filter(isOutdated), older, EXECUTION_FILTERS)
   return (machine) => starting(machine) ?? updating(machine)
 }
 
 /** Like `machinesForGlobal`, for a cluster without the unit's own instances. Units that it would evict are ignored. */
-export function machinesIn(cluster: ClusterCache, ask: Ask, present: ReadonlySet<string>): string[] {
-  const [coming, staying] = [COMING, STAYING.filter(({ fixed }) => fixed)].map((rules) =>
-    filtersOf(ask, cluster, rules),
+export function machinesIn(cluster: ClusterCache, ask: PlacementRequest, present: ReadonlySet<string>): string[] {
+  const [coming, staying] = [ADMISSION_FILTERS, EXECUTION_FILTERS.filter(({ fixed }) => fixed)].map((rules) =>
+    prepareFilters(ask, cluster, rules),
   )
   const accepts = (host: Host) => !refusal((present.has(host.name) ? staying : coming) ?? [], host)
   return cluster.hosts.filter(accepts).map(({ name }) => name)
 }
 
 /** Evaluates a DaemonSet's pod against the machines' own properties, ignoring readiness and placed units. */
-export function placesFor(unit: Readonly<Unit>, machines: readonly Readonly<Machine>[], now: Date) {
-  const ask = askOf(unit)
-  const cluster = clusterOf({ machines, units: [unit], now })
+export function findDaemonMachines(unit: Readonly<Unit>, machines: readonly Readonly<Machine>[], now: Date) {
+  const ask = getPlacementRequest(unit)
+  const cluster = buildCluster({ machines, units: [unit], now })
   const taking = (rules: readonly Rule[]): ReadonlySet<string> => {
-    const filters = filtersOf(ask, cluster, rules)
+    const filters = prepareFilters(ask, cluster, rules)
     return new Set(cluster.hosts.filter((host) => !refusal(filters, host)).map(({ name }) => name))
   }
   return { wanted: taking(LASTING), bearing: taking([nodeAffinity, noExecute]) }
@@ -187,13 +191,13 @@ export function placesFor(unit: Readonly<Unit>, machines: readonly Readonly<Mach
 const LASTING = FILTERS.filter((rule) => rule.fixed && rule !== ready)
 
 /** Most units have no inter-unit constraints. Skipping them avoids building the whole cluster for each Global unit. */
-function matters(unit: Readonly<Unit>, ask: Ask): boolean {
-  return ABOUT_OTHERS.some((rule) => rule.of(ask) !== undefined) || keepsOthersAway(unit)
+function matters(unit: Readonly<Unit>, ask: PlacementRequest): boolean {
+  return ABOUT_OTHERS.some((rule) => rule.of(ask) !== undefined) || restrictsOtherUnits(unit)
 }
 
 /** Whether the unit restricts the placement of other units, including Global ones. */
-export function keepsOthersAway(unit: Readonly<Unit>): boolean {
-  const ask = askOf(unit)
+export function restrictsOtherUnits(unit: Readonly<Unit>): boolean {
+  const ask = getPlacementRequest(unit)
   return MUTUAL.some((rule) => rule.of(ask) !== undefined)
 }
 
@@ -203,15 +207,15 @@ function isLesserGlobal(unit: Readonly<Unit>, parent: Readonly<Unit>): boolean {
 }
 
 /** Returns a function that names the first of these rules that rejects a machine. */
-function refuserIn(
+function createRuleCheck(
   { machines, units, now }: Observed,
   parent: Readonly<Unit>,
   rules: readonly Rule[],
 ): (machine: string) => string | undefined {
-  const ask = askOf(parent)
-  const cluster = clusterOf({ machines, units: [...units, parent], now })
+  const ask = getPlacementRequest(parent)
+  const cluster = buildCluster({ machines, units: [...units, parent], now })
   cluster.remove(ask)
-  const filters = filtersOf(ask, cluster, rules)
+  const filters = prepareFilters(ask, cluster, rules)
   return (machine) => {
     const host = cluster.hostNamed(machine)
     return host && refusal(filters, host)?.rule
@@ -219,22 +223,22 @@ function refuserIn(
 }
 
 /** Returns a function that checks whether a group of units fits together on another machine. */
-export function elsewhere(observed: Observed): (units: readonly Readonly<Unit>[]) => boolean {
+export function createFitCheck(observed: Observed): (units: readonly Readonly<Unit>[]) => boolean {
   let cluster: ClusterCache | undefined
   return (units) => {
     // Built lazily, because most drain reconciles do not need it.
-    cluster ??= clusterOf(observed)
-    return hasPlace(units.map(askOf), cluster)
+    cluster ??= buildCluster(observed)
+    return hasPlace(units.map(getPlacementRequest), cluster)
   }
 }
 
 const NOWHERE: ReadonlyMap<string, Host> = new Map()
 
-function hasPlace(asks: readonly Ask[], cluster: ClusterCache): boolean {
+function hasPlace(asks: readonly PlacementRequest[], cluster: ClusterCache): boolean {
   const homes = asks.map((ask) => ({ ask, home: cluster.hostOf(ask) }))
   for (const ask of asks) cluster.remove(ask)
   const [ask] = asks
-  const found = asks.length === 1 && ask ? best(ask, cluster) : placeTogether(asks, NOWHERE, cluster)
+  const found = asks.length === 1 && ask ? selectBestHost(ask, cluster) : placeTogether(asks, NOWHERE, cluster)
   if (found && asks.length > 1) for (const each of asks) cluster.remove(each)
   for (const { ask: each, home } of homes) if (home) cluster.place(each, home)
   return found !== undefined

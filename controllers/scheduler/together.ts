@@ -1,40 +1,49 @@
 /** Units that name each other in MachineOf are placed on one machine, all of them or none. */
 import type { Unit } from '../../crds/unit.ts'
 import type { ClusterCache } from './cache/cluster.ts'
-import { filtersOf, notToReturn, refusal, scoresFor } from './choose.ts'
-import { askOf } from './rules/ask.ts'
+import { findReturnRejection, prepareFilters, refusal, scoresFor } from './choose.ts'
+import { getPlacementRequest } from './rules/ask.ts'
 import { machineOf } from './rules/machine-of.ts'
-import type { Ask, Host, Refusal, Score } from './rules/rule.ts'
+import type { Host, PlacementRequest, Refusal, Score } from './rules/rule.ts'
 
 /** The previous machines of evicted units. A unit may return to a machine that would reject it as a new unit. */
-export type From = ReadonlyMap<string, Host>
+export type PreviousHosts = ReadonlyMap<string, Host>
 
 /** Places the group and returns its machine. Previous machines are tried first to minimize moves. */
-export function placeTogether(group: readonly Ask[], from: From, cluster: ClusterCache): Host | undefined {
-  const host = candidates(group, from, cluster).find((each) => !tried(group, each, from, cluster))
+export function placeTogether(
+  group: readonly PlacementRequest[],
+  from: PreviousHosts,
+  cluster: ClusterCache,
+): Host | undefined {
+  const host = candidates(group, from, cluster).find((each) => !tryPlacement(group, each, from, cluster))
   if (host) placeAll(group, host, cluster)
   return host
 }
 
 /** Returns why the group does not fit the machine, if so. A rejection of `ask` itself takes precedence. */
-export function refusedTogether(
-  ask: Ask,
-  group: readonly Ask[],
+export function findGroupRejection(
+  ask: PlacementRequest,
+  group: readonly PlacementRequest[],
   host: Host,
-  from: From,
+  from: PreviousHosts,
   cluster: ClusterCache,
 ): Refusal | undefined {
-  const found = tried([ask, ...group.filter((each) => each !== ask)], host, from, cluster)
+  const found = tryPlacement([ask, ...group.filter((each) => each !== ask)], host, from, cluster)
   if (!found || found.ask === ask) return found?.refusal
   return { ...found.refusal, reason: `${found.ask.alias}, which must run on the same machine: ${found.refusal.reason}` }
 }
 
 interface Found {
-  readonly ask: Ask
+  readonly ask: PlacementRequest
   readonly refusal: Refusal
 }
 
-function tried(group: readonly Ask[], host: Host, from: From, cluster: ClusterCache): Found | undefined {
+function tryPlacement(
+  group: readonly PlacementRequest[],
+  host: Host,
+  from: PreviousHosts,
+  cluster: ClusterCache,
+): Found | undefined {
   return cluster.trial(() => {
     placeAll(group, host, cluster)
     const found = refusalAmong(group, host, from, cluster)
@@ -43,19 +52,24 @@ function tried(group: readonly Ask[], host: Host, from: From, cluster: ClusterCa
   })
 }
 
-function refusalAmong(group: readonly Ask[], host: Host, from: From, cluster: ClusterCache): Found | undefined {
+function refusalAmong(
+  group: readonly PlacementRequest[],
+  host: Host,
+  from: PreviousHosts,
+  cluster: ClusterCache,
+): Found | undefined {
   for (const ask of group) {
     // Evaluate each unit as if it were placed last.
     cluster.remove(ask)
     const stays = from.get(ask.name) === host
-    const found = stays ? notToReturn(ask, cluster, host) : refusal(filtersOf(ask, cluster), host)
+    const found = stays ? findReturnRejection(ask, cluster, host) : refusal(prepareFilters(ask, cluster), host)
     cluster.place(ask, host)
     if (found) return { ask, refusal: found }
   }
   return undefined
 }
 
-function candidates(group: readonly Ask[], from: From, cluster: ClusterCache): Host[] {
+function candidates(group: readonly PlacementRequest[], from: PreviousHosts, cluster: ClusterCache): Host[] {
   const comingFrom = new Set(group.flatMap(({ name }) => from.get(name) ?? []))
   const scores = group.map((ask) => scoresFor(ask, cluster))
   // The machine must be eligible for every unit that is not already on it.
@@ -84,11 +98,11 @@ function compare(a: readonly number[], b: readonly number[]): number {
   return 0
 }
 
-function placeAll(group: readonly Ask[], host: Host, cluster: ClusterCache): void {
+function placeAll(group: readonly PlacementRequest[], host: Host, cluster: ClusterCache): void {
   for (const ask of group) cluster.place(ask, host)
 }
 
-function removeAll(group: readonly Ask[], cluster: ClusterCache): void {
+function removeAll(group: readonly PlacementRequest[], cluster: ClusterCache): void {
   for (const ask of group) cluster.remove(ask)
 }
 
@@ -97,8 +111,8 @@ function removeAll(group: readonly Ask[], cluster: ClusterCache): void {
  * components algorithm, iteratively because chains may be long.
  */
 interface Visit {
-  readonly ask: Ask
-  readonly peers: readonly Ask[]
+  readonly ask: PlacementRequest
+  readonly peers: readonly PlacementRequest[]
   readonly index: number
   low: number
   next: number
@@ -109,13 +123,16 @@ interface Visit {
  * Preserves the order of `pending` where possible. `knownAs` may also return placed units; each group has a pending
  * one.
  */
-export function inOrder(pending: readonly Ask[], knownAs: (name: string) => readonly Ask[]): (readonly Ask[])[] {
+export function groupByDependency(
+  pending: readonly PlacementRequest[],
+  knownAs: (name: string) => readonly PlacementRequest[],
+): (readonly PlacementRequest[])[] {
   // Fast path: usually none of the units, possibly thousands, uses MachineOf.
   if (pending.every((ask) => machineOf.of(ask) === undefined)) return pending.map((ask) => [ask])
   const visits = new Map<string, Visit>()
-  const groups: Ask[][] = []
+  const groups: PlacementRequest[][] = []
   const open: Visit[] = []
-  const begin = (ask: Ask): Visit => {
+  const begin = (ask: PlacementRequest): Visit => {
     const visit = {
       ask,
       peers: (machineOf.of(ask) ?? []).flatMap(knownAs),
@@ -146,7 +163,7 @@ function visitPeer(from: Visit, peer: Visit | undefined, begin: () => void): voi
   else if (peer.open) from.low = Math.min(from.low, peer.index)
 }
 
-function close(trail: Visit[], open: Visit[], groups: Ask[][]): void {
+function close(trail: Visit[], open: Visit[], groups: PlacementRequest[][]): void {
   const visit = trail.pop()
   const parent = trail.at(-1)
   if (!visit) return
@@ -158,16 +175,16 @@ function close(trail: Visit[], open: Visit[], groups: Ask[][]): void {
 }
 
 /** Returns a lookup by object name or name on the machine. The index is built on first use. */
-export function asksNamed(units: readonly Readonly<Unit>[]): (name: string) => readonly Ask[] {
-  let known: ReadonlyMap<string, readonly Ask[]> | undefined
+export function createRequestLookup(units: readonly Readonly<Unit>[]): (name: string) => readonly PlacementRequest[] {
+  let known: ReadonlyMap<string, readonly PlacementRequest[]> | undefined
   return (name) => {
-    known ??= byNames(units.map(askOf))
+    known ??= byNames(units.map(getPlacementRequest))
     return known.get(name) ?? []
   }
 }
 
-function byNames(asks: readonly Ask[]): ReadonlyMap<string, readonly Ask[]> {
-  const known = new Map<string, Ask[]>()
+function byNames(asks: readonly PlacementRequest[]): ReadonlyMap<string, readonly PlacementRequest[]> {
+  const known = new Map<string, PlacementRequest[]>()
   for (const ask of asks)
     for (const name of new Set([ask.name, ask.alias])) {
       const same = known.get(name)

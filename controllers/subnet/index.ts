@@ -7,7 +7,7 @@ import type { Logger } from 'pino'
 import type { Pod, Service } from '../../crds/core/index.ts'
 import type { Machine } from '../../crds/machine.ts'
 import { Subnet } from '../../crds/subnet.ts'
-import { unlessChanged } from '../../lib/api-error.ts'
+import { writeUnlessChanged } from '../../lib/api-error.ts'
 import type { ApiReader, ApiWriter } from '../../lib/client.ts'
 import { type Clock, systemClock } from '../../lib/clock.ts'
 import { createController, createTrigger, forEachConcurrently, type Reconcile } from '../../lib/controller.ts'
@@ -28,20 +28,20 @@ const ROUND = 'all subnets'
 const ROOT_NAME = 'flannel'
 const WRITES_AT_ONCE = 16
 /** Resync interval, needed only to expire leases. */
-const LOOK_EVERY_MS = 60_000
+const RESYNC_MS = 60_000
 
 /** Must be started by the leader. Its informer runs only while it does. */
 export function createSubnets(options: SubnetOptions): Runnable {
   const { client, machines, pods, services, log, clock = systemClock } = options
   const subnets = createInformer({ client, kind: Subnet, log })
   const reconcile: Reconcile = async (_, context) => {
-    const isNeeded = pods.list().some(needsAddress) || services.list().some(leadsSomewhere)
+    const isNeeded = pods.list().some(needsAddress) || services.list().some(hasSelector)
     const actions = plan({ subnets: subnets.list(), machines: machines.list(), isNeeded, now: clock.now() })
     await forEachConcurrently(actions, WRITES_AT_ONCE, async (action) => {
-      const done = await unlessChanged(() => perform(client, action, context.signal))
+      const done = await writeUnlessChanged(() => perform(client, action, context.signal))
       if (done) context.log.info({ do: action.do, subnet: nameOf(action), reason: action.reason }, 'action applied')
     })
-    return { requeueAfterMs: LOOK_EVERY_MS }
+    return { requeueAfterMs: RESYNC_MS }
   }
   const controller = createController({ name: 'subnet', reconcile, log, clock })
   const hasRoot = () => subnets.list().some(({ spec }) => spec.parent === undefined)
@@ -56,7 +56,7 @@ function needsAddress({ spec, status }: Readonly<Pod>): boolean {
 }
 
 /** The pods and units behind a Service are reached at pod network addresses. */
-function leadsSomewhere({ spec }: Readonly<Service>): boolean {
+function hasSelector({ spec }: Readonly<Service>): boolean {
   return spec.type !== 'ExternalName' && Object.keys(spec.selector ?? {}).length > 0
 }
 

@@ -9,7 +9,7 @@ import {
   type Lease,
   type Network,
   readSubnets,
-  type SubnetsRead,
+  type SubnetAnalysis,
 } from '../../crds/subnet-network.ts'
 import { findCondition, type NewCondition, setCondition } from '../../lib/conditions.ts'
 
@@ -33,7 +33,7 @@ export const NETWORK_READY = 'NetworkReady'
 /** Lets an API server that expires leases itself act first. */
 const EXPIRY_GRACE_MS = 10_000
 /** Lifetime of a lease whose machine was lost before it set an expiry. */
-const UNSAID_LEASE_MS = 24 * 3_600_000
+const DEFAULT_LEASE_MS = 24 * 3_600_000
 
 export function plan(observed: Observed): Action[] {
   const { subnets, machines, isNeeded, now } = observed
@@ -45,7 +45,7 @@ export function plan(observed: Observed): Action[] {
     .flatMap((subnet) => {
       const reason = whyExpired(subnet, now)
       if (reason !== undefined) return [{ do: 'expire', subnet, reason }]
-      return tell(subnet, subnet === read.root ? ofRoot(read, machines) : ofPart(read, subnet), now)
+      return planStatus(subnet, subnet === read.root ? reportRoot(read, machines) : reportLease(read, subnet), now)
     })
 }
 
@@ -66,16 +66,16 @@ function freeNetwork(used: readonly Ipv4Range[]): string {
 
 function whyExpired({ spec, status, metadata }: Readonly<Subnet>, now: Date): string | undefined {
   if (spec.parent === undefined || spec.reservation) return undefined
-  const created = Date.parse(metadata.creationTimestamp ?? '') + UNSAID_LEASE_MS
+  const created = Date.parse(metadata.creationTimestamp ?? '') + DEFAULT_LEASE_MS
   const end = status?.expiry === undefined ? (spec.machineName ? created : Number.NaN) : Date.parse(status.expiry)
   return now.getTime() > end + EXPIRY_GRACE_MS ? 'its lease has expired' : undefined
 }
 
-interface Said extends Omit<Status, 'conditions'> {
+interface SubnetReport extends Omit<Status, 'conditions'> {
   readonly ready: Fault & { readonly status: 'True' | 'False' }
 }
 
-function tell(subnet: Readonly<Subnet>, { ready, ...fields }: Said, now: Date): Action[] {
+function planStatus(subnet: Readonly<Subnet>, { ready, ...fields }: SubnetReport, now: Date): Action[] {
   const { metadata, status = {} } = subnet
   const about = metadata.generation === undefined ? {} : { observedGeneration: metadata.generation }
   const condition: NewCondition = { type: 'Ready', ...ready, ...about }
@@ -89,7 +89,7 @@ function tell(subnet: Readonly<Subnet>, { ready, ...fields }: Said, now: Date): 
     : [{ do: 'tell', subnet, status: Object.fromEntries(changed), reason: ready.message }]
 }
 
-function ofPart({ faults }: SubnetsRead, { metadata, spec, status }: Readonly<Subnet>): Said {
+function reportLease({ faults }: SubnetAnalysis, { metadata, spec, status }: Readonly<Subnet>): SubnetReport {
   const fault = faults.get(metadata.name)
   if (fault) return { ready: { status: 'False', ...fault } }
   if (spec.machineName === undefined) {
@@ -102,7 +102,10 @@ function ofPart({ faults }: SubnetsRead, { metadata, spec, status }: Readonly<Su
     : { ready: { status: 'False', reason: 'Unused', message: `${spec.machineName} does not use it yet` } }
 }
 
-function ofRoot({ root, network, leases, taken, faults }: SubnetsRead, machines: readonly Readonly<Machine>[]): Said {
+function reportRoot(
+  { root, network, leases, taken, faults }: SubnetAnalysis,
+  machines: readonly Readonly<Machine>[],
+): SubnetReport {
   const fault = faults.get(root?.metadata.name ?? '')
   if (network === undefined) return { ready: { status: 'False', reason: 'Invalid', message: '', ...fault } }
   const free = freeRuns(network, taken).reduce((sum, { count }) => sum + count, 0)

@@ -11,7 +11,7 @@ import type { Machine } from '../../crds/machine.ts'
 import { Unit } from '../../crds/unit.ts'
 import { PROGRESSING } from '../../crds/unit-conditions.ts'
 import { isBoundByOwner, isGlobal, isParent, parentUid } from '../../crds/unit-set.ts'
-import { unlessChanged } from '../../lib/api-error.ts'
+import { writeUnlessChanged } from '../../lib/api-error.ts'
 import type { ApiWriter } from '../../lib/client.ts'
 import { aborted, type Clock, systemClock } from '../../lib/clock.ts'
 import { findCondition, setCondition } from '../../lib/conditions.ts'
@@ -28,8 +28,8 @@ import type { Informer } from '../../lib/informer.ts'
 import { group, type Runnable } from '../../lib/runnable.ts'
 import { createMutationCache, MUTATION_TTL_MS, type MutationCache } from '../mutation-cache.ts'
 import { asUnits } from '../scheduler/pods.ts'
-import { type GlobalAnswer, keepsOthersAway, machinesForGlobal } from '../scheduler/simulate.ts'
-import { createSteady, type Steady } from './memory.ts'
+import { type GlobalPlacement, machinesForGlobal, restrictsOtherUnits } from '../scheduler/simulate.ts'
+import { createHealthTracker, type HealthTracker } from './memory.ts'
 import { type Action, type Observed, plan, type Report, untilSteadyMs } from './plan.ts'
 
 export interface UnitSetOptions extends Omit<ApplyDeps, 'clock' | 'learn'> {
@@ -44,7 +44,7 @@ export interface UnitSetOptions extends Omit<ApplyDeps, 'clock' | 'learn'> {
 const WORKERS = 2
 /** The instances of a large set report constantly. Pauses between reconciles cap a set at 20% of the CPU time. */
 const PAUSE_MS = 50
-const PAUSE_PER_LOOK = 4
+const PAUSE_FACTOR = 4
 /** Per reconcile, so that the status advances while thousands of instances are created. */
 const MAX_WRITES = 256
 
@@ -53,7 +53,7 @@ export function createUnitSet(options: UnitSetOptions): Runnable {
   const { log, clock = systemClock } = options
   const newest = createMutationCache(options.units, parentUid, clock)
   const waiting = createWaiting()
-  const steady = createSteady(clock)
+  const steady = createHealthTracker(clock)
   const restUntilMs = new Map<string, number>()
   const deps: ApplyDeps = { ...options, clock, learn: newest.learn }
   const reconcile: Reconcile = async ({ name }, context) => {
@@ -70,13 +70,14 @@ export function createUnitSet(options: UnitSetOptions): Runnable {
     const { observed, reasons } = observe(parent, options, { newest, steady }, clock.now())
     const actions = plan(observed)
     waiting.set(name, reasons)
-    const pauseMs = Math.max(PAUSE_MS, PAUSE_PER_LOOK * (clock.monotonicMs() - begunMs))
+    const pauseMs = Math.max(PAUSE_MS, PAUSE_FACTOR * (clock.monotonicMs() - begunMs))
     restUntilMs.set(name, clock.monotonicMs() + pauseMs)
     const { uid = '' } = parent.metadata
-    if (actions.length === 0) return again(newest.isBehind(uid) ? MUTATION_TTL_MS : undefined, untilSteadyMs(observed))
+    if (actions.length === 0)
+      return requeueSoonest(newest.isBehind(uid) ? MUTATION_TTL_MS : undefined, untilSteadyMs(observed))
     const now = [...actions.slice(0, MAX_WRITES), ...actions.slice(MAX_WRITES).filter((each) => each.do === 'report')]
     await applyAll(deps, parent, now, context.signal)
-    for (const action of now) context.log.info({ unit: name, ...inWords(action) }, 'action applied')
+    for (const action of now) context.log.info({ unit: name, ...toLogFields(action) }, 'action applied')
     return { requeueAfterMs: pauseMs }
   }
   const warnings = { events: options.events, objectOf: options.units.get }
@@ -85,14 +86,14 @@ export function createUnitSet(options: UnitSetOptions): Runnable {
 }
 
 /** Requeues after the shortest of the given delays, if any. */
-function again(...afterMs: readonly (number | undefined)[]): Result {
+function requeueSoonest(...afterMs: readonly (number | undefined)[]): Result {
   const asked = afterMs.filter((ms) => ms !== undefined)
   return asked.length > 0 ? { requeueAfterMs: Math.min(...asked) } : DONE
 }
 
 interface Memory {
   readonly newest: MutationCache<Unit>
-  readonly steady: Steady
+  readonly steady: HealthTracker
 }
 
 function observe(
@@ -112,7 +113,7 @@ function observe(
   const isReachable = (machine: string): boolean =>
     findCondition(machines.get(machine)?.status?.conditions, 'Ready')?.status === 'True'
   const present = new Set(children.flatMap(({ spec }) => spec.machineName || []))
-  const answer: GlobalAnswer =
+  const answer: GlobalPlacement =
     isParent(parent) && isGlobal(parent.spec)
       ? machinesForGlobal({
           parent,
@@ -127,7 +128,7 @@ function observe(
   return { observed, reasons: { forNames, forUnits: answer.dependsOnUnits } }
 }
 
-function inWords(action: Action): object {
+function toLogFields(action: Action): object {
   if (action.do === 'report') return { do: action.do, reason: action.reason }
   const child = action.do === 'create' ? action.name : action.child.metadata.name
   return { do: action.do, child, reason: action.reason }
@@ -181,7 +182,7 @@ function follow(
     else owners.set(name, now)
     for (const parent of [name, before, now, ...waiting.whom(name)])
       if (parent !== undefined) controller.enqueue(parent)
-    if (unit && isBoundByOwner(unit) && keepsOthersAway(unit)) globals()
+    if (unit && isBoundByOwner(unit) && restrictsOtherUnits(unit)) globals()
   }
   const onPod = (key: string): void => {
     for (const parent of waiting.whom(key)) controller.enqueue(parent)
@@ -264,7 +265,7 @@ function ownerOf({ apiVersion, kind, metadata }: Readonly<Unit>) {
 async function remove({ client }: ApplyDeps, child: Readonly<Unit>, signal: AbortSignal): Promise<void> {
   const { name, uid } = child.metadata
   // If the unit was deleted or recreated in the meantime, the informer will report it.
-  await unlessChanged(() => client.delete(Unit, name, { ...(uid === undefined ? {} : { uid }), signal }))
+  await writeUnlessChanged(() => client.delete(Unit, name, { ...(uid === undefined ? {} : { uid }), signal }))
 }
 
 /** Conditions that apply only to ordinary units. */

@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Unit } from '../../crds/unit.ts'
 import { instanceName } from '../../crds/unit-name.ts'
-import { soundResources } from '../../crds/unit-resources.ts'
+import { sanitizeResources } from '../../crds/unit-resources.ts'
 import { isGlobal } from '../../crds/unit-set.ts'
 
 export type Spec = Unit['spec']
@@ -21,7 +21,7 @@ const ROLLED = ['content', 'dropIns', 'environment', 'credentials', 'placement']
 export function instancesOf(parent: Readonly<Unit>, keys: readonly string[]): Instance[] {
   const { replicas: _r, maxUnavailable: _u, minReadySeconds: _s, template: _t, machineName: _n, ...rest } = parent.spec
   const { unitName, resources, ...others } = rest
-  const shared = { ...others, ...(resources && { resources: soundResources(resources) }) }
+  const shared = { ...others, ...(resources && { resources: sanitizeResources(resources) }) }
   const global = isGlobal(parent.spec)
   const { name } = parent.metadata
   return keys.map((key) => ({

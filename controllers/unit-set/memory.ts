@@ -7,7 +7,7 @@ import { isSettled } from '../../lib/unit-state.ts'
  * Tracks how long instances have been healthy. systemd reports a simple service as active before its program has run,
  * so a single observation proves nothing.
  */
-export interface Steady {
+export interface HealthTracker {
   /** Returns how long each instance has been in its desired state without a restart, or 0 if it is not. */
   look(parent: string, children: readonly Readonly<Unit>[]): (child: Readonly<Unit>) => number
   forget(parent: string): void
@@ -18,7 +18,7 @@ interface Since {
   readonly ms: number
 }
 
-export function createSteady(clock: Clock): Steady {
+export function createHealthTracker(clock: Clock): HealthTracker {
   const sets = new Map<string, ReadonlyMap<string, Since>>()
   return {
     look: (parent, children) => {

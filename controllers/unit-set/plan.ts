@@ -6,8 +6,16 @@ import type { Unit } from '../../crds/unit.ts'
 import { PROGRESSING } from '../../crds/unit-conditions.ts'
 import { checkUnitName } from '../../crds/unit-name.ts'
 import { INSTANCE_OF, isGlobal, isParent } from '../../crds/unit-set.ts'
-import { findCondition, type NewCondition, saysAlready } from '../../lib/conditions.ts'
-import { failure, isActive, isAtRest, isSettled, isUp, RESTED_BEFORE, whyUnplaced } from '../../lib/unit-state.ts'
+import { findCondition, hasSameCondition, type NewCondition } from '../../lib/conditions.ts'
+import {
+  failure,
+  isActive,
+  isAtRest,
+  isSettled,
+  isUp,
+  RESTED_BEFORE,
+  unschedulableReason,
+} from '../../lib/unit-state.ts'
 import { byKey, hasNewest, type Instance, instancesOf, type Spec, withBinding, withoutRoll } from './instances.ts'
 
 export interface Observed {
@@ -50,7 +58,7 @@ export function plan(observed: Observed): Action[] {
   const members = wanted.map((instance): Member => ({ instance, child: byName.get(instance.name) }))
   const maxUnavailable = maxUnavailableOf(parent.spec.maxUnavailable, asked.length)
   const isSteady = (child: Readonly<Unit>): boolean => observed.wellForMs(child) >= minReadyMsOf(parent)
-  const roll = rollOf(members, maxUnavailable, { isReachable: observed.isReachable, isSteady })
+  const roll = planRollout(members, maxUnavailable, { isReachable: observed.isReachable, isSteady })
   const changes = members.flatMap((member) => planMember(parent, member, roll.next.has(member.instance.name)))
   const set: SetState = { parent, members, roll, desired: asked.length, taken, invalid, isChanging: changes.length > 0 }
   return [
@@ -124,7 +132,7 @@ export interface Member {
   readonly child: Readonly<Unit> | undefined
 }
 
-export interface Roll {
+export interface Rollout {
   /** The instances to update now: up to `maxUnavailable`, and none after an updated one has failed. */
   readonly next: ReadonlySet<string>
   /** Updated instances that have failed, in order. */
@@ -141,13 +149,13 @@ export interface Roll {
 
 type State = 'unplaced' | 'unreachable' | 'down' | 'up' | 'unsettled' | 'done'
 
-interface Judges {
+interface InstanceChecks {
   readonly isReachable: (machine: string) => boolean
   /** Whether an instance has been healthy for `minReadySeconds`. */
   readonly isSteady: (child: Readonly<Unit>) => boolean
 }
 
-function rollOf(members: readonly Member[], maxUnavailable: number, judges: Judges): Roll {
+function planRollout(members: readonly Member[], maxUnavailable: number, judges: InstanceChecks): Rollout {
   const isRolling = members.some((member) => !isNewest(member))
   const isSteady = (child: Readonly<Unit>): boolean => !isRolling || judges.isSteady(child)
   const states = members.map((member) => stateOf(member, { ...judges, isSteady }))
@@ -162,7 +170,7 @@ function rollOf(members: readonly Member[], maxUnavailable: number, judges: Judg
   return { next: new Set(next), failed, unsettled, unreachable: named('unreachable'), updated, maxUnavailable }
 }
 
-function stateOf({ instance, child }: Member, { isReachable, isSteady }: Judges): State {
+function stateOf({ instance, child }: Member, { isReachable, isSteady }: InstanceChecks): State {
   if (child === undefined || child.metadata.deletionTimestamp) return 'unsettled'
   if (hasNewest(child.spec, instance.spec)) return isSettled(child) && isSteady(child) ? 'done' : 'unsettled'
   if (child.spec.desiredState === 'inactive' || isMoving(child)) return 'down'
@@ -173,7 +181,7 @@ function stateOf({ instance, child }: Member, { isReachable, isSteady }: Judges)
 
 /** A drained instance counts as down until it is healthy on another machine, whatever its status says. */
 function isMoving(child: Readonly<Unit>): boolean {
-  return child.metadata.annotations?.[MOVED_FROM] !== undefined && whyUnplaced(child) === undefined
+  return child.metadata.annotations?.[MOVED_FROM] !== undefined && unschedulableReason(child) === undefined
 }
 
 function isNewest({ instance, child }: Member): boolean {
@@ -211,7 +219,7 @@ export function untilSteadyMs({
 interface SetState {
   readonly parent: Readonly<Unit>
   readonly members: readonly Member[]
-  readonly roll: Roll
+  readonly roll: Rollout
   readonly desired: number
   /** Instances whose names other units occupy. */
   readonly taken: readonly Instance[]
@@ -249,7 +257,8 @@ function reportOf(set: SetState): Report[] {
   }
   const counts = countsOf(set)
   const condition = conditionOf(set)
-  const isSaid = saysAlready(status?.conditions, condition) && status?.observedGeneration === parent.metadata.generation
+  const isSaid =
+    hasSameCondition(status?.conditions, condition) && status?.observedGeneration === parent.metadata.generation
   const isCounted = Object.entries(counts).every(([name, count]) => status?.[name as keyof Counts] === count)
   const isNews = findCondition(status?.conditions, PROGRESSING)?.reason !== condition.reason
   return isSaid && isCounted ? [] : [{ counts, condition, isNews }]
@@ -269,7 +278,7 @@ function countsOf({ members, roll, desired }: SetState): Counts {
 function conditionOf(set: SetState): NewCondition {
   const { parent, roll, members } = set
   const { generation } = parent.metadata
-  const trouble = troubleOf(set)
+  const trouble = findProblem(set)
   const about = { type: PROGRESSING, ...(generation === undefined ? {} : { observedGeneration: generation }) }
   if (trouble) return { ...about, status: 'False', ...trouble }
   const isComplete = !set.isChanging && roll.updated === members.length && roll.unsettled.length === 0
@@ -277,7 +286,7 @@ function conditionOf(set: SetState): NewCondition {
   return { ...about, status: 'True', reason: isComplete ? 'Complete' : 'RollingOut', message }
 }
 
-function troubleOf(set: SetState): Pick<NewCondition, 'reason' | 'message'> | undefined {
+function findProblem(set: SetState): Pick<NewCondition, 'reason' | 'message'> | undefined {
   const { parent, roll, members, taken, invalid } = set
   if (parent.spec.replicas !== undefined && isGlobal(parent.spec))
     return { reason: 'Contradiction', message: 'Global and spec.replicas are mutually exclusive; remove one of them' }
@@ -304,7 +313,7 @@ function progress({ roll, desired }: SetState): string {
   return `${roll.updated} of ${desired} instances updated`
 }
 
-function waitsFor({ unsettled, unreachable }: Roll): string {
+function waitsFor({ unsettled, unreachable }: Rollout): string {
   const names = [...unsettled, ...unreachable]
   return names.length === 0 ? '' : `, waits for ${list(names)}`
 }

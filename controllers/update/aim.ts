@@ -3,14 +3,14 @@ import type { Machine } from '../../crds/machine.ts'
 import { rollbackApproval } from '../../crds/update-approvals.ts'
 import type { UpdatePolicy } from '../../crds/update-policy.ts'
 import { type Grant, wantsReboot } from '../../crds/update-turns.ts'
-import type { Course } from './course.ts'
-import { type Release, type Standing, standingBack, standingOf, WAITING } from './members.ts'
+import type { RolloutDirection } from './course.ts'
+import { getRollbackState, getUpdateState, type Release, type UpdateState, WAITING } from './members.ts'
 import type { Member } from './stages.ts'
-import type { Terms } from './terms.ts'
+import type { PolicyLimits } from './terms.ts'
 import type { Desired } from './turn.ts'
 
-export interface Aim {
-  readonly standing: Standing
+export interface UpdateTarget {
+  readonly standing: UpdateState
   /** Undefined if the machine keeps its current release. */
   readonly desired: Desired | undefined
   /** The reboot is for package updates, which may change while the machine waits. */
@@ -19,38 +19,38 @@ export interface Aim {
   readonly reboot: Desired | undefined
 }
 
-export interface Candidate extends Member, Aim {}
+export interface Candidate extends Member, UpdateTarget {}
 
-export function aimOf(
+export function resolveTarget(
   machine: Readonly<Machine>,
   policy: Readonly<UpdatePolicy>,
-  course: Pick<Course, 'goes'>,
-  terms: Terms,
-): Aim {
+  course: Pick<RolloutDirection, 'goes'>,
+  terms: PolicyLimits,
+): UpdateTarget {
   const { version, phase } = machine.status?.update ?? {}
   const isAsked = version !== undefined && wantsReboot(machine) && phase !== undefined && WAITING.has(phase)
   const reboot = isAsked ? { version, policy: policy.metadata.name } : undefined
   const isForPackages = policy.spec.release === undefined
-  return { ...releaseAim(machine, policy, course, terms), isForPackages, reboot }
+  return { ...resolveReleaseTarget(machine, policy, course, terms), isForPackages, reboot }
 }
 
 /** Returns the desired update for this reboot slot, or undefined if the reboot is no longer needed. */
-export function aimInTurn(
+export function getSlotUpdate(
   { version }: Pick<Grant, 'version'>,
-  { standing, desired, isForPackages, reboot }: Aim,
+  { standing, desired, isForPackages, reboot }: UpdateTarget,
 ): Desired | undefined {
   if (standing === 'staged' && (isForPackages || desired?.version === version)) return desired
   return reboot?.version === version ? reboot : undefined
 }
 
-function releaseAim(
+function resolveReleaseTarget(
   machine: Readonly<Machine>,
   { metadata: { name: policy }, spec }: Readonly<UpdatePolicy>,
-  { goes }: Pick<Course, 'goes'>,
-  terms: Terms,
-): Pick<Aim, 'standing' | 'desired'> {
+  { goes }: Pick<RolloutDirection, 'goes'>,
+  terms: PolicyLimits,
+): Pick<UpdateTarget, 'standing' | 'desired'> {
   const { release } = spec
-  const standing = standingOf(machine, release)
+  const standing = getUpdateState(machine, release)
   if (release === undefined) {
     const { staged } = machine.status?.update ?? {}
     return { standing, desired: standing === 'staged' && staged ? { version: staged.version, policy } : undefined }
@@ -58,16 +58,21 @@ function releaseAim(
   const desired = { ...release, policy }
   if (goes === 'on') return { standing, desired }
   const isAskedBack = spec.approvals?.includes(rollbackApproval(release.version)) ?? false
-  if (goes === 'back' && (isAskedBack || isOnProbation(machine, terms))) return aimBack(machine, release, policy)
+  if (goes === 'back' && (isAskedBack || isOnProbation(machine, terms)))
+    return resolveRollbackTarget(machine, release, policy)
   return { standing, desired: standing === 'there' ? desired : undefined }
 }
 
-function aimBack(machine: Readonly<Machine>, release: Release, policy: string): Pick<Aim, 'standing' | 'desired'> {
-  const standing = standingBack(machine, release)
+function resolveRollbackTarget(
+  machine: Readonly<Machine>,
+  release: Release,
+  policy: string,
+): Pick<UpdateTarget, 'standing' | 'desired'> {
+  const standing = getRollbackState(machine, release)
   const previous = machine.status?.updateSlots?.find(({ booted }) => !booted)?.version ?? 'previous'
   return { standing, desired: standing === 'there' ? undefined : { version: previous, rollback: true, policy } }
 }
 
-function isOnProbation({ status }: Readonly<Machine>, { now, probationMs }: Terms): boolean {
+function isOnProbation({ status }: Readonly<Machine>, { now, probationMs }: PolicyLimits): boolean {
   return now.getTime() - Date.parse(status?.update?.since ?? '') < probationMs
 }

@@ -1,32 +1,47 @@
 /** Plans the writes to a policy's Machines, with and without a reboot slot. Pure. */
 import type { Machine } from '../../crds/machine.ts'
 import type { UpdatePolicy } from '../../crds/update-policy.ts'
-import { aimInTurn, type Candidate } from './aim.ts'
+import { type Candidate, getSlotUpdate } from './aim.ts'
 import { type Change, changeOf } from './machine-change.ts'
-import type { Terms } from './terms.ts'
-import { begin, type Desired, hasHeard, letBack, type Marks, MOVING, TURN, type Turn, withdraw } from './turn.ts'
+import type { PolicyLimits } from './terms.ts'
+import {
+  beginSlot,
+  type Desired,
+  hasAcknowledged,
+  type Marks,
+  MOVING,
+  type RebootSlot,
+  restoreMachine,
+  revokeSlot,
+  TURN,
+} from './turn.ts'
 
 type Policy = Readonly<UpdatePolicy>
 
-export function changesInTurn(
+export function planSlotHolderChanges(
   policy: Policy,
-  turns: readonly Turn[],
+  turns: readonly RebootSlot[],
   members: readonly Candidate[],
-  terms: Terms,
+  terms: PolicyLimits,
 ): Change[] {
   const aims = new Map(members.map((member) => [member.machine, member]))
   return turns.flatMap((turn) => {
     const aim = turn.machine && aims.get(turn.machine)
-    return (aim && changeInTurn(policy, turn, aim, terms)) ?? []
+    return (aim && planSlotHolderChange(policy, turn, aim, terms)) ?? []
   })
 }
 
-function changeInTurn(policy: Policy, { grant, verdict }: Turn, member: Candidate, terms: Terms): Change | undefined {
+function planSlotHolderChange(
+  policy: Policy,
+  { grant, verdict }: RebootSlot,
+  member: Candidate,
+  terms: PolicyLimits,
+): Change | undefined {
   const { machine } = member
-  const desired = aimInTurn(grant, member)
+  const desired = getSlotUpdate(grant, member)
   switch (verdict.is) {
     case 'leaving':
-      return changeOf(machine, desired, begin(machine, terms), 'reboot slot granted')
+      return changeOf(machine, desired, beginSlot(machine, terms), 'reboot slot granted')
     case 'allowed': {
       const { bootID = '' } = grant
       const until = verdict.until.toISOString()
@@ -35,28 +50,28 @@ function changeInTurn(policy: Policy, { grant, verdict }: Turn, member: Candidat
       return change && { ...change, turn: { policy: policy.metadata.name, holder: grant.holder, bootID } }
     }
     case 'withdrawn': {
-      const change = takeBack(policy, member, verdict.why, terms, withdraw(machine, terms, verdict.isInVain))
+      const change = planRevocation(policy, member, verdict.why, terms, revokeSlot(machine, terms, verdict.isInVain))
       const saying = { type: 'Warning', reason: 'UpdateTurnWithdrawn', message: verdict.why } as const
       return change && { ...change, saying }
     }
     case 'over':
-      return changeOf(machine, atRest(policy, member), letBack(machine), verdict.why)
+      return changeOf(machine, atRest(policy, member), restoreMachine(machine), verdict.why)
     default:
       return undefined
   }
 }
 
 /** First revokes the permission to reboot, then uncordons the machine once its agent has acknowledged that. */
-function takeBack(
+function planRevocation(
   policy: Policy,
   member: Candidate,
   why: string,
-  terms: Terms,
+  terms: PolicyLimits,
   marks: Marks | undefined,
 ): Change | undefined {
   const { machine } = member
   const current = machine.spec?.desiredUpdate
-  if (!hasHeard(machine, terms.now))
+  if (!hasAcknowledged(machine, terms.now))
     return changeOf(machine, current && { ...current, allowReboot: false }, undefined, why)
   return changeOf(machine, atRest(policy, member), marks, why)
 }
@@ -67,23 +82,23 @@ function atRest({ spec }: Policy, { desired }: Pick<Candidate, 'desired'>): Desi
 }
 
 /** `members` must be in download order. */
-export function changesAtRest(policy: Policy, members: readonly Candidate[], terms: Terms): Change[] {
+export function planIdleChanges(policy: Policy, members: readonly Candidate[], terms: PolicyLimits): Change[] {
   const resting = members.filter(({ machine, hasTurn }) => !hasTurn && !MOVING.has(machine.status?.update?.phase))
-  let fetching = members.filter((member) => member.standing === 'behind' && isTold(member)).length
+  let fetching = members.filter((member) => member.standing === 'behind' && hasDesiredUpdate(member)).length
   return resting.flatMap((member) => {
     const { machine, standing } = member
     // The reboot slot was revoked manually.
     if (machine.metadata.annotations?.[TURN] !== undefined || machine.spec?.desiredUpdate?.until !== undefined)
-      return takeBack(policy, member, 'it holds no reboot slot', terms, letBack(machine)) ?? []
+      return planRevocation(policy, member, 'it holds no reboot slot', terms, restoreMachine(machine)) ?? []
     if (terms.holdsAll && terms.holdsAll.reason !== 'Off') return []
-    const isFetch = standing === 'behind' && !isTold(member) && member.desired?.rollback !== true
+    const isFetch = standing === 'behind' && !hasDesiredUpdate(member) && member.desired?.rollback !== true
     if (isFetch && fetching >= terms.downloads) return []
     if (isFetch) fetching++
     return changeOf(machine, atRest(policy, member), undefined, reasonFor(member)) ?? []
   })
 }
 
-function isTold({ machine, desired }: Candidate): boolean {
+function hasDesiredUpdate({ machine, desired }: Candidate): boolean {
   const current: Readonly<Desired> | undefined = (machine as Readonly<Machine>).spec?.desiredUpdate
   return current !== undefined && current.version === desired?.version && current.sha256 === desired.sha256
 }

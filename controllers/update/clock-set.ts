@@ -6,7 +6,7 @@ import type { UpdatePolicy } from '../../crds/update-policy.ts'
 import type { Clock } from '../../lib/clock.ts'
 
 /** Smaller steps, such as NTP adjustments, are ignored. */
-const LEAST_MS = 5_000
+const MIN_STEP_MS = 5_000
 
 /** The returned function reports how far the clock was stepped since its last call, or 0. */
 export function watchClock(clock: Pick<Clock, 'monotonicMs' | 'now'>): () => number {
@@ -14,7 +14,7 @@ export function watchClock(clock: Pick<Clock, 'monotonicMs' | 'now'>): () => num
   let before = difference()
   return () => {
     const setByMs = difference() - before
-    if (Math.abs(setByMs) < LEAST_MS) return 0
+    if (Math.abs(setByMs) < MIN_STEP_MS) return 0
     before += setByMs
     return setByMs
   }
@@ -23,7 +23,7 @@ export function watchClock(clock: Pick<Clock, 'monotonicMs' | 'now'>): () => num
 type Status = NonNullable<UpdatePolicy['status']>
 
 /** Returns undefined if the status contains no times. */
-export function movedAlong({ status }: Readonly<UpdatePolicy>, byMs: number): Status | undefined {
+export function shiftTimes({ status }: Readonly<UpdatePolicy>, byMs: number): Status | undefined {
   const { grants = [], wellSince } = status ?? {}
   if (grants.length === 0 && wellSince === undefined) return undefined
   const move = (time: string): string => new Date(Date.parse(time) + byMs).toISOString()

@@ -6,7 +6,7 @@
 import { failedBootsApproval } from '../../crds/failed-boots-approval.ts'
 import type { Machine } from '../../crds/machine.ts'
 import { maxUnavailableOf } from '../../crds/max-unavailable.ts'
-import { failuresApproval, forgivenFailures, rollbackApproval } from '../../crds/update-approvals.ts'
+import { approvedFailures, failuresApproval, rollbackApproval } from '../../crds/update-approvals.ts'
 import type { UpdatePolicy } from '../../crds/update-policy.ts'
 import { isSame, type Release } from './members.ts'
 
@@ -17,7 +17,7 @@ export interface Failure {
   readonly why: string
 }
 
-export interface Course {
+export interface RolloutDirection {
   readonly goes: 'on' | 'nowhere' | 'back'
   /** Why the rollout does not continue. */
   readonly halted: string | undefined
@@ -27,15 +27,19 @@ export interface Course {
 
 const SHOWN = 3
 /** The oldest entries are dropped. */
-const MOST_BLOCKED = 20
+const MAX_BLOCKED = 20
 
 type Policy = Pick<Readonly<UpdatePolicy>, 'spec' | 'status'>
 
-export function courseOf({ spec, status }: Policy, machines: number, failures: readonly Failure[]): Course {
+export function decideDirection(
+  { spec, status }: Policy,
+  machines: number,
+  failures: readonly Failure[],
+): RolloutDirection {
   const { release, approvals = [], failureAction } = spec
   const budget = spec.failureBudget === undefined ? 0 : maxUnavailableOf(spec.failureBudget, machines)
   const bears = failureAction === 'continue' ? Number.POSITIVE_INFINITY : budget
-  if (release === undefined) return courseOfPackages({ spec, status }, failures, bears)
+  if (release === undefined) return decidePackageDirection({ spec, status }, failures, bears)
   const { version, sha256 } = release
   const others = (status?.blocked ?? []).filter((each) => !isSame(each, release))
   const isAskedBack = approvals.includes(rollbackApproval(version))
@@ -47,17 +51,21 @@ export function courseOf({ spec, status }: Policy, machines: number, failures: r
     goes: isAskedBack || failureAction === 'rollback' ? 'back' : 'nowhere',
     halted,
     awaiting: open > 0 ? awaitingFor(failuresApproval(version, open), `${version}: ${halted}`) : undefined,
-    blocked: [...others, block].slice(-MOST_BLOCKED),
+    blocked: [...others, block].slice(-MAX_BLOCKED),
   }
 }
 
 /** A failed package update is repaired on the machine, which also lifts the halt. */
-function courseOfPackages({ spec, status }: Policy, failures: readonly Failure[], bears: number): Course {
+function decidePackageDirection(
+  { spec, status }: Policy,
+  failures: readonly Failure[],
+  bears: number,
+): RolloutDirection {
   const blocked = status?.blocked ?? []
   const approval = failedBootsApproval(failures.map(({ machine }) => machine.status?.bootID ?? machine.metadata.name))
   if (failures.length <= bears || spec.approvals?.includes(approval))
     return { goes: 'on', halted: undefined, awaiting: undefined, blocked }
-  const halted = inWords(failures)
+  const halted = describeFailures(failures)
   return { goes: 'nowhere', halted, awaiting: awaitingFor(approval, halted), blocked }
 }
 
@@ -71,22 +79,22 @@ function openFailures({ spec, status }: Policy, release: Release, failures: numb
   const seen = failuresSeen({ status }, release)
   const most = Math.max(failures, seen)
   const isOver = failures > bears || seen > 0
-  return isOver && forgivenFailures(spec.approvals ?? [], release.version) < most ? most : 0
+  return isOver && approvedFailures(spec.approvals ?? [], release.version) < most ? most : 0
 }
 
 function reasonOf({ status }: Pick<Policy, 'status'>, release: Release, failures: readonly Failure[]): string {
-  if (failures.length > 0) return inWords(failures)
+  if (failures.length > 0) return describeFailures(failures)
   return status?.blocked?.find((each) => isSame(each, release))?.reason ?? 'machines have failed'
 }
 
 /** The failures recorded by an unapproved halt, whose machines may have been deleted. */
 function failuresSeen({ status }: Pick<Policy, 'status'>, release: Release): number {
   const { awaiting, blocked = [] } = status ?? {}
-  const asked = awaiting ? forgivenFailures([awaiting.approval], release.version) : 0
+  const asked = awaiting ? approvedFailures([awaiting.approval], release.version) : 0
   return Math.max(asked, blocked.some((each) => isSame(each, release)) ? 1 : 0)
 }
 
-function inWords(failures: readonly Failure[]): string {
+function describeFailures(failures: readonly Failure[]): string {
   const told = failures.slice(0, SHOWN).map(({ machine, why }) => `${machine.metadata.name}: ${why}`)
   const more = failures.length - told.length
   return `${told.join('; ')}${more > 0 ? ` and ${more} more` : ''}`

@@ -9,8 +9,8 @@ import { EndpointSlice } from '../../crds/core/index.ts'
 import { Machine } from '../../crds/machine.ts'
 import { SERVERS_SELECTOR } from '../../crds/server-slices.ts'
 import { UpdatePolicy } from '../../crds/update-policy.ts'
-import { turnsOf } from '../../crds/update-turns.ts'
-import { isApiError, unlessChanged } from '../../lib/api-error.ts'
+import { rebootLocksOf } from '../../crds/update-turns.ts'
+import { isApiError, writeUnlessChanged } from '../../lib/api-error.ts'
 import type { ApiReader, ApiWriter } from '../../lib/client.ts'
 import { type Clock, systemClock } from '../../lib/clock.ts'
 import { createController, createTrigger, DONE, forEachConcurrently, type Reconcile } from '../../lib/controller.ts'
@@ -18,7 +18,7 @@ import type { EventRecorder } from '../../lib/events.ts'
 import { createInformer, type Informer } from '../../lib/informer.ts'
 import { addressesOf } from '../../lib/known-servers.ts'
 import { group, type Runnable } from '../../lib/runnable.ts'
-import { movedAlong, watchClock } from './clock-set.ts'
+import { shiftTimes, watchClock } from './clock-set.ts'
 import { type Change, isTouched } from './machine-change.ts'
 import { type Judged, plan, type Report } from './plan.ts'
 
@@ -36,7 +36,7 @@ const RETRY = { firstMs: 50, maxMs: 1_000 }
 /**
  * Pause as a multiple of the last reconcile's duration. Caps the controller at 20% of the CPU time during a rollout.
  */
-const PAUSE_PER_LOOK = 4
+const PAUSE_FACTOR = 4
 
 /** Must be started by the leader. Its informers run only while it does. */
 export function createUpdates(options: UpdateOptions): Runnable {
@@ -53,15 +53,15 @@ export function createUpdates(options: UpdateOptions): Runnable {
     const now = clock.now()
     const servers = new Set(addressesOf(slices.list()).map(({ host }) => host))
     const { reports, changes, againAt } = plan({ policies: policies.list(), machines: machines.list(), servers, now })
-    restUntilMs = clock.monotonicMs() + PAUSE_PER_LOOK * (clock.monotonicMs() - begunMs)
+    restUntilMs = clock.monotonicMs() + PAUSE_FACTOR * (clock.monotonicMs() - begunMs)
     await forEachConcurrently(reports, WRITES_AT_ONCE, async (report) => {
       const { metadata, status } = report.policy
-      if (!(await isStillSo(client, report.judged, signal))) return
-      if (await unlessChanged(() => tell(options, report, signal)))
+      if (!(await areMachinesUnchanged(client, report.judged, signal))) return
+      if (await writeUnlessChanged(() => writeStatus(options, report, signal)))
         log.debug({ policy: metadata.name, before: status?.phase, phase: report.status.phase }, 'status written')
     })
     await forEachConcurrently(changes, WRITES_AT_ONCE, async (change) => {
-      if (await unlessChanged(() => apply(options, change, signal)))
+      if (await writeUnlessChanged(() => apply(options, change, signal)))
         log.info({ machine: change.machine.metadata.name, reason: change.reason }, 'machine updated')
     })
     return againAt === undefined ? DONE : { requeueAfterMs: Math.max(1, againAt.getTime() - now.getTime()) }
@@ -88,10 +88,14 @@ function createClockKeeper(
       for (const { metadata } of policies.list()) owedMs.set(metadata.name, (owedMs.get(metadata.name) ?? 0) + newMs)
     for (const [name, byMs] of owedMs) {
       const policy = policies.get(name)
-      const status = policy && movedAlong(policy, byMs)
+      const status = policy && shiftTimes(policy, byMs)
       const message = `the clock was stepped by ${Math.round(byMs / 1_000)} s: reboot slot deadlines were shifted accordingly`
       const sayings = [{ about: 'policy', type: 'Warning', reason: 'ClockSet', message }] as const
-      if (policy && status && !(await unlessChanged(() => tell(options, { policy, status, sayings }, signal))))
+      if (
+        policy &&
+        status &&
+        !(await writeUnlessChanged(() => writeStatus(options, { policy, status, sayings }, signal)))
+      )
         return false
       owedMs.delete(name)
     }
@@ -100,7 +104,7 @@ function createClockKeeper(
 }
 
 /** The Machine watch may lag behind the policy watch, which would make a newly granted slot look finished. */
-async function isStillSo(
+async function areMachinesUnchanged(
   client: UpdateOptions['client'],
   judged: readonly Judged[],
   signal: AbortSignal,
@@ -116,7 +120,7 @@ async function isStillSo(
   return isSo
 }
 
-async function tell(
+async function writeStatus(
   { client, events }: UpdateOptions,
   { policy, status, sayings }: Omit<Report, 'judged'>,
   signal: AbortSignal,
@@ -133,7 +137,8 @@ async function apply(
   // Another controller may have revoked the slot without our watch reporting it yet.
   if (turn !== undefined) {
     const policy = await client.get(UpdatePolicy, turn.policy, { signal })
-    if (!turnsOf(policy).grants.some(({ holder, bootID }) => holder === turn.holder && bootID === turn.bootID)) return
+    if (!rebootLocksOf(policy).grants.some(({ holder, bootID }) => holder === turn.holder && bootID === turn.bootID))
+      return
   }
   const { name, resourceVersion } = machine.metadata
   const metadata = { ...(body.metadata as object | undefined), resourceVersion }

@@ -1,8 +1,8 @@
 /** Builds the minimal merge patch for a Machine's update. Pure. */
 import { isDeepStrictEqual } from 'node:util'
 import type { Machine } from '../../crds/machine.ts'
-import type { Saying } from '../../lib/events.ts'
-import { type Desired, letBack, type Marks, MOVING, TURN } from './turn.ts'
+import type { EventDetails } from '../../lib/events.ts'
+import { type Desired, type Marks, MOVING, restoreMachine, TURN } from './turn.ts'
 
 export interface Change {
   readonly machine: Readonly<Machine>
@@ -11,7 +11,7 @@ export interface Change {
   /** The reboot slot that the change depends on. It is verified before the write. */
   readonly turn?: { readonly policy: string; readonly holder: string; readonly bootID: string }
   /** The Event to record. */
-  readonly saying?: Saying
+  readonly saying?: EventDetails
 }
 
 /** Returns undefined if nothing changes. An undefined `desired` keeps the machine on its current release. */
@@ -37,7 +37,7 @@ export function changeOfLeftOver(machine: Readonly<Machine>): Change | undefined
   const { desiredUpdate } = machine.spec ?? {}
   if (!isTouched(machine) || MOVING.has(machine.status?.update?.phase)) return undefined
   const left = desiredUpdate?.policy === undefined ? desiredUpdate : undefined
-  return changeOf(machine, left, letBack(machine), 'no policy selects it anymore')
+  return changeOf(machine, left, restoreMachine(machine), 'no policy selects it anymore')
 }
 
 /** Whether this controller has modified the machine for a policy. */

@@ -2,7 +2,7 @@
 import { selects } from '../../crds/label-selector.ts'
 import type { Machine, UPDATE_PHASES } from '../../crds/machine.ts'
 import type { UpdatePolicy } from '../../crds/update-policy.ts'
-import { turnsOf } from '../../crds/update-turns.ts'
+import { rebootLocksOf } from '../../crds/update-turns.ts'
 import { findCondition } from '../../lib/conditions.ts'
 
 export type Release = NonNullable<UpdatePolicy['spec']['release']>
@@ -19,14 +19,14 @@ export interface Membership {
  * Assigns each machine to the oldest policy that selects it, so that a new policy never overrides existing ones. A
  * machine that holds a reboot slot stays with the policy that granted it.
  */
-export function shareOut(
+export function assignMachines(
   policies: readonly Readonly<UpdatePolicy>[],
   machines: readonly Readonly<Machine>[],
 ): Map<string, Membership> {
   const byAge = policies.filter(({ metadata }) => !metadata.deletionTimestamp).toSorted(byCreation)
   const owners = new Map<string, string>()
   for (const policy of byAge)
-    for (const { machine } of turnsOf(policy).grants)
+    for (const { machine } of rebootLocksOf(policy).grants)
       if (machine !== undefined && !owners.has(machine)) owners.set(machine, policy.metadata.name)
   const selected = byAge.map(({ metadata, spec }) => {
     const those = machines.filter((machine) => selects(spec.machineSelector ?? {}, machine.metadata.labels))
@@ -55,7 +55,7 @@ export function isReady({ status }: Readonly<Machine>): boolean {
   return findCondition(status?.conditions, 'Ready')?.status === 'True'
 }
 
-export type Standing =
+export type UpdateState =
   /** Runs the target release and is healthy. */
   | 'there'
   /** The target release failed on it and is not retried. */
@@ -84,7 +84,7 @@ export function releaseName(release: Release | undefined): string {
 const STANDS_STILL: ReadonlySet<Phase> = new Set<Phase>(['Blocked', 'Unable'])
 
 /** `release` is undefined for package updates. */
-export function standingOf({ status }: Readonly<Machine>, release: Release | undefined): Standing {
+export function getUpdateState({ status }: Readonly<Machine>, release: Release | undefined): UpdateState {
   const update = status?.update
   if (update === undefined) return 'unable'
   const isWaiting = WAITING.has(update.phase) && update.staged !== undefined
@@ -98,7 +98,7 @@ export function standingOf({ status }: Readonly<Machine>, release: Release | und
 }
 
 /** The state during a rollback. `there` means that the machine does not run the release. */
-export function standingBack({ spec, status }: Readonly<Machine>, release: Release): Standing {
+export function getRollbackState({ spec, status }: Readonly<Machine>, release: Release): UpdateState {
   const update = status?.update
   if (update?.version !== release.version) return 'there'
   if (!spec?.desiredUpdate?.rollback) return 'behind'

@@ -5,7 +5,7 @@ import type { Servers } from './room.ts'
 import type { Member } from './stages.ts'
 
 /** Sorts by a hash of machine and release, so that the first machine varies. API servers go last. */
-export function inOrder<T extends Pick<Member, 'machine'>>(
+export function sortForUpdate<T extends Pick<Member, 'machine'>>(
   members: readonly T[],
   release: Release | undefined,
   servers: Pick<Servers, 'machines'>,

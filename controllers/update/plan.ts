@@ -4,10 +4,10 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Machine } from '../../crds/machine.ts'
 import type { UpdatePolicy } from '../../crds/update-policy.ts'
-import { turnsOf } from '../../crds/update-turns.ts'
+import { rebootLocksOf } from '../../crds/update-turns.ts'
 import { type Change, changeOfLeftOver } from './machine-change.ts'
-import { shareOut } from './members.ts'
-import { type Status, sayingsOf, statusOf, type Told } from './report.ts'
+import { assignMachines } from './members.ts'
+import { buildEvents, type RolloutEvent, type Status, statusOf } from './report.ts'
 import { planRollout, type Rollout } from './rollout.ts'
 import type { Servers } from './room.ts'
 import { POSTPONED, SKEW_MS, TURN } from './turn.ts'
@@ -23,7 +23,7 @@ export interface Observed {
 export interface Report {
   readonly policy: Readonly<UpdatePolicy>
   readonly status: Status
-  readonly sayings: readonly Told[]
+  readonly sayings: readonly RolloutEvent[]
   /** Machines whose slots this report releases. It is written only if they are unchanged on the server. */
   readonly judged: readonly Judged[]
 }
@@ -43,7 +43,7 @@ export interface Plan {
 }
 
 export function plan({ policies, machines, servers: addresses, now }: Observed): Plan {
-  const shares = shareOut(policies, machines)
+  const shares = assignMachines(policies, machines)
   const servers = serversOf(policies, machines, addresses)
   const rollouts = policies.flatMap((policy) => {
     const membership = shares.get(policy.metadata.name)
@@ -58,7 +58,7 @@ export function plan({ policies, machines, servers: addresses, now }: Observed):
         return { name: grant.machine ?? '', resourceVersion: machine?.metadata.resourceVersion }
       })
       const isSaid = isDeepStrictEqual(status, policy.status)
-      return isSaid ? [] : { policy, status, judged, sayings: sayingsOf(rollout, status) }
+      return isSaid ? [] : { policy, status, judged, sayings: buildEvents(rollout, status) }
     }),
     changes: [
       ...rollouts.flatMap(({ changes }) => changes),
@@ -74,7 +74,9 @@ function serversOf(
   addresses: ReadonlySet<string>,
 ): Servers {
   const away = new Set(
-    policies.flatMap((policy) => turnsOf(policy).grants.flatMap(({ machine, server }) => (server && machine) || [])),
+    policies.flatMap((policy) =>
+      rebootLocksOf(policy).grants.flatMap(({ machine, server }) => (server && machine) || []),
+    ),
   )
   const answering = machines.filter(({ status }) => status?.addresses?.some(({ address }) => addresses.has(address)))
   const names = new Set(answering.map(({ metadata }) => metadata.name))

@@ -1,23 +1,23 @@
 /** Builds the status and the Events of a policy. Pure. */
 import type { Condition } from '../../crds/metadata.ts'
-import type { Opening } from '../../crds/reboot-windows.ts'
+import type { WindowState } from '../../crds/reboot-windows.ts'
 import type { UpdatePolicy } from '../../crds/update-policy.ts'
 import { findCondition, type NewCondition, setCondition } from '../../lib/conditions.ts'
-import type { Saying } from '../../lib/events.ts'
+import type { EventDetails } from '../../lib/events.ts'
 import { isReady, releaseName } from './members.ts'
 import type { Rollout } from './rollout.ts'
 
 export type Status = NonNullable<UpdatePolicy['status']>
 
 /** The phase is also the reason of the Progressing condition. */
-interface Stand {
+interface PhaseSummary {
   readonly phase: string
   readonly message: string
 }
 
 export function statusOf(rollout: Rollout): Status {
   const { policy, course, progress, members, failures, turns, terms } = rollout
-  const stand = standOf(rollout)
+  const stand = summarizePhase(rollout)
   const { awaiting: _, haltedReason: __, wellSince: ___, stage: ____, ...before } = policy.status ?? {}
   const awaiting = course.awaiting ?? progress?.awaiting
   const { generation } = policy.metadata
@@ -76,7 +76,7 @@ function isRunning(
   return update?.version === version && !UNPROVEN.has(update.phase)
 }
 
-function conditionsOf(rollout: Rollout, { phase, message }: Stand): NewCondition[] {
+function conditionsOf(rollout: Rollout, { phase, message }: PhaseSummary): NewCondition[] {
   const { policy, course, terms } = rollout
   const { generation } = policy.metadata
   const { halted } = course
@@ -89,7 +89,7 @@ function conditionsOf(rollout: Rollout, { phase, message }: Stand): NewCondition
     say('Progressing', phase === 'RollingOut' || phase === 'RollingBack', phase, message),
     say('Halted', halted !== undefined, halted === undefined ? 'NotHalted' : 'Halted', halted),
     say('Complete', phase === 'Complete', phase, phase === 'Complete' ? message : ''),
-    say('WindowOpen', terms.opening.isOpen, terms.opening.isOpen ? 'Open' : 'Closed', hoursOf(terms.opening)),
+    say('WindowOpen', terms.opening.isOpen, terms.opening.isOpen ? 'Open' : 'Closed', describeWindow(terms.opening)),
     say('Accepted', fault === undefined, fault?.reason ?? 'Accepted', fault?.message),
   ]
 }
@@ -106,16 +106,16 @@ function othersIn({ membership: { others } }: Rollout): string | undefined {
   return others.size === 0 ? undefined : listed([...others].map(([machine, owner]) => `${machine} follows ${owner}`))
 }
 
-function hoursOf(opening: Opening): string {
-  if (opening.isOpen) return opening.closesAt ? `until ${inTime(opening.closesAt)}` : 'always'
-  return opening.opensAt ? `the next one opens at ${inTime(opening.opensAt)}` : 'none opens soon'
+function describeWindow(opening: WindowState): string {
+  if (opening.isOpen) return opening.closesAt ? `until ${formatTime(opening.closesAt)}` : 'always'
+  return opening.opensAt ? `the next one opens at ${formatTime(opening.opensAt)}` : 'none opens soon'
 }
 
-function inTime(date: Date): string {
+function formatTime(date: Date): string {
   return date.toISOString().replace(/\.\d+Z$/, 'Z')
 }
 
-function standOf(rollout: Rollout): Stand {
+function summarizePhase(rollout: Rollout): PhaseSummary {
   const { course, progress, members, terms, turns } = rollout
   const { holdsAll, opening } = terms
   const summary = summaryOf(rollout)
@@ -162,18 +162,22 @@ function listed(names: readonly string[]): string {
   return `${names.slice(0, SHOWN).join(', ')}${more > 0 ? ` and ${more} more` : ''}`
 }
 
-export interface Told extends Saying {
+export interface RolloutEvent extends EventDetails {
   readonly about: 'policy' | Rollout['members'][number]['machine']
 }
 
-export function sayingsOf({ policy, members, given, ended, failures }: Rollout, status: Status): Told[] {
+export function buildEvents({ policy, members, given, ended, failures }: Rollout, status: Status): RolloutEvent[] {
   const { name } = policy.metadata
   const machines = new Map(members.map(({ machine }) => [machine.metadata.name, machine]))
   const turned = (type: string): boolean =>
     findCondition(status.conditions, type)?.status === 'True' &&
     findCondition(policy.status?.conditions, type)?.status !== 'True'
-  const say = (about: Told['about'] | undefined, type: Told['type'], reason: string, message: string): Told[] =>
-    about === undefined ? [] : [{ about, type, reason, message }]
+  const say = (
+    about: RolloutEvent['about'] | undefined,
+    type: RolloutEvent['type'],
+    reason: string,
+    message: string,
+  ): RolloutEvent[] => (about === undefined ? [] : [{ about, type, reason, message }])
   const isWorse = failures.length > (policy.status?.failed ?? 0)
   const summary = findCondition(status.conditions, 'Complete')?.message ?? ''
   return [

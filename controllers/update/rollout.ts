@@ -1,31 +1,31 @@
 /** Plans one policy: which machines keep, lose or get a reboot slot, and the writes to each. Pure. */
 import type { Machine } from '../../crds/machine.ts'
-import type { Opening } from '../../crds/reboot-windows.ts'
+import type { WindowState } from '../../crds/reboot-windows.ts'
 import type { UpdatePolicy } from '../../crds/update-policy.ts'
-import { type Grant, holderOf, strategyOf, type Turns, turnsOf } from '../../crds/update-turns.ts'
-import { type Aim, aimInTurn, aimOf, type Candidate } from './aim.ts'
-import { changesAtRest, changesInTurn } from './changes.ts'
-import { type Course, courseOf, type Failure } from './course.ts'
+import { type Grant, holderOf, type RebootLocks, rebootLocksOf, strategyOf } from '../../crds/update-turns.ts'
+import { type Candidate, getSlotUpdate, resolveTarget, type UpdateTarget } from './aim.ts'
+import { planIdleChanges, planSlotHolderChanges } from './changes.ts'
+import { decideDirection, type Failure, type RolloutDirection } from './course.ts'
 import type { Change } from './machine-change.ts'
 import { isReady, isSame, type Membership, type Release, releaseName } from './members.ts'
-import { inOrder } from './order.ts'
-import { type Away, createRoom, type Servers } from './room.ts'
+import { sortForUpdate } from './order.ts'
+import { createDisruptionLimiter, type Servers, type Unavailable } from './room.ts'
 import { type Member, type Progress, progressOf } from './stages.ts'
-import { type Terms, termsOf } from './terms.ts'
-import { type Desired, isEnded, isPostponed, judgeTurn, TURN, type Turn } from './turn.ts'
+import { type PolicyLimits, resolveLimits } from './terms.ts'
+import { type Desired, evaluateSlot, isEnded, isPostponed, type RebootSlot, TURN } from './turn.ts'
 
 export interface Rollout {
   readonly policy: Readonly<UpdatePolicy>
   readonly membership: Membership
-  readonly terms: Terms
-  readonly course: Course
+  readonly terms: PolicyLimits
+  readonly course: RolloutDirection
   /** Undefined unless a staged rollout is in progress. */
   readonly progress: Progress | undefined
   readonly members: readonly Member[]
   readonly failures: readonly Failure[]
-  readonly turns: Turns
+  readonly turns: RebootLocks
   readonly given: readonly Grant[]
-  readonly ended: readonly Turn[]
+  readonly ended: readonly RebootSlot[]
   /** Why the next machine has to wait. */
   readonly inTheWay: string | undefined
   readonly changes: readonly Change[]
@@ -38,21 +38,21 @@ export function planRollout(
   now: Date,
 ): Rollout {
   const { machines } = membership
-  const terms = termsOf(policy, now)
+  const terms = resolveLimits(policy, now)
   const failures = failuresOf(policy, machines, terms)
-  const course = courseOf(policy, machines.length, failures)
-  const turns = judgeTurns(policy, machines, course, terms, servers)
+  const course = decideDirection(policy, machines.length, failures)
+  const turns = evaluateSlots(policy, machines, course, terms, servers)
   const byMachine = new Map(turns.map((turn) => [turn.machine, turn]))
   const members = machines.map((machine): Candidate => {
-    return { machine, hasTurn: byMachine.has(machine), ...aimOf(machine, policy, course, terms) }
+    return { machine, hasTurn: byMachine.has(machine), ...resolveTarget(machine, policy, course, terms) }
   })
   const { release } = policy.spec
   const isNew = policy.status?.release !== releaseName(release)
   const isStaged = release !== undefined && course.goes === 'on' && strategyOf(policy) !== 'immediate'
   const progress = isStaged ? progressOf(policy, release, members, isNew, now) : undefined
   const ended = turns.filter((turn) => isEnded(turn, now))
-  const left = endTurns(turnsOf(policy), ended)
-  const { given, inTheWay } = giveTurns({ policy, members, terms, progress, left, servers })
+  const left = releaseSlots(rebootLocksOf(policy), ended)
+  const { given, inTheWay } = grantSlots({ policy, members, terms, progress, left, servers })
   return {
     ...{ policy, membership, terms, course, progress, members, failures, given, ended, inTheWay },
     turns: {
@@ -60,25 +60,32 @@ export function planRollout(
       grants: [...left.grants, ...given],
     },
     changes: [
-      ...changesInTurn(policy, turns, members, terms),
-      ...changesAtRest(policy, fetchingInOrder(members, release, servers), terms),
+      ...planSlotHolderChanges(policy, turns, members, terms),
+      ...planIdleChanges(policy, fetchingInOrder(members, release, servers), terms),
     ],
   }
 }
 
 function fetchingInOrder(members: readonly Candidate[], release: Release | undefined, servers: Servers): Candidate[] {
   const isBehind = ({ standing }: Candidate) => standing === 'behind'
-  return [...members.filter((member) => !isBehind(member)), ...inOrder(members.filter(isBehind), release, servers)]
+  return [
+    ...members.filter((member) => !isBehind(member)),
+    ...sortForUpdate(members.filter(isBehind), release, servers),
+  ]
 }
 
-function failuresOf(policy: Readonly<UpdatePolicy>, machines: readonly Readonly<Machine>[], terms: Terms): Failure[] {
+function failuresOf(
+  policy: Readonly<UpdatePolicy>,
+  machines: readonly Readonly<Machine>[],
+  terms: PolicyLimits,
+): Failure[] {
   const { release } = policy.spec
-  const grants = new Map(turnsOf(policy).grants.map((grant) => [grant.machine, grant]))
+  const grants = new Map(rebootLocksOf(policy).grants.map((grant) => [grant.machine, grant]))
   return machines.flatMap((machine): Failure[] => {
     const refusal = release && machine.status?.update?.rejected?.find((each) => isSame(each, release))
     if (refusal) return [{ machine, why: refusal.reason }]
     const grant = grants.get(machine.metadata.name)
-    const verdict = grant && judgeTurn(grant, machine, undefined, terms)
+    const verdict = grant && evaluateSlot(grant, machine, undefined, terms)
     return verdict?.is === 'failed' ? [{ machine, why: verdict.why }] : []
   })
 }
@@ -87,26 +94,26 @@ function failuresOf(policy: Readonly<UpdatePolicy>, machines: readonly Readonly<
  * Slots whose reboot has not begun are rechecked, because other machines may have failed or the limits may have
  * changed.
  */
-function judgeTurns(
+function evaluateSlots(
   policy: Readonly<UpdatePolicy>,
   machines: readonly Readonly<Machine>[],
-  course: Course,
-  terms: Terms,
+  course: RolloutDirection,
+  terms: PolicyLimits,
   servers: Servers,
-): Turn[] {
+): RebootSlot[] {
   const byName = new Map(machines.map((machine) => [machine.metadata.name, machine]))
-  const turns = turnsOf(policy).grants.flatMap((grant): Turn[] => {
+  const turns = rebootLocksOf(policy).grants.flatMap((grant): RebootSlot[] => {
     if (grant.machine === undefined) return []
     const machine = byName.get(grant.machine)
-    const aim = machine && aimOf(machine, policy, course, terms)
-    const objection = terms.holdsAll?.message ?? (aim && objectionTo(grant, aim, course))
-    return [{ grant, machine, verdict: judgeTurn(grant, machine, objection, terms) }]
+    const aim = machine && resolveTarget(machine, policy, course, terms)
+    const objection = terms.holdsAll?.message ?? (aim && findRevocationReason(grant, aim, course))
+    return [{ grant, machine, verdict: evaluateSlot(grant, machine, objection, terms) }]
   })
   const places = createPlaces(policy, machines, turns, servers)
   return turns.map((turn) => (hasBegun(turn) || turn.machine === undefined ? turn : places(turn, turn.machine)))
 }
 
-function hasBegun({ verdict }: Turn): boolean {
+function hasBegun({ verdict }: RebootSlot): boolean {
   return verdict.is !== 'leaving' && verdict.is !== 'allowed'
 }
 
@@ -114,14 +121,14 @@ function hasBegun({ verdict }: Turn): boolean {
 function createPlaces(
   policy: Readonly<UpdatePolicy>,
   machines: readonly Readonly<Machine>[],
-  turns: readonly Turn[],
+  turns: readonly RebootSlot[],
   servers: Servers,
-): (turn: Turn, machine: Readonly<Machine>) => Turn {
-  const { holders } = turnsOf(policy)
-  const without = (gone: readonly Turn[]) => {
+): (turn: RebootSlot, machine: Readonly<Machine>) => RebootSlot {
+  const { holders } = rebootLocksOf(policy)
+  const without = (gone: readonly RebootSlot[]) => {
     const names = new Set(gone.map(({ grant }) => grant.holder))
     const staying = holders.filter((holder) => !names.has(holder))
-    return createRoom(policy, machines, awayOf(machines, staying, holders), servers)
+    return createDisruptionLimiter(policy, machines, awayOf(machines, staying, holders), servers)
   }
   const waiting = turns.filter((turn) => !hasBegun(turn))
   const now = without(waiting)
@@ -139,18 +146,18 @@ function awayOf(
   machines: readonly Readonly<Machine>[],
   counted: readonly string[],
   holders: readonly string[] = counted,
-): Away[] {
+): Unavailable[] {
   const byHolder = new Map(machines.map((machine) => [holderOf(machine), machine]))
   const unplanned = machines.filter((machine) => !isReady(machine) && !holders.includes(holderOf(machine)))
   return [...counted.map((holder) => ({ machine: byHolder.get(holder) })), ...unplanned.map((machine) => ({ machine }))]
 }
 
-function objectionTo(grant: Grant, aim: Aim, { halted }: Course): string | undefined {
-  if (aimInTurn(grant, aim) !== undefined) return undefined
+function findRevocationReason(grant: Grant, aim: UpdateTarget, { halted }: RolloutDirection): string | undefined {
+  if (getSlotUpdate(grant, aim) !== undefined) return undefined
   return halted ?? (aim.desired ? `it should run ${aim.desired.version} now` : 'a reboot is no longer needed')
 }
 
-function endTurns({ holders, grants }: Turns, ended: readonly Turn[]): Turns {
+function releaseSlots({ holders, grants }: RebootLocks, ended: readonly RebootSlot[]): RebootLocks {
   const gone = new Set(ended.map(({ grant }) => grant.holder))
   return {
     holders: holders.filter((holder) => !gone.has(holder)),
@@ -158,23 +165,30 @@ function endTurns({ holders, grants }: Turns, ended: readonly Turn[]): Turns {
   }
 }
 
-interface Giving extends Pick<Rollout, 'policy' | 'terms' | 'progress'> {
+interface GrantInput extends Pick<Rollout, 'policy' | 'terms' | 'progress'> {
   readonly members: readonly Candidate[]
-  readonly left: Turns
+  readonly left: RebootLocks
   readonly servers: Servers
 }
 
-function giveTurns({ policy, members, terms, progress, left, servers }: Giving): Pick<Rollout, 'given' | 'inTheWay'> {
+function grantSlots({
+  policy,
+  members,
+  terms,
+  progress,
+  left,
+  servers,
+}: GrantInput): Pick<Rollout, 'given' | 'inTheWay'> {
   const { now, opening, holdsAll } = terms
   if (holdsAll || !opening.isOpen) return { given: [], inTheWay: undefined }
   if (isTooLate(opening, policy.status?.turnSeconds, now))
     return { given: [], inTheWay: 'the window closes before another machine would be back' }
   const machines = members.map(({ machine }) => machine)
-  const room = createRoom(policy, machines, awayOf(machines, left.holders), servers)
+  const room = createDisruptionLimiter(policy, machines, awayOf(machines, left.holders), servers)
   const taken: Member[] = members.filter(({ machine }) => left.holders.includes(holderOf(machine)))
   const given: Grant[] = []
   let inTheWay: string | undefined
-  for (const candidate of inOrder(members.filter(isCandidate(left, now)), policy.spec.release, servers)) {
+  for (const candidate of sortForUpdate(members.filter(isCandidate(left, now)), policy.spec.release, servers)) {
     const isItsStage = candidate.standing === 'staged' && (progress?.admits(candidate, taken) ?? true)
     const desired = (isItsStage ? candidate.desired : undefined) ?? candidate.reboot
     if (desired === undefined) continue
@@ -189,7 +203,7 @@ function giveTurns({ policy, members, terms, progress, left, servers }: Giving):
 
 /** Estimates by the slowest recent reboot. An update that fits in no window may start in any. */
 function isTooLate(
-  opening: Extract<Opening, { isOpen: true }>,
+  opening: Extract<WindowState, { isOpen: true }>,
   turnSeconds: readonly number[] = [],
   now: Date,
 ): boolean {
@@ -199,7 +213,7 @@ function isTooLate(
   return closesAt.getTime() - now.getTime() < neededMs && closesAt.getTime() - openedAt.getTime() >= neededMs
 }
 
-function isCandidate({ holders }: Turns, now: Date) {
+function isCandidate({ holders }: RebootLocks, now: Date) {
   return ({ machine, standing, reboot }: Candidate): boolean =>
     (standing === 'staged' || reboot !== undefined) &&
     isReady(machine) &&
@@ -212,7 +226,7 @@ function isCandidate({ holders }: Turns, now: Date) {
 function grantFor(
   machine: Readonly<Machine>,
   { version, sha256 }: Desired,
-  { now, mostMs }: Terms,
+  { now, mostMs }: PolicyLimits,
   servers: Servers,
 ): Grant {
   const { name } = machine.metadata

@@ -4,7 +4,7 @@ import { maxUnavailableOf } from '../../crds/max-unavailable.ts'
 import type { UpdatePolicy } from '../../crds/update-policy.ts'
 import { strategyOf } from '../../crds/update-turns.ts'
 
-export interface Away {
+export interface Unavailable {
   /** Undefined for a holder that is not a Machine. */
   readonly machine: Readonly<Machine> | undefined
 }
@@ -18,24 +18,24 @@ export interface Servers {
   readonly away: Set<string>
 }
 
-export interface Room {
+export interface DisruptionLimiter {
   /** Reserves capacity for the machine, or returns the limit that blocks it. */
   claim(machine: Readonly<Machine>): string | undefined
 }
 
 /** `away`: the machines that are or may be down, for any reason. */
-export function createRoom(
+export function createDisruptionLimiter(
   policy: Readonly<UpdatePolicy>,
   machines: readonly Readonly<Machine>[],
-  away: readonly Away[],
+  away: readonly Unavailable[],
   servers: Servers,
-): Room {
+): DisruptionLimiter {
   const down = away.flatMap(({ machine }) => machine ?? [])
   let count = away.length
   const limits = strategyOf(policy) === 'immediate' ? [] : limitsOf(policy, machines, () => ({ count, down }))
   return {
     claim: (machine) => {
-      const why = whyServerStays(machine, servers) ?? limits.map((limit) => limit(machine)).find(Boolean)
+      const why = checkQuorum(machine, servers) ?? limits.map((limit) => limit(machine)).find(Boolean)
       if (why !== undefined) return why
       if (servers.machines.has(machine.metadata.name)) servers.away.add(machine.metadata.name)
       down.push(machine)
@@ -90,7 +90,7 @@ function countBy(machines: readonly Readonly<Machine>[], label: string): Map<str
  * The store needs a quorum, so servers reboot one at a time. With two servers, possibly the survivors of three, neither
  * may reboot. A single server reboots without waiting.
  */
-function whyServerStays(
+function checkQuorum(
   { metadata: { name } }: Readonly<Machine>,
   { count, machines, away }: Servers,
 ): string | undefined {

@@ -7,11 +7,11 @@ import { selects } from '../../crds/label-selector.ts'
 import type { Machine } from '../../crds/machine.ts'
 import { stageApproval } from '../../crds/update-approvals.ts'
 import type { UpdatePolicy } from '../../crds/update-policy.ts'
-import { isReady, type Release, type Standing } from './members.ts'
+import { isReady, type Release, type UpdateState } from './members.ts'
 
 type Stage = NonNullable<UpdatePolicy['spec']['stages']>[number]
 
-const USUAL: readonly Stage[] = [
+const DEFAULT_STAGES: readonly Stage[] = [
   { name: 'canary', machines: 1 },
   { name: '10%', percent: 10 },
   { name: '50%', percent: 50 },
@@ -21,7 +21,7 @@ const USUAL: readonly Stage[] = [
 /** One machine of a rollout. */
 export interface Member {
   readonly machine: Readonly<Machine>
-  readonly standing: Standing
+  readonly standing: UpdateState
   readonly hasTurn: boolean
 }
 
@@ -41,7 +41,7 @@ export interface Progress {
 /** Appends a final stage for the machines that the user's stages do not cover. */
 export function stagesOf({ stages = [] }: Pick<Readonly<UpdatePolicy['spec']>, 'stages'>): readonly Stage[] {
   const last = stages.at(-1)
-  if (last === undefined) return USUAL
+  if (last === undefined) return DEFAULT_STAGES
   const isWhole = last.machineSelector === undefined && last.machines === undefined && (last.percent ?? 100) === 100
   if (isWhole) return stages
   let name = 'others'
@@ -59,7 +59,7 @@ export function progressOf(
 ): Progress {
   const stages = stagesOf(spec)
   const known = isNew ? -1 : stages.findIndex(({ name }) => name === status?.stage)
-  const looks = stages.map((stage) => lookAt(stage, members))
+  const looks = stages.map((stage) => evaluateStage(stage, members))
   let open = known
   let wellSince = isNew ? undefined : status?.wellSince
   const told = (rest: Partial<Progress> = {}): Progress => ({
@@ -102,7 +102,7 @@ function pauseMs(stage: Stage | undefined): number {
   }
 }
 
-interface Look {
+interface StageState {
   readonly isDone: boolean
   readonly waits: string | undefined
   readonly admits: Progress['admits']
@@ -117,7 +117,7 @@ export function reachedIn(stage: Stage, members: readonly Member[]) {
   return { isIn, inside, there, most: sizeOf(stage, inside.length) }
 }
 
-function lookAt(stage: Stage, members: readonly Member[]): Look {
+function evaluateStage(stage: Stage, members: readonly Member[]): StageState {
   const { name } = stage
   const { isIn, inside, there, most } = reachedIn(stage, members)
   const isComing = ({ machine, standing, hasTurn }: Member) =>

@@ -1,12 +1,12 @@
 /** Resolves a policy's timeouts and limits. Pure. */
 import { durationOr } from '../../crds/duration.ts'
-import { openingAt } from '../../crds/reboot-windows.ts'
-import { type UpdatePolicy, USUAL } from '../../crds/update-policy.ts'
-import { faultsOf } from '../../crds/update-policy-check.ts'
+import { evaluateWindows } from '../../crds/reboot-windows.ts'
+import { UPDATE_DEFAULTS, type UpdatePolicy } from '../../crds/update-policy.ts'
+import { validatePolicySpec } from '../../crds/update-policy-check.ts'
 import { strategyOf } from '../../crds/update-turns.ts'
 import { type Rules, USE_WITHIN_MS } from './turn.ts'
 
-export interface Terms extends Rules {
+export interface PolicyLimits extends Rules {
   /** Time from the grant of a slot until the machine counts as failed. */
   readonly mostMs: number
   /** Machines confirmed within this period may be rolled back. */
@@ -28,18 +28,19 @@ const PROBATION_MS = 24 * 60 * MINUTE_MS
 const BOOT_MS = 5 * MINUTE_MS
 const DOWNLOADS = 10
 
-export function termsOf(policy: Readonly<UpdatePolicy>, now: Date): Terms {
+export function resolveLimits(policy: Readonly<UpdatePolicy>, now: Date): PolicyLimits {
   const { spec } = policy
-  const { drain, healthGates = [], bootTries = USUAL.bootTries } = spec
+  const { drain, healthGates = [], bootTries = UPDATE_DEFAULTS.bootTries } = spec
   const drainTimeoutMs = durationOr(drain?.timeout, DRAIN_MS)
-  const gatesMs = Math.max(USUAL.gateMs, ...healthGates.map(({ timeout }) => durationOr(timeout, 0)))
+  const gatesMs = Math.max(UPDATE_DEFAULTS.gateMs, ...healthGates.map(({ timeout }) => durationOr(timeout, 0)))
   return {
     now,
-    opening: openingAt(spec, now),
+    opening: evaluateWindows(spec, now),
     drains: strategyOf(policy) === 'coordinated',
     drainTimeoutMs,
     drainsByForce: drain?.onTimeout === 'force',
-    mostMs: drainTimeoutMs + USE_WITHIN_MS + bootTries * (BOOT_MS + gatesMs) + durationOr(spec.soak, USUAL.soakMs),
+    mostMs:
+      drainTimeoutMs + USE_WITHIN_MS + bootTries * (BOOT_MS + gatesMs) + durationOr(spec.soak, UPDATE_DEFAULTS.soakMs),
     probationMs: durationOr(spec.probation, PROBATION_MS),
     downloads: spec.limits?.concurrentDownloads ?? DOWNLOADS,
     holdsAll: holdOf(policy),
@@ -47,7 +48,7 @@ export function termsOf(policy: Readonly<UpdatePolicy>, now: Date): Terms {
 }
 
 function holdOf(policy: Readonly<UpdatePolicy>): Hold | undefined {
-  const [fault] = faultsOf(policy.spec)
+  const [fault] = validatePolicySpec(policy.spec)
   if (fault) return { reason: 'Invalid', message: `${fault.path.join('.')}: ${fault.message}` }
   if (policy.spec.paused) return { reason: 'Paused', message: 'the policy is paused' }
   return strategyOf(policy) === 'off' ? { reason: 'Off', message: 'its strategy is off: nothing reboots' } : undefined

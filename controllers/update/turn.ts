@@ -4,7 +4,7 @@
  */
 import { DRAIN_TAINT, DRAINED, drainTaint, isDraining, withoutDrain } from '../../crds/drain.ts'
 import type { Machine } from '../../crds/machine.ts'
-import type { Opening } from '../../crds/reboot-windows.ts'
+import type { WindowState } from '../../crds/reboot-windows.ts'
 import { type Grant, holderOf } from '../../crds/update-turns.ts'
 import { findCondition } from '../../lib/conditions.ts'
 import { isReady, type Phase } from './members.ts'
@@ -36,7 +36,7 @@ const STUCK: ReadonlySet<Phase | undefined> = new Set<Phase>(['Failed'])
 
 export interface Rules {
   readonly now: Date
-  readonly opening: Opening
+  readonly opening: WindowState
   readonly drains: boolean
   readonly drainTimeoutMs: number
   readonly drainsByForce: boolean
@@ -55,14 +55,14 @@ export type Verdict =
   /** The machine missed its deadline or cannot recover by itself. It keeps the slot until it is healthy. */
   | { readonly is: 'failed'; readonly why: string }
 
-export interface Turn {
+export interface RebootSlot {
   readonly grant: Grant
   readonly machine: Readonly<Machine> | undefined
   readonly verdict: Verdict
 }
 
 /** `objection`: a reason to revoke the slot. `machine` is undefined if it was deleted. */
-export function judgeTurn(
+export function evaluateSlot(
   grant: Grant,
   machine: Readonly<Machine> | undefined,
   objection: string | undefined,
@@ -71,7 +71,7 @@ export function judgeTurn(
   if (machine === undefined) return { is: 'over', why: 'the machine is gone' }
   if (holderOf(machine) !== grant.holder)
     return { is: 'over', why: 'the machine was replaced by another with the same name' }
-  if (hasBegun(grant, machine)) return judgeReturn(grant, machine, rules.now)
+  if (hasBegun(grant, machine)) return evaluateReturn(grant, machine, rules.now)
   if (objection !== undefined) return { is: 'withdrawn', why: objection, isInVain: false }
   const { opening, now } = rules
   if (!opening.isOpen) return { is: 'withdrawn', why: 'the maintenance window has closed', isInVain: false }
@@ -83,10 +83,10 @@ export function judgeTurn(
     const said = machine.status?.update?.message
     return { is: 'withdrawn', why: `the reboot slot was not used in time${said ? `: ${said}` : ''}`, isInVain: true }
   }
-  return judgeDrain(machine, rules)
+  return evaluateDrain(machine, rules)
 }
 
-function judgeDrain(machine: Readonly<Machine>, rules: Rules): Verdict {
+function evaluateDrain(machine: Readonly<Machine>, rules: Rules): Verdict {
   const { opening, now, drains, drainsByForce, drainTimeoutMs } = rules
   const since = machine.metadata.annotations?.[TURN]
   if (since === undefined) return { is: 'leaving' }
@@ -106,7 +106,7 @@ function hasBegun({ bootID }: Grant, { status }: Readonly<Machine>): boolean {
 }
 
 /** A machine is back when it is Ready and reports a settled phase for its new boot. */
-function judgeReturn(grant: Grant, machine: Readonly<Machine>, now: Date): Verdict {
+function evaluateReturn(grant: Grant, machine: Readonly<Machine>, now: Date): Verdict {
   const { update, bootID } = machine.status ?? {}
   const phase = update?.phase
   const isOfThisBoot = update?.bootID === undefined ? ENDED.has(phase) : update.bootID === bootID
@@ -128,7 +128,7 @@ export interface Marks {
 }
 
 /** Starts the drain. Returns undefined if the slot has already begun. */
-export function begin(machine: Readonly<Machine>, { now, drains }: Rules): Marks | undefined {
+export function beginSlot(machine: Readonly<Machine>, { now, drains }: Rules): Marks | undefined {
   if (machine.metadata.annotations?.[TURN] !== undefined) return undefined
   const isCordoned = machine.spec?.unschedulable === true
   const undo = isCordoned ? 'drain' : 'cordon'
@@ -139,7 +139,7 @@ export function begin(machine: Readonly<Machine>, { now, drains }: Rules): Marks
 }
 
 /** Undoes `begin`. Returns undefined if there is nothing to undo. */
-export function letBack(machine: Readonly<Machine>): Marks | undefined {
+export function restoreMachine(machine: Readonly<Machine>): Marks | undefined {
   const { [TURN]: turn, [UNDO]: undo } = machine.metadata.annotations ?? {}
   if (turn === undefined) return undefined
   const annotations = { [TURN]: null, [UNDO]: null, [POSTPONED]: null }
@@ -156,27 +156,27 @@ export function letBack(machine: Readonly<Machine>): Marks | undefined {
 const SETTLED_MS = 30_000
 
 /** Returns undefined if the slot is already revoked. */
-export function withdraw(
+export function revokeSlot(
   machine: Readonly<Machine>,
   { now, drainTimeoutMs }: Rules,
   isInVain: boolean,
 ): Marks | undefined {
-  const marks = letBack(machine)
+  const marks = restoreMachine(machine)
   if (marks === undefined && isPostponed(machine, now)) return undefined
   const postponedTo = new Date(now.getTime() + (isInVain ? Math.max(drainTimeoutMs, SETTLED_MS) : SETTLED_MS))
   return { spec: {}, ...marks, annotations: { ...marks?.annotations, [POSTPONED]: postponedTo.toISOString() } }
 }
 
 /** Whether the slot has been cleaned off the machine and the machine can no longer use it. */
-export function isEnded({ machine, verdict }: Turn, now: Date): boolean {
+export function isEnded({ machine, verdict }: RebootSlot, now: Date): boolean {
   if (verdict.is !== 'over' && verdict.is !== 'withdrawn') return false
   if (machine === undefined) return true
-  const isClean = letBack(machine) === undefined && machine.spec?.desiredUpdate?.until === undefined
+  const isClean = restoreMachine(machine) === undefined && machine.spec?.desiredUpdate?.until === undefined
   return isClean && (verdict.is === 'over' || isPostponed(machine, now))
 }
 
 /** Whether a revocation is effective: the agent has acknowledged it, or the permission has expired anyway. */
-export function hasHeard({ metadata, spec, status }: Readonly<Machine>, now: Date): boolean {
+export function hasAcknowledged({ metadata, spec, status }: Readonly<Machine>, now: Date): boolean {
   const { allowReboot, until } = spec?.desiredUpdate ?? {}
   if (until === undefined || now.getTime() >= Date.parse(until) + SKEW_MS) return true
   return !allowReboot && (status?.update?.observedGeneration ?? 0) >= (metadata.generation ?? 0)

@@ -12,7 +12,7 @@ import { CoreConditions } from './references.ts'
 import { PersistentVolumeClaimTemplate } from './storage.ts'
 import { checkOptional, oneOf } from './violations.ts'
 import {
-  beginWorkload,
+  applyWorkloadDefaults,
   checkStrategy,
   checkWorkload,
   checkWorkloadFields,
@@ -82,7 +82,7 @@ export const Deployment = defineBuiltIn({
     SELECTOR_COLUMN,
   ],
   complete: (object) => {
-    const spec = beginWorkload(object, {
+    const spec = applyWorkloadDefaults(object, {
       replicas: 1,
       strategy: {},
       revisionHistoryLimit: 10,
@@ -145,7 +145,7 @@ export const StatefulSet = defineBuiltIn({
       revisionHistoryLimit: 10,
       persistentVolumeClaimRetentionPolicy: {},
     }
-    const spec = beginWorkload(object, defaults, { replicas: 0, availableReplicas: 0 })
+    const spec = applyWorkloadDefaults(object, defaults, { replicas: 0, availableReplicas: 0 })
     fill(recordAt(spec, 'persistentVolumeClaimRetentionPolicy'), { whenDeleted: 'Retain', whenScaled: 'Retain' })
     completeOrderedStrategy(recordAt(spec, 'updateStrategy') ?? {}, recordAt(previous?.spec, 'updateStrategy'))
     for (const claim of recordsAt(spec, 'volumeClaimTemplates')) {
@@ -223,7 +223,7 @@ export const DaemonSet = defineBuiltIn({
   ],
   complete: (object) => {
     const status = { currentNumberScheduled: 0, numberMisscheduled: 0, desiredNumberScheduled: 0, numberReady: 0 }
-    const spec = beginWorkload(object, { updateStrategy: {}, revisionHistoryLimit: 10 }, status)
+    const spec = applyWorkloadDefaults(object, { updateStrategy: {}, revisionHistoryLimit: 10 }, status)
     const strategy = recordAt(spec, 'updateStrategy')
     fill(strategy, { type: 'RollingUpdate' })
     if (strategy?.type === 'RollingUpdate') fillRolling(strategy, { maxSurge: 0, maxUnavailable: 1 })
@@ -256,7 +256,7 @@ export const ReplicaSet = defineBuiltIn({
   },
   columns: replicaColumns,
   complete: (object) => {
-    beginWorkload(object, { replicas: 1 }, { replicas: 0 })
+    applyWorkloadDefaults(object, { replicas: 1 }, { replicas: 0 })
   },
   check: checkWorkload,
 })
@@ -285,7 +285,7 @@ export const ReplicationController = defineBuiltIn({
   },
   columns: replicaColumns,
   complete: (object) => {
-    const spec = beginWorkload(object, { replicas: 1 }, { replicas: 0 })
+    const spec = applyWorkloadDefaults(object, { replicas: 1 }, { replicas: 0 })
     const labels = recordAt(recordAt(recordAt(spec, 'template'), 'metadata'), 'labels')
     if (labels) fill(spec, { selector: labels })
   },

@@ -117,12 +117,12 @@ export const HorizontalPodAutoscaler = defineBuiltIn({
     const spec = recordAt(object, 'spec')
     object.status ??= { desiredReplicas: 0 }
     fill(spec, { minReplicas: 1 })
-    if (spec && recordsAt(spec, 'metrics').length === 0) spec.metrics = [processorAt(80)]
+    if (spec && recordsAt(spec, 'metrics').length === 0) spec.metrics = [cpuUtilizationMetric(80)]
   },
   check: checkAutoscaler,
 })
 
-function processorAt(averageUtilization: number): Json {
+function cpuUtilizationMetric(averageUtilization: number): Json {
   return { type: 'Resource', resource: { name: 'cpu', target: { type: 'Utilization', averageUtilization } } }
 }
 
@@ -215,7 +215,7 @@ function fromV1(source: ApiObject, changed: ApiObject): ApiObject {
   const { targetCPUUtilizationPercentage: percent, ...spec } = recordAt(changed, 'spec') ?? {}
   const before = recordAt(source, 'spec')
   const others = recordsAt(before, 'metrics').filter((metric) => !isProcessor(metric))
-  const metrics = [...others, ...(percent === undefined ? [] : [processorAt(Number(percent))])]
+  const metrics = [...others, ...(percent === undefined ? [] : [cpuUtilizationMetric(Number(percent))])]
   return { ...source, metadata: changed.metadata, spec: { ...before, ...spec, metrics } }
 }
 

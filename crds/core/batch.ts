@@ -138,8 +138,8 @@ export const CronJob = defineBuiltIn({
   },
   columns: [
     { name: 'Schedule', type: 'string', jsonPath: '.spec.schedule', description: 'Schedule in cron format.' },
-    ofSpec('Timezone', 'timeZone', NONE),
-    ofSpec('Suspend', 'suspend', 'False'),
+    specColumn('Timezone', 'timeZone', NONE),
+    specColumn('Suspend', 'suspend', 'False'),
     {
       name: 'Active',
       type: 'integer',
@@ -211,12 +211,12 @@ function completeJob(object: ApiObject, previous: ApiObject | undefined): void {
     suspend: false,
     podReplacementPolicy: spec.podFailurePolicy === undefined ? 'TerminatingOrFailed' : 'Failed',
   })
-  if (spec.manualSelector !== true) selectOwn(object, spec, recordAt(previous, 'spec'))
+  if (spec.manualSelector !== true) setJobSelector(object, spec, recordAt(previous, 'spec'))
   completeTemplate(spec)
 }
 
 /** Selects pods by the Job's UID, so that two Jobs never count each other's pods. */
-function selectOwn({ metadata }: ApiObject, spec: Json, previous: Json | undefined): void {
+function setJobSelector({ metadata }: ApiObject, spec: Json, previous: Json | undefined): void {
   const template = recordAt(spec, 'template')
   if (template === undefined) return
   const uid = previous ? uidIn(previous) : metadata.uid
@@ -282,7 +282,7 @@ function duration(object: ApiObject, now: Date): string {
   return age(startTime, typeof completionTime === 'string' ? new Date(completionTime) : now) ?? ''
 }
 
-function ofSpec(name: string, field: string, otherwise: string): Column {
+function specColumn(name: string, field: string, otherwise: string): Column {
   const cell = (object: ApiObject) => {
     const spec = object.spec
     const value = isRecord(spec) ? spec[field] : undefined

@@ -3,7 +3,7 @@ import type { ObjectOf, Violation } from '../kind.ts'
 import { StringMap } from '../metadata.ts'
 import { defineBuiltIn } from './built-in.ts'
 import { AGE, countKeys } from './columns.ts'
-import { bytesIn, checkBase64, checkDataKeys, checkImmutable, checkSize, dropLineEnds } from './data.ts'
+import { bytesIn, checkBase64, checkDataKeys, checkImmutable, checkSize, removeLineBreaks } from './data.ts'
 
 export const ConfigMap = defineBuiltIn({
   group: '',
@@ -28,7 +28,7 @@ export const ConfigMap = defineBuiltIn({
     },
     AGE,
   ],
-  complete: ({ binaryData }) => dropLineEnds(binaryData),
+  complete: ({ binaryData }) => removeLineBreaks(binaryData),
   check: (object, previous) => [
     ...checkBase64(object, 'binaryData'),
     ...checkDataKeys(object, ['data', 'binaryData']),

@@ -6,7 +6,7 @@ import { CREATED_AT } from './columns.ts'
 import { atomicList } from './lists.ts'
 import { serviceName as dns1035 } from './names.ts'
 import { CoreConditions } from './references.ts'
-import { because, oneOf, required } from './violations.ts'
+import { oneOf, required, violationIf } from './violations.ts'
 
 const Names = z.strictObject({
   plural: z.string().describe('Lowercase plural name, used in URLs.'),
@@ -64,7 +64,7 @@ export const CustomResourceDefinition = defineBuiltIn({
   generation: true,
   unconditionalUpdate: false,
   description: 'Adds a kind to the API.',
-  warn: warnOfConversion,
+  warn: warnAboutConversion,
   fields: {
     spec: z.strictObject({
       group: z.string(),
@@ -132,7 +132,7 @@ function checkConversion({ strategy, webhook }: Record<string, unknown>): Violat
 }
 
 /** With one version there is nothing to convert. */
-function warnOfConversion(object: ApiObject): string[] {
+function warnAboutConversion(object: ApiObject): string[] {
   const spec = recordAt(object, 'spec')
   const versions = recordsAt(spec, 'versions')
   const stored = versions.find(({ storage }) => storage === true)?.name
@@ -143,21 +143,21 @@ function warnOfConversion(object: ApiObject): string[] {
 function checkGroup(group: unknown): Violation[] {
   const labels = String(group).split('.')
   const message = labels.map(dns1035).find((wrong) => wrong !== undefined)
-  if (message) return because(['spec', 'group'], message)
-  return labels.length > 1 ? [] : because(['spec', 'group'], 'should be a domain with at least one dot')
+  if (message) return violationIf(['spec', 'group'], message)
+  return labels.length > 1 ? [] : violationIf(['spec', 'group'], 'should be a domain with at least one dot')
 }
 
 function checkNames(names: Record<string, unknown>): Violation[] {
   const path = (field: string) => ['spec', 'names', field]
-  const lower = (field: string) => because(path(field), dns1035(String(names[field] ?? '').toLowerCase()))
+  const lower = (field: string) => violationIf(path(field), dns1035(String(names[field] ?? '').toLowerCase()))
   return [
-    ...because(path('plural'), dns1035(String(names.plural))),
-    ...because(path('singular'), dns1035(String(names.singular))),
+    ...violationIf(path('plural'), dns1035(String(names.plural))),
+    ...violationIf(path('singular'), dns1035(String(names.singular))),
     ...lower('kind'),
     ...lower('listKind'),
-    ...(names.kind === names.listKind ? because(path('listKind'), 'kind and listKind may not be the same') : []),
+    ...(names.kind === names.listKind ? violationIf(path('listKind'), 'kind and listKind may not be the same') : []),
     ...(Array.isArray(names.shortNames) ? names.shortNames : []).flatMap((name, at) =>
-      because([...path('shortNames'), at], dns1035(String(name))),
+      violationIf([...path('shortNames'), at], dns1035(String(name))),
     ),
   ]
 }
@@ -167,7 +167,7 @@ function checkVersions(spec: Record<string, unknown>): Violation[] {
   const path = ['spec', 'versions']
   const names = versions.map(({ name }) => String(name))
   const violations = versions.flatMap((version, at) => [
-    ...because([...path, at, 'name'], dns1035(String(version.name))),
+    ...violationIf([...path, at, 'name'], dns1035(String(version.name))),
     ...(recordAt(recordAt(version, 'schema'), 'openAPIV3Schema') === undefined
       ? [required(...path, at, 'schema', 'openAPIV3Schema')]
       : []),

@@ -46,7 +46,7 @@ export function checkImmutable(
 const WHOLE = /^(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$/
 
 /** Kubernetes accepts line breaks in base64. They are removed before the object is stored. */
-export function dropLineEnds(data: unknown): void {
+export function removeLineBreaks(data: unknown): void {
   if (!isRecord(data)) return
   for (const [key, value] of Object.entries(data))
     if (typeof value === 'string') data[key] = value.replaceAll(/[\r\n]/g, '')

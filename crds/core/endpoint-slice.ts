@@ -3,13 +3,13 @@ import * as z from 'zod'
 import { type AddressField, checkSpecialAddresses } from '../endpoint-address.ts'
 import type { ApiObject, ObjectOf, Violation } from '../kind.ts'
 import { StringMap } from '../metadata.ts'
-import { namesServers } from '../server-slices.ts'
+import { isServerSlice } from '../server-slices.ts'
 import { defineBuiltIn, recordsAt } from './built-in.ts'
 import { AGE } from './columns.ts'
 import { atomicList } from './lists.ts'
 import { dnsLabel } from './names.ts'
 import { ObjectReference } from './references.ts'
-import { because, checkOptional, checkPortNumber, oneOf, required, unsupported } from './violations.ts'
+import { checkOptional, checkPortNumber, oneOf, required, unsupported, violationIf } from './violations.ts'
 
 const Endpoint = z.strictObject({
   addresses: atomicList(z.string()),
@@ -63,7 +63,7 @@ export const EndpointSlice = defineBuiltIn({
   check: (object, previous) => [
     ...(previous === undefined || previous.addressType === object.addressType
       ? []
-      : because(['addressType'], 'field is immutable')),
+      : violationIf(['addressType'], 'field is immutable')),
     ...checkSlice(object),
     ...(listsApiServers(object) ? [] : checkSpecialAddresses(addressesOf, object, previous)),
   ],
@@ -85,7 +85,7 @@ const RULES: Readonly<Record<string, readonly [holds: (address: string) => boole
 
 /** An API server may listen on loopback. Agents never route a Service to such an address. */
 function listsApiServers({ metadata }: ApiObject): boolean {
-  return namesServers(metadata) || (metadata.namespace === 'default' && metadata.name === 'kubernetes')
+  return isServerSlice(metadata) || (metadata.namespace === 'default' && metadata.name === 'kubernetes')
 }
 
 /** Omits addresses of the wrong type, which `checkSlice` reports. */
@@ -113,7 +113,7 @@ function checkAddresses(addresses: unknown, at: number, [holds, message]: (typeo
   const path = ['endpoints', at, 'addresses']
   if (!Array.isArray(addresses) || addresses.length === 0)
     return [{ path, message: 'must contain at least 1 address', reason: 'FieldValueRequired' }]
-  return addresses.flatMap((address, each) => (holds(String(address)) ? [] : because([...path, each], message)))
+  return addresses.flatMap((address, each) => (holds(String(address)) ? [] : violationIf([...path, each], message)))
 }
 
 function checkPorts(ports: readonly Record<string, unknown>[]): Violation[] {
@@ -123,7 +123,7 @@ function checkPorts(ports: readonly Record<string, unknown>[]): Violation[] {
     const isTaken = names.has(name)
     names.add(name)
     return [
-      ...(name === '' ? [] : because(path('name'), dnsLabel(String(name)))),
+      ...(name === '' ? [] : violationIf(path('name'), dnsLabel(String(name)))),
       ...(isTaken ? [{ path: path('name'), value: name, message: '', reason: 'FieldValueDuplicate' } as const] : []),
       ...oneOf(path('protocol'), protocol, ['SCTP', 'TCP', 'UDP']),
       ...(port === undefined ? [] : checkPortNumber(path('port'), port)),

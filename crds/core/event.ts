@@ -156,12 +156,12 @@ function checkRecorded(event: ApiObject): Violation[] {
 }
 
 /** An Event is in the namespace of its object. Events of cluster-scoped objects must be in one of these. */
-const OF_CLUSTER_OBJECTS = ['default', 'kube-system']
+const CLUSTER_EVENT_NAMESPACES = ['default', 'kube-system']
 
 function checkNamespace(event: ApiObject): Violation[] {
   const { namespace = '' } = event.metadata
   const about = recordAt(event, 'involvedObject')?.namespace ?? ''
-  if (about === '' ? OF_CLUSTER_OBJECTS.includes(namespace) : about === namespace) return []
+  if (about === '' ? CLUSTER_EVENT_NAMESPACES.includes(namespace) : about === namespace) return []
   return [{ path: ['involvedObject', 'namespace'], value: about, message: 'does not match event.namespace' }]
 }
 

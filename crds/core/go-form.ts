@@ -27,12 +27,12 @@ interface Field extends Shape {
 const compiled = new WeakMap<Kind, readonly Field[]>()
 
 /** The decoded form, which still distinguishes empty from absent lists and maps. Copy-on-write. */
-export function asRead(kind: Kind, object: ApiObject): ApiObject {
+export function toDecodedForm(kind: Kind, object: ApiObject): ApiObject {
   return structForm(object, fieldsOfKind(kind), false) as ApiObject
 }
 
 /** The encoded form. Copy-on-write. */
-export function asWritten(kind: Kind, object: ApiObject): ApiObject {
+export function toEncodedForm(kind: Kind, object: ApiObject): ApiObject {
   return structForm(object, fieldsOfKind(kind), true) as ApiObject
 }
 
@@ -113,7 +113,7 @@ function structForm(
     const { name } = field
     const before = struct[name]
     const formed = before === undefined ? missing(field) : formOf(before, field, isWritten)
-    const after = isLeftOut(formed, field, isWritten) ? undefined : formed
+    const after = isOmitted(formed, field, isWritten) ? undefined : formed
     if (after === before) continue
     if (result === struct) result = { ...struct }
     if (after === undefined) delete result[name]
@@ -128,23 +128,23 @@ function missing({ isRequired, zero, fields }: Field): unknown {
 }
 
 /** Optional fields for which Go distinguishes empty from absent. */
-const TOLD_APART = new Set([
+const PRESERVED_WHEN_EMPTY = new Set([
   ...['appProtocol', 'holderIdentity', 'localhostProfile', 'preemptionPolicy', 'runtimeClassName', 'storageClassName'],
   ...['ingressClassName', 'loadBalancerClass', 'preferredHolder', 'strategy', 'volumeAttributesClassName', 'zone'],
 ])
 
 /** Numbers and booleans whose zero value Go omits. For all others, zero differs from absent. */
-const ZEROS_LEFT_OUT = new Set([
+const OMITTED_WHEN_ZERO = new Set([
   ...['count', 'healthCheckNodePort', 'hostPort', 'initialDelaySeconds', 'nodePort', 'observedGeneration'],
   ...['deprecated', 'hostIPC', 'hostNetwork', 'hostPID', 'publishNotReadyAddresses', 'readOnly', 'stdin', 'stdinOnce'],
   ...['tty', 'unschedulable'],
 ])
 
-function isLeftOut(value: unknown, field: Field, isWritten: boolean): boolean {
+function isOmitted(value: unknown, field: Field, isWritten: boolean): boolean {
   const { name } = field
   if (field.isRequired || (isWritten && field.hasDefault) || typeof value !== typeof (field.zero ?? {})) return false
-  if (value === '') return !TOLD_APART.has(name)
-  if (value === 0 || value === false) return ZEROS_LEFT_OUT.has(name)
+  if (value === '') return !PRESERVED_WHEN_EMPTY.has(name)
+  if (value === 0 || value === false) return OMITTED_WHEN_ZERO.has(name)
   if (!isWritten || field.elements === undefined) return false
   return Array.isArray(field.zero) ? Array.isArray(value) && value.length === 0 : isRecord(value) && isEmpty(value)
 }

@@ -3,7 +3,7 @@ import { MACHINE_LEASES } from '../group.ts'
 import type { ObjectOf } from '../kind.ts'
 import { defineBuiltIn, recordAt } from './built-in.ts'
 import { AGE } from './columns.ts'
-import { because } from './violations.ts'
+import { violationIf } from './violations.ts'
 
 /** The namespace in which kubelets renew their Leases. */
 export const NODE_LEASES = 'kube-node-lease'
@@ -33,9 +33,11 @@ export const Lease = defineBuiltIn({
     const { leaseDurationSeconds: seconds, leaseTransitions: count } = recordAt(lease, 'spec') ?? {}
     return [
       ...(seconds !== undefined && Number(seconds) <= 0
-        ? because(['spec', 'leaseDurationSeconds'], 'must be greater than 0')
+        ? violationIf(['spec', 'leaseDurationSeconds'], 'must be greater than 0')
         : []),
-      ...(Number(count ?? 0) < 0 ? because(['spec', 'leaseTransitions'], 'must be greater than or equal to 0') : []),
+      ...(Number(count ?? 0) < 0
+        ? violationIf(['spec', 'leaseTransitions'], 'must be greater than or equal to 0')
+        : []),
     ]
   },
   // `kubectl describe node` reads the node's Lease from this namespace. Mirroring avoids renewing a second Lease.

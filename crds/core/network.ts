@@ -9,7 +9,7 @@ import { checkLabelSelector } from './label-rules.ts'
 import { atomic, atomicList } from './lists.ts'
 import { checkSubdomain, dnsLabel, portName } from './names.ts'
 import { ObjectReference, PortNumberOrName } from './references.ts'
-import { because, checkOptional, checkPortNumber, oneOf, required } from './violations.ts'
+import { checkOptional, checkPortNumber, oneOf, required, violationIf } from './violations.ts'
 
 type Json = Record<string, unknown>
 type Path = Violation['path']
@@ -104,7 +104,7 @@ function checkPolicyRules(spec: Json, direction: string, peers: string): Violati
 function checkPolicyPort({ protocol, port, endPort }: Json, path: Path): Violation[] {
   const violations = oneOf([...path, 'protocol'], protocol, PROTOCOLS)
   if (typeof port === 'number') violations.push(...checkPortNumber([...path, 'port'], port))
-  else if (port !== undefined) violations.push(...because([...path, 'port'], portName(String(port))))
+  else if (port !== undefined) violations.push(...violationIf([...path, 'port'], portName(String(port))))
   if (endPort !== undefined && Number(endPort) < Number(port))
     violations.push({ path: [...path, 'endPort'], message: 'must be greater than or equal to `port`' })
   return violations
@@ -218,7 +218,7 @@ export const Ingress = defineBuiltIn({
   check: checkIngress,
   ratcheted: ({ spec }) =>
     recordsAt(spec, 'rules').flatMap(({ host }, at) =>
-      host ? because(['spec', 'rules', at, 'host'], checkSubdomain(String(host).replace(/^\*\./, ''))) : [],
+      host ? violationIf(['spec', 'rules', at, 'host'], checkSubdomain(String(host).replace(/^\*\./, ''))) : [],
     ),
 })
 
@@ -269,7 +269,7 @@ function checkBackend(backend: Json, path: Path): Violation[] {
   const { name, number } = recordAt(service, 'port') ?? {}
   const at = [...path, 'service', 'port']
   if (name && number) return [{ path: at, message: 'cannot set both port name & port number' }]
-  if (name) return because([...at, 'name'], portName(String(name)))
+  if (name) return violationIf([...at, 'name'], portName(String(name)))
   return number
     ? checkPortNumber([...at, 'number'], number)
     : [{ ...required(...at), message: 'port name or number is required' }]

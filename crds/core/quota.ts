@@ -1,7 +1,7 @@
 /** ResourceQuota, LimitRange, PriorityClass and RuntimeClass. */
 import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
-import type { ApiObject, Beside, Kind, Violation } from '../kind.ts'
+import type { ApiObject, Kind, RelatedObjects, Violation } from '../kind.ts'
 import { Quantity, StringMap } from '../metadata.ts'
 import { quantityNumber } from '../quantity.ts'
 import { defineBuiltIn, fill, recordAt, recordsAt } from './built-in.ts'
@@ -10,7 +10,7 @@ import { checkLabels } from './label-rules.ts'
 import { atomic, atomicList } from './lists.ts'
 import { dnsLabel } from './names.ts'
 import { PodToleration } from './pod/placement.ts'
-import { because, oneOf, required } from './violations.ts'
+import { oneOf, required, violationIf } from './violations.ts'
 
 const Quantities = z.record(z.string(), Quantity)
 
@@ -183,7 +183,7 @@ export const PriorityClass = defineBuiltIn({
   },
 })
 
-function onlyDefault({ metadata, globalDefault }: ApiObject, { list }: Beside): string | undefined {
+function onlyDefault({ metadata, globalDefault }: ApiObject, { list }: RelatedObjects): string | undefined {
   if (globalDefault !== true) return undefined
   const other = list(PriorityClass).find((each) => each.globalDefault === true && each.metadata.name !== metadata.name)
   return other && `PriorityClass ${other.metadata.name} is already marked as default. Only one default can exist`
@@ -209,7 +209,7 @@ export const RuntimeClass = defineBuiltIn({
   ],
   ratcheted: ({ scheduling }) => checkLabels(['scheduling', 'nodeSelector'], recordAt(scheduling, 'nodeSelector')),
   check: (object, previous) => [
-    ...(object.handler === '' ? [required('handler')] : because(['handler'], dnsLabel(String(object.handler)))),
+    ...(object.handler === '' ? [required('handler')] : violationIf(['handler'], dnsLabel(String(object.handler)))),
     ...(previous && !isDeepStrictEqual(previous.handler, object.handler)
       ? [{ path: ['handler'], message: 'field is immutable' }]
       : []),

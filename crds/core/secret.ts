@@ -3,7 +3,7 @@ import type { ApiObject, ObjectOf, Violation } from '../kind.ts'
 import { StringMap } from '../metadata.ts'
 import { defineBuiltIn, isRecord } from './built-in.ts'
 import { AGE, countKeys } from './columns.ts'
-import { bytesIn, checkBase64, checkDataKeys, checkImmutable, checkSize, dropLineEnds } from './data.ts'
+import { bytesIn, checkBase64, checkDataKeys, checkImmutable, checkSize, removeLineBreaks } from './data.ts'
 
 export const Secret = defineBuiltIn({
   group: '',
@@ -48,7 +48,7 @@ export type Secret = ObjectOf<typeof Secret>
 /** `stringData` overrides `data`. Values that are not strings are left for the schema to reject. */
 function moveStrings(object: ApiObject): void {
   const { data, stringData } = object
-  dropLineEnds(data)
+  removeLineBreaks(data)
   if (!isRecord(stringData) || !Object.values(stringData).every((value) => typeof value === 'string')) return
   const encoded = Object.entries(stringData).map(([key, value]) => [key, Buffer.from(String(value)).toString('base64')])
   delete object.stringData

@@ -1,6 +1,6 @@
 /** Allocates unique cluster IPs and node ports to Services. */
 import { addressText, contains, parseAddress, rangeText, sizeOf } from '../ipv4-range.ts'
-import type { Allotment, ApiObject, Kind, Market, Violation } from '../kind.ts'
+import type { AllocationState, Allocator, ApiObject, Kind, Violation } from '../kind.ts'
 import { FIRST_NODE_PORT, LAST_NODE_PORT, RESERVED, SERVICE_RANGE } from '../service-range.ts'
 import { Unit } from '../unit.ts'
 import { isRecord, recordAt, recordsAt } from './built-in.ts'
@@ -12,7 +12,7 @@ type Spec = Record<string, unknown>
 const LOW_ADDRESSES = 256
 const LOW_PORTS = 86
 
-export const SERVICE_ALLOTMENT: Allotment = {
+export const SERVICE_ALLOCATOR: Allocator = {
   claims: ({ spec }) => {
     if (!isRecord(spec)) return []
     const { clusterIP, type } = spec
@@ -27,8 +27,8 @@ export const SERVICE_ALLOTMENT: Allotment = {
   allot: (object, market) => {
     const spec = recordAt(object, 'spec')
     if (spec === undefined || spec.type === 'ExternalName') return []
-    const wrong = settleFamilies(spec)
-    return wrong.length > 0 ? wrong : [...allotAddress(object, spec, market), ...allotPorts(spec, market)]
+    const wrong = resolveIpFamilies(spec)
+    return wrong.length > 0 ? wrong : [...allocateClusterIp(object, spec, market), ...allocateNodePorts(spec, market)]
   },
 }
 
@@ -51,7 +51,7 @@ function portsOfPod({ spec, status }: ApiObject): string[] {
 }
 
 /** A headless Service without a selector may use both IP families, because it needs no cluster addresses. */
-function settleFamilies(spec: Spec): Violation[] {
+function resolveIpFamilies(spec: Spec): Violation[] {
   const isFree = spec.clusterIP === 'None' && Object.keys(recordAt(spec, 'selector') ?? {}).length === 0
   spec.ipFamilyPolicy ??= isFree ? 'RequireDualStack' : 'SingleStack'
   const families = Array.isArray(spec.ipFamilies) ? spec.ipFamilies : []
@@ -67,12 +67,12 @@ function settleFamilies(spec: Spec): Violation[] {
   return []
 }
 
-function allotAddress({ metadata }: ApiObject, spec: Spec, { isTaken, dice }: Market): Violation[] {
+function allocateClusterIp({ metadata }: ApiObject, spec: Spec, { isTaken, dice }: AllocationState): Violation[] {
   const path = ['spec', 'clusterIPs']
   const wanted = String(spec.clusterIP ?? '')
   if (wanted === 'None') return []
   if (wanted !== '') {
-    const why = whyNotHis(wanted, `${metadata.namespace}/${metadata.name}`, isTaken)
+    const why = checkRequestedIp(wanted, `${metadata.namespace}/${metadata.name}`, isTaken)
     if (why !== undefined) return [{ path, message: `failed to allocate IP ${wanted}: ${why}` }]
     spec.clusterIPs = [wanted]
     return []
@@ -89,7 +89,7 @@ function allotAddress({ metadata }: ApiObject, spec: Spec, { isTaken, dice }: Ma
   return []
 }
 
-function whyNotHis(wanted: string, who: string, isTaken: Market['isTaken']): string | undefined {
+function checkRequestedIp(wanted: string, who: string, isTaken: AllocationState['isTaken']): string | undefined {
   const first = parseAddress(wanted)
   const at = first === undefined ? -1 : first - SERVICE_RANGE.first
   if (
@@ -103,7 +103,7 @@ function whyNotHis(wanted: string, who: string, isTaken: Market['isTaken']): str
   return isReserved || isTaken(addressClaim(wanted)) ? 'provided IP is already allocated' : undefined
 }
 
-function allotPorts(spec: Spec, market: Market): Violation[] {
+function allocateNodePorts(spec: Spec, market: AllocationState): Violation[] {
   if (!hasNodePorts(spec)) return []
   const ports = recordsAt(spec, 'ports')
   const own = new Set<string>()
@@ -113,7 +113,7 @@ function allotPorts(spec: Spec, market: Market): Violation[] {
   }
   const wrong = ports.flatMap((port, at): Violation[] => {
     if (!port.nodePort) return []
-    const why = whyNoNodePort(Number(port.nodePort), (nodePort) => isFree(port, nodePort))
+    const why = checkRequestedNodePort(Number(port.nodePort), (nodePort) => isFree(port, nodePort))
     for (const claim of portClaims(port)) own.add(claim)
     return why === undefined ? [] : [{ path: ['spec', 'ports', at, 'nodePort'], message: why }]
   })
@@ -132,7 +132,7 @@ function allotPorts(spec: Spec, market: Market): Violation[] {
   return []
 }
 
-function whyNoNodePort(nodePort: number, isFree: (nodePort: number) => boolean): string | undefined {
+function checkRequestedNodePort(nodePort: number, isFree: (nodePort: number) => boolean): string | undefined {
   if (nodePort < FIRST_NODE_PORT || nodePort > LAST_NODE_PORT)
     return `provided port is not in the valid range. The range of valid ports is ${FIRST_NODE_PORT}-${LAST_NODE_PORT}`
   return isFree(nodePort) ? undefined : 'provided port is already allocated'

@@ -9,8 +9,8 @@ import { checkLabels } from './label-rules.ts'
 import { atomic, atomicList, keyedList } from './lists.ts'
 import { dnsLabel, portName, serviceName } from './names.ts'
 import { CoreConditions, PortNumberOrName } from './references.ts'
-import { hasNodePorts, SERVICE_ALLOTMENT } from './service-allotment.ts'
-import { because, checkPortNumber, oneOf } from './violations.ts'
+import { hasNodePorts, SERVICE_ALLOCATOR } from './service-allotment.ts'
+import { checkPortNumber, oneOf, violationIf } from './violations.ts'
 
 const Port = z.strictObject({
   name: z.string().optional().describe('Name of the port. Required if the Service has several ports.'),
@@ -112,7 +112,7 @@ export const Service = defineBuiltIn({
   complete: completeService,
   check: checkService,
   ratcheted: ({ spec }) => checkLabels(['spec', 'selector'], recordAt(spec, 'selector')),
-  allotment: SERVICE_ALLOTMENT,
+  allotment: SERVICE_ALLOCATOR,
 })
 export type Service = ObjectOf<typeof Service>
 
@@ -154,7 +154,7 @@ function completeService(object: ApiObject, previous: ApiObject | undefined): vo
     if (port.targetPort === 0 || port.targetPort === '') delete port.targetPort
     fill(port, { protocol: 'TCP', targetPort: port.port })
   }
-  dropOfOtherType(spec, recordAt(previous, 'spec'))
+  dropUnsupportedFields(spec, recordAt(previous, 'spec'))
   keepNodePorts(spec, recordAt(previous, 'spec'))
   if (spec.type !== 'LoadBalancer') object.status = { ...recordAt(object, 'status'), loadBalancer: {} }
   if (spec.type === 'ExternalName') return
@@ -186,7 +186,7 @@ const TYPES_WITH: Readonly<Record<string, readonly string[]>> = {
 }
 
 /** When the type changes, drops the unchanged fields that the new type does not support. */
-function dropOfOtherType(spec: Record<string, unknown>, previous: Record<string, unknown> | undefined): void {
+function dropUnsupportedFields(spec: Record<string, unknown>, previous: Record<string, unknown> | undefined): void {
   if (previous === undefined || previous.type === spec.type) return
   for (const [field, types] of Object.entries(TYPES_WITH))
     if (
@@ -277,11 +277,11 @@ function checkPort(port: Record<string, unknown>, at: number, named: boolean): V
   const violations: Violation[] = [...checkPortNumber(path('port'), port.port)]
   if (!port.name) {
     if (named) violations.push({ path: path('name'), message: '', reason: 'FieldValueRequired' })
-  } else violations.push(...because(path('name'), dnsLabel(String(port.name))))
+  } else violations.push(...violationIf(path('name'), dnsLabel(String(port.name))))
   violations.push(...oneOf(path('protocol'), port.protocol, PROTOCOLS))
   if (typeof port.targetPort === 'number') violations.push(...checkPortNumber(path('targetPort'), port.targetPort))
   else if (port.targetPort !== undefined)
-    violations.push(...because(path('targetPort'), portName(String(port.targetPort))))
+    violations.push(...violationIf(path('targetPort'), portName(String(port.targetPort))))
   return violations
 }
 
@@ -334,7 +334,7 @@ function checkExternalName({ externalName }: Record<string, unknown>): Violation
   const path = ['spec', 'externalName']
   if (!externalName) return [{ path, message: '', reason: 'FieldValueRequired' }]
   const labels = String(externalName).replace(/\.$/, '').split('.')
-  return because(
+  return violationIf(
     path,
     labels.map(dnsLabel).find((wrong) => wrong !== undefined),
   )

@@ -3,7 +3,7 @@ import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
 import type { ApiObject, Column, Kind, ObjectOf, Violation } from '../kind.ts'
 import { StringMap } from '../metadata.ts'
-import { FOLDERS } from '../volume-folders.ts'
+import { DIRECTORY_PROVISIONER } from '../volume-folders.ts'
 import { defineBuiltIn, fill, recordAt, recordsAt } from './built-in.ts'
 import { AGE, NONE } from './columns.ts'
 import { atomic, atomicList } from './lists.ts'
@@ -92,8 +92,11 @@ export const StorageClass = defineBuiltIn({
   ],
   warn: (object) =>
     ['parameters', 'mountOptions', 'allowedTopologies']
-      .filter((field) => object.provisioner === FOLDERS && Object.keys(object[field] ?? {}).length > 0)
-      .map((field) => `${field} is ignored by ${FOLDERS}: a volume is a directory on the machine of its first pod`),
+      .filter((field) => object.provisioner === DIRECTORY_PROVISIONER && Object.keys(object[field] ?? {}).length > 0)
+      .map(
+        (field) =>
+          `${field} is ignored by ${DIRECTORY_PROVISIONER}: a volume is a directory on the machine of its first pod`,
+      ),
 })
 
 export const CSIDriver = defineBuiltIn({

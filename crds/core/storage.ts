@@ -4,7 +4,7 @@ import * as z from 'zod'
 import type { ApiObject, Column, Kind, ObjectOf, Violation } from '../kind.ts'
 import { LabelSelector, ObjectMeta, Quantity, StringMap } from '../metadata.ts'
 import { quantityNumber } from '../quantity.ts'
-import { FOLDERS } from '../volume-folders.ts'
+import { DIRECTORY_PROVISIONER } from '../volume-folders.ts'
 import { defineBuiltIn, fill, recordAt } from './built-in.ts'
 import { AGE } from './columns.ts'
 import { checkLabelSelector } from './label-rules.ts'
@@ -141,7 +141,7 @@ export const PersistentVolume = defineBuiltIn({
 })
 
 function volumeWarnings(spec: Record<string, unknown>): string[] {
-  if (recordAt(spec, 'csi')?.driver === FOLDERS) return []
+  if (recordAt(spec, 'csi')?.driver === DIRECTORY_PROVISIONER) return []
   const { hostPath, local, volumeMode, mountOptions, persistentVolumeReclaimPolicy: policy } = spec
   if (!hostPath && !local) {
     const source = SOURCES.find((each) => each in spec)

@@ -26,13 +26,13 @@ export function optionalOneOf(path: Path, value: unknown, allowed: readonly stri
   return value === undefined ? [] : oneOf(path, value, allowed)
 }
 
-export function because(path: Path, message: string | undefined): Violation[] {
+export function violationIf(path: Path, message: string | undefined): Violation[] {
   return message === undefined ? [] : [{ path, message }]
 }
 
 /** Applies a rule for names to a field that may be absent or empty. */
 export function checkOptional(path: Path, name: unknown, rule: (name: string) => string | undefined): Violation[] {
-  return name ? because(path, rule(String(name))) : []
+  return name ? violationIf(path, rule(String(name))) : []
 }
 
 export function checkPortNumber(path: Path, port: unknown): Violation[] {

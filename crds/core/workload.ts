@@ -23,7 +23,7 @@ export function number(name: string, part: 'spec' | 'status', field: string, des
 }
 
 /** Applies the defaults of a workload and returns its spec. `status` holds the counters that generated clients require. */
-export function beginWorkload(object: ApiObject, defaults: Json, status: Json = {}): Json | undefined {
+export function applyWorkloadDefaults(object: ApiObject, defaults: Json, status: Json = {}): Json | undefined {
   const spec = recordAt(object, 'spec')
   object.status ??= status
   fill(spec, defaults)

@@ -2,10 +2,10 @@
 import { chmod, lstat, mkdir, readFile, readlink, realpath, rm, symlink } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { dirname, join } from 'node:path'
-import { must, run } from '../../lib/command.ts'
+import { run, runOrThrow } from '../../lib/command.ts'
 import { writeDurable } from '../../lib/durable-file.ts'
 import { writeKeys } from './authorized-keys.ts'
-import { hostAt } from './host.ts'
+import { inspectHost } from './host.ts'
 import type { CommandStep, FileStep, Step } from './plan.ts'
 import { fingerprint } from './record.ts'
 
@@ -21,10 +21,10 @@ export interface Target {
 type WrittenFiles = Map<string, string>
 
 const SYSTEMCTL_TIMEOUT_MS = 60_000
-const FOLDER_MODE = 0o755
+const DIRECTORY_MODE = 0o755
 
 /** Rejects at the first failing step. Earlier steps are not rolled back. */
-export async function carryOut(steps: readonly Step[], target: Target): Promise<WrittenFiles> {
+export async function applySteps(steps: readonly Step[], target: Target): Promise<WrittenFiles> {
   const files: WrittenFiles = new Map()
   const changed = new Set<string>()
   const isLive = target.root === '/'
@@ -37,7 +37,7 @@ export async function carryOut(steps: readonly Step[], target: Target): Promise<
       await command(step, changed.has(step.unit), target)
       continue
     }
-    const done = await make(step, target)
+    const done = await applyStep(step, target)
     if (step.do === 'file') files.set(step.path, fingerprint(step.content, step.mode))
     if (done === undefined) continue
     await target.say(done)
@@ -50,12 +50,12 @@ export async function carryOut(steps: readonly Step[], target: Target): Promise<
 }
 
 /** Describes the change, or resolves with undefined if there was none. */
-function make(step: Exclude<Step, CommandStep>, { root }: Target): Promise<string | undefined> {
+function applyStep(step: Exclude<Step, CommandStep>, { root }: Target): Promise<string | undefined> {
   switch (step.do) {
     case 'hostname':
       return setHostname(step.name, root)
     case 'user':
-      return makeUser(step.user, root)
+      return ensureUser(step.user, root)
     case 'keys':
       return writeKeys(step, root)
     case 'file':
@@ -69,24 +69,24 @@ function make(step: Exclude<Step, CommandStep>, { root }: Target): Promise<strin
   }
 }
 
-const systemctl = (...args: readonly string[]) => must('systemctl', args, { timeoutMs: SYSTEMCTL_TIMEOUT_MS })
+const systemctl = (...args: readonly string[]) => runOrThrow('systemctl', args, { timeoutMs: SYSTEMCTL_TIMEOUT_MS })
 
 async function setHostname(name: string, root: string): Promise<string | undefined> {
   const path = join(root, 'etc/hostname')
   const isSaid = (await readFile(path, 'utf8').catch(() => '')).trim() === name
   if (isSaid && (root !== '/' || hostname() === name)) return undefined
-  if (root === '/') await must('hostnamectl', ['set-hostname', name])
+  if (root === '/') await runOrThrow('hostnamectl', ['set-hostname', name])
   else await writeDurable(path, `${name}\n`, 0o644)
   return `hostname: ${name}`
 }
 
-async function makeUser(user: Extract<Step, { do: 'user' }>['user'], root: string): Promise<string | undefined> {
+async function ensureUser(user: Extract<Step, { do: 'user' }>['user'], root: string): Promise<string | undefined> {
   const { name, passwd } = user
-  const isNew = !hostAt(root).hasUser(name)
-  if (isNew) await must('useradd', [...useraddOptions(user), ...(root === '/' ? [] : ['--prefix', root]), name])
-  if (passwd === undefined || (!isNew && (await hashOf(name, root)) === passwd))
+  const isNew = !inspectHost(root).hasUser(name)
+  if (isNew) await runOrThrow('useradd', [...useraddOptions(user), ...(root === '/' ? [] : ['--prefix', root]), name])
+  if (passwd === undefined || (!isNew && (await readPasswordHash(name, root)) === passwd))
     return isNew ? `user ${name}: created` : undefined
-  await must('chpasswd', ['-e', ...(root === '/' ? [] : ['-R', root])], { input: `${name}:${passwd}\n` })
+  await runOrThrow('chpasswd', ['-e', ...(root === '/' ? [] : ['-R', root])], { input: `${name}:${passwd}\n` })
   return `user ${name}: ${isNew ? 'created' : 'password changed'}`
 }
 
@@ -106,7 +106,7 @@ function useraddOptions(user: Extract<Step, { do: 'user' }>['user']): string[] {
   ]
 }
 
-async function hashOf(name: string, root: string): Promise<string | undefined> {
+async function readPasswordHash(name: string, root: string): Promise<string | undefined> {
   const shadow = await readFile(join(root, 'etc/shadow'), 'utf8').catch(() => '')
   return shadow
     .split('\n')
@@ -115,12 +115,12 @@ async function hashOf(name: string, root: string): Promise<string | undefined> {
 }
 
 async function writeFile({ path, content, mode, owner = 'root' }: FileStep, root: string): Promise<string | undefined> {
-  const host = hostAt(root)
+  const host = inspectHost(root)
   const [user = '', group] = owner.split(':')
   const account = user === '' ? { uid: 0, gid: 0 } : host.account(user)
   const uid = account?.uid ?? 0
   const gid = group === undefined ? 0 : group === '' ? (account?.gid ?? 0) : (host.gidOf(group) ?? 0)
-  const file = await placeFor(path, root)
+  const file = await prepareFilePath(path, root)
   const present = await lstat(file).catch(() => undefined)
   if (present?.isDirectory()) throw new Error(`${path} is a directory on this machine: use another path`)
   const isSame = present?.isFile() && (present.mode & 0o7777) === mode && present.uid === uid && present.gid === gid
@@ -130,7 +130,7 @@ async function writeFile({ path, content, mode, owner = 'root' }: FileStep, root
 }
 
 /** Creates missing parent directories and resolves their symlinks, which must stay inside `root`. */
-async function placeFor(path: string, root: string): Promise<string> {
+async function prepareFilePath(path: string, root: string): Promise<string> {
   const file = join(root, path)
   const parts = dirname(path)
     .split('/')
@@ -138,14 +138,14 @@ async function placeFor(path: string, root: string): Promise<string> {
   let folder = root
   for (const part of parts) {
     folder = join(folder, part)
-    const isNew = await mkdir(folder, { mode: FOLDER_MODE }).then(
+    const isNew = await mkdir(folder, { mode: DIRECTORY_MODE }).then(
       () => true,
       (error: NodeJS.ErrnoException) => {
         if (error.code !== 'EEXIST') throw error
         return false
       },
     )
-    if (isNew) await chmod(folder, FOLDER_MODE) // the umask may have cleared bits
+    if (isNew) await chmod(folder, DIRECTORY_MODE) // the umask may have cleared bits
   }
   const [real, realRoot] = [await realpath(folder), await realpath(root)]
   if (realRoot !== '/' && real !== realRoot && !real.startsWith(`${realRoot}/`))
@@ -153,19 +153,19 @@ async function placeFor(path: string, root: string): Promise<string> {
   return join(real, file.slice(dirname(file).length))
 }
 
-const NOTHING = '/dev/null'
+const DEV_NULL = '/dev/null'
 
 async function mask(path: string, root: string): Promise<string | undefined> {
-  const file = await placeFor(path, root)
-  if ((await readlink(file).catch(() => '')) === NOTHING) return undefined
+  const file = await prepareFilePath(path, root)
+  if ((await readlink(file).catch(() => '')) === DEV_NULL) return undefined
   await rm(file, { force: true })
-  await symlink(NOTHING, file)
+  await symlink(DEV_NULL, file)
   return `${path}: masked`
 }
 
 async function unmask(path: string, root: string): Promise<string | undefined> {
   const file = join(root, path)
-  if ((await readlink(file).catch(() => '')) !== NOTHING) return undefined
+  if ((await readlink(file).catch(() => '')) !== DEV_NULL) return undefined
   await rm(file, { force: true })
   return `${path}: no longer masked`
 }
@@ -178,7 +178,7 @@ async function enable(
   const { stdout } = await run('systemctl', [...where, 'is-enabled', unit])
   const isSo = runtime ? /^enabled/ : /^enabled$/m
   if (isSo.test(stdout) || /^(static|indirect|generated|alias)/.test(stdout)) return undefined
-  await must('systemctl', [...where, 'enable', ...(runtime ? ['--runtime'] : []), unit], {
+  await runOrThrow('systemctl', [...where, 'enable', ...(runtime ? ['--runtime'] : []), unit], {
     timeoutMs: SYSTEMCTL_TIMEOUT_MS,
   })
   return `${unit}: enabled`

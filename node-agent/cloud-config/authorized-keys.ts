@@ -1,8 +1,8 @@
 /** Manages a marked block in a user's authorized_keys, preserving all other lines. */
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { must } from '../../lib/command.ts'
-import { hostAt } from './host.ts'
+import { runOrThrow } from '../../lib/command.ts'
+import { inspectHost } from './host.ts'
 
 const BEGIN = '# from cloud-config'
 const END = '# end of cloud-config'
@@ -22,7 +22,7 @@ export async function writeKeys(
   { user, keys }: { readonly user: string; readonly keys: readonly string[] },
   root: string,
 ): Promise<string | undefined> {
-  const account = hostAt(root).account(user)
+  const account = inspectHost(root).account(user)
   if (account === undefined) throw new Error(`cannot install SSH keys: there is no user ${user} on this machine`)
   const home = join(root, account.home)
   const present = await readFile(join(home, '.ssh/authorized_keys'), 'utf8').catch(() => '')
@@ -30,7 +30,7 @@ export async function writeKeys(
   if (present === wanted) return undefined
   // Write as the user who owns the directory, so that a symlink cannot redirect a write by root.
   const identity = ['--reuid', String(account.uid), '--regid', String(account.gid), '--clear-groups']
-  await must('setpriv', [...identity, 'sh', '-c', WRITE, 'sh', home], { input: wanted })
+  await runOrThrow('setpriv', [...identity, 'sh', '-c', WRITE, 'sh', home], { input: wanted })
   return `user ${user}: ${keys.length === 1 ? '1 key' : `${keys.length} keys`} for ssh`
 }
 

@@ -1,12 +1,12 @@
 /** Checks a cloud-config across fields and against its target machine. */
 import { ignoredSettings } from '../../crds/ignored-settings.ts'
-import { contentOf } from './content.ts'
+import { decodeContent } from './content.ts'
 import type { Findings } from './findings.ts'
-import { idleSettings, isLabel, readMetadata, settingOf, UNITS_OF_PARTS } from './parts.ts'
-import { permissionsDoubt } from './permissions.ts'
+import { BUILT_IN_UNITS, ineffectiveSettings, isLabel, readMetadata, settingOf } from './parts.ts'
+import { permissionsWarning } from './permissions.ts'
 import type { Addresses } from './placeholders.ts'
 import { type CloudConfig, isNetworkFile } from './schema.ts'
-import type { Written } from './tree.ts'
+import type { SourceScalar } from './tree.ts'
 
 /** The target machine. */
 export interface Host {
@@ -19,7 +19,7 @@ export interface Host {
   readonly hasInterface: (name: string) => boolean
 }
 
-export interface Checking {
+export interface CheckContext {
   /** The text offset of a value, or of its parent if the value is missing. */
   readonly placeOf: (...path: readonly PropertyKey[]) => number
   readonly findings: Findings
@@ -29,16 +29,19 @@ export interface Checking {
   readonly discoveryFault?: ((url: string) => string | undefined) | undefined
 }
 
-export function checkWhole(config: CloudConfig, checking: Checking): void {
+export function checkConfig(config: CloudConfig, checking: CheckContext): void {
   checkUsers(config, checking)
   checkFiles(config, checking)
   checkUnits(config, checking)
-  checkParts(config, checking)
+  checkDaemonSections(config, checking)
 }
 
-function checkParts({ coreos = {} }: CloudConfig, { placeOf, findings, host, discoveryFault }: Checking): void {
+function checkDaemonSections(
+  { coreos = {} }: CloudConfig,
+  { placeOf, findings, host, discoveryFault }: CheckContext,
+): void {
   for (const [section, settings] of Object.entries(coreos)) {
-    const idle = Array.isArray(settings) ? undefined : idleSettings(section, settings ?? {})
+    const idle = Array.isArray(settings) ? undefined : ineffectiveSettings(section, settings ?? {})
     if (idle) findings.warn(placeOf('coreos', section, idle.first), idle.message)
   }
   for (const section of ['etcd', 'etcd2'] as const) {
@@ -66,7 +69,7 @@ function checkParts({ coreos = {} }: CloudConfig, { placeOf, findings, host, dis
     )
 }
 
-function checkUsers({ users = [] }: CloudConfig, { placeOf, findings, host }: Checking): void {
+function checkUsers({ users = [] }: CloudConfig, { placeOf, findings, host }: CheckContext): void {
   const named = new Set(users.map(({ name }) => name))
   for (const [at, { name, groups = [], primary_group, no_create_home, ssh_authorized_keys: keys }] of users.entries()) {
     if (name === undefined) findings.error(placeOf('users', at), 'this user has no name: add name')
@@ -78,16 +81,16 @@ function checkUsers({ users = [] }: CloudConfig, { placeOf, findings, host }: Ch
     if (!host) continue
     for (const [index, group] of groups.entries())
       if (!host.hasGroup(group) && !named.has(group))
-        findings.error(placeOf('users', at, 'groups', index), noneHere('group', group))
+        findings.error(placeOf('users', at, 'groups', index), missingAccountMessage('group', group))
     if (primary_group !== undefined && !host.hasGroup(primary_group))
-      findings.error(placeOf('users', at, 'primary_group'), noneHere('group', primary_group))
+      findings.error(placeOf('users', at, 'primary_group'), missingAccountMessage('group', primary_group))
   }
 }
 
-const noneHere = (what: 'group' | 'user', name: string): string =>
+const missingAccountMessage = (what: 'group' | 'user', name: string): string =>
   `there is no such ${what} on this host: ${what === 'user' ? `add ${name} under users, or use an existing one` : `replace ${name} with an existing one`}`
 
-function checkFiles(config: CloudConfig, checking: Checking): void {
+function checkFiles(config: CloudConfig, checking: CheckContext): void {
   const { placeOf, findings } = checking
   for (const [at, { path, content, encoding, permissions, owner }] of (config.write_files ?? []).entries()) {
     const place = (key: string) => placeOf('write_files', at, key)
@@ -96,10 +99,10 @@ function checkFiles(config: CloudConfig, checking: Checking): void {
       findings.error(place('path'), `${path} is a directory on this host: write the name of a file`)
     if (path === '/etc/hosts' && config.manage_etc_hosts)
       findings.warn(place('path'), 'manage_etc_hosts replaces this file: remove one of the two')
-    const doubt = permissions && permissionsDoubt(permissions)
+    const doubt = permissions && permissionsWarning(permissions)
     if (doubt) findings.warn(place('permissions'), doubt)
     try {
-      contentOf(content, encoding)
+      decodeContent(content, encoding)
     } catch (error) {
       findings.error(place('content'), (error as Error).message)
     }
@@ -107,16 +110,17 @@ function checkFiles(config: CloudConfig, checking: Checking): void {
   }
 }
 
-function checkOwner(config: CloudConfig, owner: string, at: number, { findings, host }: Checking): void {
+function checkOwner(config: CloudConfig, owner: string, at: number, { findings, host }: CheckContext): void {
   const [user = '', group = ''] = owner.split(':')
   const coming = new Set(config.users?.map(({ name }) => name))
   if (config.ssh_authorized_keys) coming.add('core')
   if (!host) return
-  if (user !== '' && !host.hasUser(user) && !coming.has(user)) findings.error(at, noneHere('user', user))
-  if (group !== '' && !host.hasGroup(group) && !coming.has(group)) findings.error(at, noneHere('group', group))
+  if (user !== '' && !host.hasUser(user) && !coming.has(user)) findings.error(at, missingAccountMessage('user', user))
+  if (group !== '' && !host.hasGroup(group) && !coming.has(group))
+    findings.error(at, missingAccountMessage('group', group))
 }
 
-function checkUnits({ coreos: { units = [] } = {} }: CloudConfig, checking: Checking): void {
+function checkUnits({ coreos: { units = [] } = {} }: CloudConfig, checking: CheckContext): void {
   for (const [at, unit] of units.entries()) {
     const place = (...path: readonly PropertyKey[]) => checking.placeOf('coreos', 'units', at, ...path)
     if (unit.name === undefined) checking.findings.error(place(), 'this unit has no name: add name')
@@ -125,15 +129,19 @@ function checkUnits({ coreos: { units = [] } = {} }: CloudConfig, checking: Chec
 }
 
 type Unit = NonNullable<NonNullable<CloudConfig['coreos']>['units']>[number] & { readonly name: string }
-type PlaceOf = Checking['placeOf']
+type OffsetLookup = CheckContext['placeOf']
 
-function checkUnit({ name, content, command, enable, mask, drop_ins }: Unit, place: PlaceOf, checking: Checking): void {
+function checkUnit(
+  { name, content, command, enable, mask, drop_ins }: Unit,
+  place: OffsetLookup,
+  checking: CheckContext,
+): void {
   const { findings, host } = checking
   if (content) checkUnitText(name, content, checking)
   if (content && enable && !isNetworkFile(name) && !/^[ \t]*\[Install\]/m.test(content.text))
     findings.warn(place('enable'), 'nothing starts this unit at boot: add [Install] with WantedBy=multi-user.target')
   checkDropIns(name, drop_ins, place, checking)
-  const isKnown = content || mask || isNetworkFile(name) || UNITS_OF_PARTS.includes(name) || host?.hasUnit(name)
+  const isKnown = content || mask || isNetworkFile(name) || BUILT_IN_UNITS.includes(name) || host?.hasUnit(name)
   if (host && !isKnown && (command ?? enable) !== undefined)
     findings.error(
       place(command ? 'command' : 'enable'),
@@ -141,7 +149,7 @@ function checkUnit({ name, content, command, enable, mask, drop_ins }: Unit, pla
     )
 }
 
-function checkDropIns(unit: string, dropIns: Unit['drop_ins'], place: PlaceOf, checking: Checking): void {
+function checkDropIns(unit: string, dropIns: Unit['drop_ins'], place: OffsetLookup, checking: CheckContext): void {
   for (const [at, { name, content }] of (dropIns ?? []).entries()) {
     if (name === undefined) checking.findings.error(place('drop_ins', at), 'this drop-in has no name: add name')
     if (content) checkUnitText(unit, content, checking)
@@ -150,7 +158,7 @@ function checkDropIns(unit: string, dropIns: Unit['drop_ins'], place: PlaceOf, c
 }
 
 /** Warns about the lines that systemd would ignore. */
-function checkUnitText(name: string, { text, block, at }: Written, { findings }: Checking): void {
+function checkUnitText(name: string, { text, block, at }: SourceScalar, { findings }: CheckContext): void {
   if (isNetworkFile(name)) return
   for (const message of ignoredSettings(name, text)) {
     const [, line = '1', said = message] = /^line (\d+): (.*)$/s.exec(message) ?? []

@@ -1,23 +1,23 @@
 /** Decodes the content of a write_files entry. */
 import { gunzipSync } from 'node:zlib'
 import type { ENCODINGS } from './schema.ts'
-import type { Written } from './tree.ts'
+import type { SourceScalar } from './tree.ts'
 
 type Encoding = (typeof ENCODINGS)[number]
 
 const MAX_BYTES = 64 * 1024 * 1024
 
 /** Throws if the content does not match the encoding. */
-export function contentOf(content: Written | undefined, encoding: Encoding | undefined): Buffer {
+export function decodeContent(content: SourceScalar | undefined, encoding: Encoding | undefined): Buffer {
   if (content === undefined) return Buffer.alloc(0)
   const steps = encoding?.split('+').toReversed() ?? []
   return steps.reduce(
-    (bytes, step) => (step.startsWith('b') ? fromBase64(bytes, content) : unpack(bytes)),
+    (bytes, step) => (step.startsWith('b') ? fromBase64(bytes, content) : decompress(bytes)),
     content.bytes ?? Buffer.from(content.text),
   )
 }
 
-function fromBase64(bytes: Buffer, { block, bytes: decoded }: Written): Buffer {
+function fromBase64(bytes: Buffer, { block, bytes: decoded }: SourceScalar): Buffer {
   const text = bytes.toString('latin1').replaceAll(/[\r\n]/g, '')
   if (decoded && !isBase64(text)) throw new Error('!!binary has already decoded it: remove b64 from encoding')
   if (/\s/.test(text.trimEnd()) && block === '>')
@@ -31,7 +31,7 @@ function fromBase64(bytes: Buffer, { block, bytes: decoded }: Written): Buffer {
 
 const isBase64 = (text: string): boolean => text.length % 4 === 0 && /^[a-z0-9+/]*={0,2}$/i.test(text)
 
-function unpack(bytes: Buffer): Buffer {
+function decompress(bytes: Buffer): Buffer {
   if (bytes[0] !== 0x1f || bytes[1] !== 0x8b)
     throw new Error('this is not gzip data: compress it with gzip, or remove gzip from encoding')
   try {

@@ -13,8 +13,8 @@ type UserData =
   | { readonly is: 'unknown'; readonly column: number; readonly why: string }
 
 /** Decompresses gzipped input first. */
-export function recognize(bytes: Buffer): UserData {
-  const unpacked = unpack(bytes)
+export function detectFormat(bytes: Buffer): UserData {
+  const unpacked = decompress(bytes)
   if (unpacked === undefined)
     return unknown('the file begins like gzip data and cannot be decompressed: compress it again')
   if (unpacked.length > MAX_BYTES) return unknown(`the file has more than ${MAX_BYTES / 1024 / 1024} MiB`)
@@ -42,7 +42,7 @@ function textOf(bytes: Buffer): string | Error {
   }
 }
 
-function unpack(bytes: Buffer): Buffer | undefined {
+function decompress(bytes: Buffer): Buffer | undefined {
   if (bytes[0] !== 0x1f || bytes[1] !== 0x8b) return bytes
   try {
     return gunzipSync(bytes, { maxOutputLength: MAX_BYTES + 1 })
@@ -52,7 +52,7 @@ function unpack(bytes: Buffer): Buffer | undefined {
 }
 
 /** Common wrong headers, most specific first. */
-const OTHERS: readonly (readonly [RegExp, string])[] = [
+const HEADER_HINTS: readonly (readonly [RegExp, string])[] = [
   [/^\s*$/, `${FIRST_LINE}: delete the blank line above it`],
   [/^\ufeff/, 'the file begins with a byte-order mark, which editors do not show: save it as UTF-8 without one'],
   [/^\s+#cloud-config/, `${FIRST_LINE}: delete the space before it`],
@@ -68,5 +68,5 @@ const OTHERS: readonly (readonly [RegExp, string])[] = [
 ]
 
 function whyUnknown(first: string): string {
-  return OTHERS.find(([pattern]) => pattern.test(first))?.[1] ?? `${FIRST_LINE}: it is missing`
+  return HEADER_HINTS.find(([pattern]) => pattern.test(first))?.[1] ?? `${FIRST_LINE}: it is missing`
 }

@@ -1,18 +1,18 @@
 /** Inspects the users, groups, units and addresses of the target machine or root filesystem. */
 import { existsSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
-import { outsideAddress } from '../../lib/own-address.ts'
+import { findExternalAddress } from '../../lib/own-address.ts'
 import type { Host } from './check.ts'
 import { type Addresses, PLACEHOLDERS } from './placeholders.ts'
-import { type Known, SUDOERS, variableOf } from './plan.ts'
+import { type HostState, SUDOERS, variableOf } from './plan.ts'
 
-const UNIT_FOLDERS = [
+const UNIT_DIRECTORIES = [
   ...['/etc/systemd/system', '/run/systemd/system', '/run/systemd/generator', '/usr/local/lib/systemd/system'],
   ...['/usr/lib/systemd/system', '/lib/systemd/system', '/run/systemd/transient'],
 ]
 
 /** The groups that grant administrative access, where they exist. */
-const ADMINISTRATORS = ['sudo', 'wheel', 'docker', 'systemd-journal']
+const ADMIN_GROUPS = ['sudo', 'wheel', 'docker', 'systemd-journal']
 
 export interface Account {
   readonly uid: number
@@ -20,13 +20,13 @@ export interface Account {
   readonly home: string
 }
 
-interface KnownHost extends Host, Pick<Known, 'environment' | 'coreGroups'> {
+interface KnownHost extends Host, Pick<HostState, 'environment' | 'coreGroups'> {
   readonly account: (user: string) => Account | undefined
   readonly gidOf: (group: string) => number | undefined
 }
 
 /** Accounts are read on each lookup, since applying the plan adds users. */
-export function hostAt(root: string): KnownHost {
+export function inspectHost(root: string): KnownHost {
   const lines = (file: string): string[][] =>
     textOf(join(root, file))
       .split('\n')
@@ -45,15 +45,15 @@ export function hostAt(root: string): KnownHost {
     account,
     gidOf,
     environment,
-    coreGroups: isCoreTheirs ? undefined : ADMINISTRATORS.filter((group) => gidOf(group) !== undefined),
-    addresses: addressesOf(environment, root === '/' ? outsideAddress() : undefined),
+    coreGroups: isCoreTheirs ? undefined : ADMIN_GROUPS.filter((group) => gidOf(group) !== undefined),
+    addresses: addressesOf(environment, root === '/' ? findExternalAddress() : undefined),
     hasUser: (name) => account(name) !== undefined,
     hasGroup: (name) => gidOf(name) !== undefined,
     hasFolder: (path) => statSync(join(root, path), { throwIfNoEntry: false })?.isDirectory() ?? false,
     hasInterface: (name) => root !== '/' || existsSync(join('/sys/class/net', name)),
     hasUnit: (name) =>
       [name, name.replace(/^([^@]*@).*(?=\.)/, '$1')].some((file) =>
-        UNIT_FOLDERS.some((folder) => existsSync(join(root, folder, file))),
+        UNIT_DIRECTORIES.some((folder) => existsSync(join(root, folder, file))),
       ),
   }
 }

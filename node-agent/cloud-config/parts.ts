@@ -4,7 +4,7 @@
  */
 import type { CloudConfig } from './schema.ts'
 
-export interface Parts {
+export interface DaemonSettings {
   /** The token URL with which the machine joins. */
   readonly discovery?: string | undefined
   readonly name?: string | undefined
@@ -13,12 +13,12 @@ export interface Parts {
   readonly interface?: string | undefined
   readonly labels: Readonly<Record<string, string>>
   /** Applies to the whole fleet. */
-  readonly reboots?: Reboots | undefined
+  readonly reboots?: RebootSettings | undefined
   /** flannel's configuration, as JSON. */
   readonly network?: string | undefined
 }
 
-export interface Reboots {
+export interface RebootSettings {
   readonly strategy?: 'reboot' | 'etcd-lock' | 'off' | undefined
   readonly window?: { readonly start: string; readonly length: string } | undefined
 }
@@ -26,13 +26,13 @@ export interface Reboots {
 type CoreOS = NonNullable<CloudConfig['coreos']>
 
 /** CoreOS units that Flotilla replaces. They are neither written nor started. */
-export const UNITS_OF_PARTS = [
+export const BUILT_IN_UNITS = [
   ...['etcd.service', 'etcd2.service', 'fleet.service', 'fleet.socket'],
   ...['flanneld.service', 'locksmithd.service', 'update-engine.service'],
 ]
 
 /** Masking or stopping either of these disables update reboots. */
-const REBOOTING = ['locksmithd.service', 'update-engine.service']
+const REBOOT_UNITS = ['locksmithd.service', 'update-engine.service']
 
 /** The settings that Flotilla honors. */
 const EFFECTIVE: Readonly<Record<string, readonly string[]>> = {
@@ -44,7 +44,7 @@ const EFFECTIVE: Readonly<Record<string, readonly string[]>> = {
   update: ['reboot_strategy', 'group'],
 }
 
-const INSTEAD: Readonly<Record<string, string>> = {
+const REPLACEMENT_HINTS: Readonly<Record<string, string>> = {
   etcd: 'every machine already serves etcd clients at http://127.0.0.1:4001',
   etcd2: 'every machine already serves etcd clients at http://127.0.0.1:4001',
   fleet: 'the agent learns its servers when it joins',
@@ -54,7 +54,7 @@ const INSTEAD: Readonly<Record<string, string>> = {
 }
 
 /** Finds the settings of a section that have no effect. `message` names their replacement. */
-export function idleSettings(
+export function ineffectiveSettings(
   section: string,
   settings: object,
 ): { readonly first: string; readonly message: string } | undefined {
@@ -63,7 +63,7 @@ export function idleSettings(
   const [first] = idle
   if (first === undefined || EFFECTIVE[section] === undefined) return undefined
   const have = idle.length === 1 ? 'has' : 'have'
-  return { first, message: `${idle.join(', ')} of ${section} ${have} no effect here: ${INSTEAD[section]}` }
+  return { first, message: `${idle.join(', ')} of ${section} ${have} no effect here: ${REPLACEMENT_HINTS[section]}` }
 }
 
 /** The setting as a string, or undefined if unset. */
@@ -72,7 +72,7 @@ export function settingOf(coreos: CoreOS, section: keyof CoreOS, key: string): s
   return value ? String(value) : undefined
 }
 
-export function partsOf({ coreos = {} }: CloudConfig): Parts {
+export function readDaemonSettings({ coreos = {} }: CloudConfig): DaemonSettings {
   const of = (section: keyof CoreOS, key: string) => settingOf(coreos, section, key)
   const group = of('update', 'group')
   return {
@@ -91,8 +91,10 @@ export function partsOf({ coreos = {} }: CloudConfig): Parts {
 
 const PREFIX = 'flotilla.dev'
 
-function rebootsOf({ update = {}, locksmith = {}, units = [] }: CoreOS): Reboots | undefined {
-  const isOff = units.some(({ name = '', mask, command }) => REBOOTING.includes(name) && (mask || command === 'stop'))
+function rebootsOf({ update = {}, locksmith = {}, units = [] }: CoreOS): RebootSettings | undefined {
+  const isOff = units.some(
+    ({ name = '', mask, command }) => REBOOT_UNITS.includes(name) && (mask || command === 'stop'),
+  )
   const strategy = update.reboot_strategy ?? (isOff ? 'off' : undefined)
   const { window_start: start, window_length: length } = locksmith
   const window = start && length ? { start, length } : undefined
@@ -100,7 +102,7 @@ function rebootsOf({ update = {}, locksmith = {}, units = [] }: CoreOS): Reboots
 }
 
 /** Labels by which a machine requests fleet-wide reboot settings. */
-export function labelsOfReboots({ strategy, window }: Reboots): Record<string, string> {
+export function rebootLabels({ strategy, window }: RebootSettings): Record<string, string> {
   return {
     ...(strategy && { [`${PREFIX}/reboot-strategy`]: strategy }),
     ...(window && { [`${PREFIX}/reboot-window`]: `${window.start}_${window.length}`.replaceAll(/[^\w.]+/g, '-') }),

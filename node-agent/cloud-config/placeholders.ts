@@ -12,17 +12,21 @@ export const EXAMPLE_ADDRESSES: Addresses = {
 }
 
 /** A private-use character that stands in for the backslash, which YAML would reject in double quotes. */
-const KEPT = '\ue000'
+const ESCAPE_MARKER = '\ue000'
 const ESCAPED = /\\(?=\$(?:private|public)_ipv[46])/g
 const PLACEHOLDER = /(\ue000?)\$((?:private|public)_ipv[46])/g
 
 /** Applied before parsing; preserves columns. */
-export const protectEscaped = (text: string): string => text.replaceAll(ESCAPED, KEPT)
+export const protectEscaped = (text: string): string => text.replaceAll(ESCAPED, ESCAPE_MARKER)
 
 /** Calls `onUnknown` for each placeholder without an address. */
-export function fillIn(text: string, addresses: Addresses, onUnknown: (name: string, at: number) => void): string {
+export function substituteAddresses(
+  text: string,
+  addresses: Addresses,
+  onUnknown: (name: string, at: number) => void,
+): string {
   return text.replaceAll(PLACEHOLDER, (whole, kept: string, name: keyof Addresses, at: number) => {
-    if (kept !== '') return whole.slice(KEPT.length)
+    if (kept !== '') return whole.slice(ESCAPE_MARKER.length)
     const address = addresses[name]
     if (address === undefined) onUnknown(name, at)
     return address ?? ''

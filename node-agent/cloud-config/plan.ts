@@ -1,7 +1,7 @@
 /** Plans the steps that apply a cloud-config, in the order that CoreOS uses. Pure. */
-import { contentOf } from './content.ts'
-import { UNITS_OF_PARTS } from './parts.ts'
-import { modeOf } from './permissions.ts'
+import { decodeContent } from './content.ts'
+import { BUILT_IN_UNITS } from './parts.ts'
+import { parseMode } from './permissions.ts'
 import { type Addresses, PLACEHOLDERS } from './placeholders.ts'
 import { type CloudConfig, isNetworkFile } from './schema.ts'
 
@@ -43,7 +43,7 @@ export const SUDOERS = '/etc/sudoers.d/core'
 const SUDOERS_MODE = 0o440
 const FILE_MODE = 0o644
 
-export interface Known {
+export interface HostState {
   readonly hostname: string
   readonly addresses: Addresses
   /** The content of /etc/environment. */
@@ -52,11 +52,11 @@ export interface Known {
   readonly coreGroups?: readonly string[] | undefined
 }
 
-export function planOf(config: CloudConfig, known: Known): Step[] {
-  const units = (config.coreos?.units ?? []).filter(({ name = '' }) => !UNITS_OF_PARTS.includes(name))
+export function planCloudConfig(config: CloudConfig, known: HostState): Step[] {
+  const units = (config.coreos?.units ?? []).filter(({ name = '' }) => !BUILT_IN_UNITS.includes(name))
   const files = [...filesOf(config), ...hostsFile(config, known.hostname), ...oemFile(config)]
   const environment = files.some(({ path }) => path === ENVIRONMENT) ? [] : environmentFile(known)
-  return eachFileOnce([
+  return deduplicateFiles([
     ...(config.hostname === undefined ? [] : [{ do: 'hostname' as const, name: config.hostname }]),
     ...usersOf(config, known.coreGroups),
     ...files,
@@ -68,7 +68,7 @@ export function planOf(config: CloudConfig, known: Known): Step[] {
 }
 
 /** The last entry for a path wins, so that the file is not rewritten on every run. */
-function eachFileOnce(steps: readonly Step[]): Step[] {
+function deduplicateFiles(steps: readonly Step[]): Step[] {
   const last = new Map(steps.flatMap((step) => (step.do === 'file' ? [[step.path, step] as const] : [])))
   return steps.flatMap((step) => {
     const file = step.do === 'file' ? last.get(step.path) : step
@@ -78,7 +78,7 @@ function eachFileOnce(steps: readonly Step[]): Step[] {
 }
 
 /** Top-level keys belong to `core`, in addition to its keys under `users`. */
-function usersOf({ users = [], ssh_authorized_keys: top }: CloudConfig, coreGroups: Known['coreGroups']): Step[] {
+function usersOf({ users = [], ssh_authorized_keys: top }: CloudConfig, coreGroups: HostState['coreGroups']): Step[] {
   const named = users.flatMap(({ name, ...user }) => (name === undefined ? [] : [{ ...user, name }]))
   const isNamed = named.some(({ name }) => name === CORE)
   const all = top === undefined || isNamed ? named : [...named, { name: CORE }]
@@ -111,8 +111,8 @@ function filesOf({ write_files: files = [] }: CloudConfig): FileStep[] {
     ({ path = '', content, encoding, permissions, owner }): FileStep => ({
       do: 'file',
       path,
-      content: contentOf(content, encoding),
-      mode: permissions === undefined ? FILE_MODE : modeOf(permissions),
+      content: decodeContent(content, encoding),
+      mode: permissions === undefined ? FILE_MODE : parseMode(permissions),
       owner,
     }),
   )
@@ -146,11 +146,11 @@ function environmentFile({ addresses, environment }: { addresses: Addresses; env
   return [textFile(ENVIRONMENT, before + missing.map((name) => `${variableOf(name)}=${addresses[name]}\n`).join(''))]
 }
 
-const folderOf = (isRuntime = false): string => (isRuntime ? '/run/systemd' : '/etc/systemd')
+const systemdDirectory = (isRuntime = false): string => (isRuntime ? '/run/systemd' : '/etc/systemd')
 
 function unitFiles({ name = '', content, mask, runtime, enable, drop_ins = [] }: Unit): Step[] {
   const isNetwork = isNetworkFile(name)
-  const path = `${folderOf(runtime)}/${isNetwork ? 'network' : 'system'}/${name}`
+  const path = `${systemdDirectory(runtime)}/${isNetwork ? 'network' : 'system'}/${name}`
   const dropIns = drop_ins.map(({ name: dropIn, content: text }) =>
     textFile(`${path}.d/${dropIn}`, text?.text ?? '', name),
   )

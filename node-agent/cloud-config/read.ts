@@ -3,10 +3,10 @@
 import { LineCounter } from 'yaml'
 import type * as z from 'zod'
 import { CONTROL, type Composed, composeDocuments } from '../../lib/yaml-documents.ts'
-import { type Checking, checkWhole } from './check.ts'
+import { type CheckContext, checkConfig } from './check.ts'
 import { type Finding, Findings, hasErrors } from './findings.ts'
-import { MAX_BYTES, recognize } from './format.ts'
-import { type Addresses, EXAMPLE_ADDRESSES, fillIn, protectEscaped } from './placeholders.ts'
+import { detectFormat, MAX_BYTES } from './format.ts'
+import { type Addresses, EXAMPLE_ADDRESSES, protectEscaped, substituteAddresses } from './placeholders.ts'
 import { CloudConfig } from './schema.ts'
 import { firstSyntaxError } from './syntax-errors.ts'
 import { isMapping, type Mapping, type Tree, TreeReader } from './tree.ts'
@@ -19,11 +19,11 @@ export type UserDataRead = { readonly findings: readonly Finding[] } & (
   | { readonly is: 'nothing' }
 )
 
-type Surroundings = Pick<Checking, 'host' | 'discoveryFault'>
+type ReadOptions = Pick<CheckContext, 'host' | 'discoveryFault'>
 
 /** Without a host, uses example addresses and does not check that users and units exist. */
-export function readUserData(bytes: Buffer, surroundings: Surroundings = {}): UserDataRead {
-  const data = recognize(bytes)
+export function readUserData(bytes: Buffer, surroundings: ReadOptions = {}): UserDataRead {
+  const data = detectFormat(bytes)
   if (data.is === 'empty') return { is: 'nothing', findings: [] }
   if (data.is === 'unknown') {
     const finding = { severity: 'error' as const, line: 1, column: data.column, message: data.why }
@@ -70,14 +70,14 @@ function readScript(written: string, addresses: Addresses): UserDataRead {
   lines.addNewLine(0)
   for (const { index } of text.matchAll(/\n/g)) lines.addNewLine(index + 1)
   const findings = findingsIn(lines)
-  const script = fillIn(text, addresses, (name, at) => findings.error(at, unknownAddress(name)))
+  const script = substituteAddresses(text, addresses, (name, at) => findings.error(at, unknownAddress(name)))
   return { is: 'script', script, findings: findings.all() }
 }
 
 const unknownAddress = (name: string): string =>
   `the address for $${name} is not known: write COREOS_${name.toUpperCase()}=ADDRESS into /etc/environment`
 
-function readConfig(composed: Composed, addresses: Addresses, surroundings: Surroundings): UserDataRead {
+function readConfig(composed: Composed, addresses: Addresses, surroundings: ReadOptions): UserDataRead {
   const findings = findingsIn(composed.lines)
   const nothing = (): UserDataRead => ({ is: 'nothing', findings: findings.all() })
   const syntaxError = firstSyntaxError(composed)
@@ -93,15 +93,17 @@ function readConfig(composed: Composed, addresses: Addresses, surroundings: Surr
     )
   if (document === undefined) return { is: 'cloud-config', config: {}, findings: [] }
   const reader = new TreeReader(findings, (text, at) =>
-    fillIn(text, addresses, (name) => findings.error(placeholderAt(composed.text, name, at), unknownAddress(name))),
+    substituteAddresses(text, addresses, (name) =>
+      findings.error(placeholderAt(composed.text, name, at), unknownAddress(name)),
+    ),
   )
   const tree = reader.read(document.contents) ?? Object.create(null)
   if (!isMapping(tree)) {
-    findings.error(reader.placeOf(tree, []), whyNoMapping(tree))
+    findings.error(reader.placeOf(tree, []), notMappingMessage(tree))
     return nothing()
   }
-  const config = judge(reader, tree, findings)
-  if (config) checkWhole(config, { placeOf: (...path) => reader.placeOf(tree, path), findings, ...surroundings })
+  const config = validateTree(reader, tree, findings)
+  if (config) checkConfig(config, { placeOf: (...path) => reader.placeOf(tree, path), findings, ...surroundings })
   const all = findings.all()
   return config && !hasErrors(all) ? { is: 'cloud-config', config, findings: all } : nothing()
 }
@@ -115,13 +117,13 @@ function startOf({ text }: Composed, at: number): number {
 const placeholderAt = (text: string, name: string, from: number): number =>
   Math.max(text.indexOf(`$${name}`, from), from)
 
-function whyNoMapping(tree: Tree): string {
+function notMappingMessage(tree: Tree): string {
   if (Array.isArray(tree)) return 'expected keys such as hostname: at the top level, not a list'
   return 'expected keys such as hostname: here; is a space missing after the colon?'
 }
 
 /** Unknown keys are reported and removed, so that they do not mask other errors. */
-function judge(reader: TreeReader, tree: Mapping, findings: Findings): CloudConfig | undefined {
+function validateTree(reader: TreeReader, tree: Mapping, findings: Findings): CloudConfig | undefined {
   const { error } = CloudConfig.safeParse(tree)
   for (const issue of error?.issues ?? []) {
     if (issue.code === 'unrecognized_keys') dropUnknown(reader, tree, issue, findings)
@@ -139,15 +141,15 @@ function dropUnknown(
   const holder = path.reduce<unknown>((value, key) => (value as Record<PropertyKey, unknown>)[key], tree) as Mapping
   const section = path.filter((key) => typeof key === 'string').join('.')
   for (const key of keys) {
-    findings.warn(reader.keyOf(holder, key), explainUnknown(section, key, keysOf(path)))
+    findings.warn(reader.keyOf(holder, key), explainUnknown(section, key, allowedKeys(path)))
     delete holder[key]
   }
 }
 
-function keysOf(path: readonly PropertyKey[]): string[] {
+function allowedKeys(path: readonly PropertyKey[]): string[] {
   let schema: unknown = CloudConfig
   for (const key of [...path, undefined]) {
-    schema = bare(schema)
+    schema = unwrapSchema(schema)
     if (key === undefined) break
     const { shape, element } = schema as { shape?: Record<PropertyKey, unknown>; element?: unknown }
     schema = shape ? shape[key] : element
@@ -156,8 +158,8 @@ function keysOf(path: readonly PropertyKey[]): string[] {
 }
 
 /** Strips optional and pipe wrappers. */
-function bare(schema: unknown): unknown {
+function unwrapSchema(schema: unknown): unknown {
   const { def } = schema as { def?: { type: string; innerType?: unknown; out?: unknown } }
-  if (def?.type === 'optional') return bare(def.innerType)
-  return def?.type === 'pipe' ? bare(def.out) : schema
+  if (def?.type === 'optional') return unwrapSchema(def.innerType)
+  return def?.type === 'pipe' ? unwrapSchema(def.out) : schema
 }

@@ -19,13 +19,13 @@ const CloudConfigRecord = z.object({
 type CloudConfigRecord = z.infer<typeof CloudConfigRecord>
 
 /** Bounds the size of the Machine's status. */
-const MAX_TOLD = 20
+const MAX_DRIFT_ENTRIES = 20
 
-const recordIn = (dataDir: string): string => join(dataDir, 'cloud-config.json')
+const recordPath = (dataDir: string): string => join(dataDir, 'cloud-config.json')
 
 /** Undefined if nothing was applied. */
 export async function readRecord(dataDir: string): Promise<CloudConfigRecord | undefined> {
-  const text = await readFile(recordIn(dataDir), 'utf8').catch(() => undefined)
+  const text = await readFile(recordPath(dataDir), 'utf8').catch(() => undefined)
   if (text === undefined) return undefined
   try {
     return CloudConfigRecord.parse(JSON.parse(text))
@@ -34,9 +34,9 @@ export async function readRecord(dataDir: string): Promise<CloudConfigRecord | u
   }
 }
 
-export async function keepRecord(dataDir: string, record: CloudConfigRecord): Promise<void> {
-  await mkdir(dirname(recordIn(dataDir)), { recursive: true, mode: 0o700 })
-  await writeDurable(recordIn(dataDir), `${JSON.stringify(record, undefined, 2)}\n`, 0o600)
+export async function writeRecord(dataDir: string, record: CloudConfigRecord): Promise<void> {
+  await mkdir(dirname(recordPath(dataDir)), { recursive: true, mode: 0o700 })
+  await writeDurable(recordPath(dataDir), `${JSON.stringify(record, undefined, 2)}\n`, 0o600)
 }
 
 /** Covers a file's content and mode. */
@@ -80,6 +80,6 @@ export function cloudConfigWatch(
       const found = await fingerprintOf(path)
       if (found !== expected) drifted.push(`${path} ${found === undefined ? 'is gone' : 'was changed'}`)
     }
-    return { source, sha256, appliedAt, drifted: drifted.slice(0, MAX_TOLD) }
+    return { source, sha256, appliedAt, drifted: drifted.slice(0, MAX_DRIFT_ENTRIES) }
   }
 }

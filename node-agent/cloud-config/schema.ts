@@ -1,8 +1,8 @@
 /** The schema of CoreOS cloud-config. */
 import type * as z from 'zod'
-import { windowFault } from '../../crds/reboot-windows.ts'
+import { validateWindow } from '../../crds/reboot-windows.ts'
 import { checkUnitName } from '../../crds/unit-name.ts'
-import { permissionsFault } from './permissions.ts'
+import { permissionsError } from './permissions.ts'
 import { checked, flag, listOf, mappingOf, oneOf, settings, text, written } from './values.ts'
 
 const User = mappingOf(
@@ -31,14 +31,14 @@ export const ENCODINGS = [
 ] as const
 
 const File = mappingOf({
-  path: checked(pathFault).optional(),
+  path: checked(validatePath).optional(),
   content: written.optional(),
   owner: text.optional(),
-  permissions: checked(permissionsFault).optional(),
+  permissions: checked(permissionsError).optional(),
   encoding: oneOf(ENCODINGS, { 'text/plain': 'leave it out', plain: 'leave it out', text: 'leave it out' }).optional(),
 })
 
-function pathFault(path: string): string | undefined {
+function validatePath(path: string): string | undefined {
   if (!path.startsWith('/')) return `${path} is relative: begin it with /`
   if (path.split('/').includes('..')) return `${path} contains ..: write the resolved path`
   if (path.endsWith('/')) return `${path} is a directory: write the name of a file in it`
@@ -54,7 +54,7 @@ const COMMANDS = [
 
 const Unit = mappingOf(
   {
-    name: checked(unitNameFault).optional(),
+    name: checked(validateUnitName).optional(),
     content: written.optional(),
     command: oneOf(COMMANDS, {
       enable: 'write enable: true',
@@ -64,19 +64,21 @@ const Unit = mappingOf(
     enable: flag.optional(),
     mask: flag.optional(),
     runtime: flag.optional(),
-    drop_ins: listOf(mappingOf({ name: checked(dropInFault).optional(), content: written.optional() })).optional(),
+    drop_ins: listOf(
+      mappingOf({ name: checked(validateDropInName).optional(), content: written.optional() }),
+    ).optional(),
   },
   'a unit with its name',
 )
 
 export const isNetworkFile = (name: string): boolean => /^[^/]+\.(network|netdev|link)$/.test(name)
 
-function unitNameFault(name: string): string | undefined {
+function validateUnitName(name: string): string | undefined {
   const why = isNetworkFile(name) ? undefined : checkUnitName(name)
   return why && `${why}: give "${name}" its full name, with a suffix such as .service`
 }
 
-function dropInFault(name: string): string | undefined {
+function validateDropInName(name: string): string | undefined {
   return /^[^/]+\.conf$/.test(name) ? undefined : `systemd ignores the drop-in "${name}": its name must end in .conf`
 }
 
@@ -132,7 +134,7 @@ const Locksmith = mappingOf({
 })
 
 function faultOfWindow(window: { readonly start: string; readonly length: string }): string | undefined {
-  const why = windowFault(window)
+  const why = validateWindow(window)
   return why && (/:\d/.test(window.start) && / is not a valid time/.test(why) ? `${why}; hours go from 0 to 23` : why)
 }
 

@@ -18,27 +18,27 @@ export interface Metadata {
 }
 
 const CONFIG_DRIVE = '/media/configdrive'
-const OWN_FILE = '/etc/flotilla/cloud-config.yaml'
+const LOCAL_FILE = '/etc/flotilla/cloud-config.yaml'
 const FETCH_TIMEOUT_MS = 10_000
 
 /** The source is unreachable; a retry may succeed. */
-export class SourceAwayError extends Error {}
+export class SourceUnavailableError extends Error {}
 
 /** Returns the first source that exists. Never queries a metadata service. */
 export async function findSource(root: string, signal: AbortSignal): Promise<Source | undefined> {
-  const url = urlOfKernel((await read(join(root, 'proc/cmdline')))?.toString() ?? '')
+  const url = urlFromKernelCommandLine((await read(join(root, 'proc/cmdline')))?.toString() ?? '')
   if (url !== undefined) return fetchSource(url, signal)
   const drive = join(root, CONFIG_DRIVE, 'openstack/latest')
   const userData = await read(join(drive, 'user_data'))
   const metadata = metadataOf((await read(join(drive, 'meta_data.json')))?.toString())
   if (userData || metadata)
     return { name: `${CONFIG_DRIVE}/openstack/latest/user_data`, bytes: userData ?? Buffer.alloc(0), metadata }
-  const bytes = await read(join(root, OWN_FILE))
-  return bytes && { name: OWN_FILE, bytes }
+  const bytes = await read(join(root, LOCAL_FILE))
+  return bytes && { name: LOCAL_FILE, bytes }
 }
 
 /** Reads the last `cloud-config-url=`, which may be spelled with underscores. */
-export function urlOfKernel(commandLine: string): string | undefined {
+export function urlFromKernelCommandLine(commandLine: string): string | undefined {
   const found = commandLine.split(/\s+/).flatMap((word) => /^cloud[-_]config[-_]url=(.+)$/.exec(word)?.[1] ?? [])
   return found.at(-1)
 }
@@ -56,7 +56,7 @@ export async function fetchSource(url: string, signal: AbortSignal): Promise<Sou
   }).catch((cause: Error) => {
     if (signal.aborted || cause instanceof RangeError) throw cause
     const why = cause.cause instanceof Error ? cause.cause.message : cause.message
-    throw new SourceAwayError(`${url} cannot be fetched: ${why}`, { cause })
+    throw new SourceUnavailableError(`${url} cannot be fetched: ${why}`, { cause })
   })
   return { name: url, bytes }
 }

@@ -2,13 +2,13 @@
 import { visit } from 'yaml'
 import type { Composed } from '../../lib/yaml-documents.ts'
 
-interface Mistake {
+interface SyntaxProblem {
   readonly at: number
   readonly message: string
 }
 
 /** Later errors are mostly consequences of the first. */
-export function firstSyntaxError({ text, documents, lines }: Composed): Mistake | undefined {
+export function firstSyntaxError({ text, documents, lines }: Composed): SyntaxProblem | undefined {
   const errors = documents.flatMap((document) => document.errors).toSorted((a, b) => a.pos[0] - b.pos[0])
   const [first] = errors
   if (first === undefined) return undefined

@@ -2,7 +2,7 @@
 import { type Alias, isAlias, isMap, isScalar, isSeq, type Scalar, type YAMLMap } from 'yaml'
 import type { Findings } from './findings.ts'
 
-export class Written {
+export class SourceScalar {
   readonly text: string
   /** The decoded bytes of a `!!binary` value. */
   readonly bytes: Buffer | undefined
@@ -24,7 +24,7 @@ export class Written {
 export interface Mapping {
   [key: string]: Tree
 }
-export type Tree = Written | readonly Tree[] | Mapping
+export type Tree = SourceScalar | readonly Tree[] | Mapping
 
 /** The offsets of a mapping or list and of its keys. */
 interface Place {
@@ -83,10 +83,10 @@ export class TreeReader {
     let value = tree
     let at = this.#beginOf(tree) ?? 0
     for (const key of path) {
-      if (value === undefined || value instanceof Written) break
+      if (value === undefined || value instanceof SourceScalar) break
       const keyAt = this.#places.get(value)?.keys.get(String(key))
       value = (value as Mapping)[String(key)]
-      at = (value instanceof Written ? value.at : undefined) ?? keyAt ?? this.#beginOf(value) ?? at
+      at = (value instanceof SourceScalar ? value.at : undefined) ?? keyAt ?? this.#beginOf(value) ?? at
     }
     return at
   }
@@ -97,7 +97,7 @@ export class TreeReader {
 
   #beginOf(tree: Tree | undefined): number | undefined {
     if (tree === undefined) return undefined
-    return tree instanceof Written ? tree.at : this.#places.get(tree)?.at
+    return tree instanceof SourceScalar ? tree.at : this.#places.get(tree)?.at
   }
 
   #aliased({ source, range }: Alias): Tree | undefined {
@@ -108,10 +108,10 @@ export class TreeReader {
     return undefined
   }
 
-  #scalar(node: Scalar): Written | undefined {
+  #scalar(node: Scalar): SourceScalar | undefined {
     const text = this.#fillIn(String(node.value ?? ''), node.range?.[0] ?? 0)
     if (node.type === 'PLAIN' && /^(~|null|)$/i.test(text)) return undefined
-    const written = new Written(node, text)
+    const written = new SourceScalar(node, text)
     if (written.bytes && !BASE64.test(text.replaceAll(/\s/g, '')))
       this.#findings.error(written.at, 'this is not valid base64, which !!binary requires: encode it again')
     return written
@@ -172,5 +172,5 @@ export class TreeReader {
 }
 
 export function isMapping(tree: unknown): tree is Mapping {
-  return typeof tree === 'object' && tree !== null && !Array.isArray(tree) && !(tree instanceof Written)
+  return typeof tree === 'object' && tree !== null && !Array.isArray(tree) && !(tree instanceof SourceScalar)
 }

@@ -1,5 +1,5 @@
 /** Suggests alternatives for unknown keys, most of which are cloud-init keys, misplaced or misspelled. */
-import { meant } from '../../crds/ignored-settings.ts'
+import { suggestSpelling } from '../../crds/ignored-settings.ts'
 
 /** cloud-init keys and their equivalents here. */
 const CLOUD_INIT: Readonly<Record<string, string>> = {
@@ -103,6 +103,6 @@ export function explainUnknown(section: string, key: string, known: readonly str
   if (section === '' && UNDER_COREOS.includes(key)) return `${key} belongs under coreos and is ignored: move it there`
   if (section === 'coreos' && AT_TOP.includes(key))
     return `${key} belongs at the top and is ignored here: move it to the left, out of coreos`
-  const near = meant(key, known) ?? known.find((each) => each.replaceAll('_', '') === key.replaceAll('_', ''))
+  const near = suggestSpelling(key, known) ?? known.find((each) => each.replaceAll('_', '') === key.replaceAll('_', ''))
   return `unknown key ${name} is ignored: ${near ? `did you mean ${near}?` : `valid keys are ${known.join(', ')}`}`
 }

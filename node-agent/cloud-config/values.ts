@@ -1,20 +1,21 @@
 /** The value types of a cloud-config. Each parses the source text and suggests a fix on error. */
 import * as z from 'zod'
-import { isMapping, Written } from './tree.ts'
+import { isMapping, SourceScalar } from './tree.ts'
 
-type Judge<T> = (written: Written) => { readonly value: T } | { readonly why: string }
+type ScalarParser<T> = (written: SourceScalar) => { readonly value: T } | { readonly why: string }
 
 /** Parses the source text without YAML coercion: `off` and `0644` stay as written. */
-function scalar<T>(wanted: string, judge: Judge<T>) {
+function scalar<T>(wanted: string, judge: ScalarParser<T>) {
   return z.unknown().transform((given, context): T => {
-    const judged = given instanceof Written ? judge(given) : { why: `expected ${wanted}, not ${whatIs(given)}` }
+    const judged =
+      given instanceof SourceScalar ? judge(given) : { why: `expected ${wanted}, not ${describeNonScalar(given)}` }
     if ('value' in judged) return judged.value
     context.addIssue({ code: 'custom', message: judged.why })
     return z.NEVER
   })
 }
 
-function whatIs(given: unknown): string {
+function describeNonScalar(given: unknown): string {
   if (!isMapping(given)) return 'a list: write one value'
   const isMistaken = Object.keys(given).some((key) => key.includes(' '))
   return isMistaken ? 'a mapping (caused by a colon and a space): put quotes around it' : 'a mapping'
@@ -63,7 +64,7 @@ export const checked = (fault: (text: string) => string | undefined) =>
 export function listOf<T extends z.ZodType>(item: T) {
   return z.array(item, {
     error: ({ input }) => {
-      const given = input instanceof Written ? input.text : '-'
+      const given = input instanceof SourceScalar ? input.text : '-'
       return `expected a list: ${given.startsWith('-') ? 'begin each entry with "- "' : `write [${given}]`}`
     },
   })
@@ -73,7 +74,7 @@ export function listOf<T extends z.ZodType>(item: T) {
 export function mappingOf<T extends z.ZodRawShape>(shape: T, what = 'a mapping of keys') {
   return z
     .custom<Record<string, unknown>>(isMapping, {
-      error: ({ input }) => `expected ${what}, not ${input instanceof Written ? input.text : 'a list'}`,
+      error: ({ input }) => `expected ${what}, not ${input instanceof SourceScalar ? input.text : 'a list'}`,
     })
     .pipe(z.strictObject(shape))
 }

@@ -5,7 +5,7 @@ import { posix } from 'node:path'
 import type { Logger } from 'pino'
 import { aborted, sleep, systemClock } from '../../lib/clock.ts'
 import type { Runnable } from '../../lib/runnable.ts'
-import { inTurn, keepConnections, LENIENT } from '../../lib/serve/lenient/connections.ts'
+import { LENIENT, manageConnections, serializeRequests } from '../../lib/serve/lenient/connections.ts'
 import { createPlainServer } from '../../lib/serve.ts'
 import type { ServerList } from '../../lib/server-list.ts'
 import type { OwnTls, Renewal } from '../machine/certificate.ts'
@@ -120,10 +120,10 @@ export async function forwardEtcdV2(options: ForwardOptions): Promise<Forward> {
   options.followTls?.((renewed) => Object.assign(agent.options, renewed))
   const server = createPlainServer(LENIENT, {
     allowedHosts: [host, ...allowedHosts],
-    serve: inTurn((request, response) => void serve(request, response, { servers, agent, limits })),
+    serve: serializeRequests((request, response) => void serve(request, response, { servers, agent, limits })),
     refuse: refuseCaller,
   })
-  const open = keepConnections(server, { max: connections })
+  const open = manageConnections(server, { max: connections })
   await listen(server, host, port)
   return {
     port: (server.address() as AddressInfo).port,

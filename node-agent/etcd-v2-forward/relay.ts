@@ -29,11 +29,11 @@ export interface RelayLimits {
 export async function relay(request: IncomingMessage, response: ServerResponse, upstreams: Upstreams): Promise<void> {
   const failures: string[] = []
   for (const server of upstreams.servers.inOrder()) {
-    const outcome = await askTwice(request, response, server, upstreams)
+    const outcome = await forwardWithRetry(request, response, server, upstreams)
     if (outcome.ended !== 'failed') return
     upstreams.servers.failed(server)
     failures.push(`${server.host}:${server.port}: ${outcome.why}`)
-    if (outcome.sent && !mayRepeat(request)) break
+    if (outcome.sent && !isRetryable(request)) break
   }
   const cause = failures.length === 0 ? 'no API server is known' : failures.join('; ')
   // The unread rest of the body would be parsed as the next request.
@@ -42,18 +42,18 @@ export async function relay(request: IncomingMessage, response: ServerResponse, 
 }
 
 /** Retries once, since the server may have closed an idle connection just as it was reused. */
-async function askTwice(
+async function forwardWithRetry(
   request: IncomingMessage,
   response: ServerResponse,
   server: ServerAddress,
   upstreams: Upstreams,
 ): Promise<Outcome> {
-  const outcome = await ask(request, response, server, upstreams)
-  const isStale = outcome.ended === 'failed' && outcome.reused && mayRepeat(request)
-  return isStale ? await ask(request, response, server, upstreams) : outcome
+  const outcome = await forwardToServer(request, response, server, upstreams)
+  const isStale = outcome.ended === 'failed' && outcome.reused && isRetryable(request)
+  return isStale ? await forwardToServer(request, response, server, upstreams) : outcome
 }
 
-async function ask(
+async function forwardToServer(
   request: IncomingMessage,
   response: ServerResponse,
   server: ServerAddress,
@@ -66,12 +66,12 @@ async function ask(
   response.off('close', attempt.abandon)
   if (outcome.ended !== 'answered') return outcome
   upstreams.servers.answered(server)
-  await passOn(outcome.answer, response)
+  await pipeResponse(outcome.answer, response)
   return outcome
 }
 
 /** Read-only, and without a body that the first attempt has consumed. */
-function mayRepeat({ method = '', headers }: IncomingMessage): boolean {
+function isRetryable({ method = '', headers }: IncomingMessage): boolean {
   const hasBody = headers['content-length'] !== undefined || headers['transfer-encoding'] !== undefined
   return ['GET', 'HEAD', 'OPTIONS'].includes(method) && !hasBody
 }
@@ -106,11 +106,11 @@ function startAttempt(request: IncomingMessage, server: ServerAddress, upstreams
   const { limits } = upstreams
   const upstream = openRequest(request, server, upstreams)
   const progress = { sent: false, isAbandoned: false }
-  let cancel = giveUpAfter(upstream, limits.connectMs, 'timed out connecting')
+  let cancel = destroyAfter(upstream, limits.connectMs, 'timed out connecting')
   onConnected(upstream, () => {
     cancel()
     if (upstream.destroyed) return
-    cancel = giveUpAfter(upstream, limits.headMs, 'timed out waiting for a response')
+    cancel = destroyAfter(upstream, limits.headMs, 'timed out waiting for a response')
     progress.sent = true
     sendBody(request, upstream)
   })
@@ -143,7 +143,7 @@ function openRequest(
   })
 }
 
-function giveUpAfter(upstream: ClientRequest, timeoutMs: number, why: string): () => void {
+function destroyAfter(upstream: ClientRequest, timeoutMs: number, why: string): () => void {
   const timer = setTimeout(() => upstream.destroy(new Error(`${why} (${timeoutMs} ms)`)), timeoutMs)
   return () => clearTimeout(timer)
 }
@@ -167,7 +167,7 @@ function sendBody(request: IncomingMessage, upstream: ClientRequest): void {
 const NEW_LINE = 10
 
 /** Streams the response with backpressure until it ends or fails. A client disconnect aborts the upstream response. */
-function passOn(answer: IncomingMessage, response: ServerResponse): Promise<void> {
+function pipeResponse(answer: IncomingMessage, response: ServerResponse): Promise<void> {
   if (response.destroyed) {
     answer.destroy()
     return Promise.resolve()
@@ -207,15 +207,15 @@ const HOP_BY_HOP: ReadonlySet<string> = new Set([
   ...['te', 'trailer', 'transfer-encoding', 'upgrade'],
 ])
 /** Node has already sent "100 Continue". */
-const ANSWERED_HERE: ReadonlySet<string> = new Set(['expect'])
+const LOCALLY_HANDLED_HEADERS: ReadonlySet<string> = new Set(['expect'])
 /** The server would trust these identity headers because of the agent's certificate. */
-const OURS_TO_SAY = /^(?:x-forwarded-|x-flotilla-|x-remote-|impersonate-|forwarded$)/
+const RESERVED_HEADERS = /^(?:x-forwarded-|x-flotilla-|x-remote-|impersonate-|forwarded$)/
 
 /** Flat `[name, value, …]`, with the original case. */
 type RawHeaders = readonly string[]
 
 export function responseHeaders(raw: RawHeaders): string[] {
-  const dropped = droppedBy(raw)
+  const dropped = hopByHopHeaders(raw)
   return pairs(raw)
     .filter(([name]) => !dropped.has(name.toLowerCase()))
     .flat()
@@ -224,24 +224,24 @@ export function responseHeaders(raw: RawHeaders): string[] {
 /**
  * The headers that the v2 API reads. Others, such as cookies, are dropped if long, since the server limits header size.
  */
-const READ: ReadonlySet<string> = new Set(['host', 'origin', 'content-type', 'content-length', 'authorization'])
+const API_HEADERS: ReadonlySet<string> = new Set(['host', 'origin', 'content-type', 'content-length', 'authorization'])
 const MAX_UNREAD_CHARS = 1024
 
 /** Repeated headers keep all their values. */
 export function requestHeaders(raw: RawHeaders): Record<string, string[]> {
-  const dropped = droppedBy(raw)
+  const dropped = hopByHopHeaders(raw)
   const headers: Record<string, string[]> = Object.create(null)
   for (const [name, value] of pairs(raw)) {
     const lower = name.toLowerCase()
-    if (dropped.has(lower) || ANSWERED_HERE.has(lower) || OURS_TO_SAY.test(lower)) continue
-    if (!READ.has(lower) && value.length > MAX_UNREAD_CHARS) continue
+    if (dropped.has(lower) || LOCALLY_HANDLED_HEADERS.has(lower) || RESERVED_HEADERS.test(lower)) continue
+    if (!API_HEADERS.has(lower) && value.length > MAX_UNREAD_CHARS) continue
     headers[lower] = [...(headers[lower] ?? []), value]
   }
   return headers
 }
 
 /** The standard hop-by-hop headers and those listed in Connection. */
-function droppedBy(raw: RawHeaders): ReadonlySet<string> {
+function hopByHopHeaders(raw: RawHeaders): ReadonlySet<string> {
   const named = pairs(raw)
     .filter(([name]) => name.toLowerCase() === 'connection')
     .flatMap(([, value]) => value.split(',').map((token) => token.trim().toLowerCase()))
@@ -254,11 +254,11 @@ function pairs(raw: RawHeaders): [string, string][] {
 }
 
 /** etcd's error code for temporary unavailability. With status 503, clients try their next endpoint. */
-const NOT_NOW = 300
+const RAFT_INTERNAL_ERROR = 300
 
 function sendUnavailable(response: ServerResponse, path: string, cause: string): void {
   const isHealth = path.startsWith('/health')
-  const body = { errorCode: NOT_NOW, message: 'Raft Internal Error', cause, index: 0 }
+  const body = { errorCode: RAFT_INTERNAL_ERROR, message: 'Raft Internal Error', cause, index: 0 }
   if (!isHealth) response.setHeader('X-Etcd-Index', '0')
   if (isHealth) sendText(response, 503, '{"health":"false"}')
   else send(response, 503, 'application/json', `${JSON.stringify(body)}\n`)

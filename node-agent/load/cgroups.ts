@@ -28,12 +28,14 @@ export function openCgroups(root = '/sys/fs/cgroup'): Cgroups {
   }
   return {
     usageOf: (group, known) => {
-      const cpuNs = numberIn(read(group, 'cpuacct', 'cpuacct.usage')) ?? cpuNsIn(read(group, 'unified', 'cpu.stat'))
+      const cpuNs =
+        parseCounter(read(group, 'cpuacct', 'cpuacct.usage')) ?? parseCpuStat(read(group, 'unified', 'cpu.stat'))
       if (cpuNs !== undefined && cpuNs === known?.cpuNs) return known
       const memory =
         memoryV1(read(group, 'memory', 'memory.usage_in_bytes'), () => read(group, 'memory', 'memory.stat')) ??
         memoryV2(read(group, 'unified', 'memory.current'), () => read(group, 'unified', 'memory.stat'))
-      const tasks = numberIn(read(group, 'pids', 'pids.current')) ?? numberIn(read(group, 'unified', 'pids.current'))
+      const tasks =
+        parseCounter(read(group, 'pids', 'pids.current')) ?? parseCounter(read(group, 'unified', 'pids.current'))
       return { cpuNs, memory, tasks }
     },
     units: (from) => {
@@ -45,7 +47,7 @@ export function openCgroups(root = '/sys/fs/cgroup'): Cgroups {
 }
 
 /** Parses `/proc/PID/cgroup`. */
-export function groupIn(text: string): Group {
+export function parseProcCgroup(text: string): Group {
   const paths = new Map<string, string>()
   for (const line of text.split('\n')) {
     const [, trees, path] = /^\d+:([^:]*):(.+)$/.exec(line) ?? []
@@ -56,7 +58,7 @@ export function groupIn(text: string): Group {
 
 /** Only slices contain units; deeper cgroups belong to their unit. */
 function collectUnits(tree: string, path: string, found: Map<string, Group>): void {
-  for (const name of foldersIn(join(tree, path))) {
+  for (const name of listDirectories(join(tree, path))) {
     const below = join(path, name)
     if (name.endsWith('.slice')) collectUnits(tree, below, found)
     // systemd prefixes `_` to names that could collide with the kernel's control files.
@@ -64,7 +66,7 @@ function collectUnits(tree: string, path: string, found: Map<string, Group>): vo
   }
 }
 
-function foldersIn(path: string): string[] {
+function listDirectories(path: string): string[] {
   try {
     return readdirSync(path, { withFileTypes: true }).flatMap((entry) => (entry.isDirectory() ? entry.name : []))
   } catch {
@@ -82,11 +84,11 @@ export function readText(path: string): string {
   }
 }
 
-function numberIn(text: string): number | undefined {
+function parseCounter(text: string): number | undefined {
   return /^\d+\s*$/.test(text) ? Number(text) : undefined
 }
 
-function cpuNsIn(stat: string): number | undefined {
+function parseCpuStat(stat: string): number | undefined {
   const microseconds = fieldOf(stat, 'usage_usec')
   return microseconds === undefined ? undefined : microseconds * 1_000
 }
@@ -104,7 +106,7 @@ function memoryOf(
   stat: () => string,
   names: { readonly idle: string; readonly rss: string },
 ): MemoryUsage | undefined {
-  const usageBytes = numberIn(usage)
+  const usageBytes = parseCounter(usage)
   if (usageBytes === undefined) return undefined
   const text = stat()
   const workingSetBytes = Math.max(0, usageBytes - (fieldOf(text, names.idle) ?? 0))

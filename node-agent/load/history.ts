@@ -3,7 +3,7 @@
  * aligned to the wall clock, so that series from different machines can be combined.
  */
 import type { LoadSeries } from '../../lib/load-history.ts'
-import type { Look } from './look.ts'
+import type { UsageSample } from './look.ts'
 import type { Usage } from './usage.ts'
 
 export const STEP_MS = 10_000
@@ -19,7 +19,7 @@ type Point = Readonly<Partial<Record<Field, number | undefined>>>
 /** `''` for the machine, `unit/NAME` or `pod/UID`. */
 export type Subject = '' | `unit/${string}` | `pod/${string}`
 
-interface Track {
+interface SeriesBuffer {
   readonly fields: readonly Field[]
   /** Consecutive ring buffers, one per field. NaN marks a missing point. */
   readonly values: Float32Array
@@ -28,13 +28,13 @@ interface Track {
 }
 
 export class LoadHistory {
-  readonly #tracks = new Map<Subject, Track>()
+  readonly #tracks = new Map<Subject, SeriesBuffer>()
   /** Steps are counted from the epoch. */
   #first = 0
   #last = 0
 
   /** Records the usage between two samples. */
-  record(before: Look, now: Look): void {
+  record(before: UsageSample, now: UsageSample): void {
     const step = Math.round(Date.parse(now.time) / STEP_MS)
     // The clock was set back, so the existing points are out of order.
     if (step <= this.#last) this.#tracks.clear()
@@ -65,7 +65,7 @@ export class LoadHistory {
     const track = this.#tracks.get(subject)
     const pointsOf = (field: Field, at: number) =>
       Array.from({ length: count }, (_, index) =>
-        shown(field, track?.values[at * POINTS + ((first + index) % POINTS)] ?? Number.NaN),
+        roundValue(field, track?.values[at * POINTS + ((first + index) % POINTS)] ?? Number.NaN),
       )
     const fields = subject === '' ? MACHINE : GROUP
     return {
@@ -76,24 +76,24 @@ export class LoadHistory {
   }
 }
 
-function clear({ fields, values }: Track, from: number, to: number): void {
+function clear({ fields, values }: SeriesBuffer, from: number, to: number): void {
   for (let step = from; step <= to; step++)
     for (let at = 0; at < fields.length; at++) values[at * POINTS + (step % POINTS)] = Number.NaN
 }
 
 /** Rounds bytes to integers and cores to four decimal places. */
-function shown(field: Field, value: number): number | null {
+function roundValue(field: Field, value: number): number | null {
   if (Number.isNaN(value)) return null
   return field === 'cpu' ? Math.round(value * 1e4) / 1e4 : Math.round(value)
 }
 
-function* pointsOf(before: Look, now: Look): Generator<readonly [Subject, Point]> {
+function* pointsOf(before: UsageSample, now: UsageSample): Generator<readonly [Subject, Point]> {
   const seconds = (now.atMs - before.atMs) / 1_000
   const groupPoint = (usage: Usage, earlier: Usage | undefined): Point => ({
     cpu: rate(earlier?.cpuNs, usage.cpuNs, seconds * 1e9),
     memory: usage.memory?.workingSetBytes,
   })
-  const traffic = ({ interfaces, outside }: Look) => interfaces.find(({ name }) => name === outside)
+  const traffic = ({ interfaces, outside }: UsageSample) => interfaces.find(({ name }) => name === outside)
   const [earlier, later] = [traffic(before), traffic(now)]
   yield [
     '',

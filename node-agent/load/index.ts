@@ -12,7 +12,7 @@ import type { ObservedPod } from '../pods/observed-pod.ts'
 import type { UnitDriver } from '../units/driver.ts'
 import { openCgroups } from './cgroups.ts'
 import { LoadHistory, STEP_MS, type Subject } from './history.ts'
-import { type Look, lookAt } from './look.ts'
+import { takeSample, type UsageSample } from './look.ts'
 import { summarize } from './summarize.ts'
 
 interface LoadOptions {
@@ -33,21 +33,21 @@ export interface MachineLoad {
 }
 
 /** A shorter sampling window is too noisy. */
-const LEAST_WINDOW_MS = 1_000
+const MIN_WINDOW_MS = 1_000
 /** An older sample does not reflect current usage. */
-const LONGEST_WINDOW_MS = 60_000
+const MAX_WINDOW_MS = 60_000
 /** The sampling window, and thus the latency, of the first request. */
 const FIRST_WINDOW_MS = 500
 
 export function machineLoad(options: LoadOptions): MachineLoad {
   const cgroups = openCgroups()
-  const look = (known?: Look) => lookAt({ ...options, cgroups }, known)
-  let before: Look | undefined
-  let newest: Look | undefined
+  const look = (known?: UsageSample) => takeSample({ ...options, cgroups }, known)
+  let before: UsageSample | undefined
+  let newest: UsageSample | undefined
   const ageMs = () => (newest === undefined ? Number.POSITIVE_INFINITY : performance.now() - newest.atMs)
   const measure = async (): Promise<StatsSummary> => {
-    if (before === undefined || newest === undefined || ageMs() >= LEAST_WINDOW_MS) {
-      if (newest === undefined || ageMs() > LONGEST_WINDOW_MS) {
+    if (before === undefined || newest === undefined || ageMs() >= MIN_WINDOW_MS) {
+      if (newest === undefined || ageMs() > MAX_WINDOW_MS) {
         newest = await look()
         await delay(FIRST_WINDOW_MS)
       }
@@ -64,13 +64,15 @@ export function machineLoad(options: LoadOptions): MachineLoad {
       })
       return measuring
     },
-    ...remembering(look),
+    ...createHistoryRecorder(look),
   }
 }
 
-function remembering(look: (known?: Look) => Promise<Look>): Pick<MachineLoad, 'history' | 'remember'> {
+function createHistoryRecorder(
+  look: (known?: UsageSample) => Promise<UsageSample>,
+): Pick<MachineLoad, 'history' | 'remember'> {
   const history = new LoadHistory()
-  let last: Look | undefined
+  let last: UsageSample | undefined
   const start = async (signal: AbortSignal): Promise<void> => {
     last = await look()
     while (await sleep(systemClock, untilNextStepMs(Date.now()), signal)) {

@@ -6,11 +6,11 @@ import type { FsStats, InterfaceStats } from '../../lib/stats-summary.ts'
 import type { EngineContainer } from '../pods/engine.ts'
 import { isRunning, type ObservedPod } from '../pods/observed-pod.ts'
 import type { UnitDriver } from '../units/driver.ts'
-import { type Cgroups, groupIn, readText } from './cgroups.ts'
-import { busyNs, type DiskTraffic, defaultInterface, diskTraffic, machineMemory, traffic } from './proc.ts'
+import { type Cgroups, parseProcCgroup, readText } from './cgroups.ts'
+import { busyNs, type DiskTraffic, defaultInterface, diskTraffic, machineMemory, parseNetDev } from './proc.ts'
 import type { Usage } from './usage.ts'
 
-export interface Look {
+export interface UsageSample {
   /** Monotonic time. */
   readonly atMs: number
   readonly time: string
@@ -21,24 +21,24 @@ export interface Look {
   /** The interface of the default route. */
   readonly outside: string | undefined
   readonly units: ReadonlyMap<string, Usage>
-  readonly pods: readonly PodLook[]
+  readonly pods: readonly PodSample[]
 }
 
-export interface PodLook {
+export interface PodSample {
   readonly pod: Pick<ObservedPod, 'uid' | 'namespace' | 'name'>
   readonly startedAt: string
   /** By container ID. */
-  readonly containers: ReadonlyMap<string, ContainerLook>
+  readonly containers: ReadonlyMap<string, ContainerSample>
   /** Undefined if the pod has no network namespace of its own. */
   readonly interfaces: readonly InterfaceStats[] | undefined
 }
 
-interface ContainerLook extends Usage {
+interface ContainerSample extends Usage {
   readonly name: string
   readonly startedAt: string
 }
 
-interface LookOptions {
+interface SampleOptions {
   readonly cgroups: Cgroups
   readonly driver: Pick<UnitDriver, 'usage'>
   readonly pods: () => readonly ObservedPod[]
@@ -46,7 +46,10 @@ interface LookOptions {
 }
 
 /** Never rejects: unavailable values are omitted. Idle units and containers may reuse their values from `known`. */
-export async function lookAt({ cgroups, driver, pods, dataDir }: LookOptions, known?: Look): Promise<Look> {
+export async function takeSample(
+  { cgroups, driver, pods, dataDir }: SampleOptions,
+  known?: UsageSample,
+): Promise<UsageSample> {
   const containers = new Map(known?.pods.flatMap((pod) => [...pod.containers]))
   const [units, disk] = await Promise.all([
     driver.usage(known?.units).catch(() => new Map<string, Usage>()),
@@ -58,10 +61,10 @@ export async function lookAt({ cgroups, driver, pods, dataDir }: LookOptions, kn
     machine: machineUsage(cgroups),
     ...(disk && { disk }),
     disks: diskTraffic(readText('/proc/diskstats'), isDisk),
-    interfaces: traffic(readText('/proc/net/dev')),
+    interfaces: parseNetDev(readText('/proc/net/dev')),
     outside: defaultInterface(readText('/proc/net/route')),
     units,
-    pods: pods().flatMap((pod) => podLook(cgroups, pod, containers) ?? []),
+    pods: pods().flatMap((pod) => samplePod(cgroups, pod, containers) ?? []),
   }
 }
 
@@ -69,7 +72,7 @@ export async function lookAt({ cgroups, driver, pods, dataDir }: LookOptions, kn
  * Prefers the root cgroup, because /proc shows the whole host inside a container or isolated machine. On the host's
  * real root, cgroup v2 reports no memory.
  */
-function machineUsage(cgroups: Cgroups): Look['machine'] {
+function machineUsage(cgroups: Cgroups): UsageSample['machine'] {
   const root = cgroups.usageOf(() => '/')
   return {
     cpuNs: root.cpuNs ?? busyNs(readText('/proc/stat')),
@@ -95,27 +98,27 @@ async function diskOf(path: string): Promise<Omit<FsStats, 'time'>> {
   }
 }
 
-function podLook(cgroups: Cgroups, pod: ObservedPod, known: PodLook['containers']): PodLook | undefined {
+function samplePod(cgroups: Cgroups, pod: ObservedPod, known: PodSample['containers']): PodSample | undefined {
   const sandbox = pod.sandboxes.find(isRunning)
   if (sandbox === undefined) return undefined
   const running = [...pod.containers].flatMap(([name, [newest]]) =>
     newest && isRunning(newest)
-      ? ([[newest.id, containerLook(cgroups, name, newest, known.get(newest.id))]] as const)
+      ? ([[newest.id, sampleContainer(cgroups, name, newest, known.get(newest.id))]] as const)
       : [],
   )
   return {
     pod,
     startedAt: sandbox.startedAt ?? '',
     containers: new Map(running),
-    interfaces: sandbox.address ? traffic(readText(`/proc/${sandbox.pid}/net/dev`)) : undefined,
+    interfaces: sandbox.address ? parseNetDev(readText(`/proc/${sandbox.pid}/net/dev`)) : undefined,
   }
 }
 
-function containerLook(
+function sampleContainer(
   cgroups: Cgroups,
   name: string,
   { pid, startedAt = '' }: EngineContainer,
   known: Usage | undefined,
-): ContainerLook {
-  return { ...cgroups.usageOf(groupIn(readText(`/proc/${pid}/cgroup`)), known), name, startedAt }
+): ContainerSample {
+  return { ...cgroups.usageOf(parseProcCgroup(readText(`/proc/${pid}/cgroup`)), known), name, startedAt }
 }

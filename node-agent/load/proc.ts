@@ -35,7 +35,7 @@ export interface InterfaceTraffic {
 }
 
 /** Parses `/proc/net/dev` or `/proc/PID/net/dev`, excluding loopback. */
-export function traffic(dev: string): readonly InterfaceTraffic[] {
+export function parseNetDev(dev: string): readonly InterfaceTraffic[] {
   return dev.split('\n').flatMap((line) => {
     const [, name = 'lo', counts = ''] = /^ *([^\s:]+): *(\d.*)$/.exec(line) ?? []
     const [rxBytes = 0, , rxErrors = 0, , , , , , txBytes = 0, , txErrors = 0] = counts.split(/ +/).map(Number)

@@ -9,10 +9,10 @@ import type {
   Stats,
   StatsSummary,
 } from '../../lib/stats-summary.ts'
-import type { Look, PodLook } from './look.ts'
+import type { PodSample, UsageSample } from './look.ts'
 import type { MemoryUsage, Usage } from './usage.ts'
 
-export function summarize(nodeName: string, before: Look, now: Look): StatsSummary {
+export function summarize(nodeName: string, before: UsageSample, now: UsageSample): StatsSummary {
   const { time, machine, disk } = now
   const windowMs = now.atMs - before.atMs
   const statsOf = (usage: Usage, earlier: Usage | undefined): Stats => ({
@@ -20,7 +20,7 @@ export function summarize(nodeName: string, before: Look, now: Look): StatsSumma
     ...(usage.memory && { memory: { time, ...usage.memory } }),
   })
   const earlierContainers = new Map(before.pods.flatMap(({ containers }) => [...containers]))
-  const containersOf = ({ containers }: PodLook): ContainerStats[] =>
+  const containersOf = ({ containers }: PodSample): ContainerStats[] =>
     [...containers].map(([id, { name, startedAt, ...usage }]) => ({
       name,
       startTime: startedAt,
@@ -61,7 +61,7 @@ function networkStats(time: string, interfaces: readonly InterfaceStats[], main:
 
 function podStats(
   time: string,
-  { pod, startedAt, containers: looks, interfaces }: PodLook,
+  { pod, startedAt, containers: looks, interfaces }: PodSample,
   containers: ContainerStats[],
 ): PodStats {
   const { name, namespace, uid } = pod

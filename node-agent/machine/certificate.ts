@@ -6,7 +6,7 @@ import { randomBytes, X509Certificate } from 'node:crypto'
 import type { Logger } from 'pino'
 import { MACHINE_SIGNER } from '../../crds/bootstrap-token.ts'
 import { CertificateSigningRequest } from '../../crds/index.ts'
-import { certificatesIn, keyHash, newRequest, renewalDueMs, type Subject } from '../../lib/certificates.ts'
+import { createCsr, keyHash, renewalDueMs, type Subject, splitPemCertificates } from '../../lib/certificates.ts'
 import type { ApiReader, ApiWriter } from '../../lib/client.ts'
 import { sleep, systemClock } from '../../lib/clock.ts'
 import { writeDurable } from '../../lib/durable-file.ts'
@@ -31,9 +31,9 @@ export interface CertificateOptions {
 /** The request was denied. The message gives the reason and the next step. */
 export class RequestDenied extends Error {}
 
-const LOOK_EVERY_MS = 50
-const LOOK_SLOWLY_MS = 1_000
-const AT_ONCE_MS = 3_000
+const POLL_MS = 50
+const SLOW_POLL_MS = 1_000
+const AUTO_APPROVAL_MS = 3_000
 
 /** The certificate with its chain, PEM. Rejects with a RequestDenied, an ApiError, or the signal's reason. */
 export async function requestCertificate(options: CertificateOptions): Promise<string> {
@@ -43,7 +43,7 @@ export async function requestCertificate(options: CertificateOptions): Promise<s
     {
       metadata: { name: `${host}-${randomBytes(4).toString('hex')}` },
       spec: {
-        request: Buffer.from(await newRequest(key, subject)).toString('base64'),
+        request: Buffer.from(await createCsr(key, subject)).toString('base64'),
         signerName,
         usages: ['digital signature', 'client auth', 'server auth'],
       },
@@ -56,11 +56,11 @@ export async function requestCertificate(options: CertificateOptions): Promise<s
     if (status?.certificate) return Buffer.from(status.certificate, 'base64').toString()
     const denied = status?.conditions?.find(({ type }) => type === 'Denied' || type === 'Failed')
     if (denied) throw new RequestDenied(denied.message || `the request ${metadata.name} was denied`)
-    if (!isSlow && performance.now() - begun > AT_ONCE_MS) {
+    if (!isSlow && performance.now() - begun > AUTO_APPROVAL_MS) {
       isSlow = true
       onWaiting?.(metadata.name)
     }
-    if (!(await sleep(systemClock, isSlow ? LOOK_SLOWLY_MS : LOOK_EVERY_MS, signal))) throw signal.reason
+    if (!(await sleep(systemClock, isSlow ? SLOW_POLL_MS : POLL_MS, signal))) throw signal.reason
   }
 }
 
@@ -97,7 +97,7 @@ const RETRIES_PER_LIFE = 100
 const EXPIRED_RETRY_MS = 10_000
 const MAX_SLEEP_MS = 86_400_000
 /** Backoff while a CA rotation waits for this machine. */
-const WANTED_RETRIES = { firstMs: 1_000, maxMs: 300_000 }
+const CA_ROTATION_BACKOFF = { firstMs: 1_000, maxMs: 300_000 }
 
 /** Renews the machine's certificate after two thirds of its lifetime, and when the fleet's CAs change. */
 export function certificateRenewal(options: RenewalOptions): Renewal {
@@ -108,7 +108,7 @@ export function certificateRenewal(options: RenewalOptions): Renewal {
   let wanted: string | undefined
   const isWanted = () => wanted !== undefined && wanted !== authoritiesOf(own).join()
   const renew = async (signal: AbortSignal): Promise<void> => {
-    own = await renewed(options, own, signal)
+    own = await renewCertificate(options, own, signal)
     log.info({ until: new X509Certificate(own.cert).validTo }, "renewed the machine's certificate")
     for (const listener of listeners) listener(own)
   }
@@ -126,7 +126,7 @@ export function certificateRenewal(options: RenewalOptions): Renewal {
       if (own !== tls) listener(own)
     },
     start: async (signal) => {
-      const pause = createBackoff(WANTED_RETRIES)
+      const pause = createBackoff(CA_ROTATION_BACKOFF)
       while (!signal.aborted) {
         const current = new X509Certificate(own.cert)
         const dueInMs = renewalDueMs(current) - Date.now()
@@ -158,11 +158,11 @@ function retryMs({ validFrom, validTo }: X509Certificate): number {
 }
 
 /** Stores the CAs first, so that after a crash in between the machine and the server still trust each other. */
-async function renewed(options: RenewalOptions, own: OwnTls, signal: AbortSignal): Promise<OwnTls> {
+async function renewCertificate(options: RenewalOptions, own: OwnTls, signal: AbortSignal): Promise<OwnTls> {
   const { client, machineName: host, subject, certificateFile, keepTrust } = options
   const key = String(own.key)
   const cert = await requestCertificate({ client, host, signerName: MACHINE_SIGNER, subject, key, signal })
-  const shown = certificatesIn(cert).slice(1)
+  const shown = splitPemCertificates(cert).slice(1)
   const authorities = shown.filter((one) => new X509Certificate(one).checkIssued(new X509Certificate(one))).join('')
   const ca = authorities || String(own.ca)
   if (ca !== String(own.ca)) await keepTrust(ca)
@@ -172,7 +172,7 @@ async function renewed(options: RenewalOptions, own: OwnTls, signal: AbortSignal
 
 function authoritiesOf({ cert, ca }: OwnTls): string[] {
   const leaf = new X509Certificate(cert)
-  const keys = certificatesIn(String(ca)).map((one) => new X509Certificate(one).publicKey)
+  const keys = splitPemCertificates(String(ca)).map((one) => new X509Certificate(one).publicKey)
   const signed = keys.filter((key) => leaf.verify(key))
   return [...new Set([...signed, ...keys].map(keyHash))]
 }

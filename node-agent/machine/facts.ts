@@ -11,10 +11,10 @@ import {
   totalmem,
 } from 'node:os'
 import { promisify } from 'node:util'
-import { rangeAround, rangeText } from '../../crds/ipv4-range.ts'
+import { parseEnclosingRange, rangeText } from '../../crds/ipv4-range.ts'
 import type { Machine } from '../../crds/machine.ts'
-import { outsideAddress } from '../../lib/own-address.ts'
-import { isOfFleet } from '../network/names.ts'
+import { findExternalAddress } from '../../lib/own-address.ts'
+import { isPodNetworkLink } from '../network/names.ts'
 
 type Status = NonNullable<Machine['status']>
 
@@ -56,7 +56,7 @@ export async function readFacts(options: {
   return {
     machineID,
     bootID,
-    addresses: addresses(hostname(), options.address ?? outsideAddress(ownInterfaces())),
+    addresses: addresses(hostname(), options.address ?? findExternalAddress(ownInterfaces())),
     networks: networks(ownInterfaces()),
     ...resources(availableParallelism(), totalmem()),
     ...os,
@@ -101,7 +101,7 @@ type Interfaces = NodeJS.Dict<NetworkInterfaceInfo[]>
 
 /** Excludes the interfaces of the fleet network. */
 function ownInterfaces(): Interfaces {
-  return Object.fromEntries(Object.entries(networkInterfaces()).filter(([name]) => !isOfFleet(name)))
+  return Object.fromEntries(Object.entries(networkInterfaces()).filter(([name]) => !isPodNetworkLink(name)))
 }
 
 /** The machine's IPv4 subnets, sorted. */
@@ -109,7 +109,7 @@ export function networks(interfaces: Interfaces): string[] {
   const found = Object.values(interfaces).flatMap((infos = []) =>
     infos.filter(({ family, internal }) => family === 'IPv4' && !internal),
   )
-  const ranges = found.flatMap(({ cidr }) => rangeAround(cidr ?? '') ?? [])
+  const ranges = found.flatMap(({ cidr }) => parseEnclosingRange(cidr ?? '') ?? [])
   return [...new Set(ranges.map((range) => rangeText(range)))].toSorted()
 }
 

@@ -29,10 +29,10 @@ const TIMEOUT_MS = 1_000
 const RETRY_MS = 2_000
 
 export function heartbeat(options: HeartbeatOptions): Runnable {
-  return { name: 'heartbeat', start: (signal) => beat(options, signal) }
+  return { name: 'heartbeat', start: (signal) => runHeartbeat(options, signal) }
 }
 
-async function beat(options: HeartbeatOptions, signal: AbortSignal): Promise<void> {
+async function runHeartbeat(options: HeartbeatOptions, signal: AbortSignal): Promise<void> {
   const everyMs = options.leaseDurationMs / RENEWALS_PER_LEASE
   let failures = 0
   const logFailure = failureLogger(options.log)
@@ -40,7 +40,7 @@ async function beat(options: HeartbeatOptions, signal: AbortSignal): Promise<voi
     const beganMs = performance.now()
     try {
       // Read first: a machine that can send but not receive would otherwise keep renewing over its open connections.
-      if (failures > 0) await ask(options, signal)
+      if (failures > 0) await probeServer(options, signal)
       const sentAtUs = monotonicUs()
       await renew(options, signal)
       // Not awaited: a slow service manager must not delay the next heartbeat.
@@ -73,13 +73,13 @@ function failureLogger(log: Logger): (error: unknown, failures: number) => void 
 }
 
 /** Resolves on any response from the server. */
-async function ask(options: HeartbeatOptions, signal: AbortSignal): Promise<void> {
-  await options.client.get(Lease, options.machineName, callOf(options, signal)).catch((error: unknown) => {
+async function probeServer(options: HeartbeatOptions, signal: AbortSignal): Promise<void> {
+  await options.client.get(Lease, options.machineName, requestOptions(options, signal)).catch((error: unknown) => {
     if (!isApiError(error)) throw error
   })
 }
 
-function callOf({ leaseDurationMs }: HeartbeatOptions, signal: AbortSignal) {
+function requestOptions({ leaseDurationMs }: HeartbeatOptions, signal: AbortSignal) {
   const timeoutMs = Math.min(scaledTimeout(TIMEOUT_MS, leaseDurationMs), leaseDurationMs / RENEWALS_PER_LEASE)
   return { namespace: MACHINE_LEASES, timeoutMs, signal }
 }
@@ -92,7 +92,7 @@ async function renew(options: HeartbeatOptions, signal: AbortSignal): Promise<vo
     leaseDurationSeconds: Math.max(1, Math.ceil(leaseDurationMs / 1000)),
     renewTime: now,
   }
-  const call = callOf(options, signal)
+  const call = requestOptions(options, signal)
   try {
     await client.patch(Lease, machineName, { type: 'merge', body: { spec }, ...call })
   } catch (error) {

@@ -37,7 +37,7 @@ const DEADLINE_MS = 1_000
  * Resolves when no other live machine uses the name, or `signal` aborts. Does not wait if the server is unreachable at
  * startup: the cached objects were scheduled to this machine.
  */
-export async function nameIsOurs(options: NameGuardOptions, signal: AbortSignal): Promise<void> {
+export async function waitUntilNameIsFree(options: NameGuardOptions, signal: AbortSignal): Promise<void> {
   const { machineName, machineID, leaseDurationMs, log, clock = systemClock } = options
   const other = await otherOwner(options, signal)
   if (other === undefined) return
@@ -98,7 +98,7 @@ export interface Registration extends Runnable {
   readonly wake: () => void
 }
 
-const LOOK_EVERY_MS = 60_000
+const RESYNC_MS = 60_000
 const RETRY_MS = 1_000
 /** A service manager that restarts within this window causes one write instead of two. */
 const COALESCE_MS = 50
@@ -151,7 +151,7 @@ async function attempt(
 ): Promise<number> {
   try {
     await work()
-    return LOOK_EVERY_MS
+    return RESYNC_MS
   } catch (error) {
     if (!signal.aborted) tell(error)
     return RETRY_MS

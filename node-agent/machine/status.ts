@@ -4,7 +4,7 @@ import { AUTHORITIES_ANNOTATION } from '../../crds/authority.ts'
 import type { Machine } from '../../crds/machine.ts'
 import type { Condition } from '../../crds/metadata.ts'
 import { type NewCondition, setCondition } from '../../lib/conditions.ts'
-import type { NamesState } from '../names/name-servers.ts'
+import type { DnsState } from '../names/name-servers.ts'
 import type { EngineState } from '../pods/engine.ts'
 import { MAX_PODS } from '../pods/room.ts'
 import type { ManifestState } from '../static/index.ts'
@@ -20,7 +20,7 @@ const NETWORK_READY = 'NetworkReady'
 const NAMES_READY = 'NamesReady'
 /** Present only if the machine has static manifests. */
 const MANIFESTS_READ = 'ManifestsRead'
-const SOMETIMES: readonly string[] = [NETWORK_READY, NAMES_READY, MANIFESTS_READ]
+const OPTIONAL_CONDITIONS: readonly string[] = [NETWORK_READY, NAMES_READY, MANIFESTS_READ]
 
 type Status = NonNullable<Machine['status']>
 
@@ -34,7 +34,7 @@ export interface MachineFacts {
   readonly network?:
     | { readonly isReady: boolean; readonly reason?: string | undefined; readonly message: string }
     | undefined
-  readonly names?: NamesState | undefined
+  readonly names?: DnsState | undefined
   /** MemoryPressure and DiskPressure; healthy when False. */
   readonly pressure?: readonly NewCondition[]
   readonly manifests?: ManifestState | undefined
@@ -78,15 +78,15 @@ export function statusChange(
   )
   if (changed.length === 0) return undefined
   return Object.fromEntries(
-    changed.map(([field, value]) => [field, field === 'update' ? replacing(before.update, value) : value]),
+    changed.map(([field, value]) => [field, field === 'update' ? replacementPatch(before.update, value) : value]),
   )
 }
 
 /** Builds a merge patch that replaces the whole value. */
-function replacing(before: unknown, after: unknown): unknown {
+function replacementPatch(before: unknown, after: unknown): unknown {
   if (!isFields(before) || !isFields(after)) return after
   const gone = Object.keys(before).filter((field) => after[field] === undefined)
-  const kept = Object.entries(after).map(([field, value]) => [field, replacing(before[field], value)])
+  const kept = Object.entries(after).map(([field, value]) => [field, replacementPatch(before[field], value)])
   return { ...Object.fromEntries(kept), ...Object.fromEntries(gone.map((field) => [field, null])) }
 }
 
@@ -116,12 +116,14 @@ function conditionsOf(
     (all, one) => setCondition(all, { ...one, ...about }, now),
     setCondition(before, { type: 'Ready', ...about, ...ready }, now),
   )
-  const others = said.filter(({ type }) => !SOMETIMES.includes(type) && (type !== DOCKER_READY || docker === undefined))
+  const others = said.filter(
+    ({ type }) => !OPTIONAL_CONDITIONS.includes(type) && (type !== DOCKER_READY || docker === undefined),
+  )
   const sometimes = [
     ...(network === undefined ? [] : [{ type: NETWORK_READY, ...about, ...networkReady(network) }]),
     ...(names === undefined ? [] : [{ type: NAMES_READY, ...about, ...namesReady(names) }]),
     ...(manifests?.files ? [{ type: MANIFESTS_READ, ...about, ...manifestsRead(manifests) }] : []),
-    ...(docker === undefined || isAsleep(docker) ? [] : [{ type: DOCKER_READY, ...about, ...dockerReady(docker) }]),
+    ...(docker === undefined || isUnused(docker) ? [] : [{ type: DOCKER_READY, ...about, ...dockerReady(docker) }]),
   ]
   return [
     ...others,
@@ -141,25 +143,25 @@ function networkReady({ isReady, reason, message }: NonNullable<MachineFacts['ne
     : { status: 'False' as const, reason: reason ?? 'NotInNetwork', message }
 }
 
-function namesReady({ isReady, message }: NamesState) {
+function namesReady({ isReady, message }: DnsState) {
   return isReady
     ? { status: 'True' as const, reason: 'PassedOver', message }
     : { status: 'False' as const, reason: 'LeadsBack', message }
 }
 
-const MAX_TROUBLES = 3
+const MAX_LISTED_ERRORS = 3
 const MAX_MESSAGE = 2_000
 
 function manifestsRead({ files, troubles }: ManifestState) {
   const message = `${files} ${files === 1 ? 'file' : 'files'} read`
   if (troubles.length === 0) return { status: 'True' as const, reason: 'Read', message }
-  const more = troubles.length > MAX_TROUBLES ? ` and ${troubles.length - MAX_TROUBLES} more` : ''
-  const said = troubles.slice(0, MAX_TROUBLES).join('; ').slice(0, MAX_MESSAGE)
+  const more = troubles.length > MAX_LISTED_ERRORS ? ` and ${troubles.length - MAX_LISTED_ERRORS} more` : ''
+  const said = troubles.slice(0, MAX_LISTED_ERRORS).join('; ').slice(0, MAX_MESSAGE)
   return { status: 'False' as const, reason: 'BrokenFile', message: `${said}${more}` }
 }
 
 /** Docker is installed and no pod has needed it. */
-function isAsleep({ isUsed, trouble }: EngineState): boolean {
+function isUnused({ isUsed, trouble }: EngineState): boolean {
   return !isUsed && trouble === undefined
 }
 

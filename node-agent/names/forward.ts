@@ -31,7 +31,7 @@ export function createForwarder(options: NameServersOptions): Forwarder {
     const response = await queryUpstreams(await servers.list(), packet, transport)
     if (response && !isServerFailure(response.answer)) {
       servers.prefer(response.server)
-      keep(cache, key, response.answer)
+      cacheResponse(cache, key, response.answer)
     }
     return response?.answer
   }
@@ -60,8 +60,8 @@ function withId(answer: Buffer, question: Buffer): Buffer {
   return own
 }
 
-function keep(cache: Map<string, Cached>, key: string, answer: Buffer): void {
-  const seconds = secondsOf(answer)
+function cacheResponse(cache: Map<string, Cached>, key: string, answer: Buffer): void {
+  const seconds = minTtlSeconds(answer)
   if (seconds <= 0) return
   cache.delete(key)
   cache.set(key, { answer, untilMs: performance.now() + Math.min(seconds, MAX_CACHED_S) * 1_000 })
@@ -70,7 +70,7 @@ function keep(cache: Map<string, Cached>, key: string, answer: Buffer): void {
 }
 
 /** The lowest TTL; 0 if the response must not be cached. */
-function secondsOf(answer: Buffer): number {
+function minTtlSeconds(answer: Buffer): number {
   try {
     const { answers = [], authorities = [], flag_tc: isCut } = dnsPacket.decode(answer)
     const times = [...answers, ...authorities].map((record) => ('ttl' in record ? (record.ttl ?? 0) : 0))

@@ -7,41 +7,41 @@ import { run } from '../../lib/command.ts'
 import { lastKnown } from '../last-known.ts'
 import type { MachineNetwork } from '../network/index.ts'
 import type { Objects } from '../services/known-services.ts'
-import { keepAddress } from './address.ts'
-import type { NamesState } from './name-servers.ts'
-import { recordsOf } from './records.ts'
-import { type KeptRecords, type NamesOptions, RECORDS_FILE, STATE_FILE, serveNames } from './server.ts'
+import { ensureDnsAddress } from './address.ts'
+import type { DnsState } from './name-servers.ts'
+import { buildDnsRecords } from './records.ts'
+import { type DnsServerOptions, RECORDS_FILE, STATE_FILE, type StoredRecords, serveDns } from './server.ts'
 
 const SERVICE = 'flotilla-names.service'
 
-export interface NamesKeeperOptions extends NamesOptions {
+export interface DnsManagerOptions extends DnsServerOptions {
   readonly network: Pick<MachineNetwork, 'machines'>
   /** Whether this machine's systemd may have the service. */
   readonly hasNamesService: boolean
   /** Called on each `keep`; undefined means that there is no problem to report. */
-  readonly onState?: ((state: NamesState | undefined) => void) | undefined
+  readonly onState?: ((state: DnsState | undefined) => void) | undefined
 }
 
-export interface NamesKeeper {
+export interface DnsManager {
   /** Resolves once the records are on disk. */
   keep(objects: Objects): Promise<void>
   /** Call after the signal has fired. `isForGood` means that the pod network was removed. */
   end(isForGood: boolean): Promise<void>
 }
 
-export function keepNames(options: NamesKeeperOptions, signal: AbortSignal): NamesKeeper {
+export function createDnsManager(options: DnsManagerOptions, signal: AbortSignal): DnsManager {
   const { network, onState, log } = options
-  const kept = lastKnown<KeptRecords>(options.dataDir, RECORDS_FILE, systemClock.monotonicMs)
-  const told = lastKnown<NamesState>(options.dataDir, STATE_FILE, systemClock.monotonicMs)
+  const kept = lastKnown<StoredRecords>(options.dataDir, RECORDS_FILE, systemClock.monotonicMs)
+  const told = lastKnown<DnsState>(options.dataDir, STATE_FILE, systemClock.monotonicMs)
   const resolve = async (): Promise<void> => {
-    if (!(options.hasNamesService && (await startService()))) await serveNames(options, signal)
+    if (!(options.hasNamesService && (await startService()))) await serveDns(options, signal)
   }
   let resolving: Promise<void> | undefined
   return {
     keep: async (objects) => {
       resolving ??= resolve().catch((error: unknown) => log.error({ err: error }, 'failed to start the DNS server'))
-      await kept.keep([...recordsOf({ ...objects, machines: network.machines() })], true)
-      await keepAddress()
+      await kept.keep([...buildDnsRecords({ ...objects, machines: network.machines() })], true)
+      await ensureDnsAddress()
       onState?.(await told.read())
     },
     end: async (isForGood) => {

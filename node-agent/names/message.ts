@@ -1,6 +1,6 @@
 /** Parses DNS queries and encodes responses, the latter by hand because dns-packet does not compress names. Pure. */
 import * as dnsPacket from 'dns-packet'
-import { type Found, RCODE } from './look-up.ts'
+import { type LookupResult, RCODE } from './look-up.ts'
 
 export type Transport = 'udp' | 'tcp'
 
@@ -79,7 +79,7 @@ function questionEnd(packet: Buffer): number {
 }
 
 /** Includes as many answers as fit, and otherwise sets the TC flag so that the client retries over TCP. */
-export function writeReply(query: Query, { rcode, answers, authorities = [], additionals = [] }: Found): Buffer {
+export function writeReply(query: Query, { rcode, answers, authorities = [], additionals = [] }: LookupResult): Buffer {
   const { question, maxBytes, hasEdns } = query
   const edns = hasEdns ? [EDNS] : []
   let room = maxBytes - HEADER_BYTES - question.length - (hasEdns ? EDNS.length : 0)

@@ -4,13 +4,13 @@ import { readFile, stat } from 'node:fs/promises'
 import { networkInterfaces } from 'node:os'
 import * as dnsPacket from 'dns-packet'
 import type { Logger } from 'pino'
-import { NAMES_ADDRESS } from '../../crds/service-range.ts'
+import { DNS_ADDRESS } from '../../crds/service-range.ts'
 import { exchange } from './exchange.ts'
 import { parseResolvConf, type ResolvConf } from './resolv-conf.ts'
 import type { Upstreams } from './upstream-query.ts'
 
 /** A problem with the upstream servers, for the Machine's status. */
-export interface NamesState {
+export interface DnsState {
   /** Whether names outside the fleet are resolved. */
   readonly isReady: boolean
   readonly message: string
@@ -19,7 +19,7 @@ export interface NamesState {
 export interface NameServersOptions {
   readonly resolvConf: string
   /** Called after each read of resolv.conf; undefined means that there is no problem. */
-  readonly onState?: (state: NamesState | undefined) => void
+  readonly onState?: (state: DnsState | undefined) => void
   readonly log: Logger
 }
 
@@ -31,7 +31,7 @@ export interface NameServers {
 }
 
 const MAX_SERVERS = 3
-const LOOK_EVERY_MS = 1_000
+const RELOAD_INTERVAL_MS = 1_000
 /** A forwarding loop may be fixed without a change to resolv.conf. */
 const PROBE_EVERY_MS = 60_000
 const PROBE_TIMEOUT_MS = 1_500
@@ -68,7 +68,7 @@ export function createNameServers({ resolvConf, onState, log }: NameServersOptio
       preferred = server
     },
     list: async () => {
-      if (looking === undefined && performance.now() - lookedMs > LOOK_EVERY_MS) {
+      if (looking === undefined && performance.now() - lookedMs > RELOAD_INTERVAL_MS) {
         lookedMs = performance.now()
         looking = look().finally(() => {
           looking = undefined
@@ -82,9 +82,9 @@ export function createNameServers({ resolvConf, onState, log }: NameServersOptio
 }
 
 /** Listing the cluster DNS address along with other servers is fine: it lets host programs resolve cluster names. */
-function stateOf(resolvConf: string, asked: readonly string[], looping: readonly string[]): NamesState | undefined {
+function stateOf(resolvConf: string, asked: readonly string[], looping: readonly string[]): DnsState | undefined {
   const isReady = asked.length > 0
-  const strange = isReady ? looping.filter((server) => server !== NAMES_ADDRESS) : looping
+  const strange = isReady ? looping.filter((server) => server !== DNS_ADDRESS) : looping
   if (strange.length === 0) return undefined
   const why = `${strange.join(' and ')} in ${resolvConf} ${strange.length === 1 ? 'forwards' : 'forward'} back to this machine`
   const message = isReady
@@ -126,8 +126,8 @@ function createProber() {
       const own = Object.values(networkInterfaces()).flatMap((all = []) => all.map(({ address }) => address))
       const near = servers.filter((server) => server.startsWith('127.') || own.includes(server))
       looping.clear()
-      await Promise.all(near.filter((server) => server !== NAMES_ADDRESS).map(probe))
-      return servers.filter((server) => server === NAMES_ADDRESS || looping.has(server))
+      await Promise.all(near.filter((server) => server !== DNS_ADDRESS).map(probe))
+      return servers.filter((server) => server === DNS_ADDRESS || looping.has(server))
     },
   }
 }

@@ -2,7 +2,7 @@
 import type { Answer, SrvAnswer, StringAnswer, TxtAnswer } from 'dns-packet'
 import type { EndpointSlice, Service } from '../../crds/core/index.ts'
 import { parseAddress } from '../../crds/ipv4-range.ts'
-import { NAMES_ADDRESS } from '../../crds/service-range.ts'
+import { DNS_ADDRESS } from '../../crds/service-range.ts'
 import { slicesByService } from '../services/endpoints.ts'
 
 export const CLUSTER_DOMAIN = 'cluster.local'
@@ -14,9 +14,9 @@ const VERSION = '1.1.0'
 
 type Own = Extract<Answer, StringAnswer | SrvAnswer | TxtAnswer>
 /** A record without its owner name. */
-export type NameRecord = Own extends infer One ? (One extends Own ? Pick<One, 'type' | 'data'> : never) : never
+export type DnsRecord = Own extends infer One ? (One extends Own ? Pick<One, 'type' | 'data'> : never) : never
 /** By name, lowercase and without the trailing dot. */
-export type Records = ReadonlyMap<string, readonly NameRecord[]>
+export type Records = ReadonlyMap<string, readonly DnsRecord[]>
 
 interface Known {
   readonly services: readonly Readonly<Service>[]
@@ -25,15 +25,15 @@ interface Known {
   readonly machines: ReadonlyMap<string, string>
 }
 
-export function recordsOf({ services, slices, machines }: Known): Records {
-  const records = new Map<string, Map<string, NameRecord>>()
+export function buildDnsRecords({ services, slices, machines }: Known): Records {
+  const records = new Map<string, Map<string, DnsRecord>>()
   const add: Add = (name, record) => {
     const key = name.toLowerCase()
-    const there = records.get(key) ?? new Map<string, NameRecord>()
+    const there = records.get(key) ?? new Map<string, DnsRecord>()
     records.set(key, there.set(`${record.type} ${JSON.stringify(record.data)}`, record))
   }
   add(`dns-version.${CLUSTER_DOMAIN}`, { type: 'TXT', data: VERSION })
-  addAddress(add, OWN_NAME, NAMES_ADDRESS)
+  addAddress(add, OWN_NAME, DNS_ADDRESS)
   for (const [name, address] of machines) add(`${name}.${MACHINES_DOMAIN}`, { type: 'A', data: address })
   const slicesOf = slicesByService(slices)
   for (const service of services) {
@@ -43,7 +43,7 @@ export function recordsOf({ services, slices, machines }: Known): Records {
   return new Map([...records].map(([name, all]) => [name, [...all.values()]]))
 }
 
-type Add = (name: string, record: NameRecord) => void
+type Add = (name: string, record: DnsRecord) => void
 
 function addAddress(add: Add, name: string, address: string): void {
   add(name, { type: 'A', data: address })

@@ -2,25 +2,25 @@
 import { randomInt } from 'node:crypto'
 import * as dnsPacket from 'dns-packet'
 import type { Forwarder } from './forward.ts'
-import { type Found, lookUp, type Names, RCODE } from './look-up.ts'
+import { type DnsZone, type LookupResult, lookUp, RCODE } from './look-up.ts'
 import { type Query, readQuery, type Transport, writeReply } from './message.ts'
 
 /** Local names are answered synchronously. Undefined means that no response is sent. */
 export type Resolve = (packet: Buffer, transport: Transport) => Buffer | Promise<Buffer> | undefined
 
-const MANY = 2 ** 32
+const ROTATION_RANGE = 2 ** 32
 
-export function createResolver(names: () => Names, forwarder: Forwarder): Resolve {
+export function createResolver(names: () => DnsZone, forwarder: Forwarder): Resolve {
   return (packet, transport) => {
     const query = readQuery(packet, transport)
     if (query === undefined) return undefined
     const { rcode, name, type } = query
     if (rcode !== RCODE.NOERROR) return writeReply(query, { rcode, answers: [] })
     if (forwarder.isProbe(name)) return writeReply(query, { rcode: RCODE.NXDOMAIN, answers: [] })
-    const found = lookUp(names(), name, type, randomInt(MANY))
+    const found = lookUp(names(), name, type, randomInt(ROTATION_RANGE))
     if (found === undefined) return forward(query, packet, transport, forwarder)
     if (found.next === undefined) return writeReply(query, found)
-    return goOn(found, found.next, query, forwarder)
+    return resolveExternalCname(found, found.next, query, forwarder)
   }
 }
 
@@ -30,7 +30,12 @@ async function forward(query: Query, packet: Buffer, transport: Transport, { ask
 }
 
 /** Resolves an external CNAME target, because stub resolvers do not follow it themselves. */
-async function goOn({ answers }: Found, name: string, query: Query, { ask }: Forwarder): Promise<Buffer> {
+async function resolveExternalCname(
+  { answers }: LookupResult,
+  name: string,
+  query: Query,
+  { ask }: Forwarder,
+): Promise<Buffer> {
   const questions = [{ name, type: query.type as dnsPacket.RecordType }]
   const question = dnsPacket.encode({ type: 'query', flags: dnsPacket.RECURSION_DESIRED, questions })
   const askBy = async (transport: Transport): Promise<dnsPacket.DecodedPacket & { readonly rcode: number }> => {

@@ -9,20 +9,20 @@ import { mkdir } from 'node:fs/promises'
 import { createServer, type Socket } from 'node:net'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
-import { NAMES_ADDRESS } from '../../crds/service-range.ts'
+import { DNS_ADDRESS } from '../../crds/service-range.ts'
 import { sleep, systemClock } from '../../lib/clock.ts'
-import { inOrder } from '../../lib/command.ts'
+import { createSerializer } from '../../lib/command.ts'
 import { lastKnown } from '../last-known.ts'
 import { createWaker } from '../waker.ts'
-import { keepAddress } from './address.ts'
+import { ensureDnsAddress } from './address.ts'
 import { framed } from './exchange.ts'
 import { createForwarder } from './forward.ts'
-import { type Names, namesIn } from './look-up.ts'
-import type { NamesState } from './name-servers.ts'
+import { buildZone, type DnsZone } from './look-up.ts'
+import type { DnsState } from './name-servers.ts'
 import type { Records } from './records.ts'
 import { createResolver, type Resolve } from './resolver.ts'
 
-export interface NamesOptions {
+export interface DnsServerOptions {
   /** The agent's data directory. */
   readonly dataDir: string
   /** Lists the upstream servers. Default: /etc/resolv.conf. */
@@ -31,7 +31,7 @@ export interface NamesOptions {
 }
 
 /** The entries of `Records`, written by the agent and read by this server. */
-export type KeptRecords = readonly (readonly [name: string, records: NonNullable<ReturnType<Records['get']>>])[]
+export type StoredRecords = readonly (readonly [name: string, records: NonNullable<ReturnType<Records['get']>>])[]
 export const RECORDS_FILE = 'names'
 /** Written by this server and read by the agent; exists only while there is a problem to report. */
 export const STATE_FILE = 'names-state'
@@ -41,19 +41,19 @@ const RETRY_MS = 1_000
 /** A fallback for missed file system events. */
 const READ_EVERY_MS = 600_000
 const MAX_CLIENTS = 256
-const SILENT_CLIENT_MS = 10_000
+const IDLE_TIMEOUT_MS = 10_000
 const LENGTH_BYTES = 2
 
 /** Runs until `signal` fires. Retries while another process holds the address. */
-export async function serveNames(
-  { dataDir, resolvConf = '/etc/resolv.conf', log }: NamesOptions,
+export async function serveDns(
+  { dataDir, resolvConf = '/etc/resolv.conf', log }: DnsServerOptions,
   signal: AbortSignal,
 ): Promise<void> {
-  let names = namesIn(new Map())
+  let names = buildZone(new Map())
   const following = followRecords(dataDir, signal, (next) => {
     names = next
   })
-  const forwarder = createForwarder({ resolvConf, onState: createTeller(dataDir, log), log })
+  const forwarder = createForwarder({ resolvConf, onState: createStateWriter(dataDir, log), log })
   const resolve = createResolver(() => names, forwarder)
   let said: string | undefined
   do {
@@ -68,17 +68,17 @@ export async function serveNames(
   await following
 }
 
-function createTeller(dataDir: string, log: Logger): (state: NamesState | undefined) => void {
-  const told = lastKnown<NamesState>(dataDir, STATE_FILE, systemClock.monotonicMs)
-  const inTurn = inOrder()
+function createStateWriter(dataDir: string, log: Logger): (state: DnsState | undefined) => void {
+  const told = lastKnown<DnsState>(dataDir, STATE_FILE, systemClock.monotonicMs)
+  const inTurn = createSerializer()
   return (state) => {
     const telling = inTurn<unknown>(() => (state ? told.keep(state, true) : told.remove()))
     telling.catch((error: unknown) => log.warn({ err: error }, 'failed to write the DNS state for the agent'))
   }
 }
 
-async function followRecords(dataDir: string, signal: AbortSignal, tell: (names: Names) => void): Promise<void> {
-  const kept = lastKnown<KeptRecords>(dataDir, RECORDS_FILE, systemClock.monotonicMs)
+async function followRecords(dataDir: string, signal: AbortSignal, tell: (names: DnsZone) => void): Promise<void> {
+  const kept = lastKnown<StoredRecords>(dataDir, RECORDS_FILE, systemClock.monotonicMs)
   const folder = join(dataDir, 'agent')
   const waker = createWaker()
   await mkdir(folder, { recursive: true, mode: 0o700 })
@@ -88,7 +88,7 @@ async function followRecords(dataDir: string, signal: AbortSignal, tell: (names:
   watcher.on('error', waker.wake)
   while (!signal.aborted) {
     const found = await kept.read()
-    if (found) tell(namesIn(new Map(found)))
+    if (found) tell(buildZone(new Map(found)))
     await waker.wait(READ_EVERY_MS, signal)
   }
   watcher.close()
@@ -96,13 +96,13 @@ async function followRecords(dataDir: string, signal: AbortSignal, tell: (names:
 
 /** Runs until `signal` fires; rejects if a listener fails. */
 async function listen(resolve: Resolve, onListening: () => void, signal: AbortSignal): Promise<void> {
-  await keepAddress()
+  await ensureDnsAddress()
   const clients = new Set<Socket>()
   let isOpen = true
   const tcp = createServer({ allowHalfOpen: true }, (client) => {
     clients.add(client)
-    client.setTimeout(SILENT_CLIENT_MS, () => client.destroy()).once('close', () => clients.delete(client))
-    talk(client, resolve).catch(() => client.destroy())
+    client.setTimeout(IDLE_TIMEOUT_MS, () => client.destroy()).once('close', () => clients.delete(client))
+    serveTcpClient(client, resolve).catch(() => client.destroy())
   })
   tcp.maxConnections = MAX_CLIENTS
   const udp = createSocket('udp4', (packet, { address, port }) => {
@@ -114,8 +114,8 @@ async function listen(resolve: Resolve, onListening: () => void, signal: AbortSi
   })
   try {
     await Promise.all([
-      once(udp.bind(PORT, NAMES_ADDRESS), 'listening', { signal }),
-      once(tcp.listen(PORT, NAMES_ADDRESS), 'listening', { signal }),
+      once(udp.bind(PORT, DNS_ADDRESS), 'listening', { signal }),
+      once(tcp.listen(PORT, DNS_ADDRESS), 'listening', { signal }),
     ])
     onListening()
     await Promise.race([once(udp, 'close', { signal }), once(tcp, 'close', { signal })])
@@ -129,7 +129,7 @@ async function listen(resolve: Resolve, onListening: () => void, signal: AbortSi
   }
 }
 
-async function talk(client: Socket, resolve: Resolve): Promise<void> {
+async function serveTcpClient(client: Socket, resolve: Resolve): Promise<void> {
   let text = Buffer.alloc(0)
   for await (const chunk of client) {
     text = Buffer.concat([text, chunk])

@@ -3,9 +3,9 @@
  * because an accept in one table does not override a drop in another.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { must, run } from '../../lib/command.ts'
+import { run, runOrThrow } from '../../lib/command.ts'
 import type { Mesh } from './mesh.ts'
-import { addressesIn, BRIDGE, PROBE_LINK } from './names.ts'
+import { BRIDGE, PROBE_LINK, reservedAddresses } from './names.ts'
 import { MASQUERADE_MARK, type Ranges } from './rules.ts'
 
 const COMMENT = '-m comment --comment flotilla'
@@ -32,11 +32,11 @@ export async function readIptables(): Promise<string> {
 }
 
 /** Adds and removes our rules in one transaction for each table. Resolves with the changes. */
-export function keepAccepts(network: Network): Promise<readonly string[]> {
+export function syncAcceptRules(network: Network): Promise<readonly string[]> {
   const attempt = async (): Promise<readonly string[]> => {
     const lines = planAccepts(network, await readIptables())
     if (lines.length > 0)
-      await must('iptables-restore', ['-w', '5', '--noflush'], { ...OPTIONS, input: `${lines.join('\n')}\n` })
+      await runOrThrow('iptables-restore', ['-w', '5', '--noflush'], { ...OPTIONS, input: `${lines.join('\n')}\n` })
     return lines.filter((line) => line.startsWith('-'))
   }
   return attempt().catch(attempt) // a firewall that is reloading changes the chains between the read and the write
@@ -54,12 +54,12 @@ export function planAccepts({ ranges, routes }: Network, saved: string): string[
   const hasDocker = filter.has(DOCKER_USER)
   const changes = {
     filter: [
-      ...keepFirst(filter, 'FORWARD', hasDocker ? [] : forward),
-      ...keepFirst(filter, DOCKER_USER, hasDocker ? forward : []),
-      ...keepLast(filter, 'INPUT', ranges ? inputRules(ranges, peers) : []),
-      ...keepLast(filter, 'OUTPUT', ranges?.all.map((range) => `-d ${range}`) ?? []),
+      ...planLeadingRules(filter, 'FORWARD', hasDocker ? [] : forward),
+      ...planLeadingRules(filter, DOCKER_USER, hasDocker ? forward : []),
+      ...planTrailingRules(filter, 'INPUT', ranges ? inputRules(ranges, peers) : []),
+      ...planTrailingRules(filter, 'OUTPUT', ranges?.all.map((range) => `-d ${range}`) ?? []),
     ],
-    raw: keepFirst(raw, 'PREROUTING', direct),
+    raw: planLeadingRules(raw, 'PREROUTING', direct),
   }
   return Object.entries(changes).flatMap(([table, lines]) =>
     lines.length > 0 ? [`*${table}`, ...lines, 'COMMIT'] : [],
@@ -93,7 +93,7 @@ function dropsDirectAccess(filter: Chains, raw: Chains): boolean {
 }
 
 /** Missing rules go to the top. Existing ones stay where they are, so an administrator can put a rule above them. */
-function keepFirst(chains: Chains, name: string, matches: readonly string[]): string[] {
+function planLeadingRules(chains: Chains, name: string, matches: readonly string[]): string[] {
   const wanted = new Set(matches.map(accepting))
   const present = new Set(chains.get(name)?.rules.filter(isOurs))
   return [
@@ -103,7 +103,7 @@ function keepFirst(chains: Chains, name: string, matches: readonly string[]): st
 }
 
 /** These override only the chain's default: they follow the administrator's rules, which may close a port to pods. */
-function keepLast(chains: Chains, name: string, matches: readonly string[]): string[] {
+function planTrailingRules(chains: Chains, name: string, matches: readonly string[]): string[] {
   const chain = chains.get(name)
   if (chain === undefined) return []
   const others = chain.rules.filter((rule) => !isOurs(rule))
@@ -119,7 +119,7 @@ function keepLast(chains: Chains, name: string, matches: readonly string[]): str
 
 /** Local pods reach their machine. Other machines and their pods reach its gateway address, where its units are. */
 function inputRules({ own, all }: Ranges, peers: readonly string[]): string[] {
-  const toGateway = `-m conntrack --ctorigdst ${addressesIn(own).gateway}`
+  const toGateway = `-m conntrack --ctorigdst ${reservedAddresses(own).gateway}`
   const sources = [...all, ...peers.toSorted()]
   return [`-i ${BRIDGE}`, `-i ${PROBE_LINK}`, ...sources.map((source) => `-s ${source} ${toGateway}`)]
 }

@@ -3,7 +3,7 @@
  * Docker binds the bridge to its own zone, and fails if another zone has it.
  */
 import { readFile, rm, writeFile } from 'node:fs/promises'
-import { must } from '../../lib/command.ts'
+import { runOrThrow } from '../../lib/command.ts'
 import { readIptables } from './firewall.ts'
 
 /** The sources that we added, so that those of the administrator are never removed. Like them, it ends with the boot. */
@@ -12,7 +12,7 @@ const ZONE = 'trusted'
 const BUS_NAME = 'org.fedoraproject.FirewallD1'
 
 /** Resolves with the changes. A reload drops runtime settings; the next call restores them. */
-export async function keepTrusted(ranges: readonly string[]): Promise<readonly string[]> {
+export async function syncTrustedZone(ranges: readonly string[]): Promise<readonly string[]> {
   const added = (await readFile(ADDED_FILE, 'utf8').catch(() => '')).split('\n').filter(Boolean)
   if (ranges.length + added.length === 0) return []
   if (!(await isActive())) {
@@ -39,7 +39,7 @@ function record(ranges: readonly string[]): Promise<void> {
 
 /** Judged by its rules, with either backend: the firewalld on the system bus may belong to another network namespace. */
 async function isActive(): Promise<boolean> {
-  const tables = await must('nft', ['list', 'tables', 'inet'])
+  const tables = await runOrThrow('nft', ['list', 'tables', 'inet'])
   return tables.split('\n').includes('table inet firewalld') || (await readIptables()).includes('\n:INPUT_ZONES ')
 }
 
@@ -47,5 +47,5 @@ async function isActive(): Promise<boolean> {
 async function call(method: string, ...args: readonly string[]): Promise<string> {
   const target = [BUS_NAME, '/org/fedoraproject/FirewallD1', `${BUS_NAME}.zone`]
   const argv = ['--auto-start=no', 'call', ...target, method, 's'.repeat(args.length), ...args]
-  return (await must('busctl', argv, { timeoutMs: 30_000 })).split('"')[1] ?? ''
+  return (await runOrThrow('busctl', argv, { timeoutMs: 30_000 })).split('"')[1] ?? ''
 }

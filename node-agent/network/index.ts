@@ -13,7 +13,7 @@ import { sleep, systemClock } from '../../lib/clock.ts'
 import { createInformer } from '../../lib/informer.ts'
 import { createBackoff } from '../../lib/queue.ts'
 import type { Runnable } from '../../lib/runnable.ts'
-import { complaints } from '../complaints.ts'
+import { createWarnOnce } from '../complaints.ts'
 import { lastKnown } from '../last-known.ts'
 import { createWaker } from '../waker.ts'
 import { createProbe, type ProbeOptions } from './probe/index.ts'
@@ -61,12 +61,12 @@ export interface MachineNetwork extends Runnable {
 }
 
 /** Resync interval, for changes that raise no event. */
-const LOOK_EVERY_MS = 60_000
-const RETRY = { firstMs: 500, maxMs: LOOK_EVERY_MS }
+const RESYNC_MS = 60_000
+const RETRY = { firstMs: 500, maxMs: RESYNC_MS }
 /** Changes are batched for this long, or for as long as the last round took. */
 const COALESCE_MS = 50
 
-export function machineNetwork(options: NetworkOptions): MachineNetwork {
+export function createMachineNetwork(options: NetworkOptions): MachineNetwork {
   const { client, log, dataDir, serverWaitMs = 5_000 } = options
   const waker = createWaker()
   const informer = createInformer({ client, log, kind: Subnet, onChange: waker.wake })
@@ -76,7 +76,7 @@ export function machineNetwork(options: NetworkOptions): MachineNetwork {
   let copied: readonly Subnet[] | undefined
   let isHeard = false
   const subnets = () => (isHeard ? informer.list() : (copied ?? []))
-  const ears = createEars(table)
+  const ears = createMonitorFanOut(table)
   const heard = informer.ready.then(() => {
     isHeard = true
     waker.wake()
@@ -87,7 +87,7 @@ export function machineNetwork(options: NetworkOptions): MachineNetwork {
     table: { ...table, hear: ears.hear },
     now: systemClock.now,
     below: (count) => randomInt(count),
-    complain: complaints(log),
+    complain: createWarnOnce(log),
     onOwn: () => {
       tell()
       probe.wake()
@@ -138,7 +138,7 @@ export function machineNetwork(options: NetworkOptions): MachineNetwork {
 }
 
 /** Fans out `nft monitor` lines to the owner of each table. */
-function createEars({ hear }: Pick<Table, 'hear'>) {
+function createMonitorFanOut({ hear }: Pick<Table, 'hear'>) {
   const all = new Set([hear])
   return {
     hear: (line: string | undefined) => [...all].map((each) => each(line)).includes(true),
@@ -209,7 +209,7 @@ function createRound(
     try {
       report(await reconcile(signal))
       backoff.reset()
-      return LOOK_EVERY_MS
+      return RESYNC_MS
     } catch (error) {
       if (!signal.aborted) report({ isReady: false, message: reasonOf(error) })
       return backoff.nextMs()

@@ -2,18 +2,18 @@
 import { spawn } from 'node:child_process'
 import { readdir, readFile, writeFile } from 'node:fs/promises'
 import { createInterface } from 'node:readline'
-import { type Ipv4Range, parseRange, rangeAround } from '../../crds/ipv4-range.ts'
+import { type Ipv4Range, parseEnclosingRange, parseRange } from '../../crds/ipv4-range.ts'
 import { sleep, systemClock } from '../../lib/clock.ts'
-import { must, run, toolEnv } from '../../lib/command.ts'
-import type { Route, Uplink, Used } from './mesh.ts'
-import { BRIDGE, isOfFleet } from './names.ts'
-import { ALIAS, PROTOCOL, type Seen, type SeenDevice, type Steps } from './plan.ts'
+import { run, runOrThrow, toolEnv } from '../../lib/command.ts'
+import type { Route, Uplink, UsedRange } from './mesh.ts'
+import { BRIDGE, isPodNetworkLink } from './names.ts'
+import { ALIAS, type ObservedDevice, type ObservedNetwork, PROTOCOL, type Steps } from './plan.ts'
 
-export interface Kernel extends Seen {
+export interface Kernel extends ObservedNetwork {
   /** Undefined while the machine has no IPv4 network. */
   readonly uplink: Uplink | undefined
   /** Ranges that the machine uses outside the pod network. */
-  readonly used: readonly Used[]
+  readonly used: readonly UsedRange[]
 }
 
 const TIMEOUT_MS = 10_000
@@ -30,22 +30,24 @@ export async function observe(device: string, address?: string): Promise<Kernel>
   ])
   const [links, addresses, routes, neighbours = []] = shown.stdout
     .split('\n')
-    .flatMap((line) => [listIn(line) ?? []].filter(() => line !== ''))
+    .flatMap((line) => [parseIpJson(line) ?? []].filter(() => line !== ''))
   if (!links || !addresses || !routes)
     throw new Error(`failed to read the network state with ip: ${shown.stderr.trim()}`)
   const ours = routes.filter(({ protocol }) => protocol === PROTOCOL)
   return {
-    devices: links.flatMap((link) => deviceIn(link, addresses) ?? []),
-    routes: new Map(ours.map((route) => [route.dst ?? '', routeIn(route)])),
+    devices: links.flatMap((link) => parseDevice(link, addresses) ?? []),
+    routes: new Map(ours.map((route) => [route.dst ?? '', parseRoute(route)])),
     neighbours: new Map(neighbours.map(({ dst = '', lladdr = '' }) => [dst, lladdr])),
-    forwarding: new Map((listIn(forwarding.stdout) ?? []).flatMap(({ mac = '', dst }) => (dst ? [[mac, dst]] : []))),
-    uplink: uplinkIn(addresses, routes, address),
+    forwarding: new Map(
+      (parseIpJson(forwarding.stdout) ?? []).flatMap(({ mac = '', dst }) => (dst ? [[mac, dst]] : [])),
+    ),
+    uplink: findUplink(addresses, routes, address),
     used: [...connected(addresses), ...remote(routes)],
   }
 }
 
 /** The fields of `ip -json` output that are read here. */
-interface Shown {
+interface IpJsonEntry {
   readonly ifname?: string
   readonly ifalias?: string
   readonly address?: string
@@ -72,13 +74,13 @@ interface Shown {
 }
 
 /** Some versions print filtered entries as `{}`. */
-function listIn(text: string): Shown[] | undefined {
+function parseIpJson(text: string): IpJsonEntry[] | undefined {
   const line = text.trim()
   if (!line.startsWith('[')) return undefined
-  return (JSON.parse(line) as Shown[]).filter((each) => Object.keys(each).length > 0)
+  return (JSON.parse(line) as IpJsonEntry[]).filter((each) => Object.keys(each).length > 0)
 }
 
-function deviceIn(link: Shown, addresses: readonly Shown[]): SeenDevice | undefined {
+function parseDevice(link: IpJsonEntry, addresses: readonly IpJsonEntry[]): ObservedDevice | undefined {
   const { info_kind: kind, info_data: data } = link.linkinfo ?? {}
   if (kind !== 'vxlan' || data === undefined || link.ifname === undefined) return undefined
   const own = addresses.find(({ ifname }) => ifname === link.ifname)?.addr_info ?? []
@@ -97,34 +99,38 @@ function deviceIn(link: Shown, addresses: readonly Shown[]): SeenDevice | undefi
   }
 }
 
-function routeIn({ gateway = '', dev = '' }: Shown): Route {
+function parseRoute({ gateway = '', dev = '' }: IpJsonEntry): Route {
   return { via: gateway, link: dev, onlink: false }
 }
 
 /** The link that has `address`, else the one of the default route, as flannel chooses it, else the first. */
-function uplinkIn(addresses: readonly Shown[], routes: readonly Shown[], address?: string): Uplink | undefined {
+function findUplink(
+  addresses: readonly IpJsonEntry[],
+  routes: readonly IpJsonEntry[],
+  address?: string,
+): Uplink | undefined {
   const main = routes
     .filter(({ dst }) => dst === 'default')
     .toSorted((one, other) => (one.metric ?? 0) - (other.metric ?? 0))[0]
   const link =
     addresses.find(({ addr_info: all }) => all?.some(({ local }) => local !== undefined && local === address)) ??
     addresses.find(({ ifname }) => ifname === main?.dev) ??
-    addresses.find(({ ifname = '', flags }) => !flags?.includes('LOOPBACK') && !isOfFleet(ifname))
+    addresses.find(({ ifname = '', flags }) => !flags?.includes('LOOPBACK') && !isPodNetworkLink(ifname))
   const own = link?.addr_info?.find(({ local }) => local === address) ?? link?.addr_info?.[0]
   if (link?.ifname === undefined || own?.local === undefined) return undefined
   return { link: link.ifname, mtu: link.mtu ?? 1_500, address: own.local, ranges: rangesOf(link) }
 }
 
-function rangesOf({ addr_info: all = [] }: Shown): Ipv4Range[] {
-  return all.flatMap(({ local, prefixlen }) => rangeAround(`${local}/${prefixlen}`) ?? [])
+function rangesOf({ addr_info: all = [] }: IpJsonEntry): Ipv4Range[] {
+  return all.flatMap(({ local, prefixlen }) => parseEnclosingRange(`${local}/${prefixlen}`) ?? [])
 }
 
-function connected(addresses: readonly Shown[]): Used[] {
+function connected(addresses: readonly IpJsonEntry[]): UsedRange[] {
   const others = addresses.filter(({ ifname, ifalias }) => ifname !== BRIDGE && ifalias !== ALIAS)
   return others.flatMap((link) => rangesOf(link).map((range) => ({ range, link: link.ifname ?? '', isRemote: false })))
 }
 
-function remote(routes: readonly Shown[]): Used[] {
+function remote(routes: readonly IpJsonEntry[]): UsedRange[] {
   return routes.flatMap(({ dst = '', gateway, dev = '', protocol }) => {
     const range = parseRange(dst.includes('/') ? dst : `${dst}/32`)
     return range && gateway && protocol !== PROTOCOL ? [{ range, link: dev, isRemote: true }] : []
@@ -141,7 +147,9 @@ export async function apply({ prepare, forward, finish }: Steps): Promise<number
   ] as const) {
     if (lines.length === 0) continue
     const input = `${lines.join('\n')}\n`
-    await must(tool, ['-force', '-batch', '-'], { input, timeoutMs: TIMEOUT_MS }).catch((e: unknown) => refused.push(e))
+    await runOrThrow(tool, ['-force', '-batch', '-'], { input, timeoutMs: TIMEOUT_MS }).catch((e: unknown) =>
+      refused.push(e),
+    )
   }
   if (refused.length > 0) throw refused[0]
   return prepare.length + forward.length + finish.length
@@ -158,7 +166,7 @@ const SETTINGS = '/proc/sys/net/ipv4/conf'
 /** Sets `route_localnet` on the pod network's links. The `guard` chain drops packets addressed directly to loopback. */
 export async function allowLoopback(isAllowed: boolean): Promise<void> {
   const wanted = isAllowed ? '1' : '0'
-  for (const link of (await readdir(SETTINGS)).filter(isOfFleet)) {
+  for (const link of (await readdir(SETTINGS)).filter(isPodNetworkLink)) {
     const file = `${SETTINGS}/${link}/route_localnet`
     const now = await readFile(file, 'utf8').catch(() => wanted) // the link has gone
     if (now.trim() !== wanted) await writeFile(file, wanted)

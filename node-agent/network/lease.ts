@@ -5,7 +5,7 @@
 import { type Ipv4Range, parseRange, rangeText } from '../../crds/ipv4-range.ts'
 import { Machine } from '../../crds/machine.ts'
 import { Subnet } from '../../crds/subnet.ts'
-import { freeRuns, type Lease, type Network, readSubnets, type SubnetsRead } from '../../crds/subnet-network.ts'
+import { freeRuns, type Lease, type Network, readSubnets, type SubnetAnalysis } from '../../crds/subnet-network.ts'
 import { isApiError } from '../../lib/api-error.ts'
 import type { ApiClient } from '../../lib/client.ts'
 
@@ -18,17 +18,17 @@ export interface LeaseDeps {
 }
 
 /** The tunnel endpoint that the lease publishes. */
-export type Ends = Pick<Subnet['spec'], 'publicIP' | 'vtepMAC'>
+export type TunnelEndpoint = Pick<Subnet['spec'], 'publicIP' | 'vtepMAC'>
 
 /** flannel's defaults. */
 export const LEASE_MS = 24 * 3_600_000
 const RENEW_BEFORE_MS = 3_600_000
-const TRIES = 10
+const MAX_ATTEMPTS = 10
 /** The number of free ranges to pick from at random, so that machines that join together rarely collide. */
-const CHOICE = 100
+const CANDIDATE_RANGES = 100
 
 /** The machine's valid lease. Prefers `before`, the range that it has used so far. */
-export function leaseOf(read: SubnetsRead, machineName: string, before: string | undefined): Lease | undefined {
+export function leaseOf(read: SubnetAnalysis, machineName: string, before: string | undefined): Lease | undefined {
   const own = read.leases.filter(({ subnet }) => subnet.spec.machineName === machineName)
   return own.find(({ subnet }) => subnet.spec.cidr === before) ?? own.find(isReserved) ?? own[0]
 }
@@ -36,9 +36,9 @@ export function leaseOf(read: SubnetsRead, machineName: string, before: string |
 const isReserved = ({ subnet }: Lease) => subnet.spec.reservation === true
 
 /** Resolves with the lease's name; the object arrives through the watch. Rejects if no range is free. */
-export async function takeLease(
+export async function acquireLease(
   deps: LeaseDeps,
-  ends: Ends,
+  ends: TunnelEndpoint,
   before: string | undefined,
   signal: AbortSignal,
 ): Promise<string> {
@@ -47,13 +47,13 @@ export async function takeLease(
   // Removed with the machine.
   const owner = { apiVersion: Machine.apiVersion, kind: Machine.kind, name: machineName, uid: metadata.uid ?? '' }
   const lost: Ipv4Range[] = []
-  for (let tries = 0; tries < TRIES; tries++) {
+  for (let tries = 0; tries < MAX_ATTEMPTS; tries++) {
     const { items } = await client.list(Subnet, { signal })
     const read = readSubnets(items)
     const mine = leaseOf(read, machineName, before)
     if (mine) return mine.subnet.metadata.name
     if (read.network === undefined) throw new Error('cannot lease a range: the root Subnet is missing or invalid')
-    await giveBack(deps, items, signal) // none of them can be used
+    await releaseLeases(deps, items, signal) // none of them can be used
     const range = chooseRange(read.network, [...read.taken, ...lost], before, deps.below)
     const name = rangeText(range, '-')
     const spec = { cidr: rangeText(range), parent: read.network.root.metadata.name, machineName, ...ends }
@@ -70,7 +70,7 @@ export async function takeLease(
       lost.push(range)
     }
   }
-  throw new Error(`cannot lease a range: other machines took the chosen range ${TRIES} times in a row`)
+  throw new Error(`cannot lease a range: other machines took the chosen range ${MAX_ATTEMPTS} times in a row`)
 }
 
 /** The previous range if it is free, otherwise a random one of the first free ranges. */
@@ -87,7 +87,7 @@ export function chooseRange(
   if (last?.length === length && runs.some(({ first, count }) => isIn(last.first, first, count * size))) return last
   const free = runs.reduce((sum, { count }) => sum + count, 0)
   if (free === 0) throw new Error(`no /${length} is free in ${rangeText(range)} of ${root.metadata.name}`)
-  let at = below(Math.min(CHOICE, free))
+  let at = below(Math.min(CANDIDATE_RANGES, free))
   for (const { first, count } of runs) {
     if (at < count) return { first: first + at * size, length }
     at -= count
@@ -98,7 +98,7 @@ export function chooseRange(
 const isIn = (address: number, first: number, size: number) => address >= first && address < first + size
 
 /** Deletes the leases that this machine acquired. Those created by users are kept. */
-export async function giveBack(
+export async function releaseLeases(
   { client, machineName }: Pick<LeaseDeps, 'client' | 'machineName'>,
   subnets: readonly Readonly<Subnet>[],
   signal: AbortSignal,
@@ -114,7 +114,11 @@ export async function giveBack(
 }
 
 /** The patch for the lease's spec; undefined if it is up to date. */
-export function specChange({ subnet }: Lease, network: Network, ends: Ends): Partial<Subnet['spec']> | undefined {
+export function specChange(
+  { subnet }: Lease,
+  network: Network,
+  ends: TunnelEndpoint,
+): Partial<Subnet['spec']> | undefined {
   const { publicIP, vtepMAC, backend } = subnet.spec
   const { type } = network.backend
   if (publicIP === ends.publicIP && vtepMAC === ends.vtepMAC && backend?.type === type) return undefined

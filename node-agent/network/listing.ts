@@ -26,7 +26,7 @@ export interface Listing {
 const BLOCK = /^\t(set|map|chain) (\S+) \{\n([\s\S]*?)^\t\}$/gm
 // bounded input: nft closes every block that it opens
 const ELEMENTS = /^\t\telements = \{ ([\s\S]*?) \}\n/m
-const REMEMBERED = 'aff'
+const AFFINITY_MAP = 'aff'
 const STAMP = 'stamp'
 
 export function readListing(text: string): Listing {
@@ -43,12 +43,12 @@ export function readListing(text: string): Listing {
     const [whole = '', inside] = ELEMENTS.exec(body) ?? []
     bodies.add(`${kind} ${name} ${body.replace(whole, '')}`)
     if (name === STAMP) stamp = inside
-    else if (name !== REMEMBERED && inside !== undefined) takeIn(elements, name, inside)
+    else if (name !== AFFINITY_MAP && inside !== undefined) parseElements(elements, name, inside)
   }
   return { elements, chains, stamp, digest: digestOf([...bodies].toSorted().join('\n')) }
 }
 
-function takeIn(elements: Map<string, Map<string, string>>, set: string, text: string): void {
+function parseElements(elements: Map<string, Map<string, string>>, set: string, text: string): void {
   for (const element of text.split(/,\s+/)) {
     const [key = '', value = ''] = element.split(' : ')
     const front = set === SELF ? SELF : key.split(' . ', 3).join(' . ')
@@ -77,7 +77,7 @@ export interface Changes {
   readonly come: readonly (readonly [key: string, value: string])[]
 }
 
-export function changesOf(before: Elements, after: Elements): Changes {
+export function diffElements(before: Elements, after: Elements): Changes {
   const gone: string[] = []
   const come: [string, string][] = []
   for (const [front, group] of before) {
@@ -92,7 +92,7 @@ export function changesOf(before: Elements, after: Elements): Changes {
 }
 
 /** The nft commands, deletions first. */
-export function linesOf({ gone, come }: Changes, table: string): string[] {
+export function formatChanges({ gone, come }: Changes, table: string): string[] {
   const added = come.map(([key, value]) => (value === '' ? key : `${key} : ${value}`))
   return [...linesFor('delete', gone, table), ...linesFor('add', added, table)]
 }

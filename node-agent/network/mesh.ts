@@ -73,7 +73,7 @@ export interface MeshInput {
   readonly mac: string
 }
 
-export function meshOf(input: MeshInput): Mesh {
+export function buildMesh(input: MeshInput): Mesh {
   const { network, own, leases, uplink } = input
   const all = network.ranges.map((range) => rangeText(range))
   const { type, directRouting } = network.backend
@@ -86,7 +86,7 @@ export function meshOf(input: MeshInput): Mesh {
   return {
     ...mesh,
     // A single machine needs no tunnel.
-    device: network.backend.type === 'vxlan' && peers.length > 0 ? tunnelEnd(input) : undefined,
+    device: network.backend.type === 'vxlan' && peers.length > 0 ? vtepDevice(input) : undefined,
     ranges,
   }
 }
@@ -107,7 +107,7 @@ export function tunnelOf({ backend }: Network): Tunnel {
   return { name: deviceName(vni), vni, port }
 }
 
-function tunnelEnd({ network, own, uplink, mac }: MeshInput): Device {
+function vtepDevice({ network, own, uplink, mac }: MeshInput): Device {
   return { ...tunnelOf(network), mac, mtu: mtuOf(network, uplink), address: addressText(own.range.first), uplink }
 }
 
@@ -129,7 +129,7 @@ function connect({ subnet, range }: Lease, { network, uplink }: MeshInput, mesh:
     mesh.routes.set(cidr, { via: publicIP, link: uplink.link, onlink: false })
     return
   }
-  const why = whyNoTunnel(type, address, vtepMAC, mesh)
+  const why = tunnelProblem(type, address, vtepMAC, mesh)
   if (why !== undefined || vtepMAC === undefined) {
     mesh.unreachable.push(`${cidr} at ${publicIP}: ${why}`)
     return
@@ -140,7 +140,7 @@ function connect({ subnet, range }: Lease, { network, uplink }: MeshInput, mesh:
   mesh.forwarding.set(vtepMAC.toLowerCase(), publicIP)
 }
 
-function whyNoTunnel(
+function tunnelProblem(
   type: string,
   address: number | undefined,
   mac: string | undefined,
@@ -153,7 +153,7 @@ function whyNoTunnel(
 }
 
 /** A range that this machine already uses for another purpose. */
-export interface Used {
+export interface UsedRange {
   readonly range: Ipv4Range
   readonly link: string
   /** Reached through a router. Such a route conflicts only if it is inside the pod network. */
@@ -161,7 +161,7 @@ export interface Used {
 }
 
 /** Describes an overlap between the pod network and the machine's other ranges, if any. */
-export function conflict({ ranges }: Pick<Network, 'ranges'>, used: readonly Used[]): string | undefined {
+export function findRangeConflict({ ranges }: Pick<Network, 'ranges'>, used: readonly UsedRange[]): string | undefined {
   for (const range of ranges)
     for (const other of used)
       if (other.isRemote ? contains(range, other.range) : overlap(range, other.range))

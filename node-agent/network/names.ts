@@ -14,7 +14,7 @@ export const PROBE_LINK = 'vethflotilla'
 export const PROBE_PORT = 4_240
 
 /** The addresses in a machine's range that are not for pods: the first and the last. */
-export function addressesIn(cidr: string): { readonly gateway: string; readonly probe: string } {
+export function reservedAddresses(cidr: string): { readonly gateway: string; readonly probe: string } {
   const range = parseRange(cidr)
   if (range === undefined) throw new Error(`${cidr} is not an address range`)
   return { gateway: gatewayOf(range), probe: addressText(range.first + sizeOf(range) - 2) }
@@ -25,6 +25,6 @@ export function deviceName(vni: number): string {
   return `flannel.${vni}`
 }
 
-export function isOfFleet(name: string): boolean {
+export function isPodNetworkLink(name: string): boolean {
   return name === BRIDGE || name.startsWith('flannel.')
 }

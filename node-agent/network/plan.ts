@@ -5,7 +5,7 @@ import type { Device, Mesh, Route, Tunnel } from './mesh.ts'
 export const ALIAS = 'flotilla'
 export const PROTOCOL = '44'
 
-export interface SeenDevice extends Device {
+export interface ObservedDevice extends Device {
   readonly alias: string | undefined
   readonly isUp: boolean
   readonly learns: boolean
@@ -14,8 +14,8 @@ export interface SeenDevice extends Device {
 }
 
 /** The agent's own kernel state, and every VXLAN device. */
-export interface Seen {
-  readonly devices: readonly SeenDevice[]
+export interface ObservedNetwork {
+  readonly devices: readonly ObservedDevice[]
   readonly routes: ReadonlyMap<string, Route>
   readonly neighbours: ReadonlyMap<string, string>
   readonly forwarding: ReadonlyMap<string, string>
@@ -30,7 +30,7 @@ export interface Steps {
 }
 
 /** Describes a foreign device that conflicts with the tunnel, if any. */
-export function obstacle(tunnel: Tunnel, { devices }: Pick<Seen, 'devices'>): string | undefined {
+export function findDeviceConflict(tunnel: Tunnel, { devices }: Pick<ObservedNetwork, 'devices'>): string | undefined {
   const { name, vni, port } = tunnel
   const other = devices.find(
     (each) => each.alias !== ALIAS && (each.name === name || (each.vni === vni && each.port === port)),
@@ -41,7 +41,7 @@ export function obstacle(tunnel: Tunnel, { devices }: Pick<Seen, 'devices'>): st
   )
 }
 
-export function plan(mesh: Mesh, seen: Seen): Steps {
+export function plan(mesh: Mesh, seen: ObservedNetwork): Steps {
   const kept = mesh.device && seen.devices.find((each) => each.alias === ALIAS && isSameTunnel(each, mesh.device))
   const gone = seen.devices.filter((each) => each.alias === ALIAS && each !== kept)
   // Deleting a device also deletes its neighbor entries, FDB entries and routes.
@@ -84,7 +84,7 @@ const neighbourLine = (link: string, ip: string, mac: string) =>
 const routeLine = (range: string, { via, link, onlink }: Route) =>
   `route replace ${range} via ${via} dev ${link}${onlink ? ' onlink' : ''} proto ${PROTOCOL}`
 
-function without(routes: Seen['routes'], gone: readonly Device[]): Seen['routes'] {
+function without(routes: ObservedNetwork['routes'], gone: readonly Device[]): ObservedNetwork['routes'] {
   return new Map([...routes].filter(([, { link }]) => !gone.some(({ name }) => name === link)))
 }
 
@@ -105,7 +105,7 @@ function isSameRoute(one: Route, other: Route | undefined): boolean {
 }
 
 /** Compares the attributes that cannot be changed on an existing device. */
-function isSameTunnel(seen: SeenDevice, wanted: Device | undefined): boolean {
+function isSameTunnel(seen: ObservedDevice, wanted: Device | undefined): boolean {
   return (
     seen.name === wanted?.name &&
     seen.vni === wanted.vni &&
@@ -116,7 +116,7 @@ function isSameTunnel(seen: SeenDevice, wanted: Device | undefined): boolean {
   )
 }
 
-function deviceLines(device: Device, seen: SeenDevice | undefined): string[] {
+function deviceLines(device: Device, seen: ObservedDevice | undefined): string[] {
   const { name, mac, mtu, vni, port, uplink } = device
   const address = `${device.address}/32`
   const add = `link add ${name} address ${mac} mtu ${mtu} type vxlan id ${vni} local ${uplink.address} dev ${uplink.link} dstport ${port} nolearning`

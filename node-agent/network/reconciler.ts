@@ -3,21 +3,21 @@ import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import { type Ipv4Range, rangeText } from '../../crds/ipv4-range.ts'
 import { Subnet } from '../../crds/subnet.ts'
-import { gatewayOf, type Lease, type Network, readSubnets, type SubnetsRead } from '../../crds/subnet-network.ts'
+import { gatewayOf, type Lease, type Network, readSubnets, type SubnetAnalysis } from '../../crds/subnet-network.ts'
 import { type Lock, tryLock } from '../../lib/socket-lock.ts'
-import type { Complain } from '../complaints.ts'
+import type { WarnOnce } from '../complaints.ts'
 import type { LastKnown } from '../last-known.ts'
-import { keepAccepts } from './firewall.ts'
-import { keepTrusted } from './firewalld.ts'
+import { syncAcceptRules } from './firewall.ts'
+import { syncTrustedZone } from './firewalld.ts'
 import { allowForwarding, apply, followKernel, type Kernel, observe } from './kernel.ts'
-import { giveBack, type LeaseDeps, leaseOf, specChange, statusChange, takeLease } from './lease.ts'
-import { conflict, type Mesh, meshOf, mtuOf, tunnelOf, type Uplink, vtepMac } from './mesh.ts'
-import { addressesIn } from './names.ts'
-import { obstacle, plan } from './plan.ts'
+import { acquireLease, type LeaseDeps, leaseOf, releaseLeases, specChange, statusChange } from './lease.ts'
+import { buildMesh, findRangeConflict, type Mesh, mtuOf, tunnelOf, type Uplink, vtepMac } from './mesh.ts'
+import { reservedAddresses } from './names.ts'
+import { findDeviceConflict, plan } from './plan.ts'
 import type { ProbeTarget } from './probe/peers.ts'
-import { keepSubnetEnv, rangeIn, readSubnetEnv, subnetEnvText } from './subnet-env.ts'
+import { parseSubnetEnvRange, readSubnetEnv, subnetEnvText, writeSubnetEnv } from './subnet-env.ts'
 import type { Table } from './table.ts'
-import { takeDown } from './take-down.ts'
+import { tearDownNetwork } from './take-down.ts'
 
 /** This machine's pod range. */
 export interface OwnRange {
@@ -40,7 +40,7 @@ export interface ReconcilerDeps extends LeaseDeps {
   readonly address?: string | undefined
   readonly isTemporary?: boolean | undefined
   readonly log: Logger
-  readonly complain: Complain
+  readonly complain: WarnOnce
   readonly copies: LastKnown<readonly Readonly<Subnet>[]>
   readonly table: Table
   readonly subnets: () => readonly Readonly<Subnet>[]
@@ -81,8 +81,8 @@ export function createReconciler(deps: ReconcilerDeps): Reconciler {
     setOwn(undefined)
     state = undefined
     await membership.end()
-    await takeDown(table)
-    await giveBack(deps, deps.subnets(), signal)
+    await tearDownNetwork(table)
+    await releaseLeases(deps, deps.subnets(), signal)
     await deps.copies.remove()
   }
   return {
@@ -98,7 +98,7 @@ export function createReconciler(deps: ReconcilerDeps): Reconciler {
       const network = networkOf(read)
       ranges = network.ranges
       await membership.begin()
-      const joined = await keep({ deps, read, network, before }, signal)
+      const joined = await joinNetwork({ deps, read, network, before }, signal)
       if (joined === undefined) return state
       state = joined.state
       probeTarget = joined.probeTarget
@@ -111,7 +111,7 @@ export function createReconciler(deps: ReconcilerDeps): Reconciler {
       const wasHeld = membership.isHeld()
       await membership.end()
       if (wasHeld && own) await attempt(deps, deps.copies.keep(deps.subnets(), true))
-      if (wasHeld && deps.isTemporary) await takeDown(table)
+      if (wasHeld && deps.isTemporary) await tearDownNetwork(table)
     },
   }
 }
@@ -123,7 +123,7 @@ async function attempt({ log }: ReconcilerDeps, work: Promise<unknown>): Promise
   )
 }
 
-function networkOf({ root, network, faults }: SubnetsRead): Network {
+function networkOf({ root, network, faults }: SubnetAnalysis): Network {
   if (network) return network
   const name = root?.metadata.name ?? ''
   throw new Error(`Subnet ${name}: ${faults.get(name)?.message}`)
@@ -154,7 +154,7 @@ function createMembership(onKernelChange: () => void, hearRules: Table['hear']) 
 
 interface Round {
   readonly deps: ReconcilerDeps
-  readonly read: SubnetsRead
+  readonly read: SubnetAnalysis
   readonly network: Network
   readonly before: string | undefined
 }
@@ -168,23 +168,23 @@ interface Joined {
 }
 
 /** Returns undefined while the machine has no range; the new Subnet triggers the next round. */
-async function keep({ deps, read, network, ...round }: Round, signal: AbortSignal): Promise<Joined | undefined> {
+async function joinNetwork({ deps, read, network, ...round }: Round, signal: AbortSignal): Promise<Joined | undefined> {
   const { machineName, machineID, address } = deps
   const kernel = await observe(tunnelOf(network).name, address)
   const uplink = uplinkOf(network, kernel)
   const mac = vtepMac(machineName, machineID)
   const ends = { publicIP: uplink.address, vtepMAC: mac }
-  const before = round.before ?? rangeIn(await readSubnetEnv())
+  const before = round.before ?? parseSubnetEnvRange(await readSubnetEnv())
   const lease = leaseOf(read, machineName, before)
   if (lease === undefined) {
-    await takeLease(deps, ends, before, signal)
+    await acquireLease(deps, ends, before, signal)
     return undefined
   }
-  const mesh = meshOf({ network, own: lease, leases: read.leases, uplink, mac })
+  const mesh = buildMesh({ network, own: lease, leases: read.leases, uplink, mac })
   await program(deps, mesh, kernel)
   const mtu = mtuOf(network, uplink)
   const isMasqueraded = mesh.ranges?.isMasqueraded === true
-  await keepSubnetEnv(subnetEnvText({ network: network.range, own: lease.range, mtu, isMasqueraded }))
+  await writeSubnetEnv(subnetEnvText({ network: network.range, own: lease.range, mtu, isMasqueraded }))
   const range = rangeText(lease.range)
   return {
     own: { range, gateway: gatewayOf(lease.range), mtu },
@@ -206,7 +206,9 @@ function peersOf(
     .toSorted((one, other) => distance(one) - distance(other))
     .flatMap(({ subnet: { spec }, range }) => {
       const cidr = rangeText(range)
-      return spec.machineName && routes.has(cidr) ? [{ name: spec.machineName, address: addressesIn(cidr).probe }] : []
+      return spec.machineName && routes.has(cidr)
+        ? [{ name: spec.machineName, address: reservedAddresses(cidr).probe }]
+        : []
     })
   const isTunneled = [...routes.values()].some(({ onlink }) => onlink)
   const forwarded = `forwarded traffic of ${rangeText(network.range)}`
@@ -217,7 +219,8 @@ function uplinkOf(network: Network, kernel: Kernel): Uplink {
   const { uplink, used } = kernel
   if (uplink === undefined) throw new Error('this machine has no IPv4 address')
   const isTunnelled = network.backend.type === 'vxlan'
-  const why = conflict(network, used) ?? (isTunnelled ? obstacle(tunnelOf(network), kernel) : undefined)
+  const why =
+    findRangeConflict(network, used) ?? (isTunnelled ? findDeviceConflict(tunnelOf(network), kernel) : undefined)
   if (why !== undefined) throw new Error(why)
   return uplink
 }
@@ -226,9 +229,9 @@ async function program({ log, complain, table }: ReconcilerDeps, mesh: Mesh, ker
   const steps = plan(mesh, kernel)
   if (mesh.ranges?.isMasqueraded) await allowForwarding()
   const count = await apply(steps)
-  const rules = [...(await table.keepRules(mesh.ranges)), ...(await keepAccepts(mesh))]
+  const rules = [...(await table.keepRules(mesh.ranges)), ...(await syncAcceptRules(mesh))]
   // firewalld may be starting or reloading. If it keeps blocking pods, the probe reports that and asks for another round.
-  await keepTrusted(mesh.ranges?.all ?? []).then(
+  await syncTrustedZone(mesh.ranges?.all ?? []).then(
     (changes) => rules.push(...changes),
     (error: unknown) => complain("cannot add the pod network to firewalld's trusted zone", error),
   )

@@ -6,8 +6,8 @@
  * elements, however many Services exist. The elements come from `node-agent/services`.
  */
 import { rangeText } from '../../crds/ipv4-range.ts'
-import { NAMES_ADDRESS, SERVICE_RANGE } from '../../crds/service-range.ts'
-import { addressesIn, BRIDGE, PROBE_LINK, PROBE_PORT } from './names.ts'
+import { DNS_ADDRESS, SERVICE_RANGE } from '../../crds/service-range.ts'
+import { BRIDGE, PROBE_LINK, PROBE_PORT, reservedAddresses } from './names.ts'
 
 /** The pod network settings that the rules depend on. */
 export interface Ranges {
@@ -25,7 +25,7 @@ export const TABLE = 'ip flotilla'
 /** Set on the first packet of a connection whose replies must return through this machine. */
 export const MASQUERADE_MARK = 0x2_0000
 /** The first slot of the endpoints for internal clients, where they differ from those for external clients. */
-export const INSIDE_SLOT = 0x1_0000
+export const INTERNAL_SLOT = 0x1_0000
 /** The maximum session affinity timeout. */
 const MAX_AFFINITY_S = 86_400
 const MULTICAST = '224.0.0.0/4'
@@ -35,7 +35,7 @@ const CLIENT = `ip saddr . ${FRONT}`
 const DNAT = `meta l4proto { tcp, udp } dnat ip to ${FRONT}`
 
 /** How a chain balances new connections. */
-export interface Way {
+export interface BalancingMode {
   readonly endpoints: number
   readonly isMasqueraded: boolean
   /** The session affinity timeout; undefined disables affinity. */
@@ -43,7 +43,7 @@ export interface Way {
 }
 
 /** `n2`, `x2` with masquerading, `a2t10800` and `m2t10800` with affinity; `i2` for internal clients. */
-export function chainOf({ endpoints, isMasqueraded, affinityS }: Way): string {
+export function chainOf({ endpoints, isMasqueraded, affinityS }: BalancingMode): string {
   if (affinityS === undefined) return `${isMasqueraded ? 'x' : 'n'}${endpoints}`
   return `${isMasqueraded ? 'm' : 'a'}${endpoints}t${Math.min(affinityS, MAX_AFFINITY_S)}`
 }
@@ -57,17 +57,17 @@ export function slotMark(slot: number, isMasqueraded: boolean): string {
  * The chains for frontends with `count` endpoints. They are created with the table, because nft cannot add a rule that
  * uses `eps` to an existing table.
  */
-function spreading(count: number): string {
+function balancingChains(count: number): string {
   const choice = `numgen random mod ${count}`
   return [
     chain(`n${count}`, [`${DNAT} . ${choice} map @eps`]),
     chain(`x${count}`, [`meta mark set meta mark or ${MASQUERADE_MARK} goto n${count}`]),
-    chain(`i${count}`, [`${DNAT} . ${choice} offset ${INSIDE_SLOT} map @eps`]),
+    chain(`i${count}`, [`${DNAT} . ${choice} offset ${INTERNAL_SLOT} map @eps`]),
   ].join('')
 }
 
 /** The rules of a session affinity chain; undefined for other chains. */
-export function rememberingRules(name: string): readonly string[] | undefined {
+export function affinityRules(name: string): readonly string[] | undefined {
   const [, kind, count, seconds] = /^([am])(\d+)t(\d+)$/.exec(name) ?? []
   if (kind === undefined) return undefined
   const [offset, otherwise] = kind === 'm' ? [` offset ${MASQUERADE_MARK}`, 'x'] : ['', 'n']
@@ -81,11 +81,11 @@ export function rememberingRules(name: string): readonly string[] | undefined {
 }
 
 /** One affinity chain of each kind always exists, as the reference for verifying the others. */
-const REMEMBERING = ['a1t1', 'm1t1']
+const AFFINITY_CHAINS = ['a1t1', 'm1t1']
 
 /** The static part of the table, for frontends with up to `most` endpoints. */
 export function tableText(ranges: Ranges, most: number): string {
-  const { probe } = addressesIn(ranges.own)
+  const { probe } = reservedAddresses(ranges.own)
   return `table ${TABLE} {
   set stamp { type mark; }
   set self { type ipv4_addr . ipv4_addr; }
@@ -96,14 +96,14 @@ export function tableText(ranges: Ranges, most: number): string {
   map eps { typeof ${FRONT} . numgen random mod 1 : ip daddr . th dport; }
   map aeps { type ipv4_addr . inet_proto . inet_service . mark : ipv4_addr . inet_service; }
   map aff { type ipv4_addr . ipv4_addr . inet_proto . inet_service : mark; flags dynamic,timeout; timeout 3h; size 65535; }
-${Array.from({ length: most }, (_, at) => spreading(at + 1)).join('')}
-${REMEMBERING.map((name) => chain(name, rememberingRules(name) ?? [])).join('')}
+${Array.from({ length: most }, (_, at) => balancingChains(at + 1)).join('')}
+${AFFINITY_CHAINS.map((name) => chain(name, affinityRules(name) ?? [])).join('')}
 ${chain('pre', [
   'type nat hook prerouting priority -101; policy accept;',
   `ip saddr ${setOf(ranges.all)} ${FRONT} vmap @inside`,
   `${FRONT} vmap @vip`,
   // The probe's Service, of which it is the only endpoint and the only client.
-  `ip saddr ${probe} ip daddr ${NAMES_ADDRESS} udp dport ${PROBE_PORT} dnat to ${probe}`,
+  `ip saddr ${probe} ip daddr ${DNS_ADDRESS} udp dport ${PROBE_PORT} dnat to ${probe}`,
 ])}
 ${chain('out', ['type nat hook output priority -101; policy accept;', `${FRONT} vmap @inside`, `${FRONT} vmap @vip`])}
 ${chain('post', ['type nat hook postrouting priority 99; policy accept;', ...postrouting(ranges)])}
@@ -144,7 +144,7 @@ const REFUSE = [`ip daddr ${rangeText(SERVICE_RANGE)} goto no`, `${FRONT} @refus
 function postrouting({ own, all, isMasqueraded }: Ranges): string[] {
   const network = setOf(all)
   const mark = `meta mark and ${MASQUERADE_MARK} != 0 meta mark set meta mark xor ${MASQUERADE_MARK}`
-  const { gateway, probe } = addressesIn(own)
+  const { gateway, probe } = reservedAddresses(own)
   return [
     `ip saddr ${probe} ip daddr ${probe} snat to ${gateway}`,
     'ip saddr . ip daddr @self masquerade fully-random', // hairpin: a pod that reaches itself through a Service

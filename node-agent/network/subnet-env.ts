@@ -1,7 +1,7 @@
 /** Writes flannel's subnet.env, for scripts that start containers. */
 import { mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { type Ipv4Range, rangeAround, rangeText } from '../../crds/ipv4-range.ts'
+import { type Ipv4Range, parseEnclosingRange, rangeText } from '../../crds/ipv4-range.ts'
 import { gatewayOf } from '../../crds/subnet-network.ts'
 
 const FILE = '/run/flannel/subnet.env'
@@ -24,9 +24,9 @@ export function subnetEnvText({ network, own, mtu, isMasqueraded }: SubnetEnv): 
 }
 
 /** The machine's range according to the file's text. */
-export function rangeIn(text: string | undefined): string | undefined {
+export function parseSubnetEnvRange(text: string | undefined): string | undefined {
   const [, subnet = ''] = /^FLANNEL_SUBNET=(\S+)$/m.exec(text ?? '') ?? []
-  const range = rangeAround(subnet)
+  const range = parseEnclosingRange(subnet)
   return range && rangeText(range)
 }
 
@@ -35,7 +35,7 @@ export async function readSubnetEnv(): Promise<string | undefined> {
 }
 
 /** Replaces the file atomically. */
-export async function keepSubnetEnv(text: string): Promise<void> {
+export async function writeSubnetEnv(text: string): Promise<void> {
   if ((await readSubnetEnv()) === text) return
   await mkdir(dirname(FILE), { recursive: true })
   await writeFile(`${FILE}.new`, text)

@@ -8,9 +8,17 @@
  */
 import { randomInt } from 'node:crypto'
 import { isDeepStrictEqual } from 'node:util'
-import { inOrder, must, run } from '../../lib/command.ts'
-import { type Changes, changesOf, digestOf, type Elements, type Listing, linesOf, readListing } from './listing.ts'
-import { type Ranges, rememberingRules, TABLE, tableText } from './rules.ts'
+import { createSerializer, run, runOrThrow } from '../../lib/command.ts'
+import {
+  type Changes,
+  diffElements,
+  digestOf,
+  type Elements,
+  formatChanges,
+  type Listing,
+  readListing,
+} from './listing.ts'
+import { affinityRules, type Ranges, TABLE, tableText } from './rules.ts'
 
 export interface Table {
   /** Undefined removes the table. Resolves with the commands that were needed. */
@@ -27,33 +35,33 @@ export interface Table {
   hear(line: string | undefined): boolean
 }
 
-interface Seen extends Omit<Listing, 'digest'> {
+interface ObservedTable extends Omit<Listing, 'digest'> {
   /** The rules match the desired state. */
   readonly isSound: boolean
 }
 
-const NOTHING: Seen = { elements: new Map(), chains: new Set(), stamp: undefined, isSound: false }
+const NOTHING: ObservedTable = { elements: new Map(), chains: new Set(), stamp: undefined, isSound: false }
 /** A new table has chains for at least this many endpoints per frontend. */
-const FEWEST = 64
+const MIN_CHAIN_CAPACITY = 64
 const OPTIONS = { timeoutMs: 30_000, maxOutputBytes: 256 * 1024 * 1024 }
 const SERIALS = 2 ** 32
 
 export function createTable(): Table {
-  const [inTurn, writer] = [inOrder(), createWriter()]
+  const [inTurn, writer] = [createSerializer(), createWriter()]
   let ranges: Ranges | undefined
   /** Undefined until first set; existing elements are kept until then. */
   let wanted: Elements | undefined
-  let seen: Seen | undefined
+  let seen: ObservedTable | undefined
   let [foreignChanges, lastUnread, lastMended] = [0, 0, 0]
   const settle = async (own: Ranges, isTrusted: boolean): Promise<readonly string[]> => {
-    if (!isTrusted && seen && (await showStamp()) !== seen.stamp) seen = undefined
+    if (!isTrusted && seen && (await readStamp()) !== seen.stamp) seen = undefined
     const changesBefore = foreignChanges
-    const before = seen ?? (await look(own))
+    const before = seen ?? (await observeTable(own))
     seen = undefined // until all is written
     const elements = wanted ?? before.elements
-    const changes = changesOf(before.elements, elements)
-    const lines = [...missingChains(changes, before.chains), ...linesOf(changes, TABLE)]
-    const isEnough = lastUnread <= lastMended && before.isSound && before.chains.has(`n${mostIn(changes)}`)
+    const changes = diffElements(before.elements, elements)
+    const lines = [...missingChains(changes, before.chains), ...formatChanges(changes, TABLE)]
+    const isEnough = lastUnread <= lastMended && before.isSound && before.chains.has(`n${maxEndpoints(changes)}`)
     const after = isEnough
       ? await writer.change(before, elements, lines)
       : await writer.makeAnew(own, elements, wanted !== undefined)
@@ -62,7 +70,7 @@ export function createTable(): Table {
     return isEnough ? lines : [`table ${TABLE}`]
   }
   return {
-    hear: createEar(TABLE, (isUnread) => {
+    hear: createChangeDetector(TABLE, (isUnread) => {
       foreignChanges += 1
       if (isUnread) lastUnread = foreignChanges
       seen = undefined
@@ -79,7 +87,7 @@ export function createTable(): Table {
       inTurn(async () => {
         const own = ranges
         if (own === undefined) return undefined
-        seen ??= await look(own)
+        seen ??= await observeTable(own)
         wanted = change(seen.elements)
         await settle(own, true).catch(() => settle(own, false)) // another process may just have changed it
         return wanted
@@ -94,27 +102,27 @@ function createWriter() {
     serial = (serial + 1) % SERIALS
     const stamp = `0x${serial.toString(16).padStart(8, '0')} comment "${comment}"`
     const input = [...lines, `flush set ${TABLE} stamp`, `add element ${TABLE} stamp { ${stamp} }`, '']
-    await must('nft', ['-f', '-'], { ...OPTIONS, input: input.join('\n') })
+    await runOrThrow('nft', ['-f', '-'], { ...OPTIONS, input: input.join('\n') })
     return stamp
   }
-  const make = async (own: Ranges, elements: Elements): Promise<Seen> => {
-    const all = changesOf(new Map(), elements)
-    const text = tableText(own, roomFor(all))
-    const rest = [...missingChains(all, new Set()), ...linesOf(all, TABLE)]
+  const make = async (own: Ranges, elements: Elements): Promise<ObservedTable> => {
+    const all = diffElements(new Map(), elements)
+    const text = tableText(own, chainCapacity(all))
+    const rest = [...missingChains(all, new Set()), ...formatChanges(all, TABLE)]
     await write([`add table ${TABLE}`, `delete table ${TABLE}`, text, ...rest], '')
-    const made = readListing(await show())
+    const made = readListing(await listTable())
     return { ...made, stamp: await write([], commentOf(own, made)), isSound: true }
   }
   return {
-    makeAnew: (own: Ranges, elements: Elements, isWanted: boolean): Promise<Seen> =>
+    makeAnew: (own: Ranges, elements: Elements, isWanted: boolean): Promise<ObservedTable> =>
       make(own, elements).catch((error: unknown) => {
         if (isWanted) throw error
         return make(own, new Map()) // the existing elements are from another release
       }),
-    change: async (before: Seen, elements: Elements, lines: readonly string[]): Promise<Seen> => {
+    change: async (before: ObservedTable, elements: Elements, lines: readonly string[]): Promise<ObservedTable> => {
       if (lines.length === 0) return before
       const stamp = await write(lines, commentIn(before.stamp))
-      const chains = new Set([...before.chains, ...chainsIn(changesOf(before.elements, elements))])
+      const chains = new Set([...before.chains, ...chainsIn(diffElements(before.elements, elements))])
       return { ...before, elements, stamp, chains }
     },
   }
@@ -125,7 +133,7 @@ function createWriter() {
  * number. `isUnread` means that the change came between creating the table and stamping its digest, so the digest may
  * wrongly include it.
  */
-export function createEar(table: string, onForeign: (isUnread: boolean) => void): Table['hear'] {
+export function createChangeDetector(table: string, onForeign: (isUnread: boolean) => void): Table['hear'] {
   let [isTouched, isStamped, isUnread] = [false, false, false]
   return (line) => {
     const isLost = line === undefined || line.includes('lost some')
@@ -144,26 +152,26 @@ export function createEar(table: string, onForeign: (isUnread: boolean) => void)
 
 /** Resolves with the commands that were needed. */
 export async function removeTable(table: string): Promise<string[]> {
-  const tables = await must('nft', ['list', 'tables', 'ip'])
+  const tables = await runOrThrow('nft', ['list', 'tables', 'ip'])
   if (!tables.split('\n').includes(`table ${table}`)) return []
-  await must('nft', ['delete', 'table', ...table.split(' ')])
+  await runOrThrow('nft', ['delete', 'table', ...table.split(' ')])
   return [`delete table ${table}`]
 }
 
-async function look(own: Ranges): Promise<Seen> {
-  const shown = await show()
+async function observeTable(own: Ranges): Promise<ObservedTable> {
+  const shown = await listTable()
   if (shown === '') return NOTHING
   const listing = readListing(shown)
   return { ...listing, isSound: commentIn(listing.stamp) === commentOf(own, listing) }
 }
 
 /** Empty if the table does not exist. */
-async function show(): Promise<string> {
+async function listTable(): Promise<string> {
   const { code, stdout } = await run('nft', ['list', 'table', ...TABLE.split(' ')], OPTIONS)
   return code === 0 ? stdout : ''
 }
 
-async function showStamp(): Promise<string | undefined> {
+async function readStamp(): Promise<string | undefined> {
   const { stdout } = await run('nft', ['list', 'set', ...TABLE.split(' '), 'stamp'])
   return /elements = \{ ([^{}\n]*) \}/.exec(stdout)?.[1]
 }
@@ -182,18 +190,18 @@ function chainsIn({ come }: Changes): Set<string> {
 }
 
 /** The largest endpoint count among the new frontends; at least 1. */
-function mostIn(changes: Changes): number {
+function maxEndpoints(changes: Changes): number {
   return Math.max(1, ...[...chainsIn(changes)].map((name) => Number(/\d+/.exec(name)?.[0])))
 }
 
 /** Grows in powers of two, so that the table is rarely recreated. */
-function roomFor(changes: Changes): number {
-  return Math.max(FEWEST, 2 ** Math.ceil(Math.log2(mostIn(changes))))
+function chainCapacity(changes: Changes): number {
+  return Math.max(MIN_CHAIN_CAPACITY, 2 ** Math.ceil(Math.log2(maxEndpoints(changes))))
 }
 
 function missingChains(changes: Changes, there: ReadonlySet<string>): string[] {
   return [...chainsIn(changes)].flatMap((name) => {
-    const rules = there.has(name) ? undefined : rememberingRules(name)
+    const rules = there.has(name) ? undefined : affinityRules(name)
     return rules ? [`add chain ${TABLE} ${name}`, ...rules.map((rule) => `add rule ${TABLE} ${name} ${rule}`)] : []
   })
 }

@@ -11,19 +11,19 @@ export interface AccountTokens {
   forget(uid: string): void
 }
 
-interface Held {
+interface CachedToken {
   readonly token: string
   readonly renewAtMs: number
 }
 
-const RENEWED_AFTER = 0.8
+const RENEW_AT_FRACTION = 0.8
 
 export function createAccountTokens(client: Pick<ApiClient, 'createToken'>, signal: AbortSignal): AccountTokens {
-  const held = new Map<string, Map<string, Held>>()
+  const held = new Map<string, Map<string, CachedToken>>()
   return {
     async of({ metadata, spec }, { audience, expirationSeconds }) {
       const { name, namespace = '', uid = '' } = metadata
-      const ofPod = held.get(uid) ?? new Map<string, Held>()
+      const ofPod = held.get(uid) ?? new Map<string, CachedToken>()
       held.set(uid, ofPod)
       const key = `${audience ?? ''} ${expirationSeconds}`
       const known = ofPod.get(key)
@@ -37,7 +37,7 @@ export function createAccountTokens(client: Pick<ApiClient, 'createToken'>, sign
         },
       )
       const lifeMs = Date.parse(expirationTimestamp) - askedMs
-      ofPod.set(key, { token, renewAtMs: askedMs + RENEWED_AFTER * lifeMs })
+      ofPod.set(key, { token, renewAtMs: askedMs + RENEW_AT_FRACTION * lifeMs })
       return token
     },
     areDue: (uid) => [...(held.get(uid)?.values() ?? [])].some(({ renewAtMs }) => Date.now() >= renewAtMs),

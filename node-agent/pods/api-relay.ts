@@ -9,7 +9,7 @@ import type { Logger } from 'pino'
 import type { buildConnector } from 'undici'
 import { sleep, systemClock } from '../../lib/clock.ts'
 import { CLUSTER_ADDRESS, CLUSTER_PORT } from '../../lib/cluster-address.ts'
-import { must, run } from '../../lib/command.ts'
+import { run, runOrThrow } from '../../lib/command.ts'
 import { failOver, type ServerList } from '../../lib/server-list.ts'
 
 interface RelayOptions {
@@ -29,7 +29,7 @@ export async function relayApi({ servers, log }: RelayOptions, signal: AbortSign
   let said: string | undefined
   do {
     try {
-      await must('ip', ['address', 'replace', ADDRESS, ...DEVICE, 'scope', 'host'])
+      await runOrThrow('ip', ['address', 'replace', ADDRESS, ...DEVICE, 'scope', 'host'])
       await serve(servers, signal)
     } catch (error) {
       // Another agent on this host may hold the address; keep retrying to take over.
@@ -48,7 +48,7 @@ function serve(servers: ServerList, signal: AbortSignal): Promise<void> {
   const server = createServer({ allowHalfOpen: true }, (client) => {
     open.add(client)
     client.on('error', () => client.destroy()).once('close', () => open.delete(client))
-    passOn(client, dialServer)
+    relayConnection(client, dialServer)
   })
   return new Promise((resolve, reject) => {
     const stop = (): void => {
@@ -65,7 +65,7 @@ function serve(servers: ServerList, signal: AbortSignal): Promise<void> {
 }
 
 /** Each connection fails over independently. */
-function passOn(client: Socket, dialServer: buildConnector.connector): void {
+function relayConnection(client: Socket, dialServer: buildConnector.connector): void {
   dialServer({ hostname: CLUSTER_ADDRESS, protocol: 'https:', port: String(CLUSTER_PORT) }, (error, upstream) => {
     if (error) return void client.destroy()
     for (const socket of [client, upstream]) socket.setNoDelay(true).setKeepAlive(true, KEEP_ALIVE_MS)

@@ -2,7 +2,7 @@
 import { posix } from 'node:path'
 import type { ContainerCreateOptions, HostConfig, MountSettings } from 'dockerode'
 import type { Pod } from '../../crds/core/index.ts'
-import { NAMES_ADDRESS } from '../../crds/service-range.ts'
+import { DNS_ADDRESS } from '../../crds/service-range.ts'
 import { LABEL } from './engine.ts'
 import { hashOf, type PodContainer } from './plan.ts'
 import { kernelHostname } from './sandbox/dns-config.ts'
@@ -11,12 +11,12 @@ import { securityOptions } from './sandbox/security.ts'
 import { sysctlsOf } from './sandbox/sysctls.ts'
 import { SANDBOX_IMAGE } from './sandbox-image.ts'
 import { ContainerError } from './trouble.ts'
-import { heldBySandbox } from './volumes/in-memory.ts'
+import { sandboxMemoryMounts } from './volumes/in-memory.ts'
 
 /** The Docker network that the agent creates for pods. */
 export const POD_NETWORK = 'flotilla'
 /** Docker's default network, for static pods on a machine that has not joined a fleet. */
-export const LONE_NETWORK = 'bridge'
+export const DEFAULT_DOCKER_NETWORK = 'bridge'
 
 /** Absent on sandboxes from agents before 0.2.0, which neither checked security fields nor wrote the DNS files. */
 export const SANDBOX_VERSION_LABEL = 'flotilla.dev/sandbox-version'
@@ -73,9 +73,9 @@ export function sandboxOptions(
       PortBindings: bindings,
       CapDrop: ['ALL'],
       ReadonlyRootfs: true,
-      Mounts: heldBySandbox(pod),
+      Mounts: sandboxMemoryMounts(pod),
       // Docker's resolver still listens in the pod. Left to its defaults it would forward from the host, past NetworkPolicies.
-      ...(network === POD_NETWORK && { Dns: [NAMES_ADDRESS] }),
+      ...(network === POD_NETWORK && { Dns: [DNS_ADDRESS] }),
       Sysctls: sysctlsOf(pod),
       OomScoreAdj: sandboxOomScoreAdj(memory),
       ...(runtime && { Runtime: runtime }),

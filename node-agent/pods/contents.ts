@@ -14,10 +14,10 @@ import type { MachineServices } from '../services/index.ts'
 import { type AccountTokens, createAccountTokens } from './account-tokens.ts'
 import type { Contents } from './container-options.ts'
 import type { RegistryLogin, Sandbox } from './engine.ts'
-import { environmentOf } from './environment.ts'
-import type { PodFacts } from './own-facts.ts'
+import { buildEnvironment } from './environment.ts'
+import type { DownwardApiContext } from './own-facts.ts'
 import type { PodContainer } from './plan.ts'
-import { loginFor } from './registry-logins.ts'
+import { findRegistryLogin } from './registry-logins.ts'
 import { createSandboxes, type Sandboxes, type SandboxesOptions } from './sandbox/index.ts'
 import { followPodObjects, type PodObjects } from './sources.ts'
 import { ContainerError } from './trouble.ts'
@@ -52,7 +52,7 @@ export function createPodContents(options: ContentsOptions): PodContents {
   const objects = followPodObjects({ client, onChange, log, signal })
   const tokens = createAccountTokens(client, signal)
   const volumes = createVolumes(engine, dataDir, options.claimed)
-  const machine = wholeMachine()
+  const machine = readMachineCapacity()
   const sourcesOf = async (pod: Readonly<Pod>, podAddress?: string): Promise<FileSources> => ({
     facts: { pod, machine, hostAddress: address(), podAddress: pod.spec.hostNetwork ? address() : podAddress },
     objects: await objects.of(pod),
@@ -75,7 +75,7 @@ export function createPodContents(options: ContentsOptions): PodContents {
         const sources = await sourcesOf(pod, sandbox.address)
         version = objects.versionOf(pod)
         const services = await servicesFor(pod, options)
-        const environment = environmentOf(container, sources.facts, { ...sources.objects, services })
+        const environment = buildEnvironment(container, sources.facts, { ...sources.objects, services })
         return { environment, mounts: await volumes.mounts({ container, environment, sources, sandbox }) }
       } catch (error) {
         if (!(error instanceof ContainerError)) throw error
@@ -88,7 +88,7 @@ export function createPodContents(options: ContentsOptions): PodContents {
       if (names.length === 0) return undefined
       const { secret } = await objects.of(pod)
       const secrets = names.map(({ name }) => secret(name)).filter((one) => one !== undefined)
-      return loginFor(image, secrets)
+      return findRegistryLogin(image, secrets)
     },
     async forget(uid) {
       refresher.forget(uid)
@@ -110,7 +110,7 @@ async function servicesFor({ metadata, spec }: Readonly<Pod>, { services, signal
   })
 }
 
-function wholeMachine(): PodFacts['machine'] {
+function readMachineCapacity(): DownwardApiContext['machine'] {
   const { blocks, bsize } = statfsSync('/')
   return { cpu: availableParallelism(), memory: totalmem(), 'ephemeral-storage': blocks * bsize }
 }

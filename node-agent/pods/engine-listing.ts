@@ -23,9 +23,9 @@ export interface EngineContainer {
 }
 
 /** Containers inspected concurrently. */
-const AT_ONCE = 16
+const INSPECT_CONCURRENCY = 16
 
-export interface Seen {
+export interface ListingCache {
   readonly known: Map<string, EngineContainer>
   /** Created here and not started yet. Docker blocks an inspection of a container while it starts it. */
   readonly unstarted: Set<string>
@@ -36,7 +36,7 @@ export interface Seen {
 /** The list has no exit codes or times, so a container is inspected when its state changes or an event names it. */
 export async function listContainers(
   docker: Dockerode,
-  { known, unstarted, told }: Seen,
+  { known, unstarted, told }: ListingCache,
   label: string,
 ): Promise<EngineContainer[]> {
   // Dropped before the request, so that a listing that fails does not lose the events.
@@ -46,9 +46,9 @@ export async function listContainers(
   const ids = new Set(listed.map(({ Id }) => Id))
   for (const id of known.keys()) if (!ids.has(id)) known.delete(id)
   const found: EngineContainer[] = []
-  for (let from = 0; from < listed.length; from += AT_ONCE) {
-    const some = listed.slice(from, from + AT_ONCE).map(async (one) => {
-      if (one.State === 'created' && unstarted.has(one.Id)) return asListed(one)
+  for (let from = 0; from < listed.length; from += INSPECT_CONCURRENCY) {
+    const some = listed.slice(from, from + INSPECT_CONCURRENCY).map(async (one) => {
+      if (one.State === 'created' && unstarted.has(one.Id)) return toCreatedContainer(one)
       const before = known.get(one.Id)
       const now =
         before?.state === one.State && one.State !== 'created' ? before : await inspectContainer(docker, one.Id)
@@ -61,7 +61,7 @@ export async function listContainers(
 }
 
 /** One that has not run yet. */
-function asListed({ Id, Labels, Image, ImageID }: Dockerode.ContainerInfo): EngineContainer {
+function toCreatedContainer({ Id, Labels, Image, ImageID }: Dockerode.ContainerInfo): EngineContainer {
   return {
     id: Id,
     labels: Labels,
@@ -81,14 +81,20 @@ function asListed({ Id, Labels, Image, ImageID }: Dockerode.ContainerInfo): Engi
 
 export async function inspectContainer(docker: Dockerode, id: string): Promise<EngineContainer | undefined> {
   try {
-    return containerOf(await docker.getContainer(id).inspect())
+    return toEngineContainer(await docker.getContainer(id).inspect())
   } catch (error) {
     if ((error as { statusCode?: number }).statusCode === 404) return undefined
     throw error
   }
 }
 
-function containerOf({ Id, Config, State, Image, NetworkSettings }: Dockerode.ContainerInspectInfo): EngineContainer {
+function toEngineContainer({
+  Id,
+  Config,
+  State,
+  Image,
+  NetworkSettings,
+}: Dockerode.ContainerInspectInfo): EngineContainer {
   const networks = Object.values(NetworkSettings.Networks ?? {})
   return {
     id: Id,
@@ -119,9 +125,9 @@ interface DockerEvent {
 }
 
 /** Events are only hints to list again. The caller that starts a container learns the outcome from its own request. */
-export async function* changesOf(
+export async function* watchContainerEvents(
   subscribe: () => Promise<NodeJS.ReadableStream>,
-  { unstarted, told }: Seen,
+  { unstarted, told }: ListingCache,
 ): AsyncIterable<void> {
   let rest = ''
   for await (const chunk of await subscribe()) {

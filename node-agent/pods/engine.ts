@@ -7,10 +7,16 @@
 import { existsSync } from 'node:fs'
 import { type Readable, Writable } from 'node:stream'
 import type Dockerode from 'dockerode'
-import { type InOrder, inOrder } from '../../lib/command.ts'
+import { createSerializer, type Serializer } from '../../lib/command.ts'
 import { withDeadline } from '../../lib/deadline.ts'
 import { scaledTimeout } from '../../lib/timeouts.ts'
-import { changesOf, type EngineContainer, inspectContainer, listContainers, type Seen } from './engine-listing.ts'
+import {
+  type EngineContainer,
+  inspectContainer,
+  type ListingCache,
+  listContainers,
+  watchContainerEvents,
+} from './engine-listing.ts'
 import { SANDBOX_IMAGE, sandboxImage } from './sandbox-image.ts'
 
 /** The labels that tie a container to its pod. */
@@ -39,7 +45,7 @@ export interface CommandResult {
   readonly output: string
 }
 
-export interface ImageFacts {
+export interface ImageInfo {
   readonly id: string
   readonly user: string
 }
@@ -67,7 +73,7 @@ export interface Engine {
   run(id: string, command: readonly string[], timeoutMs: number, signal?: AbortSignal): Promise<CommandResult>
   /** The last lines of stdout and stderr. */
   output(id: string, lines: number): Promise<string>
-  image(reference: string): Promise<ImageFacts | undefined>
+  image(reference: string): Promise<ImageInfo | undefined>
   /** Rejects with the registry's error message. */
   pull(reference: string, login: RegistryLogin | undefined, signal: AbortSignal): Promise<void>
   /** Loads a `docker save` archive and resolves with its image names. */
@@ -105,7 +111,7 @@ const CHANGES = JSON.stringify({
 })
 
 /** Does not connect: that would activate Docker on a machine without pods. */
-export function unusedEngine(socketPath: string = DOCKER_SOCKET): EngineState {
+export function idleEngineState(socketPath: string = DOCKER_SOCKET): EngineState {
   const trouble = existsSync(socketPath)
     ? undefined
     : `pods require Docker, but ${socketPath} does not exist; install Docker`
@@ -116,8 +122,8 @@ export async function openEngine(socketPath: string = DOCKER_SOCKET): Promise<En
   const { default: Docker } = await import('dockerode')
   const docker = new Docker({ socketPath })
   const container = (id: string) => docker.getContainer(id)
-  const seen: Seen = { known: new Map(), unstarted: new Set(), told: new Set() }
-  const inTurn = inOrder()
+  const seen: ListingCache = { known: new Map(), unstarted: new Set(), told: new Set() }
+  const inTurn = createSerializer()
   return {
     docker,
     containers: () => call(() => listContainers(docker, seen, LABEL.uid)),
@@ -127,39 +133,43 @@ export async function openEngine(socketPath: string = DOCKER_SOCKET): Promise<En
       seen.unstarted.add(id)
       return id
     },
-    start: (id) => call(() => settled(container(id).start(), 304), START_MS).finally(() => seen.unstarted.delete(id)),
+    start: (id) =>
+      call(() => ignoreStatus(container(id).start(), 304), START_MS).finally(() => seen.unstarted.delete(id)),
     stop: (id, graceSeconds) =>
       call(
-        () => settled(container(id).stop({ t: graceSeconds }), 304, 404),
+        () => ignoreStatus(container(id).stop({ t: graceSeconds }), 304, 404),
         graceSeconds * 1_000 + scaledTimeout(STOP_MARGIN_MS),
       ),
     remove: async (id) => {
-      await call(() => settled(container(id).remove({ force: true, v: true }), 404, 409))
+      await call(() => ignoreStatus(container(id).remove({ force: true, v: true }), 404, 409))
       seen.unstarted.delete(id)
     },
     run: (id, command, timeoutMs, signal) =>
-      reachable(() => withDeadline(signal, timeoutMs, (stop) => runIn(docker, id, command, stop))),
-    output: (id, lines) => call(() => outputOf(docker, id, lines)),
-    image: (reference) => call(() => imageOf(docker, reference)),
-    pull: (reference, login, signal) => reachable(() => pull(docker, reference, login, signal)),
-    load: (archive, signal) => reachable(() => load(docker, archive, signal)),
+      translateErrors(() => withDeadline(signal, timeoutMs, (stop) => execInContainer(docker, id, command, stop))),
+    output: (id, lines) => call(() => readOutput(docker, id, lines)),
+    image: (reference) => call(() => inspectImage(docker, reference)),
+    pull: (reference, login, signal) => translateErrors(() => pull(docker, reference, login, signal)),
+    load: (archive, signal) => translateErrors(() => load(docker, archive, signal)),
     changes: (signal) =>
-      changesOf(() => reachable(() => docker.getEvents({ filters: CHANGES, abortSignal: signal })), seen),
+      watchContainerEvents(
+        () => translateErrors(() => docker.getEvents({ filters: CHANGES, abortSignal: signal })),
+        seen,
+      ),
   }
 }
 
 export function call<T>(fn: () => Promise<T>, timeoutMs = scaledTimeout(CALL_MS)): Promise<T> {
-  return reachable(() => withDeadline(undefined, timeoutMs, fn))
+  return translateErrors(() => withDeadline(undefined, timeoutMs, fn))
 }
 
-const AWAY = new Set(['ENOENT', 'ECONNREFUSED', 'ECONNRESET', 'EPIPE', 'EACCES'])
+const CONNECTION_ERRORS = new Set(['ENOENT', 'ECONNREFUSED', 'ECONNRESET', 'EPIPE', 'EACCES'])
 
-async function reachable<T>(fn: () => Promise<T>): Promise<T> {
+async function translateErrors<T>(fn: () => Promise<T>): Promise<T> {
   try {
     return await fn()
   } catch (cause) {
     const { code = '', message = '' } = cause as NodeJS.ErrnoException
-    if (AWAY.has(code)) throw new EngineUnavailableError(`cannot connect to Docker: ${message}`, { cause })
+    if (CONNECTION_ERRORS.has(code)) throw new EngineUnavailableError(`cannot connect to Docker: ${message}`, { cause })
     const { json } = cause as { json?: { message?: string } }
     throw json?.message === undefined ? cause : new Error(json.message.trim(), { cause })
   }
@@ -175,7 +185,7 @@ function isStatus(error: unknown, ...codes: readonly number[]): boolean {
 }
 
 /** Ignores the status codes that mean the operation is already done. */
-async function settled(work: Promise<unknown>, ...codes: readonly number[]): Promise<void> {
+async function ignoreStatus(work: Promise<unknown>, ...codes: readonly number[]): Promise<void> {
   try {
     await work
   } catch (error) {
@@ -186,14 +196,14 @@ async function settled(work: Promise<unknown>, ...codes: readonly number[]): Pro
 async function createOnce(
   docker: Dockerode,
   options: Dockerode.ContainerCreateOptions,
-  inTurn: InOrder,
+  inTurn: Serializer,
 ): Promise<string> {
   const create = async () => (await docker.createContainer(options)).id
   try {
     return await create()
   } catch (error) {
     if (isStatus(error, 404) && options.Image === SANDBOX_IMAGE) {
-      await inTurn(() => keepSandboxImage(docker))
+      await inTurn(() => ensureSandboxImage(docker))
       return create()
     }
     if (!isStatus(error, 409) || options.name === undefined) throw error
@@ -201,17 +211,17 @@ async function createOnce(
   }
 }
 
-async function keepSandboxImage(docker: Dockerode): Promise<void> {
-  if ((await imageOf(docker, SANDBOX_IMAGE)) === undefined) await makeSandboxImage(docker)
+async function ensureSandboxImage(docker: Dockerode): Promise<void> {
+  if ((await inspectImage(docker, SANDBOX_IMAGE)) === undefined) await importSandboxImage(docker)
 }
 
-async function makeSandboxImage(docker: Dockerode): Promise<void> {
+async function importSandboxImage(docker: Dockerode): Promise<void> {
   const { archive, changes } = sandboxImage()
   const [repo, tag] = SANDBOX_IMAGE.split(':')
-  await lastWord(docker, await docker.importImage(archive as unknown as string, { repo, tag, changes }))
+  await awaitProgress(docker, await docker.importImage(archive as unknown as string, { repo, tag, changes }))
 }
 
-async function runIn(
+async function execInContainer(
   docker: Dockerode,
   id: string,
   command: readonly string[],
@@ -245,7 +255,7 @@ async function runIn(
 const FRAME_HEADER_BYTES = 8
 
 /** Without a TTY, each frame has a header whose last four bytes are the length. */
-async function outputOf(docker: Dockerode, id: string, lines: number): Promise<string> {
+async function readOutput(docker: Dockerode, id: string, lines: number): Promise<string> {
   const container = docker.getContainer(id)
   const { Config } = await container.inspect()
   const all = await container.logs({ stdout: true, stderr: true, tail: lines, follow: false })
@@ -265,7 +275,7 @@ async function kill(exec: Dockerode.Exec): Promise<void> {
   if (Running && Pid > 0) process.kill(Pid, 'SIGKILL')
 }
 
-async function imageOf(docker: Dockerode, reference: string): Promise<ImageFacts | undefined> {
+async function inspectImage(docker: Dockerode, reference: string): Promise<ImageInfo | undefined> {
   try {
     const { Id, Config } = await docker.getImage(reference).inspect()
     return { id: Id, user: Config.User ?? '' }
@@ -283,14 +293,14 @@ async function pull(
 ): Promise<void> {
   const tagged = /[:@][^/:@]*$/.test(reference) ? reference : `${reference}:latest`
   const options = { abortSignal: signal, ...(login && { authconfig: login as Dockerode.AuthConfig }) }
-  await lastWord(docker, await docker.pull(tagged, options))
+  await awaitProgress(docker, await docker.pull(tagged, options))
 }
 
 async function load(docker: Dockerode, archive: Readable, signal: AbortSignal): Promise<readonly string[]> {
   const stop = () => archive.destroy(signal.reason)
   signal.addEventListener('abort', stop, { once: true })
   try {
-    const news = await lastWord(docker, await docker.loadImage(archive, { quiet: true }))
+    const news = await awaitProgress(docker, await docker.loadImage(archive, { quiet: true }))
     return news.flatMap(({ stream = '' }) => /^Loaded image(?: ID)?: (.+)$/m.exec(stream)?.[1] ?? [])
   } finally {
     signal.removeEventListener('abort', stop)
@@ -303,7 +313,7 @@ interface ProgressLine {
 }
 
 /** Docker responds with 200 and reports a failure in the last line of the stream. */
-function lastWord(docker: Dockerode, stream: NodeJS.ReadableStream): Promise<readonly ProgressLine[]> {
+function awaitProgress(docker: Dockerode, stream: NodeJS.ReadableStream): Promise<readonly ProgressLine[]> {
   return new Promise((resolve, reject) => {
     docker.modem.followProgress(stream, (error: Error | null, lines: ProgressLine[]) => {
       const failure = error?.message ?? lines?.find((line) => line.error)?.error

@@ -3,7 +3,7 @@ import type { ConfigMap, PersistentVolumeClaim, Secret, Service } from '../../cr
 import { environmentName } from '../../crds/core/names.ts'
 import { valueAt } from '../following.ts'
 import { execSizeLimit, expandVariables } from './container-options.ts'
-import { fieldOf, type PodFacts, resourceOf } from './own-facts.ts'
+import { type DownwardApiContext, resolveFieldRef, resolveResourceRef } from './own-facts.ts'
 import { containersOf, type PodContainer } from './plan.ts'
 import { serviceLinks } from './service-links.ts'
 import { ContainerError } from './trouble.ts'
@@ -15,13 +15,17 @@ export interface NamedObjects {
   claim(name: string): Readonly<PersistentVolumeClaim> | undefined
 }
 
-export interface Surroundings extends NamedObjects {
+export interface EnvironmentSources extends NamedObjects {
   /** The Services to expose as service link variables. */
   readonly services: readonly Readonly<Service>[]
 }
 
 /** Returns `NAME=value` lines. Throws a ContainerError if a required object or key is missing. */
-export function environmentOf(container: PodContainer, facts: PodFacts, objects: Surroundings): string[] {
+export function buildEnvironment(
+  container: PodContainer,
+  facts: DownwardApiContext,
+  objects: EnvironmentSources,
+): string[] {
   const links = serviceLinks(objects.services)
   const count = execSizeLimit()
   const found = new Map<string, string>()
@@ -58,12 +62,14 @@ type ValueFrom = NonNullable<NonNullable<PodContainer['env']>[number]['valueFrom
 function valueFrom(
   { fieldRef, resourceFieldRef, configMapKeyRef, secretKeyRef }: ValueFrom,
   container: PodContainer,
-  facts: PodFacts,
+  facts: DownwardApiContext,
   objects: NamedObjects,
 ): string | undefined {
-  if (fieldRef) return told(() => fieldOf(facts, fieldRef.fieldPath))
+  if (fieldRef) return withConfigError(() => resolveFieldRef(facts, fieldRef.fieldPath))
   if (resourceFieldRef)
-    return told(() => resourceOf(facts, containerOf(facts, container, resourceFieldRef), resourceFieldRef))
+    return withConfigError(() =>
+      resolveResourceRef(facts, containerOf(facts, container, resourceFieldRef), resourceFieldRef),
+    )
   const ref = configMapKeyRef ?? secretKeyRef
   if (ref === undefined) return ''
   const { name, key, optional } = ref
@@ -72,12 +78,12 @@ function valueFrom(
   if (data === undefined && !optional) throw missingObject(kind.toLowerCase(), name)
   const value = valueAt(data, key)
   if (value === undefined && !optional)
-    throw wrongConfig(`couldn't find key ${key} in ${kind} ${facts.pod.metadata.namespace}/${name}`)
+    throw configError(`couldn't find key ${key} in ${kind} ${facts.pod.metadata.namespace}/${name}`)
   return value
 }
 
 function containerOf(
-  { pod }: PodFacts,
+  { pod }: DownwardApiContext,
   own: PodContainer,
   { containerName }: { readonly containerName?: string | undefined },
 ): PodContainer {
@@ -100,16 +106,16 @@ function dataOfSecret(objects: NamedObjects, name: string): Data | undefined {
   return data && Object.fromEntries(data.map(([key, value]) => [key, Buffer.from(value, 'base64').toString()]))
 }
 
-function told<T>(work: () => T): T {
+function withConfigError<T>(work: () => T): T {
   try {
     return work()
   } catch (error) {
-    throw wrongConfig((error as Error).message)
+    throw configError((error as Error).message)
   }
 }
 
 function missingObject(kind: string, name: string): ContainerError {
-  return wrongConfig(`${kind} "${name}" not found`)
+  return configError(`${kind} "${name}" not found`)
 }
 
-const wrongConfig = (message: string) => new ContainerError('CreateContainerConfigError', message)
+const configError = (message: string) => new ContainerError('CreateContainerConfigError', message)

@@ -8,7 +8,7 @@ import { scaledTimeout } from '../../lib/timeouts.ts'
 import { uidOf } from '../bound-objects.ts'
 import type { Engine } from './engine.ts'
 import type { ImageCleaner } from './image-cleaner.ts'
-import { hasEnded, isRunning, nothingOf, type ObservedPod } from './observed-pod.ts'
+import { emptyObservedPod, hasExited, isRunning, type ObservedPod } from './observed-pod.ts'
 import { MONITOR_INTERVAL_MS, type PressureMonitor } from './pressure/monitor.ts'
 import {
   type Candidate,
@@ -61,7 +61,7 @@ const RECLAIM_MS = 120_000
  * A pod that bypassed the scheduler waits until the pressure ends. The kubelet would fail it, and its controller would
  * create the next one at once.
  */
-export function admission(pressure: PressureMonitor | undefined): (pod: Readonly<Pod>) => void {
+export function createPressureAdmission(pressure: PressureMonitor | undefined): (pod: Readonly<Pod>) => void {
   return (pod) => {
     const blocking = () =>
       (isCritical(pod) ? [] : (pressure?.active() ?? [])).filter((one) => !toleratesPressure(pod, one))
@@ -80,7 +80,7 @@ export async function runEvictions(options: EvictionOptions): Promise<void> {
     state.evicted = new Set(uids.filter((uid) => state.evicted.has(uid)))
     try {
       // An eviction for a limit may already end the shortage.
-      if (!(await enforceLimits(state, options)) && pressure) await relieve(pressure, state, options)
+      if (!(await enforceLimits(state, options)) && pressure) await relievePressure(pressure, state, options)
     } catch (error) {
       if (!signal.aborted) log.warn({ err: error }, 'eviction check failed')
     }
@@ -94,7 +94,7 @@ function isUp({ containers }: ObservedPod): boolean {
 }
 
 function observedOf(uid: string, { observed }: EvictionOptions): ObservedPod {
-  return observed().get(uid) ?? nothingOf(uid)
+  return observed().get(uid) ?? emptyObservedPod(uid)
 }
 
 /** Pods that have containers and are not being stopped already. */
@@ -129,7 +129,11 @@ async function enforceLimits(state: EvictionState, options: EvictionOptions): Pr
 }
 
 /** Evicts at most one pod, and none before the previous victim has stopped. */
-async function relieve(pressure: PressureMonitor, state: EvictionState, options: EvictionOptions): Promise<void> {
+async function relievePressure(
+  pressure: PressureMonitor,
+  state: EvictionState,
+  options: EvictionOptions,
+): Promise<void> {
   const { engine, evict, signal } = options
   if (!state.isImageDirectoryKnown) {
     const { DockerRootDir } = await withDeadline(signal, scaledTimeout(INFO_MS), () => engine.docker.info())
@@ -181,7 +185,7 @@ async function reclaimDisk(state: EvictionState, options: EvictionOptions): Prom
     const observed = observedOf(uid, options)
     const isDone = (isFinished(pod) || state.evicted.has(uid)) && !isUp(observed)
     const old = [...observed.containers.values()].flatMap((runs) => runs.slice(isDone ? 0 : 1))
-    for (const one of old) if (hasEnded(one) && !one.isRemoved) await engine.remove(one.id)
+    for (const one of old) if (hasExited(one) && !one.isRemoved) await engine.remove(one.id)
     if (!isDone || observed.sandboxes.some(isRunning)) continue
     for (const { id } of observed.sandboxes) await engine.remove(id)
     if (!state.released.has(uid)) await releaseVolumes(uid)

@@ -8,7 +8,7 @@ import type { Pod } from '../../crds/core/index.ts'
 import type { PodStatus } from '../../crds/core/pod/status.ts'
 import { uidOf } from '../bound-objects.ts'
 import { type EngineContainer, LABEL } from './engine.ts'
-import { attemptOf, hasEnded, hasStarted, isRunning } from './observed-pod.ts'
+import { attemptOf, hasExited, hasStarted, isRunning } from './observed-pod.ts'
 
 type ContainerStatus = NonNullable<PodStatus['containerStatuses']>[number]
 type ContainerState = NonNullable<ContainerStatus['state']>
@@ -91,7 +91,7 @@ function nameOf({ labels }: EngineContainer): string | undefined {
 
 function asRemoved(run: EngineContainer): EngineContainer {
   if (run.isRemoved) return run
-  return { ...run, state: 'exited', pid: 0, isRemoved: true, ...(!hasEnded(run) && { finishedAt: undefined }) }
+  return { ...run, state: 'exited', pid: 0, isRemoved: true, ...(!hasExited(run) && { finishedAt: undefined }) }
 }
 
 function newestRuns(runs: readonly EngineContainer[]): EngineContainer[] {

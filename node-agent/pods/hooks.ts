@@ -3,7 +3,7 @@ import type { Pod } from '../../crds/core/index.ts'
 import { sleep, systemClock } from '../../lib/clock.ts'
 import type { Engine } from './engine.ts'
 import type { PodContainer } from './plan.ts'
-import { carryOut, type Target } from './probes/handler.ts'
+import { runHandler, type Target } from './probes/handler.ts'
 import { ContainerError } from './trouble.ts'
 
 type Hook = NonNullable<NonNullable<PodContainer['lifecycle']>['postStart']>
@@ -54,6 +54,6 @@ async function run(
     await sleep(systemClock, Math.min(pause.seconds * 1_000, timeoutMs), signal)
     return undefined
   }
-  const outcome = await carryOut(handler, target, engine, timeoutMs, signal)
+  const outcome = await runHandler(handler, target, engine, timeoutMs, signal)
   return outcome?.isGood === false ? outcome.message : undefined
 }

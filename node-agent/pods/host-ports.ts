@@ -1,7 +1,7 @@
 /** Rejects a pod that bypassed the scheduler and asks for a host port that another pod holds, as the kubelet does. Pure. */
 import type { Pod } from '../../crds/core/index.ts'
 import type { PodStatus } from '../../crds/core/pod/status.ts'
-import { isFromFile, uidOf } from '../bound-objects.ts'
+import { isStaticUid, uidOf } from '../bound-objects.ts'
 
 /** These controllers would replace a rejected pod at once, without end. Their pods wait for the port instead. */
 const REPLACING = ['ReplicaSet', 'ReplicationController']
@@ -11,7 +11,7 @@ export function hostPortRejection(pod: Readonly<Pod>, pods: readonly Readonly<Po
   const isReplaced = pod.metadata.ownerReferences?.some(
     ({ kind, controller }) => controller && REPLACING.includes(kind),
   )
-  if (!isActive(pod) || pod.status?.startTime || isReplaced || isFromFile(uidOf(pod))) return undefined
+  if (!isActive(pod) || pod.status?.startTime || isReplaced || isStaticUid(uidOf(pod))) return undefined
   for (const port of hostPortsOf(pod)) {
     const conflicts = ({ hostPort, protocol, hostIP }: typeof port) =>
       hostPort === port.hostPort &&

@@ -6,7 +6,7 @@ import { mkdir, readFile, statfs } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import type { Logger } from 'pino'
 import { sleep, systemClock } from '../../lib/clock.ts'
-import { inOrder } from '../../lib/command.ts'
+import { createSerializer } from '../../lib/command.ts'
 import { withDeadline } from '../../lib/deadline.ts'
 import { replaceSynced } from '../../lib/durable-file.ts'
 import type { Engine } from './engine.ts'
@@ -25,14 +25,14 @@ export interface ImageCleaner {
 const EVERY_MS = 300_000
 const CLEAN_MS = 120_000
 /** The kubelet's default thresholds. */
-const MOST_USED = 0.85
-const ENOUGH_USED = 0.8
+const HIGH_THRESHOLD = 0.85
+const LOW_THRESHOLD = 0.8
 
 export function createImageCleaner({ docker }: Pick<Engine, 'docker'>, dataDir: string, log: Logger): ImageCleaner {
   const file = join(dataDir, 'agent', 'pulled-images.json')
   /** Least recently used first. */
   let pulled: Promise<string[]> | undefined
-  const known = () => (pulled ??= idsIn(file))
+  const known = () => (pulled ??= readImageIds(file))
   const keep = async (ids: string[]) => {
     pulled = Promise.resolve(ids)
     await mkdir(dirname(file), { recursive: true })
@@ -43,7 +43,7 @@ export function createImageCleaner({ docker }: Pick<Engine, 'docker'>, dataDir: 
     const { blocks, bavail } = await statfs(DockerRootDir)
     return 1 - bavail / blocks
   }
-  const inTurn = inOrder()
+  const inTurn = createSerializer()
   const clean = async (most: number, enough: number): Promise<readonly string[]> => {
     const ids = await known()
     if (ids.length === 0) return []
@@ -70,7 +70,7 @@ export function createImageCleaner({ docker }: Pick<Engine, 'docker'>, dataDir: 
     run: async (signal) => {
       do {
         try {
-          const gone = await withDeadline(signal, CLEAN_MS, () => inTurn(() => clean(MOST_USED, ENOUGH_USED)))
+          const gone = await withDeadline(signal, CLEAN_MS, () => inTurn(() => clean(HIGH_THRESHOLD, LOW_THRESHOLD)))
           if (gone.length > 0) log.info({ images: gone }, 'removed unused images to free disk space')
         } catch (error) {
           if (!signal.aborted) log.warn({ err: error }, 'image garbage collection failed')
@@ -80,7 +80,7 @@ export function createImageCleaner({ docker }: Pick<Engine, 'docker'>, dataDir: 
   }
 }
 
-async function idsIn(file: string): Promise<string[]> {
+async function readImageIds(file: string): Promise<string[]> {
   try {
     return JSON.parse(await readFile(file, 'utf8')) as string[]
   } catch {

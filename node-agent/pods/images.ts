@@ -1,25 +1,25 @@
 /** Makes a container's image available according to its pull policy. */
 import { withDeadline } from '../../lib/deadline.ts'
-import type { Engine, ImageFacts, RegistryLogin } from './engine.ts'
+import type { Engine, ImageInfo, RegistryLogin } from './engine.ts'
 import type { PodContainer } from './plan.ts'
 import { ContainerError } from './trouble.ts'
 
 /** A pull that takes longer is canceled and retried later. */
 const PULL_MS = 20 * 60_000
 
-interface ImageNews {
+interface ImageCallbacks {
   readonly onPulled: (id: string) => void
   readonly tell: (reason: 'Pulling' | 'Pulled', message: string) => void
 }
 
-export async function imageFor(
+export async function ensureImage(
   engine: Engine,
   { image = '', imagePullPolicy }: PodContainer,
   login: RegistryLogin | undefined,
-  { onPulled, tell }: ImageNews,
+  { onPulled, tell }: ImageCallbacks,
   signal: AbortSignal,
-): Promise<ImageFacts> {
-  const present = await engine.image(image).catch((error: Error) => refuseName(image, error))
+): Promise<ImageInfo> {
+  const present = await engine.image(image).catch((error: Error) => throwInvalidImageName(image, error))
   if (present && imagePullPolicy !== 'Always') {
     tell('Pulled', `Container image "${image}" already present on machine`)
     return present
@@ -43,7 +43,7 @@ export async function imageFor(
 }
 
 /** Converts Docker's error for a malformed image reference into InvalidImageName. */
-function refuseName(image: string, error: Error): never {
+function throwInvalidImageName(image: string, error: Error): never {
   const [why] = /invalid reference format.*/.exec(error.message) ?? []
   if (why === undefined) throw error
   const parsing = `couldn't parse image name "${image}": ${why}`

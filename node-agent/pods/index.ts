@@ -6,9 +6,9 @@ import { createInformer } from '../../lib/informer.ts'
 import { fieldEquals } from '../../lib/query.ts'
 import type { Runnable } from '../../lib/runnable.ts'
 import { boundObjects } from '../bound-objects.ts'
-import { openCopies } from '../copies.ts'
-import type { FromFiles } from '../static/index.ts'
-import { keepMirrors } from '../static/mirrors.ts'
+import { openObjectCache } from '../copies.ts'
+import type { StaticObjectSource } from '../static/index.ts'
+import { reconcileMirrors } from '../static/mirrors.ts'
 import { createWaker } from '../waker.ts'
 import { openKnownPods } from './known-pods.ts'
 import { type ReconcilerOptions, reconcile } from './reconciler.ts'
@@ -18,7 +18,7 @@ import { followClaimedVolumes } from './volumes/claimed.ts'
 
 export interface PodsOptions extends Omit<ReconcilerOptions, 'pods' | 'claimed' | 'records' | 'writer' | 'waker'> {
   /** Static pods, which run independently of the API server. */
-  readonly own: FromFiles<Pod>
+  readonly own: StaticObjectSource<Pod>
   /** How long to wait for the API server before starting from the checkpoints. Default 5,000. */
   readonly serverWaitMs?: number | undefined
 }
@@ -46,7 +46,7 @@ async function run(options: PodsOptions, signal: AbortSignal): Promise<void> {
     log,
   })
   const bound = boundObjects<Pod>(informer, ({ spec }) => spec.nodeName === machineName)
-  const copies = openCopies<Pod>(dataDir, 'Pod')
+  const copies = openObjectCache<Pod>(dataDir, 'Pod')
   let isLate = false
   void sleep(systemClock, options.serverWaitMs ?? SERVER_WAIT_MS, signal).then(() => {
     isLate = true
@@ -58,7 +58,7 @@ async function run(options: PodsOptions, signal: AbortSignal): Promise<void> {
   const unsubscribe = own.subscribe(waker.wake)
   const writer = createPodStatusWriter({ client, pods: bound, wake: waker.wake, log, signal })
   const claimed = followClaimedVolumes({ ...options, onChange: waker.wake, signal })
-  const mirrors = keepMirrors({ client, kind: Pod, machineName, informer, own, log }, signal)
+  const mirrors = reconcileMirrors({ client, kind: Pod, machineName, informer, own, log }, signal)
   await Promise.all([
     informer.start(signal),
     reconcile({ ...options, pods, claimed, records, writer, waker }, signal),

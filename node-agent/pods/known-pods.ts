@@ -9,9 +9,9 @@ import type { Pod } from '../../crds/core/index.ts'
 import type { PodStatus } from '../../crds/core/pod/status.ts'
 import { isMirror } from '../../crds/mirror.ts'
 import { keyOf } from '../../lib/informer.ts'
-import { type BoundObjects, isFromFile, uidOf } from '../bound-objects.ts'
-import type { Copies } from '../copies.ts'
-import type { FromFiles } from '../static/index.ts'
+import { type BoundObjects, isStaticUid, uidOf } from '../bound-objects.ts'
+import type { ObjectCache } from '../copies.ts'
+import type { StaticObjectSource } from '../static/index.ts'
 import { ContainerError } from './trouble.ts'
 
 export interface KnownPods {
@@ -36,12 +36,12 @@ interface Options {
   readonly ready: Promise<void>
   /** True once the wait for the API server has timed out; checkpoints are used until the informer syncs. */
   readonly isLate: () => boolean
-  readonly own: Pick<FromFiles<Pod>, 'list'>
-  readonly copies: Copies<Pod>
+  readonly own: Pick<StaticObjectSource<Pod>, 'list'>
+  readonly copies: ObjectCache<Pod>
   readonly log: Logger
 }
 
-const CANNOT = 'CreatePodSandboxError'
+const CHECKPOINT_FAILURE_REASON = 'CreatePodSandboxError'
 
 export async function openKnownPods({ bound, ready, isLate, own, copies, log }: Options): Promise<KnownPods> {
   const kept = new Map(
@@ -65,9 +65,9 @@ export async function openKnownPods({ bound, ready, isLate, own, copies, log }: 
   })
   const told = () =>
     (areTold ? bound.list() : isLate() ? [...kept.values()] : []).filter(
-      (pod) => !isMirror(pod) && !isFromFile(uidOf(pod)),
+      (pod) => !isMirror(pod) && !isStaticUid(uidOf(pod)),
     )
-  const files = podsOfFiles(own, kept, (uid) => bound.get(uid)?.status)
+  const files = trackStaticPods(own, kept, (uid) => bound.get(uid)?.status)
   return {
     list: () => [...told(), ...files.list()],
     keep: async (pods) => {
@@ -78,7 +78,9 @@ export async function openKnownPods({ bound, ready, isLate, own, copies, log }: 
     mustBeKept: (uid) => {
       const why = failure instanceof Error ? failure.message : String(failure)
       if (!kept.has(uid))
-        throw new ContainerError(CANNOT, `failed to checkpoint the pod on the machine: ${why}`, () => kept.has(uid))
+        throw new ContainerError(CHECKPOINT_FAILURE_REASON, `failed to checkpoint the pod on the machine: ${why}`, () =>
+          kept.has(uid),
+        )
     },
     copied: () => [...kept.keys()],
     areTold: () => areTold,
@@ -97,8 +99,8 @@ function isSameSpec(copy: Readonly<Pod> | undefined, { spec }: Readonly<Pod>): b
 }
 
 /** A static pod that leaves its manifest terminates as if deleted; a successor with the same name waits for it. */
-function podsOfFiles(
-  own: Pick<FromFiles<Pod>, 'list'>,
+function trackStaticPods(
+  own: Pick<StaticObjectSource<Pod>, 'list'>,
   kept: ReadonlyMap<string, Readonly<Pod>>,
   shownStatus: (uid: string) => PodStatus | undefined,
 ) {
@@ -119,12 +121,12 @@ function podsOfFiles(
   return {
     list: (): readonly Readonly<Pod>[] => {
       const wanted = new Set(own.list().map(uidOf))
-      const leaving = [...kept.values()].filter((pod) => isFromFile(uidOf(pod)) && !wanted.has(uidOf(pod)))
+      const leaving = [...kept.values()].filter((pod) => isStaticUid(uidOf(pod)) && !wanted.has(uidOf(pod)))
       const names = new Set(leaving.map(keyOf))
       return [...leaving.map(asEnding), ...own.list().filter((pod) => !names.has(keyOf(pod)))].map(withStatus)
     },
     note: (uid: string, status: PodStatus): void => {
-      if (isFromFile(uid)) statuses.set(uid, status)
+      if (isStaticUid(uid)) statuses.set(uid, status)
     },
     forget: (uid: string): void => {
       statuses.delete(uid)

@@ -5,16 +5,16 @@ import type { MountSettings } from 'dockerode'
 import type { Pod } from '../../crds/core/index.ts'
 import { uidOf } from '../bound-objects.ts'
 import type { Engine, EngineContainer } from './engine.ts'
-import { attemptOf, hasEnded, type ObservedPod } from './observed-pod.ts'
+import { attemptOf, hasExited, type ObservedPod } from './observed-pod.ts'
 import { containersOf, type PodContainer } from './plan.ts'
 
-type Words = ReadonlyMap<string, string>
+type MessagesById = ReadonlyMap<string, string>
 
-export interface LastWords {
+export interface TerminationMessages {
   /** Creates the termination log for this attempt and returns its mount. */
   mounts(pod: Readonly<Pod>, container: PodContainer, attempt: number): Promise<MountSettings[]>
   /** The messages of exited containers, by ID. Reads only those missing from `before`. */
-  of(pod: Readonly<Pod>, observed: ObservedPod, before: Words): Promise<Words>
+  of(pod: Readonly<Pod>, observed: ObservedPod, before: MessagesById): Promise<MessagesById>
 }
 
 const MAX_BYTES = 4_096
@@ -23,11 +23,11 @@ const MAX_OUTPUT_LINES = 80
 /** Files are reused in rotation, so only each container's latest attempts are kept. */
 const FILES = 4
 
-export function createLastWords(engine: Pick<Engine, 'output'>, dataDir: string): LastWords {
+export function createTerminationMessages(engine: Pick<Engine, 'output'>, dataDir: string): TerminationMessages {
   const fileOf = (uid: string, name: string, attempt: number) =>
     join(dataDir, 'agent', 'pods', uid, 'last-words', `${name}-${attempt % FILES}`)
   const read = async (uid: string, container: PodContainer, ended: EngineContainer): Promise<string> => {
-    const written = await beginningOf(fileOf(uid, container.name, attemptOf(ended)))
+    const written = await readFileStart(fileOf(uid, container.name, attemptOf(ended)))
     const isEnough = written !== '' || container.terminationMessagePolicy !== 'FallbackToLogsOnError'
     if (isEnough || ended.exitCode === 0 || ended.error || ended.isRemoved) return written
     const output = await engine.output(ended.id, MAX_OUTPUT_LINES).catch(() => '') // removed meanwhile
@@ -48,13 +48,13 @@ export function createLastWords(engine: Pick<Engine, 'output'>, dataDir: string)
       const now = new Map<string, string>()
       for (const container of containersOf(pod.spec))
         for (const one of (containers.get(container.name) ?? []).slice(0, 2))
-          if (hasEnded(one)) now.set(one.id, before.get(one.id) ?? (await read(uidOf(pod), container, one)))
+          if (hasExited(one)) now.set(one.id, before.get(one.id) ?? (await read(uidOf(pod), container, one)))
       return now
     },
   }
 }
 
-async function beginningOf(file: string): Promise<string> {
+async function readFileStart(file: string): Promise<string> {
   try {
     const handle = await open(file)
     try {

@@ -33,7 +33,7 @@ export function observedPods(containers: readonly EngineContainer[]): ReadonlyMa
   )
 }
 
-export function nothingOf(uid: string): ObservedPod {
+export function emptyObservedPod(uid: string): ObservedPod {
   return { uid, namespace: '', name: '', sandboxes: [], containers: new Map() }
 }
 
@@ -57,16 +57,16 @@ export function hasStarted(container: EngineContainer | undefined): boolean {
   )
 }
 
-export function hasEnded(container: EngineContainer | undefined): boolean {
+export function hasExited(container: EngineContainer | undefined): boolean {
   return hasStarted(container) && !isRunning(container)
 }
 
 /** It is no longer running, and its exit was never observed. Its `exitCode` means nothing. */
 export function isExitUnknown(container: EngineContainer): boolean {
-  return hasEnded(container) && container.error === '' && container.finishedAt === undefined
+  return hasExited(container) && container.error === '' && container.finishedAt === undefined
 }
 
 /** It was observed to exit with code 0. */
 export function hasSucceeded(container: EngineContainer | undefined): boolean {
-  return container?.exitCode === 0 && container.error === '' && hasEnded(container) && !isExitUnknown(container)
+  return container?.exitCode === 0 && container.error === '' && hasExited(container) && !isExitUnknown(container)
 }

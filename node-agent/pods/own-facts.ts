@@ -3,7 +3,7 @@ import type { Pod } from '../../crds/core/index.ts'
 import { quantityNumber } from '../../crds/quantity.ts'
 import type { PodContainer } from './plan.ts'
 
-export interface PodFacts {
+export interface DownwardApiContext {
   readonly pod: Readonly<Pod>
   readonly hostAddress: string
   /** Undefined until the sandbox has an address, and when volume files are refreshed. */
@@ -13,12 +13,12 @@ export interface PodFacts {
 }
 
 /** Throws for an unsupported path. A missing label or annotation yields ''. */
-export function fieldOf({ pod, hostAddress, podAddress }: PodFacts, path: string): string {
+export function resolveFieldRef({ pod, hostAddress, podAddress }: DownwardApiContext, path: string): string {
   const { metadata, spec } = pod
   const [, map, key] = /^metadata\.(labels|annotations)(?:\['([^']+)'\])?$/.exec(path) ?? []
   if (map !== undefined) {
     const values = metadata[map as 'labels' | 'annotations'] ?? {}
-    return key === undefined ? linesOf(values) : Object.hasOwn(values, key) ? (values[key] ?? '') : ''
+    return key === undefined ? formatMap(values) : Object.hasOwn(values, key) ? (values[key] ?? '') : ''
   }
   const fields: Readonly<Record<string, string | undefined>> = {
     'metadata.name': metadata.name,
@@ -36,7 +36,7 @@ export function fieldOf({ pod, hostAddress, podAddress }: PodFacts, path: string
   return value
 }
 
-function linesOf(values: Readonly<Record<string, string>>): string {
+function formatMap(values: Readonly<Record<string, string>>): string {
   const names = Object.keys(values).toSorted()
   return names.map((name) => `${name}=${JSON.stringify(values[name])}`).join('\n')
 }
@@ -47,8 +47,8 @@ export interface ResourceReference {
 }
 
 /** In units of the divisor, rounded up. Throws for an unsupported resource. */
-export function resourceOf(
-  { machine }: Pick<PodFacts, 'machine'>,
+export function resolveResourceRef(
+  { machine }: Pick<DownwardApiContext, 'machine'>,
   { resources }: Pick<PodContainer, 'resources'>,
   { resource, divisor }: ResourceReference,
 ): string {

@@ -9,8 +9,8 @@ import type { Pod } from '../../crds/core/index.ts'
 import type { PodStatus } from '../../crds/core/pod/status.ts'
 import type { EngineContainer } from './engine.ts'
 import { LABEL } from './engine.ts'
-import { attemptOf, hasEnded, hasStarted, hasSucceeded, isRunning, type ObservedPod } from './observed-pod.ts'
-import { nextLookAt, type Trouble } from './trouble.ts'
+import { attemptOf, hasExited, hasStarted, hasSucceeded, isRunning, type ObservedPod } from './observed-pod.ts'
+import { nextRequeueAt, type StartFailure } from './trouble.ts'
 
 /** Only ephemeral containers have a `targetContainerName`. */
 export type PodContainer = NonNullable<Pod['spec']['ephemeralContainers']>[number]
@@ -40,7 +40,7 @@ export interface PodView {
   readonly pod: Readonly<Pod>
   readonly observed: ObservedPod
   /** Start failures by container name; '' is the sandbox. */
-  readonly troubles: ReadonlyMap<string, Trouble>
+  readonly troubles: ReadonlyMap<string, StartFailure>
   /** Restart backoff by container name. Absent until the second exit. */
   readonly pausesMs: ReadonlyMap<string, number>
   readonly health: (container: EngineContainer) => Health
@@ -84,31 +84,31 @@ export interface Plan {
 }
 
 /** Running for this long resets a container's restart backoff. */
-export const STEADY_MS = 600_000
+export const BACKOFF_RESET_MS = 600_000
 /** Minimum grace period, applied even when the deadline has passed. */
-export const LEAST_GRACE_SECONDS = 2
+export const MIN_GRACE_SECONDS = 2
 /** The latest exited run of each container is kept for its log. */
-const KEPT_ENDED = 1
+const KEPT_EXITED_RUNS = 1
 const REMOVAL_POLL_MS = 1_000
 
 export function planPod(view: PodView): Plan {
   const { pod, observed } = view
-  if (pod.metadata.deletionTimestamp) return { steps: ending(view, true) }
-  if (isOver(view)) return { steps: ending(view, false) }
+  if (pod.metadata.deletionTimestamp) return { steps: planTermination(view, true) }
+  if (isOver(view)) return { steps: planTermination(view, false) }
   const deadline = deadlineOf(pod)
-  const plans = [running(view), ...ephemeral(view)]
-  const steps = [...plans.flatMap((plan) => plan.steps), ...leftovers(observed)]
-  return withTime(steps, [...plans.map(({ againAtMs }) => againAtMs), deadline])
+  const plans = [planRunning(view), ...planEphemeral(view)]
+  const steps = [...plans.flatMap((plan) => plan.steps), ...planCleanup(observed)]
+  return withRequeue(steps, [...plans.map(({ againAtMs }) => againAtMs), deadline])
 }
 
 /** Whether none of the pod's containers should run again. */
 export function isOver(view: PodView): boolean {
   const { phase } = view.pod.status ?? {}
-  return phase === 'Succeeded' || phase === 'Failed' || cutShort(view) !== undefined || hasFinished(view)
+  return phase === 'Succeeded' || phase === 'Failed' || earlyTermination(view) !== undefined || hasFinished(view)
 }
 
 /** Why the agent terminates the pod early: eviction or deadline. Undefined for a pod that has already finished. */
-export function cutShort({ pod, excess, nowMs }: PodView): Pick<PodStatus, 'reason' | 'message'> | undefined {
+export function earlyTermination({ pod, excess, nowMs }: PodView): Pick<PodStatus, 'reason' | 'message'> | undefined {
   const { phase } = pod.status ?? {}
   if (phase === 'Succeeded' || phase === 'Failed') return undefined
   if (excess !== undefined) return { reason: 'Evicted', message: excess }
@@ -133,8 +133,8 @@ export function hasFinished(view: PodView): boolean {
   const initFailed = initContainers
     .filter((one) => !isSidecar(one))
     .map(newest)
-    .some((one) => hasEnded(one) && !hasSucceeded(one))
-  return initFailed || containers.map(newest).every(hasEnded) || hasLostSandbox(view)
+    .some((one) => hasExited(one) && !hasSucceeded(one))
+  return initFailed || containers.map(newest).every(hasExited) || hasLostSandbox(view)
 }
 
 /** A new sandbox would run the containers that have started a second time, which `restartPolicy: Never` forbids. */
@@ -146,10 +146,10 @@ export function isSidecar({ restartPolicy }: PodContainer): boolean {
   return restartPolicy === 'Always'
 }
 
-function running(view: PodView): Plan {
+function planRunning(view: PodView): Plan {
   const { pod, observed } = view
   const [sandbox] = observed.sandboxes
-  if (!isRunning(sandbox)) return newSandbox(view, sandbox)
+  if (!isRunning(sandbox)) return planSandbox(view, sandbox)
   const againAt: (number | undefined)[] = []
   const { initContainers = [], containers } = pod.spec
   const hasStartedHere = ({ name }: PodContainer) =>
@@ -159,15 +159,17 @@ function running(view: PodView): Plan {
     // Once a later container has started, this one is known to have completed, even if no record of it is left.
     const isPassed = [...initContainers.slice(at + 1), ...containers].some(hasStartedHere)
     if (!isSidecar(container) && (isPassed || (isInSandbox(newest, observed) && hasSucceeded(newest)))) continue
-    const { steps, againAtMs } = next(view, container, isSidecar(container) ? 'Always' : 'OnFailure')
+    const { steps, againAtMs } = planContainer(view, container, isSidecar(container) ? 'Always' : 'OnFailure')
     if (steps.length > 0) return { steps, ...(againAtMs !== undefined && { againAtMs }) }
     againAt.push(againAtMs)
     const isUp = isSidecar(container) && newest !== undefined && isRunning(newest) && view.health(newest).isStarted
     // A sidecar that fails later is restarted without holding up the app containers.
-    if (!isUp && !containers.some(hasStartedHere)) return withTime([], againAt)
+    if (!isUp && !containers.some(hasStartedHere)) return withRequeue([], againAt)
   }
-  const plans = pod.spec.containers.map((container) => next(view, container, pod.spec.restartPolicy ?? 'Always'))
-  return withTime(
+  const plans = pod.spec.containers.map((container) =>
+    planContainer(view, container, pod.spec.restartPolicy ?? 'Always'),
+  )
+  return withRequeue(
     plans.flatMap(({ steps }) => steps),
     [...againAt, ...plans.map(({ againAtMs }) => againAtMs)],
   )
@@ -179,12 +181,12 @@ function isInSandbox(container: EngineContainer | undefined, { sandboxes }: Obse
 }
 
 /** Containers lose their network with the sandbox, so all are restarted, init containers first. */
-function newSandbox({ pod, observed, troubles, nowMs }: PodView, last: EngineContainer | undefined): Plan {
+function planSandbox({ pod, observed, troubles, nowMs }: PodView, last: EngineContainer | undefined): Plan {
   const strays = [...observed.containers.values()].flat().filter(isRunning)
   if (strays.length > 0)
     return { steps: strays.map((one) => stop(one, 0, 'Pod sandbox changed, it will be killed and re-created.')) }
   const trouble = troubles.get('')
-  if (trouble && trouble.retryAtMs > nowMs) return { steps: [], againAtMs: nextLookAt(trouble, nowMs) }
+  if (trouble && trouble.retryAtMs > nowMs) return { steps: [], againAtMs: nextRequeueAt(trouble, nowMs) }
   const isUnused = last?.state === 'created' && !hasStarted(last)
   const attempt = last === undefined ? 0 : attemptOf(last) + (isUnused ? 0 : 1)
   const { initContainers = [], containers } = pod.spec
@@ -215,21 +217,21 @@ function needsSandbox({ spec }: Readonly<Pod>): boolean {
 }
 
 /** Ephemeral containers join the running sandbox and are never restarted. */
-function ephemeral(view: PodView): Plan[] {
+function planEphemeral(view: PodView): Plan[] {
   const { pod, observed } = view
   if (!isRunning(observed.sandboxes[0])) return []
   const isNew = ({ name }: PodContainer) => !hasStarted(observed.containers.get(name)?.[0])
-  return (pod.spec.ephemeralContainers ?? []).filter(isNew).map((container) => next(view, container, 'Never'))
+  return (pod.spec.ephemeralContainers ?? []).filter(isNew).map((container) => planContainer(view, container, 'Never'))
 }
 
-function next(view: PodView, container: PodContainer, policy: string): Plan {
+function planContainer(view: PodView, container: PodContainer, policy: string): Plan {
   const { observed, nowMs } = view
   const [newest] = observed.containers.get(container.name) ?? []
-  if (newest !== undefined && isRunning(newest)) return keepUp(view, container, newest)
+  if (newest !== undefined && isRunning(newest)) return planRunningContainer(view, container, newest)
   const trouble = view.troubles.get(container.name)
-  if (trouble && trouble.retryAtMs > nowMs) return { steps: [], againAtMs: nextLookAt(trouble, nowMs) }
+  if (trouble && trouble.retryAtMs > nowMs) return { steps: [], againAtMs: nextRequeueAt(trouble, nowMs) }
   if (newest === undefined) return { steps: [{ do: 'start', container, attempt: 0 }] }
-  if (!hasEnded(newest)) {
+  if (!hasExited(newest)) {
     if (newest.state === 'removing') return { steps: [], againAtMs: nowMs + REMOVAL_POLL_MS }
     const isUsable = newest.state === 'created' && isInSandbox(newest, observed)
     return { steps: [isUsable ? { do: 'start', container, attempt: attemptOf(newest) } : remove(newest)] }
@@ -249,7 +251,7 @@ export function startAt({ pausesMs }: PodView, name: string, ended: EngineContai
   return Date.parse(ended.finishedAt ?? '1970-01-01') + (pausesMs.get(name) ?? 0)
 }
 
-function keepUp(view: PodView, container: PodContainer, current: EngineContainer): Plan {
+function planRunningContainer(view: PodView, container: PodContainer, current: EngineContainer): Plan {
   const graceSeconds = view.pod.spec.terminationGracePeriodSeconds ?? 30
   if (current.labels[LABEL.hash] !== hashOf(container))
     return { steps: [stop(current, graceSeconds, `Container ${container.name} definition changed, will be restarted`)] }
@@ -271,15 +273,15 @@ export function stopOrder(pod: Readonly<Pod> | undefined, { containers, sandboxe
     .filter((group) => group.length > 0)
 }
 
-function ending({ pod, observed, isPressureVictim, deletedAtMs, nowMs }: PodView, isDeleted: boolean): Step[] {
+function planTermination({ pod, observed, isPressureVictim, deletedAtMs, nowMs }: PodView, isDeleted: boolean): Step[] {
   const wanted = pod.metadata.deletionGracePeriodSeconds ?? pod.spec.terminationGracePeriodSeconds ?? 30
-  const least = Math.min(wanted, LEAST_GRACE_SECONDS)
+  const least = Math.min(wanted, MIN_GRACE_SECONDS)
   const grace = isPressureVictim
     ? least
     : Math.max(least, wanted - Math.floor((nowMs - (deletedAtMs ?? nowMs)) / 1_000))
   const [group] = stopOrder(pod, observed)
   if (group) return group.map((one) => stop(one, observed.sandboxes.includes(one) ? 0 : grace))
-  return isDeleted ? removeAll(observed) : leftovers(observed)
+  return isDeleted ? removeAll(observed) : planCleanup(observed)
 }
 
 /** For a pod that the API no longer has. */
@@ -293,9 +295,9 @@ function removeAll({ sandboxes, containers }: ObservedPod): Step[] {
   return rest.length > 0 ? rest.map(remove) : [{ do: 'forget' }]
 }
 
-function leftovers({ containers, sandboxes }: ObservedPod): Step[] {
-  const old = [...containers.values()].flatMap((all) => all.slice(KEPT_ENDED + 1))
-  return [...old, ...sandboxes.slice(1)].filter((one) => hasEnded(one) && !one.isRemoved).map(remove)
+function planCleanup({ containers, sandboxes }: ObservedPod): Step[] {
+  const old = [...containers.values()].flatMap((all) => all.slice(KEPT_EXITED_RUNS + 1))
+  return [...old, ...sandboxes.slice(1)].filter((one) => hasExited(one) && !one.isRemoved).map(remove)
 }
 
 function stop(container: EngineContainer, graceSeconds: number, why?: string): Step {
@@ -311,7 +313,7 @@ function earliest(...times: (number | undefined)[]): number | undefined {
   return known.length > 0 ? Math.min(...known) : undefined
 }
 
-function withTime(steps: readonly Step[], times: readonly (number | undefined)[]): Plan {
+function withRequeue(steps: readonly Step[], times: readonly (number | undefined)[]): Plan {
   const againAtMs = earliest(...times)
   return againAtMs === undefined ? { steps } : { steps, againAtMs }
 }

@@ -13,34 +13,41 @@ import { sleep, systemClock } from '../../lib/clock.ts'
 import { DeadlineError } from '../../lib/deadline.ts'
 import type { EventRecorder } from '../../lib/events.ts'
 import type { ServerList } from '../../lib/server-list.ts'
-import { isFromFile, uidOf } from '../bound-objects.ts'
+import { isStaticUid, uidOf } from '../bound-objects.ts'
 import type { MachineNetwork } from '../network/index.ts'
 import type { Policies } from '../policies/index.ts'
 import type { MachineServices } from '../services/index.ts'
 import { limiter } from '../units/limiter.ts'
 import type { Waker } from '../waker.ts'
 import { relayApi } from './api-relay.ts'
-import { LONE_NETWORK, POD_NETWORK } from './container-options.ts'
+import { DEFAULT_DOCKER_NETWORK, POD_NETWORK } from './container-options.ts'
 import { createPodContents, type PodContents } from './contents.ts'
-import { type Engine, type EngineState, EngineUnavailableError, openEngine, unusedEngine } from './engine.ts'
-import { admission, type Eviction, runEvictions } from './evictions.ts'
+import { type Engine, type EngineState, EngineUnavailableError, idleEngineState, openEngine } from './engine.ts'
+import { createPressureAdmission, type Eviction, runEvictions } from './evictions.ts'
 import { createHooks } from './hooks.ts'
 import { hostPortRejection } from './host-ports.ts'
 import { createImageCleaner, type ImageCleaner } from './image-cleaner.ts'
 import type { KnownPods } from './known-pods.ts'
-import { createLastWords } from './last-words.ts'
+import { createTerminationMessages } from './last-words.ts'
 import { ensureNetwork } from './network.ts'
-import { nothingOf, type ObservedPod, observedPods } from './observed-pod.ts'
+import { emptyObservedPod, type ObservedPod, observedPods } from './observed-pod.ts'
 import { type PodView, planOrphan, planPod } from './plan.ts'
 import type { PressureMonitor } from './pressure/monitor.ts'
 import { createProbes, type Probes } from './probes/index.ts'
 import type { Records } from './records.ts'
-import { refusal, withoutRoom } from './room.ts'
+import { podLimitRejection, podsOverLimit } from './room.ts'
 import { orderShutdown, stopPodsAtShutdown } from './shutdown.ts'
-import { newPauses, statusOf } from './status.ts'
+import { computePodStatus, newBackoffMessages } from './status.ts'
 import type { PodStatusWriter } from './status-writer.ts'
-import { begin, createMemory, isStarting, type PodMemory, type StepTools, subjectOf } from './steps.ts'
-import { noteChanges } from './trouble.ts'
+import {
+  createPodWorkerState,
+  isStarting,
+  type PodWorkerState,
+  type StepTools,
+  startSteps,
+  subjectOf,
+} from './steps.ts'
+import { expireResolvedBackoffs } from './trouble.ts'
 import type { ClaimedVolumes } from './volumes/claimed.ts'
 
 export interface ReconcilerOptions {
@@ -83,14 +90,14 @@ interface Tools extends StepTools {
 }
 
 /** Resync interval. */
-const LOOK_ANYWAY_MS = 60_000
+const RESYNC_MS = 60_000
 const ENGINE_RETRY_MS = 1_000
 /** The loop rests as long as a round took, up to this limit, to batch changes and leave CPU time to containers. */
-const LONGEST_REST_MS = 100
+const MAX_REST_MS = 100
 /** The interval between checks of a terminated pod whose object is held by finalizers. */
-const HELD_MS = 2_000
+const FINALIZER_POLL_MS = 2_000
 /** More would only compete for CPU and delay the first pods. */
-const SANDBOXES_AT_ONCE = 2 * availableParallelism()
+const SANDBOX_CONCURRENCY = 2 * availableParallelism()
 /** For force-deleted pods. */
 const ORPHAN_GRACE_SECONDS = 1
 const REJECTIONS = ['OutOfpods', 'SysctlForbidden', 'NodePorts']
@@ -99,9 +106,9 @@ export async function reconcile(options: ReconcilerOptions, signal: AbortSignal)
   const { pods, waker, socketPath, onEngine, onPods } = options
   while (!signal.aborted) {
     if (!pods.areAny()) {
-      onEngine?.(unusedEngine(socketPath))
+      onEngine?.(idleEngineState(socketPath))
       onPods?.([])
-      await waker.wait(LOOK_ANYWAY_MS, signal)
+      await waker.wait(RESYNC_MS, signal)
       continue
     }
     try {
@@ -128,12 +135,12 @@ async function withEngine(engine: Engine, options: ReconcilerOptions, signal: Ab
   setMaxListeners(0, leaving.signal)
   const leave = () => leaving.abort()
   signal.addEventListener('abort', leave, { once: true })
-  const memories = new Map<string, PodMemory>()
+  const memories = new Map<string, PodWorkerState>()
   const images = createImageCleaner(engine, options.dataDir, options.log)
-  const tools = toolsOf(engine, images, options, memories, leaving.signal)
+  const tools = createTools(engine, images, options, memories, leaving.signal)
   const unsubscribes = [options.network.subscribe(waker.wake), options.pressure?.subscribe(waker.wake)]
   const following = Promise.all([
-    follow(engine, waker.wake, leaving.signal),
+    watchDocker(engine, waker.wake, leaving.signal),
     images.run(leaving.signal),
     runEvictions({ ...options, ...tools, images, pods: pods.list, observed: () => tools.observed }),
     orderShutdown(options.log, leaving.signal),
@@ -149,8 +156,8 @@ async function withEngine(engine: Engine, options: ReconcilerOptions, signal: Ab
         return Date.now() + ENGINE_RETRY_MS
       })
       const tookMs = performance.now() - begunMs
-      await sleep(systemClock, Math.min(tookMs, LONGEST_REST_MS), signal)
-      await waker.wait(Math.max(0, Math.min(LOOK_ANYWAY_MS, againAtMs - Date.now())), signal)
+      await sleep(systemClock, Math.min(tookMs, MAX_REST_MS), signal)
+      await waker.wait(Math.max(0, Math.min(RESYNC_MS, againAtMs - Date.now())), signal)
     }
   } finally {
     signal.removeEventListener('abort', leave)
@@ -162,7 +169,7 @@ async function withEngine(engine: Engine, options: ReconcilerOptions, signal: Ab
 }
 
 /** Wakes the loop on each Docker event, and when the event stream ends. */
-async function follow(engine: Engine, wake: () => void, signal: AbortSignal): Promise<void> {
+async function watchDocker(engine: Engine, wake: () => void, signal: AbortSignal): Promise<void> {
   while (!signal.aborted) {
     try {
       for await (const _ of engine.changes(signal)) wake()
@@ -175,7 +182,7 @@ async function follow(engine: Engine, wake: () => void, signal: AbortSignal): Pr
 }
 
 /** Returns the time at which the next round is due even if nothing changes. */
-async function round(options: ReconcilerOptions, memories: Map<string, PodMemory>, tools: Tools): Promise<number> {
+async function round(options: ReconcilerOptions, memories: Map<string, PodWorkerState>, tools: Tools): Promise<number> {
   const { pods, waker } = options
   // Read before listing: pods that arrive during this round must not be mistaken for orphans.
   const [areTold, copied] = [pods.areTold(), pods.copied()]
@@ -188,52 +195,52 @@ async function round(options: ReconcilerOptions, memories: Map<string, PodMemory
   options.onEngine?.({ isUsed: true, trouble: undefined })
   options.onPods?.([...observed.values()])
   let againAtMs = Number.POSITIVE_INFINITY
-  const refused = new Set(withoutRoom(listed))
-  for (const pod of refused) tell(pod, refusal(pod), pods, options.writer, tools)
+  const refused = new Set(podsOverLimit(listed))
+  for (const pod of refused) reportStatus(pod, podLimitRejection(pod), pods, options.writer, tools)
   for (const pod of listed) {
     if (refused.has(pod)) continue
     const rejection = observed.has(uidOf(pod))
       ? undefined
       : (tools.sandboxes.rejection(pod) ?? hostPortRejection(pod, listed))
     if (rejection) {
-      tell(pod, rejection, pods, options.writer, tools)
+      reportStatus(pod, rejection, pods, options.writer, tools)
       continue
     }
     const uid = uidOf(pod)
-    const seen = observed.get(uid) ?? nothingOf(uid)
-    const memory = memoryOf(uid, memories)
+    const seen = observed.get(uid) ?? emptyObservedPod(uid)
+    const memory = ensurePodState(uid, memories)
     memory.lastWords = await tools.lastWords.of(pod, seen, memory.lastWords)
-    againAtMs = Math.min(againAtMs, look(pod, seen, memory, options, tools))
+    againAtMs = Math.min(againAtMs, syncPod(pod, seen, memory, options, tools))
   }
   const known = new Set(listed.map(uidOf))
   tools.probes.keepTo(known)
   const all = new Set([...observed.keys(), ...memories.keys(), ...copied])
   for (const uid of all) {
-    if (known.has(uid) || !(areTold || isFromFile(uid))) continue
-    const orphan = observed.get(uid) ?? nothingOf(uid)
+    if (known.has(uid) || !(areTold || isStaticUid(uid))) continue
+    const orphan = observed.get(uid) ?? emptyObservedPod(uid)
     const steps = planOrphan(orphan, ORPHAN_GRACE_SECONDS)
-    begin(steps, subjectOf(undefined, orphan), memoryOf(uid, memories), tools, waker.wake)
+    startSteps(steps, subjectOf(undefined, orphan), ensurePodState(uid, memories), tools, waker.wake)
   }
   return againAtMs
 }
 
-function memoryOf(uid: string, memories: Map<string, PodMemory>): PodMemory {
-  const memory = memories.get(uid) ?? createMemory()
+function ensurePodState(uid: string, memories: Map<string, PodWorkerState>): PodWorkerState {
+  const memory = memories.get(uid) ?? createPodWorkerState()
   memories.set(uid, memory)
   return memory
 }
 
-function look(
+function syncPod(
   pod: Readonly<Pod>,
   observed: ObservedPod,
-  memory: PodMemory,
+  memory: PodWorkerState,
   { pods, writer, waker, address, network }: ReconcilerOptions,
   tools: Tools,
 ): number {
   const { troubles, pausesMs, lastWords, excess, isPressureVictim } = memory
   const nowMs = Date.now()
   if (pod.metadata.deletionTimestamp) memory.deletedAtMs ??= nowMs
-  noteChanges(troubles)
+  expireResolvedBackoffs(troubles)
   const health = tools.probes.follow(pod, observed, (name) => isStarting(pod, memory, name))
   const { deletedAtMs } = memory
   const view: PodView = {
@@ -251,15 +258,15 @@ function look(
   const { steps, againAtMs } = planPod(view)
   // The status is final once the containers are being removed.
   if (!steps.some((step) => step.do === 'forget' || (step.do === 'remove' && pod.metadata.deletionTimestamp)))
-    tell(pod, statusOf(view, { address: address() }), pods, writer, tools)
-  const isAlone = isFromFile(uidOf(pod)) && !network.isAwaited()
+    reportStatus(pod, computePodStatus(view, { address: address() }), pods, writer, tools)
+  const isAlone = isStaticUid(uidOf(pod)) && !network.isAwaited()
   const hasNetwork = pod.spec.hostNetwork === true || network.own() !== undefined || isAlone
   const possible = hasNetwork ? steps : steps.filter((step) => step.do !== 'make sandbox')
-  begin(possible, subjectOf(pod, observed), memory, tools, waker.wake)
+  startSteps(possible, subjectOf(pod, observed), memory, tools, waker.wake)
   return againAtMs ?? Number.POSITIVE_INFINITY
 }
 
-function tell(
+function reportStatus(
   pod: Readonly<Pod>,
   status: PodStatus,
   pods: KnownPods,
@@ -270,14 +277,14 @@ function tell(
   if (!writer.write(pod, status)) return
   if (status.reason !== undefined && REJECTIONS.includes(status.reason))
     onEvent(pod, 'Warning', status.reason, status.message ?? '')
-  for (const message of newPauses(pod.status, status)) onEvent(pod, 'Warning', 'BackOff', message)
+  for (const message of newBackoffMessages(pod.status, status)) onEvent(pod, 'Warning', 'BackOff', message)
 }
 
-function toolsOf(
+function createTools(
   engine: Engine,
   images: ImageCleaner,
   options: ReconcilerOptions,
-  memories: Map<string, PodMemory>,
+  memories: Map<string, PodWorkerState>,
   signal: AbortSignal,
 ): Tools {
   const { client, events, pods, waker, address, log } = options
@@ -287,13 +294,13 @@ function toolsOf(
   return {
     engine,
     records: options.records,
-    admit: admission(options.pressure),
+    admit: createPressureAdmission(options.pressure),
     observed: new Map(),
     observation: { number: 0 },
     mustBeKept: pods.mustBeKept,
-    network: networkKeeper(engine, options.network),
+    network: createNetworkEnsurer(engine, options.network),
     guard: options.policies?.guard ?? (async () => undefined),
-    sandboxInTurn: limiter(SANDBOXES_AT_ONCE),
+    sandboxInTurn: limiter(SANDBOX_CONCURRENCY),
     sandboxes: contents.sandboxes,
     contents: contents.of,
     login: contents.loginFor,
@@ -309,14 +316,14 @@ function toolsOf(
     },
     probes: createProbes({ engine, address, onEvent, onChange: waker.wake, signal }),
     hooks: createHooks({ engine, onStarted: waker.wake, signal }),
-    lastWords: createLastWords(engine, options.dataDir),
+    lastWords: createTerminationMessages(engine, options.dataDir),
     address,
     forget: async (uid) => {
       const pod = pods.list().find((one) => uidOf(one) === uid)
       await contents.forget(uid)
-      if (pod?.metadata.deletionTimestamp && !isFromFile(uid)) await removeObject(client, pod, signal)
+      if (pod?.metadata.deletionTimestamp && !isStaticUid(uid)) await removeObject(client, pod, signal)
       // Finalizers, such as the Job controller's, keep the object for a while.
-      if (pod?.metadata.finalizers?.length) await sleep(systemClock, HELD_MS, signal)
+      if (pod?.metadata.finalizers?.length) await sleep(systemClock, FINALIZER_POLL_MS, signal)
       await pods.forget(uid)
       await options.records.forget(uid)
       memories.delete(uid)
@@ -328,10 +335,10 @@ function toolsOf(
 }
 
 /** Concurrent callers share one check or creation of the network. */
-function networkKeeper(engine: Engine, network: ReconcilerOptions['network']): StepTools['network'] {
+function createNetworkEnsurer(engine: Engine, network: ReconcilerOptions['network']): StepTools['network'] {
   const keep = async () => {
     const own = network.own()
-    if (own === undefined) return LONE_NETWORK
+    if (own === undefined) return DEFAULT_DOCKER_NETWORK
     await ensureNetwork(engine, own)
     return POD_NETWORK
   }

@@ -3,12 +3,12 @@ import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import type { Pod } from '../../crds/core/index.ts'
 import type { ApiObject } from '../../crds/kind.ts'
-import { type InOrder, inOrder } from '../../lib/command.ts'
+import { createSerializer, type Serializer } from '../../lib/command.ts'
 import { uidOf } from '../bound-objects.ts'
-import { type Copies, openCopies } from '../copies.ts'
+import { type ObjectCache, openObjectCache } from '../copies.ts'
 import { type Engine, type EngineContainer, isRefusal, LABEL } from './engine.ts'
 import { mergeHistory } from './history.ts'
-import { hasEnded } from './observed-pod.ts'
+import { hasExited } from './observed-pod.ts'
 
 export interface Records {
   /** Docker's containers and the removed ones. New exits are on disk when this resolves, unless the disk fails. */
@@ -29,13 +29,13 @@ interface PodRecord {
   runs: readonly EngineContainer[]
   /** What the file holds. */
   written: readonly EngineContainer[]
-  readonly inOrder: InOrder
+  readonly inOrder: Serializer
 }
 
 const KIND = 'ContainerRecord'
 
 export async function openRecords(dataDir: string, log: Logger): Promise<Records> {
-  const store = await openStore(openCopies<RecordFile>(dataDir, KIND), log)
+  const store = await openStore(openObjectCache<RecordFile>(dataDir, KIND), log)
   /** By container id: the number of the first listing that began after the start request ended. */
   const settledFrom = new Map<string, number>()
   let listings = 0
@@ -51,8 +51,8 @@ export async function openRecords(dataDir: string, log: Logger): Promise<Records
         const recorded = store.get(uid)
         const merged = mergeHistory({ pod: byUid.get(uid), live: live.get(uid) ?? [], recorded, isInFlight })
         const saved = store.set(uid, merged.record).catch(() => undefined) // logged, and retried by the next call
-        const isNew = ({ id }: EngineContainer) => !recorded.some((one) => one.id === id && hasEnded(one))
-        if (merged.record.some((run) => hasEnded(run) && isNew(run))) exits.push(saved)
+        const isNew = ({ id }: EngineContainer) => !recorded.some((one) => one.id === id && hasExited(one))
+        if (merged.record.some((run) => hasExited(run) && isNew(run))) exits.push(saved)
         return merged.containers
       })
       await Promise.all(exits)
@@ -91,12 +91,13 @@ function byPod(containers: readonly EngineContainer[]): Map<string, EngineContai
 }
 
 /** Records change in memory at once. Writes of one pod's file are serialized, and each writes the latest state. */
-async function openStore(files: Copies<RecordFile>, log: Logger) {
+async function openStore(files: ObjectCache<RecordFile>, log: Logger) {
   const records = new Map<string, PodRecord>()
   const damaged = (file: string, err: unknown) =>
     log.error({ file, err }, 'container record is unreadable; rebuilding it from Docker and the Pod status')
   for (const [uid, { containers }] of await files.load(damaged))
-    if (Array.isArray(containers)) records.set(uid, { runs: containers, written: containers, inOrder: inOrder() })
+    if (Array.isArray(containers))
+      records.set(uid, { runs: containers, written: containers, inOrder: createSerializer() })
   let isFailing = false
   const write = async (uid: string, record: PodRecord): Promise<void> => {
     const containers = record.runs
@@ -117,7 +118,7 @@ async function openStore(files: Copies<RecordFile>, log: Logger) {
     /** Resolves when the record is on disk. */
     async set(uid: string, runs: readonly EngineContainer[]): Promise<void> {
       if (runs.length === 0 && !records.has(uid)) return
-      const record = records.get(uid) ?? { runs: [], written: [], inOrder: inOrder() }
+      const record = records.get(uid) ?? { runs: [], written: [], inOrder: createSerializer() }
       records.set(uid, record)
       if (!isDeepStrictEqual(record.runs, runs)) record.runs = runs
       if (record.runs !== record.written) await record.inOrder(() => write(uid, record))
@@ -125,7 +126,7 @@ async function openStore(files: Copies<RecordFile>, log: Logger) {
     async forget(uid: string): Promise<void> {
       const record = records.get(uid)
       records.delete(uid)
-      await (record?.inOrder ?? inOrder())(() => files.forget([uid]))
+      await (record?.inOrder ?? createSerializer())(() => files.forget([uid]))
     },
   }
 }

@@ -16,9 +16,11 @@ const HUB = 'index.docker.io'
 const HUB_NAMES = new Set(['docker.io', 'registry-1.docker.io', HUB])
 
 /** The most specific matching entry wins; on a tie, the first. */
-export function loginFor(image: string, secrets: readonly Readonly<Secret>[]): RegistryLogin | undefined {
-  const place = placeOf(image)
-  const entries = secrets.flatMap(entriesOf).map(([server, entry]) => ({ server, entry, parts: partsOf(server) }))
+export function findRegistryLogin(image: string, secrets: readonly Readonly<Secret>[]): RegistryLogin | undefined {
+  const place = parseImagePath(image)
+  const entries = secrets
+    .flatMap(entriesOf)
+    .map(([server, entry]) => ({ server, entry, parts: parseServerPath(server) }))
   const fitting = entries.filter(
     ({ parts }) => parts.length <= place.length && parts.every((part, at) => fits(part, place[at], at)),
   )
@@ -49,14 +51,14 @@ function parsed(base64: string | undefined): unknown {
 }
 
 /** The registry's host, then the path. */
-function placeOf(image: string): string[] {
+function parseImagePath(image: string): string[] {
   const [first = '', ...rest] = image.replace(/@.*/s, '').split('/')
   const isHost = rest.length > 0 && (/[.:]/.test(first) || first === 'localhost')
   return isHost ? [canonical(first), ...rest] : [HUB, ...(rest.length > 0 ? [first, ...rest] : ['library', first])]
 }
 
 /** `https://index.docker.io/v1/` matches the whole host. */
-function partsOf(server: string): string[] {
+function parseServerPath(server: string): string[] {
   const [host = '', ...path] = trimEnd(server.replace(/^https?:\/\//, ''), '/').split('/')
   return [canonical(host), ...(/^v[12]$/.test(path[0] ?? '') ? path.slice(1) : path)]
 }

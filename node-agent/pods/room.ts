@@ -6,10 +6,10 @@ import { uidOf } from '../bound-objects.ts'
 /** The kubelet's default. */
 export const MAX_PODS = 110
 
-const NO_ROOM = `Node didn't have enough resource: pods, requested: 1, used: ${MAX_PODS}, capacity: ${MAX_PODS}`
+const POD_LIMIT_MESSAGE = `Node didn't have enough resource: pods, requested: 1, used: ${MAX_PODS}, capacity: ${MAX_PODS}`
 
 /** The pods that arrived when the machine was full. An admitted pod stays admitted. Pure. */
-export function withoutRoom(pods: readonly Readonly<Pod>[]): readonly Readonly<Pod>[] {
+export function podsOverLimit(pods: readonly Readonly<Pod>[]): readonly Readonly<Pod>[] {
   const active = pods.filter(({ metadata, status }) => !metadata.deletionTimestamp && !hasEnded(status))
   if (active.length <= MAX_PODS) return []
   const accepted = active.filter(isAccepted)
@@ -17,8 +17,8 @@ export function withoutRoom(pods: readonly Readonly<Pod>[]): readonly Readonly<P
   return others.slice(Math.max(0, MAX_PODS - accepted.length))
 }
 
-export function refusal({ status }: Readonly<Pod>): PodStatus {
-  return { ...status, phase: 'Failed', reason: 'OutOfpods', message: `Pod was rejected: ${NO_ROOM}` }
+export function podLimitRejection({ status }: Readonly<Pod>): PodStatus {
+  return { ...status, phase: 'Failed', reason: 'OutOfpods', message: `Pod was rejected: ${POD_LIMIT_MESSAGE}` }
 }
 
 const hasEnded = (status: PodStatus | undefined) => status?.phase === 'Succeeded' || status?.phase === 'Failed'

@@ -4,7 +4,7 @@
  */
 export const SANDBOX_IMAGE = 'flotilla/sandbox:1'
 
-interface Processor {
+interface Architecture {
   /** The ELF `e_machine` value. */
   readonly machine: number
   readonly code: string
@@ -14,7 +14,7 @@ interface Processor {
  * `rt_sigaction(SIGCHLD, SIG_IGN)`, then `pause()` in a loop, or `ppoll()` on architectures without it. The last 32
  * bytes are the sigaction struct.
  */
-const PROCESSORS: Readonly<Record<string, Processor>> = {
+const ARCHITECTURES: Readonly<Record<string, Architecture>> = {
   x64: {
     machine: 62,
     code: 'b80d000000bf11000000488d351700000031d241ba080000000f05b8220000000f05ebf70f1f4000',
@@ -31,13 +31,13 @@ const HEADERS_BYTES = 64 + 56
 
 /** The arguments of `docker import`: a file system archive and the entry point. */
 export function sandboxImage(arch: string = process.arch): { readonly archive: Buffer; readonly changes: string[] } {
-  const processor = PROCESSORS[arch]
+  const processor = ARCHITECTURES[arch]
   if (processor === undefined) throw new Error(`pods are not supported on this CPU architecture (${arch})`)
-  return { archive: tarOf('pause', program(processor)), changes: ['ENTRYPOINT ["/pause"]'] }
+  return { archive: createTar('pause', program(processor)), changes: ['ENTRYPOINT ["/pause"]'] }
 }
 
 /** An ELF executable with a single segment that covers the whole file. */
-export function program({ machine, code }: Processor): Buffer {
+export function program({ machine, code }: Architecture): Buffer {
   const text = Buffer.from(code + IGNORE, 'hex')
   const size = HEADERS_BYTES + text.length
   const header = Buffer.alloc(HEADERS_BYTES)
@@ -62,7 +62,7 @@ export function program({ machine, code }: Processor): Buffer {
 
 const BLOCK_BYTES = 512
 
-function tarOf(name: string, content: Buffer): Buffer {
+function createTar(name: string, content: Buffer): Buffer {
   const header = Buffer.alloc(BLOCK_BYTES)
   header.write(name, 0)
   header.write('0000755\x000000000\x000000000\x00', 100)

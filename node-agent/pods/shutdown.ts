@@ -4,7 +4,7 @@
  */
 import type { Logger } from 'pino'
 import type { Pod } from '../../crds/core/index.ts'
-import { must, run } from '../../lib/command.ts'
+import { run, runOrThrow } from '../../lib/command.ts'
 import { withDeadline } from '../../lib/deadline.ts'
 import { scaledTimeout } from '../../lib/timeouts.ts'
 import { uidOf } from '../bound-objects.ts'
@@ -12,7 +12,7 @@ import { readText } from '../load/cgroups.ts'
 import { LABEL } from './engine.ts'
 import { createHooks } from './hooks.ts'
 import { type ObservedPod, observedPods } from './observed-pod.ts'
-import { LEAST_GRACE_SECONDS, stopOrder } from './plan.ts'
+import { MIN_GRACE_SECONDS, stopOrder } from './plan.ts'
 import { type StepTools, stopContainer, subjectOf } from './steps.ts'
 
 const AGENT_UNIT = 'flotilla-agent.service'
@@ -39,7 +39,7 @@ export async function orderShutdown(log: Logger, signal: AbortSignal): Promise<v
   try {
     if ((await run('systemctl', ['is-active', ORDER_UNIT], options)).code === 0) return
     const flags = ['--no-block', '--collect', '--remain-after-exit', ...properties.map((one) => `--property=${one}`)]
-    await must('systemd-run', [...unit, ...flags, 'true'], options)
+    await runOrThrow('systemd-run', [...unit, ...flags, 'true'], options)
   } catch (error) {
     if (!signal.aborted) log.warn({ err: error }, `${ORDER_UNIT} not started: a shutdown may wait 90 s for pods`)
   }
@@ -70,7 +70,7 @@ async function stopPod(pod: Readonly<Pod> | undefined, observed: ObservedPod, to
   const grace = Math.min(pod?.spec.terminationGracePeriodSeconds ?? MAX_GRACE_SECONDS, MAX_GRACE_SECONDS)
   const endMs = performance.now() + grace * 1_000
   for (const group of stopOrder(pod, observed)) {
-    const left = Math.max(Math.min(grace, LEAST_GRACE_SECONDS), Math.round((endMs - performance.now()) / 1_000))
+    const left = Math.max(Math.min(grace, MIN_GRACE_SECONDS), Math.round((endMs - performance.now()) / 1_000))
     const stops = group.map(({ id, labels: { [LABEL.container]: name = '' } }) => {
       const step = { id, name, graceSeconds: name ? left : 0, why: 'Stopping container: the machine is shutting down' }
       return stopContainer({ do: 'stop', ...step }, subjectOf(pod, observed), tools, false)

@@ -6,7 +6,7 @@ import { podSources } from '../../crds/core/pod/sources.ts'
 import type { ApiReader } from '../../lib/client.ts'
 import { withDeadline } from '../../lib/deadline.ts'
 import { scaledTimeout } from '../../lib/timeouts.ts'
-import { type Following, followObjects, type Known } from '../following.ts'
+import { type ObjectWatcher, type WatchedState, watchObjectsByName } from '../following.ts'
 import type { NamedObjects } from './environment.ts'
 import { ContainerError } from './trouble.ts'
 
@@ -26,10 +26,10 @@ export interface PodObjects {
   versionOf(pod: Readonly<Pod>): string
 }
 
-interface Followings {
-  readonly configMaps: Following<ConfigMap>
-  readonly secrets: Following<Secret>
-  readonly claims: Following<PersistentVolumeClaim>
+interface NamespaceWatches {
+  readonly configMaps: ObjectWatcher<ConfigMap>
+  readonly secrets: ObjectWatcher<Secret>
+  readonly claims: ObjectWatcher<PersistentVolumeClaim>
 }
 
 const WAIT_MS = 10_000
@@ -55,7 +55,7 @@ export function followPodObjects(options: SourcesOptions): PodObjects {
   const untold = (pod: Readonly<Pod>) => knownOf(pod).find(({ known }) => !known.told)
   return {
     keepTo(pods) {
-      const needs = needsOf(pods)
+      const needs = referencesByNamespace(pods)
       for (const namespace of new Set([...followingsIn.namespaces(), ...needs.keys()])) {
         const { configMaps, secrets, claims } = followingsIn(namespace)
         configMaps.keepTo(needs.get(namespace)?.configMaps ?? new Set())
@@ -68,7 +68,7 @@ export function followPodObjects(options: SourcesOptions): PodObjects {
         while (untold(pod)) await once(news, 'change', { signal })
       }
       await withDeadline(options.signal, scaledTimeout(WAIT_MS), allTold).catch(() => {
-        throw new ContainerError('CreateContainerConfigError', whyUntold(untold(pod)))
+        throw new ContainerError('CreateContainerConfigError', describeUnsynced(untold(pod)))
       })
       const { configMaps, secrets, claims } = followingsIn(pod.metadata.namespace ?? '')
       return {
@@ -86,13 +86,13 @@ export function followPodObjects(options: SourcesOptions): PodObjects {
 
 /** Creates the watchers of a namespace on first use. */
 function followNamespaces(options: SourcesOptions) {
-  const byNamespace = new Map<string, Followings>()
-  const followingsIn = (namespace: string): Followings => {
+  const byNamespace = new Map<string, NamespaceWatches>()
+  const followingsIn = (namespace: string): NamespaceWatches => {
     const shared = { ...options, namespace, takeIn: async () => {} }
     const followings = byNamespace.get(namespace) ?? {
-      configMaps: followObjects({ ...shared, kind: ConfigMap }),
-      secrets: followObjects({ ...shared, kind: Secret }),
-      claims: followObjects({ ...shared, kind: PersistentVolumeClaim }),
+      configMaps: watchObjectsByName({ ...shared, kind: ConfigMap }),
+      secrets: watchObjectsByName({ ...shared, kind: Secret }),
+      claims: watchObjectsByName({ ...shared, kind: PersistentVolumeClaim }),
     }
     byNamespace.set(namespace, followings)
     return followings
@@ -100,25 +100,25 @@ function followNamespaces(options: SourcesOptions) {
   return Object.assign(followingsIn, { namespaces: () => [...byNamespace.keys()] })
 }
 
-interface Untold {
+interface UnsyncedReference {
   readonly what: string
-  readonly known: Known<ConfigMap | Secret | PersistentVolumeClaim>
+  readonly known: WatchedState<ConfigMap | Secret | PersistentVolumeClaim>
 }
 
-function whyUntold(untold: Untold | undefined): string {
+function describeUnsynced(untold: UnsyncedReference | undefined): string {
   if (untold === undefined || untold.known.told) return 'the agent was stopped'
   return `${untold.what}: ${untold.known.why ?? 'timed out waiting for the API server'}`
 }
 
-function objectIn<T>(following: Following<T>, name: string): Readonly<T> | undefined {
+function objectIn<T>(following: ObjectWatcher<T>, name: string): Readonly<T> | undefined {
   const known = following.get(name)
   return known.told ? known.object : undefined
 }
 
-type Needs = Readonly<Record<keyof Followings, Set<string>>>
+type References = Readonly<Record<keyof NamespaceWatches, Set<string>>>
 
-function needsOf(pods: readonly Readonly<Pod>[]): Map<string, Needs> {
-  const needs = new Map<string, Needs>()
+function referencesByNamespace(pods: readonly Readonly<Pod>[]): Map<string, References> {
+  const needs = new Map<string, References>()
   for (const { metadata, spec } of pods) {
     const { namespace = '' } = metadata
     const here = needs.get(namespace) ?? { configMaps: new Set(), secrets: new Set(), claims: new Set() }

@@ -6,7 +6,7 @@ import { isApiError } from '../../lib/api-error.ts'
 import type { ApiClient } from '../../lib/client.ts'
 import { sleep, systemClock } from '../../lib/clock.ts'
 import { isSameStored } from '../../lib/json.ts'
-import { type BoundObjects, isFromFile, uidOf } from '../bound-objects.ts'
+import { type BoundObjects, isStaticUid, uidOf } from '../bound-objects.ts'
 
 interface StatusWriterOptions {
   readonly client: Pick<ApiClient, 'patch'>
@@ -47,7 +47,7 @@ export function createPodStatusWriter({ client, pods, wake, log, signal }: Statu
   return {
     write: (pod, status) => {
       const uid = uidOf(pod)
-      const shown = isFromFile(uid) ? pods.get(uid) : pod
+      const shown = isStaticUid(uid) ? pods.get(uid) : pod
       if (shown === undefined || signal.aborted || writing.has(uid)) return false
       if (isSameStored(shown.status ?? {}, status)) return false
       const done = send(shown, status).finally(() => {

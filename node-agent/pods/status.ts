@@ -1,9 +1,9 @@
 /** Computes a pod's status from its observed containers. Pure. */
 import type { PodStatus } from '../../crds/core/pod/status.ts'
 import type { EngineContainer } from './engine.ts'
-import { attemptOf, hasEnded, hasStarted, hasSucceeded, isExitUnknown, isRunning } from './observed-pod.ts'
-import { cutShort, hasFinished, isOver, isSidecar, type PodContainer, type PodView, startAt } from './plan.ts'
-import { shownAt } from './trouble.ts'
+import { attemptOf, hasExited, hasStarted, hasSucceeded, isExitUnknown, isRunning } from './observed-pod.ts'
+import { earlyTermination, hasFinished, isOver, isSidecar, type PodContainer, type PodView, startAt } from './plan.ts'
+import { waitingState } from './trouble.ts'
 
 type ContainerStatus = NonNullable<PodStatus['containerStatuses']>[number]
 type ContainerState = NonNullable<ContainerStatus['state']>
@@ -27,7 +27,7 @@ export interface Host {
 }
 
 /** The messages of containers that have newly entered a backoff. */
-export function newPauses(before: PodStatus | undefined, now: PodStatus): string[] {
+export function newBackoffMessages(before: PodStatus | undefined, now: PodStatus): string[] {
   const pauseIn = ({ state }: ContainerStatus) =>
     state?.waiting?.reason?.endsWith('BackOff') ? state.waiting : undefined
   const all = ({ initContainerStatuses = [], containerStatuses = [] }: PodStatus) => [
@@ -39,7 +39,7 @@ export function newPauses(before: PodStatus | undefined, now: PodStatus): string
 }
 
 /** The complete status. Fields and conditions set by other writers are preserved. */
-export function statusOf(view: PodView, { address }: Host): PodStatus {
+export function computePodStatus(view: PodView, { address }: Host): PodStatus {
   const { pod, observed, nowMs } = view
   const { phase: before } = pod.status ?? {}
   const reported = withoutNodeLost(pod.status)
@@ -71,7 +71,7 @@ export function statusOf(view: PodView, { address }: Host): PodStatus {
     ...(ephemeral.length > 0 && { ephemeralContainerStatuses: ephemeral }),
     ...(pod.metadata.generation !== undefined && { observedGeneration: pod.metadata.generation }),
   }
-  return { ...status, ...cutShort(view) }
+  return { ...status, ...earlyTermination(view) }
 }
 
 /** The control plane sets this reason while the machine is unreachable; any report from the machine disproves it. */
@@ -86,7 +86,7 @@ function phaseOf(view: PodView, main: readonly ContainerStatus[]): Phase {
   const before = pod.status?.phase
   if (before === 'Succeeded' || before === 'Failed') return before
   const isDown = [...observed.containers.values()].flat().every((container) => !isRunning(container))
-  if (cutShort(view)) return isDown ? 'Failed' : 'Running'
+  if (earlyTermination(view)) return isDown ? 'Failed' : 'Running'
   const newest = pod.spec.containers.map(({ name }) => observed.containers.get(name)?.[0])
   // Sidecars stop after the app containers, and the pod is not finished until they have.
   const isTakenDown = pod.metadata.deletionTimestamp !== undefined && newest.some((one) => one !== undefined)
@@ -105,12 +105,12 @@ function containerStatus(view: PodView, container: PodContainer, isInit: boolean
   const isUp = newest !== undefined && isRunning(newest)
   const health = isUp ? view.health(newest) : undefined
   // A container that is waiting to restart reports its latest exit as `lastState`.
-  const last = state.waiting && newest && hasEnded(newest) ? newest : previous
+  const last = state.waiting && newest && hasExited(newest) ? newest : previous
   const isDone = isInit && container.restartPolicy !== 'Always' && hasSucceeded(newest)
   return {
     name,
     state,
-    lastState: last && hasEnded(last) ? { terminated: terminated(view, last) } : {},
+    lastState: last && hasExited(last) ? { terminated: terminated(view, last) } : {},
     ready: isDone || (health?.isReady ?? false),
     started: health?.isStarted ?? false,
     restartCount: newest === undefined ? 0 : Math.max(0, attemptOf(newest) - (hasStarted(newest) ? 0 : 1)),
@@ -126,11 +126,11 @@ function stateOf(view: PodView, container: PodContainer, newest: EngineContainer
   const refusal = sandboxTrouble?.reason === 'CreateContainerError' ? undefined : sandboxTrouble
   const trouble = refusal ?? view.troubles.get(container.name)
   if (newest !== undefined && isRunning(newest)) return { running: { startedAt: seconds(newest.startedAt) } }
-  const isDone = newest !== undefined && hasEnded(newest) && isOver(view)
-  if (trouble && !isDone) return { waiting: shownAt(trouble, view.nowMs) }
-  if (newest === undefined || !hasEnded(newest)) return { waiting: { reason: waitsFor(view, container) } }
+  const isDone = newest !== undefined && hasExited(newest) && isOver(view)
+  if (trouble && !isDone) return { waiting: waitingState(trouble, view.nowMs) }
+  if (newest === undefined || !hasExited(newest)) return { waiting: { reason: waitingReason(view, container) } }
   const pauseMs = view.pausesMs.get(container.name) ?? 0
-  const willStart = !isOver(view) && startsAgain(view, container, newest)
+  const willStart = !isOver(view) && willRestart(view, container, newest)
   if (!willStart || pauseMs === 0 || view.pod.metadata.deletionTimestamp)
     return { terminated: terminated(view, newest) }
   if (startAt(view, container.name, newest) <= view.nowMs) return { terminated: terminated(view, newest) }
@@ -138,14 +138,14 @@ function stateOf(view: PodView, container: PodContainer, newest: EngineContainer
   return { waiting: { reason: 'CrashLoopBackOff', message } }
 }
 
-function startsAgain({ pod }: PodView, container: PodContainer, ended: EngineContainer): boolean {
+function willRestart({ pod }: PodView, container: PodContainer, ended: EngineContainer): boolean {
   const isInit = pod.spec.initContainers?.some(({ name }) => name === container.name)
   const policy =
     container.restartPolicy ?? (isInit && pod.spec.restartPolicy !== 'Never' ? 'OnFailure' : pod.spec.restartPolicy)
   return policy === 'Always' || (policy === 'OnFailure' && !hasSucceeded(ended))
 }
 
-function waitsFor(view: PodView, container: PodContainer): string {
+function waitingReason(view: PodView, container: PodContainer): string {
   const isInit = view.pod.spec.initContainers?.includes(container)
   return isInit || !isInitialized(view) ? 'PodInitializing' : 'ContainerCreating'
 }
@@ -203,11 +203,11 @@ function conditionsOf(
   ]
   const before = pod.status?.conditions ?? []
   const others = before.filter(({ type }) => !all.some((one) => one.type === type))
-  return [...all.map((one) => dated(one, before, now)), ...others]
+  return [...all.map((one) => withTransitionTime(one, before, now)), ...others]
 }
 
 /** Keeps `lastTransitionTime` unless the status changed. */
-function dated(condition: Condition, before: readonly Condition[], now: Date): Condition {
+function withTransitionTime(condition: Condition, before: readonly Condition[], now: Date): Condition {
   const last = before.find(({ type }) => type === condition.type)
   const turned = last?.status === condition.status ? last.lastTransitionTime : undefined
   return { ...condition, lastProbeTime: null, lastTransitionTime: turned ?? seconds(now.toISOString()) }

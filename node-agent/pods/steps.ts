@@ -14,22 +14,22 @@ import {
 } from './engine.ts'
 import { requestedRun } from './history.ts'
 import type { Hooks } from './hooks.ts'
-import { imageFor } from './images.ts'
-import type { LastWords } from './last-words.ts'
-import { hasEnded, hasStarted, isRunning, type ObservedPod } from './observed-pod.ts'
-import { containersOf, LEAST_GRACE_SECONDS, type PodContainer, STEADY_MS, type Start, type Step } from './plan.ts'
+import { ensureImage } from './images.ts'
+import type { TerminationMessages } from './last-words.ts'
+import { hasExited, hasStarted, isRunning, type ObservedPod } from './observed-pod.ts'
+import { BACKOFF_RESET_MS, containersOf, MIN_GRACE_SECONDS, type PodContainer, type Start, type Step } from './plan.ts'
 import type { Records } from './records.ts'
 import type { Sandboxes } from './sandbox/index.ts'
-import { ContainerError, longer, type Trouble, troubleOf } from './trouble.ts'
+import { ContainerError, nextBackoffMs, type StartFailure, toStartFailure } from './trouble.ts'
 
 /** In-memory state of a pod. An agent restart loses it, so failed steps are then retried immediately. */
-export interface PodMemory {
-  readonly troubles: Map<string, Trouble>
+export interface PodWorkerState {
+  readonly troubles: Map<string, StartFailure>
   readonly pausesMs: Map<string, number>
   /** Steps in flight, by container name; '' is the sandbox. */
-  readonly busy: Map<string, Work>
+  readonly busy: Map<string, StepInFlight>
   /** Containers being created while the sandbox starts, by name. */
-  readonly making: Map<string, Making>
+  readonly making: Map<string, PendingCreate>
   /** Termination messages by container ID. */
   lastWords: ReadonlyMap<string, string>
   /** Why the pod is being evicted. */
@@ -41,13 +41,13 @@ export interface PodMemory {
   shownFrom: number
 }
 
-interface Making {
+interface PendingCreate {
   readonly sandboxId: string
   readonly attempt: number
   readonly id: Promise<string>
 }
 
-interface Work {
+interface StepInFlight {
   readonly do: Step['do']
   /** The step's deadline, or infinity. */
   readonly untilMs: number
@@ -77,7 +77,7 @@ export interface StepTools {
   readonly onPulled: (id: string) => void
   readonly sandboxes: Sandboxes
   readonly hooks: Hooks
-  readonly lastWords: LastWords
+  readonly lastWords: TerminationMessages
   /** The machine's address, for pods on the host network. */
   readonly address: () => string
   /** Removes the pod's remaining state on the machine. */
@@ -99,7 +99,7 @@ export function subjectOf(pod: Readonly<Pod> | undefined, { uid, sandboxes, cont
   return { uid, pod, sandbox: sandboxes[0], last: (name) => containers.get(name)?.[0] }
 }
 
-export function createMemory(): PodMemory {
+export function createPodWorkerState(): PodWorkerState {
   return {
     troubles: new Map(),
     pausesMs: new Map(),
@@ -111,10 +111,10 @@ export function createMemory(): PodMemory {
 }
 
 /** Starts the steps that do not conflict with one in flight, and calls `onDone` after each. */
-export function begin(
+export function startSteps(
   steps: readonly Step[],
   subject: Subject,
-  memory: PodMemory,
+  memory: PodWorkerState,
   tools: StepTools,
   onDone: () => void,
 ): void {
@@ -122,12 +122,12 @@ export function begin(
   for (const step of steps) {
     const name = nameOf(step)
     const before = memory.busy.get(name)
-    const work = { do: step.do, untilMs: endOf(step) }
-    if (memory.busy.has('') || (before && !overtakes(work, before))) continue
+    const work = { do: step.do, untilMs: stepDeadline(step) }
+    if (memory.busy.has('') || (before && !preempts(work, before))) continue
     memory.busy.set(name, work)
     const isCurrent = () => memory.busy.get(name) === work
-    void carryOut(step, subject, memory, tools, before?.do === 'stop')
-      .catch((error: unknown) => isCurrent() && take(error, step, subject, memory, tools))
+    void executeStep(step, subject, memory, tools, before?.do === 'stop')
+      .catch((error: unknown) => isCurrent() && recordFailure(error, step, subject, memory, tools))
       .finally(() => {
         if (isCurrent()) memory.busy.delete(name)
         memory.shownFrom = tools.observation.number + 1
@@ -137,17 +137,17 @@ export function begin(
 }
 
 /** A start has no deadline, because it includes the postStart hook. */
-function endOf(step: Step): number {
+function stepDeadline(step: Step): number {
   return step.do === 'stop' ? Date.now() + step.graceSeconds * 1_000 : Number.POSITIVE_INFINITY
 }
 
 /** A stop preempts a running hook, or an earlier stop with a longer grace period. */
-function overtakes(work: Work, before: Work): boolean {
+function preempts(work: StepInFlight, before: StepInFlight): boolean {
   return work.do === 'stop' && before.do !== 'remove' && work.untilMs + 1_000 < before.untilMs
 }
 
 /** Whether the postStart hook is still running; until it returns, the container is neither started nor ready. */
-export function isStarting({ spec }: Readonly<Pod>, { busy }: PodMemory, name: string): boolean {
+export function isStarting({ spec }: Readonly<Pod>, { busy }: PodWorkerState, name: string): boolean {
   return busy.get(name)?.do === 'start' && containerOf(spec, name)?.lifecycle?.postStart !== undefined
 }
 
@@ -160,10 +160,10 @@ function nameOf(step: Step): string {
   return step.do === 'stop' || step.do === 'remove' ? step.name || step.id : ''
 }
 
-async function carryOut(
+async function executeStep(
   step: Step,
   subject: Subject,
-  memory: PodMemory,
+  memory: PodWorkerState,
   tools: StepTools,
   isToldToEnd: boolean,
 ): Promise<void> {
@@ -174,15 +174,15 @@ async function carryOut(
   if (step.do === 'forget') return forget(uid)
   if (step.do === 'stop') return stopContainer(step, subject, tools, isToldToEnd)
   if (pod === undefined) return
-  if (step.do === 'make sandbox') return makeSandbox(pod, step, subject, memory, tools)
+  if (step.do === 'make sandbox') return createSandbox(pod, step, subject, memory, tools)
   await start(pod, step, subject, memory, tools)
 }
 
-async function makeSandbox(
+async function createSandbox(
   pod: Readonly<Pod>,
   { attempt, first }: Extract<Step, { do: 'make sandbox' }>,
   subject: Subject,
-  memory: PodMemory,
+  memory: PodWorkerState,
   tools: StepTools,
 ): Promise<void> {
   tools.mustBeKept(uidOf(pod))
@@ -192,7 +192,7 @@ async function makeSandbox(
     const network = pod.spec.hostNetwork ? '' : await tools.network()
     const sandboxId = await engine.create(await tools.sandboxes.sandboxOptions(pod, attempt, network))
     for (const step of first) {
-      const id = makeContainer(pod, step, { id: sandboxId, address: undefined, pid: 0 }, subject, tools)
+      const id = createContainer(pod, step, { id: sandboxId, address: undefined, pid: 0 }, subject, tools)
       id.catch(() => undefined) // reported by the start step
       memory.making.set(step.container.name, { sandboxId, attempt: step.attempt, id })
     }
@@ -210,7 +210,7 @@ async function start(
   pod: Readonly<Pod>,
   step: Start,
   subject: Subject,
-  memory: PodMemory,
+  memory: PodWorkerState,
   tools: StepTools,
 ): Promise<void> {
   const { onEvent } = tools
@@ -221,7 +221,7 @@ async function start(
   const begun = memory.making.get(name)
   memory.making.delete(name)
   const isBegun = begun?.sandboxId === sandbox.id && begun.attempt === attempt
-  const id = await (isBegun ? begun.id : makeContainer(pod, step, sandbox, subject, tools))
+  const id = await (isBegun ? begun.id : createContainer(pod, step, sandbox, subject, tools))
   await tools.sandboxes.dns.write(pod, sandbox)
   if (sandbox.address) await tools.guard(pod, sandbox.address)
   const run = requestedRun(pod, { id, name, image: container.image ?? '', attempt, sandboxId: sandbox.id })
@@ -229,7 +229,7 @@ async function start(
     if (cause instanceof EngineUnavailableError) throw cause
     throw new ContainerError('RunContainerError', cause instanceof Error ? cause.message : String(cause))
   })
-  rememberPause(name, subject.last(name), memory)
+  recordBackoff(name, subject.last(name), memory)
   onEvent(pod, 'Normal', 'Started', `Started container ${name}`)
   await tools.hooks.started(pod, { id, container, address: addressOf(pod, sandbox, tools) })
   memory.troubles.delete(name)
@@ -258,7 +258,7 @@ function isAlwaysRestarted({ spec }: Readonly<Pod>, { name }: PodContainer): boo
 }
 
 /** Creates the container without starting it, and resolves with its ID. */
-async function makeContainer(
+async function createContainer(
   pod: Readonly<Pod>,
   { container, attempt }: Start,
   sandbox: Sandbox,
@@ -273,7 +273,7 @@ async function makeContainer(
     onPulled: tools.onPulled,
     tell: (reason: string, message: string) => onEvent(pod, 'Normal', reason, message),
   }
-  const { user } = await imageFor(engine, container, await tools.login(pod, image), news, signal)
+  const { user } = await ensureImage(engine, container, await tools.login(pod, image), news, signal)
   refuseRoot(pod, container, user)
   const targetId = targetOf(container, subject)
   const request = { pod, container, attempt, sandboxId: sandbox.id, targetId, contents, imageUser: user }
@@ -291,10 +291,10 @@ function targetOf({ targetContainerName: name }: PodContainer, { last }: Subject
 }
 
 /** The first restart is immediate; later ones back off exponentially. */
-function rememberPause(name: string, last: EngineContainer | undefined, { pausesMs }: PodMemory): void {
-  if (last === undefined || !hasEnded(last)) return
+function recordBackoff(name: string, last: EngineContainer | undefined, { pausesMs }: PodWorkerState): void {
+  if (last === undefined || !hasExited(last)) return
   const lastedMs = Date.parse(last.finishedAt ?? '') - Date.parse(last.startedAt ?? '')
-  pausesMs.set(name, longer(lastedMs >= STEADY_MS ? undefined : pausesMs.get(name)))
+  pausesMs.set(name, nextBackoffMs(lastedMs >= BACKOFF_RESET_MS ? undefined : pausesMs.get(name)))
 }
 
 function refuseRoot(pod: Readonly<Pod>, { securityContext: own }: PodContainer, imageUser: string): void {
@@ -330,18 +330,24 @@ export async function stopContainer(
   // The container gets a minimum grace period even if the hook used all of it.
   await tools.engine.stop(
     id,
-    usedSeconds === 0 ? graceSeconds : Math.max(LEAST_GRACE_SECONDS, graceSeconds - usedSeconds),
+    usedSeconds === 0 ? graceSeconds : Math.max(MIN_GRACE_SECONDS, graceSeconds - usedSeconds),
   )
 }
 
 /** Records a failed start for the status and backoff. Other failed steps are retried by a later round. */
-function take(error: unknown, step: Step, { pod, uid }: Subject, memory: PodMemory, tools: StepTools): void {
+function recordFailure(
+  error: unknown,
+  step: Step,
+  { pod, uid }: Subject,
+  memory: PodWorkerState,
+  tools: StepTools,
+): void {
   if (tools.signal.aborted) return
   tools.log.warn({ err: error, uid, step: step.do }, 'step failed')
   if (error instanceof EngineUnavailableError || (step.do !== 'start' && step.do !== 'make sandbox')) return
   const name = step.do === 'start' ? step.container.name : ''
   const image = step.do === 'start' ? (step.container.image ?? '') : ''
-  const trouble = troubleOf(error, image, memory.troubles.get(name), Date.now())
+  const trouble = toStartFailure(error, image, memory.troubles.get(name), Date.now())
   memory.troubles.set(name, trouble)
   if (pod) tools.onEvent(pod, 'Warning', eventOf(trouble, name), trouble.message)
 }
@@ -352,7 +358,7 @@ const EVENTS: Readonly<Record<string, string>> = {
   InvalidImageName: 'InspectFailed',
 }
 
-function eventOf({ reason }: Trouble, name: string): string {
+function eventOf({ reason }: StartFailure, name: string): string {
   if (name === '') return 'FailedCreatePodSandBox'
   return EVENTS[reason] ?? 'Failed'
 }

@@ -12,7 +12,7 @@ export class ContainerError extends Error {
   }
 }
 
-export interface Trouble {
+export interface StartFailure {
   readonly reason: string
   readonly message: string
   readonly image: string
@@ -21,38 +21,45 @@ export interface Trouble {
   readonly hasChanged?: (() => boolean) | undefined
 }
 
-const FIRST_PAUSE_MS = 10_000
-export const LONGEST_PAUSE_MS = 300_000
+const INITIAL_BACKOFF_MS = 10_000
+export const MAX_BACKOFF_MS = 300_000
 /** How long the status shows ErrImagePull before ImagePullBackOff. */
-const FRESH_MS = 2_000
+const PULL_ERROR_VISIBLE_MS = 2_000
 
-export function troubleOf(error: unknown, image: string, before: Trouble | undefined, nowMs: number): Trouble {
+export function toStartFailure(
+  error: unknown,
+  image: string,
+  before: StartFailure | undefined,
+  nowMs: number,
+): StartFailure {
   const message = error instanceof Error ? error.message : String(error)
   const reason = error instanceof ContainerError ? error.reason : 'CreateContainerError'
-  const pauseMs = before?.reason === reason ? longer(before.retryAtMs - before.sinceMs) : FIRST_PAUSE_MS
+  const pauseMs = before?.reason === reason ? nextBackoffMs(before.retryAtMs - before.sinceMs) : INITIAL_BACKOFF_MS
   const hasChanged = error instanceof ContainerError ? error.hasChanged : undefined
   return { reason, message, image, sinceMs: nowMs, retryAtMs: nowMs + pauseMs, hasChanged }
 }
 
 /** Ends the backoff of failures whose cause has changed. */
-export function noteChanges(troubles: Map<string, Trouble>): void {
+export function expireResolvedBackoffs(troubles: Map<string, StartFailure>): void {
   for (const [name, trouble] of troubles) if (trouble.hasChanged?.()) troubles.set(name, { ...trouble, retryAtMs: 0 })
 }
 
 /** The kubelet's backoff: 10 s, doubling up to five minutes. */
-export function longer(pauseMs: number | undefined): number {
-  return pauseMs === undefined ? FIRST_PAUSE_MS : Math.min(2 * pauseMs, LONGEST_PAUSE_MS)
+export function nextBackoffMs(pauseMs: number | undefined): number {
+  return pauseMs === undefined ? INITIAL_BACKOFF_MS : Math.min(2 * pauseMs, MAX_BACKOFF_MS)
 }
 
-export function shownAt(
-  { reason, message, image, sinceMs }: Trouble,
+export function waitingState(
+  { reason, message, image, sinceMs }: StartFailure,
   nowMs: number,
 ): { reason: string; message: string } {
-  if (reason !== 'ErrImagePull' || nowMs - sinceMs < FRESH_MS) return { reason, message }
+  if (reason !== 'ErrImagePull' || nowMs - sinceMs < PULL_ERROR_VISIBLE_MS) return { reason, message }
   return { reason: 'ImagePullBackOff', message: `Back-off pulling image "${image}": ErrImagePull: ${message}` }
 }
 
 /** When the reported reason changes or the retry is due. */
-export function nextLookAt({ reason, sinceMs, retryAtMs }: Trouble, nowMs: number): number {
-  return reason === 'ErrImagePull' && nowMs - sinceMs < FRESH_MS ? sinceMs + FRESH_MS : retryAtMs
+export function nextRequeueAt({ reason, sinceMs, retryAtMs }: StartFailure, nowMs: number): number {
+  return reason === 'ErrImagePull' && nowMs - sinceMs < PULL_ERROR_VISIBLE_MS
+    ? sinceMs + PULL_ERROR_VISIBLE_MS
+    : retryAtMs
 }

@@ -9,14 +9,14 @@ import { sleep, systemClock } from '../../lib/clock.ts'
 import { withDeadline } from '../../lib/deadline.ts'
 import { createBackoff } from '../../lib/queue.ts'
 import type { Runnable } from '../../lib/runnable.ts'
-import { complaints } from '../complaints.ts'
+import { createWarnOnce } from '../complaints.ts'
 import { ensureBridgeFilter, hasBridgeFilter } from '../network/bridge-filter.ts'
 import type { MachineNetwork } from '../network/index.ts'
 import { ContainerError } from '../pods/trouble.ts'
 import { createWaker, type Waker } from '../waker.ts'
 import { fetchPolicies, followPolicies, type KnownPolicies } from './known-policies.ts'
-import { type Party, partyOfPod } from './parties.ts'
-import { plan, type Rules, type Scene, selecting } from './plan.ts'
+import { podWorkload, type Workload } from './parties.ts'
+import { type PolicySnapshot, plan, policiesSelecting, type Rules } from './plan.ts'
 import { createPolicyTable, type PolicyTable } from './table.ts'
 
 export interface PoliciesOptions {
@@ -39,8 +39,8 @@ export interface Policies extends Runnable {
 }
 
 /** Resync interval, which picks up changed machine addresses. */
-const LOOK_EVERY_MS = 10_000
-const RETRY = { firstMs: 250, maxMs: LOOK_EVERY_MS }
+const RESYNC_MS = 10_000
+const RETRY = { firstMs: 250, maxMs: RESYNC_MS }
 /** Changes are batched for this long, or for a multiple of the last round's duration. */
 const COALESCE_MS = 20
 const REST = 4
@@ -51,14 +51,14 @@ const CATCH_UP_MS = 30_000
 export function createPolicies(options: PoliciesOptions): Policies {
   const { network } = options
   const waker = createWaker()
-  const keeper = createKeeper(options)
+  const keeper = createPolicySyncer(options)
   return {
     name: 'policies',
     start: async (signal) => {
-      const ends = [network.subscribe(waker.wake), network.hearRules(hearingOf(keeper.table, waker))]
+      const ends = [network.subscribe(waker.wake), network.hearRules(createMonitorHandler(keeper.table, waker))]
       while (!signal.aborted) {
         if (network.own()) await serve(options, keeper, waker, signal)
-        else await waker.wait(LOOK_EVERY_MS, signal)
+        else await waker.wait(RESYNC_MS, signal)
       }
       keeper.follow(undefined)
       for (const end of ends) end()
@@ -69,7 +69,12 @@ export function createPolicies(options: PoliciesOptions): Policies {
   }
 }
 
-async function guard(options: PoliciesOptions, keeper: Keeper, pod: Readonly<Pod>, address: string): Promise<void> {
+async function guard(
+  options: PoliciesOptions,
+  keeper: PolicySyncer,
+  pod: Readonly<Pod>,
+  address: string,
+): Promise<void> {
   const { network } = options
   const hasNetwork = network.own() !== undefined
   if (hasNetwork) {
@@ -78,7 +83,7 @@ async function guard(options: PoliciesOptions, keeper: Keeper, pod: Readonly<Pod
     await keeper.known()?.ready
   }
   const policies = keeper.known()?.policies() ?? (await fetchPolicies(options, pod.metadata.namespace ?? ''))
-  const [policy] = selecting(policies, pod.metadata)
+  const [policy] = policiesSelecting(policies, pod.metadata)
   // The table must also forget a previous pod with this address. A failure is reported by the next round.
   if (policy === undefined) return hasNetwork ? keeper.settle().catch(() => undefined) : undefined
   const observe = () => [network.own(), hasBridgeFilter(), keeper.known()?.policies()?.length].join()
@@ -88,7 +93,7 @@ async function guard(options: PoliciesOptions, keeper: Keeper, pod: Readonly<Pod
     await ensureBridgeFilter()
     await withDeadline(undefined, CATCH_UP_MS, async () => keeper.known()?.caughtUp())
     await keeper.settle()
-    if (selecting(keeper.known()?.scene()?.policies ?? [], pod.metadata).length === 0)
+    if (policiesSelecting(keeper.known()?.scene()?.policies ?? [], pod.metadata).length === 0)
       throw new Error('the agent has not received it yet')
   } catch (error) {
     const message = `this machine cannot enforce NetworkPolicy ${policy.metadata.name}: ${(error as Error).message}`
@@ -96,16 +101,16 @@ async function guard(options: PoliciesOptions, keeper: Keeper, pod: Readonly<Pod
   }
 }
 
-type Keeper = ReturnType<typeof createKeeper>
+type PolicySyncer = ReturnType<typeof createPolicySyncer>
 
 /** Syncs the table with the known policies, for both the reconcile loop and container starts. */
-function createKeeper({ log, network }: PoliciesOptions) {
+function createPolicySyncer({ log, network }: PoliciesOptions) {
   const table = createPolicyTable()
-  const starting = createStarting()
-  const complain = complaints(log)
+  const starting = trackStartingPods()
+  const complain = createWarnOnce(log)
   let known: KnownPolicies | undefined
   /** The last plan, memoized by its input. */
-  let last: { readonly scene: Scene; readonly rules: Rules | undefined } | undefined
+  let last: { readonly scene: PolicySnapshot; readonly rules: Rules | undefined } | undefined
   let markBegun = (): void => {}
   const begun = new Promise<void>((resolve) => {
     markBegun = resolve
@@ -141,7 +146,7 @@ function createKeeper({ log, network }: PoliciesOptions) {
 }
 
 /** Runs until the machine leaves the pod network. */
-async function serve(options: PoliciesOptions, keeper: Keeper, waker: Waker, signal: AbortSignal): Promise<void> {
+async function serve(options: PoliciesOptions, keeper: PolicySyncer, waker: Waker, signal: AbortSignal): Promise<void> {
   const { network, isTemporary } = options
   const leaving = new AbortController()
   const leave = () => leaving.abort()
@@ -167,20 +172,24 @@ async function serve(options: PoliciesOptions, keeper: Keeper, waker: Waker, sig
 }
 
 /** Resolves with the delay until the next round. */
-async function round(keeper: Keeper, known: KnownPolicies, pause: ReturnType<typeof createBackoff>): Promise<number> {
+async function round(
+  keeper: PolicySyncer,
+  known: KnownPolicies,
+  pause: ReturnType<typeof createBackoff>,
+): Promise<number> {
   try {
     await keeper.settle()
     keeper.report(undefined)
     await known.keep().catch((error: unknown) => keeper.complain('cannot save NetworkPolicies to disk', error))
     pause.reset()
-    return LOOK_EVERY_MS
+    return RESYNC_MS
   } catch (error) {
     keeper.report(error)
     return pause.nextMs()
   }
 }
 
-function hearingOf(table: PolicyTable, waker: Waker): PolicyTable['hear'] {
+function createMonitorHandler(table: PolicyTable, waker: Waker): PolicyTable['hear'] {
   return (line) => {
     if (table.hear(line)) waker.wake()
     return false // the network's own table is unaffected
@@ -188,14 +197,14 @@ function hearingOf(table: PolicyTable, waker: Waker): PolicyTable['hear'] {
 }
 
 /** Local pods whose addresses are not in the API yet, as while they start or the server is unreachable. */
-function createStarting() {
-  const byAddress = new Map<string, Party>()
+function trackStartingPods() {
+  const byAddress = new Map<string, Workload>()
   return {
     add: (pod: Readonly<Pod>, address: string): void => {
-      const party = partyOfPod(pod, new Map(), address)
+      const party = podWorkload(pod, new Map(), address)
       if (party) byAddress.set(address, party)
     },
-    join: (scene: Scene): Scene => {
+    join: (scene: PolicySnapshot): PolicySnapshot => {
       for (const {
         uid,
         addresses: [address = ''],
@@ -204,7 +213,7 @@ function createStarting() {
       if (byAddress.size === 0) return scene
       const starting = [...byAddress.values()]
       const uids = new Set(starting.map(({ uid }) => uid))
-      const isLeft = ({ uid, addresses }: Party) => !uids.has(uid) && !addresses.some((each) => byAddress.has(each))
+      const isLeft = ({ uid, addresses }: Workload) => !uids.has(uid) && !addresses.some((each) => byAddress.has(each))
       return {
         ...scene,
         parties: [...scene.parties.filter(isLeft), ...starting],

@@ -11,16 +11,23 @@ import type { ApiReader } from '../../lib/client.ts'
 import { sleep, systemClock } from '../../lib/clock.ts'
 import { createInformer } from '../../lib/informer.ts'
 import { lastKnown } from '../last-known.ts'
-import { labelsOf, type MachineAddresses, machineAddresses, type Party, partyOfPod, partyOfUnit } from './parties.ts'
-import type { Scene } from './plan.ts'
+import {
+  labelsOf,
+  type MachineAddresses,
+  machineAddresses,
+  podWorkload,
+  unitWorkload,
+  type Workload,
+} from './parties.ts'
+import type { PolicySnapshot } from './plan.ts'
 
 export interface KnownPolicies {
   /** Resolves when the informers have synced, the wait has timed out, or `signal` fires. */
   readonly ready: Promise<void>
   /** Undefined if nothing is known yet; the existing rules then stay. */
-  scene(): Scene | undefined
+  scene(): PolicySnapshot | undefined
   /** The latest policies. The scene lacks the first ones until the fleet's pods have been listed. */
-  policies(): Scene['policies'] | undefined
+  policies(): PolicySnapshot['policies'] | undefined
   /** Resolves when the scene includes the latest policies. */
   caughtUp(): Promise<unknown>
   /** Writes the checkpoint for a boot without a server: immediately for policy changes, throttled for pod changes. */
@@ -43,27 +50,27 @@ export interface KnownPoliciesOptions {
 }
 
 const FETCH_TIMEOUT_MS = 10_000
-const NOTHING: Scene = { policies: [], parties: [], own: [], namespaces: {} }
+const NOTHING: PolicySnapshot = { policies: [], parties: [], own: [], namespaces: {} }
 
-const copyIn = (dataDir: string) => lastKnown<Scene>(dataDir, 'policies', systemClock.monotonicMs)
+const openCheckpoint = (dataDir: string) => lastKnown<PolicySnapshot>(dataDir, 'policies', systemClock.monotonicMs)
 
 /** For a machine that does not follow policies: those of one namespace from the server, or else the copy on disk. */
 export async function fetchPolicies(
   { client, dataDir }: Pick<KnownPoliciesOptions, 'client' | 'dataDir'>,
   namespace: string,
-): Promise<Scene['policies']> {
+): Promise<PolicySnapshot['policies']> {
   try {
     return (await client.list(NetworkPolicy, { namespace, timeoutMs: FETCH_TIMEOUT_MS })).items
   } catch {
-    return (await copyIn(dataDir).read())?.policies ?? [] // pods must also start while no server is reachable
+    return (await openCheckpoint(dataDir).read())?.policies ?? [] // pods must also start while no server is reachable
   }
 }
 
 export function followPolicies(options: KnownPoliciesOptions, signal: AbortSignal): KnownPolicies {
   const { client, dataDir, serverWaitMs = 5_000, onChange, log } = options
-  const copy = copyIn(dataDir)
-  let last: Scene | undefined
-  let kept: Scene | undefined
+  const copy = openCheckpoint(dataDir)
+  let last: PolicySnapshot | undefined
+  let kept: PolicySnapshot | undefined
   let [isHeard, isUrgent] = [false, false]
   const policies = createInformer({
     ...{ client, kind: NetworkPolicy, log },
@@ -73,7 +80,7 @@ export function followPolicies(options: KnownPoliciesOptions, signal: AbortSigna
       onChange()
     },
   })
-  const fleet = createFleet(options)
+  const fleet = createWorkloadCache(options)
   const ended = policies.start(signal).then(fleet.stop)
   const caughtUp = async () => (isHeard && policies.list().length > 0 && !signal.aborted ? fleet.isReady() : undefined)
   const heard = policies.ready.then(() => {
@@ -111,9 +118,9 @@ export function followPolicies(options: KnownPoliciesOptions, signal: AbortSigna
 }
 
 /** Watches the objects that policies can select, starting on first use. */
-function createFleet({ client, machineName, subnets, log, ...options }: KnownPoliciesOptions) {
+function createWorkloadCache({ client, machineName, subnets, log, ...options }: KnownPoliciesOptions) {
   /** Keeps its identity while nothing changes, so that callers can skip planning. */
-  let last: { readonly scene: Scene; readonly machines: MachineAddresses } | undefined
+  let last: { readonly scene: PolicySnapshot; readonly machines: MachineAddresses } | undefined
   const forgetLook = (): void => {
     last = undefined
   }
@@ -121,7 +128,7 @@ function createFleet({ client, machineName, subnets, log, ...options }: KnownPol
     forgetLook()
     options.onChange()
   }
-  const begin = () => followFleet({ client, log }, onChange)
+  const begin = () => watchWorkloads({ client, log }, onChange)
   let following: ReturnType<typeof begin> | undefined
   return {
     isReady: (): Promise<unknown> => {
@@ -129,12 +136,12 @@ function createFleet({ client, machineName, subnets, log, ...options }: KnownPol
       return following.ready
     },
     /** Undefined until all informers have synced. */
-    look: (policies: Scene['policies']): Scene | undefined => {
+    look: (policies: PolicySnapshot['policies']): PolicySnapshot | undefined => {
       following ??= begin()
       if (!following.isReady) return undefined
       const machines = machineAddresses(subnets())
       if (!last || !isDeepStrictEqual(last.machines, machines))
-        last = { scene: sceneOf(policies, following, machines, machineName), machines }
+        last = { scene: buildSnapshot(policies, following, machines, machineName), machines }
       return last.scene
     },
     forgetLook,
@@ -147,7 +154,7 @@ function createFleet({ client, machineName, subnets, log, ...options }: KnownPol
   }
 }
 
-function followFleet({ client, log }: Pick<KnownPoliciesOptions, 'client' | 'log'>, onChange: () => void) {
+function watchWorkloads({ client, log }: Pick<KnownPoliciesOptions, 'client' | 'log'>, onChange: () => void) {
   const stopping = new AbortController()
   const pods = createInformer({ client, kind: Pod, onChange, log })
   const units = createInformer({ client, kind: Unit, onChange, log })
@@ -162,23 +169,23 @@ function followFleet({ client, log }: Pick<KnownPoliciesOptions, 'client' | 'log
   return begun
 }
 
-function sceneOf(
-  policies: Scene['policies'],
-  fleet: Pick<ReturnType<typeof followFleet>, 'pods' | 'units' | 'namespaces'>,
+function buildSnapshot(
+  policies: PolicySnapshot['policies'],
+  fleet: Pick<ReturnType<typeof watchWorkloads>, 'pods' | 'units' | 'namespaces'>,
   machines: MachineAddresses,
   machineName: string,
-): Scene {
+): PolicySnapshot {
   const pods = fleet.pods.list()
   const own = pods.filter(({ spec }) => spec.nodeName === machineName && !spec.hostNetwork)
-  const units = fleet.units.list().flatMap((unit) => partyOfUnit(unit, machines) ?? [])
+  const units = fleet.units.list().flatMap((unit) => unitWorkload(unit, machines) ?? [])
   return {
     policies,
-    parties: [...partiesOf(pods, machines), ...units],
-    own: partiesOf(own, machines),
+    parties: [...podWorkloads(pods, machines), ...units],
+    own: podWorkloads(own, machines),
     namespaces: labelsOf(fleet.namespaces.list()),
   }
 }
 
-function partiesOf(pods: readonly Readonly<Pod>[], machines: MachineAddresses): Party[] {
-  return pods.flatMap((pod) => partyOfPod(pod, machines) ?? [])
+function podWorkloads(pods: readonly Readonly<Pod>[], machines: MachineAddresses): Workload[] {
+  return pods.flatMap((pod) => podWorkload(pod, machines) ?? [])
 }

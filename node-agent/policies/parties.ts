@@ -15,7 +15,7 @@ export interface NamedPort {
   readonly port: number
 }
 
-export interface Party {
+export interface Workload {
   readonly uid: string
   readonly namespace: string
   readonly labels: Labels
@@ -44,11 +44,11 @@ export function machineAddresses(subnets: readonly Readonly<Subnet>[]): MachineA
 }
 
 /** Undefined if the pod has no address or has released it. A host-network pod is indistinguishable from its machine. */
-export function partyOfPod(
+export function podWorkload(
   pod: Readonly<Pod>,
   machines: MachineAddresses,
   address = pod.status?.podIP,
-): Party | undefined {
+): Workload | undefined {
   const { metadata, spec, status } = pod
   if (!address || status?.phase === 'Succeeded' || status?.phase === 'Failed') return undefined
   const machine = spec.hostNetwork ? machines.get(spec.nodeName ?? '') : undefined
@@ -63,7 +63,7 @@ export function partyOfPod(
   }
 }
 
-export function partyOfUnit(unit: Readonly<Unit>, machines: MachineAddresses): Party | undefined {
+export function unitWorkload(unit: Readonly<Unit>, machines: MachineAddresses): Workload | undefined {
   const { metadata, spec, status } = unit
   const addresses = machines.get(status?.machineName ?? '')
   if (addresses === undefined || status?.currentState !== 'launched') return undefined

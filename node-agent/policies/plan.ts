@@ -4,18 +4,18 @@
  * the fleet changes only elements.
  */
 import type { NetworkPolicy } from '../../crds/core/index.ts'
-import { addressText, rangeAround, sizeOf } from '../../crds/ipv4-range.ts'
+import { addressText, parseEnclosingRange, sizeOf } from '../../crds/ipv4-range.ts'
 import { selects } from '../../crds/label-selector.ts'
 import { digestOf, type Elements, type Group } from '../network/listing.ts'
-import type { Labels, Party } from './parties.ts'
-import { merged, type Span, without } from './spans.ts'
+import type { Labels, Workload } from './parties.ts'
+import { mergeSpans, type Span, subtractSpans } from './spans.ts'
 
 /** A snapshot of the objects that the rules depend on. */
-export interface Scene {
+export interface PolicySnapshot {
   readonly policies: readonly Readonly<NetworkPolicy>[]
-  readonly parties: readonly Party[]
+  readonly parties: readonly Workload[]
   /** This machine's pods, which have one address each. */
-  readonly own: readonly Party[]
+  readonly own: readonly Workload[]
   /** Labels, by namespace. */
   readonly namespaces: Readonly<Record<string, Labels>>
 }
@@ -46,10 +46,10 @@ const ADDRESSES_AND_PORTS = 'ipv4_addr . inet_proto . inet_service'
 const MAX_PORT = 65_535
 
 /** Undefined if no policy selects a pod on this machine. */
-export function plan(scene: Scene): Rules | undefined {
+export function plan(scene: PolicySnapshot): Rules | undefined {
   const draft = createDraft(scene)
   for (const pod of scene.own) {
-    const near = selecting(scene.policies, pod)
+    const near = policiesSelecting(scene.policies, pod)
     for (const direction of ['ingress', 'egress'] as const) {
       const policies = near.filter(({ spec }) => typesOf(spec).includes(direction))
       if (policies.length === 0) continue
@@ -63,10 +63,10 @@ export function plan(scene: Scene): Rules | undefined {
 }
 
 /** The policies that select a pod. */
-export function selecting(
-  policies: Scene['policies'],
+export function policiesSelecting(
+  policies: PolicySnapshot['policies'],
   { namespace, labels }: { readonly namespace?: string | undefined; readonly labels?: Labels | undefined },
-): Scene['policies'] {
+): PolicySnapshot['policies'] {
   return policies.filter(
     ({ metadata, spec }) => metadata.namespace === namespace && selects(spec?.podSelector ?? {}, labels ?? {}),
   )
@@ -84,7 +84,7 @@ function rulesOf({ ingress = [], egress = [] }: Partial<Spec> = {}, direction: D
 
 type Draft = ReturnType<typeof createDraft>
 
-function createDraft(scene: Scene) {
+function createDraft(scene: PolicySnapshot) {
   const sets = new Map<string, string>()
   const chains = new Map<string, readonly string[]>()
   const elements = new Map<string, Group>()
@@ -96,8 +96,8 @@ function createDraft(scene: Scene) {
   const set = (
     type: string,
     what: unknown,
-    keysOf: (party: Party) => readonly string[],
-    of: () => readonly Party[],
+    keysOf: (party: Workload) => readonly string[],
+    of: () => readonly Workload[],
   ) => {
     const name = `s${digestOf(JSON.stringify([type, what]))}`
     if (sets.has(name)) return name
@@ -113,18 +113,18 @@ function createDraft(scene: Scene) {
         ADDRESSES,
         [namespace, peers],
         ({ addresses }) => addresses,
-        () => partiesOf(scene, namespace, peers),
+        () => selectWorkloads(scene, namespace, peers),
       ),
     /** The set of matching addresses and ports with this port name. Without selectors, every workload matches. */
     namedPorts: (namespace: string, peers: readonly Peer[], name: string, protocol: string): string => {
-      const keysOf = ({ addresses, ports }: Party) =>
+      const keysOf = ({ addresses, ports }: Workload) =>
         ports
           .filter((port) => port.name === name && port.protocol === protocol)
           .flatMap(({ port }) => addresses.map((address) => `${address} . ${protocol} . ${port}`))
-      const found = () => (peers.length === 0 ? scene.parties : partiesOf(scene, namespace, peers))
+      const found = () => (peers.length === 0 ? scene.parties : selectWorkloads(scene, namespace, peers))
       return set(ADDRESSES_AND_PORTS, [namespace, peers, name, protocol], keysOf, found)
     },
-    restrict: ({ addresses: [address = ''] }: Party, direction: Direction, lines: readonly string[]): void => {
+    restrict: ({ addresses: [address = ''] }: Workload, direction: Direction, lines: readonly string[]): void => {
       const name = `c${digestOf(lines.join('\n'))}`
       chains.set(name, lines)
       addElement(direction, address, `goto ${name}`)
@@ -133,15 +133,19 @@ function createDraft(scene: Scene) {
   }
 }
 
-function partiesOf({ parties, namespaces }: Scene, namespace: string, peers: readonly Peer[]): readonly Party[] {
-  const isMeant = (party: Party, { podSelector = {}, namespaceSelector }: Peer) =>
+function selectWorkloads(
+  { parties, namespaces }: PolicySnapshot,
+  namespace: string,
+  peers: readonly Peer[],
+): readonly Workload[] {
+  const isMeant = (party: Workload, { podSelector = {}, namespaceSelector }: Peer) =>
     (namespaceSelector ? selects(namespaceSelector, namespaces[party.namespace]) : party.namespace === namespace) &&
     selects(podSelector, party.labels)
   return parties.filter((party) => peers.some((peer) => isMeant(party, peer)))
 }
 
 /** The nft rules for one policy rule; none if it refers only to ports or peers that do not exist. */
-function linesOf({ peers, ports }: Rule, direction: Direction, pod: Party, draft: Draft): string[] {
+function linesOf({ peers, ports }: Rule, direction: Direction, pod: Workload, draft: Draft): string[] {
   const field = direction === 'ingress' ? 'ip saddr' : 'ip daddr'
   const selectors = peers.filter(({ ipBlock }) => ipBlock === undefined)
   const blocks = blockText(peers)
@@ -164,7 +168,7 @@ function linesOf({ peers, ports }: Rule, direction: Direction, pod: Party, draft
 
 const protocolOf = (protocol = 'TCP') => protocol.toLowerCase()
 
-function numbered({ port: name, protocol }: Port, { ports }: Party): Port[] {
+function numbered({ port: name, protocol }: Port, { ports }: Workload): Port[] {
   const found = ports.filter((port) => port.name === name && port.protocol === protocolOf(protocol))
   return found.map(({ port }) => ({ port, protocol }))
 }
@@ -176,23 +180,23 @@ function portTexts(ports: readonly Port[]): string[] {
     const span: Span = port === undefined ? [0, MAX_PORT] : [Number(port), endPort ?? Number(port)]
     spans.set(protocolOf(protocol), [...(spans.get(protocolOf(protocol)) ?? []), span])
   }
-  return [...spans].map(([protocol, all]) => `${protocol} dport { ${spansText(merged(all), String)} } `)
+  return [...spans].map(([protocol, all]) => `${protocol} dport { ${spansText(mergeSpans(all), String)} } `)
 }
 
 /** The union of all ipBlocks, each minus its exceptions. IPv6 is not supported. */
 function blockText(peers: readonly Peer[]): string {
   const spans = peers.flatMap(({ ipBlock }) => {
     const whole = spanOf(ipBlock?.cidr)
-    return without(
+    return subtractSpans(
       whole,
       (ipBlock?.except ?? []).flatMap((cidr) => spanOf(cidr)),
     )
   })
-  return spansText(merged(spans), addressText)
+  return spansText(mergeSpans(spans), addressText)
 }
 
 function spanOf(cidr = ''): Span[] {
-  const range = rangeAround(cidr)
+  const range = parseEnclosingRange(cidr)
   return range ? [[range.first, range.first + sizeOf(range) - 1]] : []
 }
 

@@ -4,7 +4,7 @@
 export type Span = readonly [first: number, last: number]
 
 /** Merges overlapping and adjacent intervals, in ascending order. */
-export function merged(spans: readonly Span[]): Span[] {
+export function mergeSpans(spans: readonly Span[]): Span[] {
   const found: Span[] = []
   for (const [first, last] of spans.toSorted((one, other) => one[0] - other[0])) {
     const before = found.at(-1)
@@ -14,7 +14,7 @@ export function merged(spans: readonly Span[]): Span[] {
   return found
 }
 
-export function without(spans: readonly Span[], holes: readonly Span[]): Span[] {
+export function subtractSpans(spans: readonly Span[], holes: readonly Span[]): Span[] {
   return holes.reduce<Span[]>(
     (left, [from, to]) =>
       left.flatMap(([first, last]): Span[] => {

@@ -3,10 +3,10 @@
  * table in one transaction, so that traffic is never unfiltered.
  */
 import { randomInt } from 'node:crypto'
-import { inOrder, must, run } from '../../lib/command.ts'
-import { changesOf, type Elements, linesOf } from '../network/listing.ts'
+import { createSerializer, run, runOrThrow } from '../../lib/command.ts'
+import { diffElements, type Elements, formatChanges } from '../network/listing.ts'
 import { POLICIES_TABLE as TABLE } from '../network/names.ts'
-import { createEar, removeTable, type Table } from '../network/table.ts'
+import { createChangeDetector, removeTable, type Table } from '../network/table.ts'
 import type { Rules } from './plan.ts'
 
 export interface PolicyTable {
@@ -26,16 +26,16 @@ const OPTIONS = { timeoutMs: 30_000 }
 const SERIALS = 2 ** 32
 
 export function createPolicyTable(): PolicyTable {
-  const inTurn = inOrder()
+  const inTurn = createSerializer()
   /** The table's contents; undefined if unknown. */
   let written: Written | undefined
   let isNone = false
   let foreignChanges = 0
   const write = async ({ sets, chains, elements }: Rules): Promise<void> => {
     const text = tableText(sets, chains)
-    const before = written?.text === text && (await isThere(written)) ? written : undefined
+    const before = written?.text === text && (await hasStamp(written)) ? written : undefined
     if (before?.elements === elements) return
-    const changes = linesOf(changesOf(before?.elements ?? new Map(), elements), TABLE)
+    const changes = formatChanges(diffElements(before?.elements ?? new Map(), elements), TABLE)
     if (before && changes.length === 0) return
     const changesBefore = foreignChanges
     written = undefined // unknown until the write succeeds
@@ -47,7 +47,7 @@ export function createPolicyTable(): PolicyTable {
       `add element ${TABLE} stamp { ${stamp} }`,
       '',
     ]
-    await must('nft', ['-f', '-'], { ...OPTIONS, input: lines.join('\n') })
+    await runOrThrow('nft', ['-f', '-'], { ...OPTIONS, input: lines.join('\n') })
     if (foreignChanges === changesBefore) written = { text, elements, stamp }
   }
   return {
@@ -60,14 +60,14 @@ export function createPolicyTable(): PolicyTable {
         if (!wasNone) await removeTable(TABLE)
         isNone = true
       }),
-    hear: createEar(TABLE, () => {
+    hear: createChangeDetector(TABLE, () => {
       foreignChanges += 1
       written = undefined
     }),
   }
 }
 
-async function isThere({ stamp }: Written): Promise<boolean> {
+async function hasStamp({ stamp }: Written): Promise<boolean> {
   const { code } = await run('nft', ['get', 'element', ...TABLE.split(' '), 'stamp', `{ ${stamp} }`], OPTIONS)
   return code === 0
 }

@@ -5,12 +5,12 @@
 import type { ServerResponse } from 'node:http'
 import { constants } from 'node:os'
 import { sleep, systemClock } from '../../lib/clock.ts'
-import { KILL_WHO, type KillWho, type UnitDriver } from '../units/driver.ts'
+import { KILL_TARGETS, type KillTarget, type UnitDriver } from '../units/driver.ts'
 import type { ObservedUnit } from '../units/observed-unit.ts'
 
 type ActionRequest =
   | { readonly do: 'restart' | 'reload' }
-  | { readonly do: 'kill'; readonly signal: NodeJS.Signals; readonly who: KillWho }
+  | { readonly do: 'kill'; readonly signal: NodeJS.Signals; readonly who: KillTarget }
 
 /** The target unit, and the user as authenticated by the API server. */
 export interface ActionSubject {
@@ -21,14 +21,14 @@ export interface ActionSubject {
   readonly actor: string
 }
 
-export interface ActionNews {
+export interface ActionEvent {
   readonly subject: ActionSubject
   readonly reason: 'RestartedByHand' | 'ReloadedByHand' | 'SignalledByHand'
   readonly message: string
 }
 
 /** The response body: one line of JSON. */
-export interface ActionAnswer {
+export interface ActionResponse {
   /** Why the action was refused or left the unit failed. */
   readonly refused?: string
   readonly before?: ObservedUnit
@@ -38,8 +38,8 @@ export interface ActionAnswer {
 type Driver = Pick<UnitDriver, 'installed' | 'observe' | 'restart' | 'reload' | 'signal' | 'invocation' | 'explain'>
 
 /** Longer than systemd's default stop and start timeouts combined. */
-const AT_REST_DEADLINE_MS = 200_000
-const LOOK_MS = 50
+const SETTLE_TIMEOUT_MS = 200_000
+const POLL_MS = 50
 /** A unit that has not begun to start by then has a failed dependency or an unmet condition. */
 const BEGIN_WITHIN_MS = 3_000
 /** Empty lines keep proxies from closing the idle connection. */
@@ -53,8 +53,8 @@ export function parseAction(query: URLSearchParams): ActionRequest | string {
   if (verb !== 'kill') return 'do must be restart, reload or kill'
   const signal = signalOf(query.get('signal') ?? 'SIGTERM')
   if (signal === undefined) return `unknown signal ${query.get('signal')}; use a name such as SIGUSR1`
-  const who = KILL_WHO.find((each) => each === (query.get('who') ?? 'all'))
-  return who ? { do: verb, signal, who } : `who must be one of ${KILL_WHO.join(', ')}`
+  const who = KILL_TARGETS.find((each) => each === (query.get('who') ?? 'all'))
+  return who ? { do: verb, signal, who } : `who must be one of ${KILL_TARGETS.join(', ')}`
 }
 
 /** `USR1`, `SIGUSR1` or `10`. */
@@ -65,17 +65,17 @@ function signalOf(word: string): NodeJS.Signals | undefined {
 }
 
 /** Returns why the action is not allowed, if so. */
-export async function whyNotHere(driver: Driver, unitName: string): Promise<string | undefined> {
+export async function checkInstalled(driver: Driver, unitName: string): Promise<string | undefined> {
   if ((await driver.installed()).has(unitName)) return undefined
   return `${unitName} is not installed on this machine by Flotilla`
 }
 
 /** Responds once the unit has settled. A client disconnect cancels the wait, but not the action. */
-export async function answerAction(
+export async function handleAction(
   driver: Driver,
   subject: ActionSubject,
   request: ActionRequest,
-  onDone: (news: ActionNews) => void,
+  onDone: (news: ActionEvent) => void,
   response: ServerResponse,
   signal: AbortSignal,
 ): Promise<void> {
@@ -83,20 +83,20 @@ export async function answerAction(
   response.flushHeaders()
   const timer = setInterval(() => response.write('\n'), KEEP_ALIVE_MS)
   try {
-    const answer = await carryOut(driver, subject, request, onDone, signal)
+    const answer = await performAction(driver, subject, request, onDone, signal)
     response.end(`${JSON.stringify(answer)}\n`)
   } finally {
     clearInterval(timer)
   }
 }
 
-function carryOut(
+function performAction(
   driver: Driver,
   subject: ActionSubject,
   request: ActionRequest,
-  onDone: (news: ActionNews) => void,
+  onDone: (news: ActionEvent) => void,
   signal: AbortSignal,
-): Promise<ActionAnswer> {
+): Promise<ActionResponse> {
   if (request.do === 'kill') return kill(driver, subject, request, onDone)
   return request.do === 'reload' ? reload(driver, subject, onDone) : restart(driver, subject, onDone, signal)
 }
@@ -104,10 +104,10 @@ function carryOut(
 async function reload(
   driver: Driver,
   subject: ActionSubject,
-  onDone: (news: ActionNews) => void,
-): Promise<ActionAnswer> {
+  onDone: (news: ActionEvent) => void,
+): Promise<ActionResponse> {
   const { refused } = await driver.reload(subject.unitName)
-  const after = await look(driver, subject.unitName)
+  const after = await observeUnit(driver, subject.unitName)
   if (refused !== undefined) return { refused, ...(after && { after }) }
   onDone({ subject, reason: 'ReloadedByHand', message: `reloaded manually by "${subject.actor}"` })
   return after ? { after } : {}
@@ -117,8 +117,8 @@ async function kill(
   driver: Driver,
   subject: ActionSubject,
   { signal, who }: Extract<ActionRequest, { do: 'kill' }>,
-  onDone: (news: ActionNews) => void,
-): Promise<ActionAnswer> {
+  onDone: (news: ActionEvent) => void,
+): Promise<ActionResponse> {
   const { refused } = await driver.signal(subject.unitName, signal, who)
   if (refused !== undefined) return { refused }
   const whom = who === 'all' ? 'all of its processes' : `its ${who} process`
@@ -129,22 +129,22 @@ async function kill(
 async function restart(
   driver: Driver,
   subject: ActionSubject,
-  onDone: (news: ActionNews) => void,
+  onDone: (news: ActionEvent) => void,
   signal: AbortSignal,
-): Promise<ActionAnswer> {
+): Promise<ActionResponse> {
   const { unitName, actor } = subject
-  const [before, run] = await Promise.all([look(driver, unitName), driver.invocation(unitName)])
+  const [before, run] = await Promise.all([observeUnit(driver, unitName), driver.invocation(unitName)])
   const [outcome] = await driver.restart([unitName])
   if (outcome?.refused !== undefined) return { refused: outcome.refused }
   const was = before?.mainPID ? `its PID was ${before.mainPID}` : `it was ${before?.activeState ?? 'unknown'}`
   onDone({ subject, reason: 'RestartedByHand', message: `restarted manually by "${actor}"; ${was}` })
-  const after = await untilAtRest(driver, unitName, run, signal)
+  const after = await waitUntilSettled(driver, unitName, run, signal)
   const seen = { ...(before && { before }), ...(after && { after }) }
   if (after?.activeState !== 'failed') return seen
   return { ...seen, refused: (await driver.explain(unitName)) || `failed: ${after.result}` }
 }
 
-async function untilAtRest(
+async function waitUntilSettled(
   driver: Driver,
   unitName: string,
   run: string,
@@ -154,15 +154,15 @@ async function untilAtRest(
   for (;;) {
     // Read the invocation first, so that the state is never older than it and never from between two runs.
     const now = await driver.invocation(unitName)
-    const seen = await look(driver, unitName)
+    const seen = await observeUnit(driver, unitName)
     const waitedMs = performance.now() - begunMs
     const isAtRest = !CHANGING.has(seen?.activeState ?? '')
     const hasBegun = now !== run || (waitedMs > BEGIN_WITHIN_MS && seen?.activeState !== 'active')
-    if ((isAtRest && hasBegun) || waitedMs > AT_REST_DEADLINE_MS || signal.aborted) return seen
-    await sleep(systemClock, LOOK_MS, signal)
+    if ((isAtRest && hasBegun) || waitedMs > SETTLE_TIMEOUT_MS || signal.aborted) return seen
+    await sleep(systemClock, POLL_MS, signal)
   }
 }
 
-async function look(driver: Driver, unitName: string): Promise<ObservedUnit | undefined> {
+async function observeUnit(driver: Driver, unitName: string): Promise<ObservedUnit | undefined> {
   return (await driver.observe([unitName])).get(unitName)
 }

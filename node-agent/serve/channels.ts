@@ -83,7 +83,7 @@ function failure(what: object): Buffer {
 }
 
 /** Closes the socket after two unanswered pings, since a client that loses power sends no close frame. */
-export function endWhenSilent(socket: WebSocket): () => void {
+export function startKeepalive(socket: WebSocket): () => void {
   let unanswered = 0
   socket.on('pong', () => {
     unanswered = 0

@@ -13,18 +13,18 @@ import {
   type Channel,
   CLOSE_NORMAL,
   EXEC_PROTOCOL,
-  endWhenSilent,
   exitStatus,
   failureStatus,
   frame,
   offeredProtocols,
   openWebSocket,
   send,
+  startKeepalive,
   unframe,
 } from './channels.ts'
 import { type RunningCommand, runCommand } from './command.ts'
 import { refuseUpgrade } from './reply.ts'
-import { createTerminal, parseSize, sizeOf, type Terminal, type WindowSize, whyNoTerminal } from './terminal.ts'
+import { checkTerminalSupport, createTerminal, parseSize, sizeOf, type Terminal, type WindowSize } from './terminal.ts'
 
 /** Handles the upgrade request. Settles when the session ends. */
 export async function acceptExec(
@@ -39,7 +39,7 @@ export async function acceptExec(
     return refuseUpgrade(socket, 400, `exec requires the WebSocket protocol ${EXEC_PROTOCOL}`)
   const exec = parseExec(url.searchParams)
   if (typeof exec === 'string') return refuseUpgrade(socket, 400, exec)
-  const without = exec.terminal && (await whyNoTerminal())
+  const without = exec.terminal && (await checkTerminalSupport())
   if (without) return refuseUpgrade(socket, 400, without)
   await execOver(await openWebSocket(request, socket, head, EXEC_PROTOCOL), exec, kind)
 }
@@ -74,7 +74,7 @@ async function execOver(socket: WebSocket, request: ExecRequest, kind: UnitDrive
   const { command, stdin, terminal } = request
   const running = runCommand({ kind, command, stdin, terminal })
   const screen = terminal && createTerminal()
-  const stopPings = endWhenSilent(socket)
+  const stopPings = startKeepalive(socket)
   socket.on('error', () => socket.terminate())
   socket.once('close', running.kill)
   listen(socket, running.child, screen)

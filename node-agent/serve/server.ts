@@ -12,17 +12,17 @@ import type { TLSSocket } from 'node:tls'
 import type { Logger } from 'pino'
 import { checkUnitName } from '../../crds/unit-name.ts'
 import { type LoadSeries, STATS_HISTORY } from '../../lib/load-history.ts'
-import { cannotListen, cutAtCertificateEnd, hasEnded } from '../../lib/serve.ts'
+import { cannotListen, closeOnCertificateExpiry, isPeerCertificateExpired } from '../../lib/serve.ts'
 import { STATS_SUMMARY } from '../../lib/stats-summary.ts'
 import { scaledTimeout } from '../../lib/timeouts.ts'
 import type { MachineLoad } from '../load/index.ts'
 import type { OwnTls, Renewal } from '../machine/certificate.ts'
 import type { UnitDriver } from '../units/driver.ts'
-import { type ActionNews, type ActionSubject, answerAction, parseAction, whyNotHere } from './action.ts'
+import { type ActionEvent, type ActionSubject, checkInstalled, handleAction, parseAction } from './action.ts'
 import { acceptExec } from './exec.ts'
 import { listen } from './listen.ts'
 import { parseLog, sendLog } from './log.ts'
-import { type Containers, containersOf } from './pods/index.ts'
+import { type Containers, createContainerRoutes } from './pods/index.ts'
 import { refuseUpgrade, sendStatus } from './reply.ts'
 import { statusText } from './status-text.ts'
 
@@ -42,7 +42,7 @@ interface ServeOptions extends ServeSettings {
   /** Default: /run/docker.sock. */
   readonly dockerSocket?: string | undefined
   /** Called after a manual action on a unit. */
-  readonly onAction?: (news: ActionNews) => void
+  readonly onAction?: (news: ActionEvent) => void
   readonly log: Logger
   readonly signal: AbortSignal
 }
@@ -64,7 +64,7 @@ const STRICT_TLS = {
   minVersion: 'TLSv1.2',
 } as const
 const HANDSHAKE_TIMEOUT_MS = 5_000
-const NOT_YOU = [403, 'only the API server may call this agent'] as const
+const FORBIDDEN = [403, 'only the API server may call this agent'] as const
 const TOO_MANY = [503, `more than ${MAX_SESSIONS} sessions are open on this machine`] as const
 
 /** Resolves when listening. Rejects if the address is in use or the certificates are invalid. */
@@ -72,13 +72,13 @@ export async function serveAgent(options: ServeOptions): Promise<AgentEndpoint> 
   const { host, port, tls, followTls, log, signal } = options
   const server = createServer({ ...tls, ...STRICT_TLS, handshakeTimeout: scaledTimeout(HANDSHAKE_TIMEOUT_MS) })
   server.maxConnections = MAX_CONNECTIONS
-  const containers = containersOf(options.dockerSocket)
+  const containers = createContainerRoutes(options.dockerSocket)
   const endpoint: Endpoint = { ...options, containers, sessions: { open: 0 } }
-  server.on('request', (request, response) => void answer(request, response, endpoint))
+  server.on('request', (request, response) => void handleRequest(request, response, endpoint))
   server.on('upgrade', (request, socket, head) => void upgrade(request, socket, head, endpoint))
   server.on('tlsClientError', (error) => log.debug({ err: error }, 'TLS handshake failed'))
   followTls?.((renewed) => server.setSecureContext({ ...renewed, minVersion: STRICT_TLS.minVersion }))
-  cutAtCertificateEnd(server)
+  closeOnCertificateExpiry(server)
   const closed = closeOn(signal, server)
   await listen(server, host, port).catch((cause: unknown) => {
     throw cannotListen({ api: 'the agent', where: `${host}:${port}`, flag: '--listen HOST:PORT' }, cause)
@@ -110,7 +110,7 @@ interface Endpoint extends ServeOptions {
 }
 
 /** Never rejects: an error is sent as the response or closes the connection. */
-async function answer(request: IncomingMessage, response: ServerResponse, endpoint: Endpoint): Promise<void> {
+async function handleRequest(request: IncomingMessage, response: ServerResponse, endpoint: Endpoint): Promise<void> {
   const left = new AbortController()
   // Closing the endpoint destroys the connections, so this also fires when the agent stops.
   response.once('close', () => left.abort())
@@ -130,7 +130,7 @@ async function route(
   { driver, load, containers, sessions, onAction = () => {} }: Endpoint,
   signal: AbortSignal,
 ): Promise<void> {
-  if (!isApiServer(request)) return sendStatus(response, ...NOT_YOU)
+  if (!isApiServer(request)) return sendStatus(response, ...FORBIDDEN)
   const url = new URL(request.url ?? '/', 'https://agent')
   if (url.pathname === '/healthz') return void response.end('ok')
   if (url.pathname === STATS_SUMMARY) return sendJson(response, await load.summary())
@@ -166,7 +166,7 @@ async function upgrade(request: IncomingMessage, socket: Duplex, head: Buffer, e
   socket.on('error', () => socket.destroy())
   sessions.open += 1
   try {
-    if (!isApiServer(request)) refuseUpgrade(socket, ...NOT_YOU)
+    if (!isApiServer(request)) refuseUpgrade(socket, ...FORBIDDEN)
     else if (sessions.open > MAX_SESSIONS) refuseUpgrade(socket, ...TOO_MANY)
     else {
       const inContainer = containers.sessionIn(new URL(request.url ?? '/', 'https://agent'))
@@ -182,12 +182,16 @@ async function upgrade(request: IncomingMessage, socket: Duplex, head: Buffer, e
 
 function isApiServer(request: IncomingMessage): boolean {
   const socket = request.socket as TLSSocket
-  return socket.authorized && !hasEnded(socket) && socket.getPeerCertificate().subject?.CN === API_SERVER_NAME
+  return (
+    socket.authorized &&
+    !isPeerCertificateExpired(socket) &&
+    socket.getPeerCertificate().subject?.CN === API_SERVER_NAME
+  )
 }
 
 interface Call {
   readonly driver: UnitDriver
-  readonly onAction: (news: ActionNews) => void
+  readonly onAction: (news: ActionEvent) => void
   readonly request: IncomingMessage
   readonly response: ServerResponse
   /** Fires when the client disconnects. */
@@ -235,9 +239,9 @@ function actionHandler(unitName: string, query: URLSearchParams): Handler | Refu
   const action = parseAction(query)
   if (typeof action === 'string') return { code: 400, message: action }
   return async ({ driver, onAction, request, response, signal }) => {
-    const refused = await whyNotHere(driver, unitName)
+    const refused = await checkInstalled(driver, unitName)
     if (refused !== undefined) return sendStatus(response, 409, refused)
-    await answerAction(driver, subjectOf(request, unitName), action, onAction, response, signal)
+    await handleAction(driver, subjectOf(request, unitName), action, onAction, response, signal)
   }
 }
 

@@ -6,16 +6,16 @@ import type { ObservedUnit } from '../units/observed-unit.ts'
 const DEADLINE_MS = 5_000
 const MAX_BYTES = 256 * 1024
 /** Exit codes 3 and 4 mean an inactive or unknown unit, not a failure of systemctl. */
-const ANSWERS: ReadonlySet<unknown> = new Set([0, 3, 4])
+const STATUS_EXIT_CODES: ReadonlySet<unknown> = new Set([0, 3, 4])
 
 /** Excludes the log, which is requested separately. Rejects with systemctl's error message. */
 export async function statusText(driver: UnitDriver, unitName: string, signal: AbortSignal): Promise<string> {
-  if (driver.kind === 'system' || driver.kind === 'user') return await askSystemctl(driver.kind, unitName, signal)
+  if (driver.kind === 'system' || driver.kind === 'user') return await runSystemctlStatus(driver.kind, unitName, signal)
   const [observed, explanation] = await Promise.all([driver.observe([unitName]), driver.explain(unitName)])
   return `${statusHead(unitName, observed.get(unitName))}${explanation ? `     Reason: ${explanation}\n` : ''}`
 }
 
-function askSystemctl(kind: 'system' | 'user', unitName: string, signal: AbortSignal): Promise<string> {
+function runSystemctlStatus(kind: 'system' | 'user', unitName: string, signal: AbortSignal): Promise<string> {
   const args = [`--${kind}`, 'status', '--no-pager', '--full', '--lines=0', '--', unitName]
   const env = { ...process.env, SYSTEMD_COLORS: '0', SYSTEMD_URLIFY: '0', LC_ALL: 'C.UTF-8', COLUMNS: '160' }
   return new Promise((resolve, reject) => {
@@ -24,7 +24,7 @@ function askSystemctl(kind: 'system' | 'user', unitName: string, signal: AbortSi
       args,
       { env, signal, timeout: DEADLINE_MS, maxBuffer: MAX_BYTES },
       (error, stdout, stderr) => {
-        if (error === null || (ANSWERS.has(error.code) && stdout !== '')) resolve(stdout)
+        if (error === null || (STATUS_EXIT_CODES.has(error.code) && stdout !== '')) resolve(stdout)
         else reject(new Error(`systemctl status: ${stderr.trim() || error.message}`))
       },
     )

@@ -28,7 +28,7 @@ export function withTerminal(command: readonly string[], size: WindowSize | unde
 }
 
 /** Returns an error message if no terminal can be allocated. */
-export async function whyNoTerminal(path = process.env.PATH ?? ''): Promise<string | undefined> {
+export async function checkTerminalSupport(path = process.env.PATH ?? ''): Promise<string | undefined> {
   for (const folder of path.split(delimiter)) {
     try {
       await access(join(folder, 'script'), constants.X_OK)
@@ -74,7 +74,7 @@ export function createTerminal(): Terminal {
   const ready = new Promise<void>((resolve) => {
     open = resolve
   })
-  const sizes = sizer()
+  const sizes = createResizer()
   const begin = (): void => {
     isOpen = true
     preface = Buffer.alloc(0)
@@ -101,7 +101,7 @@ export function createTerminal(): Terminal {
 }
 
 /** Runs one stty at a time, and applies the latest size afterward. */
-function sizer() {
+function createResizer() {
   let wanted: WindowSize | undefined
   let running: Promise<void> | undefined
   const run = async (device: string): Promise<void> => {

@@ -1,11 +1,11 @@
 /** Configures the pod bridge so that local pods reach each other, and themselves, through Services. */
-import { must, run } from '../../lib/command.ts'
+import { run, runOrThrow } from '../../lib/command.ts'
 import { ensureBridgeFilter } from '../network/bridge-filter.ts'
 import { type Elements, SELF } from '../network/listing.ts'
 import { BRIDGE } from '../network/names.ts'
 
 /** A restarted pod may keep its address but get a new bridge port. */
-const LOOK_EVERY_MS = 10_000
+const RESYNC_MS = 10_000
 
 export interface Bridge {
   /** Enables hairpin mode and bridge filtering if a local pod is an endpoint. Rejects if the kernel cannot. */
@@ -19,9 +19,9 @@ export function createBridge(nowMs: () => number): Bridge {
       const own = after.get(SELF)
       if (own === undefined) return
       const isNew = [...own.keys()].some((key) => !before.get(SELF)?.has(key))
-      if (!isNew && nowMs() - lookedAtMs < LOOK_EVERY_MS) return
+      if (!isNew && nowMs() - lookedAtMs < RESYNC_MS) return
       lookedAtMs = nowMs()
-      await returnToSender()
+      await enableHairpin()
       await ensureBridgeFilter()
     },
   }
@@ -34,8 +34,8 @@ interface Port {
 }
 
 /** Enables hairpin mode on every port of the bridge. */
-async function returnToSender(): Promise<void> {
-  const ports = JSON.parse((await must('bridge', ['-details', '-json', 'link', 'show'])) || '[]') as Port[]
+async function enableHairpin(): Promise<void> {
+  const ports = JSON.parse((await runOrThrow('bridge', ['-details', '-json', 'link', 'show'])) || '[]') as Port[]
   const lines = ports
     .filter(({ master, hairpin }) => master === BRIDGE && hairpin === false)
     .map(({ ifname }) => `link set dev ${ifname} hairpin on\n`)

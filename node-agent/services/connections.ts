@@ -3,7 +3,7 @@
  * A TCP connection closes with its endpoint unless the whole machine is lost, but a UDP flow never does.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { inOrder, run } from '../../lib/command.ts'
+import { createSerializer, run } from '../../lib/command.ts'
 import type { Elements, Group } from '../network/listing.ts'
 import type { Protocol } from './endpoints.ts'
 
@@ -26,14 +26,14 @@ export interface Connections {
 const OPTIONS = { timeoutMs: 10_000, maxOutputBytes: 256 * 1024 * 1024 }
 
 export function createConnections(onTrouble: (error: unknown) => void): Connections {
-  const inTurn = inOrder()
+  const inTurn = createSerializer()
   inTurn(() => run('conntrack', ['--version'])).catch(onTrouble) // a separate package, which may be missing
   return {
     follow: (before, after, isLost) => {
-      const udp = changed(before, after, 'udp')
-      if (udp.size > 0) inTurn(() => endStrays(udp)).catch(onTrouble)
-      const gone = goneAddresses(changed(before, after, 'tcp'), after)
-      if (gone.length > 0) inTurn(() => endLost(gone, isLost)).catch(onTrouble)
+      const udp = changedEndpoints(before, after, 'udp')
+      if (udp.size > 0) inTurn(() => deleteStaleFlows(udp)).catch(onTrouble)
+      const gone = removedAddresses(changedEndpoints(before, after, 'tcp'), after)
+      if (gone.length > 0) inTurn(() => deleteLostConnections(gone, isLost)).catch(onTrouble)
     },
     idle: () => inTurn(async () => undefined),
   }
@@ -45,7 +45,11 @@ interface Endpoints {
 }
 
 /** The old and new endpoints of each frontend that changed. */
-export function changed(before: Elements, after: Elements, protocol: Protocol): ReadonlyMap<string, Endpoints> {
+export function changedEndpoints(
+  before: Elements,
+  after: Elements,
+  protocol: Protocol,
+): ReadonlyMap<string, Endpoints> {
   const found = new Map<string, Endpoints>()
   for (const front of new Set([...before.keys(), ...after.keys()])) {
     const [one, other] = [before.get(front), after.get(front)]
@@ -61,7 +65,10 @@ function endpointsIn(group: Group = new Map()): Set<string> {
 }
 
 /** Flows to a removed endpoint, and untranslated flows to a frontend that now has endpoints. */
-export function strays(tracked: readonly Connection[], fronts: ReadonlyMap<string, Endpoints>): readonly Connection[] {
+export function staleFlows(
+  tracked: readonly Connection[],
+  fronts: ReadonlyMap<string, Endpoints>,
+): readonly Connection[] {
   const found = tracked.filter(({ front, endpoint }) => {
     const { before, after } = fronts.get(front) ?? { before: new Set(), after: new Set([endpoint]) }
     return !after.has(endpoint) && (after.size > 0 || before.has(endpoint))
@@ -73,16 +80,16 @@ export function strays(tracked: readonly Connection[], fronts: ReadonlyMap<strin
 const TRACKED = /^udp .*?dst=(\S+) sport=\d+ dport=(\d+) .*?src=(\S+) dst=\S+ sport=(\d+) /
 
 /** Parses the UDP entries in `conntrack` output. */
-export function trackedIn(text: string): Connection[] {
+export function parseConntrack(text: string): Connection[] {
   return text.split('\n').flatMap((line) => {
     const [, address, port, from, at] = TRACKED.exec(line) ?? []
     return address === undefined ? [] : [{ front: `${address} . udp . ${port}`, endpoint: `${from} . ${at}` }]
   })
 }
 
-async function endStrays(fronts: ReadonlyMap<string, Endpoints>): Promise<void> {
+async function deleteStaleFlows(fronts: ReadonlyMap<string, Endpoints>): Promise<void> {
   const { stdout } = await run('conntrack', ['-L', '-p', 'udp'], OPTIONS)
-  for (const { front, endpoint } of strays(trackedIn(stdout), fronts)) {
+  for (const { front, endpoint } of staleFlows(parseConntrack(stdout), fronts)) {
     const [address = '', , port = ''] = front.split(' . ')
     const [from = ''] = endpoint.split(' . ')
     const which = ['--orig-dst', address, '--orig-port-dst', port, '--reply-src', from]
@@ -91,7 +98,7 @@ async function endStrays(fronts: ReadonlyMap<string, Endpoints>): Promise<void> 
 }
 
 /** The endpoint addresses that no frontend uses anymore. */
-function goneAddresses(fronts: ReadonlyMap<string, Endpoints>, after: Elements): string[] {
+function removedAddresses(fronts: ReadonlyMap<string, Endpoints>, after: Elements): string[] {
   const addressOf = (endpoint: string) => endpoint.slice(0, endpoint.indexOf(' '))
   const gone = new Set([...fronts.values()].flatMap((each) => [...each.before].map(addressOf)))
   for (const { after: left } of fronts.values()) for (const endpoint of left) gone.delete(addressOf(endpoint))
@@ -101,7 +108,7 @@ function goneAddresses(fronts: ReadonlyMap<string, Endpoints>, after: Elements):
 }
 
 /** The client's next packet then reaches another endpoint or none, and gets a TCP reset. */
-async function endLost(addresses: readonly string[], isLost: IsLost): Promise<void> {
+async function deleteLostConnections(addresses: readonly string[], isLost: IsLost): Promise<void> {
   for (const address of addresses) {
     const which = ['-p', 'tcp', '--reply-src', address]
     const { stdout } = await run('conntrack', ['-L', ...which, '--state', 'ESTABLISHED'], OPTIONS)

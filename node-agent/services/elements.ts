@@ -1,22 +1,22 @@
 /** Converts frontends to nftables elements. Endpoints keep their slots, which preserves session affinity. Pure. */
 import { type Elements, type Group, SELF } from '../network/listing.ts'
-import { chainOf, INSIDE_SLOT, slotMark } from '../network/rules.ts'
+import { chainOf, INTERNAL_SLOT, slotMark } from '../network/rules.ts'
 import { type Endpoint, isLoopback } from './endpoints.ts'
-import type { Front } from './fronts.ts'
+import type { Frontend } from './fronts.ts'
 
 /** Memoization only: a group is determined by its frontend and the previous elements. */
-const made = new WeakMap<Front, Group>()
+const groupCache = new WeakMap<Frontend, Group>()
 
 /** `before` holds the table's current elements. */
-export function elementsOf(fronts: readonly Front[], before: Elements): Elements {
+export function buildElements(fronts: readonly Frontend[], before: Elements): Elements {
   const elements = new Map<string, Group>()
   const self = new Map<string, string>()
   for (const front of fronts) {
     const key = `${front.address} . ${front.protocol} . ${front.port}`
     const last = before.get(key)
-    const known = made.get(front)
+    const known = groupCache.get(front)
     const group = known !== undefined && known === last ? known : groupOf(key, front, last)
-    made.set(front, group)
+    groupCache.set(front, group)
     elements.set(key, group)
     for (const address of front.containers) self.set(`${SELF} ${address} . ${address}`, '')
   }
@@ -25,24 +25,24 @@ export function elementsOf(fronts: readonly Front[], before: Elements): Elements
   return self.size === 0 ? elements : elements.set(SELF, isSame ? last : self)
 }
 
-function groupOf(key: string, front: Front, before: Group | undefined): Group {
+function groupOf(key: string, front: Frontend, before: Group | undefined): Group {
   const { endpoints, inside = [], isMasqueraded, affinityS } = front
   const group = new Map<string, string>()
   if (endpoints.some(isLoopback)) group.set(`hidden ${key}`, '')
   if (endpoints.length === 0) group.set(`refuse ${key}`, '')
   else group.set(`vip ${key}`, `goto ${chainOf({ endpoints: endpoints.length, isMasqueraded, affinityS })}`)
-  for (const [slot, endpoint] of place(endpoints, (slot) => before?.get(`eps ${key} . ${slot}`)).entries()) {
+  for (const [slot, endpoint] of assignSlots(endpoints, (slot) => before?.get(`eps ${key} . ${slot}`)).entries()) {
     group.set(`eps ${key} . ${slot}`, endpoint)
     if (affinityS !== undefined) group.set(`aeps ${key} . ${slotMark(slot, isMasqueraded)}`, endpoint)
   }
   if (inside.length > 0) group.set(`inside ${key}`, `goto i${inside.length}`)
-  const others = place(inside, (slot) => before?.get(`eps ${key} . ${slot + INSIDE_SLOT}`))
-  for (const [slot, endpoint] of others.entries()) group.set(`eps ${key} . ${slot + INSIDE_SLOT}`, endpoint)
+  const others = assignSlots(inside, (slot) => before?.get(`eps ${key} . ${slot + INTERNAL_SLOT}`))
+  for (const [slot, endpoint] of others.entries()) group.set(`eps ${key} . ${slot + INTERNAL_SLOT}`, endpoint)
   return group
 }
 
 /** Assigns slots. An endpoint keeps its slot if that slot still exists. */
-function place(endpoints: readonly Endpoint[], before: (slot: number) => Endpoint | undefined): Endpoint[] {
+function assignSlots(endpoints: readonly Endpoint[], before: (slot: number) => Endpoint | undefined): Endpoint[] {
   const waiting = new Set(endpoints)
   const slots = endpoints.map((_, slot) => {
     const last = before(slot)

@@ -22,7 +22,7 @@ export interface Backend {
 }
 
 /** A local unit, which other machines reach at this machine's gateway address. */
-export interface OwnUnit extends Port {
+export interface LocalUnit extends Port {
   /** Where the unit actually listens. */
   readonly endpoint: Endpoint
 }
@@ -31,7 +31,7 @@ export interface OwnUnit extends Port {
 export type ListensAt = (protocol: Protocol, port: number) => string | undefined
 
 /** The machine's network facts. Results are memoized by the identity of this object. */
-export interface Place {
+export interface MachineContext {
   readonly machineName: string
   /** The machine's pod range. */
   readonly range: Ipv4Range
@@ -41,7 +41,7 @@ export interface Place {
   readonly addresses: readonly string[]
   /** The pod network, the addresses of the other machines, and this machine's internal addresses. */
   readonly fleet: { readonly ranges: readonly Ipv4Range[]; readonly addresses: ReadonlySet<string> }
-  readonly units: readonly OwnUnit[]
+  readonly units: readonly LocalUnit[]
 }
 
 type Slice = Readonly<EndpointSlice>
@@ -94,7 +94,12 @@ export function slicesByService(slices: readonly Slice[]): ReadonlyMap<string, r
 }
 
 /** The ready backends of a Service port or, if there are none, those that are terminating but still serving. */
-export function backendsOf(slices: readonly Slice[], name: string, protocol: Protocol, place: Place): Backend[] {
+export function backendsOf(
+  slices: readonly Slice[],
+  name: string,
+  protocol: Protocol,
+  place: MachineContext,
+): Backend[] {
   const ready = new Map<Endpoint, Backend>()
   const ending = new Map<Endpoint, Backend>()
   for (const { endpoints, ports } of slices) {
@@ -119,7 +124,7 @@ function backendAt(
   address: string | undefined,
   port: Port,
   nodeName: string | undefined,
-  place: Place,
+  place: MachineContext,
 ): Backend | undefined {
   const first = parseAddress(address ?? '')
   if (address === undefined || first === undefined || !isRoutable(address)) return undefined
@@ -139,9 +144,9 @@ function backendAt(
 export function unitsOf(
   slices: readonly Slice[],
   declared: readonly Port[],
-  { gateway, addresses }: Pick<Place, 'gateway' | 'addresses'>,
+  { gateway, addresses }: Pick<MachineContext, 'gateway' | 'addresses'>,
   listensAt: ListensAt,
-): OwnUnit[] {
+): LocalUnit[] {
   const listed = new Set(portsAt(slices, gateway).map(portKey))
   const exposed = declared.filter((port) => listed.has(portKey(port)))
   return exposed.map((port) => {

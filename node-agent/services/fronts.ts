@@ -1,7 +1,7 @@
 /** Computes the Service frontends of this machine and their endpoints. Pure. */
 import type { EndpointSlice, Service } from '../../crds/core/index.ts'
 import { contains, parseAddress } from '../../crds/ipv4-range.ts'
-import { namesServers } from '../../crds/server-slices.ts'
+import { isServerSlice } from '../../crds/server-slices.ts'
 import { RESERVED, SERVICE_RANGE } from '../../crds/service-range.ts'
 import {
   ANY_ADDRESS,
@@ -12,14 +12,14 @@ import {
   isLoopback,
   isRoutable,
   type ListensAt,
-  type Place,
+  type MachineContext,
   type Port,
   portKey,
   portOf,
   slicesByService,
 } from './endpoints.ts'
 
-export interface Front extends Port {
+export interface Frontend extends Port {
   readonly address: string
   /** If empty, connections are refused. */
   readonly endpoints: readonly Endpoint[]
@@ -38,26 +38,26 @@ type Spec = Readonly<Service['spec']>
 type ServicePort = NonNullable<Spec['ports']>[number]
 
 /** If Services conflict on an address, protocol and port, the oldest wins. */
-export function frontsOf(
+export function buildFrontends(
   services: readonly Readonly<Service>[],
   slices: readonly Slice[],
-  place: Place,
+  place: MachineContext,
   listensAt: ListensAt,
-): readonly Front[] {
+): readonly Frontend[] {
   const slicesOf = slicesByService(slices)
-  const ofServers = slices.filter(({ metadata }) => namesServers(metadata))
+  const ofServers = slices.filter(({ metadata }) => isServerSlice(metadata))
   const servers = backendsOf(ofServers, 'https', 'tcp', place).map(({ endpoint }) => endpoint)
-  const fronts = new Map<string, Front>()
-  const add = (front: Front): void => {
+  const fronts = new Map<string, Frontend>()
+  const add = (front: Frontend): void => {
     const endpoint = endpointAt(front.address, front.port)
     const key = `${front.protocol} ${endpoint}`
     // A Service must never intercept a machine's traffic to its API servers.
     if (!fronts.has(key) && !servers.includes(endpoint)) fronts.set(key, front)
   }
-  for (const front of ownFronts(place)) add(front)
+  for (const front of cachedUnitFrontends(place)) add(front)
   for (const service of services.toSorted(byAge)) {
     const own = slicesOf.get(`${service.metadata.namespace}/${service.metadata.name}`) ?? []
-    for (const front of serviceFronts(service, own, place))
+    for (const front of serviceFrontends(service, own, place))
       if (!capturesPort(front, service.metadata.namespace, place, listensAt)) add(front)
   }
   return [...fronts.values()]
@@ -69,17 +69,21 @@ function byAge({ metadata: one }: Readonly<Service>, { metadata: other }: Readon
   return field === undefined || String(one[field]) < String(other[field]) ? -1 : 1
 }
 
-interface Made {
+interface CachedFrontends {
   readonly slices: readonly Slice[]
-  readonly place: Place
-  readonly fronts: readonly Front[]
+  readonly place: MachineContext
+  readonly fronts: readonly Frontend[]
 }
 
 /** Memoization only: most rounds change one Service out of many. */
-const made = new WeakMap<Readonly<Service>, Made>()
+const frontendCache = new WeakMap<Readonly<Service>, CachedFrontends>()
 
-function serviceFronts(service: Readonly<Service>, slices: readonly Slice[], place: Place): readonly Front[] {
-  const last = made.get(service)
+function serviceFrontends(
+  service: Readonly<Service>,
+  slices: readonly Slice[],
+  place: MachineContext,
+): readonly Frontend[] {
+  const last = frontendCache.get(service)
   const isSame = last?.slices.length === slices.length && slices.every((slice, at) => slice === last.slices[at])
   if (isSame && last.place === place) return last.fronts
   const { spec } = service
@@ -87,23 +91,23 @@ function serviceFronts(service: Readonly<Service>, slices: readonly Slice[], pla
     const port = portOf(each.protocol, each.port)
     if (port === undefined) return []
     const backends = backendsOf(slices, each.name ?? '', port.protocol, place)
-    return [...clusterFront(spec, port, backends), ...outerFronts(spec, each, port, backends, place)]
+    return [...clusterIpFrontend(spec, port, backends), ...externalFrontends(spec, each, port, backends, place)]
   })
-  made.set(service, { slices, place, fronts })
+  frontendCache.set(service, { slices, place, fronts })
   return fronts
 }
 
 /** Memoized, so that the frontends keep their identity. */
-const own = new WeakMap<Place, readonly Front[]>()
+const own = new WeakMap<MachineContext, readonly Frontend[]>()
 
-function ownFronts(place: Place): readonly Front[] {
-  const fronts = own.get(place) ?? unitFronts(place)
+function cachedUnitFrontends(place: MachineContext): readonly Frontend[] {
+  const fronts = own.get(place) ?? unitFrontends(place)
   own.set(place, fronts)
   return fronts
 }
 
 /** Translates the gateway address to local units. A unit that listens on that address needs no frontend. */
-function unitFronts({ units, gateway }: Place): Front[] {
+function unitFrontends({ units, gateway }: MachineContext): Frontend[] {
   return units
     .filter(({ port, endpoint }) => endpoint !== endpointAt(gateway, port))
     .map(({ endpoint, ...port }) => ({
@@ -115,7 +119,12 @@ function unitFronts({ units, gateway }: Place): Front[] {
  * A port on which a process of the machine listens stays with that process. The exception is the declared port of a Unit, for
  * a Service that leads to this Unit and is in the Units' namespace.
  */
-function capturesPort(front: Front, namespace: string | undefined, place: Place, listensAt: ListensAt): boolean {
+function capturesPort(
+  front: Frontend,
+  namespace: string | undefined,
+  place: MachineContext,
+  listensAt: ListensAt,
+): boolean {
   const { address, protocol, port, endpoints } = front
   if (!place.addresses.includes(address)) return false
   const found = listensAt(protocol, port)
@@ -124,7 +133,7 @@ function capturesPort(front: Front, namespace: string | undefined, place: Place,
   return !(namespace === 'default' && unit !== undefined && endpoints.includes(unit.endpoint))
 }
 
-function clusterFront(spec: Spec, port: Port, backends: readonly Backend[]): Front[] {
+function clusterIpFrontend(spec: Spec, port: Port, backends: readonly Backend[]): Frontend[] {
   const { clusterIP: address = '' } = spec
   const first = parseAddress(address)
   if (first === undefined || !contains(SERVICE_RANGE, { first, length: 32 }) || RESERVED.has(address)) return []
@@ -133,13 +142,13 @@ function clusterFront(spec: Spec, port: Port, backends: readonly Backend[]): Fro
   return [{ ...port, address, endpoints, containers, isMasqueraded: false, affinityS: affinityOf(spec) }]
 }
 
-function outerFronts(
+function externalFrontends(
   spec: Spec,
   { protocol, nodePort }: ServicePort,
   port: Port,
   backends: readonly Backend[],
-  place: Place,
-): Front[] {
+  place: MachineContext,
+): Frontend[] {
   const isLocal = spec.externalTrafficPolicy === 'Local'
   const endpoints = endpointsOf(backends, spec.externalTrafficPolicy).filter((endpoint) => !isLoopback(endpoint))
   const front = {
@@ -169,7 +178,7 @@ function isBalanced({ type, loadBalancerClass, loadBalancerSourceRanges = [] }: 
  * An external IP must not divert traffic that is meant for a pod or a machine. The address of another machine is left to that
  * machine, which knows which of its ports are free.
  */
-function mayCapture(address: string, { fleet }: Place): boolean {
+function mayCapture(address: string, { fleet }: MachineContext): boolean {
   const host = { first: parseAddress(address) ?? 0, length: 32 }
   return isRoutable(address) && !fleet.addresses.has(address) && !fleet.ranges.some((range) => contains(range, host))
 }

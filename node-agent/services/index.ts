@@ -16,19 +16,19 @@ import { findCondition } from '../../lib/conditions.ts'
 import { withDeadline } from '../../lib/deadline.ts'
 import { createBackoff } from '../../lib/queue.ts'
 import type { Runnable } from '../../lib/runnable.ts'
-import { type Complain, complaints } from '../complaints.ts'
-import { keepNames } from '../names/index.ts'
-import type { NamesState } from '../names/name-servers.ts'
+import { createWarnOnce, type WarnOnce } from '../complaints.ts'
+import { createDnsManager } from '../names/index.ts'
+import type { DnsState } from '../names/name-servers.ts'
 import type { MachineNetwork, OwnRange } from '../network/index.ts'
 import { allowLoopback } from '../network/kernel.ts'
 import type { Elements } from '../network/listing.ts'
-import { isOfFleet } from '../network/names.ts'
+import { isPodNetworkLink } from '../network/names.ts'
 import { createWaker, type Waker } from '../waker.ts'
 import { createBridge } from './bridge.ts'
 import { createConnections } from './connections.ts'
-import { elementsOf } from './elements.ts'
-import { isLoopback, type ListensAt, type Place, unitsOf } from './endpoints.ts'
-import { frontsOf } from './fronts.ts'
+import { buildElements } from './elements.ts'
+import { isLoopback, type ListensAt, type MachineContext, unitsOf } from './endpoints.ts'
+import { buildFrontends } from './fronts.ts'
 import { followServices, type KnownServices, type Objects } from './known-services.ts'
 import { createListeners } from './listeners.ts'
 
@@ -40,20 +40,20 @@ export interface ServicesOptions {
   /** Whether systemd may have the service for the DNS server. */
   readonly hasNamesService: boolean
   /** Reports a problem with the upstream name servers; undefined means none. */
-  readonly onNames?: (state: NamesState | undefined) => void
+  readonly onNames?: (state: DnsState | undefined) => void
   readonly serverWaitMs?: number | undefined
   readonly log: Logger
 }
 
 /** Resync interval: no event signals a new listener or a changed machine address. */
-const LOOK_EVERY_MS = 10_000
+const RESYNC_MS = 10_000
 /** How long the list of listening sockets is cached. */
 const LISTENERS_MS = 1_000
 /** For a unit that is ready and does not listen yet, and after a failure. */
-const RETRY = { firstMs: 250, maxMs: LOOK_EVERY_MS }
+const RETRY = { firstMs: 250, maxMs: RESYNC_MS }
 /** Changes are batched for this long. */
 const COALESCE_MS = 20
-const ASK_MS = 5_000
+const REQUEST_TIMEOUT_MS = 5_000
 
 export interface MachineServices extends Runnable {
   /** Waits until Services are known. Empty if the machine is not in a pod network. */
@@ -86,7 +86,7 @@ async function run(options: RunOptions, signal: AbortSignal): Promise<void> {
   const unsubscribe = options.network.subscribe(waker.wake)
   while (!signal.aborted) {
     if (options.network.own()) await serve(options, waker, signal)
-    else await waker.wait(LOOK_EVERY_MS, signal)
+    else await waker.wait(RESYNC_MS, signal)
   }
   unsubscribe()
 }
@@ -98,9 +98,9 @@ async function serve(options: RunOptions, waker: Waker, signal: AbortSignal): Pr
   signal.addEventListener('abort', leave, { once: true })
   const known = followServices({ ...options, onChange: waker.wake }, leaving.signal)
   options.onKnown(known)
-  const complain = complaints(options.log)
-  const keeper = createKeeper(options, complain, leaving.signal)
-  const names = keepNames({ ...options, onState: options.onNames }, leaving.signal)
+  const complain = createWarnOnce(options.log)
+  const keeper = createProxier(options, complain, leaving.signal)
+  const names = createDnsManager({ ...options, onState: options.onNames }, leaving.signal)
   const failures = createBackoff(RETRY)
   await known.ready
   for (let own = options.network.own(); own && !signal.aborted; own = options.network.own()) {
@@ -126,7 +126,7 @@ async function serve(options: RunOptions, waker: Waker, signal: AbortSignal): Pr
   await (signal.aborted ? known.keep(true) : known.forget()).catch(() => undefined) // the API server is the source of truth
 }
 
-function createKeeper({ client, machineName, network }: ServicesOptions, complain: Complain, signal: AbortSignal) {
+function createProxier({ client, machineName, network }: ServicesOptions, complain: WarnOnce, signal: AbortSignal) {
   const pause = createBackoff(RETRY)
   const bridge = createBridge(systemClock.monotonicMs)
   const connections = createConnections((error) =>
@@ -136,20 +136,20 @@ function createKeeper({ client, machineName, network }: ServicesOptions, complai
     ),
   )
   let former: Objects['slices'] = []
-  let place: Place | undefined
+  let place: MachineContext | undefined
   let [listensAt, lookedAtMs, isAwaited] = [createListeners(), systemClock.monotonicMs(), false]
   /** Resolves with the delay until the next round. */
   const apply = async (objects: Objects, own: OwnRange): Promise<number> => {
     const { services, slices } = objects
     const nowMs = systemClock.monotonicMs()
     if (isAwaited || nowMs - lookedAtMs > LISTENERS_MS) [listensAt, lookedAtMs] = [createListeners(), nowMs]
-    const next = placeOf(machineName, own, network, objects, listensAt)
+    const next = buildMachineContext(machineName, own, network, objects, listensAt)
     if (place === undefined || !isDeepStrictEqual(place, next)) place = next
-    const fronts = frontsOf(services, slices, place, listensAt)
+    const fronts = buildFrontends(services, slices, place, listensAt)
     let before: Elements = new Map()
     const after = await network.table.keepElements((there) => {
       before = there
-      return elementsOf(fronts, there)
+      return buildElements(fronts, there)
     })
     if (after === undefined) return RETRY.firstMs // the network is about to create the table, or has just removed it
     await allowLoopback(place.units.some(({ endpoint }) => isLoopback(endpoint)))
@@ -164,18 +164,18 @@ function createKeeper({ client, machineName, network }: ServicesOptions, complai
     isAwaited = place.units.some(({ protocol, port }) => !listensAt(protocol, port))
     if (isAwaited) return pause.nextMs()
     pause.reset()
-    return LOOK_EVERY_MS
+    return RESYNC_MS
   }
   return { apply, idle: connections.idle }
 }
 
-function placeOf(
+function buildMachineContext(
   machineName: string,
   own: OwnRange,
   network: ServicesOptions['network'],
   { slices, unitPorts = [] }: Objects,
   listensAt: ListensAt,
-): Place {
+): MachineContext {
   const range = parseRange(own.range)
   if (range === undefined) throw new Error(`${own.range} is not an address range`)
   const { outside: addresses, all } = localAddresses()
@@ -188,14 +188,16 @@ function placeOf(
 }
 
 /** Docker's own bridges. Their containers can reach the machine's other addresses anyway. */
-const DOCKERS = /^(?:docker0|br-[0-9a-f]{12})$/
+const DOCKER_BRIDGES = /^(?:docker0|br-[0-9a-f]{12})$/
 
 /** `outside` holds the addresses of external interfaces. */
 function localAddresses(): { readonly outside: string[]; readonly all: string[] } {
   const found = Object.entries(networkInterfaces()).flatMap(([link, entries = []]) =>
     entries.filter(({ family }) => family === 'IPv4').map((entry) => ({ ...entry, link })),
   )
-  const outside = found.filter(({ link, internal }) => !internal && !isOfFleet(link) && !DOCKERS.test(link))
+  const outside = found.filter(
+    ({ link, internal }) => !internal && !isPodNetworkLink(link) && !DOCKER_BRIDGES.test(link),
+  )
   // An external IP on `lo` is the usual way to accept traffic that is routed to the machine, so it may be captured.
   const all = found.filter(({ internal }) => !internal)
   return { outside: outside.map(({ address }) => address), all: all.map(({ address }) => address) }
@@ -214,7 +216,9 @@ async function isLost(
 ): Promise<boolean> {
   if (name === undefined || name === ownName) return false
   try {
-    const machine = await withDeadline(signal, ASK_MS, (stop) => client.get(Machine, name, { signal: stop }))
+    const machine = await withDeadline(signal, REQUEST_TIMEOUT_MS, (stop) =>
+      client.get(Machine, name, { signal: stop }),
+    )
     return findCondition(machine.status?.conditions, 'Ready')?.status !== 'True'
   } catch (error) {
     return isApiError(error, 404)

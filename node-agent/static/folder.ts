@@ -7,7 +7,7 @@ import type { Logger } from 'pino'
 import { sleep, systemClock } from '../../lib/clock.ts'
 import { decodeText } from '../../lib/text-encoding.ts'
 
-export type Found =
+export type ManifestFile =
   | { readonly text: string }
   /** The file is unusable. */
   | { readonly why: string }
@@ -19,17 +19,17 @@ const MANIFEST = /^[^.].*\.(?:ya?ml|json)$/i
 const MAX_FILES = 250
 const MAX_FILE_BYTES = 1024 * 1024
 /** A file that is written in place is assumed complete after this long without a change. */
-export const WRITTEN_WITHIN_MS = 150
+export const WRITE_SETTLE_MS = 150
 /** The fallback when file watches are unavailable. */
-const LOOK_EVERY_MS = 20_000
+const POLL_INTERVAL_MS = 20_000
 
 /** Returns the files sorted by name, or none if the directory is missing. Rejects if it is unreadable. */
-export async function readFolder(folder: string): Promise<ReadonlyMap<string, Found>> {
+export async function readManifestDirectory(folder: string): Promise<ReadonlyMap<string, ManifestFile>> {
   const names = await readdir(folder).catch((error: NodeJS.ErrnoException) => {
     if (error.code === 'ENOENT') return []
     throw error
   })
-  const files = new Map<string, Found>()
+  const files = new Map<string, ManifestFile>()
   for (const name of names.filter((one) => MANIFEST.test(one)).toSorted()) {
     const found = files.size < MAX_FILES ? await readOne(join(folder, name)) : { why: `more than ${MAX_FILES} files` }
     if (found !== undefined) files.set(name, found)
@@ -38,14 +38,14 @@ export async function readFolder(folder: string): Promise<ReadonlyMap<string, Fo
 }
 
 /** Undefined for a directory or a file that has been removed. */
-async function readOne(path: string): Promise<Found | undefined> {
+async function readOne(path: string): Promise<ManifestFile | undefined> {
   try {
     const file = await stat(path)
     if (file.isDirectory()) return undefined
     const why = whyUnusable(file)
     if (why !== undefined) return { why }
     const ageMs = Date.now() - file.mtimeMs
-    if (ageMs >= 0 && ageMs < WRITTEN_WITHIN_MS) return { isFresh: true }
+    if (ageMs >= 0 && ageMs < WRITE_SETTLE_MS) return { isFresh: true }
     return { text: decodeText(await readFile(path)) }
   } catch (error) {
     return (error as NodeJS.ErrnoException).code === 'ENOENT' ? undefined : { why: (error as Error).message }
@@ -63,29 +63,34 @@ function whyUnusable(file: Stats): string | undefined {
  * Calls `onChange` once the watch is ready and after every change, until `signal` aborts. chokidar misses a directory
  * that is created later or recreated, so the nearest existing ancestor is watched until then.
  */
-export async function followFolder(
+export async function watchManifestDirectory(
   folder: string,
   onChange: () => void,
   { log, signal }: { readonly log: Logger; readonly signal: AbortSignal },
 ): Promise<void> {
   while (!signal.aborted) {
-    const place = await nearest(folder)
-    const error = await followPlace(place, folder, onChange, signal)
+    const place = await nearestExistingDirectory(folder)
+    const error = await watchDirectory(place, folder, onChange, signal)
     if (error === undefined) continue
     log.warn({ err: error, folder }, 'cannot watch the manifest directory; falling back to polling')
-    await sleep(systemClock, LOOK_EVERY_MS, signal)
+    await sleep(systemClock, POLL_INTERVAL_MS, signal)
   }
 }
 
 /** Resolves when a different directory must be watched, with the error if there was one. */
-async function followPlace(place: string, folder: string, onChange: () => void, signal: AbortSignal): Promise<unknown> {
+async function watchDirectory(
+  place: string,
+  folder: string,
+  onChange: () => void,
+  signal: AbortSignal,
+): Promise<unknown> {
   const watcher = watch(place, { depth: 0, ignoreInitial: true, ignorePermissionErrors: true })
   let end = (): void => {}
   const over = new Promise<unknown>((resolve) => {
     end = () => resolve(undefined)
     const look = async (): Promise<void> => {
       onChange()
-      if ((await nearest(folder)) !== place) end()
+      if ((await nearestExistingDirectory(folder)) !== place) end()
     }
     watcher.on('ready', look).on('error', resolve)
     // A recreated directory needs a new watch.
@@ -99,10 +104,10 @@ async function followPlace(place: string, folder: string, onChange: () => void, 
   return error
 }
 
-async function nearest(folder: string): Promise<string> {
+async function nearestExistingDirectory(folder: string): Promise<string> {
   const isThere = await access(folder).then(
     () => true,
     () => folder === dirname(folder),
   )
-  return isThere ? folder : nearest(dirname(folder))
+  return isThere ? folder : nearestExistingDirectory(dirname(folder))
 }

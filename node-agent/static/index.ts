@@ -10,21 +10,21 @@ import type { ApiObject } from '../../crds/kind.ts'
 import type { Unit } from '../../crds/unit.ts'
 import { keyOf } from '../../lib/informer.ts'
 import type { Runnable } from '../../lib/runnable.ts'
-import { type Copies, openCopies } from '../copies.ts'
+import { type ObjectCache, openObjectCache } from '../copies.ts'
 import { createWaker } from '../waker.ts'
-import { type Found, followFolder, readFolder, WRITTEN_WITHIN_MS } from './folder.ts'
+import { type ManifestFile, readManifestDirectory, WRITE_SETTLE_MS, watchManifestDirectory } from './folder.ts'
 import { type Manifest, readManifest } from './manifest.ts'
 
 /** The static objects of one kind. */
-export interface FromFiles<T> {
+export interface StaticObjectSource<T> {
   list(): readonly Readonly<T>[]
   /** Calls `told` whenever the list changes. Returns the function that unsubscribes. */
   subscribe(told: () => void): () => void
 }
 
 export interface StaticObjects extends Runnable {
-  readonly pods: FromFiles<Pod>
-  readonly units: FromFiles<Unit>
+  readonly pods: StaticObjectSource<Pod>
+  readonly units: StaticObjectSource<Unit>
 }
 
 export interface ManifestState {
@@ -43,19 +43,19 @@ interface Options {
 }
 
 /** The last valid content of a file. */
-interface Kept extends ApiObject {
+interface CachedManifest extends ApiObject {
   readonly text: string
 }
 
-interface Used {
+interface LoadedManifest {
   readonly text: string
   readonly manifest: Manifest
 }
 
 const MAX_OBJECTS = 500
 /** The wait when no change is pending. */
-const LONG_MS = 3_600_000
-const NOTHING: Manifest = { pods: [], units: [] }
+const IDLE_WAIT_MS = 3_600_000
+const EMPTY_MANIFEST: Manifest = { pods: [], units: [] }
 
 /** Resolves after the first read, so that no static object is stopped because its file has not been read yet. */
 export async function openStaticObjects(options: Options): Promise<StaticObjects> {
@@ -64,7 +64,7 @@ export async function openStaticObjects(options: Options): Promise<StaticObjects
   const listeners = new Set<() => void>()
   const files = await openFiles(options)
   let state: ManifestState = { files: 0, troubles: [] }
-  let all = NOTHING
+  let all = EMPTY_MANIFEST
   const look = async (): Promise<boolean> => {
     const { manifest, isFresh, ...now } = await files.read()
     for (const trouble of now.troubles)
@@ -79,7 +79,7 @@ export async function openStaticObjects(options: Options): Promise<StaticObjects
     return isFresh
   }
   const rounds = async (signal: AbortSignal): Promise<void> => {
-    while (!signal.aborted) await waker.wait((await look()) ? WRITTEN_WITHIN_MS : LONG_MS, signal)
+    while (!signal.aborted) await waker.wait((await look()) ? WRITE_SETTLE_MS : IDLE_WAIT_MS, signal)
   }
   const subscribe = (told: () => void) => {
     listeners.add(told)
@@ -89,7 +89,7 @@ export async function openStaticObjects(options: Options): Promise<StaticObjects
   return {
     name: 'static objects',
     start: async (signal) => {
-      await Promise.all([followFolder(folder, waker.wake, { log, signal }), rounds(signal)])
+      await Promise.all([watchManifestDirectory(folder, waker.wake, { log, signal }), rounds(signal)])
     },
     pods: { list: () => all.pods, subscribe },
     units: { list: () => all.units, subscribe },
@@ -102,33 +102,34 @@ function isSame(one: Manifest, other: Manifest): boolean {
   return before?.length === now?.length && before?.every((object, at) => object === now?.[at]) === true
 }
 
-interface Read extends ManifestState {
+interface ManifestScan extends ManifestState {
   readonly manifest: Manifest
   /** A file may still be being written. */
   readonly isFresh: boolean
 }
 
-async function openFiles({ folder, machineName, dataDir, log }: Options): Promise<{ read(): Promise<Read> }> {
-  const copies = openCopies<Kept>(dataDir, 'Manifest')
+async function openFiles({ folder, machineName, dataDir, log }: Options): Promise<{ read(): Promise<ManifestScan> }> {
+  const copies = openObjectCache<CachedManifest>(dataDir, 'Manifest')
   const kept = await copies.load((file, error) => log.error({ file, err: error }, 'skipping unreadable cached object'))
-  const used = new Map<string, Used>()
+  const used = new Map<string, LoadedManifest>()
   for (const { metadata, text } of kept.values()) {
-    const found = use(text, machineName)
+    const found = tryParseManifest(text, machineName)
     if (typeof found !== 'string') used.set(metadata.name, found)
   }
-  let before: ReadonlyMap<string, Found> = new Map()
+  let before: ReadonlyMap<string, ManifestFile> = new Map()
   return {
     read: async () => {
       const troubles: string[] = []
-      before = await readFolder(folder).catch((error: Error) => {
+      before = await readManifestDirectory(folder).catch((error: Error) => {
         troubles.push(error.message)
         return before
       })
       for (const [name, found] of before) {
-        const now = 'text' in found && found.text !== used.get(name)?.text ? use(found.text, machineName) : undefined
+        const now =
+          'text' in found && found.text !== used.get(name)?.text ? tryParseManifest(found.text, machineName) : undefined
         if (now !== undefined && typeof now !== 'string') {
           used.set(name, now)
-          await keep(copies, name, now.text, log)
+          await cacheManifest(copies, name, now.text, log)
         } else if (now !== undefined || 'why' in found)
           troubles.push(`${name}: ${now ?? ('why' in found && found.why)}`)
       }
@@ -137,7 +138,7 @@ async function openFiles({ folder, machineName, dataDir, log }: Options): Promis
       await copies
         .forget(gone.map(uidOfFile))
         .catch((error) => log.warn({ err: error }, 'failed to remove unused cached manifest'))
-      const { manifest, refused } = together(used)
+      const { manifest, refused } = mergeManifests(used)
       const isFresh = [...before.values()].some((found) => 'isFresh' in found)
       return { manifest, isFresh, files: before.size, troubles: [...troubles, ...refused] }
     },
@@ -145,7 +146,7 @@ async function openFiles({ folder, machineName, dataDir, log }: Options): Promis
 }
 
 /** Returns a one-line error message if the text is invalid. */
-function use(text: string, machineName: string): Used | string {
+function tryParseManifest(text: string, machineName: string): LoadedManifest | string {
   try {
     return { text, manifest: readManifest(text, machineName) }
   } catch (error) {
@@ -153,7 +154,12 @@ function use(text: string, machineName: string): Used | string {
   }
 }
 
-async function keep(copies: Copies<Kept>, name: string, text: string, log: Logger): Promise<void> {
+async function cacheManifest(
+  copies: ObjectCache<CachedManifest>,
+  name: string,
+  text: string,
+  log: Logger,
+): Promise<void> {
   try {
     await copies.keep([{ apiVersion: 'v1', kind: 'Manifest', metadata: { name, uid: uidOfFile(name) }, text }])
   } catch (error) {
@@ -169,7 +175,7 @@ function uidOfFile(name: string): string {
 }
 
 /** If several files define the same object, the first by name wins. */
-function together(used: ReadonlyMap<string, Used>): {
+function mergeManifests(used: ReadonlyMap<string, LoadedManifest>): {
   readonly manifest: Manifest
   readonly refused: readonly string[]
 } {

@@ -1,7 +1,7 @@
 /** Parses a static manifest into the Pods and Units that run on this machine and are mirrored in the API. Pure. */
 import { createHash } from 'node:crypto'
 import { dropNulls, isRecord } from '../../crds/core/built-in.ts'
-import { asWritten } from '../../crds/core/go-form.ts'
+import { toEncodedForm } from '../../crds/core/go-form.ts'
 import { Pod } from '../../crds/core/index.ts'
 import { dnsLabel } from '../../crds/core/names.ts'
 import { podSources } from '../../crds/core/pod/sources.ts'
@@ -13,7 +13,7 @@ import { checkUnitName, instanceName, isTemplate } from '../../crds/unit-name.ts
 import { isGlobal } from '../../crds/unit-set.ts'
 import { canonicalJson, parseJson } from '../../lib/json.ts'
 import { yamlToJson } from '../../lib/yaml.ts'
-import { FROM_FILE } from '../bound-objects.ts'
+import { STATIC_UID_PREFIX } from '../bound-objects.ts'
 
 export interface Manifest {
   readonly pods: readonly Readonly<Pod>[]
@@ -29,8 +29,8 @@ export function readManifest(text: string, machineName: string): Manifest {
   const pods: Pod[] = []
   const units: Unit[] = []
   for (const object of objects) {
-    if (isOf(Pod, object)) pods.push(podOf(object, machineName))
-    else if (isOf(Unit, object)) units.push(...unitOf(object, machineName))
+    if (isOf(Pod, object)) pods.push(toStaticPod(object, machineName))
+    else if (isOf(Unit, object)) units.push(...toStaticUnit(object, machineName))
     else
       throw new Error(`${nameOf(object)}: a static manifest may contain only Pods (v1) and Units (${Unit.apiVersion})`)
   }
@@ -52,10 +52,10 @@ function nameOf(object: unknown): string {
 }
 
 /** The UID is a hash of the canonical spec, so a changed spec is a new pod. */
-function podOf(input: ApiObject, machineName: string): Pod {
+function toStaticPod(input: ApiObject, machineName: string): Pod {
   const name = nameOf(input)
   const written = canonicalJson(input.spec)
-  const { apiVersion, kind, metadata, spec } = admitted(Pod, input)
+  const { apiVersion, kind, metadata, spec } = admitObject(Pod, input)
   const { configMaps, secrets } = podSources(spec)
   const account = spec.serviceAccountName ? [`ServiceAccount ${spec.serviceAccountName}`] : []
   const needs = [...configMaps.map((one) => `ConfigMap ${one}`), ...secrets.map((one) => `Secret ${one}`), ...account]
@@ -69,17 +69,17 @@ function podOf(input: ApiObject, machineName: string): Pod {
     ...{ apiVersion, kind },
     metadata: {
       ...{ name: shownAs, namespace, uid: uidFor('Pod', namespace, metadata.name, written) },
-      ...notesOf(metadata),
+      ...labelsAndAnnotations(metadata),
     },
     spec: { ...spec, nodeName: machineName },
   }
 }
 
 /** Empty for an inactive Unit. */
-function unitOf(input: ApiObject, machineName: string): Unit[] {
+function toStaticUnit(input: ApiObject, machineName: string): Unit[] {
   const name = nameOf(input)
-  const { apiVersion, kind, metadata, spec } = admitted(Unit, input)
-  const refusal = checkUnitName(metadata.name) ?? whyNotFromFile(spec)
+  const { apiVersion, kind, metadata, spec } = admitObject(Unit, input)
+  const refusal = checkUnitName(metadata.name) ?? validateStaticUnit(spec)
   if (refusal !== undefined) throw new Error(`${name}: ${refusal}`)
   const unitName = spec.unitName ?? metadata.name
   if (spec.desiredState === 'inactive' && !isTemplate(unitName)) return []
@@ -88,7 +88,7 @@ function unitOf(input: ApiObject, machineName: string): Unit[] {
       ...{ apiVersion, kind },
       metadata: {
         ...{ name: instanceName(metadata.name, machineName), uid: uidFor('Unit', unitName), generation: 1 },
-        ...notesOf(metadata),
+        ...labelsAndAnnotations(metadata),
       },
       spec: { ...spec, unitName, machineName, failover: 'none' },
       status: { machineName },
@@ -97,12 +97,12 @@ function unitOf(input: ApiObject, machineName: string): Unit[] {
 }
 
 /** Strips the mirror annotations, in case the manifest was copied from a mirror. */
-function notesOf({ labels, annotations }: Metadata): Pick<Metadata, 'labels' | 'annotations'> {
+function labelsAndAnnotations({ labels, annotations }: Metadata): Pick<Metadata, 'labels' | 'annotations'> {
   const { [MIRROR]: _mirror, [CONFIG_HASH]: _hash, ...own } = annotations ?? {}
   return { ...(labels && { labels }), annotations: { ...own, [CONFIG_SOURCE]: 'file' } }
 }
 
-function whyNotFromFile(spec: Unit['spec']): string | undefined {
+function validateStaticUnit(spec: Unit['spec']): string | undefined {
   const { replicas, failover, environment = [], credentials = [] } = spec
   if (replicas !== undefined || isGlobal(spec))
     return 'a static Unit runs only on its own machine: remove replicas and Global'
@@ -113,11 +113,11 @@ function whyNotFromFile(spec: Unit['spec']): string | undefined {
 }
 
 function uidFor(...parts: readonly string[]): string {
-  return `${FROM_FILE}${createHash('sha256').update(JSON.stringify(parts)).digest('hex').slice(0, 32)}`
+  return `${STATIC_UID_PREFIX}${createHash('sha256').update(JSON.stringify(parts)).digest('hex').slice(0, 32)}`
 }
 
 /** Defaults and validates like the API server, but rejects unknown fields because there is no client to warn. */
-function admitted<K extends Kind>(kind: K, input: ApiObject): ObjectOf<K> {
+function admitObject<K extends Kind>(kind: K, input: ApiObject): ObjectOf<K> {
   const name = nameOf(input)
   const object = structuredClone(input)
   dropNulls(object, schemaOf(kind))
@@ -128,19 +128,20 @@ function admitted<K extends Kind>(kind: K, input: ApiObject): ObjectOf<K> {
   const { data, error } = kind.schema.safeParse(object)
   // Report the unknown key first: a misspelled field also appears as a missing one.
   const issue = error?.issues.find(({ code }) => code === 'unrecognized_keys') ?? error?.issues[0]
-  if (issue) throw new Error(`${name}: ${said(issue.path, issue.message)}`)
-  const whole = (kind.builtIn ? asWritten(kind, data as unknown as ApiObject) : data) as unknown as ApiObject
+  if (issue) throw new Error(`${name}: ${formatFieldError(issue.path, issue.message)}`)
+  const whole = (kind.builtIn ? toEncodedForm(kind, data as unknown as ApiObject) : data) as unknown as ApiObject
   const [violation] = kind.check?.(whole, undefined) ?? []
-  if (violation) throw new Error(`${name}: ${said(violation.path, violation.message || inWords(violation))}`)
+  if (violation)
+    throw new Error(`${name}: ${formatFieldError(violation.path, violation.message || describeViolation(violation))}`)
   return whole as unknown as ObjectOf<K>
 }
 
-function said(path: readonly PropertyKey[], message: string): string {
+function formatFieldError(path: readonly PropertyKey[], message: string): string {
   return `${path.map(String).join('.')}: ${message}`
 }
 
 /** Describes a violation that has only a reason. */
-function inWords({ reason = 'FieldValueInvalid' }: Violation): string {
+function describeViolation({ reason = 'FieldValueInvalid' }: Violation): string {
   return reason === 'FieldValueRequired'
     ? 'is missing'
     : reason === 'FieldValueDuplicate'

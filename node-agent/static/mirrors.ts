@@ -17,7 +17,7 @@ import { createBackoff } from '../../lib/queue.ts'
 import { uidOf } from '../bound-objects.ts'
 import { limiter } from '../units/limiter.ts'
 import { createWaker } from '../waker.ts'
-import type { FromFiles } from './index.ts'
+import type { StaticObjectSource } from './index.ts'
 
 interface MirrorsOptions<K extends Kind> {
   readonly client: Pick<ApiClient, 'get' | 'create' | 'delete'>
@@ -25,7 +25,7 @@ interface MirrorsOptions<K extends Kind> {
   readonly machineName: string
   /** Watches the objects bound to this machine. */
   readonly informer: Informer<ObjectOf<K>>
-  readonly own: FromFiles<ObjectOf<K>>
+  readonly own: StaticObjectSource<ObjectOf<K>>
   readonly log: Logger
 }
 
@@ -33,21 +33,21 @@ export type Action =
   | { readonly do: 'create'; readonly object: Readonly<ApiObject>; readonly hash: string }
   | { readonly do: 'delete'; readonly object: Readonly<ApiObject> }
 
-const AT_ONCE = 8
-const LOOK_ANYWAY_MS = 3_600_000
+const MAX_CONCURRENCY = 8
+const RESYNC_MS = 3_600_000
 const RETRY = { firstMs: 500, maxMs: 30_000 }
 
 /** Runs until `signal` aborts, retrying on errors. The mirrors remain afterward. */
-export async function keepMirrors<K extends Kind>(options: MirrorsOptions<K>, signal: AbortSignal): Promise<void> {
+export async function reconcileMirrors<K extends Kind>(options: MirrorsOptions<K>, signal: AbortSignal): Promise<void> {
   const { kind, informer, own, log } = options
   const waker = createWaker()
   const backoff = createBackoff(RETRY)
-  const limit = limiter(AT_ONCE)
+  const limit = limiter(MAX_CONCURRENCY)
   const unsubscribes = [informer.subscribe(waker.wake), own.subscribe(waker.wake)]
   let last = { failure: '', times: 0 }
   const attempt = async (action: Action): Promise<string | undefined> => {
     try {
-      await carryOut(action, options, signal)
+      await applyMirrorAction(action, options, signal)
       return undefined
     } catch (error) {
       return `${kind.kind} ${keyOf(action.object)}: ${(error as Error).message}`
@@ -62,7 +62,7 @@ export async function keepMirrors<K extends Kind>(options: MirrorsOptions<K>, si
     // The first failure may only mean that the informer has not seen our previous write.
     if (failure !== '' && last.times === 2) log.warn({ failure }, 'failed to sync the mirror of a static object')
     if (failure === '') backoff.reset()
-    await waker.wait(failure === '' ? LOOK_ANYWAY_MS : backoff.nextMs(), signal)
+    await waker.wait(failure === '' ? RESYNC_MS : backoff.nextMs(), signal)
   }
   for (const unsubscribe of unsubscribes) unsubscribe()
 }
@@ -108,7 +108,7 @@ function hashOf({ metadata: { labels, annotations }, spec }: Readonly<ApiObject>
     .slice(0, 32)
 }
 
-async function carryOut<K extends Kind>(
+async function applyMirrorAction<K extends Kind>(
   action: Action,
   { client, kind, machineName }: MirrorsOptions<K>,
   signal: AbortSignal,

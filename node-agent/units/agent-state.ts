@@ -53,7 +53,7 @@ interface Refusal {
 }
 
 /** A started unit that is still inactive after this time is assumed to have exited already. */
-export const START_SHOWS_WITHIN_MS = 300
+export const START_VISIBLE_WITHIN_MS = 300
 
 export function createAgentState(
   copies: ReadonlyMap<string, Readonly<Unit>>,
@@ -83,7 +83,7 @@ export function createAgentState(
         const record = state.records.get(uid)
         const isIdle =
           record !== undefined && (state.observed.get(record.unitName)?.activeState ?? 'inactive') === 'inactive'
-        if (!isIdle || nowMs - startedMs >= START_SHOWS_WITHIN_MS) state.justStarted.delete(uid)
+        if (!isIdle || nowMs - startedMs >= START_VISIBLE_WITHIN_MS) state.justStarted.delete(uid)
       }
     },
   }
@@ -155,23 +155,23 @@ interface HintsOptions {
 }
 
 /** Checks without a change before backoff begins. A single start causes several notifications. */
-const FREE_LOOKS = 4
+const UNTHROTTLED_CHECKS = 4
 const FIRST_DELAY_MS = 20
 const MAX_DELAY_MS = 500
 
-interface UnchangedLooks {
+interface UnchangedChecks {
   /** Consecutive checks without a change. */
   readonly looks: number
   readonly lastMs: number
 }
 
 export function createHints({ onDue, signal, nowMs = () => performance.now() }: HintsOptions): Hints {
-  const unchanged = new Map<string, UnchangedLooks>()
+  const unchanged = new Map<string, UnchangedChecks>()
   const late = new Set<string>()
   const delayMs = (name: string): number => {
     const { looks, lastMs } = unchanged.get(name) ?? { looks: 0, lastMs: 0 }
-    if (looks < FREE_LOOKS) return 0
-    const pauseMs = Math.min(MAX_DELAY_MS, FIRST_DELAY_MS * 2 ** Math.min(looks - FREE_LOOKS, 10))
+    if (looks < UNTHROTTLED_CHECKS) return 0
+    const pauseMs = Math.min(MAX_DELAY_MS, FIRST_DELAY_MS * 2 ** Math.min(looks - UNTHROTTLED_CHECKS, 10))
     return lastMs + pauseMs - nowMs()
   }
   const tellLate = (name: string, afterMs: number): void => {

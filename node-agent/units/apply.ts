@@ -5,7 +5,7 @@
 import type { Logger } from 'pino'
 import type { Unit } from '../../crds/unit.ts'
 import { uidOf } from '../bound-objects.ts'
-import type { Copies } from '../copies.ts'
+import type { ObjectCache } from '../copies.ts'
 import type { AgentState, RecordFile, UnitRecord } from './agent-state.ts'
 import type { Outcome, UnitControl, UnitDriver } from './driver.ts'
 import type { Exclusive } from './exclusive.ts'
@@ -15,7 +15,7 @@ import type { Action, DesiredUnit, Observation, Verb } from './plan.ts'
 export interface ApplyDeps {
   readonly driver: Pick<UnitDriver, 'install' | 'remove' | 'start' | 'stop' | 'restart'>
   readonly state: AgentState
-  readonly copies: Copies<Unit>
+  readonly copies: ObjectCache<Unit>
   readonly records: RecordFile
   readonly exclusive: Pick<Exclusive, 'open' | 'close'>
   readonly unit: (uid: string) => Readonly<Unit> | undefined
@@ -37,7 +37,13 @@ export async function apply(
 ): Promise<void> {
   if (actions.length === 0) return
   const failed = new Set<string>()
-  const round: Round = { ...deps, epoch, gates, failed, desired: new Map(desired.map((unit) => [unit.uid, unit])) }
+  const round: ApplyContext = {
+    ...deps,
+    epoch,
+    gates,
+    failed,
+    desired: new Map(desired.map((unit) => [unit.uid, unit])),
+  }
   const run = async (verb: LocalVerb): Promise<void> => {
     const chosen = actions.filter((action) => action.do === verb && !failed.has(action.uid))
     if (chosen.length === 0) return
@@ -55,26 +61,30 @@ export async function apply(
 }
 
 /** Returns the manager's error by unit name. Units without an entry succeeded. */
-async function perform(verb: LocalVerb, actions: readonly Action[], round: Round): Promise<Map<string, string>> {
+async function perform(verb: LocalVerb, actions: readonly Action[], round: ApplyContext): Promise<Map<string, string>> {
   for (const { unitName } of actions) {
     round.state.dirty.add(unitName)
     round.state.hints.acted(unitName)
   }
-  const outcomes = verb === 'keep' ? await keep(actions, round) : await change(verb, actions, round)
+  const outcomes = verb === 'keep' ? await cacheObjects(actions, round) : await change(verb, actions, round)
   return new Map(outcomes.flatMap(({ name, refused }) => (refused === undefined ? [] : [[name, refused] as const])))
 }
 
 function change(
   verb: Exclude<LocalVerb, 'keep'>,
   actions: readonly Action[],
-  { driver, exclusive, gates, desired }: Round,
+  { driver, exclusive, gates, desired }: ApplyContext,
 ): Promise<readonly Outcome[]> {
-  if (verb !== 'install') return drive(verb, actions, { driver, exclusive, isExclusive: (uid) => gates.has(uid) })
+  if (verb !== 'install')
+    return driveThroughGates(verb, actions, { driver, exclusive, isExclusive: (uid) => gates.has(uid) })
   return driver.install(actions.flatMap(({ uid }) => desired.get(uid)?.file ?? []))
 }
 
 /** A unit starts only after its object is durably cached. If the write fails, the whole batch waits. */
-async function keep(actions: readonly Action[], { copies, state, unit }: ApplyDeps): Promise<readonly Outcome[]> {
+async function cacheObjects(
+  actions: readonly Action[],
+  { copies, state, unit }: ApplyDeps,
+): Promise<readonly Outcome[]> {
   const objects = actions.flatMap(({ uid }) => unit(uid) ?? [])
   try {
     await copies.keep(objects)
@@ -86,13 +96,13 @@ async function keep(actions: readonly Action[], { copies, state, unit }: ApplyDe
   }
 }
 
-interface Round extends ApplyDeps, Pick<Observation, 'epoch' | 'gates'> {
+interface ApplyContext extends ApplyDeps, Pick<Observation, 'epoch' | 'gates'> {
   readonly desired: ReadonlyMap<string, DesiredUnit>
   /** UIDs excluded from the remaining batches of this pass. */
   readonly failed: Set<string>
 }
 
-function recordOutcome(action: Action, refused: string | undefined, round: Round): void {
+function recordOutcome(action: Action, refused: string | undefined, round: ApplyContext): void {
   const { do: verb, uid, name, unitName, reason } = action
   const { state, log, nowMs, desired, failed } = round
   if (refused === undefined) {
@@ -121,10 +131,13 @@ function retryStartsNow({ refusals }: AgentState): void {
   for (const [uid, refusal] of refusals) if (refusal.atStart) refusals.set(uid, { ...refusal, retryAtMs: 0 })
 }
 
-const NOTHING = { hash: '', filesHash: '', contentHash: '' }
+const EMPTY_HASHES = { hash: '', filesHash: '', contentHash: '' }
 
-function recordSuccess({ do: verb, uid, name, unitName }: Action, { state, nowMs, desired, epoch }: Round): void {
-  const { hash, filesHash, contentHash } = { ...NOTHING, ...desired.get(uid) }
+function recordSuccess(
+  { do: verb, uid, name, unitName }: Action,
+  { state, nowMs, desired, epoch }: ApplyContext,
+): void {
+  const { hash, filesHash, contentHash } = { ...EMPTY_HASHES, ...desired.get(uid) }
   const put = (change: Partial<UnitRecord>): void => {
     const before = state.records.get(uid) ?? { uid, name, unitName, hash, epoch, started: false }
     state.records.set(uid, { ...before, ...change })
@@ -160,26 +173,33 @@ interface Target {
   readonly unitName: string
 }
 
-interface Gated {
+interface GatedDriver {
   readonly driver: Pick<UnitControl, GatedVerb>
   readonly exclusive: Pick<Exclusive, 'open' | 'close'>
   readonly isExclusive: (uid: string) => boolean
 }
 
 /** Calls the driver, opening the gates of exclusive units before a start and closing them before a stop. */
-export async function drive(verb: GatedVerb, targets: readonly Target[], gated: Gated): Promise<readonly Outcome[]> {
+export async function driveThroughGates(
+  verb: GatedVerb,
+  targets: readonly Target[],
+  gated: GatedDriver,
+): Promise<readonly Outcome[]> {
   const { driver, exclusive } = gated
   if (verb === 'stop' || verb === 'remove') {
     await Promise.all(targets.map(({ uid }) => exclusive.close(uid)))
     return driver[verb](targets.map(({ unitName }) => unitName))
   }
-  const shut = (await Promise.all(targets.map((target) => openFor(target, gated)))).flat()
+  const shut = (await Promise.all(targets.map((target) => openGate(target, gated)))).flat()
   const refused = new Set(shut.map(({ name }) => name))
   const free = targets.map(({ unitName }) => unitName).filter((name) => !refused.has(name))
   return [...shut, ...(free.length === 0 ? [] : await driver[verb](free))]
 }
 
-async function openFor({ uid, unitName }: Target, { exclusive, isExclusive }: Gated): Promise<readonly Outcome[]> {
+async function openGate(
+  { uid, unitName }: Target,
+  { exclusive, isExclusive }: GatedDriver,
+): Promise<readonly Outcome[]> {
   const refused = isExclusive(uid) ? await exclusive.open(uid) : undefined
   return refused === undefined ? [] : [{ name: unitName, refused }]
 }

@@ -2,7 +2,7 @@
 import { isMirror } from '../../crds/mirror.ts'
 import type { Unit } from '../../crds/unit.ts'
 import { type BoundObjects, boundObjects, uidOf } from '../bound-objects.ts'
-import type { FromFiles } from '../static/index.ts'
+import type { StaticObjectSource } from '../static/index.ts'
 
 export interface BoundUnits extends BoundObjects<Unit> {
   /** The Units to run. */
@@ -11,18 +11,18 @@ export interface BoundUnits extends BoundObjects<Unit> {
   get(uid: string): Readonly<Unit> | undefined
 }
 
-interface Shown {
+interface MirroredUnit {
   readonly mirror: Readonly<Unit> | undefined
   readonly unit: Readonly<Unit>
 }
 
-export function boundUnits(
+export function createBoundUnits(
   machineName: string,
   cache: { list(): readonly Readonly<Unit>[] },
-  own: Pick<FromFiles<Unit>, 'list'>,
+  own: Pick<StaticObjectSource<Unit>, 'list'>,
 ): BoundUnits {
   const bound = boundObjects(cache, ({ spec }) => spec.machineName === machineName)
-  const known = new WeakMap<Readonly<Unit>, Shown>()
+  const known = new WeakMap<Readonly<Unit>, MirroredUnit>()
   /** Returns a new object whenever the mirror changes, so that the mirror's status is reconciled again. */
   const shown = (unit: Readonly<Unit>): Readonly<Unit> => {
     const mirror = bound.get(uidOf(unit))

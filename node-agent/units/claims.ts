@@ -10,7 +10,7 @@ import type { ApiClient } from '../../lib/client.ts'
 import { setCondition } from '../../lib/conditions.ts'
 import { backoffMs } from '../../lib/queue.ts'
 import { uidOf } from '../bound-objects.ts'
-import type { Copies } from '../copies.ts'
+import type { ObjectCache } from '../copies.ts'
 import type { AgentState } from './agent-state.ts'
 import type { BoundUnits } from './bound-units.ts'
 import { type Exclusive, isExclusive } from './exclusive.ts'
@@ -22,7 +22,7 @@ interface ClaimsDeps {
   readonly machineName: string
   readonly units: BoundUnits
   readonly state: AgentState
-  readonly copies: Copies<Unit>
+  readonly copies: ObjectCache<Unit>
   readonly exclusive: Pick<Exclusive, 'term' | 'claimed' | 'refusal'>
   /** Requests another reconcile pass. */
   readonly wake: () => void
@@ -37,12 +37,12 @@ export interface Claims {
   idle(): Promise<void>
 }
 
-const AT_ONCE = 16
+const MAX_CONCURRENCY = 16
 const RETRY = { firstMs: 100, maxMs: 5_000 }
 
 export function createClaims(deps: ClaimsDeps): Claims {
   const { state, log, wake, signal } = deps
-  const limit = limiter(AT_ONCE)
+  const limit = limiter(MAX_CONCURRENCY)
   const failures = new Map<string, number>()
   const running = new Set<Promise<void>>()
   const done = (uid: string): void => {
@@ -91,11 +91,11 @@ async function claim({ uid }: Action, deps: ClaimsDeps): Promise<void> {
     throw new Error('the lease of this machine has expired')
   const body = claimPatch(unit, machineName, new Date())
   units.learn(await patchStatus(client, unit.metadata.name, body, signal))
-  if (isExclusive(unit) && term !== undefined) beginAnew(uid, term, deps)
+  if (isExclusive(unit) && term !== undefined) recordExclusiveClaim(uid, term, deps)
 }
 
 /** A start under an earlier claim ended with that claim. */
-function beginAnew(uid: string, term: number, { state, exclusive }: ClaimsDeps): void {
+function recordExclusiveClaim(uid: string, term: number, { state, exclusive }: ClaimsDeps): void {
   exclusive.claimed(uid, term)
   const record = state.records.get(uid)
   if (record !== undefined) state.records.set(uid, { ...record, started: false })

@@ -10,7 +10,7 @@
 import type { Usage } from '../load/usage.ts'
 import type { ObservedUnit } from './observed-unit.ts'
 
-export interface UnitDriver extends UnitControl, UnitObservation, UnitReach {
+export interface UnitDriver extends UnitControl, UnitObservation, UnitAccess {
   readonly kind: 'system' | 'user' | 'process' | 'fake'
   /** Returns a message naming the option that the driver does not support, if there is one. */
   unsupported(file: UnitFile): string | undefined
@@ -71,9 +71,9 @@ export interface ListeningSocket {
 }
 
 /** Operator access to running units. */
-export interface UnitReach {
+export interface UnitAccess {
   /** Refused if no such process is running. */
-  signal(name: string, signal: NodeJS.Signals, who: KillWho): Promise<Outcome>
+  signal(name: string, signal: NodeJS.Signals, who: KillTarget): Promise<Outcome>
   /** Runs ExecReload= and waits for it to finish. */
   reload(name: string): Promise<Outcome>
   /** The invocation ID, which changes with each start; '' if the unit is unknown or has never run. */
@@ -90,8 +90,8 @@ export interface UnitReach {
  * The targets of a signal, as in systemctl: the main process, the control process (ExecStartPre=, ExecReload= and so
  * on), or all processes of the unit.
  */
-export const KILL_WHO = ['main', 'control', 'all'] as const
-export type KillWho = (typeof KILL_WHO)[number]
+export const KILL_TARGETS = ['main', 'control', 'all'] as const
+export type KillTarget = (typeof KILL_TARGETS)[number]
 
 /** `refused` is the manager's error message, and is absent on success. */
 export interface Outcome {

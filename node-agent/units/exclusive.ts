@@ -84,33 +84,34 @@ export function createExclusive(options: ExclusiveOptions): Exclusive {
       return extend(state)
     },
     onTerm: (listener) => void state.listeners.add(listener),
-    term: () => termOf(state),
-    gates: (uids) => gatesOf(state, uids),
+    term: () => currentTerm(state),
+    gates: (uids) => readGates(state, uids),
     claimed: (uid, term) => void state.claims.set(uid, term),
     open: (uid) => open(state, uid),
     close: async (uid) => {
       state.claims.delete(uid)
       if (state.prepared !== undefined) await state.fence?.close(uid)
     },
-    refusal: (unit) => (state.fence ? state.fence.unsupported(written(unit)) : refusalOf(options.driver)),
+    refusal: (unit) =>
+      state.fence ? state.fence.unsupported(authoredFile(unit)) : unsupportedDriverMessage(options.driver),
     dropIns: (unit) => {
       const claim = { uid: uidOf(unit), token: unit.status?.fencingToken }
-      return state.fence && isExclusive(unit) ? [state.fence.dropIn(written(unit), claim)] : []
+      return state.fence && isExclusive(unit) ? [state.fence.dropIn(authoredFile(unit), claim)] : []
     },
   }
 }
 
 /** The unit's files without generated drop-ins. */
-function written(unit: Readonly<Unit>): UnitFile {
+function authoredFile(unit: Readonly<Unit>): UnitFile {
   return { name: unitNameOf(unit), content: unit.spec.content, dropIns: unit.spec.dropIns ?? [] }
 }
 
-function refusalOf({ kind }: Pick<UnitDriver, 'kind'>): string {
+function unsupportedDriverMessage({ kind }: Pick<UnitDriver, 'kind'>): string {
   const here = kind === 'user' ? "the user's systemd" : 'no systemd'
   return `failover: exclusive requires the system instance of systemd, which stops the unit if the agent cannot; this agent uses ${here}`
 }
 
-function termOf({ options, untilUs, term }: State): number | undefined {
+function currentTerm({ options, untilUs, term }: State): number | undefined {
   return options.nowUs() < untilUs ? term : undefined
 }
 
@@ -134,7 +135,7 @@ async function extendOnce(state: State): Promise<void> {
   const untilUs = state.sentAtUs + stopAfterUs
   const isOver = options.nowUs() >= untilUs
   if (fence === undefined || isOver || untilUs <= state.untilUs) return
-  const isNewTerm = termOf(state) === undefined
+  const isNewTerm = currentTerm(state) === undefined
   try {
     await prepare(state, fence)
     await fence.extend(untilUs)
@@ -158,19 +159,19 @@ function prepare(state: State, fence: Fence): Promise<void> {
   return state.prepared
 }
 
-async function gatesOf(state: State, uids: readonly string[]): Promise<ReadonlyMap<string, Gate>> {
+async function readGates(state: State, uids: readonly string[]): Promise<ReadonlyMap<string, Gate>> {
   state.isNeeded = uids.length > 0
   const { fence } = state
   if (fence === undefined || uids.length === 0) return new Map()
-  const open = await openNow(state, fence)
+  const open = await listOpenGates(state, fence)
   return new Map(uids.map((uid) => [uid, open.has(uid) ? 'open' : isClaimed(state, uid) ? 'claimed' : 'closed']))
 }
 
 /** If the fence cannot be installed, its gates are treated as closed and other units are unaffected. */
-async function openNow(state: State, fence: Fence): Promise<ReadonlySet<string>> {
+async function listOpenGates(state: State, fence: Fence): Promise<ReadonlySet<string>> {
   try {
     await prepare(state, fence)
-    if (termOf(state) === undefined) void extend(state)
+    if (currentTerm(state) === undefined) void extend(state)
     return await fence.openGates()
   } catch (error) {
     if (error instanceof DriverUnavailableError) throw error
@@ -180,14 +181,14 @@ async function openNow(state: State, fence: Fence): Promise<ReadonlySet<string>>
 }
 
 function isClaimed(state: State, uid: string): boolean {
-  const term = termOf(state)
+  const term = currentTerm(state)
   return term !== undefined && state.claims.get(uid) === term
 }
 
 /** A claim opens the gate once. After it closes, the next start needs a new claim. */
 async function open(state: State, uid: string): Promise<string | undefined> {
   const { fence } = state
-  if (fence === undefined) return refusalOf(state.options.driver)
+  if (fence === undefined) return unsupportedDriverMessage(state.options.driver)
   if (!isClaimed(state, uid)) return (await fence.openGates()).has(uid) ? undefined : 'not claimed under this lease'
   // Sent right after the clock check, on the connection that extends the fence, so systemd sees the same order.
   const refused = await fence.open(uid)

@@ -12,12 +12,12 @@ import { unitNameOf } from './bound-units.ts'
 import type { UnitDriver, UnitFile } from './driver.ts'
 import { filesHash } from './render.ts'
 
-export interface Ignored {
+export interface IgnoredSettingsChecker {
   /** Undefined if there is nothing to report or the check is pending. */
   conditionOf(unit: Readonly<Unit>): NewCondition | undefined
 }
 
-interface IgnoredDeps {
+interface IgnoredSettingsDeps {
   readonly driver: Pick<UnitDriver, 'ignored'>
   /** Called when the check of a unit completes. */
   readonly onKnown: (uid: string) => void
@@ -26,21 +26,26 @@ interface IgnoredDeps {
 }
 
 const CONTENT_UNDERSTOOD = 'ContentUnderstood'
-const AFTER_MS = 500
-const AT_ONCE = 100
+const CHECK_DELAY_MS = 500
+const BATCH_SIZE = 100
 const MAX_KNOWN = 10_000
 
-interface Question {
+interface PendingCheck {
   readonly uid: string
   readonly file: UnitFile
 }
 
-export function createIgnored({ driver, onKnown, signal, log }: IgnoredDeps): Ignored {
+export function createIgnoredSettingsChecker({
+  driver,
+  onKnown,
+  signal,
+  log,
+}: IgnoredSettingsDeps): IgnoredSettingsChecker {
   const known = new Map<string, readonly string[]>()
-  const waiting = new Map<string, Question>()
+  const waiting = new Map<string, PendingCheck>()
   let isAsking = false
   const ask = async (): Promise<void> => {
-    const batch = [...waiting].slice(0, AT_ONCE)
+    const batch = [...waiting].slice(0, BATCH_SIZE)
     const files = new Map(batch.map(([, { file }]) => [file.name, file]))
     const said = await driver.ignored?.([...files.values()]).catch((err: unknown) => {
       log.warn({ err, units: files.size }, 'failed to check units for settings that systemd ignores')
@@ -50,7 +55,7 @@ export function createIgnored({ driver, onKnown, signal, log }: IgnoredDeps): Ig
       waiting.delete(key)
       const [oldest] = known.size >= MAX_KNOWN ? known.keys() : []
       if (oldest !== undefined) known.delete(oldest)
-      known.set(key, told(file, said?.get(file.name)))
+      known.set(key, mergeWarnings(file, said?.get(file.name)))
       onKnown(uid)
     }
   }
@@ -61,7 +66,7 @@ export function createIgnored({ driver, onKnown, signal, log }: IgnoredDeps): Ig
       isAsking = false
       askSoon()
     }
-    setTimeout(() => void ask().then(done), AFTER_MS).unref()
+    setTimeout(() => void ask().then(done), CHECK_DELAY_MS).unref()
   }
   return {
     conditionOf: (unit) => {
@@ -77,7 +82,7 @@ export function createIgnored({ driver, onKnown, signal, log }: IgnoredDeps): Ig
 }
 
 /** systemd ignores [X-Fleet] silently. Without systemd, all warnings come from our own parser. */
-function told({ name, content }: UnitFile, said: readonly string[] | undefined): readonly string[] {
+function mergeWarnings({ name, content }: UnitFile, said: readonly string[] | undefined): readonly string[] {
   const inText = ignoredSettings(name, content)
   return said === undefined ? inText : [...said, ...inText.filter((line) => line.includes('[X-Fleet]'))]
 }

@@ -8,23 +8,23 @@ import { aborted, sleep, systemClock } from '../../lib/clock.ts'
 import { createInformer, type Informer } from '../../lib/informer.ts'
 import { fieldEquals } from '../../lib/query.ts'
 import type { Runnable } from '../../lib/runnable.ts'
-import { type Copies, openCopies } from '../copies.ts'
-import type { FromFiles } from '../static/index.ts'
-import { keepMirrors } from '../static/mirrors.ts'
+import { type ObjectCache, openObjectCache } from '../copies.ts'
+import type { StaticObjectSource } from '../static/index.ts'
+import { reconcileMirrors } from '../static/mirrors.ts'
 import { createWaker } from '../waker.ts'
 import { type AgentState, createAgentState, openRecords } from './agent-state.ts'
-import { boundUnits, unitNameOf } from './bound-units.ts'
+import { createBoundUnits, unitNameOf } from './bound-units.ts'
 import { createClaims } from './claims.ts'
 import type { UnitDriver } from './driver.ts'
 import type { Exclusive } from './exclusive.ts'
-import type { ListensOptions } from './listens.ts'
+import type { ListenerTrackerOptions } from './listens.ts'
 import { type ReconcilerDeps, reconcile } from './reconciler.ts'
 import { openUnitSources } from './sources.ts'
 import type { UnitEvent } from './status.ts'
 import { createStatusWriter } from './status-writer.ts'
-import { followTemplates } from './templates.ts'
+import { watchTemplates } from './templates.ts'
 
-export interface UnitsOptions extends Pick<ListensOptions, 'isOfPod' | 'onOthers'> {
+export interface UnitsOptions extends Pick<ListenerTrackerOptions, 'isOfPod' | 'onOthers'> {
   readonly client: ApiClient
   readonly machineName: string
   readonly driver: UnitDriver
@@ -38,7 +38,7 @@ export interface UnitsOptions extends Pick<ListensOptions, 'isOfPod' | 'onOthers
   /** Lets exclusive units run while the lease is renewed. */
   readonly exclusive: Exclusive
   /** Static Units, which run regardless of the API server. */
-  readonly own: FromFiles<Unit>
+  readonly own: StaticObjectSource<Unit>
   readonly log: Logger
 }
 
@@ -69,12 +69,12 @@ async function run(options: UnitsOptions, signal: AbortSignal): Promise<void> {
     },
     log,
   })
-  const units = boundUnits(machineName, informer, own)
-  const copies = openCopies<Unit>(dataDir, 'Unit')
+  const units = createBoundUnits(machineName, informer, own)
+  const copies = openObjectCache<Unit>(dataDir, 'Unit')
   const records = openRecords(dataDir)
   const state = createAgentState(await loadCopies(copies, log), await records.load(), { wake, signal })
   const sources = await openUnitSources({ client, dataDir, wake, readsSecrets: driver.kind === 'system', log, signal })
-  const templates = followTemplates({ client, wake, log, signal })
+  const templates = watchTemplates({ client, wake, log, signal })
   let isOnline = false
   void informer.ready.then(() => {
     isOnline = true
@@ -91,19 +91,19 @@ async function run(options: UnitsOptions, signal: AbortSignal): Promise<void> {
     nowMs: () => performance.now(),
   }
   const rounds = async (): Promise<void> => {
-    await serverOrCopies(informer, options.serverWaitMs ?? SERVER_WAIT_MS, signal)
+    await waitForInitialSync(informer, options.serverWaitMs ?? SERVER_WAIT_MS, signal)
     await reconcile(reconciler, waker, signal)
     await drainWrites([claims.idle(), statusWriter.idle()])
   }
   const unsubscribe = own.subscribe(wake)
   const mirrored = { list: () => own.list().filter((unit) => !isTemplate(unitNameOf(unit))), subscribe: own.subscribe }
-  const mirrors = keepMirrors({ client, kind: Unit, machineName, informer, own: mirrored, log }, signal)
-  await Promise.all([informer.start(signal), followDriver(driver, state, wake, { log, signal }), rounds(), mirrors])
+  const mirrors = reconcileMirrors({ client, kind: Unit, machineName, informer, own: mirrored, log }, signal)
+  await Promise.all([informer.start(signal), watchDriver(driver, state, wake, { log, signal }), rounds(), mirrors])
   unsubscribe()
 }
 
 /** Prefers the server's state, and falls back to the disk cache after `waitMs`. */
-async function serverOrCopies(informer: Informer<Unit>, waitMs: number, signal: AbortSignal): Promise<void> {
+async function waitForInitialSync(informer: Informer<Unit>, waitMs: number, signal: AbortSignal): Promise<void> {
   const waited = new AbortController()
   await Promise.race([informer.ready, sleep(systemClock, waitMs, waited.signal), aborted(signal)])
   waited.abort()
@@ -115,11 +115,11 @@ async function drainWrites(writes: readonly Promise<void>[]): Promise<void> {
   timeout.abort()
 }
 
-function loadCopies(copies: Copies<Unit>, log: Logger): Promise<ReadonlyMap<string, Unit>> {
+function loadCopies(copies: ObjectCache<Unit>, log: Logger): Promise<ReadonlyMap<string, Unit>> {
   return copies.load((file, error) => log.error({ file, err: error }, 'skipping unreadable cached object'))
 }
 
-async function followDriver(
+async function watchDriver(
   driver: UnitDriver,
   state: AgentState,
   wake: () => void,

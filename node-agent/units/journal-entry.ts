@@ -31,7 +31,7 @@ export function parseEntry(line: string): JournalEntry | undefined {
 }
 
 /** Formats a line from another log source as a journal entry. */
-export function entryJson({ cursor, timestampUs, message, identifier, pid }: LogLine): string {
+export function formatJournalEntry({ cursor, timestampUs, message, identifier, pid }: LogLine): string {
   return JSON.stringify({
     __CURSOR: cursor,
     __REALTIME_TIMESTAMP: String(timestampUs),

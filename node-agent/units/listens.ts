@@ -9,14 +9,14 @@ import type { ListeningSocket, UnitDriver } from './driver.ts'
 import { isActive } from './observed-unit.ts'
 import type { DesiredUnit } from './plan.ts'
 
-export interface Listens {
+export interface ListenerTracker {
   /** Sets the units to track. */
   follow(desired: readonly DesiredUnit[]): void
   /** Empty until the first scan. */
   of(unitName: string): { readonly listens?: UnitListens | undefined }
 }
 
-export interface ListensOptions {
+export interface ListenerTrackerOptions {
   readonly driver: Pick<UnitDriver, 'listening'>
   readonly machineName: string
   readonly state: Pick<AgentState, 'observed'>
@@ -29,12 +29,12 @@ export interface ListensOptions {
   readonly signal: AbortSignal
 }
 
-const PAUSES_MS = [2_000, 15_000, 60_000]
-const RARELY_MS = 300_000
+const SCAN_DELAYS_MS = [2_000, 15_000, 60_000]
+const IDLE_SCAN_INTERVAL_MS = 300_000
 /** Keeps crash-looping units from causing constant scans. */
-const LEAST_PAUSE_MS = 10_000
+const MIN_SCAN_INTERVAL_MS = 10_000
 
-export function createListens(options: ListensOptions): Listens {
+export function createListenerTracker(options: ListenerTrackerOptions): ListenerTracker {
   const { driver, machineName, signal } = options
   const uids = new Map<string, string>()
   let known: Listening | undefined
@@ -54,11 +54,11 @@ export function createListens(options: ListensOptions): Listens {
     lookedMs = performance.now()
     const sockets = await driver.listening?.(signal)
     if (sockets && !signal.aborted) {
-      const now = sorted(steady(sockets, before), new Set(uids.keys()), options.isOfPod)
+      const now = groupSockets(filterTransientSockets(sockets, before), new Set(uids.keys()), options.isOfPod)
       before = sockets
       tell(now, known)
     }
-    lookIn(PAUSES_MS[++looks] ?? RARELY_MS)
+    lookIn(SCAN_DELAYS_MS[++looks] ?? IDLE_SCAN_INTERVAL_MS)
   }
   const tell = (now: Listening, last: Listening | undefined): void => {
     known = now
@@ -71,17 +71,17 @@ export function createListens(options: ListensOptions): Listens {
       uids.clear()
       for (const { holder, unitName, uid } of desired) if (holder === machineName) uids.set(unitName, uid)
       const last = running
-      running = runningOf([...uids.keys()], options.state)
+      running = runningUnitsKey([...uids.keys()], options.state)
       if (running === last) return
       looks = 0
-      lookIn(Math.max(PAUSES_MS[0] ?? 0, lookedMs + LEAST_PAUSE_MS - performance.now()))
+      lookIn(Math.max(SCAN_DELAYS_MS[0] ?? 0, lookedMs + MIN_SCAN_INTERVAL_MS - performance.now()))
     },
     of: (unitName) => (known ? { listens: known.units.get(unitName) } : {}),
   }
 }
 
 /** Excludes oneshot services, which timers may start constantly. */
-function runningOf(names: readonly string[], { observed }: ListensOptions['state']): string {
+function runningUnitsKey(names: readonly string[], { observed }: ListenerTrackerOptions['state']): string {
   return names
     .flatMap((name) => {
       const seen = observed.get(name)
@@ -96,18 +96,23 @@ interface Listening {
 }
 
 /** Start of the kernel's ephemeral port range. */
-const FIRST_PICKED_PORT = 32_768
+const FIRST_EPHEMERAL_PORT = 32_768
 
 /** A UDP client listens briefly for its response, so an ephemeral UDP port is reported only when seen twice. */
-export function steady(now: readonly ListeningSocket[], before: readonly ListeningSocket[]): ListeningSocket[] {
+export function filterTransientSockets(
+  now: readonly ListeningSocket[],
+  before: readonly ListeningSocket[],
+): ListeningSocket[] {
   return now.filter(
     (one) =>
-      one.protocol === 'TCP' || one.port < FIRST_PICKED_PORT || before.some((other) => isDeepStrictEqual(one, other)),
+      one.protocol === 'TCP' ||
+      one.port < FIRST_EPHEMERAL_PORT ||
+      before.some((other) => isDeepStrictEqual(one, other)),
   )
 }
 
 /** `names`: the units that report sockets in their own status. */
-export function sorted(
+export function groupSockets(
   sockets: readonly ListeningSocket[],
   names: ReadonlySet<string>,
   isOfPod: (container: string) => boolean,
@@ -115,7 +120,7 @@ export function sorted(
   const units = new Map<string, UnitListens>()
   const others: MachineListens = []
   const keys = new Set<string>()
-  for (const { container, unit, port, protocol, address } of sockets.toSorted(inOrder)) {
+  for (const { container, unit, port, protocol, address } of sockets.toSorted(compareSockets)) {
     const key = `${unit} ${port} ${protocol} ${address}`
     // Several processes may share a port.
     if (keys.has(key) || (container !== undefined && isOfPod(container))) continue
@@ -127,7 +132,7 @@ export function sorted(
   return { units, others: others.slice(0, MAX_MACHINE_LISTENS) }
 }
 
-function inOrder(a: ListeningSocket, b: ListeningSocket): number {
+function compareSockets(a: ListeningSocket, b: ListeningSocket): number {
   const [one, other] = [a, b].map(({ protocol, address, unit }) => `${protocol} ${address} ${unit}`) as [string, string]
   return a.port - b.port || (one < other ? -1 : Number(one > other))
 }

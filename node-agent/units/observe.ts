@@ -1,10 +1,10 @@
 /** Collects the desired and actual state into the observation that `plan` takes. */
 import { isDeepStrictEqual } from 'node:util'
 import type { Unit } from '../../crds/unit.ts'
-import { isKeptUntilStopped } from '../../crds/unit-exclusive.ts'
+import { hasStoppedFinalizer } from '../../crds/unit-exclusive.ts'
 import { isTemplate } from '../../crds/unit-name.ts'
 import { contentHash, restartHash } from '../../lib/unit-hash.ts'
-import { isFromFile, uidOf } from '../bound-objects.ts'
+import { isStaticUid, uidOf } from '../bound-objects.ts'
 import type { AgentState } from './agent-state.ts'
 import { unitNameOf } from './bound-units.ts'
 import type { UnitDriver } from './driver.ts'
@@ -50,7 +50,7 @@ export async function observe(driver: Observer, state: AgentState, now: ObserveI
     observed: state.observed,
     gates,
     hasLease: now.exclusive.term() !== undefined,
-    waiting: new Set([...state.busy, ...refusedLately(desired, state, now.nowMs)]),
+    waiting: new Set([...state.busy, ...unitsInBackoff(desired, state, now.nowMs)]),
   }
 }
 
@@ -95,20 +95,23 @@ async function readStates(driver: Observer, state: AgentState, desired: readonly
 }
 
 /** Memoizes `readUnit` by object and by the other inputs in `madeOf`. */
-const known = new WeakMap<Readonly<Unit>, { readonly madeOf: readonly unknown[]; readonly desired: DesiredUnit }>()
+const desiredCache = new WeakMap<
+  Readonly<Unit>,
+  { readonly madeOf: readonly unknown[]; readonly desired: DesiredUnit }
+>()
 
 /** Objects are immutable and every pass visits all of them, so each is rendered, hashed and validated once. */
 function desiredUnit(unit: Readonly<Unit>, driver: Observer, state: AgentState, now: ObserveInput): DesiredUnit {
   const copy = state.copies.get(uidOf(unit))
-  const madeOf = [copy, now.online, now.isWaiting(unit), takesFromOthers(unit) && now.sources]
-  const before = known.get(unit)
+  const madeOf = [copy, now.online, now.isWaiting(unit), referencesSources(unit) && now.sources]
+  const before = desiredCache.get(unit)
   if (before?.madeOf.every((part, index) => part === madeOf[index])) return before.desired
   const desired = readUnit(unit, driver, copy, now)
-  known.set(unit, { madeOf, desired })
+  desiredCache.set(unit, { madeOf, desired })
   return desired
 }
 
-function takesFromOthers({ spec }: Readonly<Unit>): boolean {
+function referencesSources({ spec }: Readonly<Unit>): boolean {
   return spec.environment !== undefined || spec.credentials !== undefined
 }
 
@@ -122,7 +125,7 @@ function readUnit(
   // Templates are installed, never started.
   const isForOthers = isTemplate(unitNameOf(unit))
   const isFenced = isExclusive(unit)
-  const missing = isWaiting(unit) ? TEMPLATE_MAY_COME : missingSources(unit, sources)
+  const missing = isWaiting(unit) ? TEMPLATE_PENDING : missingSources(unit, sources)
   const file = renderUnit(unit, sources, exclusive.dropIns(unit))
   return {
     uid: uidOf(unit),
@@ -136,7 +139,7 @@ function readUnit(
     createdAt: unit.metadata.creationTimestamp ?? '',
     holder: online && !isForOthers ? (unit.status?.machineName ?? '') : machineName,
     deleting: unit.metadata.deletionTimestamp !== undefined,
-    kept: isFromFile(uidOf(unit)) || (copy !== undefined && isSameSpec(copy, unit)),
+    kept: isStaticUid(uidOf(unit)) || (copy !== undefined && isSameSpec(copy, unit)),
     unsupported:
       unsupportedFields(unit, driver.kind) ??
       (isFenced ? exclusive.refusal(unit) : undefined) ??
@@ -147,10 +150,10 @@ function readUnit(
   }
 }
 
-const TEMPLATE_MAY_COME = { message: 'waiting for a referenced template', isPending: true }
+const TEMPLATE_PENDING = { message: 'waiting for a referenced template', isPending: true }
 
 function claimOf(unit: Readonly<Unit>): NonNullable<DesiredUnit['exclusive']> {
-  return { claimable: isKeptUntilStopped(unit), confirmed: unit.status?.fencingToken !== undefined }
+  return { claimable: hasStoppedFinalizer(unit), confirmed: unit.status?.fencingToken !== undefined }
 }
 
 function isSameSpec(copy: Readonly<Unit>, unit: Readonly<Unit>): boolean {
@@ -158,7 +161,7 @@ function isSameSpec(copy: Readonly<Unit>, unit: Readonly<Unit>): boolean {
 }
 
 /** Drops failures of specs that are no longer desired: the new spec may already be running. */
-function refusedLately(desired: readonly DesiredUnit[], state: AgentState, nowMs: number): string[] {
+function unitsInBackoff(desired: readonly DesiredUnit[], state: AgentState, nowMs: number): string[] {
   const keys = new Map(desired.map((unit) => [unit.uid, attemptKey(unit)]))
   for (const [uid, { key }] of state.refusals) if (key !== (keys.get(uid) ?? '')) state.refusals.delete(uid)
   return [...state.refusals].filter(([, { retryAtMs }]) => retryAtMs > nowMs).map(([uid]) => uid)

@@ -8,7 +8,7 @@ import type { BusAddress } from './systemd/bus.ts'
 import { defaultAddress, openSystemdDriver } from './systemd/driver.ts'
 
 /** Exists only if systemd is the init system; see sd_booted(3). */
-const BOOTED = '/run/systemd/system'
+const SYSTEMD_BOOTED_PATH = '/run/systemd/system'
 
 interface OpenUnitDriverOptions {
   readonly kind: 'auto' | 'system' | 'user' | 'process'
@@ -43,7 +43,7 @@ export async function openUnitDriver({ kind, dataDir, log }: OpenUnitDriverOptio
 
 function choose(): { readonly choice: 'system' | 'user' | 'process'; readonly reason: string } {
   const isRoot = process.getuid?.() === 0
-  const isBooted = existsSync(BOOTED)
+  const isBooted = existsSync(SYSTEMD_BOOTED_PATH)
   if (isRoot && isBooted)
     return { choice: 'system', reason: 'running as root under systemd: units run as system units' }
   if (userAddress())

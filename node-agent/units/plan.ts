@@ -4,13 +4,13 @@
  * Removal is planned one step per pass (stop, remove, release), because a service may take minutes to stop and must not
  * block other units. Its next state change triggers the next pass.
  */
-import { isMachineItself } from '../../crds/unit-name.ts'
-import { isFromFile } from '../bound-objects.ts'
+import { isEssentialHostUnit } from '../../crds/unit-name.ts'
+import { isStaticUid } from '../bound-objects.ts'
 import type { Installed, UnitRecord } from './agent-state.ts'
 import type { UnitFile } from './driver.ts'
 import type { Gate } from './exclusive.ts'
 import { isRunning, isStopping, type ObservedUnit } from './observed-unit.ts'
-import type { Missing } from './render.ts'
+import type { MissingSource } from './render.ts'
 
 /** The parts of a bound Unit that planning depends on. */
 export interface DesiredUnit {
@@ -35,7 +35,7 @@ export interface DesiredUnit {
   /** Why the driver cannot run this content. */
   readonly unsupported: string | undefined
   /** A missing source that blocks the start. */
-  readonly missing: Missing | undefined
+  readonly missing: MissingSource | undefined
   /** False for an exclusive unit while the API server is unreachable. */
   readonly startable: boolean
   /** Present for exclusive units. */
@@ -93,7 +93,7 @@ export function plan(observation: Observation): Action[] {
     records: new Map([...observation.records.values()].map((record) => [record.unitName, record])),
   }
   const actions = observation.desired.flatMap((unit) => planDesired(unit, observation, byName))
-  actions.push(...planDrops(observation, byName))
+  actions.push(...planRemovals(observation, byName))
   if (observation.online) actions.push(...planReleases(observation))
   return actions.filter((action) => !observation.waiting.has(action.uid)).toSorted(byStage)
 }
@@ -114,12 +114,12 @@ export function nameOwners(
   const oldest = new Map<string, DesiredUnit>()
   for (const unit of desired) {
     const other = oldest.get(unit.unitName)
-    if (isToBeHere(unit) && (other === undefined || isOlder(unit, other, records))) oldest.set(unit.unitName, unit)
+    if (isWanted(unit) && (other === undefined || isOlder(unit, other, records))) oldest.set(unit.unitName, unit)
   }
   return oldest
 }
 
-function isToBeHere(unit: DesiredUnit): boolean {
+function isWanted(unit: DesiredUnit): boolean {
   return unit.desiredState !== 'inactive' && !unit.deleting
 }
 
@@ -130,11 +130,11 @@ function isOlder(one: DesiredUnit, other: DesiredUnit, records: ReadonlyMap<stri
 }
 
 function planDesired(unit: DesiredUnit, observation: Observation, byName: ByName): Action[] {
-  if (!isToBeHere(unit)) return []
+  if (!isWanted(unit)) return []
   if (unit.holder === '')
-    return isClaimable(unit, observation) ? [act('claim', unit, 'scheduled here and unclaimed')] : []
+    return isClaimable(unit, observation) ? [createAction('claim', unit, 'scheduled here and unclaimed')] : []
   if (unit.holder !== observation.machineName) return []
-  const keep = unit.kept ? [] : [act('keep', unit, 'the cached object is missing or stale')]
+  const keep = unit.kept ? [] : [createAction('keep', unit, 'the cached object is missing or stale')]
   const isNameFree = (byName.records.get(unit.unitName)?.uid ?? unit.uid) === unit.uid
   if (!isNameFree || byName.owners.get(unit.unitName) !== unit || unit.unsupported !== undefined) return keep
   return [...keep, ...planRun(unit, observation)]
@@ -145,12 +145,12 @@ function planRun(unit: DesiredUnit, observation: Observation): Action[] {
   const record = observation.records.get(unit.uid)
   // A running unit is unaffected: only the next start needs the missing source.
   if (unit.missing !== undefined) return unit.desiredState === 'loaded' ? planLoaded(unit, observation) : []
-  const first = beforeGate(unit, observation)
-  if (first !== undefined) return first === 'wait' ? [] : [act(first.do, unit, first.reason)]
+  const first = planGate(unit, observation)
+  if (first !== undefined) return first === 'wait' ? [] : [createAction(first.do, unit, first.reason)]
   const install = installReason(unit, installed, record, observation.epoch)
   return [
     ...(unit.desiredState === 'loaded' ? planLoaded(unit, observation) : planLaunched(unit, observation, installed)),
-    ...(install === undefined ? [] : [act('install', unit, install)]),
+    ...(install === undefined ? [] : [createAction('install', unit, install)]),
   ]
 }
 
@@ -158,7 +158,7 @@ function planRun(unit: DesiredUnit, observation: Observation): Action[] {
  * Plans the step required by a closed gate: stop the unit if it is running (it has just become exclusive), then claim
  * it again. Returns undefined if the gate does not block the unit, and when offline, where it is not started anyway.
  */
-export function beforeGate(
+export function planGate(
   unit: Pick<DesiredUnit, 'uid' | 'unitName' | 'desiredState' | 'startable' | 'unsupported' | 'exclusive'>,
   observation: Pick<Observation, 'online' | 'hasLease' | 'gates' | 'observed'>,
 ): (Pick<Action, 'reason'> & { readonly do: 'stop' | 'claim' }) | 'wait' | undefined {
@@ -198,7 +198,9 @@ function installReason(
  */
 function planLoaded(unit: DesiredUnit, observation: Observation): Action[] {
   if (isStopping(observation.observed.get(unit.unitName))) return []
-  return observation.records.get(unit.uid)?.started === true ? [act('stop', unit, 'only loaded is desired')] : []
+  return observation.records.get(unit.uid)?.started === true
+    ? [createAction('stop', unit, 'only loaded is desired')]
+    : []
 }
 
 /**
@@ -210,10 +212,10 @@ function planLaunched(unit: DesiredUnit, observation: Observation, installed: st
   const isNew = installed !== undefined && installed !== unit.filesHash && record?.hash !== unit.hash
   const ranOld = record?.started === true && record.epoch === observation.epoch && record.hash !== unit.hash
   if (!unit.startable) return []
-  if (isNew || ranOld) return [act('restart', unit, 'content changed')]
+  if (isNew || ranOld) return [createAction('restart', unit, 'content changed')]
   if (installed !== undefined && wasStarted(record, unit, observation.epoch)) return []
   if (isStopping(observation.observed.get(unit.unitName))) return []
-  return [act('start', unit, 'launched is desired')]
+  return [createAction('start', unit, 'launched is desired')]
 }
 
 /** A unit that the agent has started once is not started again after a manual stop. */
@@ -222,13 +224,13 @@ function wasStarted(record: UnitRecord | undefined, unit: Pick<DesiredUnit, 'has
 }
 
 /** Removes installed units that are no longer desired. When offline, only static Units can cause a removal. */
-function planDrops(observation: Observation, byName: ByName): Action[] {
+function planRemovals(observation: Observation, byName: ByName): Action[] {
   const byUid = new Map(observation.desired.map((unit) => [unit.uid, unit]))
   const isDecided = ({ uid, unitName }: UnitRecord) =>
-    observation.online || isFromFile(uid) || isFromFile(byName.owners.get(unitName)?.uid ?? '')
+    observation.online || isStaticUid(uid) || isStaticUid(byName.owners.get(unitName)?.uid ?? '')
   const drops = [...observation.records.values()].filter(isDecided).flatMap((record) => {
-    const reason = dropReason(record, byUid.get(record.uid), observation, byName)
-    return reason === undefined ? [] : drop(record, reason, observation)
+    const reason = removalReason(record, byUid.get(record.uid), observation, byName)
+    return reason === undefined ? [] : planRemoval(record, reason, observation)
   })
   if (!observation.online) return drops
   const known = new Set([...byName.records.keys(), ...byName.owners.keys()])
@@ -236,12 +238,12 @@ function planDrops(observation: Observation, byName: ByName): Action[] {
   return [
     ...drops,
     ...strays.flatMap((unitName) =>
-      drop({ uid: `stray:${unitName}`, name: unitName, unitName }, 'no object', observation),
+      planRemoval({ uid: `stray:${unitName}`, name: unitName, unitName }, 'no object', observation),
     ),
   ]
 }
 
-function dropReason(
+function removalReason(
   record: UnitRecord,
   unit: DesiredUnit | undefined,
   observation: Observation,
@@ -255,12 +257,12 @@ function dropReason(
   return unit.unsupported === undefined ? undefined : 'the driver cannot run its content'
 }
 
-function drop(unit: UnitId & Partial<UnitRecord>, reason: string, observation: Observation): Action[] {
+function planRemoval(unit: UnitId & Partial<UnitRecord>, reason: string, observation: Observation): Action[] {
   const seen = observation.observed.get(unit.unitName)
   // The running unit may be the machine's own; the driver's `remove` distinguishes the two.
-  const isOurs = (unit.epoch ?? observation.epoch) === observation.epoch && !isMachineItself(unit.unitName)
+  const isOurs = (unit.epoch ?? observation.epoch) === observation.epoch && !isEssentialHostUnit(unit.unitName)
   if (isOurs && isStopping(seen)) return []
-  return [act(isOurs && isRunning(seen) ? 'stop' : 'remove', unit, reason)]
+  return [createAction(isOurs && isRunning(seen) ? 'stop' : 'remove', unit, reason)]
 }
 
 /** Releases held units that have been removed from this machine. */
@@ -268,23 +270,23 @@ function planReleases(observation: Observation): Action[] {
   const byUid = new Map(observation.desired.map((unit) => [unit.uid, unit]))
   const heldOnDisk = observation.copies.filter(({ uid }) => {
     const unit = byUid.get(uid)
-    return unit === undefined || !isToBeHere(unit) || (unit.holder !== '' && unit.holder !== observation.machineName)
+    return unit === undefined || !isWanted(unit) || (unit.holder !== '' && unit.holder !== observation.machineName)
   })
   const onDisk = new Set(observation.copies.map(({ uid }) => uid))
   const heldByName = observation.desired.filter(
-    (unit) => !isToBeHere(unit) && unit.holder === observation.machineName && !onDisk.has(unit.uid),
+    (unit) => !isWanted(unit) && unit.holder === observation.machineName && !onDisk.has(unit.uid),
   )
   return [...heldOnDisk, ...heldByName]
-    .filter((unit) => !observation.records.has(unit.uid) && !isStray(unit.unitName, observation))
-    .map((unit) => act('release', unit, 'removed from this machine'))
+    .filter((unit) => !observation.records.has(unit.uid) && !isOrphaned(unit.unitName, observation))
+    .map((unit) => createAction('release', unit, 'removed from this machine'))
 }
 
 /** Installed without a record, so it may belong to this Unit and still be running. */
-function isStray(unitName: string, { installed, records }: Observation): boolean {
+function isOrphaned(unitName: string, { installed, records }: Observation): boolean {
   return installed.has(unitName) && ![...records.values()].some((record) => record.unitName === unitName)
 }
 
-function act(verb: Verb, unit: UnitId, reason: string): Action {
+function createAction(verb: Verb, unit: UnitId, reason: string): Action {
   return { do: verb, uid: unit.uid, name: unit.name, unitName: unit.unitName, reason }
 }
 

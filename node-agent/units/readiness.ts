@@ -6,7 +6,7 @@ import type { Unit } from '../../crds/unit.ts'
 import { READY } from '../../crds/unit-conditions.ts'
 import { findCondition, type NewCondition } from '../../lib/conditions.ts'
 import { uidOf } from '../bound-objects.ts'
-import { carryOut, type Place } from '../pods/probes/handler.ts'
+import { type HandlerTarget, runHandler } from '../pods/probes/handler.ts'
 import { type Probe, startProbe } from '../pods/probes/probe.ts'
 import { runCommand } from '../serve/command.ts'
 import type { AgentState } from './agent-state.ts'
@@ -34,7 +34,7 @@ interface ReadinessOptions {
   readonly signal: AbortSignal
 }
 
-interface Asked {
+interface ActiveProbe {
   /** Probing restarts when the process or the probe settings change. */
   readonly key: string
   readonly wasReady: boolean
@@ -50,7 +50,7 @@ const UNHEALTHY: UnitEvent = { type: 'Warning', reason: 'Unhealthy' }
 
 export function createReadiness(options: ReadinessOptions): Readiness {
   const { machineName, units, state, signal } = options
-  const asked = new Map<string, Asked>()
+  const asked = new Map<string, ActiveProbe>()
   const keepTo = (uids: ReadonlySet<string>): void => {
     for (const [uid, { probe }] of asked) {
       if (uids.has(uid)) continue
@@ -71,7 +71,7 @@ export function createReadiness(options: ReadinessOptions): Readiness {
         const key = JSON.stringify([observed.mainPID, settings, unit.spec.ports])
         if (asked.get(uid)?.key === key) continue
         asked.get(uid)?.probe.stop()
-        asked.set(uid, begin(unit, observed, { settings, key }, options))
+        asked.set(uid, startUnitProbe(unit, observed, { settings, key }, options))
       }
       keepTo(running)
     },
@@ -79,39 +79,39 @@ export function createReadiness(options: ReadinessOptions): Readiness {
   }
 }
 
-function begin(
+function startUnitProbe(
   unit: Readonly<Unit>,
   { mainPID }: ObservedUnit,
   { settings, key }: { readonly settings: Settings; readonly key: string },
   options: ReadinessOptions,
-): Asked {
+): ActiveProbe {
   const { onEvent, onChange, signal } = options
   // A restarted agent keeps the reported readiness and spreads the first probes over one period.
   const isKnown = unit.status?.systemd?.mainPID === mainPID
   const wasReady = isKnown && findCondition(unit.status?.conditions, READY)?.status === 'True'
   const { initialDelaySeconds = 0, periodSeconds = 10, timeoutSeconds = 1 } = settings
-  const place = placeOf(unit)
+  const place = probeTarget(unit)
   const probe = startProbe({
     ...settings,
     firstInMs: (wasReady ? Math.random() * periodSeconds : initialDelaySeconds) * 1_000,
     isLast: () => false,
-    ask: () => carryOut(settings, place, { run: runOnMachine(options) }, timeoutSeconds * 1_000, signal),
+    ask: () => runHandler(settings, place, { run: runOnMachine(options) }, timeoutSeconds * 1_000, signal),
     onFailure: (message) => {
       now.failure = message
       onEvent(unit, UNHEALTHY, `Readiness probe failed: ${message}`)
     },
     onResult: () => onChange(uidOf(unit)),
   })
-  const now: Asked = { key, wasReady, probe, failure: '' }
+  const now: ActiveProbe = { key, wasReady, probe, failure: '' }
   return now
 }
 
-function placeOf({ metadata: { name }, spec }: Readonly<Unit>): Place {
+function probeTarget({ metadata: { name }, spec }: Readonly<Unit>): HandlerTarget {
   const ports = (spec.ports ?? []).map(({ port, ...others }) => ({ ...others, containerPort: port }))
   return { id: name, container: { name, ports }, address: LOOPBACK }
 }
 
-function condition(asked: Asked | undefined): NewCondition {
+function condition(asked: ActiveProbe | undefined): NewCondition {
   const no = (reason: string, message: string) => ({ type: READY, status: 'False', reason, message }) as const
   if (asked === undefined) return no('NotRunning', 'the unit is not running')
   const { probe, wasReady, failure } = asked

@@ -7,7 +7,7 @@
  */
 import { sleep, systemClock } from '../../lib/clock.ts'
 import type { Waker } from '../waker.ts'
-import { type AgentState, START_SHOWS_WITHIN_MS } from './agent-state.ts'
+import { type AgentState, START_VISIBLE_WITHIN_MS } from './agent-state.ts'
 import { type ApplyDeps, apply } from './apply.ts'
 import type { BoundUnits } from './bound-units.ts'
 import type { Claims } from './claims.ts'
@@ -34,14 +34,14 @@ export interface ReconcilerDeps extends Omit<ApplyDeps, 'unit'> {
   readonly onDriver: (trouble: string | undefined) => void
 }
 
-interface RoundResult {
+interface PassResult {
   /** The pass changed something, so another must observe the result immediately. */
   readonly again: boolean
   /** Maximum delay before the next pass. */
   readonly afterMs: number
 }
 
-const SLOW_MS = 10_000
+const RESYNC_MS = 10_000
 const RETRY_MS = 1_000
 /** Changes within this window share one pass. */
 const COALESCE_MS = 3
@@ -49,16 +49,16 @@ const COALESCE_MS = 3
 /** Runs until `signal` aborts. Never rejects: errors are logged, reported and retried in the next pass. */
 export async function reconcile(deps: ReconcilerDeps, waker: Waker, signal: AbortSignal): Promise<void> {
   while (!signal.aborted) {
-    const { again, afterMs } = await tryRound(deps)
+    const { again, afterMs } = await tryPass(deps)
     if (again) continue
     await waker.wait(afterMs, signal)
     await sleep(systemClock, COALESCE_MS, signal)
   }
 }
 
-async function tryRound(deps: ReconcilerDeps): Promise<RoundResult> {
+async function tryPass(deps: ReconcilerDeps): Promise<PassResult> {
   try {
-    return await round(deps)
+    return await runPass(deps)
   } catch (error) {
     deps.state.isStale = true
     const isAway = error instanceof DriverUnavailableError
@@ -68,7 +68,7 @@ async function tryRound(deps: ReconcilerDeps): Promise<RoundResult> {
   }
 }
 
-async function round(deps: ReconcilerDeps): Promise<RoundResult> {
+async function runPass(deps: ReconcilerDeps): Promise<PassResult> {
   const { driver, state, units, templates, claims, isOnline, onDriver, onRound } = deps
   const observation = await observe(driver, state, observeInput(deps))
   onDriver(undefined)
@@ -78,7 +78,7 @@ async function round(deps: ReconcilerDeps): Promise<RoundResult> {
   const unit = (uid: string) => (isOnline() ? (units.get(uid) ?? templates.get(uid)) : state.copies.get(uid))
   await apply(local, observation, { ...deps, unit })
   onRound(observation.desired)
-  return lookAgain(local, deps)
+  return scheduleNextPass(local, deps)
 }
 
 function observeInput(deps: ReconcilerDeps): ObserveInput {
@@ -103,14 +103,14 @@ function observeInput(deps: ReconcilerDeps): ObserveInput {
 }
 
 /** The manager signals when a stop completes; an immediate pass would only repeat the request. */
-function lookAgain(done: readonly Action[], { state, nowMs }: ReconcilerDeps): RoundResult {
+function scheduleNextPass(done: readonly Action[], { state, nowMs }: ReconcilerDeps): PassResult {
   const isStopping = done.some(({ do: verb }) => verb === 'stop')
   const again = done.some(({ do: verb }) => verb !== 'stop' && verb !== 'keep')
-  return { again, afterMs: Math.min(isStopping ? RETRY_MS : SLOW_MS, nextLookMs(state, nowMs())) }
+  return { again, afterMs: Math.min(isStopping ? RETRY_MS : RESYNC_MS, nextCheckMs(state, nowMs())) }
 }
 
-function nextLookMs(state: AgentState, nowMs: number): number {
+function nextCheckMs(state: AgentState, nowMs: number): number {
   const due = [...state.refusals.values()].map(({ retryAtMs }) => retryAtMs - nowMs).filter((ms) => ms > 0)
-  const starts = state.justStarted.size > 0 ? [START_SHOWS_WITHIN_MS] : []
-  return Math.max(10, Math.min(SLOW_MS, ...due, ...starts))
+  const starts = state.justStarted.size > 0 ? [START_VISIBLE_WITHIN_MS] : []
+  return Math.max(10, Math.min(RESYNC_MS, ...due, ...starts))
 }

@@ -5,11 +5,11 @@
 import { quantityNumber } from '../../crds/quantity.ts'
 import type { Unit } from '../../crds/unit.ts'
 import { CREDENTIAL_NAME, GENERATED } from '../../crds/unit-files.ts'
-import { type Limits, unlimitable } from '../../crds/unit-resources.ts'
+import { checkSupportsLimits, type Limits } from '../../crds/unit-resources.ts'
 import { hashTogether } from '../../lib/unit-hash.ts'
 import { unitNameOf } from './bound-units.ts'
 import type { DropIn, UnitDriver, UnitFile } from './driver.ts'
-import { inOrder } from './unit-directory.ts'
+import { withSortedDropIns } from './unit-directory.ts'
 import { splitUnitName } from './unit-name.ts'
 
 /** `sources` must contain every required value (see `missingSources`). Missing optional values are omitted. */
@@ -35,7 +35,7 @@ export function unsupportedFields(unit: Readonly<Unit>, driver: UnitDriver['kind
   if (taken) return `the drop-in ${taken.name} uses the prefix ${GENERATED}, which is reserved for the agent; rename it`
   const name = unitNameOf(unit)
   const isLimited = Object.keys(unit.spec.resources?.limits ?? {}).length > 0
-  const unlimited = isLimited ? unlimitable(name) : undefined
+  const unlimited = isLimited ? checkSupportsLimits(name) : undefined
   if (unlimited) return unlimited
   const odd = credentials.find((credential) => !CREDENTIAL_NAME.test(credential.name))
   if (odd) return `${JSON.stringify(odd.name)} is not a valid credential name: use letters, digits, '_', '-' and '.'`
@@ -79,7 +79,7 @@ type Absence = 'unknown' | 'no-object' | 'no-key'
 type EnvironmentVariable = NonNullable<Unit['spec']['environment']>[number]
 type Credential = NonNullable<Unit['spec']['credentials']>[number]
 
-export interface Missing {
+export interface MissingSource {
   /** Names the missing source and the next step. */
   readonly message: string
   /** The lookup is still in progress. */
@@ -87,18 +87,19 @@ export interface Missing {
 }
 
 /** Returns the first missing source that blocks the start. */
-export function missingSources({ spec }: Readonly<Unit>, sources: Sources): Missing | undefined {
+export function missingSources({ spec }: Readonly<Unit>, sources: Sources): MissingSource | undefined {
   for (const variable of spec.environment ?? []) {
     const { name, configMapKeyRef: ref } = variable
     const found = ref && sources.configMapKey(ref.name, ref.key)
     if (found && 'absent' in found && isNeeded(ref, found.absent))
-      return missing(`environment ${name}`, 'ConfigMap', ref, found)
-    const wrong = wrongValue(name, environmentValue(variable, sources) ?? '')
+      return describeMissingSource(`environment ${name}`, 'ConfigMap', ref, found)
+    const wrong = validateEnvironmentValue(name, environmentValue(variable, sources) ?? '')
     if (wrong !== undefined) return { message: `the value of environment ${name} ${wrong}`, isPending: false }
   }
   for (const { name, secretKeyRef: ref } of spec.credentials ?? []) {
     const found = sources.secretKey(ref.name, ref.key, name)
-    if ('absent' in found && isNeeded(ref, found.absent)) return missing(`credential ${name}`, 'Secret', ref, found)
+    if ('absent' in found && isNeeded(ref, found.absent))
+      return describeMissingSource(`credential ${name}`, 'Secret', ref, found)
   }
   return undefined
 }
@@ -114,12 +115,12 @@ function isNeeded({ optional }: Reference, absent: Absence | 'not-encrypted'): b
   return !optional || absent === 'unknown' || absent === 'not-encrypted'
 }
 
-function missing(
+function describeMissingSource(
   what: string,
   kind: 'ConfigMap' | 'Secret',
   { name, key }: Reference,
   { absent, why }: { readonly absent: Absence | 'not-encrypted'; readonly why?: string },
-): Missing {
+): MissingSource {
   const object = `${kind} default/${name}`
   const example = kind === 'Secret' ? 'secret generic' : 'configmap'
   const texts = {
@@ -164,7 +165,7 @@ const ESCAPES: Readonly<Record<string, string>> = {
 
 /**
  * Quotes `NAME=VALUE` as one word of an Environment= line: `%` is doubled and the escapes of systemd.syntax(7) apply.
- * `$` is not special there. The value must have passed `wrongValue`.
+ * `$` is not special there. The value must have passed `validateEnvironmentValue`.
  */
 function quoteAssignment(name: string, value: string): string {
   return `"${name}=${value.replace(/[\\"%\n\t]/g, (char) => ESCAPES[char] ?? char)}"`
@@ -176,7 +177,7 @@ const CONTROL = /[\u0000-\u0008\u000b-\u001f\u007f]/
 const MAX_BYTES = 128 * 1024
 
 /** Returns the reason if systemd would drop the variable, which it reports only in its log. */
-export function wrongValue(name: string, value: string): string | undefined {
+export function validateEnvironmentValue(name: string, value: string): string | undefined {
   const control = CONTROL.exec(value)?.[0]
   if (control !== undefined)
     return `contains the control character 0x${control.charCodeAt(0).toString(16).padStart(2, '0')}; only line feeds and tabs are allowed, so pass it as a file`
@@ -216,7 +217,7 @@ export function limitsDropIn(unitName: string, limits: Limits | undefined): read
     ...line('MemoryMax', limits?.memory, wholeNumber),
     ...line('TasksMax', limits?.tasks, wholeNumber),
   ]
-  if (lines.length === 0 || unlimitable(unitName) !== undefined) return []
+  if (lines.length === 0 || checkSupportsLimits(unitName) !== undefined) return []
   return [{ name: LIMITS_DROP_IN, content: `[${sectionOf(unitName)}]\n${lines.join('')}` }]
 }
 
@@ -241,6 +242,6 @@ function sectionOf(unitName: string): string {
 
 /** Hashes a unit file together with its drop-ins. */
 export function filesHash(file: UnitFile): string {
-  const { content, dropIns = [] } = inOrder(file)
+  const { content, dropIns = [] } = withSortedDropIns(file)
   return hashTogether(content, dropIns.length === 0 ? [] : dropIns.map(({ name, content: text }) => [name, text]))
 }

@@ -9,12 +9,12 @@ import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { Secret } from '../../crds/core/index.ts'
 import { withDeadline } from '../../lib/deadline.ts'
-import { replaceSynced, syncFolder } from '../../lib/durable-file.ts'
-import { type FollowingOptions, followObjects, valueAt } from '../following.ts'
+import { replaceSynced, syncDirectory } from '../../lib/durable-file.ts'
+import { type ObjectWatcherOptions, valueAt, watchObjectsByName } from '../following.ts'
 import { limiter } from './limiter.ts'
 import type { Sources } from './render.ts'
 
-interface SecretsOptions extends Omit<FollowingOptions<typeof Secret>, 'kind' | 'takeIn'> {
+interface SecretsOptions extends Omit<ObjectWatcherOptions<typeof Secret>, 'kind' | 'takeIn'> {
   readonly blobs: CredentialBlobs
   readonly encrypt: Encrypt
 }
@@ -26,13 +26,13 @@ export interface Secrets {
   key(use: SecretUse, online: boolean): ReturnType<Sources['secretKey']>
 }
 
-const AT_ONCE = 4
+const MAX_CONCURRENCY = 4
 
-export function followSecrets(options: SecretsOptions): Secrets {
+export function watchSecrets(options: SecretsOptions): Secrets {
   const { blobs, log } = options
   const encrypted = encryptedSecrets(options)
   let wanted: ReadonlyMap<string, readonly SecretUse[]> = new Map()
-  const following = followObjects({
+  const following = watchObjectsByName({
     ...options,
     kind: Secret,
     takeIn: async (name, object) => {
@@ -66,7 +66,7 @@ export function followSecrets(options: SecretsOptions): Secrets {
 
 /** Encrypts each use once per version and agent run: nothing on disk may reveal whether a value is unchanged. */
 function encryptedSecrets({ blobs, encrypt, signal }: SecretsOptions) {
-  const limit = limiter(AT_ONCE)
+  const limit = limiter(MAX_CONCURRENCY)
   const versions = new Map<string, string>()
   const failures = new Map<string, string>()
   const holds = (use: SecretUse, object: Readonly<Secret>) => versions.get(useId(use)) === versionOf(object)
@@ -137,7 +137,7 @@ export async function openCredentialBlobs(dataDir: string): Promise<CredentialBl
       oneByOne(async () => {
         await mkdir(folder, { recursive: true, mode: 0o700 })
         await replaceSynced(pathOf(use), blob)
-        await syncFolder(folder)
+        await syncDirectory(folder)
         present.add(fileOf(use))
       }),
     keepTo: (uses) =>
@@ -174,7 +174,7 @@ export const encryptForHost: Encrypt = (credential, plain, signal) =>
     const args = ['encrypt', '--with-key=host', `--name=${credential}`, '-', '-']
     const child = spawn('systemd-creds', args, { stdio: ['pipe', 'pipe', 'pipe'], signal: within })
     const exit = new Promise<number | null>((resolve, reject) => {
-      child.once('error', (error) => reject(explained(error)))
+      child.once('error', (error) => reject(explainSpawnError(error)))
       child.once('close', resolve)
     })
     // A child that exits early closes the pipe; its stderr is the more useful error.
@@ -185,7 +185,7 @@ export const encryptForHost: Encrypt = (credential, plain, signal) =>
     return blob
   })
 
-function explained(error: Error): Error {
+function explainSpawnError(error: Error): Error {
   const isMissing = (error as NodeJS.ErrnoException).code === 'ENOENT'
   return isMissing ? new Error('systemd-creds is not installed; it requires systemd 250 or later') : error
 }

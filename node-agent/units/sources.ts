@@ -4,17 +4,17 @@ import type { Logger } from 'pino'
 import { type ConfigMap, ConfigMap as ConfigMapKind } from '../../crds/core/index.ts'
 import type { Unit } from '../../crds/unit.ts'
 import type { ApiReader } from '../../lib/client.ts'
-import { type Copies, openCopies } from '../copies.ts'
-import { type FollowingOptions, followObjects, valueAt } from '../following.ts'
+import { type ObjectCache, openObjectCache } from '../copies.ts'
+import { type ObjectWatcherOptions, valueAt, watchObjectsByName } from '../following.ts'
 import type { Sources } from './render.ts'
 import {
   type Encrypt,
   encryptForHost,
-  followSecrets,
   openCredentialBlobs,
   type Secrets,
   type SecretUse,
   useId,
+  watchSecrets,
 } from './secrets.ts'
 
 interface UnitSourcesOptions {
@@ -40,7 +40,7 @@ export interface UnitSources {
 /** Loads the disk cache of a previous agent. Requests nothing until a unit needs it. */
 export async function openUnitSources(options: UnitSourcesOptions): Promise<UnitSources> {
   const { client, dataDir, wake, log, signal, readsSecrets, encrypt = encryptForHost } = options
-  const copies = openCopies<ConfigMap>(dataDir, 'ConfigMap')
+  const copies = openObjectCache<ConfigMap>(dataDir, 'ConfigMap')
   const kept = await copies.load((file, error) => log.error({ file, err: error }, 'skipping unreadable cached object'))
   const blobs = await openCredentialBlobs(dataDir)
   let answer: { readonly online: boolean; readonly sources: Sources } | undefined
@@ -49,12 +49,12 @@ export async function openUnitSources(options: UnitSourcesOptions): Promise<Unit
     wake()
   }
   const shared = { client, namespace: 'default', log, signal, onChange }
-  const configMaps = followConfigMaps({ ...shared, copies, kept })
-  const secrets = followSecrets({ ...shared, blobs, encrypt })
-  let needs: Needs | undefined
+  const configMaps = watchConfigMaps({ ...shared, copies, kept })
+  const secrets = watchSecrets({ ...shared, blobs, encrypt })
+  let needs: SourceReferences | undefined
   return {
     of(units, online) {
-      const now = needsOf(units)
+      const now = collectSourceReferences(units)
       if (!isDeepStrictEqual(now, needs)) {
         needs = now
         answer = undefined
@@ -75,13 +75,13 @@ function sourcesOf(configMaps: ConfigMaps, secrets: Secrets, online: boolean): S
 }
 
 /** The ConfigMaps and Secrets that units reference, all in namespace `default`. */
-interface Needs {
+interface SourceReferences {
   readonly configMaps: ReadonlySet<string>
   /** By Secret name, without duplicates. */
   readonly secrets: ReadonlyMap<string, readonly SecretUse[]>
 }
 
-export function needsOf(units: Iterable<Readonly<Unit>>): Needs {
+export function collectSourceReferences(units: Iterable<Readonly<Unit>>): SourceReferences {
   const configMaps = new Set<string>()
   const uses = new Map<string, SecretUse>()
   for (const { spec } of units) {
@@ -97,8 +97,8 @@ export function needsOf(units: Iterable<Readonly<Unit>>): Needs {
 }
 
 /** Referenced ConfigMaps are cached on disk so that the machine can boot without a server. */
-interface ConfigMapsOptions extends Omit<FollowingOptions<typeof ConfigMapKind>, 'kind' | 'takeIn'> {
-  readonly copies: Copies<ConfigMap>
+interface ConfigMapsOptions extends Omit<ObjectWatcherOptions<typeof ConfigMapKind>, 'kind' | 'takeIn'> {
+  readonly copies: ObjectCache<ConfigMap>
   readonly kept: ReadonlyMap<string, ConfigMap>
 }
 
@@ -109,7 +109,7 @@ interface ConfigMaps {
   key(name: string, key: string, online: boolean): ReturnType<Sources['configMapKey']>
 }
 
-function followConfigMaps({ copies, kept, ...options }: ConfigMapsOptions): ConfigMaps {
+function watchConfigMaps({ copies, kept, ...options }: ConfigMapsOptions): ConfigMaps {
   const byName = new Map([...kept.values()].map((copy) => [copy.metadata.name, copy]))
   const forget = async (name: string, uid: string | undefined): Promise<void> => {
     const old = byName.get(name)
@@ -117,7 +117,7 @@ function followConfigMaps({ copies, kept, ...options }: ConfigMapsOptions): Conf
     byName.delete(name)
     await copies.forget([old.metadata.uid])
   }
-  const following = followObjects({
+  const following = watchObjectsByName({
     ...options,
     kind: ConfigMapKind,
     takeIn: async (name, object) => {

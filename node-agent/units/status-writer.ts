@@ -14,14 +14,14 @@ import type { AgentState } from './agent-state.ts'
 import { type BoundUnits, unitNameOf } from './bound-units.ts'
 import { claimPatch, type PatchOperation } from './claims.ts'
 import type { UnitDriver } from './driver.ts'
-import { createIgnored, type Ignored } from './ignored.ts'
+import { createIgnoredSettingsChecker, type IgnoredSettingsChecker } from './ignored.ts'
 import { limiter } from './limiter.ts'
-import { createListens, type Listens, type ListensOptions } from './listens.ts'
+import { createListenerTracker, type ListenerTracker, type ListenerTrackerOptions } from './listens.ts'
 import { type DesiredUnit, nameOwners } from './plan.ts'
 import { createReadiness, type Readiness } from './readiness.ts'
-import { eventOf, reportOf, type UnitEvent, type UnitReport } from './status.ts'
+import { buildUnitReport, eventForTransition, type UnitEvent, type UnitReport } from './status.ts'
 
-interface StatusWriterDeps extends Pick<ListensOptions, 'isOfPod' | 'onOthers'> {
+interface StatusWriterDeps extends Pick<ListenerTrackerOptions, 'isOfPod' | 'onOthers'> {
   readonly client: Pick<ApiClient, 'patch'>
   readonly driver: Pick<UnitDriver, 'explain' | 'ignored' | 'kind' | 'listening'>
   readonly machineName: string
@@ -39,7 +39,7 @@ interface StatusWriter {
   idle(): Promise<void>
 }
 
-const AT_ONCE = 16
+const MAX_CONCURRENCY = 16
 const COALESCE_MS = 20
 const MIN_INTERVAL_MS = 250
 const RETRY_MS = 1_000
@@ -48,12 +48,12 @@ const CLAIMS_FIRST_MS = 300
 const CLAIMS_POLL_MS = 25
 
 export function createStatusWriter(deps: StatusWriterDeps): StatusWriter {
-  const limit = limiter(AT_ONCE)
+  const limit = limiter(MAX_CONCURRENCY)
   const timers = new Map<string, NodeJS.Timeout>()
   const writing = new Map<string, Promise<void>>()
   const again = new Set<string>()
   const lastWriteMs = new Map<string, number>()
-  const reports = reportsOf(deps)
+  const reports = createReportTracker(deps)
 
   const schedule = (uid: string, afterMs: number): void => {
     if (deps.signal.aborted || timers.has(uid)) return
@@ -89,7 +89,7 @@ export function createStatusWriter(deps: StatusWriterDeps): StatusWriter {
     const sinceMs = performance.now() - (lastWriteMs.get(uid) ?? Number.NEGATIVE_INFINITY)
     schedule(uid, Math.max(COALESCE_MS, MIN_INTERVAL_MS - sinceMs))
   }
-  const askers = askersOf(deps, writeSoon)
+  const askers = createStatusSources(deps, writeSoon)
   return {
     update: (desired) => {
       askers.readiness.follow(desired)
@@ -115,7 +115,7 @@ function claimsFirst({ busy }: AgentState): () => boolean {
 type ReportParts = readonly unknown[]
 
 /** Tracks the reports of the units that this machine held in the last pass. */
-function reportsOf({ state, machineName }: StatusWriterDeps) {
+function createReportTracker({ state, machineName }: StatusWriterDeps) {
   let held: ReadonlyMap<string, DesiredUnit> = new Map()
   let owners: ReadonlyMap<string, DesiredUnit> = new Map()
   let parts: ReadonlyMap<string, ReportParts> = new Map()
@@ -138,24 +138,24 @@ function reportsOf({ state, machineName }: StatusWriterDeps) {
     /** Undefined if the unit is gone, not held or not yet started. */
     of(uid: string): UnitReport | undefined {
       const unit = held.get(uid)
-      return unit && reportOf(unit, owners.get(unit.unitName), state)
+      return unit && buildUnitReport(unit, owners.get(unit.unitName), state)
     },
   }
 }
 
 /** Sources of status other than the service manager's unit state. */
-interface Askers {
-  readonly ignored: Ignored
+interface StatusSources {
+  readonly ignored: IgnoredSettingsChecker
   readonly readiness: Readiness
-  readonly listens: Listens
+  readonly listens: ListenerTracker
 }
 
 /** `onNews` is called when the status of a unit needs an update. */
-function askersOf(deps: StatusWriterDeps, onNews: (uid: string) => void): Askers {
+function createStatusSources(deps: StatusWriterDeps, onNews: (uid: string) => void): StatusSources {
   return {
-    ignored: createIgnored({ ...deps, onKnown: onNews }),
+    ignored: createIgnoredSettingsChecker({ ...deps, onKnown: onNews }),
     readiness: createReadiness({ ...deps, onChange: onNews }),
-    listens: createListens({ ...deps, onChange: onNews }),
+    listens: createListenerTracker({ ...deps, onChange: onNews }),
   }
 }
 
@@ -163,10 +163,10 @@ function askersOf(deps: StatusWriterDeps, onNews: (uid: string) => void): Askers
 async function writeStatus(
   uid: string,
   reportNow: UnitReport | undefined,
-  { ignored, readiness, listens }: Askers,
+  { ignored, readiness, listens }: StatusSources,
   deps: StatusWriterDeps,
 ): Promise<boolean> {
-  const report = await explained(reportNow, uid, deps)
+  const report = await addExplanation(reportNow, uid, deps)
   const found = deps.units.get(uid)
   if (report === undefined || found === undefined) return false
   const { name } = found.metadata
@@ -187,12 +187,12 @@ async function writeStatus(
   if (body === undefined) return false
   const before = findCondition(unit.status?.conditions, ACTIVE)?.reason
   await send(body)
-  const event = eventOf(before, report.active.reason)
+  const event = eventForTransition(before, report.active.reason)
   if (event) deps.onEvent(unit, event, report.active.message)
   return true
 }
 
-async function explained(
+async function addExplanation(
   report: UnitReport | undefined,
   uid: string,
   { driver, units }: StatusWriterDeps,
@@ -219,7 +219,7 @@ export function statusPatch(
   if (status === undefined || status.machineName !== machineName) return undefined
   // Drop the Ready condition when the probe is removed.
   const before = status.conditions?.filter(({ type }) => type !== READY || unit.spec.readinessProbe !== undefined)
-  const said = [activeOf(report, unit), ...also].filter((one) => one !== undefined)
+  const said = [activeCondition(report, unit), ...also].filter((one) => one !== undefined)
   const conditions = said.reduce((list, one) => setCondition(list, one, now), before ?? [])
   // Clear the token before removing the fence: while it is set, controllers assume that the machine fences the unit.
   const isFreed = unit.spec.failover !== 'exclusive' && status.fencingToken !== undefined
@@ -238,15 +238,15 @@ export function statusPatch(
 }
 
 /** Preserves the reported reason for an inactive unit after the agent and the manager have lost it. */
-function activeOf({ active, isGuess, generation }: UnitReport, { status }: Readonly<Unit>): NewCondition {
+function activeCondition({ active, isGuess, generation }: UnitReport, { status }: Readonly<Unit>): NewCondition {
   const about = { type: ACTIVE, ...(generation === undefined ? {} : { observedGeneration: generation }) }
   const before = findCondition(status?.conditions, ACTIVE)
   const isKnown = isGuess && before?.status === 'False' && before.observedGeneration === generation
-  if (!isKnown || !AT_REST.has(before.reason)) return { ...about, ...active }
+  if (!isKnown || !INACTIVE_REASONS.has(before.reason)) return { ...about, ...active }
   return { ...about, status: before.status, reason: before.reason, message: before.message }
 }
 
-const AT_REST: ReadonlySet<string> = new Set<ActiveReason>(['Completed', 'Exited', 'Skipped'])
+const INACTIVE_REASONS: ReadonlySet<string> = new Set<ActiveReason>(['Completed', 'Exited', 'Skipped'])
 
 function change(field: string, before: unknown, after: unknown): PatchOperation[] {
   // Servers may reorder keys.

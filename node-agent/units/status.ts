@@ -16,7 +16,7 @@ interface ActiveVerdict {
   readonly message: string
 }
 
-export interface UnitFacts {
+export interface UnitReportInput {
   readonly unit: DesiredUnit
   readonly observed: ObservedUnit | undefined
   readonly record: UnitRecord | undefined
@@ -47,14 +47,18 @@ export interface UnitReport {
  * Builds the report for a held unit; `owner` is the Unit entitled to its name. Returns undefined while the first start
  * is pending.
  */
-export function reportOf(unit: DesiredUnit, owner: DesiredUnit | undefined, state: AgentState): UnitReport | undefined {
+export function buildUnitReport(
+  unit: DesiredUnit,
+  owner: DesiredUnit | undefined,
+  state: AgentState,
+): UnitReport | undefined {
   const takenBy = owner === undefined || owner.uid === unit.uid ? undefined : owner.name
   const record = state.records.get(unit.uid)
   const refused = state.refusals.get(unit.uid)
   const refusal = refused?.isAboutRunning ? refused.text : undefined
   const isWaiting = unit.missing !== undefined && !unit.missing.isPending
   const isDecided = unit.unsupported !== undefined || takenBy !== undefined || refusal !== undefined || isWaiting
-  if (!isDecided && isOnItsWay(unit, state)) return undefined
+  if (!isDecided && isStartPending(unit, state)) return undefined
   return report({
     ...{ unit, record, refusal, takenBy },
     observed: state.observed.get(unit.unitName),
@@ -62,7 +66,7 @@ export function reportOf(unit: DesiredUnit, owner: DesiredUnit | undefined, stat
   })
 }
 
-function isOnItsWay(unit: DesiredUnit, { records, observed, justStarted }: AgentState): boolean {
+function isStartPending(unit: DesiredUnit, { records, observed, justStarted }: AgentState): boolean {
   const record = records.get(unit.uid)
   if (record === undefined) return unit.desiredState !== 'inactive'
   const isStartDue = unit.desiredState === 'launched' && !record.started
@@ -71,7 +75,7 @@ function isOnItsWay(unit: DesiredUnit, { records, observed, justStarted }: Agent
 
 const BAD_LOAD_STATES = new Set(['not-found', 'bad-setting', 'error', 'masked'])
 
-export function report(facts: UnitFacts): UnitReport {
+export function report(facts: UnitReportInput): UnitReport {
   const isHere = facts.installedHash !== undefined && facts.takenBy === undefined
   const active = verdict(facts, isHere)
   return {
@@ -86,18 +90,19 @@ export function report(facts: UnitFacts): UnitReport {
 }
 
 /** A stopping unit stays `launched` until it has stopped, because fleetctl waits for that transition. */
-function isLaunched({ record, observed }: UnitFacts): boolean {
+function isLaunched({ record, observed }: UnitReportInput): boolean {
   return record?.started === true || isStopping(observed)
 }
 
-function verdict(facts: UnitFacts, isHere: boolean): ActiveVerdict {
+function verdict(facts: UnitReportInput, isHere: boolean): ActiveVerdict {
   const { unit, observed, refusal, takenBy } = facts
-  if (unit.unsupported !== undefined) return no('NotSupported', unit.unsupported)
-  if (takenBy !== undefined) return no('Refused', `the name ${unit.unitName} belongs to the older Unit ${takenBy} here`)
-  if (refusal !== undefined) return no('Refused', notingThatItRuns(withHint(refusal, unit.unitName), facts))
-  if (waits(facts)) return no('ConfigMissing', missingText(facts))
-  if (!isHere || observed === undefined) return no('Stopped', isHere ? 'not running' : 'not installed yet')
-  if (BAD_LOAD_STATES.has(observed.loadState)) return no('Refused', `the unit file is ${observed.loadState}`)
+  if (unit.unsupported !== undefined) return activeFalse('NotSupported', unit.unsupported)
+  if (takenBy !== undefined)
+    return activeFalse('Refused', `the name ${unit.unitName} belongs to the older Unit ${takenBy} here`)
+  if (refusal !== undefined) return activeFalse('Refused', appendStillRunning(withHint(refusal, unit.unitName), facts))
+  if (isBlockedBySource(facts)) return activeFalse('ConfigMissing', missingText(facts))
+  if (!isHere || observed === undefined) return activeFalse('Stopped', isHere ? 'not running' : 'not installed yet')
+  if (BAD_LOAD_STATES.has(observed.loadState)) return activeFalse('Refused', `the unit file is ${observed.loadState}`)
   return byActiveState(observed, facts)
 }
 
@@ -109,57 +114,65 @@ function withHint(refusal: string, unitName: string): string {
 }
 
 /** A unit that is already running with the same spec is not blocked, and reports its own state. */
-function waits({ unit, record, observed }: UnitFacts): boolean {
+function isBlockedBySource({ unit, record, observed }: UnitReportInput): boolean {
   if (unit.missing === undefined || unit.missing.isPending) return false
   return record?.hash !== unit.hash || !record.started || !isRunning(observed)
 }
 
-function missingText(facts: UnitFacts): string {
-  return notingThatItRuns(facts.unit.missing?.message ?? '', facts)
+function missingText(facts: UnitReportInput): string {
+  return appendStillRunning(facts.unit.missing?.message ?? '', facts)
 }
 
 /** A rejected update does not stop the running unit. */
-function notingThatItRuns(text: string, { observed }: UnitFacts): string {
+function appendStillRunning(text: string, { observed }: UnitReportInput): string {
   if (observed === undefined || !isRunning(observed)) return text
   const process = observed.mainPID > 0 ? ` as process ${observed.mainPID}` : ''
   return `${text.replace(/\.$/, '')}; the previous version is still running${process}`
 }
 
-function byActiveState(seen: ObservedUnit, facts: UnitFacts): ActiveVerdict {
+function byActiveState(seen: ObservedUnit, facts: UnitReportInput): ActiveVerdict {
   switch (seen.activeState) {
     case 'active':
-      return seen.subState === 'exited' ? yes('Completed', 'finished successfully and remains active') : running(seen)
+      return seen.subState === 'exited'
+        ? activeTrue('Completed', 'finished successfully and remains active')
+        : running(seen)
     case 'reloading':
     case 'refreshing':
       return running(seen)
     case 'activating':
-      return no('Starting', seen.subState === 'auto-restart' ? restarting(seen) : `starting (${seen.subState})`)
+      return activeFalse(
+        'Starting',
+        seen.subState === 'auto-restart' ? restarting(seen) : `starting (${seen.subState})`,
+      )
     case 'deactivating':
-      return no('Stopped', `stopping (${seen.subState})`)
+      return activeFalse('Stopped', `stopping (${seen.subState})`)
     case 'failed':
-      return no('Failed', `failed: ${seen.result}${exitText(seen)}`)
+      return activeFalse('Failed', `failed: ${seen.result}${exitText(seen)}`)
     default:
-      return atRest(seen, facts)
+      return inactiveVerdict(seen, facts)
   }
 }
 
 function running(seen: ObservedUnit): ActiveVerdict {
-  if (seen.mainPID > 0) return yes('Running', `running as process ${seen.mainPID}`)
+  if (seen.mainPID > 0) return activeTrue('Running', `running as process ${seen.mainPID}`)
   // A busy mount that fails to be replaced stays mounted.
-  return yes('Running', isWell(seen) ? seen.subState : `${seen.subState}; its last change failed: ${seen.result}`)
+  return activeTrue(
+    'Running',
+    isHealthy(seen) ? seen.subState : `${seen.subState}; its last change failed: ${seen.result}`,
+  )
 }
 
-function isWell({ result }: ObservedUnit): boolean {
+function isHealthy({ result }: ObservedUnit): boolean {
   return result === 'success' || result === ''
 }
 
-function atRest(seen: ObservedUnit, { unit, record }: UnitFacts): ActiveVerdict {
-  if (unit.desiredState === 'loaded') return no('Stopped', 'loaded, not started')
-  if (!record?.started) return no('Stopped', 'not started yet')
-  if (seen.jobResult !== undefined) return no('Failed', describeJobResult(seen.jobResult))
-  if (!isWell(seen) && seen.rest?.how !== 'skipped') return no('Stopped', `not started: ${seen.result}`)
+function inactiveVerdict(seen: ObservedUnit, { unit, record }: UnitReportInput): ActiveVerdict {
+  if (unit.desiredState === 'loaded') return activeFalse('Stopped', 'loaded, not started')
+  if (!record?.started) return activeFalse('Stopped', 'not started yet')
+  if (seen.jobResult !== undefined) return activeFalse('Failed', describeJobResult(seen.jobResult))
+  if (!isHealthy(seen) && seen.rest?.how !== 'skipped') return activeFalse('Stopped', `not started: ${seen.result}`)
   const rest = seen.rest ?? { how: 'stopped' }
-  return no(REASONS[rest.how], describeRest(rest))
+  return activeFalse(REASONS[rest.how], describeRest(rest))
 }
 
 const REASONS: Readonly<Record<Rest['how'], ActiveReason>> = {
@@ -177,11 +190,11 @@ function exitText(seen: ObservedUnit): string {
   return seen.exitStatus === 0 ? '' : `, exit status ${seen.exitStatus}`
 }
 
-function yes(reason: ActiveReason, message: string): ActiveVerdict {
+function activeTrue(reason: ActiveReason, message: string): ActiveVerdict {
   return { status: 'True', reason, message }
 }
 
-function no(reason: ActiveReason, message: string): ActiveVerdict {
+function activeFalse(reason: ActiveReason, message: string): ActiveVerdict {
   return { status: 'False', reason, message }
 }
 
@@ -206,7 +219,7 @@ const EVENTS: Readonly<Record<ActiveReason, UnitEvent | undefined>> = {
 }
 
 /** The Event for a change of the Active reason. A unit that never ran emits no Stopped event. */
-export function eventOf(before: string | undefined, after: ActiveReason): UnitEvent | undefined {
+export function eventForTransition(before: string | undefined, after: ActiveReason): UnitEvent | undefined {
   if (before === after) return undefined
   if (after === 'Stopped' && before !== 'Running') return undefined
   return EVENTS[after]

@@ -4,13 +4,13 @@
  */
 import type { Logger } from 'pino'
 import { Unit } from '../../crds/unit.ts'
-import { isMachineItself, isTemplate } from '../../crds/unit-name.ts'
+import { isEssentialHostUnit, isTemplate } from '../../crds/unit-name.ts'
 import { parseUnit, UnitFileError, type UnitSections } from '../../crds/unit-syntax.ts'
-import { staysAtServer } from '../../crds/unit-template.ts'
+import { checkOnDemandTemplate } from '../../crds/unit-template.ts'
 import type { ApiReader } from '../../lib/client.ts'
 import { sleep, systemClock } from '../../lib/clock.ts'
 import { uidOf } from '../bound-objects.ts'
-import { followObjects } from '../following.ts'
+import { watchObjectsByName } from '../following.ts'
 import { unitNameOf } from './bound-units.ts'
 import { isUnitName, splitUnitName } from './unit-name.ts'
 
@@ -30,16 +30,16 @@ interface TemplatesOptions {
 }
 
 /** How long a start waits for a referenced template that does not exist. */
-const MAY_COME_MS = 1_000
+const TEMPLATE_WAIT_MS = 1_000
 
-export function followTemplates({ client, wake, log, signal }: TemplatesOptions): Templates {
-  const following = followObjects({ client, kind: Unit, takeIn: async () => {}, onChange: wake, log, signal })
+export function watchTemplates({ client, wake, log, signal }: TemplatesOptions): Templates {
+  const following = watchObjectsByName({ client, kind: Unit, takeIn: async () => {}, onChange: wake, log, signal })
   const waiting = new Set<string>()
   const absent = new Set<string>()
   let needed: ReadonlyMap<string, Readonly<Unit>> = new Map()
   const waitFor = async (name: string): Promise<void> => {
     waiting.add(name)
-    await sleep(systemClock, MAY_COME_MS, signal)
+    await sleep(systemClock, TEMPLATE_WAIT_MS, signal)
     waiting.delete(name)
     absent.add(name)
     wake()
@@ -49,19 +49,19 @@ export function followTemplates({ client, wake, log, signal }: TemplatesOptions)
     const known = following.get(name)
     const object = known.told ? known.object : copies.get(name)
     if (object === undefined && !absent.has(name) && !waiting.has(name)) void waitFor(name)
-    return object !== undefined && isBrought(object) ? object : undefined
+    return object !== undefined && isInstallableTemplate(object) ? object : undefined
   }
   return {
     neededBy(units, copies) {
-      const before = new Map([...copies].filter(isBrought).map((copy) => [unitNameOf(copy), copy]))
-      const names = new Set(units.flatMap(templatesOf))
+      const before = new Map([...copies].filter(isInstallableTemplate).map((copy) => [unitNameOf(copy), copy]))
+      const names = new Set(units.flatMap(referencedTemplates))
       const found = new Map<string, Readonly<Unit>>()
       // The set grows during iteration.
       for (const name of names) {
         const template = find(name, before)
         if (template === undefined) continue
         found.set(uidOf(template), template)
-        for (const next of templatesOf(template)) names.add(next)
+        for (const next of referencedTemplates(template)) names.add(next)
       }
       following.keepTo(names)
       for (const name of absent) if (!names.has(name)) absent.delete(name)
@@ -69,7 +69,7 @@ export function followTemplates({ client, wake, log, signal }: TemplatesOptions)
       return [...found.values()]
     },
     get: (uid) => needed.get(uid),
-    isWaiting: (unit) => templatesOf(unit).some((name) => waiting.has(name) && !isKnown(name, needed)),
+    isWaiting: (unit) => referencedTemplates(unit).some((name) => waiting.has(name) && !isKnown(name, needed)),
   }
 }
 
@@ -77,19 +77,19 @@ function isKnown(name: string, needed: ReadonlyMap<string, Readonly<Unit>>): boo
   return [...needed.values()].some((template) => unitNameOf(template) === name)
 }
 
-function isBrought(unit: Readonly<Unit>): boolean {
+function isInstallableTemplate(unit: Readonly<Unit>): boolean {
   const isOne = isTemplate(unitNameOf(unit)) && unit.spec.replicas === undefined
-  return isOne && unit.metadata.deletionTimestamp === undefined && staysAtServer(unit.spec) === undefined
+  return isOne && unit.metadata.deletionTimestamp === undefined && checkOnDemandTemplate(unit.spec) === undefined
 }
 
-const named = new WeakMap<Readonly<Unit>, readonly string[]>()
+const referenceCache = new WeakMap<Readonly<Unit>, readonly string[]>()
 
 /** Memoized, since objects are immutable. */
-function templatesOf(unit: Readonly<Unit>): readonly string[] {
-  const before = named.get(unit)
+function referencedTemplates(unit: Readonly<Unit>): readonly string[] {
+  const before = referenceCache.get(unit)
   if (before !== undefined) return before
   const names = readTemplates(unit)
-  named.set(unit, names)
+  referenceCache.set(unit, names)
   return names
 }
 
@@ -109,7 +109,7 @@ function readTemplates(unit: Readonly<Unit>): readonly string[] {
   const implied = STARTED_BY_NAME.has(type) && isSplit ? [`${prefix}@.service`] : []
   const asked = words.filter((word) => /[@%]/.test(word)).map((word) => templateOf(withSpecifiers(word, own)))
   return [...new Set([...asked, ...implied])].filter(
-    (name) => isUnitName(name) && name !== own && !isMachineItself(name),
+    (name) => isUnitName(name) && name !== own && !isEssentialHostUnit(name),
   )
 }
 

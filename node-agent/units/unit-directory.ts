@@ -8,7 +8,7 @@ import { join } from 'node:path'
 import type { DropIn, UnitFile } from './driver.ts'
 import { isUnitName } from './unit-name.ts'
 
-export type Written = 'new' | 'changed' | 'same'
+export type WriteResult = 'new' | 'changed' | 'same'
 
 export interface UnitDirectory {
   pathOf(name: string): string
@@ -17,7 +17,7 @@ export interface UnitDirectory {
   /** A directory for per-unit notes, by unit name. */
   readonly notes: string
   /** Names must have passed `isUnitName`. Removes obsolete drop-ins and reports whether each unit changed. */
-  write(files: readonly UnitFile[]): Promise<ReadonlyMap<string, Written>>
+  write(files: readonly UnitFile[]): Promise<ReadonlyMap<string, WriteResult>>
   remove(names: readonly string[]): Promise<void>
   names(): Promise<readonly string[]>
   /** Reads all installed units, or those among `names`. */
@@ -55,7 +55,10 @@ export async function openUnitDirectory(dir: string): Promise<UnitDirectory> {
             const before = found.has(file.name)
               ? await readUnit(dir, file.name, found.has(file.name + SUFFIX))
               : undefined
-            return [file.name, await writeUnit(dir, inOrder(file), before, found.has(file.name + SUFFIX))] as const
+            return [
+              file.name,
+              await writeUnit(dir, withSortedDropIns(file), before, found.has(file.name + SUFFIX)),
+            ] as const
           }),
         ),
       )
@@ -69,7 +72,7 @@ export async function openUnitDirectory(dir: string): Promise<UnitDirectory> {
 }
 
 /** Returns a message if a drop-in name is invalid or duplicated. */
-export function badDropIn({ dropIns = [] }: UnitFile): string | undefined {
+export function validateDropIns({ dropIns = [] }: UnitFile): string | undefined {
   const names = dropIns.map(({ name }) => name)
   const wrong = names.find((name) => !DROP_IN_NAME.test(name))
   if (wrong !== undefined)
@@ -79,20 +82,20 @@ export function badDropIn({ dropIns = [] }: UnitFile): string | undefined {
 }
 
 /** Sorts drop-ins bytewise, as systemd reads them. Omits the field if there are none. */
-export function inOrder({ name, content, dropIns = [] }: UnitFile): UnitFile {
+export function withSortedDropIns({ name, content, dropIns = [] }: UnitFile): UnitFile {
   if (dropIns.length === 0) return { name, content }
   return { name, content, dropIns: dropIns.toSorted((one, other) => (one.name < other.name ? -1 : 1)) }
 }
 
 export function isSameFile(one: UnitFile, other: UnitFile): boolean {
-  const [left = [], right = []] = [inOrder(one).dropIns, inOrder(other).dropIns]
+  const [left = [], right = []] = [withSortedDropIns(one).dropIns, withSortedDropIns(other).dropIns]
   if (one.content !== other.content || left.length !== right.length) return false
   return left.every(({ name, content }, index) => name === right[index]?.name && content === right[index]?.content)
 }
 
 async function readUnit(dir: string, name: string, hasDropIns: boolean): Promise<UnitFile> {
   const content = await readFile(join(dir, name), 'utf8')
-  return inOrder({ name, content, dropIns: hasDropIns ? await readDropIns(join(dir, name + SUFFIX)) : [] })
+  return withSortedDropIns({ name, content, dropIns: hasDropIns ? await readDropIns(join(dir, name + SUFFIX)) : [] })
 }
 
 async function readDropIns(folder: string): Promise<DropIn[]> {
@@ -106,16 +109,16 @@ async function writeUnit(
   file: UnitFile,
   before: UnitFile | undefined,
   hasFolder: boolean,
-): Promise<Written> {
+): Promise<WriteResult> {
   if (before !== undefined && isSameFile(before, file)) return 'same'
-  if (before?.content !== file.content) await put(dir, file.name, file.content)
+  if (before?.content !== file.content) await writeAtomically(dir, file.name, file.content)
   await writeDropIns(join(dir, file.name + SUFFIX), file.dropIns ?? [], hasFolder)
   return before === undefined ? 'new' : 'changed'
 }
 
 async function writeDropIns(folder: string, dropIns: readonly DropIn[], hasFolder: boolean): Promise<void> {
   if (dropIns.length > 0) await mkdir(folder, { recursive: true, mode: 0o755 })
-  await Promise.all(dropIns.map(({ name, content }) => put(folder, name, content)))
+  await Promise.all(dropIns.map(({ name, content }) => writeAtomically(folder, name, content)))
   if (!hasFolder) return
   const wanted = new Set(dropIns.map(({ name }) => name))
   const strays = (await readdir(folder)).filter((name) => !wanted.has(name))
@@ -124,7 +127,7 @@ async function writeDropIns(folder: string, dropIns: readonly DropIn[], hasFolde
 }
 
 /** A leading dot keeps half-written files out of `read` (no unit name starts with one) and away from systemd. */
-async function put(folder: string, name: string, content: string): Promise<void> {
+async function writeAtomically(folder: string, name: string, content: string): Promise<void> {
   const beside = join(folder, `.${name}`)
   await writeFile(beside, content, { mode: 0o644 })
   await rename(beside, join(folder, name))

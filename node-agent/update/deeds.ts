@@ -3,19 +3,19 @@ import { DownloadError, type Downloads } from './download.ts'
 import { type UpdateEngine, UpdateRefusedError } from './engine.ts'
 import type { Health } from './health.ts'
 import { isSameRelease, type Journal, type Progress, type ProgressAt, type Release } from './journal.ts'
-import type { Action, Deed, Desired, Phase, View } from './plan.ts'
-import type { Power } from './reboot.ts'
+import type { Action, Desired, Phase, UpdateObservation, UpdateOperation } from './plan.ts'
+import type { Rebooter } from './reboot.ts'
 import type { Rules } from './rules.ts'
 
-export interface Parts {
+export interface UpdateDependencies {
   readonly engine: UpdateEngine
   readonly downloads: Downloads
   readonly health: Health
-  readonly power: Power
+  readonly power: Rebooter
 }
 
-interface Work extends Parts {
-  readonly view: View
+interface StepContext extends UpdateDependencies {
+  readonly view: UpdateObservation
   readonly step: Action
   readonly rules: Rules
   /** Resolves once the change is durable. */
@@ -27,9 +27,9 @@ interface Work extends Parts {
 const MAX_REJECTED = 10
 /** The release is rejected after this many failed attempts. */
 const MAX_ATTEMPTS = 12
-const AWAY: ReadonlySet<DownloadError['reason']> = new Set(['Unreachable', 'Stalled', 'NoSpace'])
+const TRANSIENT_REASONS: ReadonlySet<DownloadError['reason']> = new Set(['Unreachable', 'Stalled', 'NoSpace'])
 
-export const DEEDS: Readonly<Record<Deed, (work: Work) => Promise<void>>> = {
+export const STEP_HANDLERS: Readonly<Record<UpdateOperation, (work: StepContext) => Promise<void>>> = {
   keep: async ({ engine, view, write, signal }) => {
     await engine.confirm(signal)
     await write({ keptBootID: view.bootID })
@@ -40,7 +40,7 @@ export const DEEDS: Readonly<Record<Deed, (work: Work) => Promise<void>>> = {
       await stage(work, release)
     } catch (error) {
       if (work.signal.aborted) throw error
-      await noteFailure(work, release, error)
+      await recordFailure(work, release, error)
     }
   },
   depart: async ({ view, rules, health, write, signal }) => {
@@ -95,7 +95,7 @@ export const DEEDS: Readonly<Record<Deed, (work: Work) => Promise<void>>> = {
     const failedBootLog = await health.lastWords('previous', signal)
     const { release } = progress.trip
     const outcome = { phase: 'FellBack' as const, release, message: step.message, failedBootLog }
-    await write({ progress: { at: 'steady' }, outcome, ...rejecting(view.journal, release, step.message) })
+    await write({ progress: { at: 'steady' }, outcome, ...withRejected(view.journal, release, step.message) })
   },
   giveUp: async ({ health, view, step, write, signal }) => {
     const { journal, bootID } = view
@@ -115,18 +115,18 @@ export const DEEDS: Readonly<Record<Deed, (work: Work) => Promise<void>>> = {
     const { release, isFailure, failedBootLog } = progressAt(view, 'returning')
     const phase = isFailure ? ('FellBack' as const) : ('RolledBack' as const)
     const outcome = { phase, release, message: step.message, ...(failedBootLog && { failedBootLog }) }
-    const rejected = isFailure ? rejecting(view.journal, release, step.message) : {}
+    const rejected = isFailure ? withRejected(view.journal, release, step.message) : {}
     await write({ progress: { at: 'steady' }, outcome, ...rejected })
   },
 }
 
 /** The plan selects a step only when the journal is in the matching state. */
-function progressAt<At extends Progress['at']>({ journal }: View, at: At): ProgressAt<At> {
+function progressAt<At extends Progress['at']>({ journal }: UpdateObservation, at: At): ProgressAt<At> {
   if (journal.progress.at !== at) throw new Error(`the update is at ${journal.progress.at}, not ${at}`)
   return journal.progress as ProgressAt<At>
 }
 
-function bootedSlot({ engine }: View): string | undefined {
+function bootedSlot({ engine }: UpdateObservation): string | undefined {
   return engine.slots.find(({ isBooted }) => isBooted)?.name
 }
 
@@ -138,7 +138,7 @@ export function releaseOf({ version, url, sha256, compatible, allowDowngrade }: 
   }
 }
 
-async function stage({ engine, downloads, rules, write, tell, signal }: Work, release: Release): Promise<void> {
+async function stage({ engine, downloads, rules, write, tell, signal }: StepContext, release: Release): Promise<void> {
   const { version, compatible, allowDowngrade = false } = release
   const path = await downloads.fetch(release, {
     bytesPerSecond: rules.bytesPerSecond,
@@ -156,14 +156,14 @@ async function stage({ engine, downloads, rules, write, tell, signal }: Work, re
 }
 
 /** Server and machine failures are retried. A faulty release is rejected. */
-async function noteFailure({ view, downloads, write }: Work, release: Release, error: unknown): Promise<void> {
+async function recordFailure({ view, downloads, write }: StepContext, release: Release, error: unknown): Promise<void> {
   const { attempts } = view.journal
-  const { reason, message, isRefusal, isAway } = failureOf(error)
+  const { reason, message, isRefusal, isAway } = classifyFailure(error)
   const before = attempts && isSameRelease(attempts.release, release) && attempts.release.url === release.url
   const count = (before ? attempts.count : 0) + (isAway ? 0 : 1)
   const isOver = isRefusal || count >= MAX_ATTEMPTS
   if (!isOver) return write({ attempts: { release, count, reason, message } })
-  await write({ attempts: undefined, ...rejecting(view.journal, release, `${reason}: ${message}`) })
+  await write({ attempts: undefined, ...withRejected(view.journal, release, `${reason}: ${message}`) })
   await downloads.clear()
 }
 
@@ -176,17 +176,17 @@ interface Failure {
   readonly isAway: boolean
 }
 
-function failureOf(error: unknown): Failure {
+function classifyFailure(error: unknown): Failure {
   const message = error instanceof Error ? error.message : String(error)
   // Space may be freed later.
   if (error instanceof UpdateRefusedError)
     return { reason: error.reason, message, isRefusal: error.reason !== 'NoSpace', isAway: error.reason === 'NoSpace' }
   if (error instanceof DownloadError)
-    return { reason: error.reason, message, isRefusal: false, isAway: AWAY.has(error.reason) }
+    return { reason: error.reason, message, isRefusal: false, isAway: TRANSIENT_REASONS.has(error.reason) }
   return { reason: 'EngineFailed', message, isRefusal: false, isAway: false }
 }
 
-function rejecting({ rejected }: Journal, release: Release, reason: string): Pick<Journal, 'rejected'> {
+function withRejected({ rejected }: Journal, release: Release, reason: string): Pick<Journal, 'rejected'> {
   const { version, sha256 } = release
   const others = rejected.filter((one) => !isSameRelease(one, release))
   return { rejected: [...others, { version, ...(sha256 !== undefined && { sha256 }), reason }].slice(-MAX_REJECTED) }

@@ -9,7 +9,7 @@ import { join } from 'node:path'
 import type { Readable } from 'node:stream'
 import { type Dispatcher, request } from 'undici'
 import { withDeadline } from '../../lib/deadline.ts'
-import { syncFolder } from '../../lib/durable-file.ts'
+import { syncDirectory } from '../../lib/durable-file.ts'
 import type { Release } from './journal.ts'
 import { createThrottle, type Throttle } from './throttle.ts'
 
@@ -53,7 +53,7 @@ interface Limits {
   readonly maxBytes?: number
 }
 
-const ANSWER_MS = 30_000
+const RESPONSE_TIMEOUT_MS = 30_000
 const STALL_MS = 30_000
 const MAX_BYTES = 16 * 2 ** 30
 const MAX_REDIRECTS = 5
@@ -65,22 +65,22 @@ const RESERVED_BYTES = 256 * 2 ** 20
 export function openDownloads(folder: string, { stallMs = STALL_MS, maxBytes = MAX_BYTES }: Limits = {}): Downloads {
   return {
     fetch: async (release, options) => {
-      const url = addressOf(release)
+      const url = parseReleaseUrl(release)
       const name = release.sha256 ?? createHash('sha256').update(url.href).digest('hex')
       await mkdir(folder, { recursive: true, mode: 0o700 })
       await removeAllBut(folder, [name, `${name}.part`])
       const whole = join(folder, name)
       if (release.sha256 !== undefined && (await hashOf(whole))?.digest('hex') === release.sha256) return whole
-      await fetchWhole({ ...options, url, release, part: `${whole}.part`, stallMs, maxBytes })
+      await fetchAndVerify({ ...options, url, release, part: `${whole}.part`, stallMs, maxBytes })
       await rename(`${whole}.part`, whole)
-      await syncFolder(folder)
+      await syncDirectory(folder)
       return whole
     },
     clear: () => rm(folder, { recursive: true, force: true }),
   }
 }
 
-function addressOf({ url = '' }: Release): URL {
+function parseReleaseUrl({ url = '' }: Release): URL {
   const parsed = URL.canParse(url) ? new URL(url) : undefined
   if (parsed?.protocol === 'https:' || parsed?.protocol === 'http:') return parsed
   throw new DownloadError('BadAddress', `"${url}" is not an HTTP or HTTPS URL`)
@@ -102,13 +102,13 @@ async function hashOf(path: string): Promise<Hash | undefined> {
   }
 }
 
-interface Fetching extends DownloadOptions, Required<Limits> {
+interface DownloadContext extends DownloadOptions, Required<Limits> {
   readonly url: URL
   readonly release: Release
   readonly part: string
 }
 
-async function fetchWhole(fetching: Fetching): Promise<void> {
+async function fetchAndVerify(fetching: DownloadContext): Promise<void> {
   const { release, part, url } = fetching
   // Without a digest, a resumed download cannot be verified.
   if (release.sha256 === undefined) await rm(part, { force: true })
@@ -125,7 +125,7 @@ async function fetchWhole(fetching: Fetching): Promise<void> {
 }
 
 /** Resumes after each interruption, as long as the transfer makes progress. */
-async function fetchInParts(fetching: Fetching): Promise<void> {
+async function fetchInParts(fetching: DownloadContext): Promise<void> {
   const { release, part, bytesPerSecond, signal } = fetching
   const throttle = createThrottle(bytesPerSecond)
   for (let left = MAX_RESUMPTIONS; ; left--) {
@@ -147,18 +147,18 @@ async function sizeOf(path: string): Promise<number> {
   )
 }
 
-async function fetchRest(fetching: Fetching, throttle: Throttle, have: number): Promise<void> {
+async function fetchRest(fetching: DownloadContext, throttle: Throttle, have: number): Promise<void> {
   const { url, part, signal } = fetching
-  const answer = await ask(url, have, signal)
+  const answer = await requestWithRedirects(url, have, signal)
   const from = have > 0 && answer.statusCode === 206 ? startOf(answer) : 0
   try {
     // 416: the partial file is already complete. The digest check decides whether it is the release.
     if (answer.statusCode === 416 && have > 0) return
-    refuseStatus(url, answer.statusCode)
+    checkStatus(url, answer.statusCode)
     if (from !== have && from !== 0)
       throw new DownloadError('NotGiven', `${url.href} returned a different range than requested`)
     const length = Number(answer.headers['content-length'] ?? Number.NaN)
-    await checkRoom(fetching, from, length)
+    await checkFreeSpace(fetching, from, length)
     const file = await open(part, from === 0 ? 'w' : 'a', 0o600)
     try {
       await receive(fetching, throttle, { answer, file, from, total: from + length })
@@ -167,13 +167,13 @@ async function fetchRest(fetching: Fetching, throttle: Throttle, have: number): 
       await file.close()
     }
   } catch (error) {
-    throw await diskFull(error, part)
+    throw await cleanUpIfDiskFull(error, part)
   } finally {
     answer.body.on('error', () => {}).destroy()
   }
 }
 
-function refuseStatus({ href }: URL, status: number): void {
+function checkStatus({ href }: URL, status: number): void {
   if (status === 200 || status === 206) return
   if (status === 404 || status === 410) throw new DownloadError('NotFound', `${href} was not found`)
   throw new DownloadError(status >= 500 ? 'Unreachable' : 'NotGiven', `${href} returned status ${status}`)
@@ -184,20 +184,20 @@ function startOf({ headers }: Dispatcher.ResponseData): number {
   return Number(/^bytes (\d+)-/.exec(String(headers['content-range']))?.[1] ?? Number.NaN)
 }
 
-async function ask(first: URL, have: number, signal: AbortSignal): Promise<Dispatcher.ResponseData> {
+async function requestWithRedirects(first: URL, have: number, signal: AbortSignal): Promise<Dispatcher.ResponseData> {
   let url = first
   for (let redirects = 0; redirects <= MAX_REDIRECTS; redirects++) {
-    const answer = await askOnce(url, have, signal)
+    const answer = await requestOnce(url, have, signal)
     const { location } = answer.headers
     if (answer.statusCode < 300 || answer.statusCode >= 400 || location === undefined) return answer
     answer.body.on('error', () => {}).destroy()
-    url = redirected(url, String(location))
+    url = resolveRedirect(url, String(location))
   }
   throw new DownloadError('BadRedirect', `${first.href} redirects too many times`)
 }
 
 /** Throws on a redirect to another scheme, except from HTTP to HTTPS. */
-export function redirected(from: URL, location: string): URL {
+export function resolveRedirect(from: URL, location: string): URL {
   const to = URL.canParse(location, from.href) ? new URL(location, from.href) : undefined
   const isWeb = to?.protocol === 'https:' || (to?.protocol === 'http:' && from.protocol === 'http:')
   if (to && isWeb) return to
@@ -207,26 +207,26 @@ export function redirected(from: URL, location: string): URL {
   )
 }
 
-async function askOnce(url: URL, have: number, signal: AbortSignal): Promise<Dispatcher.ResponseData> {
+async function requestOnce(url: URL, have: number, signal: AbortSignal): Promise<Dispatcher.ResponseData> {
   const range = have > 0 ? { range: `bytes=${have}-` } : {}
   const headers = { 'accept-encoding': 'identity', ...range }
   try {
     // The deadline covers only the response headers. The caller's signal also aborts the body.
-    return await withDeadline(signal, ANSWER_MS, () =>
-      request(url, { headers, signal, headersTimeout: ANSWER_MS, bodyTimeout: 0 }),
+    return await withDeadline(signal, RESPONSE_TIMEOUT_MS, () =>
+      request(url, { headers, signal, headersTimeout: RESPONSE_TIMEOUT_MS, bodyTimeout: 0 }),
     )
   } catch (cause) {
     signal.throwIfAborted()
-    throw new DownloadError('Unreachable', `${url.href} is unreachable: ${wordsOf(cause)}`, { cause })
+    throw new DownloadError('Unreachable', `${url.href} is unreachable: ${errorText(cause)}`, { cause })
   }
 }
 
-function wordsOf(error: unknown): string {
+function errorText(error: unknown): string {
   const { message, code } = error as NodeJS.ErrnoException
   return message || String(code)
 }
 
-async function checkRoom({ part, url, maxBytes }: Fetching, from: number, length: number): Promise<void> {
+async function checkFreeSpace({ part, url, maxBytes }: DownloadContext, from: number, length: number): Promise<void> {
   if (from + length > maxBytes) throw new DownloadError('TooBig', `${url.href} is too large: ${from + length} bytes`)
   // A restarted download frees the partial file.
   const free = (await freeBytes(part)) + (from === 0 ? await sizeOf(part) : 0)
@@ -239,7 +239,7 @@ async function freeBytes(part: string): Promise<number> {
   return bavail * bsize - Math.min(RESERVED_BYTES, (blocks * bsize) / 20)
 }
 
-async function diskFull(error: unknown, part: string): Promise<unknown> {
+async function cleanUpIfDiskFull(error: unknown, part: string): Promise<unknown> {
   const isFull = ['ENOSPC', 'EDQUOT'].includes((error as NodeJS.ErrnoException).code ?? '')
   if (!isFull && !(error instanceof DownloadError && (error.reason === 'NoSpace' || error.reason === 'TooBig')))
     return error
@@ -255,16 +255,20 @@ interface Incoming {
   readonly total: number
 }
 
-const LOOK_AT_ROOM_EVERY_BYTES = 64 * 2 ** 20
+const SPACE_CHECK_INTERVAL_BYTES = 64 * 2 ** 20
 
-async function receive(fetching: Fetching, throttle: Throttle, { answer, file, from, total }: Incoming): Promise<void> {
+async function receive(
+  fetching: DownloadContext,
+  throttle: Throttle,
+  { answer, file, from, total }: Incoming,
+): Promise<void> {
   const { url, part, maxBytes, stallMs, onPercent, signal } = fetching
   let size = from
   let lookedAt = from
-  for await (const chunk of lively(answer.body, stallMs, url)) {
+  for await (const chunk of withStallTimeout(answer.body, stallMs, url)) {
     size += chunk.length
     if (size > maxBytes) throw new DownloadError('TooBig', `${url.href} exceeds the limit of ${maxBytes} bytes`)
-    if (size - lookedAt > LOOK_AT_ROOM_EVERY_BYTES) {
+    if (size - lookedAt > SPACE_CHECK_INTERVAL_BYTES) {
       lookedAt = size
       if ((await freeBytes(part)) < 0)
         throw new DownloadError('NoSpace', `not enough disk space for more than ${size} bytes`)
@@ -278,13 +282,13 @@ async function receive(fetching: Fetching, throttle: Throttle, { answer, file, f
 }
 
 /** Yields the chunks of a body, and throws if it stalls. */
-async function* lively(body: Readable, stallMs: number, { href }: URL): AsyncGenerator<Buffer> {
+async function* withStallTimeout(body: Readable, stallMs: number, { href }: URL): AsyncGenerator<Buffer> {
   const chunks = body[Symbol.asyncIterator]() as AsyncIterator<Buffer>
   for (;;) {
     const next = await withDeadline(undefined, stallMs, () => chunks.next()).catch((cause: unknown) => {
       if ((cause as Error).name === 'DeadlineError')
         throw new DownloadError('Stalled', `no data received from ${href} for ${stallMs} ms`, { cause })
-      throw new DownloadError('Incomplete', `${href} was interrupted: ${wordsOf(cause)}`, { cause })
+      throw new DownloadError('Incomplete', `${href} was interrupted: ${errorText(cause)}`, { cause })
     })
     if (next.done) return
     yield next.value

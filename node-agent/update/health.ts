@@ -2,21 +2,24 @@
 import { connect } from 'node:net'
 import { durationOr } from '../../crds/duration.ts'
 import type { Condition } from '../../crds/metadata.ts'
-import { type HealthGate, USUAL } from '../../crds/update-policy.ts'
+import { type HealthGate, UPDATE_DEFAULTS } from '../../crds/update-policy.ts'
 import { run } from '../../lib/command.ts'
 import { findCondition } from '../../lib/conditions.ts'
 import { withDeadline } from '../../lib/deadline.ts'
 import { get } from '../pods/probes/http.ts'
 import type { UnitDriver } from '../units/driver.ts'
 import { isActive } from '../units/observed-unit.ts'
-import type { Terms } from './journal.ts'
+import type { TrialSettings } from './journal.ts'
 import type { Workload } from './workloads.ts'
 
 export interface Health {
   /** Captures the baseline that the next boot is compared with. */
-  before(signal: AbortSignal): Promise<Terms['before']>
+  before(signal: AbortSignal): Promise<TrialSettings['before']>
   /** Returns the failing gate with the shortest timeout since boot, or undefined if all pass. */
-  illness(terms: Terms, signal: AbortSignal): Promise<{ readonly why: string; readonly withinMs: number } | undefined>
+  illness(
+    terms: TrialSettings,
+    signal: AbortSignal,
+  ): Promise<{ readonly why: string; readonly withinMs: number } | undefined>
   /** The last journal lines of this or the previous boot; '' if there are none. */
   lastWords(boot: 'this' | 'previous', signal: AbortSignal): Promise<string>
 }
@@ -31,9 +34,9 @@ interface HealthOptions {
 }
 
 type Gate = HealthGate
-type Question = (signal: AbortSignal) => Promise<string | undefined>
+type HealthCheck = (signal: AbortSignal) => Promise<string | undefined>
 
-const ANSWER_MS = 10_000
+const CHECK_TIMEOUT_MS = 10_000
 const LOG_LINES = 40
 const MAX_LOG_CHARACTERS = 8_000
 
@@ -46,9 +49,11 @@ export function machineHealth(options: HealthOptions): Health {
     }),
     illness: async ({ gates, before }, signal) => {
       const answers = gates.map(async (gate) => {
-        const whys = await Promise.all(questionsOf(gate, before, options).map((question) => answerTo(question, signal)))
+        const whys = await Promise.all(
+          checksForGate(gate, before, options).map((question) => runCheck(question, signal)),
+        )
         const why = whys.filter((one) => one !== undefined).join('; ')
-        return why === '' ? [] : [{ why, withinMs: durationOr(gate.timeout, USUAL.gateMs) }]
+        return why === '' ? [] : [{ why, withinMs: durationOr(gate.timeout, UPDATE_DEFAULTS.gateMs) }]
       })
       const ills = (await Promise.all(answers)).flat()
       return ills.toSorted((one, other) => one.withinMs - other.withinMs)[0]
@@ -63,9 +68,9 @@ export function machineHealth(options: HealthOptions): Health {
 }
 
 /** A check that throws or times out fails. */
-async function answerTo(question: Question, signal: AbortSignal): Promise<string | undefined> {
+async function runCheck(question: HealthCheck, signal: AbortSignal): Promise<string | undefined> {
   try {
-    return await withDeadline(signal, ANSWER_MS, question)
+    return await withDeadline(signal, CHECK_TIMEOUT_MS, question)
   } catch (error) {
     signal.throwIfAborted()
     return (error as Error).message
@@ -73,7 +78,7 @@ async function answerTo(question: Question, signal: AbortSignal): Promise<string
 }
 
 /** Each check resolves with its failure message, or undefined. */
-function questionsOf(gate: Gate, before: Terms['before'], options: HealthOptions): Question[] {
+function checksForGate(gate: Gate, before: TrialSettings['before'], options: HealthOptions): HealthCheck[] {
   const { unit, condition, http, tcp, exec } = gate
   return [
     ...(unit === undefined ? [] : [() => unitGate(options, unit)]),
@@ -98,28 +103,28 @@ async function conditionGate({ conditions }: HealthOptions, type: string): Promi
 
 async function failedUnitsGate(
   { failedUnits }: HealthOptions,
-  before: Terms['before'],
+  before: TrialSettings['before'],
   signal: AbortSignal,
 ): Promise<string | undefined> {
   const fresh = (await failedUnits(signal)).filter((name) => !before.failedUnits.includes(name))
-  return fresh.length === 0 ? undefined : `failed: ${someOf(fresh)}`
+  return fresh.length === 0 ? undefined : `failed: ${abbreviateList(fresh)}`
 }
 
 async function workloadsGate(
   { workloads }: HealthOptions,
-  before: Terms['before'],
+  before: TrialSettings['before'],
   signal: AbortSignal,
 ): Promise<string | undefined> {
   if (before.running.length === 0) return undefined
   const missing = (await workloads(signal)).filter(({ name, isRunning }) => !isRunning && before.running.includes(name))
-  return missing.length === 0 ? undefined : `not running again yet: ${someOf(missing.map(({ name }) => name))}`
+  return missing.length === 0 ? undefined : `not running again yet: ${abbreviateList(missing.map(({ name }) => name))}`
 }
 
-const SHOWN = 5
+const MAX_LISTED = 5
 
-function someOf(names: readonly string[]): string {
-  const more = names.length > SHOWN ? ` and ${names.length - SHOWN} more` : ''
-  return names.slice(0, SHOWN).join(', ') + more
+function abbreviateList(names: readonly string[]): string {
+  const more = names.length > MAX_LISTED ? ` and ${names.length - MAX_LISTED} more` : ''
+  return names.slice(0, MAX_LISTED).join(', ') + more
 }
 
 async function httpGate({ port, path = '/' }: NonNullable<Gate['http']>, signal: AbortSignal) {
@@ -140,6 +145,6 @@ function tcpGate(port: number, signal: AbortSignal): Promise<string | undefined>
 }
 
 async function execGate([file = '', ...args]: readonly string[], signal: AbortSignal): Promise<string | undefined> {
-  const { code, stdout, stderr } = await run(file, args, { signal, timeoutMs: ANSWER_MS })
+  const { code, stdout, stderr } = await run(file, args, { signal, timeoutMs: CHECK_TIMEOUT_MS })
   return code === 0 ? undefined : `${file} exited with status ${code}: ${(stderr || stdout).trim().slice(0, 200)}`
 }

@@ -13,22 +13,22 @@ import { isApiError } from '../../lib/api-error.ts'
 import type { ApiClient } from '../../lib/client.ts'
 import { aborted, monotonicUs } from '../../lib/clock.ts'
 import type { Runnable } from '../../lib/runnable.ts'
-import { complaints } from '../complaints.ts'
+import { createWarnOnce } from '../complaints.ts'
 import type { ObservedPod } from '../pods/observed-pod.ts'
 import type { UnitDriver } from '../units/driver.ts'
 import { createWaker, type Waker } from '../waker.ts'
-import type { Parts } from './deeds.ts'
+import type { UpdateDependencies } from './deeds.ts'
 import { openDownloads } from './download.ts'
 import type { UpdateEngine } from './engine.ts'
 import { type FoundEngine, findEngine } from './engines.ts'
 import { machineHealth } from './health.ts'
 import { isSameRelease, openJournal } from './journal.ts'
-import { followPackages } from './packages.ts'
-import { logindPower } from './reboot.ts'
-import { type Rules, rulesOf, unknownRules } from './rules.ts'
-import { type About, troubledState, type UpdateState, unableState, updateState } from './status.ts'
+import { watchRebootRequired } from './packages.ts'
+import { createLogindRebooter } from './reboot.ts'
+import { blockingRules, evaluatePolicy, type Rules } from './rules.ts'
+import { type EngineInfo, stalledState, type UpdateState, unableState, updateState } from './status.ts'
 import { failedUnits, systemBus } from './system-bus.ts'
-import { createUpdater, type News, type Updater, type Wish } from './updater.ts'
+import { createUpdater, type UpdateReport, type UpdateRequest, type Updater } from './updater.ts'
 import { findWorkloads } from './workloads.ts'
 
 export interface UpdatesOptions {
@@ -43,7 +43,7 @@ export interface UpdatesOptions {
   readonly onState: (state: UpdateState) => void
   readonly log: Logger
   /** Overrides the default dependencies. */
-  readonly parts?: Partial<Parts>
+  readonly parts?: Partial<UpdateDependencies>
 }
 
 export interface MachineUpdates extends Runnable {
@@ -55,32 +55,32 @@ export interface MachineUpdates extends Runnable {
 const SERVER_WAIT_MS = 5_000
 const RETRY_MS = 5_000
 /** The wait when nothing is due. Timers cannot exceed 24 days. */
-const LONG_MS = 86_400_000
-const PERCENT_EVERY_MS = 5_000
+const IDLE_WAIT_MS = 86_400_000
+const PROGRESS_INTERVAL_MS = 5_000
 /** Consecutive failures before the status reports them. */
-const TOLD_FAILURES = 6
-const OTHER_WANTED = new Error('the desired release changed')
+const FAILURES_BEFORE_REPORT = 6
+const RELEASE_CHANGED = new Error('the desired release changed')
 
 export function machineUpdates(options: UpdatesOptions): MachineUpdates {
-  const ear = createEar(options.bootID)
+  const ear = createMachineObserver(options.bootID)
   return { name: 'updates', heed: ear.heed, start: (signal) => run(options, ear, signal) }
 }
 
 /** Tracks the last observed Machine. */
-interface Ear {
+interface MachineObserver {
   readonly waker: Waker
   readonly heed: (machine: Readonly<Machine>) => void
-  readonly wish: () => Wish
+  readonly wish: () => UpdateRequest
   readonly conditions: () => readonly Condition[]
   /** Aborts `work` if the desired release changes. */
   whileWanted<T>(signal: AbortSignal, work: (signal: AbortSignal) => Promise<T>): Promise<T>
 }
 
-function createEar(bootID: string): Ear {
+function createMachineObserver(bootID: string): MachineObserver {
   const waker = createWaker()
   let heard: Readonly<Machine> | undefined
   let cut: AbortController | undefined
-  const wishOf = (machine: Readonly<Machine> | undefined): Wish => ({
+  const wishOf = (machine: Readonly<Machine> | undefined): UpdateRequest => ({
     desired: machine?.spec?.desiredUpdate,
     isRebootAsked: machine !== undefined && wantsReboot({ ...machine, status: { ...machine.status, bootID } }),
     generation: machine?.metadata.generation,
@@ -94,7 +94,7 @@ function createEar(bootID: string): Ear {
       const isFirst = heard === undefined
       heard = machine
       if (!isSameRelease(before.desired ?? {}, now.desired ?? {}) || before.desired?.url !== now.desired?.url)
-        cut?.abort(OTHER_WANTED)
+        cut?.abort(RELEASE_CHANGED)
       if (isFirst || !isDeepStrictEqual(before, now)) waker.wake()
     },
     whileWanted: async (signal, work) => {
@@ -113,7 +113,7 @@ function createEar(bootID: string): Ear {
   }
 }
 
-async function run(options: UpdatesOptions, ear: Ear, signal: AbortSignal): Promise<void> {
+async function run(options: UpdatesOptions, ear: MachineObserver, signal: AbortSignal): Promise<void> {
   const { driver, parts, onState, log } = options
   const found: FoundEngine = parts?.engine ? { engine: parts.engine, lacks: undefined } : await findEngine(driver)
   if (found.engine === undefined) {
@@ -121,19 +121,19 @@ async function run(options: UpdatesOptions, ear: Ear, signal: AbortSignal): Prom
     return aborted(signal)
   }
   const about = { engine: found.engine.name, bootID: options.bootID, lacks: found.lacks }
-  const teller = createTeller(about, onState)
+  const teller = createStatusReporter(about, onState)
   const updater = await open(options, found.engine, ear, teller)
-  const following = found.engine.name === 'packages' ? followPackages(ear.waker.wake, { log, signal }) : undefined
+  const following = found.engine.name === 'packages' ? watchRebootRequired(ear.waker.wake, { log, signal }) : undefined
   await ear.waker.wait(SERVER_WAIT_MS, signal)
-  await rounds(options, ear, { updater, teller }, signal)
+  await runUpdateLoop(options, ear, { updater, teller }, signal)
   await following
 }
 
 function open(
   { dataDir, driver, bootID, pods, conditions, parts, log }: UpdatesOptions,
   engine: UpdateEngine,
-  ear: Ear,
-  { news: onNews }: Teller,
+  ear: MachineObserver,
+  { news: onNews }: StatusReporter,
 ): Promise<Updater> {
   const ask = systemBus()
   const workloads = () => findWorkloads({ dataDir, driver, pods })
@@ -141,7 +141,7 @@ function open(
   return createUpdater({
     downloads: openDownloads(join(dataDir, 'agent', 'update')),
     health: machineHealth({ driver, workloads, failedUnits: () => failedUnits(ask), conditions: allConditions }),
-    power: logindPower({ ask, log }),
+    power: createLogindRebooter({ ask, log }),
     ...parts,
     engine,
     journal: openJournal(dataDir, log),
@@ -149,14 +149,14 @@ function open(
   })
 }
 
-interface Teller {
+interface StatusReporter {
   /** Progress-only updates are rate-limited. */
-  readonly news: (news: News) => void
+  readonly news: (news: UpdateReport) => void
   /** Records a failed pass. Only repeated failures are reported, which hides a brief service restart. */
   readonly trouble: (error: unknown) => void
 }
 
-function createTeller(about: About, onState: (state: UpdateState) => void): Teller {
+function createStatusReporter(about: EngineInfo, onState: (state: UpdateState) => void): StatusReporter {
   let last: UpdateState | undefined
   let toldMs = 0
   let failures = 0
@@ -169,44 +169,48 @@ function createTeller(about: About, onState: (state: UpdateState) => void): Tell
     news: (news) => {
       failures = 0
       const isPercent = news.percent !== undefined && news.phase === last?.update.phase
-      if (!isPercent || performance.now() - toldMs >= PERCENT_EVERY_MS) tell(updateState(news, about))
+      if (!isPercent || performance.now() - toldMs >= PROGRESS_INTERVAL_MS) tell(updateState(news, about))
     },
     trouble: (error) => {
       failures++
-      if (failures >= TOLD_FAILURES)
-        tell(troubledState(last, about, error instanceof Error ? error.message : String(error)))
+      if (failures >= FAILURES_BEFORE_REPORT)
+        tell(stalledState(last, about, error instanceof Error ? error.message : String(error)))
     },
   }
 }
 
-async function rounds(
+async function runUpdateLoop(
   { client, log }: UpdatesOptions,
-  ear: Ear,
-  { updater, teller }: { readonly updater: Updater; readonly teller: Teller },
+  ear: MachineObserver,
+  { updater, teller }: { readonly updater: Updater; readonly teller: StatusReporter },
   signal: AbortSignal,
 ): Promise<void> {
-  const complain = complaints(log)
+  const complain = createWarnOnce(log)
   while (!signal.aborted) {
     let againMs: number | undefined = RETRY_MS
     try {
       const wish = ear.wish()
       againMs = await ear.whileWanted(signal, (cut) => updater.round(wish, () => readRules(client, wish, cut), cut))
     } catch (error) {
-      if (signal.aborted || error === OTHER_WANTED) continue
+      if (signal.aborted || error === RELEASE_CHANGED) continue
       complain('update step failed', error)
       teller.trouble(error)
     }
-    if (againMs !== 0) await ear.waker.wait(againMs ?? LONG_MS, signal)
+    if (againMs !== 0) await ear.waker.wait(againMs ?? IDLE_WAIT_MS, signal)
   }
 }
 
 /** Reads the policy on demand: a watch would send every machine each reboot slot change of all the others. */
-async function readRules(client: Pick<ApiClient, 'get'>, { desired }: Wish, signal: AbortSignal): Promise<Rules> {
-  if (desired?.policy === undefined) return rulesOf(undefined, new Date())
+async function readRules(
+  client: Pick<ApiClient, 'get'>,
+  { desired }: UpdateRequest,
+  signal: AbortSignal,
+): Promise<Rules> {
+  if (desired?.policy === undefined) return evaluatePolicy(undefined, new Date())
   try {
-    return rulesOf(await client.get(UpdatePolicy, desired.policy, { signal }), new Date())
+    return evaluatePolicy(await client.get(UpdatePolicy, desired.policy, { signal }), new Date())
   } catch (error) {
-    if (isApiError(error, 404)) return unknownRules(`there is no UpdatePolicy ${desired.policy}`)
-    return unknownRules(`the UpdatePolicy ${desired.policy} cannot be read: ${(error as Error).message}`)
+    if (isApiError(error, 404)) return blockingRules(`there is no UpdatePolicy ${desired.policy}`)
+    return blockingRules(`the UpdatePolicy ${desired.policy} cannot be read: ${(error as Error).message}`)
   }
 }

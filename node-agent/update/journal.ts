@@ -19,7 +19,7 @@ const Release = z.object({
 export type Release = Readonly<z.infer<typeof Release>>
 
 /** The settings for evaluating a boot without an API server. */
-const Terms = z.object({
+const TrialSettings = z.object({
   /** An older release may read gates written by a newer one, and ignores those it does not know. */
   gates: z.array(z.custom<HealthGate>((gate) => typeof gate === 'object')),
   bootTries: z.int(),
@@ -27,16 +27,16 @@ const Terms = z.object({
   /** The baseline before the reboot: failed units, and running units and pods. */
   before: z.object({ failedUnits: z.array(z.string()), running: z.array(z.string()) }),
 })
-export type Terms = Readonly<z.infer<typeof Terms>>
+export type TrialSettings = Readonly<z.infer<typeof TrialSettings>>
 
-const Trip = z.object({
+const UpdateAttempt = z.object({
   release: Release,
   fromVersion: z.string(),
   /** Absent if the next boot uses the same slot or the machine has no slots. */
   fromSlot: z.string().optional(),
-  terms: Terms,
+  terms: TrialSettings,
 })
-export type Trip = Readonly<z.infer<typeof Trip>>
+export type UpdateAttempt = Readonly<z.infer<typeof UpdateAttempt>>
 
 const Progress = z.discriminatedUnion('at', [
   z.object({ at: z.literal('steady') }),
@@ -44,10 +44,10 @@ const Progress = z.discriminatedUnion('at', [
   z.object({ at: z.literal('staging'), release: Release }),
   z.object({ at: z.literal('staged'), release: Release }),
   /** Boot `bootID` is about to end. Once activated, any reboot starts the release. */
-  z.object({ at: z.literal('leaving'), trip: Trip, bootID: z.string(), isActivated: z.boolean() }),
+  z.object({ at: z.literal('leaving'), trip: UpdateAttempt, bootID: z.string(), isActivated: z.boolean() }),
   /** The release has booted `boots` times and is not yet confirmed. Times use the boot's monotonic clock. */
   z.object({
-    ...{ at: z.literal('trial'), trip: Trip, bootID: z.string(), boots: z.int() },
+    ...{ at: z.literal('trial'), trip: UpdateAttempt, bootID: z.string(), boots: z.int() },
     arrivedMs: z.number(),
     wellSinceMs: z.number().optional(),
   }),
@@ -92,7 +92,7 @@ export interface JournalFile {
   save(journal: Journal): Promise<void>
 }
 
-export const NOTHING_DONE: Journal = { progress: { at: 'steady' }, rejected: [] }
+export const EMPTY_JOURNAL: Journal = { progress: { at: 'steady' }, rejected: [] }
 
 export function openJournal(dataDir: string, log: Pick<Logger, 'error'>): JournalFile {
   const folder = join(dataDir, 'agent')
@@ -105,7 +105,7 @@ export function openJournal(dataDir: string, log: Pick<Logger, 'error'>): Journa
         // Only disk corruption or a manual edit makes it unreadable. The running release is then assumed to be good.
         if ((error as NodeJS.ErrnoException).code !== 'ENOENT')
           log.error({ err: error, place }, 'cannot read the update journal; assuming no update is in progress')
-        return NOTHING_DONE
+        return EMPTY_JOURNAL
       }
     },
     save: async (journal) => {

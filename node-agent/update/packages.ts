@@ -10,14 +10,14 @@ import type { Logger } from 'pino'
 import { sleep, systemClock } from '../../lib/clock.ts'
 import { type UpdateEngine, UpdateRefusedError } from './engine.ts'
 
-const FOLDER = '/run'
+const RUN_DIR = '/run'
 const REQUIRED = 'reboot-required'
-const SHOWN = 3
-const LATE = 'cannot watch for reboot-required; falling back to polling'
+const MAX_LISTED = 3
+const WATCH_FAILED = 'cannot watch for reboot-required; falling back to polling'
 /** The fallback when file watches are unavailable. */
-const LOOK_EVERY_MS = 3_600_000
+const POLL_INTERVAL_MS = 3_600_000
 
-export function packagesEngine({ folder = FOLDER, kernel = release() } = {}): UpdateEngine {
+export function packagesEngine({ folder = RUN_DIR, kernel = release() } = {}): UpdateEngine {
   const nothing = async (): Promise<void> => {}
   return {
     name: 'packages',
@@ -45,25 +45,25 @@ async function waitingPackages(folder: string): Promise<string | undefined> {
   const text = await readFile(join(folder, `${REQUIRED}.pkgs`), 'utf8').catch(() => '')
   const names = [...new Set(text.split('\n').map((line) => line.trim()))].filter((name) => name !== '').toSorted()
   if (names.length === 0) return 'packages'
-  const more = names.length > SHOWN ? ` and ${names.length - SHOWN} more` : ''
-  return names.slice(0, SHOWN).join(', ') + more
+  const more = names.length > MAX_LISTED ? ` and ${names.length - MAX_LISTED} more` : ''
+  return names.slice(0, MAX_LISTED).join(', ') + more
 }
 
 /** Calls `onChange` whenever a reboot may have been requested, until `signal` aborts. */
-export async function followPackages(
+export async function watchRebootRequired(
   onChange: () => void,
-  { log, signal, folder = FOLDER }: { readonly log: Logger; readonly signal: AbortSignal; readonly folder?: string },
+  { log, signal, folder = RUN_DIR }: { readonly log: Logger; readonly signal: AbortSignal; readonly folder?: string },
 ): Promise<void> {
   let watcher: FSWatcher | undefined
   try {
     watcher = watch(folder, { persistent: false }, (_, name) => {
       if (name === null || name.startsWith(REQUIRED)) onChange()
     })
-    watcher.on('error', (error) => log.warn({ err: error, folder }, LATE))
+    watcher.on('error', (error) => log.warn({ err: error, folder }, WATCH_FAILED))
   } catch (error) {
     // The inotify watch limit is exhausted.
-    log.warn({ err: error, folder }, LATE)
+    log.warn({ err: error, folder }, WATCH_FAILED)
   }
-  while (await sleep(systemClock, LOOK_EVERY_MS, signal)) onChange()
+  while (await sleep(systemClock, POLL_INTERVAL_MS, signal)) onChange()
   watcher?.close()
 }

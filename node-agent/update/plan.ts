@@ -1,19 +1,19 @@
 /** Plans the next step of a machine's update. Pure. */
 import type { Machine, UPDATE_PHASES } from '../../crds/machine.ts'
 import type { EngineFacts, Slot } from './engine.ts'
-import { isSameRelease, type Journal, type ProgressAt, type Release, type Trip } from './journal.ts'
+import { isSameRelease, type Journal, type ProgressAt, type Release, type UpdateAttempt } from './journal.ts'
 
 export type Phase = (typeof UPDATE_PHASES)[number]
 export type Desired = NonNullable<NonNullable<Machine['spec']>['desiredUpdate']>
 
-export interface Illness {
+export interface HealthFailure {
   readonly why: string
   /** The gate's timeout, measured from boot. */
   readonly withinMs: number
   readonly lastsMs: number
 }
 
-export interface View {
+export interface UpdateObservation {
   readonly desired: Readonly<Desired> | undefined
   /** A reboot was requested independently of the release. */
   readonly isRebootAsked: boolean
@@ -27,14 +27,14 @@ export interface View {
   /** Why the policy forbids reboots now, such as a closed window. */
   readonly closed: string | undefined
   /** Why staging is postponed, such as backoff after a failure. */
-  readonly delay: Omit<Rest, 'do'> | undefined
+  readonly delay: Omit<WaitStep, 'do'> | undefined
   /** A local reboot blocker. Checked only when a reboot is imminent. */
   readonly obstacle: string | undefined
   /** Checked only during a trial. */
-  readonly illness: Illness | undefined
+  readonly illness: HealthFailure | undefined
 }
 
-export type Deed =
+export type UpdateOperation =
   /** Mark this boot as good in the boot loader. */
   | 'keep'
   /** Download the release and write it to the spare slot. */
@@ -59,12 +59,12 @@ export type Deed =
   | 'returned'
 
 export interface Action {
-  readonly do: Deed
+  readonly do: UpdateOperation
   readonly phase: Phase
   readonly message: string
 }
 
-export interface Rest {
+export interface WaitStep {
   readonly do: 'rest'
   readonly phase: Phase
   readonly message: string
@@ -72,84 +72,88 @@ export interface Rest {
   readonly againMs?: number
 }
 
-export type Step = Action | Rest
+export type Step = Action | WaitStep
 
 /** A shorter failure may only be a unit restarting. */
-const BLIP_MS = 30_000
-const LOOK_AT_HEALTH_MS = 1_000
-const LOOK_AT_SOAKING_MS = 5_000
+const MIN_UNHEALTHY_MS = 30_000
+const HEALTH_POLL_MS = 1_000
+const SOAK_POLL_MS = 5_000
 /** A failure that cannot be rolled back is polled until it is fixed. */
-const LOOK_AT_FAILED_MS = 30_000
-const LOOK_AT_OBSTACLE_MS = 5_000
-const MOST_RETURNS = 3
+const FAILED_POLL_MS = 30_000
+const BLOCKER_POLL_MS = 5_000
+const MAX_ROLLBACK_ATTEMPTS = 3
 
-export function plan(view: View): Step {
+export function plan(view: UpdateObservation): Step {
   const { progress } = view.journal
-  if (progress.at === 'leaving') return leaving(view, progress)
-  if (progress.at === 'trial') return onTrial(view, progress)
-  if (progress.at === 'returning') return returning(view, progress)
+  if (progress.at === 'leaving') return planReboot(view, progress)
+  if (progress.at === 'trial') return planTrial(view, progress)
+  if (progress.at === 'returning') return planRollback(view, progress)
   const { slots } = view.engine
   if (slots.length > 0 && view.journal.keptBootID !== view.bootID) return step('keep', 'Idle', 'the boot succeeded')
   if (slots.length === 0 && progress.at !== 'steady')
     return step('withdraw', 'Idle', 'the staged release was discarded: this machine no longer has slots')
-  if (slots.length === 0) return packages(view)
-  return view.desired === undefined ? atRest(view) : towards(view, view.desired)
+  if (slots.length === 0) return planPackages(view)
+  return view.desired === undefined ? planIdle(view) : planRelease(view, view.desired)
 }
 
-function step(deed: Deed, phase: Phase, message: string): Action {
+function step(deed: UpdateOperation, phase: Phase, message: string): Action {
   return { do: deed, phase, message }
 }
 
-function rest(phase: Phase, message: string, againMs?: number): Rest {
+function waitStep(phase: Phase, message: string, againMs?: number): WaitStep {
   return { do: 'rest', phase, message, ...(againMs !== undefined && { againMs }) }
 }
 
 /** No release is desired, or the desired release is running. */
-function atRest(view: View): Step {
+function planIdle(view: UpdateObservation): Step {
   const { outcome, progress } = view.journal
   const { version } = view.engine
-  if (view.isRebootAsked) return inTurn(view, { version }, 'depart', 'a reboot was requested')
-  if (progress.at === 'staged') return rest('Staged', `${progress.release.version} is staged`)
-  return outcome ? rest(outcome.phase, outcome.message) : rest('Idle', `${version} is running`)
+  if (view.isRebootAsked) return planWithRebootSlot(view, { version }, 'depart', 'a reboot was requested')
+  if (progress.at === 'staged') return waitStep('Staged', `${progress.release.version} is staged`)
+  return outcome ? waitStep(outcome.phase, outcome.message) : waitStep('Idle', `${version} is running`)
 }
 
 /** The packages are already installed; only the reboot remains. */
-function packages(view: View): Step {
+function planPackages(view: UpdateObservation): Step {
   const { desired, engine } = view
   if (desired?.url !== undefined && !view.isRebootAsked)
-    return rest('Blocked', 'cannot install an image on this machine: it updates packages in place')
-  if (engine.waiting === undefined) return atRest(view)
-  return inTurn(view, { version: engine.waiting }, 'depart', `${engine.waiting} needs a reboot`)
+    return waitStep('Blocked', 'cannot install an image on this machine: it updates packages in place')
+  if (engine.waiting === undefined) return planIdle(view)
+  return planWithRebootSlot(view, { version: engine.waiting }, 'depart', `${engine.waiting} needs a reboot`)
 }
 
-function towards(view: View, desired: Readonly<Desired>): Step {
+function planRelease(view: UpdateObservation, desired: Readonly<Desired>): Step {
   const { progress, rejected } = view.journal
-  if (desired.rollback) return backOnRequest(view, desired)
+  if (desired.rollback) return planRequestedRollback(view, desired)
   const refusal = rejected.find((one) => isSameRelease(one, desired))
-  if (isRunning(view, desired)) return atRest({ ...view, journal: { ...view.journal, progress: { at: 'steady' } } })
-  if (refusal) return rejectedBefore(view, refusal)
+  if (isRunning(view, desired)) return planIdle({ ...view, journal: { ...view.journal, progress: { at: 'steady' } } })
+  if (refusal) return planRejected(view, refusal)
   if (progress.at === 'staged' && isSameRelease(progress.release, desired))
-    return inTurn(view, progress.release, 'depart', `${desired.version} is staged`)
-  if (desired.url === undefined) return rest('Blocked', `no URL is specified for ${desired.version}`)
+    return planWithRebootSlot(view, progress.release, 'depart', `${desired.version} is staged`)
+  if (desired.url === undefined) return waitStep('Blocked', `no URL is specified for ${desired.version}`)
   return view.delay ? { do: 'rest', ...view.delay } : step('stage', 'Downloading', `downloading ${desired.version}`)
 }
 
-function isRunning({ engine, journal: { running } }: View, { version, sha256 }: Readonly<Desired>): boolean {
+function isRunning(
+  { engine, journal: { running } }: UpdateObservation,
+  { version, sha256 }: Readonly<Desired>,
+): boolean {
   if (version !== engine.version) return false
   return running?.version !== version || isSameRelease(running, { version, ...(sha256 !== undefined && { sha256 }) })
 }
 
-function rejectedBefore({ journal: { outcome } }: View, refusal: Journal['rejected'][number]): Rest {
-  if (outcome?.phase === 'FellBack' && isSameRelease(outcome.release, refusal)) return rest('FellBack', outcome.message)
-  return rest('Blocked', `${refusal.version} will not be retried: ${refusal.reason}`)
+function planRejected({ journal: { outcome } }: UpdateObservation, refusal: Journal['rejected'][number]): WaitStep {
+  if (outcome?.phase === 'FellBack' && isSameRelease(outcome.release, refusal))
+    return waitStep('FellBack', outcome.message)
+  return waitStep('Blocked', `${refusal.version} will not be retried: ${refusal.reason}`)
 }
 
-function backOnRequest(view: View, desired: Readonly<Desired>): Step {
+function planRequestedRollback(view: UpdateObservation, desired: Readonly<Desired>): Step {
   const spare = spareSlot(view.engine)
-  if (view.engine.version === desired.version || view.journal.outcome?.phase === 'RolledBack') return atRest(view)
-  if (!spare?.isGood) return rest('Blocked', 'there is no previous release to roll back to')
+  if (view.engine.version === desired.version || view.journal.outcome?.phase === 'RolledBack') return planIdle(view)
+  if (!spare?.isGood) return waitStep('Blocked', 'there is no previous release to roll back to')
   const previous = { version: spare.version ?? 'the previous release' }
-  return inTurn(view, previous, 'giveUp', `${previous.version} is available for rollback`)
+  return planWithRebootSlot(view, previous, 'giveUp', `${previous.version} is available for rollback`)
 }
 
 function spareSlot({ slots }: EngineFacts): Slot | undefined {
@@ -157,16 +161,19 @@ function spareSlot({ slots }: EngineFacts): Slot | undefined {
 }
 
 /** Plans `deed` once the machine holds a valid reboot slot and nothing blocks the reboot. */
-function inTurn(view: View, release: Release, deed: 'depart' | 'giveUp', ready: string): Step {
-  if (!view.desired?.allowReboot) return rest('Staged', ready)
-  const why = whyNotNow(view, release)
-  if (why !== undefined) return rest('Staged', `${ready}; the reboot slot cannot be used: ${why}`, LOOK_AT_OBSTACLE_MS)
-  if (view.obstacle !== undefined) return rest('Granted', `${ready}; ${view.obstacle}`, LOOK_AT_OBSTACLE_MS)
+function planWithRebootSlot(view: UpdateObservation, release: Release, deed: 'depart' | 'giveUp', ready: string): Step {
+  if (!view.desired?.allowReboot) return waitStep('Staged', ready)
+  const why = rebootSlotProblem(view, release)
+  if (why !== undefined) return waitStep('Staged', `${ready}; the reboot slot cannot be used: ${why}`, BLOCKER_POLL_MS)
+  if (view.obstacle !== undefined) return waitStep('Granted', `${ready}; ${view.obstacle}`, BLOCKER_POLL_MS)
   return step(deed, 'Granted', `${ready}, and the machine holds a reboot slot`)
 }
 
 /** Returns the reason if the granted reboot slot cannot be used. */
-export function whyNotNow({ desired, bootID, turnLeftMs, closed, engine }: View, release: Release): string | undefined {
+export function rebootSlotProblem(
+  { desired, bootID, turnLeftMs, closed, engine }: UpdateObservation,
+  release: Release,
+): string | undefined {
   if (!desired?.allowReboot) return 'it was revoked'
   if (desired.bootID !== bootID) return 'it was granted for another boot'
   const isImage = engine.slots.length > 0 && !desired.rollback
@@ -176,7 +183,7 @@ export function whyNotNow({ desired, bootID, turnLeftMs, closed, engine }: View,
   return closed
 }
 
-function leaving(view: View, { trip, bootID, isActivated }: ProgressAt<'leaving'>): Step {
+function planReboot(view: UpdateObservation, { trip, bootID, isActivated }: ProgressAt<'leaving'>): Step {
   const { version } = trip.release
   if (bootID !== view.bootID) {
     if (!isOldSlot(view, trip)) return step('arrive', 'Trial', `${version} is booted`)
@@ -185,63 +192,64 @@ function leaving(view: View, { trip, bootID, isActivated }: ProgressAt<'leaving'
       ? step('fallBack', 'FellBack', `${version} did not boot`)
       : step('withdraw', 'Staged', `the machine went down before ${version} was activated`)
   }
-  const why = whyNotNow(view, trip.release) ?? view.obstacle
+  const why = rebootSlotProblem(view, trip.release) ?? view.obstacle
   if (why !== undefined) return step('withdraw', 'Staged', `the reboot slot cannot be used: ${why}`)
   if (!isActivated) return step('activate', 'Activating', `the next boot starts ${version}`)
   return step('reboot', 'Rebooting', `rebooting for ${version}`)
 }
 
-function isOldSlot({ engine }: View, { fromSlot }: Trip): boolean {
+function isOldSlot({ engine }: UpdateObservation, { fromSlot }: UpdateAttempt): boolean {
   return fromSlot !== undefined && engine.slots.some(({ name, isBooted }) => isBooted && name === fromSlot)
 }
 
-function onTrial(view: View, progress: ProgressAt<'trial'>): Step {
+function planTrial(view: UpdateObservation, progress: ProgressAt<'trial'>): Step {
   const { trip, bootID, boots, arrivedMs, wellSinceMs } = progress
   const { version } = trip.release
   if (isOldSlot(view, trip)) return step('fallBack', 'FellBack', `${version} did not become healthy in ${boots} boots`)
   if (bootID !== view.bootID) return step('arrive', 'Trial', `${version} is booted again`)
   const { illness, bootMs } = view
-  if (illness === undefined) return soaking(progress, bootMs)
+  if (illness === undefined) return planSoak(progress, bootMs)
   if (wellSinceMs !== undefined) return step('relapse', 'Trial', illness.why)
-  const isOver = bootMs - arrivedMs >= illness.withinMs && illness.lastsMs >= Math.min(BLIP_MS, illness.withinMs)
-  if (!isOver) return rest('Trial', `${version} is not healthy yet: ${illness.why}`, LOOK_AT_HEALTH_MS)
-  return failed(view, progress, illness)
+  const isOver =
+    bootMs - arrivedMs >= illness.withinMs && illness.lastsMs >= Math.min(MIN_UNHEALTHY_MS, illness.withinMs)
+  if (!isOver) return waitStep('Trial', `${version} is not healthy yet: ${illness.why}`, HEALTH_POLL_MS)
+  return planFailedTrial(view, progress, illness)
 }
 
-function soaking({ trip, wellSinceMs }: ProgressAt<'trial'>, bootMs: number): Step {
+function planSoak({ trip, wellSinceMs }: ProgressAt<'trial'>, bootMs: number): Step {
   const { version } = trip.release
   if (wellSinceMs === undefined) return step('soak', 'Soaking', `${version} is healthy`)
   const leftMs = wellSinceMs + trip.terms.soakMs - bootMs
   if (leftMs <= 0) return step('confirm', 'Confirmed', `${version} is running and healthy`)
-  return rest(
+  return waitStep(
     'Soaking',
     `${version} is healthy; waiting for the soak period to end`,
-    Math.min(leftMs, LOOK_AT_SOAKING_MS),
+    Math.min(leftMs, SOAK_POLL_MS),
   )
 }
 
-function failed(view: View, { trip, boots }: ProgressAt<'trial'>, { why }: Illness): Step {
+function planFailedTrial(view: UpdateObservation, { trip, boots }: ProgressAt<'trial'>, { why }: HealthFailure): Step {
   const { release, terms, fromSlot } = trip
   const said = `${release.version} is unhealthy: ${why}`
-  if (fromSlot === undefined) return rest('Failed', said, LOOK_AT_FAILED_MS)
+  if (fromSlot === undefined) return waitStep('Failed', said, FAILED_POLL_MS)
   if (boots >= terms.bootTries) return step('giveUp', 'RollingBack', said)
-  if (view.obstacle !== undefined) return rest('Trial', `${said}; ${view.obstacle}`, LOOK_AT_OBSTACLE_MS)
+  if (view.obstacle !== undefined) return waitStep('Trial', `${said}; ${view.obstacle}`, BLOCKER_POLL_MS)
   return step('reboot', 'Trial', `${said}; rebooting to try again`)
 }
 
 /** Rolling back a failed release needs no new reboot slot: the machine still holds the one for the trial. */
-function returning(view: View, progress: ProgressAt<'returning'>): Step {
+function planRollback(view: UpdateObservation, progress: ProgressAt<'returning'>): Step {
   const { release, leaves, why, isFailure, bootID, tries } = progress
   const isBack = view.engine.slots.some(({ name, isBooted }) => isBooted && name !== leaves)
   if (isBack)
     return step('returned', isFailure ? 'FellBack' : 'RolledBack', `${release.version} was rolled back: ${why}`)
-  const inTheWay = (isFailure ? undefined : whyNotNow(view, release)) ?? view.obstacle
+  const inTheWay = (isFailure ? undefined : rebootSlotProblem(view, release)) ?? view.obstacle
   if (bootID !== view.bootID || !spareSlot(view.engine)?.isNext) {
     // Do not reboot forever if the boot loader keeps choosing the same slot.
-    if (tries >= MOST_RETURNS) return rest('Failed', `${release.version} could not be rolled back: ${why}`)
+    if (tries >= MAX_ROLLBACK_ATTEMPTS) return waitStep('Failed', `${release.version} could not be rolled back: ${why}`)
     if (isFailure || inTheWay === undefined) return step('goBack', 'RollingBack', why)
     return step('withdraw', 'Confirmed', `the reboot slot cannot be used: ${inTheWay}`)
   }
   if (inTheWay === undefined) return step('reboot', 'RollingBack', `rolling back ${release.version}: ${why}`)
-  return rest('RollingBack', `the next boot rolls back ${release.version}; ${inTheWay}`, LOOK_AT_OBSTACLE_MS)
+  return waitStep('RollingBack', `the next boot rolls back ${release.version}; ${inTheWay}`, BLOCKER_POLL_MS)
 }

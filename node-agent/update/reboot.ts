@@ -6,17 +6,17 @@ import type { Logger } from 'pino'
 import { type Clock, sleep, systemClock } from '../../lib/clock.ts'
 import { run } from '../../lib/command.ts'
 import { BusRefusedError } from '../units/systemd/dbus-connection.ts'
-import { type AskBus, startUnit } from './system-bus.ts'
+import { type SystemBusCall, startUnit } from './system-bus.ts'
 
-export interface Power {
+export interface Rebooter {
   /** Describes the inhibitor or users that block a reboot. */
   obstacle(signal: AbortSignal): Promise<string | undefined>
   /** Reboots the machine. Settles only if the reboot fails or `signal` aborts. */
   reboot(signal: AbortSignal): Promise<void>
 }
 
-interface PowerOptions {
-  readonly ask: AskBus
+interface RebooterOptions {
+  readonly ask: SystemBusCall
   readonly log: Pick<Logger, 'info'>
   readonly clock?: Clock
   /** Broadcasts a message to logged-in users. */
@@ -27,11 +27,11 @@ const LOGIN = { destination: 'org.freedesktop.login1', path: '/org/freedesktop/l
 const MANAGER = { ...LOGIN, interface: 'org.freedesktop.login1.Manager' }
 const BUS = { destination: 'org.freedesktop.DBus', path: '/org/freedesktop/DBus', interface: 'org.freedesktop.DBus' }
 /** Time for users to finish their work. */
-const USERS_MS = 600_000
+const USER_GRACE_MS = 600_000
 /** Services may be slow to stop. */
-const GOES_DOWN_MS = 600_000
+const SHUTDOWN_TIMEOUT_MS = 600_000
 
-export function logindPower({ ask, log, clock = systemClock, tellAll = wall }: PowerOptions): Power {
+export function createLogindRebooter({ ask, log, clock = systemClock, tellAll = wall }: RebooterOptions): Rebooter {
   /** When a logged-in user was first seen; undefined while there are none. */
   let usersSinceMs: number | undefined
   return {
@@ -40,21 +40,22 @@ export function logindPower({ ask, log, clock = systemClock, tellAll = wall }: P
       if (inhibitors === undefined) return undefined
       const blocker = inhibitors.find(([what, , , mode]) => mode === 'block' && what.split(':').includes('shutdown'))
       if (blocker) return `${blocker[1]} blocks a shutdown: ${blocker[2]}`
-      const users = await loggedIn(ask)
+      const users = await listLoggedInUsers(ask)
       if (users.length === 0) usersSinceMs = undefined
       if (users.length === 0) return undefined
       const isNews = usersSinceMs === undefined
       usersSinceMs ??= clock.monotonicMs()
-      const leftMs = usersSinceMs + USERS_MS - clock.monotonicMs()
+      const leftMs = usersSinceMs + USER_GRACE_MS - clock.monotonicMs()
       if (leftMs <= 0) return undefined
-      if (isNews) await tellAll(`This machine reboots for an update in ${USERS_MS / 60_000} minutes.`)
-      return `${users.join(', ')} logged in; waiting up to ${USERS_MS / 60_000} minutes`
+      if (isNews) await tellAll(`This machine reboots for an update in ${USER_GRACE_MS / 60_000} minutes.`)
+      return `${users.join(', ')} logged in; waiting up to ${USER_GRACE_MS / 60_000} minutes`
     },
     reboot: async (signal) => {
       log.info('rebooting for an update')
       if (await findInhibitors(ask)) await ask({ ...MANAGER, member: 'Reboot', signature: 'b', body: [false] })
       else await startUnit(ask, 'reboot.target', 'replace-irreversibly')
-      if (await sleep(clock, GOES_DOWN_MS, signal)) throw new Error('the machine is still up after the reboot request')
+      if (await sleep(clock, SHUTDOWN_TIMEOUT_MS, signal))
+        throw new Error('the machine is still up after the reboot request')
     },
   }
 }
@@ -63,7 +64,7 @@ export function logindPower({ ask, log, clock = systemClock, tellAll = wall }: P
 type Inhibitor = readonly [string, string, string, string]
 
 /** Undefined if logind is absent. Activation errors have many names, so this checks for a name owner instead. */
-async function findInhibitors(ask: AskBus): Promise<readonly Inhibitor[] | undefined> {
+async function findInhibitors(ask: SystemBusCall): Promise<readonly Inhibitor[] | undefined> {
   try {
     const [inhibitors] = (await ask({ ...MANAGER, member: 'ListInhibitors' })) as [readonly Inhibitor[]]
     return inhibitors
@@ -76,7 +77,7 @@ async function findInhibitors(ask: AskBus): Promise<readonly Inhibitor[] | undef
 }
 
 /** Excludes the sessions of greeters and services. */
-async function loggedIn(ask: AskBus): Promise<string[]> {
+async function listLoggedInUsers(ask: SystemBusCall): Promise<string[]> {
   const [sessions] = (await ask({ ...MANAGER, member: 'ListSessions' })) as [[string, number, string, string, string][]]
   const users = await Promise.all(
     sessions.map(async ([, , user, , path]) => {
@@ -89,7 +90,7 @@ async function loggedIn(ask: AskBus): Promise<string[]> {
 }
 
 /** Undefined for a session that has ended meanwhile. */
-async function sessionProperty(ask: AskBus, path: string, name: string): Promise<unknown> {
+async function sessionProperty(ask: SystemBusCall, path: string, name: string): Promise<unknown> {
   const body = ['org.freedesktop.login1.Session', name]
   const property = {
     ...LOGIN,

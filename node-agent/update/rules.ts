@@ -1,9 +1,9 @@
 /** Evaluates an UpdatePolicy for one machine at a given time. Pure. */
 import { durationOr } from '../../crds/duration.ts'
 import { quantityNumber } from '../../crds/quantity.ts'
-import { openingAt } from '../../crds/reboot-windows.ts'
-import { type UpdatePolicy, USUAL } from '../../crds/update-policy.ts'
-import type { Terms } from './journal.ts'
+import { evaluateWindows } from '../../crds/reboot-windows.ts'
+import { UPDATE_DEFAULTS, type UpdatePolicy } from '../../crds/update-policy.ts'
+import type { TrialSettings } from './journal.ts'
 
 export interface Rules {
   /** Why reboots are forbidden now. */
@@ -12,15 +12,15 @@ export interface Rules {
   readonly held: string | undefined
   readonly bytesPerSecond: number | undefined
   readonly diskWriteBytesPerSecond: number | undefined
-  readonly terms: Omit<Terms, 'before'>
+  readonly terms: Omit<TrialSettings, 'before'>
 }
 
 const DEFAULT_GATES = [{ noFailedUnits: true }, { workloadsBack: true }]
 
 /** Uses the defaults if there is no policy. */
-export function rulesOf(policy: Pick<Readonly<UpdatePolicy>, 'spec'> | undefined, now: Date): Rules {
+export function evaluatePolicy(policy: Pick<Readonly<UpdatePolicy>, 'spec'> | undefined, now: Date): Rules {
   const { healthGates, bootTries, soak, limits, paused = false, ...hours } = policy?.spec ?? {}
-  const opening = openingAt(hours, now)
+  const opening = evaluateWindows(hours, now)
   const next = opening.isOpen ? undefined : (opening.opensAt?.toISOString().replace(/\.\d+Z$/, 'Z') ?? 'no time soon')
   const pause = paused ? 'its policy is paused' : undefined
   return {
@@ -30,15 +30,15 @@ export function rulesOf(policy: Pick<Readonly<UpdatePolicy>, 'spec'> | undefined
     diskWriteBytesPerSecond: rateOf(limits?.diskWrite),
     terms: {
       gates: healthGates ?? DEFAULT_GATES,
-      bootTries: bootTries ?? USUAL.bootTries,
-      soakMs: durationOr(soak, USUAL.soakMs),
+      bootTries: bootTries ?? UPDATE_DEFAULTS.bootTries,
+      soakMs: durationOr(soak, UPDATE_DEFAULTS.soakMs),
     },
   }
 }
 
 /** Forbids reboots and downloads while the policy cannot be read. */
-export function unknownRules(why: string): Rules {
-  return { ...rulesOf(undefined, new Date(0)), closed: why, held: why }
+export function blockingRules(why: string): Rules {
+  return { ...evaluatePolicy(undefined, new Date(0)), closed: why, held: why }
 }
 
 /** An invalid rate is treated as unset. */

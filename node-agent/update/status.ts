@@ -3,7 +3,7 @@ import type { Machine } from '../../crds/machine.ts'
 import { type NewCondition, setCondition } from '../../lib/conditions.ts'
 import type { Slot, UpdateEngine } from './engine.ts'
 import type { Phase } from './plan.ts'
-import type { News } from './updater.ts'
+import type { UpdateReport } from './updater.ts'
 
 type Status = NonNullable<Machine['status']>
 type UpdateStatus = NonNullable<Status['update']>
@@ -15,7 +15,7 @@ export interface UpdateState {
   readonly slots: Status['updateSlots']
 }
 
-export interface About {
+export interface EngineInfo {
   readonly engine: UpdateEngine['name']
   readonly bootID: string
   /** Why the machine cannot update itself. */
@@ -28,14 +28,18 @@ export function unableState(lacks: string): UpdateState {
 }
 
 /** Keeps the last state and reports that the update is stalled. */
-export function troubledState(last: UpdateState | undefined, { engine, bootID }: About, message: string): UpdateState {
+export function stalledState(
+  last: UpdateState | undefined,
+  { engine, bootID }: EngineInfo,
+  message: string,
+): UpdateState {
   const update = last?.update ?? { phase: 'Failed' as const, engine, bootID }
   const others = last?.conditions.filter(({ type }) => type !== 'EngineReady') ?? []
   const trouble = { type: 'EngineReady', status: 'False' as const, reason: 'DoesNotGoOn', message }
   return { update: { ...update, message }, conditions: [trouble, ...others], slots: last?.slots }
 }
 
-export function updateState(news: News, { engine, bootID, lacks }: About): UpdateState {
+export function updateState(news: UpdateReport, { engine, bootID, lacks }: EngineInfo): UpdateState {
   const { facts, journal, percent, generation } = news
   const isIdle = lacks !== undefined && news.phase === 'Idle'
   const { phase, message } = isIdle ? { phase: 'Unable' as const, message: lacks } : news
@@ -52,7 +56,7 @@ export function updateState(news: News, { engine, bootID, lacks }: About): Updat
       ...(log && { failedBootLog: log }),
       ...(generation !== undefined && { observedGeneration: generation }),
     },
-    conditions: [engineReady(lacks), rebootRequired(staged?.version), ...healthy(phase, message)],
+    conditions: [engineReady(lacks), rebootRequired(staged?.version), ...bootHealthyCondition(phase, message)],
     slots: facts.slots.length === 0 ? undefined : facts.slots.map(slotStatus),
   }
 }
@@ -61,7 +65,7 @@ function slotStatus({ name, version, isBooted, isGood }: Slot): NonNullable<Stat
   return { name, ...(version !== undefined && { version }), state: isGood ? 'good' : 'bad', booted: isBooted }
 }
 
-function stagedOf({ journal: { progress }, facts }: News): UpdateStatus['staged'] {
+function stagedOf({ journal: { progress }, facts }: UpdateReport): UpdateStatus['staged'] {
   if (progress.at === 'leaving' || progress.at === 'staged') {
     const { version, sha256 } = progress.at === 'staged' ? progress.release : progress.trip.release
     return { version, ...(sha256 !== undefined && { sha256 }) }
@@ -80,15 +84,15 @@ function rebootRequired(version: string | undefined): NewCondition {
   return { type, status: 'True', reason: 'Staged', message: `a reboot activates ${version}` }
 }
 
-const WELL: ReadonlySet<Phase> = new Set(['Soaking', 'Confirmed'])
-const ILL: ReadonlySet<Phase> = new Set(['FellBack', 'RollingBack'])
+const HEALTHY_PHASES: ReadonlySet<Phase> = new Set(['Soaking', 'Confirmed'])
+const UNHEALTHY_PHASES: ReadonlySet<Phase> = new Set(['FellBack', 'RollingBack'])
 
 /** Present only after a trial boot. */
-function healthy(phase: Phase, message: string): readonly NewCondition[] {
+function bootHealthyCondition(phase: Phase, message: string): readonly NewCondition[] {
   const type = 'BootHealthy'
   if (phase === 'Trial') return [{ type, status: 'Unknown', reason: 'OnTrial', message }]
-  if (WELL.has(phase)) return [{ type, status: 'True', reason: 'GatesPassed', message }]
-  return ILL.has(phase) ? [{ type, status: 'False', reason: 'GatesFailed', message }] : []
+  if (HEALTHY_PHASES.has(phase)) return [{ type, status: 'True', reason: 'GatesPassed', message }]
+  return UNHEALTHY_PHASES.has(phase) ? [{ type, status: 'False', reason: 'GatesFailed', message }] : []
 }
 
 /** Adds timestamps: `since` changes with the phase, and a condition's time with its status. */

@@ -2,14 +2,14 @@
 import { type BusCall, connectBus } from '../units/systemd/dbus-connection.ts'
 
 /** Resolves with the body of the reply. Rejects with BusRefusedError or DriverUnavailableError. */
-export type AskBus = (call: BusCall) => Promise<readonly unknown[]>
+export type SystemBusCall = (call: BusCall) => Promise<readonly unknown[]>
 
 const SOCKET = '/run/dbus/system_bus_socket'
-const ANSWER_MS = 25_000
+const CALL_TIMEOUT_MS = 25_000
 
-export function systemBus(socketPath = SOCKET): AskBus {
+export function systemBus(socketPath = SOCKET): SystemBusCall {
   return async (call) => {
-    const bus = await connectBus({ socketPath, isBus: true, timeoutMs: ANSWER_MS, onSignal: () => {} })
+    const bus = await connectBus({ socketPath, isBus: true, timeoutMs: CALL_TIMEOUT_MS, onSignal: () => {} })
     try {
       return await bus.call(call)
     } finally {
@@ -24,13 +24,13 @@ const SYSTEMD = {
   interface: 'org.freedesktop.systemd1.Manager',
 }
 
-export async function failedUnits(ask: AskBus): Promise<readonly string[]> {
+export async function failedUnits(ask: SystemBusCall): Promise<readonly string[]> {
   const call = { ...SYSTEMD, member: 'ListUnitsFiltered', signature: 'as', body: [['failed']] }
   const [units] = (await ask(call)) as [[string][]]
   return units.map(([name]) => name).toSorted()
 }
 
 /** Resolves once systemd has queued the job. */
-export async function startUnit(ask: AskBus, name: string, mode: string): Promise<void> {
+export async function startUnit(ask: SystemBusCall, name: string, mode: string): Promise<void> {
   await ask({ ...SYSTEMD, member: 'StartUnit', signature: 'ss', body: [name, mode] })
 }

@@ -3,14 +3,14 @@
  * interrupted at any point and the next one, possibly in another boot, resumes.
  */
 import type { Logger } from 'pino'
-import { DEEDS, type Parts } from './deeds.ts'
+import { STEP_HANDLERS, type UpdateDependencies } from './deeds.ts'
 import type { EngineFacts } from './engine.ts'
 import { isSameRelease, type Journal, type JournalFile } from './journal.ts'
-import { type Phase, plan, type Step, type View } from './plan.ts'
-import { type Rules, rulesOf } from './rules.ts'
+import { type Phase, plan, type Step, type UpdateObservation } from './plan.ts'
+import { evaluatePolicy, type Rules } from './rules.ts'
 
 /** The input for the update status. */
-export interface News {
+export interface UpdateReport {
   readonly phase: Phase
   readonly message: string
   readonly percent?: number | undefined
@@ -20,18 +20,18 @@ export interface News {
   readonly generation: number | undefined
 }
 
-export interface UpdaterOptions extends Parts {
+export interface UpdaterOptions extends UpdateDependencies {
   readonly journal: JournalFile
   readonly bootID: string
   readonly now: () => Date
   /** Monotonic time within this boot. */
   readonly bootMs: () => number
-  readonly onNews: (news: News) => void
+  readonly onNews: (news: UpdateReport) => void
   readonly log: Pick<Logger, 'info'>
 }
 
 /** The desired state from the Machine. */
-export interface Wish extends Pick<View, 'desired' | 'isRebootAsked'> {
+export interface UpdateRequest extends Pick<UpdateObservation, 'desired' | 'isRebootAsked'> {
   readonly generation: number | undefined
 }
 
@@ -40,21 +40,21 @@ export type ReadRules = () => Promise<Rules>
 
 export interface Updater {
   /** Executes one step. Returns the delay before the next pass, or undefined to wait for a change. */
-  round(wish: Wish, readRules: ReadRules, signal: AbortSignal): Promise<number | undefined>
+  round(wish: UpdateRequest, readRules: ReadRules, signal: AbortSignal): Promise<number | undefined>
 }
 
 const FIRST_RETRY_MS = 5_000
-const LAST_RETRY_MS = 3_600_000
+const MAX_RETRY_MS = 3_600_000
 /** How often a held update rereads the policy. */
 const HELD_MS = 60_000
 /** Checking for blockers warns logged-in users, so it is done only before these steps. */
-const ENDS_BOOT: ReadonlySet<Step['do']> = new Set(['depart', 'activate', 'reboot', 'giveUp', 'goBack'])
+const REBOOT_STEPS: ReadonlySet<Step['do']> = new Set(['depart', 'activate', 'reboot', 'giveUp', 'goBack'])
 /**
  * The result of an update is reported by the wait step that follows, once it is complete. Otherwise the next machine
  * could get a reboot slot before the rejection of the release is visible. `keep` follows every boot and is not worth
  * reporting.
  */
-const TOLD_WHEN_DONE: ReadonlySet<Step['do']> = new Set(['confirm', 'fallBack', 'returned', 'keep'])
+const UNREPORTED_STEPS: ReadonlySet<Step['do']> = new Set(['confirm', 'fallBack', 'returned', 'keep'])
 
 export async function createUpdater(options: UpdaterOptions): Promise<Updater> {
   const journal = await options.journal.load()
@@ -67,18 +67,18 @@ export async function createUpdater(options: UpdaterOptions): Promise<Updater> {
   return {
     round: async (wish, readRules, signal) => {
       const { generation } = wish
-      const rules = state.journal.progress.at === 'trial' ? rulesOf(undefined, options.now()) : await readRules()
-      const view = await look(options, state, wish, rules, signal)
+      const rules = state.journal.progress.at === 'trial' ? evaluatePolicy(undefined, options.now()) : await readRules()
+      const view = await observeUpdate(options, state, wish, rules, signal)
       const idea = plan(view)
-      const isLeaving = ENDS_BOOT.has(idea.do)
+      const isLeaving = REBOOT_STEPS.has(idea.do)
       const step = isLeaving ? plan({ ...view, obstacle: await options.power.obstacle(signal) }) : idea
       const tell = (phase: Phase, message: string, percent?: number): void =>
         options.onNews({ phase, message, percent, facts: view.engine, journal: state.journal, generation })
-      if (!TOLD_WHEN_DONE.has(step.do)) tell(step.phase, step.message)
+      if (!UNREPORTED_STEPS.has(step.do)) tell(step.phase, step.message)
       if (step.do === 'rest') return step.againMs
       options.log.info({ step: step.do, why: step.message }, 'executing update step')
-      await DEEDS[step.do]({ ...options, view, step, rules, write, tell, signal })
-      if (step.do === 'stage') noteStaging(state, options.bootMs())
+      await STEP_HANDLERS[step.do]({ ...options, view, step, rules, write, tell, signal })
+      if (step.do === 'stage') updateStagingBackoff(state, options.bootMs())
       return 0
     },
   }
@@ -95,13 +95,13 @@ interface State {
   turn: { readonly until: string; readonly endsMs: number } | undefined
 }
 
-async function look(
+async function observeUpdate(
   { engine, health, bootID, now, bootMs }: UpdaterOptions,
   state: State,
-  wish: Wish,
+  wish: UpdateRequest,
   rules: Rules,
   signal: AbortSignal,
-): Promise<View> {
+): Promise<UpdateObservation> {
   const { desired, isRebootAsked } = wish
   const facts = await engine.look(signal)
   const { progress } = state.journal
@@ -126,14 +126,18 @@ function turnLeftMs(state: State, until: string | undefined, now: Date, bootMs: 
   return Math.min(leftMs, state.turn.endsMs - bootMs)
 }
 
-function noteStaging(state: State, nowMs: number): void {
+function updateStagingBackoff(state: State, nowMs: number): void {
   const isDone = state.journal.progress.at === 'staged'
-  state.retryAtMs = isDone ? 0 : nowMs + Math.min(LAST_RETRY_MS, FIRST_RETRY_MS * 2 ** state.failures)
+  state.retryAtMs = isDone ? 0 : nowMs + Math.min(MAX_RETRY_MS, FIRST_RETRY_MS * 2 ** state.failures)
   state.failures = isDone ? 0 : state.failures + 1
 }
 
 /** A different release or URL is tried without backoff. */
-function delayOf({ journal, retryAtMs }: State, desired: View['desired'], nowMs: number): View['delay'] {
+function delayOf(
+  { journal, retryAtMs }: State,
+  desired: UpdateObservation['desired'],
+  nowMs: number,
+): UpdateObservation['delay'] {
   const { attempts } = journal
   const isOther = !attempts || !desired || !isSameRelease(attempts.release, desired)
   if (isOther || attempts.release.url !== desired.url || nowMs >= retryAtMs) return undefined

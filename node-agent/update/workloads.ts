@@ -2,7 +2,7 @@
 import type { Pod } from '../../crds/core/index.ts'
 import type { Unit } from '../../crds/unit.ts'
 import { isTemplate } from '../../crds/unit-name.ts'
-import { openCopies } from '../copies.ts'
+import { openObjectCache } from '../copies.ts'
 import { isRunning, type ObservedPod } from '../pods/observed-pod.ts'
 import { unitNameOf } from '../units/bound-units.ts'
 import type { UnitDriver } from '../units/driver.ts'
@@ -24,10 +24,10 @@ interface Options {
 export async function findWorkloads({ dataDir, driver, pods }: Options): Promise<readonly Workload[]> {
   // The owner of the cache reports corrupt files.
   const ignore = (): void => {}
-  const units = await openCopies<Unit>(dataDir, 'Unit').load(ignore)
+  const units = await openObjectCache<Unit>(dataDir, 'Unit').load(ignore)
   const names = [...units.values()].map(unitNameOf).filter((name) => !isTemplate(name))
   const seen = names.length === 0 ? undefined : await driver.observe(names)
-  const copies = await openCopies<Pod>(dataDir, 'Pod').load(ignore)
+  const copies = await openObjectCache<Pod>(dataDir, 'Pod').load(ignore)
   const up = new Set(pods().flatMap(({ uid, sandboxes }) => (isRunning(sandboxes[0]) ? [uid] : [])))
   return [
     ...names.map((name) => {

@@ -9,10 +9,10 @@ import { requirement } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 import { bundle } from './flotilla/bundle.ts'
 import { call } from './flotilla/call.ts'
-import { processorSeconds } from './flotilla/proc.ts'
+import { readCpuSeconds } from './flotilla/proc.ts'
 import { type Flotilla, startFlotilla } from './flotilla/running.ts'
 import { createSleeper, hostOf, UNITS, unitName } from './flotilla/units.ts'
-import { atMost, type Question, type Settings } from './harness/figure.ts'
+import { atMost, type Benchmark, type Settings } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
 import { percentile } from './harness/statistics.ts'
 import { runAgents, runLoad } from './load/run.ts'
@@ -29,7 +29,7 @@ const SHORT: Size = { machines: 50, units: 500, perSecond: 100, watchedMs: 3_000
 const FILL_TIMEOUT_MS = 600_000
 const LONG_FRAME_MS = 50
 
-export const console: Question = {
+export const console: Benchmark = {
   name: 'console',
   asks: `console load time and responsiveness with ${WHOLE.machines} machines and ${WHOLE.units} units`,
   lacking: () => requirement('chromium'),
@@ -143,7 +143,7 @@ async function smoothness(collect: Collector, run: Run, { name, path }: View): P
     .waitFor({ timeout: 60_000 })
   const session = await page.context().newCDPSession(page)
   const heapBefore = await heapMB(session)
-  const spentBefore = await processorSeconds(flotilla.pid)
+  const spentBefore = await readCpuSeconds(flotilla.pid)
   await page.evaluate(RECORD_FRAMES)
   const changing = change(flotilla, size)
   const using = use(page, size.watchedMs)
@@ -155,7 +155,7 @@ async function smoothness(collect: Collector, run: Run, { name, path }: View): P
   collect.add('console', `${what}: the longest frame`, 'ms', Math.max(...frames), atMost(LONG_FRAME_MS))
   collect.add('console', `${what}: memory before`, 'MB', heapBefore)
   collect.add('console', `${what}: memory after`, 'MB', await heapMB(session))
-  const share = ((await processorSeconds(flotilla.pid)) - spentBefore) / (size.watchedMs / 1_000)
+  const share = ((await readCpuSeconds(flotilla.pid)) - spentBefore) / (size.watchedMs / 1_000)
   collect.add('flotilla', `${what}: CPU time per second`, 's', share)
 }
 

@@ -1,7 +1,7 @@
 /** Measures durable creates through the API, compared with kube-apiserver and with etcd writes of the same size. */
-import { processorSeconds } from './flotilla/proc.ts'
+import { readCpuSeconds } from './flotilla/proc.ts'
 import { createIdle } from './flotilla/units.ts'
-import { atLeast, atMost, type Question, type Settings } from './harness/figure.ts'
+import { atLeast, atMost, type Benchmark, type Settings } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
 import { createConfigMap } from './load/config-maps.ts'
 import { type Bars, burst, type Contender, takeTurns } from './load/turns.ts'
@@ -22,7 +22,7 @@ const WARM_UP = 5_000
 /** Requests over which CPU time per create is averaged. */
 const COUNTED = 10_000
 
-export const creates: Question = {
+export const creates: Benchmark = {
   name: 'creates',
   asks: `throughput of durable creates of ${OBJECT_BYTES}-byte objects`,
   async run(settings) {
@@ -66,7 +66,7 @@ async function costOfOne(
 ): Promise<void> {
   const { who, target, pids } = api
   const count = quick ? COUNTED / 10 : COUNTED
-  const spent = async () => (await Promise.all(pids.map(processorSeconds))).reduce((sum, seconds) => sum + seconds, 0)
+  const spent = async () => (await Promise.all(pids.map(readCpuSeconds))).reduce((sum, seconds) => sum + seconds, 0)
   const contender = { who, target, request }
   await burst(contender, count / 5, 10_000_000)
   const before = await spent()

@@ -1,7 +1,7 @@
 /** Compares the etcd v2 API with etcd on the same disk: durable writes and reads of single keys. */
 import { startFlotilla } from './flotilla/running.ts'
 import { hostOf } from './flotilla/units.ts'
-import { atLeast, type Question, type Settings } from './harness/figure.ts'
+import { atLeast, type Benchmark, type Settings } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
 import type { Target } from './load/connection.ts'
 import { runLoad } from './load/run.ts'
@@ -20,7 +20,7 @@ const BARS: Readonly<Record<'put' | 'get', (connections: number) => number>> = {
   get: () => 1.5,
 }
 
-export const etcdV2: Question = {
+export const etcdV2: Benchmark = {
   name: 'etcd-v2',
   asks: `throughput of durable puts and of gets of ${VALUE_BYTES}-byte values through /v2/keys`,
   async run(settings) {

@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { type ApiClient, connect } from '../../lib/client.ts'
 import { BUSYBOX } from '../support/dockerd.ts'
 import { requirement } from '../support/requirements.ts'
-import { firstProcessOf } from '../support/traces.ts'
+import { findInitPid } from '../support/traces.ts'
 import { until } from '../support/until.ts'
 import { startWeb } from '../support/web-deployment.ts'
 import { activeSince, agentPid } from './flotilla/machines.ts'
@@ -14,7 +14,7 @@ import { dockerOf } from './flotilla/pods.ts'
 import { type Flotilla, startFlotilla } from './flotilla/running.ts'
 import { watchUnits } from './flotilla/unit-watch.ts'
 import { createSleeper, unitName } from './flotilla/units.ts'
-import { atMost, type Bar, type Question } from './harness/figure.ts'
+import { atMost, type Benchmark, type Goal } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
 import { runLoad } from './load/run.ts'
 import { wallClockMs } from './load/template.ts'
@@ -26,7 +26,7 @@ const ELSEWHERE = atMost(10)
 const PODS_ELSEWHERE = atMost(12)
 const TIMEOUT_MS = 60_000
 
-export const failover: Question = {
+export const failover: Benchmark = {
   name: 'failover',
   asks: 'time from a machine failure until its units are active and its pods are Ready elsewhere',
   lacking: () => requirement('lab') ?? requirement('docker') ?? requirement('nftables'),
@@ -72,7 +72,7 @@ async function loseMachine(collect: Collector, flotilla: Flotilla, admin: ApiCli
   const command = ['sleep', 'infinity']
   const web = await startWeb(admin, { replicas: PODS, machines: MACHINES, image: BUSYBOX, command })
   const lost = watch.seen(names[0] ?? '').machine ?? ''
-  const pid = await firstProcessOf(flotilla.dataDir, lost)
+  const pid = await findInitPid(flotilla.dataDir, lost)
   if (pid === undefined) throw new Error(`no first process of ${lost}`)
   const killedMs = wallClockMs()
   process.kill(pid, 'SIGKILL')
@@ -83,7 +83,7 @@ async function loseMachine(collect: Collector, flotilla: Flotilla, admin: ApiCli
     activeElsewhere(flotilla, { lost, lostUnits }),
     until(areReady, { what: `the pods of ${lost} Ready elsewhere`, timeoutMs: TIMEOUT_MS }),
   ])
-  const tell = (what: string, ms: number, bar: Bar) =>
+  const tell = (what: string, ms: number, bar: Goal) =>
     collect.add('flotilla', `machine killed → the last of its ${what} elsewhere`, 's', (ms - killedMs) / 1_000, bar)
   tell('units active', activeMs, ELSEWHERE)
   tell('pods Ready', readyMs, PODS_ELSEWHERE)

@@ -5,11 +5,11 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { until } from '../support/until.ts'
 import { call } from './flotilla/call.ts'
-import { peakOf, processorSeconds, residentMB } from './flotilla/proc.ts'
+import { peakOf, readCpuSeconds, residentMB } from './flotilla/proc.ts'
 import { type Flotilla, startFlotilla } from './flotilla/running.ts'
 import { SENT_AT, type Seen, type UnitWatch, watchUnits } from './flotilla/unit-watch.ts'
 import { createStamped, UNITS, unitName } from './flotilla/units.ts'
-import { atMost, type Bar, type Question, type Settings } from './harness/figure.ts'
+import { atMost, type Benchmark, type Goal, type Settings } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
 import { percentile } from './harness/statistics.ts'
 import type { AgentsResult } from './load/job.ts'
@@ -33,7 +33,7 @@ interface Size {
 const WHOLE: Size = { machines: 1_000, units: 30_000, perSecond: 150, singles: 30, idleMs: 10_000 }
 const SHORT: Size = { machines: 50, units: 200, perSecond: 100, singles: 3, idleMs: 2_000 }
 
-export const fleet: Question = {
+export const fleet: Benchmark = {
   name: 'fleet',
   asks: `scheduling latency and agent wakeups with ${WHOLE.machines} machines and ${WHOLE.units} units`,
   async run({ quick, say }) {
@@ -105,7 +105,7 @@ async function one({ flotilla: { api }, watch }: Run, number: number): Promise<v
 async function many(run: Run): Promise<void> {
   const { collect, flotilla, watch, size } = run
   const { api, pid } = flotilla
-  const before = await processorSeconds(pid)
+  const before = await readCpuSeconds(pid)
   const peak = peakOf(() => residentMB(pid))
   const common = { target: api, request: createStamped(api, SENT_AT), connections: CONNECTIONS }
   const durationMs = (size.units / size.perSecond) * 1_000
@@ -121,7 +121,7 @@ async function many(run: Run): Promise<void> {
   collect.add('flotilla', "API: an agent's write, p99", 'ms', writesMs, API_P99_MS)
   collect.add('flotilla', "agents' writes that were rejected and retried", 'events', refused)
   tell(run, `${size.units} units`, all(), SCHEDULING_P99_MS)
-  collect.add('flotilla', 'CPU time of the control plane', 's', (await processorSeconds(pid)) - before)
+  collect.add('flotilla', 'CPU time of the control plane', 's', (await readCpuSeconds(pid)) - before)
   collect.add('flotilla', 'RSS of the control plane, peak', 'MB', await peak.stop())
 }
 
@@ -135,9 +135,9 @@ async function oneWakesOne(run: Run): Promise<void> {
 }
 
 async function atRest({ collect, flotilla: { pid }, size }: Run): Promise<void> {
-  const before = await processorSeconds(pid)
+  const before = await readCpuSeconds(pid)
   await delay(size.idleMs)
-  const share = ((await processorSeconds(pid)) - before) / (size.idleMs / 1_000)
+  const share = ((await readCpuSeconds(pid)) - before) / (size.idleMs / 1_000)
   collect.add('flotilla', 'at rest: CPU time per second', 's', share)
   collect.add('flotilla', 'at rest: RSS of the control plane', 'MB', await residentMB(pid))
 }
@@ -156,7 +156,7 @@ async function resultOf({ agents }: Run): Promise<{ writesMs: number; heard: num
   }
 }
 
-function tell({ collect }: Run, what: string, units: readonly Seen[], bar?: Bar): void {
+function tell({ collect }: Run, what: string, units: readonly Seen[], bar?: Goal): void {
   const since = (end: (seen: Seen) => number | undefined) =>
     units.map((seen) => (end(seen) ?? Number.NaN) - (seen.sentMs ?? Number.NaN))
   const bound = since(({ boundMs }) => boundMs)

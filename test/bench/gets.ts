@@ -1,5 +1,5 @@
 /** Measures reads of single objects, compared with kube-apiserver and with etcd's linearizable reads. */
-import { atLeast, type Question } from './harness/figure.ts'
+import { atLeast, type Benchmark } from './harness/figure.ts'
 import { rounds } from './harness/rounds.ts'
 import { createConfigMap, getConfigMap } from './load/config-maps.ts'
 import { burst, type Contender, takeTurns } from './load/turns.ts'
@@ -12,7 +12,7 @@ const OBJECTS = 1_000
 const OBJECT_BYTES = 1024
 const BARS = { 'kube-apiserver': { rate: atLeast(3) } }
 
-export const gets: Question = {
+export const gets: Benchmark = {
   name: 'gets',
   asks: `throughput of single reads of ${OBJECT_BYTES}-byte objects`,
   async run(settings) {

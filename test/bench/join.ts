@@ -4,7 +4,7 @@ import { type Machine, openLab } from '../../bin/up/lab/index.ts'
 import { requirement } from '../support/requirements.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { bundle } from './flotilla/bundle.ts'
-import { atMost, type Question } from './harness/figure.ts'
+import { atMost, type Benchmark } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
 
 const READY = atMost(2_000)
@@ -12,7 +12,7 @@ const TIMEOUT_MS = 90_000
 const PROGRAM = '/opt/flotilla'
 const silent = () => undefined
 
-export const join: Question = {
+export const join: Benchmark = {
   name: 'join',
   asks: 'time from running the join command until the machine is Ready',
   lacking: () => requirement('lab'),

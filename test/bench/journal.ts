@@ -6,7 +6,7 @@ import { requirement } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 import { bundle } from './flotilla/bundle.ts'
 import { type Flotilla, startFlotilla } from './flotilla/running.ts'
-import { atLeast, type Question } from './harness/figure.ts'
+import { atLeast, type Benchmark } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
 
 const LINES = 100_000
@@ -25,7 +25,7 @@ spec:
 const KEEP_ALL = 'printf "[Journal]\\nSystemMaxUse=400M\\n" >/etc/systemd/journald.conf.d/20-bench.conf'
 const TIMEOUT_MS = 60_000
 
-export const journal: Question = {
+export const journal: Benchmark = {
   name: 'journal',
   asks: `throughput of reading ${LINES} journal lines through the API server`,
   lacking: () => requirement('lab'),

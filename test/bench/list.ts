@@ -1,6 +1,6 @@
 /** Measures lists, as objects and as Tables, compared with kube-apiserver and with etcd range requests. */
 import { hostOf } from './flotilla/units.ts'
-import { atLeast, type Question } from './harness/figure.ts'
+import { atLeast, type Benchmark } from './harness/figure.ts'
 import { rounds } from './harness/rounds.ts'
 import { CONFIG_MAPS, createConfigMap } from './load/config-maps.ts'
 import type { Target } from './load/connection.ts'
@@ -17,7 +17,7 @@ const OBJECT_BYTES = 1024
 const TABLE = 'application/json;as=Table;v=v1;g=meta.k8s.io'
 const BARS = { 'kube-apiserver': { rate: atLeast(3) } }
 
-export const list: Question = {
+export const list: Benchmark = {
   name: 'list',
   asks: `throughput of one client listing ${OBJECTS} objects or a page of ${PAGE}, as objects and as a Table`,
   async run(settings) {

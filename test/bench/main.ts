@@ -5,10 +5,10 @@
  * FLOTILLA_BENCH_QUICK=1 runs a short smoke test.
  */
 import { stopAll } from './flotilla/running.ts'
-import { describeBox, loadAverage } from './harness/box.ts'
-import type { Question, Settings } from './harness/figure.ts'
-import { boxLine, type Result, resultJson, resultText } from './harness/report.ts'
-import { QUESTIONS } from './questions.ts'
+import { describeBenchHost, loadAverage } from './harness/box.ts'
+import type { Benchmark, Settings } from './harness/figure.ts'
+import { formatHostLine, type Result, resultJson, resultText } from './harness/report.ts'
+import { BENCHMARKS } from './questions.ts'
 
 interface Arguments {
   readonly names: readonly string[]
@@ -19,13 +19,13 @@ function parseArguments(argv: readonly string[]): Arguments {
   const at = argv.indexOf('-o')
   if (at >= 0 && argv[at + 1] !== 'json') throw new Error('-o takes json')
   const names = at < 0 ? argv : argv.toSpliced(at, 2)
-  const known = QUESTIONS.map(({ name }) => name)
+  const known = BENCHMARKS.map(({ name }) => name)
   const stranger = names.find((name) => !known.includes(name))
   if (stranger !== undefined) throw new Error(`unknown benchmark "${stranger}"; choose from: ${known.join(', ')}`)
   return { names, json: at >= 0 }
 }
 
-async function ask(question: Question, settings: Settings): Promise<Result> {
+async function ask(question: Benchmark, settings: Settings): Promise<Result> {
   const { name, asks } = question
   const loadBefore = loadAverage()
   const skipped = question.lacking?.()
@@ -39,10 +39,10 @@ async function main(argv: readonly string[]): Promise<void> {
   const { names, json } = parseArguments(argv)
   const quick = process.env.FLOTILLA_BENCH_QUICK === '1'
   const settings: Settings = { quick, say: (text) => void (process.stderr.isTTY && console.error(`… ${text}`)) }
-  const box = describeBox()
-  if (!json) console.log(boxLine(box) + (quick ? '\nquick mode: these numbers are only a smoke test' : ''))
+  const box = describeBenchHost()
+  if (!json) console.log(formatHostLine(box) + (quick ? '\nquick mode: these numbers are only a smoke test' : ''))
   const results: Result[] = []
-  for (const question of QUESTIONS.filter(({ name }) => names.length === 0 || names.includes(name))) {
+  for (const question of BENCHMARKS.filter(({ name }) => names.length === 0 || names.includes(name))) {
     const result = await ask(question, settings)
     results.push(result)
     if (!json) console.log(resultText(result))

@@ -5,7 +5,7 @@ import { agentPid } from './flotilla/machines.ts'
 import { residentMB } from './flotilla/proc.ts'
 import { type Flotilla, startFlotilla } from './flotilla/running.ts'
 import { createIdle } from './flotilla/units.ts'
-import { atMost, type Question, type Settings } from './harness/figure.ts'
+import { atMost, type Benchmark, type Settings } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
 import { runLoad } from './load/run.ts'
 
@@ -13,7 +13,7 @@ const TOGETHER_MB = atMost(200)
 const AGENT_MB = atMost(90)
 const OBJECTS = 10_000
 
-export const memory: Question = {
+export const memory: Benchmark = {
   name: 'memory',
   asks: 'memory (RSS) of idle processes',
   async run(settings) {

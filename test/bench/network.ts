@@ -2,13 +2,13 @@
 import { join, resolve } from 'node:path'
 import { Subnet } from '../../crds/subnet.ts'
 import { connect } from '../../lib/client.ts'
-import { NAMESPACES_NEED, runInOwnNamespaces } from '../support/own-namespaces.ts'
+import { NAMESPACE_REQUIREMENTS, runInOwnNamespaces } from '../support/own-namespaces.ts'
 import { runProcess, startProcess } from '../support/process.ts'
 import { requirement } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 import { agentPid } from './flotilla/machines.ts'
 import { type Flotilla, startFlotilla } from './flotilla/running.ts'
-import { atLeast, atMost, type Question } from './harness/figure.ts'
+import { atLeast, atMost, type Benchmark } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
 import { median } from './harness/statistics.ts'
 import type { Taken } from './network/many-peers.ts'
@@ -22,10 +22,10 @@ const MANY_PEERS = resolve(import.meta.dirname, 'network/many-peers.ts')
 /** A VNI, port and range that do not conflict with Flotilla's. */
 const BY_HAND = { vni: 99, port: 4_789, range: '10.99.0' }
 
-export const network: Question = {
+export const network: Benchmark = {
   name: 'network',
   asks: `network throughput between machines, and the time to configure ${PEERS} peers`,
-  lacking: () => requirement('lab') ?? NAMESPACES_NEED.map(requirement).find((lack) => lack !== undefined),
+  lacking: () => requirement('lab') ?? NAMESPACE_REQUIREMENTS.map(requirement).find((lack) => lack !== undefined),
   async run({ quick }) {
     await using fleet = await startFlotilla(['up', '--machines', '2'])
     const ways = await openWays(fleet)

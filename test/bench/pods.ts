@@ -7,9 +7,9 @@ import type { Engine } from '../../node-agent/pods/engine.ts'
 import { requirement } from '../support/requirements.ts'
 import { agentPid, machineSeconds } from './flotilla/machines.ts'
 import { type BenchPods, benchPods, dockerOf, runByHand } from './flotilla/pods.ts'
-import { processorSeconds, residentMB } from './flotilla/proc.ts'
+import { readCpuSeconds, residentMB } from './flotilla/proc.ts'
 import { type Flotilla, startFlotilla } from './flotilla/running.ts'
-import { atMost, type Question } from './harness/figure.ts'
+import { atMost, type Benchmark } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
 import { median, percentile } from './harness/statistics.ts'
 
@@ -32,7 +32,7 @@ interface Size {
 const WHOLE: Size = { turns: 40, crowd: 50, crowds: 2, resting: 20, restMs: 30_000 }
 const SHORT: Size = { turns: 3, crowd: 6, crowds: 1, resting: 2, restMs: 2_000 }
 
-export const pods: Question = {
+export const pods: Benchmark = {
   name: 'pods',
   asks: `pod startup latency, for one and for ${WHOLE.crowd} at once on ${MACHINES.length} machines, and the agent's cost per pod`,
   lacking: () => requirement('lab') ?? requirement('docker') ?? requirement('nftables'),
@@ -133,9 +133,9 @@ async function crowd(collect: Collector, run: Run): Promise<void> {
 async function atRest(collect: Collector, { ours, engines, agents, size }: Run): Promise<void> {
   await ours.run(size.resting * MACHINES.length)
   await delay(SETTLE_MS)
-  const before = await Promise.all(agents.map(processorSeconds))
+  const before = await Promise.all(agents.map(readCpuSeconds))
   await delay(size.restMs)
-  const after = await Promise.all(agents.map(processorSeconds))
+  const after = await Promise.all(agents.map(readCpuSeconds))
   for (const [index, pid] of agents.entries()) {
     const spent = (after[index] ?? Number.NaN) - (before[index] ?? Number.NaN)
     collect.add('agent', `${size.resting} pods at rest: CPU time per second`, 's', spent / (size.restMs / 1_000))
@@ -147,10 +147,10 @@ async function atRest(collect: Collector, { ours, engines, agents, size }: Run):
 async function processorTimes({ flotilla: { pid, dataDir }, agents }: Run) {
   const sum = (all: readonly (number | undefined)[]) =>
     all.reduce<number>((total, one) => total + (one ?? Number.NaN), 0)
-  const ofAgents = sum(await Promise.all(agents.map(processorSeconds)))
+  const ofAgents = sum(await Promise.all(agents.map(readCpuSeconds)))
   const ofMachines = sum(await Promise.all(MACHINES.map((name) => machineSeconds(dataDir, name))))
   return {
-    'server + controllers': await processorSeconds(pid),
+    'server + controllers': await readCpuSeconds(pid),
     agents: ofAgents,
     'Docker and pods': ofMachines - ofAgents,
   }

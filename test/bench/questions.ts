@@ -5,7 +5,7 @@ import { etcdV2 } from './etcd-v2.ts'
 import { failover } from './failover.ts'
 import { fleet } from './fleet.ts'
 import { gets } from './gets.ts'
-import type { Question } from './harness/figure.ts'
+import type { Benchmark } from './harness/figure.ts'
 import { join } from './join.ts'
 import { journal } from './journal.ts'
 import { list } from './list.ts'
@@ -20,7 +20,7 @@ import { store } from './store.ts'
 import { unitLatency } from './unit-latency.ts'
 import { watch } from './watch.ts'
 
-export const QUESTIONS: readonly Question[] = [
+export const BENCHMARKS: readonly Benchmark[] = [
   start,
   join,
   unitLatency,

@@ -4,10 +4,10 @@ import { requirement } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 import { call } from './flotilla/call.ts'
 import { machineSeconds } from './flotilla/machines.ts'
-import { processorSeconds } from './flotilla/proc.ts'
+import { readCpuSeconds } from './flotilla/proc.ts'
 import { type Flotilla, startFlotilla } from './flotilla/running.ts'
 import { createOneshot, createSleeper, UNITS } from './flotilla/units.ts'
-import { atMost, type Question } from './harness/figure.ts'
+import { atMost, type Benchmark } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
 import { runLoad } from './load/run.ts'
 
@@ -17,7 +17,7 @@ const TIMEOUT_MS = 180_000
 const WHAT = 'CPU time per second'
 const ALL = atMost(0.05)
 
-export const rest: Question = {
+export const rest: Benchmark = {
   name: 'rest',
   asks: `cost of an idle fleet with ${UNITS_EACH} running and ${UNITS_EACH} finished units on ${MACHINES.length} machines`,
   lacking: () => requirement('lab'),
@@ -59,5 +59,5 @@ interface Spent {
 async function spent({ pid, dataDir }: Flotilla): Promise<Spent> {
   const each = await Promise.all(MACHINES.map((machine) => machineSeconds(dataDir, machine)))
   const machines = each.reduce<number>((sum, seconds) => sum + (seconds ?? Number.NaN), 0)
-  return { control: await processorSeconds(pid), machines }
+  return { control: await readCpuSeconds(pid), machines }
 }

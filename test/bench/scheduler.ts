@@ -2,13 +2,13 @@
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { type Cache, createCache } from '../../controllers/scheduler/cache/index.ts'
-import { createRewording } from '../../controllers/scheduler/index.ts'
+import { createMessageRateLimiter } from '../../controllers/scheduler/index.ts'
 import { type Action, planRound } from '../../controllers/scheduler/plan.ts'
 import type { Machine } from '../../crds/machine.ts'
 import type { Unit } from '../../crds/unit.ts'
 import { setCondition } from '../../lib/conditions.ts'
 import { machine, unit } from '../support/objects.ts'
-import { atLeast, atMost, type Question } from './harness/figure.ts'
+import { atLeast, atMost, type Benchmark } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
 import { percentile } from './harness/statistics.ts'
 
@@ -40,7 +40,7 @@ const KINDS: readonly { readonly who: string; readonly make: Make }[] = [
   },
 ]
 
-export const scheduler: Question = {
+export const scheduler: Benchmark = {
   name: 'scheduler',
   asks: `scheduler throughput for ${UNITS} units on ${MACHINES} machines, in batches of ${BATCH}`,
   async run({ quick, say }) {
@@ -114,7 +114,7 @@ function oneByOne(collect: Collector, who: string, cache: Cache, waiting: number
 
 /** CPU time per event, in microseconds. */
 function eachRound(cache: Cache, events: readonly (() => void)[]): number[] {
-  const rewording = createRewording()
+  const rewording = createMessageRateLimiter()
   return events.map((happen) => {
     const begun = process.cpuUsage()
     happen()

@@ -1,8 +1,8 @@
 /** Measures the CPU cost and propagation delay of an endpoint change among many Services, and connection overhead. */
 import { resolve } from 'node:path'
-import { NAMESPACES_NEED, runInOwnNamespaces } from '../support/own-namespaces.ts'
+import { NAMESPACE_REQUIREMENTS, runInOwnNamespaces } from '../support/own-namespaces.ts'
 import { requirement } from '../support/requirements.ts'
-import { atLeast, atMost, type Question } from './harness/figure.ts'
+import { atLeast, atMost, type Benchmark } from './harness/figure.ts'
 import { rounds } from './harness/rounds.ts'
 import { median, percentile } from './harness/statistics.ts'
 import type { Taken } from './services/many-services.ts'
@@ -11,10 +11,10 @@ const MANY_SERVICES = resolve(import.meta.dirname, 'services/many-services.ts')
 const SERVICES = 1_000
 const TIMEOUT_MS = 300_000
 
-export const services: Question = {
+export const services: Benchmark = {
   name: 'services',
   asks: `cost of one endpoint change among ${SERVICES} Services with ten endpoints each, and connection overhead`,
-  lacking: () => [...NAMESPACES_NEED, 'nftables' as const].map(requirement).find((lack) => lack !== undefined),
+  lacking: () => [...NAMESPACE_REQUIREMENTS, 'nftables' as const].map(requirement).find((lack) => lack !== undefined),
   async run({ quick }) {
     const figures = await rounds(quick ? 1 : 3, 0, async (collect) => {
       const settings = quick ? [100, 3, 1, 200] : [SERVICES, 20, 9, 500]

@@ -3,12 +3,12 @@ import { runProcess } from '../support/process.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { bundle } from './flotilla/bundle.ts'
 import { startFlotilla } from './flotilla/running.ts'
-import { atMost, type Question } from './harness/figure.ts'
+import { atMost, type Benchmark } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
 
 const READY_MS = atMost(1_000)
 
-export const start: Question = {
+export const start: Benchmark = {
   name: 'start',
   asks: 'time from process start until the API server is ready',
   async run({ quick }) {

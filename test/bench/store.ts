@@ -1,6 +1,6 @@
 /** Compares both store backends with etcd, and measures API server overhead and the cost of many keys. */
 import { tempDir } from '../support/temp-dir.ts'
-import { atLeast, type Question, type Settings } from './harness/figure.ts'
+import { atLeast, type Benchmark, type Settings } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
 import type { Target } from './load/connection.ts'
 import { runLoad } from './load/run.ts'
@@ -15,7 +15,7 @@ const WRITERS = [1, 16, READS_BESIDE, 1_000]
 const SHARE = atLeast(1.5)
 const EMBEDDED = 'embedded store'
 
-export const store: Question = {
+export const store: Benchmark = {
   name: 'store',
   asks: 'throughput of durable 1 KB puts compared with etcd, and the overhead of the API',
   async run(settings) {

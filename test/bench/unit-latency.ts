@@ -10,11 +10,11 @@ import { requirement } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 import { listUnits } from './flotilla/call.ts'
 import { activeSince, agentPid, goneFrom, machineSeconds, removeByHand, startByHand } from './flotilla/machines.ts'
-import { processorSeconds } from './flotilla/proc.ts'
+import { readCpuSeconds } from './flotilla/proc.ts'
 import { type Flotilla, startFlotilla } from './flotilla/running.ts'
 import { SENT_AT, type Story, type UnitWatch, watchUnits } from './flotilla/unit-watch.ts'
 import { createStamped, deleteRequest, PREFIX, SLEEPER, unitName } from './flotilla/units.ts'
-import { atMost, type Bar, type Figure, type Question } from './harness/figure.ts'
+import { atMost, type Benchmark, type Figure, type Goal } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
 import { percentile } from './harness/statistics.ts'
 import { runLoad } from './load/run.ts'
@@ -37,7 +37,7 @@ const DESTROY_MS = atMost(1_000)
 const MACHINES_SHARE = 'systemd and units'
 const ALL_ACTIVE_TIMEOUT_MS = 60_000
 
-export const unitLatency: Question = {
+export const unitLatency: Benchmark = {
   name: 'unit-latency',
   asks: `latency from a unit's 201 until it is active in systemd, for one and for ${CROWDS.join(', ')} at once on ${MACHINES.length} machines`,
   lacking: () => requirement('lab'),
@@ -126,7 +126,7 @@ async function destroy(collect: Collector, run: Run): Promise<void> {
   await delay(SETTLE_MS)
   const gone = Promise.all(agents.map((pid) => goneFrom(pid, PREFIX)))
   const begunMs = await remove(flotilla, firstNumber, DESTROYED)
-  const tell = (what: string, ends: readonly number[], bar?: Bar) =>
+  const tell = (what: string, ends: readonly number[], bar?: Goal) =>
     collect.add('flotilla', `${DESTROYED} units destroyed: ${what}`, 'ms', Math.max(...ends) - begunMs, bar)
   const machines = await gone
   tell(
@@ -215,11 +215,11 @@ async function remove({ api }: Flotilla, firstNumber: number, count: number): Pr
 /** CPU time used so far by each component. Machines are included only with cgroup accounting. */
 async function processorTimes({ flotilla, agents }: Run): Promise<Record<string, number>> {
   const sum = (all: readonly number[]) => all.reduce((total, one) => total + one, 0)
-  const ofAgents = sum(await Promise.all(agents.map(processorSeconds)))
+  const ofAgents = sum(await Promise.all(agents.map(readCpuSeconds)))
   const ofMachines = await Promise.all(MACHINES.map((name) => machineSeconds(flotilla.dataDir, name)))
   const known = ofMachines.filter((seconds) => seconds !== undefined)
   return {
-    'server + controllers': await processorSeconds(flotilla.pid),
+    'server + controllers': await readCpuSeconds(flotilla.pid),
     agents: ofAgents,
     ...(known.length === MACHINES.length && { [MACHINES_SHARE]: sum(known) - ofAgents }),
   }

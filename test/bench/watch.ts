@@ -1,8 +1,8 @@
 /** Measures watch delivery to 1,000 watchers at 100 changes per second, with one more watcher that never reads. */
 import { call } from './flotilla/call.ts'
-import { peakOf, processorSeconds, residentMB } from './flotilla/proc.ts'
+import { peakOf, readCpuSeconds, residentMB } from './flotilla/proc.ts'
 import { hostOf } from './flotilla/units.ts'
-import { atMost, type Bar, type Question, type Settings, type Unit } from './harness/figure.ts'
+import { atMost, type Benchmark, type Goal, type Settings, type Unit } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
 import type { Spread } from './harness/statistics.ts'
 import { CONFIG_MAPS, configMapName, createConfigMap } from './load/config-maps.ts'
@@ -22,7 +22,7 @@ const TURN_MS = 30_000
 const DELIVERY_P99_MS = atMost(250)
 const NONE = atMost(0)
 
-export const watch: Question = {
+export const watch: Benchmark = {
   name: 'watch',
   asks: `watch latency and completeness with ${WATCHERS} watchers and ${CHANGES_PER_SECOND} changes per second`,
   async run(settings) {
@@ -59,15 +59,15 @@ async function deliver(collect: Collector, { who, target, pids }: Api, settings:
   using _stalled = await stalledWatch(target, request)
   const total = async (measure: (pid: number) => Promise<number>) =>
     (await Promise.all(pids.map(measure))).reduce((sum, value) => sum + value, 0)
-  const before = await total(processorSeconds)
+  const before = await total(readCpuSeconds)
   const peak = peakOf(() => total(residentMB))
   const durationMs = settings.quick ? 2_000 : TURN_MS
   const steady = { do: 'paced', ring: OBJECTS, connections: 8, perSecond: CHANGES_PER_SECOND, durationMs } as const
   const writes = await runLoad({ target, firstNumber: 0, ...steady, request: changeRequest(target) })
   const { events, deliveryMs } = await watchers.finish()
-  const seconds = (await total(processorSeconds)) - before
+  const seconds = (await total(readCpuSeconds)) - before
   if (deliveryMs === undefined) throw new Error(`${who} delivered nothing`)
-  const add = (what: string, unit: Unit, value: number, bar?: Bar) =>
+  const add = (what: string, unit: Unit, value: number, bar?: Goal) =>
     collect.add(who, what, unit, value, isOurs ? bar : undefined)
   add('delivery p50', 'ms', deliveryMs.p50)
   add('delivery p99', 'ms', deliveryMs.p99, DELIVERY_P99_MS)

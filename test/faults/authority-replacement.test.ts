@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { Lease } from '../../crds/index.ts'
 import { type ApiClient, connect } from '../../lib/client.ts'
-import { etcdPid, joinServer, startAgain, startFirst } from '../support/own-etcd.ts'
+import { etcdPid, joinServer, restartFromDataDir, startFirst } from '../support/own-etcd.ts'
 import { flotilla, type Product } from '../support/product.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
@@ -75,7 +75,7 @@ test('an offline server blocks the CA rotation and catches up when it returns', 
   await until(() => authorityOf(second).match(/BEGIN/g)?.length === 2, { what: 'the second server to trust both' })
   const { stderr } = await authority('finish')
   assert.match(stderr, /not all servers trust the new CA yet/)
-  servers[2] = await startAgain(third.dataDir)
+  servers[2] = await restartFromDataDir(third.dataDir)
   for (const { code, stderr } of [await replacing, await authority('finish')]) assert.is(code, 0, stderr)
   assert.is(new Set(servers.map(authorityOf)).size, 1)
 })

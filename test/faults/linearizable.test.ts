@@ -1,7 +1,7 @@
 // deadline: 900 s
 /** The long form of test/integration/linearizable.test.ts. */
 import { embeddedRun, etcdRun } from '../suites/linearizable.ts'
-import { NAMESPACES_NEED } from '../support/own-namespaces.ts'
+import { NAMESPACE_REQUIREMENTS } from '../support/own-namespaces.ts'
 import { suiteOf } from '../support/requirements.ts'
 
 const OPERATIONS = 20_000
@@ -15,7 +15,7 @@ alone(`through 20 times kill -9 and ${OPERATIONS} operations`, async () => {
 alone.run()
 
 const shared = suiteOf('the API is linearizable: two servers over three etcd members', {
-  needs: ['etcd', ...NAMESPACES_NEED],
+  needs: ['etcd', ...NAMESPACE_REQUIREMENTS],
 })
 
 shared(`through deaths, pauses and partitions of leaders and servers, and ${OPERATIONS} operations`, async () => {

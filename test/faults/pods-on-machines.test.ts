@@ -7,21 +7,21 @@ import { Pod, Service } from '../../crds/index.ts'
 import { DOCKER_SOCKET, type Engine, LABEL, openEngine } from '../../node-agent/pods/engine.ts'
 import { stayConnected } from '../suites/open-connections.ts'
 import { kubectls } from '../support/kubectl.ts'
-import { FAULTS_NEED, type LabFaults, labFaults } from '../support/lab-faults.ts'
+import { FAULT_REQUIREMENTS, type LabFaults, labFaults } from '../support/lab-faults.ts'
 import { type LabFleet, startLabFleet } from '../support/lab-fleet.ts'
 import { isReady } from '../support/pods-machine.ts'
 import { flotilla } from '../support/product.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { removeTree } from '../support/temp-dir.ts'
-import { firstProcessOf } from '../support/traces.ts'
+import { findInitPid } from '../support/traces.ts'
 import { parseTranscript } from '../support/transcript/parse.ts'
-import { playScene } from '../support/transcript/play.ts'
+import { runScene } from '../support/transcript/play.ts'
 import { namespaceStage, shellOf } from '../support/transcript/stage.ts'
 import { importTutorialImages } from '../support/tutorial-images.ts'
 import { until } from '../support/until.ts'
 import { startWeb } from '../support/web-deployment.ts'
 
-const test = suiteOf('pods on machines', { needs: [...FAULTS_NEED, 'docker', 'kubectl'] })
+const test = suiteOf('pods on machines', { needs: [...FAULT_REQUIREMENTS, 'docker', 'kubectl'] })
 const IN_DEFAULT = { namespace: 'default' }
 const REPLICAS = 6
 const client = (await kubectls()).at(-1)
@@ -42,7 +42,7 @@ test.after(async () => {
 
 /** The connection is valid until the machine reboots. */
 async function dockerOf(machine: string): Promise<Engine> {
-  return openEngine(`/proc/${await firstProcessOf(fleet.product.dataDir, machine)}/root${DOCKER_SOCKET}`)
+  return openEngine(`/proc/${await findInitPid(fleet.product.dataDir, machine)}/root${DOCKER_SOCKET}`)
 }
 
 const scenesOf = (file: string) =>
@@ -50,7 +50,7 @@ const scenesOf = (file: string) =>
 for (const [at, scene] of [...scenesOf('tutorials.txt'), ...scenesOf('stacks.txt')].entries())
   test(`tutorial: ${scene.title}`, async () => {
     const stage = await namespaceStage(fleet.product, `tutorial-${at + 1}`)
-    await playScene(scene, { ...stage, env: { ...stage.env, ...(client && shellOf(client)) } })
+    await runScene(scene, { ...stage, env: { ...stage.env, ...(client && shellOf(client)) } })
   })
 
 test('a Service routes to a pod and a unit, and "why" reports a port without a listener', async () => {

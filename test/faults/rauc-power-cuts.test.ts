@@ -5,7 +5,7 @@
  */
 import * as assert from 'uvu/assert'
 import { seeded } from '../support/random.ts'
-import { RAUC_HOST_NEEDS, type RaucHost, releases, startRaucHost } from '../support/rauc-host.ts'
+import { RAUC_HOST_REQUIREMENTS, type RaucHost, releases, startRaucHost } from '../support/rauc-host.ts'
 import { suiteOf } from '../support/requirements.ts'
 
 const CUTS = 40
@@ -15,7 +15,7 @@ const seed = Number(process.env.FLOTILLA_TEST_SEED ?? Date.now() % 1_000_000)
 const silent = () => undefined
 const { signal } = new AbortController()
 const made = releases()
-const test = suiteOf('power cuts in updates', { needs: RAUC_HOST_NEEDS })
+const test = suiteOf('power cuts in updates', { needs: RAUC_HOST_REQUIREMENTS })
 
 /** Continues the update from the machine's current state, as an agent would. */
 async function update(host: RaucHost, version: string): Promise<void> {

@@ -8,14 +8,14 @@ import { Deployment, Event, Job, Lease, Pod } from '../../crds/index.ts'
 import { DOCKER_SOCKET, openEngine } from '../../node-agent/pods/engine.ts'
 import { type CpuLimit, limitCpu } from '../support/cpu-limit.ts'
 import { BUSYBOX, importBusybox } from '../support/dockerd.ts'
-import { FAULTS_NEED } from '../support/lab-faults.ts'
+import { FAULT_REQUIREMENTS } from '../support/lab-faults.ts'
 import { flotilla, type Product, startProduct } from '../support/product.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { removeTree, tempDir } from '../support/temp-dir.ts'
-import { firstProcessOf } from '../support/traces.ts'
+import { findInitPid } from '../support/traces.ts'
 import { until } from '../support/until.ts'
 
-const test = suiteOf('a fleet on a quarter of one core', { needs: [...FAULTS_NEED, 'docker'] })
+const test = suiteOf('a fleet on a quarter of one core', { needs: [...FAULT_REQUIREMENTS, 'docker'] })
 const MACHINES = ['m1', 'm2']
 const JOBS = 50
 const REPLICAS = 4
@@ -42,7 +42,7 @@ test.after(async () => {
 })
 
 async function pathOn(machine: string, path: string): Promise<string> {
-  return `/proc/${await firstProcessOf(product.dataDir, machine)}/root${path}`
+  return `/proc/${await findInitPid(product.dataDir, machine)}/root${path}`
 }
 
 /** Also samples where the fleet's processes run. Polls rarely, because the server answers from the same quarter core. */

@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert'
 import { type Answer, type Api, type Caller, startApi } from './api-raw.ts'
 import { BAD_REQUESTS } from './bad-requests/index.ts'
 import { prepare, THERE } from './bad-requests/places.ts'
-import type { Refusal, Row, Who } from './bad-requests/row.ts'
+import type { ExpectedStatus, Row, Who } from './bad-requests/row.ts'
 
 const FEWEST_ROWS = 220
 
@@ -17,7 +17,7 @@ test.before(async (context) => {
 
 test.after(async ({ api }) => api[Symbol.asyncDispose]())
 
-function checkRefusal({ code, headers, body, text }: Answer, { message, ...expected }: Refusal): void {
+function checkRefusal({ code, headers, body, text }: Answer, { message, ...expected }: ExpectedStatus): void {
   assert.is(code, expected.code, text.slice(0, 1_000))
   const { message: said, ...status } = body
   if (message instanceof RegExp) assert.match(said, message)

@@ -10,7 +10,7 @@ import { isApiError } from '../../lib/api-error.ts'
 import { type ApiClient, connect } from '../../lib/client.ts'
 import type { RunningProcess } from '../support/process.ts'
 import { flotilla, type Product, startFlotilla, startProduct } from '../support/product.ts'
-import { shownCertificate } from '../support/shown-certificate.ts'
+import { fetchServedCertificate } from '../support/shown-certificate.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { until } from '../support/until.ts'
 
@@ -60,7 +60,7 @@ test.after(async () => {
   await server?.stop()
 })
 
-const issuerShown = async () => (await shownCertificate(Number(new URL(server.endpoints.api ?? '').port))).issuer
+const issuerShown = async () => (await fetchServedCertificate(Number(new URL(server.endpoints.api ?? '').port))).issuer
 /** Asks over a connection of its own. */
 async function machineAs(kubeconfigPath: string, name: string): Promise<Machine> {
   const own = connect({ kubeconfigPath })

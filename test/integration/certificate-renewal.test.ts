@@ -6,7 +6,7 @@ import * as assert from 'uvu/assert'
 import { startApiServer } from '../../api-server/main.ts'
 import { Namespace } from '../../crds/index.ts'
 import { connect } from '../../lib/client.ts'
-import { shownCertificate } from '../support/shown-certificate.ts'
+import { fetchServedCertificate } from '../support/shown-certificate.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { until } from '../support/until.ts'
 
@@ -42,7 +42,7 @@ test("a server renews its own and its clients' certificates under load, and no c
       all,
       until(
         async () =>
-          seen.add((await shownCertificate(Number(new URL(server.url).port))).serialNumber).size >= GENERATIONS,
+          seen.add((await fetchServedCertificate(Number(new URL(server.url).port))).serialNumber).size >= GENERATIONS,
         {
           what: `${GENERATIONS} certificates`,
           timeoutMs: 60_000,

@@ -45,18 +45,21 @@ test.after(async () => {
   await server?.close()
 })
 
-interface Asked {
+interface RequestOptions {
   readonly method?: string
   readonly headers?: Readonly<Record<string, string>>
   readonly body?: unknown
 }
-interface Answer extends Pick<IncomingMessage, 'headers'> {
+interface TestResponse extends Pick<IncomingMessage, 'headers'> {
   readonly code: number | undefined
   readonly body: string
 }
 
 /** Sends a request as the page would. `Host` and `Origin` default to the console's. */
-async function ask(path: string, { method = 'GET', headers, body }: Asked = {}): Promise<Answer> {
+async function sendRequest(
+  path: string,
+  { method = 'GET', headers, body }: RequestOptions = {},
+): Promise<TestResponse> {
   const own = method === 'GET' ? {} : { origin: running.url, 'content-type': 'application/json' }
   const asked = httpRequest(`${running.url}${path}`, { method, headers: { ...own, ...headers } })
   asked.end(body === undefined ? undefined : JSON.stringify(body))
@@ -66,34 +69,34 @@ async function ask(path: string, { method = 'GET', headers, body }: Asked = {}):
 
 const signedIn = () => ({ authorization: `Bearer ${token}` })
 const create = (name: string) =>
-  ask(MAPS, { method: 'POST', headers: signedIn(), body: { metadata: { name }, data: { text: 'é' } } })
+  sendRequest(MAPS, { method: 'POST', headers: signedIn(), body: { metadata: { name }, data: { text: 'é' } } })
 
 test('every view URL serves the page, and assets are compressed and cached as immutable', async () => {
   for (const path of ['/', '/machines/m7', '/units/web@.service?state=failed']) {
-    const { code, headers, body } = await ask(path)
+    const { code, headers, body } = await sendRequest(path)
     assert.is(code, 200)
     assert.match(body, 'Fleet')
     assert.match(String(headers['content-security-policy']), "require-trusted-types-for 'script'; trusted-types 'none'")
     assert.is(headers['cache-control'], 'no-store')
   }
-  const terminal = await ask('/terminal.html')
+  const terminal = await sendRequest('/terminal.html')
   assert.match(String(terminal.headers['content-security-policy']), "style-src 'self' 'unsafe-inline';")
-  const script = await ask('/assets/main-1a2b.js', { headers: { 'accept-encoding': 'gzip, br' } })
+  const script = await sendRequest('/assets/main-1a2b.js', { headers: { 'accept-encoding': 'gzip, br' } })
   assert.is(script.headers['content-encoding'], 'br')
   assert.match(String(script.headers['cache-control']), 'immutable')
-  assert.is((await ask('/assets/main-1a2b.js')).body, SCRIPT)
-  assert.is((await ask('/assets/..%2findex.html')).code, 404)
+  assert.is((await sendRequest('/assets/main-1a2b.js')).body, SCRIPT)
+  assert.is((await sendRequest('/assets/..%2findex.html')).code, 404)
 })
 
 test('a link works once, and its token has the permissions of the kubeconfig until sign-out', async () => {
   const secret = running.createLink().split('#k=')[1]
-  assert.is(JSON.parse((await ask('/session')).body).user, null)
-  assert.is((await ask('/api/v1/namespaces')).code, 401)
-  const first = await ask('/session', { method: 'POST', body: { secret } })
+  assert.is(JSON.parse((await sendRequest('/session')).body).user, null)
+  assert.is((await sendRequest('/api/v1/namespaces')).code, 401)
+  const first = await sendRequest('/session', { method: 'POST', body: { secret } })
   assert.is(first.code, 200)
-  assert.is((await ask('/session', { method: 'POST', body: { secret } })).code, 401)
+  assert.is((await sendRequest('/session', { method: 'POST', body: { secret } })).code, 401)
   token = JSON.parse(first.body).token
-  const about = JSON.parse((await ask('/session', { headers: signedIn() })).body)
+  const about = JSON.parse((await sendRequest('/session', { headers: signedIn() })).body)
   assert.equal(about, { mode: 'loopback', user: 'admin', server: server.url, oidc: false })
 })
 
@@ -102,11 +105,11 @@ test('API requests are proxied, including warnings and errors', async () => {
   const again = await create('first')
   assert.is(again.code, 409)
   assert.is(JSON.parse(again.body).reason, 'AlreadyExists')
-  const found = await ask(`${MAPS}/first`, { headers: signedIn() })
+  const found = await sendRequest(`${MAPS}/first`, { headers: signedIn() })
   assert.is(JSON.parse(found.body).data.text, 'é')
   assert.match(String(found.headers['content-security-policy']), 'sandbox')
   const patch = { method: 'PATCH', headers: { ...signedIn(), 'content-type': 'application/merge-patch+json' } }
-  const strict = await ask(`${MAPS}/first?fieldValidation=Warn`, { ...patch, body: { surprise: 1 } })
+  const strict = await sendRequest(`${MAPS}/first?fieldValidation=Warn`, { ...patch, body: { surprise: 1 } })
   assert.match(String(strict.headers.warning), 'surprise')
 })
 
@@ -153,7 +156,8 @@ interface Frame {
   readonly object?: { readonly kind: string; readonly metadata: { readonly name: string } }
 }
 
-const versionNow = async () => JSON.parse((await ask(MAPS, { headers: signedIn() })).body).metadata.resourceVersion
+const versionNow = async () =>
+  JSON.parse((await sendRequest(MAPS, { headers: signedIn() })).body).metadata.resourceVersion
 
 test('one socket multiplexes watches that start and stop independently', async () => {
   const { socket, frames, say, frame } = await openWatches()
@@ -188,28 +192,28 @@ test('the console reports an unreachable API server and reconnects at its new ad
   await store.compact(store.revision)
   await server.close()
   await frame('its end', ([one]) => one?.end !== undefined)
-  const away = await ask(MAPS, { headers: signedIn() })
+  const away = await sendRequest(MAPS, { headers: signedIn() })
   assert.is(away.code, 503)
   assert.match(JSON.parse(away.body).message, /does not answer/)
-  assert.is(JSON.parse((await ask('/session', { headers: signedIn() })).body).user, 'admin')
+  assert.is(JSON.parse((await sendRequest('/session', { headers: signedIn() })).body).user, 'admin')
   server = await startServer()
-  assert.is((await ask(`${MAPS}/first`, { headers: signedIn() })).code, 200)
+  assert.is((await sendRequest(`${MAPS}/first`, { headers: signedIn() })).code, 200)
   say({ id: 2, path: `${MAPS}?watch=1` })
   await frame('the next head', ([one]) => one?.id === 2 && one.begun === true)
   say({ id: 3, path: `${MAPS}?watch=1&resourceVersion=${old}` })
   assert.is((await frame('an end', ([one]) => one?.id === 3 && one.end !== undefined))[0]?.end?.code, 410)
-  await ask('/session', { method: 'DELETE', headers: signedIn() })
+  await sendRequest('/session', { method: 'DELETE', headers: signedIn() })
   await once(socket, 'close')
-  assert.is((await ask(MAPS, { headers: signedIn() })).code, 401)
+  assert.is((await sendRequest(MAPS, { headers: signedIn() })).code, 401)
 })
 
 test('unknown hosts and cross-origin requests are rejected with advice', async () => {
-  const host = await ask('/', { headers: { host: 'fleet.example.com:8420' } })
+  const host = await sendRequest('/', { headers: { host: 'fleet.example.com:8420' } })
   assert.is(host.code, 421)
   assert.match(JSON.parse(host.body).message, `does not serve the host "fleet.example.com:8420". Open ${running.url}.`)
   const other = { origin: 'http://fleet.example.com' }
-  assert.is((await ask('/session', { method: 'POST', headers: other, body: {} })).code, 403)
-  assert.is((await ask('/session', { headers: other })).code, 403)
+  assert.is((await sendRequest('/session', { method: 'POST', headers: other, body: {} })).code, 403)
+  assert.is((await sendRequest('/session', { headers: other })).code, 403)
   for (const origin of ['http://fleet.example.com', undefined]) {
     const socket = new WebSocket(`${running.url.replace('http', 'ws')}/watches`, ['watches.flotilla.dev'], { origin })
     const [, answer] = (await once(socket, 'unexpected-response')) as [unknown, IncomingMessage]
@@ -219,12 +223,12 @@ test('unknown hosts and cross-origin requests are rejected with advice', async (
 })
 
 test('malformed and unsupported requests get an error with the security headers', async () => {
-  const post = (body: unknown) => ask('/session', { method: 'POST', body })
+  const post = (body: unknown) => sendRequest('/session', { method: 'POST', body })
   const responses = [
-    await ask('/%zz'),
+    await sendRequest('/%zz'),
     await post(undefined),
     await post({ secret: 'x'.repeat(70_000) }),
-    await ask('/machines', { method: 'POST' }),
+    await sendRequest('/machines', { method: 'POST' }),
   ]
   assert.equal(
     responses.map(({ code }) => code),

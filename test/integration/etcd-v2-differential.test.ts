@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { difference } from '../support/etcd-v2/difference.ts'
 import { type Pair, PairConnection, startPair } from '../support/etcd-v2/pair.ts'
 import { RawConnection } from '../support/etcd-v2/raw-client.ts'
-import { requestOf } from '../support/etcd-v2/written.ts'
+import { parseRequestNotation } from '../support/etcd-v2/written.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 import { CASES, type Case } from './etcd-v2-cases.ts'
@@ -25,7 +25,7 @@ test.after(async () => {
 async function differences({ requests, contentType }: Case): Promise<string[]> {
   const found: string[] = []
   for (const line of requests) {
-    const answers = await connection.ask(requestOf(line, contentType))
+    const answers = await connection.ask(parseRequestNotation(line, contentType))
     const differs = difference(answers, line.includes('sorted'))
     if (differs !== undefined) found.push(`${line}: ${differs}`)
   }

@@ -6,7 +6,7 @@ import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { createEtcdV2Api } from '../../api-server/legacy/etcd-v2/api.ts'
-import { type Ask, serveConnection } from '../../api-server/legacy/etcd-v2/fast-path.ts'
+import { type FastPathHandler, serveConnection } from '../../api-server/legacy/etcd-v2/fast-path.ts'
 import { listenEtcdV2 } from '../../api-server/legacy/etcd-v2/listen.ts'
 import { openStore } from '../../api-server/store/open.ts'
 import { RawConnection } from '../support/etcd-v2/raw-client.ts'
@@ -152,7 +152,7 @@ interface Served extends AsyncDisposable {
   readonly close: () => void
 }
 
-async function served(ask: Ask, takeTimeoutMs = 60_000): Promise<Served> {
+async function served(ask: FastPathHandler, takeTimeoutMs = 60_000): Promise<Served> {
   let close: () => void = () => undefined
   const server = createServer({ allowHalfOpen: true }, (socket) => {
     const connection = serveConnection(socket, ask, () => undefined, takeTimeoutMs)
@@ -170,7 +170,7 @@ async function served(ask: Ask, takeTimeoutMs = 60_000): Promise<Served> {
 test('a client that does not read responses is throttled and disconnected', async () => {
   let asked = 0
   const large = 'x'.repeat(1024 * 1024)
-  const ask: Ask = (_request, answer) => {
+  const ask: FastPathHandler = (_request, answer) => {
     asked += 1
     answer(200, [], large)
     return true
@@ -188,7 +188,7 @@ test('a client that does not read responses is throttled and disconnected', asyn
 
 test('shutdown waits for the response in flight and marks it as the last', async () => {
   const answers: (() => void)[] = []
-  const ask: Ask = (_request, answer) => {
+  const ask: FastPathHandler = (_request, answer) => {
     answers.push(() => answer(200, [], 'x'))
     return true
   }

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { openPki } from '../../api-server/auth/pki.ts'
 import { type EtcdFiles, type EtcdMember, startEtcd } from '../support/etcd.ts'
-import { endpointOf } from '../support/idle-clients.ts'
+import { loadEndpoint } from '../support/idle-clients.ts'
 import { runProcess } from '../support/process.ts'
 import { type Product, startProduct } from '../support/product.ts'
 import { commandPath, suiteOf } from '../support/requirements.ts'
@@ -78,12 +78,12 @@ test('a client certificate is required and its common name is the user, as in et
 })
 
 test("Flotilla's administrator is not locked out by etcd's users and roles", async () => {
-  const { status } = await askWithCertificate(endpointOf(server.kubeconfig), 'GET', '/v2/auth/users')
+  const { status } = await askWithCertificate(loadEndpoint(server.kubeconfig), 'GET', '/v2/auth/users')
   assert.is(status, 200)
 })
 
 test('--etcd-v2-strict limits history to 1000 events', async () => {
-  const api = endpointOf(server.kubeconfig)
+  const api = loadEndpoint(server.kubeconfig)
   const put = () => askWithCertificate(api, 'PUT', '/v2/keys/many')
   for (let i = 0; i < 21; i += 1) await Promise.all(Array.from({ length: 50 }, put))
   const { status, body } = await askWithCertificate(api, 'GET', '/v2/keys/many?wait=true&waitIndex=1')

@@ -2,7 +2,7 @@
 /** Subnets and their keys, through kubectl and etcdctl and across kill -9. */
 import * as assert from 'uvu/assert'
 import { etcdV2Client } from '../support/etcd-v2/json-client.ts'
-import { type Clients, keysAsText, objectsAsText, rival } from '../support/etcd-v2/subnet-rivals.ts'
+import { type Clients, keysAsText, objectsAsText, runCompetingWriter } from '../support/etcd-v2/subnet-rivals.ts'
 import { kubectls } from '../support/kubectl.ts'
 import { runProcess } from '../support/process.ts'
 import { type Product, startProduct } from '../support/product.ts'
@@ -67,7 +67,7 @@ test('after kill -9, keys and objects agree and no index is reused', async () =>
   let index = 0
   for (let kill = 1; kill <= KILLS; kill++) {
     const end = new AbortController()
-    const rivals = [1, 2, 3, 4].map((at) => rival(api(), kill * 10 + at, end.signal))
+    const rivals = [1, 2, 3, 4].map((at) => runCompetingWriter(api(), kill * 10 + at, end.signal))
     const { keys } = api()
     const reached = index + 15 * kill
     await until(

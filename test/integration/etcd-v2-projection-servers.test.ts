@@ -10,7 +10,7 @@ import type { Kind } from '../../crds/kind.ts'
 import { connect } from '../../lib/client.ts'
 import { type EtcdMember, startEtcd } from '../support/etcd.ts'
 import { etcdV2Client } from '../support/etcd-v2/json-client.ts'
-import { type Clients, keysAsText, objectsAsText, rival } from '../support/etcd-v2/subnet-rivals.ts'
+import { type Clients, keysAsText, objectsAsText, runCompetingWriter } from '../support/etcd-v2/subnet-rivals.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { until } from '../support/until.ts'
@@ -60,7 +60,7 @@ test('keys and objects converge on both servers after concurrent writes through 
   const [one, other] = apis()
   const before = await one.keys.index()
   const end = new AbortController()
-  const rivals = [one, one, other, other].map((api, at) => rival(api, at + 1, end.signal))
+  const rivals = [one, one, other, other].map((api, at) => runCompetingWriter(api, at + 1, end.signal))
   await until(async () => (await one.keys.index()) >= before + CHANGES, { what: `${CHANGES} changes` })
   end.abort()
   const written = (await Promise.all(rivals)).reduce((sum, each) => sum + each)

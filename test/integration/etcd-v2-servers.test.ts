@@ -8,7 +8,7 @@ import { type EtcdMember, startEtcd } from '../support/etcd.ts'
 import { difference } from '../support/etcd-v2/difference.ts'
 import type { OwnApi } from '../support/etcd-v2/pair.ts'
 import { RawConnection } from '../support/etcd-v2/raw-client.ts'
-import { requestOf } from '../support/etcd-v2/written.ts'
+import { parseRequestNotation } from '../support/etcd-v2/written.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { until } from '../support/until.ts'
@@ -56,7 +56,7 @@ async function differences(cases: readonly Pick<Case, 'requests' | 'contentType'
     for (const line of requests) {
       const connection = ours[turn++ % 2]
       assert.ok(connection)
-      const request = requestOf(line, contentType)
+      const request = parseRequestNotation(line, contentType)
       await connection.ask({ method: 'GET', target: '/v2/keys/_none?quorum=true' })
       const [mine, other] = await Promise.all([connection.ask(request), theirs.ask(request)])
       const differs = difference({ ours: mine, theirs: other }, line.includes('sorted'))

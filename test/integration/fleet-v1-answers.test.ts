@@ -8,8 +8,8 @@ import * as assert from 'uvu/assert'
 import { type ApiServer, startApiServer } from '../../api-server/main.ts'
 import { ClusterRoleBinding, Machine, Unit } from '../../crds/index.ts'
 import { type ApiClient, connect } from '../../lib/client.ts'
-import { askFleet, type FleetAsk } from '../support/fleet-v1-client.ts'
-import { endpointOf } from '../support/idle-clients.ts'
+import { type FleetV1RequestOptions, requestFleetV1 } from '../support/fleet-v1-client.ts'
+import { loadEndpoint } from '../support/idle-clients.ts'
 import { runProcess } from '../support/process.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { until } from '../support/until.ts'
@@ -35,7 +35,8 @@ test.after(async () => {
   await server.close()
 })
 
-const ask = (method: string, path: string, given?: FleetAsk) => askFleet(server.fleetV1Url ?? '', method, path, given)
+const ask = (method: string, path: string, given?: FleetV1RequestOptions) =>
+  requestFleetV1(server.fleetV1Url ?? '', method, path, given)
 
 for (const [group, cases] of CASES)
   test(`${group}: ${cases.length} calls are answered as fleet answers them`, async () => {
@@ -133,7 +134,7 @@ test('a unit that reads a Secret can be started and stopped, but its content can
 test('the discovery document is served, also on the group-restricted Unix socket', async () => {
   const [here, there] = await Promise.all([
     ask('GET', '/fleet/v1/discovery'),
-    askFleet(`unix://${socket}`, 'GET', '/fleet/v1/discovery'),
+    requestFleetV1(`unix://${socket}`, 'GET', '/fleet/v1/discovery'),
   ])
   assert.equal(here, there)
   const { id, basePath, rootUrl } = here.body as Record<string, string>
@@ -142,7 +143,7 @@ test('the discovery document is served, also on the group-restricted Unix socket
 })
 
 test('the TLS port serves the API with the permissions of the certificate', async () => {
-  const api = endpointOf(server.kubeconfigPath)
+  const api = loadEndpoint(server.kubeconfigPath)
   const { status, body } = await askWithCertificate(api, 'GET', '/fleet/v1/units')
   assert.equal([status, body], [200, '{}'])
   assert.is((await askWithCertificate(api, 'GET', '/fleet/v1/nothing')).status, 404)
@@ -192,7 +193,7 @@ test('a stale socket is replaced, but a file or a live socket is not', async () 
   await runProcess([process.execPath, '-e', leave])
   assert.ok(statSync(left).isSocket())
   const after = await startApiServer({ ...options, fleetListen: `unix://${left}` })
-  assert.is((await askFleet(`unix://${left}`, 'GET', '/fleet/v1/units')).status, 200)
+  assert.is((await requestFleetV1(`unix://${left}`, 'GET', '/fleet/v1/units')).status, 200)
   await after.close()
 })
 

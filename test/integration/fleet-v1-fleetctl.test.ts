@@ -4,8 +4,8 @@ import { createHash } from 'node:crypto'
 import * as assert from 'uvu/assert'
 import { Machine } from '../../crds/machine.ts'
 import { Unit } from '../../crds/unit.ts'
-import { rootCostume } from '../support/costume.ts'
-import { askFleet } from '../support/fleet-v1-client.ts'
+import { createRootSandbox } from '../support/costume.ts'
+import { requestFleetV1 } from '../support/fleet-v1-client.ts'
 import { type Fleetctl, fleetctl, type Option } from '../support/fleetctl-moves.ts'
 import { type Product, startProduct } from '../support/product.ts'
 import { suiteOf } from '../support/requirements.ts'
@@ -26,7 +26,7 @@ let product: Product
 let fleet: Fleetctl
 
 test.before(async () => {
-  product = await startProduct(['up', '--here', '--machines', '0'], rootCostume())
+  product = await startProduct(['up', '--here', '--machines', '0'], createRootSandbox())
   fleet = fleetctl(product.endpoints.fleetV1 ?? '')
 })
 test.after(async () => {
@@ -124,10 +124,10 @@ test('patched machine metadata takes effect on scheduling immediately', async ()
   ]
   const url = product.endpoints.fleetV1 ?? ''
   const started = fleet.start('disk.service')
-  assert.is((await askFleet(url, 'PATCH', '/fleet/v1/machines', { body: body('add', 'ssd') })).status, 204)
+  assert.is((await requestFleetV1(url, 'PATCH', '/fleet/v1/machines', { body: body('add', 'ssd') })).status, 204)
   await started
   assert.equal((await fleet.listMachines())[0]?.metadata?.disk, 'ssd')
-  await askFleet(url, 'PATCH', '/fleet/v1/machines', { body: body('remove') })
+  await requestFleetV1(url, 'PATCH', '/fleet/v1/machines', { body: body('remove') })
   await until(async () => (await fileOf('disk.service'))?.machineID === undefined, { what: 'it to be taken off' })
 })
 

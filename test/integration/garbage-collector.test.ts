@@ -5,7 +5,7 @@ import * as assert from 'uvu/assert'
 import { MACHINE_LEASES } from '../../crds/group.ts'
 import { ConfigMap, Lease, Machine, Pod, PodDisruptionBudget } from '../../crds/index.ts'
 import { isApiError } from '../../lib/api-error.ts'
-import { kubectlStory } from '../support/expect-kubectl.ts'
+import { createKubectlScenario } from '../support/expect-kubectl.ts'
 import { kubectls } from '../support/kubectl.ts'
 import { type Product, startProduct } from '../support/product.ts'
 import { tempDir } from '../support/temp-dir.ts'
@@ -14,8 +14,8 @@ import { until } from '../support/until.ts'
 const test = suite('garbage collection')
 const clients = await kubectls()
 /** What kubectl asks for differs with its age only here; the rest is told once. */
-const cascades = kubectlStory(test, clients)
-const story = kubectlStory(test, clients.slice(-1))
+const cascades = createKubectlScenario(test, clients)
+const story = createKubectlScenario(test, clients.slice(-1))
 const dataDir = tempDir()
 let product: Product
 let count = 0

@@ -1,9 +1,9 @@
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { NAMESPACES_NEED, runInOwnNamespaces } from '../support/own-namespaces.ts'
+import { NAMESPACE_REQUIREMENTS, runInOwnNamespaces } from '../support/own-namespaces.ts'
 import { suiteOf } from '../support/requirements.ts'
 
-const test = suiteOf('joining under unusual conditions', { needs: NAMESPACES_NEED })
+const test = suiteOf('joining under unusual conditions', { needs: NAMESPACE_REQUIREMENTS })
 const TIMEOUT_MS = 90_000
 
 test('a host joins over IPv6 only, and after a full disk is freed', async () => {

@@ -14,7 +14,7 @@ import { CertificateSigningRequest, Lease, Secret } from '../../crds/index.ts'
 import { Machine } from '../../crds/machine.ts'
 import { type Finished, type RunningProcess, runProcess } from '../support/process.ts'
 import { BUNDLE, flotilla, type Product, startFlotilla, startProduct } from '../support/product.ts'
-import { shownCertificate } from '../support/shown-certificate.ts'
+import { fetchServedCertificate } from '../support/shown-certificate.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { until } from '../support/until.ts'
 
@@ -165,7 +165,7 @@ test("a machine's certificate is renewed before it expires, and the agent uses t
   })
   assert.ok(await isReady('m2'))
   const { status } = await server.admin.get(Machine, 'm2')
-  const shown = await shownCertificate(status?.agent?.port ?? 0)
+  const shown = await fetchServedCertificate(status?.agent?.port ?? 0)
   assert.ok(Date.parse(shown.validTo) > endsMs)
 })
 

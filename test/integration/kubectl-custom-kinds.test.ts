@@ -4,7 +4,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type BoundKubectl, kubectlStory } from '../support/expect-kubectl.ts'
+import { type BoundKubectl, createKubectlScenario } from '../support/expect-kubectl.ts'
 import { kubectls } from '../support/kubectl.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { until } from '../support/until.ts'
@@ -12,7 +12,7 @@ import { type Api, type Json, startApi } from './api-raw.ts'
 import { collection, cronTab, cronTabs } from './custom-kinds.ts'
 
 const test = suite('kubectl with custom resources')
-const { promise, tell } = kubectlStory(test, await kubectls())
+const { promise, tell } = createKubectlScenario(test, await kubectls())
 const folder = tempDir()
 let api: Api
 

@@ -5,7 +5,7 @@
 import pino from 'pino'
 import * as assert from 'uvu/assert'
 import { type ApiServer, startApiServer } from '../../api-server/main.ts'
-import { pathsOf, showPath } from '../../api-server/registry/managed-fields/field-set.ts'
+import { formatFieldPath, pathsOf } from '../../api-server/registry/managed-fields/field-set.ts'
 import type { Entry } from '../../api-server/registry/managed-fields/ownership.ts'
 import { type BoundKubectl, bindKubectl } from '../support/expect-kubectl.ts'
 import { type KubectlResult, kubectls } from '../support/kubectl.ts'
@@ -65,7 +65,7 @@ async function get(type: string, name: string): Promise<Shown> {
 async function owners(type: string, name: string): Promise<string[]> {
   const { metadata } = await get(type, name)
   return (metadata.managedFields ?? []).map(({ manager, operation, subresource, fieldsV1 }) => {
-    const paths = [...pathsOf(fieldsV1)].map(showPath)
+    const paths = [...pathsOf(fieldsV1)].map(formatFieldPath)
     const who = [operation, manager, ...(subresource ? [subresource] : [])].join(' ')
     return `${who}: ${paths.filter((path) => !/^\.spec\.(content|desiredState)$/.test(path)).join(' ')}`
   })

@@ -1,7 +1,7 @@
 // ci, deadline: 90 s
 /** The API stays linearizable while servers are killed and partitioned. The long form is in test/faults. */
 import { embeddedRun, etcdRun } from '../suites/linearizable.ts'
-import { NAMESPACES_NEED } from '../support/own-namespaces.ts'
+import { NAMESPACE_REQUIREMENTS } from '../support/own-namespaces.ts'
 import { suiteOf } from '../support/requirements.ts'
 
 /** Twice what etcd should need: the boxes of CI are busy, and votes split. */
@@ -18,7 +18,7 @@ alone(
 alone.run()
 
 const shared = suiteOf('the API is linearizable: two servers over three etcd members', {
-  needs: ['etcd', ...NAMESPACES_NEED],
+  needs: ['etcd', ...NAMESPACE_REQUIREMENTS],
 })
 
 shared('stays linearizable through a leader crash, an isolated leader and a server crash', async () => {

@@ -4,7 +4,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MACHINE_LEASES } from '../../crds/group.ts'
 import { Deployment, Event, Lease, Machine, Pod } from '../../crds/index.ts'
-import { bringUp, renewLeases } from '../support/played-machine.ts'
+import { registerSimulatedMachine, renewLeases } from '../support/played-machine.ts'
 import { type Product, startProduct } from '../support/product.ts'
 import { until } from '../support/until.ts'
 
@@ -43,7 +43,7 @@ async function reportReady(name: string): Promise<void> {
 
 test('NoExecute evicts pods without an owner, each after its tolerationSeconds', async () => {
   const { admin } = product
-  await bringUp(admin, 'tainted', { zone: 'taints' })
+  await registerSimulatedMachine(admin, 'tainted', { zone: 'taints' })
   const create = (name: string, toleration?: object) => {
     const tolerations = toleration ? [{ key: 'k', operator: 'Exists', effect: 'NoExecute', ...toleration }] : []
     const spec = { nodeName: 'tainted', containers, tolerations } as Pod['spec']
@@ -88,7 +88,7 @@ test('no pod is bound to a Ready machine whose lease has expired, until it renew
 test('eviction is suspended while five of six machines are silent, and resumes for the one that stays away', async () => {
   const { admin } = product
   const names = ['n1', 'n2', 'n3', 'n4', 'n5', 'n6']
-  for (const name of names) await bringUp(admin, name, { rack: 'a' })
+  for (const name of names) await registerSimulatedMachine(admin, name, { rack: 'a' })
   const labels = { app: 'wide' }
   const template = { metadata: { labels }, spec: { containers, nodeSelector: { rack: 'a' } } }
   const spec = { replicas: 6, selector: { matchLabels: labels }, template }

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { openPki } from '../../api-server/auth/pki.ts'
 import { type MemberFile, writeMemberFile } from '../../api-server/own-etcd/member.ts'
-import { etcdCluster } from '../../api-server/store/etcd/cluster.ts'
+import { createClusterClient } from '../../api-server/store/etcd/cluster.ts'
 import { ConfigMap } from '../../crds/index.ts'
 import { interruptedJoins } from '../suites/interrupted-joins.ts'
 import { memberNotes, startFirst } from '../support/own-etcd.ts'
@@ -42,7 +42,7 @@ test('etcd accepts only server certificates, not others from the same CA', async
   const { clientUrl } = memberNotes(first.dataDir)
   const askedAs = async ({ certificate, key }: { certificate: string; key: string }) => {
     const pem = (text: string) => Buffer.from(text)
-    const cluster = etcdCluster([clientUrl], {
+    const cluster = createClusterClient([clientUrl], {
       ca: pem(pki.caCertificate),
       certificate: pem(certificate),
       key: pem(key),

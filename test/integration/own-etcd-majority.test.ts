@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs'
 import { resolve } from 'node:path'
 import * as assert from 'uvu/assert'
 import { ConfigMap } from '../../crds/index.ts'
-import { joinServer, memberNotes, startAgain, startFirst } from '../support/own-etcd.ts'
+import { joinServer, memberNotes, restartFromDataDir, startFirst } from '../support/own-etcd.ts'
 import { runProcess } from '../support/process.ts'
 import { BUNDLE, flotilla } from '../support/product.ts'
 import { suiteOf } from '../support/requirements.ts'
@@ -43,7 +43,7 @@ test('a stopped member is backed up without a quorum and restored as a new clust
     assert.is(code, 0, `${words.join(' ')}: ${stderr}`)
   }
   assert.equal(start.slice(0, 5), ['server', '--store', 'etcd', '--data-dir', dataDir])
-  await using again = await startAgain(dataDir)
+  await using again = await restartFromDataDir(dataDir)
   assert.is.not(memberNotes(dataDir).name, before.name)
   assert.equal((await again.admin.get(ConfigMap, 'kept', IN)).data, { a: '1' })
   await again.admin.create(ConfigMap, { metadata: { name: 'goes-on' } }, IN)

@@ -2,11 +2,11 @@
 import pino from 'pino'
 import * as assert from 'uvu/assert'
 import { startApiServer } from '../../api-server/main.ts'
-import { startOwnEtcd } from '../../api-server/own-etcd/index.ts'
+import { startManagedEtcd } from '../../api-server/own-etcd/index.ts'
 import { ConfigMap } from '../../crds/index.ts'
 import { memberNotes } from '../support/own-etcd.ts'
 import { suiteOf } from '../support/requirements.ts'
-import { shownCertificate } from '../support/shown-certificate.ts'
+import { fetchServedCertificate } from '../support/shown-certificate.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { until } from '../support/until.ts'
 
@@ -18,14 +18,14 @@ test('a member outlives its initial certificates without a failed call', async (
   const dataDir = tempDir()
   const certificateDays = LIFE_SECONDS / 86_400
   const listen = { client: '127.0.0.1:0', peer: '127.0.0.1:0', advertise: '127.0.0.1' }
-  const own = await startOwnEtcd(
+  const own = await startManagedEtcd(
     { dataDir, become: { do: 'init' }, listen, certificateDays, log },
     new AbortController().signal,
   )
   const { etcd, controlPlane, pki } = own
   const server = await startApiServer({ dataDir, listen: '127.0.0.1:0', store: 'etcd', etcd, controlPlane, pki, log })
   const ports = [memberNotes(dataDir).clientUrl, memberNotes(dataDir).peerUrl].map((url) => Number(new URL(url).port))
-  const shown = () => Promise.all(ports.map(shownCertificate))
+  const shown = () => Promise.all(ports.map(fetchServedCertificate))
   const first = await shown()
   const endMs = Math.max(...first.map(({ validTo }) => Date.parse(validTo)))
   const stop = new AbortController()

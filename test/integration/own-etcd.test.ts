@@ -10,7 +10,7 @@ import {
   joinByUrl,
   joinServer,
   memberNotes,
-  startAgain,
+  restartFromDataDir,
   startFirst,
   startWriters,
   type Writers,
@@ -90,7 +90,7 @@ for (const at of [0, 1, 2])
     await moreWrites(50)
     const gapMs = writers.takeLongestGapMs()
     await until(() => !isRunning(pid), { what: 'the end of its etcd', timeoutMs: 2_000 })
-    put(at, await startAgain(dataDir))
+    put(at, await restartFromDataDir(dataDir))
     console.log(`longest gap ${gapMs} ms`)
   })
 

@@ -5,12 +5,12 @@ import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type ApiServer, startApiServer } from '../../api-server/main.ts'
-import { createForesight } from '../../controllers/foresight/index.ts'
+import { createPredictor } from '../../controllers/foresight/index.ts'
 import { Unit } from '../../crds/unit.ts'
 import { type ApiClient, connect } from '../../lib/client.ts'
 import { bindKubectl } from '../support/expect-kubectl.ts'
 import { kubectls } from '../support/kubectl.ts'
-import { bringUp } from '../support/played-machine.ts'
+import { registerSimulatedMachine } from '../support/played-machine.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { until } from '../support/until.ts'
 
@@ -23,7 +23,7 @@ let server: ApiServer
 let admin: ApiClient
 
 test.before(async () => {
-  const foresight = createForesight()
+  const foresight = createPredictor()
   server = await startApiServer({ dataDir: tempDir(), listen: '127.0.0.1:0', store: 'memory', foresight, log })
   admin = connect({ kubeconfigPath: server.kubeconfigPath })
 })
@@ -87,7 +87,7 @@ test('only a dry run reports what would start, restart and stop', async () => {
     return kubectl.ends('apply', '-f', file, ...args)
   }
   assert.match((await apply(WEB, '--dry-run=server')).stderr, /^Warning: web.service would wait: 0 of 0 machines/)
-  await bringUp(admin, 'm1', {})
+  await registerSimulatedMachine(admin, 'm1', {})
   assert.is((await apply(WEB, '--dry-run=server')).stderr, 'Warning: would start web.service on m1\n')
   assert.is((await apply(WEB)).stderr, '')
   const running = { machineName: 'm1', systemd: { activeState: 'active' } }
@@ -96,7 +96,7 @@ test('only a dry run reports what would start, restart and stop', async () => {
   const newer = await apply(WEB.replace('sleep 1', 'sleep 2'), '--dry-run=server')
   assert.is(newer.stderr, 'Warning: would restart web.service on m1\n')
   assert.is(await dry('delete', 'unit', 'web.service'), 'Warning: would stop web.service on m1')
-  await bringUp(admin, 'm2', {})
+  await registerSimulatedMachine(admin, 'm2', {})
   assert.is(await dry('taint', 'node', 'm1', 'gpu=no:NoExecute'), 'Warning: would move web.service from m1 to m2')
 })
 

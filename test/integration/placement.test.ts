@@ -9,7 +9,7 @@ import { Unit } from '../../crds/unit.ts'
 import { type ApiClient, connect } from '../../lib/client.ts'
 import { bindKubectl } from '../support/expect-kubectl.ts'
 import { kubectls } from '../support/kubectl.ts'
-import { bringUp, PLAYED_LEASE_MS } from '../support/played-machine.ts'
+import { registerSimulatedMachine, SIMULATED_LEASE_MS } from '../support/played-machine.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { until } from '../support/until.ts'
 import { runCommand } from './cli/run.ts'
@@ -27,7 +27,7 @@ let stopControllers: () => Promise<void>
 test.before(async () => {
   server = await startApiServer({ dataDir: tempDir(), listen: '127.0.0.1:0', store: 'memory', log })
   admin = connect({ kubeconfigPath: server.kubeconfigPath })
-  const controllers = createControllers({ client: admin, identity: 'a', log, leaseDurationMs: PLAYED_LEASE_MS })
+  const controllers = createControllers({ client: admin, identity: 'a', log, leaseDurationMs: SIMULATED_LEASE_MS })
   const stop = new AbortController()
   const running = controllers.start(stop.signal)
   stopControllers = () => {
@@ -35,9 +35,9 @@ test.before(async () => {
     return running
   }
   await Promise.all([
-    bringUp(admin, 'm1', { zone: 'a', disk: 'ssd' }),
-    bringUp(admin, 'm2', { zone: 'a' }),
-    bringUp(admin, 'm3', { zone: 'b' }),
+    registerSimulatedMachine(admin, 'm1', { zone: 'a', disk: 'ssd' }),
+    registerSimulatedMachine(admin, 'm2', { zone: 'a' }),
+    registerSimulatedMachine(admin, 'm3', { zone: 'b' }),
   ])
 })
 test.after(async () => {

@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { decodeJwt, SignJWT, UnsecuredJWT } from 'jose'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { API_AUDIENCE, createAccountTokens, type Holder } from '../../api-server/auth/account-tokens.ts'
+import { API_AUDIENCE, createAccountTokens, type KubernetesClaim } from '../../api-server/auth/account-tokens.ts'
 import { openPki } from '../../api-server/auth/pki.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { until } from '../support/until.ts'
@@ -16,7 +16,7 @@ const test = suite('auditing of rejected clients')
 const ACCOUNTS = '/api/v1/namespaces/default/serviceaccounts'
 const limits = { headersMs: 300, requestMs: 600, checkEveryMs: 100 }
 let api: Api
-let holder: Holder
+let holder: KubernetesClaim
 
 test.before(async () => {
   api = await startApi({ limits })

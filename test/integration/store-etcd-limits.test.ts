@@ -12,7 +12,7 @@ import {
   UnavailableError,
   UnknownOutcomeError,
 } from '../../api-server/store/store.ts'
-import { ALL, bytes, failure, put, remove, shown, text, write } from '../suites/store-backend.ts'
+import { ALL, bytes, failure, formatEvent, put, remove, text, write } from '../suites/store-backend.ts'
 import { type EtcdMember, startEtcd } from '../support/etcd.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { tempDir } from '../support/temp-dir.ts'
@@ -159,7 +159,7 @@ test('writes that commit despite a "no space" error are reported correctly, and 
     assert.ok((await store.txn({ compare: compare(second.modified), operations })).ok)
     assert.is(await other.readRevision(), store.revision)
     await nextTurn()
-    assert.equal(watch.seen.slice(-2).map(shown), [
+    assert.equal(watch.seen.slice(-2).map(formatEvent), [
       `delete ${first.key} @${revision}`,
       `delete ${second.key} @${store.revision}`,
     ])
@@ -230,7 +230,7 @@ test('two stores on one etcd agree on revisions and see the writes of each other
     assert.is(watch.seen.at(-1)?.kv.modified, revision)
   }
   await watch.stop()
-  assert.equal(watch.seen.map(shown), told)
+  assert.equal(watch.seen.map(formatEvent), told)
 })
 
 test('writes and compactions by other users of the etcd are invisible', async () => {
@@ -249,7 +249,7 @@ test('writes and compactions by other users of the etcd are invisible', async ()
       const watch = watching(late, revision)
       const next = await write(store, put('/a', '2'))
       await until(() => watch.seen.length > 0, { what: 'the event' })
-      assert.equal(watch.seen.map(shown), [`put /a=2 @${next}`])
+      assert.equal(watch.seen.map(formatEvent), [`put /a=2 @${next}`])
       await watch.stop()
     },
     { prefix },

@@ -9,7 +9,7 @@ import { restoreIntoEtcd } from '../../api-server/store/etcd/restore.ts'
 import { SnapshotError } from '../../api-server/store/snapshot/blocks.ts'
 import { CompactedError, type KeyValue, type Store } from '../../api-server/store/store.ts'
 import { checkRestoredValues } from '../suites/restored-values.ts'
-import { ALL, failure, put, remove, text, watched, write } from '../suites/store-backend.ts'
+import { ALL, collectEvents, failure, put, remove, text, write } from '../suites/store-backend.ts'
 import { type EtcdMember, startEtcd } from '../support/etcd.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { tempDir } from '../support/temp-dir.ts'
@@ -65,7 +65,7 @@ test('a snapshot goes from etcd to the embedded store and back, and later revisi
       assert.equal(now.map(content), items.map(content))
       for (const { modified, created } of now) assert.ok(modified > revision && created > revision)
       assert.instance(await failure(store.get('/a', { at: revision })), CompactedError)
-      assert.instance(await failure(watched(store, { after: revision, until: store.revision })), CompactedError)
+      assert.instance(await failure(collectEvents(store, { after: revision, until: store.revision })), CompactedError)
       const a = now.find(({ key }) => key === '/a')
       const compare = [{ key: '/a', modified: a?.modified ?? 0n }]
       const next = await store.txn({ compare, operations: [put('/a', '3')] })

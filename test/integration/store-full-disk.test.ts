@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { openEmbeddedStore } from '../../api-server/store/embedded/embedded.ts'
 import { type Store, UnavailableError } from '../../api-server/store/store.ts'
-import { ALL, failure, put, shown, watched, write } from '../suites/store-backend.ts'
+import { ALL, collectEvents, failure, formatEvent, put, write } from '../suites/store-backend.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { smallTmpfs } from '../support/small-disk.ts'
 import { tempDir } from '../support/temp-dir.ts'
@@ -50,8 +50,8 @@ test('on a full disk writes fail, reads and watches continue, and writes resume 
     rmSync(ballast)
     const until = await write(store, put('/after'))
     assert.is(until, BigInt(writes + 1))
-    const events = (await watched(store, { after: until - 2n, until })).flat()
-    assert.equal([events[0]?.kv.modified, ...events.slice(1).map(shown)], [until - 1n, `put /after=v @${until}`])
+    const events = (await collectEvents(store, { after: until - 2n, until })).flat()
+    assert.equal([events[0]?.kv.modified, ...events.slice(1).map(formatEvent)], [until - 1n, `put /after=v @${until}`])
   }))
 
 test('acknowledged writes that do not fit into lmdb stay in the log across a restart', async () => {

@@ -3,7 +3,7 @@
 import { suite } from 'uvu'
 import { fill, reopenMs } from '../suites/store-kills/many-keys.ts'
 import { killRounds, VICTIM } from '../suites/store-kills/rounds.ts'
-import { builtProgram } from '../support/built-program.ts'
+import { buildTestProgram } from '../support/built-program.ts'
 import { startEtcd } from '../support/etcd.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { tempDir } from '../support/temp-dir.ts'
@@ -19,7 +19,7 @@ embedded('no acknowledged write is lost or partially applied', async () => {
 embedded(`a store of ${KEYS} keys opens after the kill`, async () => {
   const place = tempDir()
   await fill(place, KEYS)
-  const tookMs = await reopenMs(await builtProgram(VICTIM), place, KEYS)
+  const tookMs = await reopenMs(await buildTestProgram(VICTIM), place, KEYS)
   console.log(`${KEYS} keys: open and read after ${tookMs.toFixed(0)} ms`)
 })
 

@@ -12,7 +12,7 @@ import { type ApiClient, connect } from '../../lib/client.ts'
 import { findCondition } from '../../lib/conditions.ts'
 import { bindKubectl } from '../support/expect-kubectl.ts'
 import { kubectls } from '../support/kubectl.ts'
-import { bringUp, PLAYED_LEASE_MS } from '../support/played-machine.ts'
+import { registerSimulatedMachine, SIMULATED_LEASE_MS } from '../support/played-machine.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { until } from '../support/until.ts'
 
@@ -29,9 +29,12 @@ const endings: (() => Promise<unknown>)[] = []
 test.before(async () => {
   server = await startApiServer({ dataDir: tempDir(), listen: '127.0.0.1:0', store: 'memory', log })
   admin = connect({ kubeconfigPath: server.kubeconfigPath })
-  run(createControllers({ client: admin, identity: 'a', log, leaseDurationMs: PLAYED_LEASE_MS }).start)
+  run(createControllers({ client: admin, identity: 'a', log, leaseDurationMs: SIMULATED_LEASE_MS }).start)
   run(playMachines)
-  await Promise.all([bringUp(admin, 'm1', { disk: 'ssd' }), bringUp(admin, 'm2', { disk: 'ssd' })])
+  await Promise.all([
+    registerSimulatedMachine(admin, 'm1', { disk: 'ssd' }),
+    registerSimulatedMachine(admin, 'm2', { disk: 'ssd' }),
+  ])
 })
 test.after(async () => {
   for (const end of endings.toReversed()) await end()
@@ -165,7 +168,7 @@ test('an edited instance is reverted, and an unrelated unit with an instance nam
 test('a Global unit runs on every matching machine, including new ones, and leaves one that stops matching', async () => {
   await apply('log.service', { content: content('a', 'Global=true\nMachineMetadata=disk=ssd') })
   await instances('log.service', ['log.m1.service', 'log.m2.service'])
-  await bringUp(admin, 'm3', { disk: 'ssd' })
+  await registerSimulatedMachine(admin, 'm3', { disk: 'ssd' })
   await instances('log.service', ['log.m1.service', 'log.m2.service', 'log.m3.service'])
   const { spec } = await admin.get(Unit, 'log.m3.service')
   assert.equal([spec.unitName, spec.machineName, spec.failover], ['log.service', 'm3', 'none'])

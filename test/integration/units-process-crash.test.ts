@@ -12,7 +12,7 @@ import type { LogLine, UnitDriver } from '../../node-agent/units/driver.ts'
 import type { ObservedUnit } from '../../node-agent/units/observed-unit.ts'
 import { captureLogs } from '../../node-agent/units/process/captured-log.ts'
 import { openProcessDriver } from '../../node-agent/units/process/driver.ts'
-import { builtProgram } from '../support/built-program.ts'
+import { buildTestProgram } from '../support/built-program.ts'
 import { startProcess } from '../support/process.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { tempDir } from '../support/temp-dir.ts'
@@ -78,7 +78,7 @@ async function agentIn(dir: string, content: string) {
   const driver = await openIn(dir)
   await driver.install([{ name: 'a.service', content }])
   await driver.close()
-  const agent = await startProcess([process.execPath, await builtProgram(AGENT), dir])
+  const agent = await startProcess([process.execPath, await buildTestProgram(AGENT), dir])
   await agent.waitForLine(/all active/)
   return agent
 }

@@ -2,20 +2,20 @@
 import * as assert from 'uvu/assert'
 import { Unit } from '../../crds/unit.ts'
 import { findCondition } from '../../lib/conditions.ts'
-import { type Costume, rootCostume } from '../support/costume.ts'
+import { createRootSandbox, type HostSandbox } from '../support/costume.ts'
 import { runProcess } from '../support/process.ts'
 import { type Product, startProduct } from '../support/product.ts'
 import { suiteOf } from '../support/requirements.ts'
-import { processesNaming } from '../support/traces.ts'
+import { findProcessesMatching } from '../support/traces.ts'
 import { until } from '../support/until.ts'
 
 const test = suiteOf('up with the controllers in a separate process', { needs: ['root', 'namespaces'] })
 const content = '[Service]\nExecStart=/bin/sleep infinity\n'
 
-const start = (costume: Costume) => startProduct(['up', '--here', '--controllers', 'apart'], costume)
+const start = (costume: HostSandbox) => startProduct(['up', '--here', '--controllers', 'apart'], costume)
 
 function controllersOf({ dataDir }: Pick<Product, 'dataDir'>): number[] {
-  const processes = processesNaming([dataDir]).map((text) => /^process (\d+) .* controllers /.exec(text)?.[1])
+  const processes = findProcessesMatching([dataDir]).map((text) => /^process (\d+) .* controllers /.exec(text)?.[1])
   return processes.flatMap((pid) => (pid === undefined ? [] : [Number(pid)]))
 }
 
@@ -27,7 +27,7 @@ async function runs({ admin }: Product, name: string): Promise<void> {
 }
 
 test('units are scheduled and run after the controllers are killed, and shutdown leaves no process', async () => {
-  await using product = await start(rootCostume())
+  await using product = await start(createRootSandbox())
   const [first = 0, ...others] = controllersOf(product)
   assert.ok(first > 0 && others.length === 0, 'one process of their own')
   await runs(product, 'a.service')
@@ -35,11 +35,11 @@ test('units are scheduled and run after the controllers are killed, and shutdown
   await runs(product, 'b.service')
   assert.is(controllersOf(product).includes(first), false)
   assert.is((await product.stop()).code, 0)
-  assert.equal(processesNaming([product.dataDir]), [])
+  assert.equal(findProcessesMatching([product.dataDir]), [])
 })
 
 test('the controllers exit when up is killed, and down kills hung ones', async () => {
-  const costume = rootCostume()
+  const costume = createRootSandbox()
   const down = () => runProcess([...costume.before, ...costume.program, 'down', '--data-dir', costume.dataDir], costume)
   {
     await using product = await start(costume)

@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { Machine } from '../../crds/machine.ts'
 import { Unit } from '../../crds/unit.ts'
-import { type Costume, NOBODY, nobodyCostume, rootCostume } from '../support/costume.ts'
+import { createRootSandbox, createUnprivilegedSandbox, type HostSandbox, NOBODY } from '../support/costume.ts'
 import { type Finished, runProcess } from '../support/process.ts'
 import { flotilla, type Product, QUICKSTART, startProduct } from '../support/product.ts'
 import { suiteOf } from '../support/requirements.ts'
@@ -57,7 +57,7 @@ interface Stage {
   down(): Promise<Finished>
 }
 
-async function setStage(uid: number, costume: Costume, args: readonly string[]): Promise<Stage> {
+async function setStage(uid: number, costume: HostSandbox, args: readonly string[]): Promise<Stage> {
   let product = await startProduct(['up', ...args], costume)
   const argv = [...costume.before, ...costume.program, 'down', '--data-dir', costume.dataDir]
   return {
@@ -92,10 +92,10 @@ async function pids(product: Product): Promise<number[]> {
 }
 
 type Promised = (stage: Stage) => Promise<void>
-const promises: (readonly [title: string, run: Promised])[] = []
-const promise = (title: string, run: Promised) => void promises.push([title, run])
+const scenarios: (readonly [title: string, run: Promised])[] = []
+const scenario = (title: string, run: Promised) => void scenarios.push([title, run])
 
-promise('up reports why it uses this host as the machine, and which driver it chose', async ({ product, args }) => {
+scenario('up reports why it uses this host as the machine, and which driver it chose', async ({ product, args }) => {
   const said = product.process.lines.join('\n')
   if (args.length === 0) assert.match(said, /^.+ Using this host as the only machine \(--here\)\.$/m)
   assert.match(said, /systemd is not running on this machine: services run as child processes/)
@@ -104,7 +104,7 @@ promise('up reports why it uses this host as the machine, and which driver it ch
   assert.is(machine?.status?.unitDriver, 'process')
 })
 
-promise("the quickstart's services run", async ({ product, port, uid }) => {
+scenario("the quickstart's services run", async ({ product, port, uid }) => {
   const { code, stderr } = await flotilla(['apply', '-f', '-'], { ...product, input: quickstart(port) })
   assert.is(code, 0, stderr)
   for (const pid of await pids(product)) assert.is(uidOf(pid), uid)
@@ -113,7 +113,7 @@ promise("the quickstart's services run", async ({ product, port, uid }) => {
   assert.match(await answer.text(), /hello from the fleet/)
 })
 
-promise(
+scenario(
   'a unit that needs systemd is rejected with the reason, and its dependents stay loaded',
   async ({ product }) => {
     for (const unit of await units(product, REFUSED, 'NotSupported')) {
@@ -124,21 +124,21 @@ promise(
   },
 )
 
-promise("journal shows a service's output, and exec runs as the agent's user", async ({ product, uid }) => {
+scenario("journal shows a service's output, and exec runs as the agent's user", async ({ product, uid }) => {
   const { stdout } = await flotilla(['journal', 'worker@2.service'], product)
   assert.match(stdout, /worker 2 is working/)
   const run = await flotilla(['exec', 'unit/web.service', '--', 'id', '-u'], product)
   assert.is(run.stdout.trim(), String(uid))
 })
 
-promise("kill -9 of a service's process shows the restart within 2 s", async ({ product }) => {
+scenario("kill -9 of a service's process shows the restart within 2 s", async ({ product }) => {
   const [pid = 0] = await pids(product)
   process.kill(pid, 'SIGKILL')
   const look = async () => (await product.admin.get(Unit, 'web.service')).status?.systemd?.restarts === 1
   await until(look, { what: 'the restart to show', timeoutMs: 2_000 })
 })
 
-promise('services survive kill -9 of up, and the next up adopts them', async (stage) => {
+scenario('services survive kill -9 of up, and the next up adopts them', async (stage) => {
   const before = await pids(stage.product)
   await stage.crash()
   assert.ok(before.every(isAlive))
@@ -147,13 +147,13 @@ promise('services survive kill -9 of up, and the next up adopts them', async (st
   assert.ok(before.every(isAlive))
 })
 
-promise('Ctrl-C stops the services too', async ({ product }) => {
+scenario('Ctrl-C stops the services too', async ({ product }) => {
   const before = await pids(product)
   assert.is((await product.stop()).code, 0)
   assert.not.ok(before.some(isAlive))
 })
 
-promise('after kill -9 down stops the services', async (stage) => {
+scenario('after kill -9 down stops the services', async (stage) => {
   await stage.start()
   const running = async () => {
     const all = await pids(stage.product)
@@ -168,7 +168,7 @@ promise('after kill -9 down stops the services', async (stage) => {
   assert.match((await stage.down()).stdout, /nothing to remove/)
 })
 
-function tell(who: string, uid: number, dress: () => Costume, args: readonly string[]): () => void {
+function defineSuite(who: string, uid: number, dress: () => HostSandbox, args: readonly string[]): () => void {
   const test = suiteOf(`up without systemd, as ${who}`, { needs: ['root', 'namespaces'] })
   let stage: Stage
   test.before(async () => {
@@ -178,11 +178,11 @@ function tell(who: string, uid: number, dress: () => Costume, args: readonly str
     await stage?.product.stop()
     await stage?.down()
   })
-  for (const [title, run] of promises) test(title, () => run(stage))
+  for (const [title, run] of scenarios) test(title, () => run(stage))
   return test.run
 }
 
-const asRoot = tell('root', 0, rootCostume, ['--here'])
-const asNobody = tell('nobody', NOBODY, nobodyCostume, [])
+const asRoot = defineSuite('root', 0, createRootSandbox, ['--here'])
+const asNobody = defineSuite('nobody', NOBODY, createUnprivilegedSandbox, [])
 asRoot()
 asNobody()

@@ -13,13 +13,13 @@ import { isDraining } from '../../crds/drain.ts'
 import type { Kind } from '../../crds/kind.ts'
 import { Machine } from '../../crds/machine.ts'
 import { UpdatePolicy } from '../../crds/update-policy.ts'
-import { unlessChanged } from '../../lib/api-error.ts'
+import { writeUnlessChanged } from '../../lib/api-error.ts'
 import { connect } from '../../lib/client.ts'
 import { setCondition } from '../../lib/conditions.ts'
 import { createController, DONE, forEachConcurrently } from '../../lib/controller.ts'
 import { createInformer } from '../../lib/informer.ts'
 import { group } from '../../lib/runnable.ts'
-import { firstStatus, isDown, playUpdate } from '../support/played-update.ts'
+import { firstStatus, isDown, simulateUpdateStep } from '../support/played-update.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { until } from '../support/until.ts'
 
@@ -67,7 +67,7 @@ function playMachines(bad: readonly string[]): void {
       const machine = machines.get(name)
       const status = machine && statusOf(machine, bad)
       if (machine && status)
-        await unlessChanged(
+        await writeUnlessChanged(
           async () => void (await admin.update(Machine, { ...machine, status }, { subresource: 'status', signal })),
         )
       return DONE
@@ -78,7 +78,7 @@ function playMachines(bad: readonly string[]): void {
 
 function statusOf(machine: Readonly<Machine>, bad: readonly string[]): Machine['status'] {
   const now = new Date()
-  const played = playUpdate(machine, { bad, now })
+  const played = simulateUpdateStep(machine, { bad, now })
   const { conditions = [], ...status } = played ?? machine.status ?? {}
   const others = conditions.filter(({ type }) => type !== 'Drained')
   const observedGeneration = machine.metadata.generation ?? 0

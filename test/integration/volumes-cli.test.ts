@@ -6,8 +6,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { PersistentVolume, PersistentVolumeClaim } from '../../crds/core/index.ts'
 import { Machine } from '../../crds/machine.ts'
-import { FOLDER_ON, FOLDERS } from '../../crds/volume-folders.ts'
-import { must } from '../../lib/command.ts'
+import { DIRECTORY_MACHINE, DIRECTORY_PROVISIONER } from '../../crds/volume-folders.ts'
+import { runOrThrow } from '../../lib/command.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { until } from '../support/until.ts'
 import { startFleet, type TestFleet } from './cli/fleet.ts'
@@ -31,12 +31,12 @@ async function machineWithVolumes(machine: string): Promise<void> {
   await client.create(Machine, { metadata: { name: machine } })
   const matchExpressions = [{ key: 'kubernetes.io/hostname', operator: 'In' as const, values: [machine] }]
   const sources = {
-    directory: { csi: { driver: FOLDERS, volumeHandle: machine } },
+    directory: { csi: { driver: DIRECTORY_PROVISIONER, volumeHandle: machine } },
     disk: { local: { path: '/disk' }, nodeAffinity: { required: { nodeSelectorTerms: [{ matchExpressions }] } } },
   }
   for (const [type, source] of Object.entries(sources)) {
     const name = `${machine}-${type}`
-    const metadata = { name, annotations: { [FOLDER_ON]: machine } }
+    const metadata = { name, annotations: { [DIRECTORY_MACHINE]: machine } }
     await client.create(PersistentVolume, { metadata, spec: { ...COMMON, capacity: SIZE, ...source } })
     const spec = { ...COMMON, volumeName: name, resources: { requests: SIZE } }
     await client.create(PersistentVolumeClaim, { metadata: { name }, spec }, { namespace: 'default' })
@@ -84,7 +84,7 @@ test('a purge names the volumes that it deletes', async () => {
     mkdirSync(join(agent, directory), { recursive: true })
   writeFileSync(join(agent, 'volume-claims/pvc-1'), 'shop/data')
   const script = readFileSync(join(import.meta.dirname, '../../manifests/install/deb/postrm'), 'utf8')
-  const said = await must('sh', ['-c', script.replace(/\/(var|etc|run)\//g, `${root}$&`), 'postrm', 'purge'])
+  const said = await runOrThrow('sh', ['-c', script.replace(/\/(var|etc|run)\//g, `${root}$&`), 'postrm', 'purge'])
   assert.match(said, /only copy.*\n.*\/pvc-1 \(claim shop\/data\)\n.*\/pvc-2\n$/)
 })
 

@@ -58,7 +58,7 @@ const confirm = (action: string) => page.getByRole('dialog').getByRole('button',
 const PICTURES = process.env.FLOTILLA_PICTURES
 
 /** Set FLOTILLA_PICTURES=docs/console to regenerate the screenshots of docs/console.md. */
-async function picture(name: string): Promise<void> {
+async function saveScreenshot(name: string): Promise<void> {
   if (PICTURES) await page.screenshot({ path: resolve(import.meta.dirname, '../..', PICTURES, `${name}.png`) })
 }
 
@@ -77,7 +77,7 @@ test('the overview shows a failed unit and links to its log', async () => {
   const line = page.getByRole('listitem').filter({ hasText: 'broken.service' }).first()
   await see(/broken\.service failed on m\d/)
   await see(/address in use/, line)
-  await picture('overview')
+  await saveScreenshot('overview')
   await line.getByRole('link', { name: /Log/ }).click()
   await see(/bind: address in use/, page.getByRole('region', { name: 'Log of broken.service' }))
 })
@@ -126,7 +126,7 @@ test('scaling a set previews where the new instances will run', async () => {
   await see(/would start .*web@5\.service on m\d/, dialog)
   await confirm('Scale web@.service')
   await see(/5 of 5 instances run/)
-  await picture('unit')
+  await saveScreenshot('unit')
 })
 
 test('an invalid edit is marked at its line, keeps the text and is not saved', async () => {
@@ -138,7 +138,7 @@ test('an invalid edit is marked at its line, keeps the text and is not saved', a
   await text.fill(mistaken)
   await press('Preview changes')
   await see(/line \d+/)
-  await picture('edit')
+  await saveScreenshot('edit')
   await see(/lunched/)
   assert.is(await text.inputValue(), mistaken)
   assert.is((await product.admin.get(Unit, 'mover.service')).metadata.generation, generation)
@@ -188,7 +188,7 @@ test('the network view finds the listener on a port', async () => {
 const AXE = readFileSync(resolve(import.meta.dirname, '../../node_modules/axe-core/axe.min.js'), 'utf8')
 
 /** Serious and critical accessibility violations found by axe-core. */
-async function barriers(path: string): Promise<string[]> {
+async function findViolations(path: string): Promise<string[]> {
   await page.evaluate(AXE)
   const found = await page.evaluate(`axe.run(document, { resultTypes: ['violations'] }).then(({ violations }) =>
     violations.filter(({ impact }) => impact === 'serious' || impact === 'critical')
@@ -213,8 +213,8 @@ test('no view has serious accessibility violations', async () => {
   for (const path of VIEWS) {
     await page.goto(new URL(path, page.url()).href)
     await page.getByRole('heading', { level: 1 }).waitFor()
-    found.push(...(await barriers(path)))
-    if (path === '/machines/m1') await picture('machine')
+    found.push(...(await findViolations(path)))
+    if (path === '/machines/m1') await saveScreenshot('machine')
   }
   assert.equal(found, [])
   assert.equal(opened.complaints, [])

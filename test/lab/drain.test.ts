@@ -6,7 +6,7 @@ import { bindKubectl } from '../support/expect-kubectl.ts'
 import { kubectls } from '../support/kubectl.ts'
 import { flotilla, type Product, startProduct } from '../support/product.ts'
 import { requirement, suiteOf } from '../support/requirements.ts'
-import { tracesOf } from '../support/traces.ts'
+import { findLabResources } from '../support/traces.ts'
 import { until } from '../support/until.ts'
 
 const MACHINES = ['m1', 'm2', 'm3']
@@ -37,7 +37,7 @@ test.before(async () => {
 test.after(async () => {
   if (product === undefined) return // it never became ready, which is told already
   await product.stop()
-  assert.equal(await tracesOf(product.dataDir), [])
+  assert.equal(await findLabResources(product.dataDir), [])
 })
 
 async function command(...args: readonly string[]): Promise<string> {

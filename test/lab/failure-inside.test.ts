@@ -7,24 +7,24 @@
 import * as assert from 'uvu/assert'
 import { Machine } from '../../crds/machine.ts'
 import { Unit } from '../../crds/unit.ts'
-import { FAULTS_NEED, type LabFaults, labFaults, lasting } from '../support/lab-faults.ts'
-import { activeOf, type LabSight, labSight, type Run, SLEEPER } from '../support/lab-sight.ts'
+import { FAULT_REQUIREMENTS, holdFault, type LabFaults, labFaults } from '../support/lab-faults.ts'
+import { activeOf, createLabInspector, type LabInspector, type Run, SLEEPER } from '../support/lab-sight.ts'
 import { flotilla, type Product, startProduct } from '../support/product.ts'
 import { suiteOf } from '../support/requirements.ts'
-import { tracesOf } from '../support/traces.ts'
+import { findLabResources } from '../support/traces.ts'
 import { until } from '../support/until.ts'
 
 const MACHINES = ['m1', 'm2', 'm3']
 const LEASE_MS = 8_000
-const test = suiteOf('failures inside machines', { needs: FAULTS_NEED })
+const test = suiteOf('failures inside machines', { needs: FAULT_REQUIREMENTS })
 let product: Product
 let faults: LabFaults
-let sight: LabSight
+let sight: LabInspector
 
 test.before(async () => {
   product = await startProduct(['up', '--machines', '3'])
   faults = labFaults(product)
-  sight = labSight(product, faults)
+  sight = createLabInspector(product, faults)
   const pairs = MACHINES.flatMap((machine) =>
     ['a', 'b', 'c'].map((one) => [`u-${machine}-${one}.service`, machine] as const),
   )
@@ -36,7 +36,7 @@ test.after(async () => {
   if (product === undefined) return // it never became ready, which is told already
   await faults.restore()
   await product.stop()
-  assert.equal(await tracesOf(product.dataDir), [])
+  assert.equal(await findLabResources(product.dataDir), [])
 })
 
 async function isActive(name: string): Promise<boolean> {
@@ -243,7 +243,7 @@ test('a control plane frozen for longer than a lease stops nothing, moves nothin
   await createdAndActive('u-m2-g.service', 'm2')
   const before = await sight.runsOn(MACHINES, 'u-')
   faults.pauseControlPlane()
-  await lasting(LEASE_MS + 1_000)
+  await holdFault(LEASE_MS + 1_000)
   assert.equal(await sight.runsOn(MACHINES, 'u-'), before)
   faults.resumeControlPlane()
   await sight.renewed(MACHINES, 2)

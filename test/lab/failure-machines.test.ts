@@ -8,26 +8,26 @@ import * as assert from 'uvu/assert'
 import { Event } from '../../crds/core/index.ts'
 import { Machine } from '../../crds/machine.ts'
 import { Unit } from '../../crds/unit.ts'
-import { FAULTS_NEED, type LabFaults, labFaults, lasting } from '../support/lab-faults.ts'
-import { activeOf, type LabSight, labSight, type Run, SLEEPER } from '../support/lab-sight.ts'
+import { FAULT_REQUIREMENTS, holdFault, type LabFaults, labFaults } from '../support/lab-faults.ts'
+import { activeOf, createLabInspector, type LabInspector, type Run, SLEEPER } from '../support/lab-sight.ts'
 import { type Product, startProduct } from '../support/product.ts'
 import { suiteOf } from '../support/requirements.ts'
-import { tracesOf } from '../support/traces.ts'
+import { findLabResources } from '../support/traces.ts'
 import { until } from '../support/until.ts'
 
 const MACHINES = ['m1', 'm2', 'm3', 'm4', 'm5']
 const BLIP_MS = 2_000
 /** Long enough for a reboot on a busy box: what comes back in time is not moved. */
 const LEASE_MS = 16_000
-const test = suiteOf('machines that fall silent', { needs: FAULTS_NEED })
+const test = suiteOf('machines that fall silent', { needs: FAULT_REQUIREMENTS })
 let product: Product
 let faults: LabFaults
-let sight: LabSight
+let sight: LabInspector
 
 test.before(async () => {
   product = await startProduct(['up', '--machines', '5', '--lease-duration', `${LEASE_MS / 1_000}s`])
   faults = labFaults(product)
-  sight = labSight(product, faults)
+  sight = createLabInspector(product, faults)
   const pairs = MACHINES.flatMap((machine) =>
     ['a', 'b'].map((one) => [`u-f-${machine}-${one}.service`, machine] as const),
   )
@@ -45,7 +45,7 @@ test.after(async () => {
   if (product === undefined) return // it never became ready, which is told already
   await faults.restore()
   await product.stop()
-  assert.equal(await tracesOf(product.dataDir), [])
+  assert.equal(await findLabResources(product.dataDir), [])
 })
 
 const bindings = async () =>
@@ -61,7 +61,7 @@ test('any outage of two seconds moves and restarts nothing', async () => {
     faults.cut('m4', 'out'),
     faults.stopAgent('m5'),
   ])
-  await lasting(BLIP_MS)
+  await holdFault(BLIP_MS)
   await faults.restore()
   await sight.renewed(MACHINES)
   assert.equal(await bindings(), bound)
@@ -216,7 +216,7 @@ test('without the control plane, a rebooted machine starts its units from its ow
   await sight.allActive('u-g-', lost.length)
   ;[awayBefore, awayBound] = [await sight.runsOn(['m3', 'm4', 'm5'], 'u-'), await bindings()]
   await faults.cutControlPlane()
-  const awayFor = lasting(LEASE_MS + 4_000)
+  const awayFor = holdFault(LEASE_MS + 4_000)
   await Promise.all([faults.reboot('m1'), faults.reboot('m2', { abrupt: true }), faults.killAgent('m3')])
   const started = async () => (await sight.runsOn(['m1', 'm2'], 'u-g-')).length === 2
   await until(started, { what: 'u-g-m1 and u-g-m2 started without a server', timeoutMs: 25_000 })

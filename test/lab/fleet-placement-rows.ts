@@ -3,13 +3,13 @@
  * included). Longer than other files, for it is a table. Each row is a promise of fleet-placement.test.ts.
  */
 import type { Unit } from '../../crds/unit.ts'
-import type { Wanted } from '../support/lab-fleet.ts'
+import type { TestUnitSpec } from '../support/lab-fleet.ts'
 
 type Expression = NonNullable<
   NonNullable<NonNullable<Unit['spec']['placement']>['machineSelector']>['matchExpressions']
 >[number]
-const x = (...xFleet: readonly string[]): Wanted => ({ xFleet })
-const selecting = (...matchExpressions: readonly Expression[]): Wanted => ({
+const x = (...xFleet: readonly string[]): TestUnitSpec => ({ xFleet })
+const selecting = (...matchExpressions: readonly Expression[]): TestUnitSpec => ({
   placement: { machineSelector: { matchExpressions: [...matchExpressions] } },
 })
 
@@ -22,7 +22,7 @@ const WEST = 'MachineMetadata=region=west'
 const EAST = 'MachineMetadata=region=east'
 
 /** There before all others, so that those have something to follow and to avoid. */
-export const FIRST: Readonly<Record<string, Wanted>> = {
+export const FIRST: Readonly<Record<string, TestUnitSpec>> = {
   'lead-a.service': x(WEST),
   'lead-b.service': x(WEST),
   'lead-c.service': x(EAST),
@@ -42,7 +42,7 @@ type Outcome = string | RegExp
 export type Row = readonly [
   promise: string,
   unit: string,
-  wanted: Wanted | ((id: MachineId) => Wanted),
+  wanted: TestUnitSpec | ((id: MachineId) => TestUnitSpec),
   outcome: Outcome,
 ]
 

@@ -4,7 +4,7 @@
  * asked for at once: each row is then one promise about where systemd runs it.
  */
 import * as assert from 'uvu/assert'
-import { isActive, type LabFleet, startLabFleet, type WantedUnits } from '../support/lab-fleet.ts'
+import { isActive, type LabFleet, startLabFleet, type TestUnitSpecs } from '../support/lab-fleet.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { FIRST, LABELS, ROWS } from './fleet-placement-rows.ts'
 
@@ -13,7 +13,7 @@ let lab: LabFleet
 let running: Readonly<Record<string, readonly string[]>>
 
 const id = (machine: string) => lab.ids[machine] ?? ''
-const wanted = (): WantedUnits =>
+const wanted = (): TestUnitSpecs =>
   Object.fromEntries(ROWS.map(([, name, asked]) => [name, typeof asked === 'function' ? asked(id) : asked]))
 
 test.before(async () => {

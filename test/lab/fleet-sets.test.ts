@@ -6,7 +6,7 @@ import * as assert from 'uvu/assert'
 import { Machine } from '../../crds/machine.ts'
 import { Unit } from '../../crds/unit.ts'
 import { findCondition } from '../../lib/conditions.ts'
-import { contentOf, isActive, type LabFleet, startLabFleet, type Wanted } from '../support/lab-fleet.ts'
+import { contentOf, isActive, type LabFleet, startLabFleet, type TestUnitSpec } from '../support/lab-fleet.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 
@@ -26,7 +26,10 @@ const numbered = (prefix: string, count: number) =>
   Array.from({ length: count }, (_, i) => `${prefix}@${i + 1}.service`)
 const copies = (stem: string, ...machines: readonly string[]) => machines.map((machine) => `${stem}.${machine}.service`)
 const sleeping = (seconds: number) => contentOf({ service: [`ExecStart=/bin/sleep ${seconds}`, 'TimeoutStopSec=2'] })
-const setOf = (replicas: number, wanted: Wanted = {}): Wanted => ({ ...wanted, spec: { replicas, ...wanted.spec } })
+const setOf = (replicas: number, wanted: TestUnitSpec = {}): TestUnitSpec => ({
+  ...wanted,
+  spec: { replicas, ...wanted.spec },
+})
 
 /** Once the set says so of its spec of now. */
 function progressing(name: string, reason: string): Promise<Unit> {
@@ -215,8 +218,11 @@ const taint = (machine: string, effect?: string) =>
     '-p',
     JSON.stringify({ spec: { taints: effect ? [{ key: 'gpu', value: 'yes', effect }] : null } }),
   )
-const TOLERANT: Wanted = { placement: { tolerations: [{ key: 'gpu', operator: 'Exists' }] } }
-const at = (machine: string, wanted: Wanted = {}): Wanted => ({ ...wanted, xFleet: `MachineMetadata=box=${machine}` })
+const TOLERANT: TestUnitSpec = { placement: { tolerations: [{ key: 'gpu', operator: 'Exists' }] } }
+const at = (machine: string, wanted: TestUnitSpec = {}): TestUnitSpec => ({
+  ...wanted,
+  xFleet: `MachineMetadata=box=${machine}`,
+})
 
 test('a cordoned machine keeps what it has and gets nothing new; uncordoned, it is used again and nothing moves', async () => {
   await lab.apply({ 'was.service': at('m1') })

@@ -5,8 +5,8 @@ import { existsSync, readdirSync, readFileSync, realpathSync, writeFileSync } fr
 import { connect, createServer, type Server } from 'node:net'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { type Lab, type Machine, missingForLab, openLab, removeResidue } from '../../bin/up/lab/index.ts'
-import { builtProgram } from '../support/built-program.ts'
+import { type Lab, type Machine, missingForLab, openLab, removeLeftovers } from '../../bin/up/lab/index.ts'
+import { buildTestProgram } from '../support/built-program.ts'
 import { startProcess } from '../support/process.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { tempDir } from '../support/temp-dir.ts'
@@ -336,7 +336,7 @@ test('an invalid machine is rejected and leaves nothing behind', async () => {
 
 test('an open lab cannot be opened again or cleaned up', async () => {
   await rejects(() => openLab({ dataDir: join(dataDir, '.'), log }), /in use by another process/)
-  await rejects(() => removeResidue(dataDir), /in use by a running flotilla/)
+  await rejects(() => removeLeftovers(dataDir), /in use by a running flotilla/)
   assert.is(await machines[0].waitRunning(RUNNING_TIMEOUT_MS), 'running')
 })
 
@@ -373,22 +373,22 @@ test('a reopened lab reuses the disks and machine IDs', async () => {
 
 test('machines die when their supervisor is killed, and removeResidue removes the rest', async () => {
   const folder = tempDir()
-  const victim = await builtProgram(join(import.meta.dirname, 'machines-supervisor.ts'))
+  const victim = await buildTestProgram(join(import.meta.dirname, 'machines-supervisor.ts'))
   const supervisor = await startProcess([process.execPath, victim, folder])
   const [, list = ''] = await supervisor.waitForLine(/^up (.*)$/, { timeoutMs: 30_000 })
   const pids = list.split(' ').map(Number)
   assert.ok(pids.every(isAlive))
-  await rejects(() => removeResidue(folder), /in use/)
+  await rejects(() => removeLeftovers(folder), /in use/)
   await supervisor.crash()
   await until(() => !pids.some(isAlive), { what: 'its machines are dead' })
-  const found = await removeResidue(folder, { removeData: true })
+  const found = await removeLeftovers(folder, { removeData: true })
   assert.ok(
     found.some((line) => line.startsWith('network namespace ')) && found.some((line) => line.startsWith('cgroup ')),
   )
   const id = /fl([0-9a-f]{6})/.exec(found[0] ?? '')?.[1] ?? ''
   assert.is(id.length, 6)
   assert.equal(traces(id), [])
-  assert.equal(await removeResidue(folder), [])
+  assert.equal(await removeLeftovers(folder), [])
 })
 
 async function rejects(call: () => Promise<unknown>, expected: RegExp): Promise<void> {

@@ -2,7 +2,7 @@
 import type { Test } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Unit } from '../../crds/unit.ts'
-import { rowsOf } from '../support/expect-kubectl.ts'
+import { parseTableRows } from '../support/expect-kubectl.ts'
 import { flotilla, type Product, QUICKSTART, startFlotilla } from '../support/product.ts'
 import { until } from '../support/until.ts'
 
@@ -22,7 +22,7 @@ async function holderOf(unit: string): Promise<string> {
 }
 
 promise('get machines shows three Ready machines', async () => {
-  const rows = rowsOf(await run('get', 'machines'))
+  const rows = parseTableRows(await run('get', 'machines'))
   assert.equal(
     rows.map(({ name, ready }) => `${name} ${ready}`),
     ['m1 True', 'm2 True', 'm3 True'],
@@ -77,7 +77,7 @@ promise('status reports a rejected unit, and "why" explains it', async () => {
 promise('delete stops the units and removes their files', async () => {
   const machine = await holderOf('web.service')
   await run('delete', '-f', QUICKSTART)
-  assert.is(rowsOf(await run('get', 'units')).filter(({ name }) => name?.includes('.')).length, 0)
+  assert.is(parseTableRows(await run('get', 'units')).filter(({ name }) => name?.includes('.')).length, 0)
   const look = [
     'exec',
     machine,
@@ -91,7 +91,7 @@ promise('delete stops the units and removes their files', async () => {
 })
 
 /** Declares the tests. They need a running instance without units. */
-export function tellWithoutKubectl(test: Test, running: () => Product): void {
+export function registerCliTests(test: Test, running: () => Product): void {
   for (const [title, run] of promises)
     test(`${title} (no kubectl)`, () => {
       product = running()

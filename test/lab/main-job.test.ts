@@ -2,20 +2,20 @@
 /** The quickstart on three machines with their own systemd, run with each kubectl and with the flotilla CLI. */
 import * as assert from 'uvu/assert'
 import { Unit } from '../../crds/unit.ts'
-import { kubectlStory } from '../support/expect-kubectl.ts'
+import { createKubectlScenario } from '../support/expect-kubectl.ts'
 import { kubectls } from '../support/kubectl.ts'
 import { flotilla, type Product, QUICKSTART, startProduct } from '../support/product.ts'
 import { requirement, suiteOf } from '../support/requirements.ts'
-import { tracesOf } from '../support/traces.ts'
+import { findLabResources } from '../support/traces.ts'
 import { until } from '../support/until.ts'
-import { tellWithoutKubectl } from './main-job-flotilla.ts'
+import { registerCliTests } from './main-job-flotilla.ts'
 
 const STARTED = ['greeter.socket', 'once.service', 'tick.timer', 'web.service', 'worker@1.service', 'worker@2.service']
 const LOADED = ['greeter.service', 'tick.service']
 
 const test = suiteOf('main job', { needs: ['lab'] })
 const clients = requirement('lab') === undefined ? await kubectls() : []
-const { promise, tell } = kubectlStory(test, clients)
+const { promise, tell } = createKubectlScenario(test, clients)
 let product: Product
 
 test.before(async () => {
@@ -26,7 +26,7 @@ test.after(async () => {
   if (product === undefined) return // startup failed, which is already reported
   const { code } = await product.stop()
   assert.is(code, 0)
-  assert.equal(await tracesOf(product.dataDir), [])
+  assert.equal(await findLabResources(product.dataDir), [])
 })
 
 /** A shell line on the machine that holds the unit, run by `flotilla exec`. */
@@ -224,5 +224,5 @@ promise('delete -f removes the whole quickstart', async (kubectl) => {
 })
 
 tell(() => product.kubeconfig)
-tellWithoutKubectl(test, () => product)
+registerCliTests(test, () => product)
 test.run()

@@ -6,7 +6,7 @@
 import * as assert from 'uvu/assert'
 import { NetworkPolicy, Pod, RoleBinding, Service } from '../../crds/index.ts'
 import { stayConnected } from '../suites/open-connections.ts'
-import { borrowing, nodeOf, withFolder } from '../support/borrowed-pod.ts'
+import { buildHostMountedPod, findNodeBinary, withHostDirectory } from '../support/borrowed-pod.ts'
 import { etcdV2Client } from '../support/etcd-v2/json-client.ts'
 import { type LabFaults, labFaults } from '../support/lab-faults.ts'
 import { type LabFleet, startLabFleet } from '../support/lab-fleet.ts'
@@ -20,12 +20,12 @@ let fleet: LabFleet
 let faults: LabFaults
 /** The path of node on the machine. */
 let node: string
-const onFirst = (command: readonly string[]) => borrowing(command, 'm1')
+const onFirst = (command: readonly string[]) => buildHostMountedPod(command, 'm1')
 
 test.before(async () => {
   fleet = await startLabFleet(2)
   faults = labFaults(fleet.product)
-  node = await nodeOf(fleet)
+  node = await findNodeBinary(fleet)
 })
 test.after(async () => {
   await faults?.restore()
@@ -89,7 +89,7 @@ test('a Service serves from a pod and from a systemd unit, for pods and for the 
     exec: { command: ['/usr/bin/test', '-e', `${READY}/yes`] },
     ...{ periodSeconds: 1, failureThreshold: 1, timeoutSeconds: 20 },
   }
-  const pod = withFolder(onFirst([node, '-e', saying('pod', 8_080, '0.0.0.0')]), READY)
+  const pod = withHostDirectory(onFirst([node, '-e', saying('pod', 8_080, '0.0.0.0')]), READY)
   for (const container of pod.containers)
     Object.assign(container, { readinessProbe, ports: [{ name: 'web', containerPort: 8_080, protocol: 'TCP' }] })
   await run('serves', pod, { labels, annotations: ANNOUNCED })
@@ -175,7 +175,7 @@ test('an isolated pod is unreachable from the moment its program starts', async 
   const labels = { guarded: 'true' }
   const spec = { podSelector: { matchLabels: labels }, policyTypes: ['Ingress' as const] }
   await admin.create(NetworkPolicy, { metadata: { name: 'nobody' }, spec }, IN_DEFAULT)
-  await run('caller', borrowing([node, '-e', CALLS_BACK], 'm2'))
+  await run('caller', buildHostMountedPod([node, '-e', CALLS_BACK], 'm2'))
   const address = async () => (await admin.get(Pod, 'caller', IN_DEFAULT)).status?.podIP
   const caller = await until(address, { what: 'the caller has an address', timeoutMs: 30_000 })
   const codeOf = async (name: string, more?: Partial<Pod['metadata']>) => {

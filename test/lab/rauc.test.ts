@@ -8,10 +8,10 @@ import { openSigner } from '../../bin/update/bundle.ts'
 import { exampleBundle } from '../../bin/update/example.ts'
 import type { UpdateEngine } from '../../node-agent/update/engine.ts'
 import { openRaucEngine } from '../../node-agent/update/rauc/index.ts'
-import { give } from '../support/rauc-host.ts'
+import { copyRelease } from '../support/rauc-host.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { tempDir } from '../support/temp-dir.ts'
-import { tracesOf } from '../support/traces.ts'
+import { findLabResources } from '../support/traces.ts'
 
 const BOOT_TIMEOUT_MS = 30_000
 const LOGIND = ['org.freedesktop.login1', '/org/freedesktop/login1', 'org.freedesktop.login1.Manager']
@@ -39,7 +39,7 @@ async function engine(): Promise<UpdateEngine> {
 }
 
 async function activate(version: string, diskWriteBytesPerSecond?: number): Promise<void> {
-  const file = await give(at, await exampleBundle(folder, version), version)
+  const file = await copyRelease(at, await exampleBundle(folder, version), version)
   const rauc = await engine()
   await rauc.stage({ ...file, diskWriteBytesPerSecond }, silent, signal)
   await rauc.activate(2, signal)
@@ -71,7 +71,7 @@ test('an unhealthy release is rolled back after its boot attempts', async () => 
 
 test('a closed lab leaves no loop device, mount or process', async () => {
   await lab.close()
-  assert.equal(await tracesOf(dataDir), [])
+  assert.equal(await findLabResources(dataDir), [])
 })
 
 test.run()

@@ -10,13 +10,13 @@ import { Unit } from '../../crds/unit.ts'
 import { isApiError } from '../../lib/api-error.ts'
 import { type ApiClient, connect } from '../../lib/client.ts'
 import { findCondition } from '../../lib/conditions.ts'
-import { FAULTS_NEED, type LabFaults, labFaults } from '../support/lab-faults.ts'
+import { FAULT_REQUIREMENTS, type LabFaults, labFaults } from '../support/lab-faults.ts'
 import { runProcess } from '../support/process.ts'
 import { type Product, startProduct } from '../support/product.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 
-const test = suiteOf('files of units on machines', { needs: FAULTS_NEED })
+const test = suiteOf('files of units on machines', { needs: FAULT_REQUIREMENTS })
 const IN_DEFAULT = { namespace: 'default' }
 const ODD = 'a "quoted" $HOME 100% \\n\nsecond\tline'
 const TOKEN = randomBytes(24).toString('hex')

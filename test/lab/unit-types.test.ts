@@ -7,7 +7,7 @@ import { Unit } from '../../crds/unit.ts'
 import { runProcess } from '../support/process.ts'
 import { type Product, startProduct } from '../support/product.ts'
 import { suiteOf } from '../support/requirements.ts'
-import { firstProcessOf, tracesOf } from '../support/traces.ts'
+import { findInitPid, findLabResources } from '../support/traces.ts'
 import { until } from '../support/until.ts'
 
 type Spec = Partial<Unit['spec']> & { readonly content: string }
@@ -22,14 +22,14 @@ let machinePid: number | undefined
 
 test.before(async () => {
   product = await startProduct(['up', '--machines', '1'])
-  machinePid = await firstProcessOf(product.dataDir, 'm1')
+  machinePid = await findInitPid(product.dataDir, 'm1')
   assert.ok(machinePid, 'm1 runs')
 })
 
 test.after(async () => {
   if (product === undefined) return // it never became ready, which is told already
   assert.is((await product.stop()).code, 0)
-  assert.equal(await tracesOf(product.dataDir), [])
+  assert.equal(await findLabResources(product.dataDir), [])
 })
 
 function apply(name: string, spec: Spec): Promise<Unit> {
@@ -333,7 +333,7 @@ test('after a reboot limits and links are there again, and a mount is mounted', 
   const before = machinePid
   await inside('systemctl reboot')
   const isNew = async () => {
-    machinePid = await firstProcessOf(product.dataDir, 'm1')
+    machinePid = await findInitPid(product.dataDir, 'm1')
     return machinePid !== undefined && machinePid !== before
   }
   await until(isNew, { what: 'the next boot', timeoutMs: 15_000 })

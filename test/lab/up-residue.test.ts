@@ -10,7 +10,7 @@ import { startProcess } from '../support/process.ts'
 import { BUNDLE, flotilla, type Product, QUICKSTART, startProduct } from '../support/product.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { tempDir } from '../support/temp-dir.ts'
-import { tracesOf } from '../support/traces.ts'
+import { findLabResources } from '../support/traces.ts'
 import { until } from '../support/until.ts'
 import { within } from '../support/within.ts'
 
@@ -55,11 +55,11 @@ test('a second up on the same data directory fails with a one-line error and doe
 
 test('Ctrl-C at a terminal leaves no process, mount, namespace, cgroup or interface behind', async () => {
   const { admin, dataDir, process: up } = running
-  assert.ok((await tracesOf(dataDir)).length > 10, 'while it runs there is much to see')
+  assert.ok((await findLabResources(dataDir)).length > 10, 'while it runs there is much to see')
   await admin.close()
   process.kill(-up.pid, 'SIGINT') // a terminal tells the whole process group
   assert.is((await up.exited).code, 0)
-  assert.equal(await tracesOf(dataDir), [])
+  assert.equal(await findLabResources(dataDir), [])
 })
 
 test('SIGTERM while the machines boot leaves nothing behind', async () => {
@@ -68,7 +68,7 @@ test('SIGTERM while the machines boot leaves nothing behind', async () => {
   const running = await startProcess(argv)
   await running.waitForLine(/controllers/)
   assert.equal(await running.stop('SIGTERM', { timeoutMs: 20_000 }), { code: 0, signal: null })
-  assert.equal(await tracesOf(dataDir), [])
+  assert.equal(await findLabResources(dataDir), [])
 })
 
 test('closing the terminal leaves nothing behind', async () => {
@@ -81,7 +81,7 @@ test('closing the terminal leaves nothing behind', async () => {
   child.stderr.destroy()
   child.kill('SIGHUP')
   assert.equal(await within(20_000, exited, 'up to stop'), [0, null])
-  assert.equal(await tracesOf(dataDir), [])
+  assert.equal(await findLabResources(dataDir), [])
 })
 
 let killed: string
@@ -93,12 +93,12 @@ test('kill -9 stops the machines, down removes the rest, and a new up resumes wi
   const ids = await machineIds(first)
   await first.admin.close()
   await first.process.crash()
-  const processes = async () => (await tracesOf(dataDir)).filter((trace) => trace.startsWith('process'))
+  const processes = async () => (await findLabResources(dataDir)).filter((trace) => trace.startsWith('process'))
   await until(async () => (await processes()).length === 0, { what: 'every process to be dead' })
   const cleaned = await down(dataDir)
   assert.equal([cleaned.code, cleaned.stderr], [0, ''])
   assert.match(cleaned.stdout, /^removed network namespace/m)
-  assert.equal(await tracesOf(dataDir), [])
+  assert.equal(await findLabResources(dataDir), [])
   assert.match((await down(dataDir)).stdout, /nothing to remove/)
   const second = await startProduct(['up', '--machines', '1'], { dataDir })
   assert.equal(await machineIds(second), ids)
@@ -112,7 +112,7 @@ test('kill -9 stops the machines, down removes the rest, and a new up resumes wi
 test('a new up recovers from a killed one without down', async () => {
   await using next = await startProduct(['up', '--machines', '1'], { dataDir: killed })
   await next.stop()
-  assert.equal(await tracesOf(killed), [])
+  assert.equal(await findLabResources(killed), [])
 })
 
 test('two instances of up do not interfere, and down does not touch a running one', async () => {
@@ -127,10 +127,10 @@ test('two instances of up do not interfere, and down does not touch a running on
   assert.is(refused.code, 1)
   assert.match(refused.stderr, /in use by a running flotilla/)
   await one.stop()
-  assert.equal(await tracesOf(one.dataDir), [])
+  assert.equal(await findLabResources(one.dataDir), [])
   await applyQuickstart(other)
   await other.stop()
-  assert.equal(await tracesOf(other.dataDir), [])
+  assert.equal(await findLabResources(other.dataDir), [])
 })
 
 test.run()

@@ -5,7 +5,7 @@ import { Machine } from '../../crds/machine.ts'
 import { UpdatePolicy } from '../../crds/update-policy.ts'
 import { flotilla, type Product, startProduct } from '../support/product.ts'
 import { suiteOf } from '../support/requirements.ts'
-import { tracesOf } from '../support/traces.ts'
+import { findLabResources } from '../support/traces.ts'
 import { until } from '../support/until.ts'
 
 const NAMES = ['m1', 'm2']
@@ -29,7 +29,7 @@ test.after.each(async () => {
 test.after(async () => {
   if (product === undefined) return // it never became ready, which is told already
   await product.stop()
-  assert.equal(await tracesOf(product.dataDir), [])
+  assert.equal(await findLabResources(product.dataDir), [])
 })
 
 const update = async (name: string) => (await product.admin.get(Machine, name)).status?.update

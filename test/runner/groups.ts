@@ -32,7 +32,7 @@ export const GROUPS: Readonly<Record<GroupName, Group>> = {
 /**
  * Parses the first line of a test file: `// deadline: 90 s`, `// ci` (see `ciOnly`), or both: `// ci, deadline: 90 s`.
  */
-export function directives(firstLine: string, group: Group): Omit<TestFile, 'path'> {
+export function parseDirectives(firstLine: string, group: Group): Omit<TestFile, 'path'> {
   const comment = /^\/\/(.*)/.exec(firstLine)?.[1] ?? ''
   const seconds = /\bdeadline: (\d+) s\b/.exec(comment)?.[1]
   return {
@@ -58,10 +58,10 @@ function testFilesBelow(folder: string): string[] {
 }
 
 /** The test files of a group whose path contains one of the filters (all of them when there is none), sorted. */
-export function filesOf(root: string, group: Group, filters: readonly string[] = []): TestFile[] {
+export function findTestFiles(root: string, group: Group, filters: readonly string[] = []): TestFile[] {
   const folder = join(root, 'test', group.name)
   return testFilesBelow(folder)
     .map((entry) => relative(root, join(folder, entry)))
     .filter((path) => filters.length === 0 || filters.some((filter) => path.includes(filter)))
-    .map((path) => ({ path, ...directives(firstLineOf(join(root, path)), group) }))
+    .map((path) => ({ path, ...parseDirectives(firstLineOf(join(root, path)), group) }))
 }

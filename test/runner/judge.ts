@@ -66,7 +66,7 @@ function exitProblems({ code, signal }: FileRun, failedTests: number): string[] 
 }
 
 /** Evaluates a finished file by its summary, exit status, skips and leaked resources. Pure. */
-export function judge(run: FileRun, rules: Rules): Verdict {
+export function evaluateRun(run: FileRun, rules: Rules): Verdict {
   const output = stripVTControlCharacters(run.output)
   const summaries = summariesIn(output)
   const counts = summaries.at(-1) ?? { total: 0, passed: 0, skipped: 0 }

@@ -8,20 +8,20 @@ export interface Lanes {
   readonly spareLanes: number
 }
 
-const LOOK_MS = 1_000
+const SAMPLE_MS = 1_000
 /** Fraction of CPU time that must be idle for another job to start. */
-const ROOM = 0.15
+const MIN_IDLE_SHARE = 0.15
 
 const idleMs = () => cpus().reduce((sum, { times }) => sum + times.idle, 0)
 
 async function idleShare(signal: AbortSignal): Promise<number> {
   const [begun, before] = [performance.now(), idleMs()]
-  await delay(LOOK_MS, undefined, { signal })
+  await delay(SAMPLE_MS, undefined, { signal })
   return (idleMs() - before) / (performance.now() - begun) / cpus().length
 }
 
 /** Runs all jobs, starting them in order. `room` samples the idle fraction of the CPUs. */
-export async function inLanes<T>(
+export async function runInLanes<T>(
   { lanes, spareLanes }: Lanes,
   jobs: readonly T[],
   run: (job: T) => Promise<void>,
@@ -41,7 +41,7 @@ export async function inLanes<T>(
   const fill = async () => {
     while (queue.length > 0) {
       const share = await room(allBegun.signal).catch(() => 0) // aborted: all jobs have started
-      if (share < ROOM || beside.size === spareLanes) continue
+      if (share < MIN_IDLE_SHARE || beside.size === spareLanes) continue
       const job = next()
       if (job === undefined) break
       const running = run(job).finally(() => beside.delete(running))

@@ -59,7 +59,7 @@ function indented(output: string): string {
 }
 
 /** Creates the human-readable report. */
-export function reportTo(print: (line: string) => void, colours: boolean): Report {
+export function createReport(print: (line: string) => void, colours: boolean): Report {
   const paint = (style: Parameters<typeof styleText>[0], text: string) => (colours ? styleText(style, text) : text)
 
   function file(verdict: Verdict): void {

@@ -4,12 +4,12 @@ import { mkdtempSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Bundle } from '../support/bundle.ts'
-import { PATIENCE } from '../support/patience.ts'
+import { TIMEOUT_FACTOR } from '../support/patience.ts'
 import { removeTree, TEMP_ROOT } from '../support/temp-dir.ts'
 import { within } from '../support/within.ts'
 import type { TestFile } from './groups.ts'
 import { removeLabResidue } from './lab-residue.ts'
-import { killMarked, MARK, newMark, outliving, processorMsOf } from './survivors.ts'
+import { killMarked, MARK, newMark, readCpuMs, waitForMarked } from './survivors.ts'
 
 /** The raw result of running one test file. */
 export interface FileRun {
@@ -77,7 +77,7 @@ function readOutput(child: ChildProcess): Output {
 
 /** Settles with the reason as soon as there is one to kill the file. */
 async function reasonToKill(file: TestFile, output: Output, stop: AbortSignal, done: AbortSignal): Promise<string> {
-  const deadlineMs = file.deadlineMs * PATIENCE
+  const deadlineMs = file.deadlineMs * TIMEOUT_FACTOR
   const deadline = delay(deadlineMs, `not finished after ${deadlineMs / 1000} s`, { signal: done })
   const lingering = output.closed
     .then(() => delay(LINGER_MS, undefined, { signal: done }))
@@ -99,7 +99,7 @@ async function cleanUpKilled(mark: string, folder: string): Promise<string[]> {
 
 /** Reports and kills leaked processes, then removes the temporary directory. */
 async function cleanUpEnded(mark: string, folder: string): Promise<string[]> {
-  const left = (await outliving(mark, SETTLE_MS)).map(({ command }) => `process: ${command}`)
+  const left = (await waitForMarked(mark, SETTLE_MS)).map(({ command }) => `process: ${command}`)
   await killMarked(mark)
   return [...left, ...removeFolder(folder)]
 }
@@ -124,7 +124,7 @@ export async function runFile(root: string, file: TestFile, stop: AbortSignal, b
   let killed: string | undefined
   let processorMs = 0
   void output.closed.then(() => {
-    processorMs = processorMsOf(child.pid)
+    processorMs = readCpuMs(child.pid)
   })
   const killing = reasonToKill(file, output, stop, done.signal)
     .then(async (reason) => {

@@ -1,7 +1,7 @@
 import type { Bundle } from '../support/bundle.ts'
 import type { Group, TestFile } from './groups.ts'
-import { judge, type Rules, type Verdict } from './judge.ts'
-import { inLanes } from './lanes.ts'
+import { evaluateRun, type Rules, type Verdict } from './judge.ts'
+import { runInLanes } from './lanes.ts'
 import { runFile } from './run-file.ts'
 
 export interface GroupResult {
@@ -52,7 +52,7 @@ export async function runGroup(group: Group, files: readonly TestFile[], options
 
   const verdictOn = async (file: TestFile): Promise<Verdict> => {
     if (options.signal.aborted) return notStarted(file, 'the run was stopped')
-    return judge(await runFile(options.root, file, options.signal, options.bundled), options)
+    return evaluateRun(await runFile(options.root, file, options.signal, options.bundled), options)
   }
   const run = async (file: TestFile) => {
     const verdict = await verdictOn(file)
@@ -68,6 +68,6 @@ export async function runGroup(group: Group, files: readonly TestFile[], options
       options.onVerdict(named)
     } else for (const file of batch) await run(file)
   }
-  await inLanes(group, batches(longestFirst(files), group.batch), runTogether)
+  await runInLanes(group, batches(longestFirst(files), group.batch), runTogether)
   return { group, durationMs: performance.now() - begun, verdicts }
 }

@@ -35,7 +35,7 @@ function isAlive(pid: number): boolean {
 }
 
 /** CPU time of a process and its reaped descendants, with a resolution of 10 ms. */
-export function processorMsOf(pid: number | undefined): number {
+export function readCpuMs(pid: number | undefined): number {
   const fields = readOrEmpty(`/proc/${pid}/stat`)
     .replace(/^.*\) /, '')
     .split(' ')
@@ -44,7 +44,7 @@ export function processorMsOf(pid: number | undefined): number {
 }
 
 /** Living processes whose environment carries the mark. */
-export function survivorsOf(mark: string): Survivor[] {
+export function findSurvivors(mark: string): Survivor[] {
   return readdirSync('/proc')
     .filter((name) => /^\d+$/.test(name))
     .map(Number)
@@ -53,10 +53,10 @@ export function survivorsOf(mark: string): Survivor[] {
 }
 
 /** Waits up to `timeoutMs` for the marked processes to exit, and returns those that remain. */
-export async function outliving(mark: string, timeoutMs: number): Promise<Survivor[]> {
+export async function waitForMarked(mark: string, timeoutMs: number): Promise<Survivor[]> {
   const deadline = performance.now() + timeoutMs
   for (;;) {
-    const left = survivorsOf(mark)
+    const left = findSurvivors(mark)
     if (left.length === 0 || performance.now() >= deadline) return left
     await delay(20)
   }
@@ -65,7 +65,7 @@ export async function outliving(mark: string, timeoutMs: number): Promise<Surviv
 /** Kills every marked process, repeating a bounded number of times while new ones appear. */
 export async function killMarked(mark: string): Promise<void> {
   for (let round = 0; round < 50; round++) {
-    const left = survivorsOf(mark)
+    const left = findSurvivors(mark)
     if (left.length === 0) return
     for (const { pid } of left) {
       try {

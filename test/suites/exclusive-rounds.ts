@@ -4,13 +4,13 @@
  * decrease.
  */
 import * as assert from 'uvu/assert'
-import { FAULTS_NEED, type LabFaults, labFaults } from '../support/lab-faults.ts'
+import { FAULT_REQUIREMENTS, type LabFaults, labFaults } from '../support/lab-faults.ts'
 import { type Product, startProduct } from '../support/product.ts'
 import { type Random, seeded } from '../support/random.ts'
 import { suiteOf } from '../support/requirements.ts'
-import { tracesOf } from '../support/traces.ts'
+import { findLabResources } from '../support/traces.ts'
 import { createTicker, FAULTS, freeze, settled } from './exclusive/faults.ts'
-import { fallenTokens, guardedResource, overlaps, type Run } from './exclusive/runs.ts'
+import { findTokenRegressions, guardedResource, overlaps, type Run } from './exclusive/runs.ts'
 import { forgetTicks, journaled, placeTicker, runsOf, writesOf } from './exclusive/ticker.ts'
 
 export interface ExclusiveRounds {
@@ -32,7 +32,7 @@ interface Bed {
 }
 
 export function exclusiveRoundsSuite(name: string, plan: ExclusiveRounds): void {
-  const test = suiteOf(name, { needs: FAULTS_NEED })
+  const test = suiteOf(name, { needs: FAULT_REQUIREMENTS })
   const random = seeded(plan.seed)
   const names = typeof plan.rounds === 'number' ? picked(random, plan.rounds) : plan.rounds
   let bed: Bed
@@ -48,7 +48,7 @@ export function exclusiveRoundsSuite(name: string, plan: ExclusiveRounds): void 
     if (bed === undefined) return // startup failed, which is already reported
     await bed.faults.restore()
     await bed.product.stop()
-    assert.equal(await tracesOf(bed.product.dataDir), [])
+    assert.equal(await findLabResources(bed.product.dataDir), [])
   })
 
   test(`the unit never runs twice at once in ${names.length} rounds of faults`, () => neverTwice(bed, names))
@@ -68,7 +68,7 @@ async function neverTwice({ product, faults, random, leaseMs }: Bed, names: read
   await settled(product, faults, MACHINES)
   const runs = await runsOf(faults, MACHINES)
   assert.equal(overlaps(runs), [])
-  assert.equal(fallenTokens(runs), [])
+  assert.equal(findTokenRegressions(runs), [])
   assert.ok(runs.length > names.length / 2, `it was started ${runs.length} times only`)
   const told = await journaled(faults, MACHINES)
   assert.equal(
@@ -86,7 +86,7 @@ async function neverFalling({ product, faults }: Bed, freezes: number): Promise<
     await during(`freeze ${round} of ${holder}`, freeze({ product, faults, holder }), faults)
   }
   await settled(product, faults, MACHINES)
-  assert.equal(fallenTokens(await runsOf(faults, MACHINES)), [])
+  assert.equal(findTokenRegressions(await runsOf(faults, MACHINES)), [])
   const { accepted, refused, mixed } = guardedResource(await writesOf(faults, MACHINES))
   assert.is(mixed, 0)
   console.log(`${freezes} freezes: ${accepted} writes accepted, ${refused} refused, 0 regressions`)

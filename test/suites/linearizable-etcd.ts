@@ -6,7 +6,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import type { EtcdMember } from '../support/etcd.ts'
 import { type EtcdNetwork, startEtcdNetwork } from '../support/etcd-network.ts'
 import { longestGapMs, type Recording } from '../support/linearizability/recorder.ts'
-import { targetOf } from '../support/linearizability/target.ts'
+import { loadTarget } from '../support/linearizability/target.ts'
 import { type Product, startProduct } from '../support/product.ts'
 import { type Fault, progress, runUnderFaults } from './linearizable.ts'
 
@@ -92,7 +92,7 @@ async function main([operations = '', rounds = '', ...names]: readonly string[])
   const known = faultsOf(etcd, servers, args)
   const once = names.map((name) => known[name] as Fault)
   const faults = Array.from({ length: Number(rounds) }, () => once).flat()
-  const targets = servers.map(({ kubeconfig }) => targetOf(kubeconfig))
+  const targets = servers.map(({ kubeconfig }) => loadTarget(kubeconfig))
   try {
     console.log(await runUnderFaults({ targets, clients: 8, operations: Number(operations), seed: 2, faults }))
     for (const [name, all] of gaps)

@@ -4,11 +4,11 @@
  */
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { callerOf } from '../support/linearizability/caller.ts'
+import { createCaller } from '../support/linearizability/caller.ts'
 import { findViolation } from '../support/linearizability/check.ts'
 import { PATH, type Recording, startRecording } from '../support/linearizability/recorder.ts'
-import { type Target, targetOf } from '../support/linearizability/target.ts'
-import { checkTold, startWatcher, type Watcher } from '../support/linearizability/watcher.ts'
+import { loadTarget, type Target } from '../support/linearizability/target.ts'
+import { startWatcher, verifyEvents, type Watcher } from '../support/linearizability/watcher.ts'
 import { runInOwnNamespaces } from '../support/own-namespaces.ts'
 import { type Product, startProduct } from '../support/product.ts'
 import { until } from '../support/until.ts'
@@ -35,7 +35,7 @@ export function progress(recording: Recording, writes: number, what: string): Pr
 }
 
 async function ask(target: Target, method: string, path: string, body?: object) {
-  const caller = callerOf(target)
+  const caller = createCaller(target)
   const answer = await caller.call(method, path, body)
   caller.close()
   if (typeof answer === 'string' || answer.status >= 300)
@@ -68,7 +68,7 @@ export async function runUnderFaults({ targets, faults, operations, ...load }: R
   await finish(watchers, target)
   const violation = findViolation(recording.operations)
   assert.is(violation, undefined, JSON.stringify(violation, undefined, 1)?.slice(0, 4_000))
-  for (const { told } of watchers) checkTold(told, recording)
+  for (const { told } of watchers) verifyEvents(told, recording)
   return summaryOf(recording, watchers)
 }
 
@@ -93,7 +93,7 @@ export async function embeddedRun(operations: number, kills: number): Promise<st
     server = await startProduct(['server', '--listen', host], { dataDir: server.dataDir })
   }
   const faults = Array.from({ length: kills }, () => kill)
-  const targets = [targetOf(server.kubeconfig)]
+  const targets = [loadTarget(server.kubeconfig)]
   try {
     return await runUnderFaults({ targets, clients: 8, operations, seed: 1, faults })
   } finally {

@@ -2,14 +2,14 @@
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { builtProgram } from '../support/built-program.ts'
+import { buildTestProgram } from '../support/built-program.ts'
 import {
-  answerTimesMs,
   type Endpoint,
-  endpointOf,
-  metricOf,
+  loadEndpoint,
+  measureLatenciesMs,
   openConnections,
   openWatches,
+  readMetric,
 } from '../support/idle-clients.ts'
 import { startProcess } from '../support/process.ts'
 import { type Product, startProduct } from '../support/product.ts'
@@ -34,11 +34,11 @@ interface Server {
   readonly name: string
 }
 
-const rssBytes = ({ endpoint }: Server) => metricOf(endpoint, 'process_resident_memory_bytes')
-const openFiles = ({ endpoint }: Server) => metricOf(endpoint, 'process_open_fds')
-const watchCount = ({ endpoint }: Server) => metricOf(endpoint, 'apiserver_longrunning_requests')
+const rssBytes = ({ endpoint }: Server) => readMetric(endpoint, 'process_resident_memory_bytes')
+const openFiles = ({ endpoint }: Server) => readMetric(endpoint, 'process_open_fds')
+const watchCount = ({ endpoint }: Server) => readMetric(endpoint, 'apiserver_longrunning_requests')
 const medianAnswerMs = async ({ endpoint }: Server) =>
-  (await answerTimesMs(endpoint, ANSWERS))[ANSWERS / 2] ?? Number.NaN
+  (await measureLatenciesMs(endpoint, ANSWERS))[ANSWERS / 2] ?? Number.NaN
 
 function noWatchIsLeft(server: Server, before: number): Promise<unknown> {
   const isGone = async () => (await watchCount(server)) === before
@@ -66,7 +66,7 @@ async function holdConnections(server: Server, connections: number): Promise<voi
 async function holdWatches(server: Server, watches: number): Promise<void> {
   const { endpoint, name } = server
   const [rss, before] = [await rssBytes(server), await watchCount(server)]
-  const watchersBefore = await metricOf(endpoint, 'flotilla_cache_watchers')
+  const watchersBefore = await readMetric(endpoint, 'flotilla_cache_watchers')
   const letGo = await openWatches(endpoint, UNITS, watches)
   assert.is(await watchCount(server), before + watches)
   const kib = ((await rssBytes(server)) - rss) / watches / KIB
@@ -74,12 +74,12 @@ async function holdWatches(server: Server, watches: number): Promise<void> {
   console.log(`${name}: ${watches} watches, ${kib.toFixed(0)} KiB each, answer in ${medianMs.toFixed(1)} ms`)
   letGo()
   await noWatchIsLeft(server, before)
-  assert.is(await metricOf(endpoint, 'flotilla_cache_watchers'), watchersBefore)
+  assert.is(await readMetric(endpoint, 'flotilla_cache_watchers'), watchersBefore)
 }
 
 async function killWatcher(server: Server, watches: number): Promise<void> {
   const before = await watchCount(server)
-  const program = await builtProgram(WATCH_HOLDER)
+  const program = await buildTestProgram(WATCH_HOLDER)
   const argv = [process.execPath, program, server.product.kubeconfig, UNITS, `${watches}`]
   const client = await startProcess(argv)
   await client.waitForLine(/^holding/, { timeoutMs: SETTLE_TIMEOUT_MS })
@@ -92,7 +92,7 @@ export function manyClientsSuite(name: string, { connections, watches }: Counts)
   const test = suite<{ server: Server }>(name)
   test.before(async (context) => {
     const product = await startProduct(['server'])
-    context.server = { product, name, endpoint: endpointOf(product.kubeconfig) }
+    context.server = { product, name, endpoint: loadEndpoint(product.kubeconfig) }
   })
   test.after(async ({ server }) => void (await server.product.stop()))
   test(`${connections} idle connections are cheap and do not block other clients`, ({ server }) =>

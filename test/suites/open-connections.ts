@@ -1,7 +1,7 @@
 /** Connections through a Service survive restarts of all agents and an API server outage. */
 import { Machine } from '../../crds/machine.ts'
 import { findCondition } from '../../lib/conditions.ts'
-import { type LabFaults, lasting } from '../support/lab-faults.ts'
+import { holdFault, type LabFaults } from '../support/lab-faults.ts'
 import type { LabFleet } from '../support/lab-fleet.ts'
 import { openConnections } from '../support/services/open-connections.ts'
 import { until } from '../support/until.ts'
@@ -25,7 +25,7 @@ export async function stayConnected(fleet: LabFleet, faults: LabFaults, { restar
     await connections.goOn()
   }
   await faults.cutControlPlane()
-  await Promise.all([lasting(OUTAGE_MS), restartAll(restarts)])
+  await Promise.all([holdFault(OUTAGE_MS), restartAll(restarts)])
   await connections.goOn()
   await faults.healAll()
   const isBack = async () => (await fleet.product.admin.list(Machine)).items.every(isReady)

@@ -7,11 +7,11 @@ import { findCondition } from '../../lib/conditions.ts'
 import { DOCKER_SOCKET, openEngine } from '../../node-agent/pods/engine.ts'
 import { FIREWALLS, rootOf } from '../support/debian-packages.ts'
 import { BUSYBOX, importBusybox } from '../support/dockerd.ts'
-import { FAULTS_NEED, type LabFaults, labFaults, lasting } from '../support/lab-faults.ts'
+import { FAULT_REQUIREMENTS, holdFault, type LabFaults, labFaults } from '../support/lab-faults.ts'
 import { type LabFleet, startLabFleet } from '../support/lab-fleet.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { removeTree, tempDir } from '../support/temp-dir.ts'
-import { firstProcessOf } from '../support/traces.ts'
+import { findInitPid } from '../support/traces.ts'
 import { until } from '../support/until.ts'
 
 const IN_DEFAULT = { namespace: 'default' }
@@ -38,7 +38,7 @@ async function inside(machine: string, script: string): Promise<string> {
 /** Each machine gets a pod and a Service that have its name, and that answer with it. */
 async function startPod(name: 'm1' | 'm2'): Promise<void> {
   const { admin, dataDir } = fleet.product
-  const root = `/proc/${await firstProcessOf(dataDir, name)}/root`
+  const root = `/proc/${await findInitPid(dataDir, name)}/root`
   cpSync(join(rootOf(FIREWALLS), 'etc'), `${root}/etc`, { recursive: true })
   await inside(name, 'systemctl start docker; cp /usr/share/ufw/iptables/*.rules /usr/share/ufw/ufw.conf /etc/ufw')
   await importBusybox(await openEngine(`${root}${DOCKER_SOCKET}`), tempDir())
@@ -168,13 +168,13 @@ async function ignoresDeadPeer(): Promise<void> {
   // Twice as long as it takes to report a blocked peer.
   for (let second = 0; second < 40; second += 2) {
     assert.match(await networkReady('m1'), /^True InNetwork: has [\d./]+$/)
-    await lasting(2_000)
+    await holdFault(2_000)
   }
 }
 
 /** `dropsDirectAccess`: Docker is version 28 or later. */
 export function podNetwork({ dropsDirectAccess }: { readonly dropsDirectAccess: boolean }): void {
-  const test = suiteOf('the pod network', { needs: [...FAULTS_NEED, 'docker', 'kubectl'] })
+  const test = suiteOf('the pod network', { needs: [...FAULT_REQUIREMENTS, 'docker', 'kubectl'] })
   test.before(setUp)
   test.after(async () => {
     await faults?.restore()

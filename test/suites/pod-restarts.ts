@@ -33,7 +33,7 @@ async function startMachine(): Promise<PodsMachine> {
 }
 
 /** Snapshots the start time of every running container and the time at which its pod became ready. */
-async function asTheyRun({ admin, dockerd }: PodsMachine): Promise<string> {
+async function snapshotContainers({ admin, dockerd }: PodsMachine): Promise<string> {
   const { docker } = dockerd.engine
   const running = (await docker.listContainers()).filter(({ Names }) => !Names.join().includes('falls'))
   const facts = await Promise.all(running.map(({ Id }) => docker.getContainer(Id).inspect()))
@@ -45,7 +45,7 @@ async function asTheyRun({ admin, dockerd }: PodsMachine): Promise<string> {
 }
 
 /** Waits for a repair that only the agent can make, which proves that it has reconciled. */
-async function untilLookedAt({ admin, seen }: PodsMachine): Promise<void> {
+async function waitForReconcile({ admin, seen }: PodsMachine): Promise<void> {
   const body = { status: { hostIP: '192.0.2.1' } }
   const options = { ...NAMESPACE, type: 'merge', subresource: 'status', body } as const
   await until(() => admin.patch(Pod, 'stays', options), { what: 'the API server answers', timeoutMs: 20_000 })
@@ -72,7 +72,7 @@ export function podRestarts(times: Times): void {
   let before: string
   test.before(async () => {
     machine = await startMachine()
-    before = await asTheyRun(machine)
+    before = await snapshotContainers(machine)
   })
   test.after(async () => machine?.[Symbol.asyncDispose]())
 
@@ -81,8 +81,8 @@ export function podRestarts(times: Times): void {
     test(`${what}: ${count} times`, async () => {
       for (let time = 0; time < count; time++) {
         await restarts[what as keyof Times](machine, time)
-        await untilLookedAt(machine)
-        assert.is(await asTheyRun(machine), before)
+        await waitForReconcile(machine)
+        assert.is(await snapshotContainers(machine), before)
       }
     })
   test.run()

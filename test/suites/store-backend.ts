@@ -19,7 +19,7 @@ export interface StoreBackend {
 }
 
 /** Contract tests by title. Each runs with a fresh store. */
-export type Promises = Readonly<Record<string, (store: Store, backend: StoreBackend) => Promise<unknown>>>
+export type ContractTests = Readonly<Record<string, (store: Store, backend: StoreBackend) => Promise<unknown>>>
 
 export const ALL: Range = prefixRange('')
 
@@ -39,12 +39,12 @@ export async function write(store: Store, ...operations: Operation[]): Promise<R
 }
 
 /** Formats an event compactly: `put /a=1 @3`. */
-export function shown({ type, kv }: Event): string {
+export function formatEvent({ type, kv }: Event): string {
   return type === 'put' ? `put ${kv.key}=${text(kv)} @${kv.modified}` : `delete ${kv.key} @${kv.modified}`
 }
 
 /** Watches until an event at or after revision `until`, and returns the batches as delivered. */
-export async function watched(
+export async function collectEvents(
   store: Store,
   { range = ALL, after, until }: { range?: Range; after: Revision; until: Revision },
 ): Promise<(readonly Event[])[]> {

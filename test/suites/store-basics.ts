@@ -8,7 +8,7 @@ import {
   type Transaction,
   UnavailableError,
 } from '../../api-server/store/store.ts'
-import { ALL, bytes, failure, type Promises, put, remove, text, write } from './store-backend.ts'
+import { ALL, bytes, type ContractTests, failure, put, remove, text, write } from './store-backend.ts'
 
 const UNFIT: Readonly<Record<string, Transaction>> = {
   'too many operations': {
@@ -32,7 +32,7 @@ async function increment(store: Store, key: string): Promise<void> {
 }
 
 /** Revisions, transactions, compares and plain reads. */
-export const BASICS: Promises = {
+export const BASICS: ContractTests = {
   'a write transaction increments the revision once, for all its operations': async (store) => {
     const before = store.revision
     assert.is(await write(store, put('/a'), put('/b'), put('/c')), before + 1n)

@@ -1,13 +1,23 @@
 import * as assert from 'uvu/assert'
 import { CompactedError, FutureRevisionError, type Store } from '../../api-server/store/store.ts'
-import { ALL, failure, type Promises, put, remove, shown, text, watched, write } from './store-backend.ts'
+import {
+  ALL,
+  type ContractTests,
+  collectEvents,
+  failure,
+  formatEvent,
+  put,
+  remove,
+  text,
+  write,
+} from './store-backend.ts'
 
 async function stateAt(store: Store, at: bigint): Promise<string[]> {
   return (await store.list(ALL, { at })).items.map((kv) => `${kv.key}=${text(kv)}`)
 }
 
 /** Old revisions: reads, watches, compaction and persistence across restarts. */
-export const HISTORY: Promises = {
+export const HISTORY: ContractTests = {
   'every retained revision can be read': async (store) => {
     const first = await write(store, put('/a', '1'), put('/b', '1'))
     const second = await write(store, put('/a', '2'), remove('/b'))
@@ -50,11 +60,11 @@ export const HISTORY: Promises = {
     await store.compact(first)
     assert.instance(await failure(store.get('/a', { at: first })), CompactedError)
     assert.instance(await failure(store.list(ALL, { at: first })), CompactedError)
-    const error = await failure(watched(store, { after: first, until: fourth }))
+    const error = await failure(collectEvents(store, { after: first, until: fourth }))
     assert.instance(error, CompactedError)
     assert.equal(await stateAt(store, third), ['/a=3'])
-    const [batch] = await watched(store, { after: third, until: fourth })
-    assert.equal(batch?.map(shown), [`put /a=4 @${fourth}`, `put /gone=4 @${fourth}`])
+    const [batch] = await collectEvents(store, { after: third, until: fourth })
+    assert.equal(batch?.map(formatEvent), [`put /a=4 @${fourth}`, `put /gone=4 @${fourth}`])
     assert.equal(
       batch?.map(({ previous }) => text(previous)),
       ['3', undefined],
@@ -70,7 +80,7 @@ export const HISTORY: Promises = {
   },
 }
 
-export const RESTARTS: Promises = {
+export const RESTARTS: ContractTests = {
   'a restart keeps keys, revisions, history and the compaction point': async (_, { open, reopen }) => {
     if (reopen === undefined) return
     let store = await open()
@@ -84,8 +94,8 @@ export const RESTARTS: Promises = {
     assert.instance(await failure(store.get('/a', { at: first })), CompactedError)
     const fourth = await write(store, put('/c', '4'))
     assert.is(fourth, third + 1n)
-    const events = (await watched(store, { after: second, until: fourth })).flat()
-    assert.equal(events.map(shown), [`delete /b @${third}`, `put /c=4 @${fourth}`])
+    const events = (await collectEvents(store, { after: second, until: fourth })).flat()
+    assert.equal(events.map(formatEvent), [`delete /b @${third}`, `put /c=4 @${fourth}`])
     assert.is(text(events[0]?.previous), '1')
     await store[Symbol.asyncDispose]()
   },

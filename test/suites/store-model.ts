@@ -14,7 +14,7 @@ import type {
   TransactionResult,
 } from '../../api-server/store/store.ts'
 import { suiteOf } from '../support/requirements.ts'
-import { ALL, bytes, type StoreBackend, watched } from './store-backend.ts'
+import { ALL, bytes, collectEvents, type StoreBackend } from './store-backend.ts'
 
 const KEYS = ['/a', '/a/b', '/a0', '/b', '/é', '/\uffee', '/\u{1f600}']
 
@@ -177,7 +177,7 @@ async function checkState(store: Store, model: Model, state: State, i: number): 
   assert.is(page.more, state.size > limit)
   const probe = KEYS[i % KEYS.length] ?? '/a'
   assert.equal(plain((await store.get(probe, { at })).kv), plain(state.get(probe)))
-  const events = (await watched(store, { after: at, until: model.revision })).flat()
+  const events = (await collectEvents(store, { after: at, until: model.revision })).flat()
   assert.equal(sorted(advance(state, events)), sorted(model.present))
 }
 

@@ -1,7 +1,7 @@
 /** Contract tests for the store interface. Every backend runs all of them. */
 
 import { suiteOf } from '../support/requirements.ts'
-import { type Promises, type StoreBackend, withStore } from './store-backend.ts'
+import { type ContractTests, type StoreBackend, withStore } from './store-backend.ts'
 import { BASICS } from './store-basics.ts'
 import { HISTORY, RESTARTS } from './store-history.ts'
 import { registerModel } from './store-model.ts'
@@ -9,7 +9,7 @@ import { WATCHES } from './store-watches.ts'
 
 export type { StoreBackend } from './store-backend.ts'
 
-function register(backend: StoreBackend, subject: string, promises: Promises): void {
+function register(backend: StoreBackend, subject: string, promises: ContractTests): void {
   const test = suiteOf(`${backend.name}: ${subject}`, { needs: backend.needs ?? [] })
   for (const [title, check] of Object.entries(promises)) {
     test(title, () => withStore(backend, (store) => check(store, backend)).then(() => undefined))

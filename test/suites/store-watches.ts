@@ -1,7 +1,18 @@
 import * as assert from 'uvu/assert'
 import { type Event, prefixRange, SlowWatcherError, type Store } from '../../api-server/store/store.ts'
 import { within } from '../support/within.ts'
-import { ALL, failure, type Promises, put, remove, shown, text, watched, withStore, write } from './store-backend.ts'
+import {
+  ALL,
+  type ContractTests,
+  collectEvents,
+  failure,
+  formatEvent,
+  put,
+  remove,
+  text,
+  withStore,
+  write,
+} from './store-backend.ts'
 
 /** Follows in the background; `seen` grows as deliveries come, `ended` settles when the watch does. */
 function following(store: Store, after: bigint, range = ALL) {
@@ -19,7 +30,7 @@ async function firstOf(deliveries: AsyncIterator<readonly Event[]>): Promise<rea
 }
 
 /** Watch delivery is complete, ordered, atomic per transaction, bounded, and in step with write responses. */
-export const WATCHES: Promises = {
+export const WATCHES: ContractTests = {
   'a watch delivers past and live events without gaps or duplicates during writes': async (store) => {
     const after = store.revision
     const writer = async (name: string) => {
@@ -29,18 +40,18 @@ export const WATCHES: Promises = {
     await Promise.all([writer('a'), writer('b'), writer('c')])
     const half = after + 60n
     const [all, late] = await Promise.all([
-      watched(store, { after, until: store.revision }),
-      watched(store, { after: half, until: store.revision }),
+      collectEvents(store, { after, until: store.revision }),
+      collectEvents(store, { after: half, until: store.revision }),
     ])
     const revisions = all.flat().map(({ kv }) => kv.modified)
     assert.equal(
       revisions,
       Array.from({ length: 120 }, (_, i) => after + 1n + BigInt(i)),
     )
-    assert.equal(late.flat().map(shown), all.flat().slice(60).map(shown))
+    assert.equal(late.flat().map(formatEvent), all.flat().slice(60).map(formatEvent))
     early.stop()
     await early.ended
-    assert.equal(early.seen.map(shown), all.flat().map(shown))
+    assert.equal(early.seen.map(formatEvent), all.flat().map(formatEvent))
   },
 
   'a watch with an end revision delivers exactly the events up to it and then ends': async (store) => {
@@ -52,7 +63,7 @@ export const WATCHES: Promises = {
       const seen: Event[] = []
       const { signal } = new AbortController()
       for await (const batch of store.watch(range, { after, until, signal })) seen.push(...batch)
-      return seen.map(shown)
+      return seen.map(formatEvent)
     }
     const told = [`put /a=2 @${end - 1n}`, `put /b=2 @${end - 1n}`, `delete /a @${end}`]
     assert.equal(await within(5_000, read(end), 'the end'), told)
@@ -64,8 +75,8 @@ export const WATCHES: Promises = {
   'the events of a transaction arrive together and in order, with previous values': async (store) => {
     const after = await write(store, put('/a', '1'), put('/b', '1'))
     const until = await write(store, put('/c', '2'), remove('/b'), put('/a', '2'))
-    for (const batch of await watched(store, { after, until })) {
-      assert.equal(batch.map(shown), [`put /c=2 @${until}`, `delete /b @${until}`, `put /a=2 @${until}`])
+    for (const batch of await collectEvents(store, { after, until })) {
+      assert.equal(batch.map(formatEvent), [`put /c=2 @${until}`, `delete /b @${until}`, `put /a=2 @${until}`])
       assert.equal(
         batch.map(({ previous }) => text(previous)),
         [undefined, '1', '1'],
@@ -80,11 +91,11 @@ export const WATCHES: Promises = {
     const live = following(store, after)
     await write(store, put('/a', '1'))
     await Promise.all([write(store, put('/a', '2')), write(store, remove('/a')), write(store, put('/a', '3'))])
-    const replayed = (await watched(store, { after, until: store.revision })).flat()
+    const replayed = (await collectEvents(store, { after, until: store.revision })).flat()
     live.stop()
     await live.ended
     const plain = (events: readonly Event[]) =>
-      events.map((event) => ({ shown: shown(event), created: event.kv.created, previous: text(event.previous) }))
+      events.map((event) => ({ shown: formatEvent(event), created: event.kv.created, previous: text(event.previous) }))
     assert.equal(plain(live.seen), plain(replayed))
   },
 
@@ -94,7 +105,7 @@ export const WATCHES: Promises = {
     await write(store, put('/a/1'), put('/b/1'))
     await write(store, put('/a'), put('/a0'))
     await write(store, put('/a/2'))
-    const later = await watched(store, { range: prefixRange('/a/'), after, until: store.revision })
+    const later = await collectEvents(store, { range: prefixRange('/a/'), after, until: store.revision })
     assert.equal(
       later.flat().map(({ kv }) => kv.key),
       ['/a/1', '/a/2'],
@@ -114,7 +125,7 @@ export const WATCHES: Promises = {
     const until = await write(store, put('/a', '3'))
     watch.stop()
     await watch.ended
-    assert.equal(watch.seen.map(shown), [`put /a=3 @${until}`])
+    assert.equal(watch.seen.map(formatEvent), [`put /a=3 @${until}`])
   },
 
   'a waiting watcher is notified together with the writer': async (store) => {
@@ -154,7 +165,7 @@ export const WATCHES: Promises = {
         assert.is((await first).length, 1)
         for (let i = 1; i <= 20; i++) await write(store, put('/a', String(i)))
         assert.instance(await failure(watch.next()), SlowWatcherError)
-        const rest = (await watched(store, { after: after + 1n, until: store.revision })).flat()
+        const rest = (await collectEvents(store, { after: after + 1n, until: store.revision })).flat()
         assert.is(rest.length, 20)
         stop.abort()
       },

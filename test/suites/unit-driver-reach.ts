@@ -26,7 +26,7 @@ async function entriesOf(driver: UnitDriver, name: string, after?: string): Prom
   return text.split('\n').flatMap((line) => parseEntry(line) ?? [])
 }
 
-export function reachTests(test: Suite): void {
+export function registerSignalAndLogTests(test: Suite): void {
   test('a signal reaches the main process, and a fatal one terminates it', async ({ rig: { driver } }) => {
     await launch(driver, 'a.service', SLEEPER)
     assert.equal(await driver.signal('a.service', 'SIGKILL', 'main'), { name: 'a.service' })

@@ -3,12 +3,12 @@ import type { Pod } from '../../crds/core/index.ts'
 import type { LabFleet } from './lab-fleet.ts'
 
 /** The path of node on the machines. */
-export function nodeOf(fleet: Pick<LabFleet, 'on'>): Promise<string> {
+export function findNodeBinary(fleet: Pick<LabFleet, 'on'>): Promise<string> {
   return fleet.on('m1', 'readlink /proc/$(systemctl show -P MainPID flotilla-agent)/exe')
 }
 
 /** A pod spec that runs one of the machine's programs once. */
-export function borrowing(command: readonly string[], machine?: string): Pod['spec'] {
+export function buildHostMountedPod(command: readonly string[], machine?: string): Pod['spec'] {
   const folders = { usr: '/usr', lib: '/lib', lib64: '/lib64' }
   const names = Object.entries(folders)
   return {
@@ -25,7 +25,7 @@ export function borrowing(command: readonly string[], machine?: string): Pod['sp
 }
 
 /** Adds a host directory, through which tests can reach the pod while other components are down. */
-export function withFolder(spec: Pod['spec'], path: string): Pod['spec'] {
+export function withHostDirectory(spec: Pod['spec'], path: string): Pod['spec'] {
   const [container] = spec.containers
   const volumes = [...(spec.volumes ?? []), { name: 'own', hostPath: { path, type: 'DirectoryOrCreate' } }]
   const volumeMounts = [...(container?.volumeMounts ?? []), { name: 'own', mountPath: path }]

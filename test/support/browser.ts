@@ -3,7 +3,7 @@
  * for tests to assert on.
  */
 import { type Browser, chromium, type Page } from 'playwright-core'
-import { PATIENCE } from './patience.ts'
+import { TIMEOUT_FACTOR } from './patience.ts'
 import { commandPath } from './requirements.ts'
 
 export interface Visit extends AsyncDisposable {
@@ -12,7 +12,7 @@ export interface Visit extends AsyncDisposable {
   readonly complaints: readonly string[]
 }
 
-const STEP_TIMEOUT_MS = 10_000 * PATIENCE
+const STEP_TIMEOUT_MS = 10_000 * TIMEOUT_FACTOR
 /** The browser runs as root in a container without user namespaces. */
 const ARGS = ['--no-sandbox', '--disable-dev-shm-usage', '--disable-background-networking']
 

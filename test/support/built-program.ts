@@ -13,7 +13,7 @@ async function build(source: string): Promise<string> {
 }
 
 /** Bundles a TypeScript test program for fast startup. The bundle is cached until this process exits. */
-export function builtProgram(source: string): Promise<string> {
+export function buildTestProgram(source: string): Promise<string> {
   const program = built.get(source) ?? build(source)
   built.set(source, program)
   return program

@@ -7,7 +7,7 @@ import { basename, dirname, join } from 'node:path'
 import { BUNDLE } from './product.ts'
 import { TEMP_ROOT, tempDir } from './temp-dir.ts'
 
-export interface Costume {
+export interface HostSandbox {
   /** Command prefix for starting node. */
   readonly before: readonly string[]
   /** node and the bundle, where the process can see them. */
@@ -37,7 +37,7 @@ function environment(home: string, uid: number): Record<string, string> {
 }
 
 /** Root on a host without systemd. */
-export function rootCostume(): Costume {
+export function createRootSandbox(): HostSandbox {
   const home = tempDir()
   return {
     before: inNamespace(`${HIDE_SYSTEMD}; exec "$@"`),
@@ -48,7 +48,7 @@ export function rootCostume(): Costume {
 }
 
 /** An unprivileged user. The caller must be root. */
-export function nobodyCostume(): Costume {
+export function createUnprivilegedSandbox(): HostSandbox {
   const home = tempDir()
   if (process.env.FLOTILLA_TEST_TMP !== undefined) chmodSync(TEMP_ROOT, 0o711)
   chmodSync(home, 0o711)

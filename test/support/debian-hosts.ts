@@ -6,14 +6,14 @@ import { mkdirSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { type Lab, type Machine, openLab } from '../../bin/up/lab/index.ts'
 import type { Answer, Shell } from './manual.ts'
-import { PATIENCE } from './patience.ts'
+import { TIMEOUT_FACTOR } from './patience.ts'
 import { runProcess } from './process.ts'
 import { tempDir } from './temp-dir.ts'
 
 const ROOT = resolve(import.meta.dirname, '../..')
-const BOOT_TIMEOUT_MS = 30_000 * PATIENCE
-const COMMAND_TIMEOUT_MS = 60_000 * PATIENCE
-const TREE_TIMEOUT_MS = 120_000 * PATIENCE
+const BOOT_TIMEOUT_MS = 30_000 * TIMEOUT_FACTOR
+const COMMAND_TIMEOUT_MS = 60_000 * TIMEOUT_FACTOR
+const TREE_TIMEOUT_MS = 120_000 * TIMEOUT_FACTOR
 /** Where the folder of packages is seen on each host. */
 const PACKAGES = '/opt/packages'
 const silent = () => undefined

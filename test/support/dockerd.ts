@@ -80,11 +80,11 @@ export async function importBusybox(engine: Engine, root: string): Promise<void>
   execFileSync('cp', [busybox, join(root, 'bin/busybox')])
   for (const name of execFileSync(busybox, ['--list'], { encoding: 'utf8' }).trim().split('\n'))
     if (name !== 'busybox') await symlink('busybox', join(root, 'bin', name))
-  await importFolder(engine, root, BUSYBOX)
+  await importDirectory(engine, root, BUSYBOX)
 }
 
 /** Creates an image from the contents of a directory. */
-export async function importFolder({ docker }: Engine, root: string, image: string): Promise<void> {
+export async function importDirectory({ docker }: Engine, root: string, image: string): Promise<void> {
   const tar = execFileSync('tar', ['-C', root, '-c', '.'], { maxBuffer: 64 * 1024 * 1024 })
   const [repo, tag] = image.split(':')
   const stream = await docker.importImage(tar as unknown as string, {

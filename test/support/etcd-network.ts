@@ -3,7 +3,7 @@
  * private network namespace (`unshare --net`), whose removal cleans everything up.
  */
 import { readlinkSync } from 'node:fs'
-import { type EtcdMember, type EtcdPlace, startEtcdCluster } from './etcd.ts'
+import { type EtcdLocation, type EtcdMember, startEtcdCluster } from './etcd.ts'
 import { type RunningProcess, runProcess, startProcess } from './process.ts'
 import { until } from './until.ts'
 
@@ -54,7 +54,7 @@ async function bridge(): Promise<void> {
   await must(['ip', 'link', 'set', BRIDGE, 'up'])
 }
 
-async function placeOf(number: number): Promise<EtcdPlace> {
+async function placeOf(number: number): Promise<EtcdLocation> {
   const holder = await holdNetwork()
   const address = `10.99.0.${10 + number}`
   await plug(holder, number, address)

@@ -13,7 +13,7 @@ export interface EtcdFiles {
 }
 
 /** The location of a member that does not run on loopback. */
-export interface EtcdPlace {
+export interface EtcdLocation {
   readonly address: string
   /** Command prefix, such as `nsenter` and its options. It must exec etcd so that the PID stays the same. */
   readonly before: readonly string[]
@@ -21,7 +21,7 @@ export interface EtcdPlace {
 
 export interface EtcdStart {
   /** One for each member. */
-  readonly places?: readonly EtcdPlace[]
+  readonly places?: readonly EtcdLocation[]
   /** Requires client certificates from the same CA. */
   readonly tls?: { readonly server: EtcdFiles; readonly client: EtcdFiles }
   readonly args?: readonly string[]
@@ -29,7 +29,7 @@ export interface EtcdStart {
 
 export interface EtcdMember extends AsyncDisposable {
   readonly url: string
-  readonly place: EtcdPlace
+  readonly place: EtcdLocation
   readonly process: RunningProcess
   /** SIGKILL. */
   crash(): Promise<void>
@@ -70,13 +70,13 @@ function serverArgs(files: EtcdFiles | undefined): string[] {
 
 interface MemberPlan extends Omit<EtcdStart, 'places'> {
   readonly name: string
-  readonly place: EtcdPlace
+  readonly place: EtcdLocation
   readonly clientPort: number
   readonly peerPort: number
   readonly cluster: string
 }
 
-const LOOPBACK: EtcdPlace = { address: '127.0.0.1', before: [] }
+const LOOPBACK: EtcdLocation = { address: '127.0.0.1', before: [] }
 
 async function startMember(plan: MemberPlan): Promise<EtcdMember> {
   const { name, place, clientPort, peerPort, cluster, tls, args = [] } = plan

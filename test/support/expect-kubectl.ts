@@ -35,12 +35,12 @@ export function bindKubectl(kubectl: Kubectl, kubeconfig: () => string): BoundKu
     edited: (script: string, ...args: readonly string[]) => succeeds(args, { editor: `sed -i '${script}'` }),
     ends: (...args: readonly string[]) => ends(args),
     start: (...args: readonly string[]) => kubectl.start(args, { kubeconfig: kubeconfig() }),
-    rows: async (...args: readonly string[]) => rowsOf(await succeeds(args)),
+    rows: async (...args: readonly string[]) => parseTableRows(await succeeds(args)),
   })
 }
 
 /** Splits cells at the header's column offsets, because a cell can be empty or contain spaces. */
-export function rowsOf(table: string): Record<string, string>[] {
+export function parseTableRows(table: string): Record<string, string>[] {
   const [header = '', ...lines] = table.split('\n')
   const columns = [...header.matchAll(/\S+(?: \S+)*/g)].map((match) => ({ name: match[0], from: match.index }))
   return lines.map((line) =>
@@ -52,14 +52,14 @@ export function rowsOf(table: string): Record<string, string>[] {
 
 type Telling = (kubectl: BoundKubectl) => Promise<void>
 
-export interface KubectlStory {
+export interface KubectlScenario {
   /** Adds a test that runs once for each available kubectl. */
   promise(title: string, run: Telling): void
   /** Declares all tests for one kubectl, then for the next. */
   tell(kubeconfig: () => string): void
 }
 
-export function kubectlStory(test: Test, clients: readonly Kubectl[]): KubectlStory {
+export function createKubectlScenario(test: Test, clients: readonly Kubectl[]): KubectlScenario {
   const promises: (readonly [title: string, run: Telling])[] = []
   return {
     promise: (title, run) => void promises.push([title, run]),

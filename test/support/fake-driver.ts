@@ -12,7 +12,12 @@ import {
 } from '../../node-agent/units/process/launcher.ts'
 import type { Exit } from '../../node-agent/units/process/service-state.ts'
 import { superviseServices } from '../../node-agent/units/process/services.ts'
-import { inOrder, isSameFile, type UnitDirectory, type Written } from '../../node-agent/units/unit-directory.ts'
+import {
+  isSameFile,
+  type UnitDirectory,
+  type WriteResult,
+  withSortedDropIns,
+} from '../../node-agent/units/unit-directory.ts'
 
 const PROGRAMS = new Set(['sleep', 'true', 'false', 'echo', 'sh', 'bash'])
 const EXEC = 203
@@ -60,11 +65,11 @@ export async function openFakeDriver({ log, installed }: FakeDriverOptions = {})
 function memoryFiles(contents: Map<string, UnitFile>): Pick<UnitDirectory, 'write' | 'remove' | 'read'> {
   return {
     async write(files) {
-      const kinds = files.map((file): [string, Written] => {
+      const kinds = files.map((file): [string, WriteResult] => {
         const before = contents.get(file.name)
         return [file.name, before === undefined ? 'new' : isSameFile(before, file) ? 'same' : 'changed']
       })
-      for (const file of files) contents.set(file.name, inOrder(file))
+      for (const file of files) contents.set(file.name, withSortedDropIns(file))
       return new Map(kinds)
     },
     async remove(names) {

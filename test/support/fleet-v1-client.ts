@@ -3,14 +3,14 @@ import { request } from 'node:http'
 import { text } from 'node:stream/consumers'
 import { within } from './within.ts'
 
-export interface FleetAnswer {
+export interface FleetV1Response {
   readonly status: number | undefined
   readonly type: string | undefined
   /** The parsed body, or undefined if it is empty. */
   readonly body: unknown
 }
 
-export interface FleetAsk {
+export interface FleetV1RequestOptions {
   /** Text is sent as it is, anything else as JSON. */
   readonly body?: unknown
   /** Default: `application/json` where there is a body; null sends none. */
@@ -20,12 +20,17 @@ export interface FleetAsk {
 const TIMEOUT_MS = 10_000
 
 /** `url` is `http://HOST:PORT` or `unix:///PATH`. */
-export function askFleet(url: string, method: string, path: string, ask: FleetAsk = {}): Promise<FleetAnswer> {
+export function requestFleetV1(
+  url: string,
+  method: string,
+  path: string,
+  ask: FleetV1RequestOptions = {},
+): Promise<FleetV1Response> {
   const { body, type = body === undefined ? null : 'application/json' } = ask
   const where = url.startsWith('unix://')
     ? { socketPath: url.slice('unix://'.length) }
     : { host: new URL(url).hostname, port: new URL(url).port }
-  const asked = new Promise<FleetAnswer>((resolve, reject) => {
+  const asked = new Promise<FleetV1Response>((resolve, reject) => {
     const outgoing = request({ ...where, method, path, headers: type === null ? {} : { 'Content-Type': type } })
     outgoing.on('error', reject)
     outgoing.on('response', (answer) => {

@@ -3,7 +3,7 @@
  * anymore. Each function returns when fleetctl would, or throws the error that it would print.
  */
 import { setTimeout as delay } from 'node:timers/promises'
-import { askFleet, type FleetAnswer } from './fleet-v1-client.ts'
+import { type FleetV1Response, requestFleetV1 } from './fleet-v1-client.ts'
 import { until } from './until.ts'
 
 export interface Option {
@@ -55,7 +55,7 @@ export interface Fleetctl {
 const STATE_TIMEOUT_MS = 10_000
 
 interface Api {
-  call(method: string, path: string, body?: object): Promise<FleetAnswer>
+  call(method: string, path: string, body?: object): Promise<FleetV1Response>
   /** Rejects on an error response. */
   wanted(method: string, path: string, body?: object): Promise<unknown>
   all<T>(path: string, list: string): Promise<T[]>
@@ -66,8 +66,8 @@ interface Api {
 const at = (name: string) => `units/${encodeURIComponent(name)}`
 
 function apiOf(endpoint: string): Api {
-  const call = (method: string, path: string, body?: object): Promise<FleetAnswer> =>
-    askFleet(endpoint, method, `/fleet/v1/${path}${path.includes('?') ? '&' : '?'}alt=json`, { body })
+  const call = (method: string, path: string, body?: object): Promise<FleetV1Response> =>
+    requestFleetV1(endpoint, method, `/fleet/v1/${path}${path.includes('?') ? '&' : '?'}alt=json`, { body })
   const wanted = async (method: string, path: string, body?: object): Promise<unknown> => {
     const answer = await call(method, path, body)
     if ((answer.status ?? 500) >= 300) throw new Error(`${method} ${path}: ${JSON.stringify(answer.body)}`)

@@ -16,7 +16,7 @@ export interface Endpoint {
 }
 
 /** Reads the server address and admin credentials from a kubeconfig. */
-export function endpointOf(kubeconfigPath: string): Endpoint {
+export function loadEndpoint(kubeconfigPath: string): Endpoint {
   const kubeconfig = new KubeConfig()
   kubeconfig.loadFromFile(kubeconfigPath)
   const [cluster, user] = [kubeconfig.getCurrentCluster(), kubeconfig.getCurrentUser()]
@@ -78,7 +78,7 @@ async function inBatches<T>(count: number, open: (at: number) => Promise<T>): Pr
 }
 
 /** Measures request latency, excluding connection setup. */
-export async function answerTimesMs(endpoint: Endpoint, count: number): Promise<number[]> {
+export async function measureLatenciesMs(endpoint: Endpoint, count: number): Promise<number[]> {
   const [socket] = await openConnections(endpoint, 1)
   const times: number[] = []
   for (let at = 0; at < count && socket; at++) {
@@ -92,7 +92,7 @@ export async function answerTimesMs(endpoint: Endpoint, count: number): Promise<
 }
 
 /** Reads a metric from /metrics, summed over its labels. */
-export async function metricOf(endpoint: Endpoint, name: string): Promise<number> {
+export async function readMetric(endpoint: Endpoint, name: string): Promise<number> {
   const outgoing = request({ ...endpoint, path: '/metrics', agent: false })
   outgoing.end()
   const [incoming] = await once(outgoing, 'response')

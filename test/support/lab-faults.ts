@@ -1,7 +1,7 @@
 /**
  * Fault injection for the machines of a running `up`. Use `await using faults = labFaults(product)`, or call
  * `faults.restore()` in `after` before stopping the product. Every method is idempotent and resolves once the fault is
- * in effect or removed. Requires `FAULTS_NEED` (requirements.ts).
+ * in effect or removed. Requires `FAULT_REQUIREMENTS` (requirements.ts).
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { findHierarchies, setFrozen } from '../../bin/up/lab/cgroups.ts'
@@ -11,14 +11,14 @@ import type { CommandResult } from '../../lib/command.ts'
 import { type DiskFaults, diskFaults } from './lab-disk-faults.ts'
 import { type NetworkFaults, networkFaults } from './lab-network-faults.ts'
 import type { Product } from './product.ts'
-import { firstProcessOf } from './traces.ts'
+import { findInitPid } from './traces.ts'
 import { until } from './until.ts'
 
 export type { Cut } from './lab-network-faults.ts'
-export const FAULTS_NEED = ['lab', 'nftables'] as const
+export const FAULT_REQUIREMENTS = ['lab', 'nftables'] as const
 
 /** Sleeps for the duration of a fault. Use it only when the duration is the subject of the test. */
-export function lasting(ms: number): Promise<void> {
+export function holdFault(ms: number): Promise<void> {
   return delay(ms)
 }
 
@@ -86,7 +86,7 @@ async function execOn(
   argv: readonly string[],
   options: ExecOptions = {},
 ): Promise<CommandResult> {
-  const pid = await firstProcessOf(dataDir, machine)
+  const pid = await findInitPid(dataDir, machine)
   if (pid === undefined) throw new Error(`${machine} is off`)
   const [hierarchies, known] = await Promise.all([findHierarchies(), names])
   return execIn({ names: known, machine, hierarchies, pid }, argv, options)
@@ -134,7 +134,7 @@ function agentSignals(inside: Inside, { stoppedAgents }: Lasting): AgentSignals 
 }
 
 function ends(dataDir: string, inside: Inside): Pick<LabFaults, 'killMachine' | 'reboot'> {
-  const first = (machine: string) => firstProcessOf(dataDir, machine)
+  const first = (machine: string) => findInitPid(dataDir, machine)
   const known = async (machine: string): Promise<number> => {
     const pid = await first(machine)
     if (pid === undefined) throw new Error(`${machine} is off`)

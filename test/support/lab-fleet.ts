@@ -7,7 +7,7 @@ import { Machine } from '../../crds/machine.ts'
 import { Unit } from '../../crds/unit.ts'
 import { findCondition } from '../../lib/conditions.ts'
 import { type BoundKubectl, bindKubectl } from './expect-kubectl.ts'
-import { askFleet, type FleetAnswer } from './fleet-v1-client.ts'
+import { type FleetV1Response, requestFleetV1 } from './fleet-v1-client.ts'
 import { type Fleetctl, fleetctl } from './fleetctl-moves.ts'
 import { kubectls } from './kubectl.ts'
 import { openMachineShell } from './machine-shell.ts'
@@ -15,7 +15,7 @@ import { flotilla, type Product, startProduct } from './product.ts'
 import { until } from './until.ts'
 
 /** The state of a unit on one machine, as reported by systemd. */
-export interface SeenUnit {
+export interface SystemdUnitState {
   readonly unit: string
   readonly machine: string
   readonly load: string
@@ -23,7 +23,7 @@ export interface SeenUnit {
   readonly sub: string
 }
 
-export interface Wanted {
+export interface TestUnitSpec {
   /** Lines of the [X-Fleet] section. */
   readonly xFleet?: readonly string[] | string
   /** Lines of the [Service] section; it sleeps unless given. */
@@ -32,7 +32,7 @@ export interface Wanted {
   readonly spec?: Partial<Unit['spec']>
   readonly labels?: Readonly<Record<string, string>>
 }
-export type WantedUnits = Readonly<Record<string, Wanted>>
+export type TestUnitSpecs = Readonly<Record<string, TestUnitSpec>>
 
 export interface LabFleet extends AsyncDisposable {
   readonly product: Product
@@ -43,11 +43,11 @@ export interface LabFleet extends AsyncDisposable {
   readonly kubectl: BoundKubectl
   readonly fleet: Fleetctl
   /** Calls the fleet API. `path` is relative to /fleet/v1/. */
-  ask(method: string, path: string, body?: unknown): Promise<FleetAnswer>
+  ask(method: string, path: string, body?: unknown): Promise<FleetV1Response>
   /** Applies all units with one kubectl apply. */
-  apply(units: WantedUnits): Promise<string>
+  apply(units: TestUnitSpecs): Promise<string>
   /** Expects the apply to fail and returns kubectl's error. */
-  applyRefused(units: WantedUnits): Promise<string>
+  applyRefused(units: TestUnitSpecs): Promise<string>
   desire(state: 'inactive' | 'loaded' | 'launched', ...names: readonly string[]): Promise<unknown>
   /** Deletes every unit and waits until all machines have removed them. */
   clear(): Promise<void>
@@ -56,7 +56,7 @@ export interface LabFleet extends AsyncDisposable {
   /** Runs a shell script on a machine and returns its output. */
   on(machine: string, script: string): Promise<string>
   /** Every unit that was not there when the machines booted. */
-  seen(): Promise<readonly SeenUnit[]>
+  seen(): Promise<readonly SystemdUnitState[]>
   /** The machines on which systemd has each unit active. */
   running(): Promise<Readonly<Record<string, readonly string[]>>>
   /** Waits until the API reports all units active, then returns their machines according to systemd, in order. */
@@ -83,12 +83,12 @@ export const isActive = ({ spec, status, metadata }: Unit): boolean => {
 }
 
 /** A unit file of a service that sleeps, with these lines of [X-Fleet]. */
-export function contentOf({ service = SLEEP, xFleet = [] }: Pick<Wanted, 'service' | 'xFleet'> = {}): string {
+export function contentOf({ service = SLEEP, xFleet = [] }: Pick<TestUnitSpec, 'service' | 'xFleet'> = {}): string {
   const lines = typeof xFleet === 'string' ? [xFleet] : xFleet
   return `[Service]\n${service.join('\n')}\n${lines.length > 0 ? `\n[X-Fleet]\n${lines.join('\n')}\n` : ''}`
 }
 
-function listOf(units: WantedUnits): string {
+function listOf(units: TestUnitSpecs): string {
   const items = Object.entries(units).map(([name, { placement, spec, labels, ...text }]) => ({
     apiVersion: Unit.apiVersion,
     kind: Unit.kind,
@@ -102,7 +102,7 @@ type Bound = Pick<LabFleet, 'product' | 'machines' | 'kubectl' | 'on'>
 
 const LIST_UNITS = 'systemctl list-units --all --plain --full --no-legend --no-pager'
 
-async function listUnits({ machines, on }: Bound): Promise<SeenUnit[]> {
+async function listUnits({ machines, on }: Bound): Promise<SystemdUnitState[]> {
   const lists = await Promise.all(machines.map((machine) => on(machine, LIST_UNITS)))
   return lists.flatMap((text, at) =>
     text.split('\n').map((line) => {
@@ -117,9 +117,9 @@ const TYPES = /\.(service|socket|timer|path|target)$/
 const PRODUCT = 'flotilla-'
 
 /** Reads systemd's state, excluding the units that existed at boot. */
-async function createEyes(bound: Bound): Promise<Pick<LabFleet, 'seen' | 'running'>> {
+async function createSystemdReader(bound: Bound): Promise<Pick<LabFleet, 'seen' | 'running'>> {
   const own = new Set((await listUnits(bound)).map(({ unit }) => unit))
-  const isOurs = ({ unit }: SeenUnit) => !own.has(unit) && TYPES.test(unit) && !unit.startsWith(PRODUCT)
+  const isOurs = ({ unit }: SystemdUnitState) => !own.has(unit) && TYPES.test(unit) && !unit.startsWith(PRODUCT)
   const seen = async () => (await listUnits(bound)).filter(isOurs)
   const running = async () => {
     const found: Record<string, string[]> = {}
@@ -149,7 +149,7 @@ function createWaits({ product }: Bound): Pick<LabFleet, 'unitWhen' | 'waits'> {
 
 function createHands(bound: Bound): Pick<LabFleet, 'apply' | 'applyRefused' | 'desire' | 'label' | 'why'> {
   const { product, kubectl } = bound
-  const apply = (units: WantedUnits) => kubectl.given(listOf(units), 'apply', '-f', '-')
+  const apply = (units: TestUnitSpecs) => kubectl.given(listOf(units), 'apply', '-f', '-')
   return {
     apply,
     applyRefused: (units) =>
@@ -191,14 +191,14 @@ export async function startLabFleet(machineCount: number): Promise<LabFleet> {
     shells.get(machine)?.run(script) ?? Promise.reject(new Error(`there is no machine ${machine}`))
   const bound: Bound = { product, machines, on, kubectl: bindKubectl(kubectl, () => product.kubeconfig) }
   const url = product.endpoints.fleetV1 ?? ''
-  const eyes = await createEyes(bound)
+  const eyes = await createSystemdReader(bound)
   const waits = createWaits(bound)
   const hands = createHands(bound)
   const [ids, fleet] = [await idsOf(product), fleetctl(url)]
   return {
     ...{ ...bound, ...eyes, ...waits, ...hands, ids, fleet },
     disagreements: () => disagreements({ fleet, ids, seen: eyes.seen }),
-    ask: (method, path, body) => askFleet(url, method, `/fleet/v1/${path}`, { body }),
+    ask: (method, path, body) => requestFleetV1(url, method, `/fleet/v1/${path}`, { body }),
     activeOn: async (...names) => {
       await Promise.all(names.map((name) => waits.unitWhen(name, isActive)))
       const running = await eyes.running()

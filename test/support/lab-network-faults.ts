@@ -4,7 +4,7 @@
  */
 
 import { type LabNames, machineNetns, machinePort } from '../../bin/up/lab/names.ts'
-import { inOrder, must } from '../../lib/command.ts'
+import { createSerializer, runOrThrow } from '../../lib/command.ts'
 
 /** `in`: nothing reaches the machine. `out`: nothing that it sends arrives. */
 export type Cut = 'in' | 'out' | 'both'
@@ -27,8 +27,8 @@ export function networkFaults(names: Promise<LabNames>): NetworkFaults {
     return port
   }
   /** Serialized, so that an older ruleset cannot overwrite a newer one. */
-  const inTurn = inOrder()
-  const apply = () => inTurn(async () => void (await must('ip', inBridge(await names), { input: ruleset(cuts) })))
+  const inTurn = createSerializer()
+  const apply = () => inTurn(async () => void (await runOrThrow('ip', inBridge(await names), { input: ruleset(cuts) })))
   return {
     cut: async (machine, way) => {
       cuts.set(await portOf(machine), way)
@@ -55,7 +55,7 @@ function inBridge({ prefix }: LabNames): string[] {
 
 /** The last byte of the machine's address, which also names its bridge port. */
 async function hostNumber(names: LabNames, machine: string): Promise<number> {
-  const text = await must('ip', ['-n', machineNetns(names, machine), '-4', '-oneline', 'address', 'show', 'eth0'])
+  const text = await runOrThrow('ip', ['-n', machineNetns(names, machine), '-4', '-oneline', 'address', 'show', 'eth0'])
   const number = /inet \d+\.\d+\.\d+\.(\d+)\//.exec(text)?.[1]
   if (number === undefined) throw new Error(`${machine} has no address: ${text}`)
   return Number(number)

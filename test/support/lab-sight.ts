@@ -17,7 +17,7 @@ export interface Run {
   readonly pid: number
 }
 
-export interface LabSight {
+export interface LabInspector {
   create(name: string, spec?: Partial<Unit['spec']>): Promise<void>
   unit(name: string): Promise<Unit>
   /** Maps each active unit with one of these name prefixes to its machine. */
@@ -35,13 +35,13 @@ export function activeOf(unit: Readonly<Unit>) {
   return unit.status?.conditions?.find(({ type }) => type === 'Active')
 }
 
-export function labSight({ admin }: Pick<Product, 'admin'>, faults: Pick<LabFaults, 'inside'>): LabSight {
-  const active: LabSight['active'] = async (...prefixes) => {
+export function createLabInspector({ admin }: Pick<Product, 'admin'>, faults: Pick<LabFaults, 'inside'>): LabInspector {
+  const active: LabInspector['active'] = async (...prefixes) => {
     const { items } = await admin.list(Unit)
     const wanted = items.filter(({ metadata }) => prefixes.some((prefix) => metadata.name.startsWith(prefix)))
     return new Map(wanted.filter(isActiveInPlace).map(({ metadata, spec }) => [metadata.name, spec.machineName ?? '']))
   }
-  const runs: LabSight['runs'] = async (machine, prefix) =>
+  const runs: LabInspector['runs'] = async (machine, prefix) =>
     runsIn(machine, await faults.inside(machine, `systemctl show -p ${PROPERTIES} '${prefix}*'`))
   const leaseVersion = async (machine: string) =>
     (await admin.get(Lease, machine, { namespace: MACHINE_LEASES })).metadata.resourceVersion

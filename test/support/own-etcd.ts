@@ -39,7 +39,7 @@ export async function joinByUrl(first: Product): Promise<Product> {
 }
 
 /** Restarts a server without its original flags, which it restores from the data directory. */
-export const startAgain = (dataDir: string, args: readonly string[] = []): Promise<Product> =>
+export const restartFromDataDir = (dataDir: string, args: readonly string[] = []): Promise<Product> =>
   startProduct([...SERVER, ...args], { dataDir })
 
 export interface MemberNotes {

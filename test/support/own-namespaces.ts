@@ -1,17 +1,17 @@
 /** Runs a test program in private network and PID namespaces, so that its resources are removed when it exits. */
 import { spawnSync } from 'node:child_process'
-import { builtProgram } from './built-program.ts'
+import { buildTestProgram } from './built-program.ts'
 import { type Finished, runProcess } from './process.ts'
 import { requirement } from './requirements.ts'
 
 const UNSHARE = ['unshare', '--net', '--pid', '--fork', '--kill-child', '--mount', '--mount-proc', '--']
 
 /** See requirements.ts. */
-export const NAMESPACES_NEED = ['root', 'namespaces', 'iproute2', 'iptables'] as const
+export const NAMESPACE_REQUIREMENTS = ['root', 'namespaces', 'iproute2', 'iptables'] as const
 
 /** Runs a TypeScript file to completion. */
 export async function runInOwnNamespaces(file: string, args: readonly string[], timeoutMs: number): Promise<Finished> {
-  const argv = [...UNSHARE, process.execPath, await builtProgram(file), ...args]
+  const argv = [...UNSHARE, process.execPath, await buildTestProgram(file), ...args]
   return runProcess(argv, { timeoutMs })
 }
 

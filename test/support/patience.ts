@@ -1,5 +1,5 @@
 /** Multiplier for timeouts that are stated for an idle host. Tests check behavior; speed is left to the benchmarks. */
-export const PATIENCE = 5
+export const TIMEOUT_FACTOR = 5
 
 /** A generous limit for work that must be bounded. On an idle host, such work takes less than a tenth of it. */
-export const ENDLESS_MS = 20_000
+export const WORK_LIMIT_MS = 20_000

@@ -6,13 +6,13 @@ import { Machine } from '../../crds/machine.ts'
 import type { ApiClient } from '../../lib/client.ts'
 
 /** Longer than any test, so the lease needs no renewal. */
-export const PLAYED_LEASE_MS = 120_000
+export const SIMULATED_LEASE_MS = 120_000
 
-export async function bringUp(
+export async function registerSimulatedMachine(
   admin: ApiClient,
   name: string,
   labels: Readonly<Record<string, string>>,
-  leaseMs = PLAYED_LEASE_MS,
+  leaseMs = SIMULATED_LEASE_MS,
 ): Promise<void> {
   const spec = { holderIdentity: name, leaseDurationSeconds: leaseMs / 1000 }
   await admin.create(Lease, { metadata: { name, namespace: MACHINE_LEASES }, spec })

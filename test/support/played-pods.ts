@@ -4,7 +4,7 @@ import { addressText, parseAddress } from '../../crds/ipv4-range.ts'
 import { isApiError } from '../../lib/api-error.ts'
 import type { ApiClient } from '../../lib/client.ts'
 
-export interface PlayedPods extends AsyncDisposable {
+export interface SimulatedPods extends AsyncDisposable {
   /** Stops updating the pods that match. */
   hold(which: (pod: Pod) => boolean): void
   /** Sets the phase in which running pods terminate, if any. */
@@ -16,7 +16,7 @@ export interface PlayedPods extends AsyncDisposable {
 const FIRST_ADDRESS = parseAddress('10.244.1.2') ?? 0
 const READY = ['Initialized', 'Ready', 'ContainersReady', 'PodScheduled']
 
-export function playPods(admin: ApiClient): PlayedPods {
+export function simulatePods(admin: ApiClient): SimulatedPods {
   const stop = new AbortController()
   let isHeld = (_: Pod): boolean => false
   let endOf = (_: Pod): 'Succeeded' | 'Failed' | undefined => undefined

@@ -5,7 +5,7 @@ import { wantsReboot } from '../../crds/update-turns.ts'
 type Status = NonNullable<Machine['status']>
 type Update = NonNullable<Status['update']>
 
-export interface PlayedUpdates {
+export interface SimulatedUpdates {
   /** Releases that fail on every machine. */
   readonly bad?: readonly string[]
   readonly now: Date
@@ -32,7 +32,7 @@ export function firstStatus(name: string): Status {
 }
 
 /** Returns the next status, or undefined if it is unchanged. */
-export function playUpdate(machine: Readonly<Machine>, played: PlayedUpdates): Status | undefined {
+export function simulateUpdateStep(machine: Readonly<Machine>, played: SimulatedUpdates): Status | undefined {
   const { metadata, status } = machine
   const { update, bootID = '' } = status ?? {}
   if (status === undefined || update === undefined) return undefined
@@ -59,7 +59,7 @@ interface Step {
   readonly reboots?: boolean
 }
 
-function stepOf(update: Update, machine: Readonly<Machine>, { bad = [], now }: PlayedUpdates): Step | undefined {
+function stepOf(update: Update, machine: Readonly<Machine>, { bad = [], now }: SimulatedUpdates): Step | undefined {
   const { phase, version = OLD, staged } = update
   const { desiredUpdate: desired } = machine.spec ?? {}
   const isAsked = wantsReboot(machine)

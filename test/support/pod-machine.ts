@@ -17,7 +17,7 @@ import type { ObservedPod } from '../../node-agent/pods/observed-pod.ts'
 import { type AgentEndpoint, serveAgent } from '../../node-agent/serve/server.ts'
 import { type Dockerd, startDockerd } from './dockerd.ts'
 import { openFakeDriver } from './fake-driver.ts'
-import { SURROUNDINGS } from './pod-surroundings.ts'
+import { POD_DEPENDENCIES } from './pod-surroundings.ts'
 import { tempDir } from './temp-dir.ts'
 import { until } from './until.ts'
 
@@ -55,7 +55,7 @@ export async function startPodMachine(): Promise<PodMachine> {
     onPods: (pods) => {
       observed = pods
     },
-    ...SURROUNDINGS,
+    ...POD_DEPENDENCIES,
   })
   const agent = group('agent', [events, pods]).start(stopping.signal)
   const tls = { cert: identity.certificate, key: identity.key, ca: identity.ca }
@@ -63,7 +63,7 @@ export async function startPodMachine(): Promise<PodMachine> {
   const load = machineLoad({ machineName: MACHINE, driver, pods: () => observed, dataDir })
   const serving = { host: '127.0.0.1', port: 0, tls, dockerSocket: dockerd.socket, driver, load }
   const endpoint = await serveAgent({ ...serving, log, signal: stopping.signal })
-  await tellWhere(admin, endpoint)
+  await reportAgentEndpoint(admin, endpoint)
   return {
     ...{ server, admin, dockerd, dataDir, ...questions(admin) },
     [Symbol.asyncDispose]: async () => {
@@ -94,7 +94,7 @@ function questions(admin: ApiClient): Pick<PodMachine, 'make' | 'seen'> {
 }
 
 /** Reports the agent's endpoint and a healthy status, as the agent would. */
-async function tellWhere(admin: ApiClient, { host, port }: AgentEndpoint): Promise<void> {
+async function reportAgentEndpoint(admin: ApiClient, { host, port }: AgentEndpoint): Promise<void> {
   await admin.create(Machine, { metadata: { name: MACHINE } }).catch(() => undefined) // already exists
   const ready = { type: 'Ready', status: 'True', reason: 'AgentReady', lastTransitionTime: new Date().toISOString() }
   const resources = { cpu: '2', memory: '4Gi' }

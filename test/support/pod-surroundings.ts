@@ -1,5 +1,5 @@
 /** Remaining dependencies of the agent's pod runtime: a pod address range, and no host files. */
-export const SURROUNDINGS = {
+export const POD_DEPENDENCIES = {
   network: {
     own: () => ({ range: '10.99.7.0/24', gateway: '10.99.7.1', mtu: 1400 }),
     isAwaited: () => false,

@@ -10,7 +10,7 @@ import type { EngineState } from '../../node-agent/pods/engine.ts'
 import { podsRunnable } from '../../node-agent/pods/index.ts'
 import type { PressureMonitor } from '../../node-agent/pods/pressure/monitor.ts'
 import { BUSYBOX, type Dockerd, type DockerdOptions, startDockerd } from './dockerd.ts'
-import { SURROUNDINGS } from './pod-surroundings.ts'
+import { POD_DEPENDENCIES } from './pod-surroundings.ts'
 import { tempDir } from './temp-dir.ts'
 import { until } from './until.ts'
 
@@ -79,7 +79,7 @@ export async function startPodsMachine(options: PodsMachineOptions = {}): Promis
       ...(options.pressure && { pressure: options.pressure }),
       onEngine: (state) => engineStates.push(state),
       address: () => '127.0.0.1',
-      ...SURROUNDINGS,
+      ...POD_DEPENDENCIES,
     })
     agent = group('agent', [events, pods]).start(stopping.signal)
   }

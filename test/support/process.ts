@@ -17,7 +17,7 @@ export interface Exit {
   readonly signal: NodeJS.Signals | null
 }
 
-interface Patience {
+interface WaitOptions {
   /** Default 10 000. */
   readonly timeoutMs?: number
 }
@@ -30,9 +30,9 @@ export interface RunningProcess extends AsyncDisposable {
   /** Settles when the process is gone and what it wrote has been read; never rejects. */
   readonly exited: Promise<Exit>
   /** Returns the first past or future line that matches. Rejects on process exit or timeout. */
-  waitForLine(pattern: RegExp, options?: Patience): Promise<RegExpExecArray>
+  waitForLine(pattern: RegExp, options?: WaitOptions): Promise<RegExpExecArray>
   /** Sends a signal (default SIGTERM) and waits for the exit. After `timeoutMs`, kills the process and rejects. */
-  stop(signal?: NodeJS.Signals, options?: Patience): Promise<Exit>
+  stop(signal?: NodeJS.Signals, options?: WaitOptions): Promise<Exit>
   /** Simulates a crash: sends SIGKILL to the process but not to its children. */
   crash(): Promise<Exit>
 }
@@ -98,7 +98,7 @@ export async function startProcess(argv: readonly string[], options: StartOption
   const exited = exitOf(child)
   void exited.then((exit) => log.end(`${name} ${describe(exit)}`))
 
-  async function stop(signal: NodeJS.Signals = 'SIGTERM', { timeoutMs = DEFAULT_TIMEOUT_MS }: Patience = {}) {
+  async function stop(signal: NodeJS.Signals = 'SIGTERM', { timeoutMs = DEFAULT_TIMEOUT_MS }: WaitOptions = {}) {
     child.kill(signal)
     try {
       return await within(timeoutMs, exited, `${name} to stop on ${signal}`)
@@ -135,7 +135,7 @@ async function textOf(stream: NodeJS.ReadableStream): Promise<string> {
 }
 
 /** Runs `argv` to completion and returns its output and exit status, even if nonzero. Rejects on timeout. */
-export async function runProcess(argv: readonly string[], options: StartOptions & Patience = {}): Promise<Finished> {
+export async function runProcess(argv: readonly string[], options: StartOptions & WaitOptions = {}): Promise<Finished> {
   const child = await launch(argv, options)
   const { timeoutMs = DEFAULT_TIMEOUT_MS } = options
   try {

@@ -16,7 +16,7 @@ import { openRaucEngine } from '../../node-agent/update/rauc/index.ts'
 import { type RunningProcess, startProcess } from './process.ts'
 import { tempDir } from './temp-dir.ts'
 
-export const RAUC_HOST_NEEDS = ['root', 'dbus', 'namespaces', 'rauc', 'loop devices'] as const
+export const RAUC_HOST_REQUIREMENTS = ['root', 'dbus', 'namespaces', 'rauc', 'loop devices'] as const
 
 export interface RaucHost {
   /** The engine of the current boot. */
@@ -97,7 +97,7 @@ export async function startRaucHost({ authority }: Signer): Promise<RaucHost> {
   return {
     at,
     engine: () => engine as UpdateEngine,
-    give: (file, version) => give(at, file, version),
+    give: (file, version) => copyRelease(at, file, version),
     cut: async (afterMs = 0) => {
       await delay(afterMs)
       await running.crash()
@@ -107,7 +107,7 @@ export async function startRaucHost({ authority }: Signer): Promise<RaucHost> {
   }
 }
 
-export async function give(at: RaucHost['at'], file: string, version: string): Promise<ReleaseFile> {
+export async function copyRelease(at: RaucHost['at'], file: string, version: string): Promise<ReleaseFile> {
   const path = `/var/lib/${version}.raucb`
   await copyFile(file, at(path))
   return { path, version, compatible: undefined, allowDowngrade: false, diskWriteBytesPerSecond: undefined }

@@ -31,7 +31,7 @@ function listing(folder: string): string[] {
 }
 
 /** Living processes whose command line or control group names one of `parts`; a zombie has neither. */
-export function processesNaming(parts: readonly string[]): string[] {
+export function findProcessesMatching(parts: readonly string[]): string[] {
   const pids = readdirSync('/proc').filter((name) => /^\d+$/.test(name) && name !== String(process.pid))
   return pids.flatMap((pid) => {
     const command = read(`/proc/${pid}/cmdline`).replaceAll('\0', ' ')
@@ -42,7 +42,7 @@ export function processesNaming(parts: readonly string[]): string[] {
 }
 
 /** The host PID of a machine's init process, or undefined while the machine is off. */
-export async function firstProcessOf(dataDir: string, machine: string): Promise<number | undefined> {
+export async function findInitPid(dataDir: string, machine: string): Promise<number | undefined> {
   const { prefix } = await labNames(dataDir)
   const isIt = (pid: string) =>
     /^NSpid:\t\d+\t1$/m.test(read(`/proc/${pid}/status`)) &&
@@ -62,11 +62,11 @@ function loopsOf(folders: readonly string[]): string[] {
 }
 
 /** Lists the processes, mounts, loop devices, namespaces, cgroups, interfaces and run directories of a lab. */
-export async function tracesOf(dataDir: string): Promise<string[]> {
+export async function findLabResources(dataDir: string): Promise<string[]> {
   const { prefix, dataDir: realDir } = await labNames(dataDir)
   const cgroups = foldersBelow('/sys/fs/cgroup')
   return [
-    ...processesNaming([prefix, dataDir, realDir]),
+    ...findProcessesMatching([prefix, dataDir, realDir]),
     ...cgroups.filter((path) => path.includes(prefix)).map((path) => `cgroup ${path}`),
     ...read('/proc/self/mountinfo')
       .split('\n')

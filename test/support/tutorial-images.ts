@@ -2,7 +2,7 @@
 import { mkdir, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import type { Engine } from '../../node-agent/pods/engine.ts'
-import { importBusybox, importFolder } from './dockerd.ts'
+import { importBusybox, importDirectory } from './dockerd.ts'
 import { tempDir } from './temp-dir.ts'
 
 const TUTORIALS = 'tutorials:1'
@@ -66,7 +66,7 @@ export async function importTutorialImages(engine: Engine): Promise<void> {
   }
   for (const [name, script] of Object.entries(PROGRAMS))
     await writeFile(join(root, 'bin', name), `#!/bin/sh\n${script}\n`, { mode: 0o755 })
-  await importFolder(engine, root, TUTORIALS)
+  await importDirectory(engine, root, TUTORIALS)
   for (const [image, command] of Object.entries(IMAGES)) {
     const [repo, tag] = image.split(':')
     const container = await engine.docker.createContainer({ Image: TUTORIALS, Cmd: [command] })

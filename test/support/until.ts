@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { inspect } from 'node:util'
-import { PATIENCE } from './patience.ts'
+import { TIMEOUT_FACTOR } from './patience.ts'
 import { within } from './within.ts'
 
 export interface UntilOptions {
@@ -35,7 +35,7 @@ export async function until<T>(
   condition: () => T | Promise<T>,
   { timeoutMs: quietMs = 5_000, what }: UntilOptions,
 ): Promise<Exclude<T, undefined | null | false | 0 | ''>> {
-  const timeoutMs = quietMs * PATIENCE
+  const timeoutMs = quietMs * TIMEOUT_FACTOR
   const begunMs = performance.now()
   const deadline = begunMs + timeoutMs
   let last: unknown

@@ -10,15 +10,15 @@ import { decodeBody } from '../../api-server/http/body.ts'
 import { decodeMessage, newBudget } from '../../api-server/http/protobuf/message.ts'
 import { ConfigMap as ConfigMapMessage } from '../../api-server/http/protobuf/objects.ts'
 import { mediaRanges } from '../../api-server/http/reply.ts'
-import { parseResourcePath, withoutLastSlash } from '../../api-server/http/request.ts'
+import { parseResourcePath, trimTrailingSlashes } from '../../api-server/http/request.ts'
 import { parseForm, parseTarget, readMedia } from '../../api-server/legacy/etcd-v2/request.ts'
 import { checkOptions, optionsOf, textOf } from '../../api-server/legacy/fleet-v1/unit-options.ts'
-import { jsonPath } from '../../api-server/registry/json-path.ts'
+import { compileJsonPath } from '../../api-server/registry/json-path.ts'
 import { jsonPatch } from '../../api-server/registry/patch/json.ts'
 import { mergePatch } from '../../api-server/registry/patch/merge.ts'
 import { mergeType, strategicPatch } from '../../api-server/registry/patch/strategic.ts'
 import { parseFieldSelector, parseLabelSelector } from '../../api-server/registry/selectors.ts'
-import { manifestsIn } from '../../bin/client/manifest-text.ts'
+import { parseManifests } from '../../bin/client/manifest-text.ts'
 import { parseSinceMs } from '../../bin/client/since.ts'
 import { parseSchedule } from '../../crds/core/cron-schedule.ts'
 import { parseDurationMs } from '../../crds/duration.ts'
@@ -35,7 +35,7 @@ import { bodyToJson, toYaml } from '../../lib/yaml.ts'
 import { readUserData } from '../../node-agent/cloud-config/read.ts'
 import { readQuery } from '../../node-agent/names/message.ts'
 import { expandVariables } from '../../node-agent/pods/container-options.ts'
-import { loginFor } from '../../node-agent/pods/registry-logins.ts'
+import { findRegistryLogin } from '../../node-agent/pods/registry-logins.ts'
 import { acceptSpdy } from '../../node-agent/serve/spdy/connection.ts'
 import { parseCommands } from '../../node-agent/units/process/command-line.ts'
 import { parseTimeSpanMs } from '../../node-agent/units/process/service-spec.ts'
@@ -107,7 +107,7 @@ const PARSERS: Readonly<Record<string, Parser>> = {
     prefix: '/api/v1',
     tokens: URL_TOKENS,
     examples: [['/api', '/', 'a/']],
-    parse: (text) => parseResourcePath(withoutLastSlash(text), { find: () => KIND }),
+    parse: (text) => parseResourcePath(trimTrailingSlashes(text), { find: () => KIND }),
   },
   'Accept and Content-Type headers': {
     prefix: 'a/b',
@@ -134,7 +134,7 @@ const PARSERS: Readonly<Record<string, Parser>> = {
     tokens: JSON_TOKENS,
     length: 15_000,
     examples: [['{', '\\"', '']],
-    parse: (text) => manifestsIn(text, 'file'),
+    parse: (text) => parseManifests(text, 'file'),
   },
   protobuf: {
     tokens: ['\x12\x06\x0a\x01k\x12\x01v', '\x0a\x00', '\x0a\x02', '\x80', '\xff', '\x20\x01', '\x12'],
@@ -143,7 +143,7 @@ const PARSERS: Readonly<Record<string, Parser>> = {
   patches: { tokens: ['k§,', 'a', '/', '~0'], examples: [['', 'k§,', '']], parse: patchAll },
   'JSON paths': {
     tokens: ['.', 'a', '.a', '\\', '[', ']', '[0]', '[*]', '[?(@.a', '==', ' ', "'", ')]'],
-    parse: jsonPath,
+    parse: compileJsonPath,
   },
   'schema formats': {
     tokens: ['a', '0', '.', '-', '@', ':', '/', ' ', '"', '<', '%', '='],
@@ -199,7 +199,7 @@ const PARSERS: Readonly<Record<string, Parser>> = {
   'image references': {
     tokens: ['a', '/', ':', '@', '.', '\n'],
     examples: [['', '@', '\n']],
-    parse: (text) => loginFor(text, []),
+    parse: (text) => findRegistryLogin(text, []),
   },
   'variable references': {
     tokens: ['$', '$(', ')', 'a', ' '],

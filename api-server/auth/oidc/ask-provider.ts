@@ -5,16 +5,16 @@ import { request } from 'node:https'
 const DEADLINE_MS = 10_000
 const MAX_DOCUMENT_BYTES = 1024 * 1024
 
-export interface ProviderPlace {
+export interface ProviderLocation {
   readonly issuerUrl: string
   /** PEM CA bundle for the provider. Defaults to the public CAs. */
   readonly ca?: string | undefined
 }
 
 /** Fetches the discovery document. Rejects if it names another issuer. */
-export async function discover({ issuerUrl, ca }: ProviderPlace): Promise<Readonly<Record<string, unknown>>> {
+export async function discover({ issuerUrl, ca }: ProviderLocation): Promise<Readonly<Record<string, unknown>>> {
   const about = `${issuerUrl.replace(/\/$/, '')}/.well-known/openid-configuration`
-  const found = await askProvider(about, ca)
+  const found = await fetchProviderJson(about, ca)
   if (found.issuer === issuerUrl) return found
   throw new Error(`the provider reports the issuer ${JSON.stringify(found.issuer)}; --oidc-issuer-url must match it`)
 }
@@ -27,7 +27,10 @@ export function endpointIn(description: Readonly<Record<string, unknown>>, name:
 }
 
 /** GETs a JSON object. Errors include the URL. */
-export async function askProvider(url: string, ca: string | undefined): Promise<Readonly<Record<string, unknown>>> {
+export async function fetchProviderJson(
+  url: string,
+  ca: string | undefined,
+): Promise<Readonly<Record<string, unknown>>> {
   const signal = AbortSignal.timeout(DEADLINE_MS)
   try {
     const response = await send(new URL(url), { ca, signal })

@@ -3,10 +3,10 @@
  * groups.
  */
 import type { JWTPayload } from 'jose'
-import { TokenRefusal } from '../bearer.ts'
+import { InvalidTokenError } from '../bearer.ts'
 import { AUTHENTICATED_GROUP, type Credential, type Identity, isSystemName } from '../identity.ts'
-import { TokenMemory } from '../token-memory.ts'
-import { KEYS_LAST_MS, Provider, ProviderAway, type ProviderOptions } from './provider.ts'
+import { TokenCache } from '../token-memory.ts'
+import { KEYS_TTL_MS, Provider, type ProviderOptions, ProviderUnavailableError } from './provider.ts'
 
 export interface OidcOptions extends Pick<ProviderOptions, 'issuerUrl' | 'ca'> {
   readonly clientId: string
@@ -35,7 +35,7 @@ const EARLY_SECONDS = 300
 
 export function createIdTokens(options: OidcOptions, about: Pick<ProviderOptions, 'log' | 'nowMs'>): IdTokens {
   const provider = new Provider({ ...options, ...about })
-  const remembered = new TokenMemory<Credential>()
+  const remembered = new TokenCache<Credential>()
   const check = async (token: string, nowMs: number): Promise<Credential> => {
     const { jwtVerify } = await import('jose/jwt/verify')
     const rules = {
@@ -50,9 +50,9 @@ export function createIdTokens(options: OidcOptions, about: Pick<ProviderOptions
       throw refusalOf(error, options)
     })
     const endMs = ((payload.exp ?? 0) + LEEWAY_SECONDS) * 1000
-    if (nowMs >= endMs) throw hasEnded(payload)
+    if (nowMs >= endMs) throw tokenExpired(payload)
     const read = { identity: identityOf(payload, options), endMs }
-    remembered.set(token, read, Math.min(endMs, nowMs + KEYS_LAST_MS))
+    remembered.set(token, read, Math.min(endMs, nowMs + KEYS_TTL_MS))
     return read
   }
   return {
@@ -71,25 +71,25 @@ function issuerOf(token: string): unknown {
   }
 }
 
-const refuse = (why: string): TokenRefusal => new TokenRefusal(`Unauthorized: ${why}`)
-const AGAIN = 'log in with your provider again'
+const refuse = (why: string): InvalidTokenError => new InvalidTokenError(`Unauthorized: ${why}`)
+const LOGIN_HINT = 'log in with your provider again'
 
-const hasEnded = ({ exp = 0 }: JWTPayload) =>
-  refuse(`the ID token expired at ${new Date(exp * 1000).toISOString()}; ${AGAIN}`)
+const tokenExpired = ({ exp = 0 }: JWTPayload) =>
+  refuse(`the ID token expired at ${new Date(exp * 1000).toISOString()}; ${LOGIN_HINT}`)
 
 /** Converts jose's validation errors to a TokenRefusal. Other errors pass through. */
 function refusalOf(error: unknown, { clientId, signingAlgs }: OidcOptions): unknown {
-  if (error instanceof ProviderAway)
+  if (error instanceof ProviderUnavailableError)
     return refuse(`failed to fetch the keys of the OpenID provider (${error.message}); try again later`)
   const { code, claim, payload = {} } = error as { code?: string; claim?: string; payload?: JWTPayload }
   if (!code?.startsWith('ERR_J')) return error
-  if (code === 'ERR_JWT_EXPIRED') return hasEnded(payload)
+  if (code === 'ERR_JWT_EXPIRED') return tokenExpired(payload)
   if (code === 'ERR_JOSE_ALG_NOT_ALLOWED')
     return refuse(`only ID tokens signed with ${signingAlgs.join(', ')} are accepted (--oidc-signing-algs)`)
   if (claim === 'aud') return refuse(`the ID token is for ${[payload.aud].flat().join(', ')}, not for ${clientId}`)
   if (claim === 'nbf') return refuse('the ID token is not valid yet; check the clocks of the hosts')
   if (claim !== undefined) return refuse(`the ID token has a missing or invalid claim "${claim}"`)
-  return refuse(`the ID token was not signed with a key of its provider; ${AGAIN}`)
+  return refuse(`the ID token was not signed with a key of its provider; ${LOGIN_HINT}`)
 }
 
 /** Throws a TokenRefusal. */

@@ -4,13 +4,13 @@
  */
 import type { JSONWebKeySet, JWTVerifyGetKey } from 'jose'
 import type { Logger } from 'pino'
-import { askProvider, discover, endpointIn, type ProviderPlace } from './ask-provider.ts'
+import { discover, endpointIn, fetchProviderJson, type ProviderLocation } from './ask-provider.ts'
 
 const RETRY_MS = 10_000
 /** Cache lifetime of the keys, which bounds how long a revoked key is accepted. */
-export const KEYS_LAST_MS = 600_000
+export const KEYS_TTL_MS = 600_000
 
-export interface ProviderOptions extends ProviderPlace {
+export interface ProviderOptions extends ProviderLocation {
   readonly log: Logger
   /** A monotonic clock. */
   readonly nowMs?: () => number
@@ -20,7 +20,7 @@ export class Provider {
   /** The key resolver for jose. Rejects if the key is unavailable. */
   readonly keyOf: JWTVerifyGetKey = async (header, token) => {
     if (this.#keys === undefined) await this.#load()
-    else if (this.#nowMs() - this.#loadedMs > KEYS_LAST_MS) void this.#load()
+    else if (this.#nowMs() - this.#loadedMs > KEYS_TTL_MS) void this.#load()
     try {
       return await this.#known(header, token)
     } catch (error) {
@@ -53,7 +53,7 @@ export class Provider {
   }
 
   #known(...token: Parameters<JWTVerifyGetKey>): ReturnType<JWTVerifyGetKey> {
-    if (this.#keys === undefined) throw new ProviderAway(`${this.#options.issuerUrl}: ${this.#failure}`)
+    if (this.#keys === undefined) throw new ProviderUnavailableError(`${this.#options.issuerUrl}: ${this.#failure}`)
     return this.#keys(...token)
   }
 
@@ -86,9 +86,9 @@ export class Provider {
   }
 }
 
-export class ProviderAway extends Error {}
+export class ProviderUnavailableError extends Error {}
 
-async function fetchKeys(place: ProviderPlace): Promise<JSONWebKeySet> {
+async function fetchKeys(place: ProviderLocation): Promise<JSONWebKeySet> {
   const description = await discover(place)
-  return (await askProvider(endpointIn(description, 'jwks_uri'), place.ca)) as unknown as JSONWebKeySet
+  return (await fetchProviderJson(endpointIn(description, 'jwks_uri'), place.ca)) as unknown as JSONWebKeySet
 }

@@ -54,7 +54,7 @@ export function createAuthorizer(grants: Grants, sources: Pick<MachineSources, '
 }
 
 /** Superusers are exempt from the escalation check. */
-export function mayEverything({ user, groups }: Identity): boolean {
+export function isSuperuser({ user, groups }: Identity): boolean {
   return groups.includes(MASTERS_GROUP) || user === API_SERVER_USER
 }
 

@@ -38,7 +38,7 @@ const withScale = (...resources: readonly string[]) => resources.flatMap((one) =
 
 const SCALED = ['deployments', 'replicasets', 'statefulsets'] as const
 const CLAIMS = ['resourceclaims', 'resourceclaimtemplates'] as const
-const REACHED = ['pods/attach', 'pods/exec', 'pods/portforward', 'pods/proxy'] as const
+const POD_CONNECT_RESOURCES = ['pods/attach', 'pods/exec', 'pods/portforward', 'pods/proxy'] as const
 /** Resources that moved from `extensions` to `apps`. */
 const EXTENSIONS = ['daemonsets', ...withScale('deployments', 'replicasets'), 'replicationcontrollers/scale'] as const
 
@@ -59,10 +59,10 @@ const VIEW: readonly PolicyRule[] = [
 ]
 
 const EDIT: readonly PolicyRule[] = [
-  rule(READ, '', ...REACHED, 'secrets', 'services/proxy'),
+  rule(READ, '', ...POD_CONNECT_RESOURCES, 'secrets', 'services/proxy'),
   rule(['impersonate'], '', 'serviceaccounts'),
   rule(['create'], '', 'pods/eviction', 'serviceaccounts/token'),
-  rule(WRITE, '', 'pods', ...REACHED, 'services', 'services/proxy'),
+  rule(WRITE, '', 'pods', ...POD_CONNECT_RESOURCES, 'services', 'services/proxy'),
   rule(WRITE, '', 'configmaps', 'events', 'persistentvolumeclaims', 'secrets', 'serviceaccounts'),
   rule(WRITE, '', ...withScale('replicationcontrollers')),
   rule(WRITE, 'apps', 'daemonsets', 'deployments/rollback', ...withScale(...SCALED)),
@@ -106,7 +106,7 @@ const FLEET: Readonly<Record<Level, readonly PolicyRule[]>> = {
 /** `admin` includes `edit`, which includes `view`. */
 function aggregated(name: Level, joins: Level | undefined, from: readonly string[]): RoleObject {
   return {
-    metadata: { name, annotations: BUILT_IN.annotations, labels: { ...BUILT_IN.labels, ...joining(joins) } },
+    metadata: { name, annotations: BUILT_IN.annotations, labels: { ...BUILT_IN.labels, ...aggregationLabels(joins) } },
     aggregationRule: { clusterRoleSelectors: from.map((label) => ({ matchLabels: { [label]: 'true' } })) },
     rules: [],
   }
@@ -114,12 +114,12 @@ function aggregated(name: Level, joins: Level | undefined, from: readonly string
 
 function contribution(name: string, to: Level, rules: readonly PolicyRule[]): RoleObject {
   return {
-    metadata: { name, annotations: BUILT_IN.annotations, labels: { ...BUILT_IN.labels, ...joining(to) } },
+    metadata: { name, annotations: BUILT_IN.annotations, labels: { ...BUILT_IN.labels, ...aggregationLabels(to) } },
     rules,
   }
 }
 
-function joining(to: Level | undefined): Record<string, string> {
+function aggregationLabels(to: Level | undefined): Record<string, string> {
   return to === undefined ? {} : { [`${AGGREGATE_TO}${to}`]: 'true' }
 }
 
@@ -136,7 +136,7 @@ const VERSION = ['/version', '/version/']
 const DISCOVERY = ['/api', '/api/*', '/apis', '/apis/*', '/openapi', '/openapi/*']
 const KEYS = ['/.well-known/openid-configuration', '/openid/v1/jwks']
 
-const getting = (...paths: readonly string[]): PolicyRule => ({ verbs: ['get'], nonResourceURLs: paths })
+const getPathsRule = (...paths: readonly string[]): PolicyRule => ({ verbs: ['get'], nonResourceURLs: paths })
 
 /** Kubernetes' roles for discovery, health and reviews. */
 const BASICS: Readonly<Record<string, readonly PolicyRule[]>> = {
@@ -148,13 +148,13 @@ const BASICS: Readonly<Record<string, readonly PolicyRule[]>> = {
     rule(['create'], 'authorization.k8s.io', 'selfsubjectaccessreviews', 'selfsubjectrulesreviews'),
     rule(['create'], 'authentication.k8s.io', 'selfsubjectreviews'),
   ],
-  'system:discovery': [getting(...DISCOVERY, ...HEALTH, ...VERSION)],
+  'system:discovery': [getPathsRule(...DISCOVERY, ...HEALTH, ...VERSION)],
   'system:monitoring': [
-    getting(...HEALTH, ...HEALTH.map((path) => `${path}/*`), '/metrics', '/metrics/slis'),
+    getPathsRule(...HEALTH, ...HEALTH.map((path) => `${path}/*`), '/metrics', '/metrics/slis'),
     rule(['get'], '', 'nodes/metrics'),
   ],
-  'system:public-info-viewer': [getting(...HEALTH, ...VERSION)],
-  'system:service-account-issuer-discovery': [getting(...KEYS.flatMap((path) => [path, `${path}/`]))],
+  'system:public-info-viewer': [getPathsRule(...HEALTH, ...VERSION)],
+  'system:service-account-issuer-discovery': [getPathsRule(...KEYS.flatMap((path) => [path, `${path}/`]))],
 }
 
 /** Permissions of the dedicated etcd v2 listener on the objects that it exposes as keys. */

@@ -92,12 +92,12 @@ export class Grants {
 
   /** The first grant that allows the request. */
   find(identity: Identity, attributes: Attributes): Grant | undefined {
-    const question = questionOf(attributes)
+    const question = buildRuleQuery(attributes)
     const allows = (slot: RoleSlot): boolean => {
       for (const rule of slot.rules) if (ruleAllows(rule, question)) return true
       return false
     }
-    return this.#first(identity, '', allows) ?? this.#first(identity, placeOf(attributes), allows)
+    return this.#first(identity, '', allows) ?? this.#first(identity, requestNamespace(attributes), allows)
   }
 
   /** All rules granted to `identity` in `namespace`, or only the cluster-wide ones if it is undefined. */
@@ -199,7 +199,7 @@ function describe(namespace: string, name: string): string {
   return namespace === '' ? `ClusterRoleBinding "${name}"` : `RoleBinding "${name}/${namespace}"`
 }
 
-function placeOf(attributes: Attributes): string | undefined {
+function requestNamespace(attributes: Attributes): string | undefined {
   return attributes.path === undefined ? attributes.namespace || undefined : undefined
 }
 
@@ -253,7 +253,7 @@ function compileRule(rule: PolicyRule): CompiledRule {
 }
 
 /** The request's attributes, with the resource strings that rules can match precomputed. */
-interface Question {
+interface RuleQuery {
   readonly attributes: Attributes
   /** `pods/log`; the bare resource where there is no subresource. */
   readonly resource: string
@@ -261,7 +261,7 @@ interface Question {
   readonly anyWithSubresource: string | undefined
 }
 
-function questionOf(attributes: Attributes): Question {
+function buildRuleQuery(attributes: Attributes): RuleQuery {
   if (attributes.path !== undefined) return { attributes, resource: '', anyWithSubresource: undefined }
   const { resource, subresource } = attributes
   return subresource
@@ -269,7 +269,7 @@ function questionOf(attributes: Attributes): Question {
     : { attributes, resource, anyWithSubresource: undefined }
 }
 
-function ruleAllows(rule: CompiledRule, question: Question): boolean {
+function ruleAllows(rule: CompiledRule, question: RuleQuery): boolean {
   const { attributes } = question
   if (!rule.anyVerb && !rule.verbs.has(attributes.verb)) return false
   if (attributes.path !== undefined) return pathAllowed(rule, attributes.path)
@@ -280,7 +280,7 @@ function ruleAllows(rule: CompiledRule, question: Question): boolean {
   )
 }
 
-function resourceAllowed(rule: CompiledRule, { resource, anyWithSubresource }: Question): boolean {
+function resourceAllowed(rule: CompiledRule, { resource, anyWithSubresource }: RuleQuery): boolean {
   return (
     rule.anyResource ||
     rule.resources.has(resource) ||

@@ -82,11 +82,11 @@ export function aggregatedRules(role: RoleObject, all: Iterable<RoleObject>): Po
 
 /** The parts of `wanted` that `held` does not grant, merged where they differ only in verbs. */
 export function missingRules(held: readonly PolicyRule[], wanted: readonly PolicyRule[]): PolicyRule[] {
-  return compactRules(wanted.flatMap(piecesOf).filter((piece) => !held.some((rule) => covers(rule, piece))))
+  return compactRules(wanted.flatMap(splitRule).filter((piece) => !held.some((rule) => covers(rule, piece))))
 }
 
 /** Splits a rule into rules with one verb and either one group, one resource and at most one name, or one path. */
-export function piecesOf(rule: PolicyRule): PolicyRule[] {
+export function splitRule(rule: PolicyRule): PolicyRule[] {
   const { verbs, apiGroups = [], resources = [], resourceNames = [], nonResourceURLs = [] } = rule
   const names = resourceNames.length > 0 ? resourceNames.map((name) => ({ resourceNames: [name] })) : [{}]
   const aboutResources = apiGroups.flatMap((group) =>

@@ -11,7 +11,7 @@ const MAX_TEXT_LENGTH = 4096
 
 type TextCheck = (text: string) => boolean
 
-function stock(name: keyof typeof fullFormats): TextCheck {
+function ajvFormat(name: keyof typeof fullFormats): TextCheck {
   const format = fullFormats[name]
   if (format instanceof RegExp) return (text) => format.test(text)
   const check = typeof format === 'object' ? format.validate : format
@@ -69,7 +69,7 @@ const TEXT_FORMATS: Readonly<Record<string, TextCheck>> = {
   hexcolor: pattern(/^#?([0-9a-f]{3}|[0-9a-f]{6})$/i),
   rgbcolor: isRgbColor,
   password: () => true,
-  date: stock('date'),
+  date: ajvFormat('date'),
   datetime: isDateTime,
   duration: (text) => durationNanos(text) !== undefined,
 }
@@ -102,7 +102,7 @@ function isHostname(text: string): boolean {
 
 function isDateTime(text: string): boolean {
   const [date = '', time = '', more] = text.split(/t/i)
-  return more === undefined && stock('date')(date) && TIME.test(time)
+  return more === undefined && ajvFormat('date')(date) && TIME.test(time)
 }
 
 /** 4, 6, or 0 for an invalid address or one with a zone. */
@@ -158,7 +158,7 @@ const GO_UNITS: Readonly<Record<string, bigint>> = {
 const GO_PART = /(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|μs|ms|s|m|h)/y
 
 /** Scala's units: the short forms, which are whole words, and the beginning of the long ones. */
-const WORDS: readonly (readonly [unit: RegExp, nanos: bigint])[] = [
+const SCALA_UNITS: readonly (readonly [unit: RegExp, nanos: bigint])[] = [
   [/^(ns$|nano)/i, 1n],
   [/^(us$|µs$|micro)/i, 1_000n],
   [/^(ms$|milli)/i, 1_000_000n],
@@ -197,7 +197,7 @@ export function goDuration(text: string): bigint | undefined {
 function scalaDuration(text: string): bigint | undefined {
   if (!/^\s*(?:\d+\s*[A-Za-zµ]+\s*)+$/.test(text)) return undefined
   const parts = [...text.trim().matchAll(/(\d+)\s*([A-Za-zµ]+)\s*/gy)].flatMap(([, count = '', word = '']) => {
-    const nanos = WORDS.find(([unit]) => unit.test(word))?.[1]
+    const nanos = SCALA_UNITS.find(([unit]) => unit.test(word))?.[1]
     return nanos === undefined ? [] : [BigInt(count) * nanos]
   })
   return parts.length === 0 ? undefined : parts.reduce((sum, part) => sum + part, 0n)

@@ -4,12 +4,12 @@ import type { ApiObject } from '../../../crds/kind.ts'
 import { type Cause, invalidValue } from '../../registry/errors.ts'
 import { compileRules } from './cel/compile-rules.ts'
 import { runRules } from './cel/run-rules.ts'
-import { BudgetSpent, createMeter, type Meter } from './meter.ts'
+import { BudgetExceededError, createMeter, type Meter } from './meter.ts'
 import { type SchemaNode, schemaNode } from './node.ts'
 import { fillDefaults, prune } from './prepare.ts'
 import { PATTERN_BUDGET } from './regex/index.ts'
 import { NO_FIELD } from './value-causes.ts'
-import { checkLists, valueChecker } from './values.ts'
+import { checkLists, createValueChecker } from './values.ts'
 
 export interface CompiledSchema {
   /**
@@ -32,7 +32,7 @@ const MAX_OBJECT_DEPTH = 500
 export function compileSchema(openAPIV3Schema: JsonSchema): CompiledSchema {
   const root = schemaNode(openAPIV3Schema)
   const meter = createMeter(PATTERN_BUDGET)
-  const checkValue = valueChecker(meter)
+  const checkValue = createValueChecker(meter)
   const ruleMeter = createMeter(RULE_BUDGET)
   const rules = compileRules(root, ruleMeter)
   return {
@@ -78,7 +78,7 @@ function boundedCheck(check: () => Cause[], meter: Meter): Cause[] {
   try {
     return check()
   } catch (error) {
-    if (!(error instanceof BudgetSpent)) throw error
+    if (!(error instanceof BudgetExceededError)) throw error
     return [
       invalidValue(
         NO_FIELD,

@@ -45,23 +45,23 @@ export function schemaNode(schema: JsonSchema): SchemaNode {
   return build(schema, 0, { left: MAX_NODES })
 }
 
-interface Allowance {
+interface NodeBudget {
   left: number
 }
 
-function build(schema: JsonSchema, depth: number, allowance: Allowance): SchemaNode {
+function build(schema: JsonSchema, depth: number, allowance: NodeBudget): SchemaNode {
   if (depth > MAX_DEPTH) throw new Error(`the schema is nested deeper than ${MAX_DEPTH} levels`)
   if (allowance.left-- <= 0) throw new Error(`the schema has more than ${MAX_NODES} parts`)
   const below = (child: unknown) => (isSchema(child) ? build(child, depth + 1, allowance) : undefined)
   return {
-    ...facts(schema),
+    ...scalarFields(schema),
     properties: new Map(propertiesOf(schema).map(([name, child]) => [name, build(child, depth + 1, allowance)])),
     items: below(schema.items),
     additional: schema.additionalProperties === true ? true : below(schema.additionalProperties),
   }
 }
 
-function facts(schema: JsonSchema): Omit<SchemaNode, 'properties' | 'items' | 'additional'> {
+function scalarFields(schema: JsonSchema): Omit<SchemaNode, 'properties' | 'items' | 'additional'> {
   return {
     source: schema,
     type: text(schema.type),

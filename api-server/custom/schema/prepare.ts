@@ -2,7 +2,7 @@
 import { childOf, type SchemaNode } from './node.ts'
 
 /** Further unknown fields are removed without being reported. */
-const MAX_TOLD_PATHS = 1000
+const MAX_REPORTED_PATHS = 1000
 
 const ENVELOPE: ReadonlySet<string> = new Set(['apiVersion', 'kind', 'metadata'])
 
@@ -31,16 +31,16 @@ function pruneObject(
     const below = path === '' ? key : `${path}.${key}`
     const known = node?.properties.get(key)
     if (known) pruneValue(value[key], known, below, removed)
-    else if (node?.additional) pruneFree(value[key], node, below, removed)
+    else if (node?.additional) pruneAdditional(value[key], node, below, removed)
     else if (!node?.preserve) {
       delete value[key]
-      if (removed.length < MAX_TOLD_PATHS) removed.push(below)
+      if (removed.length < MAX_REPORTED_PATHS) removed.push(below)
     }
   }
 }
 
 /** Values under `additionalProperties: true` are never pruned. */
-function pruneFree(value: unknown, node: SchemaNode, path: string, removed: string[]): void {
+function pruneAdditional(value: unknown, node: SchemaNode, path: string, removed: string[]): void {
   if (node.additional && node.additional !== true) pruneValue(value, node.additional, path, removed)
 }
 

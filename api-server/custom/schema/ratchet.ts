@@ -8,20 +8,20 @@ import { canonicalJson } from '../../../lib/json.ts'
 import { childOf, type SchemaNode } from './node.ts'
 
 /** Undefined if there was no previous value. */
-type Past = unknown
+type PreviousValue = unknown
 
-export function pastField(past: Past, key: string): Past {
+export function previousField(past: PreviousValue, key: string): PreviousValue {
   return isObject(past) && Object.hasOwn(past, key) ? past[key] : undefined
 }
 
 /** Returns a function that finds a list item's previous value. */
-export function pastItems(past: Past, node: SchemaNode): (item: unknown, index: number) => Past {
+export function correlateItems(past: PreviousValue, node: SchemaNode): (item: unknown, index: number) => PreviousValue {
   if (!Array.isArray(past) || node.listType === 'set' || node.listType === 'atomic') return () => undefined
   return node.listType === 'map' ? byKeys(past, node.listMapKeys) : (_, index) => past[index]
 }
 
-function byKeys(past: readonly unknown[], names: readonly string[]): (item: unknown) => Past {
-  const keyOf = (item: unknown) => canonicalJson(names.map((name) => pastField(item, name)))
+function byKeys(past: readonly unknown[], names: readonly string[]): (item: unknown) => PreviousValue {
+  const keyOf = (item: unknown) => canonicalJson(names.map((name) => previousField(item, name)))
   let items: Map<string, unknown> | undefined
   return (item) => {
     items ??= new Map(past.map((one) => [keyOf(one), one]))
@@ -30,15 +30,17 @@ function byKeys(past: readonly unknown[], names: readonly string[]): (item: unkn
 }
 
 /** Ignores the order of items in map lists. */
-export function isUnchanged(value: unknown, past: Past, node: SchemaNode | undefined): boolean {
+export function isUnchanged(value: unknown, past: PreviousValue, node: SchemaNode | undefined): boolean {
   if (past === undefined) return false
   if (node === undefined || value === null || typeof value !== 'object') return isDeepStrictEqual(value, past)
   if (Array.isArray(value)) return isSameList(value, past, node)
   if (!isObject(past) || Object.keys(past).length !== Object.keys(value).length) return false
-  return Object.entries(value).every(([key, inside]) => isUnchanged(inside, pastField(past, key), childOf(node, key)))
+  return Object.entries(value).every(([key, inside]) =>
+    isUnchanged(inside, previousField(past, key), childOf(node, key)),
+  )
 }
 
-function isSameList(list: readonly unknown[], past: Past, node: SchemaNode): boolean {
+function isSameList(list: readonly unknown[], past: PreviousValue, node: SchemaNode): boolean {
   if (!Array.isArray(past) || past.length !== list.length) return false
   const before = node.listType === 'map' ? byKeys(past, node.listMapKeys) : (_: unknown, at: number) => past[at]
   return list.every((item, at) => isUnchanged(item, before(item, at), node.items))

@@ -5,14 +5,14 @@
 import type { ErrorObject } from 'ajv'
 import type { JsonSchema } from '../../../crds/json-schema.ts'
 import { isInteger, toJson } from '../../../lib/json.ts'
-import { type Cause, invalidValue, shown, unsupportedValue } from '../../registry/errors.ts'
+import { type Cause, formatErrorValue, invalidValue, unsupportedValue } from '../../registry/errors.ts'
 
 /** How apimachinery prints a nil path. */
 export const NO_FIELD = '<nil>'
 
 /** Converts ajv's errors for one value. */
 export function causesOf(errors: readonly ErrorObject[], subject: Subject): Cause[] {
-  return tell(errors.map(located), 0, subject)
+  return collectCauses(errors.map(located), 0, subject)
 }
 
 /** An error with its schema path split into segments. */
@@ -30,7 +30,7 @@ export interface Subject {
 }
 
 /** The point where an error's schema path enters a junctor. */
-interface Crossing {
+interface JunctorEntry {
   readonly kind: string
   /** Index of the junctor's name among the steps. */
   readonly at: number
@@ -49,7 +49,7 @@ const DATA_STEPS: ReadonlySet<string> = new Set(['properties', 'items', 'additio
 const JUNCTORS: ReadonlySet<string> = new Set(['allOf', 'anyOf', 'oneOf'])
 
 /** The first junctor at or after step `from`. Skips property names, which may look like junctors. */
-function crossing(steps: readonly string[], from: number): Crossing | undefined {
+function findJunctor(steps: readonly string[], from: number): JunctorEntry | undefined {
   let inValue = 0
   for (let at = 0; at < steps.length; at++) {
     const step = steps[at] ?? ''
@@ -63,11 +63,11 @@ function crossing(steps: readonly string[], from: number): Crossing | undefined 
   return undefined
 }
 
-function tell(errors: readonly Located[], from: number, subject: Subject): Cause[] {
-  const groups = new Map<string, { readonly into: Crossing; readonly inside: Located[] }>()
+function collectCauses(errors: readonly Located[], from: number, subject: Subject): Cause[] {
+  const groups = new Map<string, { readonly into: JunctorEntry; readonly inside: Located[] }>()
   const causes: Cause[] = []
   for (const one of errors) {
-    const into = crossing(one.steps, from)
+    const into = findJunctor(one.steps, from)
     if (!into) causes.push(causeOf(one, subject))
     else {
       const key = JSON.stringify([one.steps.slice(0, into.at + 1), pathTo(one, into)])
@@ -76,7 +76,7 @@ function tell(errors: readonly Located[], from: number, subject: Subject): Cause
       else groups.set(key, { into, inside: [one] })
     }
   }
-  for (const { into, inside } of groups.values()) causes.push(...tellJunctor(into, inside, subject))
+  for (const { into, inside } of groups.values()) causes.push(...junctorCauses(into, inside, subject))
   return causes
 }
 
@@ -84,23 +84,23 @@ function tell(errors: readonly Located[], from: number, subject: Subject): Cause
 const at = (schema: unknown, steps: readonly string[]): unknown =>
   steps.reduce((below, step) => (below as Record<string, unknown> | undefined)?.[step], schema)
 
-const pathTo = ({ error }: Located, { inValue }: Crossing): string =>
+const pathTo = ({ error }: Located, { inValue }: JunctorEntry): string =>
   error.instancePath
     .split('/')
     .slice(0, inValue + 1)
     .join('/')
 
-function tellJunctor(into: Crossing, inside: readonly Located[], subject: Subject): Cause[] {
+function junctorCauses(into: JunctorEntry, inside: readonly Located[], subject: Subject): Cause[] {
   const [first] = inside
   const text = first ? fieldOf(pathTo(first, into), subject).text : ''
   const own = inside.find(({ steps }) => steps.length === into.at + 1)?.error
   const branches = branchesOf(inside, into.at + 1)
   const told = into.kind === 'allOf' ? [...branches.values()].flat() : closest(branches, own)
-  const sentence = `${JSON.stringify(text)} ${junctorSentence(into, own, failedAll(branches.size, first, into, subject))}`
-  return [...tell(told, into.at + 2, subject), onNoField(sentence)]
+  const sentence = `${JSON.stringify(text)} ${junctorMessage(into, own, failedAll(branches.size, first, into, subject))}`
+  return [...collectCauses(told, into.at + 2, subject), onNoField(sentence)]
 }
 
-function junctorSentence({ kind }: Crossing, own: ErrorObject | undefined, none: boolean): string {
+function junctorMessage({ kind }: JunctorEntry, own: ErrorObject | undefined, none: boolean): string {
   if (kind === 'anyOf') return 'must validate at least one schema (anyOf)'
   if (kind === 'allOf') return `must validate all the schemas (allOf)${none ? '. None validated' : ''}`
   const passing: unknown = own?.params.passingSchemas
@@ -108,7 +108,12 @@ function junctorSentence({ kind }: Crossing, own: ErrorObject | undefined, none:
   return `must validate one and only one schema (oneOf). ${found}`
 }
 
-function failedAll(failed: number, first: Located | undefined, { at: into }: Crossing, { schema }: Subject): boolean {
+function failedAll(
+  failed: number,
+  first: Located | undefined,
+  { at: into }: JunctorEntry,
+  { schema }: Subject,
+): boolean {
   const options = first && at(schema, first.steps.slice(0, into + 1))
   return Array.isArray(options) && options.length === failed
 }
@@ -162,13 +167,13 @@ function causeOf({ error, steps }: Located, subject: Subject): Cause {
       return onNoField(`${JSON.stringify(text)} must not validate the schema (not)`)
     case 'minItems':
     case 'minProperties':
-      return invalidValue(text, sizeOf(value), `${inBody} ${should(error.keyword, wanted)}`)
+      return invalidValue(text, sizeOf(value), `${inBody} ${constraintMessage(error.keyword, wanted)}`)
     default:
-      return invalidValue(text, value, `${inBody} ${should(error.keyword, wanted)}`)
+      return invalidValue(text, value, `${inBody} ${constraintMessage(error.keyword, wanted)}`)
   }
 }
 
-function should(keyword: string, limit: unknown): string {
+function constraintMessage(keyword: string, limit: unknown): string {
   switch (keyword) {
     case 'maximum':
       return `should be less than or equal to ${limit}`
@@ -195,7 +200,7 @@ function should(keyword: string, limit: unknown): string {
 
 const typeCause = (field: string, sentence: string, seen: unknown): Cause => ({
   reason: 'FieldValueTypeInvalid',
-  message: `Invalid value: ${shown(seen)}: ${sentence}: ${shown(seen)}`,
+  message: `Invalid value: ${formatErrorValue(seen)}: ${sentence}: ${formatErrorValue(seen)}`,
   field,
 })
 

@@ -9,11 +9,11 @@
 import { Ajv } from 'ajv'
 import type { JsonSchema } from '../../../crds/json-schema.ts'
 import { canonicalJson, isInteger, toJson } from '../../../lib/json.ts'
-import { type Cause, invalidValue, shown } from '../../registry/errors.ts'
+import { type Cause, formatErrorValue, invalidValue } from '../../registry/errors.ts'
 import { formatFor } from './formats.ts'
 import type { Meter } from './meter.ts'
 import { childOf, isSchema, propertiesOf, type SchemaNode } from './node.ts'
-import { isUnchanged, pastField, pastItems } from './ratchet.ts'
+import { correlateItems, isUnchanged, previousField } from './ratchet.ts'
 import { compileRegex } from './regex/index.ts'
 import { causesOf, fieldBelow } from './value-causes.ts'
 
@@ -40,8 +40,8 @@ const JUNCTORS = ['allOf', 'anyOf', 'oneOf']
 export type CheckValue = (value: unknown, node: SchemaNode, path: string, past: unknown) => Cause[]
 
 /** Pattern matching is charged to `meter`. */
-export function valueChecker(meter: Meter): CheckValue {
-  const validatorFor = demands(meter)
+export function createValueChecker(meter: Meter): CheckValue {
+  const validatorFor = createValidatorCache(meter)
   return (value, node, path, past) => {
     const causes: Cause[] = []
     walk({ value, past, node, path }, { validatorFor, causes })
@@ -57,7 +57,7 @@ interface Step {
 }
 
 interface Walk {
-  readonly validatorFor: (node: SchemaNode) => Demand
+  readonly validatorFor: (node: SchemaNode) => NodeValidator
   readonly causes: Cause[]
 }
 
@@ -71,7 +71,7 @@ function walk(step: Step, on: Walk): void {
   else if (value !== null && typeof value === 'object')
     for (const [key, inside] of Object.entries(value)) {
       const child = childOf(node, key)
-      if (child) walk({ value: inside, past: pastField(past, key), node: child, path: fieldBelow(path, key) }, on)
+      if (child) walk({ value: inside, past: previousField(past, key), node: child, path: fieldBelow(path, key) }, on)
     }
   // // A child's remaining error implies that this value changed, except for list items, which may be uncorrelated.
   const mayBeOld = isOwn || (Array.isArray(value) && on.causes.length > before)
@@ -81,33 +81,33 @@ function walk(step: Step, on: Walk): void {
 function walkList(list: readonly unknown[], { past, node, path }: Step, on: Walk): void {
   const { items } = node
   if (!items) return
-  const pastOf = pastItems(past, node)
+  const pastOf = correlateItems(past, node)
   for (const [i, item] of list.entries())
     walk({ value: item, past: pastOf(item, i), node: items, path: `${path}[${i}]` }, on)
 }
 
-type Demand = (value: unknown, path: string) => Cause[]
+type NodeValidator = (value: unknown, path: string) => Cause[]
 
 const NO_CAUSES: Cause[] = []
 
 /** Validators for a node's own constraints. Nodes with equal constraints share one. */
-function demands(meter: Meter): (node: SchemaNode) => Demand {
+function createValidatorCache(meter: Meter): (node: SchemaNode) => NodeValidator {
   const [firstOnly, all] = [createAjv(meter, false), createAjv(meter, true)]
-  const byNode = new WeakMap<SchemaNode, Demand>()
-  const byText = new Map<string, Demand>()
+  const byNode = new WeakMap<SchemaNode, NodeValidator>()
+  const byText = new Map<string, NodeValidator>()
   return (node) => {
     const known = byNode.get(node)
     if (known) return known
     const schema = translate(node.source, false)
     const text = toJson(schema)
-    const demand = byText.get(text) ?? createDemand(schema, all, firstOnly)
+    const demand = byText.get(text) ?? compileValidator(schema, all, firstOnly)
     byText.set(text, demand)
     byNode.set(node, demand)
     return demand
   }
 }
 
-function createDemand(schema: JsonSchema, all: Ajv, firstOnly: Ajv): Demand {
+function compileValidator(schema: JsonSchema, all: Ajv, firstOnly: Ajv): NodeValidator {
   const looksInside = JUNCTORS.some((junctor) => junctor in schema)
   const whole = all.compile(schema)
   let short: typeof whole | undefined
@@ -270,7 +270,7 @@ function hasLists(node: SchemaNode): boolean {
 const isNode = (one: SchemaNode | true | undefined): one is SchemaNode => one !== undefined && one !== true
 
 function checkList(list: unknown[], node: SchemaNode, path: string, causes: Cause[]): void {
-  if (node.listType === 'set') tellTwins(list, path, causes)
+  if (node.listType === 'set') reportDuplicates(list, path, causes)
   else if (node.listType === 'map') checkMapList(list, node, path, causes)
   const { items } = node
   if (items && hasLists(items)) for (const [i, item] of list.entries()) checkLists(item, items, `${path}[${i}]`, causes)
@@ -284,7 +284,7 @@ function checkMapList(list: readonly unknown[], node: SchemaNode, path: string, 
     return
   }
   const keys = list.map((item) => keysOf(item as Record<string, unknown> | null, node.listMapKeys))
-  tellTwins(keys, path, causes)
+  reportDuplicates(keys, path, causes)
 }
 
 function keysOf(item: Record<string, unknown> | null, names: readonly string[]): Record<string, unknown> {
@@ -293,7 +293,7 @@ function keysOf(item: Record<string, unknown> | null, names: readonly string[]):
 }
 
 /** Reports only the first duplicate of each value, as Kubernetes does. */
-function tellTwins(list: readonly unknown[], path: string, causes: Cause[]): void {
+function reportDuplicates(list: readonly unknown[], path: string, causes: Cause[]): void {
   const times = new Map<string, number>()
   for (const [i, item] of list.entries()) {
     const text = canonicalJson(item)
@@ -301,6 +301,6 @@ function tellTwins(list: readonly unknown[], path: string, causes: Cause[]): voi
     times.set(text, before + 1)
     if (before !== 1) continue
     const field = `${path}[${i}]`
-    causes.push({ reason: 'FieldValueDuplicate', message: `Duplicate value: ${shown(item)}`, field })
+    causes.push({ reason: 'FieldValueDuplicate', message: `Duplicate value: ${formatErrorValue(item)}`, field })
   }
 }

@@ -67,7 +67,7 @@ const MESSAGES: ReadonlyMap<string, Message> = new Map([
   ['authentication.k8s.io/v1 TokenRequest', TokenRequest],
 ])
 
-const WAY_ROUND = 'send JSON, for example with kubectl create … --dry-run=client -o yaml | kubectl apply -f -'
+const JSON_WORKAROUND = 'send JSON, for example with kubectl create … --dry-run=client -o yaml | kubectl apply -f -'
 
 interface Envelope {
   readonly apiVersion: string
@@ -80,7 +80,7 @@ export function decodeProtobuf(body: Uint8Array, maxValues?: number): Json {
   const { apiVersion, kind, content } = openEnvelope(body)
   const message = MESSAGES.get(`${apiVersion} ${kind}`)
   if (message === undefined)
-    throw refuse(`${nameOf({ apiVersion, kind })} cannot be read as protobuf here: ${WAY_ROUND}`)
+    throw refuse(`${nameOf({ apiVersion, kind })} cannot be read as protobuf here: ${JSON_WORKAROUND}`)
   return { apiVersion, kind, ...decodeMessage(message, content, newBudget(maxValues)) }
 }
 

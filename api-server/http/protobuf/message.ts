@@ -22,7 +22,7 @@ export function decodeMessage(message: Message, raw: Raw, budget: Budget): Json 
 }
 
 /** Rejects any non-empty field that the table does not list. 0 is not a valid field number. */
-export const nothingElse: Message = {
+export const rejectUnknownFields: Message = {
   0: (_target, raw) => {
     if (raw === 0n || (typeof raw !== 'bigint' && raw.length === 0)) return
     const why = 'this object has fields that cannot be read as protobuf here: send JSON'

@@ -13,11 +13,11 @@ import {
   type Message,
   messageMap,
   nested,
-  nothingElse,
   optionalBool,
   optionalInteger,
   optionalNested,
   optionalText,
+  rejectUnknownFields,
   text,
   textMap,
   texts,
@@ -50,7 +50,7 @@ const keySelector: Message = { 1: reference, 2: text('key'), 3: optionalBool('op
 const Variable = named(
   text('value'),
   optionalNested('valueFrom', {
-    ...nothingElse,
+    ...rejectUnknownFields,
     1: fieldRef,
     2: resourceFieldRef,
     3: optionalNested('configMapKeyRef', keySelector),
@@ -60,7 +60,7 @@ const Variable = named(
 const source: Message = { 1: reference, 2: optionalBool('optional') }
 
 const actions: Message = {
-  ...nothingElse,
+  ...rejectUnknownFields,
   1: optionalNested('exec', { 1: texts('command') }),
   2: optionalNested('httpGet', {
     1: text('path'),
@@ -72,7 +72,7 @@ const actions: Message = {
   3: optionalNested('tcpSocket', { 1: intOrString('port'), 2: text('host') }),
 }
 const Probe: Message = {
-  ...nothingElse,
+  ...rejectUnknownFields,
   1: inline({ ...actions, 4: optionalNested('grpc', { 1: integer('port'), 2: optionalText('service') }) }),
   2: integer('initialDelaySeconds'),
   3: integer('timeoutSeconds'),
@@ -97,7 +97,7 @@ const windows = optionalNested('windowsOptions', {
   4: optionalBool('hostProcess'),
 })
 const ContainerSecurity: Message = {
-  ...nothingElse,
+  ...rejectUnknownFields,
   1: optionalNested('capabilities', { 1: texts('add'), 2: texts('drop') }),
   2: optionalBool('privileged'),
   3: seLinux,
@@ -112,7 +112,7 @@ const ContainerSecurity: Message = {
   12: profile('appArmorProfile'),
 }
 const PodSecurity: Message = {
-  ...nothingElse,
+  ...rejectUnknownFields,
   1: seLinux,
   2: optionalInteger('runAsUser'),
   3: optionalBool('runAsNonRoot'),
@@ -129,7 +129,7 @@ const PodSecurity: Message = {
 }
 
 const Container: Message = {
-  ...nothingElse,
+  ...rejectUnknownFields,
   1: text('name'),
   2: text('image'),
   3: texts('command'),
@@ -154,7 +154,7 @@ const Container: Message = {
   10: optionalNested('livenessProbe', Probe),
   11: optionalNested('readinessProbe', Probe),
   12: optionalNested('lifecycle', {
-    ...nothingElse,
+    ...rejectUnknownFields,
     1: optionalNested('postStart', Hook),
     2: optionalNested('preStop', Hook),
     3: optionalText('stopSignal'),
@@ -166,7 +166,7 @@ const Container: Message = {
   17: bool('stdinOnce'),
   18: bool('tty'),
   19: list('envFrom', {
-    ...nothingElse,
+    ...rejectUnknownFields,
     1: text('prefix'),
     2: optionalNested('configMapRef', source),
     3: optionalNested('secretRef', source),
@@ -197,7 +197,7 @@ const Claim: Message = {
 }
 
 const VolumeSource: Message = {
-  ...nothingElse,
+  ...rejectUnknownFields,
   1: optionalNested('hostPath', { 1: text('path'), 2: optionalText('type') }),
   2: optionalNested('emptyDir', { 1: text('medium'), 2: quantity('sizeLimit') }),
   6: optionalNested('secret', { 1: text('secretName'), 2: items, 3: defaultMode, 4: optional }),
@@ -207,7 +207,7 @@ const VolumeSource: Message = {
   19: optionalNested('configMap', { 1: reference, 2: items, 3: defaultMode, 4: optional }),
   26: optionalNested('projected', {
     1: list('sources', {
-      ...nothingElse,
+      ...rejectUnknownFields,
       1: optionalNested('secret', projectedObject),
       2: optionalNested('downwardAPI', { 1: files }),
       3: optionalNested('configMap', projectedObject),
@@ -235,7 +235,7 @@ const VolumeSource: Message = {
 const Requirement: Message = { 1: text('key'), 2: text('operator'), 3: texts('values') }
 const NodeTerm: Message = { 1: list('matchExpressions', Requirement), 2: list('matchFields', Requirement) }
 const PodTerm: Message = {
-  ...nothingElse,
+  ...rejectUnknownFields,
   1: optionalNested('labelSelector', LabelSelector),
   2: texts('namespaces'),
   3: text('topologyKey'),
@@ -251,7 +251,7 @@ const podTerms: Message = {
   2: list(PREFERRED, { 1: integer('weight'), 2: nested('podAffinityTerm', PodTerm) }),
 }
 const Affinity: Message = {
-  ...nothingElse,
+  ...rejectUnknownFields,
   1: optionalNested('nodeAffinity', {
     1: optionalNested(REQUIRED, { 1: list('nodeSelectorTerms', NodeTerm) }),
     2: list(PREFERRED, { 1: integer('weight'), 2: nested('preference', NodeTerm) }),
@@ -260,7 +260,7 @@ const Affinity: Message = {
   3: optionalNested('podAntiAffinity', podTerms),
 }
 const SpreadConstraint: Message = {
-  ...nothingElse,
+  ...rejectUnknownFields,
   1: integer('maxSkew'),
   2: text('topologyKey'),
   3: text('whenUnsatisfiable'),
@@ -271,7 +271,7 @@ const SpreadConstraint: Message = {
   8: texts('matchLabelKeys'),
 }
 const Toleration: Message = {
-  ...nothingElse,
+  ...rejectUnknownFields,
   1: text('key'),
   2: text('operator'),
   3: text('value'),
@@ -280,7 +280,7 @@ const Toleration: Message = {
 }
 
 const PodSpec: Message = {
-  ...nothingElse,
+  ...rejectUnknownFields,
   1: list('volumes', named(inline(VolumeSource))),
   2: list('containers', Container),
   3: text('restartPolicy'),

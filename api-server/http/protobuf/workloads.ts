@@ -10,12 +10,12 @@ import {
   list,
   type Message,
   nested,
-  nothingElse,
   optionalBool,
   optionalInteger,
   optionalIntOrString,
   optionalNested,
   optionalText,
+  rejectUnknownFields,
   text,
   texts,
 } from './message.ts'
@@ -26,7 +26,7 @@ const ignored: Field = () => {}
 
 export const Deployment = object({
   2: nested('spec', {
-    ...nothingElse,
+    ...rejectUnknownFields,
     1: optionalInteger('replicas'),
     2: optionalNested('selector', LabelSelector),
     3: nested('template', PodTemplate),
@@ -46,7 +46,7 @@ export const Deployment = object({
 })
 
 const JobSpec: Message = {
-  ...nothingElse,
+  ...rejectUnknownFields,
   1: optionalInteger('parallelism'),
   2: optionalInteger('completions'),
   3: optionalInteger('activeDeadlineSeconds'),
@@ -92,7 +92,7 @@ export const Ingress = object({
 })
 
 export const ResourceQuota = object({
-  2: nested('spec', { ...nothingElse, 1: quantities('hard'), 2: texts('scopes') }),
+  2: nested('spec', { ...rejectUnknownFields, 1: quantities('hard'), 2: texts('scopes') }),
   3: ignored,
 })
 

@@ -15,11 +15,11 @@ import { type AuthDeps, isAuthPath, refuseCredentials, serveAuth } from './auth/
 import { serveDiscovery } from './discovery.ts'
 import type { Answer, PlainRequest } from './fast-path.ts'
 import { type FleetLockDeps, isFleetLockPath, serveFleetLock } from './fleet-lock.ts'
-import { askKeys, isKeysPath, type KeysDeps, serveKeys } from './keys.ts'
+import { isKeysPath, type KeysDeps, serveKeys, serveKeysFastPath } from './keys.ts'
 import { skipLostIndexes } from './lost-indexes.ts'
 import { LOG_BOUNDS, type LogBounds, startMaintenance } from './maintenance.ts'
 import { clusterIdOf, memberFor, memberOf, serveMachines, serveMembers } from './members.ts'
-import { createProjecting, type ObjectsAbove } from './projection/index.ts'
+import { createProjectionLayer, type ObjectAccess } from './projection/index.ts'
 import { createCatchUp, Replica } from './replica.ts'
 import { send, sendMoved, sendNotFound, sendText, TEXT_HEADERS } from './reply.ts'
 import { type Caller, createBodyReader, parseTarget } from './request.ts'
@@ -37,7 +37,7 @@ export interface EtcdV2Options {
   readonly name?: string
   readonly log: Logger
   /** If omitted, no keys are projected from objects. */
-  readonly objects?: ObjectsAbove
+  readonly objects?: ObjectAccess
   readonly logBounds?: LogBounds
 }
 
@@ -66,14 +66,14 @@ export async function createEtcdV2Api(options: EtcdV2Options): Promise<EtcdV2Api
   const following = replica.follow(stop.signal).catch((error: unknown) => {
     log.fatal({ err: error }, 'the etcd v2 API lost its connection to the store; restart the server')
   })
-  const projecting = options.objects && createProjecting(options.objects, replica, log)
+  const projecting = options.objects && createProjectionLayer(options.objects, replica, log)
   const writer = createWriter(store, replica, log, projecting?.projector)
   const maintenance = startMaintenance(store, replica, writer, log, options.logBounds ?? LOG_BOUNDS)
   const routes = routesOf(options, replica, clusterId, { writer, strict, projecting })
   const projected = await projecting?.follow(writer)
   return {
     handle: (request, response, caller = {}) => handle(routes, { request, response, caller }, log),
-    ask: (request, answer) => ask(routes.keys, request, answer, log),
+    ask: (request, answer) => handleFastPath(routes.keys, request, answer, log),
     letGo: () => replica.hub.endAll(),
     close: async () => {
       replica.hub.endAll()
@@ -137,11 +137,11 @@ function handle(routes: Routes, exchange: Exchange, log: Logger): void {
   }
 }
 
-function ask(keys: KeysDeps, request: PlainRequest, answer: Answer, log: Logger): boolean {
+function handleFastPath(keys: KeysDeps, request: PlainRequest, answer: Answer, log: Logger): boolean {
   const target = parseTarget(request.url)
   if (target === undefined || 'moved' in target || !isKeysPath(target.path)) return false
   try {
-    return askKeys(keys, request, target, answer)
+    return serveKeysFastPath(keys, request, target, answer)
   } catch (error) {
     log.error({ err: error, method: request.method, url: withoutQuery(request.url) }, 'an etcd v2 request failed')
     answer(500, TEXT_HEADERS, 'Internal Server Error\n')

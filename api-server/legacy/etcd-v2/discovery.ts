@@ -25,7 +25,7 @@ export function isDiscoveryPath(path: string): boolean {
 /** Returns false if the path does not belong to the service. */
 export function serveDiscovery(deps: KeysDeps, exchange: KeysExchange, target: Target): boolean {
   if (target.path === NEW) {
-    makeToken(deps, exchange, target.query)
+    createDiscoveryToken(deps, exchange, target.query)
     return true
   }
   const [, token, rest = ''] = TOKEN_PATH.exec(target.path) ?? []
@@ -39,7 +39,7 @@ export function serveDiscovery(deps: KeysDeps, exchange: KeysExchange, target: T
   return true
 }
 
-function makeToken(deps: KeysDeps, exchange: KeysExchange, query: string): void {
+function createDiscoveryToken(deps: KeysDeps, exchange: KeysExchange, query: string): void {
   const { request, response } = exchange
   if (!allow(request, response, METHODS)) return
   const { host = '' } = request.headers

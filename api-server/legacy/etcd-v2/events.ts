@@ -1,4 +1,4 @@
-import { below, type Node, parentOf, renderGone, renderNode } from './tree.ts'
+import { below, type Node, parentOf, renderDeletedNode, renderNode } from './tree.ts'
 
 /** Events, in the form needed to match and notify watchers. */
 
@@ -29,7 +29,7 @@ export interface Change<Former = Node> {
 export function bodyOf({ index, action, told }: Entry): string {
   if (typeof told === 'string') return told
   const { node, before, atMs } = told
-  const now = node === undefined ? before && renderGone(before, index) : renderNode(node, atMs)
+  const now = node === undefined ? before && renderDeletedNode(before, index) : renderNode(node, atMs)
   const prevNode = before === undefined ? '' : `,"prevNode":${renderNode(before, atMs)}`
   return `{"action":"${action}","node":${now}${prevNode}}\n`
 }

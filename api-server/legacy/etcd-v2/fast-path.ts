@@ -21,20 +21,20 @@ export interface PlainRequest {
 }
 
 /** Returns false, without side effects, if the fast path cannot serve the request. */
-export type Ask = (request: PlainRequest, answer: Answer) => boolean
+export type FastPathHandler = (request: PlainRequest, answer: Answer) => boolean
 
 /** `headers` alternates names and values. `body` is a byte string. */
 export type Answer = (status: number, headers: readonly string[], body: string) => void
 
 const TAKE_TIMEOUT_MS = 60_000
 
-export function createFastPath(ask: Ask): PlainConnections {
+export function createFastPath(ask: FastPathHandler): PlainConnections {
   return keepPlainConnections((socket, handOver) => serveConnection(socket, ask, handOver, TAKE_TIMEOUT_MS))
 }
 
 export function serveConnection(
   socket: Socket,
-  ask: Ask,
+  ask: FastPathHandler,
   handOver: () => void,
   takeTimeoutMs: number,
 ): PlainConnection {

@@ -8,13 +8,13 @@ import type { ApiObject, Kind } from '../../../crds/kind.ts'
 import { Machine } from '../../../crds/machine.ts'
 import { UpdatePolicy } from '../../../crds/update-policy.ts'
 import {
+  acquireRebootLock,
+  explainLocksSuspended,
   holderOf,
-  mostTurns,
-  returnTurn,
-  type Turns,
-  takeTurn,
-  turnsOf,
-  whyClosed,
+  maxRebootLocks,
+  type RebootLocks,
+  rebootLocksOf,
+  releaseRebootLock,
 } from '../../../crds/update-turns.ts'
 import { machineOf } from '../../auth/identity.ts'
 import { objectOf } from '../../registry/entry.ts'
@@ -72,7 +72,7 @@ async function answer(deps: FleetLockDeps, exchange: KeysExchange, path: string,
   await deps.registry.fresh.ensure()
   const change = (current: ApiObject): ApiObject => {
     const policy = current as unknown as Readonly<UpdatePolicy>
-    const turns = isTaking ? taken(policy, holder, new Date()) : returned(policy, holder)
+    const turns = isTaking ? acquireLock(policy, holder, new Date()) : releaseLock(policy, holder)
     return turns === undefined ? current : { ...current, status: { ...policy.status, ...turns } }
   }
   await deps.registry.update(place, change, 'status', {
@@ -107,18 +107,18 @@ function ownHolder(registry: Registry, { caller }: KeysExchange): string | undef
 }
 
 /** Returns undefined if the holder already has a lock. */
-function taken(policy: Readonly<UpdatePolicy>, holder: string, now: Date): Turns | undefined {
-  const turns = takeTurn(policy, { holder, grantedAt: now.toISOString() })
+function acquireLock(policy: Readonly<UpdatePolicy>, holder: string, now: Date): RebootLocks | undefined {
+  const turns = acquireRebootLock(policy, { holder, grantedAt: now.toISOString() })
   if (turns === 'held already') return undefined
   const { name } = policy.metadata
-  const closed = whyClosed(policy, now)
+  const closed = explainLocksSuspended(policy, now)
   if (closed) throw new Refusal(500, 'failed_lock', `UpdatePolicy ${name} is not granting reboot locks: ${closed}`)
   if (turns !== 'none free') return turns
-  const { holders } = turnsOf(policy)
+  const { holders } = rebootLocksOf(policy)
   throw new Refusal(
     500,
     'failed_lock_semaphore_full',
-    `no reboot lock is free (limit ${mostTurns(policy)}); holders: ${holders.join(', ')}`,
+    `no reboot lock is free (limit ${maxRebootLocks(policy)}); holders: ${holders.join(', ')}`,
   )
 }
 
@@ -126,9 +126,9 @@ function taken(policy: Readonly<UpdatePolicy>, holder: string, now: Date): Turns
  * Returns undefined if the holder has no lock, or has one from the update controller, which releases it once the
  * machine is healthy.
  */
-function returned(policy: Readonly<UpdatePolicy>, holder: string): Turns | undefined {
-  const grant = turnsOf(policy).grants.find((each) => each.holder === holder)
-  return grant?.machine === undefined ? returnTurn(policy, holder) : undefined
+function releaseLock(policy: Readonly<UpdatePolicy>, holder: string): RebootLocks | undefined {
+  const grant = rebootLocksOf(policy).grants.find((each) => each.holder === holder)
+  return grant?.machine === undefined ? releaseRebootLock(policy, holder) : undefined
 }
 
 class Refusal extends Error {

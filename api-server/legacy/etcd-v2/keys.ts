@@ -7,12 +7,12 @@ import { bodyOf } from './events.ts'
 import { type Failure, failure, failureBody, failureStatus, isFailure } from './failure.ts'
 import type { Answer, PlainRequest } from './fast-path.ts'
 import { type Parameters, parseParameters, writeOf } from './parameters.ts'
-import type { Projecting } from './projection/index.ts'
+import type { ProjectionLayer } from './projection/index.ts'
 import type { Replica } from './replica.ts'
 import { allow, send } from './reply.ts'
 import { type BodyReader, type Caller, type Media, parseForm, readMedia, type Target } from './request.ts'
 import type { Counters } from './stats.ts'
-import { renderTree, whyAbsent } from './tree.ts'
+import { explainMissingKey, renderTree } from './tree.ts'
 import type { Watching } from './watch.ts'
 import type { Writer, Answer as Written } from './writer.ts'
 
@@ -28,7 +28,7 @@ export interface KeysDeps {
   /** The headers of a successful response. The Raft headers carry the store revision. */
   readonly headers: (index: number) => string[]
   /** Set if some keys are projected from objects. */
-  readonly projecting: Projecting | undefined
+  readonly projecting: ProjectionLayer | undefined
   readonly access: Access
 }
 
@@ -97,7 +97,7 @@ export function serveKeys(deps: KeysDeps, { request, response, caller }: KeysExc
 /**
  * The fast path on the dedicated listener. Returns false, without side effects, if `serveKeys` must serve the request.
  */
-export function askKeys(deps: KeysDeps, request: PlainRequest, target: Target, answer: Answer): boolean {
+export function serveKeysFastPath(deps: KeysDeps, request: PlainRequest, target: Target, answer: Answer): boolean {
   const { method, contentType, body } = request
   if (deps.access.enabled) return false
   const call: Call = { deps, method, key: keyOf(target.path), identity: LOCAL, answer }
@@ -180,7 +180,7 @@ function serveOrWait(call: HttpCall, parameters: Parameters): void {
 
 function serve(call: Call, parameters: Parameters): void {
   if (!isRead(call.method)) write(call, parameters)
-  else if (refusedReading(call, parameters)) return
+  else if (rejectUnauthorizedRead(call, parameters)) return
   else if (!parameters.quorum) get(call, parameters)
   else
     call.deps.catchUp().then(
@@ -190,7 +190,7 @@ function serve(call: Call, parameters: Parameters): void {
     )
 }
 
-function refusedReading(call: Call, { recursive, wait }: Parameters): boolean {
+function rejectUnauthorizedRead(call: Call, { recursive, wait }: Parameters): boolean {
   const refused = call.deps.projecting?.mayRead(call.identity, { key: call.key, recursive, wait })
   if (refused) refuse(call, refused, 0)
   return refused !== undefined
@@ -199,7 +199,7 @@ function refusedReading(call: Call, { recursive, wait }: Parameters): boolean {
 const indexOf = ({ deps }: Call) => deps.replica.head.index
 
 function wait(call: HttpCall, parameters: Parameters): void {
-  if (refusedReading(call, parameters)) return
+  if (rejectUnauthorizedRead(call, parameters)) return
   const { deps, response, key } = call
   const { recursive, stream, waitIndex } = parameters
   // Indexes increase by one, so values beyond the precision of a number are never reached.
@@ -213,7 +213,7 @@ function get(call: Call, { recursive, sorted }: Parameters): void {
   const node = tree.get(key)
   deps.counters.count(node === undefined ? 'getsFail' : 'getsSuccess')
   if (node === undefined) {
-    const absent = whyAbsent(tree, key)
+    const absent = explainMissingKey(tree, key)
     refuse(call, failure(absent.why === 'file' ? 104 : 100, absent.key), head.index)
     return
   }

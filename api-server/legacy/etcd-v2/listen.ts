@@ -2,20 +2,20 @@ import type { IncomingHttpHeaders, IncomingMessage, RequestListener, ServerRespo
 import { createServer as createTlsServer, type ServerOptions, type Server as TlsServer } from 'node:https'
 import type { Socket } from 'node:net'
 import { TLSSocket } from 'node:tls'
-import { inTurn, keepConnections, LENIENT } from '../../../lib/serve/lenient/connections.ts'
+import { LENIENT, manageConnections, serializeRequests } from '../../../lib/serve/lenient/connections.ts'
 import {
-  createPageGuard,
+  type BrowserGuard,
+  closeOnCertificateExpiry,
+  createBrowserGuard,
   createPlainServer,
-  cutAtCertificateEnd,
   guarded,
-  hasEnded,
-  type PageGuard,
+  isPeerCertificateExpired,
 } from '../../../lib/serve.ts'
 import { ETCD_V2_USER, type Identity, MASTERS_GROUP, machineOf } from '../../auth/identity.ts'
 import type { EtcdV2Api } from './api.ts'
 import { isDiscoveryPath } from './discovery.ts'
 import { failure, failureBody, failureStatus } from './failure.ts'
-import { type Ask, createFastPath } from './fast-path.ts'
+import { createFastPath, type FastPathHandler } from './fast-path.ts'
 import { isFleetLockPath } from './fleet-lock.ts'
 import { refuseCaller, send } from './reply.ts'
 import type { Caller } from './request.ts'
@@ -56,14 +56,14 @@ export async function listenEtcdV2(
   api: Pick<EtcdV2Api, 'ask' | 'handle'>,
   { host, port, tls, allowedHosts = [] }: ListenOptions,
 ): Promise<EtcdV2Listener> {
-  const serve = inTurn((request, response) => api.handle(request, response, callerOf(request.socket)))
+  const serve = serializeRequests((request, response) => api.handle(request, response, callerOf(request.socket)))
   const names = [host, ...allowedHosts]
   const server = tls
     ? createTlsListener({ ...LENIENT, ...tlsOptions(tls) }, serve)
     : createPlainServer(LENIENT, { allowedHosts: names, serve, refuse: refuseCaller })
-  const fastPath = tls ? undefined : createFastPath(askGuarded(api.ask, createPageGuard(names)))
-  const connections = keepConnections(server, { max: MAX_CONNECTIONS, ...(fastPath && { begin: fastPath.begin }) })
-  if (tls) cutAtCertificateEnd(server as TlsServer)
+  const fastPath = tls ? undefined : createFastPath(guardFastPath(api.ask, createBrowserGuard(names)))
+  const connections = manageConnections(server, { max: MAX_CONNECTIONS, ...(fastPath && { begin: fastPath.begin }) })
+  if (tls) closeOnCertificateExpiry(server as TlsServer)
   await new Promise<void>((resolve, reject) => {
     server.once('error', reject)
     server.listen({ host, port }, () => resolve())
@@ -78,14 +78,15 @@ export async function listenEtcdV2(
 
 function createTlsListener(options: ServerOptions, serve: RequestListener) {
   const serveValid: RequestListener = (request, response) => {
-    if (hasEnded(request.socket as TLSSocket)) refuseCaller(response, 'the client certificate has expired')
+    if (isPeerCertificateExpired(request.socket as TLSSocket))
+      refuseCaller(response, 'the client certificate has expired')
     else serve(request, response)
   }
-  return createTlsServer(options, guarded(createPageGuard('any'), serveValid, refuseCaller))
+  return createTlsServer(options, guarded(createBrowserGuard('any'), serveValid, refuseCaller))
 }
 
 /** Passes requests that the guard blocks to node:http, which rejects them. */
-function askGuarded(ask: Ask, guard: PageGuard): Ask {
+function guardFastPath(ask: FastPathHandler, guard: BrowserGuard): FastPathHandler {
   return (request, answer) => guard(request) === undefined && ask(request, answer)
 }
 
@@ -111,7 +112,7 @@ interface TlsHandler {
 const SHARED_PATHS: ReadonlySet<string> = new Set(['/version', '/health'])
 const isPassedOn = (headers: IncomingHttpHeaders) => headers['x-flotilla-door'] === 'etcd-v2'
 
-const guard = createPageGuard('any')
+const guard = createBrowserGuard('any')
 
 export function createTlsHandler(api: EtcdV2Api): TlsHandler {
   return {

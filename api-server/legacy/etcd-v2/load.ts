@@ -1,7 +1,7 @@
 /** Loads everything under /v2/ at one revision, and finds nodes orphaned by deleted directories. */
 import type { KeyValue, Range, Revision, Store } from '../../store/store.ts'
 import { type Entry, MAX_KEPT } from './events.ts'
-import { wholeFromLog } from './former-values.ts'
+import { resolveEventFromLog } from './former-values.ts'
 import {
   CHECKPOINT_KEY,
   type Checkpoint,
@@ -50,16 +50,16 @@ export async function loadReplica(store: Store, signal: AbortSignal): Promise<Lo
   const records = read.filter(({ entries }) => (entries.at(-1)?.index ?? 0) > index)
   const checkpoint = { index, logged: records[0]?.offset ?? head.logged, revision: upTo.kv?.modified ?? 0n }
   // Events from before a skip of the index (lost-indexes.ts) do not continue up to the head.
-  const entries = (await newest(store, read)).filter((entry) => entry.index > head.index - MAX_KEPT)
-  return { revision, head, indexRevision: kv?.modified ?? 0n, checkpoint, records, entries, ...living(found) }
+  const entries = (await loadRecentEvents(store, read)).filter((entry) => entry.index > head.index - MAX_KEPT)
+  return { revision, head, indexRevision: kv?.modified ?? 0n, checkpoint, records, entries, ...separateOrphans(found) }
 }
 
 /** The most recent contiguous events. Omits everything up to an event that can no longer be reconstructed. */
-async function newest(store: Store, records: readonly LogRecord<Node | number>[]): Promise<Entry[]> {
+async function loadRecentEvents(store: Store, records: readonly LogRecord<Node | number>[]): Promise<Entry[]> {
   const found: Entry[] = []
   const known = filesOf(records.flatMap(({ puts }) => puts))
   for (const recorded of records.flatMap(({ entries }) => entries).slice(-MAX_KEPT)) {
-    const entry = await wholeFromLog(store, recorded, known)
+    const entry = await resolveEventFromLog(store, recorded, known)
     if (entry) found.push(entry)
     else found.length = 0
   }
@@ -67,7 +67,7 @@ async function newest(store: Store, records: readonly LogRecord<Node | number>[]
 }
 
 /** A directory is never newer than its contents, so an older node belonged to a deleted directory with the same key. */
-function living(found: Node[]): { nodes: Node[]; orphans: string[] } {
+function separateOrphans(found: Node[]): { nodes: Node[]; orphans: string[] } {
   const byKey = new Map<string, Node>()
   const orphans: string[] = []
   for (const node of found.sort((a, b) => a.key.length - b.key.length)) {

@@ -51,7 +51,7 @@ function shown({ id, name, clientUrls }: Member) {
 
 const METHODS = ['GET', 'POST', 'DELETE', 'PUT']
 const ID = /^[\da-f]{1,16}$/i
-const NOT_HERE = 'members cannot be changed through this API; add or remove Flotilla servers instead'
+const MEMBERS_READ_ONLY = 'members cannot be changed through this API; add or remove Flotilla servers instead'
 
 export interface MembersDeps {
   readonly member: Member
@@ -78,13 +78,15 @@ export function serveMembers(deps: MembersDeps, { request, response }: MembersEx
     else if (rest === 'leader') answer(200, `${JSON.stringify(shown(member))}\n`)
     else refuse([404, 'Not found'])
   } else if (method !== 'POST' && rest === '') sendText(response, 405, 'Method Not Allowed', cluster)
-  else if (method === 'DELETE' || (method === 'PUT' && !ID.test(rest))) refuse(whyUnchanged(member, rest))
+  else if (method === 'DELETE' || (method === 'PUT' && !ID.test(rest))) refuse(membershipChangeError(member, rest))
   else {
     const badType = typeFault(request)
     if (badType) refuse(badType)
     else
       bodies.read(request, (body) =>
-        refuse(bodyFault(body.ok ? body.text : '') ?? whyUnchanged(member, method === 'POST' ? member.id : rest)),
+        refuse(
+          bodyFault(body.ok ? body.text : '') ?? membershipChangeError(member, method === 'POST' ? member.id : rest),
+        ),
       )
   }
 }
@@ -93,8 +95,8 @@ export function serveMembers(deps: MembersDeps, { request, response }: MembersEx
 type Refused = readonly [status: number, message: string]
 
 /** Reports the errors that etcd would report first, and otherwise that members cannot be changed. */
-function whyUnchanged({ id }: Member, asked: string): Refused {
-  return asked === id ? [403, NOT_HERE] : [404, `No such member: ${asked}`]
+function membershipChangeError({ id }: Member, asked: string): Refused {
+  return asked === id ? [403, MEMBERS_READ_ONLY] : [404, `No such member: ${asked}`]
 }
 
 function typeFault({ headers }: IncomingMessage): Refused | undefined {

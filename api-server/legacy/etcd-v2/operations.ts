@@ -1,6 +1,6 @@
 import type { Action, Change, Entry } from './events.ts'
 import { type Failure, failure } from './failure.ts'
-import { isBelow, type Node, type NodeLookup, parentOf, type Tree, whyAbsent } from './tree.ts'
+import { explainMissingKey, isBelow, type Node, type NodeLookup, parentOf, type Tree } from './tree.ts'
 
 /**
  * The write operations, as pure decisions on a draft of the tree (server/etcdserver/api/v2store/store.go in etcd 3.4).
@@ -60,7 +60,7 @@ function keyInOrder(draft: Draft, key: string): string {
 function find(draft: Draft, key: string): Node | Failure {
   const node = draft.get(key)
   if (node !== undefined) return isDir(node) ? bare(node) : node
-  const absent = whyAbsent(draft, key)
+  const absent = explainMissingKey(draft, key)
   return failure(absent.why === 'file' ? 104 : 100, absent.key)
 }
 
@@ -74,28 +74,28 @@ function set(draft: Draft, write: Write, nowMs: number): Done | Failure {
   const before = find(draft, key)
   if ('code' in before) {
     if (before.code !== 100 || refresh) return before
-    return make(draft, 'set', write, key, undefined, nowMs)
+    return createNode(draft, 'set', write, key, undefined, nowMs)
   }
   if (isDir(before)) return failure(102, key)
   const kept = refresh ? { ...write, value: before.value ?? '' } : write
-  return make(draft, 'set', kept, key, before, nowMs)
+  return createNode(draft, 'set', kept, key, before, nowMs)
 }
 
 function create(draft: Draft, write: Write, key: string, nowMs: number): Done | Failure {
   const before = find(draft, key)
   if (!('code' in before)) return failure(105, key)
   if (before.code !== 100) return before
-  return make(draft, 'create', { ...write, refresh: false }, key, undefined, nowMs)
+  return createNode(draft, 'create', { ...write, refresh: false }, key, undefined, nowMs)
 }
 
 /**
  * An expiry before the year 2000 means that the TTL overflowed. etcd makes such a new key permanent; an existing key
  * expires immediately.
  */
-const FIRST_BELIEVABLE_MS = Date.UTC(2000)
+const MIN_VALID_EXPIRY_MS = Date.UTC(2000)
 
 /** Creates a node at `key`, with any missing parent directories. */
-function make(
+function createNode(
   draft: Draft,
   action: 'set' | 'create',
   { dir, value, refresh, expires: wanted = 0 }: Write,
@@ -104,14 +104,14 @@ function make(
   nowMs: number,
 ): Done {
   const index = draft.index + 1
-  const expires = wanted < FIRST_BELIEVABLE_MS ? undefined : wanted
-  if (before === undefined) makeParents(draft, key, index)
+  const expires = wanted < MIN_VALID_EXPIRY_MS ? undefined : wanted
+  if (before === undefined) createParents(draft, key, index)
   const node: Node = { key, value: dir ? undefined : value, created: index, modified: index, expires }
   draft.put(node)
   return record(draft, action, key, { node, before, atMs: nowMs }, refresh)
 }
 
-function makeParents(draft: Draft, key: string, index: number): void {
+function createParents(draft: Draft, key: string, index: number): void {
   for (let at = parentOf(key); draft.get(at) === undefined; at = parentOf(at))
     draft.put({ key: at, value: undefined, created: index, modified: index, expires: undefined })
 }
@@ -157,7 +157,7 @@ function remove(draft: Draft, { key, dir, recursive }: Write, nowMs: number): Do
   if ('code' in before) return before
   if (isDir(before) && !dir && !recursive) return failure(102, key)
   if (isDir(before) && !recursive && draft.hasChildren(key)) return failure(108, key)
-  return takeAway(draft, 'delete', before, nowMs)
+  return deleteNode(draft, 'delete', before, nowMs)
 }
 
 function removeIf(draft: Draft, write: Write, nowMs: number): Done | Failure {
@@ -165,16 +165,16 @@ function removeIf(draft: Draft, write: Write, nowMs: number): Done | Failure {
   if ('code' in before) return before
   if (isDir(before)) return failure(102, shown(write.key))
   const mismatch = compare(before, write)
-  return mismatch === undefined ? takeAway(draft, 'compareAndDelete', before, nowMs) : failure(101, mismatch)
+  return mismatch === undefined ? deleteNode(draft, 'compareAndDelete', before, nowMs) : failure(101, mismatch)
 }
 
 function expire(draft: Draft, { key, dueBy }: Expiry, nowMs: number): Done | undefined {
   const node = find(draft, key)
   if ('code' in node || node.expires === undefined || node.expires > dueBy) return undefined
-  return takeAway(draft, 'expire', node, nowMs)
+  return deleteNode(draft, 'expire', node, nowMs)
 }
 
-function takeAway(draft: Draft, action: Action, before: Node, nowMs: number): Done {
+function deleteNode(draft: Draft, action: Action, before: Node, nowMs: number): Done {
   draft.cut(before.key)
   return record(draft, action, before.key, { node: undefined, before, atMs: nowMs }, false)
 }

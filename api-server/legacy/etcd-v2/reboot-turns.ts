@@ -5,7 +5,7 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { UpdatePolicy } from '../../../crds/update-policy.ts'
-import { mostTurns, turnsOf } from '../../../crds/update-turns.ts'
+import { maxRebootLocks, rebootLocksOf } from '../../../crds/update-turns.ts'
 import type { Draft } from './operations.ts'
 import { isBelow } from './tree.ts'
 
@@ -25,12 +25,12 @@ export function semaphoresOf(policy: string): string[] {
 }
 
 /** Whether a write on `key` may change a semaphore. */
-export function isNearTurns(key: string): boolean {
+export function mayAffectSemaphore(key: string): boolean {
   return key === LOCK || isBelow(key, LOCK) || isBelow(LOCK, key)
 }
 
 /** Whether deleting `key`, which is not itself a semaphore, would delete semaphores. */
-export function holdsTurns(draft: Draft, key: string): boolean {
+export function containsSemaphores(draft: Draft, key: string): boolean {
   return draft.hasChildren(isBelow(key, LOCK) ? key : LOCK)
 }
 
@@ -55,7 +55,11 @@ function parse(value: string | undefined): Semaphore | undefined {
 const NEW: Semaphore = { max: 1, holders: [] }
 
 /** Whether the only change is that `own` released its lock or acquired a free one. */
-export function isOwnTurn(own: string | undefined, before: string | undefined, after: string | undefined): boolean {
+export function changesOnlyOwnLock(
+  own: string | undefined,
+  before: string | undefined,
+  after: string | undefined,
+): boolean {
   if (before === after) return true
   const [was, is] = [before === undefined ? NEW : parse(before), parse(after)]
   if (was === undefined || is === undefined) return false
@@ -66,23 +70,25 @@ export function isOwnTurn(own: string | undefined, before: string | undefined, a
 
 /** The policy's locks as locksmith's JSON. */
 export function semaphoreText(policy: Readonly<UpdatePolicy>): string {
-  const [max, { holders }] = [mostTurns(policy), turnsOf(policy)]
+  const [max, { holders }] = [maxRebootLocks(policy), rebootLocksOf(policy)]
   return JSON.stringify({ semaphore: max - holders.length, max, holders })
 }
 
 /** Whether `value` is equivalent to the policy's locks, ignoring order. */
-export function saysTurnsOf(policy: Readonly<UpdatePolicy>, value: string | undefined): boolean {
+export function matchesPolicyLocks(policy: Readonly<UpdatePolicy>, value: string | undefined): boolean {
   const said = parse(value)
-  return said?.max === mostTurns(policy) && isDeepStrictEqual(said.holders.toSorted(), turnsOf(policy).holders)
+  return (
+    said?.max === maxRebootLocks(policy) && isDeepStrictEqual(said.holders.toSorted(), rebootLocksOf(policy).holders)
+  )
 }
 
 /** The policy with the holders of the ordinary semaphore that it replaces. */
-export function takenOver(
+export function adoptHolders(
   policy: Readonly<UpdatePolicy>,
   value: string | undefined,
   now: Date,
 ): Readonly<UpdatePolicy> {
-  return withHolders(policy, [...turnsOf(policy).holders, ...(parse(value)?.holders ?? [])], now)
+  return withHolders(policy, [...rebootLocksOf(policy).holders, ...(parse(value)?.holders ?? [])], now)
 }
 
 /** The policy after a write of its semaphore, or undefined if the value is invalid. */
@@ -94,17 +100,17 @@ export function policyAfter(
   const said = parse(value)
   if (said === undefined) return undefined
   const next = withHolders(policy, said.holders, now)
-  return said.max === mostTurns(policy) ? next : { ...next, spec: { ...next.spec, maxUnavailable: said.max } }
+  return said.max === maxRebootLocks(policy) ? next : { ...next, spec: { ...next.spec, maxUnavailable: said.max } }
 }
 
 /** Whether the change adds a holder. */
-export function givesTurns(before: Readonly<UpdatePolicy>, after: Readonly<UpdatePolicy>): boolean {
-  const holders = new Set(turnsOf(before).holders)
-  return turnsOf(after).holders.some((holder) => !holders.has(holder))
+export function addsHolder(before: Readonly<UpdatePolicy>, after: Readonly<UpdatePolicy>): boolean {
+  const holders = new Set(rebootLocksOf(before).holders)
+  return rebootLocksOf(after).holders.some((holder) => !holders.has(holder))
 }
 
 function withHolders(policy: Readonly<UpdatePolicy>, wanted: readonly string[], now: Date): Readonly<UpdatePolicy> {
-  const before = turnsOf(policy)
+  const before = rebootLocksOf(policy)
   const holders = [...new Set(wanted)].toSorted()
   if (isDeepStrictEqual(holders, before.holders)) return policy
   const [current, previous] = [new Set(holders), new Set(before.holders)]

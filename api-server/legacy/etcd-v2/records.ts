@@ -111,7 +111,7 @@ export function encodeLog({ offset, entries, puts }: LogRecord, checkpoint: numb
   for (const entry of entries) {
     const { index, action, key, tookDir, refresh } = entry
     const flags = (tookDir ? TOOK_DIR : 0) | (refresh ? REFRESH : 0)
-    const told = checkpoint === undefined ? bodyOf(entry) : toldText(entry, files, checkpoint)
+    const told = checkpoint === undefined ? bodyOf(entry) : encodePayload(entry, files, checkpoint)
     text += `${index} ${action} ${flags} ${key.length} ${told.length}\n${key}${told}`
   }
   for (const node of puts) text += nodeText(node)
@@ -125,7 +125,7 @@ export function filesOf(nodes: readonly Node[]): Map<number, Node> {
   return files
 }
 
-function toldText({ index, told }: Entry, files: ReadonlyMap<number, Node>, checkpoint: number): string {
+function encodePayload({ index, told }: Entry, files: ReadonlyMap<number, Node>, checkpoint: number): string {
   if (typeof told === 'string') return told
   const { node, before, atMs } = told
   const now = node === undefined || files.has(index) ? '' : nodeText(node)
@@ -152,7 +152,7 @@ export function decodeLog(record: Uint8Array): LogRecord<Node | number> {
     at = end
   }
   const files = filesOf(puts)
-  return { offset, entries: lines.map((line) => readTold(line, files)), puts }
+  return { offset, entries: lines.map((line) => decodePayload(line, files)), puts }
 }
 
 /** Reads the last index and the log offset without decoding the whole record. */
@@ -182,19 +182,20 @@ function readLine(bytes: string, at: number): { line: Line; end: number } {
 }
 
 /** `files` holds the file nodes of the record so far, and is extended with this event's. */
-function readTold(line: Line, files: Map<number, Node>): Recorded {
+function decodePayload(line: Line, files: Map<number, Node>): Recorded {
   const { index, told: text } = line
   if (text.startsWith('{')) return line
   const begin = text.indexOf('\n') + 1
   const atMs = Number(text.slice(0, begin))
-  if (isRemoval(line)) return { ...line, told: { node: undefined, before: readFormer(text, begin, files), atMs } }
+  if (isRemoval(line))
+    return { ...line, told: { node: undefined, before: decodePreviousNode(text, begin, files), atMs } }
   const own = files.get(index)
   const { node, end } = own ? { node: own, end: begin } : readNode(text, begin)
   files.set(index, node)
-  return { ...line, told: { node, before: end < text.length ? readFormer(text, end, files) : undefined, atMs } }
+  return { ...line, told: { node, before: end < text.length ? decodePreviousNode(text, end, files) : undefined, atMs } }
 }
 
-function readFormer(text: string, at: number, files: ReadonlyMap<number, Node>): Node | number {
+function decodePreviousNode(text: string, at: number, files: ReadonlyMap<number, Node>): Node | number {
   const line = text.slice(at, text.indexOf('\n', at))
   return line.includes(' ') ? readNode(text, at).node : (files.get(Number(line)) ?? Number(line))
 }

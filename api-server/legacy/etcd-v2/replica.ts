@@ -1,7 +1,7 @@
 import type { Logger } from 'pino'
 import { CompactedError, type Event, type Revision, SlowWatcherError, type Store } from '../../store/store.ts'
 import { type Entry, isRemoval, Ring, WatcherHub } from './events.ts'
-import { whole } from './former-values.ts'
+import { resolveEvent } from './former-values.ts'
 import { loadReplica } from './load.ts'
 import {
   CHECKPOINT_KEY,
@@ -215,7 +215,7 @@ export class Replica {
     const records = events.filter(({ kv, type }) => type === 'put' && kv.key.startsWith(LOG.start))
     const decoded = records.map(({ kv }) => decodeLog(kv.value))
     const entries = decoded.flatMap((record) =>
-      record.entries.flatMap((each) => whole(each, this.#tree.get(each.key)) ?? []),
+      record.entries.flatMap((each) => resolveEvent(each, this.#tree.get(each.key)) ?? []),
     )
     this.apply({ head: decodeHead(index.value), revision, entries, puts: decoded.flatMap((record) => record.puts) })
   }
@@ -274,7 +274,7 @@ export function createCatchUp(store: Store, replica: Replica): () => Promise<voi
   let asking: Promise<void> | undefined
   let next: Promise<void> | undefined
   const ask = async () => {
-    const { kv } = await inTime(store.get(INDEX_KEY), TIMEOUT_MS)
+    const { kv } = await withStoreTimeout(store.get(INDEX_KEY), TIMEOUT_MS)
     if (kv !== undefined) await replica.caughtUpTo(kv.modified, TIMEOUT_MS)
   }
   const start = () => {
@@ -298,7 +298,7 @@ export function createCatchUp(store: Store, replica: Replica): () => Promise<voi
 }
 
 /** Rejects after `timeoutMs`. The operation itself may still complete. */
-export function inTime<T>(answer: Promise<T>, timeoutMs: number): Promise<T> {
+export function withStoreTimeout<T>(answer: Promise<T>, timeoutMs: number): Promise<T> {
   return new Promise((resolve, reject) => {
     const timer = setTimeout(() => reject(new Error('etcdserver: request timed out')), timeoutMs)
     answer.then(resolve, reject).finally(() => clearTimeout(timer))

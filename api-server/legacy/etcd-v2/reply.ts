@@ -11,10 +11,10 @@ export function send(response: ServerResponse, status: number, headers: readonly
   if (response.destroyed) return
   response.writeHead(status, [...headers, 'Content-Length', String(body.length)])
   response.end(body, 'latin1')
-  if (body.length > LARGE_BYTES) giveUpOnSlow(response)
+  if (body.length > LARGE_BYTES) disconnectSlowReader(response)
 }
 
-function giveUpOnSlow(response: ServerResponse): void {
+function disconnectSlowReader(response: ServerResponse): void {
   const timer = setTimeout(() => response.destroy(), TAKE_TIMEOUT_MS)
   timer.unref()
   response.once('close', () => clearTimeout(timer))

@@ -65,7 +65,7 @@ export function renderNode(node: Node, nowMs: number, nodes = ''): string {
 }
 
 /** Renders a deleted node, without its value and TTL. */
-export function renderGone({ key, value, created }: Node, index: number): string {
+export function renderDeletedNode({ key, value, created }: Node, index: number): string {
   const dir = value === undefined ? ',"dir":true' : ''
   return `{"key":${quote(key)}${dir},"modifiedIndex":${index},"createdIndex":${created}}`
 }
@@ -154,7 +154,10 @@ export class Tree implements NodeLookup {
  * Explains a missing key: `file` with the ancestor that is not a directory, or `missing` with the first absent
  * component.
  */
-export function whyAbsent(nodes: NodeLookup, key: string): { readonly why: 'file' | 'missing'; readonly key: string } {
+export function explainMissingKey(
+  nodes: NodeLookup,
+  key: string,
+): { readonly why: 'file' | 'missing'; readonly key: string } {
   let end = 0
   for (;;) {
     end = key.indexOf('/', end + 1)

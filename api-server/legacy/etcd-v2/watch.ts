@@ -2,7 +2,7 @@ import type { ServerResponse } from 'node:http'
 import type { Store } from '../../store/store.ts'
 import { bodyOf, type Entry, matchesPast, type Watcher } from './events.ts'
 import { type Failure, failure, isFailure } from './failure.ts'
-import { wholeFromLog } from './former-values.ts'
+import { resolveEventFromLog } from './former-values.ts'
 import { decodeLog, FIRST_INDEX, LOG, logKey } from './records.ts'
 import type { Replica } from './replica.ts'
 
@@ -133,7 +133,7 @@ async function searchStore(store: Store, replica: Replica, search: Search): Prom
     const gap = firstAfterGap(entries, from)
     const found = entries.find((entry) => entry.index >= from && matchesPast(entry, search.key, search.recursive))
     if (gap !== undefined && (found === undefined || found.index >= gap)) return cleared(gap, search.index)
-    if (found) return (await wholeFromLog(store, found)) ?? cleared(found.index + 1, search.index)
+    if (found) return (await resolveEventFromLog(store, found)) ?? cleared(found.index + 1, search.index)
     const last = entries.at(-1)
     if (last === undefined) return cleared(replica.head.index + 1, search.index)
     from = last.index + 1

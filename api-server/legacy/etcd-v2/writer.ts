@@ -11,10 +11,10 @@ import {
 import { bytesOfText } from './bytes.ts'
 import { type Failure, failure, isFailure } from './failure.ts'
 import { type Done, Draft, decide } from './operations.ts'
-import { ObjectBatch, type Task, type Turn, type Verdict } from './projection/decision.ts'
+import { type DecisionContext, ObjectBatch, type Task, type Verdict } from './projection/decision.ts'
 import type { Projector } from './projection/projector.ts'
 import { encodeHead, encodeLog, INDEX_KEY, logKey } from './records.ts'
-import { inTime, type Replica } from './replica.ts'
+import { type Replica, withStoreTimeout } from './replica.ts'
 
 /**
  * The write queue, with group commit. Writes that arrive during a transaction are decided together on the resulting
@@ -142,11 +142,11 @@ function depthOf(key: string): number {
   return depth
 }
 
-interface DecidingTurn extends Turn {
+interface BatchContext extends DecisionContext {
   readonly projector: Projector | undefined
 }
 
-function answerTo(draft: Draft, write: Task, turn: DecidingTurn): Answer | undefined | 'later' {
+function answerTo(draft: Draft, write: Task, turn: BatchContext): Answer | undefined | 'later' {
   if (depthOf(write.key) > MAX_COMPONENTS)
     return { ok: false, failure: failure(209, 'the key has too many components'), index: draft.index }
   const decision = verdictOn(draft, write, turn)
@@ -157,17 +157,17 @@ function answerTo(draft: Draft, write: Task, turn: DecidingTurn): Answer | undef
     : { ok: true, done: decision, index: draft.index }
 }
 
-function verdictOn(draft: Draft, write: Task, turn: DecidingTurn): Verdict | undefined {
+function verdictOn(draft: Draft, write: Task, turn: BatchContext): Verdict | undefined {
   if (turn.projector?.decides(write)) return turn.projector.decide(draft, write, turn)
   return write.do === 'align' ? 'nothing' : decide(draft, write, turn.nowMs)
 }
 
 async function upToDate({ projector }: Commits): Promise<void> {
-  if (projector) await inTime(projector.upToDate(), NEWS_TIMEOUT_MS)
+  if (projector) await withStoreTimeout(projector.upToDate(), NEWS_TIMEOUT_MS)
 }
 
 /** Dequeues and commits one batch. If the commit fails, its writes are settled here and the result does nothing. */
-async function commitNext(commits: Commits, queue: Queued[]): Promise<Tell> {
+async function commitNext(commits: Commits, queue: Queued[]): Promise<SettleBatch> {
   const { replica, log, projector } = commits
   let alone = false
   for (;;) {
@@ -240,7 +240,7 @@ async function commitAs(
 ): Promise<Revision | undefined> {
   replica.commitBegins()
   try {
-    const result = await inTime(store.txn(transaction), COMMIT_TIMEOUT_MS)
+    const result = await withStoreTimeout(store.txn(transaction), COMMIT_TIMEOUT_MS)
     if (result.ok) {
       apply(result.revision)
       return undefined
@@ -254,5 +254,5 @@ async function commitAs(
 }
 
 /** Settles the writes of a batch that is durable and applied. */
-type Tell = () => void
-const NOTHING: Tell = () => undefined
+type SettleBatch = () => void
+const NOTHING: SettleBatch = () => undefined

@@ -8,7 +8,15 @@ import { withoutQuery } from '../../../lib/query.ts'
 import { FLEET_V1_USER, type Identity } from '../../auth/identity.ts'
 import type { Authorizer } from '../../auth/rbac/authorizer.ts'
 import type { Registry } from '../../registry/registry.ts'
-import { type Answer, type Call, createBodyReader, demandFor, Refusal, refusalBody, refusalOf } from './call.ts'
+import {
+  type Answer,
+  type Call,
+  createBodyReader,
+  createPermissionCheck,
+  Refusal,
+  refusalBody,
+  refusalOf,
+} from './call.ts'
 import { DISCOVERY } from './discovery.ts'
 import { listMachines, patchMachines } from './machines.ts'
 import { getState, listStates } from './states.ts'
@@ -35,7 +43,7 @@ export function createFleetV1Api({ registry, authorizer, log }: FleetV1Options):
   const serve = async (request: IncomingMessage, identity: Identity): Promise<Answer> => {
     const target = parseTarget(request.url ?? '/')
     const route = routeOf(target.path, request.method ?? 'GET')
-    const demand = demandFor(authorizer, identity)
+    const demand = createPermissionCheck(authorizer, identity)
     // Makes writes acknowledged by other servers visible.
     await registry.fresh.ensure()
     return route.serve({

@@ -6,11 +6,11 @@ import type { Kind } from '../../../crds/kind.ts'
 import { type ConditionSubject, forbiddenMessage, meetsCondition } from '../../auth/authorize.ts'
 import type { Identity } from '../../auth/identity.ts'
 import type { Authorizer } from '../../auth/rbac/authorizer.ts'
-import { secretRefusal, type UnitWithSecrets } from '../../auth/unit-sources.ts'
+import { checkSecretAccess, type UnitWithSecrets } from '../../auth/unit-sources.ts'
 import type { Entry } from '../../registry/entry.ts'
-import { StatusError, storeRefusal } from '../../registry/errors.ts'
+import { StatusError, toStoreStatusError } from '../../registry/errors.ts'
 import type { Registry } from '../../registry/registry.ts'
-import { type MachineOf, type SeenMachine, type SeenUnit, seenMachine, seenUnit } from './fleet-objects.ts'
+import { type MachineOf, type MachineView, toMachineView, toUnitView, type UnitView } from './fleet-objects.ts'
 import type { Stops } from './stops.ts'
 
 /** The context and result of a fleet API request. */
@@ -20,7 +20,7 @@ export const MACHINE = MachineKind as Kind
 
 export interface Call {
   readonly registry: Registry
-  readonly demand: Demand
+  readonly demand: RequirePermission
   readonly author: Identity
   readonly bodies: BodyReader
   readonly stops: Stops
@@ -37,14 +37,14 @@ export interface Answer {
 }
 
 /** Units are parsed on first use, so listing yields to the event loop after this many. */
-const UNITS_A_TURN = 500
+const UNITS_PER_TICK = 500
 
 /** All units, including instances of Global units, sorted by name. */
-export async function seenUnits(call: Call): Promise<SeenUnit[]> {
-  const seen: SeenUnit[] = []
+export async function loadUnitViews(call: Call): Promise<UnitView[]> {
+  const seen: UnitView[] = []
   for (const entry of [...entriesOf(call, UNIT)]) {
-    if (seen.length % UNITS_A_TURN === UNITS_A_TURN - 1) await nextTurn()
-    seen.push(seenUnit(entry))
+    if (seen.length % UNITS_PER_TICK === UNITS_PER_TICK - 1) await nextTurn()
+    seen.push(toUnitView(entry))
   }
   return seen
 }
@@ -55,9 +55,9 @@ export function entriesOf({ registry }: Call, kind: Kind): Generator<Entry> {
 
 /** Looks up machines on demand. */
 export function machineFinder({ registry }: Call): MachineOf {
-  const find = (name: string): SeenMachine | undefined => {
+  const find = (name: string): MachineView | undefined => {
     const entry = registry.find({ kind: MACHINE, namespace: undefined, name })
-    return entry && seenMachine(entry)
+    return entry && toMachineView(entry)
   }
   return (name) => (name === undefined ? undefined : find(name))
 }
@@ -75,16 +75,16 @@ interface Wanted {
 }
 
 /** Throws a 403 with the RBAC message. */
-type Demand = (wanted: Wanted) => void
+type RequirePermission = (wanted: Wanted) => void
 
-export function demandFor(authorizer: Authorizer, identity: Identity): Demand {
+export function createPermissionCheck(authorizer: Authorizer, identity: Identity): RequirePermission {
   return ({ verb, kind, name, object, next }) => {
     const asked = { verb, group: kind.group, resource: kind.plural, name }
     const decision = authorizer.decide(identity, asked)
     if (!decision.allowed) throw new Refusal(403, decision.reason)
     if (decision.condition !== undefined && !meetsCondition(identity, decision.condition, object ?? {}))
       throw new Refusal(403, forbiddenMessage(identity, asked))
-    const secret = next && secretRefusal(authorizer, identity, next, object)
+    const secret = next && checkSecretAccess(authorizer, identity, next, object)
     if (secret !== undefined) throw new Refusal(403, secret)
   }
 }
@@ -106,7 +106,7 @@ export const refusalBody = ({ code, message }: Pick<Refusal, 'code' | 'message'>
 /** Maps 422 to 400, because fleet does not use 422. Returns undefined for unexpected errors. */
 export function refusalOf(error: unknown): Refusal | undefined {
   if (error instanceof Refusal) return error
-  const refusal = error instanceof StatusError ? error : storeRefusal(error)
+  const refusal = error instanceof StatusError ? error : toStoreStatusError(error)
   if (refusal === undefined) return undefined
   const { code, message = '', details } = refusal.status
   if (code !== 422) return new Refusal(code, message)

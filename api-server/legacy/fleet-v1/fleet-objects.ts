@@ -33,7 +33,7 @@ interface FleetMachine {
   readonly primaryIP?: string
 }
 
-export interface SeenMachine {
+export interface MachineView {
   readonly name: string
   /** Undefined until the agent's first status report, before which fleet would not list the machine. */
   readonly shown: FleetMachine | undefined
@@ -41,7 +41,7 @@ export interface SeenMachine {
   readonly isLost: boolean
 }
 
-export interface SeenUnit {
+export interface UnitView {
   /** The unit's name in fleet. */
   readonly name: string
   /** The unit file in fleet's canonical form. */
@@ -56,24 +56,24 @@ export interface SeenUnit {
   readonly hash: string
 }
 
-const seenUnits = new WeakMap<Entry, SeenUnit>()
-const seenMachines = new WeakMap<Entry, SeenMachine>()
+const seenUnits = new WeakMap<Entry, UnitView>()
+const seenMachines = new WeakMap<Entry, MachineView>()
 
-export function seenUnit(entry: Entry): SeenUnit {
-  return remembered(seenUnits, entry, readUnit)
+export function toUnitView(entry: Entry): UnitView {
+  return memoize(seenUnits, entry, readUnit)
 }
 
-export function seenMachine(entry: Entry): SeenMachine {
-  return remembered(seenMachines, entry, readMachine)
+export function toMachineView(entry: Entry): MachineView {
+  return memoize(seenMachines, entry, readMachine)
 }
 
-function remembered<T>(known: WeakMap<Entry, T>, entry: Entry, read: (entry: Entry) => T): T {
+function memoize<T>(known: WeakMap<Entry, T>, entry: Entry, read: (entry: Entry) => T): T {
   const found = known.get(entry) ?? read(entry)
   known.set(entry, found)
   return found
 }
 
-function readUnit(entry: Entry): SeenUnit {
+function readUnit(entry: Entry): UnitView {
   const unit = objectOf(entry) as unknown as Unit
   const { metadata, spec, status } = unit
   const options = optionsOf(spec.content)
@@ -92,7 +92,7 @@ function readUnit(entry: Entry): SeenUnit {
   }
 }
 
-function readMachine(entry: Entry): SeenMachine {
+function readMachine(entry: Entry): MachineView {
   const { status = {} } = objectOf(entry) as unknown as Machine
   const id = status.machineID
   const primaryIP = (status.addresses ?? []).find(({ type }) => type !== 'Hostname')?.address
@@ -111,10 +111,10 @@ function readMachine(entry: Entry): SeenMachine {
   }
 }
 
-export type MachineOf = (name: string | undefined) => SeenMachine | undefined
+export type MachineOf = (name: string | undefined) => MachineView | undefined
 
 /** As in fleet, `machineID` is the target machine. While the unit is stopping, it is the machine that still runs it. */
-export function shownUnit({ name, options, isGlobal, unit }: SeenUnit, machineOf: MachineOf): FleetUnit {
+export function toFleetUnit({ name, options, isGlobal, unit }: UnitView, machineOf: MachineOf): FleetUnit {
   const { spec, status } = unit
   const id = machineOf(spec.machineName ?? status?.machineName)?.shown?.id
   const isSilent = machineOf(status?.machineName)?.isLost ?? false
@@ -135,7 +135,7 @@ const shownOption = ({ name, section, value }: UnitOption): Partial<UnitOption> 
 })
 
 /** Returns undefined if no machine reports a state for the unit. */
-export function shownState({ name, unit, hash }: SeenUnit, machineOf: MachineOf): FleetUnitState | undefined {
+export function toFleetUnitState({ name, unit, hash }: UnitView, machineOf: MachineOf): FleetUnitState | undefined {
   const { status } = unit
   const machine = machineOf(status?.machineName)
   const id = machine?.shown?.id

@@ -1,7 +1,7 @@
 import { lstat, rm } from 'node:fs/promises'
 import type { IncomingMessage, Server, ServerResponse } from 'node:http'
 import { createConnection } from 'node:net'
-import { inTurn, keepConnections, LENIENT } from '../../../lib/serve/lenient/connections.ts'
+import { LENIENT, manageConnections, serializeRequests } from '../../../lib/serve/lenient/connections.ts'
 import { createPlainServer } from '../../../lib/serve.ts'
 import type { Identity } from '../../auth/identity.ts'
 import { BASES, type FleetV1Api } from './api.ts'
@@ -36,10 +36,10 @@ export async function listenFleetV1(
 ): Promise<FleetV1Listener> {
   const server = createPlainServer(LENIENT, {
     allowedHosts: 'socket' in at ? 'any' : [at.host, ...allowedHosts],
-    serve: inTurn((request, response) => api.handle(request, response)),
+    serve: serializeRequests((request, response) => api.handle(request, response)),
     refuse,
   })
-  const connections = keepConnections(server, { max: MAX_CONNECTIONS })
+  const connections = manageConnections(server, { max: MAX_CONNECTIONS })
   if ('socket' in at) await removeDeadSocket(at.socket)
   await bind(server, at)
   return { url: urlOf(server, at), close: () => connections.close() }
@@ -104,7 +104,7 @@ export function createFleetTlsHandler(api: FleetV1Api): FleetTlsHandler {
   return {
     owns: (path) => BASES.some((base) => path === base || path.startsWith(`${base}/`)),
     handle: (request, response, identity) => {
-      if (identity === undefined) refuseStranger(response)
+      if (identity === undefined) rejectUnauthenticated(response)
       else api.handle(request, response, identity)
     },
     // This API has no watches.
@@ -112,7 +112,7 @@ export function createFleetTlsHandler(api: FleetV1Api): FleetTlsHandler {
   }
 }
 
-function refuseStranger(response: ServerResponse): void {
+function rejectUnauthenticated(response: ServerResponse): void {
   const body = refusalBody({ code: 401, message: 'the client certificate is not valid' })
   response.writeHead(401, { 'Content-Type': 'application/json', 'Content-Length': Buffer.byteLength(body) })
   response.end(body)

@@ -3,7 +3,7 @@ import type { ApiObject } from '../../../crds/kind.ts'
 import { updatedBy } from '../../registry/managed-fields/ownership.ts'
 import { checkLabelValue } from '../../registry/names.ts'
 import { type Answer, type Call, entriesOf, MACHINE, PatchBody, Refusal } from './call.ts'
-import { seenMachine } from './fleet-objects.ts'
+import { toMachineView } from './fleet-objects.ts'
 import { byText, listBody, pageOf } from './page.ts'
 
 const OWNERSHIP = updatedBy({ manager: 'fleet-v1' })
@@ -13,7 +13,7 @@ const METADATA_PATH = /^\/([^/]+)\/metadata\/([A-Za-z0-9_.-]+)$/
 export function listMachines(call: Call): Answer {
   call.demand({ verb: 'list', kind: MACHINE })
   const all = [...entriesOf(call, MACHINE)].flatMap((entry) => {
-    const { shown, isLost } = seenMachine(entry)
+    const { shown, isLost } = toMachineView(entry)
     return shown && !isLost ? [shown] : []
   })
   all.sort((a, b) => byText(a.id, b.id))
@@ -61,7 +61,7 @@ function readOperation({ op, path, value }: PatchOperation): Operation {
 }
 
 function namesById(call: Call): ReadonlyMap<string, string> {
-  const seen = [...entriesOf(call, MACHINE)].map(seenMachine)
+  const seen = [...entriesOf(call, MACHINE)].map(toMachineView)
   return new Map(seen.flatMap(({ name, shown }) => (shown ? [[shown.id, name] as const] : [])))
 }
 

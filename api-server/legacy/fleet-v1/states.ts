@@ -1,6 +1,6 @@
 /** Serves `/state` and `/state/NAME`: the systemd state of each unit on each machine. */
-import { type Answer, type Call, machineFinder, Refusal, seenUnits, UNIT } from './call.ts'
-import { type FleetUnitState, type SeenUnit, seenUnit, shownState } from './fleet-objects.ts'
+import { type Answer, type Call, loadUnitViews, machineFinder, Refusal, UNIT } from './call.ts'
+import { type FleetUnitState, toFleetUnitState, toUnitView, type UnitView } from './fleet-objects.ts'
 import { byText, listBody, pageOf } from './page.ts'
 
 /** Filters match exactly and are applied on every page request. */
@@ -8,7 +8,7 @@ export async function listStates(call: Call): Promise<Answer> {
   call.demand({ verb: 'list', kind: UNIT })
   const machineID = call.query.get('machineID')
   const unitName = call.query.get('unitName')
-  const wanted = statesOf(call, await seenUnits(call)).filter(
+  const wanted = statesOf(call, await loadUnitViews(call)).filter(
     (state) => (!machineID || state.machineID === machineID) && (!unitName || state.name === unitName),
   )
   const { items, nextPageToken } = pageOf(wanted, call.query)
@@ -20,18 +20,18 @@ export async function getState(call: Call): Promise<Answer> {
   const name = call.item ?? ''
   call.demand({ verb: 'get', kind: UNIT, name })
   const entry = call.registry.find({ kind: UNIT, namespace: undefined, name })
-  const own = entry && seenUnit(entry)
+  const own = entry && toUnitView(entry)
   // Only a Global unit takes its states from other objects.
-  const among = own && !own.isGlobal ? [own] : await seenUnits(call)
+  const among = own && !own.isGlobal ? [own] : await loadUnitViews(call)
   const state = statesOf(call, among).find((each) => each.name === name)
   if (state === undefined) throw new Refusal(404, 'unit state does not exist')
   return { status: 200, body: state }
 }
 
 /** Sorted by name, then by machine. */
-function statesOf(call: Call, units: readonly SeenUnit[]): FleetUnitState[] {
+function statesOf(call: Call, units: readonly UnitView[]): FleetUnitState[] {
   const machineOf = machineFinder(call)
   return units
-    .flatMap((seen) => shownState(seen, machineOf) ?? [])
+    .flatMap((seen) => toFleetUnitState(seen, machineOf) ?? [])
     .sort((a, b) => byText(a.name, b.name) || byText(a.machineID ?? '', b.machineID ?? ''))
 }

@@ -15,7 +15,7 @@ export interface Stops {
 /** Covers fleetctl's first poll, after 250 ms, but not its second. */
 const LAG_MS = 400
 /** The first poll is covered for longer, because it may be late on a busy machine. */
-const FIRST_LOOK_MS = 5_000
+const FIRST_POLL_MS = 5_000
 const MAX_STOPS = 10_000
 
 interface Stop {
@@ -34,12 +34,12 @@ export function createStops(nowMs: () => number = () => performance.now()): Stop
     end: (name) => {
       const stop = stops.get(name)
       stops.delete(name)
-      return stop !== undefined && nowMs() - stop.begunMs < FIRST_LOOK_MS
+      return stop !== undefined && nowMs() - stop.begunMs < FIRST_POLL_MS
     },
     isShownRunning: (name) => {
       const stop = stops.get(name)
       if (stop === undefined) return false
-      const isShown = nowMs() - stop.begunMs < (stop.isSeen ? LAG_MS : FIRST_LOOK_MS)
+      const isShown = nowMs() - stop.begunMs < (stop.isSeen ? LAG_MS : FIRST_POLL_MS)
       stop.isSeen = true
       return isShown
     },

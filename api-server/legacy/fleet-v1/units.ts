@@ -4,29 +4,29 @@ import type { ApiObject } from '../../../crds/kind.ts'
 import { checkUnitName, isTemplate } from '../../../crds/unit-name.ts'
 import { checkPlacement } from '../../../crds/unit-placement.ts'
 import { updatedBy } from '../../registry/managed-fields/ownership.ts'
-import type { Place } from '../../registry/registry.ts'
-import { type Answer, type Call, machineFinder, Refusal, seenUnits, UNIT, UnitBody } from './call.ts'
-import { type SeenUnit, seenUnit, shownUnit } from './fleet-objects.ts'
+import type { ObjectLocation } from '../../registry/registry.ts'
+import { type Answer, type Call, loadUnitViews, machineFinder, Refusal, UNIT, UnitBody } from './call.ts'
+import { toFleetUnit, toUnitView, type UnitView } from './fleet-objects.ts'
 import { listBody, pageOf } from './page.ts'
 import { checkOptions, textOf, type UnitOption } from './unit-options.ts'
 
 const OWNERSHIP = updatedBy({ manager: 'fleet-v1' })
-const NOT_THERE = 'unit does not exist'
+const UNIT_NOT_FOUND = 'unit does not exist'
 const STATES: ReadonlySet<string> = new Set(['inactive', 'loaded', 'launched'])
 
 export async function listUnits(call: Call): Promise<Answer> {
   call.demand({ verb: 'list', kind: UNIT })
-  const all = (await seenUnits(call)).filter(isShown)
+  const all = (await loadUnitViews(call)).filter(isShown)
   const { items, nextPageToken } = pageOf(all, call.query)
   const machineOf = machineFinder(call)
-  const units = items.map((seen) => shownUnit(seen, machineOf))
+  const units = items.map((seen) => toFleetUnit(seen, machineOf))
   return { status: 200, body: listBody('units', units, nextPageToken) }
 }
 
 export function getUnit(call: Call): Answer {
   const name = call.item ?? ''
   call.demand({ verb: 'get', kind: UNIT, name })
-  const shown = shownUnit(found(call, name), machineFinder(call))
+  const shown = toFleetUnit(found(call, name), machineFinder(call))
   const isRunning = shown.currentState === 'loaded' && call.stops.isShownRunning(name)
   return { status: 200, body: isRunning ? { ...shown, currentState: 'launched' } : shown }
 }
@@ -68,7 +68,7 @@ export async function putUnit(call: Call): Promise<Answer> {
   return answer
 }
 
-const isLaunched = ({ unit }: SeenUnit): boolean => unit.status?.currentState === 'launched'
+const isLaunched = ({ unit }: UnitView): boolean => unit.status?.currentState === 'launched'
 const STOP_SEEN_WITHIN_MS = 5_000
 const LOOK_MS = 25
 
@@ -130,20 +130,20 @@ function contentOf(options: readonly UnitOption[]): string {
   return content
 }
 
-const placeOf = (name: string): Place => ({ kind: UNIT, namespace: undefined, name })
+const placeOf = (name: string): ObjectLocation => ({ kind: UNIT, namespace: undefined, name })
 
 /** Hides terminating units and instances of Global units. */
-const isShown = ({ isCopy, isDeleting }: SeenUnit): boolean => !isCopy && !isDeleting
+const isShown = ({ isCopy, isDeleting }: UnitView): boolean => !isCopy && !isDeleting
 
-function lookUp({ registry }: Call, name: string): SeenUnit | undefined {
+function lookUp({ registry }: Call, name: string): UnitView | undefined {
   const entry = registry.find(placeOf(name))
-  const seen = entry && seenUnit(entry)
+  const seen = entry && toUnitView(entry)
   return seen && isShown(seen) ? seen : undefined
 }
 
-function found(call: Call, name: string): SeenUnit {
+function found(call: Call, name: string): UnitView {
   const seen = lookUp(call, name)
-  if (seen === undefined) throw new Refusal(404, NOT_THERE)
+  if (seen === undefined) throw new Refusal(404, UNIT_NOT_FOUND)
   return seen
 }
 

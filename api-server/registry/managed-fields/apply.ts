@@ -7,17 +7,17 @@ import type { ApiObject, Kind } from '../../../crds/kind.ts'
 import { canonicalJson, parseJson } from '../../../lib/json.ts'
 import { badRequest, type Cause, StatusError } from '../errors.ts'
 import { define } from '../patch/merge.ts'
-import { allFields, type Comparison, compare, fieldsOf, isNothing } from './compare.ts'
+import { allFields, type Comparison, compare, fieldsOf, isEmptyComparison } from './compare.ts'
 import {
   below,
   difference,
   EMPTY,
   type FieldSet,
+  formatFieldPath,
   has,
   intersection,
   isEmpty,
   pathsOf,
-  showPath,
   union,
 } from './field-set.ts'
 import {
@@ -32,11 +32,11 @@ import {
   withFields,
 } from './ownership.ts'
 import {
-  type DividedList,
   elementOf,
   elementsOf,
   elementType,
   type FieldType,
+  type GranularList,
   isMap,
   LEAF,
   type MapType,
@@ -135,9 +135,9 @@ export function applyConfiguration(apply: Apply): Applied {
   const object = isMap(pruned) ? pruned : {}
   const change = compare(type, live, object)
   const conflicts = conflictsWith(others, change.changed)
-  refuse(conflicts, apply)
-  const mine = afterOwnApply(own, set, change, owner, time)
-  return { object, entries: sortEntries([...lessen(others, conflicts, change), ...mine]) }
+  throwOnConflicts(conflicts, apply)
+  const mine = updateApplierEntry(own, set, change, owner, time)
+  return { object, entries: sortEntries([...removeTakenFields(others, conflicts, change), ...mine]) }
 }
 
 /** Assigns the fields of an object without managedFields to the manager `before-first-apply`. */
@@ -148,13 +148,13 @@ function trackedEntries({ type, live, entries, owner, time }: Apply): readonly E
   return isEmpty(fields) ? entries : [entryOf(before, time, fields)]
 }
 
-function refuse(conflicts: readonly Conflict[], { force, allowed }: Apply): void {
+function throwOnConflicts(conflicts: readonly Conflict[], { force, allowed }: Apply): void {
   if (force || conflicts.length === 0) return
   const real = withoutFields(conflicts, allowed?.() ?? EMPTY)
   if (real.length > 0) throw conflictError(real)
 }
 
-function lessen(others: readonly Entry[], conflicts: readonly Conflict[], { removed }: Comparison): Entry[] {
+function removeTakenFields(others: readonly Entry[], conflicts: readonly Conflict[], { removed }: Comparison): Entry[] {
   const taken = new Map(conflicts.map(({ entry, fields }) => [entry, fields]))
   return others.flatMap(
     (entry) => withFields(entry, difference(difference(entry.fieldsV1, taken.get(entry) ?? EMPTY), removed)) ?? [],
@@ -162,14 +162,20 @@ function lessen(others: readonly Entry[], conflicts: readonly Conflict[], { remo
 }
 
 /** The manager owns exactly the applied fields. Its timestamp is kept if neither they nor their values changed. */
-function afterOwnApply(own: Entry | undefined, set: FieldSet, change: Comparison, owner: Owner, time: string): Entry[] {
+function updateApplierEntry(
+  own: Entry | undefined,
+  set: FieldSet,
+  change: Comparison,
+  owner: Owner,
+  time: string,
+): Entry[] {
   if (isEmpty(set)) return []
   const isSame =
     own !== undefined &&
     own.apiVersion === owner.apiVersion &&
     isEmpty(difference(own.fieldsV1, set)) &&
     isEmpty(difference(set, own.fieldsV1))
-  if (isSame && isNothing(change)) return [own]
+  if (isSame && isEmptyComparison(change)) return [own]
   return [entryOf(owner, time, set)]
 }
 
@@ -195,7 +201,7 @@ function mergeMaps(type: MapType, live: Readonly<Record<string, unknown>>, confi
   return result
 }
 
-function mergeLists(type: DividedList, live: readonly unknown[], config: unknown): unknown {
+function mergeLists(type: GranularList, live: readonly unknown[], config: unknown): unknown {
   if (!Array.isArray(config)) return live.length === 0 ? config : live
   const { byElement: mine, strays } = elementsOf(type, live)
   const theirs = elementsOf(type, config).byElement
@@ -319,20 +325,20 @@ function withoutFields(conflicts: readonly Conflict[], allowed: FieldSet): reado
 
 function conflictError(conflicts: readonly Conflict[]): StatusError {
   const sorted = conflicts
-    .map(({ entry, fields }) => ({ manager: showManager(entry), paths: [...pathsOf(fields)].map(showPath) }))
+    .map(({ entry, fields }) => ({ manager: formatManager(entry), paths: [...pathsOf(fields)].map(formatFieldPath) }))
     .sort((a, b) => (a.manager < b.manager ? -1 : 1))
   const causes = sorted.flatMap(({ manager, paths }) =>
     paths.map((field): Cause => ({ reason: 'FieldManagerConflict', message: `conflict with ${manager}`, field })),
   )
-  return new StatusError(409, 'Conflict', messageOf(sorted, causes), { causes })
+  return new StatusError(409, 'Conflict', formatConflicts(sorted, causes), { causes })
 }
 
-interface Listed {
+interface ManagerConflicts {
   readonly manager: string
   readonly paths: readonly string[]
 }
 
-function messageOf(conflicts: readonly Listed[], causes: readonly Cause[]): string {
+function formatConflicts(conflicts: readonly ManagerConflicts[], causes: readonly Cause[]): string {
   const [only] = causes
   if (only !== undefined && causes.length === 1) return `Apply failed with 1 conflict: ${only.message}: ${only.field}`
   const lines = conflicts.flatMap(({ manager, paths }) => [
@@ -342,7 +348,7 @@ function messageOf(conflicts: readonly Listed[], causes: readonly Cause[]): stri
   return `Apply failed with ${causes.length} conflicts: ${lines.join('\n')}`
 }
 
-function showManager({ manager, operation, apiVersion, subresource }: Entry): string {
+function formatManager({ manager, operation, apiVersion, subresource }: Entry): string {
   const name = JSON.stringify(manager)
   const where = subresource ? `${name} with subresource ${JSON.stringify(subresource)}` : name
   return operation === 'Update' ? `${where} using ${apiVersion}` : where

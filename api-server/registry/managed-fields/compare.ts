@@ -5,18 +5,18 @@ import {
   EMPTY,
   type FieldSet,
   type FieldSetBuilder,
+  formatFieldPath,
+  formatPathElement,
   insert,
   isEmpty,
   nodeOf,
-  showElement,
-  showPath,
 } from './field-set.ts'
 import {
-  type DividedList,
   elementsOf,
   elementType,
   type FieldMark,
   type FieldType,
+  type GranularList,
   isMap,
   LEAF,
   type MapType,
@@ -37,7 +37,7 @@ export function compare(type: MapType, before: unknown, after: unknown): Compari
   return walk
 }
 
-export function isNothing({ changed, removed }: Comparison): boolean {
+export function isEmptyComparison({ changed, removed }: Comparison): boolean {
   return isEmpty(changed) && isEmpty(removed)
 }
 
@@ -61,13 +61,13 @@ function compareValues(
   mark: FieldMark | undefined,
 ): void {
   if (before === after) return
-  if (isOtherForm(before, after)) {
+  if (differsInJsonType(before, after)) {
     compareValues(walk, type, before, undefined, mark)
     compareValues(walk, type, undefined, after, mark)
     return
   }
   const shape = shapeOf(type, after ?? before)
-  if (shape.is === 'leaf' || shape.is === 'any' || (isBare(before) && isBare(after))) {
+  if (shape.is === 'leaf' || shape.is === 'any' || (isNullOrEmpty(before) && isNullOrEmpty(after))) {
     compareLeaves(walk, before, after)
     return
   }
@@ -83,10 +83,10 @@ function compareLeaves({ path, changed, removed }: Walk, before: unknown, after:
   else if (!sameJson(before, after)) insert(changed, path)
 }
 
-const NOTHING: Readonly<Record<string, unknown>> = {}
+const EMPTY_MAP: Readonly<Record<string, unknown>> = {}
 
 function compareMaps(walk: Walk, type: MapType, before: unknown, after: unknown): void {
-  const [left, right] = [isMap(before) ? before : NOTHING, isMap(after) ? after : NOTHING]
+  const [left, right] = [isMap(before) ? before : EMPTY_MAP, isMap(after) ? after : EMPTY_MAP]
   for (const key in left) compareField(walk, type, key, left[key], Object.hasOwn(right, key) ? right[key] : undefined)
   for (const key in right) if (!Object.hasOwn(left, key)) compareField(walk, type, key, undefined, right[key])
 }
@@ -98,7 +98,7 @@ function compareField(walk: Walk, type: MapType, key: string, before: unknown, a
   compareAt(walk, `f:${key}`, field?.type ?? type.elements ?? LEAF, before, after, field?.mark)
 }
 
-function compareLists(walk: Walk, type: DividedList, before: unknown, after: unknown): void {
+function compareLists(walk: Walk, type: GranularList, before: unknown, after: unknown): void {
   const [left, right] = [elementsOf(type, before).byElement, elementsOf(type, after).byElement]
   const inner = elementType(type)
   for (const [element, mine] of left) compareElement(walk, element, inner, mine, right.get(element) ?? [])
@@ -124,14 +124,14 @@ function compareElement(
   }
 }
 
-function isBare(value: unknown): boolean {
+function isNullOrEmpty(value: unknown): boolean {
   if (value === undefined || value === null) return true
   if (typeof value !== 'object') return false
   for (const _ in value) return false
   return true
 }
 
-function isOtherForm(before: unknown, after: unknown): boolean {
+function differsInJsonType(before: unknown, after: unknown): boolean {
   if (before === undefined || before === null || after === undefined || after === null) return false
   return formOf(before) !== formOf(after)
 }
@@ -168,12 +168,12 @@ export function allFields(type: MapType, object: unknown): FieldSet {
 
 function fieldsAt(type: FieldType, value: unknown, mark?: FieldMark): FieldSet | undefined {
   const shape = shapeOf(type, value)
-  if (shape.is === 'leaf' || shape.is === 'any' || isBare(value)) return EMPTY
+  if (shape.is === 'leaf' || shape.is === 'any' || isNullOrEmpty(value)) return EMPTY
   const inside = shape.is === 'map' ? allFields(shape, value) : allElements(shape, value)
   return nodeOf(mark !== 'kept' && mark !== 'struct', inside)
 }
 
-function allElements(type: DividedList, list: unknown): FieldSet {
+function allElements(type: GranularList, list: unknown): FieldSet {
   const elements: Record<string, FieldSet> = {}
   for (const [element, items] of elementsOf(type, list).byElement)
     elements[element] = (items.length === 1 ? fieldsAt(elementType(type), items[0]) : undefined) ?? EMPTY
@@ -219,12 +219,12 @@ function walkMap(walk: FieldsWalk, type: MapType, value: Readonly<Record<string,
   }
 }
 
-function walkList(walk: FieldsWalk, type: DividedList, value: unknown): void {
+function walkList(walk: FieldsWalk, type: GranularList, value: unknown): void {
   const { byElement, problems } = elementsOf(type, value)
-  const here = showPath(walk.path)
+  const here = formatFieldPath(walk.path)
   for (const problem of problems) walk.problems.push(`${here}: ${problem}`)
   for (const [element, items] of byElement) {
-    if (items.length > 1) walk.problems.push(`${here}: duplicate entries for key ${showElement(element)}`)
+    if (items.length > 1) walk.problems.push(`${here}: duplicate entries for key ${formatPathElement(element)}`)
     walk.path.push(element)
     if (items.length === 1) walkValue(walk, elementType(type), items[0])
     insert(walk.set, walk.path)

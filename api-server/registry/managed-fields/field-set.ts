@@ -42,7 +42,7 @@ export function nodeOf(member: boolean, children: FieldSet): FieldSet | undefine
  * Tracks non-empty nodes under construction. Testing a node directly makes V8 enumerate all its keys for every path,
  * which takes 30 s for a ConfigMap with 8,000 keys.
  */
-const filled = new WeakSet<FieldSetBuilder>()
+const nonEmptyNodes = new WeakSet<FieldSetBuilder>()
 
 /** Adds a path; `path` must not be empty. Below its root, `set` must have been built by this function alone. */
 export function insert(set: FieldSetBuilder, path: FieldPath): void {
@@ -53,14 +53,14 @@ export function insert(set: FieldSetBuilder, path: FieldPath): void {
     if (next === undefined) {
       const made: FieldSetBuilder = {}
       node[element] = made
-      filled.add(node)
+      nonEmptyNodes.add(node)
       node = made
       continue
     }
     // // A member that has children needs the "." marker.
-    if (filled.has(next) === isLast) {
+    if (nonEmptyNodes.has(next) === isLast) {
       next[SELF] ??= {}
-      filled.add(next)
+      nonEmptyNodes.add(next)
     }
     node = next
   }
@@ -68,17 +68,17 @@ export function insert(set: FieldSetBuilder, path: FieldPath): void {
 
 export function union(a: FieldSet, b: FieldSet): FieldSet {
   if (isEmpty(b)) return a
-  return isEmpty(a) ? b : unite(a, b)
+  return isEmpty(a) ? b : unionNodes(a, b)
 }
 
-function unite(a: FieldSet, b: FieldSet): FieldSet {
+function unionNodes(a: FieldSet, b: FieldSet): FieldSet {
   if (a === b) return a
   const isNewMember = isMember(b) && !isMember(a)
   let joined: FieldSetBuilder | undefined
   for (const element in b) {
     const [mine, theirs] = [a[element], b[element]]
     if (element === SELF || theirs === undefined) continue
-    const both = mine === undefined ? theirs : unite(mine, theirs)
+    const both = mine === undefined ? theirs : unionNodes(mine, theirs)
     if (both === mine) continue
     // // A leaf that gains children needs the "." marker.
     joined ??= (isEmpty(a) ? { [SELF]: EMPTY } : { ...a }) as FieldSetBuilder
@@ -111,16 +111,16 @@ function subtract(a: FieldSet, b: FieldSet): FieldSet | undefined {
 
 export function intersection(a: FieldSet, b: FieldSet): FieldSet {
   if (isEmpty(a) || isEmpty(b)) return EMPTY
-  return common(a, b) ?? EMPTY
+  return intersectNodes(a, b) ?? EMPTY
 }
 
-function common(a: FieldSet, b: FieldSet): FieldSet | undefined {
+function intersectNodes(a: FieldSet, b: FieldSet): FieldSet | undefined {
   if (a === b) return a
   const children: FieldSetBuilder = {}
   for (const element in a) {
     const [mine, theirs] = [a[element], b[element]]
     if (element === SELF || mine === undefined || theirs === undefined) continue
-    const both = common(mine, theirs)
+    const both = intersectNodes(mine, theirs)
     if (both !== undefined) children[element] = both as FieldSetBuilder
   }
   return nodeOf(isMember(a) && isMember(b), children)
@@ -148,10 +148,10 @@ export function* pathsOf(set: FieldSet, prefix: FieldPath = []): Generator<Field
 }
 
 /** The same set with its elements in order, which is how it is stored and shown. */
-export function inOrder(set: FieldSet): FieldSet {
+export function sortFieldSet(set: FieldSet): FieldSet {
   if (isInOrder(set)) return set
   const ordered: Record<string, FieldSet> = {}
-  for (const element of Object.keys(set).sort()) ordered[element] = inOrder(set[element] ?? EMPTY)
+  for (const element of Object.keys(set).sort()) ordered[element] = sortFieldSet(set[element] ?? EMPTY)
   return ordered
 }
 
@@ -165,11 +165,11 @@ function isInOrder(set: FieldSet): boolean {
 }
 
 /** `.spec.env[name="a"].value`: how messages write a path. */
-export function showPath(path: FieldPath): string {
-  return path.map(showElement).join('')
+export function formatFieldPath(path: FieldPath): string {
+  return path.map(formatPathElement).join('')
 }
 
-export function showElement(element: string): string {
+export function formatPathElement(element: string): string {
   const rest = element.slice(2)
   switch (element.slice(0, 2)) {
     case 'f:':

@@ -6,18 +6,18 @@ import type { ApiObject, Kind, Metadata } from '../../../crds/kind.ts'
 import { badRequest, invalidRequest, type StatusError } from '../errors.ts'
 import { countValues } from '../json-scan.ts'
 import { timestamp } from '../prepare.ts'
-import { type Comparison, compare, isNothing, sameJson } from './compare.ts'
+import { type Comparison, compare, isEmptyComparison, sameJson } from './compare.ts'
 import {
   type Budget,
   difference,
   EMPTY,
   type FieldSet,
-  inOrder,
   isEmpty,
   MAX_FIELDS,
   MalformedFieldsError,
   OversizedFieldsError,
   parseFieldSet,
+  sortFieldSet,
   union,
 } from './field-set.ts'
 import { isMap, objectType } from './schema.ts'
@@ -53,8 +53,8 @@ export function updatedBy(writer: Writer): Ownership {
   return ({ kind, before, after, held, given, now }) => {
     const change = compare(objectType(kind), before, after)
     const said = writer.subresource === undefined ? given : undefined
-    if (isNothing(change) && (said === undefined || said === null)) return undefined
-    const entries = givenEntries(said, storedEntries(held()))
+    if (isEmptyComparison(change) && (said === undefined || said === null)) return undefined
+    const entries = resolveSubmittedEntries(said, storedEntries(held()))
     const owner = ownerOf(kind, 'Update', writer)
     return entriesAfterUpdate({ change, isNew: before === undefined, entries, owner, time: timestamp(now) })
   }
@@ -130,14 +130,14 @@ export function isOwnedBy(entry: Owner, owner: Owner): boolean {
 }
 
 export function entryOf({ manager, operation, apiVersion, subresource }: Owner, time: string, fields: FieldSet): Entry {
-  const fieldsV1 = inOrder(fields)
+  const fieldsV1 = sortFieldSet(fields)
   return { manager, operation, apiVersion, time, fieldsType: 'FieldsV1', fieldsV1, ...(subresource && { subresource }) }
 }
 
 /** Returns `entry` itself if the fields are unchanged, undefined if none are left. */
 export function withFields(entry: Entry, fields: FieldSet): Entry | undefined {
   if (fields === entry.fieldsV1) return entry
-  return isEmpty(fields) ? undefined : { ...entry, fieldsV1: inOrder(fields) }
+  return isEmpty(fields) ? undefined : { ...entry, fieldsV1: sortFieldSet(fields) }
 }
 
 /** Applies first, then by time, then by name. The same list when it is in order already. */
@@ -178,23 +178,23 @@ const MAX_ENTRIES = 1_000
  * The entries that an update starts from: the client's if they are present and valid, otherwise `stored`. Throws 400
  * for wrong types, 422 if they are too large.
  */
-export function givenEntries(given: unknown, stored: readonly Entry[]): readonly Entry[] {
+export function resolveSubmittedEntries(given: unknown, stored: readonly Entry[]): readonly Entry[] {
   if (given === undefined || given === null || sameJson(given, stored)) return stored
   if (!Array.isArray(given)) throw badRequest('metadata.managedFields must be a list')
   if (isReset(given)) return []
-  if (given.length > MAX_ENTRIES) throw oversized(`must not have more than ${MAX_ENTRIES} entries`)
+  if (given.length > MAX_ENTRIES) throw managedFieldsTooLong(`must not have more than ${MAX_ENTRIES} entries`)
   // The stored entries may exceed the limit, and a client may send them back edited or outdated.
   const budget: Budget = { fields: Math.max(MAX_FIELDS, 2 * countValues(JSON.stringify(stored))) }
   try {
     return unique(given.map((entry) => parseEntry(entry, budget)))
   } catch (error) {
-    if (error instanceof OversizedFieldsError) throw oversized(error.message)
+    if (error instanceof OversizedFieldsError) throw managedFieldsTooLong(error.message)
     if (error instanceof MalformedFieldsError) return stored
     throw error
   }
 }
 
-function oversized(why: string): StatusError {
+function managedFieldsTooLong(why: string): StatusError {
   const field = 'metadata.managedFields'
   const message = `Too long: ${why}`
   return invalidRequest(`${field}: ${message}`, [{ reason: 'FieldValueTooLong', message, field }])
@@ -216,7 +216,7 @@ function parseEntry(value: unknown, budget: Budget): Entry {
     apiVersion,
     ...(time !== '' && { time: `${new Date(time).toISOString().slice(0, 19)}Z` }),
     fieldsType: 'FieldsV1',
-    fieldsV1: inOrder(parseFieldSet(value.fieldsV1 ?? EMPTY, budget)),
+    fieldsV1: sortFieldSet(parseFieldSet(value.fieldsV1 ?? EMPTY, budget)),
     ...(subresource !== '' && { subresource }),
   }
 }
@@ -248,22 +248,22 @@ const ANCIENT = 'ancient-changes'
 
 /** Returns `entries` itself if no ownership or timestamp changes. */
 export function entriesAfterUpdate({ change, isNew, entries, owner, time }: Update): readonly Entry[] {
-  if (isNothing(change)) return entries
+  if (isEmptyComparison(change)) return entries
   const { changed, removed } = change
   // // Only a create or an apply starts tracking an object that has no managedFields.
   if (entries.length === 0) return isNew ? [entryOf(owner, time, changed)] : entries
   const others = entries.filter((entry) => !isOwnedBy(entry, owner))
   const own = entries.find((entry) => isOwnedBy(entry, owner))
-  const left = others.flatMap((entry) => withFields(entry, difference(lessOf(entry, changed), removed)) ?? [])
-  const mine = afterOwnUpdate(own, changed, removed, owner, time)
-  return capped(sortEntries(mine ? [...left, mine] : left))
+  const left = others.flatMap((entry) => withFields(entry, difference(fieldsWithout(entry, changed), removed)) ?? [])
+  const mine = updateWriterEntry(own, changed, removed, owner, time)
+  return capUpdateEntries(sortEntries(mine ? [...left, mine] : left))
 }
 
-function lessOf({ fieldsV1 }: Entry, changed: FieldSet): FieldSet {
+function fieldsWithout({ fieldsV1 }: Entry, changed: FieldSet): FieldSet {
   return difference(fieldsV1, changed)
 }
 
-function afterOwnUpdate(
+function updateWriterEntry(
   own: Entry | undefined,
   changed: FieldSet,
   removed: FieldSet,
@@ -277,7 +277,7 @@ function afterOwnUpdate(
 }
 
 /** The oldest Update entries of one version are merged until there are few enough. */
-function capped(entries: readonly Entry[]): readonly Entry[] {
+function capUpdateEntries(entries: readonly Entry[]): readonly Entry[] {
   const updates = entries.filter(({ operation }) => operation === 'Update')
   let surplus = updates.length - MAX_UPDATE_ENTRIES
   if (surplus <= 0) return entries
@@ -289,14 +289,14 @@ function capped(entries: readonly Entry[]): readonly Entry[] {
     const bucket = ancient.get(entry.apiVersion)
     gone.add(entry)
     if (bucket !== undefined) surplus--
-    ancient.set(entry.apiVersion, mergedInto(bucket, entry))
+    ancient.set(entry.apiVersion, mergeOldEntry(bucket, entry))
   }
   const buckets = [...ancient.values()]
   return sortEntries([...entries.filter((entry) => !gone.has(entry)), ...buckets])
 }
 
 /** The oldest entry of a version keeps its manager until a second is merged into it. */
-function mergedInto(bucket: Entry | undefined, entry: Entry): Entry {
+function mergeOldEntry(bucket: Entry | undefined, entry: Entry): Entry {
   if (bucket === undefined) return entry
   const { apiVersion, time = '' } = entry
   const owner: Owner = { manager: ANCIENT, operation: 'Update', apiVersion }

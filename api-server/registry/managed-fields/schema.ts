@@ -158,7 +158,7 @@ export function isMap(value: unknown): value is Readonly<Record<string, unknown>
   return value !== null && typeof value === 'object' && !Array.isArray(value)
 }
 
-export type DividedList = Extract<FieldType, { readonly is: 'list' | 'set' }>
+export type GranularList = Extract<FieldType, { readonly is: 'list' | 'set' }>
 
 interface Elements {
   /** By path element, in list order. Duplicates yield several values. */
@@ -168,7 +168,7 @@ interface Elements {
   readonly problems: readonly string[]
 }
 
-export function elementsOf(type: DividedList, list: unknown): Elements {
+export function elementsOf(type: GranularList, list: unknown): Elements {
   const byElement = new Map<string, unknown[]>()
   const strays: unknown[] = []
   const problems: string[] = []
@@ -187,11 +187,11 @@ export function elementsOf(type: DividedList, list: unknown): Elements {
 }
 
 /** The path element of a list's element, or why it has none. */
-export function elementOf(type: DividedList, item: unknown): string | Problem {
+export function elementOf(type: GranularList, item: unknown): string | Problem {
   return type.is === 'set' ? valueElement(item) : keyedElement(type, item)
 }
 
-export function elementType(type: DividedList): FieldType {
+export function elementType(type: GranularList): FieldType {
   return type.is === 'set' ? LEAF : type.elements
 }
 

@@ -10,7 +10,7 @@ import { isRecord } from '../../../crds/core/built-in.ts'
 import { toJson } from '../../../lib/json.ts'
 import { entityTooLarge, invalidRequest } from '../errors.ts'
 import { MANAGED_FIELDS_DEPTH, MAX_DEPTH } from '../json-scan.ts'
-import { define, noPatch } from './merge.ts'
+import { define, patchDecodeError } from './merge.ts'
 
 const MAX_OPERATIONS = 10_000
 /** Copies can double a document with every operation. */
@@ -46,9 +46,9 @@ export function jsonPatch(target: unknown, patch: unknown): unknown {
 
 function parse(patch: unknown): readonly Operation[] {
   if (patch === null) return []
-  if (!Array.isArray(patch)) throw noPatch(patch, '[]interface {}')
+  if (!Array.isArray(patch)) throw patchDecodeError(patch, '[]interface {}')
   const stray = patch.find((operation) => operation !== null && !isRecord(operation))
-  if (stray !== undefined) throw noPatch(stray, 'jsonpatch.Operation')
+  if (stray !== undefined) throw patchDecodeError(stray, 'jsonpatch.Operation')
   if (patch.length > MAX_OPERATIONS)
     throw entityTooLarge(`The allowed maximum operations in a JSON patch is ${MAX_OPERATIONS}, got ${patch.length}`)
   return patch.map((operation) => operation ?? {})

@@ -13,7 +13,7 @@ export function mergePatch(target: unknown, patch: unknown): unknown {
 }
 
 /** The 400 error for a patch that Kubernetes could not decode into the Go type `type`. */
-export function noPatch(patch: unknown, type: string): StatusError {
+export function patchDecodeError(patch: unknown, type: string): StatusError {
   const was =
     patch === null ? 'null' : Array.isArray(patch) ? 'array' : typeof patch === 'boolean' ? 'bool' : typeof patch
   return badRequest(`error decoding patch: json: cannot unmarshal ${was} into Go value of type ${type}`)

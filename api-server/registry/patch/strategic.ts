@@ -8,13 +8,13 @@ import type { Kind } from '../../../crds/kind.ts'
 import { ObjectMeta } from '../../../crds/metadata.ts'
 import { toJson } from '../../../lib/json.ts'
 import { badRequest } from '../errors.ts'
-import { define, noPatch } from './merge.ts'
+import { define, patchDecodeError } from './merge.ts'
 
 type Json = Record<string, unknown>
 
 /** Neither `target` nor `patch` is changed. Throws 400 for a patch that `type` cannot be patched with. */
 export function strategicPatch(target: unknown, patch: unknown, type: MergeType): unknown {
-  if (!isRecord(patch)) throw noPatch(patch, 'map[string]interface {}')
+  if (!isRecord(patch)) throw patchDecodeError(patch, 'map[string]interface {}')
   return mergeObjects(isRecord(target) ? target : {}, patch, type)
 }
 
@@ -24,7 +24,7 @@ function mergeObjects(target: Json, patch: Json, type: MergeType): Json {
     throw badRequest(`unknown $patch directive ${JSON.stringify(directive)}: merge, replace and delete are known`)
   if (directive === 'replace' || (type.isReplaced && directive === 'merge')) return withoutDirectives(patch)
   if (directive === 'delete') return {}
-  const result = retained(target, patch)
+  const result = applyRetainKeys(target, patch)
   for (const [field, value] of Object.entries(patch)) {
     if (field.startsWith('$')) continue
     if (value === null) delete result[field]
@@ -39,7 +39,7 @@ function mergeObjects(target: Json, patch: Json, type: MergeType): Json {
   return result
 }
 
-function retained(target: Json, patch: Json): Json {
+function applyRetainKeys(target: Json, patch: Json): Json {
   const keep = patch.$retainKeys
   if (!Array.isArray(keep)) return { ...target }
   const kept = new Set<unknown>(keep)
@@ -91,13 +91,17 @@ function applyListDirectives(result: Json, patch: Json, type: MergeType): void {
     const gone = new Set<unknown>(values)
     result[field] =
       name === 'setElementOrder'
-        ? inOrder(list, values, fieldType(type, field).mergeKey)
+        ? applyElementOrder(list, values, fieldType(type, field).mergeKey)
         : list.filter((value) => !gone.has(value))
   }
 }
 
 /** Sorts the elements listed in `order`; the others keep their positions. */
-function inOrder(list: readonly unknown[], order: readonly unknown[], key: string | undefined): readonly unknown[] {
+function applyElementOrder(
+  list: readonly unknown[],
+  order: readonly unknown[],
+  key: string | undefined,
+): readonly unknown[] {
   if (key === undefined) return list
   const rank = new Map(order.map((element, at) => [identity(element, key), at]))
   const rankOf = (element: unknown) => rank.get(identity(element, key))

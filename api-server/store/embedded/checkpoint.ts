@@ -20,11 +20,11 @@ export interface CheckpointDeps {
  * Checkpoint triggers. Commits should be rare, because they slow concurrent WAL writes, but small, because submitting
  * 1,000 changes blocks the event loop for over a millisecond.
  */
-const ENOUGH_BYTES = 4 * 1024 * 1024
-const ENOUGH_CHANGES = 1_000
-const LONGEST_WAIT_MS = 5_000
+const THRESHOLD_BYTES = 4 * 1024 * 1024
+const THRESHOLD_CHANGES = 1_000
+const MAX_DELAY_MS = 5_000
 /** Per commit: the threshold, plus room for changes that arrived since. */
-const MAX_CHANGES = 2 * ENOUGH_CHANGES
+const MAX_CHANGES = 2 * THRESHOLD_CHANGES
 
 export class Checkpoint {
   readonly #deps: CheckpointDeps
@@ -43,8 +43,8 @@ export class Checkpoint {
   schedule(): void {
     if (this.#running !== undefined) return
     const { bytes, changes } = this.#deps.pending
-    if (bytes >= ENOUGH_BYTES || changes >= ENOUGH_CHANGES) void this.runIfPossible()
-    else this.#timer ??= setTimeout(() => void this.runIfPossible(), LONGEST_WAIT_MS).unref()
+    if (bytes >= THRESHOLD_BYTES || changes >= THRESHOLD_CHANGES) void this.runIfPossible()
+    else this.#timer ??= setTimeout(() => void this.runIfPossible(), MAX_DELAY_MS).unref()
   }
 
   /** Flushes the changes pending now. Throws `UnavailableError` if lmdb cannot write. */

@@ -10,21 +10,21 @@
 import { existsSync, mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
-import { syncFolder } from '../../../lib/durable-file.ts'
-import { follow } from '../follow.ts'
+import { syncDirectory } from '../../../lib/durable-file.ts'
+import { watchFromHistory } from '../follow.ts'
 import { historyPolicy } from '../history-policy.ts'
 import { writeSnapshot } from '../snapshot/file.ts'
 import { type Reads, type SnapshotSource, type Store, UnavailableError } from '../store.ts'
 import { checkTransaction } from '../transaction.ts'
-import { type Bounds, DEFAULT_BOUNDS, type WatchHub, watchHub } from '../watch-hub.ts'
+import { type Bounds, createWatchHub, DEFAULT_BOUNDS, type WatchHub } from '../watch-hub.ts'
 import { Checkpoint } from './checkpoint.ts'
 import { Compaction } from './compaction.ts'
-import { bringUpToFormat, checkReadable } from './format.ts'
-import { type GroupCommit, groupCommit } from './group-commit.ts'
+import { checkReadable, migrateFormat } from './format.ts'
+import { createGroupCommit, type GroupCommit } from './group-commit.ts'
 import { LmdbWriter } from './lmdb-writer.ts'
 import { openLogFile } from './log-file.ts'
 import { recoverLog, replayLog } from './log-recovery.ts'
-import { refuseLiveOwner, takeOwnership } from './owner-lock.ts'
+import { acquireLock, rejectIfLocked } from './owner-lock.ts'
 import { Pending } from './pending.ts'
 import { LmdbReader } from './reader.ts'
 import { openTables, type Tables } from './tables.ts'
@@ -63,24 +63,24 @@ interface Parts {
   readonly release: () => void
 }
 
-export function storeFolder(dataDir: string): string {
+export function storeDirectory(dataDir: string): string {
   return join(dataDir, 'store')
 }
 
 /** The staging directory of a restore. Exists only while a restore is running or after it was interrupted. */
-export function restoringFolder(dataDir: string): string {
-  return `${storeFolder(dataDir)}.restoring`
+export function restoringDirectory(dataDir: string): string {
+  return `${storeDirectory(dataDir)}.restoring`
 }
 
 /** Where the embedded store is kept after a migration to etcd. */
-export function movedFolder(dataDir: string): string {
-  return `${storeFolder(dataDir)}.moved-to-etcd`
+export function migratedStoreDirectory(dataDir: string): string {
+  return `${storeDirectory(dataDir)}.moved-to-etcd`
 }
 
 /** A server started without its etcd would otherwise serve an empty cluster. */
-function refuseMoved(dataDir: string): void {
-  if (existsSync(storeFolder(dataDir))) return
-  const trace = [movedFolder(dataDir), join(dataDir, 'etcd-member.json')].find((path) => existsSync(path))
+function rejectMigratedStore(dataDir: string): void {
+  if (existsSync(storeDirectory(dataDir))) return
+  const trace = [migratedStoreDirectory(dataDir), join(dataDir, 'etcd-member.json')].find((path) => existsSync(path))
   if (trace === undefined) return
   throw new Error(
     `the objects of ${dataDir} are in an etcd (found ${trace}): start the server with --store etcd (and --etcd-endpoints URL,… for an external etcd). To go back to one server without etcd: "flotilla backup FILE --data-dir ${dataDir}" (or --etcd-endpoints URL,…), then "flotilla restore FILE --data-dir ${dataDir}"`,
@@ -88,10 +88,10 @@ function refuseMoved(dataDir: string): void {
 }
 
 /** Applies even if the old store still exists, because the operator meant to replace it. */
-function refuseHalfRestored(dataDir: string): void {
-  const folder = restoringFolder(dataDir)
+function rejectUnfinishedRestore(dataDir: string): void {
+  const folder = restoringDirectory(dataDir)
   if (!existsSync(folder)) return
-  const otherwise = existsSync(storeFolder(dataDir)) ? 'keep the store as it was' : 'start with an empty store'
+  const otherwise = existsSync(storeDirectory(dataDir)) ? 'keep the store as it was' : 'start with an empty store'
   throw new Error(
     `a restore into ${dataDir} is in progress or was interrupted: run it again, or remove ${folder} to ${otherwise}`,
   )
@@ -102,16 +102,16 @@ function refuseHalfRestored(dataDir: string): void {
  * files were written by a newer version.
  */
 export async function openEmbeddedStore(options: EmbeddedOptions): Promise<EmbeddedStore> {
-  const folder = storeFolder(options.dataDir)
-  refuseHalfRestored(options.dataDir)
-  refuseMoved(options.dataDir)
+  const folder = storeDirectory(options.dataDir)
+  rejectUnfinishedRestore(options.dataDir)
+  rejectMigratedStore(options.dataDir)
   mkdirSync(folder, { recursive: true, mode: 0o700 })
-  const release = takeOwnership(join(folder, 'owner'))
+  const release = acquireLock(join(folder, 'owner'))
   try {
     const parts = await openParts(options, folder, release)
-    await syncFolder(folder)
-    await syncFolder(options.dataDir)
-    return storeOf(parts)
+    await syncDirectory(folder)
+    await syncDirectory(options.dataDir)
+    return createStore(parts)
   } catch (error) {
     release()
     throw error
@@ -123,10 +123,10 @@ export async function openEmbeddedStore(options: EmbeddedOptions): Promise<Embed
  * so it checks for an owner again once the snapshot is pinned. `warn` reports writes that the log has lost.
  */
 export async function readEmbeddedStore(dataDir: string, warn: (message: string) => void): Promise<SnapshotSource> {
-  const folder = storeFolder(dataDir)
+  const folder = storeDirectory(dataDir)
   const lock = join(folder, 'owner')
-  refuseHalfRestored(dataDir)
-  refuseLiveOwner(lock)
+  rejectUnfinishedRestore(dataDir)
+  rejectIfLocked(lock)
   if (!existsSync(join(folder, 'data.mdb'))) throw new Error(`there is no store in ${folder}: data.mdb is missing`)
   const tables = openTables(folder, undefined, { readOnly: true })
   try {
@@ -138,14 +138,14 @@ export async function readEmbeddedStore(dataDir: string, warn: (message: string)
     const everything = async () => {
       const content = reader.everything()
       try {
-        refuseLiveOwner(lock)
+        rejectIfLocked(lock)
       } catch (error) {
         content.release()
         throw error
       }
       return { ...content, store: nameOf(tables) }
     }
-    return { ...readsOf(reader), everything, [Symbol.asyncDispose]: () => tables.root.close() }
+    return { ...createReads(reader), everything, [Symbol.asyncDispose]: () => tables.root.close() }
   } catch (error) {
     await tables.root.close()
     throw error
@@ -154,7 +154,7 @@ export async function readEmbeddedStore(dataDir: string, warn: (message: string)
 
 const nameOf = (tables: Tables) => tables.meta.get('cluster')?.toString() ?? ''
 
-function readsOf(reader: LmdbReader): Reads {
+function createReads(reader: LmdbReader): Reads {
   return {
     async get(key, { at, signal } = {}) {
       signal?.throwIfAborted()
@@ -174,14 +174,14 @@ async function openParts(options: EmbeddedOptions, folder: string, release: () =
     const pending = new Pending()
     const reader = new LmdbReader(tables, pending)
     const lmdb = new LmdbWriter(tables, reader)
-    await bringUpToFormat({ tables, reader, writer: lmdb, log })
+    await migrateFormat({ tables, reader, writer: lmdb, log })
     await recoverLog({ tables, reader, lmdb, pending, log })
     const wal = new WriteAheadLog(await openLogFile(logPath(folder)), Buffer.from(tables.meta.get('log') ?? ''))
     const checkpoint = new Checkpoint({ tables, lmdb, pending, wal, log })
     if (pending.first !== undefined) await checkpoint.runIfPossible()
-    const hub = watchHub(options.watchBounds ?? DEFAULT_BOUNDS)
+    const hub = createWatchHub(options.watchBounds ?? DEFAULT_BOUNDS)
     const writer = new Writer({ tables, reader, lmdb, pending, wal, checkpoint, hub })
-    const group = groupCommit((batch, isAlone) => writer.commit(batch, isAlone))
+    const group = createGroupCommit((batch, isAlone) => writer.commit(batch, isAlone))
     const compaction = new Compaction({ tables, reader, lmdb, checkpoint, policy: historyPolicy(options), log, now })
     return { tables, reader, hub, group, checkpoint, compaction, lmdb, wal, release }
   } catch (error) {
@@ -202,7 +202,7 @@ async function closeParts({ tables, hub, group, checkpoint, compaction, lmdb, wa
   release()
 }
 
-function storeOf(parts: Parts): EmbeddedStore {
+function createStore(parts: Parts): EmbeddedStore {
   const { tables, reader, hub, group, compaction } = parts
   const name = nameOf(tables)
   let closing: Promise<void> | undefined
@@ -210,7 +210,7 @@ function storeOf(parts: Parts): EmbeddedStore {
     get revision() {
       return reader.revision
     },
-    ...readsOf(reader),
+    ...createReads(reader),
     async readRevision({ signal } = {}) {
       signal?.throwIfAborted()
       return reader.revision
@@ -219,7 +219,7 @@ function storeOf(parts: Parts): EmbeddedStore {
       checkTransaction(transaction)
       return group.submit(transaction, signal)
     },
-    watch: (range, options) => follow(reader, hub, range, options),
+    watch: (range, options) => watchFromHistory(reader, hub, range, options),
     compact: (before, { signal } = {}) => compaction.compact(before, signal),
     async everything({ signal } = {}) {
       signal?.throwIfAborted()

@@ -11,7 +11,7 @@
 import { randomBytes, randomUUID } from 'node:crypto'
 import { writeFile } from 'node:fs/promises'
 import type { Logger } from 'pino'
-import { syncFolder } from '../../../lib/durable-file.ts'
+import { syncDirectory } from '../../../lib/durable-file.ts'
 import type { LmdbWriter, Put } from './lmdb-writer.ts'
 import { MARKER_BYTES } from './log-batch.ts'
 import type { LmdbReader } from './reader.ts'
@@ -24,9 +24,9 @@ type Migration = (tables: Tables) => Promise<readonly Put[]>
 
 /** By source format. */
 const MIGRATIONS: ReadonlyMap<bigint, Migration> = new Map<bigint, Migration>([
-  [1n, async (tables) => [nameOf(tables)]],
+  [1n, async (tables) => [putClusterName(tables)]],
   [2n, async () => []],
-  [3n, async (tables) => [await beginLog(tables)]],
+  [3n, async (tables) => [await createLog(tables)]],
 ])
 
 export interface FormatDeps {
@@ -37,16 +37,16 @@ export interface FormatDeps {
 }
 
 /** Throws if the store cannot be migrated to the current format. */
-export async function bringUpToFormat(deps: FormatDeps, migrations = MIGRATIONS): Promise<void> {
+export async function migrateFormat(deps: FormatDeps, migrations = MIGRATIONS): Promise<void> {
   const { tables, reader, writer, log } = deps
   const isNew = reader.number('format') === 0n && reader.number('revision') === 0n
-  if (isNew) return writer.write(await beginning(tables))
+  if (isNew) return writer.write(await initialMetadata(tables))
   for (;;) {
     const format = reader.number('format')
     if (format === FORMAT) return
     const migrate = migrations.get(format)
-    if (format > FORMAT || migrate === undefined) throw new Error(refusal(format))
-    await writer.write([...(await migrate(tables)), formatIs(tables, format + 1n)])
+    if (format > FORMAT || migrate === undefined) throw new Error(unsupportedFormatMessage(format))
+    await writer.write([...(await migrate(tables)), putFormat(tables, format + 1n)])
     log?.info({ from: format, to: format + 1n }, 'migrated the store format')
   }
 }
@@ -54,34 +54,34 @@ export async function bringUpToFormat(deps: FormatDeps, migrations = MIGRATIONS)
 /** For readers, which do not migrate: all formats have the same tables. Throws for one that is too new. */
 export function checkReadable(reader: LmdbReader): void {
   const format = reader.number('format')
-  if (format > FORMAT) throw new Error(refusal(format))
+  if (format > FORMAT) throw new Error(unsupportedFormatMessage(format))
 }
 
-export async function beginning(tables: Tables): Promise<readonly Put[]> {
-  return [formatIs(tables, FORMAT), nameOf(tables), await beginLog(tables)]
+export async function initialMetadata(tables: Tables): Promise<readonly Put[]> {
+  return [putFormat(tables, FORMAT), putClusterName(tables), await createLog(tables)]
 }
 
 /** Creates the empty log file before lmdb records its marker. */
-export async function beginLog({ folder, meta }: Tables): Promise<Put> {
+export async function createLog({ folder, meta }: Tables): Promise<Put> {
   await writeFile(logPath(folder), '', { mode: 0o600 })
-  await syncFolder(folder)
+  await syncDirectory(folder)
   const marker = randomBytes(MARKER_BYTES)
   return () => void meta.put('log', marker)
 }
 
-function refusal(format: bigint): string {
+function unsupportedFormatMessage(format: bigint): string {
   if (format > FORMAT) {
     return `the store was written by a newer Flotilla (format ${format}, this one knows up to ${FORMAT}): start the newer version, or restore a backup into an empty data directory`
   }
   return `the store has format ${format}, which this Flotilla (format ${FORMAT}) can no longer read: upgrade through an intermediate version first`
 }
 
-function formatIs({ meta }: Tables, format: bigint): Put {
+function putFormat({ meta }: Tables, format: bigint): Put {
   const value = encodeNumber(format)
   return () => void meta.put('format', value)
 }
 
-function nameOf({ meta }: Tables): Put {
+function putClusterName({ meta }: Tables): Put {
   const name = Buffer.from(randomUUID())
   return () => void meta.put('cluster', name)
 }

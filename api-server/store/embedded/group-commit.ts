@@ -23,7 +23,7 @@ const MAX_BATCH_BYTES = 8 * 1024 * 1024
 /** A safety limit, far above any server's request concurrency. */
 const MAX_WAITING = 100_000
 
-interface Waiting {
+interface QueuedWrite {
   readonly transaction: Transaction
   readonly resolve: (result: TransactionResult) => void
   readonly reject: (error: unknown) => void
@@ -38,7 +38,7 @@ function bytesOf({ operations }: Transaction): number {
 }
 
 /** Takes the next batch off the head of the queue: at least one, then as many as the bounds allow. */
-function takeBatch(queue: Waiting[]): Waiting[] {
+function takeBatch(queue: QueuedWrite[]): QueuedWrite[] {
   let bytes = 0
   let count = 0
   for (const { transaction } of queue) {
@@ -49,7 +49,7 @@ function takeBatch(queue: Waiting[]): Waiting[] {
   return queue.splice(0, count).filter(({ gone }) => !gone)
 }
 
-async function settle(batch: readonly Waiting[], commit: CommitBatch, isAlone: boolean): Promise<void> {
+async function commitBatch(batch: readonly QueuedWrite[], commit: CommitBatch, isAlone: boolean): Promise<void> {
   if (batch.length === 0) return
   try {
     const results = await commit(
@@ -64,17 +64,17 @@ async function settle(batch: readonly Waiting[], commit: CommitBatch, isAlone: b
 
 /** Queues the transaction; its promise settles with the batch, or as soon as `signal` aborts. */
 function enqueue(
-  queue: Waiting[],
+  queue: QueuedWrite[],
   transaction: Transaction,
   signal: AbortSignal | undefined,
 ): Promise<TransactionResult> {
   return new Promise((resolve, reject) => {
-    const waiting: Waiting = { transaction, resolve, reject, gone: false }
+    const waiting: QueuedWrite = { transaction, resolve, reject, gone: false }
     queue.push(signal === undefined ? waiting : abortable(waiting, signal))
   })
 }
 
-function abortable({ transaction, resolve, reject }: Waiting, signal: AbortSignal): Waiting {
+function abortable({ transaction, resolve, reject }: QueuedWrite, signal: AbortSignal): QueuedWrite {
   const giveUp = () => {
     waiting.gone = true
     reject(signal.reason)
@@ -85,13 +85,13 @@ function abortable({ transaction, resolve, reject }: Waiting, signal: AbortSigna
       signal.removeEventListener('abort', giveUp)
       settled(value)
     }
-  const waiting: Waiting = { transaction, resolve: answered(resolve), reject: answered(reject), gone: false }
+  const waiting: QueuedWrite = { transaction, resolve: answered(resolve), reject: answered(reject), gone: false }
   signal.addEventListener('abort', giveUp, { once: true })
   return waiting
 }
 
-export function groupCommit(commit: CommitBatch): GroupCommit {
-  const queue: Waiting[] = []
+export function createGroupCommit(commit: CommitBatch): GroupCommit {
+  const queue: QueuedWrite[] = []
   let running: Promise<void> | undefined
   let closed = false
 
@@ -109,7 +109,7 @@ export function groupCommit(commit: CommitBatch): GroupCommit {
       const batch = takeBatch(queue)
       const isAlone = batch.length === 1 && !isContended && !hasWritten
       isContended = batch.length > 1
-      await settle(batch, commit, isAlone)
+      await commitBatch(batch, commit, isAlone)
       hasWritten = true
       setImmediate(turnEnds)
     }

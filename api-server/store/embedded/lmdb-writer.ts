@@ -1,7 +1,7 @@
 /** Serializes atomic, synced commits to lmdb. After a failure, repairs the files before the next commit. */
 import { UnavailableError } from '../store.ts'
 import type { LmdbReader } from './reader.ts'
-import { refusalOf } from './refusal.ts'
+import { toWriteError } from './refusal.ts'
 import type { Tables } from './tables.ts'
 
 /** Adds to the open lmdb transaction. Must not throw, or a partial transaction would be committed. */
@@ -51,7 +51,7 @@ export class LmdbWriter {
       this.isUncertain = true
       const cause = await causeOf(error)
       await this.#recoverReads()
-      throw await refusalOf(cause, this.#tables.folder)
+      throw await toWriteError(cause, this.#tables.folder)
     }
   }
 
@@ -62,7 +62,7 @@ export class LmdbWriter {
     try {
       await this.#tables.cutUncommitted()
     } catch (error) {
-      throw await refusalOf(await causeOf(error), this.#tables.folder)
+      throw await toWriteError(await causeOf(error), this.#tables.folder)
     }
     this.isUncertain = false
   }

@@ -74,7 +74,7 @@ function decodeBatch(log: Buffer, at: number): Omit<Batch, 'precedingEnd'> | und
 }
 
 /** The intact batches, in file order. */
-export function batchesIn(log: Buffer, marker: Buffer): Batch[] {
+export function findBatches(log: Buffer, marker: Buffer): Batch[] {
   const batches: Batch[] = []
   let precedingEnd = 0
   for (let at = log.indexOf(marker); at >= 0; ) {
@@ -95,7 +95,7 @@ export interface Replay {
 
 /** Reads the transactions after revision `after`, up to the first gap. */
 export function readLog(log: Buffer, marker: Buffer, after: Revision): Replay {
-  const newer = batchesIn(log, marker).filter((batch) => batch.first + BigInt(batch.transactions.length) > after + 1n)
+  const newer = findBatches(log, marker).filter((batch) => batch.first + BigInt(batch.transactions.length) > after + 1n)
   newer.sort((one, other) => Number(one.first - other.first))
   const transactions: Records[] = []
   let lastEnd: number | undefined

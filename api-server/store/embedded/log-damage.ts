@@ -6,7 +6,7 @@
  * arbitrary bytes, so a sector is suspect only if it shows what normal operation never leaves behind.
  */
 import type { Revision } from '../store.ts'
-import { batchesIn, FIRST_RECORD_AT, FIRST_REVISION_AT, MARKER_BYTES, SECTOR_BYTES } from './log-batch.ts'
+import { FIRST_RECORD_AT, FIRST_REVISION_AT, findBatches, MARKER_BYTES, SECTOR_BYTES } from './log-batch.ts'
 
 export interface Expected {
   readonly marker: Buffer
@@ -18,7 +18,7 @@ export interface Expected {
 
 /** The offset of the first suspect sector, or undefined. */
 export function findBrokenBatch(log: Buffer, expected: Expected): number | undefined {
-  const ends = new Map(batchesIn(log, expected.marker).map(({ at, end }) => [at, end]))
+  const ends = new Map(findBatches(log, expected.marker).map(({ at, end }) => [at, end]))
   let used = log.length
   while (used > 0 && log[used - 1] === 0) used--
   for (let at = 0, followsBatch = false; at < used; at = ends.get(at) ?? at + SECTOR_BYTES) {

@@ -2,7 +2,7 @@
  * The WAL file. Every write is durable when it completes.
  *
  * Node's thread pool adds about a third to the latency of a fast disk, so a single writer writes inline. That blocks
- * the event loop, so it happens only when `DiskPace` allows it.
+ * the event loop, so it happens only when `InlineWritePolicy` allows it.
  */
 import { constants, write, writeSync } from 'node:fs'
 import { open } from 'node:fs/promises'
@@ -16,22 +16,22 @@ export interface LogFile {
 }
 
 const SMALL_BYTES = 4096
-const QUICK_MS = 1
-const ENOUGH_QUICK = 10
+const FAST_WRITE_MS = 1
+const MIN_FAST_WRITES = 10
 
 /**
  * Allows inline writes after enough fast writes. One slow inline write resets the count; a slow thread pool write does
  * not, because it may only have waited for a CPU.
  */
-export class DiskPace {
+export class InlineWritePolicy {
   #quickWrites = 0
 
   allowsOnTheSpot(bytes: number): boolean {
-    return bytes <= SMALL_BYTES && this.#quickWrites >= ENOUGH_QUICK
+    return bytes <= SMALL_BYTES && this.#quickWrites >= MIN_FAST_WRITES
   }
 
   took(ms: number, isInline: boolean): void {
-    if (ms < QUICK_MS) this.#quickWrites += 1
+    if (ms < FAST_WRITE_MS) this.#quickWrites += 1
     else if (isInline) this.#quickWrites = 0
   }
 }
@@ -39,7 +39,7 @@ export class DiskPace {
 /** Opens the file at `path`, creating it where there is none. */
 export async function openLogFile(path: string): Promise<LogFile> {
   const file = await open(path, constants.O_RDWR | constants.O_CREAT | constants.O_DSYNC, 0o600)
-  const pace = new DiskPace()
+  const pace = new InlineWritePolicy()
   const writeByThread = (bytes: Uint8Array, at: number): Promise<number> =>
     new Promise((resolve, reject) =>
       write(file.fd, bytes, 0, bytes.length, at, (error, written) => (error ? reject(error) : resolve(written))),

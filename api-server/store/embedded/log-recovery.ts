@@ -14,7 +14,7 @@ import { writeDurable } from '../../../lib/durable-file.ts'
 import { RESTORE_GAP } from '../snapshot/file.ts'
 import { putChanges } from './checkpoint.ts'
 import { removePage } from './compaction.ts'
-import { beginLog } from './format.ts'
+import { createLog } from './format.ts'
 import type { LmdbWriter } from './lmdb-writer.ts'
 import { type Records, readLog } from './log-batch.ts'
 import { findBrokenBatch } from './log-damage.ts'
@@ -54,7 +54,7 @@ export async function replayLog(deps: ReplayDeps): Promise<Loss | undefined> {
   pending.add(transactions.map((records, i) => changesOf(records, first + BigInt(i))))
   reader.revision += BigInt(transactions.length)
   if (source !== path) return { message: `the store's log ${path} was missing: the last writes may be lost` }
-  if (damagedAt !== undefined) throw new Error(refusal(path, damagedAt))
+  if (damagedAt !== undefined) throw new Error(corruptLogMessage(path, damagedAt))
   const at = findBrokenBatch(content, {
     marker: Buffer.from(marker),
     revision: reader.revision + 1n,
@@ -78,7 +78,7 @@ export async function recoverLog(deps: RecoveryDeps): Promise<void> {
   await skipLostRevisions(deps)
 }
 
-function refusal(path: string, at: number): string {
+function corruptLogMessage(path: string, at: number): string {
   return `the store's log ${path} is damaged at byte ${at}, and later writes cannot be trusted: restore a backup with --force, or continue without the last writes: mv ${path} ${path}.damaged, and start again`
 }
 
@@ -107,5 +107,5 @@ async function skipLostRevisions(deps: RecoveryDeps): Promise<void> {
   await lmdb.write([() => void tables.meta.put('revision', raised), () => void tables.meta.put('compacted', raised)])
   reader.revision = kept + RESTORE_GAP
   reader.compacted = reader.revision
-  await lmdb.write([await beginLog(tables)])
+  await lmdb.write([await createLog(tables)])
 }

@@ -21,7 +21,7 @@ function bootId(): string {
   return readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim()
 }
 
-function holds(owner: string): boolean {
+function isOwnerAlive(owner: string): boolean {
   const [pid = '', tick, boot] = owner.split(' ')
   return /^\d+$/.test(pid) && boot === bootId() && tick !== undefined && tick === startTick(pid)
 }
@@ -67,8 +67,8 @@ const held = new Set<string>()
 const self = () => `${process.pid} ${startTick(String(process.pid))} ${bootId()}`
 
 /** Throws an error that names the process if one holds the lock at `path`. Writes nothing. */
-export function refuseLiveOwner(path: string, owner = readOwner(path)): void {
-  if (owner !== undefined && holds(owner) && (owner !== self() || held.has(path)))
+export function rejectIfLocked(path: string, owner = readOwner(path)): void {
+  if (owner !== undefined && isOwnerAlive(owner) && (owner !== self() || held.has(path)))
     throw new Error(`the store is in use by process ${owner.split(' ')[0]} (lock file ${path})`)
 }
 
@@ -76,10 +76,10 @@ export function refuseLiveOwner(path: string, owner = readOwner(path)): void {
  * Takes the lock at `path`, or throws an error that names its owner. The returned release function never throws: on a
  * read-only disk the file remains, and the next owner detects that it is stale.
  */
-export function takeOwnership(path: string): () => void {
+export function acquireLock(path: string): () => void {
   while (!create(path, self())) {
     const owner = readOwner(path)
-    refuseLiveOwner(path, owner)
+    rejectIfLocked(path, owner)
     if (owner !== undefined) removeStale(path, owner)
   }
   held.add(path)

@@ -1,8 +1,8 @@
 /** Acknowledged changes that are in the WAL but not yet in lmdb. Reads check them first. The WAL's size bounds them. */
-import { rangeTest } from '../keys.ts'
+import { createRangeTest } from '../keys.ts'
 import type { Range, Revision } from '../store.ts'
 import type { Pointer } from './tables.ts'
-import type { Place } from './write-ahead-log.ts'
+import type { LogExtent } from './write-ahead-log.ts'
 
 export interface PendingChange {
   readonly type: 'put' | 'delete'
@@ -21,7 +21,7 @@ export class Pending {
   /** Total size of the records. */
   bytes = 0
   /** The newest batch's extent in the WAL. Undefined if nothing is pending, and for replayed changes. */
-  place: Place | undefined
+  place: LogExtent | undefined
 
   /** Revision of the oldest pending transaction. */
   get first(): Revision | undefined {
@@ -40,7 +40,7 @@ export class Pending {
     return this.#transactions.slice(0, count)
   }
 
-  add(transactions: readonly (readonly PendingChange[])[], place?: Place): void {
+  add(transactions: readonly (readonly PendingChange[])[], place?: LogExtent): void {
     this.place = place
     for (const changes of transactions) {
       this.#transactions.push(changes)
@@ -86,7 +86,7 @@ export class Pending {
   versions(range: Range): Map<string, Pointer | undefined> {
     const versions = new Map<string, Pointer | undefined>()
     if (this.#keys.size === 0) return versions
-    const wants = rangeTest(range)
+    const wants = createRangeTest(range)
     for (const { type, key, pointer } of this.#keys.values())
       if (wants(key)) versions.set(key, type === 'put' ? pointer : undefined)
     return versions

@@ -5,7 +5,7 @@
 import { setImmediate as turn } from 'node:timers/promises'
 import type { Transaction as ReadTransaction } from 'lmdb'
 import type { History } from '../follow.ts'
-import { compareKeys, keyFault, rangeTest } from '../keys.ts'
+import { compareKeys, createRangeTest, validateKey } from '../keys.ts'
 import { checkReadable, mergePast, type Undo } from '../past.ts'
 import {
   CompactedError,
@@ -31,7 +31,7 @@ import {
 
 export type MetaName = 'format' | 'revision' | 'compacted'
 
-interface Located extends LogRecord {
+interface LocatedRecord extends LogRecord {
   readonly modified: Revision
   readonly place: number
 }
@@ -43,15 +43,15 @@ const FIRST_KEY = '\0'
 const PAGE_RECORDS = 1_000
 
 /** lmdb reuses one buffer and overrides its `length`, so a value must be copied to outlive the next read. */
-function stable(bytes: Buffer | undefined): Buffer | undefined {
+function copyBuffer(bytes: Buffer | undefined): Buffer | undefined {
   return bytes && Buffer.from(bytes.subarray(0, bytes.length))
 }
 
-function locate({ type, key, value, created, before }: LogRecord, modified: Revision, place: number): Located {
+function locate({ type, key, value, created, before }: LogRecord, modified: Revision, place: number): LocatedRecord {
   return { type, key, value, created, before, modified, place }
 }
 
-function* presentOf(changes: readonly PendingChange[]): Generator<KeyValue> {
+function* putsOf(changes: readonly PendingChange[]): Generator<KeyValue> {
   for (const { type, key, pointer, record } of changes) if (type === 'put') yield keyValueOf(key, pointer, record)
 }
 
@@ -102,7 +102,7 @@ export class LmdbReader implements History {
   pointer(key: string): Pointer | undefined {
     const change = this.#pending.change(key)
     if (change !== undefined) return change.type === 'put' ? change.pointer : undefined
-    if (keyFault(key) !== undefined) return undefined
+    if (validateKey(key) !== undefined) return undefined
     const bytes = this.#tables.keys.getBinaryFast(key)
     return bytes && decodePointer(bytes)
   }
@@ -110,7 +110,7 @@ export class LmdbReader implements History {
   /** The version at `pointer`, which must not have been compacted. */
   load(key: string, pointer: Pointer): KeyValue {
     const pending = this.#pending.record(pointer)
-    return this.#keyValue(key, pointer, pending ?? stable(this.#tables.log.getBinaryFast(this.#address(pointer))))
+    return this.#keyValue(key, pointer, pending ?? copyBuffer(this.#tables.log.getBinaryFast(this.#address(pointer))))
   }
 
   current(key: string): KeyValue | undefined {
@@ -138,7 +138,7 @@ export class LmdbReader implements History {
   }
 
   listAt(range: Range, at: Revision, limit: number): Promise<ListResult> {
-    return this.#asOf(at, rangeTest(range), (undo) =>
+    return this.#asOf(at, createRangeTest(range), (undo) =>
       this.#listOf(mergePast(this.#present(range, limit + 1 + undo.size), undo), limit, at),
     )
   }
@@ -146,14 +146,14 @@ export class LmdbReader implements History {
   eventsAfter(after: Revision, range: Range): { events: Event[]; through: Revision } {
     if (after < this.compacted) throw new CompactedError(this.compacted)
     const { records, through } = this.records(after, this.revision)
-    const wants = rangeTest(range)
+    const wants = createRangeTest(range)
     const events = records.filter(({ key }) => wants(key)).map((record) => this.#eventOf(record))
     return { events, through }
   }
 
   /** One page of whole transactions after `after`; `through` is the last revision that was read completely. */
-  records(after: Revision, until: Revision): { records: Located[]; through: Revision } {
-    const records: Located[] = []
+  records(after: Revision, until: Revision): { records: LocatedRecord[]; through: Revision } {
+    const records: LocatedRecord[] = []
     if (after >= until) return { records, through: after }
     const isFull = (next: Revision) => records.length >= PAGE_RECORDS && records.at(-1)?.modified !== next
     const pageOf = () => ({ records, through: records.at(-1)?.modified ?? after })
@@ -207,12 +207,12 @@ export class LmdbReader implements History {
       for (const { key, value } of this.#tables.keys.getRange({ start: FIRST_KEY, transaction })) {
         const from = next
         while (next < newer.length && compareKeys(newer[next]?.key ?? '', key) <= 0) next += 1
-        yield* presentOf(newer.slice(from, next))
+        yield* putsOf(newer.slice(from, next))
         if (newer[next - 1]?.key === key) continue
         const pointer = decodePointer(value)
         yield this.#keyValue(key, pointer, this.#tables.log.get(this.#address(pointer), { transaction }))
       }
-      yield* presentOf(newer.slice(next))
+      yield* putsOf(newer.slice(next))
     } finally {
       release()
     }
@@ -268,7 +268,7 @@ export class LmdbReader implements History {
     }
   }
 
-  #eventOf({ type, key, value, created, modified, before }: Located): Event {
+  #eventOf({ type, key, value, created, modified, before }: LocatedRecord): Event {
     return { type, kv: { key, value, created, modified }, previous: before && this.load(key, before) }
   }
 }

@@ -15,7 +15,7 @@ async function isFull(cause: Error, folder: string): Promise<boolean> {
 }
 
 /** `isUndone`: it is certain that nothing was written. */
-export async function refusalOf(cause: Error, folder: string, isUndone = true): Promise<UnavailableError> {
+export async function toWriteError(cause: Error, folder: string, isUndone = true): Promise<UnavailableError> {
   const reason = (await isFull(cause, folder))
     ? 'the disk of the store is full'
     : `the store cannot write to its disk (${cause.message})`

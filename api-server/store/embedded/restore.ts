@@ -2,25 +2,25 @@
  * Restores a backup into an embedded store. The backup is verified first; then the files are built in a staging
  * directory and renamed into place. The store cannot be opened meanwhile, and an interrupted restore can be rerun.
  *
- * Keys keep their relative order but get revisions above `floorAfter`. Older revisions count as compacted, so clients
+ * Keys keep their relative order but get revisions above `restoreRevisionFloor`. Older revisions count as compacted, so clients
  * that hold one relist.
  */
 import { existsSync, mkdirSync, renameSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { syncFolder } from '../../../lib/durable-file.ts'
+import { syncDirectory } from '../../../lib/durable-file.ts'
 import {
-  floorAfter,
   type RestoreOptions,
   readSnapshot,
+  restoreRevisionFloor,
   type SnapshotSummary,
-  type Verified,
+  type VerifiedSnapshot,
   verifySnapshot,
 } from '../snapshot/file.ts'
 import type { KeyValue, Revision } from '../store.ts'
-import { restoringFolder, storeFolder } from './embedded.ts'
-import { beginning } from './format.ts'
-import { takeOwnership } from './owner-lock.ts'
+import { restoringDirectory, storeDirectory } from './embedded.ts'
+import { initialMetadata } from './format.ts'
+import { acquireLock } from './owner-lock.ts'
 import { Pending } from './pending.ts'
 import { LmdbReader } from './reader.ts'
 import { addressOf, encodeNumber, encodePointer, encodeRecord, openTables, type Tables } from './tables.ts'
@@ -29,7 +29,7 @@ import { LOG_REVISIONS } from './write-ahead-log.ts'
 const BATCH_KEYS = 1_000
 
 /** Writes keys into empty tables, adding `raise` to their revisions. Keys of one revision get distinct indexes. */
-function keyWriter({ root, keys, log }: Tables, raise: Revision, onBatch: (keys: number) => void) {
+function createKeyWriter({ root, keys, log }: Tables, raise: Revision, onBatch: (keys: number) => void) {
   const places = new Map<Revision, number>()
   let puts: (() => void)[] = []
 
@@ -72,14 +72,14 @@ interface Plan {
 
 async function fill(tables: Tables, { file, raise, revision, options }: Plan, keys: number): Promise<void> {
   let written = 0
-  const writer = keyWriter(tables, raise, (count) => {
+  const writer = createKeyWriter(tables, raise, (count) => {
     written += count
     options.onProgress?.({ written, keys })
   })
   await readSnapshot(file, { onItem: (item) => writer.put(options.change?.(item) ?? item) }, options)
   await writer.flush()
   const newest = encodeNumber(revision)
-  const puts = await beginning(tables)
+  const puts = await initialMetadata(tables)
   await tables.root.batch(() => {
     for (const put of puts) put()
     void tables.meta.put('revision', newest)
@@ -100,9 +100,9 @@ export async function restoreSnapshot(
 ): Promise<SnapshotSummary> {
   const verified = options.verified ?? (await verifySnapshot(file, options))
   mkdirSync(dataDir, { recursive: true, mode: 0o700 })
-  const release = takeOwnership(join(dataDir, 'restore.owner'))
+  const release = acquireLock(join(dataDir, 'restore.owner'))
   try {
-    return await whileNobodyHasIt(dataDir, options, async (earlier) => {
+    return await withStoreLock(dataDir, options, async (earlier) => {
       const plan = planOf(file, verified, earlier ?? 0n, options)
       await replace(dataDir, plan, verified, earlier !== undefined)
       return { revision: plan.revision, keys: verified.keys }
@@ -113,19 +113,19 @@ export async function restoreSnapshot(
 }
 
 /** Runs `work` with the newest revision of the store that it replaces, undefined where there is none. */
-async function whileNobodyHasIt<T>(
+async function withStoreLock<T>(
   dataDir: string,
   { force = false }: RestoreOptions,
   work: (earlier: Revision | undefined) => Promise<T>,
 ): Promise<T> {
-  const folder = storeFolder(dataDir)
+  const folder = storeDirectory(dataDir)
   if (!existsSync(folder)) return work(undefined)
   if (!force)
     throw new Error(`${dataDir} already holds a store: restore into another --data-dir, or use --force to replace it`)
-  const release = takeOwnership(join(folder, 'owner'))
+  const release = acquireLock(join(folder, 'owner'))
   try {
     // // On success the lock file is removed with the old store.
-    return await work((await newestOf(folder)) + LOG_REVISIONS)
+    return await work((await readNewestRevision(folder)) + LOG_REVISIONS)
   } catch (error) {
     release()
     throw error
@@ -133,7 +133,7 @@ async function whileNobodyHasIt<T>(
 }
 
 /** The newest revision in lmdb. */
-async function newestOf(folder: string): Promise<Revision> {
+async function readNewestRevision(folder: string): Promise<Revision> {
   const tables = openTables(folder)
   try {
     return new LmdbReader(tables, new Pending()).revision
@@ -142,8 +142,8 @@ async function newestOf(folder: string): Promise<Revision> {
   }
 }
 
-function planOf(file: string, verified: Verified, earlier: Revision, options: RestoreOptions): Plan {
-  const floor = floorAfter(verified, options.nowMs ?? Date.now())
+function planOf(file: string, verified: VerifiedSnapshot, earlier: Revision, options: RestoreOptions): Plan {
+  const floor = restoreRevisionFloor(verified, options.nowMs ?? Date.now())
   const raise = (floor > earlier ? floor : earlier) + 1n - verified.oldest
   return { file, raise, revision: verified.revision + raise, options }
 }
@@ -151,11 +151,11 @@ function planOf(file: string, verified: Verified, earlier: Revision, options: Re
 async function replace(
   dataDir: string,
   plan: Plan,
-  { keys, storedFiles }: Verified,
+  { keys, storedFiles }: VerifiedSnapshot,
   isReplacing: boolean,
 ): Promise<void> {
-  const folder = storeFolder(dataDir)
-  const aside = restoringFolder(dataDir)
+  const folder = storeDirectory(dataDir)
+  const aside = restoringDirectory(dataDir)
   const replaced = `${folder}.replaced`
   await rm(aside, { recursive: true, force: true })
   await rm(replaced, { recursive: true, force: true })
@@ -169,7 +169,7 @@ async function replace(
     throw error
   }
   renameSync(aside, folder)
-  await syncFolder(dataDir)
+  await syncDirectory(dataDir)
   await rm(replaced, { recursive: true, force: true })
 }
 
@@ -180,7 +180,7 @@ async function build(folder: string, plan: Plan, keys: number): Promise<void> {
   } finally {
     await tables.root.close()
   }
-  if ((await newestOf(folder)) !== plan.revision)
+  if ((await readNewestRevision(folder)) !== plan.revision)
     throw new Error(`${folder} failed verification after the restore: check the disk`)
-  await syncFolder(folder)
+  await syncDirectory(folder)
 }

@@ -106,11 +106,11 @@ export function openTables(folder: string, mapSizeBytes = DEFAULT_MAP_BYTES, { r
       await opened.root.close()
       opened = openFiles(folder, mapSizeBytes, readOnly)
     },
-    cutUncommitted: () => cutUncommitted(join(folder, 'data.mdb'), opened.root),
+    cutUncommitted: () => truncateUncommitted(join(folder, 'data.mdb'), opened.root),
   }
 }
 
-async function cutUncommitted(path: string, root: RootDatabase<Buffer, Uint8Array>): Promise<void> {
+async function truncateUncommitted(path: string, root: RootDatabase<Buffer, Uint8Array>): Promise<void> {
   const { lastPageNumber, root: tree } = root.getStats() as Stats
   const committedBytes = (lastPageNumber + 1) * tree.pageSize
   const file = await openFile(path, 'r+')
@@ -195,14 +195,14 @@ export function decodePointer(bytes: Buffer): Pointer {
   return readPointer(bytes, 0)
 }
 
-const NOWHERE: Pointer = { modified: 0n, place: 0, created: 0n }
+const NULL_POINTER: Pointer = { modified: 0n, place: 0, created: 0n }
 
 export function encodeRecord({ type, key, value, created, before }: Change<Pointer>): Buffer {
   const keyBytes = Buffer.byteLength(key)
   const bytes = Buffer.allocUnsafe(RECORD_HEAD_BYTES + keyBytes + value.byteLength)
   bytes[0] = type === 'put' ? PUT : DELETE
   bytes.writeBigUInt64BE(created, 1)
-  writePointer(bytes, 9, before ?? NOWHERE)
+  writePointer(bytes, 9, before ?? NULL_POINTER)
   bytes.writeUInt16BE(keyBytes, RECORD_HEAD_BYTES - 2)
   bytes.write(key, RECORD_HEAD_BYTES)
   bytes.set(value, RECORD_HEAD_BYTES + keyBytes)

@@ -30,7 +30,7 @@ export class AppendError extends Error {
 }
 
 /** The byte range of one batch, or of several adjacent ones. */
-export interface Place {
+export interface LogExtent {
   readonly from: number
   readonly to: number
 }
@@ -42,7 +42,7 @@ export class WriteAheadLog {
   /** Allocated size of the file. */
   #grown = 0
   /** Extents of the batches that are not checkpointed yet, oldest first. */
-  #needed: Place[] = []
+  #needed: LogExtent[] = []
   /** The file must be truncated first: it holds an earlier process's data, or a write with an unknown outcome. */
   #isLeftover = true
 
@@ -62,7 +62,7 @@ export class WriteAheadLog {
   }
 
   /** Resolves once the batch is on the disk; throws `AppendError`. One at a time. */
-  async append(batch: Buffer, { isAlone = false } = {}): Promise<Place> {
+  async append(batch: Buffer, { isAlone = false } = {}): Promise<LogExtent> {
     const from = this.#startFor(batch.length)
     if (from === undefined) throw new Error('the log has no room')
     const place = { from, to: from + batch.length }
@@ -77,7 +77,7 @@ export class WriteAheadLog {
   }
 
   /** Frees the batches up to and including `last`, which must not be freed yet, once lmdb has synced them. */
-  async release(last: Place | undefined): Promise<void> {
+  async release(last: LogExtent | undefined): Promise<void> {
     if (last !== undefined) this.#forget(last)
     if (this.#needed.length > 0 || !this.#isLeftover) return
     await this.#file.truncate(0)
@@ -105,19 +105,19 @@ export class WriteAheadLog {
     return Math.min(this.#grown, ...this.#needed.map(({ from }) => from).filter((from) => from >= start))
   }
 
-  #need(place: Place): void {
+  #need(place: LogExtent): void {
     const newest = this.#needed.at(-1)
     if (newest?.to === place.from) this.#needed[this.#needed.length - 1] = { from: newest.from, to: place.to }
     else this.#needed.push(place)
   }
 
-  #forget(last: Place): void {
+  #forget(last: LogExtent): void {
     const at = this.#needed.findIndex(({ from, to }) => from <= last.from && last.to <= to)
     const rest = { from: last.to, to: this.#needed[at]?.to ?? last.to }
     this.#needed = [...(rest.from < rest.to ? [rest] : []), ...this.#needed.slice(at + 1)]
   }
 
-  async #write(batch: Buffer, { from, to }: Place, isAlone: boolean): Promise<void> {
+  async #write(batch: Buffer, { from, to }: LogExtent, isAlone: boolean): Promise<void> {
     if (to <= this.#grown) return this.#file.write(batch, from, { isAlone })
     const grown = roundUp(to, STEP_BYTES)
     await this.#file.write(Buffer.concat([batch], grown - from), from)

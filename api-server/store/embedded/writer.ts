@@ -9,9 +9,9 @@ import type { Checkpoint } from './checkpoint.ts'
 import type { LmdbWriter } from './lmdb-writer.ts'
 import type { Pending, PendingChange } from './pending.ts'
 import type { LmdbReader } from './reader.ts'
-import { refusalOf } from './refusal.ts'
+import { toWriteError } from './refusal.ts'
 import { encodeRecord, keyValueOf, type Pointer, type Tables } from './tables.ts'
-import { AppendError, type Place, type WriteAheadLog } from './write-ahead-log.ts'
+import { AppendError, type LogExtent, type WriteAheadLog } from './write-ahead-log.ts'
 
 export interface WriterDeps {
   readonly tables: Tables
@@ -92,7 +92,7 @@ export class Writer {
     this.#publish(published)
   }
 
-  async #append(first: Revision, { transactions, isAlone }: Batch): Promise<Place> {
+  async #append(first: Revision, { transactions, isAlone }: Batch): Promise<LogExtent> {
     const { tables, wal, checkpoint } = this.#deps
     const records = transactions.map((changes) => changes.map(({ record }) => record))
     const bytes = wal.encode(first, records)
@@ -101,7 +101,7 @@ export class Writer {
       return await wal.append(bytes, { isAlone: isAlone && !checkpoint.isRunning })
     } catch (error) {
       if (!(error instanceof AppendError)) throw error
-      throw await refusalOf(error, tables.folder, error.isUndone)
+      throw await toWriteError(error, tables.folder, error.isUndone)
     }
   }
 

@@ -3,10 +3,10 @@
  * alarms.
  */
 import { UnavailableError } from '../store.ts'
-import { type EtcdTls, endpointAt } from './endpoint.ts'
+import { createEndpoint, type EtcdTls } from './endpoint.ts'
 import { Endpoints } from './endpoints.ts'
 import { isCompacted } from './errors.ts'
-import type { Answer, Member, MemberAnswer, StatusAnswer } from './messages.ts'
+import type { EtcdResponse, Member, MemberResponse, StatusResponse } from './messages.ts'
 
 export type { Member } from './messages.ts'
 
@@ -50,43 +50,45 @@ const ALARMS = { NOSPACE: 1, CORRUPT: 2 } as const
 const GET = 0
 const DEACTIVATE = 2
 
-interface AlarmAnswer extends Answer {
+interface AlarmResponse extends EtcdResponse {
   readonly alarms: readonly { readonly memberID: string; readonly alarm: number }[]
 }
 
 /** Connects lazily to the first reachable URL. */
-export function etcdCluster(urls: readonly string[], tls: EtcdTls): EtcdCluster {
+export function createClusterClient(urls: readonly string[], tls: EtcdTls): EtcdCluster {
   const endpoints = new Endpoints({ urls, tls, timeouts: TIMEOUTS })
   const change = async (method: `Cluster.${string}`, request: object, signal?: AbortSignal): Promise<void> => {
     await endpoints.call(method, request, { repeatable: false, writes: true, signal })
   }
   return {
-    members: (signal) => membersOf(endpoints, urls, tls, signal),
+    members: (signal) => listMembers(endpoints, urls, tls, signal),
     addLearner: (peerUrl, signal) => change('Cluster.MemberAdd', { peerURLs: [peerUrl], isLearner: true }, signal),
     promote: (id, signal) => change('Cluster.MemberPromote', { ID: id }, signal),
     remove: (id, signal) => change('Cluster.MemberRemove', { ID: id }, signal),
-    alarms: (signal) => alarmsOf(endpoints, signal),
+    alarms: (signal) => listAlarms(endpoints, signal),
     disarm: async ({ memberId, what }, signal) => {
       const request = { action: DEACTIVATE, memberID: memberId, alarm: ALARMS[what] }
       await endpoints.call('Maintenance.Alarm', request, { repeatable: true, signal })
     },
-    state: (url, timeoutMs, signal) => stateOf(url, tls, timeoutMs, signal),
+    state: (url, timeoutMs, signal) => readMemberState(url, tls, timeoutMs, signal),
     compact: async (url, revision, timeoutMs, signal) => {
       const request = { revision, physical: true }
       const unlessGone = (error: unknown) => {
         if (!isCompacted(error)) throw error
       }
-      await at(url, tls, (endpoint) => endpoint.call('KV.Compact', request, { timeoutMs, signal }).catch(unlessGone))
+      await callMember(url, tls, (endpoint) =>
+        endpoint.call('KV.Compact', request, { timeoutMs, signal }).catch(unlessGone),
+      )
     },
     defragment: async (url, timeoutMs, signal) => {
-      await at(url, tls, (endpoint) => endpoint.call('Maintenance.Defragment', {}, { timeoutMs, signal }))
+      await callMember(url, tls, (endpoint) => endpoint.call('Maintenance.Defragment', {}, { timeoutMs, signal }))
     },
     close: () => endpoints.close(),
   }
 }
 
 /** Without a quorum, falls back to any member's local list, so that unreachable members can still be reported. */
-async function membersOf(
+async function listMembers(
   endpoints: Endpoints,
   urls: readonly string[],
   tls: EtcdTls,
@@ -94,10 +96,10 @@ async function membersOf(
 ): Promise<readonly Member[]> {
   const list: 'Cluster.MemberList' = 'Cluster.MemberList'
   try {
-    return (await endpoints.call<MemberAnswer>(list, {}, { repeatable: true, signal })).members
+    return (await endpoints.call<MemberResponse>(list, {}, { repeatable: true, signal })).members
   } catch (error) {
     const limits = { timeoutMs: TIMEOUTS.attemptMs, signal, leaderless: true }
-    const told = urls.map((url) => at(url, tls, (endpoint) => endpoint.call<MemberAnswer>(list, {}, limits)))
+    const told = urls.map((url) => callMember(url, tls, (endpoint) => endpoint.call<MemberResponse>(list, {}, limits)))
     const { members } = await Promise.any(told).catch(() => {
       throw error
     })
@@ -105,18 +107,23 @@ async function membersOf(
   }
 }
 
-async function alarmsOf(endpoints: Endpoints, signal: AbortSignal | undefined): Promise<Alarm[]> {
+async function listAlarms(endpoints: Endpoints, signal: AbortSignal | undefined): Promise<Alarm[]> {
   const request = { action: GET, memberID: '0', alarm: 0 }
-  const { alarms } = await endpoints.call<AlarmAnswer>('Maintenance.Alarm', request, { repeatable: true, signal })
+  const { alarms } = await endpoints.call<AlarmResponse>('Maintenance.Alarm', request, { repeatable: true, signal })
   return alarms.flatMap(({ memberID: memberId, alarm }): Alarm[] => {
     if (alarm === ALARMS.NOSPACE) return [{ memberId, what: 'NOSPACE' }]
     return alarm === ALARMS.CORRUPT ? [{ memberId, what: 'CORRUPT' }] : []
   })
 }
 
-async function stateOf(url: string, tls: EtcdTls, timeoutMs: number, signal?: AbortSignal): Promise<MemberState> {
-  const answer = await at(url, tls, (endpoint) =>
-    endpoint.call<StatusAnswer>('Maintenance.Status', {}, { timeoutMs, signal, leaderless: true }),
+async function readMemberState(
+  url: string,
+  tls: EtcdTls,
+  timeoutMs: number,
+  signal?: AbortSignal,
+): Promise<MemberState> {
+  const answer = await callMember(url, tls, (endpoint) =>
+    endpoint.call<StatusResponse>('Maintenance.Status', {}, { timeoutMs, signal, leaderless: true }),
   )
   const { header, version, dbSize, dbSizeInUse, leader } = answer
   return {
@@ -129,12 +136,12 @@ async function stateOf(url: string, tls: EtcdTls, timeoutMs: number, signal?: Ab
 }
 
 /** Calls one member over a dedicated connection. */
-async function at<T>(
+async function callMember<T>(
   url: string,
   tls: EtcdTls,
-  use: (endpoint: ReturnType<typeof endpointAt>) => Promise<T>,
+  use: (endpoint: ReturnType<typeof createEndpoint>) => Promise<T>,
 ): Promise<T> {
-  const endpoint = endpointAt(url, tls)
+  const endpoint = createEndpoint(url, tls)
   try {
     return await use(endpoint)
   } catch (cause) {

@@ -15,12 +15,12 @@ import type { CallOptions, Revision } from '../store.ts'
 import type { Endpoints } from './endpoints.ts'
 import { isCompacted } from './errors.ts'
 import type { Head } from './layout.ts'
-import type { StatusAnswer } from './messages.ts'
-import type { Opened } from './meta.ts'
+import type { StatusResponse } from './messages.ts'
+import type { StoreMetadata } from './meta.ts'
 
 export interface CompactionDeps {
   readonly endpoints: Endpoints
-  readonly opened: Opened
+  readonly opened: StoreMetadata
   readonly policy: HistoryPolicy
   /** etcd's space quota. */
   readonly quotaBytes: number
@@ -92,7 +92,7 @@ export class Compaction {
   /** Returns false if etcd is unreachable; the next round checks again. */
   async #isHalfFull(): Promise<boolean> {
     const { endpoints, quotaBytes } = this.#deps
-    return endpoints.call<StatusAnswer>('Maintenance.Status', {}, { repeatable: true }).then(
+    return endpoints.call<StatusResponse>('Maintenance.Status', {}, { repeatable: true }).then(
       ({ dbSizeInUse }) => Number(dbSizeInUse) > quotaBytes / 2,
       () => false,
     )

@@ -8,7 +8,7 @@ import {
   Metadata,
   type ServiceError,
 } from '@grpc/grpc-js'
-import type { Answer, WatchAnswer } from './messages.ts'
+import type { EtcdResponse, WatchResponse } from './messages.ts'
 import { methodOf } from './protocol.ts'
 
 export interface EtcdTls {
@@ -37,7 +37,7 @@ export interface Endpoint {
   /** Whether a call would be sent at once. */
   readonly connected: boolean
   /** Rejects with grpc-js' ServiceError, or with the signal's reason. */
-  call<T extends Answer>(
+  call<T extends EtcdResponse>(
     method: `${'KV' | 'Cluster' | 'Maintenance'}.${string}`,
     request: object,
     limits: CallLimits,
@@ -46,7 +46,7 @@ export interface Endpoint {
    * Each watch has its own connection, so that unread or large responses do not block other calls. `close` closes the
    * stream and the connection.
    */
-  watch(): { readonly stream: ClientDuplexStream<object, WatchAnswer>; close(): void }
+  watch(): { readonly stream: ClientDuplexStream<object, WatchResponse>; close(): void }
   close(): void
 }
 
@@ -88,14 +88,17 @@ function addressOf(url: string): { readonly address: string; readonly secure: bo
 function credentialsOf(secure: boolean, tls: EtcdTls) {
   if (!secure) return credentials.createInsecure()
   if (tls.follow !== undefined) {
-    const provider = providerOf(tls, tls.follow)
+    const provider = createCertificateProvider(tls, tls.follow)
     return experimental.createCertificateProviderChannelCredentials(provider, provider)
   }
   const pem = (part: Uint8Array | undefined) => (part === undefined ? null : Buffer.from(part))
   return credentials.createSsl(pem(tls.ca), pem(tls.key), pem(tls.certificate))
 }
 
-function providerOf(tls: EtcdTls, follow: NonNullable<EtcdTls['follow']>): experimental.CertificateProvider {
+function createCertificateProvider(
+  tls: EtcdTls,
+  follow: NonNullable<EtcdTls['follow']>,
+): experimental.CertificateProvider {
   const ends = new Map<object, () => void>()
   const pem = (part: Uint8Array = new Uint8Array()) => Buffer.from(part)
   const add = <T>(listener: (update: T) => void, latest: () => T): void => {
@@ -120,7 +123,7 @@ function channelOf(secure: boolean, { serverName }: EtcdTls) {
   return secure && serverName !== undefined ? { ...CHANNEL, 'grpc.ssl_target_name_override': serverName } : CHANNEL
 }
 
-export function endpointAt(url: string, tls: EtcdTls): Endpoint {
+export function createEndpoint(url: string, tls: EtcdTls): Endpoint {
   const { address, secure } = addressOf(url)
   const [trusted, channel] = [credentialsOf(secure, tls), channelOf(secure, tls)]
   const client = new Client(address, trusted, channel)
@@ -133,7 +136,7 @@ export function endpointAt(url: string, tls: EtcdTls): Endpoint {
     watch() {
       const { path, requestSerialize, responseDeserialize } = methodOf('Watch.Watch')
       const own = new Client(address, trusted, channel)
-      const answerOf = responseDeserialize as (bytes: Buffer) => WatchAnswer
+      const answerOf = responseDeserialize as (bytes: Buffer) => WatchResponse
       const stream = own.makeBidiStreamRequest(path, requestSerialize, answerOf, requireLeader())
       return {
         stream,
@@ -160,7 +163,7 @@ function withoutStack<T>(start: () => T): T {
   }
 }
 
-function unary<T extends Answer>(
+function unary<T extends EtcdResponse>(
   client: Client,
   method: Parameters<typeof methodOf>[0],
   request: object,

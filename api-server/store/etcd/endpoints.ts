@@ -9,9 +9,9 @@ import type { ServiceError } from '@grpc/grpc-js'
 import type { Logger } from 'pino'
 import { scaledTimeout } from '../../../lib/timeouts.ts'
 import { UnavailableError, UnknownOutcomeError } from '../store.ts'
-import { type Endpoint, type EtcdTls, endpointAt } from './endpoint.ts'
-import { type Fate, fateOf, isCompacted, isFuture, refusalOf } from './errors.ts'
-import type { Answer, StatusAnswer } from './messages.ts'
+import { createEndpoint, type Endpoint, type EtcdTls } from './endpoint.ts'
+import { classifyError, type ErrorOutcome, isCompacted, isFuture, toStoreError } from './errors.ts'
+import type { EtcdResponse, StatusResponse } from './messages.ts'
 
 export interface Timeouts {
   /** One try at one member. */
@@ -39,7 +39,7 @@ export interface CallOptions {
 
 type Method = Parameters<Endpoint['call']>[0]
 
-const PAUSE_MS = 50
+const RETRY_MS = 50
 
 export class Endpoints {
   readonly timeouts: Timeouts
@@ -59,7 +59,7 @@ export class Endpoints {
   constructor({ urls, tls = {}, timeouts = DEFAULT_TIMEOUTS, log }: EndpointsOptions) {
     if (urls.length === 0) throw new Error('no etcd endpoint was given')
     this.#tls = tls
-    this.#all = urls.map((url) => endpointAt(url, tls))
+    this.#all = urls.map((url) => createEndpoint(url, tls))
     this.timeouts = { attemptMs: scaledTimeout(timeouts.attemptMs), callMs: scaledTimeout(timeouts.callMs) }
     this.#log = log
   }
@@ -80,7 +80,7 @@ export class Endpoints {
     const { current } = this
     const known = new Map(this.#all.map((each) => [each.url, each]))
     const gone = this.#all.filter(({ url }) => !urls.includes(url))
-    this.#all = urls.map((url) => known.get(url) ?? endpointAt(url, this.#tls))
+    this.#all = urls.map((url) => known.get(url) ?? createEndpoint(url, this.#tls))
     this.#at = Math.max(0, this.#all.indexOf(current))
     for (const endpoint of gone) {
       this.#faults.delete(endpoint)
@@ -104,7 +104,7 @@ export class Endpoints {
   }
 
   /** Throws UnavailableError where an answer comes from another cluster than the first one did. */
-  check(endpoint: Endpoint, { header }: Answer): void {
+  check(endpoint: Endpoint, { header }: EtcdResponse): void {
     const id = header?.cluster_id
     if (id === undefined || id === '0') return
     this.#clusterId ??= id
@@ -120,22 +120,22 @@ export class Endpoints {
    * Rejects with `UnavailableError` (`UnknownOutcomeError` or `NoSpaceError` where it may have been done),
    * `InvalidTransactionError`, the signal's reason, or grpc-js' own error for a revision that is compacted or in the future.
    */
-  async call<T extends Answer>(method: Method, request: object, options: CallOptions): Promise<T> {
+  async call<T extends EtcdResponse>(method: Method, request: object, options: CallOptions): Promise<T> {
     const { signal, writes } = options
     let sent = false
     const deadlineMs = performance.now() + this.timeouts.callMs
     for (let tries = 1; ; tries++) {
-      if (this.#closed) throw inDoubt(new UnavailableError('the store is closed'), sent && writes)
+      if (this.#closed) throw asUnknownOutcome(new UnavailableError('the store is closed'), sent && writes)
       signal?.throwIfAborted()
       const endpoint = this.current
       const timeoutMs = Math.min(this.timeouts.attemptMs, deadlineMs - performance.now())
-      if (timeoutMs <= 0) throw inDoubt(new UnavailableError(this.#unreachableMessage()), sent && writes)
+      if (timeoutMs <= 0) throw asUnknownOutcome(new UnavailableError(this.#unreachableMessage()), sent && writes)
       try {
         return await this.#attempt<T>(endpoint, method, request, { timeoutMs, signal })
       } catch (error) {
         sent = this.#classifyFailure(endpoint, error, options, sent) === 'unknown' || sent
       }
-      if (tries % this.#all.length === 0) await delay(PAUSE_MS)
+      if (tries % this.#all.length === 0) await delay(RETRY_MS)
     }
   }
 
@@ -144,7 +144,7 @@ export class Endpoints {
     for (const endpoint of this.#all) endpoint.close()
   }
 
-  async #attempt<T extends Answer>(
+  async #attempt<T extends EtcdResponse>(
     endpoint: Endpoint,
     method: Method,
     request: object,
@@ -162,16 +162,16 @@ export class Endpoints {
     error: unknown,
     { repeatable, writes, signal }: CallOptions,
     sent: boolean,
-  ): Fate {
+  ): ErrorOutcome {
     if (signal?.aborted || isCompacted(error) || isFuture(error)) throw error
-    if (error instanceof UnavailableError) throw inDoubt(error, sent && writes)
+    if (error instanceof UnavailableError) throw asUnknownOutcome(error, sent && writes)
     const failure = error as ServiceError
     if (failure.code === undefined) throw error
-    const fate = (failure as { fate?: Fate }).fate ?? fateOf(failure)
-    if (fate === 'refused' || fate === 'decided') throw inDoubt(refusalOf(failure), sent && writes)
+    const fate = (failure as { fate?: ErrorOutcome }).fate ?? classifyError(failure)
+    if (fate === 'refused' || fate === 'decided') throw asUnknownOutcome(toStoreError(failure), sent && writes)
     this.leave(endpoint, failure.details)
     if (fate === 'unknown' && !repeatable)
-      throw inDoubt(new UnavailableError(`${endpoint.url} is not responding: ${failure.details}`), writes)
+      throw asUnknownOutcome(new UnavailableError(`${endpoint.url} is not responding: ${failure.details}`), writes)
     return fate
   }
 
@@ -179,29 +179,31 @@ export class Endpoints {
   async #connect(endpoint: Endpoint): Promise<void> {
     let probe = this.#probes.get(endpoint)
     if (probe === undefined) {
-      probe = endpoint.call<StatusAnswer>('Maintenance.Status', {}, { timeoutMs: this.timeouts.attemptMs })
+      probe = endpoint.call<StatusResponse>('Maintenance.Status', {}, { timeoutMs: this.timeouts.attemptMs })
       this.#probes.set(endpoint, probe)
       probe.catch(() => undefined).finally(() => this.#probes.delete(endpoint))
     }
     await probe.catch((error: ServiceError) => {
       // // A rejection proves that the member is reachable.
-      if (fateOf(error) !== 'refused') throw Object.assign(error, { fate: 'not tried' })
+      if (classifyError(error) !== 'refused') throw Object.assign(error, { fate: 'not tried' })
     })
   }
 
   #unreachableMessage(): string {
-    const faults = this.#all.map((each) => `${each.url} (${shortened(this.#faults.get(each) ?? 'no answer')})`)
+    const faults = this.#all.map(
+      (each) => `${each.url} (${extractConnectError(this.#faults.get(each) ?? 'no answer')})`,
+    )
     return `no etcd endpoint is reachable: ${faults.join(', ')}`
   }
 }
 
 /** Converts `error` to an unknown outcome if an earlier attempt may have been committed. */
-function inDoubt(error: Error, doubt: boolean | undefined): Error {
+function asUnknownOutcome(error: Error, doubt: boolean | undefined): Error {
   return doubt ? new UnknownOutcomeError(error.message) : error
 }
 
 /** Extracts the cause from grpc-js' "No connection established. Last error: … Resolution note: ". */
-function shortened(details: string): string {
+function extractConnectError(details: string): string {
   // bounded input: a message of grpc-js
   return /Last error: (?:Error: )?(.*?)\.? Resolution note/s.exec(details)?.[1] ?? details
 }

@@ -12,7 +12,7 @@
 import { type ServiceError, status } from '@grpc/grpc-js'
 import { InvalidTransactionError, UnavailableError } from '../store.ts'
 
-export type Fate = 'refused' | 'not tried' | 'decided' | 'unknown'
+export type ErrorOutcome = 'refused' | 'not tried' | 'decided' | 'unknown'
 
 const REFUSALS: ReadonlySet<number> = new Set([
   status.INVALID_ARGUMENT,
@@ -34,7 +34,7 @@ const NO_SPACE = /database space exceeded/
 const UNAUTHORIZED = /auth|permission denied|user name is empty|revision of auth store is old/i
 
 /** CANCELLED counts as unknown, because grpc-js also uses it for a lost connection. */
-export function fateOf({ code, details }: ServiceError): Fate {
+export function classifyError({ code, details }: ServiceError): ErrorOutcome {
   if (NOT_TRIED.test(details)) return 'not tried'
   if (NO_SPACE.test(details)) return 'decided'
   return REFUSALS.has(code) || TOO_LARGE.test(details) ? 'refused' : 'unknown'
@@ -49,7 +49,7 @@ export class NoSpaceError extends UnavailableError {
   }
 }
 
-export function refusalOf({ details }: ServiceError): Error {
+export function toStoreError({ details }: ServiceError): Error {
   if (TOO_LARGE.test(details))
     return new InvalidTransactionError(
       `the request is too large for etcd (${details}): its --max-request-bytes is 1.5 MiB by default, --max-txn-ops 128`,
@@ -62,10 +62,10 @@ export function refusalOf({ details }: ServiceError): Error {
   return new UnavailableError(`etcd rejected the request: ${details}`)
 }
 
-export const isCompacted = (error: unknown) => saysOutOfRange(error, /has been compacted/)
-export const isFuture = (error: unknown) => saysOutOfRange(error, /future revision/)
+export const isCompacted = (error: unknown) => isOutOfRange(error, /has been compacted/)
+export const isFuture = (error: unknown) => isOutOfRange(error, /future revision/)
 
-function saysOutOfRange(error: unknown, words: RegExp): boolean {
+function isOutOfRange(error: unknown, words: RegExp): boolean {
   const { code, details } = error as Partial<ServiceError>
   return code === status.OUT_OF_RANGE && words.test(details ?? '')
 }

@@ -12,15 +12,15 @@ import { historyPolicy } from '../history-policy.ts'
 import { writeSnapshot } from '../snapshot/file.ts'
 import { type Shared, type Store, UnavailableError } from '../store.ts'
 import { checkTransaction } from '../transaction.ts'
-import { type Bounds, DEFAULT_BOUNDS, type WatchHub, watchHub } from '../watch-hub.ts'
+import { type Bounds, createWatchHub, DEFAULT_BOUNDS, type WatchHub } from '../watch-hub.ts'
 import { Compaction } from './compaction.ts'
 import type { EtcdTls } from './endpoint.ts'
 import { DEFAULT_TIMEOUTS, Endpoints, type Timeouts } from './endpoints.ts'
-import { FORMAT, type Layout, layoutBelow } from './layout.ts'
-import { findMeta, type Opened, openMeta, raiseFormat, watchIdentity } from './meta.ts'
-import { checkNotBack, EtcdReads } from './reads.ts'
+import { createLayout, FORMAT, type Layout } from './layout.ts'
+import { findMeta, openMeta, raiseFormat, type StoreMetadata, watchIdentity } from './meta.ts'
+import { checkRevisionNotRegressed, EtcdReads } from './reads.ts'
 import { Transactions } from './txn.ts'
-import { type Live, liveWatch, watchFrom } from './watches.ts'
+import { type SharedWatch, startLiveWatch, watchFrom } from './watches.ts'
 
 export const DEFAULT_PREFIX = '/flotilla'
 const DEFAULT_QUOTA_BYTES = 2 * 1024 ** 3
@@ -57,9 +57,9 @@ export interface EtcdStore extends Store {
 interface Parts {
   readonly endpoints: Endpoints
   readonly layout: Layout
-  readonly opened: Opened
+  readonly opened: StoreMetadata
   readonly hub: WatchHub
-  readonly live: Live
+  readonly live: SharedWatch
   readonly compaction: Compaction
   readonly stopIdentityWatch: () => void
   readonly now: () => number
@@ -71,12 +71,12 @@ interface Parts {
  */
 export async function openEtcdStore(options: EtcdOptions): Promise<EtcdStore> {
   const { endpoints: urls, tls = {}, timeouts = DEFAULT_TIMEOUTS, log } = options
-  const layout = layoutBelow(options.prefix ?? DEFAULT_PREFIX, options.isAlone)
+  const layout = createLayout(options.prefix ?? DEFAULT_PREFIX, options.isAlone)
   const endpoints = new Endpoints({ urls, tls, timeouts, log })
   options.follow?.((now) => endpoints.update(now))
   try {
     const opened = await openMeta(endpoints, layout, (options.now ?? Date.now)())
-    return storeOf(assemble(options, endpoints, layout, opened))
+    return createStore(assemble(options, endpoints, layout, opened))
   } catch (error) {
     endpoints.close()
     throw error
@@ -88,7 +88,7 @@ export async function openExistingEtcdStore(options: EtcdOptions): Promise<EtcdS
   const { endpoints: urls, tls = {}, timeouts, prefix = DEFAULT_PREFIX } = options
   const endpoints = new Endpoints({ urls, tls, ...(timeouts && { timeouts }) })
   try {
-    if ((await findMeta(endpoints, layoutBelow(prefix))) === undefined)
+    if ((await findMeta(endpoints, createLayout(prefix))) === undefined)
       throw new Error(`no store found under ${prefix} in this etcd: check --etcd-prefix`)
   } finally {
     endpoints.close()
@@ -96,10 +96,10 @@ export async function openExistingEtcdStore(options: EtcdOptions): Promise<EtcdS
   return openEtcdStore(options)
 }
 
-function assemble(options: EtcdOptions, endpoints: Endpoints, layout: Layout, opened: Opened): Parts {
+function assemble(options: EtcdOptions, endpoints: Endpoints, layout: Layout, opened: StoreMetadata): Parts {
   const { log, now = Date.now, quotaBytes = DEFAULT_QUOTA_BYTES } = options
   const { revisions, begin, head } = opened
-  const hub = watchHub(options.watchBounds ?? DEFAULT_BOUNDS)
+  const hub = createWatchHub(options.watchBounds ?? DEFAULT_BOUNDS)
   const revision = () => live.revision
   const compaction = new Compaction({
     endpoints,
@@ -111,12 +111,12 @@ function assemble(options: EtcdOptions, endpoints: Endpoints, layout: Layout, op
     revision,
   })
   const onHead = compaction.noteHead.bind(compaction)
-  const live = liveWatch({ endpoints, layout, revisions, begin, hub, log, onHead }, head)
+  const live = startLiveWatch({ endpoints, layout, revisions, begin, hub, log, onHead }, head)
   const stopIdentityWatch = watchIdentity({ endpoints, layout, opened, hub, revision })
   return { endpoints, layout, opened, hub, live, compaction, stopIdentityWatch, now }
 }
 
-function storeOf({ endpoints, layout, opened, hub, live, compaction, stopIdentityWatch, now }: Parts): EtcdStore {
+function createStore({ endpoints, layout, opened, hub, live, compaction, stopIdentityWatch, now }: Parts): EtcdStore {
   const { revisions, clusterName, begin } = opened
   const span = () => ({ compacted: compaction.compacted, revision: live.revision })
   const reads = new EtcdReads({ endpoints, layout, revisions, span })
@@ -132,7 +132,7 @@ function storeOf({ endpoints, layout, opened, hub, live, compaction, stopIdentit
   }
   return {
     clusterName,
-    shared: sharedBy({ endpoints, layout, opened, now }),
+    shared: createSharedControl({ endpoints, layout, opened, now }),
     get revision() {
       return live.revision
     },
@@ -141,7 +141,7 @@ function storeOf({ endpoints, layout, opened, hub, live, compaction, stopIdentit
     async readRevision({ signal } = {}) {
       signal?.throwIfAborted()
       const known = live.revision
-      const revision = checkNotBack(await reads.newest(signal), known)
+      const revision = checkRevisionNotRegressed(await reads.newest(signal), known)
       await live.reached(revision, signal)
       return revision
     },
@@ -162,7 +162,12 @@ function storeOf({ endpoints, layout, opened, hub, live, compaction, stopIdentit
   }
 }
 
-function sharedBy({ endpoints, layout, opened, now }: Pick<Parts, 'endpoints' | 'layout' | 'opened' | 'now'>): Shared {
+function createSharedControl({
+  endpoints,
+  layout,
+  opened,
+  now,
+}: Pick<Parts, 'endpoints' | 'layout' | 'opened' | 'now'>): Shared {
   let { format } = opened
   return {
     get admitsEarlier() {

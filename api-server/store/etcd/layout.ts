@@ -43,7 +43,7 @@ export interface Layout {
 }
 
 /** `prefix` begins with a slash and does not end in one. Throws otherwise. */
-export function layoutBelow(prefix: string, isAlone = false): Layout {
+export function createLayout(prefix: string, isAlone = false): Layout {
   if (!/^(\/[\x21-\x2e\x30-\x7e]+)+$/.test(prefix))
     throw new Error(`"${prefix}" is not a valid prefix: use a path such as /flotilla`)
   const at = (rest: string) => Buffer.from(`${prefix}${rest}`)

@@ -1,6 +1,6 @@
 /** Types of the etcd requests and responses in protocol.ts. 64-bit integers are decimal strings. */
 
-export interface Answer {
+export interface EtcdResponse {
   readonly header: { readonly cluster_id: string; readonly revision: string } | null
 }
 
@@ -21,7 +21,7 @@ export interface RangeRequest {
   readonly count_only?: boolean
 }
 
-export interface RangeAnswer extends Answer {
+export interface RangeResponse extends EtcdResponse {
   readonly kvs: readonly EtcdKeyValue[]
   readonly more: boolean
   readonly count: string
@@ -45,9 +45,9 @@ export interface TxnRequest {
   readonly failure: readonly RequestOp[]
 }
 
-export interface TxnAnswer extends Answer {
+export interface TxnResponse extends EtcdResponse {
   readonly succeeded: boolean
-  readonly responses: readonly { readonly response_range?: RangeAnswer }[]
+  readonly responses: readonly { readonly response_range?: RangeResponse }[]
 }
 
 export interface EtcdEvent {
@@ -57,7 +57,7 @@ export interface EtcdEvent {
   readonly prev_kv: EtcdKeyValue | null
 }
 
-export interface WatchAnswer extends Answer {
+export interface WatchResponse extends EtcdResponse {
   readonly created: boolean
   readonly canceled: boolean
   readonly compact_revision: string
@@ -66,7 +66,7 @@ export interface WatchAnswer extends Answer {
   readonly events: readonly EtcdEvent[]
 }
 
-export interface MemberAnswer extends Answer {
+export interface MemberResponse extends EtcdResponse {
   readonly members: readonly Member[]
 }
 
@@ -79,7 +79,7 @@ export interface Member {
   readonly isLearner: boolean
 }
 
-export interface StatusAnswer extends Answer {
+export interface StatusResponse extends EtcdResponse {
   readonly version: string
   readonly dbSize: string
   readonly dbSizeInUse: string

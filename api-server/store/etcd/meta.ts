@@ -13,9 +13,9 @@ import {
   type RevisionMapping,
   revisionMapping,
 } from './layout.ts'
-import type { EtcdCompare, EtcdKeyValue, RangeAnswer, RequestOp, TxnAnswer } from './messages.ts'
+import type { EtcdCompare, EtcdKeyValue, RangeResponse, RequestOp, TxnResponse } from './messages.ts'
 
-export interface Opened {
+export interface StoreMetadata {
   /** As it was when the store was opened. */
   readonly format: number
   readonly revisions: RevisionMapping
@@ -36,23 +36,23 @@ export interface HeadAt extends Head {
 
 export const absent = (key: Uint8Array): EtcdCompare => ({ result: 0, target: 0, key, version: 0 })
 export const present = (key: Uint8Array): EtcdCompare => ({ result: 1, target: 0, key, version: 0 })
-export const readOf = (key: Uint8Array): RequestOp => ({ request_range: { key } })
-export const putOf = (key: Uint8Array, value: Uint8Array): RequestOp => ({ request_put: { key, value } })
+export const getOp = (key: Uint8Array): RequestOp => ({ request_range: { key } })
+export const putOp = (key: Uint8Array, value: Uint8Array): RequestOp => ({ request_put: { key, value } })
 
 /** Reads the metadata keys, creating them if needed. Throws if they are unusable. */
-export async function openMeta(endpoints: Endpoints, layout: Layout, nowMs: number): Promise<Opened> {
+export async function openMeta(endpoints: Endpoints, layout: Layout, nowMs: number): Promise<StoreMetadata> {
   const { format, offset, cluster, head, restoring } = layout
   const first: Head = { timeMs: nowMs, id: 'begin' }
-  const reads = [format, offset, cluster, head, restoring].map(readOf)
+  const reads = [format, offset, cluster, head, restoring].map(getOp)
   // // Idempotent, because a repeated request finds the format key.
   const options = { repeatable: true }
-  const look = () => endpoints.call<TxnAnswer>('KV.Txn', { compare: [], success: reads, failure: [] }, options)
+  const look = () => endpoints.call<TxnResponse>('KV.Txn', { compare: [], success: reads, failure: [] }, options)
   // // Read first: a full etcd rejects any transaction that could write, but an existing store must stay readable.
   const found = await look()
   if (found.responses.some((each) => firstOf(each) !== undefined)) return read(layout, found)
   const compare = [absent(format), absent(restoring)]
-  const begin = { compare, success: beginning(layout, 0n, first), failure: [] }
-  await endpoints.call<TxnAnswer>('KV.Txn', begin, options)
+  const begin = { compare, success: initialMetadataOps(layout, 0n, first), failure: [] }
+  await endpoints.call<TxnResponse>('KV.Txn', begin, options)
   const answer = await look()
   return read(layout, answer)
 }
@@ -62,11 +62,11 @@ export async function findMeta(
   endpoints: Endpoints,
   layout: Layout,
   signal?: AbortSignal,
-): Promise<{ readonly opened: Opened; readonly revision: Revision } | undefined> {
+): Promise<{ readonly opened: StoreMetadata; readonly revision: Revision } | undefined> {
   const { format, offset, cluster, head } = layout
   // // An interrupted restore leaves no format key.
-  const success = [format, offset, cluster, head].map(readOf)
-  const answer = await endpoints.call<TxnAnswer>(
+  const success = [format, offset, cluster, head].map(getOp)
+  const answer = await endpoints.call<TxnResponse>(
     'KV.Txn',
     { compare: [present(format)], success, failure: [] },
     { repeatable: true, signal },
@@ -76,16 +76,16 @@ export async function findMeta(
   return { opened, revision: opened.revisions.toStore(opened.head.revision) }
 }
 
-export function beginning({ format, offset, cluster, head }: Layout, count: bigint, first: Head): RequestOp[] {
+export function initialMetadataOps({ format, offset, cluster, head }: Layout, count: bigint, first: Head): RequestOp[] {
   return [
-    putOf(format, Buffer.from(String(FORMAT))),
-    putOf(offset, Buffer.from(String(count))),
-    putOf(cluster, Buffer.from(randomUUID())),
-    putOf(head, encodeHead(first)),
+    putOp(format, Buffer.from(String(FORMAT))),
+    putOp(offset, Buffer.from(String(count))),
+    putOp(cluster, Buffer.from(randomUUID())),
+    putOp(head, encodeHead(first)),
   ]
 }
 
-function read(layout: Layout, answer: TxnAnswer): Opened {
+function read(layout: Layout, answer: TxnResponse): StoreMetadata {
   const [format, offset, cluster, head, restoring] = answer.responses.map(firstOf)
   if (restoring !== undefined)
     throw new Error('a restore into this etcd did not finish: run it again, or choose another prefix')
@@ -114,26 +114,34 @@ function checkedFormat(value: Buffer): number {
  * Upgrades the store to the current format while servers run. Servers that support it continue. Older servers exit when
  * the key changes, and refuse to start again.
  */
-export async function raiseFormat(endpoints: Endpoints, layout: Layout, opened: Opened, nowMs: number): Promise<void> {
+export async function raiseFormat(
+  endpoints: Endpoints,
+  layout: Layout,
+  opened: StoreMetadata,
+  nowMs: number,
+): Promise<void> {
   const success = [
-    putOf(layout.format, Buffer.from(String(FORMAT))),
-    putOf(layout.head, encodeHead({ timeMs: nowMs, id: 'format' })),
+    putOp(layout.format, Buffer.from(String(FORMAT))),
+    putOp(layout.head, encodeHead({ timeMs: nowMs, id: 'format' })),
   ]
-  const request = { compare: [stillThere(layout, opened)], success, failure: [] }
-  const { succeeded } = await endpoints.call<TxnAnswer>('KV.Txn', request, { repeatable: true })
-  if (!succeeded) throw replaced()
+  const request = { compare: [sameStoreCompare(layout, opened)], success, failure: [] }
+  const { succeeded } = await endpoints.call<TxnResponse>('KV.Txn', request, { repeatable: true })
+  if (!succeeded) throw storeReplacedError()
 }
 
 /** A compare that fails once a restore has replaced the store that was opened. */
-export function stillThere({ format }: Layout, { revisions, begin }: Pick<Opened, 'revisions' | 'begin'>): EtcdCompare {
+export function sameStoreCompare(
+  { format }: Layout,
+  { revisions, begin }: Pick<StoreMetadata, 'revisions' | 'begin'>,
+): EtcdCompare {
   return { result: 0, target: 1, key: format, create_revision: String(revisions.toEtcd(begin)) }
 }
 
-export function replaced(): ReplacedError {
+export function storeReplacedError(): ReplacedError {
   return new ReplacedError('the store in etcd was deleted or restored meanwhile: restart this server')
 }
 
-export function firstOf({ response_range }: { readonly response_range?: RangeAnswer }): EtcdKeyValue | undefined {
+export function firstOf({ response_range }: { readonly response_range?: RangeResponse }): EtcdKeyValue | undefined {
   return response_range?.kvs[0]
 }
 
@@ -141,29 +149,29 @@ export function firstOf({ response_range }: { readonly response_range?: RangeAns
 export function headAt(
   { isAlone }: Layout,
   kv: EtcdKeyValue | undefined,
-  { header }: Pick<RangeAnswer, 'header'>,
+  { header }: Pick<RangeResponse, 'header'>,
 ): HeadAt {
-  if (kv === undefined) throw replaced()
+  if (kv === undefined) throw storeReplacedError()
   const readAt = BigInt(header?.revision ?? 0)
   return { ...decodeHead(kv.value), revision: isAlone ? readAt : BigInt(kv.mod_revision), readAt }
 }
 
 /** One linearizable read of the head. */
 export async function readHead(endpoints: Endpoints, layout: Layout, signal?: AbortSignal): Promise<HeadAt> {
-  const answer = await endpoints.call<RangeAnswer>('KV.Range', { key: layout.head }, { repeatable: true, signal })
+  const answer = await endpoints.call<RangeResponse>('KV.Range', { key: layout.head }, { repeatable: true, signal })
   return headAt(layout, answer.kvs[0], answer)
 }
 
 export interface IdentityDeps {
   readonly endpoints: Endpoints
   readonly layout: Layout
-  readonly opened: Pick<Opened, 'clusterName'>
+  readonly opened: Pick<StoreMetadata, 'clusterName'>
   readonly hub: Pick<WatchHub, 'close'>
   /** The newest revision delivered to watchers. */
   readonly revision: () => Revision
 }
 
-const LOOK_EVERY_MS = 3_000
+const IDENTITY_POLL_MS = 3_000
 
 /**
  * Fails every watcher with `ReplacedError` once the store has been restored or recreated. A watch cannot detect that:
@@ -174,14 +182,14 @@ export function watchIdentity(deps: IdentityDeps): () => void {
   const timer = setInterval(async () => {
     if (isChecking) return
     isChecking = true
-    if (!(await isSame(deps))) deps.hub.close(replaced())
+    if (!(await isSameStore(deps))) deps.hub.close(storeReplacedError())
     isChecking = false
-  }, LOOK_EVERY_MS).unref()
+  }, IDENTITY_POLL_MS).unref()
   return () => clearInterval(timer)
 }
 
 /** An unreachable etcd counts as unchanged. */
-async function isSame({ endpoints, layout, opened, revision }: IdentityDeps): Promise<boolean> {
+async function isSameStore({ endpoints, layout, opened, revision }: IdentityDeps): Promise<boolean> {
   const known = revision()
   try {
     const found = await findMeta(endpoints, layout)

@@ -113,7 +113,7 @@ const MEMBERS = {
   MemberPromoteResponse: message({ ...HEADER, members: many('Member', 2) }),
 }
 
-const CARE = {
+const MAINTENANCE = {
   AlarmRequest: message({ action: number(1), memberID: uint64(2), alarm: number(3) }),
   AlarmMember: message({ memberID: uint64(1), alarm: number(2) }),
   AlarmResponse: message({ ...HEADER, alarms: many('AlarmMember', 2) }),
@@ -162,11 +162,11 @@ const SERVICES = {
 }
 
 /** Longs as text: revisions become bigint, and the ids of members and clusters use all 64 bits. */
-const FORMS = { keepCase: true, longs: String, defaults: true }
+const LOADER_OPTIONS = { keepCase: true, longs: String, defaults: true }
 
 const DEFINITIONS = fromJSON(
-  { nested: { etcdserverpb: { nested: { ...VALUES, ...KEYS, ...WATCHES, ...MEMBERS, ...CARE, ...SERVICES } } } },
-  FORMS,
+  { nested: { etcdserverpb: { nested: { ...VALUES, ...KEYS, ...WATCHES, ...MEMBERS, ...MAINTENANCE, ...SERVICES } } } },
+  LOADER_OPTIONS,
 )
 
 /** Looks up a method such as `KV.Txn`. Throws if it is not defined above. */

@@ -16,8 +16,8 @@ import {
 import { abortable, type Endpoints } from './endpoints.ts'
 import { isCompacted, isFuture } from './errors.ts'
 import { keyValueOf, type Layout, type RevisionMapping } from './layout.ts'
-import type { EtcdKeyValue, RangeAnswer, RangeRequest, TxnAnswer } from './messages.ts'
-import { headAt, readHead, readOf } from './meta.ts'
+import type { EtcdKeyValue, RangeRequest, RangeResponse, TxnResponse } from './messages.ts'
+import { getOp, headAt, readHead } from './meta.ts'
 
 export interface ReadDeps {
   readonly endpoints: Endpoints
@@ -30,10 +30,10 @@ export interface ReadDeps {
 type At = CallOptions & { readonly at?: Revision }
 
 /** A range response with its store revision and etcd revision. */
-interface Found {
+interface RangeResult {
   readonly revision: Revision
   readonly etcdRevision: string
-  readonly answer: RangeAnswer
+  readonly answer: RangeResponse
 }
 
 /** etcd limits pages only by key count, so each limit is derived from the size of the previous page. */
@@ -45,7 +45,7 @@ const GROWTH = 8
 interface Page {
   readonly kvs: readonly EtcdKeyValue[]
   readonly more: boolean
-  readonly first: Found
+  readonly first: RangeResult
 }
 
 export class EtcdReads {
@@ -55,7 +55,7 @@ export class EtcdReads {
   constructor(deps: ReadDeps) {
     const { endpoints, layout, revisions } = deps
     this.#deps = deps
-    this.#newest = sharedRead(async () => revisions.toStore((await readHead(endpoints, layout)).revision))
+    this.#newest = coalesceReads(async () => revisions.toStore((await readHead(endpoints, layout)).revision))
   }
 
   async get(key: string, { at, signal }: At = {}): Promise<GetResult> {
@@ -108,7 +108,7 @@ export class EtcdReads {
     const { key, range_end } = this.#deps.layout.range(range)
     let from: Uint8Array = key
     let size = FIRST_PAGE_KEYS
-    let first: Found | undefined
+    let first: RangeResult | undefined
     for (;;) {
       const request = { key: from, range_end, limit: Math.min(size, room()) }
       const found = await (first ? this.#following(first, request, signal) : this.#find(at, request, signal))
@@ -122,21 +122,21 @@ export class EtcdReads {
     }
   }
 
-  #find(at: Revision | undefined, request: RangeRequest, signal: AbortSignal | undefined): Promise<Found> {
+  #find(at: Revision | undefined, request: RangeRequest, signal: AbortSignal | undefined): Promise<RangeResult> {
     return at === undefined ? this.#now(request, signal) : this.#at(at, request, signal)
   }
 
-  async #now(request: RangeRequest, signal: AbortSignal | undefined): Promise<Found> {
+  async #now(request: RangeRequest, signal: AbortSignal | undefined): Promise<RangeResult> {
     const { endpoints, layout, revisions } = this.#deps
-    const both = { compare: [], success: [readOf(layout.head), { request_range: request }], failure: [] }
-    const answer = await endpoints.call<TxnAnswer>('KV.Txn', both, { repeatable: true, signal })
+    const both = { compare: [], success: [getOp(layout.head), { request_range: request }], failure: [] }
+    const answer = await endpoints.call<TxnResponse>('KV.Txn', both, { repeatable: true, signal })
     const [head, range] = answer.responses.map(({ response_range }) => response_range)
     const { revision, readAt } = headAt(layout, head?.kvs[0], answer)
     if (range === undefined) throw new Error('the etcd response is incomplete')
     return { revision: revisions.toStore(revision), etcdRevision: String(readAt), answer: range }
   }
 
-  async #at(revision: Revision, request: RangeRequest, signal: AbortSignal | undefined): Promise<Found> {
+  async #at(revision: Revision, request: RangeRequest, signal: AbortSignal | undefined): Promise<RangeResult> {
     const { revisions, span } = this.#deps
     if (revision < span().compacted) throw new CompactedError(span().compacted)
     const etcdRevision = String(revisions.toEtcd(revision))
@@ -153,7 +153,7 @@ export class EtcdReads {
     }
   }
 
-  async #following(first: Found, request: RangeRequest, signal: AbortSignal | undefined): Promise<Found> {
+  async #following(first: RangeResult, request: RangeRequest, signal: AbortSignal | undefined): Promise<RangeResult> {
     try {
       return { ...first, answer: await this.#range({ ...request, revision: first.etcdRevision }, signal) }
     } catch (error) {
@@ -162,8 +162,8 @@ export class EtcdReads {
     }
   }
 
-  #range(request: RangeRequest, signal: AbortSignal | undefined): Promise<RangeAnswer> {
-    return this.#deps.endpoints.call<RangeAnswer>('KV.Range', request, { repeatable: true, signal })
+  #range(request: RangeRequest, signal: AbortSignal | undefined): Promise<RangeResponse> {
+    return this.#deps.endpoints.call<RangeResponse>('KV.Range', request, { repeatable: true, signal })
   }
 
   #plain(kv: EtcdKeyValue): KeyValue {
@@ -182,7 +182,7 @@ function nextSize(size: number, kvs: readonly EtcdKeyValue[]): number {
  * Coalesces concurrent calls of `ask`, like Raft's ReadIndex. A caller that arrives while a request is in flight waits
  * for the next one, because the running request could return a stale result.
  */
-export function sharedRead<T>(ask: () => Promise<T>): () => Promise<T> {
+export function coalesceReads<T>(ask: () => Promise<T>): () => Promise<T> {
   let running: Promise<unknown> | undefined
   let next: Promise<T> | undefined
 
@@ -200,7 +200,7 @@ export function sharedRead<T>(ask: () => Promise<T>): () => Promise<T> {
 }
 
 /** Returns `found`. Throws if etcd's revision went back, which only a restore or a wipe causes. */
-export function checkNotBack(found: Revision, known: Revision): Revision {
+export function checkRevisionNotRegressed(found: Revision, known: Revision): Revision {
   if (found >= known) return found
   throw new ReplacedError(
     `etcd is at revision ${found}, but was at ${known} before: it was restored from a backup or wiped; restart this server`,

@@ -7,20 +7,20 @@
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import {
-  floorAfter,
   type LargeValue,
   type RestoreOptions,
   readSnapshot,
+  restoreRevisionFloor,
   type SnapshotSummary,
-  type Verified,
+  type VerifiedSnapshot,
   verifySnapshot,
 } from '../snapshot/file.ts'
 import { InvalidTransactionError, type KeyValue, type Revision, UnavailableError } from '../store.ts'
 import { Endpoints } from './endpoints.ts'
 import { DEFAULT_PREFIX, type EtcdOptions } from './etcd.ts'
-import { type Layout, layoutBelow } from './layout.ts'
-import type { EtcdCompare, RequestOp, TxnAnswer } from './messages.ts'
-import { absent, beginning, findMeta, present, putOf } from './meta.ts'
+import { createLayout, type Layout } from './layout.ts'
+import type { EtcdCompare, RequestOp, TxnResponse } from './messages.ts'
+import { absent, findMeta, initialMetadataOps, present, putOp } from './meta.ts'
 
 export type RestoreTarget = Pick<EtcdOptions, 'endpoints' | 'tls' | 'prefix' | 'timeouts'>
 
@@ -42,36 +42,36 @@ export async function restoreIntoEtcd(
   options: RestoreOptions = {},
 ): Promise<SnapshotSummary> {
   const verified = options.verified ?? (await verifySnapshot(file, options))
-  const layout = layoutBelow(target.prefix ?? DEFAULT_PREFIX)
+  const layout = createLayout(target.prefix ?? DEFAULT_PREFIX)
   const { endpoints: urls, tls = {}, timeouts } = target
   const endpoints = new Endpoints({ urls, tls, ...(timeouts && { timeouts }) })
   try {
-    const earlier = await existing(endpoints, layout, options)
+    const earlier = await checkExistingStore(endpoints, layout, options)
     await checkSizes(endpoints, layout, verified.large, options.signal)
-    const began = await begin(endpoints, layout, options)
+    const began = await beginRestore(endpoints, layout, options)
     await fill(file, { endpoints, layout, began, verified, options })
     await options.onFiles?.(verified.storedFiles)
-    const floor = floorAfter(verified, options.nowMs ?? Date.now())
+    const floor = restoreRevisionFloor(verified, options.nowMs ?? Date.now())
     const least = floor > earlier ? floor : earlier
     const offset = least > began ? least - began : 0n
-    const revision = (await finish(endpoints, ours(layout, began), offset, options.signal)) + offset
+    const revision = (await finish(endpoints, restoreGuard(layout, began), offset, options.signal)) + offset
     return { revision, keys: verified.keys }
   } finally {
     endpoints.close()
   }
 }
 
-interface Filling {
+interface FillContext {
   readonly endpoints: Endpoints
   readonly layout: Layout
   readonly began: bigint
-  readonly verified: Verified
+  readonly verified: VerifiedSnapshot
   readonly options: RestoreOptions
 }
 
-async function fill(file: string, { endpoints, layout, began, verified, options }: Filling): Promise<void> {
+async function fill(file: string, { endpoints, layout, began, verified, options }: FillContext): Promise<void> {
   let written = 0
-  const writer = batchWriter(endpoints, ours(layout, began), options.signal, (count) => {
+  const writer = batchWriter(endpoints, restoreGuard(layout, began), options.signal, (count) => {
     written += count
     options.onProgress?.({ written, keys: verified.keys })
   })
@@ -80,14 +80,14 @@ async function fill(file: string, { endpoints, layout, began, verified, options 
 }
 
 /** Twice a server's lease renewal interval. */
-const LOOK_MS = 6_500
-const LOOK_EVERY_MS = 500
+const QUIET_PERIOD_MS = 6_500
+const POLL_MS = 500
 
 /**
  * The newest revision of the existing store, or 0. Throws without `force`, or if the store is being written to. An idle
  * server detects the replacement later, writes nothing and exits.
  */
-async function existing(
+async function checkExistingStore(
   endpoints: Endpoints,
   layout: Layout,
   { force = false, signal }: RestoreOptions,
@@ -98,8 +98,8 @@ async function existing(
     throw new Error(
       'this etcd already holds a store below that prefix: restore below another --etcd-prefix, or use --force to replace it',
     )
-  for (let waitedMs = 0; waitedMs < LOOK_MS; waitedMs += LOOK_EVERY_MS) {
-    await delay(LOOK_EVERY_MS, undefined, { signal })
+  for (let waitedMs = 0; waitedMs < QUIET_PERIOD_MS; waitedMs += POLL_MS) {
+    await delay(POLL_MS, undefined, { signal })
     if ((await findMeta(endpoints, layout, signal))?.revision !== found.revision)
       throw new Error('a server is writing to the store in that etcd: stop all servers first, then restore')
   }
@@ -116,7 +116,7 @@ async function checkSizes(
   const compare = [absent(layout.restoring), present(layout.restoring)]
   const refused: LargeValue[] = []
   for (const each of large) {
-    const success = [putOf(layout.physical(each.key), Buffer.alloc(each.bytes))]
+    const success = [putOp(layout.physical(each.key), Buffer.alloc(each.bytes))]
     const isTaken = await commit(endpoints, { compare, success }, signal).then(
       () => true,
       (error: unknown) => {
@@ -138,12 +138,12 @@ async function checkSizes(
 }
 
 /** All restore requests are idempotent. */
-async function commit(endpoints: Endpoints, request: object, signal: AbortSignal | undefined): Promise<TxnAnswer> {
-  return endpoints.call<TxnAnswer>('KV.Txn', { compare: [], failure: [], ...request }, { repeatable: true, signal })
+async function commit(endpoints: Endpoints, request: object, signal: AbortSignal | undefined): Promise<TxnResponse> {
+  return endpoints.call<TxnResponse>('KV.Txn', { compare: [], failure: [], ...request }, { repeatable: true, signal })
 }
 
 /** Replaces the prefix's content with the restore marker, and returns etcd's revision. */
-async function begin(
+async function beginRestore(
   endpoints: Endpoints,
   layout: Layout,
   { force = false, signal }: Pick<RestoreOptions, 'force' | 'signal'>,
@@ -152,7 +152,7 @@ async function begin(
   // // The format key is deleted first, which signals the replacement to running servers.
   const gone = [layout.format, layout.offset, layout.cluster, layout.head].map((key) => ({ key }))
   const success: RequestOp[] = [
-    putOf(layout.restoring, Buffer.from(String(Date.now()))),
+    putOp(layout.restoring, Buffer.from(String(Date.now()))),
     ...[...gone, layout.data].map((range) => ({ request_delete_range: range })),
   ]
   const answer = await commit(endpoints, { compare, success }, signal)
@@ -166,11 +166,11 @@ interface Guard {
 }
 
 /** A compare that fails if another restore to the same prefix has started. */
-function ours(layout: Layout, began: bigint): Guard {
+function restoreGuard(layout: Layout, began: bigint): Guard {
   return { layout, compare: { result: 0, target: 2, key: layout.restoring, mod_revision: String(began) } }
 }
 
-function disturbed(): UnavailableError {
+function concurrentRestoreError(): UnavailableError {
   return new UnavailableError('another restore to the same prefix interfered: run it again')
 }
 
@@ -189,13 +189,13 @@ function batchWriter(
     bytes = 0
     if (due.length === 0) return
     const { succeeded } = await commit(endpoints, { compare: [guard.compare], success: due }, signal)
-    if (!succeeded) throw disturbed()
+    if (!succeeded) throw concurrentRestoreError()
     onBatch(due.length)
   }
   return {
     async put({ key, value }: KeyValue): Promise<void> {
       if (success.length >= MAX_BATCH || bytes + value.byteLength > MAX_BATCH_BYTES) await flush()
-      success.push(putOf(guard.layout.physical(key), value))
+      success.push(putOp(guard.layout.physical(key), value))
       bytes += value.byteLength + key.length
     },
     flush,
@@ -208,11 +208,11 @@ async function finish(
   offset: bigint,
   signal: AbortSignal | undefined,
 ): Promise<bigint> {
-  const made = beginning(layout, offset, { timeMs: Date.now(), id: 'restored' })
+  const made = initialMetadataOps(layout, offset, { timeMs: Date.now(), id: 'restored' })
   const success = [...made, { request_delete_range: { key: layout.restoring } }]
   const answer = await commit(endpoints, { compare: [compare], success }, signal)
   // // If the response was lost, the retry fails its compare although the restore has finished.
   const found = await findMeta(endpoints, layout, signal)
-  if (found === undefined || (!answer.succeeded && found.opened.head.id !== 'restored')) throw disturbed()
+  if (found === undefined || (!answer.succeeded && found.opened.head.id !== 'restored')) throw concurrentRestoreError()
   return found.opened.head.revision
 }

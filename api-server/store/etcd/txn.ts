@@ -19,9 +19,9 @@ import { comparesHold } from '../transaction.ts'
 import type { Endpoints } from './endpoints.ts'
 import { NoSpaceError } from './errors.ts'
 import { encodeHead, keyValueOf, type Layout, type RevisionMapping } from './layout.ts'
-import type { EtcdCompare, RequestOp, TxnAnswer } from './messages.ts'
-import { firstOf, headAt, present, putOf, readHead, readOf, replaced, stillThere } from './meta.ts'
-import type { Live } from './watches.ts'
+import type { EtcdCompare, RequestOp, TxnResponse } from './messages.ts'
+import { firstOf, getOp, headAt, present, putOp, readHead, sameStoreCompare, storeReplacedError } from './meta.ts'
+import type { SharedWatch } from './watches.ts'
 
 export interface TxnDeps {
   readonly endpoints: Endpoints
@@ -29,7 +29,7 @@ export interface TxnDeps {
   readonly revisions: RevisionMapping
   /** Oldest revision of the store that was opened. */
   readonly begin: Revision
-  readonly live: Live
+  readonly live: SharedWatch
   readonly now: () => number
 }
 
@@ -55,7 +55,7 @@ export class Transactions {
   }
 
   async #perform(transaction: Transaction, signal: AbortSignal | undefined): Promise<TransactionResult> {
-    if (writesForSure(transaction)) return this.#write(transaction, [], signal)
+    if (alwaysWrites(transaction)) return this.#write(transaction, [], signal)
     for (let attempts = 0; attempts < MAX_ATTEMPTS; attempts++) {
       const { result, existing } = await this.#probe(transaction, signal)
       if (existing === undefined) return result
@@ -66,16 +66,16 @@ export class Transactions {
   }
 
   /** Evaluates the compares and finds an existing key among those to delete. Writes nothing. */
-  async #probe(transaction: Transaction, signal: AbortSignal | undefined): Promise<Look> {
+  async #probe(transaction: Transaction, signal: AbortSignal | undefined): Promise<DeleteProbe> {
     const { endpoints, layout, revisions } = this.#deps
     const targets = transaction.operations.map(({ key }) => key)
     const existence = targets.map((key) => ({ request_range: { key: layout.physical(key), keys_only: true } }))
     const request = {
       compare: this.#compares(transaction),
-      success: [readOf(layout.head), ...existence],
+      success: [getOp(layout.head), ...existence],
       failure: this.#lookups(transaction),
     }
-    const answer = await endpoints.call<TxnAnswer>('KV.Txn', request, { repeatable: true, signal })
+    const answer = await endpoints.call<TxnResponse>('KV.Txn', request, { repeatable: true, signal })
     if (!answer.succeeded) return { result: this.#lost(transaction, answer) }
     const [head, ...found] = answer.responses.map(firstOf)
     return {
@@ -93,11 +93,11 @@ export class Transactions {
     const { layout, live, now } = this.#deps
     const id = `${this.#writer}.${++this.#count}`
     const request = {
-      compare: [stillThere(layout, this.#deps), ...this.#compares(transaction), ...further],
+      compare: [sameStoreCompare(layout, this.#deps), ...this.#compares(transaction), ...further],
       success: this.#operations(transaction),
       failure: this.#lookups(transaction),
     }
-    const marked = { ...request, success: [...request.success, putOf(layout.head, encodeHead({ timeMs: now(), id }))] }
+    const marked = { ...request, success: [...request.success, putOp(layout.head, encodeHead({ timeMs: now(), id }))] }
     const committed = live.committed(id)
     const byId = committed.revision.then((revision): TransactionResult => ({ ok: true, revision }))
     try {
@@ -118,7 +118,7 @@ export class Transactions {
     options: { readonly repeatable: boolean; readonly signal: AbortSignal | undefined },
   ): Promise<TransactionResult> {
     const { endpoints, revisions } = this.#deps
-    const answer = await endpoints.call<TxnAnswer>('KV.Txn', request, { ...options, writes: true })
+    const answer = await endpoints.call<TxnResponse>('KV.Txn', request, { ...options, writes: true })
     if (answer.succeeded) return { ok: true, revision: revisions.toStore(answer.header?.revision ?? 0n) }
     return this.#lost(transaction, answer)
   }
@@ -129,7 +129,7 @@ export class Transactions {
     byId: Promise<TransactionResult>,
     signal: AbortSignal | undefined,
   ): Promise<TransactionResult> {
-    const repeatable = guardsItself(transaction)
+    const repeatable = isSelfGuarding(transaction)
     try {
       const result = await this.#send(transaction, request, { repeatable, signal })
       // // If an earlier attempt was committed, its ID arrives before the watch reaches the failed compare's revision.
@@ -176,20 +176,20 @@ export class Transactions {
   /** The reads for the failure branch. */
   #lookups({ compare }: Transaction): RequestOp[] {
     const { layout } = this.#deps
-    return [readOf(layout.head), readOf(layout.format), ...compare.map(({ key }) => readOf(layout.physical(key)))]
+    return [getOp(layout.head), getOp(layout.format), ...compare.map(({ key }) => getOp(layout.physical(key)))]
   }
 
   #operations({ operations }: Transaction): RequestOp[] {
     return operations.map((each) => {
       const key = this.#deps.layout.physical(each.key)
-      return each.do === 'put' ? putOf(key, each.value) : { request_delete_range: { key } }
+      return each.do === 'put' ? putOp(key, each.value) : { request_delete_range: { key } }
     })
   }
 
-  #lost({ compare }: Transaction, answer: TxnAnswer): TransactionResult & { ok: false } {
+  #lost({ compare }: Transaction, answer: TxnResponse): TransactionResult & { ok: false } {
     const { layout, revisions, begin } = this.#deps
     const [head, format, ...found] = answer.responses.map(firstOf)
-    if (format === undefined || revisions.toStore(format.create_revision) !== begin) throw replaced()
+    if (format === undefined || revisions.toStore(format.create_revision) !== begin) throw storeReplacedError()
     const current = compare.map(({ key }, i): KeyValue | undefined => {
       const kv = found[i]
       return kv && keyValueOf(key, kv, revisions)
@@ -198,7 +198,7 @@ export class Transactions {
   }
 }
 
-interface Look {
+interface DeleteProbe {
   /** The outcome, unless there is something to delete. */
   readonly result: TransactionResult
   readonly existing?: string | undefined
@@ -220,7 +220,7 @@ async function within<T>(timeoutMs: number, promise: Promise<T>): Promise<T | un
 }
 
 /** Whether a retry is safe, because committing the transaction invalidates its own compares. */
-export function guardsItself({ compare, operations }: Transaction): boolean {
+export function isSelfGuarding({ compare, operations }: Transaction): boolean {
   const guarded = new Map(compare.map(({ key, modified }) => [key, modified]))
   return operations.some(({ do: verb, key }) => {
     const modified = guarded.get(key)
@@ -229,7 +229,7 @@ export function guardsItself({ compare, operations }: Transaction): boolean {
 }
 
 /** Whether it writes something if its compares hold: a put does, and the delete of a key that is known to be there. */
-export function writesForSure({ compare, operations }: Transaction): boolean {
+export function alwaysWrites({ compare, operations }: Transaction): boolean {
   const known = new Set(compare.filter(({ modified }) => modified !== 0n).map(({ key }) => key))
   return operations.some(({ do: verb, key }) => verb === 'put' || known.has(key))
 }

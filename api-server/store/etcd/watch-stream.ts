@@ -10,9 +10,9 @@ import type { ClientDuplexStream, ServiceError } from '@grpc/grpc-js'
 import { UnavailableError } from '../store.ts'
 import type { Endpoint } from './endpoint.ts'
 import type { Endpoints } from './endpoints.ts'
-import { fateOf, refusalOf } from './errors.ts'
+import { classifyError, toStoreError } from './errors.ts'
 import type { Layout } from './layout.ts'
-import type { EtcdEvent, WatchAnswer } from './messages.ts'
+import type { EtcdEvent, WatchResponse } from './messages.ts'
 import { readHead } from './meta.ts'
 
 export interface StreamDeps {
@@ -21,7 +21,7 @@ export interface StreamDeps {
 }
 
 /** Changes between the last seen revision and `compacted` are lost. Both are etcd revisions. */
-export class HistoryGoneError extends Error {
+export class HistoryCompactedError extends Error {
   readonly compacted: bigint
   constructor(compacted: bigint) {
     super(`etcd has compacted its history up to revision ${compacted}`)
@@ -35,10 +35,10 @@ export interface Position {
   readonly from?: bigint
 }
 
-const PAUSE_MS = 100
+const RETRY_MS = 100
 
-/** Returns when `signal` aborts. Throws `HistoryGoneError`, or a permanent etcd error. */
-export async function* changesAfter(
+/** Returns when `signal` aborts. Throws `HistoryCompactedError`, or a permanent etcd error. */
+export async function* watchChangesAfter(
   deps: StreamDeps,
   position: Position,
   signal: AbortSignal,
@@ -48,7 +48,7 @@ export async function* changesAfter(
   while (!signal.aborted) {
     const endpoint = endpoints.current
     try {
-      for await (const events of oneStream(endpoints, endpoint, layout, from > 0n ? from : 1n, signal)) {
+      for await (const events of readStream(endpoints, endpoint, layout, from > 0n ? from : 1n, signal)) {
         const unseen = events.filter(({ kv }) => BigInt(kv.mod_revision) > seen)
         const last = unseen.at(-1)
         if (last === undefined) continue
@@ -59,8 +59,8 @@ export async function* changesAfter(
       }
     } catch (error) {
       if (signal.aborted) return
-      if (error instanceof HistoryGoneError) from = await positionAfterCompaction(deps, seen, error, signal)
-      else await giveUpOn(endpoints, endpoint, error, signal)
+      if (error instanceof HistoryCompactedError) from = await positionAfterCompaction(deps, seen, error, signal)
+      else await failOver(endpoints, endpoint, error, signal)
     }
   }
 }
@@ -69,7 +69,7 @@ export async function* changesAfter(
 async function positionAfterCompaction(
   { endpoints, layout }: StreamDeps,
   seen: bigint,
-  error: HistoryGoneError,
+  error: HistoryCompactedError,
   signal: AbortSignal,
 ): Promise<bigint> {
   const head = await readHead(endpoints, layout, signal)
@@ -81,24 +81,24 @@ async function positionAfterCompaction(
 function checkPrevious(events: readonly EtcdEvent[], seen: bigint): void {
   for (const { type, kv, prev_kv } of events) {
     const had = type === 1 || kv.create_revision !== kv.mod_revision
-    if (had && prev_kv === null) throw new HistoryGoneError(seen)
+    if (had && prev_kv === null) throw new HistoryCompactedError(seen)
   }
 }
 
-async function giveUpOn(endpoints: Endpoints, endpoint: Endpoint, error: unknown, signal: AbortSignal): Promise<void> {
-  if (!(error instanceof MovedError)) {
+async function failOver(endpoints: Endpoints, endpoint: Endpoint, error: unknown, signal: AbortSignal): Promise<void> {
+  if (!(error instanceof EndpointChangedError)) {
     const failure = error as ServiceError
     if (failure.code === undefined) throw error
-    if (fateOf(failure) === 'refused') throw refusalOf(failure)
+    if (classifyError(failure) === 'refused') throw toStoreError(failure)
     endpoints.leave(endpoint, failure.details)
   } else if (endpoints.current !== endpoint) return
-  await delay(PAUSE_MS, undefined, { signal }).catch(() => undefined)
+  await delay(RETRY_MS, undefined, { signal }).catch(() => undefined)
 }
 
 /** The current endpoint changed, or this one did not start the watch in time. */
-class MovedError extends Error {}
+class EndpointChangedError extends Error {}
 
-async function* oneStream(
+async function* readStream(
   endpoints: Endpoints,
   endpoint: Endpoint,
   { all }: Layout,
@@ -107,7 +107,7 @@ async function* oneStream(
 ): AsyncGenerator<readonly EtcdEvent[], void, undefined> {
   const { stream, close } = endpoint.watch()
   const end = (error: Error) => stream.destroy(error)
-  const cancel = () => end(new MovedError())
+  const cancel = () => end(new EndpointChangedError())
   const beginTimeout = setTimeout(() => {
     endpoints.leave(endpoint, 'timed out starting a watch')
     cancel()
@@ -116,7 +116,7 @@ async function* oneStream(
   signal.addEventListener('abort', cancel, { once: true })
   try {
     stream.write({ create_request: { ...all, start_revision: String(from), prev_kv: true, fragment: true } })
-    yield* answersOf(stream, (answer) => {
+    yield* joinFragments(stream, (answer) => {
       clearTimeout(beginTimeout)
       endpoints.check(endpoint, answer)
     })
@@ -128,23 +128,23 @@ async function* oneStream(
   }
 }
 
-async function* answersOf(
-  stream: ClientDuplexStream<object, WatchAnswer>,
-  began: (answer: WatchAnswer) => void,
+async function* joinFragments(
+  stream: ClientDuplexStream<object, WatchResponse>,
+  began: (answer: WatchResponse) => void,
 ): AsyncGenerator<readonly EtcdEvent[], void, undefined> {
   let events: readonly EtcdEvent[] = []
-  for await (const answer of stream as AsyncIterable<WatchAnswer>) {
+  for await (const answer of stream as AsyncIterable<WatchResponse>) {
     began(answer)
-    if (answer.canceled) throw ended(answer)
+    if (answer.canceled) throw watchCanceledError(answer)
     events = events.length === 0 ? answer.events : [...events, ...answer.events]
     if (answer.fragment) continue
     if (events.length > 0) yield events
     events = []
   }
-  throw new MovedError()
+  throw new EndpointChangedError()
 }
 
-function ended({ compact_revision, cancel_reason }: WatchAnswer): Error {
-  if (compact_revision !== '0') return new HistoryGoneError(BigInt(compact_revision))
+function watchCanceledError({ compact_revision, cancel_reason }: WatchResponse): Error {
+  if (compact_revision !== '0') return new HistoryCompactedError(BigInt(compact_revision))
   return new UnavailableError(`etcd canceled the watch: ${cancel_reason}`)
 }

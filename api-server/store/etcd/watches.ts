@@ -4,14 +4,14 @@
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Logger } from 'pino'
-import { type FollowOptions, live as following } from '../follow.ts'
-import { rangeTest } from '../keys.ts'
+import { type FollowOptions, streamLive as following } from '../follow.ts'
+import { createRangeTest } from '../keys.ts'
 import { CompactedError, type Event, type Range, type Revision, UnavailableError } from '../store.ts'
 import type { Subscription, WatchHub } from '../watch-hub.ts'
 import { decodeHead, type Head, keyValueOf, type RevisionMapping } from './layout.ts'
 import type { EtcdEvent } from './messages.ts'
-import { type HeadAt, readHead, replaced } from './meta.ts'
-import { changesAfter, HistoryGoneError, type Position, type StreamDeps } from './watch-stream.ts'
+import { type HeadAt, readHead, storeReplacedError } from './meta.ts'
+import { HistoryCompactedError, type Position, type StreamDeps, watchChangesAfter } from './watch-stream.ts'
 
 export interface LiveDeps extends StreamDeps {
   readonly revisions: RevisionMapping
@@ -23,7 +23,7 @@ export interface LiveDeps extends StreamDeps {
   readonly onHead: (head: Head, revision: Revision) => void
 }
 
-export interface Live {
+export interface SharedWatch {
   /** The newest revision delivered to watchers. */
   readonly revision: Revision
   /** Resolves once `revision` is delivered. Rejects when `signal` aborts or the store closes. */
@@ -33,7 +33,7 @@ export interface Live {
   close(): Promise<void>
 }
 
-const PAUSE_MS = 1_000
+const RETRY_MS = 1_000
 const EMPTY = new Uint8Array(0)
 
 /** Undefined for the store's metadata keys. */
@@ -49,7 +49,7 @@ export function eventOf(
   return { type: 'delete', kv: { ...now, value: EMPTY, created: previous?.created ?? now.created }, previous }
 }
 
-class LiveWatch implements Live {
+class LiveWatch implements SharedWatch {
   readonly #deps: LiveDeps
   readonly #stop = new AbortController()
   readonly #waiting = new Map<() => void, Revision>()
@@ -101,8 +101,8 @@ class LiveWatch implements Live {
     let position = from
     while (!signal.aborted) {
       try {
-        for await (const events of changesAfter(this.#deps, position, signal)) {
-          if (events.some((event) => this.#beginsAnother(event))) hub.close(replaced())
+        for await (const events of watchChangesAfter(this.#deps, position, signal)) {
+          if (events.some((event) => this.#beginsAnother(event))) hub.close(storeReplacedError())
           else this.#publish(events)
         }
       } catch (error) {
@@ -122,9 +122,9 @@ class LiveWatch implements Live {
   async #resumeAfter(error: unknown): Promise<Position> {
     const { hub, revisions, endpoints, layout } = this.#deps
     const { signal } = this.#stop
-    await delay(PAUSE_MS, undefined, { signal }).catch(() => undefined)
+    await delay(RETRY_MS, undefined, { signal }).catch(() => undefined)
     const resumed = { seen: revisions.toEtcd(this.#revision) }
-    if (!(error instanceof HistoryGoneError)) return resumed
+    if (!(error instanceof HistoryCompactedError)) return resumed
     const head = await readHead(endpoints, layout, signal).catch(() => undefined)
     if (head === undefined) return resumed
     hub.close(new CompactedError(revisions.toStore(error.compacted)))
@@ -161,20 +161,20 @@ class LiveWatch implements Live {
   }
 }
 
-export function liveWatch(deps: LiveDeps, head: HeadAt): Live {
+export function startLiveWatch(deps: LiveDeps, head: HeadAt): SharedWatch {
   return new LiveWatch(deps, head)
 }
 
-export interface PastDeps extends StreamDeps {
+export interface HistoryWatchDeps extends StreamDeps {
   readonly revisions: RevisionMapping
   readonly hub: WatchHub
-  readonly live: Pick<Live, 'revision'>
+  readonly live: Pick<SharedWatch, 'revision'>
   readonly span: () => { readonly compacted: Revision }
 }
 
 /** Replays etcd's history, then switches to the live watch synchronously, so that no event is lost. */
 export async function* watchFrom(
-  deps: PastDeps,
+  deps: HistoryWatchDeps,
   range: Range,
   { after, until, signal }: FollowOptions,
 ): AsyncGenerator<readonly Event[], void, undefined> {
@@ -212,27 +212,27 @@ function notEmpty(events: readonly Event[]): (readonly Event[])[] {
   return events.length > 0 ? [events] : []
 }
 
-interface Stretch {
+interface HistoryPage {
   readonly events: readonly Event[]
   readonly through: Revision
 }
 
 async function* historyOf(
-  deps: PastDeps,
+  deps: HistoryWatchDeps,
   range: Range,
   { after, signal }: { readonly after: Revision; readonly signal: AbortSignal },
-): AsyncGenerator<Stretch, void, undefined> {
+): AsyncGenerator<HistoryPage, void, undefined> {
   const { revisions, span } = deps
-  const wants = rangeTest(range)
+  const wants = createRangeTest(range)
   try {
-    for await (const changes of changesAfter(deps, { seen: revisions.toEtcd(after) }, signal)) {
+    for await (const changes of watchChangesAfter(deps, { seen: revisions.toEtcd(after) }, signal)) {
       const events = changes.map((change) => eventOf(change, deps)).filter((event) => event !== undefined)
       const last = changes.at(-1)
       if (last === undefined) continue
       yield { events: events.filter(({ kv }) => wants(kv.key)), through: revisions.toStore(last.kv.mod_revision) }
     }
   } catch (error) {
-    if (!(error instanceof HistoryGoneError)) throw error
+    if (!(error instanceof HistoryCompactedError)) throw error
     const compacted = revisions.toStore(error.compacted)
     throw new CompactedError(compacted > span().compacted ? compacted : span().compacted)
   }

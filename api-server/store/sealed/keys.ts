@@ -2,17 +2,17 @@
 import type { KeyObject } from 'node:crypto'
 import { compareKeys } from '../keys.ts'
 import { type Compare, type Event, type KeyValue, type Range, type Revision, UnavailableError } from '../store.ts'
-import { type OpenedRecord, RECORD, readRecord, SECRETS } from './record.ts'
-import { decrypt, sealOf, sealValue } from './value.ts'
+import { KEY_RECORD, type OpenedRecord, readRecord, SECRETS } from './record.ts'
+import { decrypt, encryptValue, parseEncryptedValue } from './value.ts'
 
 export const isSecret = (key: string): boolean => key.startsWith(SECRETS.start)
 
 /** Whether the range may contain encrypted values or the key record. */
-export function concernsSecrets({ start, end }: Range): boolean {
-  return compareKeys(start, SECRETS.end) < 0 && compareKeys(end, RECORD) > 0
+export function overlapsSecrets({ start, end }: Range): boolean {
+  return compareKeys(start, SECRETS.end) < 0 && compareKeys(end, KEY_RECORD) > 0
 }
 
-export class KnownKeys {
+export class Keyring {
   readonly #authorityKeys: () => readonly string[]
   /** All keys ever seen, because a read may return a slightly outdated value. */
   readonly #byName = new Map<string, KeyObject>()
@@ -45,7 +45,7 @@ export class KnownKeys {
 
   /** A compare that fails once the key record changes. */
   get guard(): Compare {
-    return { key: RECORD, modified: this.#modified }
+    return { key: KEY_RECORD, modified: this.#modified }
   }
 
   /** Adopts the current record. Throws if a known record has been deleted. */
@@ -76,29 +76,29 @@ export class KnownKeys {
   /** Encrypts with the newest key. Returns the plaintext while there is no key. */
   seal(storageKey: string, value: Uint8Array): Uint8Array {
     const newest = this.#record?.keys[0]
-    return newest === undefined ? value : sealValue(newest.name, newest.key, value, storageKey)
+    return newest === undefined ? value : encryptValue(newest.name, newest.key, value, storageKey)
   }
 
   /** Decrypts a stored value. Throws on failure, so that an unreadable Secret is never treated as missing. */
   open<K extends KeyValue | undefined>(kv: K): K {
     if (kv === undefined) return kv
-    if (kv.key === RECORD) this.take(kv)
-    const seal = isSecret(kv.key) ? sealOf(kv.value) : undefined
+    if (kv.key === KEY_RECORD) this.take(kv)
+    const seal = isSecret(kv.key) ? parseEncryptedValue(kv.value) : undefined
     if (seal === undefined) return kv
     const key = this.#byName.get(seal.name)
     const value = key && decrypt(key, seal.sealed, kv.key)
-    if (value === undefined) throw unreadable(kv.key, key === undefined ? seal.name : undefined)
+    if (value === undefined) throw decryptionError(kv.key, key === undefined ? seal.name : undefined)
     return { ...kv, value }
   }
 
   openEvent(event: Event): Event {
-    if (event.kv.key === RECORD && event.type === 'delete') return event
-    if (event.kv.key !== RECORD && !isSecret(event.kv.key)) return event
+    if (event.kv.key === KEY_RECORD && event.type === 'delete') return event
+    if (event.kv.key !== KEY_RECORD && !isSecret(event.kv.key)) return event
     return { ...event, kv: this.open(event.kv), previous: this.open(event.previous) }
   }
 }
 
-function unreadable(storageKey: string, missing: string | undefined): Error {
+function decryptionError(storageKey: string, missing: string | undefined): Error {
   const secret = `the Secret ${storageKey.slice(SECRETS.start.length)}`
   return new Error(
     missing === undefined

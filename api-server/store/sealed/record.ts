@@ -17,7 +17,7 @@ export const SECRETS: Range = prefixRange('/r/core/secrets/')
  * Sorts before all Secrets and is under the registry's watch prefix, so a new key arrives before any value that needs
  * it.
  */
-export const RECORD = '/r/core/secret-keys/-/ring'
+export const KEY_RECORD = '/r/core/secret-keys/-/ring'
 
 export interface SecretKey {
   readonly name: string
@@ -58,25 +58,25 @@ function newSecretKey(now = new Date()): SecretKey {
 }
 
 /** Prepends a new key and marks the rotation as unfinished. */
-export function succeeded({ keys }: Pick<SecretKeys, 'keys'>): SecretKeys {
+export function withNewKey({ keys }: Pick<SecretKeys, 'keys'>): SecretKeys {
   return { keys: [newSecretKey(), ...keys], isSettled: false }
 }
 
 /** `sha256:<hex>` of its public key. */
-export const authorityName = (authorityKey: string): string => keyHash(publicKeyOf(authorityKey))
+export const caFingerprint = (authorityKey: string): string => keyHash(publicKeyOf(authorityKey))
 
 /** The stored form, which any of these CA keys (PEM) can unwrap. */
-export function lockedRecord(secretKeys: SecretKeys, authorityKeys: readonly string[]): Buffer {
+export function encodeWrappedRecord(secretKeys: SecretKeys, authorityKeys: readonly string[]): Buffer {
   const content = Buffer.from(JSON.stringify(contentOf(secretKeys)))
   const locks = authorityKeys.map((authorityKey) => ({
-    authority: authorityName(authorityKey),
-    keys: encrypt(lockOf(authorityKey), content, RECORD).toString('base64'),
+    authority: caFingerprint(authorityKey),
+    keys: encrypt(deriveWrappingKey(authorityKey), content, KEY_RECORD).toString('base64'),
   }))
   return Buffer.from(JSON.stringify({ format: FORMAT, locks }))
 }
 
 /** The backup form, which contains the keys in plaintext. */
-export function openRecord(secretKeys: SecretKeys): Buffer {
+export function encodePlainRecord(secretKeys: SecretKeys): Buffer {
   return Buffer.from(JSON.stringify({ format: FORMAT, ...contentOf(secretKeys) }))
 }
 
@@ -88,17 +88,17 @@ export function readRecord(value: Uint8Array, authorityKeys: readonly string[]):
   if ('keys' in stored) return { ...keysOf(stored), authorities: [] }
   const authorities = stored.locks.map(({ authority }) => authority)
   for (const authorityKey of authorityKeys) {
-    const lock = stored.locks.find(({ authority }) => authority === authorityName(authorityKey))
+    const lock = stored.locks.find(({ authority }) => authority === caFingerprint(authorityKey))
     if (lock === undefined) continue
-    const content = decrypt(lockOf(authorityKey), Buffer.from(lock.keys, 'base64'), RECORD)
-    if (content === undefined) throw damaged()
+    const content = decrypt(deriveWrappingKey(authorityKey), Buffer.from(lock.keys, 'base64'), KEY_RECORD)
+    if (content === undefined) throw corruptRecordError()
     return { ...keysOf(parsed(Content, content)), authorities }
   }
-  throw new ForeignAuthorityError(authorities)
+  throw new ForeignCaError(authorities)
 }
 
 /** The record was not wrapped for this server's CA. */
-export class ForeignAuthorityError extends Error {
+export class ForeignCaError extends Error {
   constructor(authorities: readonly string[]) {
     super(
       `the Secrets in this store belong to the certificate authority ${authorities.join(' or ')}, but this server has a different one: copy ca.key and ca.crt from the pki directory of a server that uses the store to this server`,
@@ -106,7 +106,7 @@ export class ForeignAuthorityError extends Error {
   }
 }
 
-function damaged(): Error {
+function corruptRecordError(): Error {
   return new Error('the record of the keys that Secrets are encrypted with is damaged: restore a backup')
 }
 
@@ -114,11 +114,11 @@ function parsed<T>(schema: z.ZodType<T>, value: Uint8Array): T {
   try {
     return schema.parse(JSON.parse(Buffer.from(value).toString()))
   } catch {
-    throw damaged() // the parser's message could leak a key
+    throw corruptRecordError() // the parser's message could leak a key
   }
 }
 
-function lockOf(authorityKey: string): Buffer {
+function deriveWrappingKey(authorityKey: string): Buffer {
   return derivedBytes(authorityKey, PURPOSE, KEY_BYTES)
 }
 

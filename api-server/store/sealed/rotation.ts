@@ -6,14 +6,14 @@
 import type { Logger } from 'pino'
 import { sleep, systemClock } from '../../../lib/clock.ts'
 import type { KeyValue, Store } from '../store.ts'
-import type { KnownKeys } from './keys.ts'
-import { authorityName, lockedRecord, RECORD, SECRETS, type SecretKeys, succeeded } from './record.ts'
-import { sealOf } from './value.ts'
+import type { Keyring } from './keys.ts'
+import { caFingerprint, encodeWrappedRecord, KEY_RECORD, SECRETS, type SecretKeys, withNewKey } from './record.ts'
+import { parseEncryptedValue } from './value.ts'
 
 export interface RotationDeps {
   /** The underlying store, with encrypted values. */
   readonly store: Store
-  readonly known: KnownKeys
+  readonly known: Keyring
   /** PEM, the newest first. */
   readonly authorityKeys: () => readonly string[]
   /** Servers on the same store that could not decrypt this server's Secrets. */
@@ -36,12 +36,12 @@ export interface SecretsReport {
 
 const PAGE = 500
 /** Concurrent writes share one disk sync. */
-const TOGETHER = 64
+const REWRITE_CONCURRENCY = 64
 const RETRY_MS = 5_000
 const GRACE_MS = 2_000
 /** How long other servers leave a rotation to the server that started it. */
 const TAKE_OVER_MS = 30_000
-const OBSTACLE_MS = 60_000
+const BLOCKED_RETRY_MS = 60_000
 /** AES-GCM with random nonces is safe for 2^32 messages per key. The store's revision count bounds a key's use. */
 const MAX_WRITES = 2n ** 32n
 
@@ -66,7 +66,7 @@ export class Rotation {
   /** Creates the first key, unless some server could not read encrypted values. */
   async begin(): Promise<void> {
     if (this.#deps.store.shared?.admitsEarlier || (await this.obstacle()) !== undefined) return
-    if (this.#deps.known.record === undefined) await this.#write(succeeded({ keys: [] }))
+    if (this.#deps.known.record === undefined) await this.#write(withNewKey({ keys: [] }))
   }
 
   /** Adds a new key, or the first one. Does nothing more while a rotation is in progress. */
@@ -76,7 +76,7 @@ export class Rotation {
     if (known.record === undefined) {
       await store.shared?.refuseEarlier()
       await this.begin()
-    } else if (known.record.isSettled) await this.#write(succeeded(known.record))
+    } else if (known.record.isSettled) await this.#write(withNewKey(known.record))
   }
 
   /** Call before writing a Secret: creates the first key, or rotates one that may have reached MAX_WRITES. */
@@ -94,21 +94,22 @@ export class Rotation {
     const { known, authorityKeys } = this.#deps
     for (;;) {
       const { record } = known
-      if (record === undefined || !isLockDue(record.authorities, authorityKeys().map(authorityName))) return
-      if (await this.#write(record.authorities.length > 0 ? record : succeeded(record))) return
+      if (record === undefined || !needsRewrap(record.authorities, authorityKeys().map(caFingerprint))) return
+      if (await this.#write(record.authorities.length > 0 ? record : withNewKey(record))) return
     }
   }
 
   async report(): Promise<SecretsReport> {
     const { store, known } = this.#deps
     const counts = new Map<string | undefined, number>()
-    for await (const page of pages(store))
+    for await (const page of listSecretPages(store))
       for (const { value } of page) {
-        const name = sealOf(value)?.name
+        const name = parseEncryptedValue(value)?.name
         counts.set(name, (counts.get(name) ?? 0) + 1)
       }
     const { keys = [], isSettled = true } = known.record ?? {}
-    const obstacle = store.shared?.admitsEarlier && known.record === undefined ? EARLIER : await this.obstacle()
+    const obstacle =
+      store.shared?.admitsEarlier && known.record === undefined ? OLDER_SERVERS_MESSAGE : await this.obstacle()
     return {
       keys: keys.map(({ name, createdAt }) => ({ name, createdAt, secrets: counts.get(name) ?? 0 })),
       unencrypted: counts.get(undefined) ?? 0,
@@ -139,7 +140,7 @@ export class Rotation {
     if (record === undefined) {
       if (store.shared?.admitsEarlier || (await store.list(SECRETS, { limit: 1 })).items.length === 0) return undefined
       await this.begin()
-      return OBSTACLE_MS
+      return BLOCKED_RETRY_MS
     }
     if (!record.isSettled && this.#isOurs) await this.#settle(signal)
     this.#isOurs = !record.isSettled
@@ -169,12 +170,12 @@ export class Rotation {
   async #rewrite(signal: AbortSignal): Promise<number> {
     const { store, known } = this.#deps
     let found = 0
-    for await (const page of pages(store)) {
-      const due = page.filter(({ value }) => sealOf(value)?.name !== known.record?.keys[0]?.name)
+    for await (const page of listSecretPages(store)) {
+      const due = page.filter(({ value }) => parseEncryptedValue(value)?.name !== known.record?.keys[0]?.name)
       found += due.length
-      for (let at = 0; at < due.length; at += TOGETHER) {
+      for (let at = 0; at < due.length; at += REWRITE_CONCURRENCY) {
         signal.throwIfAborted()
-        await Promise.all(due.slice(at, at + TOGETHER).map((kv) => this.#rewriteOne(kv)))
+        await Promise.all(due.slice(at, at + REWRITE_CONCURRENCY).map((kv) => this.#rewriteOne(kv)))
       }
     }
     return found
@@ -192,27 +193,27 @@ export class Rotation {
   /** Returns false if another server wrote first. Refreshes the known record in both cases. */
   async #write(next: SecretKeys): Promise<boolean> {
     const { store, known, authorityKeys } = this.#deps
-    const value = lockedRecord(next, authorityKeys())
-    const operations = [{ do: 'put', key: RECORD, value } as const]
+    const value = encodeWrappedRecord(next, authorityKeys())
+    const operations = [{ do: 'put', key: KEY_RECORD, value } as const]
     const result = await store.txn({ compare: [known.guard], operations })
     const { revision } = result
-    known.takeCurrent(result.ok ? { key: RECORD, value, created: revision, modified: revision } : result.current[0])
+    known.takeCurrent(result.ok ? { key: KEY_RECORD, value, created: revision, modified: revision } : result.current[0])
     return result.ok
   }
 }
 
-const EARLIER =
+const OLDER_SERVERS_MESSAGE =
   'servers of earlier releases could not read them: run "flotilla secrets rotate" once all servers run this one'
 
 /** Whether the record must be rewrapped for the CAs in `own`. Both lists are newest first. */
-export function isLockDue(locked: readonly string[], own: readonly string[]): boolean {
+export function needsRewrap(locked: readonly string[], own: readonly string[]): boolean {
   const [newest] = own
   if (newest === undefined || !locked.includes(newest)) return true
   // // A server whose newest CA is not the record's newest has yet to learn of the rotation.
   return newest === locked[0] && (own.length !== locked.length || own.some((name) => !locked.includes(name)))
 }
 
-async function* pages(store: Store): AsyncGenerator<readonly KeyValue[]> {
+async function* listSecretPages(store: Store): AsyncGenerator<readonly KeyValue[]> {
   for (let { start } = SECRETS; ; ) {
     const { items, more } = await store.list({ start, end: SECRETS.end }, { limit: PAGE })
     yield items

@@ -5,28 +5,28 @@
 import { writeSnapshot } from '../snapshot/file.ts'
 import type { CallOptions, Event, Reads, SnapshotContent, Store, Transaction, TransactionResult } from '../store.ts'
 import { comparesHold } from '../transaction.ts'
-import { concernsSecrets, isSecret, KnownKeys } from './keys.ts'
-import { openRecord, RECORD, readRecord } from './record.ts'
+import { isSecret, Keyring, overlapsSecrets } from './keys.ts'
+import { encodePlainRecord, KEY_RECORD, readRecord } from './record.ts'
 import { Rotation, type RotationDeps } from './rotation.ts'
 
-export interface SealedStore extends Store {
+export interface EncryptedStore extends Store {
   readonly secretKeys: Rotation
 }
 
-export type SealedOptions = Pick<RotationDeps, 'authorityKeys' | 'strangers' | 'log' | 'graceMs'>
+export type EncryptionOptions = Pick<RotationDeps, 'authorityKeys' | 'strangers' | 'log' | 'graceMs'>
 
 /** Throws if this server's CA cannot unwrap the stored keys. */
-export async function openSealedStore(store: Store, options: SealedOptions): Promise<SealedStore> {
+export async function openSealedStore(store: Store, options: EncryptionOptions): Promise<EncryptedStore> {
   const { authorityKeys } = options
-  const known = new KnownKeys(authorityKeys)
-  const { kv } = await store.get(RECORD)
+  const known = new Keyring(authorityKeys)
+  const { kv } = await store.get(KEY_RECORD)
   if (kv !== undefined) known.take(kv)
   const secretKeys = new Rotation({ ...options, store, known })
   // // The store must stay readable while it rejects writes.
   await secretKeys
     .relock()
     .catch((err: unknown) => options.log.warn({ err }, 'failed to rewrap the Secret keys, will retry'))
-  const writes = new SealedWrites(store, known, secretKeys)
+  const writes = new EncryptedWrites(store, known, secretKeys)
   return {
     secretKeys,
     get revision() {
@@ -41,13 +41,13 @@ export async function openSealedStore(store: Store, options: SealedOptions): Pro
     },
     async list(range, readOptions) {
       const found = await store.list(range, readOptions)
-      return concernsSecrets(range) ? { ...found, items: found.items.map((item) => known.open(item)) } : found
+      return overlapsSecrets(range) ? { ...found, items: found.items.map((item) => known.open(item)) } : found
     },
     txn: (transaction, callOptions) =>
-      concerns(transaction) ? writes.txn(transaction, callOptions) : store.txn(transaction, callOptions),
+      touchesSecrets(transaction) ? writes.txn(transaction, callOptions) : store.txn(transaction, callOptions),
     watch(range, watchOptions) {
       const batches = store.watch(range, watchOptions)
-      return concernsSecrets(range) ? opened(known, batches) : batches
+      return overlapsSecrets(range) ? decryptEvents(known, batches) : batches
     },
     everything: (callOptions) => withSecretKeys(store, authorityKeys, callOptions),
     snapshot: async (file, callOptions) =>
@@ -56,23 +56,23 @@ export async function openSealedStore(store: Store, options: SealedOptions): Pro
   }
 }
 
-async function* opened(
-  known: KnownKeys,
+async function* decryptEvents(
+  known: Keyring,
   batches: AsyncIterable<readonly Event[]>,
 ): AsyncGenerator<readonly Event[], void, undefined> {
   for await (const batch of batches) yield batch.map((event) => known.openEvent(event))
 }
 
-function concerns({ compare, operations }: Transaction): boolean {
+function touchesSecrets({ compare, operations }: Transaction): boolean {
   return operations.some(({ key }) => isSecret(key)) || compare.some(({ key }) => isSecret(key))
 }
 
-class SealedWrites {
+class EncryptedWrites {
   readonly #store: Store
-  readonly #known: KnownKeys
+  readonly #known: Keyring
   readonly #rotation: Rotation
 
-  constructor(store: Store, known: KnownKeys, rotation: Rotation) {
+  constructor(store: Store, known: Keyring, rotation: Rotation) {
     this.#store = store
     this.#known = known
     this.#rotation = rotation
@@ -109,16 +109,16 @@ export async function withSecretKeys(
 ): Promise<SnapshotContent> {
   const content = await store.everything(options)
   try {
-    const { kv } = await store.get(RECORD, { ...options, at: content.revision })
+    const { kv } = await store.get(KEY_RECORD, { ...options, at: content.revision })
     if (kv === undefined) return content
-    const value = openRecord(readRecord(kv.value, authorityKeys()))
-    return { ...content, hasSecretKeys: true, items: replacing(content.items, value) }
+    const value = encodePlainRecord(readRecord(kv.value, authorityKeys()))
+    return { ...content, hasSecretKeys: true, items: replaceKeyRecord(content.items, value) }
   } catch (error) {
     content.release?.()
     throw error
   }
 }
 
-async function* replacing(items: SnapshotContent['items'], record: Uint8Array) {
-  for await (const item of items) yield item.key === RECORD ? { ...item, value: record } : item
+async function* replaceKeyRecord(items: SnapshotContent['items'], record: Uint8Array) {
+  for await (const item of items) yield item.key === KEY_RECORD ? { ...item, value: record } : item
 }

@@ -36,12 +36,12 @@ export function decrypt(key: KeyObject | Buffer, sealed: Buffer, about: string):
   }
 }
 
-export function sealValue(name: string, key: KeyObject, value: Uint8Array, storageKey: string): Buffer {
+export function encryptValue(name: string, key: KeyObject, value: Uint8Array, storageKey: string): Buffer {
   return Buffer.concat([PREFIX, Buffer.from(`${name}:`), encrypt(key, value, storageKey)])
 }
 
 /** Splits a stored value into key name and ciphertext; undefined for plaintext. */
-export function sealOf(value: Uint8Array): { readonly name: string; readonly sealed: Buffer } | undefined {
+export function parseEncryptedValue(value: Uint8Array): { readonly name: string; readonly sealed: Buffer } | undefined {
   const bytes = Buffer.from(value.buffer, value.byteOffset, value.byteLength)
   if (!bytes.subarray(0, PREFIX.length).equals(PREFIX)) return undefined
   const end = bytes.indexOf(COLON, PREFIX.length)

@@ -45,13 +45,13 @@ function headOf(header: Header): Buffer {
 }
 
 async function sealOf(head: Buffer, { salt }: Header, secret: Uint8Array | undefined): Promise<Seal> {
-  if (salt === undefined) return checksums(head)
+  if (salt === undefined) return createChecksumSeal(head)
   if (secret === undefined) throw new SnapshotError('the backup is encrypted: a key is needed to read it')
-  return encryption(head, secret, Buffer.from(salt, 'hex'))
+  return createEncryptionSeal(head, secret, Buffer.from(salt, 'hex'))
 }
 
 /** Encodes `parts` as a backup file. `secret` must be set exactly if the header has a salt. */
-export async function* closeBlocks(
+export async function* encodeBlocks(
   header: Header,
   parts: AsyncIterable<Uint8Array>,
   secret?: Uint8Array,
@@ -97,7 +97,7 @@ async function* blocksOf(
 }
 
 /** Reads the header. The file is verified only once `blocks` has been read to the end. */
-export async function openBlocks(
+export async function decodeBlocks(
   chunks: AsyncIterable<Uint8Array>,
   secret?: Uint8Array,
 ): Promise<{ readonly header: Header; readonly blocks: AsyncGenerator<Buffer> }> {
@@ -112,17 +112,18 @@ export async function openBlocks(
       yield await readBlock(cursor, seal, { index, isLast }, length % LAST, header)
     }
     const expected = hash.digest()
-    if (!(await cursor.takeUnhashed(DIGEST_BYTES)).equals(expected)) throw damaged('its checksum does not match')
+    if (!(await cursor.takeUnhashed(DIGEST_BYTES)).equals(expected))
+      throw corruptBackupError('its checksum does not match')
     await cursor.end()
   }
   return { header, blocks: blocks() }
 }
 
-function damaged(why: string): SnapshotError {
+function corruptBackupError(why: string): SnapshotError {
   return new SnapshotError(`the backup is damaged: ${why}`)
 }
 
-function foreign(): SnapshotError {
+function notABackupError(): SnapshotError {
   return new SnapshotError('the file is not a backup made by Flotilla, or its beginning is damaged')
 }
 
@@ -133,17 +134,17 @@ async function readBlock(
   length: number,
   { salt }: Header,
 ): Promise<Buffer> {
-  if (length > BLOCK_BYTES) throw damaged(`block ${place.index} has an impossible length`)
+  if (length > BLOCK_BYTES) throw corruptBackupError(`block ${place.index} has an impossible length`)
   const bytes = await cursor.take(length)
   const plain = seal.open(place, bytes, await cursor.take(seal.sealBytes))
   if (plain !== undefined) return plain
   if (salt !== undefined) throw new SnapshotError('the key is not the one that the backup was encrypted with')
-  throw damaged(`the checksum of block ${place.index} does not match`)
+  throw corruptBackupError(`the checksum of block ${place.index} does not match`)
 }
 
 async function readHead(cursor: Cursor): Promise<{ readonly head: Buffer; readonly header: Header }> {
   const magic = await cursor.take(MAGIC.length)
-  if (!magic.equals(MAGIC)) throw foreign()
+  if (!magic.equals(MAGIC)) throw notABackupError()
   const numbers = await cursor.take(8)
   const version = numbers.readUInt32BE()
   const length = numbers.readUInt32BE(4)
@@ -151,7 +152,7 @@ async function readHead(cursor: Cursor): Promise<{ readonly head: Buffer; readon
     throw new SnapshotError(
       `the backup has format ${version}, this program reads up to ${VERSION}: use a newer Flotilla`,
     )
-  if (length > MAX_HEADER_BYTES) throw damaged('its header has an impossible length')
+  if (length > MAX_HEADER_BYTES) throw corruptBackupError('its header has an impossible length')
   const text = await cursor.take(length)
   return { head: Buffer.concat([magic, numbers, text]), header: parseHeader(text.toString()) }
 }
@@ -164,7 +165,7 @@ function parseHeader(text: string): Header {
   } catch {
     // // Reported below.
   }
-  throw damaged('its header cannot be read')
+  throw corruptBackupError('its header cannot be read')
 }
 
 /** Verifies the digest of a whole file, which needs no key. */
@@ -173,7 +174,7 @@ export async function checkDigest(chunks: AsyncIterable<Uint8Array>): Promise<vo
   let tail: Buffer = Buffer.alloc(0)
   let isFirst = true
   for await (const chunk of chunks) {
-    if (isFirst && !MAGIC.equals(chunk.subarray(0, MAGIC.length))) throw foreign()
+    if (isFirst && !MAGIC.equals(chunk.subarray(0, MAGIC.length))) throw notABackupError()
     isFirst = false
     const all = Buffer.concat([tail, chunk])
     const keep = Math.max(0, all.length - DIGEST_BYTES)
@@ -182,7 +183,7 @@ export async function checkDigest(chunks: AsyncIterable<Uint8Array>): Promise<vo
   }
   if (tail.length < DIGEST_BYTES) throw new SnapshotError('the backup is truncated')
   if (!hash.digest().equals(tail))
-    throw damaged('its checksum does not match, so it was modified or truncated; use another backup')
+    throw corruptBackupError('its checksum does not match, so it was modified or truncated; use another backup')
 }
 
 /**
@@ -192,12 +193,12 @@ export async function checkDigest(chunks: AsyncIterable<Uint8Array>): Promise<vo
  */
 interface Seal {
   readonly sealBytes: number
-  close(place: Place, plain: Uint8Array): { readonly bytes: Buffer; readonly seal: Buffer }
+  close(place: BlockPosition, plain: Uint8Array): { readonly bytes: Buffer; readonly seal: Buffer }
   /** Undefined if verification fails. */
-  open(place: Place, bytes: Buffer, seal: Buffer): Buffer | undefined
+  open(place: BlockPosition, bytes: Buffer, seal: Buffer): Buffer | undefined
 }
 
-interface Place {
+interface BlockPosition {
   readonly index: number
   readonly isLast: boolean
 }
@@ -208,16 +209,16 @@ const KEY_BYTES = 32
 const TAG_BYTES = 16
 const CIPHER = 'aes-256-gcm'
 
-function placeBytes({ index, isLast }: Place): Buffer {
+function encodePosition({ index, isLast }: BlockPosition): Buffer {
   const bytes = Buffer.alloc(5)
   bytes.writeUInt32BE(index)
   bytes[4] = isLast ? 1 : 0
   return bytes
 }
 
-function checksums(header: Uint8Array): Seal {
-  const sealOf = (place: Place, bytes: Uint8Array) =>
-    createHash('sha256').update(header).update(placeBytes(place)).update(bytes).digest()
+function createChecksumSeal(header: Uint8Array): Seal {
+  const sealOf = (place: BlockPosition, bytes: Uint8Array) =>
+    createHash('sha256').update(header).update(encodePosition(place)).update(bytes).digest()
   return {
     sealBytes: 32,
     close: (place, plain) => ({ bytes: Buffer.from(plain), seal: sealOf(place, plain) }),
@@ -225,14 +226,14 @@ function checksums(header: Uint8Array): Seal {
   }
 }
 
-async function encryption(header: Uint8Array, secret: Uint8Array, salt: Uint8Array): Promise<Seal> {
+async function createEncryptionSeal(header: Uint8Array, secret: Uint8Array, salt: Uint8Array): Promise<Seal> {
   const key = await deriveKey(secret, salt)
-  const nonceOf = ({ index }: Place) => {
+  const nonceOf = ({ index }: BlockPosition) => {
     const nonce = Buffer.alloc(12)
     nonce.writeUInt32BE(index, 8)
     return nonce
   }
-  const aadOf = (place: Place) => createHash('sha256').update(header).update(placeBytes(place)).digest()
+  const aadOf = (place: BlockPosition) => createHash('sha256').update(header).update(encodePosition(place)).digest()
   return {
     sealBytes: TAG_BYTES,
     close(place, plain) {

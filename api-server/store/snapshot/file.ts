@@ -6,9 +6,9 @@ import { randomBytes } from 'node:crypto'
 import { createReadStream } from 'node:fs'
 import { type FileHandle, open, rename, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { syncFolder } from '../../../lib/durable-file.ts'
+import { syncDirectory } from '../../../lib/durable-file.ts'
 import type { KeyValue, Revision, SnapshotContent, StoredFile } from '../store.ts'
-import { Cursor, checkDigest, closeBlocks, type Header, openBlocks, SnapshotError } from './blocks.ts'
+import { Cursor, checkDigest, decodeBlocks, encodeBlocks, type Header, SnapshotError } from './blocks.ts'
 
 const READ_BYTES = 1024 * 1024
 const SALT_BYTES = 32
@@ -51,7 +51,7 @@ function infoOf({ revision, keys, files, takenAtMs, store, salt, secretKeys }: H
 export async function* snapshotBytes(content: SnapshotContent, secret?: Uint8Array): AsyncGenerator<Buffer> {
   const salt = secret === undefined ? undefined : randomBytes(SALT_BYTES)
   try {
-    yield* closeBlocks(headerOf(content, salt), encodeContent(content), secret)
+    yield* encodeBlocks(headerOf(content, salt), encodeContent(content), secret)
   } finally {
     content.release?.()
   }
@@ -85,7 +85,7 @@ export async function writeSnapshot(
     await rm(unfinished, { force: true })
     throw error
   }
-  await syncFolder(dirname(path))
+  await syncDirectory(dirname(path))
   return { revision: content.revision, keys: content.keys }
 }
 
@@ -113,7 +113,7 @@ export function readSnapshot(
   { secret, signal }: SecretOptions = {},
 ): Promise<SnapshotInfo> {
   return withChunks(path, async (chunks) => {
-    const { header, blocks } = await openBlocks(chunks, secret)
+    const { header, blocks } = await decodeBlocks(chunks, secret)
     let left = header.keys
     for await (const item of decodeContent(blocks, header)) {
       signal?.throwIfAborted()
@@ -124,7 +124,7 @@ export function readSnapshot(
   })
 }
 
-export interface Verified extends SnapshotInfo {
+export interface VerifiedSnapshot extends SnapshotInfo {
   /** The smallest revision at which a key was last changed; the backup's own where it holds no key. */
   readonly oldest: Revision
   readonly storedFiles: readonly StoredFile[]
@@ -141,7 +141,7 @@ export interface LargeValue {
 const LARGE_BYTES = 512 * 1024
 
 /** Reads the whole backup. Throws `SnapshotError` if it is corrupt. */
-export async function verifySnapshot(path: string, options: SecretOptions = {}): Promise<Verified> {
+export async function verifySnapshot(path: string, options: SecretOptions = {}): Promise<VerifiedSnapshot> {
   await withChunks(path, (chunks) => checkDigest(chunks))
   let oldest: Revision | undefined
   const storedFiles: StoredFile[] = []
@@ -157,7 +157,7 @@ export async function verifySnapshot(path: string, options: SecretOptions = {}):
 
 /** Decodes a streamed backup without files. Iterating its items throws if the stream is truncated or corrupt. */
 export async function receiveSnapshot(chunks: AsyncIterable<Uint8Array>): Promise<SnapshotContent> {
-  const { header, blocks } = await openBlocks(chunks)
+  const { header, blocks } = await decodeBlocks(chunks)
   const { revision, keys, takenAtMs, store, hasSecretKeys } = infoOf(header)
   const from = store === undefined ? {} : { store }
   return { ...from, revision, keys, takenAtMs, hasSecretKeys, items: decodeContent(blocks, { keys, files: 0 }) }
@@ -218,7 +218,7 @@ export interface RestoreOptions {
   readonly secret?: Uint8Array
   readonly signal?: AbortSignal
   /** The result of `verifySnapshot`, if the file is already verified. */
-  readonly verified?: Verified
+  readonly verified?: VerifiedSnapshot
   /** Replaces an existing store instead of failing. */
   readonly force?: boolean
   /** Transforms each item before it is stored. */
@@ -244,7 +244,7 @@ const MAX_WRITES_PER_SECOND = 100_000
  * backup, nor one of an earlier restore of it. The gap is etcd's recommended `--bump-revision`, plus more writes per
  * second of the backup's age than any store can commit. Revisions stay far below 2^53.
  */
-export function floorAfter(
+export function restoreRevisionFloor(
   { revision, takenAtMs }: Pick<SnapshotInfo, 'revision' | 'takenAtMs'>,
   nowMs: number,
 ): Revision {

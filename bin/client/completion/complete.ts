@@ -53,13 +53,13 @@ async function candidates(api: Api, { command, before, current }: TypedLine, sig
   return all.filter((word) => word.startsWith(current))
 }
 
-interface Asking {
+interface RequestContext {
   readonly api: Api
   readonly signal: AbortSignal
 }
 
 async function candidatesOf(
-  asking: Asking,
+  asking: RequestContext,
   command: string,
   before: readonly string[],
   current: string,
@@ -91,7 +91,7 @@ async function candidatesOf(
     case 'update':
       return await namesOf(asking, UPDATE_POLICIES)
     case 'why':
-      return before.length > 0 ? [] : await explained(asking, current)
+      return before.length > 0 ? [] : await completeWhy(asking, current)
     case 'top':
       return before.length > 0 ? [] : ['machines', 'pods', 'units']
     case 'exec':
@@ -101,7 +101,7 @@ async function candidatesOf(
   }
 }
 
-async function kindsAndNames(asking: Asking, [kind]: readonly string[], current: string): Promise<string[]> {
+async function kindsAndNames(asking: RequestContext, [kind]: readonly string[], current: string): Promise<string[]> {
   const types = await discover(asking.api, { signal: asking.signal })
   const at = current.indexOf('/')
   if (at > 0) return await prefixedNames(asking, only(types, current.slice(0, at)), current.slice(0, at))
@@ -110,7 +110,12 @@ async function kindsAndNames(asking: Asking, [kind]: readonly string[], current:
 }
 
 /** Bare names of one kind, or `kind/name` of the others. */
-async function pairs(asking: Asking, current: string, kinds: readonly string[], bare: ResourceType): Promise<string[]> {
+async function pairs(
+  asking: RequestContext,
+  current: string,
+  kinds: readonly string[],
+  bare: ResourceType,
+): Promise<string[]> {
   const at = current.indexOf('/')
   if (at < 0) return [...(await namesOf(asking, bare)), ...kinds.map((kind) => `${kind}/`)]
   const kind = current.slice(0, at)
@@ -122,7 +127,7 @@ const DEFAULT_NAMESPACE = 'default'
 const EXPLAINED = [UNITS, MACHINES, PODS, SERVICES]
 
 /** Arguments of `why`: a unit name, `kind/name`, or `kind/namespace/name`. */
-async function explained(asking: Asking, current: string): Promise<string[]> {
+async function completeWhy(asking: RequestContext, current: string): Promise<string[]> {
   const [kind = '', ...rest] = current.split('/')
   if (rest.length === 0) return [...(await namesOf(asking, UNITS)), ...EXPLAINED.map(({ singular }) => `${singular}/`)]
   const type = only(EXPLAINED, kind)
@@ -143,7 +148,7 @@ function only(types: readonly ResourceType[], word: string): ResourceType {
 }
 
 async function prefixedNames(
-  asking: Asking,
+  asking: RequestContext,
   type: ResourceType,
   prefix: string,
   namespace?: string,
@@ -151,7 +156,11 @@ async function prefixedNames(
   return (await namesOf(asking, type, namespace)).map((name) => `${prefix}/${name}`)
 }
 
-async function namesOf({ api, signal }: Asking, type: ResourceType, namespace = api.namespace): Promise<string[]> {
+async function namesOf(
+  { api, signal }: RequestContext,
+  type: ResourceType,
+  namespace = api.namespace,
+): Promise<string[]> {
   const path = collectionPath(type, namespace)
   const { value } = await api.request('GET', path, { query: { limit: String(MAX_NAMES) }, accept: ACCEPT, signal })
   const { items = [] } = value as { items?: readonly { readonly metadata: { readonly name: string } }[] }

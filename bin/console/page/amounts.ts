@@ -3,28 +3,28 @@
 const UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'] as const
 
 /** `20 GiB`, `1.5 MiB` */
-export function bytesText(bytes: number): string {
-  const place = bytesPlace(bytes)
+export function formatBytes(bytes: number): string {
+  const place = unitIndex(bytes)
   return `${short(bytes / 1024 ** place)} ${UNITS[place]}`
 }
 
 /** `20 of 32 GiB`, `67 MiB of 24 GiB` */
-export function bytesOfText(bytes: number, all: number): string {
-  const place = bytesPlace(all)
-  const isSame = bytesPlace(bytes) === place
-  return `${isSame ? short(bytes / 1024 ** place) : bytesText(bytes)} of ${bytesText(all)}`
+export function formatBytesOfTotal(bytes: number, all: number): string {
+  const place = unitIndex(all)
+  const isSame = unitIndex(bytes) === place
+  return `${isSame ? short(bytes / 1024 ** place) : formatBytes(bytes)} of ${formatBytes(all)}`
 }
 
-export function rateText(bytesPerSecond: number): string {
-  return `${bytesText(bytesPerSecond)}/s`
+export function formatRate(bytesPerSecond: number): string {
+  return `${formatBytes(bytesPerSecond)}/s`
 }
 
 /** `62 % of 8`, `0.3` */
-export function processorsText(used: number, all: number | undefined): string {
+export function formatCpu(used: number, all: number | undefined): string {
   return all ? `${Math.round((100 * used) / all)} % of ${short(all)}` : short(used)
 }
 
-function bytesPlace(bytes: number): number {
+function unitIndex(bytes: number): number {
   const place = Math.floor(Math.log2(Math.max(1, bytes)) / 10)
   return Math.min(place, UNITS.length - 1)
 }

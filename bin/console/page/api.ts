@@ -4,7 +4,7 @@ import { parseJson, toJson } from '../../../lib/json.ts'
 import type { Requests } from '../../client/api.ts'
 import { authorization, readSession } from './session.ts'
 
-export interface Answer<T> {
+export interface ApiResult<T> {
   readonly value: T
   /** The text of the `Warning` headers. */
   readonly warnings: readonly string[]
@@ -24,7 +24,7 @@ interface Cause {
 }
 
 /** An API error. Code 0 means that the server is unreachable. */
-export class Refusal extends ApiError {
+export class RequestError extends ApiError {
   readonly causes: readonly Cause[]
 
   constructor(
@@ -57,15 +57,15 @@ async function send(
     signal: signal ?? null,
   }).catch((error: unknown) => {
     if (signal?.aborted) throw error
-    throw new Refusal(0, {})
+    throw new RequestError(0, {})
   })
   if (answer.ok) return answer
   // The session has expired, or the console was restarted.
   if (answer.status === 401) void readSession()
-  throw new Refusal(answer.status, await answer.json().catch(() => ({})))
+  throw new RequestError(answer.status, await answer.json().catch(() => ({})))
 }
 
-export async function call<T>(method: string, path: string, options: CallOptions = {}): Promise<Answer<T>> {
+export async function call<T>(method: string, path: string, options: CallOptions = {}): Promise<ApiResult<T>> {
   const answer = await send(method, path, { ...options, signal: options.signal ?? AbortSignal.timeout(TIMEOUT_MS) })
   return { value: (await answer.json()) as T, warnings: warningsOf(answer.headers.get('warning')) }
 }
@@ -86,7 +86,7 @@ export const requests: Requests = {
 }
 
 /** Sends a JSON merge patch. */
-export function patch<T>(path: string, body: unknown, { dryRun = false } = {}): Promise<Answer<T>> {
+export function patch<T>(path: string, body: unknown, { dryRun = false } = {}): Promise<ApiResult<T>> {
   return call<T>('PATCH', dryRun ? `${path}?dryRun=All` : path, { body, contentType: MERGE_PATCH })
 }
 

@@ -1,11 +1,11 @@
 /** Read-modify-write of an object, retried on conflicts. */
-import { call, patch, Refusal } from './api.ts'
+import { call, patch, RequestError } from './api.ts'
 
 const TRIES = 5
 const CONFLICT = 409
 
 /** `wishFor` returns a merge patch, or undefined for no change. Resolves with the server's warnings. */
-export async function change<T>(
+export async function patchWithRetry<T>(
   path: string,
   wishFor: (object: T) => { readonly metadata?: object } | undefined,
   { dryRun = false } = {},
@@ -18,7 +18,7 @@ export async function change<T>(
     try {
       return (await patch(path, { ...wish, metadata }, { dryRun })).warnings
     } catch (error) {
-      if (left <= 1 || !(error instanceof Refusal) || error.code !== CONFLICT) throw error
+      if (left <= 1 || !(error instanceof RequestError) || error.code !== CONFLICT) throw error
     }
   }
 }

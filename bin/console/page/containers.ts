@@ -12,7 +12,7 @@ export function containersOf({ status }: Readonly<Pod>): readonly ContainerStatu
 }
 
 /** Transient waiting reasons. */
-const BEGINNING: ReadonlySet<string> = new Set(['ContainerCreating', 'PodInitializing'])
+const STARTING_REASONS: ReadonlySet<string> = new Set(['ContainerCreating', 'PodInitializing'])
 
 export function containerState({ state = {}, ready }: ContainerStatus): State {
   const { running, waiting, terminated } = state
@@ -22,17 +22,17 @@ export function containerState({ state = {}, ready }: ContainerStatus): State {
       ? { word: 'done', tone: 'quiet' }
       : { word: `${terminated.reason || 'failed'}: exit code ${terminated.exitCode}`, tone: 'broken' }
   const word = waiting?.reason || 'waiting'
-  return { word, tone: waiting?.reason && !BEGINNING.has(word) ? 'broken' : 'working' }
+  return { word, tone: waiting?.reason && !STARTING_REASONS.has(word) ? 'broken' : 'working' }
 }
 
 /** Describes the termination that caused the last restart. */
-export function lastEnd({ lastState }: ContainerStatus): string | undefined {
+export function describeLastExit({ lastState }: ContainerStatus): string | undefined {
   const { exitCode, reason } = lastState?.terminated ?? {}
   return exitCode === undefined ? undefined : `last exit code ${exitCode}${reason ? ` (${reason})` : ''}`
 }
 
 /** Start time of the current or most recent run. */
-function begunMs({ state, lastState }: ContainerStatus): number {
+function startedAtMs({ state, lastState }: ContainerStatus): number {
   const run = state?.running ?? state?.terminated ?? lastState?.terminated
   return Date.parse(run?.startedAt ?? '') || Date.now()
 }
@@ -53,7 +53,7 @@ export function logsOf(pod: Readonly<Pod>, isOne: boolean): readonly LogSource[]
     container: container.name,
     run: {
       count: container.restartCount,
-      begunMs: begunMs(container),
+      begunMs: startedAtMs(container),
     },
   }))
 }

@@ -2,7 +2,7 @@
 import type { Action } from './components/actions.tsx'
 import { label, uncordon } from './machine-actions.ts'
 
-export function cureOf(fix: string): Action | undefined {
+export function actionForFix(fix: string): Action | undefined {
   const [, cordoned] = /^kubectl uncordon (\S+)$/.exec(fix) ?? []
   if (cordoned !== undefined) return uncordon(cordoned)
   const [, name, pairs = ''] =

@@ -4,7 +4,7 @@ import type { Event } from '../../../crds/core/event.ts'
 const USER = 'flotilla.dev/user'
 const DIFF = 'flotilla.dev/diff'
 
-export interface Deed {
+export interface UserChange {
   readonly key: string
   readonly atMs: number
   /** The message, split around the object's name: `bob scaled`, `web@.service`, `: spec.replicas 3 → 5`. */
@@ -15,7 +15,7 @@ export interface Deed {
   readonly diff: string | undefined
 }
 
-export function deedOf({ message = '', involvedObject, metadata, ...event }: Event): Deed {
+export function parseUserChange({ message = '', involvedObject, metadata, ...event }: Event): UserChange {
   const user = metadata.annotations?.[USER] ?? ''
   // Skips the user name, which may itself contain " it".
   const begin = message.startsWith(user) ? user.length : 0
@@ -32,6 +32,6 @@ export function deedOf({ message = '', involvedObject, metadata, ...event }: Eve
   }
 }
 
-export function newestOf(deeds: Iterable<Deed>, most: number): Deed[] {
+export function newestOf(deeds: Iterable<UserChange>, most: number): UserChange[] {
   return [...deeds].sort((a, b) => b.atMs - a.atMs || (a.key < b.key ? -1 : 1)).slice(0, most)
 }

@@ -3,8 +3,8 @@
  * applied in a time slice per frame, so that typing and scrolling stay smooth under load.
  */
 import { type Signal, signal } from '@preact/signals'
-import { call, type Refusal } from './api.ts'
-import { follow, patiently } from './following.ts'
+import { call, type RequestError } from './api.ts'
+import { follow, retryTransient } from './following.ts'
 import { type GroupOf, type Row, Rows } from './rows.ts'
 
 interface Table {
@@ -51,7 +51,7 @@ export class Feed {
   readonly version: Signal<number> = signal(0)
   /** The expected row count during the initial list; undefined afterward. */
   readonly reading: Signal<number | undefined> = signal(0)
-  readonly refusal: Signal<Refusal | undefined> = signal(undefined)
+  readonly refusal: Signal<RequestError | undefined> = signal(undefined)
 
   constructor(options: FeedOptions) {
     this.#options = options
@@ -136,7 +136,7 @@ export class Feed {
   async #readPage(after: string, stop: AbortSignal): Promise<Table> {
     const from = after === '' ? '' : `&continue=${encodeURIComponent(after)}`
     const path = `${this.#options.path}?${this.#include}&limit=${PAGE_ROWS}${from}`
-    return (await patiently(() => call<Table>('GET', path, { accept: ACCEPT, signal: stop }), stop)).value
+    return (await retryTransient(() => call<Table>('GET', path, { accept: ACCEPT, signal: stop }), stop)).value
   }
 
   #tell(expected: number | undefined): void {

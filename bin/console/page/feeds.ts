@@ -4,7 +4,7 @@
  */
 import { effect } from '@preact/signals'
 import { useEffect } from 'preact/hooks'
-import { whenAway } from './away.ts'
+import { onTabHidden } from './away.ts'
 import { Feed } from './feed.ts'
 import { BY_MACHINE, BY_STATE, LISTS, type ListName } from './lists.ts'
 import { silentMachines } from './states.ts'
@@ -31,7 +31,7 @@ function sharedOf(name: ListName): Shared {
 }
 
 /** Recomputes the state of a machine's units when it stops or resumes reporting. */
-function heedSilence(): void {
+function trackSilentMachines(): void {
   const [machines, units] = [sharedOf('machines').feed, sharedOf('units').feed]
   effect(() => {
     machines.version.value
@@ -82,9 +82,9 @@ function halt(list: Shared): void {
   list.stop = undefined
 }
 
-heedSilence()
+trackSilentMachines()
 
-whenAway(
+onTabHidden(
   () => shared.forEach(halt),
   () => {
     for (const list of shared.values()) if (list.users > 0) start(list)

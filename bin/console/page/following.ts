@@ -2,10 +2,10 @@
  * The list-and-watch loop: relists when a watch expires and backs off while the server is unreachable. Existing data
  * stays visible until a relist completes.
  */
-import { Refusal } from './api.ts'
-import { heard, lost, retryDelayMs, watch } from './watches.ts'
+import { RequestError } from './api.ts'
+import { markConnected, markDisconnected, retryDelayMs, watch } from './watches.ts'
 
-export interface Followed {
+export interface ListWatchOptions {
   readonly path: string
   readonly accept: string
   /** Lists all objects and returns the resourceVersion. */
@@ -13,51 +13,52 @@ export interface Followed {
   /** Receives a batch of events, one per line. Returns the latest resourceVersion, if any. */
   onEvents(lines: readonly string[]): string | undefined
   /** Called on a permanent error, such as missing permissions or an unknown kind. There is no retry. */
-  onRefused(refusal: Refusal): void
+  onRefused(refusal: RequestError): void
 }
 
 const GONE = 410
-const REFUSED: ReadonlySet<number> = new Set([400, 401, 403, 404, 405, 406])
+const PERMANENT_ERRORS: ReadonlySet<number> = new Set([400, 401, 403, 404, 405, 406])
 
 /** Runs until `signal` is aborted. */
-export async function follow(followed: Followed, signal: AbortSignal): Promise<void> {
+export async function follow(followed: ListWatchOptions, signal: AbortSignal): Promise<void> {
   let version: string | undefined
   while (!signal.aborted) {
     try {
       if (version === undefined) {
         version = await followed.readAll(signal)
-        heard()
+        markConnected()
       }
       await watchFrom(followed, version, signal, (newer) => {
         version = newer
       })
     } catch (error) {
       if (signal.aborted) return
-      if (!(error instanceof Refusal)) throw error
-      if (REFUSED.has(error.code)) return followed.onRefused(error)
+      if (!(error instanceof RequestError)) throw error
+      if (PERMANENT_ERRORS.has(error.code)) return followed.onRefused(error)
       if (error.code === GONE) version = undefined
-      else await nothingAnswers(signal)
+      else await backOff(signal)
     }
   }
 }
 
 /** Retries one page after transient errors, so that earlier pages need not be fetched again. */
-export async function patiently<T>(read: () => Promise<T>, signal: AbortSignal): Promise<T> {
+export async function retryTransient<T>(read: () => Promise<T>, signal: AbortSignal): Promise<T> {
   for (;;) {
     try {
       const answer = await read()
-      heard()
+      markConnected()
       return answer
     } catch (error) {
-      if (signal.aborted || !(error instanceof Refusal) || REFUSED.has(error.code) || error.code === GONE) throw error
-      await nothingAnswers(signal)
+      if (signal.aborted || !(error instanceof RequestError) || PERMANENT_ERRORS.has(error.code) || error.code === GONE)
+        throw error
+      await backOff(signal)
     }
   }
 }
 
 /** Reports each resourceVersion from which to resume. Resolves when the server closes the watch normally. */
 function watchFrom(
-  { path, accept, onEvents }: Followed,
+  { path, accept, onEvents }: ListWatchOptions,
   begin: string,
   signal: AbortSignal,
   onVersion: (version: string) => void,
@@ -72,7 +73,7 @@ function watchFrom(
       onEnd: (code, message) => {
         signal.removeEventListener('abort', onAbort)
         if (code === 200) resolve()
-        else reject(new Refusal(code, { message }))
+        else reject(new RequestError(code, { message }))
       },
     })
     const onAbort = (): void => {
@@ -83,8 +84,8 @@ function watchFrom(
   })
 }
 
-async function nothingAnswers(signal: AbortSignal): Promise<void> {
-  lost()
+async function backOff(signal: AbortSignal): Promise<void> {
+  markDisconnected()
   await new Promise<void>((resolve) => {
     const timer = setTimeout(resolve, retryDelayMs())
     const onAbort = (): void => {

@@ -1,5 +1,5 @@
 /** Resource usage history and its chart definitions. */
-import { bytesOfText, bytesText, processorsText, rateText } from './amounts.ts'
+import { formatBytes, formatBytesOfTotal, formatCpu, formatRate } from './amounts.ts'
 
 type Series = readonly (number | null)[]
 
@@ -33,7 +33,7 @@ export interface Chart {
 }
 
 const CHARTS: readonly Chart[] = [
-  { title: 'CPU', lines: [{ name: 'used', of: 'cpu' }], most: 'cpu', text: processorsText },
+  { title: 'CPU', lines: [{ name: 'used', of: 'cpu' }], most: 'cpu', text: formatCpu },
   { title: 'Memory', lines: [{ name: 'used', of: 'memory' }], most: 'memory', text: bytesTextOf },
   { title: 'Disk', lines: [{ name: 'used', of: 'diskUsed' }], most: 'disk', text: bytesTextOf },
   {
@@ -42,7 +42,7 @@ const CHARTS: readonly Chart[] = [
       { name: 'read', of: 'diskRead' },
       { name: 'written', of: 'diskWritten' },
     ],
-    text: rateText,
+    text: formatRate,
   },
   {
     title: 'Network',
@@ -50,12 +50,12 @@ const CHARTS: readonly Chart[] = [
       { name: 'received', of: 'networkReceived' },
       { name: 'sent', of: 'networkSent' },
     ],
-    text: rateText,
+    text: formatRate,
   },
 ]
 
 function bytesTextOf(bytes: number, all: number | undefined): string {
-  return all ? bytesOfText(bytes, all) : bytesText(bytes)
+  return all ? formatBytesOfTotal(bytes, all) : formatBytes(bytes)
 }
 
 /** The charts that have data. */

@@ -3,7 +3,7 @@ import { signal } from '@preact/signals'
 import { useEffect, useMemo } from 'preact/hooks'
 import type { Event } from '../../../crds/core/event.ts'
 import { call } from './api.ts'
-import { type Deed, deedOf, newestOf } from './deeds.ts'
+import { newestOf, parseUserChange, type UserChange } from './deeds.ts'
 import { follow } from './following.ts'
 
 const PATH = `/api/v1/events?fieldSelector=${encodeURIComponent('source=people')}`
@@ -20,15 +20,15 @@ interface WatchEvent {
 }
 
 /** Returns undefined while loading, or if the user may not list Events. */
-export function useLately(most: number): readonly Deed[] | undefined {
-  const newest = useMemo(() => signal<readonly Deed[] | undefined>(undefined), [])
+export function useRecentChanges(most: number): readonly UserChange[] | undefined {
+  const newest = useMemo(() => signal<readonly UserChange[] | undefined>(undefined), [])
   useEffect(() => {
     const stop = new AbortController()
     const readAll = async (signal: AbortSignal): Promise<string> => {
-      let [after, kept] = ['', [] as readonly Deed[]]
+      let [after, kept] = ['', [] as readonly UserChange[]]
       for (;;) {
         const { metadata, items } = (await call<List>('GET', `${PATH}&limit=${PAGE_EVENTS}${after}`, { signal })).value
-        kept = newestOf([...kept, ...(items ?? []).map(deedOf)], most)
+        kept = newestOf([...kept, ...(items ?? []).map(parseUserChange)], most)
         if (!metadata.continue) {
           newest.value = kept
           return metadata.resourceVersion ?? '0'
@@ -40,7 +40,7 @@ export function useLately(most: number): readonly Deed[] | undefined {
       const events = lines.map((line) => JSON.parse(line) as WatchEvent)
       const seen = events
         .filter(({ type }) => type === 'ADDED' || type === 'MODIFIED')
-        .map(({ object }) => deedOf(object))
+        .map(({ object }) => parseUserChange(object))
       // Deletions are ignored, because only old Events expire.
       const byKey = new Map([...(newest.value ?? []), ...seen].map((deed) => [deed.key, deed]))
       if (seen.length > 0) newest.value = newestOf(byKey.values(), most)

@@ -2,7 +2,7 @@
 import { type ReadonlySignal, signal } from '@preact/signals'
 import { useEffect } from 'preact/hooks'
 import { quantityNumber } from '../../../crds/quantity.ts'
-import { call, Refusal } from './api.ts'
+import { call, RequestError } from './api.ts'
 
 interface Amounts {
   /** Cores. */
@@ -10,7 +10,7 @@ interface Amounts {
   readonly memoryBytes: number
 }
 
-export interface Load {
+export interface MachineMetrics {
   readonly used: Amounts
   /** The sum of the requests of the scheduled units and pods. */
   readonly setAside: Amounts | undefined
@@ -29,12 +29,12 @@ interface Metrics {
 const EVERY_MS = 15_000
 const PATH = '/apis/metrics.k8s.io/v1beta1/nodes'
 
-const loads = signal<ReadonlyMap<string, Load>>(new Map())
+const loads = signal<ReadonlyMap<string, MachineMetrics>>(new Map())
 let users = 0
 let timer: ReturnType<typeof setInterval> | undefined
 
 /** Keyed by machine name. Machines without metrics are absent. */
-export function useLoads(): ReadonlySignal<ReadonlyMap<string, Load>> {
+export function useMachineMetrics(): ReadonlySignal<ReadonlyMap<string, MachineMetrics>> {
   useEffect(() => {
     users += 1
     if (users === 1) {
@@ -55,11 +55,11 @@ async function read(): Promise<void> {
     const { value } = await call<{ readonly items?: readonly Metrics[] }>('GET', PATH)
     loads.value = new Map((value.items ?? []).map((metrics) => [metrics.metadata.name, loadOf(metrics)]))
   } catch (error) {
-    if (!(error instanceof Refusal)) throw error
+    if (!(error instanceof RequestError)) throw error
   }
 }
 
-function loadOf({ usage = {}, requests, capacity }: Metrics): Load {
+function loadOf({ usage = {}, requests, capacity }: Metrics): MachineMetrics {
   return {
     used: amountsOf(usage),
     setAside: requests && amountsOf(requests),

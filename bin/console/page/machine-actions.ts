@@ -4,9 +4,9 @@ import { DRAIN_TAINT, isDraining, withoutDrain } from '../../../crds/drain.ts'
 import type { Machine } from '../../../crds/machine.ts'
 import type { UpdatePolicy } from '../../../crds/update-policy.ts'
 import { REBOOT_REQUEST, wantsReboot } from '../../../crds/update-turns.ts'
-import { change } from './change.ts'
+import { patchWithRetry } from './change.ts'
 import type { Action } from './components/actions.tsx'
-import { Foreseen } from './components/foreseen.tsx'
+import { DryRunResult } from './components/foreseen.tsx'
 
 export const MACHINES = '/apis/flotilla.dev/v1/machines'
 
@@ -17,19 +17,19 @@ export function machineActions(machine: Machine, units: number, policy: UpdatePo
   return [
     machine.spec?.unschedulable ? uncordon(name) : cordon(name),
     ...(isDraining(machine) ? [] : [drain(name, units)]),
-    ...(isToReboot ? [stayUp(name)] : policy ? [rebootInTurn(name, policy.metadata.name)] : []),
+    ...(isToReboot ? [cancelReboot(name)] : policy ? [requestReboot(name, policy.metadata.name)] : []),
   ]
 }
 
-type Wish = (machine: Machine) => { readonly metadata?: object; readonly spec?: object }
+type PatchBuilder = (machine: Machine) => { readonly metadata?: object; readonly spec?: object }
 
-function action(name: string, title: string, effect: string, wish: Wish, isDangerous = false): Action {
+function action(name: string, title: string, effect: string, wish: PatchBuilder, isDangerous = false): Action {
   const path = `${MACHINES}/${encodeURIComponent(name)}`
   return {
     ...{ title, of: name, isDangerous },
-    effect: [effect, h(Foreseen, { tries: () => change(path, wish, { dryRun: true }) })],
+    effect: [effect, h(DryRunResult, { tries: () => patchWithRetry(path, wish, { dryRun: true }) })],
     wish: { verb: 'patch', group: 'flotilla.dev', resource: 'machines', name },
-    run: () => change(path, wish),
+    run: () => patchWithRetry(path, wish),
   }
 }
 
@@ -53,20 +53,20 @@ function drain(name: string, units: number): Action {
   const what = units === 1 ? '1 unit' : `${units} units`
   const effect = `The machine's ${what} and its pods move to other machines, a few at a time. It stays unschedulable until it is uncordoned.`
   const taint = { key: DRAIN_TAINT, effect: 'NoSchedule' }
-  const wish: Wish = (machine) => ({ spec: { unschedulable: true, taints: [...withoutDrain(machine), taint] } })
+  const wish: PatchBuilder = (machine) => ({ spec: { unschedulable: true, taints: [...withoutDrain(machine), taint] } })
   return action(name, 'Drain', effect, wish, true)
 }
 
-function rebootInTurn(name: string, policy: string): Action {
+function requestReboot(name: string, policy: string): Action {
   const effect = `When UpdatePolicy ${policy} grants it a reboot slot, the machine is drained and rebooted, and then becomes schedulable again.`
-  const wish: Wish = ({ status }) => {
+  const wish: PatchBuilder = ({ status }) => {
     if (status?.bootID === undefined) throw new Error(`the agent on ${name} has not reported its boot ID yet`)
     return { metadata: { annotations: { [REBOOT_REQUEST]: status.bootID } } }
   }
   return action(name, 'Request reboot', effect, wish, true)
 }
 
-function stayUp(name: string): Action {
+function cancelReboot(name: string): Action {
   const effect = 'The machine does not reboot, unless it is already rebooting or an update requires it.'
   return action(name, 'Cancel reboot', effect, () => ({ metadata: { annotations: { [REBOOT_REQUEST]: null } } }))
 }

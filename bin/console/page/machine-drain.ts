@@ -1,7 +1,7 @@
 /** Drain progress: the workloads still to be evicted, and those that stay. */
 import { podName, podsOn } from '../../../controllers/drain/pods.ts'
 import type { Pod } from '../../../crds/core/index.ts'
-import { isDraining, partiesOn } from '../../../crds/drain.ts'
+import { findDrainGroups, isDraining } from '../../../crds/drain.ts'
 import type { Machine } from '../../../crds/machine.ts'
 import type { Unit } from '../../../crds/unit.ts'
 
@@ -20,7 +20,7 @@ export interface Drain {
 export function drainOf(machine: Machine, units: readonly Unit[], pods: readonly Pod[]): Drain | undefined {
   if (!isDraining(machine)) return undefined
   const { name } = machine.metadata
-  const parties = partiesOn(name, units)
+  const parties = findDrainGroups(name, units)
   const placed = parties.filter(({ stays }) => stays === undefined).flatMap((party) => party.units)
   const stopping = units.filter(({ spec, status }) => status?.machineName === name && spec.machineName !== name)
   const own = podsOn(name, pods)

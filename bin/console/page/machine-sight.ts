@@ -1,10 +1,10 @@
 /** Summary of a machine: state, resource usage and workload counts. */
 import { BROKEN_ON, BY_MACHINE } from './lists.ts'
-import type { Load } from './loads.ts'
+import type { MachineMetrics } from './loads.ts'
 import { machineState, type State } from './states.ts'
 import type { Sources } from './troubles.ts'
 
-export interface MachineSight {
+export interface MachineSummary {
   readonly name: string
   readonly state: State
   readonly units: number
@@ -20,11 +20,11 @@ export interface MachineSight {
   readonly setAsidePercent: number | undefined
 }
 
-export function sightOf(
+export function summarizeMachine(
   name: string,
   { machines, units, pods }: Sources,
-  loads: ReadonlyMap<string, Load>,
-): MachineSight {
+  loads: ReadonlyMap<string, MachineMetrics>,
+): MachineSummary {
   const row = machines.rows.get(name)
   const load = loads.get(name)
   return {
@@ -35,14 +35,14 @@ export function sightOf(
     broken: units.rows.group(BROKEN_ON, name).size,
     cpuPercent: percent(load?.used.cpu, load?.capacity?.cpu),
     memoryPercent: percent(load?.used.memoryBytes, load?.capacity?.memoryBytes),
-    usedPercent: scarcer(load?.used, load?.capacity),
-    setAsidePercent: scarcer(load?.setAside, load?.capacity),
+    usedPercent: highestPercent(load?.used, load?.capacity),
+    setAsidePercent: highestPercent(load?.setAside, load?.capacity),
   }
 }
 
-type Amounts = Load['used']
+type Amounts = MachineMetrics['used']
 
-function scarcer(some: Amounts | undefined, all: Amounts | undefined): number | undefined {
+function highestPercent(some: Amounts | undefined, all: Amounts | undefined): number | undefined {
   const shares = [percent(some?.cpu, all?.cpu), percent(some?.memoryBytes, all?.memoryBytes)]
   const known = shares.filter((share) => share !== undefined)
   return known.length === 0 ? undefined : Math.max(...known)
@@ -53,7 +53,7 @@ function percent(some: number | undefined, all: number | undefined): number | un
 }
 
 /** `m7: ready; 62 % used, 80 % requested; 31 units, 2 of them broken; 4 pods` */
-export function machineInWords({
+export function describeMachine({
   name,
   state,
   units,
@@ -61,7 +61,7 @@ export function machineInWords({
   broken,
   usedPercent,
   setAsidePercent,
-}: MachineSight): string {
+}: MachineSummary): string {
   const load = [
     ...(usedPercent === undefined ? [] : [`${usedPercent} % used`]),
     ...(setAsidePercent === undefined ? [] : [`${setAsidePercent} % requested`]),

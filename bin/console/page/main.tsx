@@ -1,9 +1,9 @@
 /** Entry point: opens the session and renders the view for the URL. */
 import { render } from 'preact'
-import { Later } from './components/later.tsx'
+import { LazyView } from './components/later.tsx'
 import { Empty } from './components/marks.tsx'
 import { Shell, Title } from './components/shell.tsx'
-import { followLinks, place } from './router.ts'
+import { currentRoute, followLinks } from './router.ts'
 import { openSession, session } from './session.ts'
 import './style.css'
 import './editor/style.css'
@@ -27,7 +27,7 @@ const keyboard = async () => (await import('./views/keyboard.tsx')).Keyboard
 const updates = async () => (await import('./views/updates.tsx')).Updates
 
 function View() {
-  const [kind = '', ...rest] = place.value.path
+  const [kind = '', ...rest] = currentRoute.value.path
   const [name] = rest
   switch (kind) {
     case '':
@@ -37,21 +37,21 @@ function View() {
     case 'units':
       return name === undefined ? <Units /> : <Unit key={name} name={name} />
     case 'pods':
-      return name === undefined ? <Pods /> : <Later key={rest.join('/')} load={pod} />
+      return name === undefined ? <Pods /> : <LazyView key={rest.join('/')} load={pod} />
     case 'workloads':
-      return <Later key={rest.join('/')} load={workload} />
+      return <LazyView key={rest.join('/')} load={workload} />
     case 'network':
-      return <Later key={kind} load={network} />
+      return <LazyView key={kind} load={network} />
     case 'search':
-      return <Later key={kind} load={search} />
+      return <LazyView key={kind} load={search} />
     case 'keyboard':
-      return <Later key={kind} load={keyboard} />
+      return <LazyView key={kind} load={keyboard} />
     case 'updates':
-      return <Later key={kind} load={updates} />
+      return <LazyView key={kind} load={updates} />
     case 'edit':
-      return <Later key={kind} load={editor} />
+      return <LazyView key={kind} load={editor} />
     case 'new':
-      return <Later key={kind} load={applier} />
+      return <LazyView key={kind} load={applier} />
     default:
       return (
         <>

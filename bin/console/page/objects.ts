@@ -2,13 +2,13 @@
 import { type Signal, signal } from '@preact/signals'
 import { useEffect, useMemo } from 'preact/hooks'
 import type { ApiObject } from '../../../crds/kind.ts'
-import { call, type Refusal } from './api.ts'
+import { call, type RequestError } from './api.ts'
 import { follow } from './following.ts'
 
 export interface Objects<T> {
   /** Sorted by name; undefined while loading. */
   readonly items: readonly T[] | undefined
-  readonly refusal?: Refusal
+  readonly refusal?: RequestError
 }
 
 interface List {
@@ -39,7 +39,7 @@ export function useObjects<T = ApiObject>(path: string | undefined): Objects<T> 
 export function useObject<T = ApiObject>(
   collection: string | undefined,
   name: string,
-): { readonly object: T | undefined; readonly isGone: boolean; readonly refusal?: Refusal | undefined } {
+): { readonly object: T | undefined; readonly isGone: boolean; readonly refusal?: RequestError | undefined } {
   const selector = `fieldSelector=${encodeURIComponent(`metadata.name=${name}`)}`
   const { items, refusal } = useObjects<T>(collection && `${collection}?${selector}`)
   return { object: items?.[0], isGone: items?.length === 0, refusal }

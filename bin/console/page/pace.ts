@@ -3,10 +3,10 @@ import { effect } from '@preact/signals'
 import { useEffect, useRef, useState } from 'preact/hooks'
 import type { Feed } from './feed.ts'
 
-const PACE_MS = 500
+const THROTTLE_MS = 500
 
 /** Returns a counter that increases when any of the feeds changes. */
-export function usePace(feeds: readonly Feed[]): number {
+export function useThrottledVersion(feeds: readonly Feed[]): number {
   const [turn, setTurn] = useState(0)
   useEffect(() => {
     let waiting: ReturnType<typeof setTimeout> | undefined
@@ -18,7 +18,7 @@ export function usePace(feeds: readonly Feed[]): number {
     }
     const stop = effect(() => {
       for (const { version } of feeds) version.value
-      waiting ??= setTimeout(next, Math.max(0, lastMs + PACE_MS - performance.now()))
+      waiting ??= setTimeout(next, Math.max(0, lastMs + THROTTLE_MS - performance.now()))
     })
     return () => {
       stop()
@@ -29,7 +29,7 @@ export function usePace(feeds: readonly Feed[]): number {
 }
 
 /** Returns a throttled copy of the value. */
-export function usePaced<T>(value: T): T {
+export function useThrottled<T>(value: T): T {
   const [shown, setShown] = useState(value)
   const latest = useRef(value)
   const waiting = useRef<ReturnType<typeof setTimeout> | undefined>(undefined)
@@ -38,7 +38,7 @@ export function usePaced<T>(value: T): T {
     waiting.current ??= setTimeout(() => {
       waiting.current = undefined
       setShown(latest.current)
-    }, PACE_MS)
+    }, THROTTLE_MS)
   }, [value])
   useEffect(() => () => clearTimeout(waiting.current), [])
   return shown ?? value

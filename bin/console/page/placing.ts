@@ -7,10 +7,10 @@ import { type Diagnosis, diagnose } from '../../../controllers/scheduler/simulat
 import type { Pod } from '../../../crds/core/index.ts'
 import type { Machine } from '../../../crds/machine.ts'
 import type { Unit } from '../../../crds/unit.ts'
-import { call, Refusal } from './api.ts'
+import { call, RequestError } from './api.ts'
 
 /** Largest list that is read automatically. */
-const MOST_OBJECTS = 3_000
+const MAX_AUTO_OBJECTS = 3_000
 const PAGE_OBJECTS = 1_000
 const FRESH_MS = 10_000
 
@@ -49,7 +49,7 @@ async function readFleet(isWhole: boolean): Promise<Fleet | undefined> {
     readAll<Unit>('/apis/flotilla.dev/v1/units', isWhole),
     // Pods also consume resources, but are left out if the user may not list them.
     readAll<Pod>('/api/v1/pods', isWhole).catch((error: unknown) => {
-      if (error instanceof Refusal) return []
+      if (error instanceof RequestError) return []
       throw error
     }),
   ])
@@ -65,7 +65,7 @@ async function readAll<T>(path: string, isWhole: boolean): Promise<readonly T[] 
   const all: T[] = []
   let after = ''
   do {
-    const { value } = await call<List<T>>('GET', `${path}?limit=${isWhole ? PAGE_OBJECTS : MOST_OBJECTS}${after}`)
+    const { value } = await call<List<T>>('GET', `${path}?limit=${isWhole ? PAGE_OBJECTS : MAX_AUTO_OBJECTS}${after}`)
     all.push(...value.items)
     after = value.metadata.continue ? `&continue=${encodeURIComponent(value.metadata.continue)}` : ''
   } while (isWhole && after !== '')

@@ -6,7 +6,7 @@ import type { Unit } from '../../../crds/unit.ts'
 import { isParent } from '../../../crds/unit-set.ts'
 import { hrefOf } from './hrefs.ts'
 
-export interface Answerer {
+export interface PortListener {
   readonly kind: 'Service' | 'Unit' | 'Pod' | 'Machine'
   readonly name: string
   readonly href: string
@@ -16,7 +16,7 @@ export interface Answerer {
   readonly how: string
 }
 
-export function serviceOn(port: number, { metadata, spec }: Readonly<Service>): Answerer[] {
+export function serviceOn(port: number, { metadata, spec }: Readonly<Service>): PortListener[] {
   const { name, namespace = 'default' } = metadata
   return (spec.ports ?? [])
     .filter((one) => one.port === port || one.nodePort === port || one.targetPort === port)
@@ -28,7 +28,7 @@ export function serviceOn(port: number, { metadata, spec }: Readonly<Service>): 
     })
 }
 
-export function podOn(port: number, { metadata, spec, status }: Readonly<Pod>): Answerer[] {
+export function podOn(port: number, { metadata, spec, status }: Readonly<Pod>): PortListener[] {
   const { name, namespace = 'default' } = metadata
   const found = spec.containers.find(({ ports = [] }) => ports.some((one) => one.containerPort === port))
   if (found === undefined) return []
@@ -38,35 +38,35 @@ export function podOn(port: number, { metadata, spec, status }: Readonly<Pod>): 
 }
 
 /** Sets are skipped, because their instances are listed. */
-export function unitOn(port: number, unit: Readonly<Unit>): Answerer[] {
+export function unitOn(port: number, unit: Readonly<Unit>): PortListener[] {
   const { metadata, spec, status } = unit
   const found = status?.listens?.find((one) => one.port === port)
   if (isParent(unit) || !(found || spec.ports?.some((one) => one.port === port))) return []
   const { name } = metadata
   const machine = status?.machineName || spec.machineName
-  const how = found ? placeOf(found) : 'declared in spec.ports, but no listener was observed'
+  const how = found ? formatAddress(found) : 'declared in spec.ports, but no listener was observed'
   return [{ kind: 'Unit', name, href: hrefOf('units', name), machine, how }]
 }
 
 /** Listeners that belong to no unit or pod of the fleet. */
-export function machineOn(port: number, { metadata: { name }, status }: Readonly<Machine>): Answerer[] {
+export function machineOn(port: number, { metadata: { name }, status }: Readonly<Machine>): PortListener[] {
   const found = status?.listens?.filter((one) => one.port === port) ?? []
   return found.map((one) => {
     return {
       kind: 'Machine',
       name,
       href: hrefOf('machines', name),
-      how: `${one.unit ?? 'a process'} at ${placeOf(one)}`,
+      how: `${one.unit ?? 'a process'} at ${formatAddress(one)}`,
     }
   })
 }
 
-function placeOf({ address, port, protocol }: UnitListens[number]): string {
+function formatAddress({ address, port, protocol }: UnitListens[number]): string {
   return `${address.includes(':') ? `[${address}]` : address}:${port} ${protocol}`
 }
 
 /** `8080`, `port 8080` and `:8080`. */
-export function portIn(text: string): number | undefined {
+export function parsePortQuery(text: string): number | undefined {
   const digits = /^(?:port\s+|:)?(\d{1,5})$/i.exec(text.trim())?.[1]
   const port = Number(digits)
   return digits !== undefined && port > 0 && port <= 65_535 ? port : undefined

@@ -1,5 +1,5 @@
 /** Restarts a unit in place, like `flotilla restart`. */
-import type { ActionAnswer } from '../../../node-agent/serve/action.ts'
+import type { ActionResponse } from '../../../node-agent/serve/action.ts'
 import { call } from './api.ts'
 import type { Action } from './components/actions.tsx'
 
@@ -19,6 +19,6 @@ export function restart(name: string): Action {
 /** Resolves when the unit has started. */
 export async function restartNow(name: string): Promise<void> {
   const path = `/apis/flotilla.dev/v1/units/${encodeURIComponent(name)}/action?do=restart`
-  const { value } = await call<ActionAnswer>('POST', path, { signal: AbortSignal.timeout(TIMEOUT_MS) })
+  const { value } = await call<ActionResponse>('POST', path, { signal: AbortSignal.timeout(TIMEOUT_MS) })
   if (value.refused !== undefined) throw new Error(`${name}: ${value.refused}`)
 }

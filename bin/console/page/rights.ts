@@ -17,9 +17,9 @@ const known = signal<ReadonlyMap<string, readonly Rule[]>>(new Map())
 const asked = new Set<string>()
 
 /** Used for cluster-scoped resources, since cluster-wide rules appear in every namespace. */
-const ANYWHERE = 'default'
+const CLUSTER_SCOPE_NAMESPACE = 'default'
 
-export interface Wish {
+export interface Permission {
   readonly verb: string
   /** `''` is the core group. */
   readonly group: string
@@ -30,9 +30,9 @@ export interface Wish {
 }
 
 /** Returns false while the rules are loading. */
-export function may({ verb, group, resource, namespace = ANYWHERE, name }: Wish): boolean {
+export function isPermitted({ verb, group, resource, namespace = CLUSTER_SCOPE_NAMESPACE, name }: Permission): boolean {
   const rules = known.value.get(namespace)
-  if (rules === undefined) void ask(namespace)
+  if (rules === undefined) void loadRules(namespace)
   return (rules ?? []).some(
     ({ verbs, apiGroups, resources, resourceNames = [] }) =>
       has(verbs, verb) &&
@@ -46,7 +46,7 @@ function has(allowed: readonly string[] | undefined, one: string): boolean {
   return allowed?.some((each) => each === '*' || each === one) ?? false
 }
 
-async function ask(namespace: string): Promise<void> {
+async function loadRules(namespace: string): Promise<void> {
   if (asked.has(namespace)) return
   asked.add(namespace)
   try {

@@ -3,7 +3,7 @@ import { signal } from '@preact/signals'
 
 export { hrefOf } from './hrefs.ts'
 
-interface Place {
+interface Route {
   /** `/units/web.service` is `['units', 'web.service']`. */
   readonly path: readonly string[]
   readonly query: URLSearchParams
@@ -12,7 +12,7 @@ interface Place {
 /** The current URL, restored if the user cancels a navigation. */
 let here = ''
 
-function placeNow(): Place {
+function readRoute(): Route {
   here = location.href
   const path = location.pathname.split('/').filter((part) => part !== '')
   return { path: path.map(decoded), query: new URLSearchParams(location.search) }
@@ -26,7 +26,7 @@ function decoded(part: string): string {
   }
 }
 
-export const place = signal<Place>(placeNow())
+export const currentRoute = signal<Route>(readRoute())
 
 /** Name of the unsaved draft, if any. Leaving it requires confirmation. */
 export const unsaved = signal<string | undefined>(undefined)
@@ -35,27 +35,27 @@ function mayLeave(): boolean {
   return unsaved.value === undefined || confirm(`Leave ${unsaved.value}? Your changes have not been saved.`)
 }
 
-export function go(href: string): void {
+export function navigate(href: string): void {
   if (!mayLeave()) return
   history.pushState(null, '', href)
-  place.value = placeNow()
+  currentRoute.value = readRoute()
 }
 
 /** Updates query parameters without adding a history entry. Undefined and '' remove a parameter. */
-export function choose(changes: Readonly<Record<string, string | undefined>>): void {
+export function setQueryParams(changes: Readonly<Record<string, string | undefined>>): void {
   const query = new URLSearchParams(location.search)
   for (const [name, value] of Object.entries(changes)) {
     if (value) query.set(name, value)
     else query.delete(name)
   }
   history.replaceState(null, '', `${location.pathname}${query.size > 0 ? `?${query}` : ''}`)
-  place.value = placeNow()
+  currentRoute.value = readRoute()
 }
 
 /** Intercepts only plain clicks, so that opening a link in a new tab works as usual. */
 export function followLinks(): void {
   addEventListener('popstate', () => {
-    if (mayLeave()) place.value = placeNow()
+    if (mayLeave()) currentRoute.value = readRoute()
     else history.pushState(null, '', here)
   })
   addEventListener('beforeunload', (event) => {
@@ -68,6 +68,6 @@ export function followLinks(): void {
     if (link.origin !== location.origin || link.getAttribute('href')?.startsWith('#')) return
     if (link.pathname.startsWith('/terminal/')) return // a separate document
     event.preventDefault()
-    go(link.href)
+    navigate(link.href)
   })
 }

@@ -30,7 +30,7 @@ export class Rows {
   }
 
   group(at: number, name: string): ReadonlySet<string> {
-    return this.#groupings[at]?.[1].get(name) ?? NOBODY
+    return this.#groupings[at]?.[1].get(name) ?? EMPTY_GROUP
   }
 
   groups(at: number): ReadonlyMap<string, ReadonlySet<string>> {
@@ -39,7 +39,7 @@ export class Rows {
 
   set(row: Row): void {
     const before = this.#rows.get(row.key)
-    if (before === undefined) this.keys.splice(placeOf(this.keys, row.key), 0, row.key)
+    if (before === undefined) this.keys.splice(insertionIndex(this.keys, row.key), 0, row.key)
     this.#rows.set(row.key, row)
     for (const [groupOf, groups] of this.#groupings) {
       const [from, to] = [before && groupOf(before), groupOf(row)]
@@ -53,12 +53,12 @@ export class Rows {
     const before = this.#rows.get(key)
     if (before === undefined) return
     this.#rows.delete(key)
-    this.keys.splice(placeOf(this.keys, key), 1)
+    this.keys.splice(insertionIndex(this.keys, key), 1)
     for (const [groupOf, groups] of this.#groupings) leave(groups, groupOf(before), key)
   }
 }
 
-const NOBODY: ReadonlySet<string> = new Set()
+const EMPTY_GROUP: ReadonlySet<string> = new Set()
 
 function leave(groups: Map<string, Set<string>>, group: string | undefined, key: string): void {
   const members = group === undefined ? undefined : groups.get(group)
@@ -80,7 +80,7 @@ export function compareNames(a: string, b: string): number {
 }
 
 /** Binary search for the insertion index, with a fast path for keys that arrive in order. */
-function placeOf(sorted: readonly string[], key: string): number {
+function insertionIndex(sorted: readonly string[], key: string): number {
   const last = sorted.at(-1)
   if (last === undefined || compareNames(last, key) < 0) return sorted.length
   let [low, high] = [0, sorted.length]

@@ -1,7 +1,7 @@
 /** Parses a search query into names, a label, a port or a command. */
-import { portIn } from './ports.ts'
+import { parsePortQuery } from './ports.ts'
 
-export interface Wanted {
+export interface SearchQuery {
   /** Words that a name must contain. */
   readonly text: string
   readonly port?: number
@@ -34,10 +34,10 @@ const COMMANDS: Readonly<Record<string, Pick<Command, 'title' | 'of'>>> = {
 
 const LABEL = /^[A-Za-z0-9][\w./-]*=[\w.-]*$/
 
-export function wantedBy(typed: string): Wanted {
+export function parseSearchQuery(typed: string): SearchQuery {
   const text = typed.trim().replaceAll(/\s+/g, ' ')
   const [, rest = '', last = ''] = /^(?:(.*) )?(?:port )?(\S+)$/i.exec(text) ?? []
-  const port = portIn(last)
+  const port = parsePortQuery(last)
   const [verb = '', ...words] = text.split(' ')
   const command = Object.hasOwn(COMMANDS, verb.toLowerCase()) ? COMMANDS[verb.toLowerCase()] : undefined
   return {

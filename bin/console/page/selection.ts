@@ -1,9 +1,9 @@
 /** Filters and sorts the rows of a list. */
 import type { Rows } from './rows.ts'
 
-export type OrderOf = (key: string) => string | number
+export type SortKey = (key: string) => string | number
 
-export interface Wanted {
+export interface RowFilter {
   /** Words, each of which the name or another cell must contain. */
   readonly text: string
   /** The selected group of each filtered grouping. */
@@ -11,13 +11,17 @@ export interface Wanted {
 }
 
 /** `inWords` returns a row's searchable text, in addition to its name. */
-export function selected(rows: Rows, { text, groups }: Wanted, inWords: (key: string) => string): readonly string[] {
+export function filterRows(
+  rows: Rows,
+  { text, groups }: RowFilter,
+  inWords: (key: string) => string,
+): readonly string[] {
   const members = groups.map(({ by, name }) => rows.group(by, name))
   const smallest = members.toSorted((one, other) => one.size - other.size)[0]
   const finders = text
     .split(/\s+/)
     .filter((word) => word !== '')
-    .map(finderOf)
+    .map(literalMatcher)
   if (smallest === undefined && finders.length === 0) return rows.keys
   const isWanted = (key: string): boolean =>
     members.every((group) => group.has(key)) && finders.every((finder) => finder.test(key) || finder.test(inWords(key)))
@@ -25,12 +29,12 @@ export function selected(rows: Rows, { text, groups }: Wanted, inWords: (key: st
 }
 
 /** Matches literal text, ignoring case. */
-export function finderOf(text: string): RegExp {
+export function literalMatcher(text: string): RegExp {
   return new RegExp(text.replaceAll(/[\\^$.*+?()[\]{}|]/g, '\\$&'), 'i')
 }
 
 /** Stable sort. */
-export function ordered(keys: readonly string[], orderOf: OrderOf, isDescending: boolean): readonly string[] {
+export function sortRows(keys: readonly string[], orderOf: SortKey, isDescending: boolean): readonly string[] {
   const sign = isDescending ? -1 : 1
   return keys
     .map((key) => ({ key, at: orderOf(key) }))

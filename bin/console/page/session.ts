@@ -12,13 +12,13 @@ export interface Session {
   readonly oidc: boolean
 }
 
-const KEPT = 'flotilla-token'
+const TOKEN_STORAGE_KEY = 'flotilla-token'
 
 /** Undefined while loading. */
 export const session = signal<Session | undefined>(undefined)
 
 export function token(): string | undefined {
-  return localStorage.getItem(KEPT) ?? undefined
+  return localStorage.getItem(TOKEN_STORAGE_KEY) ?? undefined
 }
 
 export function authorization(): Record<string, string> {
@@ -27,7 +27,7 @@ export function authorization(): Record<string, string> {
 }
 
 /** Browsers cannot set WebSocket headers, so the token is sent as a subprotocol, as in Kubernetes. */
-export function socketProof(): readonly string[] {
+export function authSubprotocols(): readonly string[] {
   const kept = token()
   if (kept === undefined) return []
   const encoded = btoa(kept).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '')
@@ -57,12 +57,12 @@ export async function signIn(
   const answer = await fetch('/session', { method: 'POST', headers, body: JSON.stringify(proof) })
   const said = (await answer.json().catch(() => ({}))) as { readonly token?: string; readonly message?: string }
   if (!answer.ok) return said.message ?? `HTTP ${answer.status}`
-  if (said.token !== undefined) localStorage.setItem(KEPT, said.token)
+  if (said.token !== undefined) localStorage.setItem(TOKEN_STORAGE_KEY, said.token)
   return undefined
 }
 
 export async function signOut(): Promise<void> {
   await fetch('/session', { method: 'DELETE', headers: authorization() })
-  localStorage.removeItem(KEPT)
+  localStorage.removeItem(TOKEN_STORAGE_KEY)
   location.assign('/')
 }

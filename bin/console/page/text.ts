@@ -3,7 +3,7 @@
 const MAX_LENGTH = 300
 
 /** Collapses the text to one line and removes escape sequences. */
-export function plain(text: string, most = MAX_LENGTH): string {
+export function sanitizeLine(text: string, most = MAX_LENGTH): string {
   const shown = text
     .slice(0, 4 * most)
     // biome-ignore lint/suspicious/noControlCharactersInRegex: matches escape sequences

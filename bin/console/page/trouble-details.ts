@@ -2,10 +2,10 @@
 import { useEffect, useState } from 'preact/hooks'
 import type { Condition } from '../../../crds/metadata.ts'
 import { findCondition } from '../../../lib/conditions.ts'
-import { call, lines, patch, Refusal } from './api.ts'
+import { call, lines, patch, RequestError } from './api.ts'
 import type { ListName } from './lists.ts'
-import { plain } from './text.ts'
-import type { Trouble } from './troubles.ts'
+import { sanitizeLine } from './text.ts'
+import type { Problem } from './troubles.ts'
 
 export interface Details {
   readonly text: string
@@ -14,7 +14,7 @@ export interface Details {
 }
 
 /** Returns undefined while loading. Reloads when `reason` changes. */
-export function useDetails(trouble: Trouble, reason: string): Details | undefined {
+export function useDetails(trouble: Problem, reason: string): Details | undefined {
   const [details, setDetails] = useState<Details>()
   const { list, row, state } = trouble
   useEffect(() => {
@@ -25,29 +25,29 @@ export function useDetails(trouble: Trouble, reason: string): Details | undefine
     }
     // On an API error, the row's reason is shown instead.
     read().catch((error: unknown) => {
-      if (!stop.signal.aborted && !(error instanceof Refusal)) throw error
+      if (!stop.signal.aborted && !(error instanceof RequestError)) throw error
     })
     return () => stop.abort()
   }, [list, row.key, state.word, reason])
   return details
 }
 
-interface Told {
+interface ObjectWithStatus {
   readonly status?: { readonly message?: string; readonly conditions?: readonly Condition[] }
 }
 
 const LOGGED: ReadonlySet<string> = new Set(['failed', 'failing'])
 
-async function detailsOf({ list, row, state }: Trouble, signal: AbortSignal): Promise<Details> {
+async function detailsOf({ list, row, state }: Problem, signal: AbortSignal): Promise<Details> {
   const path = pathOf(list, row.key)
-  const object = (await call<Told>('GET', path, { signal })).value
+  const object = (await call<ObjectWithStatus>('GET', path, { signal })).value
   const { conditions, message } = object.status ?? {}
   if (state.word === 'not placed') {
-    const text = plain(findCondition(conditions, 'Scheduled')?.message ?? '')
+    const text = sanitizeLine(findCondition(conditions, 'Scheduled')?.message ?? '')
     return { text, fix: await smallestChange(path) }
   }
-  const said = plain(findCondition(conditions, list === 'units' ? 'Active' : 'Ready')?.message ?? message ?? '')
-  const words = list === 'units' && LOGGED.has(state.word) ? await lastWords(path, signal) : undefined
+  const said = sanitizeLine(findCondition(conditions, list === 'units' ? 'Active' : 'Ready')?.message ?? message ?? '')
+  const words = list === 'units' && LOGGED.has(state.word) ? await fetchLastLogLine(path, signal) : undefined
   return { text: words === undefined ? said : `${said}; last log line: ${words}` }
 }
 
@@ -63,15 +63,15 @@ function pathOf(list: ListName, key: string): string {
   return `/api/v1/namespaces/${encodeURIComponent(namespace)}/pods/${encodeURIComponent(name)}`
 }
 
-async function lastWords(path: string, signal: AbortSignal): Promise<string | undefined> {
+async function fetchLastLogLine(path: string, signal: AbortSignal): Promise<string | undefined> {
   let last: string | undefined
   for await (const entries of lines(`${path}/log?lines=8&output=json`, { signal }))
-    for (const entry of entries) last = ownWords(entry) ?? last
-  return last && plain(last)
+    for (const entry of entries) last = unitMessage(entry) ?? last
+  return last && sanitizeLine(last)
 }
 
 /** Skips systemd's own messages, which the condition already includes. */
-function ownWords(entry: string): string | undefined {
+function unitMessage(entry: string): string | undefined {
   if (entry === '') return undefined
   const { MESSAGE, _PID } = JSON.parse(entry) as { readonly MESSAGE?: unknown; readonly _PID?: string }
   return typeof MESSAGE === 'string' && _PID !== '1' ? MESSAGE : undefined

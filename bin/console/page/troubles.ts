@@ -3,7 +3,7 @@ import { BROKEN, BY_STATE } from './lists.ts'
 import { compareNames, type Row, type Rows } from './rows.ts'
 import { machineState, podState, type State, unitState } from './states.ts'
 
-export interface Trouble {
+export interface Problem {
   readonly list: 'machines' | 'units' | 'pods'
   /** The key of its row, or the name of a set. */
   readonly name: string
@@ -26,13 +26,13 @@ export interface Sources {
   readonly pods: Source
 }
 
-export interface Troubles {
-  readonly shown: readonly Trouble[]
+export interface Problems {
+  readonly shown: readonly Problem[]
   readonly count: number
 }
 
 /** The states that need attention. */
-export function brokenStates({ pods }: Sources): Readonly<Record<Trouble['list'], readonly string[]>> {
+export function brokenStates({ pods }: Sources): Readonly<Record<Problem['list'], readonly string[]>> {
   return {
     machines: ['not ready', 'silent'],
     units: ['failed', 'failing', 'refused', 'not placed'],
@@ -41,10 +41,10 @@ export function brokenStates({ pods }: Sources): Readonly<Record<Trouble['list']
 }
 
 /** Keys of rows; or names of sets, with their instances. */
-type Things = ReadonlySet<string> | ReadonlyMap<string, ReadonlySet<string>>
+type ProblemKeys = ReadonlySet<string> | ReadonlyMap<string, ReadonlySet<string>>
 
 /** Machines come first, because they are often the root cause. */
-function brokenIn(sources: Sources): readonly (readonly [Trouble['list'], Things])[] {
+function brokenIn(sources: Sources): readonly (readonly [Problem['list'], ProblemKeys])[] {
   const states = brokenStates(sources)
   const inState = (list: 'machines' | 'pods') =>
     states[list].map((state) => [list, sources[list].rows.group(BY_STATE, state)] as const)
@@ -52,9 +52,9 @@ function brokenIn(sources: Sources): readonly (readonly [Trouble['list'], Things
 }
 
 /** Examines at most `most` entries, because there can be thousands and this runs often. */
-export function troublesOf(sources: Sources, most: number): Troubles {
+export function findProblems(sources: Sources, most: number): Problems {
   const all = brokenIn(sources)
-  const shown: Trouble[] = []
+  const shown: Problem[] = []
   for (const [list, things] of all) {
     const begin = shown.length
     for (const name of things.keys()) {
@@ -79,7 +79,7 @@ function isBrokenPod(status: string): boolean {
 }
 
 /** `failed on m7` */
-export function inWords({ list, state, count }: Trouble, cell: (column: string) => unknown): string {
+export function describeProblem({ list, state, count }: Problem, cell: (column: string) => unknown): string {
   const machine = String(cell('Machine') ?? cell('Node') ?? '')
   if (list === 'machines')
     return state.word === 'silent' ? 'has stopped reporting; the state of its units is unknown' : 'is not ready'

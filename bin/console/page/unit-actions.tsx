@@ -4,11 +4,11 @@ import type { Unit } from '../../../crds/unit.ts'
 import { isParent } from '../../../crds/unit-set.ts'
 import { call, patch } from './api.ts'
 import type { Action } from './components/actions.tsx'
-import { Forecast } from './components/forecast.tsx'
-import { HowMany } from './components/how-many.tsx'
+import { PatchPreview } from './components/forecast.tsx'
+import { ReplicaInput } from './components/how-many.tsx'
 import { restart } from './restart.ts'
 import { restartSet } from './restart-set.tsx'
-import { go, hrefOf } from './router.ts'
+import { hrefOf, navigate } from './router.ts'
 
 export const UNITS = '/apis/flotilla.dev/v1/units'
 
@@ -34,12 +34,12 @@ export function actionsOf(unit: Readonly<Unit>, placed: readonly string[]): read
   ]
 }
 
-function changing(name: string, verb: 'patch' | 'delete'): Action['wish'] {
+function unitPermission(name: string, verb: 'patch' | 'delete'): Action['wish'] {
   return { verb, group: 'flotilla.dev', resource: 'units', name }
 }
 
 function start({ metadata: { name } }: Readonly<Unit>): Action {
-  return desire('launched', name, {
+  return desiredStateAction('launched', name, {
     title: 'Start',
     effect: 'The unit is started. If it has no machine yet, the scheduler assigns one.',
   })
@@ -47,25 +47,25 @@ function start({ metadata: { name } }: Readonly<Unit>): Action {
 
 function stop(unit: Readonly<Unit>, instances: number): Action {
   const what = isParent(unit) ? `All ${instances} instances are stopped` : 'The unit is stopped'
-  return desire('loaded', unit.metadata.name, {
+  return desiredStateAction('loaded', unit.metadata.name, {
     title: 'Stop',
     effect: `${what} until started again. Scheduling does not change.`,
     isDangerous: true,
   })
 }
 
-function desire(
+function desiredStateAction(
   desiredState: Unit['spec']['desiredState'],
   name: string,
   { effect, ...action }: Pick<Action, 'title' | 'effect' | 'isDangerous'>,
 ): Action {
   const [path, change] = [unitPath(name), { spec: { desiredState } }]
   return {
-    ...{ ...action, of: name, wish: changing(name, 'patch') },
+    ...{ ...action, of: name, wish: unitPermission(name, 'patch') },
     effect: (
       <>
         <p>{effect}</p>
-        <Forecast path={path} change={change} />
+        <PatchPreview path={path} change={change} />
       </>
     ),
     run: () => patch(path, change),
@@ -79,11 +79,11 @@ function remove(unit: Readonly<Unit>, instances: number): Action {
     title: 'Delete',
     of: name,
     effect: `${what} stopped and deleted, including the unit file. To undo this, you must apply the unit again.`,
-    wish: changing(name, 'delete'),
+    wish: unitPermission(name, 'delete'),
     isDangerous: true,
     run: async () => {
       await call('DELETE', unitPath(name))
-      go(hrefOf('units'))
+      navigate(hrefOf('units'))
     },
   }
 }
@@ -93,8 +93,8 @@ function scale({ metadata: { name }, spec: { replicas = 0 } }: Readonly<Unit>): 
   return {
     title: 'Scale',
     of: name,
-    effect: <HowMany path={unitPath(name)} wish={wish} now={replicas} />,
-    wish: changing(name, 'patch'),
+    effect: <ReplicaInput path={unitPath(name)} wish={wish} now={replicas} />,
+    wish: unitPermission(name, 'patch'),
     run: () => patch(unitPath(name), { spec: { replicas: wish.replicas } }),
   }
 }

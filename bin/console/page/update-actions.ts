@@ -2,9 +2,9 @@
 
 import { rollbackApproval } from '../../../crds/update-approvals.ts'
 import type { UpdatePolicy } from '../../../crds/update-policy.ts'
-import { turnsOf } from '../../../crds/update-turns.ts'
-import { type Step, WISHES } from '../../client/update-wishes.ts'
-import { change } from './change.ts'
+import { rebootLocksOf } from '../../../crds/update-turns.ts'
+import { ROLLOUT_ACTIONS, type Step } from '../../client/update-wishes.ts'
+import { patchWithRetry } from './change.ts'
 import type { Action } from './components/actions.tsx'
 
 export const POLICIES = '/apis/flotilla.dev/v1/updatepolicies'
@@ -35,11 +35,11 @@ export function updateActions(policy: UpdatePolicy): Action[] {
 
 export function haltOrResume(policy: UpdatePolicy): Action {
   if (policy.spec.paused) return action(policy, 'resume', 'Resume', 'Reboot slots are granted again.')
-  return action(policy, 'pause', 'Halt', `No more reboot slots are granted. ${stillDown(policy)}`)
+  return action(policy, 'pause', 'Halt', `No more reboot slots are granted. ${describeSlotHolders(policy)}`)
 }
 
-function stillDown(policy: UpdatePolicy): string {
-  const { holders, grants } = turnsOf(policy)
+function describeSlotHolders(policy: UpdatePolicy): string {
+  const { holders, grants } = rebootLocksOf(policy)
   const names = holders.map((holder) => grants.find((grant) => grant.holder === holder)?.machine ?? holder)
   return names.length === 0 ? 'No machine holds one now.' : `Reboots in progress will finish: ${names.join(', ')}.`
 }
@@ -48,6 +48,10 @@ function action({ metadata: { name } }: UpdatePolicy, step: Step, title: string,
   return {
     ...{ title, of: name, effect, isDangerous },
     wish: { verb: 'patch', group: 'flotilla.dev', resource: 'updatepolicies', name },
-    run: () => change<UpdatePolicy>(`${POLICIES}/${encodeURIComponent(name)}`, (now) => WISHES[step](now).patch),
+    run: () =>
+      patchWithRetry<UpdatePolicy>(
+        `${POLICIES}/${encodeURIComponent(name)}`,
+        (now) => ROLLOUT_ACTIONS[step](now).patch,
+      ),
   }
 }

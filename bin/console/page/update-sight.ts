@@ -1,10 +1,16 @@
 /** Summarizes a rollout: progress, reboot slot holders, failures and waiting machines. */
-import { isSame, releaseName, type Standing, shareOut, standingOf } from '../../../controllers/update/members.ts'
+import {
+  assignMachines,
+  getUpdateState,
+  isSame,
+  releaseName,
+  type UpdateState,
+} from '../../../controllers/update/members.ts'
 import { reachedIn, stagesOf } from '../../../controllers/update/stages.ts'
 import type { Machine } from '../../../crds/machine.ts'
 import type { UpdatePolicy } from '../../../crds/update-policy.ts'
-import { type Grant, holderOf, turnsOf, wantsReboot } from '../../../crds/update-turns.ts'
-import { inBrief } from '../../client/why-update.ts'
+import { type Grant, holderOf, rebootLocksOf, wantsReboot } from '../../../crds/update-turns.ts'
+import { summarizeUpdate } from '../../client/why-update.ts'
 import type { State, Tone } from './states.ts'
 
 type Policy = Readonly<UpdatePolicy>
@@ -21,7 +27,7 @@ export function policyState({ spec, status }: Policy): State {
   return { word, tone: TONES[word] ?? 'quiet' }
 }
 
-export interface StageSight {
+export interface StageSummary {
   readonly name: string
   readonly there: number
   readonly most: number
@@ -29,13 +35,13 @@ export interface StageSight {
 }
 
 /** Empty for package updates, which have no release. */
-export function stagesIn({ spec, status }: Policy, machines: Machines): StageSight[] {
+export function stagesIn({ spec, status }: Policy, machines: Machines): StageSummary[] {
   const { release } = spec
   if (release === undefined) return []
   const holders = new Set(status?.holders)
   const members = machines.map((machine) => ({
     machine,
-    standing: standingOf(machine, release),
+    standing: getUpdateState(machine, release),
     hasTurn: holders.has(holderOf(machine)),
   }))
   const open = status?.release === releaseName(release) ? status.stage : undefined
@@ -45,15 +51,15 @@ export function stagesIn({ spec, status }: Policy, machines: Machines): StageSig
   })
 }
 
-export interface TurnSight {
+export interface RebootSlotSummary {
   readonly name: string
   /** Undefined for locksmith hosts, which are known only by their machine ID. */
   readonly machine: Readonly<Machine> | undefined
   readonly grant: Grant | undefined
 }
 
-export function turnsIn(policy: Policy, machines: Machines): TurnSight[] {
-  const { holders, grants } = turnsOf(policy)
+export function rebootSlotsIn(policy: Policy, machines: Machines): RebootSlotSummary[] {
+  const { holders, grants } = rebootLocksOf(policy)
   return holders.map((holder) => {
     const grant = grants.find((one) => one.holder === holder)
     const machine = machines.find((one) => one.metadata.name === grant?.machine || holderOf(one) === holder)
@@ -61,7 +67,7 @@ export function turnsIn(policy: Policy, machines: Machines): TurnSight[] {
   })
 }
 
-export interface FailureSight {
+export interface FailureSummary {
   readonly name: string
   readonly why: string
   /** The journal tail of the failed boot. */
@@ -70,7 +76,7 @@ export interface FailureSight {
 
 const FAILED: ReadonlySet<string> = new Set(['Failed', 'FellBack', 'Blocked'])
 
-export function failuresIn({ spec: { release } }: Policy, machines: Machines): FailureSight[] {
+export function failuresIn({ spec: { release } }: Policy, machines: Machines): FailureSummary[] {
   return machines.flatMap(({ metadata: { name }, status }) => {
     const { phase = '', message = phase, rejected, failedBootLog } = status?.update ?? {}
     const refusal = release && rejected?.find((each) => isSame(each, release))
@@ -85,7 +91,7 @@ export interface Waiting {
   readonly names: readonly string[]
 }
 
-const HAS_NOTHING_TO_DO: ReadonlySet<Standing> = new Set(['there', 'failed'])
+const HAS_NOTHING_TO_DO: ReadonlySet<UpdateState> = new Set(['there', 'failed'])
 
 /** Groups the pending machines by reason, largest group first. */
 export function waitingIn(policy: Policy, machines: Machines, now: Date): Waiting[] {
@@ -93,7 +99,7 @@ export function waitingIn(policy: Policy, machines: Machines, now: Date): Waitin
   const whyOf = reasons(policy, now)
   const groups = new Map<string, string[]>()
   for (const machine of machines) {
-    const isAtRest = HAS_NOTHING_TO_DO.has(standingOf(machine, policy.spec.release)) && !wantsReboot(machine)
+    const isAtRest = HAS_NOTHING_TO_DO.has(getUpdateState(machine, policy.spec.release)) && !wantsReboot(machine)
     if (isAtRest || holders.has(holderOf(machine))) continue
     const why = whyOf(machine)
     const names = groups.get(why)
@@ -109,17 +115,17 @@ function reasons(policy: Policy, now: Date): (machine: Readonly<Machine>) => str
   return (machine) => {
     const { phase, staged, message } = machine.status?.update ?? {}
     const key = JSON.stringify([phase, staged?.version, message, wantsReboot(machine)])
-    const why = known.get(key) ?? (inBrief(machine, policy, now) || 'not started')
+    const why = known.get(key) ?? (summarizeUpdate(machine, policy, now) || 'not started')
     known.set(key, why)
     return why
   }
 }
 
-export function sightOf(policy: Policy, policies: readonly Policy[] = [], machines: Machines = []) {
-  const own = shareOut(policies, machines).get(policy.metadata.name)?.machines ?? []
+export function summarizeRollout(policy: Policy, policies: readonly Policy[] = [], machines: Machines = []) {
+  const own = assignMachines(policies, machines).get(policy.metadata.name)?.machines ?? []
   return {
     stages: stagesIn(policy, own),
-    turns: turnsIn(policy, own),
+    turns: rebootSlotsIn(policy, own),
     failures: failuresIn(policy, own),
     waiting: waitingIn(policy, own, new Date()),
   }

@@ -3,7 +3,7 @@
  * second tab would otherwise hang.
  */
 import { signal } from '@preact/signals'
-import { socketProof } from './session.ts'
+import { authSubprotocols } from './session.ts'
 
 interface Watcher {
   /** Called when the watch is established, possibly long before the first event. */
@@ -19,7 +19,7 @@ interface Watch extends Watcher {
 }
 
 /** Time of the last contact (Unix milliseconds) while disconnected; otherwise undefined. */
-export const lostSince = signal<number | undefined>(undefined)
+export const disconnectedSince = signal<number | undefined>(undefined)
 
 const PROTOCOL = 'watches.flotilla.dev'
 const RETRY_MS = 1_000
@@ -49,7 +49,7 @@ function begin(id: number): void {
 
 function connect(): void {
   if (socket !== undefined) return
-  const opening = new WebSocket(`${location.origin.replace(/^http/, 'ws')}/watches`, [PROTOCOL, ...socketProof()])
+  const opening = new WebSocket(`${location.origin.replace(/^http/, 'ws')}/watches`, [PROTOCOL, ...authSubprotocols()])
   socket = opening
   opening.onopen = () => {
     for (const id of watches.keys()) begin(id)
@@ -57,7 +57,7 @@ function connect(): void {
   opening.onmessage = ({ data }) => receive(String(data))
   opening.onclose = () => {
     socket = undefined
-    lost()
+    markDisconnected()
     const ended = [...watches.values()]
     watches.clear()
     for (const { onEnd } of ended) onEnd(0, 'the console is unreachable')
@@ -76,7 +76,7 @@ function receive(frame: string): void {
   const watcher = watches.get(id)
   if (watcher === undefined) return
   if (end === undefined) {
-    heard()
+    markConnected()
     if (begun) watcher.onBegin?.()
     if (lines.length > 0) watcher.onLines(lines.filter((line) => line !== ''))
     return
@@ -85,14 +85,14 @@ function receive(frame: string): void {
   watcher.onEnd(end.code, end.message)
 }
 
-export function heard(): void {
+export function markConnected(): void {
   failures = 0
   lastContactMs = Date.now()
-  if (lostSince.value !== undefined) lostSince.value = undefined
+  if (disconnectedSince.value !== undefined) disconnectedSince.value = undefined
 }
 
-export function lost(): void {
-  lostSince.value ??= lastContactMs
+export function markDisconnected(): void {
+  disconnectedSince.value ??= lastContactMs
 }
 
 /** Exponential backoff with jitter, so that tabs do not retry together. */

@@ -83,7 +83,7 @@ function jobState(completions: number, { succeeded = 0, conditions = [] }: Workl
 }
 
 /** The conditions that indicate a problem. */
-export function troublesIn({ status }: Workload): readonly string[] {
+export function problemConditions({ status }: Workload): readonly string[] {
   return (status?.conditions ?? [])
     .filter(({ type, status: holds }) => holds === (BAD_WHEN_TRUE.has(type) ? 'True' : 'False'))
     .map(({ type, reason = '', message = '' }) => [type, reason, message].filter((part) => part !== '').join(': '))

@@ -24,15 +24,15 @@ export const SECURITY_HEADERS = {
 }
 
 /** For the terminal page: xterm.js injects inline styles. */
-export const INLINE_STYLES = {
+export const INLINE_STYLE_HEADERS = {
   'content-security-policy': POLICY.replace("style-src 'self'", "style-src 'self' 'unsafe-inline'"),
 }
 
 /** For proxied API responses, which contain user data: sandboxed in case one is opened as a page. */
-export const FOREIGN = { 'content-security-policy': `${POLICY}; sandbox` }
+export const SANDBOXED_HEADERS = { 'content-security-policy': `${POLICY}; sandbox` }
 
 /** An HTTP error whose message is shown to the user. */
-export class Refusal extends Error {
+export class HttpError extends Error {
   readonly code: number
   constructor(code: number, message: string) {
     super(message)
@@ -40,4 +40,4 @@ export class Refusal extends Error {
   }
 }
 
-export const unavailable = (why: string): Refusal => new Refusal(503, why)
+export const unavailable = (why: string): HttpError => new HttpError(503, why)

@@ -2,15 +2,15 @@
 import { type IncomingMessage, type RequestListener, type Server, ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
 import Fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify'
-import { Refusal, SECURITY_HEADERS } from './answers.ts'
+import { HttpError, SECURITY_HEADERS } from './answers.ts'
 import { addAssetRoutes } from './assets.ts'
 import type { Guard } from './guard.ts'
-import { spokenProtocols } from './link-sessions.ts'
-import { passOn, passSocketOn } from './proxy.ts'
-import type { Sessions, Visitor } from './sessions.ts'
+import { requestedSubprotocols } from './link-sessions.ts'
+import { proxyRequest, proxyUpgrade } from './proxy.ts'
+import type { Sessions, UserSession } from './sessions.ts'
 import type { Upstream } from './upstream.ts'
 import { PROTOCOL, type WatchSockets } from './watches.ts'
-import { whoIs } from './who-is.ts'
+import { currentUserName } from './who-is.ts'
 
 declare module 'fastify' {
   interface FastifyContextConfig {
@@ -39,12 +39,12 @@ export async function createApp(options: AppOptions, watches: WatchSockets): Pro
   const app = Fastify({ serverFactory: createServer, rewriteUrl: normalizeUrl, frameworkErrors: sendError })
   app.setErrorHandler(sendError)
   app.setNotFoundHandler(async ({ method }) => {
-    throw new Refusal(405, `method ${method} is not allowed for this path`)
+    throw new HttpError(405, `method ${method} is not allowed for this path`)
   })
   app.addHook('onRequest', async ({ raw, url, routeOptions }, reply) => {
     reply.headers(SECURITY_HEADERS)
     guard(raw)
-    if (!url.startsWith('/')) throw new Refusal(400, 'the request target must be a path')
+    if (!url.startsWith('/')) throw new HttpError(400, 'the request target must be a path')
     if (upgradeHeads.has(raw) && !routeOptions.config.acceptsUpgrade) throw noWebSocket()
   })
   // Request bodies are left unread, so that the proxy can stream them.
@@ -87,7 +87,7 @@ function addSessionRoutes(app: FastifyInstance, { sessions, upstream }: AppOptio
   app.removeAllContentTypeParsers()
   app.addContentTypeParser('*', { parseAs: 'string', bodyLimit: MAX_BODY_BYTES }, (_, body, done) => done(null, body))
   app.get('/session', async (request) => {
-    const user = await whoIs(upstream, sessions.find(request))
+    const user = await currentUserName(upstream, sessions.find(request))
     return { mode: sessions.mode, user, server: upstream.server, oidc: sessions.hasOidc }
   })
   app.post<{ Body: string }>('/session', ({ body }, reply) => sessions.signIn(parseObject(body), reply))
@@ -101,39 +101,39 @@ function parseObject(body: string): Readonly<Record<string, unknown>> {
   try {
     return { ...JSON.parse(body) }
   } catch {
-    throw new Refusal(400, 'the request body must be a JSON object')
+    throw new HttpError(400, 'the request body must be a JSON object')
   }
 }
 
 function addApiRoutes(app: FastifyInstance, { sessions, upstream }: AppOptions, watches: WatchSockets): void {
-  const authenticate = (request: FastifyRequest): Visitor => {
+  const authenticate = (request: FastifyRequest): UserSession => {
     const visitor = sessions.find(request)
     if (visitor) return visitor
-    throw new Refusal(401, 'Sign in first.')
+    throw new HttpError(401, 'Sign in first.')
   }
   const proxy = async (request: FastifyRequest, reply: FastifyReply): Promise<void> => {
     const { raw, url } = request
     const [visitor, head] = [authenticate(request), upgradeHeads.get(raw)]
-    if (head) await passSocketOn(upstream, visitor, url, raw, raw.socket, head)
-    else await passOn(upstream, visitor, url, raw, reply.raw)
+    if (head) await proxyUpgrade(upstream, visitor, url, raw, raw.socket, head)
+    else await proxyRequest(upstream, visitor, url, raw, reply.raw)
     reply.hijack()
   }
   for (const path of API_ROOTS.flatMap((root) => [root, `${root}/*`])) app.all(path, UPGRADABLE, proxy)
   app.get('/watches', UPGRADABLE, async (request, reply) => {
     const { raw, headers } = request
     const [visitor, head] = [authenticate(request), upgradeHeads.get(raw)]
-    if (!head || !spokenProtocols(headers['sec-websocket-protocol']).includes(PROTOCOL)) throw noWebSocket()
+    if (!head || !requestedSubprotocols(headers['sec-websocket-protocol']).includes(PROTOCOL)) throw noWebSocket()
     reply.hijack()
     watches.accept(visitor, raw, raw.socket, head)
   })
 }
 
-const noWebSocket = (): Refusal =>
-  new Refusal(404, `WebSockets are served only at /watches (subprotocol ${PROTOCOL}) and on API paths`)
+const noWebSocket = (): HttpError =>
+  new HttpError(404, `WebSockets are served only at /watches (subprotocol ${PROTOCOL}) and on API paths`)
 
 /** Sends plain text to a browser that navigated here, and JSON to any other client. */
 function sendError(error: Error & { statusCode?: number }, { raw }: FastifyRequest, reply: FastifyReply): void {
-  const code = error instanceof Refusal ? error.code : error.statusCode
+  const code = error instanceof HttpError ? error.code : error.statusCode
   const message = code === undefined ? `internal console error: ${error.message}` : error.message
   reply.code(code ?? 500).headers(SECURITY_HEADERS)
   // Closing the connection avoids reading the rest of the body.

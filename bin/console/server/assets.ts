@@ -7,7 +7,7 @@ import { extname, join } from 'node:path'
 import { promisify } from 'node:util'
 import { brotliCompress, constants, gzip } from 'node:zlib'
 import type { FastifyInstance, FastifyRequest } from 'fastify'
-import { INLINE_STYLES, Refusal } from './answers.ts'
+import { HttpError, INLINE_STYLE_HEADERS } from './answers.ts'
 
 const TYPES: Readonly<Record<string, string>> = {
   '.css': 'text/css; charset=utf-8',
@@ -21,58 +21,58 @@ const TYPES: Readonly<Record<string, string>> = {
   '.woff2': 'font/woff2',
 }
 const HTML = { 'content-type': 'text/html; charset=utf-8' }
-const IS_PACKED = /\.(?:png|woff2)$/
+const ALREADY_COMPRESSED = /\.(?:png|woff2)$/
 /** Asset names contain a content hash. */
-const FOR_EVER = 'public, max-age=31536000, immutable'
+const CACHE_IMMUTABLE = 'public, max-age=31536000, immutable'
 
-type Coding = 'br' | 'gzip' | 'identity'
+type ContentEncoding = 'br' | 'gzip' | 'identity'
 
-const PACKERS: Readonly<Record<Coding, (bytes: Buffer) => Promise<Buffer>>> = {
+const COMPRESSORS: Readonly<Record<ContentEncoding, (bytes: Buffer) => Promise<Buffer>>> = {
   // Nearly as small as the highest quality, in a tenth of the time.
   br: (bytes) => promisify(brotliCompress)(bytes, { params: { [constants.BROTLI_PARAM_QUALITY]: 9 } }),
   gzip: promisify(gzip),
   identity: async (bytes) => bytes,
 }
 
-export const PAGE = join(import.meta.dirname, 'console')
+export const PAGE_DIR = join(import.meta.dirname, 'console')
 
 /** `folder` contains index.html, terminal.html and assets/. */
 export function addAssetRoutes(app: FastifyInstance, folder: string): void {
   /** Keyed by encoding and name. Only existing files are cached, which bounds the size. */
   const packed = new Map<string, Promise<Buffer>>()
-  const assetIn = async (name: string, coding: Coding): Promise<Buffer> => {
+  const assetIn = async (name: string, coding: ContentEncoding): Promise<Buffer> => {
     const key = `${coding} ${name}`
     const known = packed.get(key)
     if (known !== undefined) return known
     const files = await readdir(join(folder, 'assets'), { withFileTypes: true }).catch((): Dirent[] => [])
     if (!files.some((file) => file.isFile() && file.name === name))
-      throw new Refusal(404, 'File not found. Reload the page.')
-    const packing = readFile(join(folder, 'assets', name)).then(PACKERS[coding])
+      throw new HttpError(404, 'File not found. Reload the page.')
+    const packing = readFile(join(folder, 'assets', name)).then(COMPRESSORS[coding])
     packed.set(key, packing)
     packing.catch(() => packed.delete(key))
     return packing
   }
   const documentIn = (name: string): Promise<Buffer> =>
     readFile(join(folder, name)).catch(() => {
-      throw new Refusal(503, 'This build of flotilla does not include the console page. Run "npm run build".')
+      throw new HttpError(503, 'This build of flotilla does not include the console page. Run "npm run build".')
     })
   app.get<{ Params: { name: string } }>('/assets/:name', async (request, reply) => {
     const { name } = request.params
-    const coding = IS_PACKED.test(name) ? 'identity' : codingFor(request)
+    const coding = ALREADY_COMPRESSED.test(name) ? 'identity' : negotiateEncoding(request)
     const body = await assetIn(name, coding)
     if (coding !== 'identity') reply.header('content-encoding', coding)
     reply.type(TYPES[extname(name)] ?? 'application/octet-stream')
-    return reply.headers({ 'cache-control': FOR_EVER, vary: 'accept-encoding' }).send(body)
+    return reply.headers({ 'cache-control': CACHE_IMMUTABLE, vary: 'accept-encoding' }).send(body)
   })
   for (const path of ['/terminal.html', '/terminal/*'])
     app.get(path, async (_, reply) =>
-      reply.headers({ ...HTML, ...INLINE_STYLES }).send(await documentIn('terminal.html')),
+      reply.headers({ ...HTML, ...INLINE_STYLE_HEADERS }).send(await documentIn('terminal.html')),
     )
   // The page routes all other paths on the client.
   app.get('/*', async (_, reply) => reply.headers(HTML).send(await documentIn('index.html')))
 }
 
-function codingFor({ headers }: FastifyRequest): Coding {
+function negotiateEncoding({ headers }: FastifyRequest): ContentEncoding {
   const taken = String(headers['accept-encoding'] ?? '')
     .split(',')
     .map((one) => one.trim())

@@ -1,9 +1,9 @@
 /** `flotilla console`: serves the web console on loopback, using the credentials of a kubeconfig. */
 import { readKubeconfigs } from '../../client/api.ts'
 import { type KubeconfigChoice, kubeconfigPaths } from '../../client/kubeconfig.ts'
-import type { Surroundings } from '../../client/session.ts'
+import type { CommandContext } from '../../client/session.ts'
 import { stopped } from '../../daemon.ts'
-import { askForLink } from './link-socket.ts'
+import { requestLink } from './link-socket.ts'
 import { startConsole } from './loopback.ts'
 import { versionOfFiles } from './upstream.ts'
 
@@ -13,10 +13,10 @@ export interface ConsoleFlags extends KubeconfigChoice {
 
 export async function serveConsole(
   { port, ...choice }: ConsoleFlags,
-  { env, signal, say }: Surroundings,
+  { env, signal, say }: CommandContext,
 ): Promise<void> {
   const paths = kubeconfigPaths(choice, env)
-  const known = port === undefined ? await askForLink(paths[0]) : undefined
+  const known = port === undefined ? await requestLink(paths[0]) : undefined
   if (known !== undefined)
     return say(`console: ${known}\nThis single-use link opens the console of the running "flotilla up".`)
   const source = { load: () => readKubeconfigs(paths), version: () => versionOfFiles(paths) }

@@ -6,21 +6,21 @@ import { createHash, randomBytes } from 'node:crypto'
 import { setMaxListeners } from 'node:events'
 import cookie from '@fastify/cookie'
 import type { FastifyReply, FastifyRequest } from 'fastify'
-import { Refusal } from './answers.ts'
+import { HttpError } from './answers.ts'
 import { addLoginRoutes, type OpenIdClient } from './openid-login.ts'
-import type { Proof, Sessions, Visitor } from './sessions.ts'
+import type { AuthHeaderSource, Sessions, UserSession } from './sessions.ts'
 
 const COOKIE = '__Host-flotilla'
 const IDLE_MS = 12 * 3_600_000
 const MAX_SESSIONS = 10_000
 
 export interface CookieSessionsOptions {
-  /** Resolves the user name. Rejects with a `Refusal` if the credentials are invalid. */
-  readonly nameOf: (proof: Proof) => Promise<string>
+  /** Resolves the user name. Rejects with a `HttpError` if the credentials are invalid. */
+  readonly nameOf: (proof: AuthHeaderSource) => Promise<string>
   readonly openId: OpenIdClient | undefined
 }
 
-interface Session extends Visitor {
+interface Session extends UserSession {
   /** Resets the idle timeout. */
   used(): void
 }
@@ -28,10 +28,10 @@ interface Session extends Visitor {
 export function createCookieSessions({ nameOf, openId }: CookieSessionsOptions): Sessions {
   /** Keyed by the hash of the cookie value, so that lookup timing reveals nothing about it. */
   const sessions = new Map<string, Session>()
-  const start = async (proof: Proof, reply: FastifyReply): Promise<{ readonly user: string }> => {
+  const start = async (proof: AuthHeaderSource, reply: FastifyReply): Promise<{ readonly user: string }> => {
     const name = await nameOf(proof)
     if (sessions.size >= MAX_SESSIONS)
-      throw new Refusal(503, 'The console has reached its session limit. Try again later.')
+      throw new HttpError(503, 'The console has reached its session limit. Try again later.')
     const id = randomBytes(32).toString('base64url')
     const key = hash(id)
     sessions.set(
@@ -51,7 +51,7 @@ export function createCookieSessions({ nameOf, openId }: CookieSessionsOptions):
       return session
     },
     signIn: async ({ token }, reply) => {
-      const authorization = `Bearer ${tokenIn(token)}`
+      const authorization = `Bearer ${extractToken(token)}`
       return await start(async () => ({ authorization }), reply)
     },
     signOut: (request) => sessionOf(request)?.refused(),
@@ -63,14 +63,17 @@ export function createCookieSessions({ nameOf, openId }: CookieSessionsOptions):
 }
 
 /** Accepts a token or a pasted kubeconfig, which a single-line input field delivers without line breaks. */
-function tokenIn(shown: unknown): string {
+function extractToken(shown: unknown): string {
   const text = String(shown).trim()
   const [, token = ''] = /(?:^|\s)token:\s*["']?([^\s"']+)/.exec(text) ?? /^["']?([^\s"']+)["']?$/.exec(text) ?? []
   if (/^[\w.~+/=:-]+$/.test(token)) return token
-  throw new Refusal(400, 'This is not a valid token. Create one with "flotilla user create" or "kubectl create token".')
+  throw new HttpError(
+    400,
+    'This is not a valid token. Create one with "flotilla user create" or "kubectl create token".',
+  )
 }
 
-function createSession(name: string, proof: Proof, forget: () => void): Session {
+function createSession(name: string, proof: AuthHeaderSource, forget: () => void): Session {
   const stop = new AbortController()
   setMaxListeners(0, stop.signal) // one listener per socket; connections are limited
   const end = (): void => {

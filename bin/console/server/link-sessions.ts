@@ -5,11 +5,11 @@
 import { createHash, randomBytes } from 'node:crypto'
 import { setMaxListeners } from 'node:events'
 import type { FastifyRequest } from 'fastify'
-import { Refusal } from './answers.ts'
-import type { Sessions, Visitor } from './sessions.ts'
+import { HttpError } from './answers.ts'
+import type { Sessions, UserSession } from './sessions.ts'
 
 /** Limit on unused links, and on sessions. The oldest is evicted. */
-const MAX_KEPT = 100
+const MAX_ENTRIES = 100
 const TOKEN_PROTOCOL = 'base64url.bearer.authorization.k8s.io.'
 
 export interface LinkSessions extends Sessions {
@@ -20,22 +20,22 @@ export interface LinkSessions extends Sessions {
 export function createLinkSessions(): LinkSessions {
   // Keyed by hash, so that lookup timing reveals nothing about the secrets.
   const secrets = new Map<string, true>()
-  const sessions = new Map<string, Visitor & { end(): void }>()
+  const sessions = new Map<string, UserSession & { end(): void }>()
   const keyOf = (request: FastifyRequest): string => hash(tokenOf(request) ?? '')
   return {
     mode: 'loopback',
     hasOidc: false,
     createSecret: () => {
       const secret = randomBytes(24).toString('base64url')
-      keep(secrets, hash(secret), true)
+      insertBounded(secrets, hash(secret), true)
       return secret
     },
     find: (request) => sessions.get(keyOf(request)),
     signIn: async ({ secret }) => {
       if (typeof secret !== 'string' || !secrets.delete(hash(secret)))
-        throw new Refusal(401, 'This link has expired or was already used. Run "flotilla console" to get a new one.')
+        throw new HttpError(401, 'This link has expired or was already used. Run "flotilla console" to get a new one.')
       const token = randomBytes(32).toString('base64url')
-      keep(sessions, hash(token), createSession())?.end()
+      insertBounded(sessions, hash(token), createSession())?.end()
       return { token }
     },
     signOut: (request) => {
@@ -55,10 +55,10 @@ function createSession() {
 }
 
 /** Returns the evicted value, if any. */
-function keep<T>(map: Map<string, T>, key: string, value: T): T | undefined {
+function insertBounded<T>(map: Map<string, T>, key: string, value: T): T | undefined {
   map.set(key, value)
   const [oldest = ''] = map.keys()
-  const gone = map.size > MAX_KEPT ? map.get(oldest) : undefined
+  const gone = map.size > MAX_ENTRIES ? map.get(oldest) : undefined
   if (gone !== undefined) map.delete(oldest)
   return gone
 }
@@ -76,5 +76,5 @@ function tokenOf({ headers }: FastifyRequest): string | undefined {
 const protocolsOf = (header: string | undefined): string[] => (header ?? '').split(',').map((one) => one.trim())
 
 /** The requested subprotocols, without the one that carries the token. */
-export const spokenProtocols = (header: string | undefined): string[] =>
+export const requestedSubprotocols = (header: string | undefined): string[] =>
   protocolsOf(header).filter((one) => one !== '' && !one.startsWith(TOKEN_PROTOCOL))

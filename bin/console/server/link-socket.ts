@@ -16,7 +16,7 @@ const MAX_PATH_BYTES = 107
 const DEADLINE_MS = 2_000
 
 /** Returns a function that stops the server. The data directory is locked, so an existing socket is stale. */
-export async function offerLinks(dataDir: string, createLink: () => string): Promise<() => Promise<void>> {
+export async function serveLinks(dataDir: string, createLink: () => string): Promise<() => Promise<void>> {
   const path = join(dataDir, NAME)
   if (Buffer.byteLength(path) > MAX_PATH_BYTES) return async () => {}
   await rm(path, { force: true })
@@ -36,7 +36,7 @@ export async function offerLinks(dataDir: string, createLink: () => string): Pro
 }
 
 /** Returns undefined if no `flotilla up` serves a console for this kubeconfig. */
-export async function askForLink(kubeconfigPath: string): Promise<string | undefined> {
+export async function requestLink(kubeconfigPath: string): Promise<string | undefined> {
   const path = join(dirname(kubeconfigPath), NAME)
   if (basename(kubeconfigPath) !== 'kubeconfig' || Buffer.byteLength(path) > MAX_PATH_BYTES) return undefined
   const socket = connect(path)

@@ -2,14 +2,14 @@
 import type { RequestListener } from 'node:http'
 import { cannotListen, createPlainServer } from '../../../lib/serve.ts'
 import { SECURITY_HEADERS } from './answers.ts'
-import { PAGE } from './assets.ts'
+import { PAGE_DIR } from './assets.ts'
 import { createGuard } from './guard.ts'
 import { createLinkSessions } from './link-sessions.ts'
 import { LIMITS, listen } from './listener.ts'
 import { createUpstream, type UpstreamSource } from './upstream.ts'
 
 const HOST = '127.0.0.1'
-const USUAL_PORT = 8420
+const DEFAULT_PORT = 8420
 
 export interface LoopbackOptions {
   readonly source: UpstreamSource
@@ -26,7 +26,7 @@ export interface Console {
   close(): Promise<void>
 }
 
-export async function startConsole({ source, port, page = PAGE }: LoopbackOptions): Promise<Console> {
+export async function startConsole({ source, port, page = PAGE_DIR }: LoopbackOptions): Promise<Console> {
   let url = '' // set once listening
   const upstream = createUpstream(source)
   const sessions = createLinkSessions()
@@ -45,10 +45,10 @@ export async function startConsole({ source, port, page = PAGE }: LoopbackOption
           .writeHead(403, { ...SECURITY_HEADERS, 'content-type': 'application/json' })
           .end(JSON.stringify({ message })),
     })
-  const ports = port === undefined ? [USUAL_PORT, 0] : [port]
+  const ports = port === undefined ? [DEFAULT_PORT, 0] : [port]
   const listening = await listen({ guard, sessions, upstream, page, createServer }, HOST, ports).catch(
     (cause: unknown) => {
-      throw cannotListen({ api: 'the console', where: `${HOST}:${port ?? USUAL_PORT}`, flag: '--port PORT' }, cause)
+      throw cannotListen({ api: 'the console', where: `${HOST}:${port ?? DEFAULT_PORT}`, flag: '--port PORT' }, cause)
     },
   )
   url = new URL(`http://${HOST}:${listening.port}`).origin

@@ -5,9 +5,9 @@
 import type { FastifyInstance, FastifyReply } from 'fastify'
 import * as oidc from 'openid-client'
 import { Agent, fetch } from 'undici'
-import { Refusal, unavailable } from './answers.ts'
+import { HttpError, unavailable } from './answers.ts'
 import type { Guard } from './guard.ts'
-import type { Proof } from './sessions.ts'
+import type { AuthHeaderSource } from './sessions.ts'
 
 export interface OpenIdClient {
   readonly issuerUrl: string
@@ -40,7 +40,7 @@ export function addLoginRoutes(
   app: FastifyInstance,
   client: OpenIdClient,
   guard: Guard,
-  startSession: (proof: Proof, reply: FastifyReply) => Promise<unknown>,
+  startSession: (proof: AuthHeaderSource, reply: FastifyReply) => Promise<unknown>,
 ): void {
   const discover = createDiscovery(client)
   app.get('/session/oidc', async ({ raw, url }, reply) => {
@@ -63,7 +63,7 @@ export function addLoginRoutes(
     // The __Host- prefix prevents other sites from setting this cookie.
     const login = JSON.parse(cookies[LOGIN_COOKIE] || 'null') as PendingLogin | null
     if (login?.state !== callback.searchParams.get('state'))
-      throw new Refusal(400, 'This sign-in has expired or was started in another browser. Sign in again.')
+      throw new HttpError(400, 'This sign-in has expired or was started in another browser. Sign in again.')
     const checks = { expectedState: login.state, pkceCodeVerifier: login.verifier, idTokenExpected: true }
     const tokens = await discover()
       .then((config) => oidc.authorizationCodeGrant(config, callback, checks))
@@ -83,7 +83,7 @@ function createDiscovery({ issuerUrl, clientId, ca }: OpenIdClient): Discover {
 }
 
 /** Concurrent requests share one refresh. Without a refresh token, the session ends when the ID token expires. */
-function createRefreshingProof(discover: Discover, initial: Tokens): Proof {
+function createRefreshingProof(discover: Discover, initial: Tokens): AuthHeaderSource {
   const refreshTime = (tokens: Tokens): number => (tokens.claims()?.exp ?? 0) * 1000 - REFRESH_BEFORE_EXPIRY_MS
   let { id_token: idToken, refresh_token: refreshToken } = initial
   let refreshAtMs = refreshTime(initial)
@@ -107,10 +107,10 @@ function createRefreshingProof(discover: Discover, initial: Tokens): Proof {
 
 function throwProviderError(error: Error): never {
   if (error instanceof oidc.AuthorizationResponseError)
-    throw new Refusal(403, `The OIDC provider denied the sign-in: ${error.error_description ?? error.error}`)
+    throw new HttpError(403, `The OIDC provider denied the sign-in: ${error.error_description ?? error.error}`)
   if (error instanceof oidc.ResponseBodyError || error instanceof oidc.WWWAuthenticateChallengeError) {
     const reason = 'error' in error ? (error.error_description ?? error.error) : `HTTP ${error.status}`
-    throw new Refusal(401, `The OIDC provider rejected the token request: ${reason.slice(0, 200)}. Sign in again.`)
+    throw new HttpError(401, `The OIDC provider rejected the token request: ${reason.slice(0, 200)}. Sign in again.`)
   }
   const cause = error.cause instanceof Error ? `: ${error.cause.message}` : ''
   throw unavailable(`The request to the OIDC provider failed: ${error.message}${cause}`)

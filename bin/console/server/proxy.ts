@@ -5,27 +5,27 @@ import { request as httpsRequest } from 'node:https'
 import type { Duplex } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import type { Dispatcher } from 'undici'
-import { whyUnreachable } from '../../../lib/api-error.ts'
-import { FOREIGN, SECURITY_HEADERS, unavailable } from './answers.ts'
-import { spokenProtocols } from './link-sessions.ts'
-import type { Proof, Visitor } from './sessions.ts'
+import { explainUnreachable } from '../../../lib/api-error.ts'
+import { SANDBOXED_HEADERS, SECURITY_HEADERS, unavailable } from './answers.ts'
+import { requestedSubprotocols } from './link-sessions.ts'
+import type { AuthHeaderSource, UserSession } from './sessions.ts'
 import type { Upstream } from './upstream.ts'
 
 /** Applies to the response headers only. Bodies such as logs may stream indefinitely. */
 export const HEADERS_TIMEOUT_MS = 70_000
 const CONNECT_TIMEOUT_MS = 15_000
 
-const ASKED = ['accept', 'accept-encoding', 'content-type', 'content-length', 'if-none-match']
-const ANSWERED =
+const FORWARDED_REQUEST_HEADERS = ['accept', 'accept-encoding', 'content-type', 'content-length', 'if-none-match']
+const FORWARDED_RESPONSE_HEADERS =
   /^(?:content-(?:type|length|encoding|disposition)|vary|etag|last-modified|warning|retry-after|audit-id|x-kubernetes-.*)$/
 
 /** Identifies the console in managedFields and in the audit log. */
 export const USER_AGENT = 'flotilla-console'
 
 /** `path` is relative to the server URL, which may have a path prefix. */
-export async function passOn(
+export async function proxyRequest(
   upstream: Upstream,
-  visitor: Visitor,
+  visitor: UserSession,
   path: string,
   request: IncomingMessage,
   response: ServerResponse,
@@ -33,26 +33,26 @@ export async function passOn(
   const stop = new AbortController()
   response.once('close', () => stop.abort())
   const hasBody = request.headers['content-length'] !== undefined || request.headers['transfer-encoding'] !== undefined
-  const answer = await ask(upstream, visitor.proof, path, {
+  const answer = await requestUpstream(upstream, visitor.proof, path, {
     method: request.method as Dispatcher.HttpMethod,
-    headers: only((name) => ASKED.includes(name), request.headers),
+    headers: filterHeaders((name) => FORWARDED_REQUEST_HEADERS.includes(name), request.headers),
     body: hasBody ? request : null,
     signal: stop.signal,
   })
   if (answer.statusCode === 401) visitor.refused()
   response.writeHead(answer.statusCode, {
     ...SECURITY_HEADERS,
-    ...only((name) => ANSWERED.test(name), answer.headers),
-    ...FOREIGN,
+    ...filterHeaders((name) => FORWARDED_RESPONSE_HEADERS.test(name), answer.headers),
+    ...SANDBOXED_HEADERS,
   })
   response.flushHeaders()
   await pipeline(answer.body, response).catch(() => response.destroy())
 }
 
 /** Rejects with a `Refusal` if the API server is unreachable. */
-export async function ask(
+export async function requestUpstream(
   upstream: Upstream,
-  proof: Proof,
+  proof: AuthHeaderSource,
   path: string,
   options: Omit<Dispatcher.RequestOptions, 'origin' | 'path'>,
 ): Promise<Dispatcher.ResponseData> {
@@ -67,18 +67,21 @@ export async function ask(
       headers: { ...(options.headers as object), 'user-agent': USER_AGENT, ...headers, ...whose },
     })
   } catch (error) {
-    throw unavailable(whyUnreachable(upstream.server, error))
+    throw unavailable(explainUnreachable(upstream.server, error))
   }
 }
 
-function only<T>(isWanted: (name: string) => boolean, headers: Readonly<Record<string, T>>): Record<string, T> {
+function filterHeaders<T>(
+  isWanted: (name: string) => boolean,
+  headers: Readonly<Record<string, T>>,
+): Record<string, T> {
   return Object.fromEntries(Object.entries(headers).filter(([name, value]) => value !== undefined && isWanted(name)))
 }
 
 /** Proxies an upgrade request (exec, attach). Rejects with a `Refusal` if the API server is unreachable. */
-export async function passSocketOn(
+export async function proxyUpgrade(
   upstream: Upstream,
-  visitor: Visitor,
+  visitor: UserSession,
   path: string,
   { headers }: IncomingMessage,
   socket: Duplex,
@@ -97,15 +100,15 @@ export async function passSocketOn(
   })
   const hangUp = (): void => void outgoing.destroy()
   socket.once('close', hangUp)
-  const { incoming, remote, early } = await new Promise<Answered>((resolve, reject) => {
+  const { incoming, remote, early } = await new Promise<UpgradeResult>((resolve, reject) => {
     outgoing.once('timeout', () => outgoing.destroy(new Error(`no response within ${CONNECT_TIMEOUT_MS} ms`)))
-    outgoing.on('error', (error) => reject(unavailable(whyUnreachable(upstream.server, error))))
+    outgoing.on('error', (error) => reject(unavailable(explainUnreachable(upstream.server, error))))
     outgoing.once('upgrade', (incoming, remote, early) => resolve({ incoming, remote, early }))
     outgoing.once('response', (incoming) => resolve({ incoming, remote: undefined, early: undefined }))
     outgoing.end()
   })
   outgoing.setTimeout(0)
-  socket.write(headOf(incoming))
+  socket.write(formatResponseHead(incoming))
   if (remote === undefined) {
     await pipeline(incoming, socket).catch(() => socket.destroy())
     return
@@ -118,7 +121,7 @@ export async function passSocketOn(
   socket.pipe(remote).pipe(socket)
 }
 
-interface Answered {
+interface UpgradeResult {
   readonly incoming: IncomingMessage
   /** Undefined if the server declined the upgrade. */
   readonly remote: Duplex | undefined
@@ -127,14 +130,16 @@ interface Answered {
 
 /** Drops the subprotocol that carries the console's session token. */
 function handshakeOf(headers: IncomingHttpHeaders): Record<string, string | string[] | undefined> {
-  const own = only((name) => /^(?:connection|upgrade|sec-websocket-(?:key|version))$/.test(name), headers)
-  const protocols = spokenProtocols(headers['sec-websocket-protocol'])
+  const own = filterHeaders((name) => /^(?:connection|upgrade|sec-websocket-(?:key|version))$/.test(name), headers)
+  const protocols = requestedSubprotocols(headers['sec-websocket-protocol'])
   return protocols.length === 0 ? own : { ...own, 'sec-websocket-protocol': protocols.join(', ') }
 }
 
-function headOf({ statusCode, statusMessage, headers }: IncomingMessage): string {
+function formatResponseHead({ statusCode, statusMessage, headers }: IncomingMessage): string {
   const isOpen = statusCode === 101
   const told = isOpen ? /^(?:connection|upgrade|sec-websocket-.*)$/ : /^content-type$/
-  const lines = Object.entries(only((name) => told.test(name), headers)).map(([name, value]) => `${name}: ${value}\r\n`)
+  const lines = Object.entries(filterHeaders((name) => told.test(name), headers)).map(
+    ([name, value]) => `${name}: ${value}\r\n`,
+  )
   return `HTTP/1.1 ${statusCode} ${statusMessage}\r\n${lines.join('')}${isOpen ? '' : 'connection: close\r\n'}\r\n`
 }

@@ -13,15 +13,15 @@ import { type Address, addressText, parseListen } from '../../../api-server/addr
 import type { ApiServer } from '../../../api-server/main.ts'
 import { type KeyPair, readPair } from '../../../lib/certificates.ts'
 import { cannotListen } from '../../../lib/serve.ts'
-import { PAGE } from './assets.ts'
+import { PAGE_DIR } from './assets.ts'
 import { createCookieSessions } from './cookie-sessions.ts'
-import { createGuard, type Names } from './guard.ts'
+import { createGuard, type OriginPolicy } from './guard.ts'
 import { LIMITS, listen } from './listener.ts'
 import type { OpenIdClient } from './openid-login.ts'
 import { createUpstream, type UpstreamSource } from './upstream.ts'
-import { nameOf } from './who-is.ts'
+import { fetchUserName } from './who-is.ts'
 
-export interface ServedOptions {
+export interface SharedConsoleOptions {
   /** `HOST:PORT` */
   readonly listen: string
   /** The public origin, if it is not an address of this host: `https://fleet.example.com`. */
@@ -34,21 +34,21 @@ export interface ServedOptions {
   readonly log: Logger
 }
 
-export interface ServedConsole {
+export interface SharedConsole {
   readonly url: string
   close(): Promise<void>
 }
 
-export async function serveToOthers(options: ServedOptions): Promise<ServedConsole> {
-  const { server: api, openId, page = PAGE, log } = options
+export async function startSharedConsole(options: SharedConsoleOptions): Promise<SharedConsole> {
+  const { server: api, openId, page = PAGE_DIR, log } = options
   const address = parseListen(options.listen)
-  let pair = await serverPair(options.dataDir)
+  let pair = await readServerKeyPair(options.dataDir)
   let port = 0
   const upstream = createUpstream(sourceOf(api))
   const guard = createGuard(
-    options.origin === undefined ? namesIn(() => ({ pair, port })) : namesBehindProxy(options.origin),
+    options.origin === undefined ? certificateOriginPolicy(() => ({ pair, port })) : fixedOriginPolicy(options.origin),
   )
-  const sessions = createCookieSessions({ nameOf: (proof) => nameOf(upstream, proof), openId })
+  const sessions = createCookieSessions({ nameOf: (proof) => fetchUserName(upstream, proof), openId })
   const createServer = (listener: RequestListener) =>
     createTlsServer({ ...LIMITS, cert: pair.certificate, key: pair.key }, listener)
   const listening = await listen({ guard, sessions, upstream, page, createServer }, address.host, [address.port]).catch(
@@ -59,7 +59,7 @@ export async function serveToOthers(options: ServedOptions): Promise<ServedConso
   port = listening.port
   const server = listening.server as TlsServer
   const renew = async (): Promise<void> => {
-    pair = await serverPair(options.dataDir)
+    pair = await readServerKeyPair(options.dataDir)
     server.setSecureContext({ cert: pair.certificate, key: pair.key })
   }
   const stopRenewing = api.pki.keepRenewed(renew, log)
@@ -71,7 +71,7 @@ export async function serveToOthers(options: ServedOptions): Promise<ServedConso
 }
 
 /** The API server's certificate, which also covers the console's names. */
-async function serverPair(dataDir: string): Promise<KeyPair> {
+async function readServerKeyPair(dataDir: string): Promise<KeyPair> {
   const pair = await readPair(join(dataDir, 'pki'), 'server')
   if (pair === undefined) throw new Error(`the server certificate or key in ${dataDir}/pki is missing or incomplete`)
   return pair
@@ -91,7 +91,7 @@ function sourceOf({ url, pki }: Pick<ApiServer, 'url' | 'pki'>): UpstreamSource 
 }
 
 /** Accepts the host names that the certificate covers. */
-function namesIn(own: () => { readonly pair: KeyPair; readonly port: number }): Names {
+function certificateOriginPolicy(own: () => { readonly pair: KeyPair; readonly port: number }): OriginPolicy {
   const advice = (origin: string): string =>
     `To serve the console at that address, start the server with --console-origin ${origin}`
   return {
@@ -109,7 +109,7 @@ function namesIn(own: () => { readonly pair: KeyPair; readonly port: number }): 
   }
 }
 
-function namesBehindProxy(origin: string): Names {
+function fixedOriginPolicy(origin: string): OriginPolicy {
   const { host: known } = new URL(origin)
   return {
     originOf: (host) => (host.toLowerCase() === known ? origin : undefined),

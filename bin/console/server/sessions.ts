@@ -3,10 +3,10 @@ import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify'
 import type { Guard } from './guard.ts'
 
 /** Returns the user's authentication headers, which are added to those of the console's kubeconfig. */
-export type Proof = () => Promise<Readonly<Record<string, string>>>
+export type AuthHeaderSource = () => Promise<Readonly<Record<string, string>>>
 
-export interface Visitor {
-  readonly proof: Proof
+export interface UserSession {
+  readonly proof: AuthHeaderSource
   /** Undefined if the name must be requested from the API server. */
   readonly name: string | undefined
   /** Aborted when the session ends, which closes its sockets. */
@@ -18,7 +18,7 @@ export interface Visitor {
 export interface Sessions {
   readonly mode: 'loopback' | 'served'
   readonly hasOidc: boolean
-  find(request: FastifyRequest): Visitor | undefined
+  find(request: FastifyRequest): UserSession | undefined
   /** Resolves with the response body, or rejects with a `Refusal`. */
   signIn(body: Readonly<Record<string, unknown>>, reply: FastifyReply): Promise<object>
   /** Does nothing if the request has no session. */

@@ -7,9 +7,9 @@ import type { Duplex } from 'node:stream'
 import { type WebSocket, WebSocketServer } from 'ws'
 import { isTrue } from '../../../lib/query.ts'
 import { lineBatches } from '../../client/api.ts'
-import { Refusal } from './answers.ts'
-import { ask } from './proxy.ts'
-import type { Visitor } from './sessions.ts'
+import { HttpError } from './answers.ts'
+import { requestUpstream } from './proxy.ts'
+import type { UserSession } from './sessions.ts'
 import type { Upstream } from './upstream.ts'
 
 export const PROTOCOL = 'watches.flotilla.dev'
@@ -17,10 +17,10 @@ const MAX_WATCHES = 64
 const MAX_REQUEST_BYTES = 64 * 1024
 /** Well above the maximum object size. */
 const MAX_EVENT_BYTES = 16 * 1024 * 1024
-const MAX_REFUSAL_BYTES = 64 * 1024
+const MAX_ERROR_BYTES = 64 * 1024
 
 export interface WatchSockets {
-  accept(visitor: Visitor, request: IncomingMessage, socket: Duplex, head: Buffer): void
+  accept(visitor: UserSession, request: IncomingMessage, socket: Duplex, head: Buffer): void
   close(): void
 }
 
@@ -54,7 +54,7 @@ export function createWatchSockets(upstream: Upstream, pingEveryMs = 30_000): Wa
   }
 }
 
-function serve(upstream: Upstream, visitor: Visitor, socket: WebSocket): void {
+function serve(upstream: Upstream, visitor: UserSession, socket: WebSocket): void {
   const watches = new Map<number, AbortController>()
   const hangUp = (): void => socket.terminate()
   visitor.ended.addEventListener('abort', hangUp, { once: true })
@@ -64,7 +64,7 @@ function serve(upstream: Upstream, visitor: Visitor, socket: WebSocket): void {
     for (const stop of watches.values()) stop.abort()
   })
   socket.on('message', (data) => {
-    const wish = wishOf(String(data))
+    const wish = parseWatchRequest(String(data))
     if (wish === undefined) return socket.close(1008, 'expected {"id":1,"path":"/api…"} or {"id":1}')
     const { id, path, accept } = wish
     watches.get(id)?.abort()
@@ -85,21 +85,21 @@ function serve(upstream: Upstream, visitor: Visitor, socket: WebSocket): void {
   })
 }
 
-interface Wish {
+interface WatchRequest {
   readonly id: number
   /** Undefined cancels the watch. */
   readonly path?: string | undefined
   readonly accept?: string | undefined
 }
 
-interface End {
+interface WatchEnd {
   readonly code: number
   readonly message: string
 }
 
-const TOO_MANY: End = { code: 429, message: `the page has reached the limit of ${MAX_WATCHES} open watches` }
+const TOO_MANY: WatchEnd = { code: 429, message: `the page has reached the limit of ${MAX_WATCHES} open watches` }
 
-function wishOf(text: string): Wish | undefined {
+function parseWatchRequest(text: string): WatchRequest | undefined {
   try {
     const { id, path, accept } = JSON.parse(text) as Record<string, unknown>
     if (typeof id !== 'number' || !isTextOrNone(path) || !isTextOrNone(accept)) return undefined
@@ -120,21 +120,21 @@ const IS_LOG = /^[^?]*\/log\?/
  */
 async function watch(
   upstream: Upstream,
-  visitor: Visitor,
-  { id, path = '', accept = 'application/json' }: Wish,
+  visitor: UserSession,
+  { id, path = '', accept = 'application/json' }: WatchRequest,
   signal: AbortSignal,
   tell: (text: string) => Promise<void>,
-): Promise<End> {
+): Promise<WatchEnd> {
   try {
     const target = watchPath(path)
-    const answer = await ask(upstream, visitor.proof, target, {
+    const answer = await requestUpstream(upstream, visitor.proof, target, {
       method: 'GET',
       headers: { accept },
       signal,
       bodyTimeout: 0,
     })
     if (answer.statusCode === 401) visitor.refused()
-    if (answer.statusCode !== 200) return endOf(answer.statusCode, await textOf(answer.body))
+    if (answer.statusCode !== 200) return parseWatchEnd(answer.statusCode, await textOf(answer.body))
     await tell(JSON.stringify({ id, begun: true }))
     let tooLong = false
     for await (const lines of lineBatches(answer.body, MAX_EVENT_BYTES, () => (tooLong = true))) {
@@ -142,30 +142,30 @@ async function watch(
       const isError = !IS_LOG.test(target) && last.startsWith('{"type":"ERROR"')
       const events = isError ? lines.slice(0, -1) : lines
       if (events.length > 0) await tell([JSON.stringify({ id }), ...events].join('\n'))
-      if (isError) return endOf(500, JSON.stringify((JSON.parse(last) as { object: unknown }).object))
+      if (isError) return parseWatchEnd(500, JSON.stringify((JSON.parse(last) as { object: unknown }).object))
       if (tooLong) return { code: 500, message: `an event exceeds ${MAX_EVENT_BYTES} bytes` }
     }
     return { code: 200, message: 'the API server closed the watch normally' }
   } catch (error) {
-    if (error instanceof Refusal) return { code: error.code, message: error.message }
+    if (error instanceof HttpError) return { code: error.code, message: error.message }
     return { code: 503, message: `lost the connection to the API server: ${(error as Error).message}` }
   }
 }
 
-/** Throws a `Refusal` unless the path is a watch or a followed log. */
+/** Throws a `HttpError` unless the path is a watch or a followed log. */
 function watchPath(text: string): string {
   const { pathname, search, searchParams, origin } = new URL(text, 'http://api')
   const isLog = pathname.endsWith('/log') && isTrue(searchParams.get('follow'))
   if (origin === 'http://api' && /^\/apis?\//.test(pathname) && (isLog || isTrue(searchParams.get('watch'))))
     return pathname + search
   const asked = JSON.stringify(text.slice(0, 200))
-  throw new Refusal(400, `only watches (/api…?watch=1) and logs (/api…/log?follow=1) can be streamed, not ${asked}`)
+  throw new HttpError(400, `only watches (/api…?watch=1) and logs (/api…/log?follow=1) can be streamed, not ${asked}`)
 }
 
 /** `text` is normally a Status object, but a proxy may return anything. */
-function endOf(code: number, text: string): End {
+function parseWatchEnd(code: number, text: string): WatchEnd {
   try {
-    const status = JSON.parse(text) as Partial<End>
+    const status = JSON.parse(text) as Partial<WatchEnd>
     return { code: status.code ?? code, message: status.message ?? text }
   } catch {
     return { code, message: text || `HTTP ${code}` }
@@ -178,7 +178,7 @@ async function textOf(body: AsyncIterable<Uint8Array>): Promise<string> {
   for await (const piece of body) {
     pieces.push(piece)
     bytes += piece.length
-    if (bytes > MAX_REFUSAL_BYTES) break
+    if (bytes > MAX_ERROR_BYTES) break
   }
   return Buffer.concat(pieces).toString()
 }

@@ -5,17 +5,17 @@ import { mkdir, open, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { toolEnv } from '../../../lib/command.ts'
 import { scaledTimeout } from '../../../lib/timeouts.ts'
-import { type Hierarchy, machineFolder, makeFolders, removeFolders } from './cgroups.ts'
+import { createCgroups, type Hierarchy, machineCgroupPath, removeCgroups } from './cgroups.ts'
 import { type LabNames, machineNetns } from './names.ts'
 
 /** `crash` is any exit of PID 1 that it did not request, including SIGKILL. */
-export type Ending = 'reboot' | 'poweroff' | 'crash'
+export type ExitReason = 'reboot' | 'poweroff' | 'crash'
 
 export interface Boot {
   readonly bootId: string
   /** The host PID of the machine's PID 1, while it is running. */
   pid(): number | undefined
-  readonly ended: Promise<Ending>
+  readonly ended: Promise<ExitReason>
   /** Simulates a power loss. All processes are dead when `ended` resolves. */
   kill(): void
 }
@@ -43,15 +43,15 @@ const CONSOLE_TAIL_CHARACTERS = 2_000
 export async function boot(spec: BootSpec): Promise<Boot> {
   const bootId = randomUUID()
   // Limits and processes from the previous boot must not carry over.
-  await removeFolders(spec.hierarchies, spec.names, spec.machine)
-  await Promise.all([makeFolders(spec.hierarchies, spec.names, spec.machine), writeRunDir(spec, bootId)])
+  await removeCgroups(spec.hierarchies, spec.names, spec.machine)
+  await Promise.all([createCgroups(spec.hierarchies, spec.names, spec.machine), writeRunDir(spec, bootId)])
   const child = await launch(spec)
-  const ended = endingOf(child)
+  const ended = waitForExit(child)
   let over = false
   const watched = ended.finally(() => {
     over = true
   })
-  const firstPid = await firstWord(child, watched, spec)
+  const firstPid = await waitForInitPid(child, watched, spec)
   const pid = (): number | undefined => (over ? undefined : firstPid)
   return { bootId, pid, ended: watched, kill: () => kill(pid()) }
 }
@@ -63,7 +63,7 @@ export async function consoleTail(runDir: string): Promise<string> {
 
 async function writeRunDir({ names, machine, hierarchies, runDir, binds }: BootSpec, bootId: string): Promise<void> {
   const cgroups = hierarchies.map((hierarchy) =>
-    [hierarchy.version, hierarchy.name, hierarchy.mountOptions, machineFolder(hierarchy, names, machine)].join(' '),
+    [hierarchy.version, hierarchy.name, hierarchy.mountOptions, machineCgroupPath(hierarchy, names, machine)].join(' '),
   )
   await mkdir(runDir, { recursive: true })
   await Promise.all([
@@ -98,7 +98,7 @@ async function launch({ names, machine, dataDir, system = '', hasSlots, runDir }
   }
 }
 
-function endingOf(child: ChildProcess): Promise<Ending> {
+function waitForExit(child: ChildProcess): Promise<ExitReason> {
   return new Promise((resolve) => {
     child.once('error', () => resolve('crash'))
     // In a PID namespace, reboot(2) terminates PID 1 with these signals, and unshare re-raises them.
@@ -109,7 +109,7 @@ function endingOf(child: ChildProcess): Promise<Ending> {
 }
 
 /** Reads the host PID that the init script writes to fd 3. */
-async function firstWord(child: ChildProcess, ended: Promise<Ending>, spec: BootSpec): Promise<number> {
+async function waitForInitPid(child: ChildProcess, ended: Promise<ExitReason>, spec: BootSpec): Promise<number> {
   let timer: NodeJS.Timeout | undefined
   const late = new Promise<void>((resolve) => {
     timer = setTimeout(resolve, scaledTimeout(START_TIMEOUT_MS))

@@ -35,7 +35,7 @@ interface Mount {
  */
 export function hierarchies(mountinfo: string, ownCgroup: string): Hierarchy[] {
   const mounts = distinct(mountinfo.split('\n').flatMap(cgroupMount))
-  const own = ownFolders(ownCgroup)
+  const own = parseOwnCgroups(ownCgroup)
   const pure = mounts.every((mount) => mount.version === 2)
   return mounts.map((mount) => ({
     version: mount.version,
@@ -75,7 +75,7 @@ function distinct(mounts: readonly Mount[]): Mount[] {
   return mounts.filter((mount, index) => mounts.findIndex((other) => other.key === mount.key) === index)
 }
 
-function ownFolders(ownCgroup: string): Map<string, string> {
+function parseOwnCgroups(ownCgroup: string): Map<string, string> {
   const entries = ownCgroup.split('\n').flatMap((line): [string, string][] => {
     const [, key, ...path] = line.split(':')
     return key === undefined ? [] : [[key, path.join(':')]]
@@ -103,11 +103,11 @@ export async function findHierarchies(): Promise<Hierarchy[]> {
   return hierarchies(mountinfo, own)
 }
 
-export function machineFolder(hierarchy: Hierarchy, names: LabNames, machine: string): string {
+export function machineCgroupPath(hierarchy: Hierarchy, names: LabNames, machine: string): string {
   return join(hierarchy.base, names.prefix, machine)
 }
 
-export async function makeFolders(all: readonly Hierarchy[], names: LabNames, machine: string): Promise<void> {
+export async function createCgroups(all: readonly Hierarchy[], names: LabNames, machine: string): Promise<void> {
   const made = all.map(async (hierarchy) => {
     const lab = join(hierarchy.base, names.prefix)
     if (hierarchy.name === '.') await enableControllers(hierarchy.base)
@@ -123,7 +123,7 @@ export async function makeFolders(all: readonly Hierarchy[], names: LabNames, ma
 /** Freezes or thaws a machine, and waits for the kernel to confirm. */
 export async function setFrozen(all: readonly Hierarchy[], names: LabNames, machine: string, frozen: boolean) {
   const { hierarchy, file, value, done } = freezer(all, frozen)
-  const folder = machineFolder(hierarchy, names, machine)
+  const folder = machineCgroupPath(hierarchy, names, machine)
   await writeFile(join(folder, file), value)
   const look = async () => ((await readFile(join(folder, done.file), 'utf8')).includes(done.text) ? true : undefined)
   await waitFor(look, {
@@ -134,24 +134,24 @@ export async function setFrozen(all: readonly Hierarchy[], names: LabNames, mach
 }
 
 /** Kills any remaining processes and removes the machine's cgroups, if they exist. */
-export async function removeFolders(all: readonly Hierarchy[], names: LabNames, machine: string): Promise<void> {
-  await Promise.all(all.map((hierarchy) => emptyAndRemove(machineFolder(hierarchy, names, machine))))
+export async function removeCgroups(all: readonly Hierarchy[], names: LabNames, machine: string): Promise<void> {
+  await Promise.all(all.map((hierarchy) => emptyAndRemove(machineCgroupPath(hierarchy, names, machine))))
 }
 
-export async function removeLabFolders(all: readonly Hierarchy[], names: LabNames): Promise<void> {
-  const found = await Promise.all(all.map((hierarchy) => labFolders(hierarchy, names)))
+export async function removeLabCgroups(all: readonly Hierarchy[], names: LabNames): Promise<void> {
+  const found = await Promise.all(all.map((hierarchy) => findLabCgroups(hierarchy, names)))
   await Promise.all(found.flat().map(emptyAndRemove))
 }
 
 /** Finds the lab's cgroups in one hierarchy, even if a process in another cgroup created them. */
-export async function labFolders(hierarchy: Hierarchy, names: LabNames): Promise<string[]> {
+export async function findLabCgroups(hierarchy: Hierarchy, names: LabNames): Promise<string[]> {
   const here = join(hierarchy.base, names.prefix)
   if (existsSync(here)) return [here]
   return search(hierarchy.mountPoint, names.prefix, MAX_DEPTH)
 }
 
 async function search(folder: string, wanted: string, depth: number): Promise<string[]> {
-  const children = await subfolders(folder)
+  const children = await subdirectories(folder)
   if (children.includes(wanted)) return [join(folder, wanted)]
   if (depth === 0) return []
   return (await Promise.all(children.map((child) => search(join(folder, child), wanted, depth - 1)))).flat()
@@ -200,7 +200,7 @@ async function killAll(folder: string): Promise<void> {
   for (const pid of processes.split('\n').map(Number)) {
     if (pid > 0) kill(pid)
   }
-  for (const child of await subfolders(folder)) await killAll(join(folder, child))
+  for (const child of await subdirectories(folder)) await killAll(join(folder, child))
 }
 
 function kill(pid: number): void {
@@ -213,7 +213,7 @@ function kill(pid: number): void {
 
 /** Returns false while an exiting process still keeps the tree busy. */
 async function removeTree(folder: string): Promise<boolean> {
-  for (const child of await subfolders(folder)) {
+  for (const child of await subdirectories(folder)) {
     if (!(await removeTree(join(folder, child)))) return false
   }
   try {
@@ -227,7 +227,7 @@ async function removeTree(folder: string): Promise<boolean> {
   }
 }
 
-async function subfolders(folder: string): Promise<string[]> {
+async function subdirectories(folder: string): Promise<string[]> {
   const entries = await readdir(folder, { withFileTypes: true }).catch(() => []) // already removed
   return entries.filter((entry) => entry.isDirectory()).map((entry) => entry.name)
 }

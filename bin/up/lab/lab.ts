@@ -5,11 +5,11 @@
 import { randomUUID } from 'node:crypto'
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { inOrder } from '../../../lib/command.ts'
+import { createSerializer } from '../../../lib/command.ts'
 import { type Lock, tryLock } from '../../../lib/socket-lock.ts'
 import { bootChoice } from '../../update/boot-choice.ts'
 import type { BootSpec } from './boot.ts'
-import { findHierarchies, type Hierarchy, removeFolders } from './cgroups.ts'
+import { findHierarchies, type Hierarchy, removeCgroups } from './cgroups.ts'
 import { hostInit } from './host-init.ts'
 import { type Machine, machine as machineOf } from './machine.ts'
 import { buildDisk, buildLayer } from './machine-disk.ts'
@@ -64,7 +64,7 @@ interface Entry {
   machine: Machine | undefined
 }
 
-interface Open {
+interface LabState {
   readonly names: LabNames
   readonly hierarchies: readonly Hierarchy[]
   readonly network: number
@@ -91,7 +91,7 @@ export async function openLab({ dataDir, log, signal }: LabOptions): Promise<Lab
     const entries = new Map<string, Entry>()
     const reach = cables(names, network, () => [...entries.values()].map(({ cable }) => cable))
     const hierarchies = await findHierarchies()
-    return face({ names, hierarchies, network, log, lock, entries, cables: reach, creating: new Set() })
+    return createLabHandle({ names, hierarchies, network, log, lock, entries, cables: reach, creating: new Set() })
   } catch (error) {
     await sweep(names)
     await lock.release()
@@ -99,7 +99,7 @@ export async function openLab({ dataDir, log, signal }: LabOptions): Promise<Lab
   }
 }
 
-function face(lab: Open): Lab {
+function createLabHandle(lab: LabState): Lab {
   let closing: Promise<void> | undefined
   return {
     id: lab.names.id,
@@ -119,7 +119,7 @@ function face(lab: Open): Lab {
   }
 }
 
-async function create(lab: Open, name: string, options: CreateOptions): Promise<Machine> {
+async function create(lab: LabState, name: string, options: CreateOptions): Promise<Machine> {
   checkMachineName(name)
   if (lab.entries.has(name)) throw new Error(`machine ${name} already exists`)
   const binds = bindLines(options.binds ?? [])
@@ -149,11 +149,11 @@ async function create(lab: Open, name: string, options: CreateOptions): Promise<
   }
 }
 
-function reserve(lab: Open, spec: BootSpec): Entry {
+function reserve(lab: LabState, spec: BootSpec): Entry {
   const name = spec.machine
   const taken = new Set([...lab.entries.values()].map(({ cable }) => cable.plug.hostNumber))
   const plug = { name, hostNumber: freeHostNumber(taken) }
-  const cable: Cable = { plug, faults: { cut: false, blocked: new Set() }, queue: inOrder() }
+  const cable: Cable = { plug, faults: { cut: false, blocked: new Set() }, queue: createSerializer() }
   const plugMe = () => plugIn(lab.names, lab.network, plug, cable.faults)
   const entry: Entry = {
     cable,
@@ -164,19 +164,19 @@ function reserve(lab: Open, spec: BootSpec): Entry {
   return entry
 }
 
-function bootSpec({ names, hierarchies }: Open, machine: string, binds: string, options: CreateOptions): BootSpec {
+function bootSpec({ names, hierarchies }: LabState, machine: string, binds: string, options: CreateOptions): BootSpec {
   const { system, slots: hasSlots = false } = options
   const dataDir = join(names.dataDir, 'machines', machine)
   return { names, machine, hierarchies, dataDir, system, hasSlots, runDir: join(names.runDir, machine), binds }
 }
 
-function diskOf({ names }: Open, machine: string): string {
+function diskOf({ names }: LabState, machine: string): string {
   return join(names.dataDir, 'machines', machine)
 }
 
 /** Resolves with the machine ID. */
 async function prepareDisk(
-  lab: Open,
+  lab: LabState,
   machine: { readonly name: string; readonly address: string },
   options: CreateOptions,
 ): Promise<string> {
@@ -195,7 +195,7 @@ async function machineIdOf(disk: string): Promise<string> {
   return /^[0-9a-f]{32}$/.test(kept.trim()) ? kept.trim() : randomUUID().replaceAll('-', '')
 }
 
-function peersOf({ entries }: Open, peers?: readonly string[]): Cable[] {
+function peersOf({ entries }: LabState, peers?: readonly string[]): Cable[] {
   if (!peers) return [...entries.values()].filter(({ machine }) => machine).map(({ cable }) => cable)
   return peers.map((peer) => {
     const entry = entries.get(peer)
@@ -204,12 +204,12 @@ function peersOf({ entries }: Open, peers?: readonly string[]): Cable[] {
   })
 }
 
-async function remove(lab: Open, name: string, entry: Entry, removeDisk: boolean): Promise<void> {
+async function remove(lab: LabState, name: string, entry: Entry, removeDisk: boolean): Promise<void> {
   await entry.power.retire()
   if (lab.entries.get(name) !== entry) return // already destroyed
   await Promise.all([
     lab.cables.heal(entry.cable).catch(() => {}), // a partition must not affect the next machine with this address
-    removeFolders(lab.hierarchies, lab.names, name),
+    removeCgroups(lab.hierarchies, lab.names, name),
   ])
   await unplug(lab.names, entry.cable.plug)
   await removeRunDir(join(lab.names.runDir, name))
@@ -217,7 +217,7 @@ async function remove(lab: Open, name: string, entry: Entry, removeDisk: boolean
   lab.entries.delete(name)
 }
 
-async function close(lab: Open, removeData: boolean): Promise<void> {
+async function close(lab: LabState, removeData: boolean): Promise<void> {
   await Promise.allSettled([...lab.entries.values()].map(({ power }) => power.retire()))
   await Promise.allSettled(lab.creating)
   await sweep(lab.names) // kills anything that retire() missed

@@ -6,8 +6,8 @@
 import { existsSync } from 'node:fs'
 import { chmod, mkdir, readdir, readFile, readlink, rm, symlink } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { must } from '../../../lib/command.ts'
-import { type MachineFile, type MachineUnit, put, putFiles, putUnits } from './machine-files.ts'
+import { runOrThrow } from '../../../lib/command.ts'
+import { type MachineFile, type MachineUnit, putFiles, putUnits, writeFileAtomic } from './machine-files.ts'
 
 interface Identity {
   readonly name: string
@@ -21,7 +21,7 @@ interface Identity {
  * The parts of /etc that /usr depends on: library paths, name tables and policy. No secrets. /etc/alternatives is
  * bind-mounted.
  */
-const FROM_THE_BOX = [
+const COPIED_FROM_HOST = [
   'bash.bashrc',
   'ca-certificates',
   'ca-certificates.conf',
@@ -96,23 +96,25 @@ Audit=no
  */
 async function buildEtc(dir: string, identity: Identity): Promise<void> {
   await mkdir(join(dir, 'etc'), { recursive: true })
-  await copyFromTheBox(dir)
+  await copyFromHost(dir)
   await copyCertificates(join(dir, 'etc'))
   const texts = { ...fixedFiles(), ...identityFiles(identity), ...(await accountFiles()) }
-  await Promise.all(Object.entries(texts).map(([file, text]) => put(join(dir, 'etc', file), text, modeOf(file))))
+  await Promise.all(
+    Object.entries(texts).map(([file, text]) => writeFileAtomic(join(dir, 'etc', file), text, modeOf(file))),
+  )
   for (const [folder, names] of await masks()) await mask(join(dir, 'etc/systemd', folder), names)
-  await unmask(join(dir, 'etc/systemd/system'), STARTED_WHEN_CALLED)
+  await unmask(join(dir, 'etc/systemd/system'), STARTED_ON_DEMAND)
 }
 
-async function copyFromTheBox(dir: string): Promise<void> {
-  const present = FROM_THE_BOX.map((name) => `etc/${name}`).filter((path) => existsSync(join('/', path)))
-  await must('cp', ['-a', '--parents', '--remove-destination', '--', ...present, `${dir}/`], { cwd: '/' })
+async function copyFromHost(dir: string): Promise<void> {
+  const present = COPIED_FROM_HOST.map((name) => `etc/${name}`).filter((path) => existsSync(join('/', path)))
+  await runOrThrow('cp', ['-a', '--parents', '--remove-destination', '--', ...present, `${dir}/`], { cwd: '/' })
 }
 
 /** Copies the content, because some are links to paths that a machine lacks. OpenSSL reads ssl/cert.pem. */
 async function copyCertificates(etc: string): Promise<void> {
   const present = CERTIFICATES.filter((name) => existsSync(join('/etc', name)))
-  for (const name of present) await put(join(etc, name), await readFile(join('/etc', name)), 0o644)
+  for (const name of present) await writeFileAtomic(join(etc, name), await readFile(join('/etc', name)), 0o644)
   const [first] = present
   if (first && !existsSync(join(etc, 'ssl/cert.pem'))) await replaceLink(`/etc/${first}`, join(etc, 'ssl/cert.pem'))
 }
@@ -194,7 +196,7 @@ const NEEDED = [
  * Always masked: these are activated indirectly (by other units, D-Bus or manually), or are wanted only on some
  * distributions.
  */
-const UNFIT = [
+const ALWAYS_MASKED = [
   'getty.target',
   'console-getty.service',
   'systemd-networkd.service',
@@ -225,14 +227,14 @@ const UNFIT = [
 ]
 
 /** Started on demand through D-Bus, for example for a reboot, to keep the boot fast. */
-const STARTED_WHEN_CALLED = ['systemd-logind.service']
+const STARTED_ON_DEMAND = ['systemd-logind.service']
 
 /** The generators that are relevant to a machine without disks. */
 const NEEDED_GENERATORS = new Set(['systemd-fstab-generator', 'systemd-system-update-generator'])
 
 export function unitsToMask(wanted: readonly string[]): string[] {
   const surplus = wanted.filter((unit) => !NEEDED.some((pattern) => pattern.test(unit)))
-  return [...new Set([...UNFIT, ...surplus])].toSorted()
+  return [...new Set([...ALWAYS_MASKED, ...surplus])].toSorted()
 }
 
 export function generatorsToMask(present: readonly string[]): string[] {
@@ -244,7 +246,7 @@ export async function masks(): Promise<ReadonlyMap<string, readonly string[]>> {
   const [wanted, generators] = await Promise.all([wantedUnits(), list(GENERATORS)])
   return new Map([
     ['system', unitsToMask(wanted)],
-    ['system/multi-user.target.wants', STARTED_WHEN_CALLED],
+    ['system/multi-user.target.wants', STARTED_ON_DEMAND],
     ['system-generators', generatorsToMask(generators)],
   ])
 }
@@ -305,7 +307,7 @@ function text(rows: readonly (readonly string[])[]): string {
   return rows.map((row) => `${row.join(':')}\n`).join('')
 }
 
-const VAR_FOLDERS = ['lib/dbus', 'log/journal', 'cache', 'tmp', 'spool']
+const VAR_DIRECTORIES = ['lib/dbus', 'log/journal', 'cache', 'tmp', 'spool']
 
 export interface DiskContent {
   readonly files?: readonly MachineFile[]
@@ -315,7 +317,7 @@ export interface DiskContent {
 /** Creates or refreshes the disk. The caller's files and units override the lab's. */
 export async function buildDisk(dir: string, identity: Identity, content: DiskContent): Promise<void> {
   await mkdir(join(dir, 'root'), { recursive: true, mode: 0o700 })
-  for (const folder of VAR_FOLDERS) await mkdir(join(dir, 'var', folder), { recursive: true })
+  for (const folder of VAR_DIRECTORIES) await mkdir(join(dir, 'var', folder), { recursive: true })
   await chmod(join(dir, 'var/tmp'), 0o1777)
   await replaceLink('/run', join(dir, 'var/run'))
   await replaceLink('/run/lock', join(dir, 'var/lock'))
@@ -333,9 +335,9 @@ export async function buildLayer(dir: string, identity: Identity, content: DiskC
   await mkdir(join(dir, 'root'), { recursive: true })
   await Promise.all([chmod(dir, 0o755), chmod(join(dir, 'root'), 0o700)])
   const { environment: _, ...files } = identityFiles(identity)
-  await Promise.all(Object.entries(files).map(([file, text]) => put(join(dir, 'etc', file), text, 0o644)))
-  await mask(join(dir, 'etc/systemd/system'), UNFIT)
-  await mask(join(dir, 'etc/systemd/system/multi-user.target.wants'), STARTED_WHEN_CALLED)
+  await Promise.all(Object.entries(files).map(([file, text]) => writeFileAtomic(join(dir, 'etc', file), text, 0o644)))
+  await mask(join(dir, 'etc/systemd/system'), ALWAYS_MASKED)
+  await mask(join(dir, 'etc/systemd/system/multi-user.target.wants'), STARTED_ON_DEMAND)
   await putFiles(dir, content.files ?? [])
   await putUnits(dir, content.units ?? [])
 }

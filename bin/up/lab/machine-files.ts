@@ -29,12 +29,12 @@ const UNIT_FOLDER = '/etc/systemd/system'
 
 /** Writes the files below `dir`. Validates all paths before the first write. */
 export async function putFiles(dir: string, files: readonly MachineFile[]): Promise<void> {
-  const places = files.map(({ path }) => placeOf(path))
+  const places = files.map(({ path }) => checkPersistentPath(path))
   for (const [index, file] of files.entries()) {
     const place = join(dir, places[index] ?? '')
     await mkdir(dirname(place), { recursive: true })
     await checkInside(dir, place)
-    await put(place, file.content, file.mode ?? 0o644)
+    await writeFileAtomic(place, file.content, file.mode ?? 0o644)
   }
 }
 
@@ -74,7 +74,7 @@ export function bindLines(binds: readonly Bind[]): string {
 }
 
 /** Replaces a file atomically, so that a concurrent boot never reads partial content. */
-export async function put(path: string, content: string | Uint8Array, mode: number): Promise<void> {
+export async function writeFileAtomic(path: string, content: string | Uint8Array, mode: number): Promise<void> {
   await mkdir(dirname(path), { recursive: true })
   const fresh = `${path}.flotilla-new`
   await rm(fresh, { force: true })
@@ -94,7 +94,7 @@ export function installFolders(content: string): string[] {
   return folders.length > 0 ? folders : ['multi-user.target.wants']
 }
 
-function placeOf(path: string): string {
+function checkPersistentPath(path: string): string {
   if (!/^\/(etc|var|root)\/./.test(path) || normalize(path) !== path || path.endsWith('/'))
     throw new Error(
       `'${path}' is not a normalized path below /etc, /var or /root, the persistent directories of a machine`,

@@ -4,8 +4,8 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { type CommandOptions, type CommandResult, run, waitFor } from '../../../lib/command.ts'
 import { scaledTimeout } from '../../../lib/timeouts.ts'
-import { type BootSpec, consoleTail, type Ending } from './boot.ts'
-import { type Hierarchy, machineFolder } from './cgroups.ts'
+import { type BootSpec, consoleTail, type ExitReason } from './boot.ts'
+import { type Hierarchy, machineCgroupPath } from './cgroups.ts'
 import type { LabNames } from './names.ts'
 import type { Power, PowerState } from './power.ts'
 
@@ -52,9 +52,9 @@ export interface Machine extends MachinePower, MachineCable {
    */
   exec(argv: readonly string[], options?: ExecOptions): Promise<CommandResult>
   /** Resolves when systemd reports that the boot is complete. Rejects immediately if the machine is off. */
-  waitRunning(timeoutMs: number, signal?: AbortSignal): Promise<Completed>
+  waitRunning(timeoutMs: number, signal?: AbortSignal): Promise<BootState>
   /** Called whenever a boot ends. After `reboot`, the lab restarts the machine. Returns an unsubscribe function. */
-  onEnding(listener: (ending: Ending) => void): () => void
+  onEnding(listener: (ending: ExitReason) => void): () => void
   /** Kills the machine and removes it, including its disk. */
   destroy(): Promise<void>
 }
@@ -100,7 +100,7 @@ async function shutDown(parts: MachineParts, how: 'reboot' | 'poweroff'): Promis
   const { spec, power, settled } = parts
   const boot = power.boot()
   if (!boot) throw new Error(`machine ${spec.machine} is off`)
-  let ending: Ending | undefined
+  let ending: ExitReason | undefined
   void boot.ended.then((word) => {
     ending = word
   })
@@ -119,20 +119,20 @@ async function accepted(parts: MachineParts, how: string): Promise<true | undefi
   return result?.code === 0 ? true : undefined
 }
 
-async function waitRunning(parts: MachineParts, timeoutMs: number, signal?: AbortSignal): Promise<Completed> {
+async function waitRunning(parts: MachineParts, timeoutMs: number, signal?: AbortSignal): Promise<BootState> {
   const { spec, power, settled } = parts
   const asking = {
     pid: () => power.boot()?.pid(),
     exec: (argv: readonly string[], o: ExecOptions) => execOn(parts, argv, o),
   }
   const deadline = performance.now() + timeoutMs
-  const look = async (): Promise<Completed | undefined> => {
+  const look = async (): Promise<BootState | undefined> => {
     if (power.state() === 'off') {
       await settled() // a reboot may be in progress
       if (power.state() === 'off') throw new Error(`machine ${spec.machine} is off: ${await consoleTail(spec.runDir)}`)
     }
     const leftMs = Math.max(1, deadline - performance.now())
-    return askSystemd(asking, leftMs, signal)
+    return queryBootState(asking, leftMs, signal)
   }
   return waitFor(look, { timeoutMs, what: `machine ${spec.machine} running`, signal })
 }
@@ -156,7 +156,7 @@ const JOIN = 'while [ "$1" != -- ]; do echo 0 >"$1/cgroup.procs" || exit 1; shif
 
 export function execIn(target: ExecTarget, argv: readonly string[], options: ExecOptions): Promise<CommandResult> {
   const folders = target.hierarchies.map((hierarchy) =>
-    joinable(machineFolder(hierarchy, target.names, target.machine)),
+    joinable(machineCgroupPath(hierarchy, target.names, target.machine)),
   )
   const namespaces = ['-t', String(target.pid), '-m', '-p', '-u', '-i', '-n', '-C', '--']
   const what = `${target.machine}: ${argv.join(' ').slice(0, SHOWN_CHARACTERS)}`
@@ -170,9 +170,9 @@ function joinable(folder: string): string {
 }
 
 /** `degraded` means booted with failed units. */
-export type Completed = 'running' | 'degraded'
+export type BootState = 'running' | 'degraded'
 
-interface Asking {
+interface BootProbeTarget {
   /** The host PID of the machine's PID 1, while it is on. */
   pid(): number | undefined
   exec(argv: readonly string[], options: ExecOptions): Promise<CommandResult>
@@ -185,7 +185,11 @@ const MANAGER_SOCKET = 'run/systemd/private'
  * Returns undefined if systemd is not reachable yet, or is rebooting. `--wait` blocks on a signal from systemd, so one
  * process per boot is enough.
  */
-async function askSystemd(machine: Asking, timeoutMs: number, signal?: AbortSignal): Promise<Completed | undefined> {
+async function queryBootState(
+  machine: BootProbeTarget,
+  timeoutMs: number,
+  signal?: AbortSignal,
+): Promise<BootState | undefined> {
   const pid = machine.pid()
   if (pid === undefined || !existsSync(join('/proc', String(pid), 'root', MANAGER_SOCKET))) return undefined
   const options = { timeoutMs, ...(signal && { signal }) }

@@ -3,7 +3,7 @@
  * server. The bridge has its own namespace, so traffic between machines bypasses the host's firewall.
  */
 import { readdir } from 'node:fs/promises'
-import { type InOrder, must, run } from '../../../lib/command.ts'
+import { run, runOrThrow, type Serializer } from '../../../lib/command.ts'
 import { takeLock } from '../../../lib/socket-lock.ts'
 import { scaledTimeout } from '../../../lib/timeouts.ts'
 import { belongsTo, type LabNames, machineMac, machineNetns, machinePort } from './names.ts'
@@ -12,7 +12,7 @@ import { belongsTo, type LabNames, machineMac, machineNetns, machinePort } from 
 export interface Cable {
   readonly plug: Plug
   readonly faults: { cut: boolean; readonly blocked: Set<number> }
-  readonly queue: InOrder
+  readonly queue: Serializer
 }
 
 export interface Cables {
@@ -151,8 +151,8 @@ export function firstFreeNetwork(used: readonly string[]): number {
 
 async function usedAddresses(): Promise<string[]> {
   const [addresses, routes] = await Promise.all([
-    must('ip', ['-4', '-oneline', 'address', 'show']),
-    must('ip', ['-4', 'route', 'show', 'table', 'all']),
+    runOrThrow('ip', ['-4', '-oneline', 'address', 'show']),
+    runOrThrow('ip', ['-4', 'route', 'show', 'table', 'all']),
   ])
   return `${addresses}\n${routes}`.match(/\b10\.77\.\d+\.\d+/g) ?? []
 }
@@ -200,7 +200,7 @@ function linkLine(link: string, up: boolean): string {
 }
 
 async function batch(where: readonly string[], lines: readonly string[]): Promise<void> {
-  if (lines.length > 0) await must('ip', [...where, '-batch', '-'], { input: `${lines.join('\n')}\n` })
+  if (lines.length > 0) await runOrThrow('ip', [...where, '-batch', '-'], { input: `${lines.join('\n')}\n` })
 }
 
 /** Ignores errors, so that removals are idempotent. */

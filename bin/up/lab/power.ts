@@ -3,8 +3,8 @@
  * it stays off. Operations are serialized, so a kill never interrupts a partial boot.
  */
 
-import type { InOrder } from '../../../lib/command.ts'
-import { type Boot, type BootSpec, boot as bootMachine, type Ending } from './boot.ts'
+import type { Serializer } from '../../../lib/command.ts'
+import { type Boot, type BootSpec, boot as bootMachine, type ExitReason } from './boot.ts'
 import { setFrozen } from './cgroups.ts'
 
 /** The subset of a pino logger that the lab uses. */
@@ -26,28 +26,28 @@ export interface Power {
   setFrozen(frozen: boolean): Promise<void>
   /** Kills the machine permanently: `start` fails, and a pending reboot is canceled. */
   retire(): Promise<void>
-  onEnding(listener: (ending: Ending) => void): () => void
+  onEnding(listener: (ending: ExitReason) => void): () => void
 }
 
 export interface PowerDeps {
   readonly spec: BootSpec
-  readonly queue: InOrder
+  readonly queue: Serializer
   /** Recreates the machine's network. */
   readonly plugIn: () => Promise<void>
   readonly log: LabLog
 }
 
-interface Life {
+interface PowerStatus {
   boot: Boot | undefined
   frozen: boolean
   /** Set during a deliberate kill, to cancel a pending reboot. */
   killing: boolean
   retired: boolean
-  readonly listeners: Set<(ending: Ending) => void>
+  readonly listeners: Set<(ending: ExitReason) => void>
 }
 
 export function power(deps: PowerDeps): Power {
-  const life: Life = { boot: undefined, frozen: false, killing: false, retired: false, listeners: new Set() }
+  const life: PowerStatus = { boot: undefined, frozen: false, killing: false, retired: false, listeners: new Set() }
   return {
     boot: () => life.boot,
     state: () => (!life.boot ? 'off' : life.frozen ? 'frozen' : 'on'),
@@ -65,7 +65,7 @@ export function power(deps: PowerDeps): Power {
   }
 }
 
-async function bootOnce(life: Life, deps: PowerDeps): Promise<void> {
+async function bootOnce(life: PowerStatus, deps: PowerDeps): Promise<void> {
   const { machine } = deps.spec
   if (life.retired) throw new Error(`machine ${machine} has been removed`)
   if (life.boot) return
@@ -73,10 +73,10 @@ async function bootOnce(life: Life, deps: PowerDeps): Promise<void> {
   const boot = await bootMachine(deps.spec)
   life.boot = boot
   deps.log.debug({ machine, pid: boot.pid(), bootId: boot.bootId }, 'machine booting')
-  void boot.ended.then((ending) => afterEnding(life, deps, ending))
+  void boot.ended.then((ending) => handleExit(life, deps, ending))
 }
 
-function afterEnding(life: Life, deps: PowerDeps, ending: Ending): void {
+function handleExit(life: PowerStatus, deps: PowerDeps, ending: ExitReason): void {
   const { machine } = deps.spec
   life.boot = undefined
   life.frozen = false
@@ -90,7 +90,7 @@ function afterEnding(life: Life, deps: PowerDeps, ending: Ending): void {
   for (const listener of life.listeners) listener(ending)
 }
 
-async function killNow(life: Life, deps: PowerDeps): Promise<void> {
+async function killNow(life: PowerStatus, deps: PowerDeps): Promise<void> {
   const { boot } = life
   if (!boot) return
   life.killing = true
@@ -103,7 +103,7 @@ async function killNow(life: Life, deps: PowerDeps): Promise<void> {
   }
 }
 
-async function freezeOrThaw(life: Life, { spec }: PowerDeps, frozen: boolean): Promise<void> {
+async function freezeOrThaw(life: PowerStatus, { spec }: PowerDeps, frozen: boolean): Promise<void> {
   if (!life.boot) throw new Error(`machine ${spec.machine} is off`)
   await setFrozen(spec.hierarchies, spec.names, spec.machine, frozen)
   life.frozen = frozen

@@ -27,7 +27,7 @@ export async function missingForLab(): Promise<string | undefined> {
     (await missingCapability()) ??
     (await missingTool()) ??
     (await missingCgroup()) ??
-    (await missingRight())
+    (await probeNamespaces())
   )
 }
 
@@ -52,10 +52,10 @@ export function effectiveCapabilities(status: string): bigint {
 
 async function missingTool(): Promise<string | undefined> {
   if (!(await isExecutable(SYSTEMD))) return `Isolated machines need systemd; ${SYSTEMD} was not found.`
-  const absent = await absentCommands(COMMANDS)
+  const absent = await findMissingCommands(COMMANDS)
   if (absent.length > 0)
     return `Isolated machines need the commands ${COMMANDS.join(', ')}; missing: ${absent.join(', ')}.`
-  if ((await absentCommands(['dbus-daemon', 'dbus-broker'])).length === 2)
+  if ((await findMissingCommands(['dbus-daemon', 'dbus-broker'])).length === 2)
     return 'Isolated machines need D-Bus; neither dbus-daemon nor dbus-broker is installed.'
   if (!(await lstat('/lib')).isSymbolicLink())
     return 'Isolated machines need a merged /usr; /lib is not a symbolic link on this host.'
@@ -75,7 +75,7 @@ async function missingCgroup(): Promise<string | undefined> {
   return undefined
 }
 
-async function missingRight(): Promise<string | undefined> {
+async function probeNamespaces(): Promise<string | undefined> {
   const namespaces = ['--pid', '--fork', '--mount', '--uts', '--ipc', '--net', '--cgroup', '--kill-child']
   const probe = run('unshare', [...namespaces, '--', '/bin/sh', '-c', PROBE], { timeoutMs: PROBE_TIMEOUT_MS })
   const { code, stderr } = await probe.catch((error: unknown) => ({ code: 1, stderr: String(error) }))
@@ -84,7 +84,7 @@ async function missingRight(): Promise<string | undefined> {
 }
 
 /** Returns the commands that are not on the system PATH. */
-export async function absentCommands(names: readonly string[]): Promise<string[]> {
+export async function findMissingCommands(names: readonly string[]): Promise<string[]> {
   const folders = (toolEnv.PATH ?? '').split(':')
   const found = names.map(async (name) => {
     const hits = await Promise.all(folders.map((folder) => isExecutable(join(folder, name))))

@@ -4,7 +4,7 @@ import { readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { run } from '../../../lib/command.ts'
 import { tryLock } from '../../../lib/socket-lock.ts'
-import { findHierarchies, labFolders, removeLabFolders } from './cgroups.ts'
+import { findHierarchies, findLabCgroups, removeLabCgroups } from './cgroups.ts'
 import { type LabNames, labNames } from './names.ts'
 import { networkResidue, removeNetwork } from './network.ts'
 
@@ -12,12 +12,12 @@ import { networkResidue, removeNetwork } from './network.ts'
  * Removes a lab's leftover resources and, with `removeData`, its disks. Resolves with one line per resource found.
  * Throws if a running process has the lab open.
  */
-export async function removeResidue(dataDir: string, { removeData = false } = {}): Promise<string[]> {
+export async function removeLeftovers(dataDir: string, { removeData = false } = {}): Promise<string[]> {
   const names = await labNames(dataDir)
   const lock = await tryLock(names.prefix)
   if (!lock) throw new Error(`the machines of ${names.dataDir} are in use by a running flotilla; stop it first`)
   try {
-    const found = await residue(names)
+    const found = await listLeftovers(names)
     if (found.length > 0) await sweep(names)
     if (removeData) await removeMachines(names)
     return found
@@ -28,15 +28,15 @@ export async function removeResidue(dataDir: string, { removeData = false } = {}
 
 /** Kills and removes all resources of the lab. Idempotent. */
 export async function sweep(names: LabNames): Promise<void> {
-  await Promise.all([removeLabFolders(await findHierarchies(), names), removeNetwork(names)])
+  await Promise.all([removeLabCgroups(await findHierarchies(), names), removeNetwork(names)])
   await removeRunDir(names.runDir)
 }
 
 /** Lists the lab's existing cgroups, namespaces, interfaces and run directory. */
-export async function residue(names: LabNames): Promise<string[]> {
+export async function listLeftovers(names: LabNames): Promise<string[]> {
   const all = await findHierarchies()
   const [folders, network] = await Promise.all([
-    Promise.all(all.map((hierarchy) => labFolders(hierarchy, names))),
+    Promise.all(all.map((hierarchy) => findLabCgroups(hierarchy, names))),
     networkResidue(names),
   ])
   return [

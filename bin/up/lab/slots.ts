@@ -5,7 +5,7 @@
 import { existsSync } from 'node:fs'
 import { mkdir, open } from 'node:fs/promises'
 import { join } from 'node:path'
-import { put } from './machine-files.ts'
+import { writeFileAtomic } from './machine-files.ts'
 
 const SLOT_BYTES = 64 * 1024 * 1024
 const GRUBENV_BYTES = 1024
@@ -20,7 +20,7 @@ export async function prepareSlots(dir: string): Promise<void> {
     await file.truncate(SLOT_BYTES).finally(() => file.close())
   }
   const grubenv = join(dir, 'boot/grubenv')
-  if (!existsSync(grubenv)) await put(grubenv, environmentBlock(FIRST_VARIABLES), 0o644)
+  if (!existsSync(grubenv)) await writeFileAtomic(grubenv, environmentBlock(FIRST_VARIABLES), 0o644)
 }
 
 function environmentBlock(variables: string): string {

@@ -5,7 +5,7 @@
 import { nodeLabels } from '../../../crds/core/node-labels.ts'
 import type { Machine } from '../../../crds/machine.ts'
 import { RULES } from '../rules/index.ts'
-import type { Ask, Cluster, Host, Index, MakeIndex, Time, Units } from '../rules/rule.ts'
+import type { Cluster, Host, Index, IndexContext, IndexFactory, PlacementRequest, Time } from '../rules/rule.ts'
 import { createEligibility, type Eligible, type Journals } from './eligible.ts'
 import { createJournal } from './journal.ts'
 
@@ -15,16 +15,16 @@ export interface ClusterCache extends Cluster {
   /** Returns the names of the units that were placed on the machine. */
   dropMachine(name: string): readonly string[]
   /** Must be called before the unit is placed or evaluated. */
-  addAsk(ask: Ask): void
-  dropAsk(ask: Ask): void
+  addAsk(ask: PlacementRequest): void
+  dropAsk(ask: PlacementRequest): void
   hostNamed(name: string): Host | undefined
-  hostOf(ask: Ask): Host | undefined
-  place(ask: Ask, host: Host): void
-  remove(ask: Ask): void
+  hostOf(ask: PlacementRequest): Host | undefined
+  place(ask: PlacementRequest, host: Host): void
+  remove(ask: PlacementRequest): void
   /** Runs `work`, which must undo its own placements, without recording changes. */
   trial<T>(work: () => T): T
   /** The machines that pass the filters that depend only on the machine. */
-  eligible(ask: Ask): Eligible
+  eligible(ask: PlacementRequest): Eligible
   /** Returns true if the elapsed time changed the result for some machine. */
   setTime(nowMs: number, wallMs: number): boolean
   /** The next time at which a result changes without an event. */
@@ -42,12 +42,12 @@ interface MutableHost extends Host {
   labels: Readonly<Record<string, string>>
   /** The machine fields that rules read, serialized. */
   facts: string
-  readonly asks: Set<Ask>
+  readonly asks: Set<PlacementRequest>
 }
 
 interface Parts {
-  readonly machines: ReturnType<typeof createMachines>
-  readonly asks: ReturnType<typeof createAsks>
+  readonly machines: ReturnType<typeof createHostStore>
+  readonly asks: ReturnType<typeof createRequestStore>
   /** By unit name. */
   readonly placed: Map<string, MutableHost>
   readonly journals: Journals
@@ -62,7 +62,7 @@ export function createCluster({ isSnapshot = false } = {}): ClusterCache {
   const parts = createParts(isSnapshot)
   const { machines, asks, placed, journals, suspects, indexes } = parts
   const { index } = indexes
-  const { place, remove, trial } = createPlaces(parts)
+  const { place, remove, trial } = createPlacements(parts)
   const cluster: ClusterCache = {
     ...{ hosts: machines.hosts, hostNamed: machines.named, askNamed: asks.named, index, journals, suspects },
     ...{ place, remove, trial, ...machineChanges(parts, remove) },
@@ -95,8 +95,8 @@ export function createCluster({ isSnapshot = false } = {}): ClusterCache {
 }
 
 function createParts(isSnapshot: boolean): Parts {
-  const machines = createMachines()
-  const asks = createAsks()
+  const machines = createHostStore()
+  const asks = createRequestStore()
   const placed = new Map<string, MutableHost>()
   const journals = { facts: createJournal<Host>(), lighter: createJournal<Host>(), touched: createJournal<Host>() }
   const suspects = new Set<string>()
@@ -114,10 +114,10 @@ function createParts(isSnapshot: boolean): Parts {
   return { machines, asks, placed, journals, suspects, time, indexes, changed }
 }
 
-function createPlaces(parts: Parts): Pick<ClusterCache, 'place' | 'remove' | 'trial'> {
+function createPlacements(parts: Parts): Pick<ClusterCache, 'place' | 'remove' | 'trial'> {
   const { machines, placed, journals, suspects, indexes } = parts
   let trials = 0
-  const tell = (ask: Ask, host: Host, by: 1 | -1): void => {
+  const tell = (ask: PlacementRequest, host: Host, by: 1 | -1): void => {
     for (const move of indexes.move) move(ask, host, by, trials > 0)
     if (trials > 0) return
     journals.touched.add(host)
@@ -153,12 +153,12 @@ function createPlaces(parts: Parts): Pick<ClusterCache, 'place' | 'remove' | 'tr
 
 function machineChanges(
   { machines, indexes, changed }: Parts,
-  remove: (ask: Ask) => void,
+  remove: (ask: PlacementRequest) => void,
 ): Pick<ClusterCache, 'setMachine' | 'dropMachine'> {
   return {
     setMachine: (machine) => {
       const known = machines.named(machine.metadata.name)
-      const facts = factsOf(machine)
+      const facts = serializeRuleInputs(machine)
       if (known?.facts === facts) {
         known.machine = machine
         return false
@@ -201,15 +201,15 @@ function dueAtMs({ time, indexes }: Parts): number {
 }
 
 /** Creates each rule's index once, dependencies first. */
-function createIndexes(units: Omit<Units, 'index'>) {
-  const known = new Map<MakeIndex<Index>, Index>()
-  const index = <Kept extends Index>(make: MakeIndex<Kept>): Kept => {
+function createIndexes(units: Omit<IndexContext, 'index'>) {
+  const known = new Map<IndexFactory<Index>, Index>()
+  const index = <Kept extends Index>(make: IndexFactory<Kept>): Kept => {
     // Each entry was created by its key, so the cast is safe.
     const found = known.get(make) as Kept | undefined
     if (!found) throw new Error(`no rule has ${make.name} as its index`)
     return found
   }
-  const begin = <Kept extends Index>(make: MakeIndex<Kept>): Kept => {
+  const begin = <Kept extends Index>(make: IndexFactory<Kept>): Kept => {
     if (!known.has(make)) known.set(make, make({ ...units, index: begin }))
     return index(make)
   }
@@ -225,14 +225,14 @@ function createIndexes(units: Omit<Units, 'index'>) {
   }
 }
 
-const READING = RULES.filter(({ reads }) => reads)
+const RULES_WITH_INPUTS = RULES.filter(({ reads }) => reads)
 
-function factsOf(machine: Readonly<Machine>): string {
-  return JSON.stringify([nodeLabels(machine), ...READING.map((rule) => rule.reads?.(machine))])
+function serializeRuleInputs(machine: Readonly<Machine>): string {
+  return JSON.stringify([nodeLabels(machine), ...RULES_WITH_INPUTS.map((rule) => rule.reads?.(machine))])
 }
 
 /** Keeps the hosts sorted by name. */
-function createMachines() {
+function createHostStore() {
   const hosts: MutableHost[] = []
   /** Slots of removed hosts. */
   const freed: number[] = []
@@ -245,7 +245,7 @@ function createMachines() {
     named: (name: string): MutableHost | undefined => byName.get(name),
     add: (machine: Readonly<Machine>): MutableHost => {
       const { name } = machine.metadata
-      const [slot, at] = [freed.pop() ?? hosts.length, placeOf(hosts, name)]
+      const [slot, at] = [freed.pop() ?? hosts.length, insertionIndex(hosts, name)]
       const host: MutableHost = { name, index: at, slot, machine, labels: {}, facts: '', asks: new Set() }
       hosts.splice(at, 0, host)
       byName.set(name, host)
@@ -261,7 +261,7 @@ function createMachines() {
   }
 }
 
-function placeOf(hosts: readonly MutableHost[], name: string): number {
+function insertionIndex(hosts: readonly MutableHost[], name: string): number {
   let [low, high] = [0, hosts.length]
   while (low < high) {
     const middle = (low + high) >> 1
@@ -271,32 +271,32 @@ function placeOf(hosts: readonly MutableHost[], name: string): number {
   return low
 }
 
-const NONE: readonly Ask[] = []
+const NONE: readonly PlacementRequest[] = []
 
-function createAsks() {
-  const byName = new Map<string, Ask>()
+function createRequestStore() {
+  const byName = new Map<string, PlacementRequest>()
   /** Units whose name on the machine differs from the object's name. These are rare. */
-  const others = new Map<string, readonly Ask[]>()
+  const others = new Map<string, readonly PlacementRequest[]>()
   let changes = 0
   return {
-    named: (name: string): Ask | undefined => byName.get(name),
-    knownAs: (name: string): readonly Ask[] => {
+    named: (name: string): PlacementRequest | undefined => byName.get(name),
+    knownAs: (name: string): readonly PlacementRequest[] => {
       const own = byName.get(name)
       const same = others.get(name) ?? NONE
       return own ? [own, ...same] : same
     },
-    calledOnMachine: (alias: string): readonly Ask[] => {
+    calledOnMachine: (alias: string): readonly PlacementRequest[] => {
       const own = byName.get(alias)
       const same = others.get(alias) ?? NONE
       return own?.alias === alias ? [own, ...same] : same
     },
-    all: (): Iterable<Ask> => byName.values(),
-    add: (ask: Ask): void => {
+    all: (): Iterable<PlacementRequest> => byName.values(),
+    add: (ask: PlacementRequest): void => {
       changes++
       byName.set(ask.name, ask)
       if (ask.alias !== ask.name) others.set(ask.alias, [...(others.get(ask.alias) ?? NONE), ask])
     },
-    remove: (ask: Ask): void => {
+    remove: (ask: PlacementRequest): void => {
       changes++
       byName.delete(ask.name)
       const rest = (others.get(ask.alias) ?? NONE).filter((each) => each !== ask)

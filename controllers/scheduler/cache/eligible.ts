@@ -4,7 +4,7 @@
  */
 import { FILTERS, SCORES } from '../rules/index.ts'
 import { resources } from '../rules/resources.ts'
-import type { Ask, Cluster, Host, Score } from '../rules/rule.ts'
+import type { Cluster, Host, PlacementRequest, Score } from '../rules/rule.ts'
 import type { Journal } from './journal.ts'
 
 export interface Eligible {
@@ -14,7 +14,7 @@ export interface Eligible {
   /** Scores by rule name and host index. Rules that score every machine zero are omitted. */
   readonly scores: ReadonlyMap<string, Float64Array>
   /** The machines ordered by fixed scores, then load. One heap is cached per set of resource requests. */
-  byLoad(ask: Ask): LoadHeap
+  byLoad(ask: PlacementRequest): LoadHeap
   /** The values of a label on these machines. Returns the same array until a machine changes. */
   domains(topologyKey: string): readonly string[]
   /** Applies pending changes. Returns false if the entry must be rebuilt. */
@@ -33,19 +33,19 @@ export interface Journals {
 const FIXED = FILTERS.filter(({ fixed }) => fixed)
 const FIXED_SCORES = SCORES.filter(({ fixed }) => fixed)
 /** Limits on cached constraint sets and on their machines in total. The oldest entry is evicted first. */
-const MOST_KINDS = 1_000
-const MOST_KEPT = 300_000
+const MAX_SIGNATURES = 1_000
+const MAX_CACHED_HOSTS = 300_000
 /** Limit on heaps per constraint set. */
-const MOST_HEAPS = 8
+const MAX_HEAPS = 8
 
-export function createEligibility(cluster: Cluster, journals: Journals): (ask: Ask) => Eligible {
+export function createEligibility(cluster: Cluster, journals: Journals): (ask: PlacementRequest) => Eligible {
   const known = new Map<string, Eligible>()
-  const find = (ask: Ask): Eligible => {
+  const find = (ask: PlacementRequest): Eligible => {
     const found = findEligible(ask, cluster, journals)
     known.delete(ask.signature)
     known.set(ask.signature, found)
     const [oldest] = known.keys()
-    const most = Math.min(MOST_KINDS, Math.max(MOST_HEAPS, MOST_KEPT / (cluster.hosts.length + 1)))
+    const most = Math.min(MAX_SIGNATURES, Math.max(MAX_HEAPS, MAX_CACHED_HOSTS / (cluster.hosts.length + 1)))
     if (known.size > most && oldest !== undefined) known.delete(oldest)
     return found
   }
@@ -55,7 +55,7 @@ export function createEligibility(cluster: Cluster, journals: Journals): (ask: A
   }
 }
 
-function findEligible(ask: Ask, cluster: Cluster, journals: Journals): Eligible {
+function findEligible(ask: PlacementRequest, cluster: Cluster, journals: Journals): Eligible {
   const filters = FIXED.flatMap((rule) => rule.filter?.(rule.of(ask), ask, cluster) ?? [])
   const takes = (host: Host): boolean =>
     cluster.hosts[host.index] === host && !filters.some(({ refuses }) => refuses(host))
@@ -120,16 +120,16 @@ interface HeapsOptions {
 
 function createHeaps({ cluster, members, rankOf, lighter }: HeapsOptions) {
   const heaps = new Map<string, { readonly heap: LoadHeap; readTo: number }>()
-  const make = (ask: Ask, requests: string) => {
+  const make = (ask: PlacementRequest, requests: string) => {
     const loadOf = resources.score?.(resources.of(ask), ask, cluster) ?? (() => 0)
     const made = { heap: createLoadHeap({ hosts: [...members], rankOf, loadOf }), readTo: lighter.head }
     const [oldest] = heaps.keys()
-    if (heaps.size === MOST_HEAPS && oldest !== undefined) heaps.delete(oldest)
+    if (heaps.size === MAX_HEAPS && oldest !== undefined) heaps.delete(oldest)
     heaps.set(requests, made)
     return made
   }
   return {
-    of: (ask: Ask): LoadHeap => {
+    of: (ask: PlacementRequest): LoadHeap => {
       const requests = resources.of(ask)?.join() ?? ''
       const known = heaps.get(requests)
       const changed = known && lighter.since(known.readTo)
@@ -167,14 +167,14 @@ function ranksOf(hosts: readonly Host[], scores: Eligible['scores']): (host: Hos
  */
 interface LoadHeap {
   /** Returns the first accepted machine, if any. */
-  best(accepts: (host: Host) => boolean, soft?: Soft): Host | undefined | typeof TOO_MANY
+  best(accepts: (host: Host) => boolean, soft?: SoftScore): Host | undefined | typeof TOO_MANY
   /** Inserts or repositions the machine. */
   renew(host: Host): void
   drop(host: Host): void
 }
 
 /** A score that takes precedence over load among machines of equal rank. */
-interface Soft {
+interface SoftScore {
   readonly score: Score
   /** Lower bound of the score. */
   readonly least: number
@@ -182,7 +182,7 @@ interface Soft {
 
 /** The search skipped so many machines that a linear scan is cheaper. */
 export const TOO_MANY = Symbol('too many were refused')
-const MOST_TAKEN_OUT = 256
+const MAX_SKIPPED = 256
 
 interface Entry {
   readonly host: Host
@@ -217,7 +217,7 @@ function createLoadHeap({ hosts, rankOf, loadOf }: LoadHeapOptions): LoadHeap {
       if (top.count === top.host.asks.size) return top
       top.count = top.host.asks.size
       top.load = loadOf(top.host)
-      sink(entries, top, 0)
+      siftDown(entries, top, 0)
     }
     return undefined
   }
@@ -231,14 +231,14 @@ function createLoadHeap({ hosts, rankOf, loadOf }: LoadHeapOptions): LoadHeap {
     best: (accepts, soft) => {
       const out: Entry[] = []
       const found = search(entries, first, out, accepts, soft)
-      for (const entry of out) rise(entries, entry, entries.length)
+      for (const entry of out) siftUp(entries, entry, entries.length)
       return found
     },
     renew: (host) => {
       drop(host)
       const entry = entryOf(host)
       known.set(host, entry)
-      rise(entries, entry, entries.length)
+      siftUp(entries, entry, entries.length)
     },
     drop,
   }
@@ -250,7 +250,7 @@ function search(
   first: () => Entry | undefined,
   out: Entry[],
   accepts: (host: Host) => boolean,
-  soft: Soft | undefined,
+  soft: SoftScore | undefined,
 ): Host | undefined | typeof TOO_MANY {
   let found: Entry | undefined
   let least = Number.POSITIVE_INFINITY
@@ -262,7 +262,7 @@ function search(
       least = score
       if (soft === undefined || score <= soft.least) break
     }
-    if (out.length === MOST_TAKEN_OUT) return TOO_MANY
+    if (out.length === MAX_SKIPPED) return TOO_MANY
     out.push(top)
     removeAt(entries, 0)
   }
@@ -275,7 +275,7 @@ function isBefore(a: Entry, b: Entry): boolean {
   return a.count === b.count ? a.host.index < b.host.index : a.count < b.count
 }
 
-function sink(entries: Entry[], entry: Entry, from: number): void {
+function siftDown(entries: Entry[], entry: Entry, from: number): void {
   let at = from
   for (;;) {
     const [left, right] = [entries[2 * at + 1], entries[2 * at + 2]]
@@ -288,7 +288,7 @@ function sink(entries: Entry[], entry: Entry, from: number): void {
   put(entries, entry, at)
 }
 
-function rise(entries: Entry[], entry: Entry, from: number): void {
+function siftUp(entries: Entry[], entry: Entry, from: number): void {
   let at = from
   while (at > 0) {
     const above = (at - 1) >> 1
@@ -308,6 +308,6 @@ function put(entries: Entry[], entry: Entry, at: number): void {
 function removeAt(entries: Entry[], at: number): void {
   const last = entries.pop()
   if (!last || at === entries.length) return
-  sink(entries, last, at)
-  if (last.at === at) rise(entries, last, at)
+  siftDown(entries, last, at)
+  if (last.at === at) siftUp(entries, last, at)
 }

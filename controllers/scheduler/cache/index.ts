@@ -8,13 +8,13 @@ import type { Unit } from '../../../crds/unit.ts'
 import { SCHEDULED } from '../../../crds/unit-conditions.ts'
 import { isTemplate } from '../../../crds/unit-name.ts'
 import { isBoundByOwner, isParent } from '../../../crds/unit-set.ts'
-import { findCondition, type NewCondition, saysAlready } from '../../../lib/conditions.ts'
-import { notToStay } from '../choose.ts'
-import { isSupportUnsaid } from '../conditions.ts'
-import { askAgain, askOf } from '../rules/ask.ts'
-import type { Ask, Host } from '../rules/rule.ts'
+import { findCondition, hasSameCondition, type NewCondition } from '../../../lib/conditions.ts'
+import { findEvictionReason } from '../choose.ts'
+import { isSupportConditionStale } from '../conditions.ts'
+import { getPlacementRequest, reusePlacementRequest } from '../rules/ask.ts'
+import type { Host, PlacementRequest } from '../rules/rule.ts'
 import { type ClusterCache, createCluster } from './cluster.ts'
-import { createRefusals, type Refusals } from './refusals.ts'
+import { createRejectionCache, type RejectionCache } from './refusals.ts'
 
 export interface Cache {
   putMachine(machine: Readonly<Machine>): void
@@ -27,7 +27,7 @@ export interface Cache {
   /** Drops the assumption after a failed write. */
   forget(name: string): void
   readonly cluster: ClusterCache
-  readonly refusals: Refusals
+  readonly refusals: RejectionCache
   /** Units by the action that they need. */
   readonly needing: Readonly<Record<Need, ReadonlyMap<string, Readonly<Unit>>>>
   /** Returns the unit if it is placed and the scheduler owns its binding. */
@@ -60,7 +60,7 @@ interface Assumed {
 interface Entry {
   unit: Readonly<Unit>
   /** Undefined for an inactive unit. */
-  ask: Ask | undefined
+  ask: PlacementRequest | undefined
   assumed: Assumed | undefined
   /** The machine that the unit is bound to, if that machine does not exist. */
   missing: string
@@ -81,15 +81,15 @@ export function createCache(): Cache {
   const cluster = createCluster()
   const needing = { pending: new Map(), unbinding: new Map(), unexplained: new Map() }
   const state: State = { cluster, needing, entries: new Map(), missing: new Map(), isDue: true, changes: 0 }
-  const heldUnit = (name: string) => heldUnitNamed(state, name)
+  const heldUnit = (name: string) => findSchedulerBoundUnit(state, name)
   return {
-    ...{ cluster, needing, heldUnit, refusals: createRefusals(cluster) },
+    ...{ cluster, needing, heldUnit, refusals: createRejectionCache(cluster) },
     putMachine: (machine) => {
-      if (cluster.setMachine(machine)) due(state)
+      if (cluster.setMachine(machine)) markDue(state)
       placeAll(state, state.missing.get(machine.metadata.name))
     },
     dropMachine: (name) => {
-      due(state)
+      markDue(state)
       placeAll(state, cluster.dropMachine(name))
     },
     putUnit: (unit) => putUnit(state, unit),
@@ -97,7 +97,7 @@ export function createCache(): Cache {
     assume: (name, machine, said) => assume(state, name, machine, said),
     forget: (name) => forget(state, name),
     setTime: (nowMs, wallMs) => {
-      if (cluster.setTime(nowMs, wallMs)) due(state)
+      if (cluster.setTime(nowMs, wallMs)) markDue(state)
     },
     get isDue() {
       return state.isDue
@@ -108,20 +108,22 @@ export function createCache(): Cache {
     endRound: (isMoreToSay) => {
       // A new placement may force the eviction of another unit.
       state.isDue = [...cluster.suspects].some(heldUnit)
-      if (isMoreToSay) due(state)
+      if (isMoreToSay) markDue(state)
     },
-    drift: (machines, units) => driftOf(state, machines, units),
+    drift: (machines, units) => findInconsistency(state, machines, units),
   }
 }
 
-function due(state: State): void {
+function markDue(state: State): void {
   state.isDue = true
   state.changes++
 }
 
-function heldUnitNamed({ entries, cluster }: State, name: string): Readonly<Unit> | undefined {
+function findSchedulerBoundUnit({ entries, cluster }: State, name: string): Readonly<Unit> | undefined {
   const entry = entries.get(name)
-  return entry?.ask && !entry.assumed && cluster.hostOf(entry.ask) && isHeldToRules(entry.unit) ? entry.unit : undefined
+  return entry?.ask && !entry.assumed && cluster.hostOf(entry.ask) && isBoundByScheduler(entry.unit)
+    ? entry.unit
+    : undefined
 }
 
 function putUnit(state: State, unit: Readonly<Unit>): void {
@@ -132,29 +134,29 @@ function putUnit(state: State, unit: Readonly<Unit>): void {
   state.entries.set(name, entry)
   entry.unit = unit
   if (entry.assumed && entry.assumed.version !== resourceVersion) endAssumption(state, name, entry)
-  else if (before && needOf(unit) === 'pending' && !tellsTheSame(unit, before)) due(state)
-  if (isHeldToRules(unit) && !(before && isHeldToRules(before))) state.cluster.suspects.add(name)
-  if (needOf(unit) !== (before && needOf(before))) due(state)
-  const ask = before ? askAgain(unit, before) : askOf(unit)
-  setAsk(state, entry, isWanted(unit) ? ask : undefined)
+  else if (before && needOf(unit) === 'pending' && !hasSameScheduledCondition(unit, before)) markDue(state)
+  if (isBoundByScheduler(unit) && !(before && isBoundByScheduler(before))) state.cluster.suspects.add(name)
+  if (needOf(unit) !== (before && needOf(before))) markDue(state)
+  const ask = before ? reusePlacementRequest(unit, before) : getPlacementRequest(unit)
+  setRequest(state, entry, isWanted(unit) ? ask : undefined)
   place(state, name, entry)
-  listNeed(state, name, entry)
+  updateWorkLists(state, name, entry)
 }
 
 /** Detects that another client changed or removed the Scheduled condition. */
-function tellsTheSame({ status }: Readonly<Unit>, { status: before }: Readonly<Unit>): boolean {
+function hasSameScheduledCondition({ status }: Readonly<Unit>, { status: before }: Readonly<Unit>): boolean {
   const told = findCondition(before?.conditions, SCHEDULED)
-  return told ? saysAlready(status?.conditions, told) : findCondition(status?.conditions, SCHEDULED) === undefined
+  return told ? hasSameCondition(status?.conditions, told) : findCondition(status?.conditions, SCHEDULED) === undefined
 }
 
 function dropUnit(state: State, name: string): void {
   const entry = state.entries.get(name)
   if (!entry) return
   state.entries.delete(name)
-  setAsk(state, entry, undefined)
+  setRequest(state, entry, undefined)
   setMissing(state, name, entry, '')
-  listNeed(state, name, undefined)
-  due(state)
+  updateWorkLists(state, name, undefined)
+  markDue(state)
 }
 
 function assume(state: State, name: string, machine: string, said?: readonly NewCondition[]): void {
@@ -162,20 +164,20 @@ function assume(state: State, name: string, machine: string, said?: readonly New
   if (!entry) return
   entry.assumed = { machine, said, version: entry.unit.metadata.resourceVersion, changes: state.changes }
   place(state, name, entry)
-  listNeed(state, name, entry)
+  updateWorkLists(state, name, entry)
 }
 
 /** Rechecks the unit, which was skipped while its decision was assumed. */
 function endAssumption(state: State, name: string, entry: Entry): void {
   const { ask, unit, assumed } = entry
   const host = ask && state.cluster.hostOf(ask)
-  if (host && notToStay(ask, state.cluster, host)) {
+  if (host && findEvictionReason(ask, state.cluster, host)) {
     state.cluster.suspects.add(name)
-    due(state)
+    markDue(state)
   }
   // No new round is needed if the conditions were written and nothing has changed since.
-  const isTold = assumed?.said?.every((each) => saysAlready(unit.status?.conditions, each)) ?? false
-  if (needOf(unit) !== undefined && !(isTold && assumed?.changes === state.changes)) due(state)
+  const isTold = assumed?.said?.every((each) => hasSameCondition(unit.status?.conditions, each)) ?? false
+  if (needOf(unit) !== undefined && !(isTold && assumed?.changes === state.changes)) markDue(state)
   entry.assumed = undefined
 }
 
@@ -183,17 +185,17 @@ function forget(state: State, name: string): void {
   const entry = state.entries.get(name)
   if (!entry?.assumed) return
   endAssumption(state, name, entry)
-  due(state)
+  markDue(state)
   place(state, name, entry)
-  listNeed(state, name, entry)
+  updateWorkLists(state, name, entry)
 }
 
-function setAsk(state: State, entry: Entry, wanted: Ask | undefined): void {
+function setRequest(state: State, entry: Entry, wanted: PlacementRequest | undefined): void {
   if (entry.ask === wanted) return
   if (entry.ask) state.cluster.dropAsk(entry.ask)
   if (wanted) state.cluster.addAsk(wanted)
   entry.ask = wanted
-  due(state)
+  markDue(state)
 }
 
 function placeAll(state: State, names: Iterable<string> = []): void {
@@ -212,7 +214,7 @@ function place(state: State, name: string, entry: Entry): void {
   if (!entry.ask || cluster.hostOf(entry.ask) === host) return
   cluster.remove(entry.ask)
   if (host) cluster.place(entry.ask, host)
-  due(state)
+  markDue(state)
 }
 
 function setMissing({ missing }: State, name: string, entry: Entry, machine: string): void {
@@ -224,7 +226,7 @@ function setMissing({ missing }: State, name: string, entry: Entry, machine: str
   entry.missing = machine
 }
 
-function listNeed({ needing }: State, name: string, entry: Entry | undefined): void {
+function updateWorkLists({ needing }: State, name: string, entry: Entry | undefined): void {
   const need = entry && !entry.assumed ? needOf(entry.unit) : undefined
   for (const each of ['pending', 'unbinding', 'unexplained'] as const) {
     if (entry && each === need) needing[each].set(name, entry.unit)
@@ -241,7 +243,7 @@ function needOf(unit: Readonly<Unit>): Need | undefined {
     if (!isWanted(unit)) return undefined
     if (isPlaced && !spec.machineName && !isTemplate(spec.unitName ?? metadata.name)) return 'pending'
   }
-  return isSupportUnsaid(unit) ? 'unexplained' : undefined
+  return isSupportConditionStale(unit) ? 'unexplained' : undefined
 }
 
 /** Whether the unit should be on a machine. */
@@ -250,13 +252,13 @@ export function isWanted({ spec }: Readonly<Unit>): boolean {
 }
 
 /** Whether the scheduler owns the unit's binding. An instance of a Global unit is bound by its owner. */
-function isHeldToRules(unit: Readonly<Unit>): boolean {
+function isBoundByScheduler(unit: Readonly<Unit>): boolean {
   const { metadata, spec } = unit
   if (metadata.deletionTimestamp || !isWanted(unit) || !spec.machineName) return false
   return !isBoundByOwner(unit) && !isParent(unit)
 }
 
-function driftOf(
+function findInconsistency(
   { cluster, entries }: State,
   machines: readonly Readonly<Machine>[],
   units: readonly Readonly<Unit>[],

@@ -11,7 +11,7 @@ export interface Journal<T> {
 }
 
 /** Minimum number of items retained. */
-const REMEMBERED = 8_192
+const MIN_RETAINED = 8_192
 const NOTHING: ReadonlySet<never> = new Set()
 
 export function createJournal<T>(): Journal<T> {
@@ -23,9 +23,9 @@ export function createJournal<T>(): Journal<T> {
     },
     add: (item) => {
       items.push(item)
-      if (items.length < 2 * REMEMBERED) return
-      items = items.slice(REMEMBERED)
-      forgotten += REMEMBERED
+      if (items.length < 2 * MIN_RETAINED) return
+      items = items.slice(MIN_RETAINED)
+      forgotten += MIN_RETAINED
     },
     since: (at) => {
       if (at < forgotten) return undefined

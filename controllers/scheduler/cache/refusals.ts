@@ -3,26 +3,26 @@
  * changed machines are reevaluated, so a pending unit costs almost nothing until a relevant change occurs.
  */
 import type { NewCondition } from '../../../lib/conditions.ts'
-import { type Told, unplaceable } from '../conditions.ts'
+import { buildUnschedulableCondition, type ReasonCount } from '../conditions.ts'
 import { FILTERS } from '../rules/index.ts'
-import type { Ask, Host } from '../rules/rule.ts'
+import type { Host, PlacementRequest } from '../rules/rule.ts'
 import type { ClusterCache } from './cluster.ts'
 
 /** Returns why the machine rejects the unit, or undefined if it fits. */
-export type Judge = (host: Host) => string | undefined
+export type RejectionCheck = (host: Host) => string | undefined
 
-export interface Refused {
+export interface PendingRequest {
   /** The pending unit and the units that must be placed with it. */
-  readonly group: readonly Ask[]
-  readonly ask: Ask
-  readonly judge: () => Judge
+  readonly group: readonly PlacementRequest[]
+  readonly ask: PlacementRequest
+  readonly judge: () => RejectionCheck
 }
 
-export interface Refusals {
+export interface RejectionCache {
   /** Returns the cached condition, or undefined if a machine may fit now or the entry is stale. */
-  known(refused: Refused): NewCondition | undefined
+  known(refused: PendingRequest): NewCondition | undefined
   /** Evaluates all machines for a unit that fits none. */
-  learn(refused: Refused): NewCondition
+  learn(refused: PendingRequest): NewCondition
   /** Drops the entries that were not used since the last call. */
   tidy(): void
 }
@@ -30,12 +30,12 @@ export interface Refusals {
 const OWNING = FILTERS.filter(({ isOwn }) => isOwn)
 const VERSIONED = FILTERS.filter(({ version }) => version)
 /** Limit on cached reasons across all entries, at 8 bytes each. */
-const MOST_ANSWERS = 5_000_000
+const MAX_CACHED_REASONS = 5_000_000
 
-export function createRefusals(cluster: ClusterCache): Refusals {
-  let kept = new Map<string | Ask, Answers>()
-  let asked = new Map<string | Ask, Answers>()
-  const find = (key: string | Ask): Answers | undefined => {
+export function createRejectionCache(cluster: ClusterCache): RejectionCache {
+  let kept = new Map<string | PlacementRequest, RejectionEntry>()
+  let asked = new Map<string | PlacementRequest, RejectionEntry>()
+  const find = (key: string | PlacementRequest): RejectionEntry | undefined => {
     const now = asked.get(key)
     if (now) return now
     const answers = kept.get(key)
@@ -54,8 +54,8 @@ export function createRefusals(cluster: ClusterCache): Refusals {
       return undefined
     },
     learn: (refused) => {
-      const answers = createAnswers(cluster)
-      if (asked.size * cluster.hosts.length < MOST_ANSWERS) asked.set(keyOf(refused, cluster), answers)
+      const answers = createRejectionEntry(cluster)
+      if (asked.size * cluster.hosts.length < MAX_CACHED_REASONS) asked.set(keyOf(refused, cluster), answers)
       return answers.ask(refused)
     },
     tidy: () => {
@@ -66,7 +66,7 @@ export function createRefusals(cluster: ClusterCache): Refusals {
 }
 
 /** Returns the same key for units that every machine rejects with the same message. */
-function keyOf({ ask, group }: Refused, cluster: ClusterCache): string | Ask {
+function keyOf({ ask, group }: PendingRequest, cluster: ClusterCache): string | PlacementRequest {
   if (isOwn({ ask, group }, cluster)) return ask
   const known = keys.get(ask.wants)
   if (known !== undefined) return known
@@ -75,32 +75,32 @@ function keyOf({ ask, group }: Refused, cluster: ClusterCache): string | Ask {
   return key
 }
 
-const keys = new WeakMap<Ask['wants'], string>()
+const keys = new WeakMap<PlacementRequest['wants'], string>()
 
 /** Whether the reasons depend on the unit's identity: it is part of a group, or another unit refers to it by name. */
-function isOwn({ ask, group }: Pick<Refused, 'ask' | 'group'>, cluster: ClusterCache): boolean {
+function isOwn({ ask, group }: Pick<PendingRequest, 'ask' | 'group'>, cluster: ClusterCache): boolean {
   return group.length > 1 || OWNING.some((rule) => rule.isOwn?.(ask, cluster))
 }
 
-interface Answers {
-  ask(refused: Refused): NewCondition
+interface RejectionEntry {
+  ask(refused: PendingRequest): NewCondition
   /** Reevaluates the changed machines. Returns undefined if one fits or a full evaluation is needed. */
-  renew(refused: Refused): NewCondition | undefined
+  renew(refused: PendingRequest): NewCondition | undefined
 }
 
-function createAnswers(cluster: ClusterCache): Answers {
+function createRejectionEntry(cluster: ClusterCache): RejectionEntry {
   const { touched } = cluster.journals
   const tally = createTally()
   let [readTo, stamp] = [0, 0]
   let condition: NewCondition | undefined
   const say = (): NewCondition => {
-    condition ??= unplaceable(cluster.hosts.length, tally.told(), () =>
+    condition ??= buildUnschedulableCondition(cluster.hosts.length, tally.told(), () =>
       cluster.hosts.map((host) => ({ host: host.name, reason: tally.of(host) })),
     )
     return condition
   }
   /** Returns false as soon as a machine fits. */
-  const judgeAll = (hosts: Iterable<Host>, refused: Refused): boolean => {
+  const judgeAll = (hosts: Iterable<Host>, refused: PendingRequest): boolean => {
     const judge = refused.judge()
     for (const host of hosts) {
       const isGone = cluster.hosts[host.index] !== host
@@ -114,20 +114,20 @@ function createAnswers(cluster: ClusterCache): Answers {
   return {
     ask: (refused) => {
       readTo = touched.head
-      stamp = stampOf(refused, cluster)
+      stamp = sumVersions(refused, cluster)
       judgeAll(cluster.hosts, refused)
       return say()
     },
     renew: (refused) => {
       const changed = touched.since(readTo)
-      if (!changed || stamp !== stampOf(refused, cluster)) return undefined
+      if (!changed || stamp !== sumVersions(refused, cluster)) return undefined
       readTo = touched.head
       return changed.size === 0 || judgeAll(changed, refused) ? say() : undefined
     },
   }
 }
 
-interface Counted extends Told {
+interface Counted extends ReasonCount {
   count: number
 }
 
@@ -136,7 +136,7 @@ function createTally() {
   const told = new Map<string, Counted>()
   const bySlot: (Counted | undefined)[] = []
   return {
-    told: (): Iterable<Told> => told.values(),
+    told: (): Iterable<ReasonCount> => told.values(),
     of: ({ slot }: Host): string => bySlot[slot]?.text ?? '',
     /** Returns false if the reason is unchanged. */
     set: ({ slot }: Host, text: string | undefined): boolean => {
@@ -155,7 +155,7 @@ function createTally() {
 }
 
 /** Versions only increase, so the sum is unchanged only if all of them are. */
-function stampOf(refused: Refused, cluster: ClusterCache): number {
+function sumVersions(refused: PendingRequest, cluster: ClusterCache): number {
   let stamp = isOwn(refused, cluster) ? cluster.unitChanges : 0
   for (const ask of refused.group)
     for (const rule of VERSIONED) stamp += rule.version?.(rule.of(ask), ask, cluster) ?? 0

@@ -4,30 +4,33 @@ import type { Unit } from '../../../crds/unit.ts'
 import { readXFleet } from '../../../crds/x-fleet.ts'
 import { groupOf } from './groups.ts'
 import { RULES } from './index.ts'
-import type { Ask, Given } from './rule.ts'
+import type { PlacementRequest, RuleInput } from './rule.ts'
 
-const memo = new WeakMap<Readonly<Unit>, Ask>()
+const memo = new WeakMap<Readonly<Unit>, PlacementRequest>()
 
 /** Memoized by object, because informers never mutate one. */
-export function askOf(unit: Readonly<Unit>): Ask {
+export function getPlacementRequest(unit: Readonly<Unit>): PlacementRequest {
   let known = memo.get(unit)
   if (!known) {
-    known = readAsk(unit)
+    known = buildPlacementRequest(unit)
     memo.set(unit, known)
   }
   return known
 }
 
 /** Reuses the previous result if the constraints are unchanged, which keeps caches keyed by it valid. */
-export function askAgain(unit: Readonly<Unit>, before: Readonly<Unit>): Ask {
+export function reusePlacementRequest(unit: Readonly<Unit>, before: Readonly<Unit>): PlacementRequest {
   const known = memo.get(before)
-  if (!known || memo.has(unit) || !asksTheSame(unit, before)) return askOf(unit)
+  if (!known || memo.has(unit) || !hasSameConstraints(unit, before)) return getPlacementRequest(unit)
   memo.set(unit, known)
   return known
 }
 
-/** Must compare every field that `readAsk` reads. */
-function asksTheSame({ metadata: a, spec }: Readonly<Unit>, { metadata: b, spec: before }: Readonly<Unit>): boolean {
+/** Must compare every field that `buildPlacementRequest` reads. */
+function hasSameConstraints(
+  { metadata: a, spec }: Readonly<Unit>,
+  { metadata: b, spec: before }: Readonly<Unit>,
+): boolean {
   const isSameUnit = a.name === b.name && isSame(a.labels, b.labels) && isSame(a.ownerReferences, b.ownerReferences)
   return isSameUnit && isSameSpec(spec, before) && isSameSpec(before, spec)
 }
@@ -35,14 +38,14 @@ function asksTheSame({ metadata: a, spec }: Readonly<Unit>, { metadata: b, spec:
 type Spec = Readonly<Unit['spec']>
 
 /** Fields that change during scheduling and that no rule reads. */
-const NOT_GIVEN: ReadonlySet<string> = new Set<Exclude<keyof Spec, keyof Given['spec']>>([
+const IGNORED_FIELDS: ReadonlySet<string> = new Set<Exclude<keyof Spec, keyof RuleInput['spec']>>([
   'machineName',
   'desiredState',
 ])
 
 function isSameSpec(spec: Spec, before: Spec): boolean {
   for (const key in spec)
-    if (!NOT_GIVEN.has(key) && !isSame(spec[key as keyof Spec], before[key as keyof Spec])) return false
+    if (!IGNORED_FIELDS.has(key) && !isSame(spec[key as keyof Spec], before[key as keyof Spec])) return false
   return true
 }
 
@@ -53,19 +56,19 @@ function isSame(a: unknown, b: unknown): boolean {
 const FIXED = RULES.filter(({ fixed }) => fixed)
 const NOTHING: readonly unknown[] = RULES.map(() => undefined)
 
-function readAsk({ metadata, spec }: Readonly<Unit>): Ask {
+function buildPlacementRequest({ metadata, spec }: Readonly<Unit>): PlacementRequest {
   const { name, labels = {} } = metadata
   const { placement = {}, unitName: alias = name } = spec
   const group = groupOf(metadata, alias, placement.countBy)
-  const given: Given = { alias, file: readXFleet(spec.content, alias), placement, spec, group }
-  const wants = wantsOf(given)
+  const given: RuleInput = { alias, file: readXFleet(spec.content, alias), placement, spec, group }
+  const wants = readConstraints(given)
   const isFree = FIXED.every(({ at }) => wants[at] === undefined)
   const signature = isFree ? '' : JSON.stringify(FIXED.map(({ at }) => wants[at]))
   return { name, alias, labels, group, countBy: placement.countBy, wants, signature }
 }
 
 /** Units without constraints, the common case, share one array. */
-function wantsOf(given: Given): readonly unknown[] {
+function readConstraints(given: RuleInput): readonly unknown[] {
   const wants = [...NOTHING]
   for (const rule of RULES) wants[rule.at] = rule.wanted?.(given)
   return wants.every((wanted) => wanted === undefined) ? NOTHING : wants

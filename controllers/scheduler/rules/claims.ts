@@ -1,7 +1,7 @@
 import { assignVolumes } from '../../persistent-volumes/matching.ts'
-import { meets } from './node-affinity.ts'
-import type { ClaimWish, MachineWishes } from './pod-wishes.ts'
-import { type Ask, createRule, type Filter, type Host, type Index, type Rule } from './rule.ts'
+import { matchesTerm } from './node-affinity.ts'
+import type { ClaimConstraint, NodeAffinityConstraints } from './pod-wishes.ts'
+import { createRule, type Filter, type Host, type Index, type PlacementRequest, type Rule } from './rule.ts'
 
 type Refusal = ReturnType<Filter['tell']>
 
@@ -9,7 +9,7 @@ type Refusal = ReturnType<Filter['tell']>
  * A Pod runs where its volumes are. An unbound claim needs a matching volume that no other placed Pod is counting on, unless
  * one can be provisioned. A ReadWriteOncePod claim admits one Pod.
  */
-export const claims: Rule<readonly ClaimWish[]> = createRule({
+export const claims: Rule<readonly ClaimConstraint[]> = createRule({
   name: 'claims',
   fixed: false,
   keeps: false,
@@ -39,13 +39,14 @@ export const claims: Rule<readonly ClaimWish[]> = createRule({
   },
 })
 
-const allows = ({ anyOf }: Pick<MachineWishes, 'anyOf'>, host: Host) => anyOf?.some((term) => meets(term, host)) ?? true
+const allows = ({ anyOf }: Pick<NodeAffinityConstraints, 'anyOf'>, host: Host) =>
+  anyOf?.some((term) => matchesTerm(term, host)) ?? true
 
-function usableOn({ candidates = [] }: ClaimWish, host: Host): string[] {
+function usableOn({ candidates = [] }: ClaimConstraint, host: Host): string[] {
   return candidates.filter((volume) => allows(volume, host)).map(({ name }) => name)
 }
 
-function refusalOf(wish: ClaimWish, ask: Ask, host: Host, holders: Holders): Refusal | undefined {
+function refusalOf(wish: ClaimConstraint, ask: PlacementRequest, host: Host, holders: Holders): Refusal | undefined {
   const { name, trouble, volume, isExclusive } = wish
   const claim = `PersistentVolumeClaim ${name}`
   if (trouble) return { reason: `${claim} ${trouble}`, fix: 'inspect the claim: kubectl describe pvc' }
@@ -64,7 +65,7 @@ function refusalOf(wish: ClaimWish, ask: Ask, host: Host, holders: Holders): Ref
   }
 }
 
-function lackOfVolumes(wishes: readonly ClaimWish[], host: Host, holders: Holders): Refusal | undefined {
+function lackOfVolumes(wishes: readonly ClaimConstraint[], host: Host, holders: Holders): Refusal | undefined {
   const own = wishes.filter(({ needsCandidate }) => needsCandidate)
   if (own.length === 0) return undefined
   const wanted = new Map(holders.unbound())
@@ -81,18 +82,18 @@ function lackOfVolumes(wishes: readonly ClaimWish[], host: Host, holders: Holder
 
 interface Holders extends Index {
   /** The placed Pods that use this claim. */
-  of(claim: string): ReadonlyMap<Ask, Host>
+  of(claim: string): ReadonlyMap<PlacementRequest, Host>
   /** The claims of placed Pods that still need an existing volume, with the volumes that their machines offer. */
   unbound(): Iterable<readonly [string, readonly string[]]>
   /** Increases when a Pod with a claim is placed or removed. */
   readonly version: number
 }
 
-const NOBODY: ReadonlyMap<Ask, Host> = new Map()
+const NOBODY: ReadonlyMap<PlacementRequest, Host> = new Map()
 
 function createHolders(): Holders {
-  const asks = new Map<string, Map<Ask, Host>>()
-  const unbound = new Map<Ask, (readonly [string, readonly string[]])[]>()
+  const asks = new Map<string, Map<PlacementRequest, Host>>()
+  const unbound = new Map<PlacementRequest, (readonly [string, readonly string[]])[]>()
   let version = 0
   return {
     get version() {
@@ -104,7 +105,7 @@ function createHolders(): Holders {
       const wishes = claims.of(ask)
       if (!wishes) return
       for (const { name } of wishes) {
-        const here = asks.get(name) ?? new Map<Ask, Host>()
+        const here = asks.get(name) ?? new Map<PlacementRequest, Host>()
         if (by > 0) here.set(ask, host)
         else here.delete(ask)
         if (here.size > 0) asks.set(name, here)

@@ -1,5 +1,5 @@
 import { createPatterns, type Patterns } from './patterns.ts'
-import { type Ask, createRule, type Filter, type Host, joined, type Units } from './rule.ts'
+import { createRule, type Filter, type Host, type IndexContext, mergeUnique, type PlacementRequest } from './rule.ts'
 
 const NONE: readonly string[] = []
 
@@ -12,7 +12,7 @@ export const conflicts = createRule<readonly string[]>({
   fixed: false,
   keeps: true,
   isMutual: true,
-  wanted: ({ file, placement }) => joined(file.conflicts, placement.conflicts),
+  wanted: ({ file, placement }) => mergeUnique(file.conflicts, placement.conflicts),
   index: createConflicts,
   // Another unit's glob matches this one.
   isOwn: ({ alias }, cluster) => cluster.index(createConflicts).against(alias).length > 0,
@@ -28,7 +28,7 @@ export const conflicts = createRule<readonly string[]>({
 
 type Find = (host: Host) => string | undefined
 
-function filterOf(ask: Ask, ownOn: Find, othersOn: Find, aliasOf: (name: string) => string): Filter {
+function filterOf(ask: PlacementRequest, ownOn: Find, othersOn: Find, aliasOf: (name: string) => string): Filter {
   return {
     refuses: (host) => ownOn(host) !== undefined || othersOn(host) !== undefined,
     tell: (host) => {
@@ -44,7 +44,7 @@ function filterOf(ask: Ask, ownOn: Find, othersOn: Find, aliasOf: (name: string)
 
 /** Returns the first by name, so that the message is deterministic. */
 function firstOther(
-  ask: Ask,
+  ask: PlacementRequest,
   patterns: readonly string[],
   namesOf: (pattern: string) => Iterable<string>,
 ): string | undefined {
@@ -54,7 +54,7 @@ function firstOther(
   return first
 }
 
-function createConflicts(units: Units): Patterns {
+function createConflicts(units: IndexContext): Patterns {
   const patterns = createPatterns(units, (ask) => conflicts.of(ask) ?? NONE)
   return {
     ...patterns,

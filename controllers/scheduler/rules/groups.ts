@@ -4,7 +4,7 @@
  */
 import type { Unit } from '../../../crds/unit.ts'
 import { parseUnitName } from '../../../crds/unit-name.ts'
-import type { Ask, Host, Index, MakeIndex, Units } from './rule.ts'
+import type { Host, Index, IndexContext, IndexFactory, PlacementRequest } from './rule.ts'
 
 /**
  * A unit's group is its siblings, the instances of its template, or the units with the same value of the `countBy`
@@ -29,8 +29,8 @@ const ALONE = 'self '
 
 export interface Groups extends Index {
   /** Starts counting the unit's group per machine and per value of these labels. */
-  begin(ask: Ask, topologyKeys: readonly string[]): void
-  end(ask: Ask, topologyKeys: readonly string[]): void
+  begin(ask: PlacementRequest, topologyKeys: readonly string[]): void
+  end(ask: PlacementRequest, topologyKeys: readonly string[]): void
   on(group: string, host: Host): number
   within(group: string, topologyKey: string, value: string): number
   /** The minimum count among these values. */
@@ -43,7 +43,7 @@ export interface Groups extends Index {
  * Creates the index of a rule that uses groups. `keysOf` returns the topology keys, or undefined if the unit does not
  * use the rule.
  */
-export function countsFor(keysOf: (ask: Ask) => readonly string[] | undefined): MakeIndex<Index> {
+export function countsFor(keysOf: (ask: PlacementRequest) => readonly string[] | undefined): IndexFactory<Index> {
   return (units) => {
     const groups = units.index(createGroups)
     return {
@@ -62,11 +62,11 @@ export function countsFor(keysOf: (ask: Ask) => readonly string[] | undefined): 
 interface Topology {
   uses: number
   readonly counts: Map<string, number>
-  readonly least: Least
+  readonly least: MinimumTracker
 }
 
-interface Book {
-  readonly members: Set<Ask>
+interface GroupCounts {
+  readonly members: Set<PlacementRequest>
   /** Number of units that need the counts. */
   uses: number
   readonly on: Map<Host, number>
@@ -76,10 +76,10 @@ interface Book {
 
 const NONE: readonly string[] = []
 
-export function createGroups({ all, hostOf }: Units): Groups {
-  const books = createBooks()
+export function createGroups({ all, hostOf }: IndexContext): Groups {
+  const books = createGroupCounts()
   const labels = createCountedLabels(all, books)
-  const groupsOf = (ask: Ask): readonly string[] => {
+  const groupsOf = (ask: PlacementRequest): readonly string[] => {
     const own = ask.group.startsWith(ALONE) ? NONE : [ask.group]
     return labels.groupsOf(ask, own)
   }
@@ -117,20 +117,26 @@ export function createGroups({ all, hostOf }: Units): Groups {
   }
 }
 
-function createBooks() {
-  const books = new Map<string, Book>()
+function createGroupCounts() {
+  const books = new Map<string, GroupCounts>()
   let changes = 0
   return {
-    known: (group: string): Book | undefined => books.get(group),
-    open: (group: string): Book => {
+    known: (group: string): GroupCounts | undefined => books.get(group),
+    open: (group: string): GroupCounts => {
       const known = books.get(group)
       if (known) return known
       // A recreated entry must not reuse an earlier version.
-      const book = { members: new Set<Ask>(), uses: 0, on: new Map(), topologies: new Map(), version: ++changes }
+      const book = {
+        members: new Set<PlacementRequest>(),
+        uses: 0,
+        on: new Map(),
+        topologies: new Map(),
+        version: ++changes,
+      }
       books.set(group, book)
       return book
     },
-    leave: (group: string, ask: Ask): void => {
+    leave: (group: string, ask: PlacementRequest): void => {
       const book = books.get(group)
       book?.members.delete(ask)
       if (book && book.members.size === 0 && book.uses === 0) books.delete(group)
@@ -139,15 +145,15 @@ function createBooks() {
       const book = books.get(group)
       if (!book || book.uses === 0) return
       if (!isTrial) book.version = ++changes
-      changeBook(book, host, by)
+      updateCounts(book, host, by)
     },
   }
 }
 
 /** Tracks the `countBy` labels in use. While a label is in use, every unit that has it belongs to one of its groups. */
-function createCountedLabels(all: () => Iterable<Ask>, books: ReturnType<typeof createBooks>) {
+function createCountedLabels(all: () => Iterable<PlacementRequest>, books: ReturnType<typeof createGroupCounts>) {
   const labels = new Map<string, number>()
-  const each = (key: string, work: (group: string, ask: Ask) => void): void => {
+  const each = (key: string, work: (group: string, ask: PlacementRequest) => void): void => {
     for (const ask of all()) {
       const group = labelGroup(key, ask.labels)
       if (group !== undefined) work(group, ask)
@@ -166,7 +172,7 @@ function createCountedLabels(all: () => Iterable<Ask>, books: ReturnType<typeof 
       if (uses > 1) labels.set(key, uses - 1)
       else if (labels.delete(key)) each(key, books.leave)
     },
-    groupsOf: ({ labels: own }: Ask, others: readonly string[]): readonly string[] => {
+    groupsOf: ({ labels: own }: PlacementRequest, others: readonly string[]): readonly string[] => {
       if (labels.size === 0) return others
       const found = [...labels.keys()].flatMap((key) => labelGroup(key, own) ?? [])
       return [...new Set([...others, ...found])]
@@ -175,7 +181,7 @@ function createCountedLabels(all: () => Iterable<Ask>, books: ReturnType<typeof 
 }
 
 /** Existing placements are counted on first use. */
-function open(book: Book, topologyKeys: readonly string[], hostOf: Units['hostOf']): void {
+function open(book: GroupCounts, topologyKeys: readonly string[], hostOf: IndexContext['hostOf']): void {
   const here = [...book.members].flatMap((ask) => hostOf(ask) ?? [])
   if (book.uses++ === 0) for (const host of here) count(book.on, host, 1)
   for (const topologyKey of topologyKeys) {
@@ -186,11 +192,11 @@ function open(book: Book, topologyKeys: readonly string[], hostOf: Units['hostOf
     }
     const counts = new Map<string, number>()
     for (const { labels } of here) count(counts, labels[topologyKey] ?? '', 1)
-    book.topologies.set(topologyKey, { uses: 1, counts, least: createLeast(counts) })
+    book.topologies.set(topologyKey, { uses: 1, counts, least: createMinimumTracker(counts) })
   }
 }
 
-function close(book: Book, topologyKeys: readonly string[]): void {
+function close(book: GroupCounts, topologyKeys: readonly string[]): void {
   for (const topologyKey of topologyKeys) {
     const known = book.topologies.get(topologyKey)
     if (known && --known.uses === 0) book.topologies.delete(topologyKey)
@@ -198,7 +204,7 @@ function close(book: Book, topologyKeys: readonly string[]): void {
   if (--book.uses === 0) book.on.clear()
 }
 
-function changeBook(book: Book, host: Host, by: 1 | -1): void {
+function updateCounts(book: GroupCounts, host: Host, by: 1 | -1): void {
   count(book.on, host, by)
   for (const [key, { counts, least }] of book.topologies) {
     count(counts, host.labels[key] ?? '', by)
@@ -216,7 +222,7 @@ function count<K>(counts: Map<K, number>, key: K, by: 1 | -1): void {
  * The minimum of a set of counts, queried before every placement. While counts only increase, the search can resume
  * where it stopped.
  */
-interface Least {
+interface MinimumTracker {
   /** Returns Infinity for no values; a missing count is 0. Searches are cached by the identity of `values`. */
   of(values: readonly string[]): number
   /** Must be called when a count decreases. */
@@ -229,7 +235,7 @@ interface Search {
   at: number
 }
 
-function createLeast(counts: ReadonlyMap<string, number>): Least {
+function createMinimumTracker(counts: ReadonlyMap<string, number>): MinimumTracker {
   const searches = new WeakMap<readonly string[], Search>()
   let shrinks = 0
   const begin = (values: readonly string[]): Search => {

@@ -1,9 +1,9 @@
-import { createRule, type Host, joined } from './rule.ts'
+import { createRule, type Host, mergeUnique } from './rule.ts'
 
 const SHORT_LENGTH = 8
 
 /** MachineID: the whole /etc/machine-id, or exactly its first 8 characters (as fleet did). */
-function is({ machine }: Host, wanted: string): boolean {
+function hasMachineId({ machine }: Host, wanted: string): boolean {
   const id = machine.status?.machineID
   return id !== undefined && (id === wanted || id.slice(0, SHORT_LENGTH) === wanted)
 }
@@ -13,13 +13,13 @@ export const machineId = createRule({
   fixed: true,
   keeps: true,
   isHardToMend: true,
-  wanted: ({ file, placement }) => joined([file.machineId, placement.machineID].filter((id) => id)),
+  wanted: ({ file, placement }) => mergeUnique([file.machineId, placement.machineID].filter((id) => id)),
   reads: ({ status }) => status?.machineID,
   filter: (ids) =>
     ids && {
-      refuses: (host) => !ids.every((id = '') => is(host, id)),
+      refuses: (host) => !ids.every((id = '') => hasMachineId(host, id)),
       tell: (host) => {
-        const wanted = ids.find((id = '') => !is(host, id)) ?? ''
+        const wanted = ids.find((id = '') => !hasMachineId(host, id)) ?? ''
         const own = host.machine.status?.machineID
         return { reason: `not machine ${wanted}`, fix: `set ${own ? `MachineID=${own}` : 'another MachineID'}` }
       },

@@ -1,13 +1,13 @@
 import {
-  type Ask,
   type Cluster,
   createRule,
   type Filter,
   type Host,
   type Index,
+  type IndexContext,
   isPod,
-  joined,
-  type Units,
+  mergeUnique,
+  type PlacementRequest,
 } from './rule.ts'
 
 /**
@@ -21,7 +21,7 @@ export const machineOf = createRule<readonly string[]>({
   isHardToMend: true,
   // A reference to the unit itself is ignored. In fleet it left the unit pending forever.
   wanted: ({ alias, file, placement }) =>
-    joined(joined(file.machineOf, placement.machineOf)?.filter((peer) => peer !== alias)),
+    mergeUnique(mergeUnique(file.machineOf, placement.machineOf)?.filter((peer) => peer !== alias)),
   index: createPeers,
   version: (peers = [], _, cluster) => peers.reduce((sum, peer) => sum + cluster.index(createPeers).version(peer), 0),
   among: ([peer] = [], cluster) => (peer === undefined ? undefined : cluster.index(createPeers).hostsOf(peer)),
@@ -30,14 +30,15 @@ export const machineOf = createRule<readonly string[]>({
     return (
       peers && {
         refuses: (host) => !peers.every((peer) => placed.hostsOf(peer).has(host)),
-        tell: (host) => missing(peers, host, placed, cluster, isPod(ask) ? 'flotilla.dev/machine-of: ' : 'MachineOf='),
+        tell: (host) =>
+          explainMissingPeer(peers, host, placed, cluster, isPod(ask) ? 'flotilla.dev/machine-of: ' : 'MachineOf='),
       }
     )
   },
 })
 
 /** `asked`: the option or annotation to name in the message. */
-function missing(
+function explainMissingPeer(
   peers: readonly string[],
   host: Host,
   placed: Peers,
@@ -69,8 +70,8 @@ interface Peers extends Index {
   version(name: string): number
 }
 
-interface Book {
-  readonly followers: Set<Ask>
+interface PeerEntry {
+  readonly followers: Set<PlacementRequest>
   readonly counts: Map<Host, number>
   readonly hosts: Set<Host>
   version: number
@@ -78,23 +79,23 @@ interface Book {
 
 const NOWHERE: ReadonlySet<Host> = new Set()
 
-function createPeers({ knownAs, hostOf, suspect }: Units): Peers {
-  const books = new Map<string, Book>()
+function createPeers({ knownAs, hostOf, suspect }: IndexContext): Peers {
+  const books = new Map<string, PeerEntry>()
   let changes = 0
   const move = (name: string, host: Host, by: 1 | -1, isTrial: boolean): void => {
     const book = books.get(name)
     if (!book) return
-    changeBook(book, host, by)
+    updatePeerEntry(book, host, by)
     if (isTrial) return
     book.version = ++changes
     if (by < 0) for (const follower of book.followers) suspect(follower.name)
   }
-  const open = (name: string): Book => {
+  const open = (name: string): PeerEntry => {
     // A recreated entry must not reuse an earlier version.
-    const book: Book = { followers: new Set(), counts: new Map(), hosts: new Set(), version: ++changes }
+    const book: PeerEntry = { followers: new Set(), counts: new Map(), hosts: new Set(), version: ++changes }
     for (const ask of knownAs(name)) {
       const host = hostOf(ask)
-      if (host) changeBook(book, host, 1)
+      if (host) updatePeerEntry(book, host, 1)
     }
     books.set(name, book)
     return book
@@ -120,7 +121,7 @@ function createPeers({ knownAs, hostOf, suspect }: Units): Peers {
   }
 }
 
-function changeBook(book: Book, host: Host, by: 1 | -1): void {
+function updatePeerEntry(book: PeerEntry, host: Host, by: 1 | -1): void {
   const count = (book.counts.get(host) ?? 0) + by
   if (count > 0) {
     book.counts.set(host, count)

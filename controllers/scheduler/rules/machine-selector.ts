@@ -1,4 +1,4 @@
-import { type Selector, selects, unmet } from '../../../crds/label-selector.ts'
+import { findUnmetRequirement, type Selector, selects } from '../../../crds/label-selector.ts'
 import { createRule, type Filter, type Host } from './rule.ts'
 
 /** spec.placement.machineSelector: all labels and expressions must match. */
@@ -10,18 +10,22 @@ export const machineSelector = createRule({
   filter: (selector) =>
     selector && {
       refuses: ({ labels }) => !selects(selector, labels),
-      tell: (host) => lacking(selector, host, 'machineSelector'),
+      tell: (host) => explainMissingLabel(selector, host, 'machineSelector'),
     },
 })
 
 /** Built-in labels, which users should not be advised to change. */
-const OWN = /^(?:beta\.)?kubernetes\.io\/(?:arch|hostname|os)\b/
+const BUILT_IN_LABEL = /^(?:beta\.)?kubernetes\.io\/(?:arch|hostname|os)\b/
 
 /** `field`: the name of the field that holds the selector. */
-export function lacking(selector: Selector, { name, labels }: Host, field: string): ReturnType<Filter['tell']> {
-  const missing = unmet(selector, labels) ?? ''
+export function explainMissingLabel(
+  selector: Selector,
+  { name, labels }: Host,
+  field: string,
+): ReturnType<Filter['tell']> {
+  const missing = findUnmetRequirement(selector, labels) ?? ''
   const reason = `lacks label ${missing}`
-  if (OWN.test(missing)) return { reason, fix: `remove ${missing} from ${field}`, isOther: true }
+  if (BUILT_IN_LABEL.test(missing)) return { reason, fix: `remove ${missing} from ${field}`, isOther: true }
   const isPair = /^[^\s=]+=[^\s=]*$/.test(missing)
   const fix = isPair
     ? `kubectl label --overwrite machine ${name} ${missing}`

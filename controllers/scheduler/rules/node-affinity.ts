@@ -1,10 +1,10 @@
-import { selects, unmet } from '../../../crds/label-selector.ts'
-import { lacking } from './machine-selector.ts'
-import type { MachineTerm, MachineWishes } from './pod-wishes.ts'
+import { findUnmetRequirement, selects } from '../../../crds/label-selector.ts'
+import { explainMissingLabel } from './machine-selector.ts'
+import type { MachineTerm, NodeAffinityConstraints } from './pod-wishes.ts'
 import { createRule, type Filter, type Host } from './rule.ts'
 
 /** nodeSelector and nodeAffinity of a Pod. */
-export const nodeAffinity = createRule<MachineWishes>({
+export const nodeAffinity = createRule<NodeAffinityConstraints>({
   name: 'nodeAffinity',
   fixed: true,
   keeps: false,
@@ -15,21 +15,23 @@ export const nodeAffinity = createRule<MachineWishes>({
     const selector = { matchLabels: labels }
     return {
       refuses: (host) =>
-        !selects(selector, host.labels) || (anyOf !== undefined && !anyOf.some((term) => meets(term, host))),
+        !selects(selector, host.labels) || (anyOf !== undefined && !anyOf.some((term) => matchesTerm(term, host))),
       tell: (host) =>
-        selects(selector, host.labels) ? tellTerms(anyOf ?? [], host) : lacking(selector, host, 'nodeSelector'),
+        selects(selector, host.labels)
+          ? explainTerms(anyOf ?? [], host)
+          : explainMissingLabel(selector, host, 'nodeSelector'),
     }
   },
   score: (wishes) => {
     const { preferred } = wishes ?? {}
     return (
       preferred &&
-      ((host) => preferred.reduce((score, { weight, term }) => score - (meets(term, host) ? weight : 0), 0))
+      ((host) => preferred.reduce((score, { weight, term }) => score - (matchesTerm(term, host) ? weight : 0), 0))
     )
   },
 })
 
-export function meets({ labels, fields }: MachineTerm, host: Host): boolean {
+export function matchesTerm({ labels, fields }: MachineTerm, host: Host): boolean {
   if (!labels?.length && !fields?.length) return false
   return selects({ matchExpressions: labels }, host.labels) && selects({ matchExpressions: fields }, fieldsOf(host))
 }
@@ -38,12 +40,12 @@ function fieldsOf({ name }: Host): Readonly<Record<string, string>> {
   return { 'metadata.name': name }
 }
 
-function tellTerms(terms: readonly MachineTerm[], host: Host): ReturnType<Filter['tell']> {
+function explainTerms(terms: readonly MachineTerm[], host: Host): ReturnType<Filter['tell']> {
   const [term, ...others] = terms
   if (term === undefined || others.length > 0)
     return { reason: `meets none of the ${terms.length} terms of its nodeAffinity`, fix: 'change its nodeAffinity' }
-  const field = unmet({ matchExpressions: term.fields }, fieldsOf(host))
+  const field = findUnmetRequirement({ matchExpressions: term.fields }, fieldsOf(host))
   if (field !== undefined)
     return { reason: `its nodeAffinity requires ${field}`, fix: 'change its nodeAffinity', isOther: true }
-  return lacking({ matchExpressions: term.labels }, host, 'nodeAffinity')
+  return explainMissingLabel({ matchExpressions: term.labels }, host, 'nodeAffinity')
 }

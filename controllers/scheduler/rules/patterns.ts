@@ -1,6 +1,6 @@
 /** Indexes which globs match which units, for Conflicts and Replaces. */
 import { compileGlob, type Glob, literalPrefix } from '../../../crds/glob.ts'
-import type { Ask, Host, Index, Units } from './rule.ts'
+import type { Host, Index, IndexContext, PlacementRequest } from './rule.ts'
 
 export interface Patterns extends Index {
   /** The globs that match this unit name. */
@@ -18,7 +18,10 @@ const NONE: readonly string[] = []
 /**
  * `patternsOf` returns a unit's globs. Placing a unit marks the units that they match on that machine for a recheck.
  */
-export function createPatterns(units: Units, patternsOf: (ask: Ask) => readonly string[]): Patterns {
+export function createPatterns(
+  units: IndexContext,
+  patternsOf: (ask: PlacementRequest) => readonly string[],
+): Patterns {
   const { calledOnMachine, hostOf } = units
   const [matching, having] = [createPlaced(), createPlaced()]
   const matches = createMatches(units.index(createNames), (alias, pattern, by) => {
@@ -57,7 +60,7 @@ interface Known {
 /** `onMatch` is called for each matching name when a glob is added or removed. */
 function createMatches(names: Names, onMatch: (name: string, pattern: string, by: 1 | -1) => void) {
   const known = new Map<string, Known>()
-  const byBeginning = createBeginnings()
+  const byBeginning = createPrefixIndex()
   const against = new Map<string, readonly string[]>()
   const connect = (name: string, pattern: string, entry: Known): void => {
     entry.names.add(name)
@@ -120,7 +123,7 @@ function createPlaced() {
 }
 
 /** Indexes globs by literal prefix, so that a name is tested only against those that can match. */
-function createBeginnings() {
+function createPrefixIndex() {
   const byLength = new Map<number, Map<string, Set<string>>>()
   return {
     add: (pattern: string): void => {
@@ -153,7 +156,7 @@ interface Names extends Index {
 /** Number of stale entries tolerated before the index is rebuilt. */
 const SLACK = 1_024
 
-function createNames({ calledOnMachine }: Units): Names {
+function createNames({ calledOnMachine }: IndexContext): Names {
   const names = new Set<string>()
   let runs: (readonly string[])[] = []
   let fresh: string[] = []

@@ -1,19 +1,19 @@
 /** Indexes placed pods for the inter-pod affinity and topology spread rules. */
 import { selects } from '../../../crds/label-selector.ts'
-import type { PodsMeant } from './pod-wishes.ts'
-import type { Ask, Host, Index, Units } from './rule.ts'
+import type { PodSelector } from './pod-wishes.ts'
+import type { Host, Index, IndexContext, PlacementRequest } from './rule.ts'
 
 export interface PlacedPods extends Index {
   /** Counts the matching pods per value of the topology label. */
-  count(meant: PodsMeant, topologyKey: string): ReadonlyMap<string, number>
+  count(meant: PodSelector, topologyKey: string): ReadonlyMap<string, number>
   /** Increases when a pod is placed or removed. */
   readonly version: number
 }
 
 const PREFIX = 'pod/'
 
-export function placedPods(_: Units): PlacedPods {
-  const pods = new Map<Ask, Host>()
+export function placedPods(_: IndexContext): PlacedPods {
+  const pods = new Map<PlacementRequest, Host>()
   let version = 0
   return {
     get version() {
@@ -29,16 +29,16 @@ export function placedPods(_: Units): PlacedPods {
       const counts = new Map<string, number>()
       for (const [ask, { labels }] of pods) {
         const value = labels[topologyKey]
-        if (value !== undefined && isMeant(meant, ask)) counts.set(value, (counts.get(value) ?? 0) + 1)
+        if (value !== undefined && matchesPodSelector(meant, ask)) counts.set(value, (counts.get(value) ?? 0) + 1)
       }
       return counts
     },
   }
 }
 
-export function isMeant(
-  { selector, namespaces, namespaceSelector }: PodsMeant,
-  { name, labels }: Pick<Ask, 'name' | 'labels'>,
+export function matchesPodSelector(
+  { selector, namespaces, namespaceSelector }: PodSelector,
+  { name, labels }: Pick<PlacementRequest, 'name' | 'labels'>,
 ): boolean {
   if (selector === undefined || !name.startsWith(PREFIX) || !selects(selector, labels)) return false
   const namespace = name.slice(PREFIX.length, name.lastIndexOf('/'))

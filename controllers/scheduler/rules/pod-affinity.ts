@@ -1,12 +1,12 @@
-import { isMeant, placedPods } from './placed-pods.ts'
-import type { NeighbourTerm, NeighbourWishes } from './pod-wishes.ts'
-import { type Ask, type Cluster, createRule, type Host, type Index, type Units } from './rule.ts'
+import { matchesPodSelector, placedPods } from './placed-pods.ts'
+import type { InterPodConstraints, InterPodTerm } from './pod-wishes.ts'
+import { type Cluster, createRule, type Host, type Index, type IndexContext, type PlacementRequest } from './rule.ts'
 
 /**
  * podAffinity and podAntiAffinity. Required anti-affinity is symmetric: a placed pod's terms also apply to incoming
  * pods.
  */
-export const podAffinity = createRule<NeighbourWishes>({
+export const podAffinity = createRule<InterPodConstraints>({
   name: 'podAffinity',
   fixed: false,
   keeps: false,
@@ -54,12 +54,12 @@ export const podAffinity = createRule<NeighbourWishes>({
 
 /** Placed pods with required anti-affinity. */
 interface Avoiders extends Index {
-  readonly hosts: ReadonlyMap<Ask, Host>
+  readonly hosts: ReadonlyMap<PlacementRequest, Host>
 }
 
-function createAvoiders(units: Units): Avoiders {
+function createAvoiders(units: IndexContext): Avoiders {
   units.index(placedPods)
-  const hosts = new Map<Ask, Host>()
+  const hosts = new Map<PlacementRequest, Host>()
   return {
     hosts,
     move: (ask, host, by) => {
@@ -76,16 +76,16 @@ interface Avoider {
   readonly value: string
 }
 
-function avoidersOf(ask: Ask, cluster: Cluster): readonly Avoider[] {
+function avoidersOf(ask: PlacementRequest, cluster: Cluster): readonly Avoider[] {
   const found: Avoider[] = []
   for (const [other, { labels }] of cluster.index(createAvoiders).hosts)
     for (const { topologyKey, ...meant } of other === ask ? [] : apartOf(other)) {
       const value = labels[topologyKey]
-      if (value !== undefined && isMeant(meant, ask)) found.push({ name: other.name, topologyKey, value })
+      if (value !== undefined && matchesPodSelector(meant, ask)) found.push({ name: other.name, topologyKey, value })
     }
   return found
 }
 
-function apartOf(ask: Ask): readonly NeighbourTerm[] {
+function apartOf(ask: PlacementRequest): readonly InterPodTerm[] {
   return podAffinity.of(ask)?.apart ?? []
 }

@@ -1,7 +1,7 @@
 import { placedPods } from './placed-pods.ts'
 import type { SpreadTerm } from './pod-wishes.ts'
-import { type Ask, type Cluster, createRule, type Host } from './rule.ts'
-import { NOWHERE, tellUneven } from './spread.ts'
+import { type Cluster, createRule, type Host, type PlacementRequest } from './rule.ts'
+import { explainSkew, MISSING_LABEL_SCORE } from './spread.ts'
 
 /** topologySpreadConstraints of a Pod. Like `spread` for units, but a label selector defines the group. */
 export const podSpread = createRule<readonly SpreadTerm[]>({
@@ -22,7 +22,7 @@ export const podSpread = createRule<readonly SpreadTerm[]>({
       })?.term
     return {
       refuses: (host) => exceeded(host) !== undefined,
-      tell: (host) => tellUneven(host, exceeded(host)),
+      tell: (host) => explainSkew(host, exceeded(host)),
     }
   },
   score: (terms, _, cluster) => {
@@ -33,13 +33,13 @@ export const podSpread = createRule<readonly SpreadTerm[]>({
     return ({ labels }) =>
       counted.reduce((sum, { term: { topologyKey }, counts }) => {
         const value = labels[topologyKey]
-        return sum + (value === undefined ? NOWHERE : (counts.get(value) ?? 0))
+        return sum + (value === undefined ? MISSING_LABEL_SCORE : (counts.get(value) ?? 0))
       }, 0)
   },
 })
 
 /** Only the domains of eligible machines are considered. */
-function limitOf(term: SpreadTerm, ask: Ask, cluster: Cluster) {
+function limitOf(term: SpreadTerm, ask: PlacementRequest, cluster: Cluster) {
   const counts = cluster.index(placedPods).count(term, term.topologyKey)
   const values = cluster.domains(ask, term.topologyKey)
   const fewest =

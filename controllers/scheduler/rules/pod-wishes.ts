@@ -2,13 +2,13 @@
 import type { Selector } from '../../../crds/label-selector.ts'
 import type { Pressure } from '../../../crds/machine-pressure.ts'
 
-export interface PodWishes {
+export interface PodConstraints {
   /** `spec.nodeSelector` and node affinity. */
-  readonly machines?: MachineWishes
+  readonly machines?: NodeAffinityConstraints
   readonly ports?: readonly HostPort[]
-  readonly neighbours?: NeighbourWishes
+  readonly neighbours?: InterPodConstraints
   readonly spread?: readonly SpreadTerm[]
-  readonly claims?: readonly ClaimWish[]
+  readonly claims?: readonly ClaimConstraint[]
   /** The pod tolerates cordoned machines, as DaemonSet pods do. */
   readonly ignoresCordon?: true
   /** Machines with these conditions accept the pod too. */
@@ -17,7 +17,7 @@ export interface PodWishes {
   readonly priority?: number
 }
 
-export interface MachineWishes {
+export interface NodeAffinityConstraints {
   readonly labels?: Readonly<Record<string, string>>
   readonly anyOf?: readonly MachineTerm[]
   readonly preferred?: readonly { readonly weight: number; readonly term: MachineTerm }[]
@@ -30,17 +30,17 @@ export interface MachineTerm {
   readonly fields?: Selector['matchExpressions']
 }
 
-export interface ClaimWish {
+export interface ClaimConstraint {
   /** `NAMESPACE/NAME` */
   readonly name: string
   /** Why the claim is unusable on every machine, phrased to follow the claim's name. */
   readonly trouble?: string
   /** Absent if the volume is provisioned on the machine of the first Pod. */
-  readonly volume?: Pick<MachineWishes, 'anyOf'>
+  readonly volume?: Pick<NodeAffinityConstraints, 'anyOf'>
   /** The claim is ReadWriteOncePod. */
   readonly isExclusive?: true
   /** For a claim that binds once its first Pod is placed: the available volumes that match it, smallest first. */
-  readonly candidates?: readonly ({ readonly name: string } & Pick<MachineWishes, 'anyOf'>)[]
+  readonly candidates?: readonly ({ readonly name: string } & Pick<NodeAffinityConstraints, 'anyOf'>)[]
   /** No volume can be provisioned for it, so it needs one of the candidates. */
   readonly needsCandidate?: true
 }
@@ -53,28 +53,28 @@ export interface HostPort {
 }
 
 /** Selects pods. Without a selector it matches none. */
-export interface PodsMeant {
+export interface PodSelector {
   readonly selector?: Selector
   readonly namespaces: readonly string[]
   /** Additional namespaces. Only the namespace's name label can be matched. */
   readonly namespaceSelector?: Selector
 }
 
-export interface NeighbourTerm extends PodsMeant {
+export interface InterPodTerm extends PodSelector {
   readonly topologyKey: string
   /** The term matches the pod that declares it. */
   readonly isSelf: boolean
 }
 
-export interface NeighbourWishes {
+export interface InterPodConstraints {
   /** Required affinity and anti-affinity. */
-  readonly near?: readonly NeighbourTerm[]
-  readonly apart?: readonly NeighbourTerm[]
+  readonly near?: readonly InterPodTerm[]
+  readonly apart?: readonly InterPodTerm[]
   /** A negative weight means anti-affinity. */
-  readonly preferred?: readonly { readonly weight: number; readonly term: NeighbourTerm }[]
+  readonly preferred?: readonly { readonly weight: number; readonly term: InterPodTerm }[]
 }
 
-export interface SpreadTerm extends PodsMeant {
+export interface SpreadTerm extends PodSelector {
   readonly topologyKey: string
   readonly maxSkew: number
   readonly minDomains: number

@@ -1,12 +1,12 @@
 import { selects } from '../../../crds/label-selector.ts'
-import { createRule, joined } from './rule.ts'
+import { createRule, mergeUnique } from './rule.ts'
 
 /** Scores a machine by the total weight of the preferred terms that it matches. */
 export const preferred = createRule({
   name: 'preferred',
   fixed: true,
   keeps: false,
-  wanted: ({ placement }) => joined(placement.preferred),
+  wanted: ({ placement }) => mergeUnique(placement.preferred),
   score: (terms) =>
     terms &&
     (({ labels }) => {

@@ -1,7 +1,7 @@
 import { compileGlob } from '../../../crds/glob.ts'
 import { machineOf } from './machine-of.ts'
 import { createPatterns, type Patterns } from './patterns.ts'
-import { type Ask, type Cluster, createRule, type Host, joined, type Units } from './rule.ts'
+import { type Cluster, createRule, type Host, type IndexContext, mergeUnique, type PlacementRequest } from './rule.ts'
 
 const NONE: readonly string[] = []
 
@@ -14,7 +14,7 @@ export const replaces = createRule<readonly string[]>({
   name: 'replaces',
   fixed: false,
   keeps: true,
-  wanted: ({ file, placement }) => joined(file.replaces, placement.replaces),
+  wanted: ({ file, placement }) => mergeUnique(file.replaces, placement.replaces),
   index: createReplacers,
   // Another unit's glob matches this one.
   isOwn: ({ alias }, cluster) => cluster.index(createReplacers).against(alias).length > 0,
@@ -39,14 +39,14 @@ export const replaces = createRule<readonly string[]>({
   },
 })
 
-function mayShare(ask: Ask, replacer: string, cluster: Cluster): boolean {
+function mayShare(ask: PlacementRequest, replacer: string, cluster: Cluster): boolean {
   const other = cluster.askNamed(replacer)
   if (!other) return false
   return patternsOf(ask).some((pattern) => compileGlob(pattern)(other.alias)) || follows(other, ask, cluster)
 }
 
-function follows(follower: Ask, leader: Ask, cluster: Cluster): boolean {
-  const seen = new Set<Ask>()
+function follows(follower: PlacementRequest, leader: PlacementRequest, cluster: Cluster): boolean {
+  const seen = new Set<PlacementRequest>()
   const open = [follower]
   for (let ask = open.pop(); ask; ask = open.pop()) {
     if (seen.has(ask)) continue
@@ -58,11 +58,11 @@ function follows(follower: Ask, leader: Ask, cluster: Cluster): boolean {
   return false
 }
 
-function patternsOf(ask: Ask): readonly string[] {
+function patternsOf(ask: PlacementRequest): readonly string[] {
   return replaces.of(ask) ?? NONE
 }
 
-function createReplacers(units: Units): Patterns {
+function createReplacers(units: IndexContext): Patterns {
   const patterns = createPatterns(units, patternsOf)
   return {
     ...patterns,

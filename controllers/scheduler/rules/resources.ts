@@ -1,5 +1,5 @@
 import { quantityNumber } from '../../../crds/quantity.ts'
-import { type Ask, createRule, type Host, type Index, type Units } from './rule.ts'
+import { createRule, type Host, type Index, type IndexContext, type PlacementRequest } from './rule.ts'
 
 /** By resource name. CPU is in millicores and everything else in whole units, so that sums are exact. */
 type Quantities = ReadonlyMap<string, number>
@@ -26,13 +26,13 @@ export const resources = createRule<Requests>({
     return requests.length > 0 ? requests : undefined
   },
   reads: ({ status }) => status?.allocatable,
-  index: createRooms,
+  index: createCapacityIndex,
   filter: (requests = NONE, _, cluster) => {
-    const rooms = cluster.index(createRooms)
+    const rooms = cluster.index(createCapacityIndex)
     return {
       refuses: (host) => {
         const room = rooms.of(host)
-        return isFull(host, room) || (requests.length > 0 && shortOf(room, requests) !== undefined)
+        return isFull(host, room) || (requests.length > 0 && findShortage(room, requests) !== undefined)
       },
       tell: (host) => {
         const room = rooms.of(host)
@@ -42,22 +42,22 @@ export const resources = createRule<Requests>({
             detail: `${host.asks.size}`,
             fix: `move units off ${host.name}`,
           }
-        const [name, amount] = shortOf(room, requests) ?? ['', 0]
+        const [name, amount] = findShortage(room, requests) ?? ['', 0]
         const limit = room.allocatable.get(name) ?? 0
         if (name === PODS)
           return { reason: 'has reached its pod limit', detail: `${limit}`, fix: `move pods off ${host.name}` }
         const free = limit - (room.used.get(name) ?? 0)
-        const less = free > 0 ? `request at most ${quantityText(name, free)} of ${name}, or ` : ''
+        const less = free > 0 ? `request at most ${formatQuantity(name, free)} of ${name}, or ` : ''
         return {
-          reason: `has insufficient ${name} for ${quantityText(name, amount)}`,
-          detail: `${quantityText(name, free)} free`,
+          reason: `has insufficient ${name} for ${formatQuantity(name, amount)}`,
+          detail: `${formatQuantity(name, free)} free`,
           fix: `${less}free some${less ? '' : ` ${name}`} on ${host.name}, or add a machine`,
         }
       },
     }
   },
   score: (requests, _, cluster) => {
-    const rooms = cluster.index(createRooms)
+    const rooms = cluster.index(createCapacityIndex)
     return (
       requests &&
       ((host) => {
@@ -84,12 +84,12 @@ export const fewestUnits = createRule({
       asks.size,
 })
 
-function isFull({ asks }: Host, { allocatable }: Room): boolean {
+function isFull({ asks }: Host, { allocatable }: Capacity): boolean {
   return asks.size + 1 > (allocatable.get(UNITS) ?? Number.POSITIVE_INFINITY)
 }
 
 /** A resource that the machine does not report is treated as unlimited. */
-function shortOf({ allocatable, used }: Room, requests: Requests): Requests[number] | undefined {
+function findShortage({ allocatable, used }: Capacity, requests: Requests): Requests[number] | undefined {
   for (const entry of requests) {
     const [name, amount] = entry
     const limit = allocatable.get(name)
@@ -98,22 +98,22 @@ function shortOf({ allocatable, used }: Room, requests: Requests): Requests[numb
   return undefined
 }
 
-interface Room {
+interface Capacity {
   allocatable: Quantities
   /** Total requests of the placed units. */
   readonly used: Map<string, number>
 }
 
-interface Rooms extends Index {
-  of(host: Host): Room
+interface CapacityIndex extends Index {
+  of(host: Host): Capacity
 }
 
-const NO_ROOM: Room = { allocatable: new Map(), used: new Map() }
+const NO_CAPACITY: Capacity = { allocatable: new Map(), used: new Map() }
 
-function createRooms(_: Units): Rooms {
-  const rooms = new Map<Host, Room>()
+function createCapacityIndex(_: IndexContext): CapacityIndex {
+  const rooms = new Map<Host, Capacity>()
   return {
-    of: (host) => rooms.get(host) ?? NO_ROOM,
+    of: (host) => rooms.get(host) ?? NO_CAPACITY,
     afterChange: (host) => {
       const allocatable = new Map(quantities(host.machine.status?.allocatable, Math.floor))
       rooms.set(host, { allocatable, used: rooms.get(host)?.used ?? new Map() })
@@ -134,7 +134,7 @@ function createRooms(_: Units): Rooms {
   }
 }
 
-function usedBy(asks: Iterable<Ask>): Quantities {
+function usedBy(asks: Iterable<PlacementRequest>): Quantities {
   const used = new Map<string, number>()
   for (const ask of asks) count(resources.of(ask) ?? NONE, 1, used)
   return used
@@ -163,7 +163,7 @@ const BINARY = { Gi: 2 ** 30, Mi: 2 ** 20, Ki: 2 ** 10 }
 const BINARY_SUFFIXES = ['Gi', 'Mi', 'Ki'] as const
 
 /** Formats a quantity: `1500m`, `512Mi`, `3`. */
-function quantityText(name: string, value: number): string {
+function formatQuantity(name: string, value: number): string {
   if (name === 'cpu') return value % 1000 === 0 ? String(value / 1000) : `${value}m`
   if (name !== 'memory') return String(value)
   const unit = BINARY_SUFFIXES.find((each) => value !== 0 && value % BINARY[each] === 0)

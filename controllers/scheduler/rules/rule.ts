@@ -5,14 +5,14 @@
 import type { Machine } from '../../../crds/machine.ts'
 import type { Unit } from '../../../crds/unit.ts'
 import type { XFleet } from '../../../crds/x-fleet.ts'
-import type { PodWishes } from './pod-wishes.ts'
+import type { PodConstraints } from './pod-wishes.ts'
 
 type Spec = Readonly<Unit['spec']>
 /** `pod` holds the constraints that only Pods have. */
-export type Placement = NonNullable<Spec['placement']> & { readonly pod?: PodWishes }
+export type Placement = NonNullable<Spec['placement']> & { readonly pod?: PodConstraints }
 
 /** The parts of a unit that rules read. Constraints from [X-Fleet] and `spec.placement` both apply. */
-export interface Given {
+export interface RuleInput {
   /** The unit's name on the machine, by which other units refer to it. */
   readonly alias: string
   readonly file: XFleet
@@ -23,7 +23,7 @@ export interface Given {
 }
 
 /** A unit's identity and its constraints for each rule. */
-export interface Ask {
+export interface PlacementRequest {
   /** The object's unique name. */
   readonly name: string
   readonly alias: string
@@ -40,7 +40,7 @@ export interface Ask {
 /** The scheduler names pods `pod/NAMESPACE/NAME`. */
 export const POD_PREFIX = 'pod/'
 
-export function isPod({ name }: Pick<Ask, 'name'>): boolean {
+export function isPod({ name }: Pick<PlacementRequest, 'name'>): boolean {
   return name.startsWith(POD_PREFIX)
 }
 
@@ -65,28 +65,28 @@ interface Definition<Wanted> {
   /** No single command resolves a rejection by this rule. */
   readonly isHardToMend?: boolean
   /** Extracts the unit's constraint, if any. Units whose constraints are equal as JSON share cached results. */
-  wanted?(unit: Given): Wanted | undefined
+  wanted?(unit: RuleInput): Wanted | undefined
   /**
    * The machine fields that the rule reads, besides name and labels. Changes to other fields trigger no reevaluation.
    */
   reads?(machine: Readonly<Machine>): unknown
   /** Returns undefined if the rule cannot reject any machine for this unit. */
-  filter?(wanted: Wanted | undefined, ask: Ask, cluster: Cluster): Filter | undefined
+  filter?(wanted: Wanted | undefined, ask: PlacementRequest, cluster: Cluster): Filter | undefined
   /** The lowest score wins. Returns undefined if the unit has no preference. */
-  score?(wanted: Wanted | undefined, ask: Ask, cluster: Cluster): Score | undefined
+  score?(wanted: Wanted | undefined, ask: PlacementRequest, cluster: Cluster): Score | undefined
   /** Lower bound of the score. */
-  leastScore?(wanted: Wanted | undefined, ask: Ask, cluster: Cluster): number
+  leastScore?(wanted: Wanted | undefined, ask: PlacementRequest, cluster: Cluster): number
   /** Narrows the search to a small set of candidate machines. */
   among?(wanted: Wanted | undefined, cluster: Cluster): ReadonlySet<Host> | undefined
   /**
    * Whether another unit refers to this one by name. Its results are then not shared, and any unit change invalidates
    * them.
    */
-  isOwn?(ask: Ask, cluster: Cluster): boolean
+  isOwn?(ask: PlacementRequest, cluster: Cluster): boolean
   /** Must increase with every change that invalidates a result, other than changes on the machine itself. */
-  version?(wanted: Wanted | undefined, ask: Ask, cluster: Cluster): number
+  version?(wanted: Wanted | undefined, ask: PlacementRequest, cluster: Cluster): number
   /** State that the rule maintains as units, machines and time change. */
-  readonly index?: MakeIndex<Index>
+  readonly index?: IndexFactory<Index>
   /** The fields of the spec that the rule ignores. */
   notActedOn?(spec: Spec): readonly string[]
 }
@@ -94,7 +94,7 @@ interface Definition<Wanted> {
 export interface Rule<Wanted = unknown> extends Definition<Wanted> {
   /** The rule's index in `wants`. */
   readonly at: number
-  of(ask: Ask): Wanted | undefined
+  of(ask: PlacementRequest): Wanted | undefined
 }
 
 let rules = 0
@@ -135,17 +135,17 @@ export interface Host {
   readonly slot: number
   readonly machine: Readonly<Machine>
   readonly labels: Readonly<Record<string, string>>
-  readonly asks: ReadonlySet<Ask>
+  readonly asks: ReadonlySet<PlacementRequest>
 }
 
 /** The cluster state available to filters and scores. */
 export interface Cluster {
   /** Sorted by name. */
   readonly hosts: readonly Host[]
-  askNamed(name: string): Ask | undefined
+  askNamed(name: string): PlacementRequest | undefined
   /** The values of a label on the unit's eligible machines. Returns the same array until a machine changes. */
-  domains(ask: Ask, topologyKey: string): readonly string[]
-  index<Kept extends Index>(make: MakeIndex<Kept>): Kept
+  domains(ask: PlacementRequest, topologyKey: string): readonly string[]
+  index<Kept extends Index>(make: IndexFactory<Kept>): Kept
   /** Increases when a unit is added or removed or its constraints change. */
   readonly unitChanges: number
   /** Increases when a machine is added, changed or removed. */
@@ -155,11 +155,11 @@ export interface Cluster {
 /** Receives every change, so that filters need not scan the cluster. Rules share one instance per cluster. */
 export interface Index {
   /** Called before the unit is placed or evaluated. */
-  add?(ask: Ask): void
+  add?(ask: PlacementRequest): void
   /** Called after the unit has left its machine. */
-  remove?(ask: Ask): void
+  remove?(ask: PlacementRequest): void
   /** The unit was placed (1) or removed (-1). `isTrial`: the move will be undone and must not invalidate anything. */
-  move?(ask: Ask, host: Host, by: 1 | -1, isTrial: boolean): void
+  move?(ask: PlacementRequest, host: Host, by: 1 | -1, isTrial: boolean): void
   /** Called before a machine's fields change. */
   beforeChange?(host: Host): void
   /** Called after a machine was added or changed. */
@@ -172,7 +172,7 @@ export interface Index {
   drift?(hosts: readonly Host[]): string | undefined
 }
 
-export type MakeIndex<Kept extends Index> = (units: Units) => Kept
+export type IndexFactory<Kept extends Index> = (units: IndexContext) => Kept
 
 export interface Time {
   /** Monotonic time. */
@@ -182,15 +182,15 @@ export interface Time {
 }
 
 /** The context in which an index looks up units and reports invalidations. */
-export interface Units extends Pick<Cluster, 'index'> {
+export interface IndexContext extends Pick<Cluster, 'index'> {
   readonly time: Time
   /** The cluster serves a simulation, so the age of a change is known only from timestamps in the objects. */
   readonly isSnapshot: boolean
-  all(): Iterable<Ask>
+  all(): Iterable<PlacementRequest>
   /** Looks up by object name or by name on the machine. */
-  knownAs(name: string): readonly Ask[]
-  calledOnMachine(alias: string): readonly Ask[]
-  hostOf(ask: Ask): Host | undefined
+  knownAs(name: string): readonly PlacementRequest[]
+  calledOnMachine(alias: string): readonly PlacementRequest[]
+  hostOf(ask: PlacementRequest): Host | undefined
   /** Marks the unit to be rechecked for eviction. */
   suspect(name: string): void
   /** Invalidates the cached results for this machine. */
@@ -198,7 +198,7 @@ export interface Units extends Pick<Cluster, 'index'> {
 }
 
 /** Returns the union of the lists, or undefined if it is empty. */
-export function joined<T>(...lists: readonly (readonly T[] | undefined)[]): readonly T[] | undefined {
+export function mergeUnique<T>(...lists: readonly (readonly T[] | undefined)[]): readonly T[] | undefined {
   let found: readonly T[] | undefined
   for (const list of lists) if (list && list.length > 0) found = found ? [...found, ...list] : list
   return found && found.length > 1 ? [...new Set(found)] : found

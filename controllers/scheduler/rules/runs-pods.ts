@@ -9,10 +9,10 @@ export const runsPods = createRule<true>({
   keeps: false,
   isHardToMend: true,
   wanted: ({ placement }) => (placement.pod ? true : undefined),
-  reads: (machine) => [bearsNone(machine), predatesPods(machine)],
+  reads: (machine) => [cannotRunPods(machine), predatesPods(machine)],
   filter: (isPod) =>
     isPod && {
-      refuses: ({ machine }) => bearsNone(machine),
+      refuses: ({ machine }) => cannotRunPods(machine),
       tell: ({ name, machine }) =>
         predatesPods(machine)
           ? { reason: 'has an agent that is too old to run pods', fix: `upgrade the agent on ${name}` }
@@ -25,6 +25,6 @@ function predatesPods({ status }: Readonly<Machine>): boolean {
   return status?.agentVersion === '0.1.0' && findCondition(status.conditions, 'DockerReady') === undefined
 }
 
-function bearsNone({ status }: Readonly<Machine>): boolean {
+function cannotRunPods({ status }: Readonly<Machine>): boolean {
   return status?.allocatable !== undefined && status.allocatable.pods === undefined
 }

@@ -1,5 +1,5 @@
 import { countsFor, createGroups, type Groups } from './groups.ts'
-import { createRule, type Host, joined, type Placement, type Rule } from './rule.ts'
+import { createRule, type Host, mergeUnique, type Placement, type Rule } from './rule.ts'
 
 type Term = NonNullable<Placement['spread']>[number]
 
@@ -19,7 +19,7 @@ export const spread: Rule<Spread> = createRule({
   keeps: false,
   distributes: true,
   wanted: ({ placement, group }) => {
-    const terms = joined(placement.spread)
+    const terms = mergeUnique(placement.spread)
     return terms && { hard: terms.filter(isHard), soft: terms.filter((each) => !isHard(each)), group }
   },
   index: countsFor((ask) => {
@@ -38,11 +38,12 @@ export const spread: Rule<Spread> = createRule({
     })
     const exceeded = (host: Host) =>
       limits.find(
-        ({ topologyKey, most }) => !(topologyKey in host.labels) || after(group, topologyKey, host, groups) > most,
+        ({ topologyKey, most }) =>
+          !(topologyKey in host.labels) || countAfterPlacement(group, topologyKey, host, groups) > most,
       )
     return {
       refuses: (host) => exceeded(host) !== undefined,
-      tell: (host) => tellUneven(host, exceeded(host)),
+      tell: (host) => explainSkew(host, exceeded(host)),
     }
   },
   score: (wanted, _, cluster) => {
@@ -51,7 +52,8 @@ export const spread: Rule<Spread> = createRule({
     const groups = cluster.index(createGroups)
     return (host) => {
       let sum = 0
-      for (const { topologyKey } of soft) sum += Math.min(after(group, topologyKey, host, groups), NOWHERE)
+      for (const { topologyKey } of soft)
+        sum += Math.min(countAfterPlacement(group, topologyKey, host, groups), MISSING_LABEL_SCORE)
       return sum
     }
   },
@@ -60,17 +62,17 @@ export const spread: Rule<Spread> = createRule({
     let sum = 0
     for (const { topologyKey } of wanted?.soft ?? []) {
       const fewest = cluster.index(createGroups).least(ask.group, topologyKey, cluster.domains(ask, topologyKey))
-      sum += Math.min(fewest + 1, NOWHERE)
+      sum += Math.min(fewest + 1, MISSING_LABEL_SCORE)
     }
     return sum
   },
 })
 
 /** The score of a machine without the topology label, worse than any count. */
-export const NOWHERE = 1e9
+export const MISSING_LABEL_SCORE = 1e9
 
 /** Explains a rejection by the given spread constraint. */
-export function tellUneven(
+export function explainSkew(
   { name, labels }: Host,
   { topologyKey = '', maxSkew = 0 }: { readonly topologyKey?: string; readonly maxSkew?: number } = {},
 ) {
@@ -89,7 +91,7 @@ function isHard({ whenUnsatisfiable }: Term): boolean {
 }
 
 /** The group's size in the host's domain if the unit were placed there. */
-function after(group: string, topologyKey: string, { labels }: Host, groups: Groups): number {
+function countAfterPlacement(group: string, topologyKey: string, { labels }: Host, groups: Groups): number {
   const value = labels[topologyKey]
   return value === undefined ? Number.POSITIVE_INFINITY : groups.within(group, topologyKey, value) + 1
 }

@@ -1,17 +1,17 @@
 import type { Machine } from '../../../crds/machine.ts'
 import { isGlobal } from '../../../crds/unit-set.ts'
 import {
-  type Ask,
   type Cluster,
   createRule,
   type Filter,
-  type Given,
   type Host,
   type Index,
+  type IndexContext,
   isPod,
-  joined,
+  mergeUnique,
   type Placement,
-  type Units,
+  type PlacementRequest,
+  type RuleInput,
 } from './rule.ts'
 
 type Taint = NonNullable<NonNullable<Machine['spec']>['taints']>[number]
@@ -19,7 +19,7 @@ type Toleration = NonNullable<Placement['tolerations']>[number]
 export type Tolerations = readonly Toleration[]
 
 const NONE: Tolerations = []
-const tolerationsOf = ({ placement }: Given): Tolerations | undefined => joined(placement.tolerations)
+const tolerationsOf = ({ placement }: RuleInput): Tolerations | undefined => mergeUnique(placement.tolerations)
 
 /** NoSchedule rejects new units. Placed units stay. */
 export const noSchedule = createRule<Tolerations>({
@@ -64,7 +64,7 @@ export const preferNoSchedule = createRule<Tolerations>({
 })
 
 /** A Global unit tolerates a taint indefinitely unless `tolerationSeconds` is 0, as `notActedOn` reports. */
-function noExecuteTolerations(given: Given): Tolerations | undefined {
+function noExecuteTolerations(given: RuleInput): Tolerations | undefined {
   const tolerations = tolerationsOf(given)
   if (limitsOf(tolerations).length === 0 || !isGlobal(given.spec)) return tolerations
   return tolerations?.map(({ tolerationSeconds = 1, ...rest }) =>
@@ -92,7 +92,12 @@ function tolerates({ key, operator = 'Equal', value = '', effect }: Toleration, 
 type IsOver = (host: Host, taint: Taint) => boolean
 
 /** `isOver` reports whether `tolerationSeconds` have elapsed. */
-function filterOf(effect: Taint['effect'], ask: Ask, tolerations: Tolerations, isOver: IsOver = () => false): Filter {
+function filterOf(
+  effect: Taint['effect'],
+  ask: PlacementRequest,
+  tolerations: Tolerations,
+  isOver: IsOver = () => false,
+): Filter {
   const unbearable = (host: Host): Taint | undefined => {
     const taints = taintsOf(host, effect)
     return taints.find((taint) => !isTolerated(taint, tolerations)) ?? taints.find((taint) => isOver(host, taint))
@@ -146,7 +151,7 @@ interface TaintTimes extends Index {
   forMs(host: Host, taint: Taint): number
 }
 
-function createTaintTimes({ time, isSnapshot, changed }: Units): TaintTimes {
+function createTaintTimes({ time, isSnapshot, changed }: IndexContext): TaintTimes {
   /** When each taint of a machine was first seen. */
   const tainted = new Map<Host, ReadonlyMap<string, number>>()
   /** The number of units that use each `tolerationSeconds` value. */

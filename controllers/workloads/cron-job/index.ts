@@ -4,7 +4,7 @@
  */
 import { CronJob, Job } from '../../../crds/core/index.ts'
 import type { Draft } from '../../../lib/client.ts'
-import type { Saying } from '../../../lib/events.ts'
+import type { EventDetails } from '../../../lib/events.ts'
 import type { Runnable } from '../../../lib/runnable.ts'
 import { ownerReference } from '../../owner-references.ts'
 import { finalCondition } from '../job/observed.ts'
@@ -64,8 +64,8 @@ function newJob(cronJob: Readonly<CronJob>, scheduledMs: number): Draft<typeof J
 }
 
 /** Reports the Jobs in `status.active` that have finished or disappeared. */
-function finishedJobEvents({ status }: Readonly<CronJob>, jobs: readonly Readonly<Job>[]): Saying[] {
-  return (status?.active ?? []).flatMap(({ name, uid }): Saying[] => {
+function finishedJobEvents({ status }: Readonly<CronJob>, jobs: readonly Readonly<Job>[]): EventDetails[] {
+  return (status?.active ?? []).flatMap(({ name, uid }): EventDetails[] => {
     const job = jobs.find(({ metadata }) => metadata.uid === uid)
     if (job === undefined)
       return [{ type: 'Normal', reason: 'MissingJob', message: `Active job went missing: ${name}` }]

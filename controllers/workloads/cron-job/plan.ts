@@ -1,7 +1,7 @@
 /** Decides which Jobs a CronJob creates and deletes, and its status. Pure. */
 import { parseSchedule } from '../../../crds/core/cron-schedule.ts'
 import type { CronJob, Job } from '../../../crds/core/index.ts'
-import type { Saying } from '../../../lib/events.ts'
+import type { EventDetails } from '../../../lib/events.ts'
 import { finalCondition } from '../job/observed.ts'
 import { timestamp } from '../shared/values.ts'
 import { dueStart } from './schedule.ts'
@@ -25,7 +25,7 @@ export interface Plan {
   readonly replace?: readonly Readonly<Job>[]
   readonly createAtMs?: number
   /** Explain a missed run or an invalid schedule. */
-  readonly events: readonly Saying[]
+  readonly events: readonly EventDetails[]
   readonly status: Status
   readonly requeueAfterMs?: number
 }
@@ -56,12 +56,12 @@ function reference({ apiVersion, kind, metadata }: Readonly<Job>): NonNullable<S
   return { apiVersion, kind, name, namespace, uid, resourceVersion } as NonNullable<Status['active']>[number]
 }
 
-const STILL_RUNNING: Saying = {
+const STILL_RUNNING: EventDetails = {
   type: 'Normal',
   reason: 'JobAlreadyActive',
   message: 'Not starting job because prior execution is running and concurrency policy is Forbid',
 }
-const FAR_BEHIND: Saying = {
+const FAR_BEHIND: EventDetails = {
   type: 'Warning',
   reason: 'TooManyMissedTimes',
   message:

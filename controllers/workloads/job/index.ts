@@ -4,7 +4,7 @@
  */
 import { Job, type Pod } from '../../../crds/core/index.ts'
 import { type Selector, selects } from '../../../crds/label-selector.ts'
-import type { Saying } from '../../../lib/events.ts'
+import type { EventDetails } from '../../../lib/events.ts'
 import type { Informer } from '../../../lib/informer.ts'
 import { group, type Runnable } from '../../../lib/runnable.ts'
 import { type Context, createWorkloadController, type Owners, type WorkloadOptions } from '../shared/controller.ts'
@@ -51,8 +51,8 @@ function selectorOf({ spec: { selector, template } }: Readonly<Job>): Selector |
   return selector && selects(selector, template.metadata?.labels ?? {}) ? selector : undefined
 }
 
-function conditionEvents(job: Readonly<Job>, next: Job['status']): Saying[] {
-  return (next?.conditions ?? []).flatMap(({ type, status, reason = '', message = '' }): Saying[] => {
+function conditionEvents(job: Readonly<Job>, next: Job['status']): EventDetails[] {
+  return (next?.conditions ?? []).flatMap(({ type, status, reason = '', message = '' }): EventDetails[] => {
     if (job.status?.conditions?.some((before) => before.type === type && before.status === status)) return []
     if (type === 'Complete') return [{ type: 'Normal', reason: 'Completed', message: 'Job completed' }]
     if (type === 'Failed') return [{ type: 'Warning', reason, message }]

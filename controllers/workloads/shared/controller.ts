@@ -14,7 +14,7 @@ import {
   isStaleWrite,
   type Reconcile,
 } from '../../../lib/controller.ts'
-import type { EventRecorder, Saying } from '../../../lib/events.ts'
+import type { EventDetails, EventRecorder } from '../../../lib/events.ts'
 import { type Informer, keyOf } from '../../../lib/informer.ts'
 import { isSameStored } from '../../../lib/json.ts'
 import { group, type Runnable } from '../../../lib/runnable.ts'
@@ -74,7 +74,7 @@ export interface Plan<Status> {
   /** Replaces `status` when a write fails. */
   readonly statusOnFailure?: (error: unknown) => Status
   /** Recorded when the status has been stored. */
-  readonly statusEvents?: readonly Saying[]
+  readonly statusEvents?: readonly EventDetails[]
   readonly requeueAfterMs?: number | undefined
 }
 
@@ -147,7 +147,7 @@ export function withWatches(controller: Controller, watches: readonly Watch[], i
 
 async function applyPlan<Status>(
   { writes, status, statusFirst, statusOnFailure, statusEvents }: Plan<Status>,
-  updateStatus: (status: Status | undefined, events?: readonly Saying[]) => Promise<void>,
+  updateStatus: (status: Status | undefined, events?: readonly EventDetails[]) => Promise<void>,
 ): Promise<void> {
   if (statusFirst || writes.length === 0) await updateStatus(status, statusEvents)
   const batch = writes.slice(0, MAX_WRITES)
@@ -201,7 +201,7 @@ function createOwnerWriter<Owner extends ApiObject>(
       const target = patch.status && { subresource: 'status' }
       cache.learn((await client.patch(kind, name, { ...call, ...target, type: 'merge', body })) as Owner)
     },
-    updateStatus: async (status: Owner['status'] | undefined, events: readonly Saying[] = []): Promise<void> => {
+    updateStatus: async (status: Owner['status'] | undefined, events: readonly EventDetails[] = []): Promise<void> => {
       if (status === undefined || isSameStored(status, owner.status ?? {})) return
       cache.learn((await client.update(kind, { ...owner, status }, { ...call, subresource: 'status' })) as Owner)
       events.forEach(record)

@@ -4,7 +4,7 @@ import { type Selector, selects } from '../../../crds/label-selector.ts'
 import { isApiError } from '../../../lib/api-error.ts'
 import type { ApiReader, ApiWriter } from '../../../lib/client.ts'
 import type { Clock } from '../../../lib/clock.ts'
-import type { Saying } from '../../../lib/events.ts'
+import type { EventDetails } from '../../../lib/events.ts'
 import { type Informer, keyOf, namespaceOf } from '../../../lib/informer.ts'
 import { createMutationCache, type MutationCache } from '../../mutation-cache.ts'
 import { controllerUid, ownerReference } from '../../owner-references.ts'
@@ -36,7 +36,7 @@ export interface Scope<Owner> {
   readonly client: Pick<ApiReader, 'get' | 'list'> & Pick<ApiWriter, 'create' | 'delete' | 'patch' | 'update'>
   readonly owner: Readonly<Owner>
   readonly call: { readonly namespace: string; readonly signal: AbortSignal }
-  readonly record: (event: Saying) => void
+  readonly record: (event: EventDetails) => void
   /** Reads the owner from the API server, once per reconcile. Rejects if it is terminating, deleted or recreated. */
   readonly confirmOwner: () => Promise<void>
 }

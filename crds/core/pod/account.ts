@@ -2,7 +2,7 @@
  * ServiceAccount admission, as in Kubernetes: a new pod gets an account, its pull secrets, and a token mount in each
  * container, unless the pod or the account opts out.
  */
-import type { ApiObject, Beside } from '../../kind.ts'
+import type { ApiObject, RelatedObjects } from '../../kind.ts'
 import { isMirror } from '../../mirror.ts'
 import { isRecord, recordsAt } from '../built-in.ts'
 import { ServiceAccount } from '../service-account.ts'
@@ -16,7 +16,10 @@ const LISTS = ['containers', 'initContainers']
 const TOKEN_SECONDS = 3607
 
 /** Returns why the pod must be rejected, if it must. A mirror pod is already running and has no account. */
-export function joinAccount({ metadata, spec }: ApiObject, { find }: Pick<Beside, 'find'>): string | undefined {
+export function admitServiceAccount(
+  { metadata, spec }: ApiObject,
+  { find }: Pick<RelatedObjects, 'find'>,
+): string | undefined {
   if (!isRecord(spec) || isMirror({ metadata })) return undefined
   const pod = spec
   const name = String(pod.serviceAccountName || 'default')

@@ -2,7 +2,7 @@
 import type { Violation } from '../../kind.ts'
 import { recordAt, recordsAt } from '../built-in.ts'
 import { checkSubdomain, configKey, portName } from '../names.ts'
-import { because, checkOptional, checkPortNumber, forbidden, optionalOneOf, required } from '../violations.ts'
+import { checkOptional, checkPortNumber, forbidden, optionalOneOf, required, violationIf } from '../violations.ts'
 import { checkContainerSecurity, checkRelativePath } from './security-rules.ts'
 
 type Json = Record<string, unknown>
@@ -13,7 +13,7 @@ export function checkContainerFields(container: Json, path: Path, spec: Json): V
   return [
     ...recordsAt(container, 'ports').flatMap(({ hostPort, containerPort }, at) =>
       spec.hostNetwork && hostPort && hostPort !== containerPort
-        ? because([...path, 'ports', at, 'hostPort'], 'must match `containerPort` when `hostNetwork` is true')
+        ? violationIf([...path, 'ports', at, 'hostPort'], 'must match `containerPort` when `hostNetwork` is true')
         : [],
     ),
     ...recordsAt(container, 'volumeMounts').flatMap((mount, at) =>
@@ -37,9 +37,9 @@ function checkMount(mount: Json, path: Path, isPrivileged: boolean): Violation[]
   const { subPath, subPathExpr, mountPropagation, recursiveReadOnly } = mount
   const at = (field: string) => [...path, field]
   const violations = [
-    ...because(at('subPath'), String(subPath).startsWith('/') ? 'must be a relative path' : undefined),
+    ...violationIf(at('subPath'), String(subPath).startsWith('/') ? 'must be a relative path' : undefined),
     ...checkRelativePath(at('subPathExpr'), String(subPathExpr ?? '')),
-    ...because(
+    ...violationIf(
       at('subPathExpr'),
       subPath && subPathExpr ? 'subPathExpr and subPath are mutually exclusive' : undefined,
     ),
@@ -57,7 +57,7 @@ function checkMount(mount: Json, path: Path, isPrivileged: boolean): Violation[]
 
 function checkEnvironment(container: Json, path: Path): Violation[] {
   const checkName = (reference: Json | undefined, at: Path) =>
-    reference ? because([...at, 'name'], checkSubdomain(String(reference.name))) : []
+    reference ? violationIf([...at, 'name'], checkSubdomain(String(reference.name))) : []
   const checkKey = (reference: Json | undefined, at: Path) => {
     if (reference === undefined) return []
     const key = reference.key ? checkOptional([...at, 'key'], reference.key, configKey) : [required(...at, 'key')]
@@ -94,9 +94,9 @@ function checkProbe(probe: Json | undefined, path: Path): Violation[] {
   return [
     ...checkHandlerPorts(probe, path),
     ...PROBE_NUMBERS.flatMap((field) =>
-      because([...path, field], Number(probe[field]) < 0 ? 'must be greater than or equal to 0' : undefined),
+      violationIf([...path, field], Number(probe[field]) < 0 ? 'must be greater than or equal to 0' : undefined),
     ),
-    ...because([...path, 'successThreshold'], needsOneSuccess ? 'must be 1' : undefined),
+    ...violationIf([...path, 'successThreshold'], needsOneSuccess ? 'must be 1' : undefined),
   ]
 }
 

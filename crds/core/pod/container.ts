@@ -7,7 +7,7 @@ import { fill, recordAt, recordsAt } from '../built-in.ts'
 import { atomic, atomicList, keyedList } from '../lists.ts'
 import { environmentName, portName } from '../names.ts'
 import { PortNumberOrName } from '../references.ts'
-import { because, checkPortNumber, oneOf, required } from '../violations.ts'
+import { checkPortNumber, oneOf, required, violationIf } from '../violations.ts'
 import { ContainerSecurityContext } from './security.ts'
 
 const Quantities = z.record(z.string(), Quantity)
@@ -192,7 +192,7 @@ function checkPorts(container: Json, path: Path): Violation[] {
     const violations: Violation[] = port.containerPort
       ? checkPortNumber(field('containerPort'), port.containerPort)
       : [required(...field('containerPort'))]
-    if (port.name) violations.push(...because(field('name'), portName(String(port.name))))
+    if (port.name) violations.push(...violationIf(field('name'), portName(String(port.name))))
     if (port.name && names.has(port.name))
       violations.push({ path: field('name'), message: '', reason: 'FieldValueDuplicate' })
     names.add(port.name)
@@ -205,7 +205,7 @@ function checkEnvironment(container: Json, path: Path): Violation[] {
   return recordsAt(container, 'env').flatMap((variable, at) => {
     const field = (name: string) => [...path, 'env', at, name]
     if (!variable.name) return [required(...field('name'))]
-    const violations = because(field('name'), environmentName(String(variable.name)))
+    const violations = violationIf(field('name'), environmentName(String(variable.name)))
     const from = recordAt(variable, 'valueFrom')
     if (from === undefined) return violations
     const sources = Object.keys(from).length
@@ -258,13 +258,13 @@ export function checkAmounts(amounts: Json | undefined, path: Path): Violation[]
     const amount = quantityNumber(quantity)
     const isInParts = name.includes('/') && !Number.isInteger(amount)
     const message = amount < 0 ? 'must be greater than or equal to 0' : isInParts ? 'must be an integer' : undefined
-    return because([...path, name], message)
+    return violationIf([...path, name], message)
   })
 }
 
 const IN_BYTES = ['memory', 'ephemeral-storage']
 
-export function warnOfContainer(container: Json, path: string): string[] {
+export function warnAboutContainer(container: Json, path: string): string[] {
   return ['limits', 'requests'].flatMap((what) => {
     const amounts = recordAt(recordAt(container, 'resources'), what) ?? {}
     return IN_BYTES.filter((name) => name in amounts && !Number.isInteger(quantityNumber(amounts[name]))).map(

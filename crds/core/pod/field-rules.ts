@@ -4,7 +4,7 @@ import type { Violation } from '../../kind.ts'
 import { recordAt, recordsAt } from '../built-in.ts'
 import { checkLabelKey } from '../label-rules.ts'
 import { checkSubdomain, dnsLabel } from '../names.ts'
-import { because, checkOptional, required } from '../violations.ts'
+import { checkOptional, required, violationIf } from '../violations.ts'
 import { checkAppArmorAnnotations } from './apparmor.ts'
 import { checkContainerFields } from './container-rules.ts'
 import { checkPlacement } from './placement-rules.ts'
@@ -64,19 +64,19 @@ function checkDns(spec: Json): Violation[] {
         ]
       : [{ ...required(...at()), message: 'must provide `dnsConfig` when `dnsPolicy` is None' }]
   const atMost = (field: string, list: string[], limit: number, what: string) =>
-    because(at(field), list.length > limit ? `must not have more than ${limit} ${what}` : undefined)
+    violationIf(at(field), list.length > limit ? `must not have more than ${limit} ${what}` : undefined)
   return [
     ...atMost('nameservers', servers, MAX_NAMESERVERS, 'nameservers'),
     ...servers.flatMap((server, index) => checkIp(at('nameservers', index), server)),
     ...atMost('searches', searches, MAX_SEARCHES, 'search paths'),
-    ...searches.flatMap((domain, index) => because(at('searches', index), checkSearchDomain(domain))),
+    ...searches.flatMap((domain, index) => violationIf(at('searches', index), checkSearchDomain(domain))),
     ...recordsAt(config, 'options').flatMap(({ name }, index) =>
       name ? [] : [{ ...required(...at('options', index)), message: 'must not be empty' }],
     ),
     ...recordsAt(spec, 'hostAliases').flatMap((alias, index) => [
       ...checkIp(['spec', 'hostAliases', index, 'ip'], String(alias.ip)),
       ...stringsAt(alias, 'hostnames').flatMap((name, position) =>
-        because(['spec', 'hostAliases', index, 'hostnames', position], checkSubdomain(name)),
+        violationIf(['spec', 'hostAliases', index, 'hostnames', position], checkSubdomain(name)),
       ),
     ]),
   ]
@@ -88,7 +88,7 @@ function checkSearchDomain(domain: string): string | undefined {
 }
 
 function checkIp(path: Path, address: string): Violation[] {
-  return because(path, isIP(address) ? undefined : 'must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)')
+  return violationIf(path, isIP(address) ? undefined : 'must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)')
 }
 
 function stringsAt(owner: Json | undefined, field: string): string[] {

@@ -2,13 +2,13 @@ import { isDeepStrictEqual } from 'node:util'
 import type { ApiObject, ObjectOf, Subresource, Verb, Violation } from '../../kind.ts'
 import { UNIT_PODS } from '../../unit-pod.ts'
 import { defineBuiltIn, isRecord, recordAt, recordsAt } from '../built-in.ts'
-import { joinAccount, keepAccount } from './account.ts'
+import { admitServiceAccount, keepAccount } from './account.ts'
 import { applyAppArmorAnnotations, checkAppArmorUpdate } from './apparmor.ts'
-import { warnOfContainer } from './container.ts'
+import { warnAboutContainer } from './container.ts'
 import { checkEphemeral, EPHEMERAL, keepEphemeral, refuseEphemeral } from './ephemeral.ts'
 import { checkPodFields } from './field-rules.ts'
 import { applyPodDefaults } from './pod-defaults.ts'
-import { joinPriority, keepPriority } from './priority.ts'
+import { admitPriority, keepPriority } from './priority.ts'
 import {
   CONTAINER_LISTS,
   checkPodSpec,
@@ -16,14 +16,14 @@ import {
   completePodSpec,
   GRACE_SECONDS,
   PodSpec,
-  warnOfVolume,
+  warnAboutVolume,
 } from './spec.ts'
 import { POD_COLUMNS, PodStatus, qosClass } from './status.ts'
 
 type Json = Record<string, unknown>
 
 /** A subresource that the agent serves. */
-function reached(name: string, kind: string, verbs: readonly Verb[]): Subresource {
+function agentSubresource(name: string, kind: string, verbs: readonly Verb[]): Subresource {
   return { name, group: '', version: 'v1', kind, verbs }
 }
 
@@ -49,13 +49,13 @@ export const Pod = defineBuiltIn({
     'status.nominatedNodeName',
   ],
   subresources: [
-    reached('attach', 'PodAttachOptions', ['create', 'get']),
+    agentSubresource('attach', 'PodAttachOptions', ['create', 'get']),
     { name: 'binding', group: '', version: 'v1', kind: 'Binding', verbs: ['create'] },
     EPHEMERAL,
     { name: 'eviction', group: 'policy', version: 'v1', kind: 'Eviction', verbs: ['create'] },
-    reached('exec', 'PodExecOptions', ['create', 'get']),
-    reached('log', 'Pod', ['get']),
-    reached('portforward', 'PodPortForwardOptions', ['create', 'get']),
+    agentSubresource('exec', 'PodExecOptions', ['create', 'get']),
+    agentSubresource('log', 'Pod', ['get']),
+    agentSubresource('portforward', 'PodPortForwardOptions', ['create', 'get']),
   ],
   mirror: UNIT_PODS,
   graceSeconds: (pod, asked) => {
@@ -70,10 +70,10 @@ export const Pod = defineBuiltIn({
   fields: { spec: PodSpec, status: PodStatus.optional() },
   columns: POD_COLUMNS,
   complete: completePod,
-  join: (pod, beside) => joinPriority(pod, beside) ?? joinAccount(pod, beside),
+  join: (pod, beside) => admitPriority(pod, beside) ?? admitServiceAccount(pod, beside),
   check: checkPod,
   ratcheted: checkPodFields,
-  warn: warnOfPod,
+  warn: warnAboutPod,
 })
 export type Pod = ObjectOf<typeof Pod>
 
@@ -106,11 +106,11 @@ function checkChange(object: ApiObject, previous: ApiObject | undefined, by: str
   return [...checkAppArmorUpdate(object, previous), ...checkUpdate(object, previous)]
 }
 
-function warnOfPod({ spec }: ApiObject): string[] {
+function warnAboutPod({ spec }: ApiObject): string[] {
   const ofContainers = CONTAINER_LISTS.flatMap((list) =>
-    recordsAt(spec, list).flatMap((container, at) => warnOfContainer(container, `spec.${list}[${at}]`)),
+    recordsAt(spec, list).flatMap((container, at) => warnAboutContainer(container, `spec.${list}[${at}]`)),
   )
-  return [...ofContainers, ...recordsAt(spec, 'volumes').flatMap(warnOfVolume)]
+  return [...ofContainers, ...recordsAt(spec, 'volumes').flatMap(warnAboutVolume)]
 }
 
 const REFUSED =

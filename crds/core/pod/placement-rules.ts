@@ -3,7 +3,7 @@ import type { Violation } from '../../kind.ts'
 import { recordAt, recordsAt } from '../built-in.ts'
 import { checkLabelKey, checkLabelSelector, checkLabels, checkRequirement, checkValue } from '../label-rules.ts'
 import { dnsLabel } from '../names.ts'
-import { because, oneOf, optionalOneOf, required } from '../violations.ts'
+import { oneOf, optionalOneOf, required, violationIf } from '../violations.ts'
 
 type Json = Record<string, unknown>
 type Path = Violation['path']
@@ -63,14 +63,14 @@ function checkPodTerm(term: Json, path: Path): Violation[] {
     ...['labelSelector', 'namespaceSelector'].flatMap((field) =>
       checkLabelSelector([...path, field], recordAt(term, field)),
     ),
-    ...namespaces.flatMap((name, at) => because([...path, 'namespaces', at], dnsLabel(String(name)))),
+    ...namespaces.flatMap((name, at) => violationIf([...path, 'namespaces', at], dnsLabel(String(name)))),
     ...(term.topologyKey ? checkLabelKey([...path, 'topologyKey'], term.topologyKey) : [emptyTopologyKey(path)]),
   ]
 }
 
 function checkSpread(constraint: Json, path: Path): Violation[] {
   const positive = (field: string) =>
-    because([...path, field], Number(constraint[field] ?? 1) > 0 ? undefined : 'must be greater than zero')
+    violationIf([...path, field], Number(constraint[field] ?? 1) > 0 ? undefined : 'must be greater than zero')
   return [
     ...positive('maxSkew'),
     ...(constraint.topologyKey ? [] : [emptyTopologyKey(path)]),

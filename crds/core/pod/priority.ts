@@ -2,7 +2,7 @@
  * Priority admission, as in Kubernetes: a new pod gets the priority and preemption policy of its PriorityClass, or of
  * the default class.
  */
-import type { ApiObject, Beside } from '../../kind.ts'
+import type { ApiObject, RelatedObjects } from '../../kind.ts'
 import { isRecord } from '../built-in.ts'
 import { PriorityClass } from '../quota.ts'
 
@@ -17,7 +17,7 @@ const SYSTEM: Readonly<Record<string, number>> = {
 const FIELDS = ['priorityClassName', 'priority', 'preemptionPolicy'] as const
 
 /** Returns why the pod must be rejected, if it must. */
-export function joinPriority({ spec }: ApiObject, beside: Beside): string | undefined {
+export function admitPriority({ spec }: ApiObject, beside: RelatedObjects): string | undefined {
   if (!isRecord(spec)) return undefined
   const given = spec.priorityClassName
   // Unlike in Kubernetes, a pod may specify its own priority.
@@ -35,26 +35,26 @@ export function joinPriority({ spec }: ApiObject, beside: Beside): string | unde
   return undefined
 }
 
-interface Urgency {
+interface ResolvedPriority {
   readonly name: string
   readonly value: number
   readonly preemptionPolicy?: string
 }
 
-function classNamed(name: string, { find }: Beside): Urgency | undefined {
+function classNamed(name: string, { find }: RelatedObjects): ResolvedPriority | undefined {
   const stored = find(PriorityClass, name)
-  if (stored) return urgencyOf(stored)
+  if (stored) return resolvePriority(stored)
   const value = Object.hasOwn(SYSTEM, name) ? SYSTEM[name] : undefined
   return value === undefined ? undefined : { name, value }
 }
 
 /** If there are several defaults, the lowest priority wins, as in Kubernetes. */
-function defaultClass({ list }: Beside): Urgency | undefined {
+function defaultClass({ list }: RelatedObjects): ResolvedPriority | undefined {
   const defaults = list(PriorityClass).filter(({ globalDefault }) => globalDefault === true)
-  return defaults.map(urgencyOf).toSorted((one, other) => one.value - other.value)[0]
+  return defaults.map(resolvePriority).toSorted((one, other) => one.value - other.value)[0]
 }
 
-function urgencyOf({ metadata, value, preemptionPolicy = POLICY }: ApiObject): Urgency {
+function resolvePriority({ metadata, value, preemptionPolicy = POLICY }: ApiObject): ResolvedPriority {
   return { name: metadata.name, value: Number(value), preemptionPolicy: String(preemptionPolicy) }
 }
 

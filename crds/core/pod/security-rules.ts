@@ -1,7 +1,7 @@
 /** Validation of the security fields of a pod and its containers, with kube-apiserver's messages. */
 import type { Violation } from '../../kind.ts'
 import { recordAt, recordsAt } from '../built-in.ts'
-import { because, forbidden, oneOf, optionalOneOf, required } from '../violations.ts'
+import { forbidden, oneOf, optionalOneOf, required, violationIf } from '../violations.ts'
 
 type Json = Record<string, unknown>
 type Path = Violation['path']
@@ -85,7 +85,7 @@ function checkProfile(
     return name ? checkName(path, String(name)) : [{ ...required(...path), message: `must be set ${condition}` }]
   return [
     ...oneOf(typePath, type, PROFILE_TYPES),
-    ...because(path, name === undefined ? undefined : `can only be set ${condition}`),
+    ...violationIf(path, name === undefined ? undefined : `can only be set ${condition}`),
   ]
 }
 

@@ -233,7 +233,7 @@ function checkVolumes(spec: Json): Violation[] {
 /** Volume types that the agent does not support yet. */
 const MISSING_VOLUMES = ['ephemeral', 'nfs', 'image', 'csi']
 
-export function warnOfVolume(volume: Json, at: number): string[] {
+export function warnAboutVolume(volume: Json, at: number): string[] {
   const path = `spec.volumes[${at}]`
   return MISSING_VOLUMES.filter((source) => source in volume).map(
     (source) => `${path}.${source}: not supported yet, containers that mount it will not start`,

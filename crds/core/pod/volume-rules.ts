@@ -1,7 +1,7 @@
 /** The ratcheted rules of a pod's volumes, with kube-apiserver's messages. */
 import type { Violation } from '../../kind.ts'
 import { recordAt, recordsAt } from '../built-in.ts'
-import { because, optionalOneOf, required } from '../violations.ts'
+import { optionalOneOf, required, violationIf } from '../violations.ts'
 import { checkRelativePath } from './security-rules.ts'
 
 type Json = Record<string, unknown>
@@ -58,7 +58,9 @@ function checkFiles(source: Json | undefined, path: Path): Violation[] {
 function checkFilePath(path: Path, file: string): Violation[] {
   if (file === '') return [required(...path)]
   const escapes = checkRelativePath(path, file)
-  return escapes.length > 0 ? escapes : because(path, file.startsWith('..') ? "must not start with '..'" : undefined)
+  return escapes.length > 0
+    ? escapes
+    : violationIf(path, file.startsWith('..') ? "must not start with '..'" : undefined)
 }
 
 function checkMode(path: Path, mode: unknown): Violation[] {

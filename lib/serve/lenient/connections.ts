@@ -43,7 +43,7 @@ export interface Connections {
 }
 
 /** Call it before anything else listens to the server's connections. */
-export function keepConnections(server: Server | TlsServer, options: ConnectionOptions): Connections {
+export function manageConnections(server: Server | TlsServer, options: ConnectionOptions): Connections {
   const { max, idleMs = 120_000, begin = awaitFirstBytes } = options
   const event = 'setSecureContext' in server ? 'secureConnection' : 'connection'
   const ordinary = server.listeners(event)
@@ -164,7 +164,7 @@ const MAX_AHEAD = 1_000
  * Serves pipelined requests sequentially, so that a read sees the preceding write. node:http would run them
  * concurrently.
  */
-export function inTurn(serve: RequestListener): RequestListener {
+export function serializeRequests(serve: RequestListener): RequestListener {
   const queues = new WeakMap<Socket, (() => void)[]>()
   return (request, response) => {
     const { socket } = request

@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto'
 import type { RemoteInfo } from 'node:dgram'
 import { encode } from 'dns-packet'
-import { NAMES_ADDRESS } from '../../../crds/service-range.ts'
+import { DNS_ADDRESS } from '../../../crds/service-range.ts'
 import { PROBE_PORT } from '../names.ts'
 import { openNamespace, type Wiring } from './namespace.ts'
 
@@ -43,9 +43,9 @@ export async function openExchange(
     if (address !== wiring.gateway) server?.send(packetOf(CALLBACK, packet.subarray(1)), CALLBACK_PORT, address)
   }
   const receive = (packet: Buffer, { address, port }: RemoteInfo): void => {
-    if (address === NAMES_ADDRESS && port === DNS_PORT) onAnswer('dns')
+    if (address === DNS_ADDRESS && port === DNS_PORT) onAnswer('dns')
     else if (!token.equals(packet.subarray(1))) return
-    else if (address === NAMES_ADDRESS) onAnswer('service')
+    else if (address === DNS_ADDRESS) onAnswer('service')
     else onAnswer(`${packet[0] === CALLBACK ? 'callback' : 'reply'} ${address}`)
   }
   for (const socket of sockets.values()) socket.on('message', socket === server ? answer : receive)
@@ -54,8 +54,8 @@ export async function openExchange(
   return {
     send: (peers) => {
       const client = sockets.get(CLIENT_PORTS[sent++ % CLIENT_PORTS.length] ?? 0)
-      client?.send(query, DNS_PORT, NAMES_ADDRESS)
-      for (const address of [NAMES_ADDRESS, ...peers]) client?.send(packetOf(REQUEST, token), PROBE_PORT, address)
+      client?.send(query, DNS_PORT, DNS_ADDRESS)
+      for (const address of [DNS_ADDRESS, ...peers]) client?.send(packetOf(REQUEST, token), PROBE_PORT, address)
     },
     close: () => {
       for (const socket of sockets.values()) socket.close()

@@ -4,12 +4,12 @@
  */
 import { Resolver } from 'node:dns/promises'
 import { isDeepStrictEqual } from 'node:util'
-import { NAMES_ADDRESS } from '../../../crds/service-range.ts'
+import { DNS_ADDRESS } from '../../../crds/service-range.ts'
 import type { ApiReader } from '../../../lib/client.ts'
 import { systemClock } from '../../../lib/clock.ts'
 import { createWaker } from '../../waker.ts'
 import { ensureBridgeFilter } from '../bridge-filter.ts'
-import { addressesIn } from '../names.ts'
+import { reservedAddresses } from '../names.ts'
 import type { NetworkState } from '../reconciler.ts'
 import { type Answer, type Exchange, openExchange, PROBED_NAME } from './exchange.ts'
 import { attach, hasBridge, removeLink, type Wiring } from './namespace.ts'
@@ -79,7 +79,7 @@ function createProber(options: ProbeOptions) {
     }
   }
   const check = async (target: ProbeTarget, signal: AbortSignal) => {
-    const { gateway, probe: address } = addressesIn(target.range)
+    const { gateway, probe: address } = reservedAddresses(target.range)
     if (options.isPodAddress?.(address)) {
       await link.close()
       const message = `has ${target.range}; not probed, because a pod uses the probe's address ${address}`
@@ -157,7 +157,7 @@ function createLink(timeoutMs: number) {
 /** Whether DNS answers a query from the machine itself, which does not pass the rules for pods. */
 async function answersMachine(timeout: number): Promise<boolean> {
   const resolver = new Resolver({ timeout: Math.round(timeout), tries: 1 })
-  resolver.setServers([NAMES_ADDRESS])
+  resolver.setServers([DNS_ADDRESS])
   return resolver.resolve4(PROBED_NAME).then(
     () => true,
     ({ code }: NodeJS.ErrnoException) => code !== 'ETIMEOUT' && code !== 'ECONNREFUSED',

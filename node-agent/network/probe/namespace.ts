@@ -5,7 +5,7 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import type { Socket } from 'node:dgram'
 import { existsSync } from 'node:fs'
-import { must, run, toolEnv } from '../../../lib/command.ts'
+import { run, runOrThrow, toolEnv } from '../../../lib/command.ts'
 import { withDeadline } from '../../../lib/deadline.ts'
 import { BRIDGE, PROBE_LINK } from '../names.ts'
 
@@ -73,14 +73,17 @@ function receive(helper: ChildProcess, sockets: Map<number, Socket>, count: numb
 async function wire(pid: string, { address, gateway, mtu }: Wiring): Promise<void> {
   await removeLink()
   const peer = `peer name eth0 address ${PROBE_MAC} mtu ${mtu} netns ${pid}`
-  await must('ip', `link add ${PROBE_LINK} address ${HOST_MAC} mtu ${mtu} type veth ${peer}`.split(' '), OPTIONS)
+  await runOrThrow('ip', `link add ${PROBE_LINK} address ${HOST_MAC} mtu ${mtu} type veth ${peer}`.split(' '), OPTIONS)
   const lines = [
     `address add ${address}/32 dev eth0`,
     'link set eth0 up',
     `neigh add ${gateway} lladdr ${HOST_MAC} dev eth0 nud permanent`,
     `route add default via ${gateway} dev eth0 onlink`,
   ]
-  await must('nsenter', ['-t', pid, '-n', '--', 'ip', '-batch', '-'], { ...OPTIONS, input: `${lines.join('\n')}\n` })
+  await runOrThrow('nsenter', ['-t', pid, '-n', '--', 'ip', '-batch', '-'], {
+    ...OPTIONS,
+    input: `${lines.join('\n')}\n`,
+  })
 }
 
 /** The kernel removes the link of a closed namespace too, but later. */
@@ -100,5 +103,5 @@ export async function attach({ address }: Wiring, isBridged: boolean): Promise<v
         `link set ${PROBE_LINK} type bridge_slave hairpin on`,
       ]
     : [`link set ${PROBE_LINK} up`, `route replace ${address}/32 dev ${PROBE_LINK}`]
-  await must('ip', ['-4', '-batch', '-'], { ...OPTIONS, input: `${lines.join('\n')}\n` })
+  await runOrThrow('ip', ['-4', '-batch', '-'], { ...OPTIONS, input: `${lines.join('\n')}\n` })
 }

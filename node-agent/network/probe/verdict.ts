@@ -1,5 +1,5 @@
 /** What the results of consecutive probes mean for the condition NetworkReady. Pure. */
-import { NAMES_ADDRESS } from '../../../crds/service-range.ts'
+import { DNS_ADDRESS } from '../../../crds/service-range.ts'
 import { BRIDGE } from '../names.ts'
 import type { NetworkState } from '../reconciler.ts'
 
@@ -59,8 +59,8 @@ function isBlocked({ silent, renewals }: PeerRecord): boolean {
 
 function dnsMessage({ isDnsUp }: Results): string {
   return isDnsUp
-    ? `pods cannot reach DNS at ${NAMES_ADDRESS} on their machine; allow incoming traffic on ${BRIDGE} in the host firewall`
-    : `DNS at ${NAMES_ADDRESS} does not answer; run "journalctl -u flotilla-names -u flotilla-agent" on the machine`
+    ? `pods cannot reach DNS at ${DNS_ADDRESS} on their machine; allow incoming traffic on ${BRIDGE} in the host firewall`
+    : `DNS at ${DNS_ADDRESS} does not answer; run "journalctl -u flotilla-names -u flotilla-agent" on the machine`
 }
 
 function allowForwarding(range: string): string {

@@ -1,7 +1,7 @@
 /** Which pods are evicted, and in which order, by the kubelet's rules. Pure. */
 import type { Pod } from '../../../crds/core/index.ts'
 import { quantityNumber } from '../../../crds/quantity.ts'
-import { isFromFile, uidOf } from '../../bound-objects.ts'
+import { isStaticUid, uidOf } from '../../bound-objects.ts'
 import { isSidecar, type PodContainer } from '../plan.ts'
 import { formatAmount, type Shortage, SIGNALS } from './thresholds.ts'
 import type { DiskUsage } from './usage.ts'
@@ -18,7 +18,7 @@ const CRITICAL_PRIORITY = 2_000_000_000
 
 /** Never evicted, and admitted under any pressure. */
 export function isCritical(pod: Readonly<Pod>): boolean {
-  return isFromFile(uidOf(pod)) || (pod.spec.priority ?? 0) >= CRITICAL_PRIORITY
+  return isStaticUid(uidOf(pod)) || (pod.spec.priority ?? 0) >= CRITICAL_PRIORITY
 }
 
 export function hasStorageLimit({ spec }: Readonly<Pod>): boolean {

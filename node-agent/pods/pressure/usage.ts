@@ -7,7 +7,7 @@ import { run } from '../../../lib/command.ts'
 import { withDeadline } from '../../../lib/deadline.ts'
 import { scaledTimeout } from '../../../lib/timeouts.ts'
 import { uidOf } from '../../bound-objects.ts'
-import { groupIn, openCgroups, readText } from '../../load/cgroups.ts'
+import { openCgroups, parseProcCgroup, readText } from '../../load/cgroups.ts'
 import type { Engine } from '../engine.ts'
 import { isRunning, type ObservedPod } from '../observed-pod.ts'
 import type { PodVolume } from '../plan.ts'
@@ -32,7 +32,7 @@ const WALK_MS = 60_000
 export function memoryUsage({ containers }: ObservedPod): number {
   const cgroups = openCgroups()
   const running = [...containers.values()].flat().filter(isRunning)
-  const usages = running.map(({ pid }) => cgroups.usageOf(groupIn(readText(`/proc/${pid}/cgroup`))))
+  const usages = running.map(({ pid }) => cgroups.usageOf(parseProcCgroup(readText(`/proc/${pid}/cgroup`))))
   return usages.reduce((sum, { memory }) => sum + (memory?.workingSetBytes ?? 0), 0)
 }
 

@@ -29,7 +29,7 @@ export interface ContainerProbes {
 export function startContainerProbes(options: ContainerProbesOptions): ContainerProbes {
   const { target, onChange } = options
   const { container } = target
-  const { started: wasStarted = false, ready: wasReady = false } = statusBefore(options) ?? {}
+  const { started: wasStarted = false, ready: wasReady = false } = previousStatus(options) ?? {}
   const asked = new Map<Kind, Probe>()
   const begin = (kind: Kind): void => {
     const settings = container[PROBES[kind]]
@@ -39,7 +39,7 @@ export function startContainerProbes(options: ContainerProbesOptions): Container
       firstInMs: firstInMs(settings, options.startedAt, wasReady),
       isLast: (isGood) => kind === 'startup' || (kind === 'liveness' && !isGood),
       ask: () => options.ask(settings),
-      onFailure: (message) => options.onFailure(`${WORDS[kind]} probe failed: ${message}`),
+      onFailure: (message) => options.onFailure(`${PROBE_LABELS[kind]} probe failed: ${message}`),
       onResult: (isGood) => {
         if (kind === 'startup' && isGood) beginOthers()
         onChange()
@@ -54,16 +54,16 @@ export function startContainerProbes(options: ContainerProbesOptions): Container
   if (container.startupProbe && !wasStarted) begin('startup')
   else beginOthers()
   return {
-    health: () => healthBy(asked, container, wasReady),
+    health: () => combineResults(asked, container, wasReady),
     stop: () => {
       for (const probe of asked.values()) probe.stop()
     },
   }
 }
 
-const WORDS = { startup: 'Startup', liveness: 'Liveness', readiness: 'Readiness' } as const
+const PROBE_LABELS = { startup: 'Startup', liveness: 'Liveness', readiness: 'Readiness' } as const
 
-function statusBefore({ pod: { status }, target }: ContainerProbesOptions) {
+function previousStatus({ pod: { status }, target }: ContainerProbesOptions) {
   const all = [...(status?.initContainerStatuses ?? []), ...(status?.containerStatuses ?? [])]
   return all.find(({ containerID }) => containerID === `docker://${target.id}`)
 }
@@ -78,7 +78,7 @@ function firstInMs(
   return dueInMs < 0 && wasReady ? Math.random() * periodSeconds * 1_000 : Math.max(0, dueInMs || 0)
 }
 
-function healthBy(asked: ReadonlyMap<Kind, Probe>, container: Target['container'], wasReady: boolean): Health {
+function combineResults(asked: ReadonlyMap<Kind, Probe>, container: Target['container'], wasReady: boolean): Health {
   const startup = asked.get('startup')
   const readiness = asked.get('readiness')
   const isStarted = startup === undefined || startup.result === true

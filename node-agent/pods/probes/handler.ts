@@ -8,14 +8,14 @@ import type { Outcome } from './probe.ts'
 
 export type Handler = Pick<NonNullable<PodContainer['livenessProbe']>, 'exec' | 'httpGet' | 'tcpSocket' | 'grpc'>
 
-export interface Place {
+export interface HandlerTarget {
   readonly id: string
   readonly container: Pick<PodContainer, 'name' | 'ports'>
   readonly address: string
 }
 
 /** A running container. */
-export interface Target extends Place {
+export interface Target extends HandlerTarget {
   readonly container: PodContainer
 }
 
@@ -23,30 +23,31 @@ export interface Target extends Place {
  * Settles within the timeout. Returns undefined if the result is unknown because Docker is unavailable or `signal`
  * fired.
  */
-export async function carryOut(
+export async function runHandler(
   handler: Handler,
-  target: Place,
+  target: HandlerTarget,
   engine: Pick<Engine, 'run'>,
   timeoutMs: number,
   signal: AbortSignal,
 ): Promise<Outcome | undefined> {
   try {
-    return await withDeadline(signal, timeoutMs, (stop) => act(handler, target, engine, timeoutMs, stop))
+    return await withDeadline(signal, timeoutMs, (stop) => dispatchHandler(handler, target, engine, timeoutMs, stop))
   } catch (error) {
     if (signal.aborted || error instanceof EngineUnavailableError) return undefined
     const seconds = timeoutMs / 1_000
-    if (error instanceof DeadlineError) return bad(`${whatOf(handler, target)}: timed out after ${seconds}s`)
-    return bad(`${whatOf(handler, target)}: ${error instanceof Error ? error.message : error}`)
+    if (error instanceof DeadlineError)
+      return failedOutcome(`${describeHandler(handler, target)}: timed out after ${seconds}s`)
+    return failedOutcome(`${describeHandler(handler, target)}: ${error instanceof Error ? error.message : error}`)
   }
 }
 
-function bad(message: string): Outcome {
+function failedOutcome(message: string): Outcome {
   return { isGood: false, message }
 }
 
-async function act(
+async function dispatchHandler(
   { exec, httpGet, tcpSocket, grpc }: Handler,
-  target: Place,
+  target: HandlerTarget,
   engine: Pick<Engine, 'run'>,
   timeoutMs: number,
   signal: AbortSignal,
@@ -64,14 +65,14 @@ async function act(
 }
 
 /** Describes the handler for error messages. */
-function whatOf({ exec, httpGet, tcpSocket, grpc }: Handler, target: Place): string {
+function describeHandler({ exec, httpGet, tcpSocket, grpc }: Handler, target: HandlerTarget): string {
   if (exec) return `command ${JSON.stringify((exec.command ?? []).join(' '))}`
   if (httpGet)
     return `Get "${httpGet.scheme === 'HTTPS' ? 'https' : 'http'}://${httpGet.host || target.address}:${httpGet.port}${httpGet.path ?? '/'}"`
   return `dial tcp ${tcpSocket?.host || target.address}:${tcpSocket?.port ?? grpc?.port}`
 }
 
-function urlOf({ scheme, host, port, path = '/' }: NonNullable<Handler['httpGet']>, target: Place): URL {
+function urlOf({ scheme, host, port, path = '/' }: NonNullable<Handler['httpGet']>, target: HandlerTarget): URL {
   const origin = `${scheme === 'HTTPS' ? 'https' : 'http'}://${bracketed(host || target.address)}:${portOf(port, target)}`
   return new URL(origin + (path.startsWith('/') ? path : `/${path}`))
 }
@@ -80,7 +81,7 @@ function bracketed(address: string): string {
   return isIPv6(address) ? `[${address}]` : address
 }
 
-function portOf(port: string | number, { container }: Place): number {
+function portOf(port: string | number, { container }: HandlerTarget): number {
   const number = /^\d+$/.test(String(port))
     ? Number(port)
     : container.ports?.find(({ name }) => name === port)?.containerPort

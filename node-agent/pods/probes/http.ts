@@ -5,7 +5,7 @@ import type { Outcome } from './probe.ts'
 
 type Headers = readonly { readonly name: string; readonly value: string }[]
 
-interface Answer {
+interface ProbeResponse {
   readonly status: number
   readonly location: string | undefined
   readonly body: string
@@ -18,7 +18,7 @@ const USER_AGENT = 'kube-probe/1.32'
 
 export async function get(url: URL, headers: Headers, signal: AbortSignal): Promise<Outcome> {
   for (let at = url, redirects = 0; ; redirects++) {
-    const { status, location, body } = await ask(at, headers, signal)
+    const { status, location, body } = await sendRequest(at, headers, signal)
     const isRedirect = status >= 300 && status < 400 && location !== undefined
     const next = isRedirect ? new URL(location, at) : undefined
     // A redirect to another host counts as success.
@@ -31,7 +31,7 @@ export async function get(url: URL, headers: Headers, signal: AbortSignal): Prom
   }
 }
 
-function ask(url: URL, headers: Headers, signal: AbortSignal): Promise<Answer> {
+function sendRequest(url: URL, headers: Headers, signal: AbortSignal): Promise<ProbeResponse> {
   const given: Record<string, string[]> = {}
   for (const { name, value } of headers) given[name.toLowerCase()] = [...(given[name.toLowerCase()] ?? []), value]
   const { host, ...others } = given

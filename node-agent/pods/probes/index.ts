@@ -5,7 +5,7 @@ import { type Engine, type EngineContainer, LABEL } from '../engine.ts'
 import { isRunning, type ObservedPod } from '../observed-pod.ts'
 import type { Health, PodContainer } from '../plan.ts'
 import { type ContainerProbes, PROBES, startContainerProbes } from './container.ts'
-import { carryOut } from './handler.ts'
+import { runHandler } from './handler.ts'
 
 interface ProbesOptions {
   readonly engine: Pick<Engine, 'run'>
@@ -31,7 +31,7 @@ export interface Probes {
   keepTo(uids: ReadonlySet<string>): void
 }
 
-const WELL: Health = { isStarted: true, isReady: true }
+const HEALTHY: Health = { isStarted: true, isReady: true }
 const STARTING: Health = { isStarted: false, isReady: false }
 
 export function createProbes(options: ProbesOptions): Probes {
@@ -48,20 +48,20 @@ export function createProbes(options: ProbesOptions): Probes {
     follow: (pod, observed, isStarting) => {
       const before = pods.get(uidOf(pod))
       const now = new Map<string, ContainerProbes>()
-      for (const [container, { id, startedAt }] of probedIn(pod, observed))
+      for (const [container, { id, startedAt }] of probedContainers(pod, observed))
         if (!isStarting(container.name))
           now.set(id, before?.get(id) ?? start(pod, container, { id, startedAt }, observed, options))
       for (const [id, probes] of before ?? []) if (!now.has(id)) probes.stop()
       if (now.size > 0) pods.set(uidOf(pod), now)
       else pods.delete(uidOf(pod))
       return ({ id, labels }) =>
-        isStarting(labels[LABEL.container] ?? '') ? STARTING : (now.get(id)?.health() ?? WELL)
+        isStarting(labels[LABEL.container] ?? '') ? STARTING : (now.get(id)?.health() ?? HEALTHY)
     },
     keepTo,
   }
 }
 
-function probedIn({ spec }: Readonly<Pod>, { containers }: ObservedPod): [PodContainer, EngineContainer][] {
+function probedContainers({ spec }: Readonly<Pod>, { containers }: ObservedPod): [PodContainer, EngineContainer][] {
   return [...(spec.initContainers ?? []), ...spec.containers].flatMap((container) => {
     const [newest] = containers.get(container.name) ?? []
     const isAsked = Object.values(PROBES).some((field) => container[field] !== undefined)
@@ -79,7 +79,7 @@ function start(
   const target = { id, container, address: pod.spec.hostNetwork ? address() : (sandboxes[0]?.address ?? '') }
   return startContainerProbes({
     ...{ pod, target, startedAt, onChange },
-    ask: (settings) => carryOut(settings, target, engine, (settings.timeoutSeconds ?? 1) * 1_000, signal),
+    ask: (settings) => runHandler(settings, target, engine, (settings.timeoutSeconds ?? 1) * 1_000, signal),
     onFailure: (message) => onEvent(pod, 'Warning', 'Unhealthy', message),
   })
 }

@@ -1,7 +1,7 @@
 /** The host name, /etc/hosts and /etc/resolv.conf of a pod, following the kubelet's rules. Pure. */
 import { isIPv4 } from 'node:net'
 import type { Pod } from '../../../crds/core/index.ts'
-import { NAMES_ADDRESS } from '../../../crds/service-range.ts'
+import { DNS_ADDRESS } from '../../../crds/service-range.ts'
 import { trimEnd } from '../../../lib/trim.ts'
 import { CLUSTER_DOMAIN } from '../../names/records.ts'
 import type { ResolvConf } from '../../names/resolv-conf.ts'
@@ -70,7 +70,7 @@ function baseConfig(pod: Readonly<Pod>, machine: MachineDns): ResolvConf {
     return pod.spec.hostNetwork ? resolvConf : { ...resolvConf, nameservers: reachableNameservers(machine) }
   const domains = [`${pod.metadata.namespace}.svc.${CLUSTER_DOMAIN}`, `svc.${CLUSTER_DOMAIN}`, CLUSTER_DOMAIN]
   return {
-    nameservers: [NAMES_ADDRESS],
+    nameservers: [DNS_ADDRESS],
     searches: [...domains, ...resolvConf.searches],
     options: new Map([['ndots', '5']]),
   }
@@ -82,7 +82,7 @@ function baseConfig(pod: Readonly<Pod>, machine: MachineDns): ResolvConf {
  */
 function reachableNameservers({ resolvConf, resolvedUpstreams, hasClusterDns }: MachineDns): string[] {
   const isReachable = (server: string) => isIPv4(server) && !server.startsWith('127.') && server !== '0.0.0.0'
-  const substitutes = hasClusterDns ? [NAMES_ADDRESS] : resolvedUpstreams.filter(isReachable)
+  const substitutes = hasClusterDns ? [DNS_ADDRESS] : resolvedUpstreams.filter(isReachable)
   if (resolvConf.nameservers.length === 0) return substitutes
   return resolvConf.nameservers.flatMap((server) => (isReachable(server) ? [server] : substitutes))
 }

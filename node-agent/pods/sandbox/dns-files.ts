@@ -8,10 +8,10 @@ import { dirname, join } from 'node:path'
 import type { ContainerInspectInfo } from 'dockerode'
 import type { Logger } from 'pino'
 import type { Pod } from '../../../crds/core/index.ts'
-import { isFromFile, uidOf } from '../../bound-objects.ts'
+import { isStaticUid, uidOf } from '../../bound-objects.ts'
 import { formatResolvConf, parseResolvConf } from '../../names/resolv-conf.ts'
 import type { MachineNetwork } from '../../network/index.ts'
-import { LONE_NETWORK } from '../container-options.ts'
+import { DEFAULT_DOCKER_NETWORK } from '../container-options.ts'
 import type { Sandbox } from '../engine.ts'
 import { type DnsWarning, hostNetworkHosts, podHosts, podResolvConf } from './dns-config.ts'
 import type { DockerQueries } from './docker-queries.ts'
@@ -74,8 +74,8 @@ async function writeResolvConf(
 ): Promise<void> {
   // A pod on the host network can start before the machine has its range. Only static pods run in a fleet without one.
   const hasClusterDns = pod.spec.hostNetwork
-    ? !isFromFile(uidOf(pod)) || network.own() !== undefined || network.isAwaited()
-    : sandbox.HostConfig.NetworkMode !== LONE_NETWORK
+    ? !isStaticUid(uidOf(pod)) || network.own() !== undefined || network.isAwaited()
+    : sandbox.HostConfig.NetworkMode !== DEFAULT_DOCKER_NETWORK
   const { resolvConf, warnings } = podResolvConf(pod, {
     resolvConf: parseResolvConf(await readIfPresent('/etc/resolv.conf')),
     resolvedUpstreams: parseResolvConf(await readIfPresent(RESOLVED_UPSTREAMS)).nameservers,

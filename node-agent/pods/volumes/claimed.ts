@@ -3,14 +3,14 @@ import { realpath } from 'node:fs/promises'
 import { PersistentVolume, type PersistentVolumeClaim, type Pod } from '../../../crds/core/index.ts'
 import { Machine } from '../../../crds/machine.ts'
 import { isReachableFrom } from '../../../crds/volume-affinity.ts'
-import { directoryState, folderMachine } from '../../../crds/volume-folders.ts'
+import { directoryMachine, directoryState } from '../../../crds/volume-folders.ts'
 import { withDeadline } from '../../../lib/deadline.ts'
 import { createInformer } from '../../../lib/informer.ts'
 import { group } from '../../../lib/runnable.ts'
 import { uidOf } from '../../bound-objects.ts'
 import { ContainerError } from '../trouble.ts'
 import { createDirectories, type Directories, type DirectoriesOptions } from './directories.ts'
-import { statOf } from './host-path.ts'
+import { statIfExists } from './host-path.ts'
 import { hasMounted } from './mount-paths.ts'
 
 type Claim = Readonly<PersistentVolumeClaim>
@@ -83,10 +83,10 @@ async function pathOf(volume: Volume, isNew: boolean, directories: Directories, 
   if (hostPath || local) await checkAffinity(volume, options)
   if (hostPath) return directories.hostPathOf(volume, hostPath)
   if (local) {
-    if ((await statOf(local.path))?.isDirectory()) return realpath(local.path)
+    if ((await statIfExists(local.path))?.isDirectory()) return realpath(local.path)
     throw new Error(`${local.path} of volume ${name} is not a directory on this machine; mount the disk or restore it`)
   }
-  const machine = folderMachine(volume)
+  const machine = directoryMachine(volume)
   if (machine === undefined) throw new Error(`volume ${name} is of a type that is not supported`)
   if (machine !== options.machineName) throw new Error(`volume ${name} is on machine ${machine}`)
   return directories.pathOf(volume, isNew)

@@ -12,23 +12,23 @@ import { Machine } from '../../../crds/machine.ts'
 import {
   DIRECTORY_STATE,
   type DirectoryState,
+  directoryMachine,
   directoryState,
-  folderMachine,
   hasHeldData,
   isToBeRemoved,
 } from '../../../crds/volume-folders.ts'
-import { isApiError, unlessChanged } from '../../../lib/api-error.ts'
+import { isApiError, writeUnlessChanged } from '../../../lib/api-error.ts'
 import type { ApiClient } from '../../../lib/client.ts'
 import { aborted } from '../../../lib/clock.ts'
-import { inOrder } from '../../../lib/command.ts'
+import { createSerializer } from '../../../lib/command.ts'
 import { createController, DONE, type Reconcile } from '../../../lib/controller.ts'
 import { withDeadline } from '../../../lib/deadline.ts'
-import { syncFolder } from '../../../lib/durable-file.ts'
-import type { EventRecorder, Saying } from '../../../lib/events.ts'
+import { syncDirectory } from '../../../lib/durable-file.ts'
+import type { EventDetails, EventRecorder } from '../../../lib/events.ts'
 import type { Informer } from '../../../lib/informer.ts'
 import { group, type Runnable } from '../../../lib/runnable.ts'
 import { ContainerError } from '../trouble.ts'
-import { keepHostPath, statOf } from './host-path.ts'
+import { ensureHostPath, statIfExists } from './host-path.ts'
 
 type Volume = Readonly<PersistentVolume>
 
@@ -73,7 +73,7 @@ export function createDirectories(volumes: Informer<PersistentVolume>, options: 
       const onChange = (name: string) => {
         const volume = volumes.get(name)
         if (volume === undefined && existsSync(join(root, name))) sweeps.enqueue('all')
-        else if (volume && folderMachine(volume) === machineName) checks.enqueue(name)
+        else if (volume && directoryMachine(volume) === machineName) checks.enqueue(name)
       }
       const unsubscribe = volumes.subscribe(onChange)
       for (const { metadata } of volumes.list()) onChange(metadata.name)
@@ -82,7 +82,7 @@ export function createDirectories(volumes: Informer<PersistentVolume>, options: 
       unsubscribe()
     },
   }
-  const inTurn = inOrder()
+  const inTurn = createSerializer()
   return {
     ...group('volume directories', [checks, sweeps, following]),
     exist: () => existsSync(root),
@@ -90,7 +90,7 @@ export function createDirectories(volumes: Informer<PersistentVolume>, options: 
       const { name } = volume.metadata
       const path = join(root, name)
       if (isNew) await inTurn(() => create(root, name))
-      if (await statOf(path)) {
+      if (await statIfExists(path)) {
         // An existing directory is usable while the server is unreachable; `checkVolume` records it later.
         if (isNew) await record(volume, 'Created', options)
         return path
@@ -101,9 +101,9 @@ export function createDirectories(volumes: Informer<PersistentVolume>, options: 
     hostPathOf: async (volume, hostPath) => {
       const { path, type } = hostPath
       const used = join(usedOf(options), volume.metadata.uid ?? '')
-      if (type === '' && (await statOf(used)) && !(await statOf(path)))
+      if (type === '' && (await statIfExists(used)) && !(await statIfExists(path)))
         throw new ContainerError('FailedMount', missing(volume, path, machineName), () => existsSync(path))
-      await keepHostPath(hostPath)
+      await ensureHostPath(hostPath)
       await mkdir(usedOf(options), { recursive: true })
       await writeFile(used, '')
       return realpath(path)
@@ -120,13 +120,13 @@ function missing({ metadata }: Volume, path: string, machine: string): string {
 
 /** Writable for any container user; only root can enter the parent. It appears with its final mode or not at all. */
 async function create(root: string, name: string): Promise<void> {
-  if (await statOf(join(root, name))) return
+  if (await statIfExists(join(root, name))) return
   await mkdir(root, { recursive: true, mode: 0o700 })
   const draft = join(root, '.new')
   await mkdir(draft, { recursive: true })
   await chmod(draft, 0o777)
   await rename(draft, join(root, name))
-  await syncFolder(root)
+  await syncDirectory(root)
 }
 
 async function record(volume: Volume, state: DirectoryState, { client, signal }: DirectoriesOptions): Promise<void> {
@@ -152,23 +152,27 @@ function checkVolume(volumes: Informer<PersistentVolume>, options: DirectoriesOp
   const { client, machineName, events, log } = options
   return async ({ name }, { signal }) => {
     const volume = volumes.get(name)
-    if (volume === undefined || folderMachine(volume) !== machineName) return DONE
+    if (volume === undefined || directoryMachine(volume) !== machineName) return DONE
     const path = join(rootOf(options), name)
     if (isToBeRemoved(volume)) {
       await rm(path, { recursive: true, force: true })
       await rm(join(claimsOf(options), name), { force: true })
       await record(volume, 'Removed', options)
       const { uid = '' } = volume.metadata
-      await unlessChanged(() => client.delete(PersistentVolume, name, { uid, signal }))
+      await writeUnlessChanged(() => client.delete(PersistentVolume, name, { uid, signal }))
       log.info({ volume: name }, 'removed the directory of a released volume')
       return DONE
     }
-    if (await statOf(path)) {
+    if (await statIfExists(path)) {
       await record(volume, 'Created', options)
       await noteClaim(volume, options)
     } else if (hasHeldData(volume)) {
       await record(volume, 'Missing', options)
-      const event: Saying = { type: 'Warning', reason: 'DirectoryMissing', message: missing(volume, path, machineName) }
+      const event: EventDetails = {
+        type: 'Warning',
+        reason: 'DirectoryMissing',
+        message: missing(volume, path, machineName),
+      }
       events.record({ apiVersion: 'v1', kind: 'PersistentVolume', metadata: volume.metadata }, event)
     }
     return { requeueAfterMs: CHECK_MS }
@@ -179,7 +183,7 @@ function checkVolume(volumes: Informer<PersistentVolume>, options: DirectoriesOp
 function sweep(volumes: Informer<PersistentVolume>, options: DirectoriesOptions): Reconcile {
   const { client, machineName, events, log } = options
   const root = rootOf(options)
-  const namesIn = async (path: string) => ((await statOf(path)) ? readdir(path) : [])
+  const namesIn = async (path: string) => ((await statIfExists(path)) ? readdir(path) : [])
   return async (_, { signal }) => {
     const [used, stored] = [await namesIn(usedOf(options)), await namesIn(root)]
     const uids = new Set(volumes.list().map(({ metadata }) => metadata.uid))

@@ -1,6 +1,6 @@
 /** The files of a volume that is built from API objects: configMap, secret, downwardAPI, projected. */
 import type { NamedObjects } from '../environment.ts'
-import { fieldOf, type PodFacts, resourceOf } from '../own-facts.ts'
+import { type DownwardApiContext, resolveFieldRef, resolveResourceRef } from '../own-facts.ts'
 import { containersOf, type PodVolume } from '../plan.ts'
 import type { ProjectedFile, ProjectedFiles } from './projected-folder.ts'
 
@@ -11,13 +11,13 @@ type DownwardItems = NonNullable<PodVolume['downwardAPI']>['items']
 export type TokenProjection = NonNullable<Projection['serviceAccountToken']>
 
 export interface FileSources {
-  readonly facts: PodFacts
+  readonly facts: DownwardApiContext
   readonly objects: NamedObjects
   readonly token: (projection: TokenProjection) => Promise<string>
 }
 
 /** Rejects if a required object or key is missing. */
-export async function filesOf(volume: PodVolume, sources: FileSources): Promise<ProjectedFiles> {
+export async function buildVolumeFiles(volume: PodVolume, sources: FileSources): Promise<ProjectedFiles> {
   const { configMap, secret, downwardAPI, projected } = volume
   const files = new Map<string, ProjectedFile>()
   if (projected) for (const one of projected.sources ?? []) await project(one, projected.defaultMode, sources, files)
@@ -53,7 +53,7 @@ async function project(
     const object = objects.secret(secret.name)
     addItems({ ...secret, what: 'secret' }, object && bytesOf(object.data, 'base64'), mode, files)
   }
-  if (downwardAPI) addFacts(downwardAPI.items, facts, mode, files)
+  if (downwardAPI) addDownwardApiItems(downwardAPI.items, facts, mode, files)
   if (serviceAccountToken) {
     const content = Buffer.from(await token(serviceAccountToken))
     files.set(serviceAccountToken.path, { content, ...tokenAccess(facts.pod.spec, mode) })
@@ -61,7 +61,7 @@ async function project(
 }
 
 /** As in Kubernetes, a token is private to the pod's user or fsGroup if the pod has either. */
-function tokenAccess(spec: PodFacts['pod']['spec'], mode: number): Omit<ProjectedFile, 'content'> {
+function tokenAccess(spec: DownwardApiContext['pod']['spec'], mode: number): Omit<ProjectedFile, 'content'> {
   const { securityContext: { runAsUser, fsGroup } = {}, initContainers = [], containers } = spec
   const users = new Set([...initContainers, ...containers].map((one) => one.securityContext?.runAsUser ?? runAsUser))
   const [user] = users.size === 1 ? users : []
@@ -96,15 +96,20 @@ function addItems(
   }
 }
 
-function addFacts(items: DownwardItems, facts: PodFacts, mode: number, files: Map<string, ProjectedFile>): void {
+function addDownwardApiItems(
+  items: DownwardItems,
+  facts: DownwardApiContext,
+  mode: number,
+  files: Map<string, ProjectedFile>,
+): void {
   for (const { path, fieldRef, resourceFieldRef, mode: own = mode } of items ?? []) {
     const container = containersOf(facts.pod.spec).find(({ name }) => name === resourceFieldRef?.containerName)
     if (resourceFieldRef && container === undefined)
       throw new Error(`container ${resourceFieldRef.containerName ?? ''} not found`)
     const value =
       resourceFieldRef && container
-        ? resourceOf(facts, container, resourceFieldRef)
-        : fieldOf(facts, fieldRef?.fieldPath ?? '')
+        ? resolveResourceRef(facts, container, resourceFieldRef)
+        : resolveFieldRef(facts, fieldRef?.fieldPath ?? '')
     files.set(path, { content: Buffer.from(value), mode: own })
   }
 }

@@ -4,13 +4,13 @@ import { mkdir, open, stat } from 'node:fs/promises'
 
 type Test = 'isDirectory' | 'isFile' | 'isSocket' | 'isCharacterDevice' | 'isBlockDevice'
 
-interface PlaceType {
+interface HostPathType {
   readonly holds: Test
   readonly what: string
   readonly makes?: 'folder' | 'file'
 }
 
-const TYPES: Readonly<Record<string, PlaceType>> = {
+const TYPES: Readonly<Record<string, HostPathType>> = {
   DirectoryOrCreate: { holds: 'isDirectory', what: 'directory', makes: 'folder' },
   Directory: { holds: 'isDirectory', what: 'directory' },
   FileOrCreate: { holds: 'isFile', what: 'file', makes: 'file' },
@@ -21,11 +21,11 @@ const TYPES: Readonly<Record<string, PlaceType>> = {
 }
 
 /** Rejects if the path has another type, or is missing and may not be created. */
-export async function keepHostPath({ path, type }: { readonly path: string; readonly type: string }): Promise<void> {
+export async function ensureHostPath({ path, type }: { readonly path: string; readonly type: string }): Promise<void> {
   if (path.split('/').includes('..')) throw new Error(`hostPath ${path} must not contain '..'`)
   const wanted = type === '' ? undefined : TYPES[type]
   if (wanted === undefined && type !== '') throw new Error(`hostPath type ${type} is not supported`)
-  const found = await statOf(path)
+  const found = await statIfExists(path)
   if (found === undefined && (wanted === undefined || wanted.makes === 'folder'))
     await mkdir(path, { recursive: true, mode: 0o755 })
   else if (found === undefined && wanted?.makes === 'file') await (await open(path, 'a', 0o644)).close()
@@ -34,7 +34,7 @@ export async function keepHostPath({ path, type }: { readonly path: string; read
 }
 
 /** Undefined if the path does not exist. */
-export async function statOf(path: string): Promise<Stats | undefined> {
+export async function statIfExists(path: string): Promise<Stats | undefined> {
   return stat(path).catch((error: NodeJS.ErrnoException) => {
     if (error.code === 'ENOENT') return undefined
     throw error

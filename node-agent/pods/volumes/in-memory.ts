@@ -29,11 +29,11 @@ export function memoryMount(pod: Readonly<Pod>, volume: PodVolume, target: strin
 }
 
 /** The sandbox's mounts of all in-memory volumes. */
-export function heldBySandbox(pod: Readonly<Pod>): MountSettings[] {
-  return (pod.spec.volumes ?? []).filter(isInMemory).map((volume) => memoryMount(pod, volume, heldAt(volume)))
+export function sandboxMemoryMounts(pod: Readonly<Pod>): MountSettings[] {
+  return (pod.spec.volumes ?? []).filter(isInMemory).map((volume) => memoryMount(pod, volume, sandboxMountPath(volume)))
 }
 
-const heldAt = ({ name }: PodVolume) => `/volumes/${name}`
+const sandboxMountPath = ({ name }: PodVolume) => `/volumes/${name}`
 
 /** The volume's path in Docker's mount namespace. */
 export async function memoryPath({ docker }: Engine, pod: Readonly<Pod>, volume: PodVolume): Promise<string> {
@@ -45,7 +45,7 @@ const INSPECT_MS = 30_000
 
 const memoryName = ({ metadata }: Readonly<Pod>, { name }: PodVolume) => `flotilla_${metadata.uid ?? ''}_${name}`
 
-export async function removeMemory({ docker }: Engine, uid: string): Promise<void> {
+export async function removeMemoryVolumes({ docker }: Engine, uid: string): Promise<void> {
   const { Volumes } = await docker.listVolumes({ filters: JSON.stringify({ label: [`${LABEL.uid}=${uid}`] }) })
   for (const { Name } of Volumes ?? []) await docker.getVolume(Name).remove()
 }

@@ -6,7 +6,7 @@ import { rm } from 'node:fs/promises'
 import { isDeepStrictEqual } from 'node:util'
 import type { MountSettings } from 'dockerode'
 import type { Pod } from '../../../crds/core/index.ts'
-import { type InOrder, inOrder } from '../../../lib/command.ts'
+import { createSerializer, type Serializer } from '../../../lib/command.ts'
 import { uidOf } from '../../bound-objects.ts'
 import type { Engine } from '../engine.ts'
 import { ContainerError } from '../trouble.ts'
@@ -32,7 +32,7 @@ const isFinished = ({ status }: Readonly<Pod>) => status?.phase === 'Succeeded' 
 
 export function createVolumes(engine: Engine, dataDir: string, claimed: ClaimedVolumes): Volumes {
   const host = { engine, dataDir, claimed }
-  const inTurn = turnsByPod()
+  const inTurn = createPodQueues()
   const released = new Set<string>()
   let current: readonly Readonly<Pod>[] = []
   // A subPathExpr may depend on labels and annotations, so a change of them is worth a retry.
@@ -79,10 +79,10 @@ export function createVolumes(engine: Engine, dataDir: string, claimed: ClaimedV
 }
 
 /** Serializes the operations of each pod. */
-function turnsByPod() {
-  const turns = new Map<string, { readonly take: InOrder; waiting: number }>()
+function createPodQueues() {
+  const turns = new Map<string, { readonly take: Serializer; waiting: number }>()
   return async <T>(uid: string, work: () => Promise<T>): Promise<T> => {
-    const turn = turns.get(uid) ?? { take: inOrder(), waiting: 0 }
+    const turn = turns.get(uid) ?? { take: createSerializer(), waiting: 0 }
     turns.set(uid, turn)
     turn.waiting += 1
     try {

@@ -30,7 +30,7 @@ export interface ProjectedFile {
 /** Keyed by relative path. */
 export type ProjectedFiles = ReadonlyMap<string, ProjectedFile>
 
-interface FolderOptions {
+interface DirectoryOptions {
   /** May read every file, whatever its mode. */
   readonly group?: number | undefined
   /** Relative paths at which containers mount other volumes. */
@@ -38,16 +38,21 @@ interface FolderOptions {
 }
 
 const DATA = '..data'
-const GROUP_MAY_READ = 0o440
+const GROUP_READABLE = 0o440
 
 /** Writes no new version if the current one has these files. */
-export async function keepFolder(folder: string, files: ProjectedFiles, options: FolderOptions = {}): Promise<void> {
+export async function syncProjectedDirectory(
+  folder: string,
+  files: ProjectedFiles,
+  options: DirectoryOptions = {},
+): Promise<void> {
   const { group, mountPoints = [] } = options
   const wanted = normalized(files, group)
   await mkdir(folder, { recursive: true, mode: 0o755 })
   const current = await readlink(join(folder, DATA)).catch(() => undefined)
-  if (current === undefined || !(await holds(join(folder, current), wanted))) await replace(folder, wanted, group)
-  await keepNames({ folder, files: wanted, group, mountPoints }, '')
+  if (current === undefined || !(await hasExactFiles(join(folder, current), wanted)))
+    await replace(folder, wanted, group)
+  await syncLinks({ folder, files: wanted, group, mountPoints }, '')
 }
 
 /**
@@ -67,7 +72,7 @@ export async function copySubPath(
   return join(folder, subPath)
 }
 
-/** Docker cannot create a mount point inside a read-only mount. Call `keepFolder` afterward to restore the links around it. */
+/** Docker cannot create a mount point inside a read-only mount. Call `syncProjectedDirectory` afterward to restore the links around it. */
 export async function createMountPoint(folder: string, path: string, isDirectory: boolean): Promise<void> {
   if (path.startsWith('..')) throw new Error(`${JSON.stringify(path)} is reserved`)
   const parts = path.split('/')
@@ -87,7 +92,7 @@ function isWithin(path: string, directory: string): boolean {
 }
 
 function normalized(files: ProjectedFiles, group: number | undefined): ProjectedFiles {
-  const readable = group === undefined ? 0 : GROUP_MAY_READ
+  const readable = group === undefined ? 0 : GROUP_READABLE
   const entries = [...files].map(([path, file]) => {
     const clean = join(path)
     if (path.split('/').includes('..') || clean === '.' || clean.startsWith('..') || clean.startsWith('/'))
@@ -123,7 +128,7 @@ interface Layout {
 }
 
 /** Links the files below the relative path `directory`, and removes stale links and whatever a crash left behind. */
-async function keepNames(layout: Layout, directory: string): Promise<void> {
+async function syncLinks(layout: Layout, directory: string): Promise<void> {
   const { folder, files, group, mountPoints } = layout
   const here = join(folder, directory)
   const below = [...files.keys()].filter((path) => path !== directory && isWithin(path, directory))
@@ -136,7 +141,7 @@ async function keepNames(layout: Layout, directory: string): Promise<void> {
     if (entry.isSymbolicLink() && isWanted) continue
     if (!entry.isSymbolicLink() && mountPoints.some((point) => isWithin(point, path))) {
       const hidden = files.get(path)
-      if (entry.isDirectory()) await keepNames(layout, path)
+      if (entry.isDirectory()) await syncLinks(layout, path)
       // Containers without the nested mount read the mount point itself.
       else if (hidden && !(await hasFile(join(folder, path), hidden))) await write(join(folder, path), hidden, group)
       continue
@@ -147,7 +152,7 @@ async function keepNames(layout: Layout, directory: string): Promise<void> {
   for (const name of unlinked) await symlink(relative(here, join(folder, DATA, directory, name)), join(here, name))
 }
 
-async function holds(folder: string, files: ProjectedFiles): Promise<boolean> {
+async function hasExactFiles(folder: string, files: ProjectedFiles): Promise<boolean> {
   const there = await readdir(folder, { recursive: true }).catch(() => [])
   const isFile = async (path: string) => !(await lstat(join(folder, path))).isDirectory()
   let count = 0

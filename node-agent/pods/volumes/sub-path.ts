@@ -16,7 +16,7 @@ import {
   writeFile,
 } from 'node:fs/promises'
 import { join, relative } from 'node:path'
-import { must } from '../../../lib/command.ts'
+import { runOrThrow } from '../../../lib/command.ts'
 import { openEntry, openRoot, pathOf } from './handles.ts'
 import { runtimeDirectory } from './runtime-directory.ts'
 
@@ -106,7 +106,7 @@ export async function stageSubPath({ uid, name, volume, subPath, sandboxPid }: S
     if ((await source.stat()).isDirectory()) await mkdir(target)
     else await writeFile(target, '')
     const mount = ['mount', '--no-mtab', '--no-canonicalize', '--rbind', `/proc/${process.pid}/fd/${source.fd}`, target]
-    await must('nsenter', [`--mount=/proc/${shim}/ns/mnt`, '--', ...mount], MOUNT)
+    await runOrThrow('nsenter', [`--mount=/proc/${shim}/ns/mnt`, '--', ...mount], MOUNT)
     return target
   } finally {
     await source.close()
@@ -135,8 +135,8 @@ async function unstage(target: string): Promise<void> {
   await remove().catch(async (error: NodeJS.ErrnoException) => {
     if (error.code !== 'EBUSY') throw error
     // Otherwise the unmount would propagate to file systems that are mounted inside the volume itself.
-    await must('mount', ['--no-mtab', '--make-rprivate', target], MOUNT)
-    await must('umount', ['--no-mtab', '--lazy', target], MOUNT)
+    await runOrThrow('mount', ['--no-mtab', '--make-rprivate', target], MOUNT)
+    await runOrThrow('umount', ['--no-mtab', '--lazy', target], MOUNT)
     await remove()
   })
 }

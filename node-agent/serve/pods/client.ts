@@ -7,18 +7,18 @@ import {
   type Channel,
   CLOSE_NORMAL,
   EXEC_PROTOCOL,
-  endWhenSilent,
   frame,
   offeredProtocols,
   openWebSocket,
   send,
+  startKeepalive,
   unframe,
 } from '../channels.ts'
 import { refuseUpgrade } from '../reply.ts'
 import { acceptSpdy, type SpdyStream } from '../spdy/connection.ts'
 import { parseSize, type WindowSize } from '../terminal.ts'
 
-export interface Wanted {
+export interface RequestedStreams {
   readonly stdin: boolean
   readonly stdout: boolean
   /** Always false with a TTY, which merges stderr into stdout. */
@@ -44,14 +44,14 @@ const WEBSOCKET_PROTOCOLS = [EXEC_PROTOCOL, 'v4.channel.k8s.io']
 const SPDY_PROTOCOL = 'v4.channel.k8s.io'
 const STREAMS_WITHIN_MS = 30_000
 /** Clients normally disconnect on their own once they have read everything. */
-const GOODBYE_MS = 5_000
+const CLOSE_TIMEOUT_MS = 5_000
 
 /** Returns undefined if the client was rejected or disconnected during setup. */
 export async function acceptClient(
   request: IncomingMessage,
   socket: Duplex,
   head: Buffer,
-  wanted: Wanted,
+  wanted: RequestedStreams,
 ): Promise<CommandClient | undefined> {
   if (request.headers.upgrade?.toLowerCase() === 'websocket') {
     const protocol = WEBSOCKET_PROTOCOLS.find((one) => offeredProtocols(request).includes(one))
@@ -76,7 +76,7 @@ export function switchToSpdy({ headers }: IncomingMessage, socket: Duplex, head:
 }
 
 /** Remembers the latest size, which may arrive before the listener is registered. */
-function sizes() {
+function trackTerminalSize() {
   let last: WindowSize | undefined
   let tell = (_size: WindowSize): void => {}
   return {
@@ -91,10 +91,10 @@ function sizes() {
   }
 }
 
-function overWebSocket(socket: WebSocket, wanted: Wanted): CommandClient {
-  const { take, onResize } = sizes()
+function overWebSocket(socket: WebSocket, wanted: RequestedStreams): CommandClient {
+  const { take, onResize } = trackTerminalSize()
   const left = new AbortController()
-  const stopPings = endWhenSilent(socket)
+  const stopPings = startKeepalive(socket)
   const stdin = wanted.stdin ? new Readable({ read: () => socket.resume() }) : undefined
   socket.on('error', () => socket.terminate())
   const gone = new Promise<void>((resolve) => {
@@ -132,7 +132,7 @@ function overWebSocket(socket: WebSocket, wanted: Wanted): CommandClient {
 }
 
 /** Returns undefined if the client did not open all streams. */
-async function overSpdy(socket: Duplex, wanted: Wanted): Promise<CommandClient | undefined> {
+async function overSpdy(socket: Duplex, wanted: RequestedStreams): Promise<CommandClient | undefined> {
   const names = ['error', ...(['stdin', 'stdout', 'stderr'] as const).filter((one) => wanted[one])]
   if (wanted.tty) names.push('resize')
   const streams = new Map<string, SpdyStream>()
@@ -153,7 +153,7 @@ async function overSpdy(socket: Duplex, wanted: Wanted): Promise<CommandClient |
     socket.destroy()
     return undefined
   }
-  const { take, onResize } = sizes()
+  const { take, onResize } = trackTerminalSize()
   streams.get('resize')?.on('data', take)
   const stdin = streams.get('stdin')
   return {
@@ -166,7 +166,7 @@ async function overSpdy(socket: Duplex, wanted: Wanted): Promise<CommandClient |
       stdin?.resume()
       for (const name of ['stdout', 'stderr']) streams.get(name)?.end()
       streams.get('error')?.end(status)
-      const late = setTimeout(() => socket.destroy(), GOODBYE_MS)
+      const late = setTimeout(() => socket.destroy(), CLOSE_TIMEOUT_MS)
       await gone
       clearTimeout(late)
     },

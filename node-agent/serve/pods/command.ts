@@ -6,14 +6,14 @@ import type Dockerode from 'dockerode'
 import { sleep, systemClock } from '../../../lib/clock.ts'
 import { exitStatus } from '../channels.ts'
 import type { WindowSize } from '../terminal.ts'
-import type { CommandClient, Wanted } from './client.ts'
-import { outputFrames } from './output-frames.ts'
+import type { CommandClient, RequestedStreams } from './client.ts'
+import { createDemultiplexer } from './output-frames.ts'
 
 export type ContainerConfig = Pick<Dockerode.ContainerInspectInfo['Config'], 'Tty' | 'StdinOnce'>
 
 /** Docker intercepts its detach keys, by default the shell's Ctrl-P. This sequence is unlikely to be typed. */
 const DETACH_KEYS = 'ctrl-@,ctrl-^,ctrl-@,ctrl-^'
-const LOOK_MS = 50
+const POLL_MS = 50
 /** A resize fails until the terminal has been created. */
 const SIZE_TRIES = 20
 
@@ -21,7 +21,7 @@ const SIZE_TRIES = 20
 export async function execIn(
   container: Dockerode.Container,
   command: readonly string[],
-  { stdin, tty }: Wanted,
+  { stdin, tty }: RequestedStreams,
   client: CommandClient,
 ): Promise<Buffer> {
   const exec = await container.exec({
@@ -45,7 +45,7 @@ export async function execIn(
 export async function attachTo(
   container: Dockerode.Container,
   { Tty: hasTerminal, StdinOnce: endsWithInput }: ContainerConfig,
-  { stdin }: Wanted,
+  { stdin }: RequestedStreams,
   client: CommandClient,
 ): Promise<Buffer> {
   const options = { stream: true, stdin, stdout: true, stderr: true, hijack: true, detachKeys: DETACH_KEYS }
@@ -64,7 +64,7 @@ async function join(stream: Duplex, client: CommandClient, isRaw: boolean, end =
   // The stream may close before stdin ends.
   stream.on('error', () => undefined)
   stdin?.on('error', () => undefined).pipe(stream, { end })
-  const framed = outputFrames()
+  const framed = createDemultiplexer()
   try {
     for await (const chunk of stream) {
       const pieces = isRaw ? [{ isError: false, bytes: chunk as Buffer }] : framed(chunk as Buffer)
@@ -84,7 +84,7 @@ async function join(stream: Duplex, client: CommandClient, isRaw: boolean, end =
 async function exitCodeOf(exec: Dockerode.Exec, left: AbortSignal): Promise<number> {
   let seen = await exec.inspect()
   while (seen.Running && !left.aborted) {
-    await sleep(systemClock, LOOK_MS, left)
+    await sleep(systemClock, POLL_MS, left)
     seen = await exec.inspect()
   }
   return seen.ExitCode ?? 0
@@ -100,7 +100,7 @@ async function resize(
       await what.resize({ h: rows, w: columns })
       return
     } catch {
-      await sleep(systemClock, LOOK_MS, left)
+      await sleep(systemClock, POLL_MS, left)
     }
   }
 }

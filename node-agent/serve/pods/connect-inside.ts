@@ -5,7 +5,7 @@
 import { spawn } from 'node:child_process'
 import type { Socket } from 'node:net'
 
-export interface Inside {
+export interface PodDialer {
   /** Rejects if nothing listens on the port. */
   connect(port: number): Promise<Socket>
   close(): void
@@ -29,13 +29,13 @@ process.on('message', ({ id, port }) => dial(id, port, ['127.0.0.1', '::1']))
 process.on('disconnect', () => process.exit())
 `
 
-interface Answer {
+interface ConnectResult {
   readonly id: number
   readonly reason?: string
 }
 
 /** `pid` is any process of the pod. */
-export function connectInside(pid: number): Inside {
+export function createPodDialer(pid: number): PodDialer {
   let connector: Connector | undefined
   let idle: NodeJS.Timeout | undefined
   const close = (): void => {
@@ -60,7 +60,7 @@ interface Connector {
   close(): void
 }
 
-type Take = (answer: Omit<Answer, 'id'>, socket?: Socket) => void
+type ResultHandler = (answer: Omit<ConnectResult, 'id'>, socket?: Socket) => void
 
 function startConnector(pid: number): Connector {
   const argv = [`--net=/proc/${pid}/ns/net`, '--', process.execPath, '--eval', CONNECTOR]
@@ -68,9 +68,9 @@ function startConnector(pid: number): Connector {
     env: { PATH: process.env.PATH },
     stdio: ['ignore', 'ignore', 'ignore', 'ipc'],
   })
-  const asked = new Map<number, Take>()
+  const asked = new Map<number, ResultHandler>()
   let last = 0
-  child.on('message', ({ id, ...answer }: Answer, socket?: unknown) => {
+  child.on('message', ({ id, ...answer }: ConnectResult, socket?: unknown) => {
     const take = asked.get(id)
     if (take) take(answer, socket as Socket | undefined)
     else (socket as Socket | undefined)?.destroy()

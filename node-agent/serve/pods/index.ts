@@ -6,9 +6,9 @@ import { isTrue } from '../../../lib/query.ts'
 import { isRefusal, LABEL, openEngine } from '../../pods/engine.ts'
 import { failureStatus } from '../channels.ts'
 import { refuseUpgrade, sendStatus } from '../reply.ts'
-import { acceptClient, type Wanted } from './client.ts'
+import { acceptClient, type RequestedStreams } from './client.ts'
 import { attachTo, type ContainerConfig, execIn } from './command.ts'
-import { connectInside } from './connect-inside.ts'
+import { createPodDialer } from './connect-inside.ts'
 import { loadImages } from './images.ts'
 import { parseLog, sendLog } from './log.ts'
 import { forwardPorts } from './port-forward.ts'
@@ -23,10 +23,10 @@ export interface Containers {
 }
 
 /** Docker is not contacted before the first request. */
-export function containersOf(socketPath: string | undefined): Containers {
+export function createContainerRoutes(socketPath: string | undefined): Containers {
   const find = async (id: string): Promise<Found | undefined> => {
     const container = (await openEngine(socketPath)).docker.getContainer(id)
-    const { Config, State } = await container.inspect().catch(absent)
+    const { Config, State } = await container.inspect().catch(ignoreNotFound)
     return Config?.Labels?.[LABEL.uid] ? { container, config: Config, pid: State?.Running ? State.Pid : 0 } : undefined
   }
   return {
@@ -76,7 +76,7 @@ interface Found {
   readonly pid: number
 }
 
-function absent(error: Error & { statusCode?: number }): Partial<Dockerode.ContainerInspectInfo> {
+function ignoreNotFound(error: Error & { statusCode?: number }): Partial<Dockerode.ContainerInspectInfo> {
   if (error.statusCode === 404) return {}
   throw new Error(`failed to inspect the container in Docker: ${error.message}`, { cause: error })
 }
@@ -92,7 +92,7 @@ async function forwardInto(
   socket: Duplex,
   head: Buffer,
 ): Promise<void> {
-  const inside = connectInside(pid)
+  const inside = createPodDialer(pid)
   try {
     await forwardPorts(request, socket, head, inside.connect, searchParams)
   } finally {
@@ -110,7 +110,7 @@ async function runIn(
 ): Promise<void> {
   const isOn = (name: string): boolean => isTrue(searchParams.get(name))
   const tty = isOn('tty')
-  const wanted: Wanted = { stdin: isOn('stdin'), stdout: isOn('stdout'), stderr: isOn('stderr') && !tty, tty }
+  const wanted: RequestedStreams = { stdin: isOn('stdin'), stdout: isOn('stdout'), stderr: isOn('stderr') && !tty, tty }
   if (!wanted.stdin && !wanted.stdout && !wanted.stderr)
     return refuseUpgrade(socket, 400, 'you must specify at least 1 of stdin, stdout, stderr')
   if (command?.length === 0) return refuseUpgrade(socket, 400, 'you must specify a command')

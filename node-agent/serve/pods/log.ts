@@ -4,7 +4,7 @@ import type { ServerResponse } from 'node:http'
 import type { Readable } from 'node:stream'
 import type Dockerode from 'dockerode'
 import { isTrue } from '../../../lib/query.ts'
-import { outputFrames } from './output-frames.ts'
+import { createDemultiplexer } from './output-frames.ts'
 
 export interface LogRequest {
   readonly follow: boolean
@@ -53,7 +53,7 @@ export async function sendLog(
   signal: AbortSignal,
 ): Promise<void> {
   const log = await openLog(container, request, signal)
-  const framed = outputFrames()
+  const framed = createDemultiplexer()
   let left = request.limitBytes
   response.writeHead(200, { 'content-type': 'text/plain' })
   response.flushHeaders()

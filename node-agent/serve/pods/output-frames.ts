@@ -1,6 +1,6 @@
 /** Demultiplexes Docker's output stream, in which each frame has a header with its stream and length. */
 
-export interface Piece {
+export interface OutputChunk {
   readonly isError: boolean
   readonly bytes: Buffer
 }
@@ -9,12 +9,12 @@ const HEAD_BYTES = 8
 const STDERR = 2
 
 /** Accepts chunks split at any point and returns their payloads. Buffers at most a partial header. */
-export function outputFrames(): (chunk: Buffer) => readonly Piece[] {
+export function createDemultiplexer(): (chunk: Buffer) => readonly OutputChunk[] {
   let head = Buffer.alloc(0)
   let left = 0
   let isError = false
   return (chunk) => {
-    const pieces: Piece[] = []
+    const pieces: OutputChunk[] = []
     let at = 0
     while (at < chunk.length) {
       if (left === 0) {

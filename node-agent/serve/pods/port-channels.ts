@@ -5,7 +5,7 @@
 import type { Socket } from 'node:net'
 import { Readable } from 'node:stream'
 import type { WebSocket } from 'ws'
-import { CLOSE_NORMAL, endWhenSilent, frame, send, unframe } from '../channels.ts'
+import { CLOSE_NORMAL, frame, send, startKeepalive, unframe } from '../channels.ts'
 
 export const PORT_CHANNELS = 'v4.channel.k8s.io'
 
@@ -33,7 +33,7 @@ export async function forwardChannels(
   ports: readonly number[],
   connect: (port: number) => Promise<Socket>,
 ): Promise<void> {
-  const stopPings = endWhenSilent(socket)
+  const stopPings = startKeepalive(socket)
   const inputs = ports.map(() => new Readable({ read: () => socket.resume() }))
   socket.on('error', () => socket.terminate())
   socket.on('message', (message: Buffer) => {

@@ -24,9 +24,9 @@ import type { JournalOptions, LogLine } from '../driver.ts'
 
 const MAX_BYTES = 4 * 1024 * 1024
 const MAX_MARKS = 8192
-const LOOK_MS = 200
+const MARK_INTERVAL_MS = 200
 /** Prefix of the lines that the driver writes. */
-const OWN = '\x1e'
+const DRIVER_LINE_PREFIX = '\x1e'
 
 interface CapturedLogs {
   openOutput(unit: string): number
@@ -63,10 +63,10 @@ export function captureLogs(logDir: string, units: readonly string[], maxBytes =
   for (const unit of units) logOf(unit)
   const looking = setInterval(() => {
     for (const log of logs.values()) log.look()
-  }, LOOK_MS)
+  }, MARK_INTERVAL_MS)
   return {
     openOutput: (unit) => openSync(logOf(unit).path, 'a', 0o640),
-    note: (unit, message) => appendFileSync(logOf(unit).path, `${OWN}${message}\n`, { mode: 0o640 }),
+    note: (unit, message) => appendFileSync(logOf(unit).path, `${DRIVER_LINE_PREFIX}${message}\n`, { mode: 0o640 }),
     read: (unit, identifier, options) => readLog(logOf(unit), identifier, options),
     remove(unit) {
       logOf(unit).remove()
@@ -109,14 +109,14 @@ function unitLog(path: string, maxBytes: number) {
       previous,
       current: path,
     }),
-    timeOf: (position: number) => marks[firstBehind(marks, position)]?.atUs ?? Date.now() * 1000,
+    timeOf: (position: number) => marks[firstMarkAfter(marks, position)]?.atUs ?? Date.now() * 1000,
     remove() {
       for (const file of [path, previous, marksPath]) rmSync(file, { force: true })
     },
   }
 }
 
-function firstBehind(marks: readonly Mark[], position: number): number {
+function firstMarkAfter(marks: readonly Mark[], position: number): number {
   let low = 0
   let high = marks.length
   while (low < high) {
@@ -163,12 +163,12 @@ async function* readLog(
 ): AsyncGenerator<LogLine> {
   log.look()
   for await (const { text, start, end } of readLines(log.segments, options)) {
-    const isOwn = text.startsWith(OWN)
+    const isOwn = text.startsWith(DRIVER_LINE_PREFIX)
     log.look()
     yield {
       cursor: String(end),
       timestampUs: log.timeOf(start),
-      message: isOwn ? text.slice(OWN.length) : text,
+      message: isOwn ? text.slice(DRIVER_LINE_PREFIX.length) : text,
       identifier: isOwn ? 'flotilla' : identifier,
     }
   }

@@ -35,7 +35,7 @@ export function childLauncher({ openOutput, signal }: ChildLauncherOptions): Lau
     },
     adopt({ pid, startTicks }, invocation) {
       const known = pid > 0 ? readProcess(pid) : undefined
-      const found = known?.startTicks === startTicks ? known : findCarrier(invocation)
+      const found = known?.startTicks === startTicks ? known : findByInvocation(invocation)
       return (
         found && { pid: found.pid, startTicks: found.startTicks, exited: watch(found.pid, found.startTicks, signal) }
       )
@@ -54,7 +54,7 @@ export function childLauncher({ openOutput, signal }: ChildLauncherOptions): Lau
 function spawnChild(request: LaunchRequest, output: number, signal: AbortSignal): Promise<RunningProcess> {
   const { uid, gid, workingDirectory: cwd, limits, discardsOutput } = request
   const path = executable(request.path)
-  checkFolder(cwd)
+  checkWorkingDirectory(cwd)
   const [program, args] =
     limits.length > 0 ? [prlimit(), [...limits, '--', path, ...request.args]] : [path, [...request.args]]
   return new Promise((resolve, reject) => {
@@ -104,7 +104,7 @@ function executable(path: string): string {
   throw new LaunchError(EXEC, describe(path, failure))
 }
 
-function checkFolder(path: string): void {
+function checkWorkingDirectory(path: string): void {
   try {
     if (!statSync(path).isDirectory()) throw new Error('Not a directory')
   } catch (error) {
@@ -150,7 +150,7 @@ function watch(pid: number, startTicks: number, signal: AbortSignal): Promise<Ex
   })
 }
 
-const SHARED_MS = 2
+const SCAN_BATCH_MS = 2
 
 interface ProcessStat {
   readonly pid: number
@@ -176,7 +176,7 @@ export function readProcess(pid: number): ProcessStat | undefined {
   }
 }
 
-interface Scanned extends ProcessStat {
+interface ScannedProcess extends ProcessStat {
   readonly invocation: string
 }
 
@@ -193,16 +193,16 @@ interface ProcessTable {
  * because many services may stop at once.
  */
 function processTable(): ProcessTable {
-  let next: Promise<readonly Scanned[]> | undefined
-  const look = async (): Promise<readonly Scanned[]> => {
-    await delay(SHARED_MS)
+  let next: Promise<readonly ScannedProcess[]> | undefined
+  const look = async (): Promise<readonly ScannedProcess[]> => {
+    await delay(SCAN_BATCH_MS)
     next = undefined
     return scan()
   }
   return {
     async membersOf(invocation, leaderPid) {
       next ??= look()
-      const belongs = (found: Scanned) =>
+      const belongs = (found: ScannedProcess) =>
         found.invocation === invocation || (leaderPid > 0 && found.session === leaderPid)
       return (await next).filter(belongs).map(({ pid }) => pid)
     },
@@ -210,13 +210,13 @@ function processTable(): ProcessTable {
 }
 
 /** Finds a process with this invocation ID, preferring the session leader. */
-function findCarrier(invocation: string): ProcessStat | undefined {
+function findByInvocation(invocation: string): ProcessStat | undefined {
   const carriers = scan().filter((found) => found.invocation === invocation)
   return carriers.find(({ pid, session }) => pid === session) ?? carriers[0]
 }
 
-function scan(): Scanned[] {
-  const found: Scanned[] = []
+function scan(): ScannedProcess[] {
+  const found: ScannedProcess[] = []
   for (const entry of readdirSync('/proc')) {
     const stat = /^\d+$/.test(entry) ? readProcess(Number(entry)) : undefined
     if (stat) found.push({ ...stat, invocation: invocationOf(stat.pid) })

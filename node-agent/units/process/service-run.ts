@@ -9,14 +9,14 @@ import { type Command, expandVariables } from './command-line.ts'
 import { LaunchError, type Launcher, type RunningProcess } from './launcher.ts'
 import type { ServiceSpec } from './service-spec.ts'
 import {
+  classifyExit,
   contains,
   describeExit,
-  type Ending,
   type Exit,
-  judge,
+  type RunOutcome,
   type ServiceState,
+  SUCCESS_OUTCOME,
   statusOf,
-  WELL,
 } from './service-state.ts'
 
 export interface RunContext {
@@ -39,17 +39,17 @@ export interface Resumed {
   readonly main?: RunningProcess
 }
 
-export async function runService(run: RunContext, resumed?: Resumed): Promise<Ending> {
-  const { main, ending } = resumed ? { main: resumed.main, ending: WELL } : await startUp(run)
+export async function runService(run: RunContext, resumed?: Resumed): Promise<RunOutcome> {
+  const { main, ending } = resumed ? { main: resumed.main, ending: SUCCESS_OUTCOME } : await startUp(run)
   if (main) run.show({ mainPID: main.pid, mainStartTicks: main.startTicks })
   const started = ending.result === 'success' && !run.halt.aborted
-  const ended = started ? await stayUp(run, main) : ending
-  return bringDown(run, main, ended, started && ended.result === 'success')
+  const ended = started ? await waitWhileActive(run, main) : ending
+  return shutDown(run, main, ended, started && ended.result === 'success')
 }
 
-async function startUp(run: RunContext): Promise<{ readonly main?: RunningProcess; readonly ending: Ending }> {
+async function startUp(run: RunContext): Promise<{ readonly main?: RunningProcess; readonly ending: RunOutcome }> {
   const { spec } = run
-  const before = await inTurn(run, spec.startPre, { activeState: 'activating', subState: 'start-pre' })
+  const before = await runInSequence(run, spec.startPre, { activeState: 'activating', subState: 'start-pre' })
   if (before.result !== 'success' || run.halt.aborted) return { ending: before }
   if (spec.type === 'oneshot') return { ending: await runOneshot(run) }
   const [command] = spec.start
@@ -61,28 +61,33 @@ async function startUp(run: RunContext): Promise<{ readonly main?: RunningProces
   return { main, ending: await startPost(run) }
 }
 
-async function runOneshot(run: RunContext): Promise<Ending> {
-  const ending = await inTurn(run, run.spec.start, { activeState: 'activating', subState: 'start' }, { isMain: true })
+async function runOneshot(run: RunContext): Promise<RunOutcome> {
+  const ending = await runInSequence(
+    run,
+    run.spec.start,
+    { activeState: 'activating', subState: 'start' },
+    { isMain: true },
+  )
   return ending.result === 'success' && !run.halt.aborted ? startPost(run) : ending
 }
 
-function startPost(run: RunContext): Promise<Ending> {
-  return inTurn(run, run.spec.startPost, { activeState: 'activating', subState: 'start-post' })
+function startPost(run: RunContext): Promise<RunOutcome> {
+  return runInSequence(run, run.spec.startPost, { activeState: 'activating', subState: 'start-post' })
 }
 
 /** Waits until the main process exits or, with RemainAfterExit=, until a stop is requested. */
-async function stayUp(run: RunContext, main: RunningProcess | undefined): Promise<Ending> {
+async function waitWhileActive(run: RunContext, main: RunningProcess | undefined): Promise<RunOutcome> {
   const { spec, halt } = run
-  let ending = WELL
+  let ending = SUCCESS_OUTCOME
   if (main) {
     if (spec.type !== 'oneshot') enterActive(run, 'running')
     const exit = await Promise.race([main.exited, aborted(halt)])
-    if (exit === undefined) return WELL
-    ending = endingOf(spec, exit, { isDaemon: true })
+    if (exit === undefined) return SUCCESS_OUTCOME
+    ending = outcomeOfExit(spec, exit, { isDaemon: true })
     const remains = ending.result === 'success' && spec.remainAfterExit
     run.show({ ...(remains ? {} : STOPPING), mainPID: 0, mainStartTicks: 0, exitStatus: statusOf(exit) })
     if (!remains) return ending
-  } else if (!spec.remainAfterExit) return WELL
+  } else if (!spec.remainAfterExit) return SUCCESS_OUTCOME
   enterActive(run, 'exited')
   await aborted(halt)
   return ending
@@ -93,77 +98,77 @@ function enterActive(run: RunContext, subState: string): void {
 }
 
 /** ExecStop= runs only if the service started and has not failed. ExecStopPost= always runs. */
-async function bringDown(
+async function shutDown(
   run: RunContext,
   main: RunningProcess | undefined,
-  ended: Ending,
+  ended: RunOutcome,
   wasWell: boolean,
-): Promise<Ending> {
+): Promise<RunOutcome> {
   const { spec, environment } = run
   const withMain = new Map(environment).set('MAINPID', main ? String(main.pid) : '')
   const patient = { ...run, halt: new AbortController().signal }
   let ending = ended
   if (wasWell) {
-    const told = await inTurn(
+    const told = await runInSequence(
       { ...patient, environment: withMain },
       spec.stop,
       { activeState: 'deactivating', subState: 'stop' },
       { isStop: true },
     )
-    ending = worse(ending, told)
+    ending = firstFailure(ending, told)
   }
-  ending = worse(ending, await endProcesses(patient, main))
+  ending = firstFailure(ending, await stopProcesses(patient, main))
   const about = new Map(environment).set('SERVICE_RESULT', ending.result).set('EXIT_STATUS', String(ending.exitStatus))
-  const after = await inTurn(
+  const after = await runInSequence(
     { ...patient, environment: about },
     spec.stopPost,
     { activeState: 'deactivating', subState: 'stop-post' },
     { isStop: true },
   )
-  return worse(ending, after)
+  return firstFailure(ending, after)
 }
 
-async function endProcesses(run: RunContext, main: RunningProcess | undefined): Promise<Ending> {
+async function stopProcesses(run: RunContext, main: RunningProcess | undefined): Promise<RunOutcome> {
   const killed = await terminate({ ...run, main })
   const exit = main && (await Promise.race([main.exited, delay(0)]))
   if (killed === 'timeout')
     return { result: 'timeout', exitStatus: exit ? statusOf(exit) : 0, detail: 'did not stop in time and was killed' }
   // The exit status of an adopted process is unknown, which is not a failure after a requested stop.
-  return exit && !exit.isUnknown ? endingOf(run.spec, exit, { isDaemon: true }) : WELL
+  return exit && !exit.isUnknown ? outcomeOfExit(run.spec, exit, { isDaemon: true }) : SUCCESS_OUTCOME
 }
 
 /** Runs the reload commands without changing the service's state. */
-export function reloadService(run: RunContext, commands: readonly Command[], mainPID: number): Promise<Ending> {
+export function reloadService(run: RunContext, commands: readonly Command[], mainPID: number): Promise<RunOutcome> {
   const environment = new Map(run.environment).set('MAINPID', String(mainPID))
   const phase: Phase = { activeState: 'active', subState: 'reload' }
-  return inTurn({ ...run, environment, show: () => undefined }, commands, phase)
+  return runInSequence({ ...run, environment, show: () => undefined }, commands, phase)
 }
 
-interface TurnOptions {
+interface CommandOptions {
   readonly isMain?: boolean
   readonly isStop?: boolean
 }
 
-async function inTurn(
+async function runInSequence(
   run: RunContext,
   commands: readonly Command[],
   phase: Phase,
-  options: TurnOptions = {},
-): Promise<Ending> {
+  options: CommandOptions = {},
+): Promise<RunOutcome> {
   for (const command of commands) {
     run.show(phase)
-    const ending = await runToEnd(run, command, options)
-    if (run.halt.aborted) return WELL
+    const ending = await runToCompletion(run, command, options)
+    if (run.halt.aborted) return SUCCESS_OUTCOME
     if (ending.result !== 'success' && !command.ignoreFailure) return ending
   }
-  return WELL
+  return SUCCESS_OUTCOME
 }
 
-async function runToEnd(
+async function runToCompletion(
   run: RunContext,
   command: Command,
-  { isMain = false, isStop = false }: TurnOptions,
-): Promise<Ending> {
+  { isMain = false, isStop = false }: CommandOptions,
+): Promise<RunOutcome> {
   const { spec } = run
   const started = await launch(run, command)
   if ('result' in started) return started
@@ -175,16 +180,16 @@ async function runToEnd(
     : never(waiting.signal)
   const outcome = await Promise.race([started.exited, late, aborted(run.halt)])
   waiting.abort()
-  if (outcome === undefined) return WELL
+  if (outcome === undefined) return SUCCESS_OUTCOME
   if (outcome === 'timeout') {
     run.launcher.signal(started.pid, 'SIGKILL')
     return { result: 'timeout', exitStatus: 0, detail: `${command.path} took longer than ${timeoutMs} ms` }
   }
   if (isMain) run.show({ mainPID: 0, mainStartTicks: 0, exitStatus: statusOf(outcome) })
-  return endingOf(spec, outcome, { isDaemon: false, command: command.path })
+  return outcomeOfExit(spec, outcome, { isDaemon: false, command: command.path })
 }
 
-async function launch(run: RunContext, command: Command): Promise<RunningProcess | Ending> {
+async function launch(run: RunContext, command: Command): Promise<RunningProcess | RunOutcome> {
   const { spec, account, environment } = run
   try {
     return await run.launcher.launch({
@@ -213,12 +218,12 @@ function workingDirectory({ spec, account }: RunContext): string {
   return optional && !existsSync(path) ? '/' : path
 }
 
-function endingOf(
+function outcomeOfExit(
   spec: ServiceSpec,
   exit: Exit,
   { isDaemon, command }: { isDaemon: boolean; command?: string },
-): Ending {
-  const result = judge(exit, spec.success, isDaemon)
+): RunOutcome {
+  const result = classifyExit(exit, spec.success, isDaemon)
   const detail = result === 'success' ? '' : `${command ?? 'main process'} exited, ${describeExit(exit)}`
   const ending = { result, exitStatus: statusOf(exit), detail }
   if (contains(spec.preventRestart, exit)) return { ...ending, forcedRestart: false }
@@ -226,8 +231,8 @@ function endingOf(
 }
 
 /** The first failure determines the result. */
-function worse(first: Ending, second: Ending): Ending {
-  return first.result === 'success' && (second.result !== 'success' || first === WELL) ? second : first
+function firstFailure(first: RunOutcome, second: RunOutcome): RunOutcome {
+  return first.result === 'success' && (second.result !== 'success' || first === SUCCESS_OUTCOME) ? second : first
 }
 
 function aborted(signal: AbortSignal): Promise<undefined> {
@@ -270,11 +275,11 @@ async function terminate(options: TerminationOptions): Promise<'ended' | 'timeou
   if ((await all()).length === 0) return 'ended'
   show({ activeState: 'deactivating', subState: 'stop-sigterm' })
   const awaited = spec.killMode === 'mixed' ? mainOnly : all
-  const areGone = await endWith(options, spec.killSignal, awaited, spec.stopTimeoutMs)
+  const areGone = await signalUntilGone(options, spec.killSignal, awaited, spec.stopTimeoutMs)
   if (areGone && spec.killMode !== 'mixed') return 'ended'
   if (!areGone && !spec.sendSigkill) return 'timeout'
   if (!areGone) show({ subState: 'stop-sigkill' })
-  await endWith(options, 'SIGKILL', all, KILL_WAIT_MS)
+  await signalUntilGone(options, 'SIGKILL', all, KILL_WAIT_MS)
   return areGone ? 'ended' : 'timeout'
 }
 
@@ -284,7 +289,7 @@ async function watchedProcesses({ spec, launcher, invocation, main }: Terminatio
 }
 
 /** Signals each process once, including those that appear meanwhile. Returns whether all exited in time. */
-async function endWith(
+async function signalUntilGone(
   { launcher, main }: TerminationOptions,
   signal: NodeJS.Signals,
   remaining: () => Promise<readonly number[]>,

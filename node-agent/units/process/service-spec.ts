@@ -93,12 +93,12 @@ export function parseService(file: UnitTexts, expand: Expand): ServiceSpec {
     discardsOutput: discards(read.optional('StandardOutput', String), read.optional('StandardError', String)),
     limits: read.limits(),
   }
-  checkWhole(spec)
+  validateService(spec)
   return spec
 }
 
 /** Uses systemd's messages, so that all drivers report the same error. */
-function checkWhole({ type, start, stop, restart, limits, ...spec }: ServiceSpec): void {
+function validateService({ type, start, stop, restart, limits, ...spec }: ServiceSpec): void {
   if (start.length === 0 && stop.length === 0) {
     throw new BadSettingError('Service has no ExecStart=, ExecStop=, or SuccessAction=. Refusing.')
   }
@@ -127,18 +127,18 @@ function reader(file: UnitSections, expand: Expand) {
     file.last('Service', key) ?? (key.startsWith('StartLimit') ? file.last('Unit', key) : undefined)
   const optional = <T>(key: string, parse: (value: string) => T): T | undefined => {
     const value = last(key)
-    return value === undefined ? undefined : about(key, () => parse(expand(value)))
+    return value === undefined ? undefined : withOptionName(key, () => parse(expand(value)))
   }
-  const all = (key: string) => file.all('Service', key).map((value) => about(key, () => expand(value)))
+  const all = (key: string) => file.all('Service', key).map((value) => withOptionName(key, () => expand(value)))
   const span = (key: string) => optional(key, timeSpan)
   const wordsOf = (key: string) =>
-    all(key).flatMap((value) => about(key, () => splitWords(value).map(({ text }) => text)))
+    all(key).flatMap((value) => withOptionName(key, () => splitWords(value).map(({ text }) => text)))
   return {
     optional,
     all,
     span,
     words: wordsOf,
-    exits: (key: string) => about(key, () => parseExitSet(wordsOf(key))),
+    exits: (key: string) => withOptionName(key, () => parseExitSet(wordsOf(key))),
     /** A timeout of 0 means none. TimeoutSec= sets both timeouts. */
     timeout: (key: string) => {
       const spanMs = span(key) ?? span('TimeoutSec')
@@ -148,21 +148,24 @@ function reader(file: UnitSections, expand: Expand) {
     flag: (key: string, fallback: boolean) => optional(key, parseBoolean) ?? fallback,
     choice: <T extends string>(key: string, choices: readonly T[]) => optional(key, (value) => oneOf(choices, value)),
     commands: (key: string) =>
-      file.all('Service', key).flatMap((value) => about(key, () => parseCommands(value, expand))),
+      file.all('Service', key).flatMap((value) => withOptionName(key, () => parseCommands(value, expand))),
     assignments: (key: string) =>
       new Map(
         file
           .all('Service', key)
-          .flatMap((value) => about(key, () => splitWords(value).map(({ text }) => assignment(expand(text))))),
+          .flatMap((value) => withOptionName(key, () => splitWords(value).map(({ text }) => assignment(expand(text))))),
       ),
     limits: () =>
       file.entries
         .filter(({ section, key }) => section === 'Service' && key.startsWith('Limit'))
-        .map(({ key, value }) => `--${key.slice('Limit'.length).toLowerCase()}=${about(key, () => parseLimit(value))}`),
+        .map(
+          ({ key, value }) =>
+            `--${key.slice('Limit'.length).toLowerCase()}=${withOptionName(key, () => parseLimit(value))}`,
+        ),
   }
 }
 
-function about<T>(key: string, work: () => T): T {
+function withOptionName<T>(key: string, work: () => T): T {
   try {
     return work()
   } catch (error) {

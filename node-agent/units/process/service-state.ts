@@ -30,7 +30,7 @@ export const NEVER_STARTED: ServiceState = {
   detail: '',
 }
 
-export interface Ending {
+export interface RunOutcome {
   readonly result: Result
   readonly exitStatus: number
   readonly detail: string
@@ -38,7 +38,7 @@ export interface Ending {
   readonly forcedRestart?: boolean
 }
 
-export const WELL: Ending = { result: 'success', exitStatus: 0, detail: '' }
+export const SUCCESS_OUTCOME: RunOutcome = { result: 'success', exitStatus: 0, detail: '' }
 
 export interface Exit {
   readonly code: number | null
@@ -97,7 +97,7 @@ export function contains({ codes, signals }: ExitSet, { code, signal }: Exit): b
 }
 
 /** `isDaemon`: the usual termination signals are a clean exit for a daemon, whereas a command must return 0. */
-export function judge(exit: Exit, success: ExitSet, isDaemon: boolean): Result {
+export function classifyExit(exit: Exit, success: ExitSet, isDaemon: boolean): Result {
   if (exit.isUnknown) return 'exit-code'
   if (exit.code === 0 || contains(success, exit)) return 'success'
   if (exit.signal === null) return 'exit-code'

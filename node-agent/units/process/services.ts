@@ -9,13 +9,13 @@ import {
   type JournalOptions,
   type LogLine,
   type Outcome,
+  type UnitAccess,
   type UnitDriver,
   type UnitFile,
-  type UnitReach,
 } from '../driver.ts'
-import { entryJson } from '../journal-entry.ts'
+import { formatJournalEntry } from '../journal-entry.ts'
 import { describeResult, NO_FACTS, type ObservedUnit, type Rest } from '../observed-unit.ts'
-import { badDropIn, inOrder, type UnitDirectory } from '../unit-directory.ts'
+import { type UnitDirectory, validateDropIns, withSortedDropIns } from '../unit-directory.ts'
 import { isUnitName, splitUnitName } from '../unit-name.ts'
 import { type Host, specifierExpander } from './command-line.ts'
 import type { Launcher } from './launcher.ts'
@@ -52,10 +52,10 @@ interface ServiceBackend {
 export async function superviseServices(backend: ServiceBackend): Promise<UnitDriver> {
   const contents = new Map(await backend.files.read())
   const hints = hintListeners()
-  const supervisors = supervisorsOf(backend, contents, hints.tell)
+  const supervisors = createSupervisors(backend, contents, hints.tell)
   const remove = (names: readonly string[]) => removeServices(backend, contents, supervisors, names, hints.tell)
   const perform = (names: readonly string[], act: (supervisor: Supervisor) => void) =>
-    names.map((name) => carryOut(name, contents, supervisors, act))
+    names.map((name) => applyToService(name, contents, supervisors, act))
   return {
     kind: backend.kind,
     unsupported: unsupportedOption,
@@ -73,7 +73,7 @@ export async function superviseServices(backend: ServiceBackend): Promise<UnitDr
     changes: (signal) => coalesce(hints.listen, signal),
     explain: async (name) => explain(name, contents, supervisors),
     journal: (name, options) => backend.logs.read(name, identifierOf(name, contents, supervisors), options),
-    ...serviceReach(
+    ...createServiceAccess(
       backend,
       (name) => supervisors.existing(name),
       (name) => identifierOf(name, contents, supervisors),
@@ -86,9 +86,13 @@ export async function superviseServices(backend: ServiceBackend): Promise<UnitDr
   }
 }
 
-type Supervisors = ReturnType<typeof supervisorsOf>
+type Supervisors = ReturnType<typeof createSupervisors>
 
-function supervisorsOf(backend: ServiceBackend, contents: ReadonlyMap<string, UnitFile>, tell: (name: string) => void) {
+function createSupervisors(
+  backend: ServiceBackend,
+  contents: ReadonlyMap<string, UnitFile>,
+  tell: (name: string) => void,
+) {
   const { host, launcher, log, logs, records } = backend
   const supervisors = new Map<string, Supervisor>()
   const load = (unit: string): ServiceSpec =>
@@ -134,21 +138,21 @@ async function installServices(
 ): Promise<readonly Outcome[]> {
   const outcomes = files.map((file): Outcome => {
     const refused = isUnitName(file.name)
-      ? (badDropIn(file) ?? unsupportedOption(file) ?? badReplacement(file, contents, host))
+      ? (validateDropIns(file) ?? unsupportedOption(file) ?? validateReplacement(file, contents, host))
       : `'${file.name}' is not a unit name`
     return refused === undefined ? { name: file.name } : { name: file.name, refused }
   })
   const accepted = files.filter((_, index) => outcomes[index]?.refused === undefined)
   await store.write(accepted)
   for (const file of accepted) {
-    contents.set(file.name, inOrder(file))
+    contents.set(file.name, withSortedDropIns(file))
     tell(file.name)
   }
   return outcomes
 }
 
 /** An invalid first file is installed and fails to start, but an invalid update must not replace an installed file. */
-function badReplacement(file: UnitFile, contents: ReadonlyMap<string, UnitFile>, host: Host): string | undefined {
+function validateReplacement(file: UnitFile, contents: ReadonlyMap<string, UnitFile>, host: Host): string | undefined {
   const { name } = file
   if (!contents.has(name)) return undefined
   try {
@@ -163,7 +167,7 @@ function badSetting(name: string, { message }: Error): string {
   return `Unit ${name} has a bad unit file setting. ${message}`
 }
 
-function carryOut(
+function applyToService(
   name: string,
   contents: ReadonlyMap<string, UnitFile>,
   supervisors: Supervisors,
@@ -238,12 +242,13 @@ function observe(name: string, contents: ReadonlyMap<string, UnitFile>, supervis
     restarts,
     activeEnterTimestampUs,
     exitStatus,
-    ...(loadState === 'loaded' && activeState === 'inactive' && { rest: restOf(invocation, supervisors.load(name)) }),
+    ...(loadState === 'loaded' &&
+      activeState === 'inactive' && { rest: inactiveCause(invocation, supervisors.load(name)) }),
   }
 }
 
 /** Only a service with RemainAfterExit= can be reported as stopped; any other is reported by how its process ended. */
-function restOf(invocation: string, { type, remainAfterExit }: ServiceSpec): Rest {
+function inactiveCause(invocation: string, { type, remainAfterExit }: ServiceSpec): Rest {
   if (invocation === '' || remainAfterExit) return { how: 'stopped' }
   return { how: type === 'oneshot' ? 'done' : 'exited' }
 }
@@ -281,11 +286,11 @@ interface Services {
   readonly logs: { read(unit: string, identifier: string, options: JournalOptions): AsyncIterable<LogLine> }
 }
 
-function serviceReach(
+function createServiceAccess(
   { launcher, logs }: Services,
   supervisorOf: (name: string) => Pick<Supervisor, 'state' | 'reload'> | undefined,
   identifierOf: (name: string) => string,
-): UnitReach {
+): UnitAccess {
   return {
     async signal(name, signal, who) {
       const { mainPID = 0, invocation = '' } = supervisorOf(name)?.state() ?? {}
@@ -312,12 +317,12 @@ function serviceReach(
 }
 
 async function* asJournal(lines: AsyncIterable<LogLine>): AsyncGenerator<Uint8Array> {
-  for await (const line of lines) yield Buffer.from(`${entryJson(line)}\n`)
+  for await (const line of lines) yield Buffer.from(`${formatJournalEntry(line)}\n`)
 }
 
-const WHY = 'needs systemd, which does not run on this machine'
+const REQUIRES_SYSTEMD = 'needs systemd, which does not run on this machine'
 
-const HONOURED: Readonly<Record<string, ReadonlySet<string>>> = {
+const SUPPORTED_OPTIONS: Readonly<Record<string, ReadonlySet<string>>> = {
   Unit: words('StartLimitIntervalSec StartLimitInterval StartLimitBurst'),
   Service: words(`Type ExecStart ExecStartPre ExecStartPost ExecReload ExecStop ExecStopPost RemainAfterExit
     Environment EnvironmentFile PassEnvironment UnsetEnvironment WorkingDirectory User Group UMask
@@ -329,7 +334,7 @@ const HONOURED: Readonly<Record<string, ReadonlySet<string>>> = {
 }
 
 /** Safe to ignore: descriptions have no effect, and every unit is started explicitly, so ordering has none either. */
-const HARMLESS: Readonly<Record<string, ReadonlySet<string>>> = {
+const IGNORED_OPTIONS: Readonly<Record<string, ReadonlySet<string>>> = {
   Unit: words(`Description Documentation After Before Wants DefaultDependencies IgnoreOnIsolate CollectMode SourcePath
     StopWhenUnneeded RefuseManualStart RefuseManualStop AllowIsolate`),
   Service: words('GuessMainPID SyslogFacility SyslogLevel SyslogLevelPrefix LogRateLimitIntervalSec LogRateLimitBurst'),
@@ -350,9 +355,9 @@ const VALUES: Readonly<Record<string, ReadonlySet<string>>> = {
  */
 export function unsupportedOption(file: UnitFile): string | undefined {
   const { type } = splitUnitName(file.name)
-  if (type !== 'service') return `a ${type} unit ${WHY}`
+  if (type !== 'service') return `a ${type} unit ${REQUIRES_SYSTEMD}`
   try {
-    for (const entry of parseUnit(file).entries) if (!isSupported(entry)) return sentence(entry)
+    for (const entry of parseUnit(file).entries) if (!isSupported(entry)) return unsupportedMessage(entry)
   } catch (error) {
     if (!(error instanceof UnitFileError)) throw error
   }
@@ -361,15 +366,15 @@ export function unsupportedOption(file: UnitFile): string | undefined {
 
 function isSupported({ section, key, value }: UnitEntry): boolean {
   if (section === 'Install' || section.startsWith('X-') || key.startsWith('X-')) return true
-  if (HARMLESS[section]?.has(key)) return true
+  if (IGNORED_OPTIONS[section]?.has(key)) return true
   const isOff = value === '' || /^(?:no|false|off|n|f)$/i.test(value)
-  if (!HONOURED[section]?.has(key)) return isOff
+  if (!SUPPORTED_OPTIONS[section]?.has(key)) return isOff
   return value === '' || VALUES[key] === undefined || VALUES[key].has(value)
 }
 
-function sentence({ section, key, value }: UnitEntry): string {
-  if (!HONOURED[section] && !HARMLESS[section]) return `[${section}] ${WHY}`
-  return VALUES[key] ? `${key}=${value} ${WHY}` : `${key}= ${WHY}`
+function unsupportedMessage({ section, key, value }: UnitEntry): string {
+  if (!SUPPORTED_OPTIONS[section] && !IGNORED_OPTIONS[section]) return `[${section}] ${REQUIRES_SYSTEMD}`
+  return VALUES[key] ? `${key}=${value} ${REQUIRES_SYSTEMD}` : `${key}= ${REQUIRES_SYSTEMD}`
 }
 
 function words(text: string): ReadonlySet<string> {

@@ -10,11 +10,15 @@ import type { Host } from './command-line.ts'
 import { LaunchError, type Launcher } from './launcher.ts'
 import { type Resumed, type RunContext, reloadService, runService } from './service-run.ts'
 import type { RestartPolicy, ServiceSpec } from './service-spec.ts'
-import { type Ending, NEVER_STARTED, type ServiceState } from './service-state.ts'
+import { NEVER_STARTED, type RunOutcome, type ServiceState } from './service-state.ts'
 
 /** No process runs in these states, so an explicit start takes effect immediately. */
-const AT_REST: ReadonlySet<string> = new Set(['dead', 'failed', 'auto-restart'])
-const HIT_LIMIT: Ending = { result: 'start-limit-hit', exitStatus: 0, detail: 'Start request repeated too quickly.' }
+const IDLE_SUB_STATES: ReadonlySet<string> = new Set(['dead', 'failed', 'auto-restart'])
+const START_LIMIT_HIT: RunOutcome = {
+  result: 'start-limit-hit',
+  exitStatus: 0,
+  detail: 'Start request repeated too quickly.',
+}
 
 interface SupervisorOptions {
   readonly unit: string
@@ -61,12 +65,12 @@ export function createSupervisor(options: SupervisorOptions, earlier: ServiceSta
     if (loop === undefined) loop = keepRunning()
     else runs.halt()
   }
-  const resumed = resumption(earlier, options.launcher)
+  const resumed = resumeRun(earlier, options.launcher)
   if (resumed) loop = keepRunning(resumed)
   return {
     state: record.state,
     start() {
-      if (runs.isHalted() || AT_REST.has(record.state().subState)) runAgain()
+      if (runs.isHalted() || IDLE_SUB_STATES.has(record.state().subState)) runAgain()
     },
     stop() {
       wanted = false
@@ -91,7 +95,7 @@ function serviceRecord({ unit, save, note, launcher, nowUs }: SupervisorOptions,
   let detached = false
   return {
     // After detaching, the processes and the record may belong to another agent.
-    launcher: onlyWhile(() => !detached, launcher),
+    launcher: guardLauncher(() => !detached, launcher),
     state: () => state,
     show(change: Partial<ServiceState>) {
       if (detached) return
@@ -113,7 +117,7 @@ function serviceRuns({ load, unit, host }: SupervisorOptions, { state, show, not
   const limit = startLimit()
   let halting = new AbortController()
   let current: RunContext | undefined
-  const run = async (spec: ServiceSpec, resumed?: Resumed): Promise<Ending> => {
+  const run = async (spec: ServiceSpec, resumed?: Resumed): Promise<RunOutcome> => {
     const invocation = resumed ? state().invocation : randomBytes(16).toString('hex')
     if (!resumed) {
       show({ ...NEVER_STARTED, restarts: state().restarts, invocation, activeState: 'activating', subState: 'start' })
@@ -125,12 +129,12 @@ function serviceRuns({ load, unit, host }: SupervisorOptions, { state, show, not
     return runService(context, resumed)
   }
   /** Returns the outcome, or undefined if the service should restart. */
-  const runOnce = async (resumed?: Resumed): Promise<Ending | undefined> => {
+  const runOnce = async (resumed?: Resumed): Promise<RunOutcome | undefined> => {
     const spec = load()
-    if (!resumed && !limit.take(spec.startLimit)) return { ...HIT_LIMIT, exitStatus: state().exitStatus }
+    if (!resumed && !limit.take(spec.startLimit)) return { ...START_LIMIT_HIT, exitStatus: state().exitStatus }
     const ending = await run(spec, resumed).catch(failureOf)
     note(ending.detail)
-    if (halting.signal.aborted || !shallRestart(spec.restart, ending)) return ending
+    if (halting.signal.aborted || !shouldRestart(spec.restart, ending)) return ending
     show({ ...stateAfter(ending), activeState: 'activating', subState: 'auto-restart' })
     await delay(spec.restartMs, undefined, { signal: halting.signal }).catch(() => undefined)
     if (halting.signal.aborted) return { ...ending, result: 'success' }
@@ -159,14 +163,14 @@ function serviceRuns({ load, unit, host }: SupervisorOptions, { state, show, not
   }
 }
 
-function stateAfter({ result, detail, exitStatus }: Ending): Partial<ServiceState> {
+function stateAfter({ result, detail, exitStatus }: RunOutcome): Partial<ServiceState> {
   const subState = result === 'success' ? 'dead' : 'failed'
   const activeState = result === 'success' ? 'inactive' : 'failed'
   return { activeState, subState, result, detail, exitStatus, mainPID: 0, mainStartTicks: 0, activeEnterTimestampUs: 0 }
 }
 
 /** Resumes a previous agent's run, with its main process or with an unknown exit status. */
-function resumption(earlier: ServiceState, launcher: Launcher): Resumed | undefined {
+function resumeRun(earlier: ServiceState, launcher: Launcher): Resumed | undefined {
   const { activeState, subState, invocation, mainPID, mainStartTicks } = earlier
   if (activeState === 'inactive' || activeState === 'failed') return undefined
   if (subState === 'exited') return {}
@@ -176,7 +180,7 @@ function resumption(earlier: ServiceState, launcher: Launcher): Resumed | undefi
   }
 }
 
-function onlyWhile(holds: () => boolean, launcher: Launcher): Launcher {
+function guardLauncher(holds: () => boolean, launcher: Launcher): Launcher {
   return {
     launch: (request) =>
       holds() ? launcher.launch(request) : Promise.reject(new LaunchError(0, 'the driver was closed')),
@@ -188,13 +192,13 @@ function onlyWhile(holds: () => boolean, launcher: Launcher): Launcher {
   }
 }
 
-function failureOf(error: unknown): Ending {
+function failureOf(error: unknown): RunOutcome {
   const status = error instanceof LaunchError ? error.status : 0
   return { result: status > 0 ? 'exit-code' : 'resources', exitStatus: status, detail: (error as Error).message }
 }
 
 /** Evaluates Restart= as systemd does. */
-export function shallRestart(policy: RestartPolicy, { result, forcedRestart }: Ending): boolean {
+export function shouldRestart(policy: RestartPolicy, { result, forcedRestart }: RunOutcome): boolean {
   if (forcedRestart !== undefined) return forcedRestart
   switch (policy) {
     case 'no':

@@ -31,7 +31,7 @@ const MATCHES = [
 ]
 
 /** Errors that mean systemd did not respond, as opposed to rejecting the call. */
-const NOT_ANSWERED = new Set(
+const NO_REPLY_ERRORS = new Set(
   ['NoReply', 'Disconnected', 'ServiceUnknown', 'NameHasNoOwner', 'Timeout', 'TimedOut', 'LimitsExceeded'].map(
     (name) => `org.freedesktop.DBus.Error.${name}`,
   ),
@@ -117,7 +117,7 @@ function unitOfSignal({ member, path, body }: BusSignal): string | undefined {
 function systemdCalls(connection: () => BusConnection, defaultTimeoutMs: number) {
   const call = async (request: Omit<BusCall, 'destination'>) => {
     const timeoutMs = request.timeoutMs ?? defaultTimeoutMs
-    const body = await answered(connection().call({ ...request, destination: NAME, timeoutMs }))
+    const body = await translateNoReply(connection().call({ ...request, destination: NAME, timeoutMs }))
     return body.map(plainValue)
   }
   const property = async (path: string, interfaceName: string, name: string) => {
@@ -189,9 +189,11 @@ function keepConnected(options: LinkOptions) {
 
 async function subscribe(connection: BusConnection, withMatches: boolean): Promise<void> {
   if (withMatches) await Promise.all(MATCHES.map((rule) => connection.addMatch(rule)))
-  await answered(connection.call({ destination: NAME, ...MANAGER, member: 'Subscribe' })).catch((error: unknown) => {
-    if (!(error instanceof BusRefusedError) || !error.errorName.endsWith('.AlreadySubscribed')) throw error
-  })
+  await translateNoReply(connection.call({ destination: NAME, ...MANAGER, member: 'Subscribe' })).catch(
+    (error: unknown) => {
+      if (!(error instanceof BusRefusedError) || !error.errorName.endsWith('.AlreadySubscribed')) throw error
+    },
+  )
 }
 
 /** Retries until `withinMs` elapses or `signal` aborts, then throws the last error. */
@@ -209,17 +211,17 @@ async function retry<T>(work: () => Promise<T>, withinMs: number, signal: AbortS
   }
 }
 
-async function answered<T>(reply: Promise<T>): Promise<T> {
+async function translateNoReply<T>(reply: Promise<T>): Promise<T> {
   try {
     return await reply
   } catch (error) {
-    if (!(error instanceof BusRefusedError) || !NOT_ANSWERED.has(error.errorName)) throw error
+    if (!(error instanceof BusRefusedError) || !NO_REPLY_ERRORS.has(error.errorName)) throw error
     throw new DriverUnavailableError(`systemd did not answer: ${error.message}`, { cause: error })
   }
 }
 
 /** Returns the message of an error reply. Other errors, such as an unreachable systemd, are thrown. */
-export async function refusal(reply: Promise<unknown>): Promise<string | undefined> {
+export async function catchRefusal(reply: Promise<unknown>): Promise<string | undefined> {
   try {
     await reply
     return undefined

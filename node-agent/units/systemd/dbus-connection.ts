@@ -74,14 +74,14 @@ interface Pending {
 export async function connectBus(options: BusConnectOptions): Promise<BusConnection> {
   const wire = createConnection({ busAddress: `unix:socket=${encodePath(options.socketPath)}` })
   const calls = callTable(wire, options.timeoutMs)
-  const closed = watchEnd(wire, calls.rejectAll)
+  const closed = watchClose(wire, calls.rejectAll)
   wire.on('message', (message: dbus.Message) => {
     if (message.type === dbus.MessageType.SIGNAL) options.onSignal(signalOf(message))
     else calls.settle(message)
   })
   try {
     if (options.isBus) await calls.call({ ...DBUS, member: 'Hello' })
-    else await greet(wire, closed, calls.call, options.timeoutMs)
+    else await pingUntilReady(wire, closed, calls.call, options.timeoutMs)
   } catch (error) {
     wire.stream.destroy()
     throw error
@@ -107,7 +107,7 @@ function signalOf(message: dbus.Message): BusSignal {
   return { path: message.path, interface: message.interface, member: message.member, body: message.body ?? [] }
 }
 
-function watchEnd(wire: Connection, rejectAll: (error: Error) => void): Promise<Error> {
+function watchClose(wire: Connection, rejectAll: (error: Error) => void): Promise<Error> {
   return new Promise((resolve) => {
     const end = (cause?: Error) => {
       const error = new DriverUnavailableError(
@@ -127,14 +127,14 @@ function watchEnd(wire: Connection, rejectAll: (error: Error) => void): Promise<
  * systemd's private socket does not process a message that arrives together with the end of the handshake until more
  * data follows, so this pings until it responds.
  */
-async function greet(
+async function pingUntilReady(
   wire: Connection,
   closed: Promise<Error>,
   call: BusConnection['call'],
   timeoutMs: number,
 ): Promise<void> {
   const endsAt = performance.now() + timeoutMs
-  await handshaken(wire, closed, timeoutMs)
+  await waitForHandshake(wire, closed, timeoutMs)
   for (;;) {
     try {
       await call({ ...PEER, member: 'Ping', timeoutMs: PING_MS })
@@ -146,7 +146,7 @@ async function greet(
   }
 }
 
-function handshaken(wire: Connection, closed: Promise<Error>, timeoutMs: number): Promise<void> {
+function waitForHandshake(wire: Connection, closed: Promise<Error>, timeoutMs: number): Promise<void> {
   return new Promise((resolve, reject) => {
     const timer = setTimeout(() => reject(new DriverUnavailableError(`no handshake in ${timeoutMs} ms`)), timeoutMs)
     wire.once('connect', () => {

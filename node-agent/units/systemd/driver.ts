@@ -3,33 +3,33 @@ import { readdir, readFile } from 'node:fs/promises'
 import { constants } from 'node:os'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
-import { isMachineItself } from '../../../crds/unit-name.ts'
+import { isEssentialHostUnit } from '../../../crds/unit-name.ts'
 import { parseUnitFile } from '../../../crds/unit-syntax.ts'
 import { openCgroups } from '../../load/cgroups.ts'
 import { coalesce } from '../changes.ts'
-import type { FenceTimes, Outcome, UnitDriver, UnitFile, UnitReach } from '../driver.ts'
+import type { FenceTimes, Outcome, UnitAccess, UnitDriver, UnitFile } from '../driver.ts'
 import { LIMITS_DROP_IN } from '../render.ts'
-import { badDropIn, openUnitDirectory, type UnitDirectory } from '../unit-directory.ts'
+import { openUnitDirectory, type UnitDirectory, validateDropIns } from '../unit-directory.ts'
 import { isConcreteUnitName, isUnitName } from '../unit-name.ts'
-import { type BusAddress, openSystemdBus, pathOfUnit, refusal, type SystemdBus } from './bus.ts'
+import { type BusAddress, catchRefusal, openSystemdBus, pathOfUnit, type SystemdBus } from './bus.ts'
 import { BusRefusedError } from './dbus-connection.ts'
 import { systemdFence } from './fence.ts'
 import { installFiles, removeFiles } from './files.ts'
 import {
   inStages,
-  letForget,
   reloadUnit,
   restartUnit,
   STOP_DEADLINE_MS,
   startUnit,
   stopCompletely,
   stopUnit,
+  unrefUnit,
 } from './jobs.ts'
 import { readJournal, streamJournal } from './journal.ts'
 import { listeningSockets } from './listening.ts'
-import { explainUnit, unitObserver } from './observe.ts'
-import { foldersOf, runsForMachine } from './takeover.ts'
-import { ignoredByUnits, sweepCandidates, verifier } from './verify.ts'
+import { createUnitObserver, explainUnit } from './observe.ts'
+import { isMachineOwned, readUnitSearchPath } from './takeover.ts'
+import { findIgnoredSettings, removeStaleCandidates, verifier } from './verify.ts'
 
 interface SystemdDriverOptions {
   readonly kind: 'system' | 'user'
@@ -48,12 +48,12 @@ interface SystemdDriverOptions {
 export async function openSystemdDriver(options: SystemdDriverOptions): Promise<UnitDriver> {
   const { kind, log, connectTimeoutMs = 5000, stopDeadlineMs = STOP_DEADLINE_MS } = options
   const dir = await openUnitDirectory(options.unitDir)
-  await sweepCandidates(options.unitDir)
+  await removeStaleCandidates(options.unitDir)
   const bus = await openSystemdBus({ address: options.address ?? defaultAddress(kind), log, connectTimeoutMs })
   const controllers = await availableControllers(bus, kind)
-  const observer = unitObserver(bus)
+  const observer = createUnitObserver(bus)
   const isSpared = async (name: string) =>
-    isMachineItself(name) && runsForMachine(name, { bus, dir, folders: await foldersOf(bus) })
+    isEssentialHostUnit(name) && isMachineOwned(name, { bus, dir, folders: await readUnitSearchPath(bus) })
   const remove = (names: readonly string[]) =>
     removeUnits(bus, dir, names, stopDeadlineMs).finally(() => observer.forget(names))
   const install = (files: readonly UnitFile[]) =>
@@ -64,10 +64,10 @@ export async function openSystemdDriver(options: SystemdDriverOptions): Promise<
     kind,
     install,
     remove,
-    start: (names) => inOrder(names, (name) => startUnit(bus, name, log)),
-    stop: (names) => each(names, async (name) => (await isSpared(name)) || stopUnit(bus, name)),
+    start: (names) => applyInStages(names, (name) => startUnit(bus, name, log)),
+    stop: (names) => applyToEach(names, async (name) => (await isSpared(name)) || stopUnit(bus, name)),
     restart: (names) =>
-      inOrder(names, async (name) => ((await isSpared(name)) ? refuse(name) : restartUnit(bus, name, log))),
+      applyInStages(names, async (name) => ((await isSpared(name)) ? refuse(name) : restartUnit(bus, name, log))),
     observe: observer.observe,
     usage: await unitUsage(bus, dir),
     listening: await listening(bus),
@@ -76,13 +76,13 @@ export async function openSystemdDriver(options: SystemdDriverOptions): Promise<
     explain: (name) => explainUnit(bus, name, kind === 'user' ? 'USER_UNIT' : 'UNIT'),
     journal: (name, options) => readJournal([`${kind === 'user' ? '--user-unit' : '--unit'}=${name}`], options),
     ...(kind === 'system' && { fence: (times: FenceTimes) => systemdFence(bus, times) }),
-    ...systemdReach(bus, kind),
+    ...createSystemdAccess(bus, kind),
     ignored: (files) =>
-      ignoredByUnits(
-        files.filter((file) => isUnitName(file.name) && badDropIn(file) === undefined),
+      findIgnoredSettings(
+        files.filter((file) => isUnitName(file.name) && validateDropIns(file) === undefined),
         { kind, scratchDir: options.unitDir },
       ),
-    unsupported: (file) => notFromFile(file.name) ?? unenforceable(file, controllers),
+    unsupported: (file) => unsupportedUnitType(file.name) ?? unenforceableLimit(file, controllers),
     async close({ stopUnits = false } = {}) {
       if (stopUnits) await remove([...(await dir.read()).keys()])
       await bus.close()
@@ -115,18 +115,25 @@ async function listening(bus: SystemdBus): Promise<NonNullable<UnitDriver['liste
   return (signal) => listeningSockets(own, signal)
 }
 
-async function each(names: readonly string[], act: (name: string) => Promise<unknown>): Promise<readonly Outcome[]> {
+async function applyToEach(
+  names: readonly string[],
+  act: (name: string) => Promise<unknown>,
+): Promise<readonly Outcome[]> {
   return Promise.all(
     names.map(async (name) => {
-      const refused = isUnitName(name) ? await refusal(act(name)) : `'${name}' is not a unit name`
+      const refused = isUnitName(name) ? await catchRefusal(act(name)) : `'${name}' is not a unit name`
       return refused === undefined ? { name } : { name, refused }
     }),
   )
 }
 
-async function inOrder(names: readonly string[], act: (name: string) => Promise<unknown>): Promise<readonly Outcome[]> {
+async function applyInStages(
+  names: readonly string[],
+  act: (name: string) => Promise<unknown>,
+): Promise<readonly Outcome[]> {
   const outcomes = new Map<string, Outcome>()
-  for (const stage of inStages(names)) for (const outcome of await each(stage, act)) outcomes.set(outcome.name, outcome)
+  for (const stage of inStages(names))
+    for (const outcome of await applyToEach(stage, act)) outcomes.set(outcome.name, outcome)
   return names.map((name) => outcomes.get(name) ?? { name })
 }
 
@@ -144,10 +151,10 @@ async function removeUnits(
   const installed = await dir.read()
   const ours = names.filter((name) => installed.has(name))
   if (ours.length === 0) return names.map((name) => ({ name }))
-  const ground = { bus, dir, folders: await foldersOf(bus) }
-  const outcomes = await each(ours, async (name) => {
-    if (!(await runsForMachine(name, ground))) await stopCompletely(bus, name, deadlineMs)
-    await letForget(bus, name)
+  const ground = { bus, dir, folders: await readUnitSearchPath(bus) }
+  const outcomes = await applyToEach(ours, async (name) => {
+    if (!(await isMachineOwned(name, ground))) await stopCompletely(bus, name, deadlineMs)
+    await unrefUnit(bus, name)
   })
   await removeFiles(
     bus,
@@ -159,10 +166,12 @@ async function removeUnits(
 }
 
 /** Signals and logs of systemd's units. */
-function systemdReach(bus: SystemdBus, kind: 'system' | 'user'): UnitReach {
+function createSystemdAccess(bus: SystemdBus, kind: 'system' | 'user'): UnitAccess {
   const unitOption = kind === 'user' ? '--user-unit' : '--unit'
   const reach = async (name: string, act: () => Promise<unknown>): Promise<Outcome> => {
-    const refused = isConcreteUnitName(name) ? await refusal(act()) : `'${name}' is not the name of a runnable unit`
+    const refused = isConcreteUnitName(name)
+      ? await catchRefusal(act())
+      : `'${name}' is not the name of a runnable unit`
     return refused === undefined ? { name } : { name, refused }
   }
   return {
@@ -182,15 +191,15 @@ function systemdReach(bus: SystemdBus, kind: 'system' | 'user'): UnitReach {
   }
 }
 
-const NOT_FROM_FILES: Readonly<Record<string, string>> = {
+const UNSUPPORTED_TYPES: Readonly<Record<string, string>> = {
   scope: 'a scope unit cannot be created from a file: systemd creates scopes at the request of a program',
   snapshot: 'snapshot units were removed in systemd 228',
   busname: 'busname units were removed in systemd 236',
 }
 
 /** Returns a message for the unit types that fleet accepted but systemd cannot load from a file. */
-function notFromFile(name: string): string | undefined {
-  return NOT_FROM_FILES[name.slice(name.lastIndexOf('.') + 1)]
+function unsupportedUnitType(name: string): string | undefined {
+  return UNSUPPORTED_TYPES[name.slice(name.lastIndexOf('.') + 1)]
 }
 
 const CGROUPS = '/sys/fs/cgroup'
@@ -215,15 +224,15 @@ export async function availableControllers(
 }
 
 /** Returns a message if a limit requires an unavailable controller. */
-export function unenforceable({ dropIns = [] }: UnitFile, available: ReadonlySet<string>): string | undefined {
+export function unenforceableLimit({ dropIns = [] }: UnitFile, available: ReadonlySet<string>): string | undefined {
   const limits = dropIns.find(({ name }) => name === LIMITS_DROP_IN)
-  const lacking = limits && parseUnitFile(limits.content).entries.find(({ key }) => !isThere(key, available))
+  const lacking = limits && parseUnitFile(limits.content).entries.find(({ key }) => !hasController(key, available))
   if (lacking === undefined) return undefined
   const controller = CONTROLLERS[lacking.key]
   return `spec.resources.limits: ${lacking.key}= cannot be enforced here: systemd was not given the ${controller} controller`
 }
 
-function isThere(key: string, available: ReadonlySet<string>): boolean {
+function hasController(key: string, available: ReadonlySet<string>): boolean {
   const controller = CONTROLLERS[key]
   return controller === undefined || available.has(controller)
 }

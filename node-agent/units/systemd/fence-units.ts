@@ -6,12 +6,12 @@ import { parseUnit, UnitFileError } from '../../../crds/unit-syntax.ts'
 import type { DropIn, FencedClaim, FenceTimes, UnitFile } from '../driver.ts'
 import { splitUnitName } from '../unit-name.ts'
 
-export const FENCE_FOLDER = '/run/flotilla-fence'
+export const FENCE_DIR = '/run/flotilla-fence'
 /**
  * Holds the deadline for exclusive units. A file is used because systemd fires no timers and answers no calls during a
  * reload, which lasts as long as its slowest generator. The watchdog removes the file once units may no longer start.
  */
-export const LEASE_FILE = `${FENCE_FOLDER}/until`
+export const LEASE_FILE = `${FENCE_DIR}/until`
 /** Active while the machine's lease is valid. */
 export const LEASE_TARGET = 'flotilla-lease.target'
 /** One gate per unit UID, active while the unit is claimed under the current lease. */
@@ -20,7 +20,7 @@ export const TIMERS = 'flotilla-fence@*.timer'
 export const WATCHDOG = 'flotilla-watchdog.service'
 
 const FENCE_DROP_IN = 'zz-flotilla-fence.conf'
-export const SCRIPT = `${FENCE_FOLDER}/fence.sh`
+export const SCRIPT = `${FENCE_DIR}/fence.sh`
 /** Succeeds while the lease is valid, regardless of systemd's state. */
 const CHECK = `/bin/sh ${SCRIPT} check`
 
@@ -117,7 +117,7 @@ find_root() {
 }
 end_units() {
   units=0 killed=0
-  find "$root" -mindepth 1 ! -name '*.slice' -prune -type d >${FENCE_FOLDER}/groups
+  find "$root" -mindepth 1 ! -name '*.slice' -prune -type d >${FENCE_DIR}/groups
   for conf in /run/systemd/system/*.d/${FENCE_DROP_IN}; do
     [ -h "$conf" ] || continue
     units=1
@@ -129,7 +129,7 @@ end_units() {
       look $grace
       [ $left -gt 0 ] && return
       [ -n "$pids" ] && kill -KILL $pids && killed=1
-    done <${FENCE_FOLDER}/groups
+    done <${FENCE_DIR}/groups
   done
 }
 watch() {
@@ -182,32 +182,36 @@ export function fenceDropIn(file: UnitFile, { uid, token }: FencedClaim, { grace
   const unit = ['[Unit]', `Requisite=${both}`, `PartOf=${both}`, `After=${both}`, 'RefuseManualStop=no']
   // After a reload, systemd may restart a killed unit before it learns that the lease has expired.
   unit.push(`ConditionPathExists=${LEASE_FILE}`)
-  const lines = [...unit, ...(type === 'service' ? ofService(file, token, graceMs) : []), ...ofSocket(type, graceMs)]
+  const lines = [
+    ...unit,
+    ...(type === 'service' ? serviceFenceLines(file, token, graceMs) : []),
+    ...socketFenceLines(type, graceMs),
+  ]
   return { name: FENCE_DROP_IN, content: `${lines.join('\n')}\n` }
 }
 
-function ofService(file: UnitFile, token: string | undefined, graceMs: number): string[] {
+function serviceFenceLines(file: UnitFile, token: string | undefined, graceMs: number): string[] {
   // `mixed` also kills everything, but sends SIGTERM to the main process only, which some services rely on.
   const isMixed = read(file)?.last('Service', 'KillMode') === 'mixed'
   return [
     '[Service]',
-    ...['ExecStop=', 'ExecStopPost=', ...killing(isMixed ? 'mixed' : 'control-group')],
+    ...['ExecStop=', 'ExecStopPost=', ...killSettings(isMixed ? 'mixed' : 'control-group')],
     ...[`TimeoutStopSec=${graceMs}ms`, `TimeoutAbortSec=${graceMs}ms`, 'TimeoutStopFailureMode=kill'],
     ...(token === undefined ? [] : [`Environment=FLOTILLA_FENCING_TOKEN=${token}`]),
   ]
 }
 
-function ofSocket(type: string, graceMs: number): string[] {
+function socketFenceLines(type: string, graceMs: number): string[] {
   if (type !== 'socket') return []
-  return ['[Socket]', 'ExecStopPre=', 'ExecStopPost=', ...killing('control-group'), `TimeoutSec=${graceMs}ms`]
+  return ['[Socket]', 'ExecStopPre=', 'ExecStopPost=', ...killSettings('control-group'), `TimeoutSec=${graceMs}ms`]
 }
 
-function killing(mode: string): string[] {
+function killSettings(mode: string): string[] {
   return [`KillMode=${mode}`, 'SendSIGKILL=yes', 'FinalKillSignal=SIGKILL']
 }
 
 /** Returns the reason if the unit cannot be exclusive. */
-export function cannotBeFenced(file: UnitFile): string | undefined {
+export function fenceUnsupportedReason(file: UnitFile): string | undefined {
   const { type } = splitUnitName(file.name)
   if (!TYPES.has(type))
     return `failover: exclusive is not supported for a ${type}: it cannot be reliably stopped before the lease expires`

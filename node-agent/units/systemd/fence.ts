@@ -10,13 +10,13 @@ import { Variant } from 'dbus-next'
 import { monotonicUs } from '../../../lib/clock.ts'
 import { scaledTimeout } from '../../../lib/timeouts.ts'
 import type { Fence, FenceTimes } from '../driver.ts'
-import { refusal, type SystemdBus } from './bus.ts'
+import { catchRefusal, type SystemdBus } from './bus.ts'
 import { BusRefusedError } from './dbus-connection.ts'
 import {
-  cannotBeFenced,
-  FENCE_FOLDER,
+  FENCE_DIR,
   fenceDropIn,
   fenceFiles,
+  fenceUnsupportedReason,
   GATES,
   gateOf,
   LEASE_FILE,
@@ -31,10 +31,10 @@ import {
 } from './fence-units.ts'
 import { reload } from './files.ts'
 
-const FOLDER = '/run/systemd/system'
+const RUNTIME_UNIT_DIR = '/run/systemd/system'
 const JOB_TIMEOUT_MS = 1_000
 /** Stopping the target includes the grace period of its units. */
-const FALL_TIMEOUT_MS = 60_000
+const TARGET_STOP_TIMEOUT_MS = 60_000
 const NO_UNITS: readonly unknown[] = []
 
 export function systemdFence(bus: SystemdBus, times: FenceTimes): Fence {
@@ -57,21 +57,21 @@ export function systemdFence(bus: SystemdBus, times: FenceTimes): Fence {
     armed = armed.filter((other) => !before.includes(other))
   }
   return {
-    unsupported: cannotBeFenced,
+    unsupported: fenceUnsupportedReason,
     dropIn: (file, claim) => fenceDropIn(file, claim, times),
     prepare: async () => {
       armed = await activeUnits(bus, TIMERS)
-      await mkdir(FENCE_FOLDER, { recursive: true, mode: 0o755 })
+      await mkdir(FENCE_DIR, { recursive: true, mode: 0o755 })
       // An older agent used timers without the lease file; the earliest timer is the deadline.
       if (armed.length > 0 && !existsSync(SCRIPT)) writeLease(Math.min(...armed.map(untilOfTimer)))
       if (await writeFiles(times)) await reload(bus)
       if (armed.length > 0) await arm(monotonicUs() + times.stopAfterMs * 1_000, [])
     },
     keepRunning: (untilUs) => {
-      if (isLeaseGood()) writeLease(untilUs)
+      if (isLeaseValid()) writeLease(untilUs)
     },
     extend: async (untilUs) => {
-      if (!isLeaseGood()) await letFall(bus)
+      if (!isLeaseValid()) await stopLeaseTarget(bus)
       writeLease(untilUs)
       await arm(untilUs, [LEASE_TARGET])
     },
@@ -96,10 +96,10 @@ async function timerProperties(bus: SystemdBus, untilUs: number, wants: readonly
 }
 
 /** Stops the target before a lost lease is reacquired, even if systemd has not yet noticed the loss. */
-async function letFall(bus: SystemdBus): Promise<void> {
+async function stopLeaseTarget(bus: SystemdBus): Promise<void> {
   const [job] = await bus.manager('StopUnit', 'ss', [LEASE_TARGET, 'replace']).catch(ifNotLoaded([undefined]))
   if (job === undefined) return
-  const result = await bus.jobResult(String(job), FALL_TIMEOUT_MS)
+  const result = await bus.jobResult(String(job), TARGET_STOP_TIMEOUT_MS)
   if (result !== 'done') throw new Error(`${LEASE_TARGET} did not stop: ${result || 'no answer'}`)
 }
 
@@ -112,15 +112,15 @@ function ifNotLoaded<T>(value: T): (error: unknown) => T {
 
 /** Returns whether systemd must reload. */
 async function writeFiles(times: FenceTimes): Promise<boolean> {
-  await writeFresh(SCRIPT, SCRIPT_TEXT)
+  await writeIfChanged(SCRIPT, SCRIPT_TEXT)
   const changes = await Promise.all(
-    fenceFiles(times).map(({ name, content }) => writeFresh(join(FOLDER, name), content)),
+    fenceFiles(times).map(({ name, content }) => writeIfChanged(join(RUNTIME_UNIT_DIR, name), content)),
   )
   return changes.includes(true)
 }
 
 /** Returns whether the content changed. */
-async function writeFresh(path: string, content: string): Promise<boolean> {
+async function writeIfChanged(path: string, content: string): Promise<boolean> {
   if ((await readFile(path, 'utf8').catch(() => undefined)) === content) return false
   const fresh = join(dirname(path), `.${basename(path)}`)
   await writeFile(fresh, content, { mode: 0o644 })
@@ -130,7 +130,7 @@ async function writeFresh(path: string, content: string): Promise<boolean> {
 
 async function open(bus: SystemdBus, uid: string): Promise<string | undefined> {
   let job: unknown
-  const refused = await refusal(
+  const refused = await catchRefusal(
     bus.manager('StartUnit', 'ss', [gateOf(uid), 'replace']).then((answer) => {
       job = answer[0]
     }),
@@ -159,7 +159,7 @@ function uptimeCs(): number {
   return Math.floor(Number(readFileSync('/proc/uptime', 'utf8').split(' ')[0]) * 100)
 }
 
-function isLeaseGood(): boolean {
+function isLeaseValid(): boolean {
   try {
     return Number(readFileSync(LEASE_FILE, 'utf8')) > uptimeCs()
   } catch (error) {

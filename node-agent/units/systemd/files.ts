@@ -8,10 +8,10 @@ import { basename, dirname, join } from 'node:path'
 import { parseUnit, UnitFileError } from '../../../crds/unit-syntax.ts'
 import { scaledTimeout } from '../../../lib/timeouts.ts'
 import type { Outcome, UnitFile } from '../driver.ts'
-import { badDropIn, isSameFile, type UnitDirectory } from '../unit-directory.ts'
+import { isSameFile, type UnitDirectory, validateDropIns } from '../unit-directory.ts'
 import { isUnitName, splitUnitName } from '../unit-name.ts'
-import { refusal, type SystemdBus } from './bus.ts'
-import { type Folders, foldersOf, giveBack, takeOver } from './takeover.ts'
+import { catchRefusal, type SystemdBus } from './bus.ts'
+import { readUnitSearchPath, restorePackageUnits, takeOver, type UnitSearchPath } from './takeover.ts'
 import type { Verify } from './verify.ts'
 
 /** A reload re-reads every unit of the machine; on a slow one it takes seconds. */
@@ -26,10 +26,10 @@ export async function installFiles(
   files: readonly UnitFile[],
   verify: Verify,
 ): Promise<readonly Outcome[]> {
-  const known = await foldersOf(bus)
+  const known = await readUnitSearchPath(bus)
   const refused = new Map<string, string>()
   for (const file of files) {
-    const why = untakeable(file, known.outranking)
+    const why = validateNames(file, known.outranking)
     if (why !== undefined) refused.set(file.name, why)
   }
   const isFine = ({ name }: UnitFile) => !refused.has(name)
@@ -41,25 +41,25 @@ export async function installFiles(
   for (const [name, why] of await verify(files.filter((file) => isFine(file) && replaces(file)))) refused.set(name, why)
   const valid = files.filter(isFine)
   const here = { bus, dir, folders: known, before }
-  const changed = await place(valid, refused, here)
+  const changed = await writeAndLink(valid, refused, here)
   const broken = valid.filter((file) => !isFine(file) && replaces(file)).flatMap(({ name }) => before.get(name) ?? [])
-  await place(broken, new Map(), here)
-  if ((await loadedOf(bus, [...changed])).length > 0) await reload(bus)
+  await writeAndLink(broken, new Map(), here)
+  if ((await listLoaded(bus, [...changed])).length > 0) await reload(bus)
   return files.map(({ name }) => outcome(name, refused))
 }
 
-function untakeable(file: UnitFile, outranking: Folders['outranking']): string | undefined {
+function validateNames(file: UnitFile, outranking: UnitSearchPath['outranking']): string | undefined {
   const { name } = file
   if (!isUnitName(name)) return `'${name}' is not a unit name`
   const folder = outranking.get(name)
   const outranked = folder && `${name} is already defined in ${folder}, which outranks any link to a fleet unit`
-  return badDropIn(file) ?? outranked
+  return validateDropIns(file) ?? outranked
 }
 
-interface Place {
+interface InstallContext {
   readonly bus: SystemdBus
   readonly dir: UnitDirectory
-  readonly folders: Folders
+  readonly folders: UnitSearchPath
   /** The previously installed files. */
   readonly before: ReadonlyMap<string, UnitFile>
 }
@@ -68,10 +68,10 @@ interface Place {
  * Writes, links and enables the files, adding failures to `refused`. Returns the names for which systemd may have
  * loaded a different file.
  */
-async function place(
+async function writeAndLink(
   files: readonly UnitFile[],
   refused: Map<string, string>,
-  { bus, dir, folders, before }: Place,
+  { bus, dir, folders, before }: InstallContext,
 ): Promise<ReadonlySet<string>> {
   if (files.length === 0) return new Set()
   const { runtimeFolder } = folders
@@ -82,7 +82,7 @@ async function place(
   const free = files.filter(({ name }) => !refused.has(name))
   const owners = await aliasOwners(runtimeFolder, names)
   await linkDropIns(runtimeFolder, dir, free)
-  await eachOrAll(
+  await batchOrIndividually(
     free.map(({ name }) => name),
     refused,
     (some) => bus.manager('LinkUnitFiles', 'asbb', [some.map(dir.pathOf), RUNTIME, FORCE]),
@@ -98,13 +98,13 @@ async function place(
 async function enable(
   names: readonly string[],
   refused: Map<string, string>,
-  { bus, dir, folders: { runtimeFolder } }: Omit<Place, 'before'>,
+  { bus, dir, folders: { runtimeFolder } }: Omit<InstallContext, 'before'>,
 ): Promise<void> {
   const failed = new Map<string, string>()
-  await eachOrAll(names, failed, (some) => bus.manager('EnableUnitFiles', 'asbb', [some, RUNTIME, false]))
+  await batchOrIndividually(names, failed, (some) => bus.manager('EnableUnitFiles', 'asbb', [some, RUNTIME, false]))
   await removeLinks(runtimeFolder, dir, [...failed.keys()], { except: 'unit' })
   for (const [name, why] of failed) refused.set(name, `Failed to enable unit: ${why}`)
-  await pointAliases(runtimeFolder, dir, names)
+  await retargetAliases(runtimeFolder, dir, names)
 }
 
 /**
@@ -114,11 +114,11 @@ async function enable(
 export async function removeFiles(bus: SystemdBus, dir: UnitDirectory, names: readonly string[]): Promise<void> {
   await Promise.all(names.map((name) => ignoringRefusal(bus.manager('ResetFailedUnit', 's', [name]))))
   if (names.length === 0) return
-  const { runtimeFolder } = await foldersOf(bus)
+  const { runtimeFolder } = await readUnitSearchPath(bus)
   await removeLinks(runtimeFolder, dir, names)
   await unlinkDropIns(runtimeFolder, dir, names)
-  if ((await loadedOf(bus, names)).length > 0) await reload(bus)
-  await giveBack(names, { bus, dir })
+  if ((await listLoaded(bus, names)).length > 0) await reload(bus)
+  await restorePackageUnits(names, { bus, dir })
   await dir.remove(names)
 }
 
@@ -128,26 +128,26 @@ export async function reload(bus: SystemdBus): Promise<void> {
 
 /** For calls whose error reply means that the unit is not loaded and nothing remains to do. */
 async function ignoringRefusal(reply: Promise<unknown>): Promise<void> {
-  await refusal(reply)
+  await catchRefusal(reply)
 }
 
 /** Makes one call for all names. If systemd rejects it, makes one call per name to isolate the bad file. */
-async function eachOrAll(
+async function batchOrIndividually(
   names: readonly string[],
   refused: Map<string, string>,
   act: (names: readonly string[]) => Promise<unknown>,
 ): Promise<void> {
-  if (names.length === 0 || (await refusal(act(names))) === undefined) return
+  if (names.length === 0 || (await catchRefusal(act(names))) === undefined) return
   await Promise.all(
     names.map(async (name) => {
-      const reason = await refusal(act([name]))
+      const reason = await catchRefusal(act([name]))
       if (reason !== undefined) refused.set(name, reason)
     }),
   )
 }
 
 /** The units, or instances of templates, that systemd has loaded. Listing by pattern loads nothing. */
-async function loadedOf(bus: SystemdBus, names: readonly string[]): Promise<readonly string[]> {
+async function listLoaded(bus: SystemdBus, names: readonly string[]): Promise<readonly string[]> {
   if (names.length === 0) return []
   const patterns = names.map((name) => (splitUnitName(name).isTemplate ? name.replace('@', '@*') : name))
   const [rows] = await bus.manager('ListUnitsByPatterns', 'asas', [[], patterns])
@@ -171,7 +171,7 @@ function outcome(name: string, refused: ReadonlyMap<string, string>): Outcome {
   return reason === undefined ? { name } : { name, refused: reason }
 }
 
-const FOLDER_OF_LINKS = /\.(?:wants|requires|upholds)$/
+const DEPENDENCY_DIR = /\.(?:wants|requires|upholds)$/
 
 /**
  * Removes the links of these units, including those from [Install] (Alias=, WantedBy=, RequiredBy=, UpheldBy=), which
@@ -190,7 +190,7 @@ async function removeLinks(
   if (names.length === 0) return
   const targets = new Set(names.flatMap((name) => [dir.pathOf(name), join(runtimeFolder, name)]))
   const entries = await entriesOf(runtimeFolder)
-  const folders = entries.filter((entry) => entry.isDirectory() && FOLDER_OF_LINKS.test(entry.name))
+  const folders = entries.filter((entry) => entry.isDirectory() && DEPENDENCY_DIR.test(entry.name))
   const own = except === 'unit' ? new Set(names) : new Set<string>()
   await removeIn(
     runtimeFolder,
@@ -210,7 +210,7 @@ async function removeLinks(
  * Points aliases at the unit's link instead of its file. The file is outside systemd's search path, so systemd would
  * treat each link to it as a separate unit.
  */
-async function pointAliases(
+async function retargetAliases(
   runtimeFolder: string,
   dir: Pick<UnitDirectory, 'pathOf'>,
   names: readonly string[],

@@ -7,7 +7,7 @@
 import type { Logger } from 'pino'
 import { ONLY_STARTED } from '../../../lib/unit-hash.ts'
 import { splitUnitName } from '../unit-name.ts'
-import { pathOfUnit, refusal, type SystemdBus } from './bus.ts'
+import { catchRefusal, pathOfUnit, type SystemdBus } from './bus.ts'
 import { BusRefusedError } from './dbus-connection.ts'
 
 const UNIT = 'org.freedesktop.systemd1.Unit'
@@ -17,7 +17,7 @@ export const STOP_DEADLINE_MS = 120_000
 const KILL_DEADLINE_MS = 10_000
 const SIGKILL = 9
 /** A connection may reactivate the service just before systemd receives the socket's job. */
-const TRIES = 3
+const MAX_ATTEMPTS = 3
 
 type Bus = Pick<SystemdBus, 'manager' | 'property' | 'jobResult'>
 
@@ -28,30 +28,30 @@ export function inStages(names: readonly string[]): readonly (readonly string[])
 }
 
 export async function startUnit(bus: Bus, name: string, log: Logger): Promise<void> {
-  await remember(bus, name)
+  await refUnit(bus, name)
   const isSocket = splitUnitName(name).type === 'socket'
-  if (isSocket && !(await isActive(bus, name))) await withItsServices(bus, name, 'StartUnit', log)
-  else await job(bus, 'StartUnit', name)
+  if (isSocket && !(await isActive(bus, name))) await startSocketWithServices(bus, name, 'StartUnit', log)
+  else await enqueueJob(bus, 'StartUnit', name)
 }
 
 export async function restartUnit(bus: Bus, name: string, log: Logger): Promise<void> {
-  await remember(bus, name)
+  await refUnit(bus, name)
   const { type } = splitUnitName(name)
-  if (type === 'socket') await withItsServices(bus, name, 'RestartUnit', log)
-  else await job(bus, ONLY_STARTED.has(type) ? 'StartUnit' : 'RestartUnit', name)
+  if (type === 'socket') await startSocketWithServices(bus, name, 'RestartUnit', log)
+  else await enqueueJob(bus, ONLY_STARTED.has(type) ? 'StartUnit' : 'RestartUnit', name)
 }
 
 /**
  * systemd unloads an inactive unit, losing the reason (skipped, exited, stopped), unless a bus client holds a
  * reference. References are not available on the private socket.
  */
-async function remember(bus: Bus, name: string): Promise<void> {
-  await refusal(bus.manager('RefUnit', 's', [name]))
+async function refUnit(bus: Bus, name: string): Promise<void> {
+  await catchRefusal(bus.manager('RefUnit', 's', [name]))
 }
 
 /** Each start added one reference. */
-export async function letForget(bus: Bus, name: string): Promise<void> {
-  while ((await refusal(bus.manager('UnrefUnit', 's', [name]))) === undefined);
+export async function unrefUnit(bus: Bus, name: string): Promise<void> {
+  while ((await catchRefusal(bus.manager('UnrefUnit', 's', [name]))) === undefined);
 }
 
 type JobVerb = 'StartUnit' | 'StopUnit' | 'RestartUnit' | 'ReloadUnit'
@@ -61,25 +61,25 @@ type JobVerb = 'StartUnit' | 'StopUnit' | 'RestartUnit' | 'ReloadUnit'
  * deferred because it would replace the stop job; if the agent exits before then, the next connection activates the
  * service. A socket that fails to load stops nothing.
  */
-async function withItsServices(bus: Bus, socket: string, verb: JobVerb, log: Logger): Promise<void> {
+async function startSocketWithServices(bus: Bus, socket: string, verb: JobVerb, log: Logger): Promise<void> {
   const isLoaded = (await bus.property(pathOfUnit(socket), UNIT, 'LoadState')) === 'loaded'
   const services = isLoaded ? await runningServicesOf(bus, socket) : []
-  const stops = services.map((name) => job(bus, 'StopUnit', name))
-  const [started] = await Promise.all([job(bus, verb, socket), ...stops])
+  const stops = services.map((name) => enqueueJob(bus, 'StopUnit', name))
+  const [started] = await Promise.all([enqueueJob(bus, verb, socket), ...stops])
   if (services.length === 0) return
   const finish = async () => {
     await untilStarted(bus, socket, verb, started)
-    await Promise.all(services.map((name) => job(bus, 'StartUnit', name)))
+    await Promise.all(services.map((name) => enqueueJob(bus, 'StartUnit', name)))
   }
   finish().catch((err: unknown) => log.warn({ err, socket, services }, 'failed to restart services after their socket'))
 }
 
 async function untilStarted(bus: Bus, socket: string, verb: JobVerb, first: string): Promise<void> {
   let started = first
-  for (let tries = 1; (await bus.jobResult(started, STOP_DEADLINE_MS)) === 'failed' && tries < TRIES; tries++) {
+  for (let tries = 1; (await bus.jobResult(started, STOP_DEADLINE_MS)) === 'failed' && tries < MAX_ATTEMPTS; tries++) {
     const services = await runningServicesOf(bus, socket)
-    const stops = services.map((name) => job(bus, 'StopUnit', name))
-    started = (await Promise.all([job(bus, verb, socket), ...stops]))[0]
+    const stops = services.map((name) => enqueueJob(bus, 'StopUnit', name))
+    started = (await Promise.all([enqueueJob(bus, verb, socket), ...stops]))[0]
   }
 }
 
@@ -90,7 +90,7 @@ async function runningServicesOf(bus: Bus, socket: string): Promise<readonly str
 }
 
 /** Queues the job and returns its object path. */
-async function job(bus: Bus, verb: JobVerb, name: string): Promise<string> {
+async function enqueueJob(bus: Bus, verb: JobVerb, name: string): Promise<string> {
   return String((await bus.manager(verb, 'ss', [name, 'replace']))[0])
 }
 
@@ -102,7 +102,7 @@ async function isActive(bus: Bus, name: string): Promise<boolean> {
 /** Returns the job, or '' if the unit is not loaded. */
 export async function stopUnit(bus: Bus, name: string): Promise<string> {
   try {
-    return await job(bus, 'StopUnit', name)
+    return await enqueueJob(bus, 'StopUnit', name)
   } catch (error) {
     if (error instanceof BusRefusedError && error.errorName.endsWith('.NoSuchUnit')) return ''
     throw error
@@ -112,7 +112,7 @@ export async function stopUnit(bus: Bus, name: string): Promise<string> {
 export async function stopCompletely(bus: Bus, name: string, deadlineMs: number): Promise<void> {
   const stop = splitUnitName(name).isTemplate ? '' : await stopUnit(bus, name)
   if (stop === '' || (await bus.jobResult(stop, deadlineMs)) !== '') return
-  await refusal(bus.manager('KillUnit', 'ssi', [name, 'all', SIGKILL]))
+  await catchRefusal(bus.manager('KillUnit', 'ssi', [name, 'all', SIGKILL]))
   // A process may survive SIGKILL (on a hung disk). The unit must not be released while it runs.
   const ended = await bus.jobResult(stop, KILL_DEADLINE_MS)
   if (ended === '') throw new BusRefusedError('Timeout', 'still running after SIGKILL')
@@ -120,7 +120,7 @@ export async function stopCompletely(bus: Bus, name: string, deadlineMs: number)
 
 /** Waits for the reload to finish. Rejects with systemctl's message if it fails. */
 export async function reloadUnit(bus: Bus, name: string): Promise<void> {
-  const result = await bus.jobResult(await job(bus, 'ReloadUnit', name), STOP_DEADLINE_MS)
+  const result = await bus.jobResult(await enqueueJob(bus, 'ReloadUnit', name), STOP_DEADLINE_MS)
   if (result === 'done') return
   if (result === 'invalid' || result === 'skipped')
     throw new BusRefusedError('Refused', `${name} is not active, cannot reload.`)

@@ -2,7 +2,7 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { DriverUnavailableError, type JournalOptions } from '../driver.ts'
-import { entryJson, type JournalEntry, parseEntry } from '../journal-entry.ts'
+import { formatJournalEntry, type JournalEntry, parseEntry } from '../journal-entry.ts'
 
 /** Longer entries are dropped to bound memory use. */
 const MAX_LINE_BYTES = 1024 * 1024
@@ -37,15 +37,15 @@ export async function* readJournal(match: readonly string[], options: JournalOpt
 
 /** Like `readJournal`, but yields journalctl's raw output. */
 export function streamJournal(match: readonly string[], options: JournalOptions): AsyncIterable<Buffer> {
-  const output = outputOf(journalArguments(match, options), options.signal)
-  return options.after === undefined ? output : behind(options.after, output)
+  const output = runJournalctl(journalArguments(match, options), options.signal)
+  return options.after === undefined ? output : skipCursorEntry(options.after, output)
 }
 
 /**
  * Skips the first entry if it is the one at the cursor. `--after-cursor` is not used because before version 254 it
  * skips an unread entry when the entry at the cursor has been rotated away.
  */
-export async function* behind(cursor: string, output: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+export async function* skipCursorEntry(cursor: string, output: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
   let head: Buffer | undefined = Buffer.alloc(0)
   for await (const chunk of output) {
     if (head === undefined) {
@@ -57,24 +57,24 @@ export async function* behind(cursor: string, output: AsyncIterable<Buffer>): As
     if (end < 0) continue
     const first = parseEntry(head.toString('utf8', 0, end))
     if (first?.cursor === cursor) head = head.subarray(end + 1)
-    else if (first && journalOf(first.cursor) === journalOf(cursor)) yield noteOfLoss(cursor, first)
+    else if (first && sequenceId(first.cursor) === sequenceId(cursor)) yield gapNotice(cursor, first)
     if (head.length > 0) yield head
     head = undefined
   }
 }
 
 /** The journal's sequence number ID, which is constant on a machine until its journal files are lost. */
-function journalOf(cursor: string): string | undefined {
+function sequenceId(cursor: string): string | undefined {
   return /(?:^|;)s=(\w+)/.exec(cursor)?.[1]
 }
 
 /** Tells the user that entries were rotated away before they were read. */
-function noteOfLoss(cursor: string, { timestampUs }: JournalEntry): Buffer {
+function gapNotice(cursor: string, { timestampUs }: JournalEntry): Buffer {
   const message = 'the journal has removed old entries before they were read: lines may be missing here'
-  return Buffer.from(`${entryJson({ cursor, timestampUs, message, identifier: 'flotilla' })}\n`)
+  return Buffer.from(`${formatJournalEntry({ cursor, timestampUs, message, identifier: 'flotilla' })}\n`)
 }
 
-async function* outputOf(args: readonly string[], signal: AbortSignal): AsyncGenerator<Buffer> {
+async function* runJournalctl(args: readonly string[], signal: AbortSignal): AsyncGenerator<Buffer> {
   if (signal.aborted) return
   const child = spawn('journalctl', args, { stdio: ['ignore', 'pipe', 'pipe'] })
   const complaint = collect(child)

@@ -14,7 +14,7 @@ export async function listeningSockets(
   try {
     const options = { signal, timeout: DEADLINE_MS, maxBuffer: MAX_OUTPUT_BYTES }
     const { stdout } = await promisify(execFile)('ss', ['-Hltun', '--cgroup'], options)
-    return socketsIn(stdout, ownGroup)
+    return parseSockets(stdout, ownGroup)
   } catch {
     return undefined
   }
@@ -25,7 +25,7 @@ const LINE = /^(tcp|udp)\s+\S+\s+\d+\s+\d+\s+(\S+):(\d+)\s.*?(?:\bcgroup:(\S+)|$
 /** The cgroup name of a Docker container, at any depth. */
 const CONTAINER = /(?:^|[/-])([0-9a-f]{64})(?:\.scope)?(?:\/|$)/
 
-export function socketsIn(text: string, ownGroup: string): ListeningSocket[] {
+export function parseSockets(text: string, ownGroup: string): ListeningSocket[] {
   return [...text.matchAll(LINE)].map(([, protocol, host = '', port, group = '']) => {
     const unit = unitOf(group, ownGroup)
     const [, container] = CONTAINER.exec(group) ?? []

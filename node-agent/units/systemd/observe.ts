@@ -21,7 +21,7 @@ import {
   type UnitState,
 } from '../observed-unit.ts'
 import { isConcreteUnitName, splitUnitName } from '../unit-name.ts'
-import { pathOfUnit, refusal, type SystemdBus } from './bus.ts'
+import { catchRefusal, pathOfUnit, type SystemdBus } from './bus.ts'
 import { BusRefusedError } from './dbus-connection.ts'
 import { readJournal } from './journal.ts'
 
@@ -46,7 +46,7 @@ interface UnitObserver {
 }
 
 /** Caches the state of inactive units until a job, a file change or a reload. */
-export function unitObserver(bus: SystemdBus): UnitObserver {
+export function createUnitObserver(bus: SystemdBus): UnitObserver {
   const atRest = new Map<string, ObservedUnit>()
   let forgotten = 0
   const forget = (names: Iterable<string>): void => {
@@ -80,7 +80,7 @@ export function unitObserver(bus: SystemdBus): UnitObserver {
 
 /** GetUnit, unlike all other calls that take a name, loads nothing. */
 async function isLoaded(bus: SystemdBus, name: string): Promise<boolean> {
-  return isConcreteUnitName(name) && (await refusal(bus.manager('GetUnit', 's', [name]))) === undefined
+  return isConcreteUnitName(name) && (await catchRefusal(bus.manager('GetUnit', 's', [name]))) === undefined
 }
 
 async function observeUnits(bus: SystemdBus, names: readonly string[]): Promise<ReadonlyMap<string, ObservedUnit>> {
@@ -114,8 +114,8 @@ async function observeUnit(bus: SystemdBus, { path, ...unit }: Listed): Promise<
   const isAtRest = unit.activeState === 'inactive' && unit.loadState === 'loaded'
   try {
     const [facts, rest] = await Promise.all([
-      factsOf(bus, path, unit),
-      isAtRest ? restOf(bus, path, splitUnitName(unit.name).type === 'service') : undefined,
+      readUnitProperties(bus, path, unit),
+      isAtRest ? readInactiveCause(bus, path, splitUnitName(unit.name).type === 'service') : undefined,
     ])
     return { ...unit, ...facts, ...(rest && { rest }), ...(jobResult === '' ? {} : { jobResult }) }
   } catch (error) {
@@ -125,7 +125,7 @@ async function observeUnit(bus: SystemdBus, { path, ...unit }: Listed): Promise<
   }
 }
 
-async function factsOf(bus: SystemdBus, path: string, unit: UnitState): Promise<ObservedFacts> {
+async function readUnitProperties(bus: SystemdBus, path: string, unit: UnitState): Promise<ObservedFacts> {
   return await readFacts(async ({ property, of, empty, implied }) => {
     const has = interfaceOf(unit, of)
     return has === undefined ? empty : (implied?.(unit) ?? (await bus.property(path, has, property)))
@@ -139,19 +139,22 @@ function interfaceOf({ name }: UnitState, of: SystemdProperty['of']): string | u
   return of === 'type' || ofType === SERVICE ? ofType : undefined
 }
 
-async function restOf(bus: SystemdBus, path: string, isService: boolean): Promise<Rest> {
+async function readInactiveCause(bus: SystemdBus, path: string, isService: boolean): Promise<Rest> {
   const [checkedAt, isMet, service] = await Promise.all([
     bus.property(path, UNIT, 'ConditionTimestamp'),
     bus.property(path, UNIT, 'ConditionResult'),
-    isService ? restOfService(bus, path) : undefined,
+    isService ? readServiceInactiveCause(bus, path) : undefined,
   ])
   // Every start sets the condition timestamp, even without conditions.
   if (checkedAt === 0) return { how: service?.how === 'done' ? 'done' : 'stopped', isGuess: true }
   if (isMet || service?.how === 'skipped') return service ?? { how: 'stopped' }
-  return { how: 'skipped', unmet: unmetOf((await bus.property(path, UNIT, 'Conditions')) as readonly Condition[]) }
+  return {
+    how: 'skipped',
+    unmet: describeUnmetConditions((await bus.property(path, UNIT, 'Conditions')) as readonly Condition[]),
+  }
 }
 
-async function restOfService(bus: SystemdBus, path: string): Promise<Rest> {
+async function readServiceInactiveCause(bus: SystemdBus, path: string): Promise<Rest> {
   const service = (property: string) => bus.property(path, SERVICE, property)
   const [type, isKept, result, endedAt, leftAt] = await Promise.all([
     service('Type'),
@@ -173,7 +176,7 @@ async function restOfService(bus: SystemdBus, path: string): Promise<Rest> {
 /** One trigger (`|`) condition suffices. The state is negative if the condition failed, and 0 after a reload. */
 type Condition = readonly [name: string, isTrigger: boolean, isNegated: boolean, parameter: string, state: number]
 
-function unmetOf(lastFirst: readonly Condition[]): string {
+function describeUnmetConditions(lastFirst: readonly Condition[]): string {
   const conditions = lastFirst.toReversed()
   const failed = conditions.filter(([, , , , state]) => state < 0)
   const [needed] = failed.filter(([, isTrigger]) => !isTrigger)
@@ -191,9 +194,9 @@ const JOURNAL_LAG_MS = [0, 20, 50, 100, 200]
 /** systemd records the start time after the fork, when the child may already have logged. */
 const START_SLACK_US = 200_000
 /** The output of mount(8) and swapon(8) explains a failure. The output of a service is not included. */
-const SAYS_WHY = /\.(?:mount|swap)$/
+const TYPES_WITH_ERROR_OUTPUT = /\.(?:mount|swap)$/
 /** The last line of a failure, which repeats the unit's Result. */
-const CLOSING = /: Failed with result '/
+const FAILURE_SUMMARY = /: Failed with result '/
 
 /** Returns '' for a healthy unit. `unitField` is this manager's journal field: UNIT or USER_UNIT. */
 export async function explainUnit(bus: SystemdBus, name: string, unitField: string): Promise<string> {
@@ -204,8 +207,8 @@ export async function explainUnit(bus: SystemdBus, name: string, unitField: stri
   const failure = failureOf(unit)
   if (!failure && unit.loadState === 'loaded') return ''
   const match = [`${unitField}=${name}`, '--priority=warning', '--boot']
-  const output = SAYS_WHY.test(name) ? [`_SYSTEMD_${unitField}=${name}`, '--boot'] : undefined
-  const lines = failure ? await failureLines(bus, name, match, output) : await readComplaints(match)
+  const output = TYPES_WITH_ERROR_OUTPUT.test(name) ? [`_SYSTEMD_${unitField}=${name}`, '--boot'] : undefined
+  const lines = failure ? await failureLines(bus, name, match, output) : await readJournalMessages(match)
   return [loadError, failure, ...lines.slice(-MAX_JOURNAL_LINES)].filter(Boolean).join('; ')
 }
 
@@ -216,7 +219,7 @@ function failureOf({ result, exitStatus, jobResult }: ObservedUnit): string {
 
 async function readLoadError(bus: SystemdBus, name: string): Promise<string> {
   let text = ''
-  await refusal(
+  await catchRefusal(
     bus.property(pathOfUnit(name), UNIT, 'LoadError').then((value) => {
       text = Array.isArray(value) ? String(value[1] ?? '') : ''
     }),
@@ -239,14 +242,14 @@ async function failureLines(
   let lines: readonly string[] = []
   for (const waitMs of JOURNAL_LAG_MS) {
     await delay(waitMs)
-    lines = await readComplaints([...match, ...since])
-    if (lines.some((line) => CLOSING.test(line))) break
+    lines = await readJournalMessages([...match, ...since])
+    if (lines.some((line) => FAILURE_SUMMARY.test(line))) break
   }
-  const said = output ? await readComplaints([...output, ...since]) : []
-  return [...lines.filter((line) => !CLOSING.test(line)), ...said.map((line) => line.trim())]
+  const said = output ? await readJournalMessages([...output, ...since]) : []
+  return [...lines.filter((line) => !FAILURE_SUMMARY.test(line)), ...said.map((line) => line.trim())]
 }
 
-async function readComplaints(match: readonly string[]): Promise<readonly string[]> {
+async function readJournalMessages(match: readonly string[]): Promise<readonly string[]> {
   const lines = new Set<string>()
   const options = { lines: 20, signal: AbortSignal.timeout(JOURNAL_DEADLINE_MS) }
   try {

@@ -5,18 +5,18 @@
  */
 import { lstat, mkdir, readdir, readFile, readlink, rm, rmdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { isMachineItself } from '../../../crds/unit-name.ts'
+import { isEssentialHostUnit } from '../../../crds/unit-name.ts'
 import { replaceSynced } from '../../../lib/durable-file.ts'
 import type { UnitDirectory } from '../unit-directory.ts'
 import { isConcreteUnitName, isUnitName, splitUnitName } from '../unit-name.ts'
-import { pathOfUnit, refusal, type SystemdBus } from './bus.ts'
+import { catchRefusal, pathOfUnit, type SystemdBus } from './bus.ts'
 
 /** A slower stop is awaited by later retries, so that it does not block other units. */
 const STOP_WAIT_MS = 2_000
 /** The directory of `runtime` links: /run/systemd/system or /run/user/UID/systemd/user. */
-const RUNTIME_FOLDER = /^\/run\/(?:systemd\/system|user\/\d+\/systemd\/user)$/
+const RUNTIME_DIR_PATTERN = /^\/run\/(?:systemd\/system|user\/\d+\/systemd\/user)$/
 
-export interface Folders {
+export interface UnitSearchPath {
   readonly runtimeFolder: string
   /** Units in directories of higher precedence, with their directory. systemd would run that file instead of ours. */
   readonly outranking: ReadonlyMap<string, string>
@@ -24,9 +24,9 @@ export interface Folders {
   readonly outranked: ReadonlySet<string>
 }
 
-export async function foldersOf(bus: SystemdBus): Promise<Folders> {
+export async function readUnitSearchPath(bus: SystemdBus): Promise<UnitSearchPath> {
   const path = (await bus.managerProperty('UnitPath')) as readonly string[]
-  const at = path.findIndex((folder) => RUNTIME_FOLDER.test(folder))
+  const at = path.findIndex((folder) => RUNTIME_DIR_PATTERN.test(folder))
   const listed = await Promise.all(
     path.slice(0, at).map(async (folder) => (await namesIn(folder)).map((name) => [name, folder] as const)),
   )
@@ -46,31 +46,31 @@ async function namesIn(folder: string): Promise<readonly string[]> {
   }
 }
 
-interface Ground {
+interface TakeoverContext {
   readonly bus: SystemdBus
   readonly dir: Pick<UnitDirectory, 'pathOf' | 'notes'>
-  readonly folders: Folders
+  readonly folders: UnitSearchPath
 }
 
 /** Stops the package units with these names. Maps each such name to the reason it is not yet free, or to undefined. */
 export async function takeOver(
   names: readonly string[],
-  ground: Ground,
+  ground: TakeoverContext,
 ): Promise<ReadonlyMap<string, string | undefined>> {
-  const isPackages = await Promise.all(names.map((name) => isUntaken(name, ground)))
+  const isPackages = await Promise.all(names.map((name) => isPackageFileInEffect(name, ground)))
   const taken = names.filter((_, index) => isPackages[index])
   return new Map(await Promise.all(taken.map(async (name) => [name, await takeOverOne(name, ground)] as const)))
 }
 
-async function takeOverOne(name: string, { bus, dir }: Ground): Promise<string | undefined> {
+async function takeOverOne(name: string, { bus, dir }: TakeoverContext): Promise<string | undefined> {
   if (!isConcreteUnitName(name)) return undefined
   // Use the primary name, since ours may be an alias.
   const [rows] = await bus.manager('ListUnitsByNames', 'as', [[name]])
   const [id, , , activeState] = (rows as string[][])[0] ?? []
   if (id === undefined || activeState === 'inactive' || activeState === 'failed') return undefined
-  if (isMachineItself(name) || isMachineItself(id))
+  if (isEssentialHostUnit(name) || isEssentialHostUnit(id))
     return `${id} is an essential unit of the machine and cannot be replaced`
-  await note(dir.notes, name, id)
+  await recordReplacedUnit(dir.notes, name, id)
   const [job] = await bus.manager('StopUnit', 'ss', [id, 'replace'])
   const result = await bus.jobResult(String(job), STOP_WAIT_MS)
   if (result === 'done') return undefined
@@ -78,13 +78,16 @@ async function takeOverOne(name: string, { bus, dir }: Ground): Promise<string |
 }
 
 /** Starts the units that ours replaced. Our links must be removed and systemd reloaded. */
-export async function giveBack(names: readonly string[], { bus, dir }: Pick<Ground, 'bus' | 'dir'>): Promise<void> {
+export async function restorePackageUnits(
+  names: readonly string[],
+  { bus, dir }: Pick<TakeoverContext, 'bus' | 'dir'>,
+): Promise<void> {
   await Promise.all(
     names.map(async (name) => {
       const id = await readFile(join(dir.notes, name), 'utf8').catch(orElse(undefined, 'ENOENT'))
       if (id === undefined) return
       // Fails harmlessly if the package has since been removed.
-      await refusal(bus.manager('StartUnit', 'ss', [id, 'replace']))
+      await catchRefusal(bus.manager('StartUnit', 'ss', [id, 'replace']))
       await rm(join(dir.notes, name), { force: true })
     }),
   )
@@ -95,10 +98,10 @@ export async function giveBack(names: readonly string[], { bus, dir }: Pick<Grou
  * Whether the running unit is the machine's own: not yet overridden after a boot, or essential and started before our
  * link.
  */
-export async function runsForMachine(name: string, ground: Ground): Promise<boolean> {
+export async function isMachineOwned(name: string, ground: TakeoverContext): Promise<boolean> {
   if (!isConcreteUnitName(name) || !hasPackageFile(name, ground.folders)) return false
-  if (await isUntaken(name, ground)) return true
-  if (!isMachineItself(name)) return false
+  if (await isPackageFileInEffect(name, ground)) return true
+  if (!isEssentialHostUnit(name)) return false
   const { ctimeMs } = await lstat(join(ground.folders.runtimeFolder, name))
   const unit = 'org.freedesktop.systemd1.Unit'
   const startedUs = Number(await ground.bus.property(pathOfUnit(name), unit, 'InactiveExitTimestamp'))
@@ -106,18 +109,18 @@ export async function runsForMachine(name: string, ground: Ground): Promise<bool
 }
 
 /** Whether a package has a file of this name that our link does not yet override. */
-async function isUntaken(name: string, { dir, folders }: Ground): Promise<boolean> {
+async function isPackageFileInEffect(name: string, { dir, folders }: TakeoverContext): Promise<boolean> {
   if (!hasPackageFile(name, folders)) return false
   const target = await readlink(join(folders.runtimeFolder, name)).catch(orElse('', 'ENOENT', 'EINVAL'))
   return target !== dir.pathOf(name)
 }
 
-function hasPackageFile(name: string, { outranked }: Folders): boolean {
+function hasPackageFile(name: string, { outranked }: UnitSearchPath): boolean {
   const { prefix, instance, type } = splitUnitName(name)
   return outranked.has(name) || (instance !== '' && outranked.has(`${prefix}@.${type}`))
 }
 
-async function note(folder: string, name: string, id: string): Promise<void> {
+async function recordReplacedUnit(folder: string, name: string, id: string): Promise<void> {
   await mkdir(folder, { recursive: true, mode: 0o700 })
   await replaceSynced(join(folder, name), id)
 }

@@ -41,7 +41,7 @@ export function verifier({ log, ...options }: VerifyOptions & { readonly log: Lo
 }
 
 /** Removes the candidates left by an agent that was killed during verification. */
-export async function sweepCandidates(scratchDir: string): Promise<void> {
+export async function removeStaleCandidates(scratchDir: string): Promise<void> {
   const left = (await readdir(scratchDir)).filter((name) => name.startsWith(PREFIX))
   await Promise.all(left.map((name) => rm(join(scratchDir, name), { recursive: true, force: true })))
 }
@@ -53,15 +53,15 @@ export async function sweepCandidates(scratchDir: string): Promise<void> {
 async function verifyUnits(files: readonly UnitFile[], options: VerifyOptions): Promise<ReadonlyMap<string, string>> {
   if (files.length === 0) return new Map()
   const names = files.map(({ name }) => name)
-  return refusals(await saidOf(files, options), names)
+  return parseLoadErrors(await runVerify(files, options), names)
 }
 
 /** Returns systemd's warnings about ignored lines by unit name. Same preconditions and errors as `verifyUnits`. */
-export async function ignoredByUnits(
+export async function findIgnoredSettings(
   files: readonly UnitFile[],
   options: VerifyOptions,
 ): Promise<ReadonlyMap<string, readonly string[]>> {
-  return files.length === 0 ? new Map() : ignoredLines(await saidOf(files, options))
+  return files.length === 0 ? new Map() : ignoredLines(await runVerify(files, options))
 }
 
 /** Only parser warnings have a line number. */
@@ -80,13 +80,13 @@ export function ignoredLines(said: string): ReadonlyMap<string, readonly string[
 }
 
 /** Returns the output of verify with the directory stripped from file names. */
-async function saidOf(files: readonly UnitFile[], { kind, scratchDir }: VerifyOptions): Promise<string> {
+async function runVerify(files: readonly UnitFile[], { kind, scratchDir }: VerifyOptions): Promise<string> {
   const folder = await mkdtemp(join(scratchDir, PREFIX))
   try {
     await Promise.all(files.map((file) => putFile(folder, file)))
     const scope = kind === 'user' ? ['--user'] : []
     const paths = files.map(({ name }) => join(folder, name))
-    const said = await complaints([...scope, 'verify', '--man=no', '--generators=no', ...paths])
+    const said = await runSystemdAnalyze([...scope, 'verify', '--man=no', '--generators=no', ...paths])
     return said.replaceAll(`${folder}/`, '')
   } finally {
     await rm(folder, { recursive: true, force: true })
@@ -102,14 +102,14 @@ async function putFile(folder: string, { name, content, dropIns = [] }: UnitFile
 }
 
 /** Extracts the output about units that fail to load. Exported for tests. */
-export function refusals(said: string, names: readonly string[]): ReadonlyMap<string, string> {
+export function parseLoadErrors(said: string, names: readonly string[]): ReadonlyMap<string, string> {
   const lines = said.split('\n').filter((line) => line !== '')
-  const verdicts = names.map((name) => [name, refusal(lines, name)] as const)
+  const verdicts = names.map((name) => [name, findLoadError(lines, name)] as const)
   return new Map(verdicts.filter((verdict): verdict is readonly [string, string] => verdict[1] !== undefined))
 }
 
 /** systemd ends its errors with a line that starts with `Unit NAME`, or with `Failed to load` before version 250. */
-function refusal(lines: readonly string[], name: string): string | undefined {
+function findLoadError(lines: readonly string[], name: string): string | undefined {
   const verdict = lines.find(
     (line) =>
       line.startsWith(`Unit ${name} `) || line.startsWith(`Failed to load ${name}:`) || isUnprepared(line, name),
@@ -124,7 +124,7 @@ function isUnprepared(line: string, name: string): boolean {
 }
 
 /** Returns stderr. The exit status only indicates that there were warnings. */
-function complaints(args: readonly string[]): Promise<string> {
+function runSystemdAnalyze(args: readonly string[]): Promise<string> {
   return new Promise((resolve, reject) => {
     const child = spawn('systemd-analyze', args, {
       stdio: ['ignore', 'ignore', 'pipe'],

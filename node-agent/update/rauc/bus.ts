@@ -23,7 +23,7 @@ const MATCHES = [
 const SERVICE = 'rauc.service'
 
 /** The first call activates RAUC. */
-const ANSWER_MS = 25_000
+const CALL_TIMEOUT_MS = 25_000
 /** Longer than any operation except an installation. */
 const BUSY_MS = 60_000
 const BUSY = /already processing/i
@@ -43,8 +43,8 @@ export interface RaucBus {
 }
 
 export async function openRaucBus(socketPath: string, signal: AbortSignal): Promise<RaucBus> {
-  const ear = createEar()
-  const bus = await connectBus({ socketPath, isBus: true, timeoutMs: ANSWER_MS, onSignal: ear.onSignal })
+  const ear = createInstallListener()
+  const bus = await connectBus({ socketPath, isBus: true, timeoutMs: CALL_TIMEOUT_MS, onSignal: ear.onSignal })
   const property = async (name: string) => {
     const body = [RAUC.interface, name]
     const call = { ...RAUC, interface: `${BUS}.Properties`, member: 'Get', signature: 'ss', body }
@@ -53,7 +53,7 @@ export async function openRaucBus(socketPath: string, signal: AbortSignal): Prom
   const systemd = (member: string, signature: string, body: readonly unknown[]) =>
     bus.call({ ...SYSTEMD, member, signature, body })
   return {
-    call: (member, signature = '', body = []) => inTurn(bus, { ...RAUC, member, signature, body }, signal),
+    call: (member, signature = '', body = []) => callWhenIdle(bus, { ...RAUC, member, signature, body }, signal),
     property,
     install: async (path, onPercent) => {
       for (const match of MATCHES) await bus.addMatch(match)
@@ -62,7 +62,7 @@ export async function openRaucBus(socketPath: string, signal: AbortSignal): Prom
       const call = (await hasInstallBundle(bus))
         ? { member: 'InstallBundle', signature: 'sa{sv}', body: [path, {}] }
         : { member: 'Install', signature: 's', body: [path] }
-      await inTurn(bus, { ...RAUC, ...call }, signal)
+      await callWhenIdle(bus, { ...RAUC, ...call }, signal)
       return completed
     },
     stop: async () => void (await systemd('StopUnit', 'ss', [SERVICE, 'replace'])),
@@ -81,7 +81,7 @@ async function hasInstallBundle(bus: BusConnection): Promise<boolean> {
   return String(description).includes('"InstallBundle"')
 }
 
-async function inTurn(bus: BusConnection, call: BusCall, signal: AbortSignal): Promise<readonly unknown[]> {
+async function callWhenIdle(bus: BusConnection, call: BusCall, signal: AbortSignal): Promise<readonly unknown[]> {
   const endsAt = performance.now() + BUSY_MS
   for (;;) {
     signal.throwIfAborted()
@@ -95,7 +95,7 @@ async function inTurn(bus: BusConnection, call: BusCall, signal: AbortSignal): P
   }
 }
 
-function createEar() {
+function createInstallListener() {
   let onPercent: (percent: number) => unknown = () => {}
   let settle: ((result: number) => void) | undefined
   let fail: ((error: Error) => void) | undefined

@@ -4,7 +4,7 @@
  * X_VERSION (RAUC knows only the versions that it installed).
  */
 import { readFile } from 'node:fs/promises'
-import { must } from '../../../lib/command.ts'
+import { runOrThrow } from '../../../lib/command.ts'
 
 export type Variables = Readonly<Record<string, string>>
 
@@ -20,12 +20,12 @@ export async function writeVariables(path: string, wanted: Variables): Promise<v
   const now = await readVariables(path)
   const changed = Object.entries(wanted).filter(([name, value]) => now[name] !== value)
   if (changed.length === 0) return
-  await must('grub-editenv', [path, 'set', ...changed.map(([name, value]) => `${name}=${value}`)])
+  await runOrThrow('grub-editenv', [path, 'set', ...changed.map(([name, value]) => `${name}=${value}`)])
 }
 
 /** Recovers from a file emptied by a power loss: the booted slot is on trial again and the other is marked bad. */
-export async function renewVariables(path: string, booted: string, other: string): Promise<void> {
-  await must('grub-editenv', [path, 'create'])
+export async function recreateVariables(path: string, booted: string, other: string): Promise<void> {
+  await runOrThrow('grub-editenv', [path, 'create'])
   const values = { ORDER: `${booted} ${other}`, [`${booted}_OK`]: '1', [`${booted}_TRY`]: '1', [`${other}_OK`]: '0' }
   await writeVariables(path, { ...values, [`${other}_TRY`]: '0' })
 }

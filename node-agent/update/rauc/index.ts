@@ -9,8 +9,8 @@ import { DeadlineError, withDeadline } from '../../../lib/deadline.ts'
 import { BusRefusedError } from '../../units/systemd/dbus-connection.ts'
 import { type EngineFacts, type ReleaseFile, type UpdateEngine, UpdateRefusedError } from '../engine.ts'
 import { openRaucBus, type RaucBus } from './bus.ts'
-import { nextSlot, readVariables, renewVariables, type Variables, writeVariables } from './grubenv.ts'
-import { raucError, WRONG_PLACE } from './refusals.ts'
+import { nextSlot, readVariables, recreateVariables, type Variables, writeVariables } from './grubenv.ts'
+import { raucError, UNTRUSTED_FILESYSTEM } from './refusals.ts'
 import { checkWritten, deviceBytes, isOlder } from './release.ts'
 
 export interface RaucOptions {
@@ -29,7 +29,7 @@ interface RaucSlot {
   readonly size?: number
 }
 
-interface Seen {
+interface SlotState {
   readonly booted: RaucSlot
   readonly spare: RaucSlot
   /** Undefined if the boot loader is not GRUB. */
@@ -41,12 +41,12 @@ interface Seen {
 const CONFIGURATION = '/etc/rauc/system.conf'
 const SOCKET = '/run/dbus/system_bus_socket'
 /** On tmpfs and writable only by root. */
-const SAFE_PLACE = '/run/flotilla-update'
+const TRUSTED_DIR = '/run/flotilla-update'
 const INSTALL_MS = 3_600_000
 /** Upper bound for the size of a signature. */
 const SIGNATURE_BYTES = 64 * 1024
 
-interface Work {
+interface RaucContext {
   readonly bus: RaucBus
   readonly grubenv: string | undefined
   readonly at: (path: string) => string
@@ -63,7 +63,7 @@ export async function openRaucEngine({ root = '/' }: RaucOptions = {}): Promise<
   if (configuration === undefined || !isInstalled) return undefined
   const place = /^grubenv=(.+)$/m.exec(configuration)?.[1]
   const grubenv = place === undefined ? undefined : at(place.trim())
-  const work = async <T>(signal: AbortSignal, run: (work: Work) => Promise<T>): Promise<T> => {
+  const work = async <T>(signal: AbortSignal, run: (work: RaucContext) => Promise<T>): Promise<T> => {
     const bus = await openRaucBus(at(SOCKET), signal)
     try {
       return await run({ bus, grubenv, at })
@@ -73,7 +73,7 @@ export async function openRaucEngine({ root = '/' }: RaucOptions = {}): Promise<
   }
   return {
     name: 'rauc',
-    look: (signal) => work(signal, look),
+    look: (signal) => work(signal, readEngineFacts),
     stage: (release, onPercent, signal) => work(signal, (given) => stage(given, release, onPercent, signal)),
     activate: (bootTries, signal) => work(signal, (given) => activate(given, bootTries)),
     confirm: (signal) => work(signal, confirm),
@@ -86,7 +86,7 @@ export async function openRaucEngine({ root = '/' }: RaucOptions = {}): Promise<
   }
 }
 
-async function see({ bus, grubenv }: Work): Promise<Seen> {
+async function readSlotState({ bus, grubenv }: RaucContext): Promise<SlotState> {
   const [all] = (await bus.call('GetSlotStatus')) as [[string, RaucSlot][]]
   const slots = all.filter(([, { bootname }]) => bootname !== undefined)
   const [, booted] = slots.find(([, { state }]) => state === 'booted') ?? []
@@ -94,15 +94,15 @@ async function see({ bus, grubenv }: Work): Promise<Seen> {
   if (!booted || !spare) throw new Error('RAUC does not know which of its slots is booted: see "rauc status"')
   if (grubenv !== undefined) {
     if ((await readVariables(grubenv)).ORDER === undefined)
-      await renewVariables(grubenv, booted.bootname, spare.bootname)
+      await recreateVariables(grubenv, booted.bootname, spare.bootname)
     return { booted, spare, variables: await readVariables(grubenv), primary: undefined }
   }
   const [primary] = await bus.call('GetPrimary')
   return { booted, spare, variables: undefined, primary: slots.find(([name]) => name === primary)?.[1].bootname }
 }
 
-async function look(work: Work): Promise<EngineFacts> {
-  const { booted, spare, variables, primary } = await see(work)
+async function readEngineFacts(work: RaucContext): Promise<EngineFacts> {
+  const { booted, spare, variables, primary } = await readSlotState(work)
   const version = await runningVersion(work)
   const next = variables ? nextSlot(variables) : primary
   const isGood = (slot: RaucSlot) =>
@@ -118,14 +118,14 @@ async function look(work: Work): Promise<EngineFacts> {
   }
 }
 
-async function runningVersion({ at }: Work): Promise<string> {
+async function runningVersion({ at }: RaucContext): Promise<string> {
   const text = await readFile(at('/usr/lib/os-release'), 'utf8')
   const field = (name: string) => new RegExp(`^${name}="?([^"\\n]*)"?$`, 'm').exec(text)?.[1]
   return field('IMAGE_VERSION') ?? field('VERSION_ID') ?? ''
 }
 
-async function activate(work: Work, bootTries: number): Promise<void> {
-  const { booted, spare, variables = {} } = await see(work)
+async function activate(work: RaucContext, bootTries: number): Promise<void> {
+  const { booted, spare, variables = {} } = await readSlotState(work)
   if (work.grubenv !== undefined) {
     // The new content of the spare slot is unconfirmed, whatever the slot held before.
     const proven = variables.PROVEN === spare.bootname ? '' : (variables.PROVEN ?? '')
@@ -137,8 +137,8 @@ async function activate(work: Work, bootTries: number): Promise<void> {
 }
 
 /** Writes nothing on a normal boot of a confirmed slot. */
-async function confirm(work: Work): Promise<void> {
-  const { booted, variables = {} } = await see(work)
+async function confirm(work: RaucContext): Promise<void> {
+  const { booted, variables = {} } = await readSlotState(work)
   const name = booted.bootname
   const isMarked = variables[`${name}_OK`] === '1' && variables[`${name}_TRY`] === '0'
   if (!isMarked) await work.bus.call('Mark', 'ss', ['good', 'booted'])
@@ -147,30 +147,31 @@ async function confirm(work: Work): Promise<void> {
 }
 
 async function stage(
-  work: Work,
+  work: RaucContext,
   release: ReleaseFile,
   onPercent: (percent: number) => void,
   signal: AbortSignal,
 ): Promise<void> {
   signal.throwIfAborted()
-  const { spare } = await see(work)
+  const { spare } = await readSlotState(work)
   await limitWrites(work, spare, release)
-  const tell = rising(onPercent)
+  const tell = monotonicProgress(onPercent)
   const write = async (file: string): Promise<string | undefined> => {
     await check(work, { ...release, path: file }, spare)
     return install(work, file, tell, signal)
   }
   const refused = await write(release.path)
-  const words = refused !== undefined && WRONG_PLACE.test(refused) ? await fromMemory(work, release, write) : refused
+  const words =
+    refused !== undefined && UNTRUSTED_FILESYSTEM.test(refused) ? await withTmpfsCopy(work, release, write) : refused
   if (words !== undefined) throw raucError(words)
-  const { spare: written } = await see(work)
+  const { spare: written } = await readSlotState(work)
   checkVersion(written['bundle.version'], release)
   await checkWritten(work.at(written.device), written)
   tell(100)
 }
 
 /** RAUC reports 100% even on failure, and starts over when retried with a copy. */
-function rising(onPercent: (percent: number) => void): (percent: number) => void {
+function monotonicProgress(onPercent: (percent: number) => void): (percent: number) => void {
   let highest = 0
   return (percent) => {
     if (percent <= highest) return
@@ -180,10 +181,14 @@ function rising(onPercent: (percent: number) => void): (percent: number) => void
 }
 
 /** RAUC rejects files whose device it cannot identify, such as on subvolumes, so it gets a root-only copy. */
-async function fromMemory<T>({ at }: Work, { path }: ReleaseFile, use: (copy: string) => Promise<T>): Promise<T> {
-  const copy = join(SAFE_PLACE, basename(path))
-  await rm(at(SAFE_PLACE), { recursive: true, force: true })
-  await mkdir(at(SAFE_PLACE), { mode: 0o700 })
+async function withTmpfsCopy<T>(
+  { at }: RaucContext,
+  { path }: ReleaseFile,
+  use: (copy: string) => Promise<T>,
+): Promise<T> {
+  const copy = join(TRUSTED_DIR, basename(path))
+  await rm(at(TRUSTED_DIR), { recursive: true, force: true })
+  await mkdir(at(TRUSTED_DIR), { mode: 0o700 })
   try {
     await copyFile(at(path), at(copy), constants.COPYFILE_EXCL)
     await chmod(at(copy), 0o600)
@@ -192,12 +197,12 @@ async function fromMemory<T>({ at }: Work, { path }: ReleaseFile, use: (copy: st
     if ((cause as NodeJS.ErrnoException).code !== 'ENOSPC') throw cause
     throw new UpdateRefusedError('NoSpace', 'not enough memory to hold the release while RAUC reads it', { cause })
   } finally {
-    await rm(at(SAFE_PLACE), { recursive: true, force: true })
+    await rm(at(TRUSTED_DIR), { recursive: true, force: true })
   }
 }
 
 /** Runs all checks that are possible before writing the slot. An unreadable bundle is left for RAUC to reject. */
-async function check(work: Work, release: ReleaseFile, spare: RaucSlot): Promise<void> {
+async function check(work: RaucContext, release: ReleaseFile, spare: RaucSlot): Promise<void> {
   const { bus, at } = work
   const info = await bus.call('Info', 's', [release.path]).catch((error: unknown) => {
     if (error instanceof BusRefusedError) return undefined
@@ -224,7 +229,7 @@ function checkVersion(found: string | undefined, { version }: ReleaseFile): void
     throw new UpdateRefusedError('Incompatible', `the file contains ${found || 'no version'}, not ${version}`)
 }
 
-async function limitWrites({ bus }: Work, { device }: RaucSlot, release: ReleaseFile): Promise<void> {
+async function limitWrites({ bus }: RaucContext, { device }: RaucSlot, release: ReleaseFile): Promise<void> {
   const { diskWriteBytesPerSecond: bytes } = release
   await bus.limitWrites(device, bytes).catch((cause: unknown) => {
     if (bytes === undefined) return // no limit was requested
@@ -234,7 +239,7 @@ async function limitWrites({ bus }: Work, { device }: RaucSlot, release: Release
 
 /** Resolves with RAUC's error message if the installation failed. */
 async function install(
-  { bus }: Work,
+  { bus }: RaucContext,
   path: string,
   onPercent: (percent: number) => void,
   signal: AbortSignal,

@@ -11,7 +11,8 @@ const REASONS: readonly (readonly [RegExp, RefusalReason])[] = [
 ]
 
 /** RAUC does not trust the bundle's filesystem to prevent concurrent changes. */
-export const WRONG_PLACE = /unable to find mounted device|unsafe filesystem|unkown filesystem|unknown filesystem/i
+export const UNTRUSTED_FILESYSTEM =
+  /unable to find mounted device|unsafe filesystem|unkown filesystem|unknown filesystem/i
 
 /** Returns an UpdateRefusedError if the release is at fault, otherwise a retryable error. */
 export function raucError(words: string): Error {

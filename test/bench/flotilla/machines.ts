@@ -1,7 +1,7 @@
 /** Inspects the lab machines of a running `flotilla up` from the host. */
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { findHierarchies, machineFolder } from '../../../bin/up/lab/cgroups.ts'
+import { findHierarchies, machineCgroupPath } from '../../../bin/up/lab/cgroups.ts'
 import { labNames } from '../../../bin/up/lab/names.ts'
 import { runProcess } from '../../support/process.ts'
 import { until } from '../../support/until.ts'
@@ -76,7 +76,7 @@ export async function removeByHand(pid: number, units: readonly string[]): Promi
 export async function machineSeconds(dataDir: string, name: string): Promise<number | undefined> {
   const names = await labNames(dataDir)
   for (const hierarchy of await findHierarchies()) {
-    const folder = machineFolder(hierarchy, names, name)
+    const folder = machineCgroupPath(hierarchy, names, name)
     const nanoseconds = await readFile(join(folder, 'cpuacct.usage'), 'utf8').catch(() => undefined)
     if (nanoseconds !== undefined) return Number(nanoseconds) / 1e9
     const stat = await readFile(join(folder, 'cpu.stat'), 'utf8').catch(() => '')

@@ -9,7 +9,7 @@ export async function residentMB(pid: number): Promise<number> {
 }
 
 /** CPU time spent so far, in seconds. */
-export async function processorSeconds(pid: number): Promise<number> {
+export async function readCpuSeconds(pid: number): Promise<number> {
   const stat = await readFile(`/proc/${pid}/stat`, 'utf8')
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
   return (Number(fields[11]) + Number(fields[12])) / TICKS_PER_SECOND

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { tempDir } from '../../support/temp-dir.ts'
 import { median } from './statistics.ts'
 
-export interface Box {
+export interface BenchHost {
   readonly processors: string
   readonly memoryGiB: number
   readonly kernel: string
@@ -17,7 +17,7 @@ export interface Box {
 
 const SYNCS = 200
 
-export function describeBox(): Box {
+export function describeBenchHost(): BenchHost {
   const all = cpus()
   return {
     processors: `${all.length} × ${all[0]?.model.trim() ?? 'unknown'}`,

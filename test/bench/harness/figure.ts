@@ -4,7 +4,7 @@ import { median } from './statistics.ts'
 export type Unit = 'µs' | 'ms' | 's' | '/s' | 'KB' | 'MB' | 'events' | '×'
 
 /** The target for a figure. */
-export interface Bar {
+export interface Goal {
   readonly at: 'most' | 'least'
   readonly value: number
 }
@@ -17,7 +17,7 @@ export interface Figure {
   readonly unit: Unit
   /** One value per run. The median is reported. */
   readonly runs: readonly number[]
-  readonly bar?: Bar
+  readonly bar?: Goal
 }
 
 /** A published figure that was not measured in this run. */
@@ -26,7 +26,7 @@ export interface Reference {
   readonly source: string
 }
 
-export interface Answer {
+export interface BenchmarkOutput {
   readonly figures: readonly Figure[]
   readonly references?: readonly Reference[]
   /** Caveats for interpreting the figures. */
@@ -40,17 +40,17 @@ export interface Settings {
   readonly say: (text: string) => void
 }
 
-export interface Question {
+export interface Benchmark {
   readonly name: string
   /** Describes what the benchmark measures. */
   readonly asks: string
   /** Returns the reason if the benchmark cannot run on this host. */
   readonly lacking?: () => string | undefined
-  readonly run: (settings: Settings) => Promise<Answer>
+  readonly run: (settings: Settings) => Promise<BenchmarkOutput>
 }
 
-export const atMost = (value: number): Bar => ({ at: 'most', value })
-export const atLeast = (value: number): Bar => ({ at: 'least', value })
+export const atMost = (value: number): Goal => ({ at: 'most', value })
+export const atLeast = (value: number): Goal => ({ at: 'least', value })
 
 /** Returns `met`, or the percentage by which the median misses the target. */
 export function verdict({ runs, bar }: Figure): string | undefined {

@@ -1,9 +1,9 @@
 /** Formats results as a table or as JSON. */
-import type { Box } from './box.ts'
-import { type Answer, type Figure, type Unit, verdict } from './figure.ts'
+import type { BenchHost } from './box.ts'
+import { type BenchmarkOutput, type Figure, type Unit, verdict } from './figure.ts'
 import { median } from './statistics.ts'
 
-export interface Result extends Answer {
+export interface Result extends BenchmarkOutput {
   readonly question: string
   readonly asks: string
   readonly seconds: number
@@ -46,7 +46,7 @@ function table(rows: readonly (readonly string[])[]): string[] {
   )
 }
 
-export function boxLine({ processors, memoryGiB, kernel, node, syncMs, date }: Box): string {
+export function formatHostLine({ processors, memoryGiB, kernel, node, syncMs, date }: BenchHost): string {
   return `${date}  ${processors}, ${memoryGiB} GiB, Linux ${kernel}, Node ${node}, fdatasync of 1 KB p50 ${syncMs.toFixed(2)} ms`
 }
 
@@ -65,7 +65,7 @@ export function resultText(result: Result): string {
   ].join('\n')
 }
 
-export function resultJson(box: Box, results: readonly Result[]): string {
+export function resultJson(box: BenchHost, results: readonly Result[]): string {
   const withMedians = results.map((result) => ({
     ...result,
     figures: result.figures.map((figure) => ({ ...figure, median: median(figure.runs), verdict: verdict(figure) })),

@@ -2,11 +2,11 @@
  * Runs every compared system in each round, so that changing host load affects all of them. Warm-up rounds are not
  * recorded.
  */
-import type { Bar, Figure, Unit } from './figure.ts'
+import type { Figure, Goal, Unit } from './figure.ts'
 
 /** Collects the values of all runs under `who` and `what`, in the order in which they were first named. */
 export interface Collector {
-  add(who: string, what: string, unit: Unit, value: number, bar?: Bar): void
+  add(who: string, what: string, unit: Unit, value: number, bar?: Goal): void
   figures(): Figure[]
 }
 

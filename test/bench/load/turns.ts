@@ -1,5 +1,5 @@
 /** Applies the same load to each system in sequence. Flotilla runs first, and its ratio to each peer is reported. */
-import type { Bar, Settings } from '../harness/figure.ts'
+import type { Goal, Settings } from '../harness/figure.ts'
 import type { Collector } from '../harness/rounds.ts'
 import type { Target } from './connection.ts'
 import type { LoadResult } from './job.ts'
@@ -14,9 +14,9 @@ export interface Contender {
 /** Targets relative to one peer. */
 export interface Bars {
   /** Our rate ÷ its rate. */
-  readonly rate?: Bar
+  readonly rate?: Goal
   /** Our p99 ÷ its p99. */
-  readonly p99?: Bar
+  readonly p99?: Goal
 }
 
 export interface Load {

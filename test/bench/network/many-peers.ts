@@ -2,9 +2,9 @@
 import { parseRange } from '../../../crds/ipv4-range.ts'
 import type { Subnet } from '../../../crds/subnet.ts'
 import { readSubnets } from '../../../crds/subnet-network.ts'
-import { must } from '../../../lib/command.ts'
+import { runOrThrow } from '../../../lib/command.ts'
 import { apply, observe } from '../../../node-agent/network/kernel.ts'
-import { type Mesh, meshOf } from '../../../node-agent/network/mesh.ts'
+import { buildMesh, type Mesh } from '../../../node-agent/network/mesh.ts'
 import { plan } from '../../../node-agent/network/plan.ts'
 
 export interface Taken {
@@ -41,11 +41,11 @@ function wanted(subnets: readonly Subnet[]): Mesh {
   const range = parseRange('172.16.0.0/16')
   if (!network || !own || !range) throw new Error('there is no network')
   const uplink = { link: 'eth0', mtu: 1_500, address: '172.16.1.0', ranges: [range] }
-  return meshOf({ network, own, leases, uplink, mac: MAC })
+  return buildMesh({ network, own, leases, uplink, mac: MAC })
 }
 
 async function main(count: number): Promise<Taken> {
-  await must('ip', ['-batch', '-'], { input: `${UPLINK.join('\n')}\n` })
+  await runOrThrow('ip', ['-batch', '-'], { input: `${UPLINK.join('\n')}\n` })
   const subnets = subnetsOf(count + 1)
   const first = await round(subnets)
   const rest = await round(subnets)

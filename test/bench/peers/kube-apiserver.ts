@@ -4,7 +4,14 @@
  */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { type Issuer, newKey, publicKeyOf, signAuthority, signLeaf, validity } from '../../../lib/certificates.ts'
+import {
+  generatePrivateKey,
+  type Issuer,
+  publicKeyOf,
+  signAuthority,
+  signLeaf,
+  validity,
+} from '../../../lib/certificates.ts'
 import { freePorts } from '../../support/etcd.ts'
 import { type RunningProcess, startProcess } from '../../support/process.ts'
 import { tempDir } from '../../support/temp-dir.ts'
@@ -88,11 +95,11 @@ function optionsOf(port: number, etcdPort: number, { folder, authority, certific
 /** Creates a CA, a server certificate on disk and an admin client certificate. */
 async function credentials(): Promise<{ readonly files: Files; readonly tls: NonNullable<Target['tls']> }> {
   const folder = tempDir()
-  const issuer: Issuer = { subject: { commonName: 'benchmark' }, key: await newKey() }
+  const issuer: Issuer = { subject: { commonName: 'benchmark' }, key: await generatePrivateKey() }
   const { notBefore, notAfter } = validity(DAYS, Date.now())
   const ca = await signAuthority(issuer, notBefore, notAfter)
   const sign = async (commonName: string, isServer: boolean) => {
-    const key = await newKey()
+    const key = await generatePrivateKey()
     const certificate = await signLeaf(issuer, {
       subject: { commonName, organizations: isServer ? [] : ['system:masters'] },
       publicKey: publicKeyOf(key),

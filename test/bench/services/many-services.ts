@@ -2,9 +2,9 @@
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { EndpointSlice, Service } from '../../../crds/core/index.ts'
-import { must } from '../../../lib/command.ts'
+import { runOrThrow } from '../../../lib/command.ts'
 import { runProcess } from '../../support/process.ts'
-import { type PlayedFleet, type Spot, startPlayedFleet } from '../../support/services/fleet.ts'
+import { type NetworkNamespace, type SimulatedFleet, startSimulatedFleet } from '../../support/services/fleet.ts'
 import { until } from '../../support/until.ts'
 
 export interface Taken {
@@ -30,7 +30,11 @@ const addressOf = (number: number) => `10.96.${100 + (number >> 8)}.${number & 2
 const endpointsOf = (number: number, first: number) =>
   Array.from({ length: ENDPOINTS }, (_, at) => ({ addresses: [`10.244.${3 + (number % 200)}.${first + at}`] }))
 
-async function addService({ admin }: PlayedFleet, number: number, endpoints = endpointsOf(number, 2)): Promise<void> {
+async function addService(
+  { admin }: SimulatedFleet,
+  number: number,
+  endpoints = endpointsOf(number, 2),
+): Promise<void> {
   const name = `s${number}`
   const spec = { clusterIP: addressOf(number), ports: [{ port: 80 }] }
   await admin.create(Service, { metadata: { name }, spec }, NAMESPACE)
@@ -52,13 +56,13 @@ async function processorMs(pid: number): Promise<number> {
 }
 
 /** Resolves once every machine sends to the endpoint. */
-async function reached({ machines }: PlayedFleet, number: number, slot: number, endpoint: string): Promise<void> {
+async function reached({ machines }: SimulatedFleet, number: number, slot: number, endpoint: string): Promise<void> {
   const look = `nft get element ip flotilla eps '{ ${addressOf(number)} . tcp . 80 . ${slot} }'`
   for (const machine of machines)
     await until(async () => (await machine.run(look)).includes(endpoint), { what: endpoint, timeoutMs: 60_000 })
 }
 
-async function changeOne(fleet: PlayedFleet, turn: number): Promise<number> {
+async function changeOne(fleet: SimulatedFleet, turn: number): Promise<number> {
   const number = turn * 7 + 1
   const endpoints = endpointsOf(number, 2).with(-1, { addresses: [`10.243.0.${turn + 1}`] })
   await fleet.admin.patch(EndpointSlice, `s${number}`, { ...NAMESPACE, type: 'merge', body: { endpoints } })
@@ -68,7 +72,7 @@ async function changeOne(fleet: PlayedFleet, turn: number): Promise<number> {
 }
 
 /** Runs a script in a container and returns its output. */
-async function told(from: Spot, script: string, ...args: readonly (string | number)[]): Promise<string> {
+async function told(from: NetworkNamespace, script: string, ...args: readonly (string | number)[]): Promise<string> {
   const argv = ['nsenter', '-t', String(from.pid), '-n', '--', process.execPath, script, ...args.map(String)]
   const { code, stdout, stderr } = await runProcess(argv, { timeoutMs: 60_000 })
   if (code !== 0) throw new Error(`${script} ${args.join(' ')}: ${stderr}`)
@@ -76,8 +80,8 @@ async function told(from: Spot, script: string, ...args: readonly (string | numb
 }
 
 async function main(services: number, changes: number, turns: number, turnMs: number): Promise<Taken> {
-  await must('ip', ['link', 'set', 'lo', 'up'])
-  await using fleet = await startPlayedFleet()
+  await runOrThrow('ip', ['link', 'set', 'lo', 'up'])
+  await using fleet = await startSimulatedFleet()
   const [m1] = fleet.machines
   await Promise.all(fleet.machines.map((machine) => machine.startAgent()))
   const [caller, called] = [await fleet.addContainer(m1, 2, PORT), await fleet.addContainer(m1, 3, PORT)]

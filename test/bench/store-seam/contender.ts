@@ -1,8 +1,8 @@
 /** The measured operations, implemented for our store backends and for etcd directly. */
 import { openEmbeddedStore } from '../../../api-server/store/embedded/embedded.ts'
-import { endpointAt } from '../../../api-server/store/etcd/endpoint.ts'
+import { createEndpoint } from '../../../api-server/store/etcd/endpoint.ts'
 import { openEtcdStore } from '../../../api-server/store/etcd/etcd.ts'
-import type { RangeAnswer } from '../../../api-server/store/etcd/messages.ts'
+import type { RangeResponse } from '../../../api-server/store/etcd/messages.ts'
 import type { Store } from '../../../api-server/store/store.ts'
 import type { Place } from './job.ts'
 
@@ -47,9 +47,9 @@ const LIMITS = { timeoutMs: 10_000 }
 
 /** etcd directly, through the store's gRPC client: one put per transaction, without compares, head key or watch. */
 function openRawEtcd(url: string): Contender {
-  const endpoint = endpointAt(url, {})
+  const endpoint = createEndpoint(url, {})
   const bytes = (text: string) => Buffer.from(text)
-  const range = (request: object) => endpoint.call<RangeAnswer>('KV.Range', request, LIMITS)
+  const range = (request: object) => endpoint.call<RangeResponse>('KV.Range', request, LIMITS)
   return {
     put: (key, value) => endpoint.call('KV.Txn', { success: [{ request_put: { key: bytes(key), value } }] }, LIMITS),
     get: (key) => range({ key: bytes(key) }),

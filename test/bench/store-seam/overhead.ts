@@ -1,6 +1,6 @@
 /** Measures the API server's CPU time per write and per watch event, excluding the store's share. */
 import { call } from '../flotilla/call.ts'
-import { processorSeconds } from '../flotilla/proc.ts'
+import { readCpuSeconds } from '../flotilla/proc.ts'
 import { type Flotilla, startFlotilla } from '../flotilla/running.ts'
 import { createIdle, hostOf, UNITS } from '../flotilla/units.ts'
 import type { Settings } from '../harness/figure.ts'
@@ -16,11 +16,11 @@ const MARKER = '"bench.flotilla.dev/no-stamp":"'
 
 /** The server's CPU time for so many creates, in µs each. */
 async function microsPerCreate({ api, pid }: Flotilla, firstNumber: number, requests: number): Promise<number> {
-  const before = await processorSeconds(pid)
+  const before = await readCpuSeconds(pid)
   const request = createIdle(api, VALUE_BYTES)
   const { refused } = await runLoad({ do: 'burst', target: api, request, connections: WRITERS, firstNumber, requests })
   if (Object.keys(refused).length > 0) throw new Error(`refused: ${JSON.stringify(refused)}`)
-  return (((await processorSeconds(pid)) - before) / requests) * 1e6
+  return (((await readCpuSeconds(pid)) - before) / requests) * 1e6
 }
 
 /** `storeMicros` is the store's CPU time per put with the same number of writers. */

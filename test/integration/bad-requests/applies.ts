@@ -4,9 +4,9 @@ import { APPLY, CONFIG_MAPS } from './places.ts'
 import {
   bad,
   conflict,
+  type ExpectedStatus,
   invalidPart,
   notFound,
-  type Refusal,
   type Row,
   required,
   row,
@@ -26,11 +26,11 @@ const owned = (data: object, metadata: object = {}) => ({
 const apply = (
   title: string,
   body: unknown,
-  refused: Refusal,
+  refused: ExpectedStatus,
   query = 'fieldManager=second',
   path = `${CONFIG_MAPS}/owned`,
 ): Row => row(title, `PATCH ${path}?${query}`, { type: APPLY, body }, refused)
-const contested = (message: string, ...fields: string[]): Refusal => ({
+const contested = (message: string, ...fields: string[]): ExpectedStatus => ({
   code: 409,
   reason: 'Conflict',
   message,

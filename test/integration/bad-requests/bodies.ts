@@ -3,9 +3,9 @@ import { UNITS, unitBody } from '../api-raw.ts'
 import { CONFIG_MAPS, PROTOBUF } from './places.ts'
 import {
   bad,
+  type ExpectedStatus,
   invalid,
   media,
-  type Refusal,
   type Row,
   row,
   strict,
@@ -16,7 +16,7 @@ import {
 } from './row.ts'
 
 const unit = unitBody('new.service')
-const post = (title: string, body: unknown, refused: Refusal, type?: string | null): Row =>
+const post = (title: string, body: unknown, refused: ExpectedStatus, type?: string | null): Row =>
   row(title, `POST ${UNITS}`, { body, ...(type !== undefined && { type }) }, refused)
 const cannot = (why: RegExp) => unreadable('Unit', new RegExp(`couldn't get version/kind; ${why.source}`))
 const NO_OBJECT = bad('the object provided is unrecognized (must be of type Unit): json: the body must be an object')

@@ -3,9 +3,9 @@ import { EVENTS, MERGE } from '../api-raw.ts'
 import { CONFIG_MAPS, SECRETS, SERVICES } from './places.ts'
 import {
   duplicate,
+  type ExpectedStatus,
   forbidden,
   invalid,
-  type Refusal,
   type Row,
   required,
   row,
@@ -26,7 +26,7 @@ const map = (title: string, body: object, ...causes: Cause[]): Row =>
   )
 const secret = (title: string, body: object, ...causes: Cause[]): Row =>
   row(title, `POST ${SECRETS}`, { body: { metadata: { name: 's' }, ...body } }, invalid('Secret', 's', ...causes))
-const change = (title: string, path: string, body: object, refused: Refusal, type = MERGE): Row =>
+const change = (title: string, path: string, body: object, refused: ExpectedStatus, type = MERGE): Row =>
   row(title, `PATCH ${path}`, { type, body }, refused)
 const KEY =
   "a valid config key must consist of alphanumeric characters, '-', '_' or '.' (e.g. 'key.name',  or 'KEY_NAME',  or 'key-name', regex used for validation is '[-._a-zA-Z0-9]+')"

@@ -4,10 +4,10 @@ import { CONFIG_MAPS, THERE } from './places.ts'
 import {
   bad,
   conflict,
+  type ExpectedStatus,
+  forbiddenStatus,
   invalidPart,
-  mayNot,
   notFound,
-  type Refusal,
   type Row,
   row,
   unreadable,
@@ -16,7 +16,7 @@ import {
 } from './row.ts'
 
 const units = 'units.flotilla.dev'
-const remove = (title: string, body: unknown, refused: Refusal, path = THERE): Row =>
+const remove = (title: string, body: unknown, refused: ExpectedStatus, path = THERE): Row =>
   row(title, `DELETE ${path}`, { body }, refused)
 const OPTIONS = 'DeleteOptions.meta.k8s.io'
 const POLICIES = ['Foreground', 'Background', 'Orphan', 'nil']
@@ -30,7 +30,7 @@ export const DELETES: readonly Row[] = [
       `namespace ${name}`,
       `DELETE ${NAMESPACES}/${name}`,
       {},
-      mayNot('namespaces', name, `namespaces "${name}" is forbidden: this namespace may not be deleted`),
+      forbiddenStatus('namespaces', name, `namespaces "${name}" is forbidden: this namespace may not be deleted`),
     ),
   ),
   remove('options that are a list', [], bad('DeleteOptions must be an object')),

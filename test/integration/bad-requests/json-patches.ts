@@ -1,10 +1,20 @@
 /** JSON patches that cannot be parsed or applied. */
 import { JSON_PATCH } from '../api-raw.ts'
 import { THERE } from './places.ts'
-import { conflict, noPatch, type Refusal, type Row, rejected, row, tooLarge, unfit, unreadable } from './row.ts'
+import {
+  conflict,
+  type ExpectedStatus,
+  invalidPatchResult,
+  malformedPatch,
+  type Row,
+  rejected,
+  row,
+  tooLarge,
+  unreadable,
+} from './row.ts'
 
 const LIST = [{ op: 'replace', path: '', value: [] }]
-const operation = (title: string, operations: unknown, refused: Refusal) =>
+const operation = (title: string, operations: unknown, refused: ExpectedStatus) =>
   row(title, `PATCH ${THERE}`, { type: JSON_PATCH, body: operations }, refused)
 const lacking = (op: string, field: string) =>
   rejected(`${op} operation failed to decode ${field}: operation missing ${field} field: missing value`)
@@ -13,9 +23,9 @@ const nowhere = (op: string, path: string, what = '') =>
 const DEEP = `/${'a/'.repeat(80)}`
 
 export const JSON_PATCHES: readonly Row[] = [
-  operation('an object', {}, noPatch('object', '[]interface {}')),
+  operation('an object', {}, malformedPatch('object', '[]interface {}')),
   operation('no JSON', '[', unreadable('Unit', /couldn't get version\/kind; json parse error: /)),
-  operation('a text for an operation', ['x'], noPatch('string', 'jsonpatch.Operation')),
+  operation('a text for an operation', ['x'], malformedPatch('string', 'jsonpatch.Operation')),
   operation('no operation', [{}], rejected('Unexpected kind: unknown')),
   operation('an unknown operation', [{ op: 'spam', path: '/' }], rejected('Unexpected kind: spam')),
   operation('an operation of every object', [{ op: 'constructor' }], rejected('Unexpected kind: constructor')),
@@ -53,7 +63,10 @@ export const JSON_PATCHES: readonly Row[] = [
   operation(
     'a list for the object',
     LIST,
-    unfit(LIST, 'the object provided is unrecognized (must be of type Unit): json: the body must be an object'),
+    invalidPatchResult(
+      LIST,
+      'the object provided is unrecognized (must be of type Unit): json: the body must be an object',
+    ),
   ),
   operation(
     'a stale version',

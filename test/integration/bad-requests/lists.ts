@@ -1,11 +1,11 @@
 /** Selectors, pages, versions, watches. */
 import { UNITS } from '../api-raw.ts'
 import { PODS } from './places.ts'
-import { bad, forbidden, invalidPart, type Refusal, type Row, row, unsupported } from './row.ts'
+import { bad, type ExpectedStatus, forbidden, invalidPart, type Row, row, unsupported } from './row.ts'
 
-const list = (query: string, refused: Refusal, title = query): Row =>
+const list = (query: string, refused: ExpectedStatus, title = query): Row =>
   row(title.slice(0, 70), `GET ${UNITS}?${query}`, {}, refused)
-const labels = (text: string, refused: Refusal): Row =>
+const labels = (text: string, refused: ExpectedStatus): Row =>
   list(`labelSelector=${encodeURIComponent(text)}`, refused, `labels ${text}`)
 const label = (text: string, why: string): Row => labels(text, bad(`unable to parse requirement: ${why}`))
 const field = (text: string, message: string): Row =>

@@ -4,11 +4,11 @@ import { CONFIG_MAPS } from './places.ts'
 import {
   bad,
   duplicate,
+  type ExpectedStatus,
   exists,
+  forbiddenStatus,
   invalid,
-  mayNot,
   notFound,
-  type Refusal,
   type Row,
   required,
   row,
@@ -26,7 +26,8 @@ const LABEL_VALUE =
   "a valid label must be an empty string or consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character (e.g. 'MyValue',  or 'my_value',  or '12345', regex used for validation is '(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])?')"
 
 const UNIT = 'Unit.flotilla.dev'
-const post = (title: string, body: unknown, refused: Refusal): Row => row(title, `POST ${UNITS}`, { body }, refused)
+const post = (title: string, body: unknown, refused: ExpectedStatus): Row =>
+  row(title, `POST ${UNITS}`, { body }, refused)
 const named = (title: string, name: string, why: string): Row =>
   post(title, unitBody(name), invalid(UNIT, name, wrong('metadata.name', name, why)))
 const meta = (title: string, metadata: object, ...causes: Parameters<typeof invalid>[2][]): Row =>
@@ -171,7 +172,7 @@ export const NAMESPACED: readonly Row[] = [
     `POST ${ENDING}`,
     { body: { metadata: { name: 'new' } } },
     {
-      ...mayNot(
+      ...forbiddenStatus(
         'configmaps',
         'new',
         'configmaps "new" is forbidden: unable to create new content in namespace ending because it is being terminated',

@@ -3,10 +3,10 @@ import { MERGE, STRATEGIC } from '../api-raw.ts'
 import { container, POD, PODS, podBody } from './places.ts'
 import {
   duplicate,
+  type ExpectedStatus,
   forbidden,
   invalid,
   missing,
-  type Refusal,
   type Row,
   required,
   row,
@@ -16,7 +16,7 @@ import {
 } from './row.ts'
 
 type Cause = Parameters<typeof invalid>[2]
-const change = (title: string, path: string, body: object, refused: Refusal, type = MERGE): Row =>
+const change = (title: string, path: string, body: object, refused: ExpectedStatus, type = MERGE): Row =>
   row(title, `PATCH ${path}`, { type, body }, refused)
 const RANGE = 'must be between 1 and 65535, inclusive'
 const pod = (title: string, spec: object, ...causes: Cause[]): Row =>

@@ -1,7 +1,7 @@
 /** Authentication and authorization failures: 401, 403 and impersonation. */
 import { NAMESPACES, UNITS, unitBody } from '../api-raw.ts'
 import { CONFIG_MAPS, PODS, THERE } from './places.ts'
-import { bad, mayNot, type Refusal, type Row, row, rows, UNAUTHORIZED } from './row.ts'
+import { bad, type ExpectedStatus, forbiddenStatus, type Row, row, rows, UNAUTHORIZED } from './row.ts'
 
 const units = 'units.flotilla.dev'
 const cluster = (verb: string, resource = units, who = 'alice'): string => {
@@ -13,7 +13,7 @@ const one = (verb: string, resource: string, name: string, where: string, who = 
   return `${resource} "${name}" is forbidden: User "${who}" cannot ${verb} resource "${plural}" in API group "${group.join('.')}" ${where}`
 }
 const IN_DEFAULT = 'in the namespace "default"'
-const alice = (ask: string, refused: Refusal, body?: unknown): Row =>
+const alice = (ask: string, refused: ExpectedStatus, body?: unknown): Row =>
   row(`alice: ${ask}`, ask, { as: 'alice', ...(body !== undefined && { body }) }, refused)
 
 export const AUTH: readonly Row[] = [
@@ -38,32 +38,35 @@ export const AUTH: readonly Row[] = [
     { as: 'anonymous', body: {} },
     UNAUTHORIZED,
   ),
-  alice(`GET ${UNITS}`, mayNot(units, undefined, cluster('list'))),
-  alice(`GET ${UNITS}?watch=1`, mayNot(units, undefined, cluster('watch'))),
-  alice(`GET ${THERE}`, mayNot(units, 'there.service', one('get', units, 'there.service', 'at the cluster scope'))),
+  alice(`GET ${UNITS}`, forbiddenStatus(units, undefined, cluster('list'))),
+  alice(`GET ${UNITS}?watch=1`, forbiddenStatus(units, undefined, cluster('watch'))),
+  alice(
+    `GET ${THERE}`,
+    forbiddenStatus(units, 'there.service', one('get', units, 'there.service', 'at the cluster scope')),
+  ),
   alice(
     `GET ${UNITS}/none.service`,
-    mayNot(units, 'none.service', one('get', units, 'none.service', 'at the cluster scope')),
+    forbiddenStatus(units, 'none.service', one('get', units, 'none.service', 'at the cluster scope')),
   ),
-  alice(`POST ${UNITS}`, mayNot(units, undefined, cluster('create')), unitBody('a.service')),
+  alice(`POST ${UNITS}`, forbiddenStatus(units, undefined, cluster('create')), unitBody('a.service')),
   alice(
     `PUT ${THERE}`,
-    mayNot(units, 'there.service', one('update', units, 'there.service', 'at the cluster scope')),
+    forbiddenStatus(units, 'there.service', one('update', units, 'there.service', 'at the cluster scope')),
     'no JSON',
   ),
   alice(
     `PATCH ${THERE}`,
-    mayNot(units, 'there.service', one('patch', units, 'there.service', 'at the cluster scope')),
+    forbiddenStatus(units, 'there.service', one('patch', units, 'there.service', 'at the cluster scope')),
     {},
   ),
   alice(
     `DELETE ${THERE}`,
-    mayNot(units, 'there.service', one('delete', units, 'there.service', 'at the cluster scope')),
+    forbiddenStatus(units, 'there.service', one('delete', units, 'there.service', 'at the cluster scope')),
   ),
-  alice(`DELETE ${UNITS}`, mayNot(units, undefined, cluster('deletecollection'))),
+  alice(`DELETE ${UNITS}`, forbiddenStatus(units, undefined, cluster('deletecollection'))),
   alice(
     `GET ${THERE}/status`,
-    mayNot(
+    forbiddenStatus(
       units,
       'there.service',
       `units.flotilla.dev "there.service" is forbidden: User "alice" cannot get resource "units/status" in API group "flotilla.dev" at the cluster scope`,
@@ -71,14 +74,14 @@ export const AUTH: readonly Row[] = [
   ),
   alice(
     `GET ${CONFIG_MAPS}`,
-    mayNot(
+    forbiddenStatus(
       'configmaps',
       undefined,
       `configmaps is forbidden: User "alice" cannot list resource "configmaps" in API group "" ${IN_DEFAULT}`,
     ),
   ),
-  alice(`GET ${PODS}/x`, mayNot('pods', 'x', one('get', 'pods', 'x', IN_DEFAULT))),
-  alice('GET /api/v1/pods', mayNot('pods', undefined, cluster('list', 'pods'))),
+  alice(`GET ${PODS}/x`, forbiddenStatus('pods', 'x', one('get', 'pods', 'x', IN_DEFAULT))),
+  alice('GET /api/v1/pods', forbiddenStatus('pods', undefined, cluster('list', 'pods'))),
   alice('GET /metrics', {
     code: 403,
     reason: 'Forbidden',
@@ -93,7 +96,7 @@ export const AUTH: readonly Row[] = [
     'a write by a viewer',
     `POST ${CONFIG_MAPS}`,
     { as: 'viewer', body: {} },
-    mayNot(
+    forbiddenStatus(
       'configmaps',
       undefined,
       `configmaps is forbidden: User "viewer" cannot create resource "configmaps" in API group "" ${IN_DEFAULT}`,
@@ -103,7 +106,7 @@ export const AUTH: readonly Row[] = [
     'a viewer reading Secrets',
     `GET ${CONFIG_MAPS.replace('configmaps', 'secrets')}`,
     { as: 'viewer' },
-    mayNot(
+    forbiddenStatus(
       'secrets',
       undefined,
       `secrets is forbidden: User "viewer" cannot list resource "secrets" in API group "" ${IN_DEFAULT}`,
@@ -111,13 +114,13 @@ export const AUTH: readonly Row[] = [
   ),
 ]
 
-const like = (title: string, headers: Record<string, string>, refused: Refusal, as: Row['as'] = 'alice'): Row =>
+const like = (title: string, headers: Record<string, string>, refused: ExpectedStatus, as: Row['as'] = 'alice'): Row =>
   row(title, `GET ${UNITS}`, { headers, as }, refused)
 export const IMPERSONATION: readonly Row[] = [
   like(
     'as another user',
     { 'impersonate-user': 'bob' },
-    mayNot('users', 'bob', one('impersonate', 'users', 'bob', 'at the cluster scope')),
+    forbiddenStatus('users', 'bob', one('impersonate', 'users', 'bob', 'at the cluster scope')),
   ),
   like(
     'as a group alone',
@@ -128,16 +131,19 @@ export const IMPERSONATION: readonly Row[] = [
   like(
     'as an unauthorized user',
     { 'impersonate-user': 'bob' },
-    mayNot(units, undefined, cluster('list', units, 'bob')),
+    forbiddenStatus(units, undefined, cluster('list', units, 'bob')),
     'admin',
   ),
   like(
     'as a service account',
     { 'impersonate-user': 'system:serviceaccount:default:x' },
-    mayNot('serviceaccounts', 'x', one('impersonate', 'serviceaccounts', 'x', IN_DEFAULT)),
+    forbiddenStatus('serviceaccounts', 'x', one('impersonate', 'serviceaccounts', 'x', IN_DEFAULT)),
   ),
 ]
 
 export const NAMESPACE_RIGHTS: readonly Row[] = [
-  alice(`GET ${NAMESPACES}/default`, mayNot('namespaces', 'default', one('get', 'namespaces', 'default', IN_DEFAULT))),
+  alice(
+    `GET ${NAMESPACES}/default`,
+    forbiddenStatus('namespaces', 'default', one('get', 'namespaces', 'default', IN_DEFAULT)),
+  ),
 ]

@@ -2,11 +2,11 @@
 import { MERGE, RBAC } from '../api-raw.ts'
 import {
   bad,
+  type ExpectedStatus,
+  forbiddenStatus,
   invalid,
   invalidPart,
-  mayNot,
   notFound,
-  type Refusal,
   type Row,
   required,
   row,
@@ -20,10 +20,10 @@ const review = (
   title: string,
   type: string,
   spec: unknown,
-  refused: Refusal,
+  refused: ExpectedStatus,
   path = `${REVIEWS}/${type.toLowerCase()}s`,
 ): Row => row(title, `POST ${path}`, { body: spec === undefined ? {} : { spec } }, refused)
-const spec = (type: string, field: string, value: unknown, why: string): Refusal =>
+const spec = (type: string, field: string, value: unknown, why: string): ExpectedStatus =>
   invalidPart(`${type}.authorization.k8s.io`, wrong(`spec.${field}`, value, why))
 const EITHER = 'exactly one of nonResourceAttributes or resourceAttributes must be specified'
 const LOCAL = `${REVIEWS}/namespaces/default/localsubjectaccessreviews`
@@ -95,13 +95,13 @@ const binding = (title: string, rest: object, ...causes: Parameters<typeof inval
     { body: { metadata: { name: 'b' }, roleRef: { kind: 'ClusterRole', name: 'reader' }, ...rest } },
     invalid(`ClusterRoleBinding.${RULES}`, 'b', ...causes),
   )
-const grants = (plural: string, name: string, rules: string): Refusal =>
-  mayNot(
+const grants = (plural: string, name: string, rules: string): ExpectedStatus =>
+  forbiddenStatus(
     `${plural}.${RULES}`,
     name,
     `${plural}.${RULES} "${name}" is forbidden: user "editor" (groups=["system:authenticated"]) is attempting to grant RBAC permissions not currently held:\n${rules}`,
   )
-const asEditor = (title: string, plural: string, body: object, refused: Refusal): Row =>
+const asEditor = (title: string, plural: string, body: object, refused: ExpectedStatus): Row =>
   row(title, `POST ${RBAC}/${plural}`, { as: 'editor', body }, refused)
 const SECRETS = '{APIGroups:[""], Resources:["secrets"], Verbs:["get"]}'
 
@@ -182,7 +182,7 @@ export const ROLES: readonly Row[] = [
     'a role that gathers',
     'clusterroles',
     { metadata: { name: 'all' }, aggregationRule: { clusterRoleSelectors: [{}] } },
-    mayNot(
+    forbiddenStatus(
       `clusterroles.${RULES}`,
       'all',
       `clusterroles.${RULES} "all" is forbidden: must have cluster-admin privileges to use the aggregationRule`,

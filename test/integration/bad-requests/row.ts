@@ -12,7 +12,7 @@ export interface Cause {
   readonly field: string
 }
 
-export interface Refusal {
+export interface ExpectedStatus {
   readonly code: number
   readonly reason: string
   readonly message: string | RegExp
@@ -25,34 +25,34 @@ export interface Row extends Omit<Ask, 'as'> {
   /** `POST /api/v1/namespaces`. */
   readonly ask: string
   readonly as?: Who
-  readonly refused: Refusal
+  readonly refused: ExpectedStatus
 }
 
 type Rest = Omit<Row, 'title' | 'ask' | 'refused'>
 
-export function row(title: string, ask: string, rest: Rest, refused: Refusal): Row {
+export function row(title: string, ask: string, rest: Rest, refused: ExpectedStatus): Row {
   return { title, ask, ...rest, refused }
 }
 
 /** Builds rows for several requests with the same expected response. */
-export function rows(asks: readonly string[], refused: Refusal, rest: Rest = {}): Row[] {
+export function rows(asks: readonly string[], refused: ExpectedStatus, rest: Rest = {}): Row[] {
   return asks.map((ask) =>
     row(ask.slice(0, 90), ask, { ...(/^(POST|PUT|PATCH)/.test(ask) && { body: {} }), ...rest }, refused),
   )
 }
 
-export const bad = (message: string | RegExp): Refusal => ({ code: 400, reason: 'BadRequest', message })
+export const bad = (message: string | RegExp): ExpectedStatus => ({ code: 400, reason: 'BadRequest', message })
 
 /** 400 for a body that cannot be decoded as an object. */
-export const unreadable = (type: string, why: RegExp | string): Refusal => {
+export const unreadable = (type: string, why: RegExp | string): ExpectedStatus => {
   const text = typeof why === 'string' ? why.replace(/[.*+?^${}()|[\]\\]/g, '\\$&') : why.source
   return bad(new RegExp(`^the object provided is unrecognized \\(must be of type ${type}\\): ${text}`))
 }
 
-export const undecodable = (kind: string, why: string, version = 'v1'): Refusal =>
+export const undecodable = (kind: string, why: string, version = 'v1'): ExpectedStatus =>
   bad(`${kind} in version "${version}" cannot be handled as a ${kind}: ${why}`)
 
-export const strict = (kind: string, ...strays: string[]): Refusal =>
+export const strict = (kind: string, ...strays: string[]): ExpectedStatus =>
   undecodable(kind, `strict decoding error: ${strays.join(', ')}`)
 
 /** `Unit.flotilla.dev` or `ConfigMap`. */
@@ -64,7 +64,7 @@ function split(qualified: string): { readonly kind: string; readonly group: stri
 }
 
 /** 422 about an object. */
-export function invalid(qualified: QualifiedKind, name: string, ...causes: readonly Cause[]): Refusal {
+export function invalid(qualified: QualifiedKind, name: string, ...causes: readonly Cause[]): ExpectedStatus {
   const { kind, group } = split(qualified)
   const list = causes.map(({ field, message }) => `${field}: ${message}`)
   const text = list.length > 1 ? `[${list.join(', ')}]` : list[0]
@@ -73,7 +73,7 @@ export function invalid(qualified: QualifiedKind, name: string, ...causes: reado
 }
 
 /** 422 for an unnamed object, such as request options or a review. */
-export function invalidPart(qualified: QualifiedKind, ...causes: readonly Cause[]): Refusal {
+export function invalidPart(qualified: QualifiedKind, ...causes: readonly Cause[]): ExpectedStatus {
   const { name: _name, ...details } = invalid(qualified, '', ...causes).details as { name: string }
   return { ...invalid(qualified, '', ...causes), details }
 }
@@ -111,57 +111,61 @@ function about(resource: string, name?: string): object {
   return { ...(name !== undefined && { name }), ...(group && { group }), kind }
 }
 
-export const notFound = (resource: string, name: string): Refusal => ({
+export const notFound = (resource: string, name: string): ExpectedStatus => ({
   code: 404,
   reason: 'NotFound',
   message: `${resource} "${name}" not found`,
   details: about(resource, name),
 })
-export const NO_PATH: Refusal = {
+export const NO_PATH: ExpectedStatus = {
   code: 404,
   reason: 'NotFound',
   message: 'the server could not find the requested resource',
   details: {},
 }
-export const NOT_ALLOWED: Refusal = {
+export const NOT_ALLOWED: ExpectedStatus = {
   code: 405,
   reason: 'MethodNotAllowed',
   message: 'the server does not allow this method on the requested resource',
   details: {},
 }
-export const exists = (resource: string, name: string, before = ''): Refusal => ({
+export const exists = (resource: string, name: string, before = ''): ExpectedStatus => ({
   code: 409,
   reason: 'AlreadyExists',
   message: `${before}${resource} "${name}" already exists`,
   details: about(resource, name),
 })
-export const conflict = (resource: string, name: string, why: string | RegExp = MODIFIED): Refusal => {
+export const conflict = (resource: string, name: string, why: string | RegExp = MODIFIED): ExpectedStatus => {
   const start = `Operation cannot be fulfilled on ${resource} "${name}": `
   const message = typeof why === 'string' ? start + why : new RegExp(`^${start.replaceAll('.', '\\.')}${why.source}$`)
   return { code: 409, reason: 'Conflict', message, details: about(resource, name) }
 }
 const MODIFIED = 'the object has been modified; please apply your changes to the latest version and try again'
 
-export const mayNot = (resource: string, name: string | undefined, message: string | RegExp): Refusal => ({
+export const forbiddenStatus = (
+  resource: string,
+  name: string | undefined,
+  message: string | RegExp,
+): ExpectedStatus => ({
   code: 403,
   reason: 'Forbidden',
   message,
   details: about(resource, name),
 })
-export const UNAUTHORIZED: Refusal = { code: 401, reason: 'Unauthorized', message: 'Unauthorized' }
+export const UNAUTHORIZED: ExpectedStatus = { code: 401, reason: 'Unauthorized', message: 'Unauthorized' }
 
-export const tooLarge = (why: string): Refusal => ({
+export const tooLarge = (why: string): ExpectedStatus => ({
   code: 413,
   reason: 'RequestEntityTooLarge',
   message: `Request entity too large: ${why}`,
 })
-export const media = (...accepted: string[]): Refusal => ({
+export const media = (...accepted: string[]): ExpectedStatus => ({
   code: 415,
   reason: 'UnsupportedMediaType',
   message: `the body of the request was in an unknown format - accepted media types include: ${accepted.join(', ')}`,
 })
 /** 422 for a patch whose result cannot be decoded. */
-export const unfit = (patch: unknown, why: string): Refusal => {
+export const invalidPatchResult = (patch: unknown, why: string): ExpectedStatus => {
   const cause = wrong('patch', JSON.stringify(patch), why)
   return {
     code: 422,
@@ -171,10 +175,10 @@ export const unfit = (patch: unknown, why: string): Refusal => {
   }
 }
 /** 400 for a body that is not a patch. */
-export const noPatch = (was: string, type = 'map[string]interface {}'): Refusal =>
+export const malformedPatch = (was: string, type = 'map[string]interface {}'): ExpectedStatus =>
   bad(`error decoding patch: json: cannot unmarshal ${was} into Go value of type ${type}`)
 /** 422 for a well-formed patch that cannot be applied. */
-export const rejected = (why: string): Refusal => ({
+export const rejected = (why: string): ExpectedStatus => ({
   code: 422,
   reason: 'Invalid',
   message: `the server rejected our request due to an error in our request: ${why}`,

@@ -4,10 +4,10 @@ import { POD, PODS, THERE, WEB } from './places.ts'
 import {
   bad,
   conflict,
+  type ExpectedStatus,
   invalid,
   invalidPart,
   notFound,
-  type Refusal,
   type Row,
   row,
   typed,
@@ -18,10 +18,10 @@ import {
 
 const units = 'units.flotilla.dev'
 const OPTIONS = 'DeleteOptions.meta.k8s.io'
-const scale = (title: string, method: string, body: unknown, refused: Refusal, type = MERGE): Row =>
+const scale = (title: string, method: string, body: unknown, refused: ExpectedStatus, type = MERGE): Row =>
   row(title, `${method} ${WEB}/scale`, { body, ...(method === 'PATCH' && { type }) }, refused)
 const NO_COUNT = bad('spec.replicas of a Scale must be a whole number')
-const status = (title: string, body: object, refused: Refusal): Row =>
+const status = (title: string, body: object, refused: ExpectedStatus): Row =>
   row(title, `PATCH ${THERE}/status`, { type: MERGE, body }, refused)
 const STATES = ['inactive', 'loaded', 'launched']
 
@@ -119,7 +119,7 @@ function condition() {
   return { type: 'Active', status: 'True', reason: 'A', message: '', lastTransitionTime: '2026-01-01T00:00:00Z' }
 }
 
-const evict = (title: string, body: unknown, refused: Refusal, path = POD): Row =>
+const evict = (title: string, body: unknown, refused: ExpectedStatus, path = POD): Row =>
   row(title, `POST ${path}/eviction`, { body }, refused)
 const BUDGET = {
   code: 429,

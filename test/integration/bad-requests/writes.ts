@@ -5,18 +5,18 @@ import {
   bad,
   conflict,
   duplicate,
+  type ExpectedStatus,
   forbidden,
   invalid,
   invalidPart,
+  invalidPatchResult,
+  malformedPatch,
   media,
-  noPatch,
   notFound,
-  type Refusal,
   type Row,
   required,
   row,
   typed,
-  unfit,
   unreadable,
   unsupported,
   wrong,
@@ -25,7 +25,7 @@ import {
 const UNIT = 'Unit.flotilla.dev'
 const units = 'units.flotilla.dev'
 const there = (rest: Record<string, unknown> = {}) => unitBody('there.service', {}, rest)
-const put = (title: string, body: unknown, refused: Refusal, path = THERE): Row =>
+const put = (title: string, body: unknown, refused: ExpectedStatus, path = THERE): Row =>
   row(title, `PUT ${path}`, { body }, refused)
 const NO_OBJECT = bad('the object provided is unrecognized (must be of type Unit): json: the body must be an object')
 const NO_VERSION = wrong('metadata.resourceVersion', 0, 'must be specified for an update')
@@ -94,7 +94,7 @@ export const UPDATES: readonly Row[] = [
   ),
 ]
 
-const patch = (title: string, type: string, body: unknown, refused: Refusal, path = THERE): Row =>
+const patch = (title: string, type: string, body: unknown, refused: ExpectedStatus, path = THERE): Row =>
   row(title, `PATCH ${path}`, { type, body }, refused)
 const PATCHES = media(JSON_PATCH, MERGE, STRATEGIC, APPLY)
 
@@ -104,21 +104,24 @@ export const MERGES: readonly Row[] = [
   row('a patch without a type', `PATCH ${THERE}`, { type: null, body: '{}' }, PATCHES),
   patch('of a missing object', MERGE, {}, notFound(units, 'none.service'), `${UNITS}/none.service`),
   patch('no JSON', MERGE, '{', unreadable('Unit', /couldn't get version\/kind; json parse error: /)),
-  patch('a text', MERGE, '"x"', noPatch('string')),
-  patch('null', MERGE, 'null', noPatch('null')),
-  patch('a list', MERGE, [], noPatch('array')),
+  patch('a text', MERGE, '"x"', malformedPatch('string')),
+  patch('null', MERGE, 'null', malformedPatch('null')),
+  patch('a list', MERGE, [], malformedPatch('array')),
   patch(
     'a text for a map',
     MERGE,
     { data: 'x' },
-    unfit({ data: 'x' }, 'json: cannot unmarshal string into Go struct field ConfigMap.data of type object'),
+    invalidPatchResult(
+      { data: 'x' },
+      'json: cannot unmarshal string into Go struct field ConfigMap.data of type object',
+    ),
     `${CONFIG_MAPS}/map`,
   ),
   patch(
     'strategic: a list for a map',
     STRATEGIC,
     { data: [] },
-    unfit({ data: [] }, 'json: cannot unmarshal array into Go struct field ConfigMap.data of type object'),
+    invalidPatchResult({ data: [] }, 'json: cannot unmarshal array into Go struct field ConfigMap.data of type object'),
     `${CONFIG_MAPS}/map`,
   ),
   patch(
@@ -136,7 +139,7 @@ export const MERGES: readonly Row[] = [
     'to another kind',
     MERGE,
     { kind: 'Pod' },
-    unfit(
+    invalidPatchResult(
       { kind: 'Pod' },
       'the API version in the data (flotilla.dev/v1, Kind=Pod) does not match the expected API version (flotilla.dev/v1, Kind=Unit)',
     ),
@@ -164,14 +167,14 @@ export const MERGES: readonly Row[] = [
     'of an unknown field under Strict',
     MERGE,
     { spec: { bogus: 1 } },
-    unfit({ spec: { bogus: 1 } }, 'strict decoding error: unknown field "spec.bogus"'),
+    invalidPatchResult({ spec: { bogus: 1 } }, 'strict decoding error: unknown field "spec.bogus"'),
     `${THERE}?fieldValidation=Strict`,
   ),
   patch(
     'of a field twice under Strict',
     MERGE,
     '{"spec":{"content":"[Service]","content":"[Service]"}}',
-    unfit({ spec: { content: '[Service]' } }, 'strict decoding error: duplicate field "spec.content"'),
+    invalidPatchResult({ spec: { content: '[Service]' } }, 'strict decoding error: duplicate field "spec.content"'),
     `${THERE}?fieldValidation=Strict`,
   ),
   patch(
@@ -218,7 +221,7 @@ export const MERGES: readonly Row[] = [
     invalidPart('PatchOptions.meta.k8s.io', unsupported('dryRun', ['Most'], 'All')),
     `${THERE}?dryRun=Most`,
   ),
-  patch('strategic: a list', STRATEGIC, [], noPatch('array'), `${NAMESPACES}/default`),
+  patch('strategic: a list', STRATEGIC, [], malformedPatch('array'), `${NAMESPACES}/default`),
   patch(
     'strategic: an unknown directive',
     STRATEGIC,

@@ -1,4 +1,4 @@
 // deadline: 240 s
-import { playScript } from './script.ts'
+import { runKubectlScript } from './script.ts'
 
-await playScript('1.32')
+await runKubectlScript('1.32')

@@ -14,7 +14,7 @@ import { type Product, startFlotilla, startProduct } from '../../support/product
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { parseTranscript, type Scene } from '../../support/transcript/parse.ts'
-import { playScene, type Stage } from '../../support/transcript/play.ts'
+import { runScene, type Stage } from '../../support/transcript/play.ts'
 import { namespaceStage, shellOf } from '../../support/transcript/stage.ts'
 import { until } from '../../support/until.ts'
 
@@ -40,7 +40,10 @@ function scenesFor(version: string): Scene[] {
 }
 
 /** Declares and runs the suite for one kubectl: all scenes, or only the version-specific ones. */
-export async function playScript(version: Kubectl['version'], scenes: 'all' | 'differing' = 'all'): Promise<void> {
+export async function runKubectlScript(
+  version: Kubectl['version'],
+  scenes: 'all' | 'differing' = 'all',
+): Promise<void> {
   const client = (await kubectls()).find((one) => one.version === version)
   const name = `the script of kubectl's habits, with ${version}`
   const test = client === undefined ? suiteOf(name, { needs: [`kubectl ${version}`] }) : suite(name)
@@ -58,7 +61,7 @@ export async function playScript(version: Kubectl['version'], scenes: 'all' | 'd
   played.forEach((scene, index) => {
     test(scene.title, async () => {
       const stage = await stageOf(house, `scene-${index + 1}`)
-      count += await playScene(scene, { ...stage, env: { ...stage.env, ...shell } })
+      count += await runScene(scene, { ...stage, env: { ...stage.env, ...shell } })
     })
   })
   test(`at least ${MIN_COMMANDS} commands have run`, () => {

@@ -4,20 +4,20 @@ import * as assert from 'uvu/assert'
 import { Lease, NetworkPolicy } from '../../../crds/core/index.ts'
 import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { Machine } from '../../../crds/machine.ts'
-import { moveToOwnNetwork, NAMESPACES_NEED } from '../../support/own-namespaces.ts'
+import { moveToOwnNetwork, NAMESPACE_REQUIREMENTS } from '../../support/own-namespaces.ts'
 import { suiteOf } from '../../support/requirements.ts'
-import { call, type PlayedFleet, type PlayedMachine, startPlayedFleet } from '../../support/services/fleet.ts'
+import { call, type SimulatedFleet, type SimulatedMachine, startSimulatedFleet } from '../../support/services/fleet.ts'
 import { until } from '../../support/until.ts'
 
 moveToOwnNetwork()
 
-const test = suiteOf('the network probe', { needs: [...NAMESPACES_NEED, 'nftables', 'iptables'] })
+const test = suiteOf('the network probe', { needs: [...NAMESPACE_REQUIREMENTS, 'nftables', 'iptables'] })
 const IN_LEASES = { namespace: MACHINE_LEASES }
-let fleet: PlayedFleet
+let fleet: SimulatedFleet
 let heartbeats: NodeJS.Timeout
 
 /** The test's agents run only the network, so their Machines and Leases are written here. */
-async function register({ name }: PlayedMachine): Promise<void> {
+async function register({ name }: SimulatedMachine): Promise<void> {
   await fleet.admin.create(Machine, { metadata: { name } })
   await fleet.admin.create(Lease, { metadata: { name }, spec: { leaseDurationSeconds: 60 } }, IN_LEASES)
   const lastTransitionTime = '2026-01-01T00:00:00Z'
@@ -25,12 +25,12 @@ async function register({ name }: PlayedMachine): Promise<void> {
   await fleet.admin.patch(Machine, name, { type: 'merge', subresource: 'status', body: { status: { conditions } } })
 }
 
-function renew({ name }: PlayedMachine): Promise<unknown> {
+function renew({ name }: SimulatedMachine): Promise<unknown> {
   const body = { spec: { renewTime: new Date().toISOString().replace('Z', '000Z') } }
   return fleet.admin.patch(Lease, name, { ...IN_LEASES, type: 'merge', body }).catch(() => undefined)
 }
 
-async function reports(machine: PlayedMachine, expected: RegExp): Promise<void> {
+async function reports(machine: SimulatedMachine, expected: RegExp): Promise<void> {
   const check = async () => {
     const { isReady, reason = '', message } = await machine.networkState()
     assert.match(`${isReady} ${reason}: ${message}`, expected)
@@ -41,7 +41,7 @@ async function reports(machine: PlayedMachine, expected: RegExp): Promise<void> 
 
 const READY = /^true : has 10\.244\.\d\.0\/24$/
 /** A table that the agent does not know, so it cannot add an exception. */
-const block = (machine: PlayedMachine, hook: string, match: string) =>
+const block = (machine: SimulatedMachine, hook: string, match: string) =>
   machine.run(
     `nft 'add table ip wall; add chain ip wall c { type filter hook ${hook} priority 5; }; add rule ip wall c ${match} drop'`,
   )
@@ -52,7 +52,7 @@ async function unblock(): Promise<void> {
 }
 
 test.before(async () => {
-  fleet = await startPlayedFleet()
+  fleet = await startSimulatedFleet()
   const [m1, m2] = fleet.machines
   await Promise.all(fleet.machines.map(register))
   heartbeats = setInterval(() => void fleet.machines.map(renew), 1_000)

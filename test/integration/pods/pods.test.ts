@@ -9,7 +9,7 @@ import { createRecorder } from '../../../lib/events.ts'
 import { group } from '../../../lib/runnable.ts'
 import { podsRunnable } from '../../../node-agent/pods/index.ts'
 import { BUSYBOX, type Dockerd, startDockerd } from '../../support/dockerd.ts'
-import { SURROUNDINGS } from '../../support/pod-surroundings.ts'
+import { POD_DEPENDENCIES } from '../../support/pod-surroundings.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
@@ -32,7 +32,7 @@ test.before(async () => {
   const pods = podsRunnable({
     ...{ client: admin, machineName: 'm1', dataDir: tempDir(), socketPath: dockerd.socket, events, log },
     address: () => '10.0.0.1',
-    ...SURROUNDINGS,
+    ...POD_DEPENDENCIES,
   })
   agent = group('agent', [events, pods]).start(stopping.signal)
 })

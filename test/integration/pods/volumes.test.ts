@@ -10,7 +10,12 @@ import { createPersistentVolumes } from '../../../controllers/persistent-volumes
 import { ConfigMap, Event, PersistentVolume, PersistentVolumeClaim, Pod } from '../../../crds/core/index.ts'
 import type { Kind } from '../../../crds/kind.ts'
 import { Machine } from '../../../crds/machine.ts'
-import { DIRECTORY_STATE, directoryState, FOLDER_ON, FOLDERS } from '../../../crds/volume-folders.ts'
+import {
+  DIRECTORY_MACHINE,
+  DIRECTORY_PROVISIONER,
+  DIRECTORY_STATE,
+  directoryState,
+} from '../../../crds/volume-folders.ts'
 import { isApiError } from '../../../lib/api-error.ts'
 import { connect } from '../../../lib/client.ts'
 import { createRecorder } from '../../../lib/events.ts'
@@ -152,11 +157,11 @@ test('a directory that has vanished is reported and not recreated, and is used a
 /** As release 0.1.0 stored it: without a finalizer or a directory state. */
 function createOldVolume(name: string, on: string, more: object = {}) {
   const spec = {
-    csi: { driver: FOLDERS, volumeHandle: name },
+    csi: { driver: DIRECTORY_PROVISIONER, volumeHandle: name },
     capacity: { storage: '1Mi' },
     accessModes: ['ReadWriteOnce'],
   }
-  const metadata = { name, annotations: { [FOLDER_ON]: on } }
+  const metadata = { name, annotations: { [DIRECTORY_MACHINE]: on } }
   return machine.admin.create(PersistentVolume, { metadata, spec: { ...spec, storageClassName: name, ...more } })
 }
 
@@ -200,7 +205,7 @@ test('a machine may change only the directory state, and only of its own volumes
     await isRefused('own', state),
     await isRefused('other', state),
     await isRefused('own', { spec: { persistentVolumeReclaimPolicy: 'Delete' } }),
-    await isRefused('own', { metadata: { annotations: { [FOLDER_ON]: 'm8' } } }),
+    await isRefused('own', { metadata: { annotations: { [DIRECTORY_MACHINE]: 'm8' } } }),
   ]
   await client.close()
   assert.equal(refused, [false, true, true, true])

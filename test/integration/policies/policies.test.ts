@@ -4,24 +4,24 @@ import * as assert from 'uvu/assert'
 import { EndpointSlice, Namespace, NetworkPolicy, Pod, Service } from '../../../crds/core/index.ts'
 import { Unit } from '../../../crds/unit.ts'
 import type { Draft } from '../../../lib/client.ts'
-import { moveToOwnNetwork, NAMESPACES_NEED } from '../../support/own-namespaces.ts'
+import { moveToOwnNetwork, NAMESPACE_REQUIREMENTS } from '../../support/own-namespaces.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import {
   call,
-  type PlayedFleet,
-  type PlayedMachine,
-  type Spot,
-  startPlayedFleet,
+  type NetworkNamespace,
+  type SimulatedFleet,
+  type SimulatedMachine,
+  startSimulatedFleet,
 } from '../../support/services/fleet.ts'
 import { until } from '../../support/until.ts'
 
 moveToOwnNetwork()
 
-const test = suiteOf('connections under NetworkPolicies', { needs: [...NAMESPACES_NEED, 'nftables'] })
+const test = suiteOf('connections under NetworkPolicies', { needs: [...NAMESPACE_REQUIREMENTS, 'nftables'] })
 
-let fleet: PlayedFleet
+let fleet: SimulatedFleet
 /** `web` and `db` are pods of m1, `far` is one of m2, and so is `spy`, in another namespace. */
-let spots: Readonly<Record<string, Spot | undefined>>
+let spots: Readonly<Record<string, NetworkNamespace | undefined>>
 
 const ADDRESSES: Readonly<Record<string, string>> = {
   ...{ web: '10.244.1.2', db: '10.244.1.3', far: '10.244.2.2', spy: '10.244.2.3' },
@@ -29,7 +29,7 @@ const ADDRESSES: Readonly<Record<string, string>> = {
 }
 const PORT = 8080
 
-async function run(machine: PlayedMachine, name: string, namespace: string): Promise<Spot> {
+async function run(machine: SimulatedMachine, name: string, namespace: string): Promise<NetworkNamespace> {
   const address = ADDRESSES[name] ?? ''
   const spot = await fleet.addContainer(machine, Number(address.split('.').at(-1)), PORT)
   const ports = [{ name: 'http', containerPort: PORT }]
@@ -41,7 +41,7 @@ async function run(machine: PlayedMachine, name: string, namespace: string): Pro
 }
 
 test.before(async () => {
-  fleet = await startPlayedFleet()
+  fleet = await startSimulatedFleet()
   const [m1, m2] = fleet.machines
   await Promise.all(fleet.machines.map((machine) => machine.startAgent()))
   const metadata = { name: 'other', labels: { team: 'spies' } }
@@ -187,7 +187,7 @@ test('each policy admits the allowed peers over TCP and UDP, and rejects all oth
   }
 })
 
-const tables = ({ run }: PlayedMachine) => run('nft list tables')
+const tables = ({ run }: SimulatedMachine) => run('nft list tables')
 
 test('without a policy there is no table', async () => {
   for (const machine of fleet.machines)
@@ -196,7 +196,7 @@ test('without a policy there is no table', async () => {
 
 test('open connections survive a new policy, an agent restart and deletion of the rules', async () => {
   const [m1] = fleet.machines
-  const talk = await fleet.talk(spots.far as Spot, 'tcp', ADDRESSES.web ?? '', PORT)
+  const talk = await fleet.talk(spots.far as NetworkNamespace, 'tcp', ADDRESSES.web ?? '', PORT)
   await fleet.admin.create(NetworkPolicy, { metadata: { name: 'deny' }, spec: everybody }, IN)
   await expect('', 'far>web web>db')
   const goesOn = async () => {

@@ -7,7 +7,7 @@ import { buildBundle, openSigner } from '../../../bin/update/bundle.ts'
 import { exampleContent } from '../../../bin/update/example.ts'
 import { type RefusalReason, type ReleaseFile, UpdateRefusedError } from '../../../node-agent/update/engine.ts'
 import { updateEngineSuite } from '../../suites/update-engine-suite.ts'
-import { RAUC_HOST_NEEDS, type RaucHost, releases, startRaucHost, traces } from '../../support/rauc-host.ts'
+import { RAUC_HOST_REQUIREMENTS, type RaucHost, releases, startRaucHost, traces } from '../../support/rauc-host.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
@@ -43,7 +43,7 @@ async function refusedOn(host: RaucHost): Promise<Refused> {
 }
 
 updateEngineSuite('RAUC', {
-  needs: RAUC_HOST_NEEDS,
+  needs: RAUC_HOST_REQUIREMENTS,
   open: async () => {
     const host = await startRaucHost(await made.signer)
     return {
@@ -58,7 +58,7 @@ updateEngineSuite('RAUC', {
   },
 })
 
-const test = suiteOf<{ host: RaucHost }>('RAUC', { needs: RAUC_HOST_NEEDS, context: {} as { host: RaucHost } })
+const test = suiteOf<{ host: RaucHost }>('RAUC', { needs: RAUC_HOST_REQUIREMENTS, context: {} as { host: RaucHost } })
 test.before.each(async (context) => {
   context.host = await startRaucHost(await made.signer)
 })

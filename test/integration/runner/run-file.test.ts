@@ -2,9 +2,9 @@
 import { existsSync } from 'node:fs'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { judge, type Verdict } from '../../runner/judge.ts'
+import { evaluateRun, type Verdict } from '../../runner/judge.ts'
 import { runFile } from '../../runner/run-file.ts'
-import { survivorsOf } from '../../runner/survivors.ts'
+import { findSurvivors } from '../../runner/survivors.ts'
 import { REPOSITORY, repositoryOf } from './repository.ts'
 
 const HEAD = `import { suite } from 'uvu'\nimport * as assert from 'uvu/assert'\nconst test = suite('s')\n`
@@ -12,7 +12,7 @@ const HEAD = `import { suite } from 'uvu'\nimport * as assert from 'uvu/assert'\
 async function verdictOn(source: string, { deadlineMs = 20_000, ci = false } = {}): Promise<Verdict> {
   const root = repositoryOf({ 'a.test.ts': HEAD + source })
   const run = await runFile(root, { path: 'a.test.ts', deadlineMs, ciOnly: false }, new AbortController().signal)
-  return judge(run, { ci, allowedToLack: ['kubectl 1.32'] })
+  return evaluateRun(run, { ci, allowedToLack: ['kubectl 1.32'] })
 }
 
 function assertRefused(verdict: Verdict, problem: RegExp): void {
@@ -83,7 +83,7 @@ test('a deadline also kills the child processes of the file', async () => {
   const verdict = await verdictOn(source, { deadlineMs: 1_500 })
   assertRefused(verdict, /not finished/)
   const mark = /mark (\S+)/.exec(verdict.output)?.[1] ?? assert.unreachable('no mark')
-  assert.equal(survivorsOf(String(mark)), [])
+  assert.equal(findSurvivors(String(mark)), [])
 })
 
 test('aborting a run kills the file', async () => {
@@ -107,7 +107,7 @@ test.run()`
   const verdict = await verdictOn(source, { deadlineMs: 1_500 })
   assertRefused(verdict, /not finished/)
   const [, mark = '', folder = ''] = /mark (\S+) folder (\S+)/.exec(verdict.output) ?? []
-  assert.equal([mark !== '', survivorsOf(mark), existsSync(folder)], [true, [], false])
+  assert.equal([mark !== '', findSurvivors(mark), existsSync(folder)], [true, [], false])
 })
 
 test('a skip without a printed reason is a failure', async () => {

@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { directives, filesOf, GROUPS } from '../../runner/groups.ts'
+import { findTestFiles, GROUPS, parseDirectives } from '../../runner/groups.ts'
 import { runGroup } from '../../runner/run-group.ts'
 import { runProcess } from '../../support/process.ts'
 import { REPOSITORY, repositoryOf } from './repository.ts'
@@ -43,10 +43,13 @@ test('a filter selects files by path substring, and an empty selection fails', a
 
 test('the first line of a file sets its deadline and whether it is for CI', () => {
   const group = GROUPS.integration
-  assert.equal(directives('// deadline: 90 s', group), { deadlineMs: 90_000, ciOnly: false })
-  assert.equal(directives('// ci, deadline: 90 s', group), { deadlineMs: 90_000, ciOnly: true })
-  assert.equal(directives('// ci', group), { deadlineMs: group.deadlineMs, ciOnly: true })
-  assert.equal(directives("import { suite } from 'uvu' // ci", group), { deadlineMs: group.deadlineMs, ciOnly: false })
+  assert.equal(parseDirectives('// deadline: 90 s', group), { deadlineMs: 90_000, ciOnly: false })
+  assert.equal(parseDirectives('// ci, deadline: 90 s', group), { deadlineMs: 90_000, ciOnly: true })
+  assert.equal(parseDirectives('// ci', group), { deadlineMs: group.deadlineMs, ciOnly: true })
+  assert.equal(parseDirectives("import { suite } from 'uvu' // ci", group), {
+    deadlineMs: group.deadlineMs,
+    ciOnly: false,
+  })
 })
 
 const quiet = { ci: true, allowedToLack: [], signal: new AbortController().signal, onVerdict: () => undefined }
@@ -54,13 +57,13 @@ const quiet = { ci: true, allowedToLack: [], signal: new AbortController().signa
 test('passing files share a process, and a failed batch is rerun file by file', async () => {
   const root = repositoryOf({ 'test/unit/a.test.ts': GOOD, 'test/unit/b.test.ts': GOOD })
   const group = { ...GROUPS.unit, lanes: 1 }
-  const together = await runGroup(group, filesOf(root, group), { ...quiet, root })
+  const together = await runGroup(group, findTestFiles(root, group), { ...quiet, root })
   assert.equal(
     together.verdicts.map(({ path, passed, failed }) => [path, passed, failed]),
     [['test/unit/a.test.ts and 1 more', 2, 0]],
   )
   const broken = repositoryOf({ 'test/unit/a.test.ts': GOOD, 'test/unit/b.test.ts': 'export {}' })
-  const apart = await runGroup(group, filesOf(broken, group), { ...quiet, root: broken })
+  const apart = await runGroup(group, findTestFiles(broken, group), { ...quiet, root: broken })
   assert.equal(
     apart.verdicts.map(({ path, failed }) => [path, failed]),
     [

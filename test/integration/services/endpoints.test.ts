@@ -7,8 +7,8 @@ import { Subnet } from '../../../crds/subnet.ts'
 import { Unit } from '../../../crds/unit.ts'
 import type { ApiClient } from '../../../lib/client.ts'
 import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
-import { bringUp } from '../../support/played-machine.ts'
-import { type PlayedPods, playPods } from '../../support/played-pods.ts'
+import { registerSimulatedMachine } from '../../support/played-machine.ts'
+import { type SimulatedPods, simulatePods } from '../../support/played-pods.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('endpoints of Services')
@@ -16,12 +16,12 @@ const IN = { namespace: 'default' }
 
 let plane: ControlPlane
 let admin: ApiClient
-let played: PlayedPods
+let played: SimulatedPods
 
 test.before(async () => {
   plane = await startControlPlane()
   admin = plane.admin
-  played = playPods(admin)
+  played = simulatePods(admin)
 })
 test.after(async () => {
   await played?.[Symbol.asyncDispose]()
@@ -81,7 +81,7 @@ test('an unready pod stays in its slice, marked as not ready', async () => {
 })
 
 test('a selected unit is an endpoint at the address of its machine', async () => {
-  await bringUp(admin, 'm1', {})
+  await registerSimulatedMachine(admin, 'm1', {})
   await admin.create(Subnet, {
     metadata: { name: '10.244.7.0-24' },
     spec: { cidr: '10.244.7.0/24', parent: 'flannel', machineName: 'm1' },
@@ -124,7 +124,7 @@ test("the user's endpoints of a Service without a selector are kept and mirrored
 test('a LoadBalancer gets the addresses of the machines, and a deleted slice is recreated', async () => {
   await admin.patch(Service, 'web', { ...IN, type: 'merge', body: { spec: { type: 'LoadBalancer' } } })
   const body = { status: { addresses: [{ type: 'InternalIP', address: '192.0.2.1' }] } }
-  await bringUp(admin, 'm2', {})
+  await registerSimulatedMachine(admin, 'm2', {})
   await admin.patch(Machine, 'm2', { type: 'merge', subresource: 'status', body })
   const ingress = async () => (await admin.get(Service, 'web', IN)).status?.loadBalancer?.ingress
   const found = await until(ingress, { what: 'its addresses' })

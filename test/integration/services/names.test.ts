@@ -9,10 +9,10 @@ import * as dnsPacket from 'dns-packet'
 import pino from 'pino'
 import * as assert from 'uvu/assert'
 import type { Service } from '../../../crds/core/index.ts'
-import { keepNames, type NamesKeeper } from '../../../node-agent/names/index.ts'
-import type { NamesState } from '../../../node-agent/names/name-servers.ts'
-import { serveNames } from '../../../node-agent/names/server.ts'
-import { moveToOwnNetwork, NAMESPACES_NEED } from '../../support/own-namespaces.ts'
+import { createDnsManager, type DnsManager } from '../../../node-agent/names/index.ts'
+import type { DnsState } from '../../../node-agent/names/name-servers.ts'
+import { serveDns } from '../../../node-agent/names/server.ts'
+import { moveToOwnNetwork, NAMESPACE_REQUIREMENTS } from '../../support/own-namespaces.ts'
 import { runProcess } from '../../support/process.ts'
 import { commandPath, suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
@@ -20,7 +20,7 @@ import { until } from '../../support/until.ts'
 
 moveToOwnNetwork()
 
-const test = suiteOf('the DNS server of a machine', { needs: [...NAMESPACES_NEED, 'kubectl'] })
+const test = suiteOf('the DNS server of a machine', { needs: [...NAMESPACE_REQUIREMENTS, 'kubectl'] })
 const ADDRESS = '10.96.0.53'
 const WEB = 'web.default.svc.cluster.local'
 /** A working server, an address without a server, and a server that forwards back to the machine. */
@@ -34,10 +34,10 @@ const resolver = new Resolver({ timeout: 4_000, tries: 1 })
 const heard: string[] = []
 /** How often the looping one was. */
 let rounds = 0
-let agent: { readonly names: NamesKeeper; readonly stopping: AbortController }
+let agent: { readonly names: DnsManager; readonly stopping: AbortController }
 let serving: Promise<void>
 /** The name server state that the agent reported. */
-let state: NamesState | undefined
+let state: DnsState | undefined
 
 function answerOf(packet: Buffer, protocol: string): Buffer {
   const { id = 0, questions = [] } = dnsPacket.decode(packet)
@@ -75,11 +75,11 @@ function framed(packet: Buffer): Buffer {
 function startAgent(): typeof agent {
   const stopping = new AbortController()
   const network = { machines: () => new Map([['m1', '192.0.2.1']]) }
-  const onState = (said: NamesState | undefined) => {
+  const onState = (said: DnsState | undefined) => {
     state = said
   }
   const options = { dataDir, network, hasNamesService: false, resolvConf, onState, log }
-  return { stopping, names: keepNames(options, stopping.signal) }
+  return { stopping, names: createDnsManager(options, stopping.signal) }
 }
 
 const services = (...names: readonly string[]) => ({
@@ -113,7 +113,7 @@ test.before(async () => {
   await startOthers()
   await writeFile(resolvConf, `nameserver ${ABSENT}\nnameserver ${GOOD}\n`)
   resolver.setServers([ADDRESS])
-  serving = serveNames({ dataDir, resolvConf, log }, stopping.signal)
+  serving = serveDns({ dataDir, resolvConf, log }, stopping.signal)
   const isKnown = () => resolver.resolve4('db').catch(({ code }) => code === 'ENOTFOUND')
   await until(isKnown, { what: 'it listens', timeoutMs: 10_000 })
   agent = startAgent()

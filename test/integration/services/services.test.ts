@@ -5,22 +5,22 @@ import { EndpointSlice, Service } from '../../../crds/core/index.ts'
 import { Subnet } from '../../../crds/subnet.ts'
 import { Unit } from '../../../crds/unit.ts'
 import type { Draft } from '../../../lib/client.ts'
-import { moveToOwnNetwork, NAMESPACES_NEED } from '../../support/own-namespaces.ts'
+import { moveToOwnNetwork, NAMESPACE_REQUIREMENTS } from '../../support/own-namespaces.ts'
 import type { RunningProcess } from '../../support/process.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import {
   call,
+  type NetworkNamespace,
   OUTSIDE,
-  type PlayedFleet,
-  type PlayedMachine,
-  type Spot,
-  startPlayedFleet,
+  type SimulatedFleet,
+  type SimulatedMachine,
+  startSimulatedFleet,
 } from '../../support/services/fleet.ts'
 import { until } from '../../support/until.ts'
 
 moveToOwnNetwork()
 
-const test = suiteOf('connections to Services', { needs: [...NAMESPACES_NEED, 'nftables', 'conntrack'] })
+const test = suiteOf('connections to Services', { needs: [...NAMESPACE_REQUIREMENTS, 'nftables', 'conntrack'] })
 const NAMESPACE = { namespace: 'default' }
 const EXTERNAL = '192.0.2.8'
 
@@ -28,9 +28,9 @@ type Spec = Draft<typeof Service>['spec']
 type Endpoints = Draft<typeof EndpointSlice>['endpoints']
 type Caller = 'one' | 'two' | 'far' | 'm1' | 'm2' | 'outside'
 
-let fleet: PlayedFleet
+let fleet: SimulatedFleet
 /** `one` and `two` are containers of m1, `far` is one of m2. */
-let spots: Readonly<Record<Caller, Spot | undefined>>
+let spots: Readonly<Record<Caller, NetworkNamespace | undefined>>
 
 const TCP = [{ name: '', protocol: 'TCP', port: 8080 }]
 const BOTH = [
@@ -138,7 +138,7 @@ const SERVICES: readonly (readonly [name: string, spec: Spec, endpoints: Endpoin
 ]
 
 test.before(async () => {
-  fleet = await startPlayedFleet()
+  fleet = await startSimulatedFleet()
   const [m1, m2] = fleet.machines
   // As Docker does: what is not for its containers, or of them, does not pass.
   const accepts = ['-i flotilla-pods', '-m conntrack --ctstate RELATED,ESTABLISHED -o flotilla-pods']
@@ -268,7 +268,7 @@ for (const [promise, calls] of Object.entries(CALLS))
     assert.equal(wrong.flat(), [])
   })
 
-const stampOf = ({ run }: PlayedMachine) => run('nft list set ip flotilla stamp')
+const stampOf = ({ run }: SimulatedMachine) => run('nft list set ip flotilla stamp')
 const answersOf = ({ lines }: RunningProcess) => lines.length
 
 async function goesOn(talk: RunningProcess): Promise<void> {

@@ -8,12 +8,12 @@ import pino from 'pino'
 import * as assert from 'uvu/assert'
 import { createForwarder } from '../../../node-agent/names/forward.ts'
 import { RCODE } from '../../../node-agent/names/look-up.ts'
-import { moveToOwnNetwork, NAMESPACES_NEED } from '../../support/own-namespaces.ts'
+import { moveToOwnNetwork, NAMESPACE_REQUIREMENTS } from '../../support/own-namespaces.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
 moveToOwnNetwork()
-const test = suiteOf('forwarding to upstream name servers', { needs: NAMESPACES_NEED })
+const test = suiteOf('forwarding to upstream name servers', { needs: NAMESPACE_REQUIREMENTS })
 const NAME = 'www.example.test'
 
 interface Behavior {

@@ -6,7 +6,7 @@ import type { ApiObject, Kind } from '../../../crds/kind.ts'
 import { Machine } from '../../../crds/machine.ts'
 import { Unit } from '../../../crds/unit.ts'
 import { isApiError } from '../../../lib/api-error.ts'
-import { isWell } from '../../../lib/unit-state.ts'
+import { isUnitHealthy } from '../../../lib/unit-state.ts'
 import { until } from '../../support/until.ts'
 import { NAMESPACE, useFleet } from './fleet.ts'
 
@@ -64,7 +64,7 @@ interface Seen {
 
 function isHealthy({ kind, isGone, object }: Seen): boolean {
   if (isGone || object.metadata.deletionTimestamp) return false
-  if (kind === (Unit as unknown)) return isWell(object as unknown as Unit)
+  if (kind === (Unit as unknown)) return isUnitHealthy(object as unknown as Unit)
   return (
     (object as unknown as Pod).status?.conditions?.some(({ type, status }) => type === 'Ready' && status === 'True') ??
     false

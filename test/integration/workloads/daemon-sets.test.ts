@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { DaemonSet, Pod, ReplicaSet } from '../../../crds/core/index.ts'
 import { kubectls } from '../../support/kubectl.ts'
-import { bringUp } from '../../support/played-machine.ts'
+import { registerSimulatedMachine } from '../../support/played-machine.ts'
 import { until } from '../../support/until.ts'
 import { NAMESPACE, useFleet } from './fleet.ts'
 
@@ -58,7 +58,7 @@ test('a new machine gets a pod, and a drained machine keeps only that pod', asyn
   await until(async () => (await running('web')).join() === 'm1 one,m2 one', { what: 'one on each' })
   await kubectl('drain', 'm1', '--ignore-daemonsets', '--timeout=20s')
   await until(async () => (await running('web')).join() === 'm2 one,m2 one', { what: 'both on the other' })
-  await bringUp(fleet.admin, 'm3', {})
+  await registerSimulatedMachine(fleet.admin, 'm3', {})
   await until(async () => (await running('agent')).join() === 'm1 one,m2 one,m3 one', { what: 'one on the third' })
 })
 

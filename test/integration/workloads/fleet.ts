@@ -2,8 +2,8 @@
 import type { Test } from 'uvu'
 import type { ApiClient } from '../../../lib/client.ts'
 import { startControlPlane } from '../../support/control-plane.ts'
-import { bringUp, type Heartbeats, renewLeases } from '../../support/played-machine.ts'
-import { type PlayedPods, playPods } from '../../support/played-pods.ts'
+import { type Heartbeats, registerSimulatedMachine, renewLeases } from '../../support/played-machine.ts'
+import { type SimulatedPods, simulatePods } from '../../support/played-pods.ts'
 
 export const NAMESPACE = { namespace: 'default' }
 
@@ -21,7 +21,7 @@ export interface Fleet {
   readonly admin: ApiClient
   readonly kubeconfig: string
   /** Requires `runsPods`. */
-  readonly played: PlayedPods
+  readonly played: SimulatedPods
   /** Requires `leaseMs`. */
   readonly heartbeats: Heartbeats
 }
@@ -32,13 +32,14 @@ export function useFleet(test: Test, { machines = {}, leaseMs, runsPods = true }
   let plane: AsyncDisposable | undefined
   test.before(async () => {
     const started = await startControlPlane(async (client) => {
-      for (const [name, labels] of Object.entries(machines)) await bringUp(client, name, labels, leaseMs)
+      for (const [name, labels] of Object.entries(machines))
+        await registerSimulatedMachine(client, name, labels, leaseMs)
       if (leaseMs !== undefined) fleet.heartbeats = renewLeases(client, leaseMs, ...Object.keys(machines))
     })
     plane = started
     fleet.admin = started.admin
     fleet.kubeconfig = started.server.kubeconfigPath
-    if (runsPods) fleet.played = playPods(started.admin)
+    if (runsPods) fleet.played = simulatePods(started.admin)
   })
   test.after(async () => {
     for (const part of [fleet.heartbeats, fleet.played, plane]) await part?.[Symbol.asyncDispose]()

@@ -12,7 +12,7 @@ import { Machine } from '../../../crds/machine.ts'
 import { type ApiClient, connect } from '../../../lib/client.ts'
 import { type Harness, LABELS, SUBJECTS, type Subject, startHarness, template } from '../../suites/workloads/harness.ts'
 import { type Define, ownershipSuite } from '../../suites/workloads/ownership.ts'
-import { bringUp } from '../../support/played-machine.ts'
+import { registerSimulatedMachine } from '../../support/played-machine.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
@@ -26,7 +26,7 @@ test.before(async () => {
   const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
   server = await startApiServer({ dataDir: tempDir(), listen: '127.0.0.1:0', store: 'memory', log })
   admin = connect({ kubeconfigPath: server.kubeconfigPath })
-  await bringUp(admin, 'm1', {})
+  await registerSimulatedMachine(admin, 'm1', {})
   collecting = createGarbageCollector({ client: admin, events: { record: () => undefined }, log }).start(stop.signal)
 })
 test.after(async () => {

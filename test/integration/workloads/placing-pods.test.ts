@@ -7,13 +7,13 @@ import { Unit } from '../../../crds/unit.ts'
 import { isApiError } from '../../../lib/api-error.ts'
 import { forEachConcurrently } from '../../../lib/controller.ts'
 import { configureTimeouts, DEFAULT_LEASE_DURATION_MS } from '../../../lib/timeouts.ts'
-import { PATIENCE } from '../../support/patience.ts'
-import { bringUp } from '../../support/played-machine.ts'
+import { TIMEOUT_FACTOR } from '../../support/patience.ts'
+import { registerSimulatedMachine } from '../../support/played-machine.ts'
 import { until } from '../../support/until.ts'
 import { NAMESPACE, useFleet } from './fleet.ts'
 
 // The server, the scheduler and the test share one process, so bursts exceed the default timeouts on a loaded host.
-configureTimeouts(PATIENCE * DEFAULT_LEASE_DURATION_MS)
+configureTimeouts(TIMEOUT_FACTOR * DEFAULT_LEASE_DURATION_MS)
 
 const test = suite('placing pods')
 
@@ -68,7 +68,7 @@ test('an unschedulable pod gets a PodScheduled condition with the reasons', asyn
 
 /** Adds a machine labeled `zone=NAME`. The label comes last, so pods that select it never find the machine unlimited. */
 async function addMachine(name: string, podLimit: number): Promise<void> {
-  await bringUp(fleet.admin, name, {})
+  await registerSimulatedMachine(fleet.admin, name, {})
   const status = { allocatable: { pods: String(podLimit) } }
   await fleet.admin.patch(Machine, name, { type: 'merge', subresource: 'status', body: { status } })
   await fleet.admin.patch(Machine, name, { type: 'merge', body: { metadata: { labels: { zone: name } } } })

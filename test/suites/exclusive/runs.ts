@@ -30,7 +30,7 @@ export function overlaps(runs: readonly Run[]): string[] {
 }
 
 /** Holders that came later with a token that was not greater. */
-export function fallenTokens(runs: readonly Run[]): string[] {
+export function findTokenRegressions(runs: readonly Run[]): string[] {
   const inTime = runs.toSorted((one, other) => one.fromS - other.fromS)
   return inTime.flatMap((run, index) => {
     const before = inTime.slice(0, index)

@@ -2,14 +2,14 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import * as assert from 'uvu/assert'
-import { openPlace } from './place.ts'
+import { openStoreAt } from './place.ts'
 
 const KEYS_A_TRANSACTION = 100
 const VALUE = Buffer.alloc(1_000, 'x')
 
 /** Writes so many keys of 1 KB in this process. */
 export async function fill(place: string, keys: number): Promise<void> {
-  const store = await openPlace(place)
+  const store = await openStoreAt(place)
   const put = (n: number) => ({ do: 'put' as const, key: `/many/${String(n).padStart(7, '0')}`, value: VALUE })
   const transaction = (from: number) =>
     store.txn({ compare: [], operations: Array.from({ length: KEYS_A_TRANSACTION }, (_, i) => put(from + i)) })
@@ -25,7 +25,7 @@ export async function reopenMs(program: string, place: string, keys: number): Pr
   victim.kill('SIGKILL')
   await once(victim, 'close')
   const begunMs = performance.now()
-  const store = await openPlace(place)
+  const store = await openStoreAt(place)
   const { kv } = await store.get(`/many/${String(keys - 1).padStart(7, '0')}`)
   const tookMs = performance.now() - begunMs
   assert.equal(kv?.value, VALUE)

@@ -4,10 +4,10 @@ import { once } from 'node:events'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import type { Event, Store } from '../../../api-server/store/store.ts'
-import { builtProgram } from '../../support/built-program.ts'
+import { buildTestProgram } from '../../support/built-program.ts'
 import { within } from '../../support/within.ts'
 import { isPointer, MARKS, markOf, markRange, orderOf, WRITERS } from './marks.ts'
-import { openPlace } from './place.ts'
+import { openStoreAt } from './place.ts'
 
 /** Number of recent revisions that must be intact. The victim compacts all but the last 50. */
 const HISTORY = 10n
@@ -86,7 +86,7 @@ async function oneRound(program: string, place: string, round: number): Promise<
   const victim = spawn(process.execPath, [program, place, String(round)], { stdio: ['ignore', 'pipe', 'inherit'] })
   const lines = await killedAfter(victim, ACKNOWLEDGED_AT_LEAST + (round % 50) * 20)
   const last = lastOf(lines)
-  const store = await openPlace(place)
+  const store = await openStoreAt(place)
   try {
     for (let writer = 0; writer < WRITERS; writer++) await checkWriter(store, writer, last.get(writer))
     await checkHistory(store)
@@ -98,7 +98,7 @@ async function oneRound(program: string, place: string, round: number): Promise<
 
 /** Returns a summary. */
 export async function killRounds(place: string, rounds: number): Promise<string> {
-  const program = await builtProgram(VICTIM)
+  const program = await buildTestProgram(VICTIM)
   let acknowledgements = 0
   for (let round = 0; round < rounds; round++) acknowledgements += await oneRound(program, place, round)
   return `${acknowledgements} acknowledged transactions of ${WRITERS} writers, ${rounds} kills, none lost`

@@ -4,10 +4,10 @@
  */
 import { writeSync } from 'node:fs'
 import { operationsOf, WRITERS } from './marks.ts'
-import { openPlace } from './place.ts'
+import { openStoreAt } from './place.ts'
 
 const [place = '', round = '0'] = process.argv.slice(2)
-const store = await openPlace(place)
+const store = await openStoreAt(place)
 
 /** Each transaction puts the same mark under several keys: all of them are there afterwards, or none. */
 async function write(writer: number): Promise<never> {

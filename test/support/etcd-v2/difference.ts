@@ -1,7 +1,7 @@
 /** Compares two responses, ignoring Raft numbers, IDs, dates and timing. */
 
 import type { Both } from './pair.ts'
-import type { RawAnswer } from './raw-client.ts'
+import type { RawResponse } from './raw-client.ts'
 
 /** Headers that are compared by value. The others are only checked for presence. */
 const COMPARED = ['content-type', 'x-etcd-index', 'allow', 'location', 'x-content-type-options']
@@ -10,7 +10,7 @@ const PRESENT = ['x-etcd-cluster-id', 'x-raft-index', 'x-raft-term']
 const CLOCK_TOLERANCE_MS = 2_000
 
 /** Describes the difference, or returns undefined if there is none. With `sorted`, the order of listings matters. */
-export function difference({ ours, theirs }: Both<RawAnswer>, sorted = true): string | undefined {
+export function difference({ ours, theirs }: Both<RawResponse>, sorted = true): string | undefined {
   if (ours.status !== theirs.status) return `status ${ours.status} ≠ ${theirs.status}: ${ours.body} ≠ ${theirs.body}`
   for (const name of COMPARED) {
     const [mine, other] = [ours.headers.get(name), theirs.headers.get(name)]

@@ -12,7 +12,7 @@ export interface EtcdV2Node {
 }
 
 /** An event or an error. */
-export interface EtcdV2Answer {
+export interface EtcdV2Result {
   readonly action?: string
   readonly node?: EtcdV2Node
   readonly errorCode?: number
@@ -23,12 +23,12 @@ export interface EtcdV2Answer {
 export type Form = Readonly<Record<string, string | number | boolean>>
 
 export interface EtcdV2Client {
-  get(key: string, query?: string): Promise<EtcdV2Answer>
-  put(key: string, form: Form, query?: string): Promise<EtcdV2Answer>
-  post(key: string, form: Form): Promise<EtcdV2Answer>
-  remove(key: string, query?: string): Promise<EtcdV2Answer>
+  get(key: string, query?: string): Promise<EtcdV2Result>
+  put(key: string, form: Form, query?: string): Promise<EtcdV2Result>
+  post(key: string, form: Form): Promise<EtcdV2Result>
+  remove(key: string, query?: string): Promise<EtcdV2Result>
   /** The first event after an index. */
-  watch(key: string, options: { readonly after: number; readonly recursive?: boolean }): Promise<EtcdV2Answer>
+  watch(key: string, options: { readonly after: number; readonly recursive?: boolean }): Promise<EtcdV2Result>
   /** X-Etcd-Index, the index of the last event. */
   index(): Promise<number>
 }
@@ -36,12 +36,12 @@ export interface EtcdV2Client {
 const TIMEOUT_MS = 8_000
 
 export function etcdV2Client(url: string): EtcdV2Client {
-  const ask = async (method: string, key: string, query = '', form?: Form): Promise<EtcdV2Answer> => {
+  const ask = async (method: string, key: string, query = '', form?: Form): Promise<EtcdV2Result> => {
     const body =
       form && new URLSearchParams(Object.entries(form).map(([name, value]): [string, string] => [name, `${value}`]))
     const init = { method, ...(body && { body }), signal: AbortSignal.timeout(TIMEOUT_MS) }
     const answer = await fetch(`${url}/v2/keys${key}?${query}`, init)
-    return (await answer.json()) as EtcdV2Answer
+    return (await answer.json()) as EtcdV2Result
   }
   return {
     get: (key, query) => ask('GET', key, query),

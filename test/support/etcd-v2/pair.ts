@@ -6,7 +6,7 @@ import { openStore } from '../../../api-server/store/open.ts'
 import type { Store } from '../../../api-server/store/store.ts'
 import { type EtcdMember, startEtcd } from '../etcd.ts'
 import { tempDir } from '../temp-dir.ts'
-import { type RawAnswer, RawConnection, type RawRequest } from './raw-client.ts'
+import { RawConnection, type RawRequest, type RawResponse } from './raw-client.ts'
 
 const log = pino({ level: 'silent' })
 
@@ -80,7 +80,7 @@ export class PairConnection {
     return new PairConnection({ ours, theirs })
   }
 
-  async ask(request: RawRequest): Promise<Both<RawAnswer>> {
+  async ask(request: RawRequest): Promise<Both<RawResponse>> {
     const [ours, theirs] = await Promise.all([this.ours.ask(request), this.theirs.ask(request)])
     return { ours, theirs }
   }

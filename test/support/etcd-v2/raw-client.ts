@@ -11,7 +11,7 @@ export interface RawRequest {
   readonly body?: string
 }
 
-export interface RawAnswer {
+export interface RawResponse {
   readonly status: number
   /** Names in lower case. */
   readonly headers: ReadonlyMap<string, string>
@@ -63,18 +63,18 @@ export class RawConnection {
     this.#socket.write(bytes)
   }
 
-  async ask(request: RawRequest): Promise<RawAnswer> {
+  async ask(request: RawRequest): Promise<RawResponse> {
     this.send(request)
     return this.answer(request.method)
   }
 
-  async answer(method: string): Promise<RawAnswer> {
+  async answer(method: string): Promise<RawResponse> {
     const head = await this.head()
     return { ...head, body: method === 'HEAD' ? '' : await this.body(head.headers) }
   }
 
   /** Status and headers, as soon as they are there. */
-  async head(): Promise<Omit<RawAnswer, 'body'>> {
+  async head(): Promise<Omit<RawResponse, 'body'>> {
     const [line = '', ...rest] = (await this.#upTo('\r\n\r\n', 'the head of an answer')).split('\r\n')
     const headers = new Map<string, string>()
     for (const header of rest) {

@@ -13,7 +13,7 @@ export interface Clients {
 }
 
 /** Writes until `signal` aborts, ignoring rejected and lost requests. Resolves with the successful writes. */
-export async function rival({ admin, keys }: Clients, seed: number, signal: AbortSignal): Promise<number> {
+export async function runCompetingWriter({ admin, keys }: Clients, seed: number, signal: AbortSignal): Promise<number> {
   const { below: pick } = seeded(seed)
   let done = 0
   const steps = [

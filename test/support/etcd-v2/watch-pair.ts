@@ -2,7 +2,7 @@
 import { until } from '../until.ts'
 import { bodyDifference, difference } from './difference.ts'
 import { type Both, PairConnection } from './pair.ts'
-import type { RawAnswer, RawConnection } from './raw-client.ts'
+import type { RawConnection, RawResponse } from './raw-client.ts'
 
 const HEADED = ['content-type', 'x-etcd-index', 'x-etcd-cluster-id', 'x-raft-index', 'x-raft-term', 'transfer-encoding']
 const TOLD_WITHIN_MS = 2_000
@@ -58,7 +58,10 @@ export class WatchPair {
   }
 }
 
-async function refusals(connection: PairConnection, heads: Both<Omit<RawAnswer, 'body'>>): Promise<Both<RawAnswer>> {
+async function refusals(
+  connection: PairConnection,
+  heads: Both<Omit<RawResponse, 'body'>>,
+): Promise<Both<RawResponse>> {
   const [ours, theirs] = await Promise.all([
     connection.ours.body(heads.ours.headers),
     connection.theirs.body(heads.theirs.headers),
@@ -66,7 +69,7 @@ async function refusals(connection: PairConnection, heads: Both<Omit<RawAnswer, 
   return { ours: { ...heads.ours, body: ours }, theirs: { ...heads.theirs, body: theirs } }
 }
 
-function headDifference({ ours, theirs }: Both<Omit<RawAnswer, 'body'>>): string | undefined {
+function headDifference({ ours, theirs }: Both<Omit<RawResponse, 'body'>>): string | undefined {
   const wrong = HEADED.filter((name) =>
     name === 'x-etcd-index' || name === 'content-type'
       ? ours.headers.get(name) !== theirs.headers.get(name)

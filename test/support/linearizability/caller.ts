@@ -8,17 +8,17 @@ export interface Reply {
 }
 
 /** `unsent`: the connection failed, so the request had no effect. `lost`: the outcome is unknown. */
-export type Fate = Reply | 'unsent' | 'lost'
+export type CallOutcome = Reply | 'unsent' | 'lost'
 
 export interface Caller {
   /** Never rejects. */
-  call(method: string, path: string, body?: object): Promise<Fate>
+  call(method: string, path: string, body?: object): Promise<CallOutcome>
   close(): void
 }
 
 const DEADLINE_MS = 6_000
 
-export function callerOf({ host, port, ca, cert, key }: Target): Caller {
+export function createCaller({ host, port, ca, cert, key }: Target): Caller {
   const agent = new Agent({ keepAlive: true, maxSockets: 1, host, port, ca, cert, key })
   return {
     close: () => agent.destroy(),
@@ -28,7 +28,7 @@ export function callerOf({ host, port, ca, cert, key }: Target): Caller {
       return new Promise((resolve) => {
         const sent = request({ agent, host, port, ca, cert, key, method, path, ...(headers && { headers }) })
         const deadline = setTimeout(() => sent.destroy(new Error('no answer in time')), DEADLINE_MS)
-        const settle = (fate: Fate) => {
+        const settle = (fate: CallOutcome) => {
           clearTimeout(deadline)
           resolve(fate)
         }

@@ -5,7 +5,7 @@
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { seeded } from '../random.ts'
-import { type Caller, callerOf, type Fate, type Reply } from './caller.ts'
+import { type Caller, type CallOutcome, createCaller, type Reply } from './caller.ts'
 import type { Action, Operation, Outcome, Token } from './history.ts'
 import type { Target } from './target.ts'
 
@@ -90,7 +90,7 @@ class Client {
   constructor(shared: Shared, id: number) {
     this.#shared = shared
     this.#id = id
-    this.#callers = shared.options.targets.map(callerOf)
+    this.#callers = shared.options.targets.map(createCaller)
     this.#random = seeded(shared.options.seed + id).next
     this.#at = id % this.#callers.length
   }
@@ -147,7 +147,7 @@ class Client {
     return { do: 'replace', expected: known.token, token }
   }
 
-  #send(key: string, action: Action): Promise<Fate> {
+  #send(key: string, action: Action): Promise<CallOutcome> {
     const caller = this.#callers[this.#at] as Caller
     const known = this.#known.get(key)
     const resourceVersion = typeof known === 'object' ? known.version : undefined

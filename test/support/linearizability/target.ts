@@ -15,7 +15,7 @@ interface Kubeconfig {
   readonly users: readonly [{ readonly user: Readonly<Record<string, string>> }]
 }
 
-export function targetOf(kubeconfigPath: string): Target {
+export function loadTarget(kubeconfigPath: string): Target {
   const { clusters, users } = parse(readFileSync(kubeconfigPath, 'utf8')) as Kubeconfig
   const { cluster } = clusters[0]
   const { user } = users[0]

@@ -10,7 +10,7 @@ import * as assert from 'uvu/assert'
 import { PATH, type Recording } from './recorder.ts'
 import type { Target } from './target.ts'
 
-export interface Told {
+export interface ReceivedEvent {
   readonly type: string
   readonly key: string
   readonly token: string
@@ -18,7 +18,7 @@ export interface Told {
 }
 
 export interface Watcher {
-  readonly told: readonly Told[]
+  readonly told: readonly ReceivedEvent[]
   /** Number of reconnects. */
   readonly resumed: number
   /** Rejects if the watch ended with a permanent error, such as 410. */
@@ -29,7 +29,7 @@ const PAUSE_MS = 20
 
 export function startWatcher(targets: readonly Target[], after: bigint, first = 0): Watcher {
   const stop = new AbortController()
-  const told: Told[] = []
+  const told: ReceivedEvent[] = []
   let resumed = -1
   const run = async () => {
     for (let at = first; !stop.signal.aborted; at++) {
@@ -55,7 +55,12 @@ export function startWatcher(targets: readonly Target[], after: bigint, first = 
 }
 
 /** Resolves on any disconnect, and rejects on a permanent error. */
-function oneWatch(target: Target, from: bigint, signal: AbortSignal, onEvent: (event: Told) => void): Promise<void> {
+function oneWatch(
+  target: Target,
+  from: bigint,
+  signal: AbortSignal,
+  onEvent: (event: ReceivedEvent) => void,
+): Promise<void> {
   return new Promise((resolve, reject) => {
     const path = `${PATH}?watch=1&resourceVersion=${from}`
     const sent = request({ ...target, path, agent: false, signal })
@@ -77,7 +82,7 @@ function oneWatch(target: Target, from: bigint, signal: AbortSignal, onEvent: (e
 }
 
 /** Returns undefined for a partial line from a server that was killed while writing. */
-function eventIn(line: string): Told | Error | undefined {
+function eventIn(line: string): ReceivedEvent | Error | undefined {
   let event: {
     type: string
     object: { metadata: { name: string; resourceVersion: string }; data?: { token?: string } }
@@ -99,8 +104,8 @@ const TYPES = { create: 'ADDED', replace: 'MODIFIED', remove: 'DELETED' } as con
  * Verifies that every acknowledged change arrived once, in order and with the right type, and that no event is
  * spurious.
  */
-export function checkTold(told: readonly Told[], { acknowledged, tried }: Recording): void {
-  const seen = new Map<string, Told>()
+export function verifyEvents(told: readonly ReceivedEvent[], { acknowledged, tried }: Recording): void {
+  const seen = new Map<string, ReceivedEvent>()
   let before = 0n
   for (const event of told) {
     assert.ok(event.version > before, `${event.version} was told after ${before}`)

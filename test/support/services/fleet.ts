@@ -10,10 +10,10 @@ import pino from 'pino'
 import { startApiServer } from '../../../api-server/main.ts'
 import { Subnet } from '../../../crds/subnet.ts'
 import { type ApiClient, connect } from '../../../lib/client.ts'
-import { must } from '../../../lib/command.ts'
+import { runOrThrow } from '../../../lib/command.ts'
 import type { NetworkState } from '../../../node-agent/network/index.ts'
 import { BRIDGE } from '../../../node-agent/network/names.ts'
-import { builtProgram } from '../built-program.ts'
+import { buildTestProgram } from '../built-program.ts'
 import { type RunningProcess, runProcess, startProcess } from '../process.ts'
 import { tempDir } from '../temp-dir.ts'
 import { until } from '../until.ts'
@@ -25,15 +25,15 @@ const MACHINE = join(import.meta.dirname, 'machine.ts')
 /** This process's address on the link. */
 export const OUTSIDE = '10.77.0.1'
 /** Long enough that a lost packet is not mistaken for a rejection. */
-const PATIENCE_S = 5
+const CALL_TIMEOUT_S = 5
 
-export interface Spot {
+export interface NetworkNamespace {
   /** A process in the network namespace. */
   readonly pid: number
   readonly address: string
 }
 
-export interface PlayedMachine extends Spot {
+export interface SimulatedMachine extends NetworkNamespace {
   readonly name: string
   /** The machine's address in the fleet network. */
   readonly gateway: string
@@ -48,25 +48,25 @@ export interface PlayedMachine extends Spot {
   run(script: string): Promise<string>
 }
 
-export interface PlayedFleet extends AsyncDisposable {
+export interface SimulatedFleet extends AsyncDisposable {
   readonly admin: ApiClient
-  readonly machines: readonly [PlayedMachine, PlayedMachine]
+  readonly machines: readonly [SimulatedMachine, SimulatedMachine]
   /** Adds a container that serves a port. `last` is the last byte of its address. */
-  addContainer(machine: PlayedMachine, last: number, port: number): Promise<Spot>
+  addContainer(machine: SimulatedMachine, last: number, port: number): Promise<NetworkNamespace>
   /** Adds a server on the machine itself, like a unit. */
-  addProgram(machine: PlayedMachine, name: string, address: string, port: number): Promise<void>
+  addProgram(machine: SimulatedMachine, name: string, address: string, port: number): Promise<void>
   /** Opens a long-lived connection whose output lines are the replies (see caller.mjs). Resolves after the first. */
-  talk(from: Spot, protocol: 'tcp' | 'udp', address: string, port: number): Promise<RunningProcess>
+  talk(from: NetworkNamespace, protocol: 'tcp' | 'udp', address: string, port: number): Promise<RunningProcess>
   /** Routes external traffic for `range` through a machine. */
-  route(range: string, by: PlayedMachine): Promise<void>
+  route(range: string, by: SimulatedMachine): Promise<void>
   stopServer(): Promise<void>
 }
 
 /** Returns the responder and the source address that it saw (`web 10.244.1.2`), or `refused` or `silence`. */
-export async function call(from: Spot | undefined, protocol: 'tcp' | 'udp', address: string, port: number) {
+export async function call(from: NetworkNamespace | undefined, protocol: 'tcp' | 'udp', address: string, port: number) {
   // `read` would take one byte of a datagram and lose the rest.
-  const script = `exec 3<>/dev/${protocol}/${address}/${port} && echo >&3 && timeout ${PATIENCE_S} head -n 1 <&3`
-  const shell = ['timeout', String(2 * PATIENCE_S), 'bash', '-c', script]
+  const script = `exec 3<>/dev/${protocol}/${address}/${port} && echo >&3 && timeout ${CALL_TIMEOUT_S} head -n 1 <&3`
+  const shell = ['timeout', String(2 * CALL_TIMEOUT_S), 'bash', '-c', script]
   const argv = from ? ['nsenter', '-t', String(from.pid), '-n', '--', ...shell] : shell
   const { code, stdout, stderr } = await runProcess(argv, { timeoutMs: 20_000 })
   if (code === 0 && stdout !== '') return stdout.trim()
@@ -76,13 +76,13 @@ export async function call(from: Spot | undefined, protocol: 'tcp' | 'udp', addr
 async function ip(pid: number | undefined, ...lines: readonly string[]): Promise<void> {
   const inside = pid === undefined ? [] : ['nsenter', '-t', String(pid), '-n', '--']
   const [file = '', ...args] = [...inside, 'ip', '-batch', '-']
-  await must(file, args, { input: `${lines.join('\n')}\n` })
+  await runOrThrow(file, args, { input: `${lines.join('\n')}\n` })
 }
 
 type Start = (argv: readonly string[]) => Promise<RunningProcess>
 
 /** Call `moveToOwnNetwork` first. */
-export async function startPlayedFleet(): Promise<PlayedFleet> {
+export async function startSimulatedFleet(): Promise<SimulatedFleet> {
   await ip(undefined, 'link add lan type bridge', `addr add ${OUTSIDE}/24 dev lan`, 'link set lan up')
   const server = await startApiServer({ dataDir: tempDir(), listen: `${OUTSIDE}:0`, store: 'memory', log })
   const admin = connect({ kubeconfigPath: server.kubeconfigPath })
@@ -95,11 +95,11 @@ export async function startPlayedFleet(): Promise<PlayedFleet> {
     return begun
   }
   const machines = await Promise.all([1, 2].map((at) => addMachine(at, admin, server.kubeconfigPath, start)))
-  const scriptAt = (spot: Spot, file: string, ...args: readonly string[]) =>
+  const scriptAt = (spot: NetworkNamespace, file: string, ...args: readonly string[]) =>
     start(['nsenter', '-t', String(spot.pid), '-n', '--', process.execPath, file, ...args])
   return {
     admin,
-    machines: machines as unknown as PlayedFleet['machines'],
+    machines: machines as unknown as SimulatedFleet['machines'],
     addContainer: (machine, last, port) => addContainer(machine, last, port, start),
     addProgram: async (machine, name, address, port) =>
       void (await scriptAt(machine, PEER, name, address, String(port))),
@@ -115,7 +115,12 @@ export async function startPlayedFleet(): Promise<PlayedFleet> {
   }
 }
 
-async function addContainer({ pid, gateway }: PlayedMachine, last: number, port: number, start: Start): Promise<Spot> {
+async function addContainer(
+  { pid, gateway }: SimulatedMachine,
+  last: number,
+  port: number,
+  start: Start,
+): Promise<NetworkNamespace> {
   const address = gateway.replace(/1$/, String(last))
   const peer = await start(['unshare', '--net', process.execPath, PEER, address, '0.0.0.0', String(port)])
   const link = `c${last}`
@@ -125,7 +130,7 @@ async function addContainer({ pid, gateway }: PlayedMachine, last: number, port:
   return { pid: peer.pid, address }
 }
 
-async function addMachine(at: number, admin: ApiClient, kubeconfig: string, start: Start): Promise<PlayedMachine> {
+async function addMachine(at: number, admin: ApiClient, kubeconfig: string, start: Start): Promise<SimulatedMachine> {
   const [name, address, gateway, dataDir] = [`m${at}`, `10.77.0.${10 + at}`, `10.244.${at}.1`, tempDir()]
   const spec = { cidr: `10.244.${at}.0/24`, parent: 'net', reservation: true, machineName: name }
   await admin.create(Subnet, { metadata: { name }, spec })
@@ -137,12 +142,19 @@ async function addMachine(at: number, admin: ApiClient, kubeconfig: string, star
   const bridge = [`link add ${BRIDGE} type bridge`, `addr add ${gateway}/24 dev ${BRIDGE}`, `link set ${BRIDGE} up`]
   await ip(pid, 'link set lo up', ...uplink, ...bridge)
   const enter = ['nsenter', '-t', String(pid), '-n', '-m', '--']
-  const run = async (script: string) => must('nsenter', [...enter.slice(1), 'bash', '-c', script])
+  const run = async (script: string) => runOrThrow('nsenter', [...enter.slice(1), 'bash', '-c', script])
   let agent: RunningProcess | undefined
   return {
     ...{ name, pid, address, gateway, run },
     startAgent: async () => {
-      agent = await startProcess([...enter, process.execPath, await builtProgram(MACHINE), name, kubeconfig, dataDir])
+      agent = await startProcess([
+        ...enter,
+        process.execPath,
+        await buildTestProgram(MACHINE),
+        name,
+        kubeconfig,
+        dataDir,
+      ])
       if (process.env.TEST_LOG) void agent.exited.then(() => console.log(name, agent?.lines.join('\n')))
       await until(() => run('nft list set ip flotilla stamp'), { what: `${name} has its table`, timeoutMs: 20_000 })
     },

@@ -9,7 +9,7 @@ import pino from 'pino'
 import type { Pod } from '../../../crds/core/index.ts'
 import { connect } from '../../../lib/client.ts'
 import { group } from '../../../lib/runnable.ts'
-import { machineNetwork, type NetworkState } from '../../../node-agent/network/index.ts'
+import { createMachineNetwork, type NetworkState } from '../../../node-agent/network/index.ts'
 import { createPolicies } from '../../../node-agent/policies/index.ts'
 import { servicesRunnable } from '../../../node-agent/services/index.ts'
 
@@ -21,7 +21,7 @@ const log = pino({ level: 'info' })
 const client = connect({ kubeconfigPath })
 const shared = { client, machineName: name, dataDir, serverWaitMs: 500, log }
 const onState = (state: NetworkState | undefined) => writeFileSync(NETWORK_STATE_FILE, JSON.stringify(state ?? {}))
-const network = machineNetwork({ ...shared, machineID: name, onState })
+const network = createMachineNetwork({ ...shared, machineID: name, onState })
 const stopping = new AbortController()
 process.once('SIGTERM', () => stopping.abort())
 const services = servicesRunnable({ ...shared, network, hasNamesService: false })

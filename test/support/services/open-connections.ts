@@ -1,9 +1,9 @@
 /** Pods that keep connections open through a Service and resolve its name continuously, recording every failure. */
 import { readFileSync } from 'node:fs'
 import { EndpointSlice, Pod, Service } from '../../../crds/core/index.ts'
-import { borrowing, nodeOf, withFolder } from '../borrowed-pod.ts'
+import { buildHostMountedPod, findNodeBinary, withHostDirectory } from '../borrowed-pod.ts'
 import type { LabFleet } from '../lab-fleet.ts'
-import { firstProcessOf } from '../traces.ts'
+import { findInitPid } from '../traces.ts'
 import { until } from '../until.ts'
 
 export interface OpenConnections extends AsyncDisposable {
@@ -60,12 +60,14 @@ setInterval(() => {
 /** Starts a server and a client on each machine, to cover both local and cross-machine connections. */
 export async function openConnections(fleet: LabFleet, machines: readonly string[]): Promise<OpenConnections> {
   const { admin, dataDir } = fleet.product
-  const node = await nodeOf(fleet)
+  const node = await findNodeBinary(fleet)
   const spec = { selector: LABELS, ports: [{ port: 80, targetPort: 7_070 }] }
   await admin.create(Service, { metadata: { name: 'steady' }, spec }, IN_DEFAULT)
   const run = (name: string, pod: Pod['spec'], labels = {}) =>
     admin.create(Pod, { metadata: { name, labels }, spec: pod }, IN_DEFAULT)
-  await Promise.all(machines.map((each) => run(`serves-${each}`, borrowing([node, '-e', SERVER], each), LABELS)))
+  await Promise.all(
+    machines.map((each) => run(`serves-${each}`, buildHostMountedPod([node, '-e', SERVER], each), LABELS)),
+  )
   const serving = async () => {
     const labelSelector = 'kubernetes.io/service-name=steady'
     const { items } = await admin.list(EndpointSlice, { ...IN_DEFAULT, labelSelector })
@@ -74,7 +76,7 @@ export async function openConnections(fleet: LabFleet, machines: readonly string
   const isServed = () =>
     until(async () => (await serving()) === machines.length, { what: 'all serve', timeoutMs: 30_000 })
   await isServed()
-  const client = (machine: string) => withFolder(borrowing([node, '-e', CLIENT], machine), FOLDER)
+  const client = (machine: string) => withHostDirectory(buildHostMountedPod([node, '-e', CLIENT], machine), FOLDER)
   await Promise.all(machines.map((each) => run(`calls-${each}`, client(each))))
   const watched = await watch(dataDir, machines)
   await watched.goOn()
@@ -92,7 +94,7 @@ async function watch(dataDir: string, machines: readonly string[]): Promise<Pick
   const look = async (): Promise<readonly Seen[]> =>
     Promise.all(
       machines.map(async (machine) => {
-        const root = `/proc/${await firstProcessOf(dataDir, machine)}/root`
+        const root = `/proc/${await findInitPid(dataDir, machine)}/root`
         return JSON.parse(readFileSync(`${root}${FOLDER}/seen`, 'utf8')) as Seen
       }),
     )

@@ -4,7 +4,7 @@ import { until } from '../until.ts'
 import { ANY_LINES, linesOf, matches } from './match.ts'
 import type { Step } from './parse.ts'
 
-export interface Behind {
+export interface BackgroundCommand {
   /** Waits for the expected output and returns any differences. */
   settle(): Promise<string[]>
   stop(): Promise<void>
@@ -18,7 +18,7 @@ interface Place {
 const TIMEOUT_MS = 10_000
 
 /** Merges stdout and stderr. Returns after the first expected line, so that the command observes later steps. */
-export async function startBehind(step: Step, { folder, env }: Place): Promise<Behind> {
+export async function startInBackground(step: Step, { folder, env }: Place): Promise<BackgroundCommand> {
   const expected = [...step.stderr, ...step.stdout]
   const running = await startProcess(['bash', '-c', `exec ${step.command}`], { cwd: folder, env })
   const printed = () => running.lines.join('\n')

@@ -19,13 +19,13 @@
  * output escapes these markers.
  */
 
-export type Way = 'once' | 'until' | 'behind'
+export type StepMode = 'once' | 'until' | 'behind'
 
 export interface Step {
   /** One-based line number. */
   readonly line: number
   readonly command: string
-  readonly way: Way
+  readonly way: StepMode
   readonly stdout: readonly string[]
   readonly stderr: readonly string[]
   readonly code: number
@@ -50,7 +50,7 @@ interface Line {
   readonly text: string
 }
 
-const WAYS: Readonly<Record<string, Way>> = { '': 'once', '~': 'until', '&': 'behind' }
+const WAYS: Readonly<Record<string, StepMode>> = { '': 'once', '~': 'until', '&': 'behind' }
 const TITLE = /^(?:@\d+\.\d+ )?== /
 const FILE = /^-- (\S+)$/
 const END_OF_FILE = '--'

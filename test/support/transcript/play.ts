@@ -4,7 +4,7 @@ import { dirname, join } from 'node:path'
 import { runProcess } from '../process.ts'
 import { tempDir } from '../temp-dir.ts'
 import { until } from '../until.ts'
-import { type Behind, startBehind } from './behind.ts'
+import { type BackgroundCommand, startInBackground } from './behind.ts'
 import { linesOf, matches } from './match.ts'
 import type { Scene, Step } from './parse.ts'
 
@@ -24,16 +24,16 @@ const STEP_TIMEOUT_MS = 30_000
 const UNTIL_TIMEOUT_MS = 15_000
 
 /** Returns the number of counted commands that ran, excluding retries. Rejects with all differences. */
-export async function playScene(scene: Scene, { env, countFile }: Stage): Promise<number> {
+export async function runScene(scene: Scene, { env, countFile }: Stage): Promise<number> {
   const folder = tempDir()
   layOut(folder, scene)
-  const behind: Behind[] = []
+  const behind: BackgroundCommand[] = []
   const differences: string[] = []
   let count = 0
   try {
     for (const step of scene.steps.map((one) => withNamespace(one, env.NS ?? ''))) {
       rmSync(countFile, { force: true })
-      if (step.way === 'behind') behind.push(await startBehind(step, { folder, env }))
+      if (step.way === 'behind') behind.push(await startInBackground(step, { folder, env }))
       else differences.push(...(await play(step, { folder, env, countFile })))
       count += countedIn(countFile)
     }

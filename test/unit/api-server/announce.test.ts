@@ -2,7 +2,7 @@
 import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { slicesOf, startAnnouncing } from '../../../api-server/announce.ts'
+import { buildEndpointSlices, startAnnouncing } from '../../../api-server/announce.ts'
 import type { Registry } from '../../../api-server/registry/registry.ts'
 import { EndpointSlice } from '../../../crds/index.ts'
 import type { Kind } from '../../../crds/kind.ts'
@@ -29,7 +29,7 @@ test('the server slices belong to no Service, and a Service named flotilla keeps
   withRegistry(async ({ registry }) => {
     const server = { host: '192.0.2.1', port: 6443 }
     // As earlier releases wrote it.
-    const [content = {}] = slicesOf([server]).values()
+    const [content = {}] = buildEndpointSlices([server]).values()
     await write(registry, 'flotilla', { ...by('api-server.flotilla.dev'), ...OF_SERVICE }, content)
     await write(registry, 'flotilla-x7k2q', { ...by('endpointslice-controller.k8s.io'), ...OF_SERVICE }, content)
     const seen = async (expected: readonly string[]) =>

@@ -5,9 +5,9 @@ import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { openPki, type Pki } from '../../../api-server/auth/pki.ts'
-import { followAuthority } from '../../../api-server/authority-replacement.ts'
+import { startCaRotation } from '../../../api-server/authority-replacement.ts'
 import type { MemberReport } from '../../../api-server/own-etcd/administration.ts'
-import { followingMembers } from '../../../api-server/own-etcd/trust.ts'
+import { createMemberCaRotation } from '../../../api-server/own-etcd/trust.ts'
 import { objectOf } from '../../../api-server/registry/entry.ts'
 import type { Registry } from '../../../api-server/registry/registry.ts'
 import { type Cleanup, startRegistry } from '../../../api-server/running-registry.ts'
@@ -15,10 +15,10 @@ import { openMemoryStore } from '../../../api-server/store/memory.ts'
 import {
   AUTHORITIES_ANNOTATION,
   AUTHORITY_SECRET,
-  NEW_REPLACEMENT,
-  readReplacement,
-  replacementData,
-  replacementSecret,
+  buildCaRotationSecret,
+  encodeCaRotation,
+  NEW_CA_ROTATION,
+  readCaRotation,
 } from '../../../crds/authority.ts'
 import { Machine, Secret } from '../../../crds/index.ts'
 import { tempDir } from '../../support/temp-dir.ts'
@@ -55,10 +55,10 @@ async function start(name: string): Promise<void> {
   else firstDir = dataDir
   const pki = await openPki(dataDir)
   const running = await startRegistry(store, log, cleanups)
-  const servers = followingMembers({ pki, name, members, restart: restartOf(name) })
+  const servers = createMemberCaRotation({ pki, name, members, restart: restartOf(name) })
   pkis.push(pki)
   registry = running.registry
-  follow.push(() => cleanups.push(followAuthority({ registry: running.registry, pki, servers, oldClients, log })))
+  follow.push(() => cleanups.push(startCaRotation({ registry: running.registry, pki, servers, oldClients, log })))
 }
 
 let firstDir = ''
@@ -67,7 +67,7 @@ const follow: (() => void)[] = []
 
 const replacement = () => {
   const entry = registry.find(PLACE)
-  return entry && readReplacement(objectOf(entry))
+  return entry && readCaRotation(objectOf(entry))
 }
 const counted = () => pkis.map((pki) => pki.authorityKeys().length)
 const toldTo = () => {
@@ -91,7 +91,7 @@ test.after(async () => {
 
 test('the new CA signs nothing until every server trusts it', async () => {
   for (const begin of follow.slice(0, 2)) begin()
-  await registry.create(Secret, 'kube-system', replacementSecret(NEW_REPLACEMENT))
+  await registry.create(Secret, 'kube-system', buildCaRotationSecret(NEW_CA_ROTATION))
   await until(() => String(restarts) === 's1,s2', { what: 'two servers that trust both' })
   assert.equal(counted(), [2, 2, 1])
   assert.is(replacement()?.stage, 'trusted')
@@ -121,7 +121,7 @@ test('the rotation resumes after its Secret is deleted', async () => {
 test('after the rotation only the new CA is trusted, and the rotation state is removed', async () => {
   const finish = (secret: object) => ({
     ...secret,
-    data: replacementData({ ...(replacement() ?? NEW_REPLACEMENT), stage: 'serving' }),
+    data: encodeCaRotation({ ...(replacement() ?? NEW_CA_ROTATION), stage: 'serving' }),
   })
   await registry.update(PLACE, finish as never, undefined)
   await until(() => registry.find(PLACE) === undefined, { what: 'the end' })

@@ -1,7 +1,7 @@
 /** Decisions on certificate signing requests of machines. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Circumstances, judge, type Verdict } from '../../../api-server/signer.ts'
+import { type CsrContext, evaluateCsr, type Verdict } from '../../../api-server/signer.ts'
 import { JOINS_AS_MACHINE, JOINS_AS_SERVER, MACHINE_SIGNER, SERVER_SIGNER } from '../../../crds/bootstrap-token.ts'
 
 const test = suite('the signer')
@@ -13,7 +13,7 @@ const byServerToken = { ...byToken, groups: [JOINS_AS_SERVER] }
 const byHand = { username: 'system:bootstrap:abcdef', groups: ['system:bootstrappers:others'] }
 const byMachine = { username: 'machine:m1', groups: ['flotilla:machines'] }
 const token = { uses: undefined, usedBy: [] }
-const seen: Circumstances = { wanted, keyHashes: undefined, token, nowMs: NOW }
+const seen: CsrContext = { wanted, keyHashes: undefined, token, nowMs: NOW }
 const approved = [{ type: 'Approved', status: 'True', lastUpdateTime: '2030-01-01T11:59:00Z' }]
 const denied = [{ type: 'Denied', status: 'True', lastUpdateTime: '2030-01-01T10:59:00Z' }]
 
@@ -21,7 +21,7 @@ type Case = readonly [
   promise: string,
   spec: object,
   status: object | undefined,
-  seen: Partial<Circumstances>,
+  seen: Partial<CsrContext>,
   expected: Verdict['do'] | string,
 ]
 
@@ -70,14 +70,14 @@ for (const [promise, spec, status, partly, expected] of CASES)
   test(promise, () => {
     const metadata = { name: 'm1-1', uid: 'r', creationTimestamp: '2030-01-01T11:58:00Z' }
     const object = { apiVersion: 'certificates.k8s.io/v1', kind: 'CertificateSigningRequest', metadata, spec, status }
-    const verdict = judge(object as unknown as Parameters<typeof judge>[0], { ...seen, ...partly })
+    const verdict = evaluateCsr(object as unknown as Parameters<typeof evaluateCsr>[0], { ...seen, ...partly })
     assert.is(verdict.do === 'deny' ? verdict.reason : verdict.do, expected)
   })
 
 test('an undecided request is deleted after a day', () => {
   const metadata = { name: 'm1-1', creationTimestamp: '2029-12-31T11:00:00Z' }
   const request = { apiVersion: '', kind: '', metadata, spec: { ...byHand, request: '', signerName: '' } }
-  assert.is(judge(request, seen).do, 'delete')
+  assert.is(evaluateCsr(request, seen).do, 'delete')
 })
 
 test.run()

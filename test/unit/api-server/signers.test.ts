@@ -17,8 +17,8 @@ import {
 } from '../../../crds/bootstrap-token.ts'
 import { CertificateSigningRequest, Secret } from '../../../crds/index.ts'
 import type { ApiObject, Kind } from '../../../crds/kind.ts'
-import { newKey, newRequest } from '../../../lib/certificates.ts'
-import { late } from '../../support/late.ts'
+import { createCsr, generatePrivateKey } from '../../../lib/certificates.ts'
+import { delayEach } from '../../support/late.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 import { withRegistry } from './registry/with-registry.ts'
@@ -29,7 +29,7 @@ const REQUESTS = 6
 
 async function ask(registry: Registry, name: string, machine: string, tokenId: string): Promise<void> {
   const subject = { commonName: `machine:${machine}`, organizations: ['flotilla:machines'] }
-  const request = Buffer.from(await newRequest(await newKey(), subject)).toString('base64')
+  const request = Buffer.from(await createCsr(await generatePrivateKey(), subject)).toString('base64')
   const spec = { request, signerName: MACHINE_SIGNER, usages: ['client auth'] }
   const object = { apiVersion: CSR.apiVersion, kind: CSR.kind, metadata: { name }, spec } as ApiObject
   const author = { user: `system:bootstrap:${tokenId}`, groups: [JOINS_AS_MACHINE] }
@@ -44,7 +44,7 @@ function withTwoServers<T>(use: (one: Registry, other: Registry) => Promise<T>):
     const shared = new Proxy(store, {
       get: (target, key) => {
         if (key === Symbol.asyncDispose) return async () => {}
-        if (key === 'watch') return (...given: Parameters<Store['watch']>) => late(target.watch(...given), LAG_MS)
+        if (key === 'watch') return (...given: Parameters<Store['watch']>) => delayEach(target.watch(...given), LAG_MS)
         const value: unknown = Reflect.get(target, key, target)
         return typeof value === 'function' ? value.bind(target) : value
       },

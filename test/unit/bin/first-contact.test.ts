@@ -1,7 +1,7 @@
 /** Clock skew is reported before it causes other failures. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { requireSameTime } from '../../../bin/first-contact.ts'
+import { checkClockSkew } from '../../../bin/first-contact.ts'
 
 const test = suite("a joining host's clock")
 const SERVER = '2030-01-01T12:00:00Z'
@@ -21,7 +21,7 @@ const CASES: readonly (readonly [here: string, said: RegExp | undefined])[] = [
 
 for (const [here, said] of CASES)
   test(`at ${here} it ${said ? 'is told to differ' : 'is right'}`, () => {
-    const check = () => requireSameTime(Date.parse(SERVER), Date.parse(here))
+    const check = () => checkClockSkew(Date.parse(SERVER), Date.parse(here))
     if (said) assert.throws(check, said)
     else assert.not.throws(check)
   })

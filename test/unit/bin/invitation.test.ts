@@ -2,14 +2,20 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { parse } from 'yaml'
-import { type InvitationWords, isInvitationUrl, lineOf, readInvitation, urlOf } from '../../../bin/invitation.ts'
+import {
+  formatJoinCommand,
+  formatJoinUrl,
+  isJoinUrl,
+  type JoinArguments,
+  parseJoinCredentials,
+} from '../../../bin/invitation.ts'
 
 const test = suite('join credentials')
 const TOKEN = 'abc123.0123456789abcdef'
 const HASH = `sha256:${'0123456789abcdef'.repeat(4)}`
 const WHOLE = { server: new URL('https://10.0.0.1:6443'), token: TOKEN, caHash: HASH, asServer: false }
 const URL_OF_IT = `https://10.0.0.1:6443/#machine:${TOKEN}:${HASH}`
-const words = (server: string, more: Partial<InvitationWords> = {}) => ({ server, token: TOKEN, caHash: HASH, ...more })
+const words = (server: string, more: Partial<JoinArguments> = {}) => ({ server, token: TOKEN, caHash: HASH, ...more })
 
 test('the command and the URL are equivalent', () => {
   for (const [address, asServer] of [
@@ -18,12 +24,12 @@ test('the command and the URL are equivalent', () => {
     ['https://[2001:db8::1]:6443', false],
   ] as const) {
     const invitation = { ...WHOLE, server: new URL(address), asServer }
-    assert.equal(readInvitation({ server: urlOf(invitation) }), invitation)
-    assert.ok(urlOf(invitation).startsWith(`${address}/#`))
-    const [, , server = '', , token, , caHash, flag] = lineOf(invitation).split(' ')
-    assert.equal(readInvitation({ server, token, caHash, asServer: flag !== undefined }), invitation)
+    assert.equal(parseJoinCredentials({ server: formatJoinUrl(invitation) }), invitation)
+    assert.ok(formatJoinUrl(invitation).startsWith(`${address}/#`))
+    const [, , server = '', , token, , caHash, flag] = formatJoinCommand(invitation).split(' ')
+    assert.equal(parseJoinCredentials({ server, token, caHash, asServer: flag !== undefined }), invitation)
   }
-  assert.is(urlOf(WHOLE), URL_OF_IT)
+  assert.is(formatJoinUrl(WHOLE), URL_OF_IT)
 })
 
 test('the URL needs no quotes in a cloud-config, and requests omit its secret', () => {
@@ -33,11 +39,11 @@ test('the URL needs no quotes in a cloud-config, and requests omit its secret', 
   }
   const { pathname, search } = new URL(URL_OF_IT)
   assert.is(pathname + search, '/')
-  assert.ok(isInvitationUrl(URL_OF_IT))
-  assert.not.ok(isInvitationUrl('https://discovery.etcd.io/3e86b59982e49066c5d813af1c2e2579cbf573de'))
+  assert.ok(isJoinUrl(URL_OF_IT))
+  assert.not.ok(isJoinUrl('https://discovery.etcd.io/3e86b59982e49066c5d813af1c2e2579cbf573de'))
 })
 
-const ACCEPTED: readonly (readonly [string, InvitationWords])[] = [
+const ACCEPTED: readonly (readonly [string, JoinArguments])[] = [
   ['quotes around', words(`"https://10.0.0.1:6443"`, { token: `'${TOKEN}'`, caHash: `“${HASH}”` })],
   ['blanks and breaks', { server: ` ${URL_OF_IT.slice(0, 40)}\n  ${URL_OF_IT.slice(40)}\r\n` }],
   ['angle brackets of a mail', { server: `<${URL_OF_IT}>` }],
@@ -48,9 +54,10 @@ const ACCEPTED: readonly (readonly [string, InvitationWords])[] = [
   ['a hash in capitals, without its kind', words('10.0.0.1', { caHash: HASH.slice(7).toUpperCase() })],
 ]
 
-for (const [what, given] of ACCEPTED) test(`${what} does no harm`, () => assert.equal(readInvitation(given), WHOLE))
+for (const [what, given] of ACCEPTED)
+  test(`${what} does no harm`, () => assert.equal(parseJoinCredentials(given), WHOLE))
 
-const REFUSED: readonly (readonly [string, InvitationWords, RegExp])[] = [
+const REFUSED: readonly (readonly [string, JoinArguments, RegExp])[] = [
   ['nothing', {}, /^the server's address is missing: copy the whole command/],
   ['http://', words('http://10.0.0.1:6443'), /^the server requires TLS: use https:\/\/10\.0\.0\.1:6443, not http:/],
   ['no address', words('https://'), /^"https:\/\/" is not a server address, such as/],
@@ -73,6 +80,6 @@ const REFUSED: readonly (readonly [string, InvitationWords, RegExp])[] = [
 ]
 
 for (const [what, given, said] of REFUSED)
-  test(`${what} is named`, () => assert.throws(() => readInvitation(given), said))
+  test(`${what} is named`, () => assert.throws(() => parseJoinCredentials(given), said))
 
 test.run()

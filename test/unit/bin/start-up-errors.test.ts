@@ -5,9 +5,9 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { openPki } from '../../../api-server/auth/pki.ts'
-import { loadKubeconfig, whyOutdated } from '../../../bin/client/kubeconfig.ts'
+import { checkCertificateValidity, loadKubeconfig } from '../../../bin/client/kubeconfig.ts'
 import { openDataDir } from '../../../bin/daemon.ts'
-import { sentenceOf } from '../../../bin/failure.ts'
+import { formatCommandError } from '../../../bin/failure.ts'
 import { readTlsFiles } from '../../../bin/flags.ts'
 import { cannotListen } from '../../../lib/serve.ts'
 import { tempDir } from '../../support/temp-dir.ts'
@@ -91,7 +91,7 @@ test('an expired or not yet valid certificate is reported with its date', async 
     const pki = await openPki(tempDir(), { now: () => now })
     const { certificate } = await pki.issueClient({ commonName: 'machine:m1', days })
     const path = file('dated', kubeconfig(URL, file('crt', certificate)))
-    return whyOutdated(loadKubeconfig(path), path)
+    return checkCertificateValidity(loadKubeconfig(path), path)
   }
   assert.match((await ofDays(-1)) ?? '', /^the certificate in .* expired on .* GMT: join again .*flotilla token create/)
   assert.match(
@@ -103,8 +103,11 @@ test('an expired or not yet valid certificate is reported with its date', async 
 
 test('other file system errors are reported with the path', async () => {
   const refused = await mkdir(join(plain, 'store')).catch((error: unknown) => error)
-  assert.is(sentenceOf(refused), `cannot use ${join(plain, 'store')}: not a directory; fix it or choose another path`)
-  assert.is(sentenceOf(new Error('as it is')), 'as it is')
+  assert.is(
+    formatCommandError(refused),
+    `cannot use ${join(plain, 'store')}: not a directory; fix it or choose another path`,
+  )
+  assert.is(formatCommandError(new Error('as it is')), 'as it is')
 })
 
 test.run()

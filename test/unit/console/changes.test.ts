@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { changesBetween, conflictsOf, inOrderOf, written } from '../../../bin/console/page/editor/changes.ts'
+import { changesBetween, conflictsOf, editableFields, inOrderOf } from '../../../bin/console/page/editor/changes.ts'
 import { diffParts } from '../../../bin/console/page/editor/line-diff.ts'
 import type { ApiObject } from '../../../crds/kind.ts'
 
@@ -14,7 +14,7 @@ test('server-managed fields are hidden', () => {
     ...{ name: 'a', uid: '1', resourceVersion: '7', managedFields: [], creationTimestamp: 'x', generation: 2 },
     annotations: { 'kubectl.kubernetes.io/last-applied-configuration': '{}' },
   }
-  const shown = written({ apiVersion: 'v1', kind: 'Thing', metadata, status: {} } as unknown as ApiObject)
+  const shown = editableFields({ apiVersion: 'v1', kind: 'Thing', metadata, status: {} } as unknown as ApiObject)
   assert.equal(shown, { apiVersion: 'v1', kind: 'Thing', metadata: { name: 'a' } })
 })
 

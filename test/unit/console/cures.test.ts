@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { cureOf } from '../../../bin/console/page/cures.ts'
+import { actionForFix } from '../../../bin/console/page/cures.ts'
 
 const test = suite('scheduling fixes')
 
@@ -12,6 +12,7 @@ const TABLE: readonly (readonly [fix: string, title: string | undefined])[] = [
 ]
 
 for (const [fix, title] of TABLE)
-  test(`${fix} is ${title === undefined ? 'shown as text' : 'a button'}`, () => assert.is(cureOf(fix)?.title, title))
+  test(`${fix} is ${title === undefined ? 'shown as text' : 'a button'}`, () =>
+    assert.is(actionForFix(fix)?.title, title))
 
 test.run()

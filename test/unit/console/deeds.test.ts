@@ -1,14 +1,18 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { said } from '../../../api-server/people/sayings.ts'
-import { deedOf, newestOf } from '../../../bin/console/page/deeds.ts'
+import { buildUserEvent } from '../../../api-server/people/sayings.ts'
+import { newestOf, parseUserChange } from '../../../bin/console/page/deeds.ts'
 import type { Event } from '../../../crds/core/index.ts'
 
 const test = suite('recent changes by users')
 
 /** An Event as the API server writes it. */
 function event(user: string, did: string, what: string, lastTimestamp = '2026-01-01T00:00:00Z'): Event {
-  const { message, annotations } = said({ user } as Parameters<typeof said>[0], { reason: 'Edited', did }, what)
+  const { message, annotations } = buildUserEvent(
+    { user } as Parameters<typeof buildUserEvent>[0],
+    { reason: 'Edited', did },
+    what,
+  )
   const involvedObject = { kind: 'Unit', name: 'web.service' }
   return {
     metadata: { name: `${did}.1`, namespace: 'default', annotations },
@@ -26,13 +30,13 @@ const TABLE: readonly (readonly [what: string, user: string, says: string, shown
 
 for (const [what, user, says, shown] of TABLE)
   test(`${what} names the object`, () => {
-    const { before, object, after } = deedOf(event(user, 'did', says))
+    const { before, object, after } = parseUserChange(event(user, 'did', says))
     assert.is(`${before} [${object}]${after}`, shown)
   })
 
 test('changes are sorted newest first and limited in number', () => {
   const deeds = ['one', 'two', 'three'].map((did, day) =>
-    deedOf(event('bob', did, 'it', `2026-01-0${day + 1}T00:00:00Z`)),
+    parseUserChange(event('bob', did, 'it', `2026-01-0${day + 1}T00:00:00Z`)),
   )
   assert.equal(
     newestOf(deeds, 2).map(({ before }) => before),

@@ -1,18 +1,18 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import {
-  found,
+  excessLineCount,
+  filterLines,
   type LogLine,
   lineAt,
   lineOf,
   MAX_LINES,
+  mergeLines,
   rowsOf,
-  surplus,
-  withLines,
 } from '../../../bin/console/page/log/lines.ts'
 import { linesOf, pathOf } from '../../../bin/console/page/log/source.ts'
 import { MAX_SHOWN, plainText, spansOf, widthsOf } from '../../../bin/console/page/log/text.ts'
-import { finderOf } from '../../../bin/console/page/selection.ts'
+import { literalMatcher } from '../../../bin/console/page/selection.ts'
 
 const ESC = '\u001b'
 
@@ -55,29 +55,29 @@ text.run()
 const lines = suite('log: merged lines')
 
 lines('are ordered by time, even if a machine delivers late', () => {
-  const kept = withLines([], [[said(1), said(5)], [said(3, 'three', 'm2')]])
+  const kept = mergeLines([], [[said(1), said(5)], [said(3, 'three', 'm2')]])
   assert.equal(timesOf(kept), [1, 3, 5])
-  assert.equal(timesOf(withLines(kept, [[said(4, 'four', 'm2'), said(6, 'six', 'm2')]])), [1, 3, 4, 5, 6])
+  assert.equal(timesOf(mergeLines(kept, [[said(4, 'four', 'm2'), said(6, 'six', 'm2')]])), [1, 3, 4, 5, 6])
 })
 
 lines('keep their order within one machine, even if its clock jumps', () => {
-  assert.equal(timesOf(withLines([], [[said(5), said(2), said(6)], [said(4, 'four', 'm2')]])), [4, 5, 2, 6])
+  assert.equal(timesOf(mergeLines([], [[said(5), said(2), said(6)], [said(4, 'four', 'm2')]])), [4, 5, 2, 6])
 })
 
 lines('are limited by count and by total length', () => {
-  assert.is(surplus(Array.from({ length: MAX_LINES + 7 }, (_, at) => said(at))), 7)
+  assert.is(excessLineCount(Array.from({ length: MAX_LINES + 7 }, (_, at) => said(at))), 7)
   const long = 'x'.repeat(1_000_000)
   const kept = Array.from({ length: 40 }, (_, at) => said(at, long)).slice(
-    surplus(Array.from({ length: 40 }, (_, at) => said(at, long))),
+    excessLineCount(Array.from({ length: 40 }, (_, at) => said(at, long))),
   )
   assert.ok(kept.length > 20 && kept.length < 40)
 })
 
 lines('are searched literally by message, source and machine', () => {
   const all = [said(1, 'GET /a.b'), said(2, 'GET /aXb'), said(3, 'other', 'm7')]
-  assert.equal(timesOf(found(all, finderOf('a.B'))), [1])
-  assert.equal(timesOf(found(all, finderOf('m7'))), [3])
-  assert.is(found(all, undefined), all)
+  assert.equal(timesOf(filterLines(all, literalMatcher('a.B'))), [1])
+  assert.equal(timesOf(filterLines(all, literalMatcher('m7'))), [3])
+  assert.is(filterLines(all, undefined), all)
 })
 
 lines('take as many rows as their text needs, plus one if truncated', () => {

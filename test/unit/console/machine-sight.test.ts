@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Load } from '../../../bin/console/page/loads.ts'
-import { machineInWords, sightOf } from '../../../bin/console/page/machine-sight.ts'
+import type { MachineMetrics } from '../../../bin/console/page/loads.ts'
+import { describeMachine, summarizeMachine } from '../../../bin/console/page/machine-sight.ts'
 import { silentMachines, unitState } from '../../../bin/console/page/states.ts'
 import { type Cells, pageList } from './page-list.ts'
 
@@ -17,17 +17,17 @@ const LISTED = {
 }
 
 test('reports workload counts and the higher of CPU and memory usage', () => {
-  const load: Load = {
+  const load: MachineMetrics = {
     used: { cpu: 1, memoryBytes: 8 },
     setAside: { cpu: 3, memoryBytes: 2 },
     capacity: { cpu: 4, memoryBytes: 10 },
   }
-  const words = machineInWords(sightOf('m1', LISTED, new Map([['m1', load]])))
+  const words = describeMachine(summarizeMachine('m1', LISTED, new Map([['m1', load]])))
   assert.is(words, 'm1: ready; 80 % used, 75 % requested; 2 units, 1 of them broken')
 })
 
 test('omits usage if there are no metrics', () => {
-  assert.is(machineInWords(sightOf('m1', LISTED, new Map())), 'm1: ready; 2 units, 1 of them broken')
+  assert.is(describeMachine(summarizeMachine('m1', LISTED, new Map())), 'm1: ready; 2 units, 1 of them broken')
 })
 
 test('units on a silent machine have an unknown state, regardless of their last status', () => {

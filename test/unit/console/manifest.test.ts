@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { readManifest } from '../../../bin/console/page/editor/manifest.ts'
-import { marksOfRefusal } from '../../../bin/console/page/editor/refusal.ts'
+import { marksForServerError } from '../../../bin/console/page/editor/refusal.ts'
 
 const test = suite('editor manifest parsing')
 
@@ -52,8 +52,8 @@ test('a unit file becomes a Unit named after the file', () => {
 
 test('server errors are marked at the fields that they name', () => {
   const [written] = readManifest(UNIT).objects
-  const marks = (refused: Parameters<typeof marksOfRefusal>[0]) =>
-    written && marksOfRefusal(refused, written).map(({ line }) => line)
+  const marks = (refused: Parameters<typeof marksForServerError>[0]) =>
+    written && marksForServerError(refused, written).map(({ line }) => line)
   assert.equal(marks({ message: '', causes: [{ field: 'spec.ports[0].port', message: 'too large' }] }), [13])
   assert.equal(marks({ message: 'strict decoding error: unknown field "spec.ports[0].prot"' }), [12])
   assert.equal(marks({ message: 'no such namespace' }), [])

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { machineOn, podOn, portIn, serviceOn, unitOn } from '../../../bin/console/page/ports.ts'
-import { wantedBy } from '../../../bin/console/page/search.ts'
+import { machineOn, parsePortQuery, podOn, serviceOn, unitOn } from '../../../bin/console/page/ports.ts'
+import { parseSearchQuery } from '../../../bin/console/page/search.ts'
 import type { Pod, Service } from '../../../crds/core/index.ts'
 import type { Machine } from '../../../crds/machine.ts'
 import type { Unit } from '../../../crds/unit.ts'
@@ -9,7 +9,7 @@ import type { Unit } from '../../../crds/unit.ts'
 const test = suite('search queries')
 
 test('only valid port numbers are parsed as ports', () => {
-  const ports = ['8080', 'port 8080', ':8080', 'web', '80801', '0', 'port'].map(portIn)
+  const ports = ['8080', 'port 8080', ':8080', 'web', '80801', '0', 'port'].map(parsePortQuery)
   assert.equal(ports, [8080, 8080, 8080, undefined, undefined, undefined, undefined])
 })
 
@@ -23,7 +23,7 @@ test('a query is parsed into names, a label, a port or a command', () => {
     restart: { text: 'restart', besidePort: '' },
     'constructor x': { text: 'constructor x', besidePort: '' },
   }
-  for (const [typed, wanted] of Object.entries(cases)) assert.equal(wantedBy(typed), wanted, typed)
+  for (const [typed, wanted] of Object.entries(cases)) assert.equal(parseSearchQuery(typed), wanted, typed)
 })
 
 test('a port search finds declared listeners and the Services that forward to them', () => {

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Rows } from '../../../bin/console/page/rows.ts'
-import { ordered, selected } from '../../../bin/console/page/selection.ts'
+import { filterRows, sortRows } from '../../../bin/console/page/selection.ts'
 
 const test = suite('long lists')
 
@@ -13,7 +13,7 @@ for (const cells of [
 ])
   rows.set({ key: cells[0] as string, cells, atMs: 0 })
 const machineOf = (key: string): string => String(rows.get(key)?.cells[2])
-const find = (text: string, ...groups: { by: number; name: string }[]) => selected(rows, { text, groups }, machineOf)
+const find = (text: string, ...groups: { by: number; name: string }[]) => filterRows(rows, { text, groups }, machineOf)
 
 test('are searched by every word, in the name or the machine', () => {
   assert.equal(find(''), ['db+1', 'web-2', 'web-10'])
@@ -29,8 +29,8 @@ test('are filtered by all selected groups', () => {
 })
 
 test('are sorted by a column, with ties in name order', () => {
-  assert.equal(ordered(rows.keys, machineOf, false), ['db+1', 'web-10', 'web-2'])
-  assert.equal(ordered(rows.keys, machineOf, true), ['web-2', 'db+1', 'web-10'])
+  assert.equal(sortRows(rows.keys, machineOf, false), ['db+1', 'web-10', 'web-2'])
+  assert.equal(sortRows(rows.keys, machineOf, true), ['web-2', 'db+1', 'web-10'])
 })
 
 test.run()

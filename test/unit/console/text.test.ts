@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { plain } from '../../../bin/console/page/text.ts'
+import { sanitizeLine } from '../../../bin/console/page/text.ts'
 
 const test = suite('untrusted text')
 
@@ -12,6 +12,6 @@ const TABLE: readonly (readonly [what: string, text: string, shown: string])[] =
   ['long text is truncated', 'x'.repeat(1_000_000), `${'x'.repeat(300)}…`],
 ]
 
-for (const [what, text, shown] of TABLE) test(what, () => assert.is(plain(text), shown))
+for (const [what, text, shown] of TABLE) test(what, () => assert.is(sanitizeLine(text), shown))
 
 test.run()

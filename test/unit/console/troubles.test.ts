@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { inWords, troublesOf } from '../../../bin/console/page/troubles.ts'
+import { describeProblem, findProblems } from '../../../bin/console/page/troubles.ts'
 import { type Cells, pageList } from './page-list.ts'
 
 const test = suite('fleet problems')
@@ -16,8 +16,10 @@ function sentences(machines: readonly Cells[], units: readonly Cells[], pods: re
     units: pageList('units', units),
     pods: pageList('pods', pods),
   }
-  const { shown, count } = troublesOf(lists, most)
-  const said = shown.map((each) => `${each.name} ${inWords(each, (column) => lists[each.list].cell(each.row, column))}`)
+  const { shown, count } = findProblems(lists, most)
+  const said = shown.map(
+    (each) => `${each.name} ${describeProblem(each, (column) => lists[each.list].cell(each.row, column))}`,
+  )
   return { said, count }
 }
 

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { policyState, sightOf } from '../../../bin/console/page/update-sight.ts'
+import { policyState, summarizeRollout } from '../../../bin/console/page/update-sight.ts'
 import type { Machine } from '../../../crds/machine.ts'
 import type { UpdatePolicy } from '../../../crds/update-policy.ts'
 
@@ -34,7 +34,7 @@ const MACHINES = [
 test('each machine is in exactly one group: updated, rebooting, failed or waiting', () => {
   const grant = { holder: 'id-m2', machine: 'm2', grantedAt: '2026-12-24T08:00:00Z' }
   const policy = policyWith({}, { stage: '10%', holders: ['id-m2'], grants: [grant], total: 5 })
-  const { stages, turns, failures, waiting } = sightOf(policy, [policy], MACHINES)
+  const { stages, turns, failures, waiting } = summarizeRollout(policy, [policy], MACHINES)
   assert.equal(
     stages.map(({ name, there, most, isOpen }) => `${name} ${there}/${most}${isOpen ? ' open' : ''}`),
     ['canary 1/1', '10% 1/1 open', '50% 1/3', 'all 1/5'],

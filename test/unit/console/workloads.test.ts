@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type ContainerStatus, containerState } from '../../../bin/console/page/containers.ts'
-import { selectorText, troublesIn, type Workload, workloadState } from '../../../bin/console/page/workloads.ts'
+import { problemConditions, selectorText, type Workload, workloadState } from '../../../bin/console/page/workloads.ts'
 
 const test = suite('workloads')
 
@@ -29,7 +29,7 @@ test('failing conditions are reported', () => {
     { type: 'Progressing', status: 'False', reason: 'ProgressDeadlineExceeded', message: 'it takes too long' },
     { type: 'ReplicaFailure', status: 'True', reason: 'FailedCreate' },
   ]
-  assert.equal(troublesIn(made('Deployment', {}, { conditions })), [
+  assert.equal(problemConditions(made('Deployment', {}, { conditions })), [
     'Progressing: ProgressDeadlineExceeded: it takes too long',
     'ReplicaFailure: FailedCreate',
   ])

@@ -2,14 +2,15 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { EndpointSlice } from '../../../crds/core/index.ts'
-import { whySpecial } from '../../../crds/endpoint-address.ts'
+import { checkSpecialAddress } from '../../../crds/endpoint-address.ts'
 
 const test = suite('endpoint addresses')
 
 test('loopback, link-local and unspecified addresses are special in every notation', () => {
   const special = ['127.0.0.1', '127.9.9.9', '169.254.7.7', '0.0.0.0', '224.0.0.5', '::1', '::', 'fe80::1']
-  for (const address of [...special, '::ffff:127.0.0.1']) assert.ok(whySpecial(address), address)
-  for (const address of ['10.244.1.2', '192.0.2.1', '2001:db8::1', 'example.org']) assert.not(whySpecial(address))
+  for (const address of [...special, '::ffff:127.0.0.1']) assert.ok(checkSpecialAddress(address), address)
+  for (const address of ['10.244.1.2', '192.0.2.1', '2001:db8::1', 'example.org'])
+    assert.not(checkSpecialAddress(address))
 })
 
 const slice = (name: string, ...addresses: readonly string[]) => ({

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { compileGlob } from '../../../crds/glob.ts'
-import { ENDLESS_MS } from '../../support/patience.ts'
+import { WORK_LIMIT_MS } from '../../support/patience.ts'
 
 const test = suite("Go's path.Match")
 
@@ -49,7 +49,7 @@ for (const [pattern, name, matches] of ROWS)
 test('a pathological pattern is matched quickly', () => {
   const before = process.cpuUsage()
   assert.not.ok(compileGlob(`${'*a'.repeat(100)}b`)('a'.repeat(253)))
-  assert.ok(process.cpuUsage(before).user < ENDLESS_MS * 1_000)
+  assert.ok(process.cpuUsage(before).user < WORK_LIMIT_MS * 1_000)
 })
 
 test.run()

@@ -1,25 +1,25 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { blackoutFault, type Hours, openingAt, windowFault } from '../../../crds/reboot-windows.ts'
+import { evaluateWindows, type RebootSchedule, validateBlackout, validateWindow } from '../../../crds/reboot-windows.ts'
 
 const test = suite('maintenance windows')
 
 /** 2026-05-01 is a Friday. */
-const NIGHTLY: Hours = { windows: [{ start: '23:00', length: '2h' }] }
-const WEEKLY: Hours = { windows: [{ start: 'Sat 22:00', length: '1d12h' }] }
-const WORKDAYS: Hours = { windows: [{ start: '04:00', length: '1h', days: ['Mon', 'Fri'] }] }
-const BERLIN: Hours = { windows: [{ start: '02:30', length: '1h', timezone: 'Europe/Berlin' }] }
-const KOLKATA: Hours = { windows: [{ start: 'mon 0:15', length: '30m', timezone: 'Asia/Kolkata' }] }
-const FROZEN: Hours = {
+const NIGHTLY: RebootSchedule = { windows: [{ start: '23:00', length: '2h' }] }
+const WEEKLY: RebootSchedule = { windows: [{ start: 'Sat 22:00', length: '1d12h' }] }
+const WORKDAYS: RebootSchedule = { windows: [{ start: '04:00', length: '1h', days: ['Mon', 'Fri'] }] }
+const BERLIN: RebootSchedule = { windows: [{ start: '02:30', length: '1h', timezone: 'Europe/Berlin' }] }
+const KOLKATA: RebootSchedule = { windows: [{ start: 'mon 0:15', length: '30m', timezone: 'Asia/Kolkata' }] }
+const FROZEN: RebootSchedule = {
   ...NIGHTLY,
   blackouts: [
     { start: '2026-12-24', end: '2026-12-26' },
     { start: '2026-12-27T23:30:00+01:00', end: '2026-12-28T00:30:00Z' },
   ],
 }
-const ALWAYS: Hours = { blackouts: [{ start: '2026-12-24', end: '2026-12-24', timezone: 'America/New_York' }] }
+const ALWAYS: RebootSchedule = { blackouts: [{ start: '2026-12-24', end: '2026-12-24', timezone: 'America/New_York' }] }
 
-const CASES: readonly (readonly [why: string, hours: Hours, at: string, opening: string])[] = [
+const CASES: readonly (readonly [why: string, hours: RebootSchedule, at: string, opening: string])[] = [
   ['without windows always', {}, '2026-05-01T00:00Z', 'open'],
   ['an empty list is none', { windows: [] }, '2026-05-01T00:00Z', 'open'],
   ['before', NIGHTLY, '2026-05-01T22:59Z', 'opens 2026-05-01T23:00'],
@@ -51,8 +51,8 @@ const CASES: readonly (readonly [why: string, hours: Hours, at: string, opening:
   ['nor can its blackout', { blackouts: [{ start: 'May', end: 'June' }] }, '2026-05-01T00:00Z', 'shut'],
 ]
 
-function inWords(hours: Hours, at: string): string {
-  const opening = openingAt(hours, new Date(at))
+function inWords(hours: RebootSchedule, at: string): string {
+  const opening = evaluateWindows(hours, new Date(at))
   if (opening.isOpen) return opening.closesAt ? `closes ${opening.closesAt.toISOString().slice(0, 16)}` : 'open'
   return opening.opensAt ? `opens ${opening.opensAt.toISOString().slice(0, 16)}` : 'shut'
 }
@@ -77,7 +77,7 @@ test('an invalid window is reported', () => {
     [{ ...sound, start: 'Thu 04:00', days: ['Mon'] }, /both in start .* and in days/],
     [{ ...sound, timezone: 'Mars/Olympus' }, /unknown time zone "Mars\/Olympus"/],
   ] as const)
-    assert.match(windowFault(window) ?? '', fault)
+    assert.match(validateWindow(window) ?? '', fault)
 })
 
 test('an invalid blackout is reported', () => {
@@ -88,7 +88,7 @@ test('an invalid blackout is reported', () => {
     [{ start: '2026-12-24', end: '2026-12-23' }, /end must be after start/],
     [{ start: '2026-12-24', end: '2026-12-25', timezone: 'here' }, /unknown time zone/],
   ] as const)
-    assert.match(blackoutFault(blackout) ?? '', fault)
+    assert.match(validateBlackout(blackout) ?? '', fault)
 })
 
 test.run()

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Unit } from '../../../crds/unit.ts'
-import { isMachineItself } from '../../../crds/unit-name.ts'
+import { isEssentialHostUnit } from '../../../crds/unit-name.ts'
 
 const test = suite('essential host units')
 
@@ -19,8 +19,8 @@ const OF_ANYBODY = [
 ]
 
 test('essential unit names are distinguished from other names', () => {
-  for (const name of OF_THE_MACHINE) assert.ok(isMachineItself(name), name)
-  for (const name of OF_ANYBODY) assert.not(isMachineItself(name), name)
+  for (const name of OF_THE_MACHINE) assert.ok(isEssentialHostUnit(name), name)
+  for (const name of OF_ANYBODY) assert.not(isEssentialHostUnit(name), name)
 })
 
 const unit = (name: string, content = '[Service]\nExecStart=/bin/true\n') => ({

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { quantityNumber } from '../../../crds/quantity.ts'
-import { checkResources, type Limits, type Resources, soundResources } from '../../../crds/unit-resources.ts'
+import { checkResources, type Limits, type Resources, sanitizeResources } from '../../../crds/unit-resources.ts'
 
 const test = suite('limits of units')
 
@@ -76,11 +76,11 @@ test('stored invalid amounts are accepted but new ones are not', () => {
 })
 
 test('instances of a stored set get valid amounts', () => {
-  const sound = soundResources({ requests: { memory: '-5Gi', cpu: '500m' }, limits: { tasks: '1500m' } })
+  const sound = sanitizeResources({ requests: { memory: '-5Gi', cpu: '500m' }, limits: { tasks: '1500m' } })
   assert.equal(sound, { requests: { memory: 0, cpu: '500m' }, limits: { tasks: 1 } })
   assert.equal(checkResources('a.service', sound), [])
   const fine = { requests: { memory: '1Gi' } }
-  assert.is(soundResources(fine), fine)
+  assert.is(sanitizeResources(fine), fine)
 })
 
 test.run()

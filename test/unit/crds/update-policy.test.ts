@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { failedBootsApproval } from '../../../crds/failed-boots-approval.ts'
 import type { ApiObject } from '../../../crds/kind.ts'
-import { failuresApproval, forgivenFailures, stageApproval } from '../../../crds/update-approvals.ts'
+import { approvedFailures, failuresApproval, stageApproval } from '../../../crds/update-approvals.ts'
 import { UpdatePolicy } from '../../../crds/update-policy.ts'
 import { strategyOf } from '../../../crds/update-turns.ts'
 
@@ -96,8 +96,8 @@ test('an approval covers the stated number of failures of one release', () => {
     'x',
     stageApproval('2.0', '5'),
   ]
-  assert.is(forgivenFailures(approvals, '2.0'), 3)
-  assert.is(forgivenFailures(approvals, '3.0'), 0)
+  assert.is(approvedFailures(approvals, '2.0'), 3)
+  assert.is(approvedFailures(approvals, '3.0'), 0)
 })
 
 test('an approval of failed boots covers only those boots', () => {

@@ -1,14 +1,14 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import {
-  freeTurns,
-  mostTurns,
+  acquireRebootLock,
+  explainLocksSuspended,
+  freeRebootLocks,
+  maxRebootLocks,
   REBOOT_REQUEST,
-  returnTurn,
-  takeTurn,
-  turnsOf,
+  rebootLocksOf,
+  releaseRebootLock,
   wantsReboot,
-  whyClosed,
 } from '../../../crds/update-turns.ts'
 
 const test = suite('reboot locks')
@@ -31,50 +31,56 @@ test('the free locks are the limit minus the held locks', () => {
     [0, [], 0],
     [1, ['a', 'b'], -1],
   ] as const)
-    assert.is(freeTurns(policy(most, [...holders])), free, `${holders.length} of ${most}`)
-  assert.is(mostTurns(policy('50%'), 4), 2)
+    assert.is(freeRebootLocks(policy(most, [...holders])), free, `${holders.length} of ${most}`)
+  assert.is(maxRebootLocks(policy('50%'), 4), 2)
 })
 
 test('a lock is acquired once, and only if one is free', () => {
   const grant = { holder: 'b', grantedAt: AT }
-  assert.equal(takeTurn(policy(2, ['c']), grant), {
+  assert.equal(acquireRebootLock(policy(2, ['c']), grant), {
     holders: ['b', 'c'],
     grants: [{ holder: 'c', grantedAt: AT }, grant],
   })
-  assert.is(takeTurn(policy(2, ['b']), grant), 'held already')
-  assert.is(takeTurn(policy(1, ['c']), grant), 'none free')
-  assert.is(takeTurn(policy(1, ['c', 'd']), grant), 'none free')
+  assert.is(acquireRebootLock(policy(2, ['b']), grant), 'held already')
+  assert.is(acquireRebootLock(policy(1, ['c']), grant), 'none free')
+  assert.is(acquireRebootLock(policy(1, ['c', 'd']), grant), 'none free')
 })
 
 test('no locks are granted while a policy is paused, halted or outside its windows', () => {
   const { spec } = policy(1)
   const window = { start: '04:00', length: '1h' }
   const at = (time: string) => new Date(`2026-05-01T${time}:00Z`)
-  assert.is(whyClosed({ spec }, at('12:00')), undefined)
-  assert.is(whyClosed({ spec: { ...spec, paused: true } }, at('12:00')), 'the policy is paused')
+  assert.is(explainLocksSuspended({ spec }, at('12:00')), undefined)
+  assert.is(explainLocksSuspended({ spec: { ...spec, paused: true } }, at('12:00')), 'the policy is paused')
   assert.is(
-    whyClosed({ spec, status: { haltedReason: 'm1 fell back' } }, at('12:00')),
+    explainLocksSuspended({ spec, status: { haltedReason: 'm1 fell back' } }, at('12:00')),
     'the rollout is halted: m1 fell back',
   )
-  assert.is(whyClosed({ spec: { ...spec, windows: [window] } }, at('04:30')), undefined)
+  assert.is(explainLocksSuspended({ spec: { ...spec, windows: [window] } }, at('04:30')), undefined)
   assert.match(
-    whyClosed({ spec: { ...spec, windows: [window] } }, at('12:00')) ?? '',
+    explainLocksSuspended({ spec: { ...spec, windows: [window] } }, at('12:00')) ?? '',
     /^no window is open before 2026-05-02T04/,
   )
 })
 
 test('only the holder can release a lock', () => {
-  assert.equal(returnTurn(policy(2, ['b', 'c']), 'b'), { holders: ['c'], grants: [{ holder: 'c', grantedAt: AT }] })
-  assert.is(returnTurn(policy(2, ['c']), 'b'), undefined)
+  assert.equal(releaseRebootLock(policy(2, ['b', 'c']), 'b'), {
+    holders: ['c'],
+    grants: [{ holder: 'c', grantedAt: AT }],
+  })
+  assert.is(releaseRebootLock(policy(2, ['c']), 'b'), undefined)
 })
 
 test('a grant without a holder is ignored', () => {
   const { spec } = policy(1)
-  assert.equal(turnsOf({ spec, status: { holders: ['z', 'a', 'a'], grants: [{ holder: 'gone', grantedAt: AT }] } }), {
-    holders: ['a', 'z'],
-    grants: [],
-  })
-  assert.equal(turnsOf({ spec }), { holders: [], grants: [] })
+  assert.equal(
+    rebootLocksOf({ spec, status: { holders: ['z', 'a', 'a'], grants: [{ holder: 'gone', grantedAt: AT }] } }),
+    {
+      holders: ['a', 'z'],
+      grants: [],
+    },
+  )
+  assert.equal(rebootLocksOf({ spec }), { holders: [], grants: [] })
 })
 
 test('a reboot request applies only to the current boot', () => {

@@ -1,8 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { inOrder, must, run } from '../../../lib/command.ts'
+import { createSerializer, run, runOrThrow } from '../../../lib/command.ts'
 import { takeLock, tryLock } from '../../../lib/socket-lock.ts'
-import { ENDLESS_MS } from '../../support/patience.ts'
+import { WORK_LIMIT_MS } from '../../support/patience.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('commands and locks')
@@ -29,7 +29,7 @@ test('a status other than 0 is a result of run, and an error of must', async () 
     stderr: 'no\n',
   })
   assert.is((await run('sh', ['-c', 'kill -9 $$'])).code, 137)
-  assert.match(await message(must('sh', ['-c', 'echo why >&2; exit 1'])), /failed \(1\): why/)
+  assert.match(await message(runOrThrow('sh', ['-c', 'echo why >&2; exit 1'])), /failed \(1\): why/)
   assert.match(await message(run('flotilla-no-such-program', [])), /cannot run flotilla-no-such-program/)
 })
 
@@ -37,7 +37,7 @@ test('at its deadline a command is killed with all it started', async () => {
   const started = performance.now()
   const text = await message(run('sh', ['-c', 'sleep 300 & echo $!; wait'], { timeoutMs: 100, what: 'the sleeper' }))
   assert.is(text, 'the sleeper: timed out after 100 ms')
-  assert.ok(performance.now() - started < ENDLESS_MS)
+  assert.ok(performance.now() - started < WORK_LIMIT_MS)
 })
 
 test('an abort ends it with the reason given', async () => {
@@ -58,7 +58,7 @@ test('a command may exit without reading its input', async () => {
 })
 
 test('jobs run in the order given, and one that fails does not stop the next', async () => {
-  const queue = inOrder()
+  const queue = createSerializer()
   const seen: number[] = []
   const first = queue(async () => {
     await new Promise((resolve) => setImmediate(resolve))

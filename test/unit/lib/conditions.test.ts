@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { saysAlready, setCondition } from '../../../lib/conditions.ts'
+import { hasSameCondition, setCondition } from '../../../lib/conditions.ts'
 
 const test = suite('conditions')
 const noon = new Date('2026-01-01T12:00:00.123Z')
@@ -23,9 +23,9 @@ test('the transition time moves only when the status does', () => {
 
 test('setting the same condition changes nothing', () => {
   const list = setCondition(undefined, ready, noon)
-  assert.ok(saysAlready(list, ready))
-  assert.not.ok(saysAlready(list, { ...ready, message: 'other' }))
-  assert.not.ok(saysAlready(undefined, ready))
+  assert.ok(hasSameCondition(list, ready))
+  assert.not.ok(hasSameCondition(list, { ...ready, message: 'other' }))
+  assert.not.ok(hasSameCondition(undefined, ready))
 })
 
 test.run()

@@ -2,7 +2,7 @@
 import type { NetworkInterfaceInfo } from 'node:os'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { outsideAddress } from '../../../lib/own-address.ts'
+import { findExternalAddress } from '../../../lib/own-address.ts'
 
 const test = suite("a host's address")
 
@@ -25,7 +25,7 @@ const CASES: readonly (readonly [string, Readonly<Record<string, readonly string
 for (const [what, given, expected] of CASES)
   test(`${what}: ${expected ?? 'none'}`, () => {
     const interfaces = Object.fromEntries(Object.entries(given).map(([name, all]) => [name, all.map(info)]))
-    assert.is(outsideAddress(interfaces, new Set(['eth0'])), expected)
+    assert.is(findExternalAddress(interfaces, new Set(['eth0'])), expected)
   })
 
 test.run()

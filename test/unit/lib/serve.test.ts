@@ -1,10 +1,10 @@
 import { hostname } from 'node:os'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { createPageGuard } from '../../../lib/serve.ts'
+import { createBrowserGuard } from '../../../lib/serve.ts'
 
 const test = suite('the browser guard of plain HTTP listeners')
-const guard = createPageGuard(['etcd.example.com', 'Flotilla.Example.', '*.svc.example'])
+const guard = createBrowserGuard(['etcd.example.com', 'Flotilla.Example.', '*.svc.example'])
 
 const PROGRAMS = [
   ...[
@@ -71,7 +71,7 @@ test('cross-origin and opaque-origin requests are rejected', () => {
 })
 
 test('with TLS any host is allowed, but the origin must still match', () => {
-  const behindTls = createPageGuard('any')
+  const behindTls = createBrowserGuard('any')
   assert.is(behindTls({ host: 'etcd.corp.example' }), undefined)
   assert.is(behindTls({ host: 'etcd.corp.example', origin: 'https://etcd.corp.example' }), undefined)
   assert.match(behindTls({ host: 'etcd.corp.example', origin: 'https://evil.example' }) ?? '', /cross-origin request/)

@@ -1,12 +1,12 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { ApiError, unlessChanged } from '../../../lib/api-error.ts'
+import { ApiError, writeUnlessChanged } from '../../../lib/api-error.ts'
 
 const test = suite('a guarded write')
-const failing = (error: Error) => unlessChanged(() => Promise.reject(error))
+const failing = (error: Error) => writeUnlessChanged(() => Promise.reject(error))
 
 test('returns false on a conflict', async () => {
-  assert.is(await unlessChanged(async () => {}), true)
+  assert.is(await writeUnlessChanged(async () => {}), true)
   for (const code of [404, 409]) assert.is(await failing(new ApiError(code, {})), false)
 })
 

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { ApiObject } from '../../../crds/kind.ts'
-import { openCopies } from '../../../node-agent/copies.ts'
+import { openObjectCache } from '../../../node-agent/copies.ts'
 import { openRecords } from '../../../node-agent/units/agent-state.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
@@ -22,7 +22,7 @@ const noDamage = (file: string): never => {
 }
 
 test('a saved copy is found by its UID', async () => {
-  const copies = openCopies(tempDir(), 'Unit')
+  const copies = openObjectCache(tempDir(), 'Unit')
   await copies.keep([unit('a'), unit('b')])
   await copies.keep([unit('b', 'newer')])
   await copies.forget(['a', 'never-kept'])
@@ -32,17 +32,17 @@ test('a saved copy is found by its UID', async () => {
 
 test('a copy is readable only by its owner', async () => {
   const dataDir = tempDir()
-  await openCopies(dataDir, 'Unit').keep([unit('a')])
+  await openObjectCache(dataDir, 'Unit').keep([unit('a')])
   assert.is(statSync(join(dataDir, 'agent/objects/Unit/a.json')).mode & 0o777, 0o600)
 })
 
 test('a new directory has no copies', async () => {
-  assert.is((await openCopies(tempDir(), 'Unit').load(noDamage)).size, 0)
+  assert.is((await openObjectCache(tempDir(), 'Unit').load(noDamage)).size, 0)
 })
 
 test('a damaged copy is reported and does not hide the others', async () => {
   const dataDir = tempDir()
-  const copies = openCopies(dataDir, 'Unit')
+  const copies = openObjectCache(dataDir, 'Unit')
   await copies.keep([unit('a')])
   writeFileSync(join(dataDir, 'agent/objects/Unit/b.json'), '{"metadata":')
   const damaged: string[] = []
@@ -52,7 +52,7 @@ test('a damaged copy is reported and does not hide the others', async () => {
 })
 
 test('an invalid UID is never used as a path', async () => {
-  const copies = openCopies(tempDir(), 'Unit')
+  const copies = openObjectCache(tempDir(), 'Unit')
   for (const uid of ['../../etc/cron.d/x', '', 'a/b', '.'])
     await copies.keep([unit(uid)]).then(
       () => assert.unreachable(uid),
@@ -79,7 +79,7 @@ test('no copy that was acknowledged is lost or torn by kill -9', async () => {
   }
   child.kill('SIGKILL')
   await once(child, 'exit')
-  const found = await openCopies(dataDir, 'Unit').load(noDamage)
+  const found = await openObjectCache(dataDir, 'Unit').load(noDamage)
   assert.is(found.size, 4)
   for (const copy of found.values()) assert.ok((copy.spec as { n: number }).n >= acknowledged)
 })

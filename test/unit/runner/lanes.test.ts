@@ -1,7 +1,7 @@
 import { setImmediate as turn } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { inLanes } from '../../runner/lanes.ts'
+import { runInLanes } from '../../runner/lanes.ts'
 
 const JOBS = Array.from({ length: 12 }, (_, at) => at + 1)
 
@@ -15,7 +15,7 @@ async function runWith(idleShare: number, spareLanes: number) {
     for (let turns = 0; turns < 20; turns++) await turn()
     running--
   }
-  await inLanes({ lanes: 2, spareLanes }, JOBS, job, () => turn(idleShare))
+  await runInLanes({ lanes: 2, spareLanes }, JOBS, job, () => turn(idleShare))
   return { begun, most, running }
 }
 
@@ -31,7 +31,7 @@ test('idle CPUs also use the spare lanes, but no more', async () => {
 })
 
 test('an empty job list completes immediately', async () => {
-  await inLanes({ lanes: 2, spareLanes: 2 }, [], async () => assert.unreachable())
+  await runInLanes({ lanes: 2, spareLanes: 2 }, [], async () => assert.unreachable())
 })
 
 test.run()

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { fallenTokens, guardedResource, overlaps, type Run } from '../../suites/exclusive/runs.ts'
+import { findTokenRegressions, guardedResource, overlaps, type Run } from '../../suites/exclusive/runs.ts'
 
 const test = suite('checks on the runs of an exclusive unit')
 const run = (machine: string, token: number, fromS: number, toS: number): Run => ({
@@ -18,9 +18,9 @@ test('an overlap is found, even between runs that are not adjacent', () => {
 })
 
 test('a later holder has a greater token; the same holder may keep its own', () => {
-  assert.equal(fallenTokens([run('m1', 1, 0, 1), run('m1', 1, 2, 3), run('m2', 2, 4, 5)]), [])
-  assert.is(fallenTokens([run('m1', 3, 0, 1), run('m2', 3, 2, 3)]).length, 1)
-  assert.is(fallenTokens([run('m1', 3, 0, 1), run('m2', 2, 2, 3)]).length, 1)
+  assert.equal(findTokenRegressions([run('m1', 1, 0, 1), run('m1', 1, 2, 3), run('m2', 2, 4, 5)]), [])
+  assert.is(findTokenRegressions([run('m1', 3, 0, 1), run('m2', 3, 2, 3)]).length, 1)
+  assert.is(findTokenRegressions([run('m1', 3, 0, 1), run('m2', 2, 2, 3)]).length, 1)
 })
 
 test('a resource rejects late writes from an earlier holder', () => {

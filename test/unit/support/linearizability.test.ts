@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { findViolation } from '../../support/linearizability/check.ts'
 import type { Action, Operation, Outcome, State } from '../../support/linearizability/history.ts'
-import { ENDLESS_MS } from '../../support/patience.ts'
+import { WORK_LIMIT_MS } from '../../support/patience.ts'
 import { seeded } from '../../support/random.ts'
 
 const test = suite('the linearizability checker')
@@ -135,7 +135,7 @@ test('twenty thousand operations on fifty keys can be checked', () => {
   ).flat()
   const begun = performance.now()
   assert.is(findViolation(history), undefined)
-  assert.ok(performance.now() - begun < ENDLESS_MS)
+  assert.ok(performance.now() - begun < WORK_LIMIT_MS)
 })
 
 test.run()

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { tempDir } from '../../support/temp-dir.ts'
 import { matches } from '../../support/transcript/match.ts'
 import { parseTranscript } from '../../support/transcript/parse.ts'
-import { playScene } from '../../support/transcript/play.ts'
+import { runScene } from '../../support/transcript/play.ts'
 
 const test = suite('transcripts')
 
@@ -12,7 +12,7 @@ const stage = () => ({ countFile: `${tempDir()}/count`, env: { NS: 'here' } })
 async function play(text: string): Promise<number> {
   const [scene] = parseTranscript(text, '1.32')
   if (scene === undefined) throw new Error('no scene')
-  return playScene(scene, stage())
+  return runScene(scene, stage())
 }
 
 const EXPECTATIONS: readonly [title: string, expected: readonly string[], output: string, verdict: boolean][] = [

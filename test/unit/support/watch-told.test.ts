@@ -2,7 +2,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Acknowledged, Recording } from '../../support/linearizability/recorder.ts'
-import { checkTold, type Told } from '../../support/linearizability/watcher.ts'
+import { type ReceivedEvent, verifyEvents } from '../../support/linearizability/watcher.ts'
 
 const test = suite('watch event verification')
 
@@ -14,25 +14,25 @@ const acknowledged: Acknowledged[] = [
 const tried = new Set(['a', 'b', 'doubtful'])
 const recording: Recording = { operations: [], acknowledged, tried, count: 0, stop: async () => undefined }
 
-const told = (type: string, token: string, version: bigint): Told => ({ type, key: 'lin-0', token, version })
+const told = (type: string, token: string, version: bigint): ReceivedEvent => ({ type, key: 'lin-0', token, version })
 const [added, modified, deleted] = [told('ADDED', 'a', 5n), told('MODIFIED', 'b', 7n), told('DELETED', 'b', 8n)]
 
 test('events delivered once and in order pass, including those of unacknowledged writes', () => {
-  checkTold([added, modified, deleted], recording)
-  checkTold([added, modified, deleted, told('ADDED', 'doubtful', 9n)], recording)
+  verifyEvents([added, modified, deleted], recording)
+  verifyEvents([added, modified, deleted, told('ADDED', 'doubtful', 9n)], recording)
 })
 
 /** uvu's `throws` would treat assertion errors from the callee as its own. */
-function faultOf(events: readonly Told[]): string {
+function faultOf(events: readonly ReceivedEvent[]): string {
   try {
-    checkTold(events, recording)
+    verifyEvents(events, recording)
     return 'none found'
   } catch (error) {
     return (error as Error).message
   }
 }
 
-const FAULTS: readonly (readonly [string, readonly Told[], RegExp])[] = [
+const FAULTS: readonly (readonly [string, readonly ReceivedEvent[], RegExp])[] = [
   ['a create that was missed', [modified, deleted], /never told: ADDED/],
   ['a change that was missed', [added, deleted], /never told: MODIFIED/],
   ['a delete that was missed', [added, modified], /never told: DELETED/],

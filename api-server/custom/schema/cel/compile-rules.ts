@@ -9,8 +9,8 @@ import { registerNet } from './functions/net.ts'
 import { registerQuantity } from './functions/quantity.ts'
 import { registerFormat, registerText } from './functions/text.ts'
 import { registerUrl } from './functions/url.ts'
-import { CompileProblem, compileExpression, type Program } from './program.ts'
-import { Declarations, type Declared, deepEqual, isNull } from './types.ts'
+import { CelCompileError, compileExpression, type Program } from './program.ts'
+import { type CelType, CelTypeRegistry, deepEqual, isNull } from './types.ts'
 
 export interface CompiledRule {
   readonly rule: Rule
@@ -22,7 +22,7 @@ export interface CompiledRule {
 
 export interface RuleTree {
   readonly node: SchemaNode
-  readonly convert: Declared['convert']
+  readonly convert: CelType['convert']
   readonly rules: readonly CompiledRule[]
   readonly properties: ReadonlyMap<string, RuleTree>
   readonly items: RuleTree | undefined
@@ -31,15 +31,15 @@ export interface RuleTree {
 
 export interface CompiledRules {
   readonly tree: RuleTree
-  readonly declared: Declarations
+  readonly declared: CelTypeRegistry
 }
 
-/** Undefined if the schema has no rules. Throws `CompileProblem` for a rule that does not compile. */
+/** Undefined if the schema has no rules. Throws `CelCompileError` for a rule that does not compile. */
 export function compileRules(root: SchemaNode, meter: Meter): CompiledRules | undefined {
   const withRules = nodesWithRules(root)
   if (!withRules.has(root)) return undefined
   const environment = createEnvironment(meter)
-  const declared = new Declarations(environment, root)
+  const declared = new CelTypeRegistry(environment, root)
   // // Declare all types first, because an environment is frozen once it is cloned.
   for (const node of withRules) if (node.rules.length > 0) declared.of(node)
   const tree = compileTree(root, { environment, declared, withRules, meter })
@@ -69,7 +69,7 @@ export function createEnvironment(meter: Meter): Environment {
 
 interface Compiler {
   readonly environment: Environment
-  readonly declared: Declarations
+  readonly declared: CelTypeRegistry
   readonly withRules: ReadonlySet<SchemaNode>
   readonly meter: Meter
 }
@@ -103,7 +103,7 @@ function compileTree(node: SchemaNode, compiler: Compiler): RuleTree {
   }
 }
 
-function compileAll(node: SchemaNode, self: Declared, { environment, meter }: Compiler): CompiledRule[] {
+function compileAll(node: SchemaNode, self: CelType, { environment, meter }: Compiler): CompiledRule[] {
   const compiler = ruleCompiler(environment, self, meter)
   return node.rules.map((rule) => ({
     ...compiler(rule),
@@ -114,7 +114,7 @@ function compileAll(node: SchemaNode, self: Declared, { environment, meter }: Co
 /** Compiles single rules on a value of the type `self`. */
 export function ruleCompiler(
   environment: Environment,
-  self: Declared,
+  self: CelType,
   meter: Meter,
 ): (rule: Rule) => Omit<CompiledRule, 'fieldPath'> {
   const withOld = (type: string) =>
@@ -123,30 +123,33 @@ export function ruleCompiler(
   return (rule) => {
     const scope = rule.optionalOldSelf ? withOld(`optional<${self.type}>`) : plain
     const program = compileExpression(scope, rule.rule, meter)
-    assertYields(program, 'bool', 'cel expression must evaluate to a bool')
+    assertResultType(program, 'bool', 'cel expression must evaluate to a bool')
     return { rule, program, message: compileMessage(scope, rule, meter) }
   }
 }
 
-export class MessageProblem extends CompileProblem {}
+export class MessageCompileError extends CelCompileError {}
 
 function compileMessage(scope: Environment, { messageExpression }: Rule, meter: Meter): Program | undefined {
   if (messageExpression === undefined || messageExpression === '') return undefined
   try {
     const program = compileExpression(scope, messageExpression, meter)
-    assertYields(program, 'string', 'messageExpression must evaluate to a string')
+    assertResultType(program, 'string', 'messageExpression must evaluate to a string')
     return program
   } catch (cause) {
-    if (!(cause instanceof CompileProblem)) throw cause
-    throw new MessageProblem(cause.message.replace(/^compilation failed/, 'messageExpression compilation failed'), {
-      cause,
-    })
+    if (!(cause instanceof CelCompileError)) throw cause
+    throw new MessageCompileError(
+      cause.message.replace(/^compilation failed/, 'messageExpression compilation failed'),
+      {
+        cause,
+      },
+    )
   }
 }
 
 /** Accepts `dyn`: a type that cel-js cannot infer is checked at run time. */
-function assertYields({ type }: Program, wanted: string, why: string): void {
-  if (type !== wanted && type !== 'dyn') throw new CompileProblem(why)
+function assertResultType({ type }: Program, wanted: string, why: string): void {
+  if (type !== wanted && type !== 'dyn') throw new CelCompileError(why)
 }
 
 const STEP = /^(?:\.([^.[\]]+)|\['((?:[^'\\]|\\.)*)'\])/s

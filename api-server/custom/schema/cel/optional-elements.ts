@@ -40,7 +40,7 @@ export function useOptionals(node: AstNode, marks: Set<number>): void {
     const optional = last.clone(ELEMENT, last).setMeta('async', false)
     elements[i] = Array.isArray(element) ? [first, optional] : optional
   }
-  if (found) leaveOutAbsent(node)
+  if (found) omitAbsentElements(node)
 }
 
 const ABSENT = Symbol('absent')
@@ -61,7 +61,7 @@ const ELEMENT = {
   },
 }
 
-function leaveOutAbsent(node: AstNode): void {
+function omitAbsentElements(node: AstNode): void {
   const evaluate = node.meta.evaluate as Evaluate
   node.setMeta('evaluate', (...args: Parameters<Evaluate>) => {
     const all = evaluate(...args) as object

@@ -3,7 +3,7 @@ import type { Environment } from '@marcbachmann/cel-js'
 import type { Meter } from '../meter.ts'
 import { compileRuleRegex } from '../regex/index.ts'
 import { type AstNode, type Evaluate, type Evaluator, HAS, type Scope } from './functions/macros.ts'
-import { ownName, shownName } from './functions/text.ts'
+import { internalFunctionName, stripInternalPrefix } from './functions/text.ts'
 import { parseWithOptionals, useOptionals } from './optional-elements.ts'
 import { sameMembers } from './types.ts'
 
@@ -15,17 +15,17 @@ export interface Program {
 }
 
 /** A compile error, with a source excerpt that marks the position. */
-export class CompileProblem extends Error {}
+export class CelCompileError extends Error {}
 
 const MAX_EXPRESSION_LENGTH = 20_000
 
-/** Throws `CompileProblem`. */
+/** Throws `CelCompileError`. */
 export function compileExpression(environment: Environment, expression: string, meter: Meter): Program {
   if (expression.length > MAX_EXPRESSION_LENGTH)
-    throw new CompileProblem(
+    throw new CelCompileError(
       `compilation failed: ERROR: the expression is longer than ${MAX_EXPRESSION_LENGTH} characters`,
     )
-  const { parsed, marks } = parseOrSay(environment, expression)
+  const { parsed, marks } = parseOrThrow(environment, expression)
   const nodes = nodesOf(parsed.ast as unknown as AstNode)
   for (const node of nodes) {
     checkRegexLiteral(expression, node, meter)
@@ -33,26 +33,26 @@ export function compileExpression(environment: Environment, expression: string, 
     useOwnHas(node)
     useOptionals(node, marks)
   }
-  for (const start of marks) throw problem(expression, { summary: "unexpected '?'", range: { start } })
+  for (const start of marks) throw toCompileError(expression, { summary: "unexpected '?'", range: { start } })
   const { valid, type, error } = parsed.check()
-  if (!valid || type === undefined) throw problem(expression, error)
+  if (!valid || type === undefined) throw toCompileError(expression, error)
   // Type checking is what turns names into constants, so the tree is walked again.
   const checked = nodesOf(parsed.ast as unknown as AstNode)
   for (const node of checked) {
     compareMembers(node)
-    tellFirstError(node)
+    preferLeftError(node)
   }
-  putOnMeter(checked, meter)
+  addCostTracking(checked, meter)
   return { type, usesOldSelf: [...nodes].some(isOldSelf), run: (context) => parsed(context) }
 }
 
 const isOldSelf = ({ op, args }: AstNode): boolean => op === 'id' && args === 'oldSelf'
 
-function parseOrSay(environment: Environment, expression: string) {
+function parseOrThrow(environment: Environment, expression: string) {
   try {
     return parseWithOptionals(environment, expression)
   } catch (error) {
-    throw problem(expression, error)
+    throw toCompileError(expression, error)
   }
 }
 
@@ -62,7 +62,7 @@ function parseOrSay(environment: Environment, expression: string) {
 function useOwnFunction({ op, args }: AstNode): void {
   if (op !== 'rcall' && op !== 'call') return
   const call = args as unknown[]
-  if (typeof call[0] === 'string') call[0] = ownName(call[0])
+  if (typeof call[0] === 'string') call[0] = internalFunctionName(call[0])
 }
 
 function useOwnHas({ op, args, meta }: AstNode): void {
@@ -80,7 +80,7 @@ function compareMembers(node: AstNode): void {
 }
 
 /** If both sides of && or || fail, CEL reports the left error, whereas cel-js reports the right one. */
-function tellFirstError(node: AstNode): void {
+function preferLeftError(node: AstNode): void {
   if (node.op !== '&&' && node.op !== '||') return
   const decides = node.op === '||'
   const [left, right] = node.args as [AstNode, AstNode]
@@ -107,7 +107,10 @@ function checkRegexLiteral(expression: string, { op, args }: AstNode, meter: Met
   try {
     compileRuleRegex(operand.args, meter)
   } catch (error) {
-    throw problem(expression, { summary: `invalid matches argument: ${(error as Error).message}`, range: operand })
+    throw toCompileError(expression, {
+      summary: `invalid matches argument: ${(error as Error).message}`,
+      range: operand,
+    })
   }
 }
 
@@ -116,19 +119,19 @@ interface CelError {
   readonly range?: { readonly start?: number }
 }
 
-function problem(expression: string, error: unknown): CompileProblem {
+function toCompileError(expression: string, error: unknown): CelCompileError {
   const { summary, range } = error as CelError
-  const said = wording(summary ?? (error instanceof Error ? error.message : String(error)))
+  const said = toCelGoMessage(summary ?? (error instanceof Error ? error.message : String(error)))
   const before = expression.slice(0, range?.start ?? 0).split('\n')
   const [line, column] = [before.length, before.at(-1)?.length ?? 0]
   const shown = expression.split('\n')[line - 1] ?? ''
   const picture = `\n | ${shown}\n | ${'.'.repeat(column)}^`
-  return new CompileProblem(`compilation failed: ERROR: <input>:${line}:${column + 1}: ${said}${picture}`)
+  return new CelCompileError(`compilation failed: ERROR: <input>:${line}:${column + 1}: ${said}${picture}`)
 }
 
 /** Translates cel-js' messages to their cel-go equivalents. */
-function wording(text: string): string {
-  const own = shownName(text)
+function toCelGoMessage(text: string): string {
+  const own = stripInternalPrefix(text)
   const field = /^No such key: (.*)$/s.exec(own)
   if (field) return `undefined field '${field[1]}'`
   const variable = /^Unknown variable: (.*)$/s.exec(own)
@@ -167,7 +170,7 @@ const isNode = (one: object, root: AstNode): one is AstNode => one.constructor =
  * cel-js has no hook for this, so each node's `evaluate` is wrapped. A node replaces its own `evaluate` when it first
  * runs, which the setter intercepts.
  */
-function putOnMeter(nodes: ReadonlySet<AstNode>, meter: Meter): void {
+function addCostTracking(nodes: ReadonlySet<AstNode>, meter: Meter): void {
   const compared = new Set([...nodes].filter(({ op }) => COMPARISONS.has(op)).flatMap(({ args }) => args as AstNode[]))
   for (const node of nodes) meterNode(node, meter, compared.has(node))
 }
@@ -178,8 +181,8 @@ function meterNode(node: AstNode, meter: Meter, isCompared: boolean): void {
   const metered: Evaluate = (evaluator, ast, context) => {
     meter.spend(1)
     const result = inner.call(node, evaluator, ast, context)
-    if (isCompared) payAll(result, meter)
-    else if (!isFree) payFor(result, meter)
+    if (isCompared) chargeDeep(result, meter)
+    else if (!isFree) chargeResult(result, meter)
     return result
   }
   Object.defineProperty(node, 'evaluate', {
@@ -190,22 +193,23 @@ function meterNode(node: AstNode, meter: Meter, isCompared: boolean): void {
   })
 }
 
-function payFor(result: unknown, meter: Meter): void {
-  if (typeof result === 'string') payForText(result, meter)
+function chargeResult(result: unknown, meter: Meter): void {
+  if (typeof result === 'string') chargeString(result, meter)
   else if (Array.isArray(result)) meter.spend(result.length / 10)
   else if (result instanceof Map) meter.spend(result.size / 10)
 }
 
-function payForText(text: string, meter: Meter): void {
+function chargeString(text: string, meter: Meter): void {
   if (text.length > MAX_STRING_LENGTH) throw new Error(`a string longer than ${MAX_STRING_LENGTH} characters`)
   meter.spend(text.length / 10)
 }
 
-function payAll(value: unknown, meter: Meter): void {
-  if (typeof value === 'string') payForText(value, meter)
-  else if (Array.isArray(value)) for (const item of value) payAll(item, meter)
-  else if (value instanceof Map) for (const inside of value.values()) payAll(inside, meter)
+function chargeDeep(value: unknown, meter: Meter): void {
+  if (typeof value === 'string') chargeString(value, meter)
+  else if (Array.isArray(value)) for (const item of value) chargeDeep(item, meter)
+  else if (value instanceof Map) for (const inside of value.values()) chargeDeep(inside, meter)
   else if (value instanceof Uint8Array) meter.spend(value.length / 10)
-  else if (value !== null && typeof value === 'object') for (const inside of Object.values(value)) payAll(inside, meter)
+  else if (value !== null && typeof value === 'object')
+    for (const inside of Object.values(value)) chargeDeep(inside, meter)
   meter.spend(1)
 }

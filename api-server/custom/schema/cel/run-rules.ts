@@ -1,10 +1,10 @@
 /** Evaluates a schema's rules on an object, with the order and messages of kube-apiserver 1.32. */
 import { Optional } from '@marcbachmann/cel-js'
-import { type Cause, shown } from '../../../registry/errors.ts'
+import { type Cause, formatErrorValue } from '../../../registry/errors.ts'
 import type { Meter } from '../meter.ts'
-import { isUnchanged, pastField, pastItems } from '../ratchet.ts'
+import { correlateItems, isUnchanged, previousField } from '../ratchet.ts'
 import type { CompiledRule, CompiledRules, RuleTree } from './compile-rules.ts'
-import { shownName } from './functions/text.ts'
+import { stripInternalPrefix } from './functions/text.ts'
 import type { Program } from './program.ts'
 
 /** Longer messages of a messageExpression are not used. */
@@ -25,14 +25,14 @@ interface Run {
 }
 
 /** `old` is the `oldSelf` of transition rules; `past` is the previous value for ratcheting. */
-interface Place {
+interface RuleTarget {
   readonly value: unknown
   readonly old: unknown
   readonly past: unknown
   readonly path: string
 }
 
-function visit(tree: RuleTree, place: Place, run: Run): void {
+function visit(tree: RuleTree, place: RuleTarget, run: Run): void {
   const { value } = place
   // // Only rules on the parent can check a null.
   if (value === null || value === undefined || run.meter.spent()) return
@@ -41,20 +41,20 @@ function visit(tree: RuleTree, place: Place, run: Run): void {
   else if (typeof value === 'object') visitObject(tree, value as Record<string, unknown>, place, run)
 }
 
-function visitObject(tree: RuleTree, value: Record<string, unknown>, { old, past, path }: Place, run: Run): void {
+function visitObject(tree: RuleTree, value: Record<string, unknown>, { old, past, path }: RuleTarget, run: Run): void {
   const before = tree.node.atomicMap ? undefined : old
   for (const [key, inside] of Object.entries(value)) {
-    const of = { value: inside, old: pastField(before, key), past: pastField(past, key) }
+    const of = { value: inside, old: previousField(before, key), past: previousField(past, key) }
     const named = tree.properties.get(key)
     if (named) visit(named, { ...of, path: path === '' ? key : `${path}.${key}` }, run)
     else if (tree.additional) visit(tree.additional, { ...of, path: `${path}[${key}]` }, run)
   }
 }
 
-function visitList(tree: RuleTree, list: readonly unknown[], { old, past, path }: Place, run: Run): void {
+function visitList(tree: RuleTree, list: readonly unknown[], { old, past, path }: RuleTarget, run: Run): void {
   if (!tree.items) return
   const oldItem = correlation(tree, old)
-  const pastItem = pastItems(past, tree.node)
+  const pastItem = correlateItems(past, tree.node)
   for (const [i, item] of list.entries())
     visit(tree.items, { value: item, old: oldItem(item), past: pastItem(item, i), path: `${path}[${i}]` }, run)
 }
@@ -62,11 +62,11 @@ function visitList(tree: RuleTree, list: readonly unknown[], { old, past, path }
 /** Transition rules correlate only the items of map lists, by their keys. */
 function correlation({ node }: RuleTree, old: unknown): (item: unknown) => unknown {
   if (node.listType !== 'map') return () => undefined
-  const oldItem = pastItems(old, node)
+  const oldItem = correlateItems(old, node)
   return (item) => oldItem(item, 0)
 }
 
-function checkNode(tree: RuleTree, { value, old, past, path }: Place, run: Run): void {
+function checkNode(tree: RuleTree, { value, old, past, path }: RuleTarget, run: Run): void {
   const self = tree.convert(value)
   const oldSelf = old === undefined || old === null ? undefined : tree.convert(old)
   for (const compiled of tree.rules) {
@@ -91,7 +91,7 @@ function checkRule(
 ): Cause | undefined {
   const { result, error } = attempt(compiled.program, context)
   if (meter.spent()) return failure(path, type, NO_BUDGET)
-  if (error !== undefined) return failure(path, type, errorSentence(error, compiled))
+  if (error !== undefined) return failure(path, type, formatEvaluationError(error, compiled))
   if (result === true) return undefined
   const detail = evaluatedMessage(compiled.message, context) ?? ruleMessage(compiled)
   if (meter.spent()) return failure(path, type, NO_BUDGET)
@@ -105,11 +105,11 @@ function attempt(program: Program, context: Record<string, unknown>): { result?:
     return { result: program.run(context) }
   } catch (error) {
     const { summary } = error as { readonly summary?: string }
-    return { error: shownName(summary ?? (error instanceof Error ? error.message : String(error))) }
+    return { error: stripInternalPrefix(summary ?? (error instanceof Error ? error.message : String(error))) }
   }
 }
 
-function errorSentence(error: string, { rule }: CompiledRule): string {
+function formatEvaluationError(error: string, { rule }: CompiledRule): string {
   const said = error
     .replace(/^No such key: index out of bounds, index (-?\d+) .*$/s, 'index out of bounds: $1')
     .replace(/^No such key/, 'no such key')
@@ -139,8 +139,8 @@ function failure(field: string, type: string, detail: string, reason = 'FieldVal
     case 'FieldValueRequired':
       return { reason, message: `Required value: ${detail}`, field }
     case 'FieldValueDuplicate':
-      return { reason, message: `Duplicate value: ${shown(type)}`, field }
+      return { reason, message: `Duplicate value: ${formatErrorValue(type)}`, field }
     default:
-      return { reason: 'FieldValueInvalid', message: `Invalid value: ${shown(type)}: ${detail}`, field }
+      return { reason: 'FieldValueInvalid', message: `Invalid value: ${formatErrorValue(type)}: ${detail}`, field }
   }
 }

@@ -9,15 +9,15 @@ import { canonicalJson, isInteger } from '../../../../lib/json.ts'
 import { durationNanos } from '../formats.ts'
 import type { SchemaNode } from '../node.ts'
 
-export interface Declared {
+export interface CelType {
   /** As cel-js writes types: `list<Object3>`. */
   readonly type: string
   readonly convert: (value: unknown) => unknown
 }
 
-type Fields = ReadonlyMap<string, { readonly name: string; readonly declared: Declared }>
+type Fields = ReadonlyMap<string, { readonly name: string; readonly declared: CelType }>
 
-const NOTHING: SchemaNode = {
+const EMPTY_NODE: SchemaNode = {
   source: {},
   type: '',
   format: '',
@@ -37,10 +37,10 @@ const NOTHING: SchemaNode = {
 const METADATA = { properties: new Map([textField('name'), textField('generateName')]) }
 
 /** Registers one type in `environment` per object schema. */
-export class Declarations {
+export class CelTypeRegistry {
   readonly #environment: Environment
   readonly #root: SchemaNode
-  readonly #known = new Map<SchemaNode, Declared | undefined>()
+  readonly #known = new Map<SchemaNode, CelType | undefined>()
   /** Each object is converted once, however many rules read it. */
   #converted = new WeakMap<object, unknown>()
   #objectTypes = 0
@@ -51,7 +51,7 @@ export class Declarations {
   }
 
   /** The CEL type of a node; undefined if it is not accessible from CEL. */
-  of(node: SchemaNode): Declared | undefined {
+  of(node: SchemaNode): CelType | undefined {
     if (!this.#known.has(node)) this.#known.set(node, nullable(node, this.#declare(node)))
     return this.#known.get(node)
   }
@@ -61,7 +61,7 @@ export class Declarations {
     this.#converted = new WeakMap()
   }
 
-  #declare(node: SchemaNode): Declared | undefined {
+  #declare(node: SchemaNode): CelType | undefined {
     const { type, format, additional } = node
     if (node.intOrString) return { type: 'dyn', convert: scalar }
     if (type === 'object') return additional && additional !== true ? this.#map(additional) : this.#message(node)
@@ -69,7 +69,7 @@ export class Declarations {
     return SCALARS.get(type === 'string' ? `string ${FORMATS.get(format) ?? ''}`.trim() : type)
   }
 
-  #list(node: SchemaNode): Declared | undefined {
+  #list(node: SchemaNode): CelType | undefined {
     const items = node.items && this.of(node.items)
     if (!items) return undefined
     const convert = (value: unknown) => {
@@ -80,7 +80,7 @@ export class Declarations {
     return { type: `list<${items.type}>`, convert: this.#once(convert) }
   }
 
-  #map(values: SchemaNode): Declared | undefined {
+  #map(values: SchemaNode): CelType | undefined {
     const declared = this.of(values)
     if (!declared) return undefined
     const convert = (value: unknown) =>
@@ -88,7 +88,7 @@ export class Declarations {
     return { type: `map<string, ${declared.type}>`, convert: this.#once(convert) }
   }
 
-  #message(node: SchemaNode): Declared {
+  #message(node: SchemaNode): CelType {
     const fields = this.#fieldsOf(node)
     const type = `Object${++this.#objectTypes}`
     const Message = class extends Map<string, unknown> {}
@@ -101,7 +101,7 @@ export class Declarations {
 
   #fieldsOf(node: SchemaNode): Fields {
     const all = node === this.#root || node.embedded ? withEnvelope(node) : node.properties
-    const fields = new Map<string, { name: string; declared: Declared }>()
+    const fields = new Map<string, { name: string; declared: CelType }>()
     for (const [key, child] of all) {
       const [name, declared] = [escapeName(key), this.of(child)]
       if (name !== undefined && declared) fields.set(key, { name, declared })
@@ -122,7 +122,7 @@ export class Declarations {
 }
 
 /** Nullable values are `dyn`, so CEL checks them at run time. */
-function nullable(node: SchemaNode, declared: Declared | undefined): Declared | undefined {
+function nullable(node: SchemaNode, declared: CelType | undefined): CelType | undefined {
   if (!declared || !node.nullable) return declared
   return { type: 'dyn', convert: (value) => (value === null ? null : declared.convert(value)) }
 }
@@ -139,12 +139,12 @@ function fill(message: Map<string, unknown>, value: object, fields: Fields): Map
 }
 
 function textField(name: string): [string, SchemaNode] {
-  return [name, { ...NOTHING, type: 'string' }]
+  return [name, { ...EMPTY_NODE, type: 'string' }]
 }
 
 /** Adds apiVersion, kind, metadata.name and metadata.generateName, regardless of the schema. */
 function withEnvelope(node: SchemaNode): ReadonlyMap<string, SchemaNode> {
-  const metadata = { ...NOTHING, ...METADATA, type: 'object' }
+  const metadata = { ...EMPTY_NODE, ...METADATA, type: 'object' }
   return new Map([...node.properties, textField('apiVersion'), textField('kind'), ['metadata', metadata]])
 }
 
@@ -158,7 +158,7 @@ const FORMATS: ReadonlyMap<string, string> = new Map([
   ['duration', 'duration'],
 ])
 
-const SCALARS: ReadonlyMap<string, Declared> = new Map<string, Declared>([
+const SCALARS: ReadonlyMap<string, CelType> = new Map<string, CelType>([
   ['boolean', { type: 'bool', convert: (value) => value }],
   ['integer', { type: 'int', convert: scalar }],
   ['number', { type: 'double', convert: Number }],

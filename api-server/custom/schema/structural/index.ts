@@ -3,21 +3,21 @@ import { isDeepStrictEqual } from 'node:util'
 import type { JsonSchema } from '../../../../crds/json-schema.ts'
 import type { Violation } from '../../../../crds/kind.ts'
 import type { Cause } from '../../../registry/errors.ts'
-import { dotted } from '../../../registry/schema-causes.ts'
+import { toDottedPath } from '../../../registry/schema-causes.ts'
 import {
   createEnvironment,
-  MessageProblem,
+  MessageCompileError,
   nodesWithRules,
   resolveFieldPath,
   ruleCompiler,
 } from '../cel/compile-rules.ts'
-import { CompileProblem } from '../cel/program.ts'
-import { Declarations } from '../cel/types.ts'
-import { BudgetSpent, createMeter } from '../meter.ts'
+import { CelCompileError } from '../cel/program.ts'
+import { CelTypeRegistry } from '../cel/types.ts'
+import { BudgetExceededError, createMeter } from '../meter.ts'
 import { isSchema, type Rule, type SchemaNode, schemaNode } from '../node.ts'
 import { pruneValue } from '../prepare.ts'
 import { PATTERN_BUDGET } from '../regex/index.ts'
-import { type CheckValue, valueChecker } from '../values.ts'
+import { type CheckValue, createValueChecker } from '../values.ts'
 import { checkCompleteness, checkInvariants } from './invariants.ts'
 import { checkKeywords, hasShape } from './keywords.ts'
 import { keyed, type Path, Report } from './report.ts'
@@ -34,26 +34,26 @@ export function checkSchema(schema: unknown, path: readonly (string | number)[])
   checkCompleteness(schema, path, report)
   // // Compiling the defaults and rules of an invalid schema would only repeat these errors.
   if (report.violations.length > 0) return report.violations
-  checkPresets(schema, path, report)
+  checkDefaults(schema, path, report)
   checkRules(schema, path, report)
   return report.violations
 }
 
-interface Preset {
+interface SchemaDefault {
   readonly path: Path
   readonly schema: JsonSchema
   readonly value: unknown
 }
 
 /** Defaults must be valid and have no unknown fields. */
-function checkPresets(schema: JsonSchema, path: Path, report: Report): void {
-  const checkValue = valueChecker(createMeter(PATTERN_BUDGET))
-  for (const preset of presetsOf(schema, path)) {
+function checkDefaults(schema: JsonSchema, path: Path, report: Report): void {
+  const checkValue = createValueChecker(createMeter(PATTERN_BUDGET))
+  for (const preset of findDefaults(schema, path)) {
     if (report.isFull()) return
     try {
-      checkPreset(preset, checkValue, report)
+      checkDefault(preset, checkValue, report)
     } catch (error) {
-      if (!(error instanceof BudgetSpent)) throw error
+      if (!(error instanceof BudgetExceededError)) throw error
       report.invalid([...preset.path, 'default'], preset.value, 'matching its pattern exceeds the cost budget')
       return
     }
@@ -61,21 +61,21 @@ function checkPresets(schema: JsonSchema, path: Path, report: Report): void {
 }
 
 /** Skips junctors (allOf, anyOf, oneOf, not), where defaults are forbidden. */
-function* presetsOf(schema: JsonSchema, path: Path): Generator<Preset> {
+function* findDefaults(schema: JsonSchema, path: Path): Generator<SchemaDefault> {
   if (schema.default !== undefined && schema.default !== null) yield { path, schema, value: schema.default }
   for (const [name, child] of Object.entries(schema.properties ?? {}))
-    yield* presetsOf(child, keyed(path, 'properties', name))
+    yield* findDefaults(child, keyed(path, 'properties', name))
   for (const keyword of ['items', 'additionalProperties'] as const) {
     const child = schema[keyword]
-    if (isSchema(child)) yield* presetsOf(child, [...path, keyword])
+    if (isSchema(child)) yield* findDefaults(child, [...path, keyword])
   }
 }
 
-function checkPreset({ path, schema, value }: Preset, checkValue: CheckValue, report: Report): void {
+function checkDefault({ path, schema, value }: SchemaDefault, checkValue: CheckValue, report: Report): void {
   const at = [...path, 'default']
   const node = schemaNode(schema)
   if (hasUnknown(value, node)) report.invalid(at, value, 'must not have unknown fields')
-  else for (const cause of checkValue(value, node, '', undefined)) report.invalid(at, value, sentence(cause))
+  else for (const cause of checkValue(value, node, '', undefined)) report.invalid(at, value, causeDetail(cause))
 }
 
 function hasUnknown(value: unknown, node: SchemaNode): boolean {
@@ -86,7 +86,7 @@ function hasUnknown(value: unknown, node: SchemaNode): boolean {
 }
 
 /** The cause's message without the value, which is reported separately. */
-function sentence({ message, field }: Cause): string {
+function causeDetail({ message, field }: Cause): string {
   const plain = message.replace(/^Invalid value: (?:"(?:[^"\\]|\\.)*"|[^:]*): /s, '')
   if (plain === message) return field === '' ? message : `${field}: ${message}`
   return plain.replace(/^body /, 'in body ')
@@ -100,7 +100,7 @@ const MAX_RULES = 1000
 /** Cost budget for compiling the rules' regular expressions. */
 const COMPILE_BUDGET = 1_000_000
 
-interface Place {
+interface RuleLocation {
   readonly node: SchemaNode
   readonly path: Path
   /** The root of the enclosing uncorrelatable part of the schema, if any. */
@@ -112,34 +112,35 @@ function checkRules(schema: JsonSchema, path: Path, report: Report): void {
   const root = schemaNode(schema)
   const withRules = nodesWithRules(root)
   if (withRules.size === 0) return
-  const places = [...placesOf({ node: root, path, uncorrelatable: undefined }, withRules)]
+  const places = [...findRuleLocations({ node: root, path, uncorrelatable: undefined }, withRules)]
   const rules = places.reduce((sum, { node }) => sum + node.rules.length, 0)
   if (rules > MAX_RULES) {
     report.invalid(path, rules, `must not have more than ${MAX_RULES} validation rules`)
     return
   }
   const before = report.violations.length
-  for (const place of places) checkForms(place, report)
+  for (const place of places) checkRuleFields(place, report)
   if (report.violations.length === before) compileAll(places, root, report)
 }
 
-function* placesOf(place: Place, withRules: ReadonlySet<SchemaNode>): Generator<Place> {
+function* findRuleLocations(place: RuleLocation, withRules: ReadonlySet<SchemaNode>): Generator<RuleLocation> {
   const { node, path } = place
   if (!withRules.has(node)) return
   if (node.rules.length > 0) yield place
   const inMap = place.uncorrelatable ?? (node.atomicMap ? path : undefined)
   for (const [name, child] of node.properties)
-    yield* placesOf({ node: child, path: keyed(path, 'properties', name), uncorrelatable: inMap }, withRules)
+    yield* findRuleLocations({ node: child, path: keyed(path, 'properties', name), uncorrelatable: inMap }, withRules)
   if (node.additional && node.additional !== true)
-    yield* placesOf(
+    yield* findRuleLocations(
       { node: node.additional, path: [...path, 'additionalProperties'], uncorrelatable: inMap },
       withRules,
     )
   const inList = place.uncorrelatable ?? (node.listType === 'map' ? undefined : path)
-  if (node.items) yield* placesOf({ node: node.items, path: [...path, 'items'], uncorrelatable: inList }, withRules)
+  if (node.items)
+    yield* findRuleLocations({ node: node.items, path: [...path, 'items'], uncorrelatable: inList }, withRules)
 }
 
-function checkForms({ node, path }: Place, report: Report): void {
+function checkRuleFields({ node, path }: RuleLocation, report: Report): void {
   for (const [i, rule] of node.rules.entries()) {
     const at = [...path, RULES, i]
     checkTexts(rule, at, report)
@@ -169,10 +170,10 @@ function checkFieldPath(text: string, node: SchemaNode, at: Path, report: Report
   else if (resolveFieldPath(text, node) === undefined) report.invalid(at, text, 'fieldPath must be a valid path')
 }
 
-function compileAll(places: readonly Place[], root: SchemaNode, report: Report): void {
+function compileAll(places: readonly RuleLocation[], root: SchemaNode, report: Report): void {
   const meter = createMeter(COMPILE_BUDGET)
   const environment = createEnvironment(meter)
-  const declared = new Declarations(environment, root)
+  const declared = new CelTypeRegistry(environment, root)
   const typed = places.map((place) => ({ ...place, self: declared.of(place.node) }))
   for (const { node, path, self, uncorrelatable } of typed) {
     const compile = self && ruleCompiler(environment, self, meter)
@@ -197,13 +198,13 @@ function checkRule(
     if (!program.usesOldSelf && rule.optionalOldSelf !== undefined)
       report.invalid([...at, 'optionalOldSelf'], rule.optionalOldSelf, 'may not be set if oldSelf is not used in rule')
     if (program.usesOldSelf && uncorrelatable) {
-      const why = `oldSelf cannot be used on the uncorrelatable portion of the schema within ${dotted(uncorrelatable)}`
+      const why = `oldSelf cannot be used on the uncorrelatable portion of the schema within ${toDottedPath(uncorrelatable)}`
       report.invalid([...at, 'rule'], rule.rule, why)
     }
   } catch (error) {
-    if (error instanceof MessageProblem)
+    if (error instanceof MessageCompileError)
       report.invalid([...at, 'messageExpression'], rule.messageExpression, error.message)
-    else if (error instanceof CompileProblem) report.invalid([...at, 'rule'], rule.rule, error.message)
+    else if (error instanceof CelCompileError) report.invalid([...at, 'rule'], rule.rule, error.message)
     else throw error
   }
 }

@@ -3,7 +3,7 @@
  * not) only constrain fields that are specified outside of them.
  */
 import type { JsonSchema } from '../../../../crds/json-schema.ts'
-import { dotted } from '../../../registry/schema-causes.ts'
+import { toDottedPath } from '../../../registry/schema-causes.ts'
 import { createMeter } from '../meter.ts'
 import { isSchema } from '../node.ts'
 import { compileRegex, estimateCompileCost } from '../regex/index.ts'
@@ -48,7 +48,7 @@ function checkExtensions(schema: JsonSchema, path: Path, report: Report): void {
       report.invalid([...path, other], true, 'must be false if x-kubernetes-int-or-string is true')
 }
 
-const NAMELESS: Readonly<Record<Level, string>> = {
+const MISSING_TYPE_MESSAGES: Readonly<Record<Level, string>> = {
   root: 'must not be empty at the root',
   item: 'must not be empty for specified array items',
   field: 'must not be empty for specified object fields',
@@ -63,7 +63,7 @@ function checkType(schema: JsonSchema, level: Level, path: Path, report: Report)
     if (type === '') report.required(at, why)
     else report.invalid(at, type, why)
   } else if (type === '' && schema[INT_OR_STRING] !== true && schema[PRESERVE] !== true)
-    report.required(at, NAMELESS[level])
+    report.required(at, MISSING_TYPE_MESSAGES[level])
   if (level === 'root' && type !== '' && type !== 'object') report.invalid(at, type, 'must be object at the root')
   if (isEmbedded && free !== undefined)
     report.forbidden([...path, 'additionalProperties'], 'must not be used if x-kubernetes-embedded-resource is set')
@@ -172,32 +172,32 @@ function isSet(value: unknown): boolean {
 
 /** Every field in a junctor must also be specified outside of it. */
 export function checkCompleteness(schema: JsonSchema, path: Path, report: Report): void {
-  junctors(schema, { schema, path }, path, report)
+  checkJunctorFields(schema, { schema, path }, path, report)
 }
 
 /** The schema that a junctor constrains. */
-interface Spine {
+interface StructuralParent {
   readonly schema: JsonSchema | undefined
   readonly path: Path
 }
 
-function junctors(narrowing: JsonSchema, spine: Spine, path: Path, report: Report): void {
-  if (isSchema(narrowing.not)) nested(narrowing.not, spine, [...path, 'not'], report)
+function checkJunctorFields(narrowing: JsonSchema, spine: StructuralParent, path: Path, report: Report): void {
+  if (isSchema(narrowing.not)) checkNestedFields(narrowing.not, spine, [...path, 'not'], report)
   for (const junctor of ['allOf', 'anyOf', 'oneOf'])
     for (const [i, child] of ((narrowing[junctor] ?? []) as JsonSchema[]).entries())
-      nested(child, spine, [...path, junctor, i], report)
+      checkNestedFields(child, spine, [...path, junctor, i], report)
 }
 
-function nested(narrowing: JsonSchema, spine: Spine, path: Path, report: Report): void {
+function checkNestedFields(narrowing: JsonSchema, spine: StructuralParent, path: Path, report: Report): void {
   const { schema } = spine
   if (!schema) {
-    report.required(spine.path, `because it is defined in ${dotted(path)}`)
+    report.required(spine.path, `because it is defined in ${toDottedPath(path)}`)
     return
   }
-  junctors(narrowing, spine, path, report)
+  checkJunctorFields(narrowing, spine, path, report)
   const { items } = schema
   if (isSchema(narrowing.items))
-    nested(
+    checkNestedFields(
       narrowing.items,
       { schema: isSchema(items) ? items : undefined, path: [...spine.path, 'items'] },
       [...path, 'items'],
@@ -205,7 +205,7 @@ function nested(narrowing: JsonSchema, spine: Spine, path: Path, report: Report)
     )
   for (const [name, child] of Object.entries(narrowing.properties ?? {})) {
     const named = Object.hasOwn(schema.properties ?? {}, name) ? schema.properties?.[name] : undefined
-    nested(
+    checkNestedFields(
       child,
       { schema: named, path: keyed(spine.path, 'properties', name) },
       keyed(path, 'properties', name),

@@ -25,13 +25,13 @@ export function hasShape(schema: unknown, path: Path, report: Report): schema is
       report.invalid(path, undefined, `must not have more than ${MAX_NODES} parts`)
       return false
     }
-    if (!keywordsFit(one.schema, one.path, report)) continue
+    if (!checkKeywordTypes(one.schema, one.path, report)) continue
     for (const [below, child] of children(one.schema, one.path))
       pending.push({ schema: child, path: below, depth: one.depth + 1 })
   }
 }
 
-function keywordsFit(schema: JsonSchema, path: Path, report: Report): boolean {
+function checkKeywordTypes(schema: JsonSchema, path: Path, report: Report): boolean {
   let fits = true
   for (const [keyword, value] of Object.entries(schema)) {
     const known = Object.hasOwn(SHAPES, keyword) ? SHAPES[keyword] : undefined
@@ -109,7 +109,7 @@ function shape(check: Check, what: string, ...keywords: readonly string[]): Reco
   return Object.fromEntries(keywords.map((keyword) => [keyword, [check, what]]))
 }
 
-interface Surroundings {
+interface SchemaContext {
   readonly isRoot: boolean
   /** Inside apiVersion, kind or metadata of the object or of an embedded one. */
   readonly inMeta: boolean
@@ -125,7 +125,7 @@ export function checkKeywords(schema: JsonSchema, path: Path, report: Report): v
   visit(schema, path, { isRoot: true, inMeta: false, noDefault: undefined }, report)
 }
 
-function visit(schema: JsonSchema, path: Path, around: Surroundings, report: Report): void {
+function visit(schema: JsonSchema, path: Path, around: SchemaContext, report: Report): void {
   if (report.isFull()) return
   checkStandard(schema, path, around, report)
   checkExtensions(schema, path, report)
@@ -145,13 +145,13 @@ function visit(schema: JsonSchema, path: Path, around: Surroundings, report: Rep
       visit(child, [...path, junctor, i], inside, report)
 }
 
-function inProperty(schema: JsonSchema, name: string, { isRoot, inMeta, noDefault }: Surroundings): Surroundings {
+function inProperty(schema: JsonSchema, name: string, { isRoot, inMeta, noDefault }: SchemaContext): SchemaContext {
   const isEnvelope = ENVELOPE.has(name) && (isRoot || schema['x-kubernetes-embedded-resource'] === true)
   const why = isEnvelope && isRoot ? `in top-level ${name}` : noDefault
   return { isRoot: false, inMeta: inMeta || isEnvelope, noDefault: why }
 }
 
-function checkStandard(schema: JsonSchema, path: Path, around: Surroundings, report: Report): void {
+function checkStandard(schema: JsonSchema, path: Path, around: SchemaContext, report: Report): void {
   const { type = '', additionalProperties: free, properties = {} } = schema
   if (type === 'null') report.forbidden([...path, 'type'], 'type cannot be set to null, use nullable as an alternative')
   else if (type !== '' && !TYPES.includes(type)) report.notSupported([...path, 'type'], type, TYPES)

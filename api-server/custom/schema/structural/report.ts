@@ -9,7 +9,7 @@ export function keyed(path: Path, step: string, key: string): Path {
 }
 
 /** A large schema can contain a very large number of errors. */
-const MAX_TOLD = 100
+const MAX_VIOLATIONS = 100
 
 export class Report {
   readonly violations: Violation[] = []
@@ -37,7 +37,7 @@ export class Report {
   }
 
   isFull(): boolean {
-    return this.violations.length >= MAX_TOLD
+    return this.violations.length >= MAX_VIOLATIONS
   }
 
   #add(violation: Violation): void {

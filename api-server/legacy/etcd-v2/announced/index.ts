@@ -16,7 +16,7 @@ import { type Draft, decide, type Write } from '../operations.ts'
 import type { ReportFault } from '../projection/shown.ts'
 import type { Node, NodeLookup, Tree } from '../tree.ts'
 import { AnnounceNames } from './names.ts'
-import { ANNOUNCE, type Said, saidOf } from './said.ts'
+import { ANNOUNCE, type Announcement, toAnnouncement } from './said.ts'
 
 export interface Announced {
   /** All keys that are or were announced. */
@@ -34,7 +34,7 @@ export interface Announced {
 const RECORDS = '_announced'
 
 export function createAnnounced(registry: Registry, tree: () => Tree, reportFault: ReportFault): Announced {
-  const sayings = createSayings()
+  const sayings = createAnnouncementIndex()
   const listeners = new Set<(keys: Iterable<string>) => void>()
   const tell = (keys: ReadonlySet<string>): void => {
     if (keys.size > 0) for (const told of listeners) told(keys)
@@ -74,10 +74,10 @@ export function createAnnounced(registry: Registry, tree: () => Tree, reportFaul
 }
 
 /** Indexes the announcements of all objects by key. */
-function createSayings() {
-  const said = new Map<string, Said>()
+function createAnnouncementIndex() {
+  const said = new Map<string, Announcement>()
   const idsAt = new Map<string, Set<string>>()
-  const remove = (id: string, { key }: Said): void => {
+  const remove = (id: string, { key }: Announcement): void => {
     said.delete(id)
     const ids = idsAt.get(key)
     ids?.delete(id)
@@ -87,13 +87,13 @@ function createSayings() {
     keys: () => idsAt.keys(),
     has: (key: string) => idsAt.has(key),
     /** Of several objects with one key a Unit wins, then the oldest pod. All servers must choose the same one. */
-    at: (key: string): Said | undefined => {
+    at: (key: string): Announcement | undefined => {
       const age = (id: string) => `${id.startsWith(Unit.kind) ? 0 : 1} ${said.get(id)?.createdAt} ${id}`
       const [oldest = ''] = [...(idsAt.get(key) ?? [])].toSorted((one, other) => (age(one) < age(other) ? -1 : 1))
       return said.get(oldest)
     },
     /** Returns the keys that may need a sync. */
-    put: (id: string, now: Said | undefined): ReadonlySet<string> => {
+    put: (id: string, now: Announcement | undefined): ReadonlySet<string> => {
       const before = said.get(id)
       if (before) remove(id, before)
       if (now) {
@@ -107,11 +107,11 @@ function createSayings() {
   }
 }
 
-function read(entry: Entry, names: AnnounceNames, reportFault: ReportFault): Said | undefined {
+function read(entry: Entry, names: AnnounceNames, reportFault: ReportFault): Announcement | undefined {
   // Avoids parsing the many objects without the annotation.
   if (!entry.bytes.includes(ANNOUNCE)) return undefined
   const object: ApiObject = objectOf(entry)
-  const found = saidOf(object, names)
+  const found = toAnnouncement(object, names)
   if (found === undefined || !('fault' in found)) return found && { ...found, key: bytesOfText(found.key) }
   reportFault({ entry, object }, found.fault)
   return undefined

@@ -11,7 +11,7 @@ const ROOT = '/services'
 /** A single key component that etcd does not treat as hidden. */
 export const SERVICE_NAME = /^[A-Za-z0-9][\w.-]*$/
 
-export interface Said {
+export interface Announcement {
   readonly key: string
   readonly port: number
   /** A Pod has an address of its own; a Unit is reached by its machine's. */
@@ -20,7 +20,10 @@ export interface Said {
 }
 
 /** Returns undefined if there is currently nothing to announce. */
-export function saidOf(object: ApiObject, names: Pick<AnnounceNames, 'allows'>): Said | Fault | undefined {
+export function toAnnouncement(
+  object: ApiObject,
+  names: Pick<AnnounceNames, 'allows'>,
+): Announcement | Fault | undefined {
   const { annotations, deletionTimestamp, creationTimestamp, name, namespace } = object.metadata
   const service = annotations?.[ANNOUNCE]
   if (service === undefined) return undefined
@@ -33,7 +36,7 @@ export function saidOf(object: ApiObject, names: Pick<AnnounceNames, 'allows'>):
   const isUnit = object.kind === 'Unit'
   const port = isUnit ? (object as unknown as Unit).spec.ports?.[0]?.port : firstPort(object as unknown as Pod)
   if (port === undefined) return { fault: `${ANNOUNCE}: the object must declare a port` }
-  const at = isUnit ? placeOfUnit(object as unknown as Unit) : placeOfPod(object as unknown as Pod)
+  const at = isUnit ? unitEndpoint(object as unknown as Unit) : podEndpoint(object as unknown as Pod)
   if (at === undefined || deletionTimestamp !== undefined) return undefined
   return { key: `${ROOT}/${service}/${name}`, port, at, createdAt: creationTimestamp ?? '' }
 }
@@ -42,13 +45,13 @@ function firstPort({ spec }: Pod): number | undefined {
   return spec.containers.flatMap(({ ports = [] }) => ports)[0]?.containerPort
 }
 
-function placeOfPod({ status }: Pod): Said['at'] | undefined {
+function podEndpoint({ status }: Pod): Announcement['at'] | undefined {
   const { podIP, conditions = [] } = status ?? {}
   const isReady = conditions.some((one) => one.type === 'Ready' && one.status === 'True')
   return podIP && isReady ? { address: podIP } : undefined
 }
 
-function placeOfUnit(unit: Unit): Said['at'] | undefined {
+function unitEndpoint(unit: Unit): Announcement['at'] | undefined {
   const machine = unit.status?.machineName
   return machine && isServing(unit) ? { machine } : undefined
 }

@@ -5,7 +5,7 @@ import type { Caller } from '../request.ts'
 import type { Passwords } from './passwords.ts'
 import { GUEST, isEnabled, type KeyAccess, keyOfUser, ROOT, roleAllows, roleOf, type User, userOf } from './records.ts'
 
-export interface Asking {
+export interface AuthRequest {
   readonly request: IncomingMessage
   readonly caller: Caller
 }
@@ -14,8 +14,8 @@ export interface Access {
   /** If false, all requests are allowed. */
   readonly enabled: boolean
   /** Both methods reject if too many password checks are pending. */
-  mayUseKey(asking: Asking, access: KeyAccess): Promise<boolean>
-  isRoot(asking: Asking): Promise<boolean>
+  mayUseKey(asking: AuthRequest, access: KeyAccess): Promise<boolean>
+  isRoot(asking: AuthRequest): Promise<boolean>
 }
 
 export function createAccess(replica: Replica, passwords: Passwords): Access {
@@ -27,13 +27,13 @@ export function createAccess(replica: Replica, passwords: Passwords): Access {
     if (!shown || !user || !node) return undefined
     return (await passwords.verify(node, user.password, shown.password)) ? user : undefined
   }
-  const whoIs = ({ request, caller }: Asking) => {
+  const whoIs = ({ request, caller }: AuthRequest) => {
     if (request.headers.authorization) return authenticate(request)
     const { certificateName } = caller
     return certificateName === undefined ? undefined : userOf(replica.tree, certificateName)
   }
   const mayUseKey: Access['mayUseKey'] = async (asking, access) => {
-    if (!isEnabled(replica.tree) || isOurAdministrator(asking)) return true
+    if (!isEnabled(replica.tree) || isClusterAdministrator(asking)) return true
     const user = await whoIs(asking)
     if (user) return (user.roles ?? []).some((name) => allows(name, access))
     // As in etcd, guests do not need a wildcard pattern for recursive requests.
@@ -49,14 +49,14 @@ export function createAccess(replica: Replica, passwords: Passwords): Access {
     },
     mayUseKey,
     isRoot: async (asking) => {
-      if (!isEnabled(replica.tree) || isOurAdministrator(asking)) return true
+      if (!isEnabled(replica.tree) || isClusterAdministrator(asking)) return true
       return (await whoIs(asking))?.roles?.includes(ROOT) ?? false
     },
   }
 }
 
 /** A Flotilla administrator on the TLS port who sends no other credentials. Prevents a permanent lockout. */
-function isOurAdministrator({ request, caller }: Asking): boolean {
+function isClusterAdministrator({ request, caller }: AuthRequest): boolean {
   return caller.isAdministrator === true && !request.headers.authorization
 }
 

@@ -167,7 +167,7 @@ function createResources({ replica, writer, catchUp }: ResourcesDeps): Resources
     new Promise((settle) => writer.submit({ ...PLAIN, prevIndex: 0n, ...write }, settle))
   return {
     create: async (key, value) => {
-      await ensureFolders(replica, submit)
+      await ensureDirectories(replica, submit)
       return isDone(await submit({ do: 'create', key, value }), 105)
     },
     change: async (key, next) => {
@@ -180,14 +180,14 @@ function createResources({ replica, writer, catchUp }: ResourcesDeps): Resources
       throw new Error('the update conflicted with concurrent changes too many times')
     },
     remove: async (key) => {
-      await ensureFolders(replica, submit)
+      await ensureDirectories(replica, submit)
       return isDone(await submit({ do: 'delete', key }), 100)
     },
   }
 }
 
 /** Creates the directories before the first change, as etcd does. This advances the index by four. */
-async function ensureFolders(replica: Replica, submit: Submit): Promise<void> {
+async function ensureDirectories(replica: Replica, submit: Submit): Promise<void> {
   if (replica.tree.get(ENABLED)) return
   for (const key of [TOP, USERS, ROLES]) isDone(await submit({ do: 'create', key, dir: true }), 105)
   isDone(await submit({ do: 'create', key: ENABLED, value: 'false' }), 105)

@@ -15,7 +15,7 @@ export interface Passwords {
 }
 
 export function createPasswords(): Passwords {
-  const inTurn = createTurns()
+  const inTurn = createHashLimiter()
   const secret = randomBytes(32)
   const right = new WeakMap<object, Buffer>()
   return {
@@ -44,7 +44,7 @@ function derive(password: Buffer, salt: Buffer, cost: ScryptOptions): Promise<Bu
   })
 }
 
-function createTurns(): <T>(work: () => Promise<T>) => Promise<T> {
+function createHashLimiter(): <T>(work: () => Promise<T>) => Promise<T> {
   const waiting: (() => void)[] = []
   let busy = 0
   return async (work) => {

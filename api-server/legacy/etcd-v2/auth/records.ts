@@ -2,7 +2,7 @@ import { bytesOfText, quote } from '../bytes.ts'
 import { isHidden, type Tree, type TreeNode } from '../tree.ts'
 
 /** An error of /v2/auth, with etcd's message (etcdserver/api/v2auth in etcd 3.4). */
-export class AuthRefusal extends Error {
+export class AuthError extends Error {
   readonly status: number
 
   constructor(status: number, message: string) {
@@ -12,8 +12,8 @@ export class AuthRefusal extends Error {
 }
 
 /** An error about a user or role, which etcd reports with a prefix. */
-export function refused(status: number, sentence: string): AuthRefusal {
-  return new AuthRefusal(status, `auth: ${sentence}`)
+export function refused(status: number, sentence: string): AuthError {
+  return new AuthError(status, `auth: ${sentence}`)
 }
 
 /**
@@ -143,7 +143,7 @@ export interface UserChange {
   readonly revoke: Names
 }
 
-/** Throws `AuthRefusal` for a no-op, a duplicate grant, or the revocation of a role that was not granted. */
+/** Throws `AuthError` for a no-op, a duplicate grant, or the revocation of a role that was not granted. */
 export function changedUser(old: User, { password, grant, revoke }: UserChange): User {
   const roles = new Set(old.roles)
   for (const role of grant ?? []) {

@@ -3,10 +3,10 @@ import type { Logger } from 'pino'
 import type { Replica } from '../replica.ts'
 import { allow, send, sendNotFound } from '../reply.ts'
 import { type BodyReader, fieldsOf, parseForm, stringOf, stringsOf, type Target } from '../request.ts'
-import type { Access, Asking } from './access.ts'
+import type { Access, AuthRequest } from './access.ts'
 import type { Accounts } from './accounts.ts'
 import {
-  AuthRefusal,
+  AuthError,
   isEnabled,
   type Names,
   type Permissions,
@@ -34,7 +34,7 @@ export interface AuthDeps {
   readonly log: Logger
 }
 
-interface AuthExchange extends Asking {
+interface AuthExchange extends AuthRequest {
   readonly response: ServerResponse
 }
 
@@ -88,7 +88,7 @@ function serve(deps: AuthDeps, exchange: AuthExchange, { methods, isOpen, work }
       else refuseCredentials(response)
     })
     .catch((error: unknown) => {
-      if (error instanceof AuthRefusal) answer({ status: error.status, body: renderMessage(error.message) })
+      if (error instanceof AuthError) answer({ status: error.status, body: renderMessage(error.message) })
       else {
         deps.log.warn({ err: error }, 'an etcd v2 user or role could not be changed')
         answer({ status: 500, body: renderMessage('Internal Server Error') })
@@ -117,7 +117,7 @@ function listed({ replica: { tree } }: AuthDeps, kind: 'users' | 'roles', query:
 
 /** The form is not used, but a malformed one must still be rejected. */
 function checkForm(query: string): void {
-  if (parseForm(query, undefined, undefined).fault !== undefined) throw new AuthRefusal(500, 'Internal Server Error')
+  if (parseForm(query, undefined, undefined).fault !== undefined) throw new AuthError(500, 'Internal Server Error')
 }
 
 interface One {
@@ -145,7 +145,7 @@ const ONE: Readonly<Record<'users' | 'roles', Readonly<Record<Method, (one: One)
     },
     PUT: async ({ deps, exchange, name }) => {
       const sent = await bodyAs(deps, exchange, readUser)
-      if (sent.name !== name) throw new AuthRefusal(400, 'User JSON name does not match the name in the URL')
+      if (sent.name !== name) throw new AuthError(400, 'User JSON name does not match the name in the URL')
       return putUser(deps, sent)
     },
     DELETE: async ({ deps, name }) => {
@@ -157,7 +157,7 @@ const ONE: Readonly<Record<'users' | 'roles', Readonly<Record<Method, (one: One)
     GET: async ({ deps, name }) => ok(renderRole(existingRole(deps, name))),
     PUT: async ({ deps, exchange, name }) => {
       const sent = await bodyAs(deps, exchange, readRole)
-      if (sent.name !== name) throw new AuthRefusal(400, 'Role JSON name does not match the name in the URL')
+      if (sent.name !== name) throw new AuthError(400, 'Role JSON name does not match the name in the URL')
       return putRole(deps, sent)
     },
     DELETE: async ({ deps, name }) => {
@@ -176,7 +176,7 @@ function existingRole({ replica }: AuthDeps, name: string): Role {
 async function putUser({ replica, accounts }: AuthDeps, sent: SentUser): Promise<Reply> {
   const { name, password, roles, grant, revoke } = sent
   const isChange = Boolean(grant?.length || revoke?.length)
-  if (isChange && roles?.length) throw new AuthRefusal(400, 'User JSON contains both roles and grant/revoke')
+  if (isChange && roles?.length) throw new AuthError(400, 'User JSON contains both roles and grant/revoke')
   const user: User = { user: name, password, roles }
   if (roles?.length) return ok(renderUser(await accounts.users.create(user)))
   if (isChange || userOf(replica.tree, name))
@@ -190,7 +190,7 @@ async function putRole({ accounts }: AuthDeps, { name, permissions, grant, revok
     await accounts.roles.create(role)
     return ok(renderRole(role), 201)
   }
-  if (!isEmpty(permissions)) throw new AuthRefusal(400, 'Role JSON contains both permissions and grant/revoke')
+  if (!isEmpty(permissions)) throw new AuthError(400, 'Role JSON contains both permissions and grant/revoke')
   return ok(renderRole(await accounts.roles.update(role)))
 }
 
@@ -201,7 +201,7 @@ async function bodyAs<T>({ bodies }: AuthDeps, { request }: AuthExchange, read: 
   try {
     return read(text)
   } catch {
-    throw new AuthRefusal(400, 'Invalid JSON in request body.')
+    throw new AuthError(400, 'Invalid JSON in request body.')
   }
 }
 

@@ -19,7 +19,7 @@ export type Task = Write | Expiry | Alignment
 /** `nothing` means that no change was needed. `later` defers the task to another batch. */
 export type Verdict = Done | Failure | 'nothing' | 'later'
 
-export interface Turn {
+export interface DecisionContext {
   readonly batch: ObjectBatch
   readonly nowMs: number
   /** Undefined for the server's own writes. */

@@ -1,8 +1,8 @@
 import { type Subnet, Subnet as SubnetKind } from '../../../../crds/index.ts'
-import { parseAddress, parseRange, rangeAround, rangeText } from '../../../../crds/ipv4-range.ts'
+import { parseAddress, parseEnclosingRange, parseRange, rangeText } from '../../../../crds/ipv4-range.ts'
 import type { ApiObject, Kind } from '../../../../crds/kind.ts'
 import { type Failure, failure, isFailure } from '../failure.ts'
-import type { Fault, Projection, ShownNode, Standing } from './projection.ts'
+import type { Fault, KeyClass, ProjectedNode, Projection } from './projection.ts'
 
 /**
  * Projects Subnets to flannel's keys (flannel's subnet/etcdv2). `/coreos.com/network/config` is the root range, and
@@ -16,12 +16,12 @@ const SUBNETS = `${NETWORK}/subnets`
 /** The name of a root Subnet created through this API, and the parent of leases created before any root. */
 const ROOT_NAME = 'flannel'
 /** An earlier time means that the TTL overflowed. */
-const FIRST_BELIEVABLE_MS = Date.UTC(2000)
+const MIN_VALID_EXPIRY_MS = Date.UTC(2000)
 
 export const FLANNEL: Projection = {
   kind: SubnetKind as Kind,
   directories: [NETWORK, SUBNETS],
-  standing,
+  standing: classifyKey,
   toNodes: (object) => toNodes(object as unknown as Subnet),
   toObject,
   heldBy: (object, machineName) => {
@@ -30,7 +30,7 @@ export const FLANNEL: Projection = {
   },
 }
 
-function standing(key: string): Standing {
+function classifyKey(key: string): KeyClass {
   if (key === CONFIG) return 'object'
   if (key.startsWith(`${CONFIG}/`)) return failure(104, CONFIG)
   if (!key.startsWith(`${SUBNETS}/`)) return 'plain'
@@ -43,13 +43,13 @@ function standing(key: string): Standing {
   return below === undefined ? 'object' : failure(104, `${SUBNETS}/${name}`)
 }
 
-function toNodes(object: Subnet): readonly ShownNode[] | Fault {
+function toNodes(object: Subnet): readonly ProjectedNode[] | Fault {
   const { spec, status } = object
   if (spec.cidr.includes(':')) return [] // flannel's v2 keys know IPv4 alone
   const range = parseRange(spec.cidr)
   if (range === undefined) return { fault: `spec.cidr "${spec.cidr}" is not an IPv4 range without host bits` }
   const expires = endOf(object)
-  if (expires !== undefined && !(expires >= FIRST_BELIEVABLE_MS))
+  if (expires !== undefined && !(expires >= MIN_VALID_EXPIRY_MS))
     return { fault: `status.expiry "${status?.expiry}" is not a valid time` }
   const node =
     spec.parent === undefined
@@ -66,27 +66,27 @@ function endOf({ spec, status }: Pick<Subnet, 'spec' | 'status'>): number | unde
 }
 
 function toObject(
-  node: ShownNode,
+  node: ProjectedNode,
   current: ApiObject | undefined,
   nameAt: (key: string) => string | undefined,
 ): ApiObject | Failure {
-  if (node.expires !== undefined && node.expires < FIRST_BELIEVABLE_MS)
+  if (node.expires !== undefined && node.expires < MIN_VALID_EXPIRY_MS)
     return failure(202, 'the time to live is too long')
   try {
     const before = current as unknown as Subnet | undefined
     const next = node.key === CONFIG ? rootOf(node, before) : leaseOf(node, before, nameAt(CONFIG) ?? ROOT_NAME)
     return next as unknown as ApiObject
   } catch (error) {
-    if (error instanceof WrongField) return failure(209, error.message)
+    if (error instanceof InvalidFieldError) return failure(209, error.message)
     throw error
   }
 }
 
-function rootOf(node: ShownNode, current: Subnet | undefined): object {
+function rootOf(node: ProjectedNode, current: Subnet | undefined): object {
   return assemble(current, ROOT_NAME, readConfig(node.value, current?.spec), node.expires)
 }
 
-function leaseOf(node: ShownNode, current: Subnet | undefined, root: string): object {
+function leaseOf(node: ProjectedNode, current: Subnet | undefined, root: string): object {
   const name = node.key.slice(SUBNETS.length + 1)
   const before = current?.spec ?? { cidr: name.replace('-', '/'), parent: root }
   const { reservation: _before, ...spec } = readLease(node.value, before)
@@ -137,7 +137,7 @@ function readConfig(text: string, before: Spec | undefined): Spec {
   const config = JsonFields.parse(text)
   const network = config.text('Network') ?? config.refuse('Network', 'is required')
   const range =
-    rangeAround(network) ?? config.refuse('Network', `"${network}" is not an IPv4 range such as 10.1.0.0/16`)
+    parseEnclosingRange(network) ?? config.refuse('Network', `"${network}" is not an IPv4 range such as 10.1.0.0/16`)
   const prefixLength = config.integer('SubnetLen', Math.max(1, range.length), 32)
   const min = readAddress(config, 'SubnetMin', before?.min)
   const max = readAddress(config, 'SubnetMax', before?.max)
@@ -210,7 +210,7 @@ function present<T extends object>(fields: T): { [K in keyof T]: Exclude<T[K], u
  * Decodes JSON as Go's encoding/json does for flanneld: names are case insensitive, null means absent, and unknown
  * fields are ignored. Type errors are reported with their path.
  */
-class WrongField extends Error {}
+class InvalidFieldError extends Error {}
 
 type Fields = Readonly<Record<string, unknown>>
 
@@ -229,9 +229,9 @@ class JsonFields {
     try {
       parsed = JSON.parse(text)
     } catch {
-      throw new WrongField('the value is not JSON')
+      throw new InvalidFieldError('the value is not JSON')
     }
-    if (!isFields(parsed)) throw new WrongField('the value must be a JSON object')
+    if (!isFields(parsed)) throw new InvalidFieldError('the value must be a JSON object')
     return new JsonFields(parsed, '')
   }
 
@@ -254,7 +254,7 @@ class JsonFields {
   }
 
   refuse(name: string, why: string): never {
-    throw new WrongField(`${this.#path}${name}: ${why}`)
+    throw new InvalidFieldError(`${this.#path}${name}: ${why}`)
   }
 
   #read<T>(name: string, what: string, isFit: (value: unknown) => value is T): T | undefined {

@@ -6,16 +6,16 @@ import type { Logger } from 'pino'
 import type { Entry } from '../events.ts'
 import type { Replica } from '../replica.ts'
 import type { Answer, Writer } from '../writer.ts'
-import { isNear, locate } from './projection.ts'
+import { locate, mayAffectProjection } from './projection.ts'
 import { isAligned } from './projector.ts'
-import type { Shown } from './shown.ts'
+import type { ProjectedKeys } from './shown.ts'
 
 export interface Following {
   close(): void
 }
 
 /** Keys that are derived from objects, but share a directory with client keys. */
-interface Beside {
+interface DerivedKeys {
   /** All keys that may need a sync. */
   keys(): Iterable<string>
   concerns(key: string): boolean
@@ -25,8 +25,8 @@ interface Beside {
 }
 
 interface Followed {
-  readonly shown: Shown
-  readonly beside: readonly Beside[]
+  readonly shown: ProjectedKeys
+  readonly beside: readonly DerivedKeys[]
   readonly replica: Replica
   readonly writer: Writer
   readonly log: Logger
@@ -34,7 +34,7 @@ interface Followed {
 
 const RETRY_MS = 1_000
 /** A safety net; every change normally triggers a sync. */
-const LOOK_EVERY_MS = 60_000
+const RESYNC_INTERVAL_MS = 60_000
 const STORE_FAILED = 300
 
 /** Resolves after the initial sync has attempted every key once. */
@@ -44,7 +44,7 @@ export async function follow(followed: Followed): Promise<Following> {
   const unfollow = [shown, ...beside].map((source) => source.follow((keys) => follower.lookAt(keys)))
   replica.onApplied = (entries) => follower.heard(entries)
   await follower.lookAtAll()
-  const looking = setInterval(() => void follower.lookAtAll(), LOOK_EVERY_MS)
+  const looking = setInterval(() => void follower.lookAtAll(), RESYNC_INTERVAL_MS)
   return {
     close: () => {
       clearInterval(looking)
@@ -75,7 +75,7 @@ class Follower {
     for (const { key, tookDir } of entries) {
       if (beside.some((each) => each.concerns(key))) this.lookAt([key])
       else if (tookDir) for (const each of beside) this.lookAt(each.keys())
-      if (!isNear(shown.projections, key)) continue
+      if (!mayAffectProjection(shown.projections, key)) continue
       const location = locate(shown.projections, key)
       if (location.is === 'object') this.lookAt([key])
       else if (location.is === 'above' && tookDir) void this.lookAtAll()
@@ -118,7 +118,7 @@ class Follower {
 
   #isAligned(key: string): boolean {
     const { shown, beside, replica } = this.#followed
-    if (isNear(shown.projections, key)) return isAligned(replica.tree.get(key), shown.at(key))
+    if (mayAffectProjection(shown.projections, key)) return isAligned(replica.tree.get(key), shown.at(key))
     return beside.every((each) => each.isAligned(key))
   }
 

@@ -12,14 +12,14 @@ import { type Following, follow } from './follower.ts'
 import { locate, type Projection } from './projection.ts'
 import { type ObjectVerb, Projector, refusalOf } from './projector.ts'
 import { Semaphores } from './semaphores.ts'
-import { createFaultReporter, createShown } from './shown.ts'
+import { createFaultReporter, createProjectedKeys } from './shown.ts'
 
 /** Sets up the projections of the etcd v2 API. */
 
 const PROJECTIONS: readonly Projection[] = [FLANNEL]
 
 /** Access to the API objects that are projected. */
-export interface ObjectsAbove {
+export interface ObjectAccess {
   readonly registry: Registry
   readonly authorizer: Authorizer
 }
@@ -30,7 +30,7 @@ interface Reading {
   readonly wait: boolean
 }
 
-export interface Projecting {
+export interface ProjectionLayer {
   readonly projector: Projector
   /** Returns undefined if the read is allowed. */
   mayRead(identity: Identity, reading: Reading): Failure | undefined
@@ -39,9 +39,13 @@ export interface Projecting {
 }
 
 /** `replica` must be loaded. */
-export function createProjecting({ registry, authorizer }: ObjectsAbove, replica: Replica, log: Logger): Projecting {
+export function createProjectionLayer(
+  { registry, authorizer }: ObjectAccess,
+  replica: Replica,
+  log: Logger,
+): ProjectionLayer {
   const reportFault = createFaultReporter(registry, log)
-  const shown = createShown(registry, () => replica.tree, PROJECTIONS, reportFault)
+  const shown = createProjectedKeys(registry, () => replica.tree, PROJECTIONS, reportFault)
   const announced = createAnnounced(registry, () => replica.tree, reportFault)
   const semaphores = new Semaphores(registry, authorizer, () => replica.tree)
   const projector = new Projector({ registry, authorizer, replica, shown, announced, semaphores })

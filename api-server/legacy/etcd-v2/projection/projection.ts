@@ -13,7 +13,7 @@ import { isBelow } from '../tree.ts'
  * fields that the projection does not expose.
  */
 
-export interface ShownNode {
+export interface ProjectedNode {
   readonly key: string
   readonly value: string
   /** Undefined if the node does not expire. */
@@ -29,22 +29,22 @@ export interface Fault {
  * Classifies a key: `object` for a projected key, whether or not it exists, `plain` for an ordinary key, or a failure
  * if the key is not allowed.
  */
-export type Standing = 'object' | 'plain' | Failure
+export type KeyClass = 'object' | 'plain' | Failure
 
 export interface Projection {
   readonly kind: Kind
   /** The directories that contain the nodes, outermost first. Every node is a direct child of one of them. */
   readonly directories: readonly [string, ...string[]]
   /** Classifies a key below `directories[0]`. */
-  standing(key: string): Standing
+  standing(key: string): KeyClass
   /** Returns no nodes for objects that the projection deliberately omits. */
-  toNodes(object: ApiObject): readonly ShownNode[] | Fault
+  toNodes(object: ApiObject): readonly ProjectedNode[] | Fault
   /**
    * Returns the object that results from writing `node`. `current` owns the key and must not be modified; without it,
    * the object is new and its name is a proposal. `nameAt` returns the name of the object that owns another key.
    */
   toObject(
-    node: ShownNode,
+    node: ProjectedNode,
     current: ApiObject | undefined,
     nameAt: (key: string) => string | undefined,
   ): ApiObject | Failure
@@ -52,7 +52,7 @@ export interface Projection {
   heldBy(object: ApiObject, machine: string): ApiObject
 }
 
-export function isFault(showing: readonly ShownNode[] | Fault): showing is Fault {
+export function isFault(showing: readonly ProjectedNode[] | Fault): showing is Fault {
   return 'fault' in showing
 }
 
@@ -75,7 +75,7 @@ export function locate(projections: readonly Projection[], key: string): Locatio
 }
 
 /** Whether `locate` can return anything other than `plain`. Called for every write, so it does not allocate. */
-export function isNear(projections: readonly Projection[], key: string): boolean {
+export function mayAffectProjection(projections: readonly Projection[], key: string): boolean {
   return projections.some(({ directories: [outer] }) =>
     key.length < outer.length
       ? outer[key.length] === '/' && outer.startsWith(key)

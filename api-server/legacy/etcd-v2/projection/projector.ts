@@ -1,23 +1,37 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { ApiObject, Kind } from '../../../../crds/kind.ts'
-import { type ConditionSubject, forbiddenMessage, mayBecome, meetsCondition } from '../../../auth/authorize.ts'
+import {
+  type ConditionSubject,
+  forbiddenMessage,
+  isTransitionAllowed,
+  meetsCondition,
+} from '../../../auth/authorize.ts'
 import { type Identity, machineOf } from '../../../auth/identity.ts'
 import type { Authorizer } from '../../../auth/rbac/authorizer.ts'
 import { storeKey } from '../../../registry/entry.ts'
 import { updatedBy } from '../../../registry/managed-fields/ownership.ts'
 import { type PreparedWrite, prepareDelete, prepareWrite } from '../../../registry/prepared-write.ts'
-import type { Place, Registry } from '../../../registry/registry.ts'
+import type { ObjectLocation, Registry } from '../../../registry/registry.ts'
 import type { Announced } from '../announced/index.ts'
 import { bytesOfText } from '../bytes.ts'
 import { type Failure, failure, isFailure } from '../failure.ts'
 import { type Draft, decide, type Expiry, type Write } from '../operations.ts'
-import { isNearTurns } from '../reboot-turns.ts'
+import { mayAffectSemaphore } from '../reboot-turns.ts'
 import type { Replica } from '../replica.ts'
 import { isBelow, type Node } from '../tree.ts'
-import { inBytes, MAX_KEYS, prepared, type Task, type Turn, textOf, type Verdict, WRITE } from './decision.ts'
-import { isNear, locate, type Projection } from './projection.ts'
+import {
+  type DecisionContext,
+  inBytes,
+  MAX_KEYS,
+  prepared,
+  type Task,
+  textOf,
+  type Verdict,
+  WRITE,
+} from './decision.ts'
+import { locate, mayAffectProjection, type Projection } from './projection.ts'
 import type { Semaphores } from './semaphores.ts'
-import type { Claim, Shown } from './shown.ts'
+import type { Claim, ProjectedKeys } from './shown.ts'
 
 /**
  * Decides writes of projected keys. Each decision syncs the key with its object, applies etcd's semantics, and adds the
@@ -30,7 +44,7 @@ interface ProjectorDeps {
   readonly registry: Registry
   readonly authorizer: Authorizer
   readonly replica: Replica
-  readonly shown: Shown
+  readonly shown: ProjectedKeys
   readonly announced: Announced
   readonly semaphores: Semaphores
 }
@@ -48,7 +62,7 @@ export class Projector {
 
   /** Whether this projector handles writes of the key. */
   concerns(key: string): boolean {
-    return isNear(this.#deps.shown.projections, key) || isNearTurns(key)
+    return mayAffectProjection(this.#deps.shown.projections, key) || mayAffectSemaphore(key)
   }
 
   decides({ do: what, key }: Task): boolean {
@@ -69,13 +83,13 @@ export class Projector {
     throw new Error('other servers write faster than this one can catch up')
   }
 
-  decide(draft: Draft, task: Task, turn: Turn): Verdict {
+  decide(draft: Draft, task: Task, turn: DecisionContext): Verdict {
     const { semaphores } = this.#deps
     if (semaphores.concerns(task.key)) return semaphores.decide(draft, task, turn)
     return semaphores.refusal(draft, task, turn) ?? this.#decide(draft, task, turn)
   }
 
-  #decide(draft: Draft, task: Task, turn: Turn): Verdict {
+  #decide(draft: Draft, task: Task, turn: DecisionContext): Verdict {
     const { projections } = this.#deps.shown
     const key = task.do === 'create-in-order' ? `${task.key}/${draft.index + 1}` : task.key
     const location = locate(projections, key)
@@ -87,7 +101,7 @@ export class Projector {
     return decide(draft, task, turn.nowMs) ?? 'nothing'
   }
 
-  #decideObject(draft: Draft, task: Task, turn: Turn, projection: Projection): Verdict {
+  #decideObject(draft: Draft, task: Task, turn: DecisionContext, projection: Projection): Verdict {
     const { key } = task
     if (!turn.batch.take([key])) return 'later'
     const failed = this.#align(draft, key, turn)
@@ -99,7 +113,7 @@ export class Projector {
     return this.#together(draft, task, turn, () => this.#objectWrite(projection, claim, draft.get(key) ?? key, turn))
   }
 
-  #decideAbove(draft: Draft, task: Write | Expiry, turn: Turn, projections: readonly Projection[]): Verdict {
+  #decideAbove(draft: Draft, task: Write | Expiry, turn: DecisionContext, projections: readonly Projection[]): Verdict {
     const { key } = task
     if (task.do !== 'expire' && task.do !== 'delete' && task.do !== 'delete-if') {
       if (task.expires !== undefined) return failure(209, 'a directory of objects cannot have a time to live')
@@ -122,7 +136,7 @@ export class Projector {
   }
 
   /** Applies both the node change and the object write, or neither. */
-  #together(draft: Draft, task: Write | Expiry, turn: Turn, write: () => PreparedWrite | Failure): Verdict {
+  #together(draft: Draft, task: Write | Expiry, turn: DecisionContext, write: () => PreparedWrite | Failure): Verdict {
     const undo = draft.save()
     const done = decide(draft, task, turn.nowMs)
     if (done === undefined) return 'nothing'
@@ -133,7 +147,7 @@ export class Projector {
     return isFailure(written) ? inBytes(written) : 'later'
   }
 
-  #align(draft: Draft, key: string, { batch, nowMs }: Turn): Failure | undefined {
+  #align(draft: Draft, key: string, { batch, nowMs }: DecisionContext): Failure | undefined {
     const claim = this.#deps.shown.at(key)
     const failed = alignNode(draft, key, claim, nowMs)
     if (failed === 'aligned') return undefined
@@ -141,7 +155,12 @@ export class Projector {
     return failed
   }
 
-  #refusal({ identity }: Turn, verb: ObjectVerb, { kind }: Projection, claim: Claim | undefined): Failure | undefined {
+  #refusal(
+    { identity }: DecisionContext,
+    verb: ObjectVerb,
+    { kind }: Projection,
+    claim: Claim | undefined,
+  ): Failure | undefined {
     if (identity === undefined) return undefined
     return refusalOf(this.#deps.authorizer, identity, { verb, kind, name: claim?.entry.name, object: claim?.object })
   }
@@ -151,7 +170,7 @@ export class Projector {
     claim: Claim | undefined,
     /** Only the key, if the node was deleted. */
     node: Node | string,
-    { identity }: Turn,
+    { identity }: DecisionContext,
   ): PreparedWrite | Failure {
     const { registry, shown, authorizer } = this.#deps
     if (typeof node === 'string') return claim ? prepareDelete(registry, placeOf(claim)) : failure(100, node)
@@ -172,7 +191,7 @@ export class Projector {
   }
 
   /** The proposed name may be taken by an object that has a different key, or none. */
-  #freePlace({ kind }: Projection, { metadata }: ApiObject): Place | undefined {
+  #freePlace({ kind }: Projection, { metadata }: ApiObject): ObjectLocation | undefined {
     for (let n = 1; n <= MAX_NAMES; n++) {
       const place = { kind, namespace: metadata.namespace, name: n === 1 ? metadata.name : `${metadata.name}-${n}` }
       if (this.#deps.registry.find(place) === undefined) return place
@@ -196,11 +215,11 @@ function verbOf(task: Write | Expiry, claim: Claim | undefined): ObjectVerb {
   return task.do === 'create' || (task.do === 'set' && claim === undefined) ? 'create' : 'update'
 }
 
-function placeOf({ projection, entry }: Claim): Place {
+function placeOf({ projection, entry }: Claim): ObjectLocation {
   return { kind: projection.kind, namespace: entry.namespace, name: entry.name }
 }
 
-function keyOf({ kind, namespace, name }: Place): string {
+function keyOf({ kind, namespace, name }: ObjectLocation): string {
   return storeKey(kind, namespace, name)
 }
 
@@ -267,6 +286,7 @@ export function refusalOf(authorizer: Authorizer, identity: Identity, wanted: Wa
   if (!decision.allowed) return failure(110, bytesOfText(decision.reason))
   const { condition } = decision
   if (condition === undefined || object === undefined || next === undefined) return undefined
-  if (meetsCondition(identity, condition, object) && mayBecome(identity, condition, object, next)) return undefined
+  if (meetsCondition(identity, condition, object) && isTransitionAllowed(identity, condition, object, next))
+    return undefined
   return failure(110, bytesOfText(forbiddenMessage(identity, asked)))
 }

@@ -8,43 +8,43 @@
 import type { ApiObject, Kind } from '../../../../crds/kind.ts'
 import { Machine } from '../../../../crds/machine.ts'
 import { UpdatePolicy } from '../../../../crds/update-policy.ts'
-import { whyClosed } from '../../../../crds/update-turns.ts'
+import { explainLocksSuspended } from '../../../../crds/update-turns.ts'
 import { type Identity, machineOf } from '../../../auth/identity.ts'
 import type { Authorizer } from '../../../auth/rbac/authorizer.ts'
 import { isDeleting } from '../../../registry/deletion.ts'
 import { objectOf } from '../../../registry/entry.ts'
 import { updatedBy } from '../../../registry/managed-fields/ownership.ts'
 import { type PreparedWrite, prepareWrite } from '../../../registry/prepared-write.ts'
-import type { Place, Registry } from '../../../registry/registry.ts'
+import type { ObjectLocation, Registry } from '../../../registry/registry.ts'
 import { bytesOfText } from '../bytes.ts'
 import { type Failure, failure, isFailure } from '../failure.ts'
 import { type Draft, decide, type Write } from '../operations.ts'
 import {
-  givesTurns,
-  holdsTurns,
-  isNearTurns,
-  isOwnTurn,
+  addsHolder,
+  adoptHolders,
+  changesOnlyOwnLock,
+  containsSemaphores,
   isSemaphore,
+  matchesPolicyLocks,
+  mayAffectSemaphore,
   policyAfter,
   policyAt,
-  saysTurnsOf,
   semaphoresOf,
   semaphoreText,
-  takenOver,
 } from '../reboot-turns.ts'
 import type { NodeLookup, Tree } from '../tree.ts'
-import { inBytes, prepared, type Task, type Turn, textOf, type Verdict, WRITE } from './decision.ts'
+import { type DecisionContext, inBytes, prepared, type Task, textOf, type Verdict, WRITE } from './decision.ts'
 
 const POLICY = UpdatePolicy as Kind
 const OWNERSHIP = updatedBy({ manager: 'etcd-v2' })
 /** Outside the root that client keys can address, like users and roles. */
 const RECORDS = '_turns'
 /** The permission to change any holder and the number of locks. */
-const ALL_TURNS = { verb: 'update', group: 'flotilla.dev', resource: 'updatepolicies', subresource: 'status' }
+const MANAGE_LOCKS = { verb: 'update', group: 'flotilla.dev', resource: 'updatepolicies', subresource: 'status' }
 
 /** The policy behind a semaphore. */
-interface Shown {
-  readonly place: Place
+interface SemaphorePolicy {
+  readonly place: ObjectLocation
   readonly policy: Readonly<UpdatePolicy>
 }
 
@@ -80,21 +80,21 @@ export class Semaphores {
   }
 
   /** Prevents a machine from deleting, or setting a TTL on, a directory of semaphores. */
-  refusal(draft: Draft, task: Task, { identity }: Turn): Failure | undefined {
-    if (task.do === 'align' || !isNearTurns(task.key)) return undefined
+  refusal(draft: Draft, task: Task, { identity }: DecisionContext): Failure | undefined {
+    if (task.do === 'align' || !mayAffectSemaphore(task.key)) return undefined
     const machine = this.#boundMachine(identity)
-    const takesAll = (endsLater(task) || task.do === 'delete') && holdsTurns(draft, task.key)
-    return machine !== undefined && takesAll ? ownTurnOnly(machine) : undefined
+    const takesAll = (endsLater(task) || task.do === 'delete') && containsSemaphores(draft, task.key)
+    return machine !== undefined && takesAll ? ownLockOnlyError(machine) : undefined
   }
 
   /** Applies etcd's semantics to the semaphore and adds the corresponding policy write. */
-  decide(draft: Draft, task: Task, turn: Turn): Verdict {
+  decide(draft: Draft, task: Task, turn: DecisionContext): Verdict {
     const { key } = task
     const shown = this.#shownAt(key)
     if (shown && !turn.batch.take([key])) return 'later'
     const undo = draft.save()
     const now = new Date(turn.nowMs)
-    const policy = shown && bringInLine(draft, key, shown, now)
+    const policy = shown && syncSemaphore(draft, key, shown, now)
     const before = draft.get(key)?.value
     // Decide first, so that a client that lost a race gets a compare failure and retries.
     const verdict = task.do === 'align' ? 'nothing' : (decide(draft, task, turn.nowMs) ?? 'nothing')
@@ -107,7 +107,7 @@ export class Semaphores {
     return isFailure(written) ? written : 'later'
   }
 
-  #shownAt(key: string): Shown | undefined {
+  #shownAt(key: string): SemaphorePolicy | undefined {
     const name = policyAt(key)
     if (name === undefined) return undefined
     const place = { kind: POLICY, namespace: undefined, name }
@@ -120,7 +120,7 @@ export class Semaphores {
   /** The requesting machine, unless it may change all locks. */
   #boundMachine(identity: Identity | undefined): string | undefined {
     const machine = identity && machineOf(identity)
-    return machine === undefined || this.#authorizer.decide(identity as Identity, ALL_TURNS).allowed
+    return machine === undefined || this.#authorizer.decide(identity as Identity, MANAGE_LOCKS).allowed
       ? undefined
       : machine
   }
@@ -130,10 +130,18 @@ export class Semaphores {
     if (machine === undefined) return undefined
     const entry = this.#registry.find({ kind: Machine as Kind, namespace: undefined, name: machine })
     const own = entry && (objectOf(entry) as unknown as Machine).status?.machineID
-    return !endsLater(task) && isOwnTurn(own, before, draft.get(task.key)?.value) ? undefined : ownTurnOnly(machine)
+    return !endsLater(task) && changesOnlyOwnLock(own, before, draft.get(task.key)?.value)
+      ? undefined
+      : ownLockOnlyError(machine)
   }
 
-  #written(draft: Draft, key: string, { place, policy }: Shown, isChange: boolean, now: Date): PreparedWrite | Failure {
+  #written(
+    draft: Draft,
+    key: string,
+    { place, policy }: SemaphorePolicy,
+    isChange: boolean,
+    now: Date,
+  ): PreparedWrite | Failure {
     const node = draft.get(key)
     const next = isChange ? policyAfter(policy, textOf(node?.value ?? ''), now) : policy
     if (node?.expires !== undefined || node?.value === undefined)
@@ -142,7 +150,7 @@ export class Semaphores {
         `this key holds the reboot locks of UpdatePolicy ${place.name}; acquire or release a lock, or delete the policy`,
       )
     if (next === undefined) return failure(209, 'the value must be {"semaphore":FREE,"max":ALL,"holders":[…]}')
-    const closed = givesTurns(policy, next) ? whyClosed(policy, now) : undefined
+    const closed = addsHolder(policy, next) ? explainLocksSuspended(policy, now) : undefined
     // locksmith treats this as a lost race and retries later.
     if (closed) return inBytes(failure(101, `[UpdatePolicy ${place.name} is not granting reboot locks: ${closed}]`))
     const object = structuredClone(next) as unknown as ApiObject
@@ -155,28 +163,28 @@ const NOTHING: PreparedWrite = { compare: [], operations: [] }
 
 const endsLater = (task: Task): boolean => 'expires' in task && task.expires !== undefined
 
-function ownTurnOnly(machine: string): Failure {
+function ownLockOnlyError(machine: string): Failure {
   return failure(110, `machine ${bytesOfText(machine)} may only acquire and release its own reboot lock`)
 }
 
-const hasTakenOver = (nodes: NodeLookup, key: string, { policy }: Shown): boolean =>
+const hasTakenOver = (nodes: NodeLookup, key: string, { policy }: SemaphorePolicy): boolean =>
   nodes.get(RECORDS + key)?.value === policy.metadata.uid
 
 const says = (nodes: NodeLookup, key: string, policy: Readonly<UpdatePolicy>): boolean => {
   const node = nodes.get(key)
-  return node?.value !== undefined && node.expires === undefined && saysTurnsOf(policy, textOf(node.value))
+  return node?.value !== undefined && node.expires === undefined && matchesPolicyLocks(policy, textOf(node.value))
 }
 
-const isInLine = (nodes: NodeLookup, key: string, shown: Shown): boolean =>
+const isInLine = (nodes: NodeLookup, key: string, shown: SemaphorePolicy): boolean =>
   hasTakenOver(nodes, key, shown) && says(nodes, key, shown.policy)
 
 /** Syncs the key with the policy, and returns the policy including the adopted holders. */
-function bringInLine(draft: Draft, key: string, shown: Shown, now: Date): Readonly<UpdatePolicy> {
+function syncSemaphore(draft: Draft, key: string, shown: SemaphorePolicy, now: Date): Readonly<UpdatePolicy> {
   const node = draft.get(key)
   const write = (one: Pick<Write, 'do' | 'key'> & Partial<Write>) =>
     decide(draft, { ...WRITE, expires: undefined, ...one }, now.getTime())
   const isNew = !hasTakenOver(draft, key, shown)
-  const policy = isNew ? takenOver(shown.policy, textOf(node?.value ?? ''), now) : shown.policy
+  const policy = isNew ? adoptHolders(shown.policy, textOf(node?.value ?? ''), now) : shown.policy
   if (node && node.value === undefined) write({ do: 'delete', key, recursive: true })
   // An update keeps the creation index.
   if (!says(draft, key, policy))

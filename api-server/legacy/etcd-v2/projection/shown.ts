@@ -7,11 +7,11 @@ import { StatusError } from '../../../registry/errors.ts'
 import type { Registry } from '../../../registry/registry.ts'
 import { bytesOfText } from '../bytes.ts'
 import type { Tree } from '../tree.ts'
-import { isFault, locate, type Projection, type ShownNode } from './projection.ts'
+import { isFault, locate, type ProjectedNode, type Projection } from './projection.ts'
 
 /** The current nodes of all projections, updated synchronously from the watch cache. */
 
-export interface Shown {
+export interface ProjectedKeys {
   readonly projections: readonly Projection[]
   at(key: string): Claim | undefined
   /** Every key of the projection that has an object, or a node in the tree. */
@@ -20,12 +20,12 @@ export interface Shown {
   follow(told: (keys: ReadonlySet<string>) => void): () => void
 }
 
-export function createShown(
+export function createProjectedKeys(
   registry: Registry,
   tree: () => Tree,
   projections: readonly Projection[],
   reportFault: ReportFault,
-): Shown {
+): ProjectedKeys {
   const listeners = new Set<(keys: ReadonlySet<string>) => void>()
   const claims = new Map(projections.map((projection) => [projection, new Claims(projection, reportFault)]))
   for (const [{ kind }, held] of claims) {
@@ -67,7 +67,7 @@ export interface Claim {
   readonly entry: Entry
   readonly object: ApiObject
   /** Key and value are byte strings. */
-  readonly node: ShownNode
+  readonly node: ProjectedNode
 }
 
 /** Called whenever an object that cannot be projected changes. */
@@ -133,7 +133,7 @@ export class Claims {
   }
 }
 
-function bytesOf({ key, value, expires }: ShownNode): ShownNode {
+function bytesOf({ key, value, expires }: ProjectedNode): ProjectedNode {
   return { key: bytesOfText(key), value: bytesOfText(value), expires }
 }
 

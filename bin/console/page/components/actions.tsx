@@ -1,7 +1,7 @@
 /** Buttons for the actions that the user is authorized to perform. Each asks for confirmation. */
 import type { ComponentChildren } from 'preact'
 import { useState } from 'preact/hooks'
-import { may, type Wish } from '../rights.ts'
+import { isPermitted, type Permission } from '../rights.ts'
 import { Confirm } from './confirm.tsx'
 
 export interface Action {
@@ -12,7 +12,7 @@ export interface Action {
   /** Shown in the confirmation dialog. */
   readonly effect: ComponentChildren
   /** The required permission. */
-  readonly wish: Wish
+  readonly wish: Permission
   readonly isDangerous?: boolean
   run(): Promise<unknown>
 }
@@ -22,7 +22,7 @@ export function Actions({ actions }: { readonly actions: readonly Action[] }) {
   return (
     <>
       {actions
-        .filter(({ wish }) => may(wish))
+        .filter(({ wish }) => isPermitted(wish))
         .map((action) => (
           <button type="button" key={action.title} onClick={() => setAsked(action)}>
             {action.title}

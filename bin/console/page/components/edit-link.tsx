@@ -1,5 +1,5 @@
 import { kindWord } from '../hrefs.ts'
-import { may } from '../rights.ts'
+import { isPermitted } from '../rights.ts'
 import { hrefOf } from '../router.ts'
 
 interface EditLinkProps {
@@ -13,7 +13,7 @@ interface EditLinkProps {
 
 /** Hidden if the user may not patch the object. */
 export function EditLink({ group, resource, name, namespace }: EditLinkProps) {
-  if (!may({ verb: 'patch', group, resource, name, namespace })) return null
+  if (!isPermitted({ verb: 'patch', group, resource, name, namespace })) return null
   const kind = kindWord({ plural: resource, group })
   return (
     <a class="button" href={hrefOf('edit', kind, ...(namespace ? [namespace] : []), name)}>
@@ -28,7 +28,7 @@ export function ApplyLink() {
     { group: 'flotilla.dev', resource: 'units' },
     { group: '', resource: 'pods' },
   ]
-  if (!kinds.some((kind) => may({ verb: 'create', ...kind }))) return null
+  if (!kinds.some((kind) => isPermitted({ verb: 'create', ...kind }))) return null
   return (
     <a class="button" href={hrefOf('new')}>
       Apply a file

@@ -1,8 +1,8 @@
 /** Shows the warnings from a server-side dry run of a change. */
 import { useEffect, useState } from 'preact/hooks'
-import { patch, Refusal } from '../api.ts'
+import { patch, RequestError } from '../api.ts'
 
-interface ForecastProps {
+interface PatchPreviewProps {
   /** API path of the object. */
   readonly path: string
   /** A merge patch, or undefined for no change. */
@@ -10,9 +10,9 @@ interface ForecastProps {
 }
 
 /** Debounces typing. */
-const SETTLED_MS = 250
+const DEBOUNCE_MS = 250
 
-export function Forecast({ path, change }: ForecastProps) {
+export function PatchPreview({ path, change }: PatchPreviewProps) {
   const [said, setSaid] = useState<readonly string[]>([])
   const text = JSON.stringify(change)
   useEffect(() => {
@@ -21,12 +21,12 @@ export function Forecast({ path, change }: ForecastProps) {
     let isOver = false
     const ask = async (): Promise<void> => {
       const { warnings } = await patch(path, change, { dryRun: true }).catch((error: unknown) => {
-        if (error instanceof Refusal) return { warnings: [error.message] }
+        if (error instanceof RequestError) return { warnings: [error.message] }
         throw error
       })
       if (!isOver) setSaid(warnings)
     }
-    const timer = setTimeout(() => void ask(), SETTLED_MS)
+    const timer = setTimeout(() => void ask(), DEBOUNCE_MS)
     return () => {
       isOver = true
       clearTimeout(timer)

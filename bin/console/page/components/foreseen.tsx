@@ -1,12 +1,12 @@
 /** Shows the predicted effects of a write before it is confirmed. */
 import { useEffect, useState } from 'preact/hooks'
-import { Refusal } from '../api.ts'
+import { RequestError } from '../api.ts'
 
 /** `tries` performs the dry run and resolves with the server's warnings. */
-export function Foreseen({ tries }: { readonly tries: () => Promise<readonly string[]> }) {
+export function DryRunResult({ tries }: { readonly tries: () => Promise<readonly string[]> }) {
   const [told, setTold] = useState<readonly string[]>()
   useEffect(() => {
-    tries().then(setTold, (error: unknown) => setTold([error instanceof Refusal ? error.message : String(error)]))
+    tries().then(setTold, (error: unknown) => setTold([error instanceof RequestError ? error.message : String(error)]))
   }, [])
   return (
     <div role="status">

@@ -1,6 +1,6 @@
 /** Recent resource usage of a machine, unit or pod. The graphs share a time axis and a cursor. */
 import { useEffect, useRef, useState } from 'preact/hooks'
-import { call, Refusal } from '../api.ts'
+import { call, RequestError } from '../api.ts'
 import { type Chart, chartsOf, type History, type Mark, timesOf, valuesText } from '../history.ts'
 import { clockText } from '../times.tsx'
 import { Empty } from './marks.tsx'
@@ -44,8 +44,8 @@ function marksText(marks: readonly Mark[]): string {
 }
 
 /** Polls while mounted, and keeps the last result if a request fails. */
-function useHistory(path: string): { readonly history?: History; readonly refusal?: Refusal } {
-  const [state, setState] = useState<{ readonly history?: History; readonly refusal?: Refusal }>({})
+function useHistory(path: string): { readonly history?: History; readonly refusal?: RequestError } {
+  const [state, setState] = useState<{ readonly history?: History; readonly refusal?: RequestError }>({})
   useEffect(() => {
     const stop = new AbortController()
     const read = async (): Promise<void> => {
@@ -54,7 +54,7 @@ function useHistory(path: string): { readonly history?: History; readonly refusa
         setState({ history: value })
       } catch (error) {
         if (stop.signal.aborted) return
-        if (!(error instanceof Refusal)) throw error
+        if (!(error instanceof RequestError)) throw error
         setState((before) => (before.history === undefined ? { refusal: error } : before))
       }
     }

@@ -1,8 +1,8 @@
 /** Replica count input with a dry-run preview. */
 import { useState } from 'preact/hooks'
-import { Forecast } from './forecast.tsx'
+import { PatchPreview } from './forecast.tsx'
 
-interface HowManyProps {
+interface ReplicaInputProps {
   /** API path of the object. */
   readonly path: string
   readonly now: number
@@ -10,7 +10,7 @@ interface HowManyProps {
   readonly wish: { replicas: number }
 }
 
-export function HowMany({ path, now, wish }: HowManyProps) {
+export function ReplicaInput({ path, now, wish }: ReplicaInputProps) {
   const [replicas, setReplicas] = useState(now)
   wish.replicas = replicas
   return (
@@ -26,7 +26,7 @@ export function HowMany({ path, now, wish }: HowManyProps) {
         />
       </label>{' '}
       <span class="quiet">currently {now}</span>
-      <Forecast path={path} change={replicas === now ? undefined : { spec: { replicas } }} />
+      <PatchPreview path={path} change={replicas === now ? undefined : { spec: { replicas } }} />
     </>
   )
 }

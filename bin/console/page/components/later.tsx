@@ -3,7 +3,7 @@ import type { ComponentType } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
 import { Empty } from './marks.tsx'
 
-export function Later({ load }: { load(): Promise<ComponentType> }) {
+export function LazyView({ load }: { load(): Promise<ComponentType> }) {
   const [View, setView] = useState<ComponentType>()
   const [isLost, setLost] = useState(false)
   useEffect(() => {

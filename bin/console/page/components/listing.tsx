@@ -1,16 +1,16 @@
 /** A list with search, filters and sorting, whose state is kept in the URL. */
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks'
 import type { Feed } from '../feed.ts'
-import { usePace } from '../pace.ts'
-import { choose, place } from '../router.ts'
-import { ordered, selected } from '../selection.ts'
+import { useThrottledVersion } from '../pace.ts'
+import { currentRoute, setQueryParams } from '../router.ts'
+import { filterRows, sortRows } from '../selection.ts'
 import { ApplyLink } from './edit-link.tsx'
-import { countText, Empty } from './marks.tsx'
+import { Empty, formatCount } from './marks.tsx'
 import './listing.css'
 import { Title } from './shell.tsx'
 import { type Column, type Order, Table } from './table.tsx'
 
-export interface Narrowing {
+export interface ListFilter {
   /** The query parameter, such as `state`. */
   readonly name: string
   /** Index of the feed's grouping. */
@@ -24,7 +24,7 @@ interface ListingProps {
   readonly title: string
   readonly feed: Feed
   readonly columns: readonly Column[]
-  readonly narrowings: readonly Narrowing[]
+  readonly narrowings: readonly ListFilter[]
   /** Searchable text of a row, in addition to its name. */
   inWords(key: string): string
   href(key: string): string
@@ -33,27 +33,27 @@ interface ListingProps {
 }
 
 export function Listing({ title, feed, columns, narrowings, inWords, href, command }: ListingProps) {
-  const turn = usePace([feed])
+  const turn = useThrottledVersion([feed])
   feed.version.value // subscribes, so that cells update without throttling
-  const { query } = place.value
+  const { query } = currentRoute.value
   const text = query.get('q') ?? ''
   const groups = narrowings.flatMap(({ name, by }) => (query.get(name) ? [{ by, name: query.get(name) ?? '' }] : []))
   const order = orderIn(query, columns)
   const wish = JSON.stringify([text, groups, order])
   const keys = useMemo(() => {
-    const found = selected(feed.rows, { text, groups }, inWords)
+    const found = filterRows(feed.rows, { text, groups }, inWords)
     const { order: orderOf } = columns.find((column) => column.title === order?.by) ?? {}
-    return order && orderOf ? ordered(found, orderOf, order.isDescending) : [...found]
+    return order && orderOf ? sortRows(found, orderOf, order.isDescending) : [...found]
   }, [feed, turn, wish])
-  const [shown, area] = useStill(keys, wish)
+  const [shown, area] = useFrozenOrder(keys, wish)
   const expected = feed.reading.value
   return (
     <>
       <Title title={title}>
         <span class="quiet" role="status">
           {expected === undefined
-            ? `${countText(keys.length)} ${title.toLowerCase()}`
-            : `Loading: ${countText(feed.rows.size)} of ${countText(expected)}`}
+            ? `${formatCount(keys.length)} ${title.toLowerCase()}`
+            : `Loading: ${formatCount(feed.rows.size)} of ${formatCount(expected)}`}
         </span>
       </Title>
       <Tools {...{ text, feed, narrowings }} />
@@ -78,14 +78,14 @@ function orderIn(query: URLSearchParams, columns: readonly Column[]): Order | un
 
 /** Cycles through ascending, descending and unsorted. */
 function reorder(now: Order | undefined, by: string): void {
-  if (now?.by !== by) choose({ order: by })
-  else choose({ order: now.isDescending ? undefined : `-${by}` })
+  if (now?.by !== by) setQueryParams({ order: by })
+  else setQueryParams({ order: now.isDescending ? undefined : `-${by}` })
 }
 
-const STILL_MS = 3_000
+const FREEZE_MS = 3_000
 
 /** Freezes the row order while the user interacts with the list, unless the query changes. */
-function useStill(keys: readonly string[], wish: string) {
+function useFrozenOrder(keys: readonly string[], wish: string) {
   const area = useRef<HTMLDivElement>(null)
   const touchedMs = useRef(Number.NEGATIVE_INFINITY)
   const shown = useRef({ keys, wish })
@@ -99,19 +99,19 @@ function useStill(keys: readonly string[], wish: string) {
       for (const event of events) area.current?.removeEventListener(event, touch)
     }
   }, [keys.length === 0])
-  const isTouched = performance.now() - touchedMs.current < STILL_MS
+  const isTouched = performance.now() - touchedMs.current < FREEZE_MS
   if (wish !== shown.current.wish || !isTouched) shown.current = { keys, wish }
   const [, draw] = useState(0)
   useEffect(() => {
     if (shown.current.keys === keys) return
-    const timer = setTimeout(() => draw((count) => count + 1), STILL_MS)
+    const timer = setTimeout(() => draw((count) => count + 1), FREEZE_MS)
     return () => clearTimeout(timer)
   })
   return [shown.current.keys, area] as const
 }
 
 function Tools({ text, feed, narrowings }: { readonly text: string } & Pick<ListingProps, 'feed' | 'narrowings'>) {
-  const { query } = place.value
+  const { query } = currentRoute.value
   return (
     <div class="bar">
       <input
@@ -120,14 +120,14 @@ function Tools({ text, feed, narrowings }: { readonly text: string } & Pick<List
         aria-label="Search names and machines"
         placeholder="Name or machine"
         value={text}
-        onInput={({ currentTarget }) => choose({ q: currentTarget.value })}
+        onInput={({ currentTarget }) => setQueryParams({ q: currentTarget.value })}
       />
       {narrowings.map(({ name, by, isOffered }) => {
         const chosen = query.get(name) ?? ''
         if (isOffered) return <Choice key={name} {...{ name, by, feed, chosen }} />
         return (
           chosen !== '' && (
-            <button type="button" key={name} onClick={() => choose({ [name]: undefined })}>
+            <button type="button" key={name} onClick={() => setQueryParams({ [name]: undefined })}>
               {name} {chosen} <span aria-hidden="true">×</span>
               <span class="hidden">: show all</span>
             </button>
@@ -139,7 +139,7 @@ function Tools({ text, feed, narrowings }: { readonly text: string } & Pick<List
   )
 }
 
-interface ChoiceProps extends Pick<Narrowing, 'name' | 'by'> {
+interface ChoiceProps extends Pick<ListFilter, 'name' | 'by'> {
   readonly feed: Feed
   readonly chosen: string
 }
@@ -149,11 +149,15 @@ function Choice({ name, by, feed, chosen }: ChoiceProps) {
   // Keeps the selected option when its group becomes empty.
   if (chosen !== '' && !groups.has(chosen)) groups.set(chosen, 0)
   return (
-    <select aria-label={name} value={chosen} onChange={({ currentTarget }) => choose({ [name]: currentTarget.value })}>
+    <select
+      aria-label={name}
+      value={chosen}
+      onChange={({ currentTarget }) => setQueryParams({ [name]: currentTarget.value })}
+    >
       <option value="">any {name}</option>
       {[...groups].map(([word, count]) => (
         <option key={word} value={word}>
-          {word}: {countText(count)}
+          {word}: {formatCount(count)}
         </option>
       ))}
     </select>

@@ -19,10 +19,10 @@ export interface LogBoxProps {
   /** Shows the context of a search match. Undefined if the lines are not filtered. */
   readonly onNeighbours: ((line: LogLine) => void) | undefined
   /** Reports the scroll position and the number of lines added since the user left the end. */
-  onPlace(place: Place): void
+  onPlace(place: ScrollPosition): void
 }
 
-export interface Place {
+export interface ScrollPosition {
   readonly isAtEnd: boolean
   readonly top: LogLine | undefined
   readonly newLines: number
@@ -30,7 +30,7 @@ export interface Place {
 
 /** Must match the stylesheet. */
 const ROW_PX = 20
-const ROWS_BEYOND = 12
+const OVERSCAN_ROWS = 12
 /** Row elements are recycled modulo this number, which exceeds the visible rows. */
 const MAX_IN_VIEW = 1_024
 
@@ -39,10 +39,10 @@ export function LogBox(props: LogBoxProps) {
   const box = useRef<HTMLDivElement>(null)
   const { columns, isNarrow, heightPx, nameLetters } = useSize(box, props)
   const begins = useMemo(() => rowsOf(lines, columns, isNarrow ? 1 : 0), [lines, columns, isNarrow])
-  const { topPx, onScroll } = usePlace(box, props, begins, heightPx)
+  const { topPx, onScroll } = useScrollAnchor(box, props, begins, heightPx)
   const firstRow = Math.floor(topPx / ROW_PX)
-  const first = lineAt(begins, Math.max(0, firstRow - ROWS_BEYOND))
-  const end = Math.min(lines.length, lineAt(begins, firstRow + Math.ceil(heightPx / ROW_PX) + ROWS_BEYOND) + 1)
+  const first = lineAt(begins, Math.max(0, firstRow - OVERSCAN_ROWS))
+  const end = Math.min(lines.length, lineAt(begins, firstRow + Math.ceil(heightPx / ROW_PX) + OVERSCAN_ROWS) + 1)
   const letters = { '--time': `${clock.letters}ch`, '--name': `${nameLetters}ch` }
   return (
     // biome-ignore lint/a11y/noNoninteractiveTabindex: must be scrollable with the keyboard
@@ -68,7 +68,7 @@ export function LogBox(props: LogBoxProps) {
   )
 }
 
-interface Reading {
+interface ScrollAnchor {
   /** Undefined when following the end. */
   line: LogLine | undefined
   offsetPx: number
@@ -77,13 +77,13 @@ interface Reading {
 }
 
 /** Recomputes the scroll offset from the anchor line whenever the lines change. */
-function usePlace(
+function useScrollAnchor(
   box: { readonly current: HTMLDivElement | null },
   { lines, marked, isFromTop, jumps, onPlace }: LogBoxProps,
   begins: Uint32Array,
   heightPx: number,
 ) {
-  const reading = useRef<Reading>({ line: isFromTop ? lines[0] : undefined, offsetPx: 0, last: lines.at(-1) })
+  const reading = useRef<ScrollAnchor>({ line: isFromTop ? lines[0] : undefined, offsetPx: 0, last: lines.at(-1) })
   const [, draw] = useState(0)
   const asked = useRef({ marked, jumps })
   if (marked && marked !== asked.current.marked)
@@ -91,11 +91,11 @@ function usePlace(
   if (jumps !== asked.current.jumps) reading.current = { line: undefined, offsetPx: 0, last: undefined }
   asked.current = { marked, jumps }
   const { line, offsetPx, last } = reading.current
-  const at = line ? placeOf(lines, line) : -1
+  const at = line ? indexOfLine(lines, line) : -1
   const endPx = Math.max(0, (begins.at(-1) ?? 0) * ROW_PX - heightPx)
   const topPx = at < 0 ? endPx : Math.max(0, Math.min(endPx, (begins[at] ?? 0) * ROW_PX + offsetPx))
   const tell = (): void => {
-    const newLines = line && last ? lines.length - 1 - placeOf(lines, last) : 0
+    const newLines = line && last ? lines.length - 1 - indexOfLine(lines, last) : 0
     onPlace({ isAtEnd: at < 0, top: lines[lineAt(begins, Math.floor(topPx / ROW_PX))], newLines })
   }
   // Identifies programmatic scrolls, whose events may arrive after more lines were added.
@@ -123,7 +123,7 @@ function usePlace(
 }
 
 /** The index of the line, or of the nearest earlier one if it is absent. */
-function placeOf(lines: readonly LogLine[], line: LogLine): number {
+function indexOfLine(lines: readonly LogLine[], line: LogLine): number {
   const at = lines.lastIndexOf(line)
   return at >= 0 ? at : lines.findLastIndex(({ timestampUs }) => timestampUs <= line.timestampUs)
 }

@@ -3,7 +3,7 @@ import { useEffect, useRef, useState } from 'preact/hooks'
 import type { LogLine } from '../log/lines.ts'
 import { MAX_SHOWN, plainText, spansOf } from '../log/text.ts'
 import type { Clock } from '../log/words.ts'
-import { countText } from './marks.tsx'
+import { formatCount } from './marks.tsx'
 
 interface LogRowProps {
   readonly line: LogLine
@@ -41,21 +41,21 @@ export function LogRow({ line, name, clock, topPx, heightPx, finder, isMarked, o
       <span class="log-text">
         {spansOf(message.slice(0, MAX_SHOWN)).map(({ text, class: style }, place) => (
           <span class={style} key={place}>
-            <Found text={text} finder={finder} />
+            <Highlighted text={text} finder={finder} />
           </span>
         ))}
         {missing > 0 && (
           <button type="button" class="log-more" onClick={() => setWhole(true)}>
-            {countText(missing)} more characters
+            {formatCount(missing)} more characters
           </button>
         )}
       </span>
-      {isWhole && <WholeMessage message={message} close={() => setWhole(false)} />}
+      {isWhole && <FullMessage message={message} close={() => setWhole(false)} />}
     </div>
   )
 }
 
-function Found({ text, finder }: { readonly text: string; readonly finder: RegExp | undefined }) {
+function Highlighted({ text, finder }: { readonly text: string; readonly finder: RegExp | undefined }) {
   if (finder === undefined) return text
   const parts = text.split(new RegExp(`(${finder.source})`, finder.flags))
   return parts.map((part, place) => (place % 2 === 1 ? <mark key={place}>{part}</mark> : part))
@@ -64,7 +64,7 @@ function Found({ text, finder }: { readonly text: string; readonly finder: RegEx
 const PART = 50_000
 
 /** Paginated, because a message can be too large to render at once. */
-function WholeMessage({ message, close }: { readonly message: string; close(): void }) {
+function FullMessage({ message, close }: { readonly message: string; close(): void }) {
   const dialog = useRef<HTMLDialogElement>(null)
   const [from, setFrom] = useState(0)
   useEffect(() => dialog.current?.showModal(), [])
@@ -73,7 +73,7 @@ function WholeMessage({ message, close }: { readonly message: string; close(): v
     <dialog ref={dialog} onClose={close} aria-label="Full message" class="log-whole">
       <div class="bar">
         <span class="grow">
-          Characters {countText(from + 1)} to {countText(end)} of {countText(message.length)}
+          Characters {formatCount(from + 1)} to {formatCount(end)} of {formatCount(message.length)}
         </span>
         <button type="button" disabled={from === 0} onClick={() => setFrom(Math.max(0, from - PART))}>
           Previous

@@ -4,7 +4,7 @@ import { useState } from 'preact/hooks'
 import type { LogFollower } from '../log/follower.ts'
 import type { LogLine } from '../log/lines.ts'
 import { fieldText, timeOfField } from '../log/words.ts'
-import { choose } from '../router.ts'
+import { setQueryParams } from '../router.ts'
 
 interface LogToolsProps {
   readonly follower: LogFollower
@@ -26,7 +26,7 @@ export function LogTools({ follower, text, isUtc, from, top, children }: LogTool
         aria-label="Find in the log"
         placeholder="Find in the log"
         value={text}
-        onInput={({ currentTarget }) => choose({ find: currentTarget.value })}
+        onInput={({ currentTarget }) => setQueryParams({ find: currentTarget.value })}
       />
       {children}
       <label>
@@ -35,14 +35,14 @@ export function LogTools({ follower, text, isUtc, from, top, children }: LogTool
           type="datetime-local"
           step="1"
           value={fieldText(Date.parse(from), isUtc)}
-          onChange={({ currentTarget }) => choose({ from: timeOfField(currentTarget.value, isUtc) })}
+          onChange={({ currentTarget }) => setQueryParams({ from: timeOfField(currentTarget.value, isUtc) })}
         />
       </label>
       <label>
         <input
           type="checkbox"
           checked={isUtc}
-          onChange={({ currentTarget }) => choose({ time: currentTarget.checked ? 'utc' : undefined })}
+          onChange={({ currentTarget }) => setQueryParams({ time: currentTarget.checked ? 'utc' : undefined })}
         />{' '}
         UTC
       </label>

@@ -1,16 +1,16 @@
 /** The merged log of a unit, set, pod or machine. The search text and start time are kept in the URL. */
 import { useCallback, useEffect, useMemo, useState } from 'preact/hooks'
-import { whenAway } from '../away.ts'
+import { onTabHidden } from '../away.ts'
 import { LogFollower } from '../log/follower.ts'
-import { found, type LogLine } from '../log/lines.ts'
+import { filterLines, type LogLine } from '../log/lines.ts'
 import { keyOf, type LogSource } from '../log/source.ts'
-import { clockOf, namerOf } from '../log/words.ts'
-import { choose, place } from '../router.ts'
-import { finderOf } from '../selection.ts'
+import { clockOf, createLabeler } from '../log/words.ts'
+import { currentRoute, setQueryParams } from '../router.ts'
+import { literalMatcher } from '../selection.ts'
 import './log.css'
-import { LogBox, type Place } from './log-box.tsx'
+import { LogBox, type ScrollPosition } from './log-box.tsx'
 import { LogTools } from './log-tools.tsx'
-import { counted, Empty } from './marks.tsx'
+import { Empty, pluralize } from './marks.tsx'
 
 export interface LogProps {
   /** `web@.service` */
@@ -22,19 +22,19 @@ export interface LogProps {
 }
 
 export function Log({ of, sources, onStarts }: LogProps) {
-  const { query } = place.value
+  const { query } = currentRoute.value
   const [text, isUtc, from] = [query.get('find') ?? '', query.get('time') === 'utc', timeIn(query)]
   const [follower, startAnew] = useFollower(sources, from)
   const [{ isAtEnd, newLines, top }, onPlace] = useReading(follower)
-  const finder = useMemo(() => (text === '' ? undefined : finderOf(text)), [text])
+  const finder = useMemo(() => (text === '' ? undefined : literalMatcher(text)), [text])
   const [marked, setMarked] = useState<LogLine>()
   const [jumps, setJumps] = useState(0)
   useEffect(() => setMarked(undefined), [text, follower])
   const [all, version] = [follower.lines, follower.version.value]
-  const lines = useMemo(() => (marked ? all : found(all, finder)), [follower, version, finder, marked])
+  const lines = useMemo(() => (marked ? all : filterLines(all, finder)), [follower, version, finder, marked])
   useStarts(all, onStarts)
   const clock = useMemo(() => clockOf(all, isUtc), [follower, version, isUtc])
-  const nameOf = useMemo(() => namerOf(sources ?? []), [sources?.map(keyOf).join()])
+  const nameOf = useMemo(() => createLabeler(sources ?? []), [sources?.map(keyOf).join()])
   const goToEnd = (): void => {
     if (follower.isFull.value || from !== '') startAnew()
     else setJumps(jumps + 1)
@@ -61,10 +61,10 @@ export function Log({ of, sources, onStarts }: LogProps) {
       )}
       <div class="bar log-foot">
         <span class="quiet grow" role="status">
-          {follower.trouble.value || (finder && !marked ? `${counted(lines.length, 'line')} found` : '')}
+          {follower.trouble.value || (finder && !marked ? `${pluralize(lines.length, 'line')} found` : '')}
         </span>
         <button type="button" onClick={goToEnd} disabled={isAtEnd}>
-          {newLines > 0 ? `${counted(newLines, 'new line')}: go to the end` : 'Go to the end'}
+          {newLines > 0 ? `${pluralize(newLines, 'new line')}: go to the end` : 'Go to the end'}
         </button>
       </div>
     </div>
@@ -101,7 +101,7 @@ function useFollower(sources: LogProps['sources'], from: string): readonly [LogF
   useEffect(() => () => follower.close(), [follower])
   useEffect(
     () =>
-      whenAway(
+      onTabHidden(
         () => follower.pause(),
         () => follower.readOn(),
       ),
@@ -112,17 +112,17 @@ function useFollower(sources: LogProps['sources'], from: string): readonly [LogF
     if (sources) follower.follow(sources)
   }, [follower, what])
   const startAnew = (): void => {
-    choose({ from: undefined })
+    setQueryParams({ from: undefined })
     setBeginnings(beginnings + 1)
   }
   return [follower, startAnew]
 }
 
 /** Tracks the scroll position, and keeps the follower from dropping lines that the user is reading. */
-function useReading(follower: LogFollower): readonly [Place, (place: Place) => void] {
-  const [reading, setReading] = useState<Place>({ isAtEnd: true, newLines: 0, top: undefined })
+function useReading(follower: LogFollower): readonly [ScrollPosition, (place: ScrollPosition) => void] {
+  const [reading, setReading] = useState<ScrollPosition>({ isAtEnd: true, newLines: 0, top: undefined })
   const onPlace = useCallback(
-    (now: Place): void => {
+    (now: ScrollPosition): void => {
       setReading((then) =>
         then.isAtEnd === now.isAtEnd && then.newLines === now.newLines && then.top === now.top ? then : now,
       )

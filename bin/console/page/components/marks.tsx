@@ -48,11 +48,11 @@ export function Empty({ children, commands = [] }: EmptyProps) {
 const numbers = new Intl.NumberFormat('en', { useGrouping: true })
 
 /** `30 000` */
-export function countText(count: number): string {
+export function formatCount(count: number): string {
   return numbers.format(count).replaceAll(',', '\u202f')
 }
 
 /** `1 unit`, `3 units` */
-export function counted(count: number, one: string, many = `${one}s`): string {
-  return `${countText(count)} ${count === 1 ? one : many}`
+export function pluralize(count: number, one: string, many = `${one}s`): string {
+  return `${formatCount(count)} ${count === 1 ? one : many}`
 }

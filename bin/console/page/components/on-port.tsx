@@ -3,15 +3,15 @@ import { useEffect, useState } from 'preact/hooks'
 import type { Pod, Service } from '../../../../crds/core/index.ts'
 import type { Machine } from '../../../../crds/machine.ts'
 import type { Unit } from '../../../../crds/unit.ts'
-import { Refusal } from '../api.ts'
-import { type Answerer, machineOn, podOn, serviceOn, unitOn } from '../ports.ts'
+import { RequestError } from '../api.ts'
+import { machineOn, type PortListener, podOn, serviceOn, unitOn } from '../ports.ts'
 import { hrefOf } from '../router.ts'
 import { scan } from '../scan.ts'
-import { finderOf } from '../selection.ts'
-import { countText } from './marks.tsx'
+import { literalMatcher } from '../selection.ts'
+import { formatCount } from './marks.tsx'
 
-interface Look {
-  readonly found: readonly Answerer[]
+interface PortScan {
+  readonly found: readonly PortListener[]
   /** Objects still to scan; undefined when finished. */
   readonly left: number | undefined
   readonly failure?: string
@@ -19,21 +19,21 @@ interface Look {
 
 const MAX_SHOWN = 200
 
-interface OnPortProps {
+interface PortListenersProps {
   readonly port: number
   /** Space-separated words that the name must contain. */
   readonly named?: string
 }
 
-export function OnPort({ port, named = '' }: OnPortProps) {
-  const { found: all, left, failure } = useLook(port)
-  const finders = named.split(' ').map(finderOf)
+export function PortListeners({ port, named = '' }: PortListenersProps) {
+  const { found: all, left, failure } = usePortScan(port)
+  const finders = named.split(' ').map(literalMatcher)
   const found = all.filter(({ name }) => finders.every((finder) => finder.test(name)))
   return (
     <section class="panel" aria-labelledby="on-port">
       <h2 id="on-port">Port {port}</h2>
       <p class="quiet" role="status">
-        {left !== undefined && `Searching: ${countText(left)} left`}
+        {left !== undefined && `Searching: ${formatCount(left)} left`}
         {left === undefined &&
           found.length === 0 &&
           !failure &&
@@ -55,17 +55,17 @@ export function OnPort({ port, named = '' }: OnPortProps) {
             : {how}
           </li>
         ))}
-        {found.length > MAX_SHOWN && <li>and {countText(found.length - MAX_SHOWN)} more</li>}
+        {found.length > MAX_SHOWN && <li>and {formatCount(found.length - MAX_SHOWN)} more</li>}
       </ul>
     </section>
   )
 }
 
-function useLook(port: number): Look {
-  const [look, setLook] = useState<Look>({ found: [], left: 0 })
+function usePortScan(port: number): PortScan {
+  const [look, setLook] = useState<PortScan>({ found: [], left: 0 })
   useEffect(() => {
     const stop = new AbortController()
-    lookFor(port, setLook, stop.signal).catch((error: Error) => {
+    findListeners(port, setLook, stop.signal).catch((error: Error) => {
       if (!stop.signal.aborted) setLook((now) => ({ ...now, left: undefined, failure: error.message }))
     })
     return () => stop.abort()
@@ -73,16 +73,19 @@ function useLook(port: number): Look {
   return look
 }
 
-async function lookFor(port: number, tell: (look: Look) => void, signal: AbortSignal): Promise<void> {
-  let found: readonly Answerer[] = []
-  const lookAt = async <T,>(path: string, answer: (port: number, object: T) => readonly Answerer[]): Promise<void> => {
+async function findListeners(port: number, tell: (look: PortScan) => void, signal: AbortSignal): Promise<void> {
+  let found: readonly PortListener[] = []
+  const lookAt = async <T,>(
+    path: string,
+    answer: (port: number, object: T) => readonly PortListener[],
+  ): Promise<void> => {
     const onPage = (items: readonly T[], left: number): void => {
       found = [...found, ...items.flatMap((item) => answer(port, item))]
       tell({ found, left })
     }
     await scan(path, onPage, signal).catch((error: unknown) => {
       // Skips kinds that the user may not list.
-      if (!(error instanceof Refusal && error.code === 403)) throw error
+      if (!(error instanceof RequestError && error.code === 403)) throw error
     })
   }
   tell({ found, left: 0 })

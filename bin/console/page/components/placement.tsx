@@ -3,8 +3,8 @@ import { useEffect, useState } from 'preact/hooks'
 import type { Diagnosis } from '../../../../controllers/scheduler/simulate.ts'
 import type { Pod } from '../../../../crds/core/index.ts'
 import type { Unit } from '../../../../crds/unit.ts'
-import { Refusal } from '../api.ts'
-import { cureOf } from '../cures.ts'
+import { RequestError } from '../api.ts'
+import { actionForFix } from '../cures.ts'
 import { Actions } from './actions.tsx'
 
 export interface Placement {
@@ -27,7 +27,7 @@ export function usePlacement(waiting: Unit | Pod | undefined): Placement {
         (diagnosis) => !isOver && setKnown({ diagnosis }),
         (error: unknown) => {
           // Users who may not list machines still see the scheduler's message.
-          if (!(error instanceof Refusal)) throw error
+          if (!(error instanceof RequestError)) throw error
         },
       )
     return () => {
@@ -38,11 +38,11 @@ export function usePlacement(waiting: Unit | Pod | undefined): Placement {
   return { diagnosis: known?.diagnosis, ask: isTooLarge ? () => setAsked(true) : undefined }
 }
 
-export function PlacementCures({ placement: { diagnosis, ask } }: { readonly placement: Placement }) {
+export function PlacementFixes({ placement: { diagnosis, ask } }: { readonly placement: Placement }) {
   const fixes = [...new Set(diagnosis?.smallest?.refusals.map(({ fix }) => fix))]
   return (
     <div class="bar">
-      <Actions actions={fixes.flatMap((fix) => cureOf(fix) ?? [])} />
+      <Actions actions={fixes.flatMap((fix) => actionForFix(fix) ?? [])} />
       {ask && (
         <button type="button" onClick={ask}>
           Check all machines

@@ -1,10 +1,10 @@
 /** The frame around every view: navigation, search, current user and connection status. */
 import type { ComponentChildren } from 'preact'
 import { useEffect, useRef } from 'preact/hooks'
-import { go, hrefOf, place } from '../router.ts'
+import { currentRoute, hrefOf, navigate } from '../router.ts'
 import { session, signOut } from '../session.ts'
 import { clockText } from '../times.tsx'
-import { lostSince } from '../watches.ts'
+import { disconnectedSince } from '../watches.ts'
 
 /** `key` is the shortcut that follows `g`. */
 export const VIEWS = [
@@ -18,8 +18,8 @@ export const VIEWS = [
 
 export function Shell({ children }: { readonly children: ComponentChildren }) {
   useKeys()
-  const here = place.value.path[0] ?? ''
-  const since = lostSince.value
+  const here = currentRoute.value.path[0] ?? ''
+  const since = disconnectedSince.value
   return (
     <div class={since === undefined ? 'frame' : 'frame is-lost'}>
       <a class="skip" href="#view">
@@ -45,11 +45,11 @@ export function Shell({ children }: { readonly children: ComponentChildren }) {
 }
 
 function SearchField() {
-  const { path, query } = place.value
+  const { path, query } = currentRoute.value
   const search = (event: Event): void => {
     event.preventDefault()
     const q = new FormData(event.target as HTMLFormElement).get('q')
-    if (q) go(hrefOf('search', { q: String(q) }))
+    if (q) navigate(hrefOf('search', { q: String(q) }))
   }
   return (
     <search class="search">
@@ -84,11 +84,11 @@ function useKeys(): void {
   const leader = useRef(false)
   useEffect(() => {
     const onKey = (event: KeyboardEvent): void => {
-      if (isForOthers(event)) return
+      if (shouldIgnoreKey(event)) return
       const view = leader.current ? VIEWS.find(({ key }) => key === event.key) : undefined
       leader.current = event.key === 'g'
-      if (view) go(view.at === '' ? '/' : hrefOf(view.at))
-      else if (event.key === '?') go(hrefOf('keyboard'))
+      if (view) navigate(view.at === '' ? '/' : hrefOf(view.at))
+      else if (event.key === '?') navigate(hrefOf('keyboard'))
       else if (event.key === '/') document.querySelector<HTMLInputElement>('input[name=q]')?.focus()
       else return
       event.preventDefault()
@@ -99,7 +99,7 @@ function useKeys(): void {
 }
 
 /** True for text input and browser shortcuts. */
-function isForOthers({ ctrlKey, metaKey, altKey, target }: KeyboardEvent): boolean {
+function shouldIgnoreKey({ ctrlKey, metaKey, altKey, target }: KeyboardEvent): boolean {
   return ctrlKey || metaKey || altKey || /^(?:INPUT|TEXTAREA|SELECT)$/.test((target as Element).tagName ?? '')
 }
 

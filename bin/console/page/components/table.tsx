@@ -6,7 +6,7 @@
  */
 import type { ComponentChildren } from 'preact'
 import { useLayoutEffect, useRef, useState } from 'preact/hooks'
-import type { OrderOf } from '../selection.ts'
+import type { SortKey } from '../selection.ts'
 
 export interface Column {
   readonly title: string
@@ -15,7 +15,7 @@ export interface Column {
   /** The first column is the link. */
   cell(key: string): ComponentChildren
   /** The sort key, if the column is sortable. */
-  readonly order?: OrderOf
+  readonly order?: SortKey
 }
 
 export interface Order {
@@ -30,7 +30,7 @@ interface TableProps extends HeadProps {
   href(key: string): string
 }
 
-const LINES_BEYOND = 8
+const OVERSCAN_ROWS = 8
 
 export function Table({ label, keys, columns, href, order, onOrder }: TableProps) {
   const box = useRef<HTMLDivElement>(null)
@@ -39,7 +39,7 @@ export function Table({ label, keys, columns, href, order, onOrder }: TableProps
   const last = Math.min(first + count, keys.length) - 1
   const stop = at >= first && at <= last ? at : first
   const move = (event: KeyboardEvent): void => {
-    const to = movedTo(event.key, stop, Math.max(1, count - 2 * LINES_BEYOND))
+    const to = movedTo(event.key, stop, Math.max(1, count - 2 * OVERSCAN_ROWS))
     if (to === undefined) return
     event.preventDefault()
     const next = Math.max(0, Math.min(keys.length - 1, to))
@@ -132,8 +132,8 @@ function useView(box: { readonly current: HTMLDivElement | null }, length: numbe
     if (box.current) observer.observe(box.current)
     return () => observer.disconnect()
   }, [])
-  const count = Math.ceil(height / rowPx) + 2 * LINES_BEYOND
-  const first = Math.max(0, Math.min(top - LINES_BEYOND, length - count))
+  const count = Math.ceil(height / rowPx) + 2 * OVERSCAN_ROWS
+  const first = Math.max(0, Math.min(top - OVERSCAN_ROWS, length - count))
   return { first, count, rowPx, onScroll: measure }
 }
 

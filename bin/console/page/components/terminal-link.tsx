@@ -1,5 +1,5 @@
 /** Link to a terminal, shown only to authorized users. */
-import { may } from '../rights.ts'
+import { isPermitted } from '../rights.ts'
 import { hrefOf } from '../router.ts'
 
 type TerminalLinkProps =
@@ -9,12 +9,12 @@ type TerminalLinkProps =
 export function TerminalLink(props: TerminalLinkProps) {
   const { of, name } = props
   if (props.of !== 'pod') {
-    const isAllowed = may({ verb: 'create', group: 'flotilla.dev', resource: `${of}s/exec`, name })
+    const isAllowed = isPermitted({ verb: 'create', group: 'flotilla.dev', resource: `${of}s/exec`, name })
     return isAllowed ? <Link href={hrefOf('terminal', of, name)} /> : null
   }
   const { namespace, container } = props
   // As in Kubernetes before 1.35, a WebSocket exec is authorized as `get`.
-  const isAllowed = may({ verb: 'get', group: '', resource: 'pods/exec', name, namespace })
+  const isAllowed = isPermitted({ verb: 'get', group: '', resource: 'pods/exec', name, namespace })
   return isAllowed ? <Link href={hrefOf('terminal', 'pod', namespace, name, { container })} /> : null
 }
 

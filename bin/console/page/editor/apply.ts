@@ -1,12 +1,12 @@
 /** Applies manifests one object at a time, like `flotilla apply`. */
 import type { ApiObject } from '../../../../crds/kind.ts'
 import { isApiError } from '../../../../lib/api-error.ts'
-import { applyObject, placed } from '../../../client/apply-object.ts'
+import { applyObject, withDefaultNamespace } from '../../../client/apply-object.ts'
 import { discover, objectPath, qualifiedName, type ResourceType, typeOfObject } from '../../../client/resources.ts'
-import { Refusal, requests } from '../api.ts'
+import { RequestError, requests } from '../api.ts'
 import { hrefOfObject } from '../hrefs.ts'
-import type { Mark, Written } from './manifest.ts'
-import { marksOfRefusal } from './refusal.ts'
+import type { Mark, ParsedManifest } from './manifest.ts'
+import { marksForServerError } from './refusal.ts'
 
 export interface Step {
   /** `unit.flotilla.dev/web.service` */
@@ -25,7 +25,10 @@ const NAMESPACE = 'default'
 const TIMEOUT_MS = 60_000
 
 /** Never rejects: a failure is recorded in its step, and the remaining objects are still applied. */
-export async function applyAll(all: readonly Written[], { dryRun }: { readonly dryRun: boolean }): Promise<Step[]> {
+export async function applyAll(
+  all: readonly ParsedManifest[],
+  { dryRun }: { readonly dryRun: boolean },
+): Promise<Step[]> {
   const steps: Step[] = []
   let types: readonly ResourceType[] = []
   for (const one of all) {
@@ -34,10 +37,10 @@ export async function applyAll(all: readonly Written[], { dryRun }: { readonly d
       // An earlier document may have just defined the kind.
       if (!types.some((type) => type.kind === kind)) types = await discover(requests)
       const type = typeOfObject(types, one.object.apiVersion, kind)
-      steps.push(await applyOne(type, placed(one.object, type, undefined, NAMESPACE), dryRun))
+      steps.push(await applyOne(type, withDefaultNamespace(one.object, type, undefined, NAMESPACE), dryRun))
     } catch (error) {
       const name = `${kind.toLowerCase()}/${metadata.name}`
-      steps.push({ name, warnings: [], ...(dryRun && waitsFor(one, all, error) ? LATER : refused(one, error)) })
+      steps.push({ name, warnings: [], ...(dryRun && waitsFor(one, all, error) ? DEFERRED : refused(one, error)) })
     }
   }
   return steps
@@ -67,9 +70,9 @@ async function find(path: string): Promise<ApiObject | undefined> {
   }
 }
 
-function refused(written: Written, error: unknown): Pick<Step, 'outcome' | 'isRefused' | 'marks'> {
+function refused(written: ParsedManifest, error: unknown): Pick<Step, 'outcome' | 'isRefused' | 'marks'> {
   const { message } = error as Error
-  const marks = error instanceof Refusal ? marksOfRefusal(error, written) : []
+  const marks = error instanceof RequestError ? marksForServerError(error, written) : []
   return {
     outcome: message,
     isRefused: true,
@@ -77,14 +80,14 @@ function refused(written: Written, error: unknown): Pick<Step, 'outcome' | 'isRe
   }
 }
 
-const LATER = {
+const DEFERRED = {
   outcome: 'will be applied after the namespace or CRD that this manifest defines',
   isRefused: false,
   marks: [],
 }
 
 /** A dry run creates nothing, so a namespace or CRD from another document does not exist yet. */
-function waitsFor({ object }: Written, all: readonly Written[], error: unknown): boolean {
+function waitsFor({ object }: ParsedManifest, all: readonly ParsedManifest[], error: unknown): boolean {
   const { namespace = NAMESPACE } = object.metadata
   return all.some(({ object: other }) => {
     if (other.kind === 'Namespace') return isApiError(error, 404) && other.metadata.name === namespace

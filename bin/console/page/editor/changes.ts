@@ -5,7 +5,7 @@ import { isSameStored } from '../../../../lib/json.ts'
 import { type Json, LAST_APPLIED, threeWayPatch } from '../../../client/apply-object.ts'
 
 /** Strips the fields that the server manages. */
-export function written(object: ApiObject): ApiObject {
+export function editableFields(object: ApiObject): ApiObject {
   const { status: _, ...rest } = object as ApiObject & { readonly status?: unknown }
   const { name, namespace, labels, annotations = {}, finalizers, ownerReferences } = object.metadata
   const { [LAST_APPLIED]: __, ...own } = annotations

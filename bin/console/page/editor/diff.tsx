@@ -2,15 +2,15 @@
 import { useMemo } from 'preact/hooks'
 import type { ApiObject } from '../../../../crds/kind.ts'
 import { toYaml } from '../../../../lib/yaml.ts'
-import { inOrderOf, written } from './changes.ts'
+import { editableFields, inOrderOf } from './changes.ts'
 import { diffParts } from './line-diff.ts'
 
 const ELEMENTS = { ' ': 'span', '-': 'del', '+': 'ins' } as const
 
 export function Diff({ before, after }: { readonly before: ApiObject; readonly after: ApiObject }) {
   const parts = useMemo(() => {
-    const shown = written(before)
-    return diffParts(toYaml(shown), toYaml(inOrderOf(shown, written(after))))
+    const shown = editableFields(before)
+    return diffParts(toYaml(shown), toYaml(inOrderOf(shown, editableFields(after))))
   }, [before, after])
   return (
     <div class="diff">

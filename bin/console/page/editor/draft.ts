@@ -1,7 +1,7 @@
 /** Editor state: debounced validation, and protection against leaving with unsaved changes. */
 import { useEffect, useState } from 'preact/hooks'
 import { unsaved } from '../router.ts'
-import { type Mark, type Reading, readManifest } from './manifest.ts'
+import { type Mark, type ParseResult, readManifest } from './manifest.ts'
 
 const PAUSE_MS = 200
 
@@ -10,7 +10,7 @@ export interface Draft {
   readonly marks: readonly Mark[]
   write(text: string): void
   /** Parses the text immediately and marks its errors. */
-  read(): Reading
+  read(): ParseResult
   /** Shows errors from the server until the next edit. */
   mark(marks: readonly Mark[]): void
 }
@@ -32,7 +32,7 @@ export function useDraft(name: string, saved: string, file = ''): Draft {
       unsaved.value = undefined
     }
   }, [isChanged, name])
-  const read = (): Reading => {
+  const read = (): ParseResult => {
     const reading = readManifest(text, file)
     setMarks(reading.marks)
     return reading

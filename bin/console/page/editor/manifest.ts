@@ -2,7 +2,7 @@
 import { type Document, isMap, isScalar, isSeq, type LineCounter } from 'yaml'
 import { documentToJson } from '../../../../lib/yaml.ts'
 import { type Budget, composeDocuments } from '../../../../lib/yaml-documents.ts'
-import { type Manifest, type Mistake, objectsIn } from '../../../client/manifest-text.ts'
+import { type Manifest, type ManifestError, parseDocumentObjects } from '../../../client/manifest-text.ts'
 import { isUnitFile, unitOfFile } from '../../../client/unit-file.ts'
 
 export interface Mark {
@@ -11,7 +11,7 @@ export interface Mark {
   readonly message: string
 }
 
-export interface Written extends Manifest {
+export interface ParsedManifest extends Manifest {
   /**
    * The line of a field such as `spec.ports[0].name`, or of its nearest ancestor. `message` may name a line within a
    * block scalar.
@@ -19,8 +19,8 @@ export interface Written extends Manifest {
   lineOf(field: string, message?: string): number
 }
 
-export interface Reading {
-  readonly objects: readonly Written[]
+export interface ParseResult {
+  readonly objects: readonly ParsedManifest[]
   readonly marks: readonly Mark[]
 }
 
@@ -28,7 +28,7 @@ export interface Reading {
 const BUDGET: Budget = { tokens: 200_000, marks: 500, characters: 3 * 1024 * 1024 }
 
 /** `file` supplies the unit name if the text is a systemd unit file. */
-export function readManifest(text: string, file = ''): Reading {
+export function readManifest(text: string, file = ''): ParseResult {
   if (text.trim() === '') return { objects: [], marks: [] }
   try {
     return isUnitFile(text) ? readUnitFile(text, file) : readYaml(text)
@@ -37,12 +37,12 @@ export function readManifest(text: string, file = ''): Reading {
   }
 }
 
-function readUnitFile(text: string, file: string): Reading {
+function readUnitFile(text: string, file: string): ParseResult {
   const lineOf = (_: string, message = '') => lineIn(message) ?? 1
   return { objects: [{ object: unitOfFile(file, text, []), source: file, repeated: [], lineOf }], marks: [] }
 }
 
-function readYaml(written: string): Reading {
+function readYaml(written: string): ParseResult {
   const { documents, lines } = composeDocuments(written, BUDGET)
   // Only the first error per document: later ones are usually its consequences.
   const errors = documents.flatMap((document) => document.errors.slice(0, 1))
@@ -52,11 +52,11 @@ function readYaml(written: string): Reading {
   return { objects: read.flatMap(({ objects }) => objects), marks: read.flatMap((one) => one.marks) }
 }
 
-function readDocument(document: Document.Parsed, lines: LineCounter): Reading {
+function readDocument(document: Document.Parsed, lines: LineCounter): ParseResult {
   const lineOf = (field: string, message = '') => lineOfField(document, lines, field, message)
   try {
     const json = documentToJson(document, BUDGET)
-    const found = json === 'null' ? [] : objectsIn(json, '')
+    const found = json === 'null' ? [] : parseDocumentObjects(json, '')
     return {
       objects: found.filter(isManifest).map((one) => ({ ...one, lineOf })),
       marks: found.flatMap((one) =>
@@ -70,7 +70,7 @@ function readDocument(document: Document.Parsed, lines: LineCounter): Reading {
   }
 }
 
-function isManifest(one: Manifest | Mistake): one is Manifest {
+function isManifest(one: Manifest | ManifestError): one is Manifest {
   return 'object' in one
 }
 

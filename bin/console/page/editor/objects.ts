@@ -5,7 +5,7 @@ import { isSameStored } from '../../../../lib/json.ts'
 import { discover, objectPath, type ResourceType } from '../../../client/resources.ts'
 import { requests } from '../api.ts'
 import { kindWord } from '../hrefs.ts'
-import { type Conflict, changesBetween, conflictsOf, written } from './changes.ts'
+import { type Conflict, changesBetween, conflictsOf, editableFields } from './changes.ts'
 
 export interface Target {
   readonly type: ResourceType
@@ -28,7 +28,7 @@ export async function read({ path }: Target): Promise<ApiObject> {
 }
 
 /** Result of a server-side dry run. */
-export interface Trial {
+export interface DryRunOutcome {
   readonly before: ApiObject
   readonly after: ApiObject
   readonly warnings: readonly string[]
@@ -38,8 +38,12 @@ export interface Trial {
 const MERGE_PATCH = 'application/merge-patch+json'
 
 /** Returns undefined if nothing changed. `base` is the object as it was loaded into the editor. */
-export async function tryOut(target: Target, base: ApiObject, wanted: ApiObject): Promise<Trial | undefined> {
-  const patch = changesBetween(written(base), wanted)
+export async function dryRunEdit(
+  target: Target,
+  base: ApiObject,
+  wanted: ApiObject,
+): Promise<DryRunOutcome | undefined> {
+  const patch = changesBetween(editableFields(base), wanted)
   if (patch === undefined) return undefined
   const now = await read(target)
   const { value, warnings } = await requests.request('PATCH', target.path, {
@@ -47,7 +51,7 @@ export async function tryOut(target: Target, base: ApiObject, wanted: ApiObject)
     contentType: MERGE_PATCH,
     body: patch,
   })
-  const conflicts = conflictsOf(patch, written(base), written(now))
+  const conflicts = conflictsOf(patch, editableFields(base), editableFields(now))
   return { before: now, after: value as ApiObject, warnings, conflicts }
 }
 
@@ -60,10 +64,10 @@ export async function save(
   wanted: ApiObject,
   accepted: readonly Conflict[],
 ): Promise<ApiObject | undefined> {
-  const patch = changesBetween(written(base), wanted) ?? {}
+  const patch = changesBetween(editableFields(base), wanted) ?? {}
   for (let left = TRIES; ; left--) {
     const now = await read(target)
-    const news = conflictsOf(patch, written(base), written(now)).filter(
+    const news = conflictsOf(patch, editableFields(base), editableFields(now)).filter(
       (one) => !accepted.some(({ field, theirs }) => field === one.field && isSameStored(theirs, one.theirs)),
     )
     if (news.length > 0) return undefined

@@ -1,13 +1,16 @@
 /** Maps the server's validation errors to editor lines. */
-import type { Mark, Written } from './manifest.ts'
+import type { Mark, ParsedManifest } from './manifest.ts'
 
-interface Refused {
+interface ServerError {
   readonly message: string
   readonly causes?: readonly { readonly field?: string; readonly message?: string }[]
 }
 
 /** Returns nothing if the error names no field. The field `patch` refers to the whole request. */
-export function marksOfRefusal({ message, causes = [] }: Refused, { lineOf }: Pick<Written, 'lineOf'>): Mark[] {
+export function marksForServerError(
+  { message, causes = [] }: ServerError,
+  { lineOf }: Pick<ParsedManifest, 'lineOf'>,
+): Mark[] {
   const unknown = [...message.matchAll(/(?:unknown|duplicate) field "([^"]+)"/g)]
   return [
     ...causes.flatMap(({ field, message: why = '' }) =>

@@ -6,12 +6,12 @@ import { signal } from '@preact/signals'
 import { sleep, systemClock } from '../../../../lib/clock.ts'
 import { createBackoff } from '../../../../lib/queue.ts'
 import { watch } from '../watches.ts'
-import { type LogLine, MAX_LINES, surplus, withLines } from './lines.ts'
+import { excessLineCount, type LogLine, MAX_LINES, mergeLines } from './lines.ts'
 import { olderLines } from './older.ts'
-import { type Begin, beginningOf, keyOf, type LogSource, linesOf, pathOf } from './source.ts'
+import { keyOf, type LogSource, linesOf, pathOf, restartMarker, type StartPosition } from './source.ts'
 
 /** Lines that arrive within this window are sorted before they are shown. */
-const TOGETHER_MS = 300
+const BATCH_MS = 300
 /** Initial tail of each log. */
 const NEWEST_LINES = 500
 /** Leaves room within the limit of 64 watches per page. */
@@ -20,9 +20,9 @@ const MAX_OPEN = 48
 const LINGER_MS = 700
 /** A workload may log on its new machine before the move is observed, and that machine's clock may be behind. */
 const MOVE_SLACK_MS = 5_000
-const REFUSED = new Set([401, 403, 405])
+const PERMANENT_ERRORS = new Set([401, 403, 405])
 /** Interruptions before an error is shown; a single one recovers too quickly to report. */
-const TOLD_BREAK = 3
+const FAILURES_BEFORE_ERROR = 3
 
 interface Reader {
   readonly source: LogSource
@@ -94,7 +94,7 @@ export class LogFollower {
   /** Resumes after a pause, evicting the oldest lines. */
   readOn(): void {
     if (!this.isFull.value) return
-    this.#lines = this.#lines.slice(surplus(this.#lines))
+    this.#lines = this.#lines.slice(excessLineCount(this.#lines))
     this.isFull.value = false
     this.version.value += 1
     this.follow(this.#sources)
@@ -103,7 +103,7 @@ export class LogFollower {
   /** Prepends older lines. Returns false if there are none. */
   async readOlder(): Promise<boolean> {
     const older = await olderLines(this.#sources.slice(0, MAX_OPEN), this.#lines, this.#closed.signal)
-    this.#lines = withLines(this.#lines, older)
+    this.#lines = mergeLines(this.#lines, older)
     this.version.value += 1
     return older.some(({ length }) => length > 0)
   }
@@ -120,7 +120,7 @@ export class LogFollower {
     this.#leaving.get(key)?.abort()
     this.#leaving.delete(key)
     this.#readers.set(key, reader)
-    const beginning = beginningOf(source)
+    const beginning = restartMarker(source)
     if (beginning && !this.#lines.some((line) => line.kind === 'start' && isSameStart(line, beginning)))
       this.#put([beginning])
     const later = { sinceUs: (Date.now() - MOVE_SLACK_MS) * 1_000 }
@@ -128,7 +128,7 @@ export class LogFollower {
     void this.#read(key, reader, this.#hasBegun && this.#fromUs === undefined ? later : begin)
   }
 
-  async #read(key: string, { source, stop: { signal: stop } }: Reader, begin: Begin): Promise<void> {
+  async #read(key: string, { source, stop: { signal: stop } }: Reader, begin: StartPosition): Promise<void> {
     const backoff = createBackoff({ firstMs: 1_000, maxMs: 10_000, jitter: 0.3 })
     let breaks = 0
     const take = (texts: readonly string[]): void => {
@@ -151,9 +151,9 @@ export class LogFollower {
       )
       breaks += 1
       // A container's log ends normally when it exits, and a moving unit is briefly on no machine.
-      if (code !== 200 && (REFUSED.has(code) || breaks >= TOLD_BREAK))
+      if (code !== 200 && (PERMANENT_ERRORS.has(code) || breaks >= FAILURES_BEFORE_ERROR))
         this.#tell(key, `The log of ${source.name || source.container || source.machine} cannot be read: ${message}`)
-      if (REFUSED.has(code)) return
+      if (PERMANENT_ERRORS.has(code)) return
       await sleep(systemClock, backoff.nextMs(), stop)
     }
   }
@@ -167,15 +167,15 @@ export class LogFollower {
 
   #put(lines: readonly LogLine[]): void {
     this.#waiting.push(lines)
-    this.#timer ??= setTimeout(() => this.#add(), TOGETHER_MS)
+    this.#timer ??= setTimeout(() => this.#add(), BATCH_MS)
   }
 
   #add(): void {
     this.#timer = undefined
-    const lines = withLines(this.#lines, this.#waiting)
+    const lines = mergeLines(this.#lines, this.#waiting)
     this.#waiting = []
-    this.#lines = this.#isHeld ? lines : lines.slice(surplus(lines))
-    if (this.#isHeld && (lines.length > 2 * MAX_LINES || surplus(lines) > MAX_LINES)) this.pause()
+    this.#lines = this.#isHeld ? lines : lines.slice(excessLineCount(lines))
+    if (this.#isHeld && (lines.length > 2 * MAX_LINES || excessLineCount(lines) > MAX_LINES)) this.pause()
     this.version.value += 1
   }
 

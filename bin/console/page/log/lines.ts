@@ -1,5 +1,5 @@
 /** The page's buffer of merged log lines: ordering, size limits, search and layout. */
-import { inTime } from '../../../client/journal-merge.ts'
+import { sortBatchesByTime } from '../../../client/journal-merge.ts'
 import { MAX_SHOWN, widthsOf } from './text.ts'
 
 /** `start` marks a start of the workload. `manager` is a message from systemd, not from the unit. */
@@ -24,14 +24,14 @@ export function lineOf(line: Omit<LogLine, 'widths'>): LogLine {
 }
 
 /** Merges batches by timestamp, also before existing lines, because machines deliver with different delays. */
-export function withLines(kept: readonly LogLine[], batches: readonly (readonly LogLine[])[]): readonly LogLine[] {
-  const fresh = inTime(batches)
+export function mergeLines(kept: readonly LogLine[], batches: readonly (readonly LogLine[])[]): readonly LogLine[] {
+  const fresh = sortBatchesByTime(batches)
   const firstUs = fresh[0]?.timestampUs
   if (firstUs === undefined) return kept
   let from = kept.length
   while (from > 0 && (kept[from - 1] as LogLine).timestampUs > firstUs) from--
   if (from === kept.length) return [...kept, ...fresh]
-  return [...kept.slice(0, from), ...inTime([kept.slice(from), fresh])]
+  return [...kept.slice(0, from), ...sortBatchesByTime([kept.slice(from), fresh])]
 }
 
 export const MAX_LINES = 20_000
@@ -39,7 +39,7 @@ export const MAX_LINES = 20_000
 const MAX_CHARACTERS = 32_000_000
 
 /** The number of oldest lines that exceed the limits. */
-export function surplus(lines: readonly LogLine[]): number {
+export function excessLineCount(lines: readonly LogLine[]): number {
   let characters = 0
   for (let at = lines.length - 1; at >= 0; at--) {
     characters += (lines[at] as LogLine).message.length
@@ -48,7 +48,7 @@ export function surplus(lines: readonly LogLine[]): number {
   return 0
 }
 
-export function found(lines: readonly LogLine[], finder: RegExp | undefined): readonly LogLine[] {
+export function filterLines(lines: readonly LogLine[], finder: RegExp | undefined): readonly LogLine[] {
   if (finder === undefined) return lines
   return lines.filter(({ message, name, machine }) => finder.test(message) || finder.test(name) || finder.test(machine))
 }

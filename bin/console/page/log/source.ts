@@ -24,24 +24,24 @@ export function keyOf({ path, machine, container = '' }: LogSource): string {
 }
 
 /** A synthetic line that marks a container restart. Journals already contain such a line. */
-export function beginningOf(source: LogSource): LogLine | undefined {
+export function restartMarker(source: LogSource): LogLine | undefined {
   const { machine, run } = source
   if (run === undefined || run.count === 0) return undefined
   const message = `restarted, ${run.count === 1 ? 'once' : `${run.count} times`} so far`
   const timestampUs = run.begunMs * 1_000
-  return lineOf({ timestampUs, cursor: '', machine, name: speakerOf(source), message, kind: 'start' })
+  return lineOf({ timestampUs, cursor: '', machine, name: sourceLabel(source), message, kind: 'start' })
 }
 
-function speakerOf({ name, container }: LogSource): string {
+function sourceLabel({ name, container }: LogSource): string {
   return [name, container].filter((part) => part).join(' ')
 }
 
 export function isOf(source: LogSource, { machine, name }: LogLine): boolean {
-  const speaker = speakerOf(source)
+  const speaker = sourceLabel(source)
   return machine === source.machine && (speaker === '' || speaker === name)
 }
 
-export interface Begin {
+export interface StartPosition {
   /** Resume after this cursor. */
   readonly after?: string | undefined
   readonly sinceUs?: number | undefined
@@ -49,13 +49,13 @@ export interface Begin {
   readonly newest?: number | undefined
 }
 
-export function pathOf({ path, container }: LogSource, begin: Begin, isFollowed: boolean): string {
+export function pathOf({ path, container }: LogSource, begin: StartPosition, isFollowed: boolean): string {
   const query = container === undefined ? journalQuery(begin) : containerQuery(begin, container)
   if (isFollowed) query.set('follow', 'true')
   return `${path}?${query}`
 }
 
-function journalQuery({ after, sinceUs, newest }: Begin): URLSearchParams {
+function journalQuery({ after, sinceUs, newest }: StartPosition): URLSearchParams {
   const query = new URLSearchParams({ output: 'json' })
   if (after !== undefined) query.set('after', after)
   else if (sinceUs !== undefined) query.set('sinceUs', String(Math.max(0, Math.round(sinceUs))))
@@ -63,7 +63,7 @@ function journalQuery({ after, sinceUs, newest }: Begin): URLSearchParams {
   return query
 }
 
-function containerQuery({ after, sinceUs, newest }: Begin, container: string): URLSearchParams {
+function containerQuery({ after, sinceUs, newest }: StartPosition, container: string): URLSearchParams {
   const query = new URLSearchParams({ container, timestamps: 'true' })
   if (after !== undefined) query.set('sinceTime', after)
   else if (sinceUs !== undefined) query.set('sinceTime', new Date(sinceUs / 1_000).toISOString())
@@ -83,14 +83,14 @@ export function linesOf(source: LogSource, texts: readonly string[], after?: str
 
 const MANAGERS = new Set(['systemd', 'flotilla'])
 /** Matches systemd's message. */
-const HAS_BEGUN = /^Started /
+const STARTED_MESSAGE = /^Started /
 
 function journalLine({ machine, name }: LogSource, text: string): LogLine | undefined {
   const entry = parseEntry(text)
   if (entry === undefined) return undefined
   const { cursor, timestampUs, message, identifier, priority } = entry
   const isManager = name !== '' && MANAGERS.has(identifier)
-  const kind = isManager ? (HAS_BEGUN.test(message) ? 'start' : 'manager') : kindOf(priority)
+  const kind = isManager ? (STARTED_MESSAGE.test(message) ? 'start' : 'manager') : kindOf(priority)
   return lineOf({ timestampUs, cursor, machine, name: name || identifier, message, kind })
 }
 
@@ -107,5 +107,5 @@ function containerLine(source: LogSource, text: string): LogLine | undefined {
   if (end < 0 || Number.isNaN(ms)) return undefined
   const micros = Number(/\.\d{3}(\d{3})/.exec(cursor)?.[1] ?? 0)
   const [timestampUs, message] = [ms * 1_000 + micros, text.slice(end + 1)]
-  return lineOf({ timestampUs, cursor, machine: source.machine, name: speakerOf(source), message, kind: 'said' })
+  return lineOf({ timestampUs, cursor, machine: source.machine, name: sourceLabel(source), message, kind: 'said' })
 }

@@ -11,14 +11,14 @@ export const MAX_SHOWN = 2_000
 
 /** SGR (`ESC[…m`), the only escape sequence that is interpreted. */
 // biome-ignore lint/suspicious/noControlCharactersInRegex: matches escape sequences
-const COLOURS = /\u001b\[([\d;]*)m/g
+const SGR_SEQUENCE = /\u001b\[([\d;]*)m/g
 const TAB = '    '
 /** Control characters (including C1) and bidirectional overrides. */
-const DRIVING = /[^\P{Cc}\n]|[\u200e\u200f\u202a-\u202e\u2066-\u2069]/gu
+const CONTROL_CHARACTERS = /[^\P{Cc}\n]|[\u200e\u200f\u202a-\u202e\u2066-\u2069]/gu
 
 /** Uses caret notation: `^[` is Escape. */
-function harmless(text: string): string {
-  return text.replace(DRIVING, (each) => {
+function escapeControls(text: string): string {
+  return text.replace(CONTROL_CHARACTERS, (each) => {
     const code = each.charCodeAt(0)
     if (code === 9) return TAB
     return code < 128 ? `^${String.fromCharCode(code ^ 64)}` : '\ufffd'
@@ -26,17 +26,17 @@ function harmless(text: string): string {
 }
 
 export function plainText(text: string): string {
-  return harmless(text.replace(COLOURS, ''))
+  return escapeControls(text.replace(SGR_SEQUENCE, ''))
 }
 
 export function spansOf(text: string): readonly Span[] {
-  if (!text.includes('\u001b')) return [{ text: harmless(text), class: '' }]
+  if (!text.includes('\u001b')) return [{ text: escapeControls(text), class: '' }]
   const spans: Span[] = []
   let [at, style] = [0, NO_STYLE]
   const add = (end: number): void => {
-    if (end > at) spans.push({ text: harmless(text.slice(at, end)), class: classOf(style) })
+    if (end > at) spans.push({ text: escapeControls(text.slice(at, end)), class: classOf(style) })
   }
-  for (const match of text.matchAll(COLOURS)) {
+  for (const match of text.matchAll(SGR_SEQUENCE)) {
     add(match.index)
     at = match.index + match[0].length
     style = styled(style, (match[1] ?? '').split(';').map(Number))

@@ -45,7 +45,7 @@ export function timeOfField(text: string, isUtc: boolean): string | undefined {
 }
 
 /** Omits the name if there is only one source. */
-export function namerOf(sources: readonly LogSource[]): (line: LogLine) => string {
+export function createLabeler(sources: readonly LogSource[]): (line: LogLine) => string {
   const isOne = new Set(sources.map(({ name, container }) => `${name} ${container}`)).size <= 1
   const [first] = sources
   if (isOne && first?.name === '' && first.container === undefined) return ({ name }) => name

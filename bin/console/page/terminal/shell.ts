@@ -1,5 +1,5 @@
 /** Client for the exec subresource, using the v5.channel.k8s.io protocol like kubectl and `flotilla exec`. */
-import { authorization, socketProof } from '../session.ts'
+import { authorization, authSubprotocols } from '../session.ts'
 
 const PROTOCOL = 'v5.channel.k8s.io'
 const [STDIN, STDOUT, STATUS, RESIZE] = [0, 1, 3, 4]
@@ -20,7 +20,7 @@ export interface Shell {
 }
 
 export function openShell(path: string, { onOutput, onOpen, onEnd }: ShellEvents): Shell {
-  const socket = new WebSocket(`${location.origin.replace(/^http/, 'ws')}${path}`, [PROTOCOL, ...socketProof()])
+  const socket = new WebSocket(`${location.origin.replace(/^http/, 'ws')}${path}`, [PROTOCOL, ...authSubprotocols()])
   socket.binaryType = 'arraybuffer'
   let [hasBegun, ending] = [false, 'The connection was lost, which terminated the shell.']
   socket.onopen = () => {
@@ -30,11 +30,11 @@ export function openShell(path: string, { onOutput, onOpen, onEnd }: ShellEvents
   socket.onmessage = ({ data }: MessageEvent<ArrayBuffer>) => {
     const bytes = new Uint8Array(data)
     if (bytes[0] === STDOUT) onOutput(bytes.subarray(1))
-    if (bytes[0] === STATUS) ending = endingOf(new TextDecoder().decode(bytes.subarray(1)))
+    if (bytes[0] === STATUS) ending = describeExit(new TextDecoder().decode(bytes.subarray(1)))
   }
   socket.onclose = () => {
     if (hasBegun) onEnd(ending)
-    else void whyRefused(path).then(onEnd)
+    else void fetchHandshakeError(path).then(onEnd)
   }
   const send = (channel: number, payload: Uint8Array): void => {
     if (socket.readyState !== WebSocket.OPEN) return
@@ -59,7 +59,7 @@ interface EndStatus {
   readonly details?: { readonly causes?: readonly { readonly reason?: string; readonly message?: string }[] }
 }
 
-export function endingOf(text: string): string {
+export function describeExit(text: string): string {
   const { status, message = '', details } = JSON.parse(text) as EndStatus
   if (status === 'Success') return 'The shell exited.'
   const code = details?.causes?.find(({ reason }) => reason === 'ExitCode')?.message
@@ -67,7 +67,7 @@ export function endingOf(text: string): string {
 }
 
 /** Browsers hide the response to a failed WebSocket handshake, so the request is repeated over plain HTTP. */
-async function whyRefused(path: string): Promise<string> {
+async function fetchHandshakeError(path: string): Promise<string> {
   try {
     const answer = await fetch(path, { headers: authorization() })
     const { message = '' } = (await answer.json()) as { readonly message?: string }

@@ -3,23 +3,23 @@ import { useEffect, useState } from 'preact/hooks'
 import type { ApiObject } from '../../../../crds/kind.ts'
 import { toJson } from '../../../../lib/json.ts'
 import { toYaml } from '../../../../lib/yaml.ts'
-import { Refusal } from '../api.ts'
+import { RequestError } from '../api.ts'
 import { Confirm } from '../components/confirm.tsx'
 import { Empty } from '../components/marks.tsx'
 import { Title } from '../components/shell.tsx'
-import { written } from '../editor/changes.ts'
+import { editableFields } from '../editor/changes.ts'
 import { Diff } from '../editor/diff.tsx'
 import { useDraft } from '../editor/draft.ts'
-import { read, save, type Target, type Trial, targetOf, tryOut } from '../editor/objects.ts'
-import { marksOfRefusal } from '../editor/refusal.ts'
+import { type DryRunOutcome, dryRunEdit, read, save, type Target, targetOf } from '../editor/objects.ts'
+import { marksForServerError } from '../editor/refusal.ts'
 import { SecretValues } from '../editor/secret-values.tsx'
 import { TextEditor } from '../editor/text-editor.tsx'
 import { hrefOfObject } from '../hrefs.ts'
-import { place } from '../router.ts'
-import { plain } from '../text.ts'
+import { currentRoute } from '../router.ts'
+import { sanitizeLine } from '../text.ts'
 
 export function Edit() {
-  const address = place.value.path.slice(1)
+  const address = currentRoute.value.path.slice(1)
   return <Loaded key={address.join('/')} address={address} />
 }
 
@@ -45,7 +45,7 @@ function Loaded({ address }: { readonly address: readonly string[] }) {
 
 const SAVED = 'Saved.'
 
-interface Ready extends Trial {
+interface Ready extends DryRunOutcome {
   readonly wanted: ApiObject
 }
 
@@ -56,7 +56,7 @@ interface EditProps {
 
 function useEditing({ target, object }: EditProps) {
   const [base, setBase] = useState(object)
-  const draft = useDraft(object.metadata.name, toYaml(written(base)))
+  const draft = useDraft(object.metadata.name, toYaml(editableFields(base)))
   const [said, setSaid] = useState<string>()
   const [ready, setReady] = useState<Ready>()
   const check = async (): Promise<void> => {
@@ -66,11 +66,11 @@ function useEditing({ target, object }: EditProps) {
     if (marks.length > 0) return
     if (only === undefined || others.length > 0) return setSaid('The editor must contain exactly one object.')
     try {
-      const trial = await tryOut(target, base, only.object)
+      const trial = await dryRunEdit(target, base, only.object)
       if (trial) setReady({ ...trial, wanted: only.object })
       else setSaid('No changes.')
     } catch (error) {
-      const refused = error instanceof Refusal ? marksOfRefusal(error, only) : []
+      const refused = error instanceof RequestError ? marksForServerError(error, only) : []
       draft.mark(refused)
       if (refused.length === 0) setSaid((error as Error).message)
     }
@@ -113,12 +113,13 @@ function ObjectEditor(props: EditProps) {
   )
 }
 
-function Changes({ trial: { before, after, warnings, conflicts } }: { readonly trial: Trial }) {
+function Changes({ trial: { before, after, warnings, conflicts } }: { readonly trial: DryRunOutcome }) {
   return (
     <>
       {conflicts.map(({ field, theirs }) => (
         <p class="failure" key={field}>
-          {field} changed since you started editing. It is now {theirs === undefined ? 'unset' : plain(toJson(theirs))}.
+          {field} changed since you started editing. It is now{' '}
+          {theirs === undefined ? 'unset' : sanitizeLine(toJson(theirs))}.
         </p>
       ))}
       {warnings.map((warning) => (

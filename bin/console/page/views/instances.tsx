@@ -1,5 +1,5 @@
 /** The instances of a set, most urgent first. */
-import { countText, StateMark } from '../components/marks.tsx'
+import { formatCount, StateMark } from '../components/marks.tsx'
 import type { Feed } from '../feed.ts'
 import { hrefOf } from '../router.ts'
 import { compareNames } from '../rows.ts'
@@ -32,7 +32,7 @@ export function Instances({ feed, set, names }: InstancesProps) {
       ))}
       {urgent.length > MAX_SHOWN && (
         <li>
-          <a href={hrefOf('units', { set })}>all {countText(urgent.length)}</a>
+          <a href={hrefOf('units', { set })}>all {formatCount(urgent.length)}</a>
         </li>
       )}
     </ul>

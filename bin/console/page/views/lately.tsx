@@ -1,13 +1,13 @@
-import type { Deed } from '../deeds.ts'
-import { useLately } from '../lately.ts'
+import type { UserChange } from '../deeds.ts'
+import { useRecentChanges } from '../lately.ts'
 import { hrefOf } from '../router.ts'
-import { plain } from '../text.ts'
+import { sanitizeLine } from '../text.ts'
 import { Ago } from '../times.tsx'
 
 const SHOWN = 10
 
-export function Lately() {
-  const deeds = useLately(SHOWN)
+export function RecentChanges() {
+  const deeds = useRecentChanges(SHOWN)
   if (deeds === undefined) return null
   return (
     <section aria-labelledby="lately" class="panel">
@@ -19,7 +19,7 @@ export function Lately() {
             <span class="quiet">
               <Ago atMs={deed.atMs} />
             </span>
-            <Told deed={deed} />
+            <ChangeEntry deed={deed} />
           </li>
         ))}
       </ul>
@@ -27,12 +27,12 @@ export function Lately() {
   )
 }
 
-function Told({ deed: { before, object, after, about, diff } }: { readonly deed: Deed }) {
-  const href = placeOf(about)
+function ChangeEntry({ deed: { before, object, after, about, diff } }: { readonly deed: UserChange }) {
+  const href = hrefOfChange(about)
   return (
     <div class="grow">
-      {plain(before)} {href === undefined ? object : <a href={href}>{object}</a>}
-      {plain(after)}
+      {sanitizeLine(before)} {href === undefined ? object : <a href={href}>{object}</a>}
+      {sanitizeLine(after)}
       {diff !== undefined && (
         <details>
           <summary>Diff</summary>
@@ -45,7 +45,7 @@ function Told({ deed: { before, object, after, about, diff } }: { readonly deed:
 
 const VIEWS: Readonly<Record<string, string>> = { Machine: 'machines', Unit: 'units', UpdatePolicy: 'updates' }
 
-function placeOf({ kind = '', namespace = '', name = '' }: Deed['about']): string | undefined {
+function hrefOfChange({ kind = '', namespace = '', name = '' }: UserChange['about']): string | undefined {
   if (kind === 'Pod') return hrefOf('pods', namespace, name)
   const view = VIEWS[kind]
   return view === undefined ? undefined : hrefOf(view, name)

@@ -4,7 +4,7 @@ import { DRAINED } from '../../../../crds/drain.ts'
 import type { Machine } from '../../../../crds/machine.ts'
 import type { Unit } from '../../../../crds/unit.ts'
 import { findCondition } from '../../../../lib/conditions.ts'
-import { countText } from '../components/marks.tsx'
+import { formatCount } from '../components/marks.tsx'
 import { type Drain, drainOf } from '../machine-drain.ts'
 import { hrefOf } from '../router.ts'
 
@@ -17,8 +17,8 @@ interface DrainPanelProps {
 const SHOWN = 20
 
 /** Completion comes from the controller's condition, because the user may not be able to see every workload. */
-function stand({ leaving, staying }: Drain, isDone: boolean): string {
-  if (leaving.length > 0) return `${countText(leaving.length)} left`
+function describeProgress({ leaving, staying }: Drain, isDone: boolean): string {
+  if (leaving.length > 0) return `${formatCount(leaving.length)} left`
   if (!isDone) return 'in progress'
   return staying.length > 0 ? 'complete' : 'empty'
 }
@@ -31,7 +31,7 @@ export function DrainPanel({ machine, units, pods }: DrainPanelProps) {
   return (
     <section aria-label="Drain" class="panel">
       <p role="status">
-        <b>Drain: {stand(drain, said?.status === 'True')}</b>
+        <b>Drain: {describeProgress(drain, said?.status === 'True')}</b>
       </p>
       {leaving.length > 0 && said && <p class="quiet">{said.message}</p>}
       {staying.length > 0 && (
@@ -44,7 +44,7 @@ export function DrainPanel({ machine, units, pods }: DrainPanelProps) {
               stays: {why}
             </li>
           ))}
-          {staying.length > SHOWN && <li>and {countText(staying.length - SHOWN)} more</li>}
+          {staying.length > SHOWN && <li>and {formatCount(staying.length - SHOWN)} more</li>}
         </ul>
       )}
     </section>

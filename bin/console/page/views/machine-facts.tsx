@@ -2,18 +2,18 @@
 import type { Machine } from '../../../../crds/machine.ts'
 import { quantityNumber } from '../../../../crds/quantity.ts'
 import type { UpdatePolicy } from '../../../../crds/update-policy.ts'
-import { whyUpdate } from '../../../client/why-update.ts'
-import { bytesText } from '../amounts.ts'
+import { explainUpdate } from '../../../client/why-update.ts'
+import { formatBytes } from '../amounts.ts'
 import { hrefOf } from '../router.ts'
-import { plain } from '../text.ts'
+import { sanitizeLine } from '../text.ts'
 import { Ago, nowMs } from '../times.tsx'
 
-interface MachineFactsProps {
+interface MachineDetailsProps {
   readonly machine: Machine
   readonly policy: UpdatePolicy | undefined
 }
 
-export function MachineFacts({ machine, policy }: MachineFactsProps) {
+export function MachineDetails({ machine, policy }: MachineDetailsProps) {
   const { metadata, status = {} } = machine
   const { addresses = [], capacity = {}, agentVersion } = status
   const labels = Object.entries(metadata.labels ?? {}).map(([key, value]) => `${key}=${value}`)
@@ -25,7 +25,7 @@ export function MachineFacts({ machine, policy }: MachineFactsProps) {
           {[status.osImage, status.kernelVersion, status.architecture].filter(Boolean).join(', ')}
         </Fact>
         <Fact name="Capacity">
-          {`${capacity.cpu ?? '?'} cores, ${bytesText(quantityNumber(capacity.memory ?? 0))} of memory`}
+          {`${capacity.cpu ?? '?'} cores, ${formatBytes(quantityNumber(capacity.memory ?? 0))} of memory`}
         </Fact>
         <Fact name="Labels">{labels.join(', ')}</Fact>
         <Fact name="Agent">{agentVersion}</Fact>
@@ -41,16 +41,16 @@ function Fact({ name, children }: { readonly name: string; readonly children: st
   return (
     <div>
       <dt>{name}</dt>
-      <dd>{plain(children, 1_000)}</dd>
+      <dd>{sanitizeLine(children, 1_000)}</dd>
     </div>
   )
 }
 
-function Update({ machine, policy }: MachineFactsProps) {
+function Update({ machine, policy }: MachineDetailsProps) {
   const { update, updateSlots = [] } = machine.status ?? {}
   if (update === undefined) return null
   const { phase, version, progressPercent, since, failedBootLog } = update
-  const waits = whyUpdate(machine, policy, new Date(nowMs.value))
+  const waits = explainUpdate(machine, policy, new Date(nowMs.value))
   const slots = updateSlots.map((slot) => `${slot.name} ${slot.version ?? 'empty'}${slot.booted ? ' (booted)' : ''}`)
   return (
     <>
@@ -71,7 +71,7 @@ function Update({ machine, policy }: MachineFactsProps) {
         )}
       </p>
       {waits.map((fact) => (
-        <p key={fact}>{plain(fact)}</p>
+        <p key={fact}>{sanitizeLine(fact)}</p>
       ))}
       {slots.length > 0 && <p>Slots: {slots.join(' | ')}</p>}
       {failedBootLog && (
@@ -84,7 +84,7 @@ function Update({ machine, policy }: MachineFactsProps) {
   )
 }
 
-function Conditions({ machine: { status } }: Pick<MachineFactsProps, 'machine'>) {
+function Conditions({ machine: { status } }: Pick<MachineDetailsProps, 'machine'>) {
   return (
     <>
       <h2>Conditions</h2>
@@ -92,7 +92,7 @@ function Conditions({ machine: { status } }: Pick<MachineFactsProps, 'machine'>)
         {(status?.conditions ?? []).map(({ type, status: is, reason, message, lastTransitionTime }) => (
           <li key={type}>
             <b>{type}</b> {is}, {reason}, <Ago atMs={Date.parse(lastTransitionTime)} />{' '}
-            <span class="quiet">{plain(message)}</span>
+            <span class="quiet">{sanitizeLine(message)}</span>
           </li>
         ))}
       </ul>

@@ -5,11 +5,11 @@
 import { type Signal, signal } from '@preact/signals'
 import type { VNode } from 'preact'
 import { useMemo, useRef } from 'preact/hooks'
-import { counted, countText, SHAPES } from '../components/marks.tsx'
+import { formatCount, pluralize, SHAPES } from '../components/marks.tsx'
 import type { Feed } from '../feed.ts'
 import type { ListName } from '../lists.ts'
-import { useLoads } from '../loads.ts'
-import { type MachineSight, machineInWords, sightOf } from '../machine-sight.ts'
+import { useMachineMetrics } from '../loads.ts'
+import { describeMachine, type MachineSummary, summarizeMachine } from '../machine-sight.ts'
 import { hrefOf } from '../router.ts'
 import { compareNames } from '../rows.ts'
 
@@ -20,7 +20,7 @@ const FEW = 60
 const MANY = 300
 
 export function MachineMap({ lists }: { readonly lists: Lists }) {
-  const loads = useLoads().value
+  const loads = useMachineMetrics().value
   const pointed = useMemo(() => signal<string | undefined>(undefined), [])
   const stop = useRef('')
   const tiles = useRef(new Map<string, Tile>()).current
@@ -31,7 +31,7 @@ export function MachineMap({ lists }: { readonly lists: Lists }) {
   const size = names.length > MANY ? 'many' : names.length <= FEW ? 'few' : ''
   const point = ({ target }: Event): void => {
     const name = (target as HTMLElement).dataset.machine
-    pointed.value = name === undefined ? undefined : machineInWords(sightOf(name, lists, loads))
+    pointed.value = name === undefined ? undefined : describeMachine(summarizeMachine(name, lists, loads))
   }
   return (
     <section
@@ -45,7 +45,7 @@ export function MachineMap({ lists }: { readonly lists: Lists }) {
     >
       <Caption pointed={pointed} />
       {zones.map(({ zone, names }) => {
-        const sights = names.map((name) => sightOf(name, lists, loads))
+        const sights = names.map((name) => summarizeMachine(name, lists, loads))
         return (
           <div key={zone}>
             <h2>{zoneText(zone, sights)}</h2>
@@ -91,11 +91,11 @@ function zonesOf(machines: Feed): Zone[] {
   )
 }
 
-function zoneText(zone: string, sights: readonly MachineSight[]): string {
+function zoneText(zone: string, sights: readonly MachineSummary[]): string {
   const counts = new Map<string, number>()
   for (const { state } of sights) counts.set(state.word, (counts.get(state.word) ?? 0) + 1)
-  const states = [...counts].map(([word, count]) => `${countText(count)} ${word}`)
-  return `${zone === '' ? '' : `Zone ${zone}: `}${counted(sights.length, 'machine')}, ${states.join(', ')}`
+  const states = [...counts].map(([word, count]) => `${formatCount(count)} ${word}`)
+  return `${zone === '' ? '' : `Zone ${zone}: `}${pluralize(sights.length, 'machine')}, ${states.join(', ')}`
 }
 
 interface Tile {
@@ -110,7 +110,7 @@ interface TileOptions {
 }
 
 /** Reuses the vnode if the tile's appearance is unchanged, because there may be a thousand tiles. */
-function tileOf(tiles: Map<string, Tile>, sight: MachineSight, { isStop, isNamed }: TileOptions): VNode {
+function tileOf(tiles: Map<string, Tile>, sight: MachineSummary, { isStop, isNamed }: TileOptions): VNode {
   const { name, state, broken, usedPercent = 0, setAsidePercent = 0 } = sight
   const tone = broken > 0 && state.tone === 'well' ? 'warning' : state.tone
   const looks = [tone, Math.round(usedPercent / 5), Math.round(setAsidePercent / 5), isStop, isNamed].join()
@@ -121,7 +121,7 @@ function tileOf(tiles: Map<string, Tile>, sight: MachineSight, { isStop, isNamed
       key={name}
       href={hrefOf('machines', name)}
       data-machine={name}
-      aria-label={`${name}: ${state.word}${broken > 0 ? `, ${counted(broken, 'broken unit')}` : ''}`}
+      aria-label={`${name}: ${state.word}${broken > 0 ? `, ${pluralize(broken, 'broken unit')}` : ''}`}
       class={`tile ${tone}`}
       tabIndex={isStop ? 0 : -1}
       style={{ '--used': `${usedPercent}%`, '--set-aside': `${setAsidePercent}%` }}

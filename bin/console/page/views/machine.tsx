@@ -5,24 +5,24 @@ import type { Unit } from '../../../../crds/unit.ts'
 import type { UpdatePolicy } from '../../../../crds/update-policy.ts'
 import { findCondition } from '../../../../lib/conditions.ts'
 import { fieldEquals } from '../../../../lib/query.ts'
-import { whyMachine } from '../../../client/why-machine.ts'
+import { explainMachine } from '../../../client/why-machine.ts'
 import { policyOf } from '../../../client/why-update.ts'
 import { Actions } from '../components/actions.tsx'
 import { EditLink } from '../components/edit-link.tsx'
 import { Explanation } from '../components/explanation.tsx'
 import { Graphs } from '../components/graph.tsx'
 import { Log } from '../components/log.tsx'
-import { countText, Empty } from '../components/marks.tsx'
+import { Empty, formatCount } from '../components/marks.tsx'
 import { Title } from '../components/shell.tsx'
 import { TerminalLink } from '../components/terminal-link.tsx'
 import { MACHINES, machineActions } from '../machine-actions.ts'
 import { useObject, useObjects } from '../objects.ts'
-import { may } from '../rights.ts'
-import { hrefOf, place } from '../router.ts'
+import { isPermitted } from '../rights.ts'
+import { currentRoute, hrefOf } from '../router.ts'
 import { POLICIES } from '../update-actions.ts'
 import { DrainPanel } from './machine-drain-panel.tsx'
-import { MachineFacts } from './machine-facts.tsx'
-import { OnMachine } from './on-machine.tsx'
+import { MachineDetails } from './machine-facts.tsx'
+import { MachineWorkloads } from './on-machine.tsx'
 
 const UNITS = '/apis/flotilla.dev/v1/units'
 
@@ -31,7 +31,7 @@ export function Machine({ name }: { readonly name: string }) {
   const units = useUnitsOn(name)
   const { items: pods } = useObjects<Pod>(selected('/api/v1/pods', 'spec.nodeName', name))
   // Waits for all lists, so that the machine does not briefly appear empty.
-  if (machine && units && pods) return <Known {...{ machine, units, pods }} />
+  if (machine && units && pods) return <MachineView {...{ machine, units, pods }} />
   return (
     <>
       <Title title={name} />
@@ -41,17 +41,17 @@ export function Machine({ name }: { readonly name: string }) {
   )
 }
 
-interface KnownProps {
+interface MachineViewProps {
   readonly machine: MachineObject
   readonly units: readonly Unit[]
   readonly pods: readonly Pod[]
 }
 
-function Known({ machine, units, pods }: KnownProps) {
+function MachineView({ machine, units, pods }: MachineViewProps) {
   const { name } = machine.metadata
   const { items: policies = [] } = useObjects<UpdatePolicy>(POLICIES)
   const policy = policyOf(machine, policies)
-  const show = place.value.query.get('show') ?? ''
+  const show = currentRoute.value.query.get('show') ?? ''
   return (
     <>
       <Title title={name}>
@@ -59,35 +59,35 @@ function Known({ machine, units, pods }: KnownProps) {
         <EditLink group="flotilla.dev" resource="machines" name={name} />
         <TerminalLink of="machine" name={name} />
       </Title>
-      <Explanation of={name} told={whyMachine({ machine, units, pods, policy })} />
+      <Explanation of={name} told={explainMachine({ machine, units, pods, policy })} />
       <DrainPanel {...{ machine, units, pods }} />
       <Graphs
         path={`/apis/metrics.k8s.io/v1beta1/nodes/${encodeURIComponent(name)}/history`}
         marks={marksOf(machine)}
       />
-      <Parts name={name} show={show} units={units.length + pods.length} />
+      <Tabs name={name} show={show} units={units.length + pods.length} />
       {show === 'journal' ? (
         <Log of={name} sources={[{ path: `${MACHINES}/${encodeURIComponent(name)}/log`, machine: name, name: '' }]} />
       ) : show === 'facts' ? (
-        <MachineFacts {...{ machine, policy }} />
+        <MachineDetails {...{ machine, policy }} />
       ) : (
-        <OnMachine {...{ name, units, pods }} />
+        <MachineWorkloads {...{ name, units, pods }} />
       )}
     </>
   )
 }
 
-interface PartsProps {
+interface TabsProps {
   readonly name: string
   readonly show: string
   /** Includes pods. */
   readonly units: number
 }
 
-function Parts({ name, show, units }: PartsProps) {
-  const mayRead = may({ verb: 'get', group: 'flotilla.dev', resource: 'machines/log', name })
+function Tabs({ name, show, units }: TabsProps) {
+  const mayRead = isPermitted({ verb: 'get', group: 'flotilla.dev', resource: 'machines/log', name })
   const parts = [
-    ['', `Workloads: ${countText(units)}`],
+    ['', `Workloads: ${formatCount(units)}`],
     ...(mayRead ? [['journal', 'Journal']] : []),
     ['facts', 'Details'],
   ]

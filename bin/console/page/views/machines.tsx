@@ -1,31 +1,31 @@
 import { Listing } from '../components/listing.tsx'
-import { countText, StateMark } from '../components/marks.tsx'
+import { formatCount, StateMark } from '../components/marks.tsx'
 import type { Column } from '../components/table.tsx'
 import type { Feed } from '../feed.ts'
 import { useFeed } from '../feeds.ts'
 import { BY_STATE, BY_ZONE, type ListName } from '../lists.ts'
-import { useLoads } from '../loads.ts'
-import { type MachineSight, sightOf } from '../machine-sight.ts'
-import { usePace } from '../pace.ts'
+import { useMachineMetrics } from '../loads.ts'
+import { type MachineSummary, summarizeMachine } from '../machine-sight.ts'
+import { useThrottledVersion } from '../pace.ts'
 import { hrefOf } from '../router.ts'
 import { urgencyOf } from '../states.ts'
 import { Ago, timeOfAge } from '../times.tsx'
 
-const NARROWINGS = [
+const FILTERS = [
   { name: 'state', by: BY_STATE, isOffered: true },
   { name: 'zone', by: BY_ZONE, isOffered: true },
 ]
 
 export function Machines() {
   const lists = { machines: useFeed('machines'), units: useFeed('units'), pods: useFeed('pods') }
-  usePace(Object.values(lists))
-  const loads = useLoads().value
+  useThrottledVersion(Object.values(lists))
+  const loads = useMachineMetrics().value
   return (
     <Listing
       title="Machines"
       feed={lists.machines}
-      columns={columnsOf(lists, (name) => sightOf(name, lists, loads))}
-      narrowings={NARROWINGS}
+      columns={columnsOf(lists, (name) => summarizeMachine(name, lists, loads))}
+      narrowings={FILTERS}
       inWords={(key) => lists.machines.textOf(key, 'Release')}
       href={(key) => hrefOf('machines', key)}
       command="flotilla token create"
@@ -33,7 +33,7 @@ export function Machines() {
   )
 }
 
-function columnsOf({ machines }: Readonly<Record<ListName, Feed>>, sight: (name: string) => MachineSight) {
+function columnsOf({ machines }: Readonly<Record<ListName, Feed>>, sight: (name: string) => MachineSummary) {
   const text = (title: string, width: string): Column => ({
     title,
     class: width,
@@ -41,12 +41,12 @@ function columnsOf({ machines }: Readonly<Record<ListName, Feed>>, sight: (name:
     order: (key) => machines.textOf(key, title),
   })
   /** Sorts the largest value first. */
-  const number = (title: string, of: (sight: MachineSight) => number | undefined, unit = ''): Column => ({
+  const number = (title: string, of: (sight: MachineSummary) => number | undefined, unit = ''): Column => ({
     title,
     class: 'number',
     cell: (key) => {
       const value = of(sight(key))
-      return value === undefined ? '' : countText(value) + unit
+      return value === undefined ? '' : formatCount(value) + unit
     },
     order: (key) => -(of(sight(key)) ?? -1),
   })

@@ -5,24 +5,24 @@ import type { Subnet } from '../../../../crds/subnet.ts'
 import { findCondition } from '../../../../lib/conditions.ts'
 import { endpointsIn } from '../../../client/why-service.ts'
 import { ApplyLink } from '../components/edit-link.tsx'
-import { countText, Empty, StateMark } from '../components/marks.tsx'
-import { OnPort } from '../components/on-port.tsx'
+import { Empty, formatCount, StateMark } from '../components/marks.tsx'
+import { PortListeners } from '../components/on-port.tsx'
 import { Title } from '../components/shell.tsx'
 import { type Column, Table } from '../components/table.tsx'
 import { useObjects } from '../objects.ts'
-import { portIn } from '../ports.ts'
-import { choose, hrefOf, place } from '../router.ts'
+import { parsePortQuery } from '../ports.ts'
+import { currentRoute, hrefOf, setQueryParams } from '../router.ts'
 import { Service } from './service.tsx'
 
 export function Network() {
-  const [, namespace, name] = place.value.path
+  const [, namespace, name] = currentRoute.value.path
   if (namespace === undefined || name === undefined) return <All />
   return <Service key={`${namespace}/${name}`} namespace={namespace} name={name} />
 }
 
 function All() {
-  const text = place.value.query.get('port') ?? ''
-  const port = portIn(text)
+  const text = currentRoute.value.query.get('port') ?? ''
+  const port = parsePortQuery(text)
   return (
     <>
       <Title title="Network">
@@ -34,12 +34,12 @@ function All() {
             size={6}
             placeholder="8080"
             value={text}
-            onInput={({ currentTarget }) => choose({ port: currentTarget.value })}
+            onInput={({ currentTarget }) => setQueryParams({ port: currentTarget.value })}
           />
         </label>
         <ApplyLink />
       </Title>
-      {port !== undefined && <OnPort port={port} />}
+      {port !== undefined && <PortListeners port={port} />}
       <Services />
       <Overlay />
     </>
@@ -101,7 +101,7 @@ function portsOf(service: ServiceObject | undefined): string {
 }
 
 function Endpoints({ count }: { readonly count: number }) {
-  return count > 0 ? countText(count) : <StateMark state={{ word: 'none', tone: 'warning' }} />
+  return count > 0 ? formatCount(count) : <StateMark state={{ word: 'none', tone: 'warning' }} />
 }
 
 const MAX_SHOWN = 20
@@ -118,8 +118,8 @@ function Overlay() {
       <h2 id="overlay">Overlay network</h2>
       {root ? (
         <p>
-          {root.spec.cidr} over {root.spec.backend?.type ?? 'vxlan'}; {countText(leases.length - troubled.length)} of{' '}
-          {countText(leases.length)} machine subnets are ready.
+          {root.spec.cidr} over {root.spec.backend?.type ?? 'vxlan'}; {formatCount(leases.length - troubled.length)} of{' '}
+          {formatCount(leases.length)} machine subnets are ready.
         </p>
       ) : (
         <p class="quiet">No overlay network is configured. Pods and units can reach only those on the same machine.</p>

@@ -2,17 +2,17 @@
 import { useState } from 'preact/hooks'
 import { isUnitFile } from '../../../client/unit-file.ts'
 import { Confirm } from '../components/confirm.tsx'
-import { counted } from '../components/marks.tsx'
+import { pluralize } from '../components/marks.tsx'
 import { Title } from '../components/shell.tsx'
 import { applyAll, type Step } from '../editor/apply.ts'
 import { Diff } from '../editor/diff.tsx'
 import { useDraft } from '../editor/draft.ts'
 import { readFiles } from '../editor/files.ts'
-import type { Written } from '../editor/manifest.ts'
+import type { ParsedManifest } from '../editor/manifest.ts'
 import { TextEditor } from '../editor/text-editor.tsx'
 
 interface Ready {
-  readonly objects: readonly Written[]
+  readonly objects: readonly ParsedManifest[]
   readonly steps: readonly Step[]
 }
 
@@ -42,7 +42,7 @@ function useApplying() {
     if (steps.some(({ isRefused }) => isRefused)) draft.mark(steps.flatMap((step) => step.marks))
     else setReady({ objects, steps })
   }
-  const apply = async (objects: readonly Written[]): Promise<void> => {
+  const apply = async (objects: readonly ParsedManifest[]): Promise<void> => {
     const steps = await applyAll(objects, { dryRun: false })
     setDone(steps)
     if (!steps.some(({ isRefused }) => isRefused)) setSaved(draft.text)
@@ -73,7 +73,7 @@ export function New() {
       />
       {ready && (
         <Confirm
-          action={`Apply ${counted(ready.objects.length, 'object')}`}
+          action={`Apply ${pluralize(ready.objects.length, 'object')}`}
           run={() => apply(ready.objects)}
           close={cancel}
         >

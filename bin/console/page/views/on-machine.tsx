@@ -2,13 +2,13 @@
 import type { Pod } from '../../../../crds/core/index.ts'
 import type { Unit } from '../../../../crds/unit.ts'
 import { findCondition } from '../../../../lib/conditions.ts'
-import { countText, Empty, StateMark } from '../components/marks.tsx'
+import { Empty, formatCount, StateMark } from '../components/marks.tsx'
 import { stateOfUnit } from '../object-cells.ts'
 import { hrefOf } from '../router.ts'
 import { podState, type State, type Tone } from '../states.ts'
-import { plain } from '../text.ts'
+import { sanitizeLine } from '../text.ts'
 
-interface OnMachineProps {
+interface MachineWorkloadsProps {
   readonly name: string
   readonly units: readonly Unit[]
   readonly pods: readonly Pod[]
@@ -24,7 +24,7 @@ interface Line {
 const SHOWN = 200
 const ORDER: readonly Tone[] = ['broken', 'unknown', 'warning', 'working', 'well', 'quiet']
 
-export function OnMachine({ name, units, pods }: OnMachineProps) {
+export function MachineWorkloads({ name, units, pods }: MachineWorkloadsProps) {
   const lines = [...units.map(lineOfUnit), ...pods.map(lineOfPod)]
   if (lines.length === 0)
     return (
@@ -43,7 +43,7 @@ export function OnMachine({ name, units, pods }: OnMachineProps) {
         ))}
       </ul>
       {lines.length > SHOWN && (
-        <a href={hrefOf('units', { machine: name })}>All {countText(units.length)} units on this machine</a>
+        <a href={hrefOf('units', { machine: name })}>All {formatCount(units.length)} units on this machine</a>
       )}
     </section>
   )
@@ -51,12 +51,17 @@ export function OnMachine({ name, units, pods }: OnMachineProps) {
 
 function lineOfUnit(unit: Unit): Line {
   const { name } = unit.metadata
-  const said = plain(findCondition(unit.status?.conditions, 'Active')?.message ?? '', 120)
+  const said = sanitizeLine(findCondition(unit.status?.conditions, 'Active')?.message ?? '', 120)
   return { name, href: hrefOf('units', name), state: stateOfUnit(unit), said }
 }
 
 function lineOfPod({ metadata: { namespace = '', name = '' }, status }: Pod): Line {
   const { phase = 'Pending', message = '' } = status ?? {}
   const state = podState((column) => (column === 'Status' ? phase : undefined))
-  return { name: `${namespace}/${name}`, href: hrefOf('pods', namespace, name), state, said: plain(message, 120) }
+  return {
+    name: `${namespace}/${name}`,
+    href: hrefOf('pods', namespace, name),
+    state,
+    said: sanitizeLine(message, 120),
+  }
 }

@@ -1,5 +1,5 @@
 /** Counts by state, each linking to the filtered list. */
-import { countText, Shape } from '../components/marks.tsx'
+import { formatCount, Shape } from '../components/marks.tsx'
 import type { Feed } from '../feed.ts'
 import { BY_STATE, type ListName } from '../lists.ts'
 import { hrefOf } from '../router.ts'
@@ -14,7 +14,7 @@ export function Counts({ lists }: { readonly lists: Readonly<Record<ListName, Fe
         <div key={list}>
           <h2>
             <a href={hrefOf(list)}>
-              {countText(lists[list].rows.size)} {list}
+              {formatCount(lists[list].rows.size)} {list}
             </a>
           </h2>
           <States list={list} feed={lists[list]} />
@@ -34,7 +34,7 @@ function States({ list, feed }: { readonly list: ListName; readonly feed: Feed }
         .map(({ word, size }) => (
           <li key={word}>
             <a href={hrefOf(list, { state: word })}>
-              <Shape tone={toneOf(list, word)} /> {countText(size)} {word}
+              <Shape tone={toneOf(list, word)} /> {formatCount(size)} {word}
             </a>
           </li>
         ))}

@@ -1,58 +1,58 @@
 /** Start page: the fleet's health, current problems and suggested fixes. */
 import type { UpdatePolicy } from '../../../../crds/update-policy.ts'
-import { countText, Empty } from '../components/marks.tsx'
+import { Empty, formatCount } from '../components/marks.tsx'
 import { Title } from '../components/shell.tsx'
 import type { Feed } from '../feed.ts'
 import { useFeed } from '../feeds.ts'
 import { useObjects } from '../objects.ts'
-import { usePace } from '../pace.ts'
-import { troublesOf } from '../troubles.ts'
+import { useThrottledVersion } from '../pace.ts'
+import { findProblems } from '../troubles.ts'
 import { POLICIES } from '../update-actions.ts'
-import { Lately } from './lately.tsx'
+import { RecentChanges } from './lately.tsx'
 import { MachineMap } from './machine-map.tsx'
 import { Counts } from './overview-counts.tsx'
 import { isStuck, Rollouts } from './rollouts.tsx'
-import { TroubleList } from './trouble-list.tsx'
+import { ProblemList } from './trouble-list.tsx'
 
 const SHOWN = 20
 
 export function Overview() {
   const lists = { machines: useFeed('machines'), units: useFeed('units'), pods: useFeed('pods') }
   const { machines, units, pods } = lists
-  usePace([machines, units, pods])
-  const troubles = troublesOf(lists, SHOWN)
-  const looking = lookingFor([machines, units, pods])
+  useThrottledVersion([machines, units, pods])
+  const troubles = findProblems(lists, SHOWN)
+  const looking = loadingMessage([machines, units, pods])
   const isEmpty = looking === undefined && machines.rows.size + units.rows.size === 0
   const { items: policies = [] } = useObjects<UpdatePolicy>(POLICIES)
   const count = troubles.count + policies.filter(isStuck).length
-  const answer = looking ?? (isEmpty ? 'The fleet is empty' : answerOf(count))
+  const answer = looking ?? (isEmpty ? 'The fleet is empty' : healthHeadline(count))
   return (
     <>
       <Title title={answer} />
       <p class="hidden" role="status">
         {answer}
       </p>
-      {isEmpty ? <FirstSteps /> : <TroubleList troubles={troubles} lists={lists} />}
+      {isEmpty ? <FirstSteps /> : <ProblemList troubles={troubles} lists={lists} />}
       <Rollouts policies={policies} />
       <Counts lists={lists} />
       <MachineMap lists={lists} />
-      <Lately />
+      <RecentChanges />
     </>
   )
 }
 
-function answerOf(count: number): string {
+function healthHeadline(count: number): string {
   if (count === 0) return 'No problems'
-  return count === 1 ? '1 problem needs attention' : `${countText(count)} problems need attention`
+  return count === 1 ? '1 problem needs attention' : `${formatCount(count)} problems need attention`
 }
 
 /** Returns a progress message until all lists have loaded, so that health is not reported from partial data. */
-function lookingFor(feeds: readonly Feed[]): string | undefined {
+function loadingMessage(feeds: readonly Feed[]): string | undefined {
   const readable = feeds.filter(({ refusal }) => refusal.value === undefined)
   if (readable.every(({ reading }) => reading.value === undefined)) return undefined
   const read = readable.reduce((sum, { rows }) => sum + rows.size, 0)
   const all = readable.reduce((sum, { rows, reading }) => sum + Math.max(rows.size, reading.value ?? 0), 0)
-  return all === 0 ? 'Loading' : `Loading: ${countText(read)} of ${countText(all)}`
+  return all === 0 ? 'Loading' : `Loading: ${formatCount(read)} of ${formatCount(all)}`
 }
 
 function FirstSteps() {

@@ -1,7 +1,7 @@
 /** Detail view of a pod. */
 import type { Pod as PodObject } from '../../../../crds/core/index.ts'
 import type { Machine } from '../../../../crds/machine.ts'
-import { whyPod } from '../../../client/why-pod.ts'
+import { explainPod } from '../../../client/why-pod.ts'
 import { call } from '../api.ts'
 import { type Action, Actions } from '../components/actions.tsx'
 import { EditLink } from '../components/edit-link.tsx'
@@ -9,21 +9,21 @@ import { Events } from '../components/events.tsx'
 import { Explanation } from '../components/explanation.tsx'
 import { Graphs } from '../components/graph.tsx'
 import { Log } from '../components/log.tsx'
-import { counted, Empty, StateMark } from '../components/marks.tsx'
-import { PlacementCures, usePlacement } from '../components/placement.tsx'
+import { Empty, pluralize, StateMark } from '../components/marks.tsx'
+import { PlacementFixes, usePlacement } from '../components/placement.tsx'
 import { Title } from '../components/shell.tsx'
 import { TerminalLink } from '../components/terminal-link.tsx'
-import { type ContainerStatus, containerState, containersOf, lastEnd, logsOf, podPath } from '../containers.ts'
+import { type ContainerStatus, containerState, containersOf, describeLastExit, logsOf, podPath } from '../containers.ts'
 import { useObject } from '../objects.ts'
-import { go, hrefOf, place } from '../router.ts'
+import { currentRoute, hrefOf, navigate } from '../router.ts'
 import { collectionOf, type Workload, workloadKind } from '../workloads.ts'
 import './one.css'
 
 export function Pod() {
-  const [, namespace = '', name = ''] = place.value.path
+  const [, namespace = '', name = ''] = currentRoute.value.path
   const path = `/api/v1/namespaces/${encodeURIComponent(namespace)}/pods`
   const { object: pod, isGone, refusal } = useObject<PodObject>(path, name)
-  if (pod) return <Known pod={pod} />
+  if (pod) return <PodView pod={pod} />
   return (
     <>
       <Title title={name} />
@@ -36,7 +36,7 @@ export function Pod() {
   )
 }
 
-function Known({ pod }: { readonly pod: Readonly<PodObject> }) {
+function PodView({ pod }: { readonly pod: Readonly<PodObject> }) {
   const { name, namespace = 'default', uid } = pod.metadata
   const { nodeName } = pod.spec
   const { object: machine, isGone } = useObject<Machine>(
@@ -48,13 +48,13 @@ function Known({ pod }: { readonly pod: Readonly<PodObject> }) {
     <>
       <Title title={name}>
         <span class="quiet">in {namespace}</span>
-        <Maker pod={pod} />
+        <OwnerLink pod={pod} />
         <Actions actions={[remove(pod)]} />
         <EditLink group="" resource="pods" name={name} namespace={namespace} />
       </Title>
       {(!nodeName || machine || isGone) && (
-        <Explanation of={name} told={whyPod({ pod, machine, diagnosis: placement.diagnosis })}>
-          <PlacementCures placement={placement} />
+        <Explanation of={name} told={explainPod({ pod, machine, diagnosis: placement.diagnosis })}>
+          <PlacementFixes placement={placement} />
         </Explanation>
       )}
       <ul class="cards" aria-label="Containers">
@@ -85,14 +85,15 @@ function Container({ pod, container }: { readonly pod: Readonly<PodObject>; read
       {state?.running && <TerminalLink of="pod" container={container.name} {...{ name, namespace }} />}
       <div class="quiet">
         {image}
-        {restartCount > 0 && `; ${[counted(restartCount, 'restart'), lastEnd(container)].filter(Boolean).join(', ')}`}
+        {restartCount > 0 &&
+          `; ${[pluralize(restartCount, 'restart'), describeLastExit(container)].filter(Boolean).join(', ')}`}
       </div>
     </li>
   )
 }
 
 /** Links to the pod's controller, or to the Deployment if that is a ReplicaSet. */
-function Maker({ pod }: { readonly pod: Readonly<PodObject> }) {
+function OwnerLink({ pod }: { readonly pod: Readonly<PodObject> }) {
   const { namespace = 'default', ownerReferences } = pod.metadata
   const maker = ownerReferences?.find(({ controller }) => controller)
   const replicaSets = workloadKind('ReplicaSet')
@@ -121,7 +122,7 @@ function remove(pod: Readonly<PodObject>): Action {
     isDangerous: true,
     run: async () => {
       await call('DELETE', podPath(pod))
-      go(hrefOf('pods'))
+      navigate(hrefOf('pods'))
     },
   }
 }

@@ -7,7 +7,7 @@ import { hrefOf } from '../router.ts'
 import { podState, urgencyOf } from '../states.ts'
 import { Ago, timeOfAge } from '../times.tsx'
 
-const NARROWINGS = [
+const FILTERS = [
   { name: 'state', by: BY_STATE, isOffered: true },
   { name: 'namespace', by: BY_NAMESPACE, isOffered: true },
   { name: 'machine', by: BY_MACHINE, isOffered: false },
@@ -20,7 +20,7 @@ export function Pods() {
       title="Pods"
       feed={feed}
       columns={columnsOf(feed)}
-      narrowings={NARROWINGS}
+      narrowings={FILTERS}
       inWords={(key) => feed.textOf(key, 'Node')}
       href={(key) => hrefOf('pods', ...key.split('/'))}
       command="kubectl run web --image=nginx"

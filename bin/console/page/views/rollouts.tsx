@@ -4,10 +4,10 @@ import { findCondition } from '../../../../lib/conditions.ts'
 import { Actions } from '../components/actions.tsx'
 import { StateMark } from '../components/marks.tsx'
 import { hrefOf } from '../router.ts'
-import { plain } from '../text.ts'
+import { sanitizeLine } from '../text.ts'
 import { inLocalTimes } from '../times.tsx'
 import { haltOrResume } from '../update-actions.ts'
-import { policyState, turnsIn } from '../update-sight.ts'
+import { policyState, rebootSlotsIn } from '../update-sight.ts'
 
 const AT_REST: ReadonlySet<string> = new Set(['Unknown', 'Complete', 'Off', 'NoMachines', 'RolledBack'])
 const MOST_NAMED = 3
@@ -18,7 +18,9 @@ export function isStuck(policy: UpdatePolicy): boolean {
 }
 
 export function Rollouts({ policies }: { readonly policies: readonly UpdatePolicy[] }) {
-  const running = policies.filter((policy) => !AT_REST.has(policyState(policy).word) || turnsIn(policy, []).length > 0)
+  const running = policies.filter(
+    (policy) => !AT_REST.has(policyState(policy).word) || rebootSlotsIn(policy, []).length > 0,
+  )
   if (running.length === 0) return null
   return (
     <section aria-label="Updates" class="panel">
@@ -39,9 +41,9 @@ function Rollout({ policy }: { readonly policy: UpdatePolicy }) {
       <p class="grow">
         <a href={hrefOf('updates', name)}>Update {name}</a>
         {total > 0 && `: ${Math.floor((100 * updated) / total)} %`}
-        {whoIsDown(policy)}
+        {describeSlotHolders(policy)}
         <br />
-        <small>{said && plain(inLocalTimes(said))}</small>
+        <small>{said && sanitizeLine(inLocalTimes(said))}</small>
       </p>
       <progress value={updated} max={Math.max(1, total)} aria-label={`Machines that ${name} has updated`} />
       <Actions actions={[haltOrResume(policy)]} />
@@ -49,8 +51,8 @@ function Rollout({ policy }: { readonly policy: UpdatePolicy }) {
   )
 }
 
-function whoIsDown(policy: UpdatePolicy): string {
-  const names = turnsIn(policy, []).map(({ name }) => name)
+function describeSlotHolders(policy: UpdatePolicy): string {
+  const names = rebootSlotsIn(policy, []).map(({ name }) => name)
   if (names.length === 0) return ''
   const more = names.length > MOST_NAMED ? ` and ${names.length - MOST_NAMED} more` : ''
   return `, ${names.slice(0, MOST_NAMED).join(', ')}${more} ${names.length === 1 ? 'holds' : 'hold'} a reboot slot`

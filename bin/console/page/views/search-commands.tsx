@@ -7,10 +7,10 @@ import { type Action, Actions } from '../components/actions.tsx'
 import { BY_MACHINE, BY_SET, useFeed } from '../feeds.ts'
 import { MACHINES, machineActions } from '../machine-actions.ts'
 import { useObject, useObjects } from '../objects.ts'
-import { usePace } from '../pace.ts'
+import { useThrottledVersion } from '../pace.ts'
 import { hrefOf } from '../router.ts'
 import type { Command } from '../search.ts'
-import { selected } from '../selection.ts'
+import { filterRows } from '../selection.ts'
 import { actionsOf, UNITS } from '../unit-actions.tsx'
 
 /** Each match holds a watch. */
@@ -18,8 +18,8 @@ const MAX_SHOWN = 8
 
 export function Commands({ command }: { readonly command: Command }) {
   const feed = useFeed(command.of === 'unit' ? 'units' : 'machines')
-  usePace([feed])
-  const names = selected(feed.rows, { text: command.text, groups: [] }, () => '')
+  useThrottledVersion([feed])
+  const names = filterRows(feed.rows, { text: command.text, groups: [] }, () => '')
   const One = command.of === 'unit' ? OfUnit : OfMachine
   return (
     <section class="panel" aria-label="Commands">

@@ -2,28 +2,28 @@
 import type { ComponentChildren } from 'preact'
 import { useMemo } from 'preact/hooks'
 import type { ApiObject } from '../../../../crds/kind.ts'
-import { counted, countText, Empty, StateMark } from '../components/marks.tsx'
-import { OnPort } from '../components/on-port.tsx'
+import { Empty, formatCount, pluralize, StateMark } from '../components/marks.tsx'
+import { PortListeners } from '../components/on-port.tsx'
 import { Title } from '../components/shell.tsx'
 import type { Feed } from '../feed.ts'
 import { useFeed } from '../feeds.ts'
 import { hrefOfObject } from '../hrefs.ts'
 import { useObjects } from '../objects.ts'
-import { usePace } from '../pace.ts'
-import { hrefOf, place } from '../router.ts'
-import { wantedBy } from '../search.ts'
-import { finderOf, selected } from '../selection.ts'
+import { useThrottledVersion } from '../pace.ts'
+import { currentRoute, hrefOf } from '../router.ts'
+import { parseSearchQuery } from '../search.ts'
+import { filterRows, literalMatcher } from '../selection.ts'
 import { machineState, podState, type State, unitState } from '../states.ts'
 import { Commands } from './search-commands.tsx'
 
 export function Search() {
-  const { text, port, besidePort, label, command } = wantedBy(place.value.query.get('q') ?? '')
+  const { text, port, besidePort, label, command } = parseSearchQuery(currentRoute.value.query.get('q') ?? '')
   return (
     <>
       <Title title={text === '' ? 'Search' : `Search: ${text}`} />
       {text === '' && <Empty>Enter a name, an address, a label such as app=web, a port, or “restart web”.</Empty>}
       {command && <Commands key={text} command={command} />}
-      {port !== undefined && <OnPort port={port} named={besidePort} />}
+      {port !== undefined && <PortListeners port={port} named={besidePort} />}
       {label !== undefined && <Labelled label={label} />}
       {text !== '' && !label && !command && <Named text={text} isAlone={port === undefined} />}
     </>
@@ -60,7 +60,7 @@ function Named({ text, isAlone }: { readonly text: string; readonly isAlone: boo
     <>
       {(isAlone || count > 0) && (
         <p class="quiet" role="status">
-          {isReading ? 'Loading' : `${counted(count, 'object')} with this name or address`}
+          {isReading ? 'Loading' : `${pluralize(count, 'object')} with this name or address`}
         </p>
       )}
       {rows.map((one) => (
@@ -75,9 +75,9 @@ function Named({ text, isAlone }: { readonly text: string; readonly isAlone: boo
 
 function useRows(text: string): readonly Rows[] {
   const [machines, units, pods] = [useFeed('machines'), useFeed('units'), useFeed('pods')]
-  const turn = usePace([machines, units, pods])
+  const turn = useThrottledVersion([machines, units, pods])
   const keysOf = (feed: Feed, columns: readonly string[]): readonly string[] =>
-    selected(feed.rows, { text, groups: [] }, (key) => columns.map((name) => feed.textOf(key, name)).join(' '))
+    filterRows(feed.rows, { text, groups: [] }, (key) => columns.map((name) => feed.textOf(key, name)).join(' '))
   return useMemo(
     () => [
       {
@@ -118,7 +118,7 @@ const UPDATES = {
 }
 
 function useShortLists(text: string): readonly Objects[] {
-  const finders = text.split(' ').map(finderOf)
+  const finders = text.split(' ').map(literalMatcher)
   const isFound = (object: ApiObject): boolean => finders.every((finder) => finder.test(wordsOf(object)))
   const [services, policies, updates] = [
     useObjects(SERVICES.path).items ?? [],
@@ -165,7 +165,7 @@ function Group({ title, count, all, children }: GroupProps) {
       <h2>{title}</h2>
       <ul>{children}</ul>
       {count > MAX_SHOWN &&
-        (all ? <a href={all}>All {countText(count)}</a> : `and ${countText(count - MAX_SHOWN)} more`)}
+        (all ? <a href={all}>All {formatCount(count)}</a> : `and ${formatCount(count - MAX_SHOWN)} more`)}
     </section>
   )
 }

@@ -3,14 +3,14 @@ import type { EndpointSlice, Pod, Service as ServiceObject } from '../../../../c
 import type { Machine } from '../../../../crds/machine.ts'
 import type { Unit } from '../../../../crds/unit.ts'
 import { type Policy, policiesOn } from '../../../client/why-policy.ts'
-import { endpointsIn, type ReadyEndpoint, whyService } from '../../../client/why-service.ts'
+import { endpointsIn, explainService, type ReadyEndpoint } from '../../../client/why-service.ts'
 import { EditLink } from '../components/edit-link.tsx'
 import { Events } from '../components/events.tsx'
 import { Explanation } from '../components/explanation.tsx'
 import { Empty } from '../components/marks.tsx'
 import { Title } from '../components/shell.tsx'
 import { useObject, useObjects } from '../objects.ts'
-import { usePaced } from '../pace.ts'
+import { useThrottled } from '../pace.ts'
 import { hrefOf } from '../router.ts'
 
 interface ServiceProps {
@@ -21,7 +21,7 @@ interface ServiceProps {
 export function Service({ namespace, name }: ServiceProps) {
   const path = `/api/v1/namespaces/${encodeURIComponent(namespace)}/services`
   const { object: service, isGone, refusal } = useObject<ServiceObject>(path, name)
-  if (service) return <Known service={service} />
+  if (service) return <ServiceView service={service} />
   return (
     <>
       <Title title={`Service ${name}`} />
@@ -34,9 +34,9 @@ export function Service({ namespace, name }: ServiceProps) {
   )
 }
 
-function Known({ service }: { readonly service: ServiceObject }) {
+function ServiceView({ service }: { readonly service: ServiceObject }) {
   const { name, namespace = 'default', uid } = service.metadata
-  const { sight, policies } = useSight(service)
+  const { sight, policies } = useServiceState(service)
   return (
     <>
       <Title title={`Service ${name}`}>
@@ -44,7 +44,7 @@ function Known({ service }: { readonly service: ServiceObject }) {
         <EditLink group="" resource="services" name={name} namespace={namespace} />
       </Title>
       {sight && (
-        <Explanation of={name} told={whyService({ ...sight, attempts: [] })}>
+        <Explanation of={name} told={explainService({ ...sight, attempts: [] })}>
           <p class="quiet">
             To test connectivity from the machines, run: flotilla why service/{namespace}/{name}
           </p>
@@ -61,11 +61,11 @@ function Known({ service }: { readonly service: ServiceObject }) {
   )
 }
 
-function useSight(service: ServiceObject) {
+function useServiceState(service: ServiceObject) {
   const { name, namespace = 'default' } = service.metadata
   const inside = (group: string, plural: string) => `${group}/namespaces/${encodeURIComponent(namespace)}/${plural}`
-  const behind = useBehind(service, inside('/api/v1', 'pods'))
-  const machines = usePaced(useObjects<Machine>('/apis/flotilla.dev/v1/machines').items)
+  const behind = useBackends(service, inside('/api/v1', 'pods'))
+  const machines = useThrottled(useObjects<Machine>('/apis/flotilla.dev/v1/machines').items)
   const ofIt = encodeURIComponent(`kubernetes.io/service-name=${name}`)
   const slices = useObjects<EndpointSlice>(
     `${inside('/apis/discovery.k8s.io/v1', 'endpointslices')}?labelSelector=${ofIt}`,
@@ -79,7 +79,7 @@ function useSight(service: ServiceObject) {
 }
 
 /** The selected pods and units or, if the selector matches none, all candidates. Undefined while loading. */
-function useBehind({ metadata, spec }: ServiceObject, allPods: string) {
+function useBackends({ metadata, spec }: ServiceObject, allPods: string) {
   const selector = Object.entries(spec.selector ?? {}).map((label) => label.join('='))
   // Units are cluster-scoped and can be selected only by Services in `default`.
   const [pathOfPods, pathOfUnits] =

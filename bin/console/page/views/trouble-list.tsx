@@ -1,24 +1,24 @@
 /** The list of problems, each with its most likely fix. */
 import { Actions } from '../components/actions.tsx'
-import { countText, StateMark } from '../components/marks.tsx'
-import { cureOf } from '../cures.ts'
+import { formatCount, StateMark } from '../components/marks.tsx'
+import { actionForFix } from '../cures.ts'
 import type { Feed } from '../feed.ts'
 import { BY_STATE, type ListName } from '../lists.ts'
 import { restart } from '../restart.ts'
 import { hrefOf } from '../router.ts'
-import { plain } from '../text.ts'
+import { sanitizeLine } from '../text.ts'
 import { Ago, timeOfAge } from '../times.tsx'
 import { useDetails } from '../trouble-details.ts'
-import { brokenStates, inWords, type Trouble, type Troubles } from '../troubles.ts'
+import { brokenStates, describeProblem, type Problem, type Problems } from '../troubles.ts'
 
 type Lists = Readonly<Record<ListName, Feed>>
 
-interface TroubleListProps {
-  readonly troubles: Troubles
+interface ProblemListProps {
+  readonly troubles: Problems
   readonly lists: Lists
 }
 
-export function TroubleList({ troubles: { shown, count }, lists }: TroubleListProps) {
+export function ProblemList({ troubles: { shown, count }, lists }: ProblemListProps) {
   if (count === 0) return null
   return (
     <section aria-label="Problems">
@@ -32,26 +32,26 @@ export function TroubleList({ troubles: { shown, count }, lists }: TroubleListPr
   )
 }
 
-function Line({ trouble, feed }: { readonly trouble: Trouble; readonly feed: Feed }) {
+function Line({ trouble, feed }: { readonly trouble: Problem; readonly feed: Feed }) {
   const { list, name, row, state } = trouble
   const reason = feed.text(row, 'Reason')
   const details = useDetails(trouble, reason)
   const sinceMs = timeOfAge(feed.cell(row, 'Since'), row.atMs)
   const href = hrefOf(list, ...name.split('/'))
   const fix = details?.fix ?? ''
-  const cure = cureOf(fix)
+  const cure = actionForFix(fix)
   return (
     <li>
       <StateMark state={state} />
       <span class="grow">
-        <a href={href}>{name}</a> {inWords(trouble, (column) => feed.cell(row, column))}
+        <a href={href}>{name}</a> {describeProblem(trouble, (column) => feed.cell(row, column))}
         {sinceMs !== undefined && (
           <>
             , <Ago atMs={sinceMs} />
           </>
         )}
-        <small>{details?.text || plain(reason)}</small>
-        {fix !== '' && cure === undefined && <small>Smallest change that allows scheduling: {plain(fix)}</small>}
+        <small>{details?.text || sanitizeLine(reason)}</small>
+        {fix !== '' && cure === undefined && <small>Smallest change that allows scheduling: {sanitizeLine(fix)}</small>}
       </span>
       <Actions actions={[...(cure ? [cure] : []), ...(isRestartable(trouble) ? [restart(name)] : [])]} />
       <a class="button" href={href} aria-label={`${nextOf(trouble)} of ${name}`}>
@@ -61,12 +61,12 @@ function Line({ trouble, feed }: { readonly trouble: Trouble; readonly feed: Fee
   )
 }
 
-function isRestartable({ list, state, count }: Trouble): boolean {
+function isRestartable({ list, state, count }: Problem): boolean {
   return list === 'units' && count === 1 && (state.word === 'failed' || state.word === 'failing')
 }
 
 /** Labels the link with the most relevant part of the detail view. */
-function nextOf({ list, state }: Trouble): string {
+function nextOf({ list, state }: Problem): string {
   return list === 'machines' || state.word === 'not placed' ? 'Why' : 'Log'
 }
 
@@ -83,7 +83,7 @@ function Rest({ lists }: { readonly lists: Lists }) {
         ({ list, word, size }) =>
           size > 0 && (
             <a key={`${list} ${word}`} href={hrefOf(list, { state: word })}>
-              {countText(size)} {list} {word}
+              {formatCount(size)} {list} {word}
             </a>
           ),
       )}

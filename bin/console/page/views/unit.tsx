@@ -3,7 +3,7 @@ import { useMemo, useState } from 'preact/hooks'
 import type { Machine } from '../../../../crds/machine.ts'
 import type { Unit as UnitObject } from '../../../../crds/unit.ts'
 import { INSTANCE_OF, isParent } from '../../../../crds/unit-set.ts'
-import { whyUnit } from '../../../client/why-unit.ts'
+import { explainUnit } from '../../../client/why-unit.ts'
 import { Actions } from '../components/actions.tsx'
 import { EditLink } from '../components/edit-link.tsx'
 import { Events } from '../components/events.tsx'
@@ -11,14 +11,14 @@ import { Explanation } from '../components/explanation.tsx'
 import { Graphs } from '../components/graph.tsx'
 import { Log } from '../components/log.tsx'
 import { Empty, StateMark } from '../components/marks.tsx'
-import { PlacementCures, usePlacement } from '../components/placement.tsx'
+import { PlacementFixes, usePlacement } from '../components/placement.tsx'
 import { Title } from '../components/shell.tsx'
 import { TerminalLink } from '../components/terminal-link.tsx'
 import type { Feed } from '../feed.ts'
 import { BY_SET, useFeed } from '../feeds.ts'
 import type { LogSource } from '../log/source.ts'
 import { useObject } from '../objects.ts'
-import { usePace } from '../pace.ts'
+import { useThrottledVersion } from '../pace.ts'
 import { hrefOf } from '../router.ts'
 import { unitState } from '../states.ts'
 import { nowMs } from '../times.tsx'
@@ -28,7 +28,7 @@ import './one.css'
 
 export function Unit({ name }: { readonly name: string }) {
   const { object: unit, isGone, refusal } = useObject<UnitObject>(UNITS, name)
-  if (unit) return <Known unit={unit} />
+  if (unit) return <UnitView unit={unit} />
   return (
     <>
       <Title title={name} />
@@ -41,7 +41,7 @@ export function Unit({ name }: { readonly name: string }) {
   )
 }
 
-function Known({ unit }: { readonly unit: Readonly<UnitObject> }) {
+function UnitView({ unit }: { readonly unit: Readonly<UnitObject> }) {
   const { name } = unit.metadata
   const { machineName } = unit.spec
   const { object: machine, isGone } = useObject<Machine>(
@@ -51,7 +51,7 @@ function Known({ unit }: { readonly unit: Readonly<UnitObject> }) {
   const [starts, setStarts] = useState<readonly number[]>([])
   const marks = useMemo(() => starts.map((atMs) => ({ atMs, text: 'started' })), [starts])
   const feed = useFeed('units')
-  usePace([feed])
+  useThrottledVersion([feed])
   const instances = [...feed.rows.group(BY_SET, name)]
   const row = feed.rows.get(name)
   const set = unit.metadata.annotations?.[INSTANCE_OF]
@@ -74,8 +74,8 @@ function Known({ unit }: { readonly unit: Readonly<UnitObject> }) {
         {unit.status?.machineName && <TerminalLink of="unit" name={name} />}
       </Title>
       {isMachineKnown && (
-        <Explanation of={name} told={whyUnit({ unit, machine, diagnosis, now: new Date(nowMs.value) })}>
-          {isWaiting && <PlacementCures placement={placement} />}
+        <Explanation of={name} told={explainUnit({ unit, machine, diagnosis, now: new Date(nowMs.value) })}>
+          {isWaiting && <PlacementFixes placement={placement} />}
         </Explanation>
       )}
       {isParent(unit) && <Instances feed={feed} set={name} names={instances} />}

@@ -7,7 +7,7 @@ import { hrefOf } from '../router.ts'
 import { unitState, urgencyOf } from '../states.ts'
 import { Ago, timeOfAge } from '../times.tsx'
 
-const NARROWINGS = [
+const FILTERS = [
   { name: 'state', by: BY_STATE, isOffered: true },
   { name: 'machine', by: BY_MACHINE, isOffered: false },
   { name: 'set', by: BY_SET, isOffered: false },
@@ -20,7 +20,7 @@ export function Units() {
       title="Units"
       feed={feed}
       columns={columnsOf(feed)}
-      narrowings={NARROWINGS}
+      narrowings={FILTERS}
       inWords={(key) => feed.textOf(key, 'Machine')}
       href={(key) => hrefOf('units', key)}
       command="flotilla apply -f web.service"

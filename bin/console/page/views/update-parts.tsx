@@ -1,12 +1,12 @@
 /** Panels of the rollout view. */
 import type { Event } from '../../../../crds/core/event.ts'
-import { counted, countText } from '../components/marks.tsx'
+import { formatCount, pluralize } from '../components/marks.tsx'
 import { useObjects } from '../objects.ts'
 import { hrefOf } from '../router.ts'
 import { session } from '../session.ts'
-import { plain } from '../text.ts'
+import { sanitizeLine } from '../text.ts'
 import { Ago, inLocalTimes, whenText } from '../times.tsx'
-import type { FailureSight, StageSight, TurnSight, Waiting } from '../update-sight.ts'
+import type { FailureSummary, RebootSlotSummary, StageSummary, Waiting } from '../update-sight.ts'
 
 /** Shows the user who last paused the rollout, according to its Events. */
 export function HaltedBy({ name }: { readonly name: string }) {
@@ -28,12 +28,12 @@ function timeOf({ lastTimestamp, eventTime, metadata }: Event): number {
   return Date.parse(String(lastTimestamp ?? eventTime ?? metadata.creationTimestamp)) || 0
 }
 
-export function Stages({ stages }: { readonly stages: readonly StageSight[] }) {
+export function Stages({ stages }: { readonly stages: readonly StageSummary[] }) {
   return (
     <ol class="stages">
       {stages.map(({ name, there, most, isOpen }) => (
         <li key={name} aria-current={isOpen ? 'step' : undefined}>
-          {name}: {countText(there)}/{countText(most)}
+          {name}: {formatCount(there)}/{formatCount(most)}
         </li>
       ))}
     </ol>
@@ -44,7 +44,7 @@ function MachineLink({ name }: { readonly name: string }) {
   return <a href={hrefOf('machines', name)}>{name}</a>
 }
 
-export function Turns({ turns }: { readonly turns: readonly TurnSight[] }) {
+export function RebootSlots({ turns }: { readonly turns: readonly RebootSlotSummary[] }) {
   return (
     <section class="panel" aria-labelledby="turns">
       <h2 id="turns">Reboot slots</h2>
@@ -60,7 +60,7 @@ export function Turns({ turns }: { readonly turns: readonly TurnSight[] }) {
                 {grant.deadline && `, deadline ${whenText(Date.parse(grant.deadline))}`}
               </>
             )}
-            <small>{plain(machine?.status?.update?.message ?? '')}</small>
+            <small>{sanitizeLine(machine?.status?.update?.message ?? '')}</small>
           </li>
         ))}
       </ul>
@@ -70,15 +70,15 @@ export function Turns({ turns }: { readonly turns: readonly TurnSight[] }) {
 
 const MAX_LOG_LENGTH = 8_000
 
-export function Failures({ failures }: { readonly failures: readonly FailureSight[] }) {
+export function Failures({ failures }: { readonly failures: readonly FailureSummary[] }) {
   if (failures.length === 0) return null
   return (
     <section class="panel" aria-labelledby="failures">
-      <h2 id="failures">{counted(failures.length, 'machine')} failed</h2>
+      <h2 id="failures">{pluralize(failures.length, 'machine')} failed</h2>
       <ul>
         {failures.slice(0, MAX_NAMES).map(({ name, why, log }) => (
           <li key={name}>
-            <MachineLink name={name} /> <span class="failure">{plain(why)}</span>
+            <MachineLink name={name} /> <span class="failure">{sanitizeLine(why)}</span>
             {log && (
               <details>
                 <summary>Journal of the failed boot</summary>
@@ -94,7 +94,7 @@ export function Failures({ failures }: { readonly failures: readonly FailureSigh
 
 function linesOf(log: string): string {
   const lines = log.slice(-MAX_LOG_LENGTH).split('\n')
-  return lines.map((line) => plain(line)).join('\n')
+  return lines.map((line) => sanitizeLine(line)).join('\n')
 }
 
 const MAX_NAMES = 50
@@ -109,14 +109,14 @@ export function WaitingFor({ groups }: { readonly groups: readonly Waiting[] }) 
           <li key={why}>
             <details>
               <summary>
-                {counted(names.length, 'machine')}: {plain(inLocalTimes(why))}
+                {pluralize(names.length, 'machine')}: {sanitizeLine(inLocalTimes(why))}
               </summary>
               {names.slice(0, MAX_NAMES).map((name) => (
                 <span key={name}>
                   <MachineLink name={name} />{' '}
                 </span>
               ))}
-              {names.length > MAX_NAMES && `and ${countText(names.length - MAX_NAMES)} more`}
+              {names.length > MAX_NAMES && `and ${formatCount(names.length - MAX_NAMES)} more`}
             </details>
           </li>
         ))}

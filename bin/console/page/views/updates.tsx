@@ -1,24 +1,24 @@
 /** List and detail views of UpdatePolicies and their rollouts. */
 import { useMemo } from 'preact/hooks'
 import type { Machine } from '../../../../crds/machine.ts'
-import { openingAt } from '../../../../crds/reboot-windows.ts'
+import { evaluateWindows } from '../../../../crds/reboot-windows.ts'
 import type { UpdatePolicy } from '../../../../crds/update-policy.ts'
 import { findCondition } from '../../../../lib/conditions.ts'
 import { Actions } from '../components/actions.tsx'
 import { ApplyLink, EditLink } from '../components/edit-link.tsx'
 import { Events } from '../components/events.tsx'
-import { countText, Empty, StateMark } from '../components/marks.tsx'
+import { Empty, formatCount, StateMark } from '../components/marks.tsx'
 import { Title } from '../components/shell.tsx'
 import { useObject, useObjects } from '../objects.ts'
-import { usePaced } from '../pace.ts'
-import { hrefOf, place } from '../router.ts'
+import { useThrottled } from '../pace.ts'
+import { currentRoute, hrefOf } from '../router.ts'
 import { inLocalTimes, nowMs, whenText } from '../times.tsx'
 import { POLICIES, updateActions } from '../update-actions.ts'
-import { policyState, sightOf } from '../update-sight.ts'
-import { Failures, HaltedBy, Stages, Turns, WaitingFor } from './update-parts.tsx'
+import { policyState, summarizeRollout } from '../update-sight.ts'
+import { Failures, HaltedBy, RebootSlots, Stages, WaitingFor } from './update-parts.tsx'
 
 export function Updates() {
-  const [, name] = place.value.path
+  const [, name] = currentRoute.value.path
   return name === undefined ? <All /> : <One key={name} name={name} />
 }
 
@@ -65,7 +65,7 @@ function Headline({ policy }: { readonly policy: UpdatePolicy }) {
         {spec.release && <span>to {spec.release.version}</span>}
         <progress value={updated} max={Math.max(1, total)} aria-label="Updated machines" />
         <span>
-          {countText(updated)} of {countText(total)} machines
+          {formatCount(updated)} of {formatCount(total)} machines
         </span>
       </p>
       <p class="quiet">{said ? inLocalTimes(said) : 'No status yet. Check that "flotilla controllers" is running.'}</p>
@@ -86,9 +86,9 @@ function One({ name }: { readonly name: string }) {
 
 function Rollout({ policy }: { readonly policy: UpdatePolicy }) {
   const { name, uid } = policy.metadata
-  const all = usePaced(useObjects<UpdatePolicy>(POLICIES).items)
-  const machines = usePaced(useObjects<Machine>('/apis/flotilla.dev/v1/machines').items)
-  const sight = useMemo(() => sightOf(policy, all, machines), [policy, all, machines])
+  const all = useThrottled(useObjects<UpdatePolicy>(POLICIES).items)
+  const machines = useThrottled(useObjects<Machine>('/apis/flotilla.dev/v1/machines').items)
+  const sight = useMemo(() => summarizeRollout(policy, all, machines), [policy, all, machines])
   return (
     <>
       <Title title={`Update ${name}`}>
@@ -100,7 +100,7 @@ function Rollout({ policy }: { readonly policy: UpdatePolicy }) {
         <Stages stages={sight.stages} />
         <Window policy={policy} />
       </section>
-      <Turns turns={sight.turns} />
+      <RebootSlots turns={sight.turns} />
       <Failures failures={sight.failures} />
       <WaitingFor groups={sight.waiting} />
       <details>
@@ -113,7 +113,7 @@ function Rollout({ policy }: { readonly policy: UpdatePolicy }) {
 
 function Window({ policy: { spec } }: { readonly policy: UpdatePolicy }) {
   if (!spec.windows?.length && !spec.blackouts?.length) return null
-  const opening = openingAt(spec, new Date(nowMs.value))
+  const opening = evaluateWindows(spec, new Date(nowMs.value))
   if (!opening.isOpen)
     return (
       <p>

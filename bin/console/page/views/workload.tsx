@@ -4,18 +4,18 @@ import { call, patch } from '../api.ts'
 import { type Action, Actions } from '../components/actions.tsx'
 import { EditLink } from '../components/edit-link.tsx'
 import { Events } from '../components/events.tsx'
-import { HowMany } from '../components/how-many.tsx'
+import { ReplicaInput } from '../components/how-many.tsx'
 import { Log } from '../components/log.tsx'
 import { Empty, StateMark } from '../components/marks.tsx'
 import { Title } from '../components/shell.tsx'
 import { containerState, containersOf, logsOf } from '../containers.ts'
 import { useObject, useObjects } from '../objects.ts'
-import { go, hrefOf, place } from '../router.ts'
+import { currentRoute, hrefOf, navigate } from '../router.ts'
 import { type State, urgencyOf } from '../states.ts'
 import {
   collectionOf,
+  problemConditions,
   selectorText,
-  troublesIn,
   type WorkloadKind,
   type Workload as WorkloadObject,
   workloadKind,
@@ -24,7 +24,7 @@ import {
 import './one.css'
 
 export function Workload() {
-  const [, kind = '', namespace = '', name = ''] = place.value.path
+  const [, kind = '', namespace = '', name = ''] = currentRoute.value.path
   const known = workloadKind(kind)
   const { object, isGone, refusal } = useObject<WorkloadObject>(known && collectionOf(known, namespace), name)
   const selector = object?.spec.selector
@@ -50,7 +50,7 @@ export function Workload() {
         <Actions actions={actionsOf(known, object)} />
         <EditLink {...{ group, resource, name, namespace }} />
       </Title>
-      {troublesIn(object).map((trouble) => (
+      {problemConditions(object).map((trouble) => (
         <p class="failure" key={trouble}>
           {trouble}
         </p>
@@ -106,7 +106,7 @@ function actionsOf(
   }
   const scale: Action = {
     ...{ title: 'Scale', of: name, wish: { ...wish, verb: 'patch' } },
-    effect: <HowMany path={path} now={wanted.replicas} wish={wanted} />,
+    effect: <ReplicaInput path={path} now={wanted.replicas} wish={wanted} />,
     run: () => patch(path, { spec: { replicas: wanted.replicas } }),
   }
   const remove: Action = {
@@ -114,7 +114,7 @@ function actionsOf(
     effect: 'The workload and all its pods are deleted. To undo this, you must apply it again.',
     run: async () => {
       await call('DELETE', path, { body: { propagationPolicy: 'Background' } })
-      go(hrefOf('pods'))
+      navigate(hrefOf('pods'))
     },
   }
   return [...(isRestartable ? [restart] : []), ...(isScalable ? [scale] : []), remove]

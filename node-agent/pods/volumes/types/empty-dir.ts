@@ -2,7 +2,7 @@
 import { chmod, chown, mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { uidOf } from '../../../bound-objects.ts'
-import { statOf } from '../host-path.ts'
+import { statIfExists } from '../host-path.ts'
 import { volumesDirectory } from '../pod-directories.ts'
 import type { VolumeType } from './volume-type.ts'
 
@@ -11,7 +11,7 @@ export const emptyDirVolume: VolumeType = {
   async setUp({ pod, volume: { name, emptyDir }, dataDir }) {
     if (emptyDir?.medium) throw new Error(`emptyDir of medium ${emptyDir.medium} is not supported`)
     const directory = join(volumesDirectory(dataDir, uidOf(pod)), name)
-    if (await statOf(directory)) return directory
+    if (await statIfExists(directory)) return directory
     const group = pod.spec.securityContext?.fsGroup
     await mkdir(directory, { recursive: true })
     if (group !== undefined) await chown(directory, 0, group)

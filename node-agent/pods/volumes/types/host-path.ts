@@ -1,12 +1,12 @@
 import { realpath } from 'node:fs/promises'
-import { keepHostPath } from '../host-path.ts'
+import { ensureHostPath } from '../host-path.ts'
 import type { VolumeType } from './volume-type.ts'
 
 export const hostPathVolume: VolumeType = {
   matches: ({ hostPath }) => Boolean(hostPath),
   async setUp({ volume }) {
     const { path = '', type = '' } = volume.hostPath ?? {}
-    await keepHostPath({ path, type })
+    await ensureHostPath({ path, type })
     return realpath(path)
   },
 }

@@ -1,11 +1,11 @@
 /** An emptyDir with `medium: Memory`. */
 import { isInMemory } from '../../plan.ts'
-import { memoryMount, memoryPath, removeMemory } from '../in-memory.ts'
+import { memoryMount, memoryPath, removeMemoryVolumes } from '../in-memory.ts'
 import type { VolumeType } from './volume-type.ts'
 
 export const memoryVolume: VolumeType = {
   matches: isInMemory,
   setUp: ({ engine, pod, volume }) => memoryPath(engine, pod, volume),
   dockerMount: memoryMount,
-  tearDown: (uid, { engine }) => removeMemory(engine, uid),
+  tearDown: (uid, { engine }) => removeMemoryVolumes(engine, uid),
 }

@@ -2,7 +2,7 @@ import { mkdir, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { uidOf } from '../../../bound-objects.ts'
 import { applyFsGroup } from '../fs-group.ts'
-import { statOf } from '../host-path.ts'
+import { statIfExists } from '../host-path.ts'
 import { hasMounted } from '../mount-paths.ts'
 import { podDirectory } from '../pod-directories.ts'
 import type { VolumeType } from './volume-type.ts'
@@ -17,7 +17,7 @@ export const claimVolume: VolumeType = {
     const { fsGroup, fsGroupChangePolicy } = pod.spec.securityContext ?? {}
     if (fsGroup === undefined || !takesFsGroup || readOnly || hasMounted(pod, volume.name)) return path
     const marker = join(podDirectory(dataDir, uidOf(pod)), 'fs-group', volume.name)
-    if (await statOf(marker)) return path
+    if (await statIfExists(marker)) return path
     await applyFsGroup(path, fsGroup, fsGroupChangePolicy)
     await mkdir(dirname(marker), { recursive: true })
     await writeFile(marker, '')

@@ -2,11 +2,11 @@
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { uidOf } from '../../../bound-objects.ts'
-import { filesOf } from '../files.ts'
-import { statOf } from '../host-path.ts'
+import { buildVolumeFiles } from '../files.ts'
+import { statIfExists } from '../host-path.ts'
 import { mountPointsIn } from '../mount-paths.ts'
 import { secretsDirectory, volumesDirectory } from '../pod-directories.ts'
-import { copySubPath, createMountPoint, keepFolder } from '../projected-folder.ts'
+import { copySubPath, createMountPoint, syncProjectedDirectory } from '../projected-folder.ts'
 import type { VolumeContext, VolumeType } from './volume-type.ts'
 
 export const projectedVolume: VolumeType = {
@@ -18,7 +18,12 @@ export const projectedVolume: VolumeType = {
     return directory
   },
   async prepareSubPath({ root, subPath, name }, { pod, volume, sources }) {
-    return copySubPath(`${root}.${name}`, await filesOf(volume, sources), subPath, pod.spec.securityContext?.fsGroup)
+    return copySubPath(
+      `${root}.${name}`,
+      await buildVolumeFiles(volume, sources),
+      subPath,
+      pod.spec.securityContext?.fsGroup,
+    )
   },
   async createMountPoints({ source, subPath, nested }, context) {
     for (const { path, isDirectory } of nested) await createMountPoint(source, path, isDirectory)
@@ -26,7 +31,7 @@ export const projectedVolume: VolumeType = {
   },
   async refresh(context) {
     const directory = await resolveDirectory(context)
-    if (await statOf(directory)) await writeFiles(directory, context)
+    if (await statIfExists(directory)) await writeFiles(directory, context)
   },
   async tearDown(uid) {
     const secrets = await secretsDirectory(uid).catch(() => undefined) // then nothing was ever stored there
@@ -41,5 +46,5 @@ async function resolveDirectory({ pod, volume: { name, secret, projected }, data
 
 async function writeFiles(directory: string, { pod, volume, sources }: VolumeContext): Promise<void> {
   const options = { group: pod.spec.securityContext?.fsGroup, mountPoints: mountPointsIn(pod, volume.name) }
-  await keepFolder(directory, await filesOf(volume, sources), options)
+  await syncProjectedDirectory(directory, await buildVolumeFiles(volume, sources), options)
 }

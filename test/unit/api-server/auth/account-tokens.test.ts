@@ -5,33 +5,38 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import {
   API_AUDIENCE,
+  authenticateServiceAccount,
+  type BoundObjectState,
   createAccountTokens,
-  type Found,
-  type Holder,
-  identifyAccount,
+  type KubernetesClaim,
 } from '../../../../api-server/auth/account-tokens.ts'
-import { TokenRefusal } from '../../../../api-server/auth/bearer.ts'
+import { InvalidTokenError } from '../../../../api-server/auth/bearer.ts'
 import { tokenKeyOf } from '../../../../api-server/auth/token-key.ts'
-import { newKey } from '../../../../lib/certificates.ts'
+import { generatePrivateKey } from '../../../../lib/certificates.ts'
 
 const test = suite('ServiceAccount tokens')
 
 const NOW_MS = Date.parse('2026-05-01T12:00:00Z')
 const HOUR_MS = 3_600_000
-const HOLDER: Holder = { namespace: 'team', serviceaccount: { name: 'robot', uid: 'u1' } }
+const HOLDER: KubernetesClaim = { namespace: 'team', serviceaccount: { name: 'robot', uid: 'u1' } }
 const TERMS = { audiences: [API_AUDIENCE], issuedMs: NOW_MS, seconds: 3_600 }
 
-const authority = await newKey()
+const authority = await generatePrivateKey()
 const key = tokenKeyOf(authority)
 const keys = [key]
 const tokens = createAccountTokens(() => keys)
 
-type Objects = Readonly<Record<string, Found>>
+type Objects = Readonly<Record<string, BoundObjectState>>
 const ROBOT: Objects = { 'ServiceAccount team/robot': { uid: 'u1', deletedMs: undefined } }
 
 async function identify(token: string, objects = ROBOT, nowMs = NOW_MS, audiences?: readonly string[]) {
   const claims = await tokens.read(token, nowMs)
-  return identifyAccount(claims, (kind, namespace, name) => objects[`${kind} ${namespace}/${name}`], nowMs, audiences)
+  return authenticateServiceAccount(
+    claims,
+    (kind, namespace, name) => objects[`${kind} ${namespace}/${name}`],
+    nowMs,
+    audiences,
+  )
 }
 
 /** A token with the right claims, signed in some other way. */
@@ -65,13 +70,13 @@ test('a token has the Kubernetes claims and authenticates as its ServiceAccount'
 test('the signing key is determined by the CA', async () => {
   const jwk = (pem: string) => tokenKeyOf(pem).export({ format: 'jwk' })
   assert.equal(jwk(authority), jwk(authority))
-  assert.is.not(jwk(authority).d, jwk(await newKey()).d)
+  assert.is.not(jwk(authority).d, jwk(await generatePrivateKey()).d)
   const other = createAccountTokens(() => [tokenKeyOf(authority)])
   assert.is((await other.read(await tokens.sign(HOLDER, TERMS), NOW_MS)).exp, NOW_MS / 1000 + 3_600)
 })
 
 test('tokens are valid while their CA is trusted', async () => {
-  const next = tokenKeyOf(await newKey())
+  const next = tokenKeyOf(await generatePrivateKey())
   let now: readonly KeyObject[] = [key]
   const server = createAccountTokens(() => now)
   const before = await server.sign(HOLDER, TERMS)
@@ -92,7 +97,10 @@ const claimsOf = async () => decodeJwt(await sign())
 const REFUSED: Readonly<Record<string, readonly [token: () => Promise<string>, why: RegExp, objects?: Objects]>> = {
   'without a signature': [async () => new UnsecuredJWT(await claimsOf()).encode(), /only tokens signed with ES256/],
   'signed with the public key as a password': [() => signed('HS256', publicPem), /only tokens signed with ES256/],
-  'signed with another key': [async () => signed('ES256', tokenKeyOf(await newKey())), /not signed by this install/],
+  'signed with another key': [
+    async () => signed('ES256', tokenKeyOf(await generatePrivateKey())),
+    /not signed by this install/,
+  ],
   'signed with another kind of key': [
     () => signed('RS256', generateKeyPairSync('rsa', { modulusLength: 2048 }).privateKey),
     /only tokens signed with ES256/,
@@ -135,9 +143,9 @@ for (const [what, [token, why, objects]] of Object.entries(REFUSED))
       () => undefined,
       (reason: unknown) => reason,
     )
-    assert.instance(error, TokenRefusal)
-    assert.match((error as TokenRefusal).message, why)
-    assert.match((error as TokenRefusal).message, /^Unauthorized: [^\n]+$/)
+    assert.instance(error, InvalidTokenError)
+    assert.match((error as InvalidTokenError).message, why)
+    assert.match((error as InvalidTokenError).message, /^Unauthorized: [^\n]+$/)
   })
 
 test('a cached token is still rejected after it expires', async () => {

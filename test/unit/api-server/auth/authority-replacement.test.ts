@@ -9,8 +9,8 @@ import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { newAuthority } from '../../../../api-server/auth/authorities.ts'
-import { openPki, type Pki, type Turn } from '../../../../api-server/auth/pki.ts'
-import { meetServer } from '../../../../bin/first-contact.ts'
+import { openPki, type Pki, type RotationStep } from '../../../../api-server/auth/pki.ts'
+import { verifyServer } from '../../../../bin/first-contact.ts'
 import type { KeyPair } from '../../../../lib/certificates.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 
@@ -72,10 +72,13 @@ function outcome({ ca, pair }: Client): Promise<string> {
 const signerOf = ({ pair }: Client): string => new X509Certificate(pair.certificate).issuer
 const authoritiesFor = async (caHash: string) => {
   const server = new URL(`https://127.0.0.1:${port()}`)
-  return (await meetServer({ server, caHash }, signal)).split(/(?<=END CERTIFICATE-----\n)/)
+  return (await verifyServer({ server, caHash }, signal)).split(/(?<=END CERTIFICATE-----\n)/)
 }
 
-const STEPS: readonly (readonly [Omit<Turn, 'next'>, { readonly old: string; readonly signer: 'old' | 'next' }])[] = [
+const STEPS: readonly (readonly [
+  Omit<RotationStep, 'next'>,
+  { readonly old: string; readonly signer: 'old' | 'next' },
+])[] = [
   [
     { signs: 'nothing', isAlone: false },
     { old: 'in', signer: 'old' },

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import {
   type Attributes,
   authorize,
-  mayBecome,
+  isTransitionAllowed,
   meetsCondition,
   ownsUnit,
   type ResourceAttributes,
@@ -136,9 +136,9 @@ test('a machine can write its own subnet but cannot change its owner or CIDR', (
   assert.ok(meetsCondition(m1, 'own-subnet', own))
   assert.not(meetsCondition(m1, 'own-subnet', { spec: { ...own.spec, machineName: 'm2' } }))
   assert.not(meetsCondition(m1, 'own-subnet', { spec: { cidr: '10.1.0.0/16' } }))
-  assert.ok(mayBecome(m1, 'own-subnet', own, { spec: { ...own.spec } }))
-  assert.not(mayBecome(m1, 'own-subnet', own, { spec: { ...own.spec, cidr: '10.1.6.0/24' } }))
-  assert.not(mayBecome(m1, 'own-subnet', own, { spec: { machineName: 'm1', cidr: '10.1.5.0/24' } }))
+  assert.ok(isTransitionAllowed(m1, 'own-subnet', own, { spec: { ...own.spec } }))
+  assert.not(isTransitionAllowed(m1, 'own-subnet', own, { spec: { ...own.spec, cidr: '10.1.6.0/24' } }))
+  assert.not(isTransitionAllowed(m1, 'own-subnet', own, { spec: { machineName: 'm1', cidr: '10.1.5.0/24' } }))
 })
 
 test('a condition applies only to identities whose role has it', () => {

@@ -6,7 +6,7 @@ import { decodeJwt, decodeProtectedHeader, SignJWT, UnsecuredJWT } from 'jose'
 import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { TokenRefusal } from '../../../../api-server/auth/bearer.ts'
+import { InvalidTokenError } from '../../../../api-server/auth/bearer.ts'
 import { createIdTokens, identityOf, type OidcOptions } from '../../../../api-server/auth/oidc/id-tokens.ts'
 import { CLIENT_ID, type OpenId, startOpenId } from '../../../support/openid.ts'
 
@@ -97,7 +97,7 @@ for (const [what, [claims, options, expected]] of Object.entries(NAMED))
       return [user, ...groups]
     }
     if (expected instanceof RegExp)
-      assert.throws(name, (error: Error) => error instanceof TokenRefusal && expected.test(error.message))
+      assert.throws(name, (error: Error) => error instanceof InvalidTokenError && expected.test(error.message))
     else assert.equal(name(), expected)
   })
 
@@ -120,8 +120,8 @@ const whyNot = async (read: unknown): Promise<string> => {
     () => undefined,
     (reason: unknown) => reason,
   )
-  assert.instance(error, TokenRefusal)
-  return (error as TokenRefusal).message
+  assert.instance(error, InvalidTokenError)
+  return (error as InvalidTokenError).message
 }
 async function publicKey(): Promise<string> {
   const answer = await new Promise<import('node:http').IncomingMessage>((resolve) =>

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { secretRefusal } from '../../../../api-server/auth/unit-sources.ts'
+import { checkSecretAccess } from '../../../../api-server/auth/unit-sources.ts'
 
 const test = suite('Secrets that a unit references')
 const ALICE = { user: 'alice', groups: [] }
@@ -35,7 +35,7 @@ const ROWS: readonly [what: string, next: object, previous: object | undefined, 
 
 for (const [what, next, previous, refused] of ROWS)
   test(`${what} is ${refused ? 'refused' : 'let through'}`, () => {
-    const answer = secretRefusal(authorizer, ALICE, next, previous)
+    const answer = checkSecretAccess(authorizer, ALICE, next, previous)
     const expected = refused ? 'a unit may name only Secrets that its writer may read: no role' : undefined
     assert.is(answer, expected)
   })

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Definition, Names } from '../../../../api-server/custom/definition.ts'
-import { acceptNames, type Verdict } from '../../../../api-server/custom/names.ts'
+import { acceptNames, type NameAcceptance } from '../../../../api-server/custom/names.ts'
 import { KINDS } from '../../../../crds/index.ts'
 import { definition } from './support.ts'
 
@@ -11,9 +11,9 @@ const GROUP = 'example.com'
 const CRON: Names = { plural: 'crontabs', singular: 'crontab', kind: 'CronTab', listKind: 'CronTabList' }
 
 /** In the order of their age, each a second younger. */
-function judge(...definitions: Definition[]): Verdict[] {
+function judge(...definitions: Definition[]): NameAcceptance[] {
   const verdicts = acceptNames(definitions.toReversed(), KINDS)
-  return definitions.map(({ metadata }) => verdicts.get(metadata.name) as Verdict)
+  return definitions.map(({ metadata }) => verdicts.get(metadata.name) as NameAcceptance)
 }
 
 const named = (names: Partial<Names>, second: number, group = GROUP) =>

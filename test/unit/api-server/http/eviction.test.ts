@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { claimDisruption } from '../../../../api-server/http/eviction.ts'
+import { reserveDisruption } from '../../../../api-server/http/eviction.ts'
 import { objectOf } from '../../../../api-server/registry/entry.ts'
 import { StatusError } from '../../../../api-server/registry/errors.ts'
 import type { Registry } from '../../../../api-server/registry/registry.ts'
@@ -41,7 +41,7 @@ async function makeBudget(registry: Registry, spec: object, name = 'keep'): Prom
 
 /** The code of the answer: 201 when the pod may go. */
 async function evict(registry: Registry, name: string): Promise<number | undefined> {
-  const claim = claimDisruption(registry, objectOf(registry.get(at(POD, name))), false)
+  const claim = reserveDisruption(registry, objectOf(registry.get(at(POD, name))), false)
   return claim.then(
     () => 201,
     (error: unknown) => (error instanceof StatusError ? error.status.code : undefined),

@@ -2,7 +2,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Credential } from '../../../../api-server/auth/identity.ts'
-import { Grounds } from '../../../../api-server/http/grounds.ts'
+import { RevocationWatcher } from '../../../../api-server/http/grounds.ts'
 import { unauthorized } from '../../../../api-server/registry/errors.ts'
 import type { Registry } from '../../../../api-server/registry/registry.ts'
 import { Secret } from '../../../../crds/index.ts'
@@ -18,7 +18,7 @@ const create = (registry: Registry, namespace: string) =>
   registry.create(KIND, namespace, { apiVersion: 'v1', kind: 'Secret', metadata: { name: 'key', namespace } })
 
 /** Somebody who counts while Secret `default/key` is there. */
-function holder(grounds: Grounds): () => Credential {
+function holder(grounds: RevocationWatcher): () => Credential {
   return () => {
     if (grounds.find(place('default')) === undefined) throw unauthorized('it is gone')
     return { identity, endMs: Number.POSITIVE_INFINITY }
@@ -27,7 +27,7 @@ function holder(grounds: Grounds): () => Credential {
 
 test('only deleting the referenced object revokes, and a canceled request is not notified', () =>
   withRegistry(async ({ registry }) => {
-    const grounds = new Grounds(registry)
+    const grounds = new RevocationWatcher(registry)
     for (const namespace of ['default', 'kube-system']) await create(registry, namespace)
     const told: string[] = []
     const ended = new Promise<unknown>((resolve) => grounds.follow(holder(grounds), resolve))
@@ -47,14 +47,14 @@ test('only deleting the referenced object revokes, and a canceled request is not
 test('a request ends when its token expires', () =>
   withRegistry(async ({ registry }) => {
     const credential = { identity, endMs: Date.now() + 20 }
-    const ended = new Promise<unknown>((resolve) => new Grounds(registry).follow(() => credential, resolve))
+    const ended = new Promise<unknown>((resolve) => new RevocationWatcher(registry).follow(() => credential, resolve))
     // The product's timer keeps no process alive; the one of `within` does.
     assert.match(String(await within(5_000, ended, 'the end')), /the token has expired/)
   }))
 
 test('an already revoked credential is reported immediately', () =>
   withRegistry(async ({ registry }) => {
-    const grounds = new Grounds(registry)
+    const grounds = new RevocationWatcher(registry)
     let why: unknown
     grounds.follow(holder(grounds), (error) => {
       why = error

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Repeats } from '../../../../api-server/http/repeats.ts'
+import { RejectionLimiter } from '../../../../api-server/http/repeats.ts'
 
 const test = suite('repeated rejections')
 
@@ -8,7 +8,7 @@ const refusal = (source: string) => ({ time: 't', code: 401, why: 'no', source }
 
 function lines(sources: readonly string[]) {
   const written: { readonly source: string | undefined; readonly repeated?: number }[] = []
-  const repeats = new Repeats((record) => written.push(record))
+  const repeats = new RejectionLimiter((record) => written.push(record))
   for (const source of sources) repeats.add(refusal(source))
   repeats.close()
   return written.map(({ source, repeated = 0 }) => [source, repeated])

@@ -6,7 +6,7 @@ import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { InFlight } from '../../../../api-server/http/endings.ts'
-import { sendPieces, warningHeaders } from '../../../../api-server/http/reply.ts'
+import { sendList, warningHeaders } from '../../../../api-server/http/reply.ts'
 import { sendFailure } from '../../../../api-server/http/tls-server.ts'
 import { refusalOf } from '../../../../api-server/legacy/fleet-v1/call.ts'
 import { UnavailableError, UnknownOutcomeError } from '../../../../api-server/store/store.ts'
@@ -63,7 +63,7 @@ test('only a write that definitely failed gets a Retry-After header', async () =
 
 test('a short list is sent in one write with a Content-Length', () =>
   answered(
-    (reply) => sendPieces(reply, '[', ['1', Buffer.from('2'), '3'], ']'),
+    (reply) => sendList(reply, '[', ['1', Buffer.from('2'), '3'], ']'),
     async (answer) => {
       assert.is(answer.headers['content-length'], '7')
       assert.is(await textOf(answer), '[1,2,3]')
@@ -76,7 +76,7 @@ test('a long list is streamed with backpressure', async () => {
     for (; made < 2_000; made++) yield JSON.stringify('x'.repeat(10_000))
   }
   await answered(
-    (reply) => sendPieces(reply, '[', pieces(), ']'),
+    (reply) => sendList(reply, '[', pieces(), ']'),
     async (answer) => {
       answer.pause()
       await until(() => made > 0, { what: 'the first pieces' })
@@ -93,7 +93,7 @@ test('a list that fails midway aborts the connection', () => {
     throw new Error('the last piece cannot be made')
   }
   return answered(
-    (reply) => sendPieces(reply, '[', pieces(), ']'),
+    (reply) => sendList(reply, '[', pieces(), ']'),
     async (answer) => {
       const failure = await textOf(answer).catch((error: unknown) => error)
       assert.instance(failure, Error)
@@ -114,7 +114,7 @@ test('a client that disconnects stops the list and leaves no listeners behind', 
   await answered(
     async (reply) => {
       left = reply.raw
-      await sendPieces(reply, '[', pieces(), ']')
+      await sendList(reply, '[', pieces(), ']')
       done = true
     },
     async (answer) => {

@@ -1,16 +1,21 @@
 /** The pure logic of managed etcd: join steps, member removal and messages. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { slicesOf } from '../../../../api-server/announce.ts'
+import { buildEndpointSlices } from '../../../../api-server/announce.ts'
 import {
-  answering,
+  checkMemberRemoval,
   conditionsOf,
   type MemberReport,
-  removalRefusal,
+  voterClientUrls,
 } from '../../../../api-server/own-etcd/administration.ts'
 import { CLIENT_NAME, PEER_USER } from '../../../../api-server/own-etcd/certificates.ts'
-import { type EtcdCommand, etcdArguments, etcdLogLine, versionFault } from '../../../../api-server/own-etcd/child.ts'
-import { type ListedMember, nextStep } from '../../../../api-server/own-etcd/join.ts'
+import {
+  checkEtcdVersion,
+  type EtcdCommand,
+  etcdArguments,
+  parseEtcdLogLine,
+} from '../../../../api-server/own-etcd/child.ts'
+import { type ListedMember, planJoinStep } from '../../../../api-server/own-etcd/join.ts'
 
 const test = suite('managed etcd: decisions')
 
@@ -43,7 +48,7 @@ const STEPS: Readonly<Record<string, Row>> = {
 for (const [what, [member, hasData, runs, step]] of Object.entries(STEPS))
   test(`joining: ${what} → ${step}`, () => {
     const members = member === undefined ? [first] : [first, member]
-    assert.is(nextStep({ members, peerUrl: OURS, hasData, runs }).do, step)
+    assert.is(planJoinStep({ members, peerUrl: OURS, hasData, runs }).do, step)
   })
 
 const judged = (name: string, answers: boolean, isLearner = false) => ({ id: name, name, answers, isLearner })
@@ -61,14 +66,14 @@ const REMOVALS: Readonly<Record<string, readonly [states: string, refused: RegEx
 for (const [what, [states, refused]] of Object.entries(REMOVALS))
   test(`removing ${what} is ${refused ? 'refused' : 'allowed'}`, () => {
     const members = [...states].map((state, i) => judged(`m${i}`, state !== '-'))
-    const refusal = removalRefusal(members, members[0] ?? judged('', false))
+    const refusal = checkMemberRemoval(members, members[0] ?? judged('', false))
     if (refused) assert.match(refusal ?? '', refused)
     else assert.is(refusal, undefined)
   })
 
 test('a learner can always be removed', () => {
   const learner = judged('l', false, true)
-  assert.is(removalRefusal([judged('a', false), learner], learner), undefined)
+  assert.is(checkMemberRemoval([judged('a', false), learner], learner), undefined)
 })
 
 const reports = (states: string): MemberReport[] =>
@@ -113,7 +118,7 @@ test('servers prefer the local member and never use learners', () => {
     { clientURLs: ['https://b'], isLearner: false },
     { clientURLs: ['https://a'], isLearner: false },
   ]
-  assert.equal(answering(members, 'https://b'), ['https://b', 'https://a', 'https://c'])
+  assert.equal(voterClientUrls(members, 'https://b'), ['https://b', 'https://a', 'https://c'])
 })
 
 const COMMAND: Omit<EtcdCommand, 'bootstrap'> = {
@@ -165,7 +170,7 @@ const VERSIONS: readonly (readonly [said: string, wantsDiscovery: boolean, fault
 
 test('an unsupported etcd is rejected by its version', () => {
   for (const [said, wantsDiscovery, fault] of VERSIONS) {
-    const found = versionFault(said, wantsDiscovery)
+    const found = checkEtcdVersion(said, wantsDiscovery)
     if (fault === undefined) assert.is(found, undefined)
     else assert.match(found ?? '', fault)
   }
@@ -187,12 +192,12 @@ const LINES: Readonly<Record<string, readonly [level: string, text: string]>> = 
 
 for (const [line, [level, text]] of Object.entries(LINES))
   test(`the etcd log line ${line} is logged at ${level}`, () => {
-    const said = etcdLogLine(line)
+    const said = parseEtcdLogLine(line)
     assert.equal([said.level, said.text], [level, text])
   })
 
 test('servers are grouped into slices by port and address type, the largest named "flotilla"', () => {
-  const slices = slicesOf([
+  const slices = buildEndpointSlices([
     { host: '10.0.0.3', port: 6443 },
     { host: '10.0.0.1', port: 7443 },
     { host: 'fd00::1', port: 6443 },
@@ -210,7 +215,7 @@ test('servers are grouped into slices by port and address type, the largest name
     ['flotilla-ipv4-7443', 'IPv4', 7443, ['10.0.0.1']],
     ['flotilla-ipv6-6443', 'IPv6', 6443, ['fd00::1']],
   ])
-  assert.is(slicesOf([]).size, 0)
+  assert.is(buildEndpointSlices([]).size, 0)
 })
 
 test.run()

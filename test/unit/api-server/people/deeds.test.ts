@@ -1,9 +1,9 @@
 /** The Events that record user actions, derived from the object before and after a write. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { deedOf, differencesOf } from '../../../../api-server/people/deeds.ts'
+import { classifyChange, diffFields } from '../../../../api-server/people/deeds.ts'
 import { changedLines } from '../../../../api-server/people/line-diff.ts'
-import { DIFF_ANNOTATION, sayingOf } from '../../../../api-server/people/sayings.ts'
+import { DIFF_ANNOTATION, describeChange } from '../../../../api-server/people/sayings.ts'
 import { Deployment, Machine, Secret, Unit, UpdatePolicy } from '../../../../crds/index.ts'
 import type { ApiObject, Kind } from '../../../../crds/kind.ts'
 
@@ -16,10 +16,15 @@ const object = (kind: Kind, fields: Fields | undefined): ApiObject | undefined =
 /** `reason: message`, and the diff below it. */
 async function told(kind: unknown, before: Fields | undefined, after: Fields | undefined): Promise<string> {
   const change = { kind: kind as Kind, before: object(kind as Kind, before), after: object(kind as Kind, after) }
-  const differences = differencesOf(change)
-  const deed = deedOf(change, differences)
+  const differences = diffFields(change)
+  const deed = classifyChange(change, differences)
   if (deed === undefined) return ''
-  const { reason, message, annotations } = await sayingOf({ user: 'alice', groups: [] }, deed, change, differences)
+  const { reason, message, annotations } = await describeChange(
+    { user: 'alice', groups: [] },
+    deed,
+    change,
+    differences,
+  )
   return [`${reason}: ${message}`, annotations?.[DIFF_ANNOTATION]].filter(Boolean).join('\n')
 }
 

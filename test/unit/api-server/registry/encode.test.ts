@@ -1,7 +1,7 @@
 import * as fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { encodingOf, storeKey } from '../../../../api-server/registry/entry.ts'
+import { createEncoding, storeKey } from '../../../../api-server/registry/entry.ts'
 import { Lease } from '../../../../crds/index.ts'
 import type { Kind } from '../../../../crds/kind.ts'
 import { UNIT } from './with-registry.ts'
@@ -22,7 +22,7 @@ test('an encoded object is rendered with its version for any names and values', 
     resourceVersion: fc.constantFrom('5', undefined),
   })
   const object = fc.record({ metadata, spec: fc.jsonValue(), status: fc.option(fc.jsonValue(), { nil: undefined }) })
-  const encoding = encodingOf(UNIT)
+  const encoding = createEncoding(UNIT)
   await fc.assert(
     fc.property(object, fc.bigInt({ min: 1n, max: 2n ** 62n }), (rest, version) => {
       const whole = { apiVersion: UNIT.apiVersion, kind: UNIT.kind, ...rest } as never
@@ -37,7 +37,7 @@ test('an encoded object is rendered with its version for any names and values', 
 })
 
 test('an object with only metadata is rendered', () => {
-  const encoding = encodingOf(UNIT)
+  const encoding = createEncoding(UNIT)
   const stored = encoding.encode({ apiVersion: 'x', kind: 'y', metadata: { name: 'a' } })
   const { metadata, ...rest } = JSON.parse(encoding.render(stored, 7n).toString())
   assert.equal(metadata, { resourceVersion: '7', name: 'a' })

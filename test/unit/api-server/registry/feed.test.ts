@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { JSON_FORMAT } from '../../../../api-server/registry/changes.ts'
 import { StatusError } from '../../../../api-server/registry/errors.ts'
-import { changesOf } from '../../../../api-server/registry/kind-cache.ts'
+import { createChangeNotifier } from '../../../../api-server/registry/kind-cache.ts'
 import type { Registry } from '../../../../api-server/registry/registry.ts'
 import { watch } from '../../../../api-server/registry/watch.ts'
 import { openMemoryStore } from '../../../../api-server/store/memory.ts'
@@ -117,7 +117,7 @@ test('a reload notifies in-process watchers of every changed object', () =>
     const told: string[] = []
     cache.watchers.add({ deliver: ({ entry, key }) => void told.push(`${entry ? 'put' : 'gone'} ${key}`) }, undefined)
     const stop = new AbortController()
-    const changes = changesOf(cache, stop.signal)
+    const changes = createChangeNotifier(cache, stop.signal)
     await lose()
     await changes.next(10_000)
     await until(() => told.length >= 3, { what: 'they are told' })

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { jsonPath } from '../../../../api-server/registry/json-path.ts'
+import { compileJsonPath } from '../../../../api-server/registry/json-path.ts'
 
 const test = suite('JSONPath of printer columns')
 
@@ -35,14 +35,14 @@ const CASES: readonly (readonly [string, unknown])[] = [
 
 for (const [path, value] of CASES)
   test(`${path || 'the empty path'} finds ${JSON.stringify(value)?.slice(0, 20)}`, () =>
-    assert.equal(jsonPath(path)(OBJECT), value))
+    assert.equal(compileJsonPath(path)(OBJECT), value))
 
 test('a missing value yields undefined', () => {
-  for (const object of [undefined, null, 'x', 1, []]) assert.is(jsonPath('.a.b')(object), undefined)
+  for (const object of [undefined, null, 'x', 1, []]) assert.is(compileJsonPath('.a.b')(object), undefined)
 })
 
 for (const path of ['metadata', '.a..b', '.a[?(@.x>)]', '.a[1:2]', '.a['])
   test(`${path} is rejected at the invalid position`, () =>
-    assert.throws(() => jsonPath(path), /is not understood from/))
+    assert.throws(() => compileJsonPath(path), /is not understood from/))
 
 test.run()

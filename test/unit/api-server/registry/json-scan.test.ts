@@ -2,7 +2,7 @@ import * as fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MAX_DEPTH, MAX_VALUES, scanJson } from '../../../../api-server/registry/json-scan.ts'
-import { ENDLESS_MS } from '../../../support/patience.ts'
+import { WORK_LIMIT_MS } from '../../../support/patience.ts'
 
 const test = suite('JSON scan')
 
@@ -105,7 +105,7 @@ test('scans three megabytes of any content', () => {
   for (const text of texts) {
     const start = performance.now()
     scanJson(text)
-    assert.ok(performance.now() - start < ENDLESS_MS, `${text.slice(0, 10)} took ${performance.now() - start} ms`)
+    assert.ok(performance.now() - start < WORK_LIMIT_MS, `${text.slice(0, 10)} took ${performance.now() - start} ms`)
   }
 })
 

@@ -2,7 +2,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import * as z from 'zod'
-import { duplicatesIn } from '../../../../api-server/registry/validate.ts'
+import { findDuplicateListKeys } from '../../../../api-server/registry/validate.ts'
 import { type ApiObject, defineKind } from '../../../../crds/kind.ts'
 
 const test = suite('duplicates in lists')
@@ -60,7 +60,7 @@ const CASES: readonly (readonly [title: string, spec: object, ...found: (readonl
 
 for (const [title, spec, ...found] of CASES)
   test(title, () => {
-    const causes = duplicatesIn(KIND, thing(spec), undefined)
+    const causes = findDuplicateListKeys(KIND, thing(spec), undefined)
     assert.equal(
       causes.map(({ field, message, reason }) => [field, message, reason]),
       found.map((one) => [...one, 'FieldValueDuplicate']),
@@ -69,12 +69,12 @@ for (const [title, spec, ...found] of CASES)
 
 test('an object that already had duplicates stays writable', () => {
   const twice = thing({ words: ['a', 'a'] })
-  assert.is(duplicatesIn(KIND, thing({ words: ['b', 'b'] }), twice).length, 0)
-  assert.is(duplicatesIn(KIND, twice, thing({ words: ['a'] })).length, 1)
+  assert.is(findDuplicateListKeys(KIND, thing({ words: ['b', 'b'] }), twice).length, 0)
+  assert.is(findDuplicateListKeys(KIND, twice, thing({ words: ['a'] })).length, 1)
 })
 
 test('built-in kinds are exempt', () => {
-  assert.is(duplicatesIn({ ...KIND, builtIn: true }, thing({ words: ['a', 'a'] }), undefined).length, 0)
+  assert.is(findDuplicateListKeys({ ...KIND, builtIn: true }, thing({ words: ['a', 'a'] }), undefined).length, 0)
 })
 
 test.run()

@@ -4,7 +4,7 @@ import {
   checkMetadata,
   checkPathSegment,
   checkSubdomain,
-  generatedName,
+  generateObjectName,
 } from '../../../../api-server/registry/names.ts'
 import { Namespace } from '../../../../crds/index.ts'
 import type { Kind, Metadata } from '../../../../crds/kind.ts'
@@ -69,10 +69,10 @@ test('all errors in a label key and value are reported', () => {
 })
 
 test('a generated name is the prefix and five characters that spell no words', () => {
-  const name = generatedName('gen-', () => 0.999)
+  const name = generateObjectName('gen-', () => 0.999)
   assert.is(name, 'gen-99999')
-  for (let i = 0; i < 100; i++) assert.match(generatedName('gen-'), /^gen-[bcdfghjklmnpqrstvwxz2456789]{5}$/)
-  assert.is(generatedName('x'.repeat(300)).length, 63)
+  for (let i = 0; i < 100; i++) assert.match(generateObjectName('gen-'), /^gen-[bcdfghjklmnpqrstvwxz2456789]{5}$/)
+  assert.is(generateObjectName('x'.repeat(300)).length, 63)
 })
 
 test.run()

@@ -4,7 +4,11 @@ import * as assert from 'uvu/assert'
 import { expireEvents } from '../../../../api-server/event-expiry.ts'
 import { objectOf } from '../../../../api-server/registry/entry.ts'
 import { StatusError } from '../../../../api-server/registry/errors.ts'
-import { emptyDeletedNamespaces, ensureAccounts, requireNamespace } from '../../../../api-server/registry/namespaces.ts'
+import {
+  emptyDeletedNamespaces,
+  ensureDefaultServiceAccounts,
+  requireNamespace,
+} from '../../../../api-server/registry/namespaces.ts'
 import { fromScale, toScale } from '../../../../api-server/registry/scale.ts'
 import { UnavailableError } from '../../../../api-server/store/store.ts'
 import { Event, Lease, Namespace, ServiceAccount } from '../../../../crds/index.ts'
@@ -212,9 +216,9 @@ test('namespace deletion waits for objects with finalizers', () =>
 test('the default service account of an active namespace is recreated', () =>
   withRegistry(async ({ registry }) => {
     const account = { kind: ServiceAccount as Kind, namespace: 'default', name: 'default' }
-    await ensureAccounts(registry)
+    await ensureDefaultServiceAccounts(registry)
     await registry.delete(account)
-    await ensureAccounts(registry)
+    await ensureDefaultServiceAccounts(registry)
     assert.ok(registry.find(account))
   }))
 

@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { StatusError } from '../../../../api-server/registry/errors.ts'
 import { matchesLabels, parseFieldSelector, parseLabelSelector } from '../../../../api-server/registry/selectors.ts'
-import { ENDLESS_MS } from '../../../support/patience.ts'
+import { WORK_LIMIT_MS } from '../../../support/patience.ts'
 import { UNIT } from './with-registry.ts'
 
 const test = suite('selectors')
@@ -149,7 +149,7 @@ test('any input is parsed promptly or rejected with 400', async () => {
     }),
     { numRuns: 3_000, seed: 3 },
   )
-  assert.ok(performance.now() - start < ENDLESS_MS)
+  assert.ok(performance.now() - start < WORK_LIMIT_MS)
 })
 
 function refused(run: () => unknown): void {

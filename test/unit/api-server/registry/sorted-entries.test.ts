@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Entry } from '../../../../api-server/registry/entry.ts'
 import { SortedEntries } from '../../../../api-server/registry/kind-cache.ts'
-import { ENDLESS_MS } from '../../../support/patience.ts'
+import { WORK_LIMIT_MS } from '../../../support/patience.ts'
 
 const test = suite('sorted entries')
 
@@ -66,7 +66,7 @@ test('a hundred thousand entries in any order are set and read in order', () => 
     count++
   }
   assert.is(count, 100_000)
-  assert.ok(performance.now() - start < ENDLESS_MS, `${performance.now() - start} ms`)
+  assert.ok(performance.now() - start < WORK_LIMIT_MS, `${performance.now() - start} ms`)
 })
 
 test.run()

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Entry, encodingOf, entryMaker } from '../../../../api-server/registry/entry.ts'
+import { createEncoding, createEntryFactory, type Entry } from '../../../../api-server/registry/entry.ts'
 import { PARTIAL_FORMAT, tableFormat, tableHead, tableWriter } from '../../../../api-server/registry/table.ts'
 import { Event } from '../../../../crds/index.ts'
 import type { ApiObject, Kind } from '../../../../crds/kind.ts'
@@ -11,7 +11,7 @@ const test = suite('tables')
 const NOW = new Date('2026-01-02T00:00:00Z')
 
 const entryOf = (kind: Kind, object: ApiObject): Entry =>
-  entryMaker(kind)('-/x', encodingOf(kind).render(encodingOf(kind).encode(object), 7n), 7n)
+  createEntryFactory(kind)('-/x', createEncoding(kind).render(createEncoding(kind).encode(object), 7n), 7n)
 
 const unit = entryOf(UNIT, {
   ...unitObject(

@@ -6,7 +6,7 @@ import { prepareCreate } from '../../../../api-server/registry/prepare.ts'
 import { admit } from '../../../../api-server/registry/validate.ts'
 import { Pod } from '../../../../crds/core/index.ts'
 import { type ApiObject, defineKind, type Kind } from '../../../../crds/kind.ts'
-import { ENDLESS_MS } from '../../../support/patience.ts'
+import { WORK_LIMIT_MS } from '../../../support/patience.ts'
 import { UNIT, unitObject } from './with-registry.ts'
 
 const test = suite('validation')
@@ -227,7 +227,7 @@ test('fifty thousand errors produce a bounded response promptly', () => {
   const labels = Object.fromEntries(Array.from({ length: 50_000 }, (_, at) => [`bad label ${at}`, 'x']))
   const labelled = statusOf(() => admit(THING, { ...thing({}), metadata: { name: 'a', labels } }, undefined, {}))
   assert.ok(JSON.stringify(labelled).length < 100_000)
-  assert.ok(performance.now() - start < ENDLESS_MS, `${performance.now() - start} ms`)
+  assert.ok(performance.now() - start < WORK_LIMIT_MS, `${performance.now() - start} ms`)
 })
 
 function statusOf(run: () => unknown): StatusError['status'] {

@@ -4,7 +4,7 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { openEmbeddedStore, restoringFolder } from '../../../../api-server/store/embedded/embedded.ts'
+import { openEmbeddedStore, restoringDirectory } from '../../../../api-server/store/embedded/embedded.ts'
 import { restoreSnapshot } from '../../../../api-server/store/embedded/restore.ts'
 import { openMemoryStore } from '../../../../api-server/store/memory.ts'
 import { SnapshotError } from '../../../../api-server/store/snapshot/blocks.ts'
@@ -117,11 +117,11 @@ test('a truncated stream is rejected at any offset', async () => {
 test('an interrupted restore blocks opening the store and can be rerun', async () => {
   const file = await backupOf(5, 10)
   const dataDir = tempDir()
-  mkdirSync(restoringFolder(dataDir))
-  writeFileSync(join(restoringFolder(dataDir), 'data.mdb'), 'half of it')
+  mkdirSync(restoringDirectory(dataDir))
+  writeFileSync(join(restoringDirectory(dataDir), 'data.mdb'), 'half of it')
   assert.match(String(await failure(openEmbeddedStore({ dataDir }))), 'interrupted: run it again')
   await restoreSnapshot(file, dataDir)
-  assert.not.ok(existsSync(restoringFolder(dataDir)))
+  assert.not.ok(existsSync(restoringDirectory(dataDir)))
   await using store = await openEmbeddedStore({ dataDir })
   assert.is((await store.list(ALL)).items.length, 5)
 })

@@ -3,8 +3,8 @@ import { existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from 'no
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { openEmbeddedStore, storeFolder } from '../../../../api-server/store/embedded/embedded.ts'
-import { bringUpToFormat, FORMAT } from '../../../../api-server/store/embedded/format.ts'
+import { openEmbeddedStore, storeDirectory } from '../../../../api-server/store/embedded/embedded.ts'
+import { FORMAT, migrateFormat } from '../../../../api-server/store/embedded/format.ts'
 import { LmdbWriter } from '../../../../api-server/store/embedded/lmdb-writer.ts'
 import { Pending } from '../../../../api-server/store/embedded/pending.ts'
 import { LmdbReader } from '../../../../api-server/store/embedded/reader.ts'
@@ -18,7 +18,7 @@ const test = suite('embedded store: files')
 /** A store that somebody has left with `format`. */
 async function leftBehind(format: bigint): Promise<string> {
   const dataDir = tempDir()
-  const tables = openTables(storeFolder(dataDir))
+  const tables = openTables(storeDirectory(dataDir))
   await tables.root.batch(() => void tables.meta.put('format', encodeNumber(format)))
   await tables.root.close()
   return dataDir
@@ -37,7 +37,7 @@ test('opening a locked store fails and names the owner', async () => {
 test('the lock of a dead process or an earlier boot is ignored', async () => {
   const dataDir = tempDir()
   const store = await openEmbeddedStore({ dataDir })
-  const path = join(storeFolder(dataDir), 'owner')
+  const path = join(storeDirectory(dataDir), 'owner')
   const [pid, tick, boot] = readFileSync(path, 'utf8').split(' ')
   await store[Symbol.asyncDispose]()
   for (const stale of [`4194999 ${tick} ${boot}`, `${pid} 1 ${boot}`, `${pid} ${tick} another-boot`, 'nonsense', '']) {
@@ -50,7 +50,7 @@ test('the lock of a dead process or an earlier boot is ignored', async () => {
 test('only the owner can access the files', async () => {
   const dataDir = tempDir()
   const store = await openEmbeddedStore({ dataDir })
-  assert.is(statSync(storeFolder(dataDir)).mode & 0o777, 0o700)
+  assert.is(statSync(storeDirectory(dataDir)).mode & 0o777, 0o700)
   await store[Symbol.asyncDispose]()
 })
 
@@ -65,7 +65,7 @@ test('a store from a newer release is rejected with the next step', async () => 
 })
 
 test('an older store is migrated step by step', async () => {
-  const tables = openTables(storeFolder(await leftBehind(FORMAT - 1n)))
+  const tables = openTables(storeDirectory(await leftBehind(FORMAT - 1n)))
   await tables.root.batch(() => void tables.meta.put('revision', encodeNumber(7n)))
   const reader = new LmdbReader(tables, new Pending())
   const writer = new LmdbWriter(tables, reader)
@@ -74,7 +74,7 @@ test('an older store is migrated step by step', async () => {
     migrated.push('one step')
     return []
   }
-  await bringUpToFormat({ tables, reader, writer }, new Map([[FORMAT - 1n, step]]))
+  await migrateFormat({ tables, reader, writer }, new Map([[FORMAT - 1n, step]]))
   assert.equal(migrated, ['one step'])
   assert.is(reader.number('format'), FORMAT)
   await tables.root.close()
@@ -104,7 +104,7 @@ test('compaction leaves only the records of current keys on disk', async () => {
   await store.compact(kept)
   const keys = (await store.list(ALL)).items.length
   await store[Symbol.asyncDispose]()
-  const tables = openTables(storeFolder(dataDir))
+  const tables = openTables(storeDirectory(dataDir))
   assert.is(tables.log.getKeysCount({}), keys)
   await tables.root.close()
 })
@@ -115,7 +115,7 @@ test('a data directory migrated to etcd is not opened as an empty store, and the
     mkdirSync(join(dataDir, trace))
     const refusal = String(await failure(openEmbeddedStore({ dataDir })))
     assert.match(refusal, /start the server with --store etcd .*"flotilla backup FILE .*"flotilla restore FILE/)
-    assert.not(existsSync(storeFolder(dataDir)))
+    assert.not(existsSync(storeDirectory(dataDir)))
   }
 })
 

@@ -8,7 +8,7 @@ import { gunzipSync } from 'node:zlib'
 import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { openEmbeddedStore, storeFolder } from '../../../../api-server/store/embedded/embedded.ts'
+import { openEmbeddedStore, storeDirectory } from '../../../../api-server/store/embedded/embedded.ts'
 import { FORMAT } from '../../../../api-server/store/embedded/format.ts'
 import { Pending } from '../../../../api-server/store/embedded/pending.ts'
 import { LmdbReader } from '../../../../api-server/store/embedded/reader.ts'
@@ -16,8 +16,8 @@ import { openTables } from '../../../../api-server/store/embedded/tables.ts'
 import { SECRETS } from '../../../../api-server/store/sealed/record.ts'
 import { openSealedStore } from '../../../../api-server/store/sealed/sealed.ts'
 import { prefixRange } from '../../../../api-server/store/store.ts'
-import { newKey } from '../../../../lib/certificates.ts'
-import { failure, put, shown, text, watched, write } from '../../../suites/store-backend.ts'
+import { generatePrivateKey } from '../../../../lib/certificates.ts'
+import { collectEvents, failure, formatEvent, put, text, write } from '../../../suites/store-backend.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 import { until } from '../../../support/until.ts'
 
@@ -28,16 +28,16 @@ const MAPS = prefixRange('/r/core/configmaps/default/')
 
 function unpacked(format = 1): string {
   const dataDir = tempDir()
-  mkdirSync(storeFolder(dataDir))
+  mkdirSync(storeDirectory(dataDir))
   writeFileSync(
-    join(storeFolder(dataDir), 'data.mdb'),
+    join(storeDirectory(dataDir), 'data.mdb'),
     gunzipSync(readFileSync(join(FIXTURES, `format-${format}.mdb.gz`))),
   )
   return dataDir
 }
 
 async function formatOf(dataDir: string): Promise<{ format: bigint; cluster: string | undefined }> {
-  const tables = openTables(storeFolder(dataDir))
+  const tables = openTables(storeDirectory(dataDir))
   const format = new LmdbReader(tables, new Pending()).number('format')
   const cluster = tables.meta.get('cluster')?.toString()
   await tables.root.close()
@@ -54,9 +54,9 @@ test('a format 1 store is migrated with its objects, revisions and history', asy
     ['changed', 'kept'],
   )
   assert.match(text(items[0]) ?? '', '"a":"2"')
-  const events = (await watched(store, { range: MAPS, after: 0n, until: revision })).flat()
+  const events = (await collectEvents(store, { range: MAPS, after: 0n, until: revision })).flat()
   assert.equal(
-    events.map((event) => shown(event).split('=')[0]?.replace(/ @\d+/, '').replace(MAPS.start, '')),
+    events.map((event) => formatEvent(event).split('=')[0]?.replace(/ @\d+/, '').replace(MAPS.start, '')),
     ['put kept', 'put changed', 'put changed', 'put gone', 'delete gone'],
   )
   assert.is(await write(store, put('/r/new')), revision + 1n)
@@ -75,7 +75,7 @@ test('a store is migrated once and keeps its generated name', async () => {
 
 test('plaintext Secrets of format 2 are readable, then encrypted and their history compacted', async () => {
   await using store = await openEmbeddedStore({ dataDir: unpacked(2) })
-  const authority = await newKey()
+  const authority = await generatePrivateKey()
   const options = {
     authorityKeys: () => [authority],
     strangers: async () => [],

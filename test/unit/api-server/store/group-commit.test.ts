@@ -1,7 +1,7 @@
 import { setImmediate as turn } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { groupCommit } from '../../../../api-server/store/embedded/group-commit.ts'
+import { createGroupCommit } from '../../../../api-server/store/embedded/group-commit.ts'
 import { type Transaction, type TransactionResult, UnavailableError } from '../../../../api-server/store/store.ts'
 import { failure, put } from '../../../suites/store-backend.ts'
 import { until } from '../../../support/until.ts'
@@ -16,7 +16,7 @@ function slowDisk() {
     return batch.map((_, i) => ({ ok: true, revision: BigInt(batches.length * 100 + i) }))
   }
   const begun = (count: number) => until(() => syncs.length === count, { what: `${count} batches to begin` })
-  return { batches, syncs, begun, group: groupCommit(commit) }
+  return { batches, syncs, begun, group: createGroupCommit(commit) }
 }
 
 const writing = (key: string): Transaction => ({ compare: [], operations: [put(key)] })
@@ -41,7 +41,7 @@ test('transactions that arrive during a write form the next batch, in order', as
 
 test('a write counts as alone only without others in its batch or event loop iteration', async () => {
   const told: [string, boolean][] = []
-  const group = groupCommit(async (batch, isAlone) => {
+  const group = createGroupCommit(async (batch, isAlone) => {
     told.push([batch.map(({ operations }) => operations[0]?.key).join(), isAlone])
     return batch.map(() => ({ ok: true, revision: 1n }))
   })

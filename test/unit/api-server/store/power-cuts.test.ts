@@ -8,7 +8,7 @@ import { setImmediate as turn } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Checkpoint } from '../../../../api-server/store/embedded/checkpoint.ts'
-import { openEmbeddedStore, storeFolder } from '../../../../api-server/store/embedded/embedded.ts'
+import { openEmbeddedStore, storeDirectory } from '../../../../api-server/store/embedded/embedded.ts'
 import { LmdbWriter } from '../../../../api-server/store/embedded/lmdb-writer.ts'
 import { openLogFile } from '../../../../api-server/store/embedded/log-file.ts'
 import { Pending } from '../../../../api-server/store/embedded/pending.ts'
@@ -18,8 +18,8 @@ import { logPath, WriteAheadLog } from '../../../../api-server/store/embedded/wr
 import { Writer } from '../../../../api-server/store/embedded/writer.ts'
 import { RESTORE_GAP } from '../../../../api-server/store/snapshot/file.ts'
 import { CompactedError, type Store, UnavailableError } from '../../../../api-server/store/store.ts'
-import { watchHub } from '../../../../api-server/store/watch-hub.ts'
-import { ALL, failure, put, remove, text, watched, write } from '../../../suites/store-backend.ts'
+import { createWatchHub } from '../../../../api-server/store/watch-hub.ts'
+import { ALL, collectEvents, failure, put, remove, text, write } from '../../../suites/store-backend.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 
 const SECTOR_BYTES = 512
@@ -36,13 +36,13 @@ interface Left {
 }
 
 const filesOf = (dataDir: string) => ({
-  lmdb: join(storeFolder(dataDir), 'data.mdb'),
-  log: logPath(storeFolder(dataDir)),
+  lmdb: join(storeDirectory(dataDir), 'data.mdb'),
+  log: logPath(storeDirectory(dataDir)),
 })
 
 function diskWith(left: Omit<Left, 'acknowledged'>): string {
   const dataDir = tempDir()
-  mkdirSync(storeFolder(dataDir))
+  mkdirSync(storeDirectory(dataDir))
   writeFileSync(filesOf(dataDir).lmdb, left.lmdb)
   writeFileSync(filesOf(dataDir).log, left.log)
   return dataDir
@@ -55,7 +55,7 @@ async function openOnFragileDisk(onWrite: (left: Left, isTakingOver: boolean) =>
   const paths = filesOf(dataDir)
   let lmdbFile = readFileSync(paths.lmdb)
   let isTakingOver = false
-  const tables = openTables(storeFolder(dataDir))
+  const tables = openTables(storeDirectory(dataDir))
   const pending = new Pending()
   const reader = new LmdbReader(tables, pending)
   const lmdb = new LmdbWriter(tables, reader)
@@ -89,7 +89,7 @@ async function openOnFragileDisk(onWrite: (left: Left, isTakingOver: boolean) =>
     isTakingOver = false
   }
   const checkpoint = new Checkpoint({ tables, lmdb, pending, wal, log: undefined })
-  const writer = new Writer({ tables, reader, lmdb, pending, wal, checkpoint, hub: watchHub() })
+  const writer = new Writer({ tables, reader, lmdb, pending, wal, checkpoint, hub: createWatchHub() })
   return { paths, reader, writer, lmdb, checkpoint, close: () => tables.root.close() }
 }
 
@@ -170,7 +170,7 @@ test('a clean shutdown empties the log, and the log is replayed after a kill', a
   assert.ok(readFileSync(log).length > 0)
   const store = await openEmbeddedStore({ dataDir })
   assert.equal(await keysOf(store), ['/n/1', '/n/2', '/n/3'])
-  assert.is((await watched(store, { after: 0n, until: 3n })).flat().length, 3)
+  assert.is((await collectEvents(store, { after: 0n, until: 3n })).flat().length, 3)
   assert.is(await write(store, put('/n/4')), 4n)
   await store[Symbol.asyncDispose]()
   assert.is(readFileSync(log).length, 0)
@@ -191,7 +191,8 @@ test('corruption before the end of the log is reported with its offset, and movi
   const store = await openEmbeddedStore({ dataDir })
   assert.equal(await keysOf(store), ['/n/1', '/n/2'])
   // Somebody may have seen what is lost: its revisions are not given out again, and who asks from there lists anew.
-  for (const after of [1n, 5n]) assert.instance(await failure(watched(store, { after, until: 9n })), CompactedError)
+  for (const after of [1n, 5n])
+    assert.instance(await failure(collectEvents(store, { after, until: 9n })), CompactedError)
   const next = await write(store, put('/after'))
   assert.ok(next > 1_000_000n)
   await store[Symbol.asyncDispose]()
@@ -223,7 +224,7 @@ for (const [name, damage] of Object.entries(DAMAGE))
     {
       await using store = await openEmbeddedStore({ dataDir, log })
       assert.equal(await keysOf(store), ['/n/1', '/n/2'])
-      assert.instance(await failure(watched(store, { after: 3n, until: 9n })), CompactedError)
+      assert.instance(await failure(collectEvents(store, { after: 3n, until: 9n })), CompactedError)
     }
     await using again = await openEmbeddedStore({ dataDir, log })
     assert.ok((await write(again, put('/after'))) > RESTORE_GAP)

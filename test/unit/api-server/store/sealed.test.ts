@@ -6,21 +6,21 @@ import * as assert from 'uvu/assert'
 import { openEmbeddedStore } from '../../../../api-server/store/embedded/embedded.ts'
 import { restoreSnapshot } from '../../../../api-server/store/embedded/restore.ts'
 import { openMemoryStore } from '../../../../api-server/store/memory.ts'
-import { RECORD, readRecord, SECRETS } from '../../../../api-server/store/sealed/record.ts'
-import { isLockDue } from '../../../../api-server/store/sealed/rotation.ts'
-import { openSealedStore, type SealedStore } from '../../../../api-server/store/sealed/sealed.ts'
+import { KEY_RECORD, readRecord, SECRETS } from '../../../../api-server/store/sealed/record.ts'
+import { needsRewrap } from '../../../../api-server/store/sealed/rotation.ts'
+import { type EncryptedStore, openSealedStore } from '../../../../api-server/store/sealed/sealed.ts'
 import type { Store } from '../../../../api-server/store/store.ts'
-import { newKey } from '../../../../lib/certificates.ts'
-import { ALL, failure, put, remove, text, watched, write } from '../../../suites/store-backend.ts'
+import { generatePrivateKey } from '../../../../lib/certificates.ts'
+import { ALL, collectEvents, failure, put, remove, text, write } from '../../../suites/store-backend.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 import { until } from '../../../support/until.ts'
 
 const test = suite('encrypted store')
-const [AUTHORITY, OTHER] = [await newKey(), await newKey()]
+const [AUTHORITY, OTHER] = [await generatePrivateKey(), await generatePrivateKey()]
 const A = '/r/core/secrets/default/a'
 const log = pino({ enabled: false })
 
-const sealed = (store: Store, authorities = [AUTHORITY], strangers: readonly string[] = []): Promise<SealedStore> =>
+const sealed = (store: Store, authorities = [AUTHORITY], strangers: readonly string[] = []): Promise<EncryptedStore> =>
   openSealedStore(store, { authorityKeys: () => authorities, strangers: async () => strangers, log, graceMs: 0 })
 
 /** `store` with other members in place of some of its own. */
@@ -34,7 +34,7 @@ function altered(store: Store, changes: Partial<Store>): Store {
 }
 
 /** Rotates, if need be, until everything is under one key. */
-async function settled({ secretKeys }: SealedStore): Promise<void> {
+async function settled({ secretKeys }: EncryptedStore): Promise<void> {
   const stop = new AbortController()
   const running = secretKeys.run(stop.signal)
   await until(async () => !(await secretKeys.report()).isRotating, { what: 'one key is left' })
@@ -58,7 +58,7 @@ test('the backend holds ciphertext, while reads, lists, watches and failed compa
   const lost = await store.txn({ compare: [{ key: A, modified: 1n }], operations: [put(A, 'x')] })
   assert.ok(!lost.ok && lost.current.length === 1 && text(lost.current[0]) === 'hunter2')
   const last = await write(store, put(A, 'changed'))
-  const events = (await watched(store, { range: SECRETS, after: first - 1n, until: last })).flat()
+  const events = (await collectEvents(store, { range: SECRETS, after: first - 1n, until: last })).flat()
   assert.equal(
     events.map(({ kv, previous }) => [text(kv), text(previous)]),
     [
@@ -136,7 +136,7 @@ test('corrupt values and keys cause an error and are not modified', async () => 
   const store = await sealed(backend)
   await write(store, put(A, 'hunter2'))
   const value = (await backend.get(A)).kv?.value ?? new Uint8Array()
-  const record = (await backend.get(RECORD)).kv?.value ?? new Uint8Array()
+  const record = (await backend.get(KEY_RECORD)).kv?.value ?? new Uint8Array()
   const refused: readonly (readonly [string, Uint8Array, RegExp])[] = [
     ['moved', value, /the Secret default\/moved cannot be decrypted.*restore a backup/],
     ['cut', value.subarray(0, 60), /the Secret default\/cut cannot be decrypted/],
@@ -154,9 +154,9 @@ test('corrupt values and keys cause an error and are not modified', async () => 
     assert.equal((await backend.get(key)).kv?.value, bytes)
   }
   assert.match(String(await failure(sealed(backend, [OTHER]))), /a different one: copy ca\.key and ca\.crt/)
-  await backend.txn({ compare: [], operations: [{ do: 'put', key: RECORD, value: record.subarray(0, 99) }] })
+  await backend.txn({ compare: [], operations: [{ do: 'put', key: KEY_RECORD, value: record.subarray(0, 99) }] })
   assert.match(String(await failure(sealed(backend))), /record of the keys .* is damaged: restore a backup/)
-  await write(backend, remove(RECORD))
+  await write(backend, remove(KEY_RECORD))
   assert.match(String(await failure(write(store, put(A, 'x')))), /were deleted from the store.*restore a backup/)
   assert.equal((await backend.get(A)).kv?.value, value)
 })
@@ -202,7 +202,7 @@ test('a CA rotation rewraps the keys without locking out either CA too early', a
     [['new', 'old'], ['new'], true],
     [[], ['old'], true],
   ]
-  for (const [locked, own, isDue] of cases) assert.is(isLockDue(locked, own), isDue, `${locked} ${own}`)
+  for (const [locked, own, isDue] of cases) assert.is(needsRewrap(locked, own), isDue, `${locked} ${own}`)
   await using backend = openMemoryStore()
   await write(await sealed(backend), put(A, 'hunter2'))
   await sealed(backend, [OTHER, AUTHORITY])
@@ -226,7 +226,7 @@ test('a backup includes the keys, and a restore under another CA rotates them', 
   const [old, now] = [await store.secretKeys.report(), await elsewhere.secretKeys.report()]
   assert.is(now.keys.length, 1)
   assert.is.not(now.keys[0]?.name, old.keys[0]?.name)
-  const record = (await restored.get(RECORD)).kv?.value ?? new Uint8Array()
+  const record = (await restored.get(KEY_RECORD)).kv?.value ?? new Uint8Array()
   assert.is(readRecord(record, [OTHER]).authorities.length, 1)
 })
 

@@ -2,14 +2,14 @@ import { existsSync, readdirSync, readFileSync, truncateSync, writeFileSync } fr
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { openEmbeddedStore, storeFolder } from '../../../../api-server/store/embedded/embedded.ts'
+import { openEmbeddedStore, storeDirectory } from '../../../../api-server/store/embedded/embedded.ts'
 import { restoreSnapshot } from '../../../../api-server/store/embedded/restore.ts'
 import { openMemoryStore } from '../../../../api-server/store/memory.ts'
 import { SnapshotError } from '../../../../api-server/store/snapshot/blocks.ts'
 import { RESTORE_GAP } from '../../../../api-server/store/snapshot/file.ts'
 import { CompactedError, type Store } from '../../../../api-server/store/store.ts'
 import { checkRestoredValues } from '../../../suites/restored-values.ts'
-import { ALL, failure, put, remove, text, watched, write } from '../../../suites/store-backend.ts'
+import { ALL, collectEvents, failure, put, remove, text, write } from '../../../suites/store-backend.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 
 const OPENERS = { memory: async () => openMemoryStore(), embedded: () => openEmbeddedStore({ dataDir: tempDir() }) }
@@ -50,10 +50,10 @@ for (const name of ['memory', 'embedded'] as const) {
       assert.ok(Buffer.compare(value, items[i]?.value ?? Buffer.from('missing')) === 0)
     }
     for (const after of [0n, revision, revision + 1_000n, begun.revision - 1n])
-      assert.instance(await failure(watched(store, { after, until: begun.revision })), CompactedError)
+      assert.instance(await failure(collectEvents(store, { after, until: begun.revision })), CompactedError)
     const next = await write(store, put('/a', '3'), remove('/last'))
     assert.is(next, begun.revision + 1n)
-    const [batch] = await watched(store, { after: begun.revision, until: next })
+    const [batch] = await collectEvents(store, { after: begun.revision, until: next })
     assert.is(text(batch?.[0]?.previous), '2')
     await store.compact(next)
     assert.is((await store.list(ALL)).items.length, items.length - 1)
@@ -93,7 +93,7 @@ test('a restore does not overwrite a store', async () => {
   const store = await openEmbeddedStore({ dataDir })
   await store[Symbol.asyncDispose]()
   assert.match(String(await failure(restoreSnapshot(file, dataDir))), 'already holds a store')
-  assert.ok(existsSync(storeFolder(dataDir)))
+  assert.ok(existsSync(storeDirectory(dataDir)))
 })
 
 test('a snapshot that cannot be finished leaves no file', async () => {

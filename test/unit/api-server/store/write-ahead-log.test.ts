@@ -5,11 +5,11 @@ import * as fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Records, readLog } from '../../../../api-server/store/embedded/log-batch.ts'
-import { DiskPace, type LogFile, openLogFile } from '../../../../api-server/store/embedded/log-file.ts'
+import { InlineWritePolicy, type LogFile, openLogFile } from '../../../../api-server/store/embedded/log-file.ts'
 import {
   AppendError,
   LOG_BYTES,
-  type Place,
+  type LogExtent,
   WriteAheadLog,
 } from '../../../../api-server/store/embedded/write-ahead-log.ts'
 import { failure } from '../../../suites/store-backend.ts'
@@ -24,7 +24,7 @@ const transactions = (first: number, count: number, bytes?: number): Records[] =
 
 const shown = (found: readonly Records[]) => found.map((records) => Buffer.concat(records).toString())
 
-async function appendTo(log: WriteAheadLog, first: number, batch: readonly Records[]): Promise<Place> {
+async function appendTo(log: WriteAheadLog, first: number, batch: readonly Records[]): Promise<LogExtent> {
   return log.append(log.encode(BigInt(first), batch))
 }
 
@@ -111,7 +111,7 @@ test('the file grows only as far as the pending batches require', async () => {
   const path = join(tempDir(), 'log')
   const log = new WriteAheadLog(await openLogFile(path), MARKER)
   await log.release(undefined)
-  const needed: Place[] = []
+  const needed: LogExtent[] = []
   for (let n = 1; n <= 300; n++) {
     needed.push(await appendTo(log, n, transactions(n, 1, 30_000)))
     if (n % 10 === 0) await log.release(needed.splice(0, 10).at(-1))
@@ -122,7 +122,7 @@ test('the file grows only as far as the pending batches require', async () => {
 })
 
 test('a single writer writes inline until one write is slow', () => {
-  const pace = new DiskPace()
+  const pace = new InlineWritePolicy()
   const writesUntilAllowed = () => {
     let writes = 0
     for (; !pace.allowsOnTheSpot(1_024); writes++) pace.took(0.2, false)
@@ -221,7 +221,7 @@ test('unreleased acknowledged batches survive a power failure as the ring wraps'
   const history = fc.array(step, { minLength: 40, maxLength: 60 })
   const property = fc.asyncProperty(history, fc.infiniteStream(fc.boolean()), async (steps, survivals) => {
     let newest = 0
-    const needed: { last: number; place: Place }[] = []
+    const needed: { last: number; place: LogExtent }[] = []
     let taken = 0
     const check = (left: Buffer, underWay: number) => {
       const { transactions: found, damagedAt } = readLog(left, MARKER, BigInt(taken))

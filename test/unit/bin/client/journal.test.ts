@@ -4,7 +4,7 @@ import { fileTexts } from '../../../../bin/client/cat.ts'
 import { createLiveMerge, mergeByTime, newestLines } from '../../../../bin/client/journal-merge.ts'
 import { type JournalLine, lineRenderer } from '../../../../bin/client/journal-source.ts'
 import { lineBatches } from '../../../../lib/lines.ts'
-import { entryJson, parseEntry } from '../../../../node-agent/units/journal-entry.ts'
+import { formatJournalEntry, parseEntry } from '../../../../node-agent/units/journal-entry.ts'
 import { unit } from '../../../support/objects.ts'
 
 const test = suite('merging journals')
@@ -76,7 +76,7 @@ test('lines are batched, and an oversized line is skipped and reported', async (
 
 test('an entry survives a round trip, and invalid input is ignored', () => {
   const entry = { cursor: 'c', timestampUs: 12, message: 'text "ü"', identifier: 'sh', pid: 7, priority: 6 }
-  assert.equal(parseEntry(entryJson(entry)), entry)
+  assert.equal(parseEntry(formatJournalEntry(entry)), entry)
   assert.is(parseEntry(''), undefined)
   assert.is(parseEntry('{"MESSAGE":"cut o'), undefined)
   assert.is(parseEntry('{"MESSAGE":[104,105]}')?.message, 'hi')

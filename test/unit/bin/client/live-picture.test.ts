@@ -3,7 +3,7 @@ import { PassThrough } from 'node:stream'
 import { stripVTControlCharacters } from 'node:util'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { keepShowing } from '../../../../bin/client/live-picture.ts'
+import { runLiveView } from '../../../../bin/client/live-picture.ts'
 import { createOutput } from '../../../../bin/client/output.ts'
 import type { Session } from '../../../../bin/client/session.ts'
 import { until } from '../../../support/until.ts'
@@ -25,7 +25,7 @@ function terminal(rows: number) {
 
 test('the view fits the terminal, and q restores it', async () => {
   const { session, stdin, raw, text } = terminal(5)
-  const showing = keepShowing(session, async () => 'NAME\na\nb\nc\nd\n')
+  const showing = runLiveView(session, async () => 'NAME\na\nb\nc\nd\n')
   await until(() => text().includes('more'), { what: 'the picture' })
   stdin.write('q')
   await showing
@@ -38,7 +38,7 @@ test('the view fits the terminal, and q restores it', async () => {
 
 test('a failure of the first frame is an error', async () => {
   const { session, raw, text } = terminal(5)
-  const refused = await keepShowing(session, () => Promise.reject(new Error('no'))).catch((error: Error) => error)
+  const refused = await runLiveView(session, () => Promise.reject(new Error('no'))).catch((error: Error) => error)
   assert.is((refused as Error).message, 'no')
   assert.is(text(), '')
   assert.equal(raw, [true, false])

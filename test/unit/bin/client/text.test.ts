@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { LAST_APPLIED, lastApplied, withLastApplied } from '../../../../bin/client/apply-object.ts'
-import { inOrder, paintFor, printable } from '../../../../bin/client/output.ts'
+import { mapConcurrentlyInOrder, paintFor, printable } from '../../../../bin/client/output.ts'
 import { tablePrinter } from '../../../../bin/client/table.ts'
 import { readWatchLines } from '../../../../lib/watch.ts'
 
@@ -87,7 +87,7 @@ test('results are delivered in order with bounded lookahead', async () => {
     running--
     return item
   }
-  await inOrder([1, 2, 3, 4, 5, 6, 7, 8, 9], 3, work, async (item) => void told.push(item))
+  await mapConcurrentlyInOrder([1, 2, 3, 4, 5, 6, 7, 8, 9], 3, work, async (item) => void told.push(item))
   assert.equal(told, [1, 2, 3, 4, 5, 6, 7, 8, 9])
   assert.is(most, 3)
 })

@@ -1,7 +1,7 @@
 /** `flotilla why pod/…`: what stands in the way, and the next step, by the scheduler's own rules. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { whyPod } from '../../../../bin/client/why-pod.ts'
+import { explainPod } from '../../../../bin/client/why-pod.ts'
 import { asUnits } from '../../../../controllers/scheduler/pods.ts'
 import { diagnose } from '../../../../controllers/scheduler/simulate.ts'
 import type { Pod } from '../../../../crds/core/index.ts'
@@ -87,7 +87,7 @@ for (const [title, subject, because, next, machines = [host('m1')]] of ROWS)
     const others = [pod('there', { ...asking('700m'), nodeName: 'm1' }), pod('waits')]
     const [unit] = asUnits([subject])
     const diagnosis = unit && diagnose(unit, { machines, units: asUnits(others), now: new Date() })
-    const found = whyPod({ pod: subject, machine: undefined, diagnosis })
+    const found = explainPod({ pod: subject, machine: undefined, diagnosis })
     assert.match(found.because.join('\n'), because)
     assert.match(found.next.join('\n'), next)
   })
@@ -96,7 +96,7 @@ test('a StatefulSet pod on a lost machine explains how to release it', () => {
   const owner = { apiVersion: 'apps/v1', kind: 'StatefulSet', name: 'db', uid: 'u', controller: true }
   const subject = pod('db-1', { nodeName: 'm1' }, { ownerReferences: [owner] })
   const lost = machine('m1', { ready: 'Unknown', reason: 'LeaseExpired' })
-  const { because, next } = whyPod({ pod: subject, machine: lost, diagnosis: undefined })
+  const { because, next } = explainPod({ pod: subject, machine: lost, diagnosis: undefined })
   assert.match(because.join('\n'), /creates no replacement until this pod is deleted/)
   assert.match(next.join('\n'), /kubectl delete machine m1, or kubectl delete pod db-1 -n default --force/)
 })
@@ -114,7 +114,7 @@ for (const [reason, next] of WAITING)
       ...pod('p', { nodeName: 'm1' }),
       status: { phase: 'Pending', containerStatuses },
     } as unknown as Pod
-    assert.match(whyPod({ pod: subject, machine: host('m1'), diagnosis: undefined }).next[0] ?? '', next)
+    assert.match(explainPod({ pod: subject, machine: host('m1'), diagnosis: undefined }).next[0] ?? '', next)
   })
 
 test.run()

@@ -1,13 +1,18 @@
 /** `flotilla why service/…` finds where traffic fails and suggests the next step. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Attempt, endpointsToTry, type ServiceSight, whyService } from '../../../../bin/client/why-service.ts'
+import {
+  type Attempt,
+  endpointsToTry,
+  explainService,
+  type ServiceSnapshot,
+} from '../../../../bin/client/why-service.ts'
 import type { Machine } from '../../../../crds/machine.ts'
 import { machine, unit } from '../../../support/objects.ts'
 
 const test = suite('why for Services')
 
-type Objects = { readonly [K in keyof ServiceSight]?: unknown }
+type Objects = { readonly [K in keyof ServiceSnapshot]?: unknown }
 
 const IN_DEFAULT = { namespace: 'default' }
 const WEB = { app: 'web' }
@@ -197,11 +202,11 @@ const sightOf = (objects: Objects) =>
   ({
     ...{ service: service(), pods: [], units: [], slices: [], policies: [], machines: [], attempts: [] },
     ...objects,
-  }) as unknown as ServiceSight
+  }) as unknown as ServiceSnapshot
 
 for (const [title, objects, verdict, because, next] of ROWS)
   test(title, () => {
-    const found = whyService(sightOf(objects))
+    const found = explainService(sightOf(objects))
     assert.match(found.verdict, verdict)
     assert.match(found.because.join('\n'), because)
     assert.match(found.next.join('\n'), next)

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { whyMachine } from '../../../../bin/client/why-machine.ts'
-import { inBrief, nextOfUpdate, policyOf, whyUpdate } from '../../../../bin/client/why-update.ts'
+import { explainMachine } from '../../../../bin/client/why-machine.ts'
+import { explainUpdate, policyOf, suggestUpdateSteps, summarizeUpdate } from '../../../../bin/client/why-update.ts'
 import type { Machine } from '../../../../crds/machine.ts'
 import type { UpdatePolicy } from '../../../../crds/update-policy.ts'
 import { REBOOT_REQUEST } from '../../../../crds/update-turns.ts'
@@ -97,18 +97,18 @@ const CASES: readonly (readonly [
 
 for (const [what, asked, known, answer, next] of CASES)
   test(`it waits for ${what}`, () => {
-    assert.match(whyUpdate(asked, known, NOW).join('; '), answer)
-    assert.match(nextOfUpdate(asked, known).join('; '), next)
+    assert.match(explainUpdate(asked, known, NOW).join('; '), answer)
+    assert.match(suggestUpdateSteps(asked, known).join('; '), next)
   })
 
 test('a machine that holds a reboot slot shows its own reason', () => {
   const held = machine({ phase: 'Staged', message: 'anna logged in, and given 10 minutes' })
-  assert.is(inBrief(held, policy({}, { holders: ['id1'] }), NOW), 'anna logged in, and given 10 minutes')
+  assert.is(summarizeUpdate(held, policy({}, { holders: ['id1'] }), NOW), 'anna logged in, and given 10 minutes')
   assert.is(
-    inBrief(held, policy({ paused: true }), NOW),
+    summarizeUpdate(held, policy({ paused: true }), NOW),
     'UpdatePolicy all grants no reboot slots: the policy is paused',
   )
-  assert.is(inBrief(machine({ phase: 'Idle', message: '1.0 runs' }), policy(), NOW), '')
+  assert.is(summarizeUpdate(machine({ phase: 'Idle', message: '1.0 runs' }), policy(), NOW), '')
 })
 
 test('a machine belongs to the oldest matching policy, or to the one that granted its slot', () => {
@@ -123,7 +123,7 @@ test('a machine belongs to the oldest matching policy, or to the one that grante
 test('the explanation of a machine includes its update and the next command', () => {
   const ready = { type: 'Ready', status: 'True', reason: 'AgentReady', message: '', lastTransitionTime: '' } as const
   const up = { ...STAGED, status: { ...STAGED.status, conditions: [ready] } }
-  const { because, next } = whyMachine({ machine: up, units: [], policy: policy({ paused: true }) })
+  const { because, next } = explainMachine({ machine: up, units: [], policy: policy({ paused: true }) })
   assert.ok(because.includes('UpdatePolicy all grants no reboot slots: the policy is paused'), because.join('; '))
   assert.equal(next, ['flotilla update resume all'])
 })

@@ -1,8 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { summarize } from '../../../../bin/client/status.ts'
-import { whyMachine } from '../../../../bin/client/why-machine.ts'
-import { whyUnit } from '../../../../bin/client/why-unit.ts'
+import { explainMachine } from '../../../../bin/client/why-machine.ts'
+import { explainUnit } from '../../../../bin/client/why-unit.ts'
 import type { Machine } from '../../../../crds/machine.ts'
 import type { Condition } from '../../../../crds/metadata.ts'
 import type { Unit } from '../../../../crds/unit.ts'
@@ -106,7 +106,7 @@ const CASES: readonly (readonly [
 
 for (const [title, subject, host, verdict, next] of CASES)
   test(`a unit: ${title}`, () => {
-    const found = whyUnit({ unit: subject, machine: host, now: NOW })
+    const found = explainUnit({ unit: subject, machine: host, now: NOW })
     assert.match(found.verdict, verdict)
     assert.match(found.next.join('\n'), next)
   })
@@ -114,17 +114,17 @@ for (const [title, subject, host, verdict, next] of CASES)
 test('each machine that cannot take a unit has a line of its own', () => {
   const message = '0 of 2 machines are available: m1: not ready (X); m2: tainted gpu:NoSchedule'
   const subject = unit({}, { conditions: [condition('Scheduled', 'False', 'NoMachineFits', message)] })
-  const { because } = whyUnit({ unit: subject, machine: undefined, now: NOW })
+  const { because } = explainUnit({ unit: subject, machine: undefined, now: NOW })
   assert.equal(because, ['0 of 2 machines are available', '  m1: not ready (X)', '  m2: tainted gpu:NoSchedule'])
 })
 
 test('machines are explained as ready, cordoned, silent or never seen', () => {
-  assert.is(whyMachine({ machine: READY, units: [] }).verdict, 'is ready')
+  assert.is(explainMachine({ machine: READY, units: [] }).verdict, 'is ready')
   const cordoned = machine(condition('Ready', 'True', 'AgentReady'), { unschedulable: true })
-  assert.match(whyMachine({ machine: cordoned, units: [] }).verdict, /takes no new units/)
+  assert.match(explainMachine({ machine: cordoned, units: [] }).verdict, /takes no new units/)
   const taints = [{ key: 'flotilla.dev/drain', effect: 'NoSchedule' as const }]
   const draining = machine(condition('Ready', 'True', 'AgentReady'), { unschedulable: true, taints })
-  assert.equal(whyMachine({ machine: draining, units: [] }), {
+  assert.equal(explainMachine({ machine: draining, units: [] }), {
     verdict: 'is ready, and being drained',
     tone: 'warn',
     because: [
@@ -136,13 +136,13 @@ test('machines are explained as ready, cordoned, silent or never seen', () => {
     next: ['flotilla uncordon m1'],
   })
   const inTurn = { ...draining, metadata: { name: 'm1', annotations: { 'flotilla.dev/update-turn': 'now' } } }
-  const { verdict, next } = whyMachine({ machine: inTurn, units: [] })
+  const { verdict, next } = explainMachine({ machine: inTurn, units: [] })
   assert.equal([verdict, next], ['is ready, and being drained for its update', []])
   const held = condition('Drained', 'False', 'Held', 'waiting: pod/default/a (The disruption budget b needs 2 …)')
   const waiting = { ...draining, status: { conditions: [...(draining.status?.conditions ?? []), held] } }
-  assert.match(whyMachine({ machine: waiting, units: [] }).next[0] ?? '', /relax its disruption budget/)
-  assert.match(whyMachine({ machine: LOST, units: [] }).verdict, /stopped sending heartbeats/)
-  assert.match(whyMachine({ machine: machine(undefined), units: [] }).verdict, /never reported/)
+  assert.match(explainMachine({ machine: waiting, units: [] }).next[0] ?? '', /relax its disruption budget/)
+  assert.match(explainMachine({ machine: LOST, units: [] }).verdict, /stopped sending heartbeats/)
+  assert.match(explainMachine({ machine: machine(undefined), units: [] }).verdict, /never reported/)
 })
 
 test('the summary counts states and lists what is wrong', () => {

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Answer, type KeysClient, KeysError, UnavailableError } from '../../../../bin/etcd-v2/keys-client.ts'
-import { keep } from '../../../../bin/lock/keeper.ts'
+import { startRenewer } from '../../../../bin/lock/keeper.ts'
 import { createFakeClock } from '../../../support/fake-clock.ts'
 
 const test = suite('keeping a held key')
@@ -24,7 +24,7 @@ function scene(refresh: () => Promise<Answer>) {
       return refresh()
     },
   }
-  const keeper = keep({
+  const keeper = startRenewer({
     ...{ keys, held: HELD, clock },
     onTerminate: (reason) => note(`terminate: ${reason}`),
     onKill: () => note('kill'),

@@ -1,10 +1,18 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Effect, held, type Input, type State, step, termsOf, wakeAtMs } from '../../../../bin/lock/keeper.ts'
+import {
+  computeLockTiming,
+  type Effect,
+  held,
+  type Input,
+  type State,
+  step,
+  wakeAtMs,
+} from '../../../../bin/lock/keeper.ts'
 
 const test = suite('lease of a held key')
 /** TTL 30 s: renewed every 10, terminated at 22.5 and killed at 28.5, measured from the request. */
-const TERMS = termsOf(30_000)
+const TERMS = computeLockTiming(30_000)
 
 /** Inputs at times, and every effect with the time it came at. */
 function play(inputs: readonly (readonly [atMs: number, input: Input])[]): {
@@ -159,7 +167,7 @@ test('a timer is requested only while something is due', () => {
 
 test('the command is killed before the TTL, however short that is', () => {
   for (const ttlMs of [2_000, 3_000, 30_000, 86_400_000]) {
-    const { renewEveryMs, attemptMs, terminateMs, killMs } = termsOf(ttlMs)
+    const { renewEveryMs, attemptMs, terminateMs, killMs } = computeLockTiming(ttlMs)
     assert.ok(renewEveryMs + attemptMs < terminateMs, 'there is time for a whole attempt')
     assert.ok(terminateMs < killMs && killMs <= ttlMs - 200)
   }

@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { bootChoice } from '../../../../bin/update/boot-choice.ts'
-import { must } from '../../../../lib/command.ts'
+import { runOrThrow } from '../../../../lib/command.ts'
 import { nextSlot } from '../../../../node-agent/update/rauc/grubenv.ts'
 import { suiteOf } from '../../../support/requirements.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
@@ -45,7 +45,7 @@ function variablesOf({ order = 'A B', a, b, more = {} }: Row): Record<string, st
 async function choose(variables: Readonly<Record<string, string>>): Promise<{ boots: string; tries?: string }> {
   const loaded = Object.entries(variables).map(([name, value]) => `${name}='${value}'`)
   const commands = `load_env() { ${loaded.join('; ')}; }\nsave_env() { SAVED=" $A_TRY $B_TRY"; }\nSAVED=''\n`
-  const said = await must('/bin/sh', ['-euc', `${commands}${bootChoice}\necho "$BOOT$SAVED"`])
+  const said = await runOrThrow('/bin/sh', ['-euc', `${commands}${bootChoice}\necho "$BOOT$SAVED"`])
   const [boots = '', ...tries] = said.trim().split(' ')
   return { boots, ...(tries.length > 0 && { tries: tries.join(' ') }) }
 }
@@ -66,6 +66,6 @@ const grub = suiteOf('boot choice in GRUB', { needs: ['rauc'] })
 grub('is a script of GRUB', async () => {
   const file = join(tempDir(), 'grub.cfg')
   writeFileSync(file, bootChoice)
-  await must('grub-script-check', [file])
+  await runOrThrow('grub-script-check', [file])
 })
 grub.run()

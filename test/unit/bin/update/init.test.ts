@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { bootUnits } from '../../../../bin/update/boot-units.ts'
 import { hostFiles, initHost } from '../../../../bin/update/init.ts'
-import { must, run } from '../../../../lib/command.ts'
+import { run, runOrThrow } from '../../../../lib/command.ts'
 import { suiteOf } from '../../../support/requirements.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 
@@ -53,10 +53,10 @@ const tools = suiteOf('files of update init', { needs: ['rauc', 'systemd'] })
 tools('are accepted by GRUB and systemd', async () => {
   const dir = tempDir()
   await init(dir)
-  await must('grub-script-check', [join(dir, 'boot/grub/custom.cfg')])
+  await runOrThrow('grub-script-check', [join(dir, 'boot/grub/custom.cfg')])
   const units = [...hostFiles('edge').keys()]
     .filter((path) => /flotilla-trial/.test(path))
     .map((path) => join(dir, path))
-  assert.is(await must('systemd-analyze', ['verify', '--man=no', ...units]), '')
+  assert.is(await runOrThrow('systemd-analyze', ['verify', '--man=no', ...units]), '')
 })
 tools.run()

@@ -10,7 +10,7 @@ import { MOVED_FROM } from '../../../../crds/drain.ts'
 import type { Condition } from '../../../../crds/metadata.ts'
 import type { Unit } from '../../../../crds/unit.ts'
 import { parentUid } from '../../../../crds/unit-set.ts'
-import { isMovingFrom, isWell } from '../../../../lib/unit-state.ts'
+import { isMovingFrom, isUnitHealthy } from '../../../../lib/unit-state.ts'
 import { machine, unit } from '../../../support/objects.ts'
 import { type Random, seeded } from '../../../support/random.ts'
 
@@ -118,7 +118,7 @@ function stop({ units, random }: World): void {
 function check({ units, parallel }: World): void {
   const all = [...units.values()]
   const set = units.get('web@.service')
-  const down = all.filter((each) => parentUid(each) === 'web@.service' && !isWell(each)).length
+  const down = all.filter((each) => parentUid(each) === 'web@.service' && !isUnitHealthy(each)).length
   assert.ok(down <= Number(set?.spec.maxUnavailable), `${down} instances are down`)
   const underWay = all.filter((each) => isMovingFrom(each, 'm1'))
   // The pair goes together, also one at a time; cut off in between, the other follows.
@@ -127,7 +127,8 @@ function check({ units, parallel }: World): void {
 
 function isMoveOver({ units }: World): boolean {
   return [...units.values()].every(
-    (each) => each.spec.replicas !== undefined || (isWell(each) && each.spec.machineName !== 'm1' && !marked(each)),
+    (each) =>
+      each.spec.replicas !== undefined || (isUnitHealthy(each) && each.spec.machineName !== 'm1' && !marked(each)),
   )
 }
 

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { backendOfPod, backendOfUnit } from '../../../../controllers/endpoint-slices/backends.ts'
-import { classicOf } from '../../../../controllers/endpoint-slices/classic.ts'
+import { buildEndpoints } from '../../../../controllers/endpoint-slices/classic.ts'
 import { createMembers } from '../../../../controllers/endpoint-slices/members.ts'
 import type { Pod, Service } from '../../../../crds/core/index.ts'
 import type { Unit } from '../../../../crds/unit.ts'
@@ -80,7 +80,7 @@ test('Endpoints list ready and unready addresses, and omit terminating ones', ()
     backendOfPod(service(), pod({ conditions: [], podIP: '10.1.1.4' })),
     backendOfPod(service(), pod({ podIP: '10.1.1.5' }, {}, { deletionTimestamp: 'now' })),
   ].flatMap((backend) => backend ?? [])
-  const [subset, ...others] = classicOf(service(), backends).subsets
+  const [subset, ...others] = buildEndpoints(service(), backends).subsets
   assert.equal(others, [])
   assert.equal(
     subset?.addresses?.map(({ ip }) => ip),

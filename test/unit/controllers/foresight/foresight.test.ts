@@ -1,10 +1,10 @@
 /** The effects that dry runs predict. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { createForesight } from '../../../../controllers/foresight/index.ts'
+import { createPredictor } from '../../../../controllers/foresight/index.ts'
 import { Deployment, Machine, Pod, ReplicaSet, Unit } from '../../../../crds/index.ts'
 import type { ApiObject, Kind } from '../../../../crds/kind.ts'
-import type { Stock } from '../../../../lib/foresight.ts'
+import type { StoreView } from '../../../../lib/foresight.ts'
 import { machine, type UnitFacts, unit } from '../../../support/objects.ts'
 
 const test = suite('dry-run predictions')
@@ -87,12 +87,12 @@ const entries = new Map(
     return [kind, all]
   }),
 )
-const stock: Stock = {
+const stock: StoreView = {
   list: (kind) => entries.get(kind) ?? [],
   find: () => undefined,
   read: (stored) => (stored as Entry).object,
 }
-const foresee = createForesight()
+const foresee = createPredictor()
 
 const ROWS: readonly [what: string, kind: unknown, before: unknown, after: unknown, told: readonly string[]][] = [
   ['a new unit', Unit, undefined, unit('new.service', { spec: ssd }), ['would start new.service on m2']],

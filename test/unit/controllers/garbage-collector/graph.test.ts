@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { createGraph, lean } from '../../../../controllers/garbage-collector/graph.ts'
+import { createGraph, stripMetadata } from '../../../../controllers/garbage-collector/graph.ts'
 import type { ApiObject, Metadata } from '../../../../crds/kind.ts'
 
 const test = suite('graph of owners')
@@ -16,7 +16,7 @@ const resource = {
 
 function object(name: string, metadata: Partial<Metadata> = {}): ApiObject {
   const own = { name, namespace: 'default', uid: `uid-${name}`, resourceVersion: '1', ...metadata }
-  return lean({ apiVersion: 'v1', kind: 'ConfigMap', metadata: own })
+  return stripMetadata({ apiVersion: 'v1', kind: 'ConfigMap', metadata: own })
 }
 
 const owned = (name: string, ...owners: string[]) =>

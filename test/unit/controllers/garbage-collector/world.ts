@@ -7,7 +7,7 @@ import { startApiServer } from '../../../../api-server/main.ts'
 import { createGarbageCollector } from '../../../../controllers/garbage-collector/index.ts'
 import { type ApiClient, connect, type MetadataClient } from '../../../../lib/client.ts'
 import { aborted } from '../../../../lib/clock.ts'
-import type { Saying, Subject } from '../../../../lib/events.ts'
+import type { EventDetails, Subject } from '../../../../lib/events.ts'
 import { removeTree } from '../../../support/temp-dir.ts'
 import { within } from '../../../support/within.ts'
 
@@ -55,7 +55,7 @@ type Told = Pick<World, 'admin' | 'told' | 'kills'>
 
 async function collectForever(world: Told, killAt: NonNullable<WorldOptions['killAt']>, signal: AbortSignal) {
   const events = {
-    record: ({ metadata: { namespace = '', name } }: Subject, { reason, message }: Saying) =>
+    record: ({ metadata: { namespace = '', name } }: Subject, { reason, message }: EventDetails) =>
       void world.told.push(`${namespace}/${name} ${reason}: ${message}`),
   }
   while (!signal.aborted) {

@@ -1,19 +1,24 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { createJudge } from '../../../../controllers/machine-lifecycle/judge.ts'
+import { createLeaseMonitor } from '../../../../controllers/machine-lifecycle/judge.ts'
 
 const test = suite('lease monitor')
 const LEASE_MS = 8_000
 const RENEW_MS = 2_000
 
 /** Lets the named machines renew every 2 s from `fromMs` until `untilMs`. */
-function renew(judge: ReturnType<typeof createJudge>, machines: readonly string[], fromMs: number, untilMs: number) {
+function renew(
+  judge: ReturnType<typeof createLeaseMonitor>,
+  machines: readonly string[],
+  fromMs: number,
+  untilMs: number,
+) {
   for (let atMs = fromMs; atMs <= untilMs; atMs += RENEW_MS)
     for (const [i, machine] of machines.entries()) judge.heard(machine, `${atMs}`, atMs + i * 300)
 }
 
 test('a machine that stops renewing is lost when its lease expires, as long as others renew', () => {
-  const judge = createJudge(LEASE_MS)
+  const judge = createLeaseMonitor(LEASE_MS)
   renew(judge, ['m1', 'm2'], 0, 0)
   for (let atMs = 2_000; atMs <= 8_000; atMs += RENEW_MS) judge.heard('m1', `${atMs}`, atMs)
   assert.equal(judge.verdict(8_299), { stale: new Set(), trusted: true })
@@ -21,20 +26,20 @@ test('a machine that stops renewing is lost when its lease expires, as long as o
 })
 
 test('seeing the same version again is not a renewal', () => {
-  const judge = createJudge(LEASE_MS)
+  const judge = createLeaseMonitor(LEASE_MS)
   judge.heard('m1', '1', 0)
   judge.heard('m1', '1', 7_000)
   assert.equal([...judge.verdict(8_000).stale], ['m1'])
 })
 
 test('nothing moves when no machine renews', () => {
-  const judge = createJudge(LEASE_MS)
+  const judge = createLeaseMonitor(LEASE_MS)
   renew(judge, ['m1', 'm2', 'm3'], 0, 20_000)
   for (const nowMs of [26_000, 28_000, 28_600, 100_000]) assert.is(judge.verdict(nowMs).trusted, false)
 })
 
 test('after an outage of everything each machine gets a full lease', () => {
-  const judge = createJudge(LEASE_MS)
+  const judge = createLeaseMonitor(LEASE_MS)
   renew(judge, ['m1', 'm2', 'm3'], 0, 20_000)
   judge.heard('m2', 'back', 60_000)
   assert.equal(judge.verdict(60_000), { stale: new Set(), trusted: true })
@@ -44,14 +49,14 @@ test('after an outage of everything each machine gets a full lease', () => {
 })
 
 test('an outage shorter than a lease does not use up the lease either', () => {
-  const judge = createJudge(LEASE_MS)
+  const judge = createLeaseMonitor(LEASE_MS)
   renew(judge, ['m1', 'm2'], 0, 10_000)
   judge.heard('m2', 'back', 17_000)
   assert.equal([...judge.verdict(19_000).stale], [])
 })
 
 test('one late renewal by the only other machine does not delay the verdict', () => {
-  const judge = createJudge(LEASE_MS)
+  const judge = createLeaseMonitor(LEASE_MS)
   renew(judge, ['m1', 'm2'], 0, 0)
   judge.heard('m1', 'late', 4_100)
   judge.heard('m1', 'on time', 6_000)
@@ -60,7 +65,7 @@ test('one late renewal by the only other machine does not delay the verdict', ()
 })
 
 test('a machine that never renewed is given one lease from when it was seen', () => {
-  const judge = createJudge(LEASE_MS)
+  const judge = createLeaseMonitor(LEASE_MS)
   judge.heard('m1', '1', 0)
   judge.expect('m2', 1_000)
   for (let atMs = 2_000; atMs <= 8_000; atMs += RENEW_MS) judge.heard('m1', `${atMs}`, atMs)
@@ -69,7 +74,7 @@ test('a machine that never renewed is given one lease from when it was seen', ()
 })
 
 test('each machine sets the duration of its lease', () => {
-  const judge = createJudge(LEASE_MS)
+  const judge = createLeaseMonitor(LEASE_MS)
   judge.heard('long', '1', 0, 20_000)
   judge.heard('short', '1', 0, 2_000)
   judge.heard('m1', '1', 0)
@@ -80,21 +85,21 @@ test('each machine sets the duration of its lease', () => {
 })
 
 test('a machine that renews rarely still shows that the observer is connected', () => {
-  const judge = createJudge(LEASE_MS)
+  const judge = createLeaseMonitor(LEASE_MS)
   judge.heard('long', '1', 0, 20_000)
   assert.is(judge.verdict(10_000).trusted, true)
   assert.is(judge.verdict(11_001).trusted, false)
 })
 
 test('a forgotten machine is never stale', () => {
-  const judge = createJudge(LEASE_MS)
+  const judge = createLeaseMonitor(LEASE_MS)
   judge.heard('m1', '1', 0)
   judge.forget('m1')
   assert.is(judge.verdict(99_000).stale.size, 0)
 })
 
 test('the allowance after an outage does not make an expired lease valid', () => {
-  const judge = createJudge(LEASE_MS)
+  const judge = createLeaseMonitor(LEASE_MS)
   renew(judge, ['m1', 'm2'], 0, 0)
   judge.heard('m1', 'back', 60_000)
   assert.is(judge.verdict(60_000).stale.size, 0)
@@ -102,7 +107,7 @@ test('the allowance after an outage does not make an expired lease valid', () =>
 })
 
 test('a lease that is old when first seen is expired until a renewal is observed, whatever the clocks say then', () => {
-  const judge = createJudge(LEASE_MS)
+  const judge = createLeaseMonitor(LEASE_MS)
   judge.heard('m1', '1', 0, LEASE_MS, 3_600_000)
   assert.equal([judge.isExpired('m1', 0), judge.verdict(0).stale.size], [true, 0])
   judge.heard('m1', '2', 2_000, LEASE_MS, 3_600_000)

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { twins, UNIQUE } from '../../../../controllers/machine-lifecycle/plan.ts'
+import { findDuplicateIds, UNIQUE } from '../../../../controllers/machine-lifecycle/plan.ts'
 import type { Machine } from '../../../../crds/machine.ts'
 import { machine } from '../../../support/objects.ts'
 
@@ -18,7 +18,7 @@ function named(name: string, machineID?: string, message?: string): Machine {
 }
 const HOW = 'on the clone empty /etc/machine-id, run systemd-machine-id-setup and reboot'
 const told = (...machines: Machine[]) =>
-  twins(machines).map(({ machine: { metadata }, status, reason }) => [metadata.name, status, reason])
+  findDuplicateIds(machines).map(({ machine: { metadata }, status, reason }) => [metadata.name, status, reason])
 
 test('unique IDs produce no condition', () => {
   assert.equal(told(named('m1', 'a'), named('m2', 'b'), named('m3'), named('m4')), [])

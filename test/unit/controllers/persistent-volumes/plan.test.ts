@@ -9,14 +9,19 @@ import {
   VOLUME_PROTECTION,
 } from '../../../../controllers/persistent-volumes/plan.ts'
 import type { PersistentVolume, PersistentVolumeClaim, Pod, StorageClass } from '../../../../crds/core/index.ts'
-import { DIRECTORY_STATE, FOLDER_ON, FOLDERS, PROVISIONER } from '../../../../crds/volume-folders.ts'
+import {
+  DIRECTORY_MACHINE,
+  DIRECTORY_PROVISIONER,
+  DIRECTORY_STATE,
+  PROVISIONER,
+} from '../../../../crds/volume-folders.ts'
 import { machine } from '../../../support/objects.ts'
 
 const test = suite('how a claim comes to its volume')
 
 const own = {
   metadata: { name: 'own', annotations: { 'storageclass.kubernetes.io/is-default-class': 'true' } },
-  ...{ provisioner: FOLDERS, reclaimPolicy: 'Delete' },
+  ...{ provisioner: DIRECTORY_PROVISIONER, reclaimPolicy: 'Delete' },
 } as unknown as StorageClass
 const foreign = { metadata: { name: 'cloud' }, provisioner: 'cloud.example' } as unknown as StorageClass
 
@@ -30,7 +35,7 @@ const asks = (spec: object = {}, metadata: object = {}, status: object = { phase
   ({
     metadata: {
       ...{ name: 'data', namespace: 'default', uid: 'u', finalizers: [PROTECTION] },
-      ...{ annotations: { [PROVISIONER]: FOLDERS }, ...metadata },
+      ...{ annotations: { [PROVISIONER]: DIRECTORY_PROVISIONER }, ...metadata },
     },
     spec: {
       ...{ storageClassName: 'own', accessModes: ['ReadWriteOnce'], volumeMode: 'Filesystem' },
@@ -63,7 +68,7 @@ interface Row {
 
 const brief = (step: ClaimStep | undefined): string => {
   if (step?.do === 'take') return `take ${step.volume.metadata.name}`
-  if (step?.do === 'make') return `make on ${step.draft.metadata.annotations?.[FOLDER_ON]}`
+  if (step?.do === 'make') return `make on ${step.draft.metadata.annotations?.[DIRECTORY_MACHINE]}`
   if (step?.do === 'report') return `is ${step.status.phase}`
   if (step?.do === 'expand') return `expand ${step.volume.metadata.name}`
   if (step?.do === 'wait') return step.event.reason
@@ -85,11 +90,16 @@ const folder = (phase: string, policy = 'Delete', metadata: object = {}, state =
   ({
     metadata: {
       name: 'v',
-      annotations: { [FOLDER_ON]: 'm1', [DIRECTORY_STATE]: state },
+      annotations: { [DIRECTORY_MACHINE]: 'm1', [DIRECTORY_STATE]: state },
       finalizers: [VOLUME_PROTECTION],
       ...metadata,
     },
-    spec: { csi: { driver: FOLDERS }, capacity: { storage: '1Gi' }, persistentVolumeReclaimPolicy: policy, ...mine },
+    spec: {
+      csi: { driver: DIRECTORY_PROVISIONER },
+      capacity: { storage: '1Gi' },
+      persistentVolumeReclaimPolicy: policy,
+      ...mine,
+    },
     status: { phase },
   }) as unknown as PersistentVolume
 const BOUND = { phase: 'Bound', capacity: { storage: '1Gi' } }
@@ -154,7 +164,7 @@ const rows: readonly Row[] = [
   {
     title: 'one that is new gets the default class, and is kept while pods use it',
     claim: asks({ storageClassName: undefined }, { finalizers: [], annotations: {} }),
-    expect: `{"metadata":{"finalizers":["${PROTECTION}"],"annotations":{"${PROVISIONER}":"${FOLDERS}"}},"spec":{"storageClassName":"own"}}`,
+    expect: `{"metadata":{"finalizers":["${PROTECTION}"],"annotations":{"${PROVISIONER}":"${DIRECTORY_PROVISIONER}"}},"spec":{"storageClassName":"own"}}`,
   },
   { title: 'nothing is made before there is a pod', expect: DELAYED },
   { title: 'nor while the pod is on no machine', pods: [pod()], expect: DELAYED },

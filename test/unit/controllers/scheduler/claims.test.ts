@@ -6,7 +6,7 @@ import type { Storage } from '../../../../controllers/scheduler/claimed.ts'
 import { plan } from '../../../../controllers/scheduler/plan.ts'
 import { asUnits } from '../../../../controllers/scheduler/pods.ts'
 import type { Pod } from '../../../../crds/core/index.ts'
-import { FOLDERS, PROVISIONER } from '../../../../crds/volume-folders.ts'
+import { DIRECTORY_PROVISIONER, PROVISIONER } from '../../../../crds/volume-folders.ts'
 import { machine } from '../../../support/objects.ts'
 
 const test = suite('scheduler: claims')
@@ -56,12 +56,18 @@ test('a pod with two claims needs two volumes on one machine', () =>
   assert.equal(place([pod('a', ['x', 'y'])], ['m1', 'm3', 'm3']), ['m3']))
 
 test('an existing volume is preferred to a new directory', () =>
-  assert.equal(place([pod('a', ['a'])], ['m3'], FOLDERS), ['m3']))
+  assert.equal(place([pod('a', ['a'])], ['m3'], DIRECTORY_PROVISIONER), ['m3']))
 
 test('a ReadWriteOncePod claim admits one pod', () =>
-  assert.equal(place([pod('a', ['x']), pod('b', ['x'])], [], FOLDERS, { accessModes: ['ReadWriteOncePod'] }), ['m1']))
+  assert.equal(
+    place([pod('a', ['x']), pod('b', ['x'])], [], DIRECTORY_PROVISIONER, { accessModes: ['ReadWriteOncePod'] }),
+    ['m1'],
+  ))
 
 test('a claim with a dataSource keeps its pod unscheduled', () =>
-  assert.equal(place([pod('a', ['x'])], ['m1'], FOLDERS, { dataSource: { kind: 'VolumeSnapshot', name: 's' } }), []))
+  assert.equal(
+    place([pod('a', ['x'])], ['m1'], DIRECTORY_PROVISIONER, { dataSource: { kind: 'VolumeSnapshot', name: 's' } }),
+    [],
+  ))
 
 test.run()

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { whyPod } from '../../../../bin/client/why-pod.ts'
+import { explainPod } from '../../../../bin/client/why-pod.ts'
 import { asUnits } from '../../../../controllers/scheduler/pods.ts'
 import { diagnose } from '../../../../controllers/scheduler/simulate.ts'
 import type { Pod } from '../../../../crds/core/index.ts'
@@ -21,7 +21,7 @@ for (const [title, agentVersion, reportsDocker, advice] of [
     const machines = [{ ...rest, status: { ...status, agentVersion, conditions, allocatable: { cpu: '2' } } }]
     const pod = { metadata: { name: 'p', namespace: 'default' }, spec: { containers: [] } } as unknown as Pod
     const [diagnosis] = asUnits([pod]).map((unit) => diagnose(unit, { machines, units: [], now: new Date() }))
-    assert.match(whyPod({ pod, machine: undefined, diagnosis }).next.join('\n'), advice)
+    assert.match(explainPod({ pod, machine: undefined, diagnosis }).next.join('\n'), advice)
   })
 
 test.run()

@@ -4,7 +4,7 @@ import { type Action, type Observed, plan } from '../../../../controllers/schedu
 import type { Unit } from '../../../../crds/unit.ts'
 import { setCondition } from '../../../../lib/conditions.ts'
 import { machine, unit } from '../../../support/objects.ts'
-import { ENDLESS_MS } from '../../../support/patience.ts'
+import { WORK_LIMIT_MS } from '../../../support/patience.ts'
 
 const test = suite('scheduler plan')
 const none: ReadonlyMap<string, string> = new Map()
@@ -205,7 +205,7 @@ test('5 000 units on 100 machines are spread evenly in one round', () => {
   for (const action of actions)
     if (action.do === 'bind') loads.set(action.machine, (loads.get(action.machine) ?? 0) + 1)
   assert.equal([...new Set(loads.values())], [50])
-  assert.ok(tookMs < ENDLESS_MS, `took ${tookMs.toFixed(0)} ms`)
+  assert.ok(tookMs < WORK_LIMIT_MS, `took ${tookMs.toFixed(0)} ms`)
 })
 
 test.run()

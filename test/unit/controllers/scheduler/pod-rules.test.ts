@@ -6,7 +6,7 @@ import { type Action, plan } from '../../../../controllers/scheduler/plan.ts'
 import { asUnits } from '../../../../controllers/scheduler/pods.ts'
 import type { Pod } from '../../../../crds/core/index.ts'
 import type { Machine } from '../../../../crds/machine.ts'
-import { FOLDERS, PROVISIONER } from '../../../../crds/volume-folders.ts'
+import { DIRECTORY_PROVISIONER, PROVISIONER } from '../../../../crds/volume-folders.ts'
 import { machine } from '../../../support/objects.ts'
 
 const test = suite('placement of pods')
@@ -187,7 +187,7 @@ const rows: readonly Row[] = [
 ]
 
 const claiming = (claimName: string) => ({ volumes: [{ name: 'v', persistentVolumeClaim: { claimName } }] })
-const annotations = { [PROVISIONER]: FOLDERS }
+const annotations = { [PROVISIONER]: DIRECTORY_PROVISIONER }
 const claims = new Map(
   Object.entries({
     'default/fresh': { metadata: { annotations }, spec: {} },

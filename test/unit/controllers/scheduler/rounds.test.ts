@@ -2,7 +2,7 @@
 import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { createFeed, createRewording, createScheduler } from '../../../../controllers/scheduler/index.ts'
+import { createCacheSync, createMessageRateLimiter, createScheduler } from '../../../../controllers/scheduler/index.ts'
 import type { Machine } from '../../../../crds/machine.ts'
 import type { Unit } from '../../../../crds/unit.ts'
 import { ApiError } from '../../../../lib/api-error.ts'
@@ -140,7 +140,7 @@ test('an unschedulable unit gets a condition, and is bound as soon as a suitable
 })
 
 test('message-only updates are rate-limited and fair', () => {
-  const rewording = createRewording()
+  const rewording = createMessageRateLimiter()
   const names = Array.from({ length: 120 }, (_, n) => unit(`u${100 + n}.service`))
   const round = (units: readonly Unit[], second: number): Unit[] => {
     rewording.begin(second * 1_000)
@@ -160,7 +160,7 @@ test('message-only updates are rate-limited and fair', () => {
 test('an inconsistent cache is rebuilt', () => {
   const caches = { machines: createObjectCache(log), units: createObjectCache(log) }
   let listed: Unit[] = []
-  const feed = createFeed({
+  const feed = createCacheSync({
     machines: { ...caches.machines, get: () => undefined, list: () => [] },
     units: { ...caches.units, get: () => undefined, list: () => listed },
     clock: systemClock,
@@ -179,7 +179,7 @@ test('an inconsistent cache is rebuilt', () => {
 test('a failed round leaves no partial state', () => {
   const cache = createObjectCache(log)
   const informer = { ...cache, get: () => undefined, list: () => [] }
-  const feed = createFeed({ machines: informer, units: informer, clock: systemClock, log, checkEveryMs: 60_000 })
+  const feed = createCacheSync({ machines: informer, units: informer, clock: systemClock, log, checkEveryMs: 60_000 })
   const first = feed.upToDate()
   const fail = (): never => {
     throw new Error('half-way')

@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Cache, createCache } from '../../../../controllers/scheduler/cache/index.ts'
 import { type Action, planRound } from '../../../../controllers/scheduler/plan.ts'
-import { diagnose, machinesForGlobal, placesFor } from '../../../../controllers/scheduler/simulate.ts'
+import { diagnose, findDaemonMachines, machinesForGlobal } from '../../../../controllers/scheduler/simulate.ts'
 import type { Machine } from '../../../../crds/machine.ts'
 import type { Unit } from '../../../../crds/unit.ts'
 import { machine, unit } from '../../../support/objects.ts'
@@ -112,7 +112,7 @@ test('a taint without timeAdded is dated by the last write of the taints', () =>
 
 test('a DaemonSet loses a machine when its toleration expires', () => {
   const machines = [tainted('m1', new Date(WALL_MS).toISOString())]
-  const wanted = (now: Date) => [...placesFor(tolerant('a.service', [7], ''), machines, now).wanted]
+  const wanted = (now: Date) => [...findDaemonMachines(tolerant('a.service', [7], ''), machines, now).wanted]
   assert.equal([wanted(AT_FIVE), wanted(AT_EIGHT)], [['m1'], []])
 })
 

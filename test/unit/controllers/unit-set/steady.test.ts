@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { createSteady } from '../../../../controllers/unit-set/memory.ts'
+import { createHealthTracker } from '../../../../controllers/unit-set/memory.ts'
 import { untilSteadyMs } from '../../../../controllers/unit-set/plan.ts'
 import type { Unit } from '../../../../crds/unit.ts'
 import { createFakeClock } from '../../../support/fake-clock.ts'
@@ -22,7 +22,7 @@ function child(mainPID: number, active: 'True' | 'False' = 'True'): Unit {
 
 test('the time starts when an instance is first seen healthy, and resets on each restart', async () => {
   const clock = createFakeClock()
-  const steady = createSteady(clock)
+  const steady = createHealthTracker(clock)
   const wellForMs = (now: Unit) => steady.look('web@.service', [now])(now)
   const seen = [wellForMs(child(1))]
   for (const [afterMs, now] of [

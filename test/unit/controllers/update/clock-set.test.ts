@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { movedAlong, watchClock } from '../../../../controllers/update/clock-set.ts'
+import { shiftTimes, watchClock } from '../../../../controllers/update/clock-set.ts'
 import { policyOf } from './fleet.ts'
 
 const test = suite('clock steps during an update')
@@ -20,12 +20,12 @@ test('a step is reported once, and small steps are ignored', () => {
 test('reboot slots keep their remaining time', () => {
   const grant = { holder: 'a', grantedAt: '2026-05-01T12:00:00.000Z', deadline: '2026-05-01T13:00:00.000Z' }
   const status = { holders: ['a'], grants: [grant], wellSince: '2026-05-01T11:00:00.000Z' }
-  assert.equal(movedAlong(policyOf({}, 'base', status), 3_600_000), {
+  assert.equal(shiftTimes(policyOf({}, 'base', status), 3_600_000), {
     holders: ['a'],
     grants: [{ holder: 'a', grantedAt: '2026-05-01T13:00:00.000Z', deadline: '2026-05-01T14:00:00.000Z' }],
     wellSince: '2026-05-01T12:00:00.000Z',
   })
-  assert.is(movedAlong(policyOf(), 1_000), undefined)
+  assert.is(shiftTimes(policyOf(), 1_000), undefined)
 })
 
 test.run()

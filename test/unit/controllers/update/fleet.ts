@@ -4,7 +4,7 @@ import { isDraining } from '../../../../crds/drain.ts'
 import type { Machine } from '../../../../crds/machine.ts'
 import { UpdatePolicy } from '../../../../crds/update-policy.ts'
 import { setCondition } from '../../../../lib/conditions.ts'
-import { firstStatus, isDown, type PlayedUpdates, playUpdate } from '../../../support/played-update.ts'
+import { firstStatus, isDown, type SimulatedUpdates, simulateUpdateStep } from '../../../support/played-update.ts'
 
 type Spec = Partial<UpdatePolicy['spec']>
 type Patch = Readonly<Record<string, unknown>>
@@ -96,9 +96,9 @@ export class Fleet {
     })
   }
 
-  play(name: string, played: Omit<PlayedUpdates, 'now'> = {}): void {
+  play(name: string, played: Omit<SimulatedUpdates, 'now'> = {}): void {
     this.change(name, (machine) => {
-      const status = playUpdate(machine, { ...played, now: this.now })
+      const status = simulateUpdateStep(machine, { ...played, now: this.now })
       return status && { ...machine, status }
     })
   }
@@ -114,7 +114,7 @@ export class Fleet {
   }
 
   /** Everybody does what there is to do, until nothing is left. */
-  settle(played: Omit<PlayedUpdates, 'now'> = {}): void {
+  settle(played: Omit<SimulatedUpdates, 'now'> = {}): void {
     for (let round = 0; round < 1_000; round++) {
       const before = this.look()
       this.control()

@@ -4,10 +4,10 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { UpdatePolicy } from '../../../../crds/update-policy.ts'
 import { wantsReboot } from '../../../../crds/update-turns.ts'
-import { type Journal, NOTHING_DONE } from '../../../../node-agent/update/journal.ts'
-import { rulesOf } from '../../../../node-agent/update/rules.ts'
+import { EMPTY_JOURNAL, type Journal } from '../../../../node-agent/update/journal.ts'
+import { evaluatePolicy } from '../../../../node-agent/update/rules.ts'
 import { updateState, updateStatus } from '../../../../node-agent/update/status.ts'
-import { createUpdater, type News, type Updater } from '../../../../node-agent/update/updater.ts'
+import { createUpdater, type UpdateReport, type Updater } from '../../../../node-agent/update/updater.ts'
 import { FakeTwoSlots } from '../../../support/fake-update-engine.ts'
 import { Fleet, machineOf, policyOf } from './fleet.ts'
 
@@ -27,10 +27,10 @@ class Agent {
   readonly #fleet: Fleet
   readonly #isIll: () => boolean
   readonly #slots = new FakeTwoSlots()
-  #journal: Journal = NOTHING_DONE
+  #journal: Journal = EMPTY_JOURNAL
   #boots = 1
   #updater: Promise<Updater>
-  #news: News | undefined
+  #news: UpdateReport | undefined
 
   constructor(name: string, fleet: Fleet, isIll: (name: string) => boolean) {
     this.#name = name
@@ -70,7 +70,7 @@ class Agent {
   /** Resolves with whether there is more to do at once. */
   async round(): Promise<boolean> {
     const machine = this.#fleet.machines.get(this.#name)
-    const rules = async () => rulesOf(this.#fleet.policy, this.#fleet.now)
+    const rules = async () => evaluatePolicy(this.#fleet.policy, this.#fleet.now)
     const isRebootAsked = machine !== undefined && wantsReboot(machine)
     const wish = { desired: machine?.spec?.desiredUpdate, isRebootAsked, generation: machine?.metadata.generation }
     try {

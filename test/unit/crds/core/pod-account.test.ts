@@ -1,7 +1,7 @@
 /** ServiceAccount admission of new Pods. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { joinAccount, keepAccount } from '../../../../crds/core/pod/account.ts'
+import { admitServiceAccount, keepAccount } from '../../../../crds/core/pod/account.ts'
 import type { ApiObject } from '../../../../crds/kind.ts'
 
 const test = suite('Pod: ServiceAccount admission')
@@ -22,7 +22,7 @@ const accounts = (found: Json | undefined) => ({
 
 function joined(spec: Json, account: Json = {}): Json {
   const object = pod(spec)
-  assert.is(joinAccount(object, accounts(account)), undefined)
+  assert.is(admitServiceAccount(object, accounts(account)), undefined)
   return object.spec as Json
 }
 
@@ -55,8 +55,8 @@ test("the account's pull secrets count where the pod names none", () => {
 
 test('a missing account is rejected, except for the default account', () => {
   const why = 'error looking up service account apps/nobody: serviceaccount "nobody" not found'
-  assert.is(joinAccount(pod({ serviceAccountName: 'nobody' }), accounts(undefined)), why)
-  assert.is(joinAccount(pod(), accounts(undefined)), undefined)
+  assert.is(admitServiceAccount(pod({ serviceAccountName: 'nobody' }), accounts(undefined)), why)
+  assert.is(admitServiceAccount(pod(), accounts(undefined)), undefined)
 })
 
 test('replacing a pod with its original manifest keeps the admitted fields', () => {

@@ -1,7 +1,7 @@
 /** Priority admission of new Pods. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { joinPriority, keepPriority } from '../../../../crds/core/pod/priority.ts'
+import { admitPriority, keepPriority } from '../../../../crds/core/pod/priority.ts'
 import { PriorityClass } from '../../../../crds/core/quota.ts'
 import type { ApiObject } from '../../../../crds/kind.ts'
 
@@ -55,7 +55,7 @@ for (const [title, spec, expect, defaults = []] of ROWS)
     const list = () => classes(defaults)
     const find = (_kind: unknown, name: string) => list().find(({ metadata }) => metadata.name === name)
     const pod = { metadata: { name: 'p' }, spec: { ...spec } } as unknown as ApiObject
-    const refusal = joinPriority(pod, { find, list })
+    const refusal = admitPriority(pod, { find, list })
     if (typeof expect === 'string') assert.ok(refusal?.startsWith(expect), refusal)
     else assert.equal([refusal, pod.spec], [undefined, expect])
   })

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { SERVICE_ALLOTMENT as allotment } from '../../../../crds/core/service-allotment.ts'
+import { SERVICE_ALLOCATOR as allotment } from '../../../../crds/core/service-allotment.ts'
 import type { ApiObject } from '../../../../crds/kind.ts'
 
 const test = suite('allocation of cluster IPs and node ports')

@@ -14,9 +14,9 @@ import {
 import { dirname, join } from 'node:path'
 import { gzipSync } from 'node:zlib'
 import * as assert from 'uvu/assert'
-import { carryOut } from '../../../../node-agent/cloud-config/apply.ts'
-import { hostAt } from '../../../../node-agent/cloud-config/host.ts'
-import { planOf } from '../../../../node-agent/cloud-config/plan.ts'
+import { applySteps } from '../../../../node-agent/cloud-config/apply.ts'
+import { inspectHost } from '../../../../node-agent/cloud-config/host.ts'
+import { planCloudConfig } from '../../../../node-agent/cloud-config/plan.ts'
 import { readUserData } from '../../../../node-agent/cloud-config/read.ts'
 import { suiteOf } from '../../../support/requirements.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
@@ -44,13 +44,13 @@ function machine() {
     chownSync(join(root, path), 1500, 1500)
   const apply = async (text: string | Buffer): Promise<string[]> => {
     const said: string[] = []
-    const host = hostAt(root)
+    const host = inspectHost(root)
     const read = readUserData(Buffer.from(text as string), { host })
     assert.equal(read.findings, [])
     if (read.is !== 'cloud-config') return said
     const say = async (line: string) => void said.push(line)
-    const steps = planOf(read.config, { hostname: 'm1', ...host })
-    await carryOut(steps, { root, isRepeated: false, say })
+    const steps = planCloudConfig(read.config, { hostname: 'm1', ...host })
+    await applySteps(steps, { root, isRepeated: false, say })
     return said
   }
   const at = (path: string) => join(root, path)

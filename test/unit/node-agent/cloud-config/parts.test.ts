@@ -1,8 +1,8 @@
 /** How the sections of the CoreOS daemons map to Flotilla settings. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { labelsOfReboots, type Parts, partsOf } from '../../../../node-agent/cloud-config/parts.ts'
-import { planOf } from '../../../../node-agent/cloud-config/plan.ts'
+import { type DaemonSettings, readDaemonSettings, rebootLabels } from '../../../../node-agent/cloud-config/parts.ts'
+import { planCloudConfig } from '../../../../node-agent/cloud-config/plan.ts'
 import { readUserData } from '../../../../node-agent/cloud-config/read.ts'
 
 const test = suite('sections of daemons')
@@ -15,7 +15,7 @@ function configOf(sections: string) {
 
 const URL = 'https://10.0.0.1:6443/#machine:abc123.0123456789abcdef:sha256:0123'
 
-const ROWS: readonly (readonly [sections: string, parts: Partial<Parts>])[] = [
+const ROWS: readonly (readonly [sections: string, parts: Partial<DaemonSettings>])[] = [
   [`etcd:\n  discovery: ${URL}`, { discovery: URL }],
   [`etcd2:\n  name: n\n  discovery: ${URL}`, { discovery: URL, name: 'n' }],
   ['etcd2:\n  name: 0123\n  debug: false', { name: '0123' }],
@@ -40,11 +40,11 @@ const ROWS: readonly (readonly [sections: string, parts: Partial<Parts>])[] = [
 for (const [sections, wanted] of ROWS)
   test(sections.replaceAll('\n', ' '), () => {
     const { config, findings } = configOf(sections)
-    const parts = partsOf(config)
+    const parts = readDaemonSettings(config)
     const given = Object.fromEntries(Object.entries(parts).filter(([, value]) => value !== undefined))
     assert.equal(given, { labels: {}, ...wanted })
     assert.equal(findings, [])
-    const steps = planOf(config, { hostname: 'm1', addresses: {}, environment: '' })
+    const steps = planCloudConfig(config, { hostname: 'm1', addresses: {}, environment: '' })
     assert.equal(steps, [], 'nothing of the daemons themselves is written or started')
   })
 
@@ -60,7 +60,7 @@ test('ineffective settings are reported once per section', () => {
 
 test('fleet-wide settings become machine labels', () => {
   const window = { start: 'Thu 04:00', length: '1h30m' }
-  assert.equal(labelsOfReboots({ strategy: 'etcd-lock', window }), {
+  assert.equal(rebootLabels({ strategy: 'etcd-lock', window }), {
     'flotilla.dev/reboot-strategy': 'etcd-lock',
     'flotilla.dev/reboot-window': 'Thu-04-00_1h30m',
   })

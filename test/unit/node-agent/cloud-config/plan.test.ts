@@ -2,15 +2,15 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { addressesOf } from '../../../../node-agent/cloud-config/host.ts'
-import { planOf, type Step } from '../../../../node-agent/cloud-config/plan.ts'
+import { planCloudConfig, type Step } from '../../../../node-agent/cloud-config/plan.ts'
 import { readUserData } from '../../../../node-agent/cloud-config/read.ts'
 
 const test = suite('plans of cloud-configs')
 
-function planned(text: string, known: Partial<Parameters<typeof planOf>[1]> = {}): string[] {
+function planned(text: string, known: Partial<Parameters<typeof planCloudConfig>[1]> = {}): string[] {
   const read = readUserData(Buffer.from(`#cloud-config\n${text}`))
   if (read.is !== 'cloud-config') throw new Error(read.findings.map(({ message }) => message).join('\n'))
-  return planOf(read.config, { hostname: 'm1', addresses: {}, environment: '', ...known }).map(told)
+  return planCloudConfig(read.config, { hostname: 'm1', addresses: {}, environment: '', ...known }).map(told)
 }
 
 function told(step: Step): string {

@@ -5,8 +5,13 @@ import type { AddressInfo } from 'node:net'
 import { dirname, join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { cloudConfigWatch, fingerprint, keepRecord } from '../../../../node-agent/cloud-config/record.ts'
-import { fetchSource, findSource, SourceAwayError, urlOfKernel } from '../../../../node-agent/cloud-config/sources.ts'
+import { cloudConfigWatch, fingerprint, writeRecord } from '../../../../node-agent/cloud-config/record.ts'
+import {
+  fetchSource,
+  findSource,
+  SourceUnavailableError,
+  urlFromKernelCommandLine,
+} from '../../../../node-agent/cloud-config/sources.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 
 const test = suite('sources of cloud-configs')
@@ -36,8 +41,11 @@ test('a config drive takes precedence over the local file and provides metadata'
 })
 
 test('the last URL on the kernel command line wins', () => {
-  assert.is(urlOfKernel('ro cloud-config-url=http://a/1 cloud_config_url=http://b/2?x=y quiet\n'), 'http://b/2?x=y')
-  assert.is(urlOfKernel('ro quiet'), undefined)
+  assert.is(
+    urlFromKernelCommandLine('ro cloud-config-url=http://a/1 cloud_config_url=http://b/2?x=y quiet\n'),
+    'http://b/2?x=y',
+  )
+  assert.is(urlFromKernelCommandLine('ro quiet'), undefined)
 })
 
 test('an unavailable URL is retryable, and a rejected one is not', async () => {
@@ -52,13 +60,13 @@ test('an unavailable URL is retryable, and a rejected one is not', async () => {
   try {
     assert.is((await fetchSource(url, signal)).bytes.toString(), '#cloud-config\n')
     code = 503
-    assert.ok((await failure()) instanceof SourceAwayError)
+    assert.ok((await failure()) instanceof SourceUnavailableError)
     code = 404
-    assert.not.ok((await failure()) instanceof SourceAwayError)
+    assert.not.ok((await failure()) instanceof SourceUnavailableError)
   } finally {
     await new Promise((resolve) => server.close(resolve))
   }
-  assert.ok((await failure()) instanceof SourceAwayError)
+  assert.ok((await failure()) instanceof SourceUnavailableError)
 })
 
 test('drift is reported only after a cloud-config was applied', async () => {
@@ -68,7 +76,7 @@ test('drift is reported only after a cloud-config was applied', async () => {
   assert.is(await look(), undefined)
   const files = Object.fromEntries([...'abcd'].map((name) => [`/etc/${name}`, fingerprint(Buffer.from(name), 0o644)]))
   const record = { source: '-', sha256: '0', appliedAt: '2026-01-01T00:00:00Z', bootID: 'b', hostname: 'm1', files }
-  await keepRecord(root, record)
+  await writeRecord(root, record)
   assert.equal((await look())?.drifted, [])
   writeFileSync(join(root, 'etc/a'), 'other')
   chmodSync(join(root, 'etc/b'), 0o600)

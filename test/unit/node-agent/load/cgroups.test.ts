@@ -3,7 +3,7 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { groupIn, openCgroups } from '../../../../node-agent/load/cgroups.ts'
+import { openCgroups, parseProcCgroup } from '../../../../node-agent/load/cgroups.ts'
 import type { Usage } from '../../../../node-agent/load/usage.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 
@@ -90,9 +90,9 @@ test('units are found in every slice, but not inside other units', () => {
 })
 
 test('the cgroup of a process is parsed for each hierarchy', () => {
-  const group = groupIn('9:name=systemd:/a\n4:memory:/m:x\n2:cpu,cpuacct:/c\n0::/u\n')
+  const group = parseProcCgroup('9:name=systemd:/a\n4:memory:/m:x\n2:cpu,cpuacct:/c\n0::/u\n')
   assert.equal([group('memory'), group('cpuacct'), group('unified'), group('pids')], ['/m:x', '/c', '/u', undefined])
-  assert.is(groupIn('')('memory'), undefined)
+  assert.is(parseProcCgroup('')('memory'), undefined)
 })
 
 test.run()

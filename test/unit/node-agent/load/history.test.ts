@@ -2,7 +2,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { LoadHistory } from '../../../../node-agent/load/history.ts'
-import type { Look } from '../../../../node-agent/load/look.ts'
+import type { UsageSample } from '../../../../node-agent/load/look.ts'
 import type { Usage } from '../../../../node-agent/load/usage.ts'
 
 const test = suite('load: history')
@@ -14,7 +14,7 @@ const usage = (cpuNs: number, workingSetBytes = 0): Usage => ({
 })
 
 /** A look `seconds` after the start: the machine uses half a processor and writes 100 bytes a second. */
-function lookAt(seconds: number, units: Readonly<Record<string, Usage>> = {}): Look {
+function lookAt(seconds: number, units: Readonly<Record<string, Usage>> = {}): UsageSample {
   return {
     atMs: seconds * 1_000,
     time: new Date(START_MS + seconds * 1_000).toISOString(),
@@ -28,9 +28,9 @@ function lookAt(seconds: number, units: Readonly<Record<string, Usage>> = {}): L
 }
 
 /** A history of these looks, each compared with the one before it. */
-function remembered(looks: readonly Look[]): LoadHistory {
+function remembered(looks: readonly UsageSample[]): LoadHistory {
   const history = new LoadHistory()
-  for (const [at, look] of looks.slice(1).entries()) history.record(looks[at] as Look, look)
+  for (const [at, look] of looks.slice(1).entries()) history.record(looks[at] as UsageSample, look)
   return history
 }
 

@@ -1,14 +1,14 @@
 /** Parsing /proc, and computing rates from two samples. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Look } from '../../../../node-agent/load/look.ts'
+import type { UsageSample } from '../../../../node-agent/load/look.ts'
 import {
   busyNs,
   defaultInterface,
   diskTraffic,
   machineMemory,
+  parseNetDev,
   processUsage,
-  traffic,
 } from '../../../../node-agent/load/proc.ts'
 import { summarize } from '../../../../node-agent/load/summarize.ts'
 
@@ -29,7 +29,7 @@ test('traffic is read per interface, and the default interface is found', () => 
   const head = 'Inter-|   Receive                            |  Transmit\n face |bytes    packets errs drop\n'
   const rows =
     '    lo:    9 1 0 0 0 0 0 0 9 1 0 0 0 0 0 0\n  eth0: 1234      5    6    0 0 0 0 0   78  9 10 0 0 0 0 0\n'
-  assert.equal(traffic(head + rows), [{ name: 'eth0', rxBytes: 1234, rxErrors: 6, txBytes: 78, txErrors: 10 }])
+  assert.equal(parseNetDev(head + rows), [{ name: 'eth0', rxBytes: 1234, rxErrors: 6, txBytes: 78, txErrors: 10 }])
   assert.is(defaultInterface('Iface\tDestination\tGateway\nbr0\t000A000A\t0\neth0\t00000000\t0100000A\n'), 'eth0')
 })
 
@@ -48,7 +48,7 @@ test('a process includes its reaped children, whatever its name', () => {
   assert.is(processUsage(stat, ''), undefined)
 })
 
-const look = (atMs: number, units: Readonly<Record<string, number>>): Look => ({
+const look = (atMs: number, units: Readonly<Record<string, number>>): UsageSample => ({
   ...{ atMs, time: '2026-01-01T00:00:00.000Z', interfaces: [], outside: undefined, pods: [] },
   disks: { readBytes: 0, writtenBytes: 0 },
   machine: { cpuNs: atMs * 1e6, capacityBytes: 100, memory: { usageBytes: 70, workingSetBytes: 60, rssBytes: 50 } },

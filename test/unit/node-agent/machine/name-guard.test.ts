@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { Lease } from '../../../../crds/core/index.ts'
 import { ApiError } from '../../../../lib/api-error.ts'
 import type { ApiClient } from '../../../../lib/client.ts'
-import { nameIsOurs } from '../../../../node-agent/machine/registration.ts'
+import { waitUntilNameIsFree } from '../../../../node-agent/machine/registration.ts'
 import { createFakeClock } from '../../../support/fake-clock.ts'
 import { machine } from '../../../support/objects.ts'
 
@@ -50,7 +50,7 @@ for (const row of cases)
     const client = serverOf(row, () => Math.floor(clock.monotonicMs() / LEASE_MS))
     let isDone = false
     const options = { client, machineName: 'm1', machineID: row.own ?? 'mine', leaseDurationMs: LEASE_MS, log, clock }
-    const guard = nameIsOurs(options, stop.signal).then(() => {
+    const guard = waitUntilNameIsFree(options, stop.signal).then(() => {
       isDone = true
     })
     for (let leases = 0; leases < row.waits; leases++) {
@@ -68,7 +68,7 @@ test('the wait ends when the agent stops', async () => {
   const row: Case = { title: '', owner: 'other', livesFor: Number.POSITIVE_INFINITY, waits: 0 }
   const client = serverOf(row, () => 1)
   const log = { error: () => undefined, info: () => undefined } as never
-  const guard = nameIsOurs(
+  const guard = waitUntilNameIsFree(
     { client, machineName: 'm1', machineID: 'mine', leaseDurationMs: LEASE_MS, log, clock },
     stop.signal,
   )

@@ -3,9 +3,9 @@ import * as dnsPacket from 'dns-packet'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { EndpointSlice, Service } from '../../../../crds/core/index.ts'
-import { lookUp, namesIn } from '../../../../node-agent/names/look-up.ts'
+import { buildZone, lookUp } from '../../../../node-agent/names/look-up.ts'
 import { readQuery, type Transport, writeReply } from '../../../../node-agent/names/message.ts'
-import { recordsOf } from '../../../../node-agent/names/records.ts'
+import { buildDnsRecords } from '../../../../node-agent/names/records.ts'
 import { parseResolvConf } from '../../../../node-agent/names/resolv-conf.ts'
 
 const test = suite('DNS responses')
@@ -20,8 +20,8 @@ const slice = (name: string, endpoints: readonly object[], ports: readonly objec
   }) as never
 
 const MANY = Array.from({ length: 60 }, (_, at) => `10.244.3.${at + 2}`)
-const NAMES = namesIn(
-  recordsOf({
+const NAMES = buildZone(
+  buildDnsRecords({
     services: [
       service('web', { clusterIP: '10.96.1.1', ports: [{ name: 'http', port: 80, protocol: 'TCP' }, { port: 81 }] }),
       service('db', { clusterIP: 'None' }),

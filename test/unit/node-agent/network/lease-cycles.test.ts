@@ -12,7 +12,7 @@ import { Machine } from '../../../../crds/machine.ts'
 import { Subnet } from '../../../../crds/subnet.ts'
 import { readSubnets } from '../../../../crds/subnet-network.ts'
 import { ApiError } from '../../../../lib/api-error.ts'
-import { type LeaseDeps, leaseOf, statusChange, takeLease } from '../../../../node-agent/network/lease.ts'
+import { acquireLease, type LeaseDeps, leaseOf, statusChange } from '../../../../node-agent/network/lease.ts'
 import { type Random, seeded } from '../../../support/random.ts'
 import { withRegistry } from '../../api-server/registry/with-registry.ts'
 
@@ -96,7 +96,7 @@ async function work(world: World, machineName: string): Promise<void> {
   const look = async () => leaseOf(readSubnets(await subnetsOf(world)), machineName, before)
   let lease = await look()
   if (lease === undefined) {
-    await takeLease({ ...deps, machineName }, ends, before, never)
+    await acquireLease({ ...deps, machineName }, ends, before, never)
     lease = await look()
   }
   assert.ok(lease, `${machineName} has a range`)

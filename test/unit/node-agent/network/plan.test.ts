@@ -3,14 +3,20 @@ import * as assert from 'uvu/assert'
 import { parseRange } from '../../../../crds/ipv4-range.ts'
 import type { Subnet } from '../../../../crds/subnet.ts'
 import { readSubnets } from '../../../../crds/subnet-network.ts'
-import { conflict, type Mesh, meshOf, NO_MESH, vtepMac } from '../../../../node-agent/network/mesh.ts'
-import { ALIAS, obstacle, plan, type Seen, type SeenDevice } from '../../../../node-agent/network/plan.ts'
+import { buildMesh, findRangeConflict, type Mesh, NO_MESH, vtepMac } from '../../../../node-agent/network/mesh.ts'
+import {
+  ALIAS,
+  findDeviceConflict,
+  type ObservedDevice,
+  type ObservedNetwork,
+  plan,
+} from '../../../../node-agent/network/plan.ts'
 
 const test = suite('the kernel network plan')
 
 const range = (text: string) => parseRange(text) ?? { first: 0, length: 0 }
 const UPLINK = { link: 'eth0', mtu: 1_500, address: '192.0.2.1', ranges: [range('192.0.2.0/24')] }
-const EMPTY: Seen = { devices: [], routes: new Map(), neighbours: new Map(), forwarding: new Map() }
+const EMPTY: ObservedNetwork = { devices: [], routes: new Map(), neighbours: new Map(), forwarding: new Map() }
 
 /** Seen from machine m1; m2 is on the same network and m3 is behind a router. */
 function mesh(
@@ -29,13 +35,13 @@ function mesh(
   const { network, leases } = readSubnets(subnets)
   const own = leases.find(({ subnet }) => subnet.spec.machineName === 'm1')
   if (!network || !own) throw new Error('the test has no network')
-  return meshOf({ network, own, leases, uplink: UPLINK, mac: '02:00:00:00:00:01' })
+  return buildMesh({ network, own, leases, uplink: UPLINK, mac: '02:00:00:00:00:01' })
 }
 
-const steps = (wanted: Mesh, seen: Seen = EMPTY) => Object.values(plan(wanted, seen)).flat()
+const steps = (wanted: Mesh, seen: ObservedNetwork = EMPTY) => Object.values(plan(wanted, seen)).flat()
 
 /** The kernel after the steps, as far as the tests look. */
-function after(wanted: Mesh): Seen {
+function after(wanted: Mesh): ObservedNetwork {
   const device = wanted.device && { ...wanted.device, alias: ALIAS, isUp: true, learns: false }
   const devices = device ? [{ ...device, addresses: [`${device.address}/32`] }] : []
   return { devices, routes: wanted.routes, neighbours: wanted.neighbours, forwarding: wanted.forwarding }
@@ -87,16 +93,16 @@ const TUNNEL = { name: 'flannel.1', vni: 1, port: 8_472 }
 
 test('a foreign device is not taken over, and is reported only if it conflicts', () => {
   const wanted = mesh({ type: 'vxlan' })
-  const theirs = (other: Partial<SeenDevice>): Seen => ({
+  const theirs = (other: Partial<ObservedDevice>): ObservedNetwork => ({
     ...EMPTY,
     devices: after(wanted).devices.map((device) => ({ ...device, alias: undefined, ...other })),
   })
   assert.match(
-    obstacle(TUNNEL, theirs({})) ?? '',
+    findDeviceConflict(TUNNEL, theirs({})) ?? '',
     /^flannel.1 already exists and was not created by Flotilla; stop flanneld/,
   )
-  assert.match(obstacle(TUNNEL, theirs({ name: 'vx' })) ?? '', /^vx already exists/)
-  assert.is(obstacle(TUNNEL, theirs({ name: 'vx', vni: 9 })), undefined)
+  assert.match(findDeviceConflict(TUNNEL, theirs({ name: 'vx' })) ?? '', /^vx already exists/)
+  assert.is(findDeviceConflict(TUNNEL, theirs({ name: 'vx', vni: 9 })), undefined)
   assert.not(steps(NO_MESH, theirs({})).some((line) => line.startsWith('link del')))
 })
 
@@ -109,7 +115,7 @@ test('an overlapping local network is a conflict, but a route to a larger one is
     ['10.1.4.0/24', true, true],
     ['10.2.0.0/16', false, false],
   ] as const) {
-    const why = conflict({ ranges }, [{ range: range(text), link: 'lan', isRemote }])
+    const why = findRangeConflict({ ranges }, [{ range: range(text), link: 'lan', isRemote }])
     assert.is(why !== undefined, isInTheWay, `${text} ${isRemote}`)
   }
 })

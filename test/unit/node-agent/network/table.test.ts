@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { createEar } from '../../../../node-agent/network/table.ts'
+import { createChangeDetector } from '../../../../node-agent/network/table.ts'
 
 const test = suite('detection of outside changes to the table')
 
@@ -21,7 +21,7 @@ const OTHERS = ['add table ip theirs', '# new generation 5 by process 2 (nft)']
 
 function heard(lines: readonly (string | undefined)[]): boolean[] {
   const told: boolean[] = []
-  const hear = createEar(TABLE, (isUnread) => told.push(isUnread))
+  const hear = createChangeDetector(TABLE, (isUnread) => told.push(isUnread))
   for (const line of lines) hear(line)
   return told
 }

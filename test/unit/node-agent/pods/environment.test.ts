@@ -2,8 +2,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { ConfigMap, Pod, Secret, Service } from '../../../../crds/core/index.ts'
-import { environmentOf } from '../../../../node-agent/pods/environment.ts'
-import type { PodFacts } from '../../../../node-agent/pods/own-facts.ts'
+import { buildEnvironment } from '../../../../node-agent/pods/environment.ts'
+import type { DownwardApiContext } from '../../../../node-agent/pods/own-facts.ts'
 import type { PodContainer } from '../../../../node-agent/pods/plan.ts'
 
 const test = suite('pods: the environment of a container')
@@ -32,13 +32,13 @@ const facts = {
   hostAddress: '10.0.0.1',
   podAddress: '10.1.0.2',
   machine: { cpu: 8, memory: 2 ** 30, 'ephemeral-storage': 2 ** 40 },
-} satisfies PodFacts
+} satisfies DownwardApiContext
 
 type Env = NonNullable<PodContainer['env']>[number]
 
 function valueFor(variable: object, more: object = {}): string | undefined {
   const container = { name: 'c', resources, env: [{ name: 'X', ...variable }], ...more } as unknown as PodContainer
-  return environmentOf(container, facts, objects)
+  return buildEnvironment(container, facts, objects)
     .find((line) => line.startsWith('X='))
     ?.slice(2)
 }
@@ -107,14 +107,14 @@ for (const [variable, message] of REFUSED)
 test('all keys of an object, each with the prefix, and later ones win', () => {
   const envFrom = [{ prefix: 'X', configMapRef: { name: 'config' } }, { secretRef: { name: 'nobody', optional: true } }]
   const container = { name: 'c', envFrom, env: [{ name: 'Y', value: '$(Xa)' }] } as unknown as PodContainer
-  const found = environmentOf(container, facts, objects).filter((line) => /^[XY]/.test(line))
+  const found = buildEnvironment(container, facts, objects).filter((line) => /^[XY]/.test(line))
   assert.equal(found, ['Xa=A', 'Y=A'])
 })
 
 test('an environment that no process could start with is refused', () => {
   const copies = Array.from({ length: 100 }, (_, at) => ({ name: `COPY${at}`, value: '$(X)' }))
   const env = [{ name: 'X', value: 'x'.repeat(100_000) }, ...copies]
-  assert.throws(() => environmentOf({ name: 'c', env }, facts, objects), /exceed 6 MiB/)
+  assert.throws(() => buildEnvironment({ name: 'c', env }, facts, objects), /exceed 6 MiB/)
 })
 
 test.run()

@@ -7,7 +7,7 @@ import * as assert from 'uvu/assert'
 import { newAuthority } from '../../../../api-server/auth/authorities.ts'
 import { DeadlineError } from '../../../../lib/deadline.ts'
 import { EngineUnavailableError } from '../../../../node-agent/pods/engine.ts'
-import { carryOut, type Handler } from '../../../../node-agent/pods/probes/handler.ts'
+import { type Handler, runHandler } from '../../../../node-agent/pods/probes/handler.ts'
 import { type GrpcHealth, startGrpcHealth } from '../../../support/grpc-health.ts'
 
 const test = suite('pods: probe handlers')
@@ -63,7 +63,7 @@ const engine = {
 function outcomeOf(handler: Handler, timeoutMs = 20_000) {
   const ports = [{ name: 'web', containerPort: web, protocol: 'TCP' }]
   const target = { id: 'c1', address: '127.0.0.1', container: { name: 'c', ports } as never }
-  return carryOut(handler, target, engine, timeoutMs, new AbortController().signal)
+  return runHandler(handler, target, engine, timeoutMs, new AbortController().signal)
 }
 
 const get = (path: string, more: object = {}): Handler => ({ httpGet: { port: web, path, ...more } })

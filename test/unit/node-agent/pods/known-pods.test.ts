@@ -4,7 +4,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Pod } from '../../../../crds/core/index.ts'
 import type { BoundObjects } from '../../../../node-agent/bound-objects.ts'
-import { type Copies, openCopies } from '../../../../node-agent/copies.ts'
+import { type ObjectCache, openObjectCache } from '../../../../node-agent/copies.ts'
 import { openKnownPods } from '../../../../node-agent/pods/known-pods.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 
@@ -14,7 +14,7 @@ const log = pino({ level: 'silent' })
 const pod = (image: string, phase: string) =>
   ({ metadata: { name: 'p', uid: 'u' }, spec: { containers: [{ name: 'c', image }] }, status: { phase } }) as Pod
 
-async function known(copies: Copies<Pod>, told: { pods: Pod[] } | undefined) {
+async function known(copies: ObjectCache<Pod>, told: { pods: Pod[] } | undefined) {
   const bound = { list: () => told?.pods ?? [] } as unknown as BoundObjects<Pod>
   const ready = told ? Promise.resolve() : new Promise<void>(() => undefined)
   const pods = await openKnownPods({ bound, ready, isLate: () => true, own: { list: () => [] }, copies, log })
@@ -23,7 +23,7 @@ async function known(copies: Copies<Pod>, told: { pods: Pod[] } | undefined) {
 }
 
 test('an agent without a server uses the last known specs', async () => {
-  const copies = openCopies<Pod>(tempDir(), 'Pod')
+  const copies = openObjectCache<Pod>(tempDir(), 'Pod')
   const told = { pods: [pod('web:1', 'Pending')] }
   const before = await known(copies, told)
   await before.keep(before.list())
@@ -40,7 +40,7 @@ test('a status change is not checkpointed', async () => {
   const written: string[] = []
   const keep = async (pods: readonly Pod[]) => void written.push(...pods.map(({ status }) => status?.phase ?? ''))
   const told = { pods: [pod('web:1', 'Pending')] }
-  const pods = await known({ ...openCopies<Pod>(tempDir(), 'Pod'), keep }, told)
+  const pods = await known({ ...openObjectCache<Pod>(tempDir(), 'Pod'), keep }, told)
   await pods.keep(pods.list())
   told.pods = [pod('web:1', 'Running')]
   await pods.keep(pods.list())
@@ -52,7 +52,7 @@ test('a pod that cannot be checkpointed is listed, but may not start', async () 
   const keep = async () => {
     if (isFull) throw new Error('ENOSPC: no space left on device')
   }
-  const pods = await known({ ...openCopies<Pod>(tempDir(), 'Pod'), keep }, { pods: [pod('web:1', 'Pending')] })
+  const pods = await known({ ...openObjectCache<Pod>(tempDir(), 'Pod'), keep }, { pods: [pod('web:1', 'Pending')] })
   await pods.keep(pods.list())
   assert.is(pods.list().length, 1)
   assert.throws(() => pods.mustBeKept('u'), /failed to checkpoint the pod on the machine: ENOSPC: no space left/)

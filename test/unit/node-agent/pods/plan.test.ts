@@ -3,9 +3,9 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Pod } from '../../../../crds/core/index.ts'
 import { type EngineContainer, LABEL } from '../../../../node-agent/pods/engine.ts'
-import { nothingOf, observedPods } from '../../../../node-agent/pods/observed-pod.ts'
+import { emptyObservedPod, observedPods } from '../../../../node-agent/pods/observed-pod.ts'
 import { type Health, type PodView, planPod, type Step } from '../../../../node-agent/pods/plan.ts'
-import { newPauses, statusOf } from '../../../../node-agent/pods/status.ts'
+import { computePodStatus, newBackoffMessages } from '../../../../node-agent/pods/status.ts'
 
 const test = suite('pods: planning')
 const NOW = Date.parse('2030-01-01T00:00:00Z')
@@ -58,7 +58,7 @@ function view({ spec, status, deleted, seen = [], pauses = {}, health, excess }:
     status: { phase: 'Pending', ...status },
   } as unknown as Pod
   return {
-    ...{ pod, observed: observedPods(seen.map(container)).get('u') ?? nothingOf('u'), troubles: new Map() },
+    ...{ pod, observed: observedPods(seen.map(container)).get('u') ?? emptyObservedPod('u'), troubles: new Map() },
     pausesMs: new Map(Object.entries(pauses)),
     excess,
     health: () => ({ isStarted: true, isReady: true, ...health }),
@@ -299,21 +299,22 @@ const STATES: readonly (readonly [string, Given, Record<string, unknown>])[] = [
 
 for (const [name, given, expected] of STATES)
   test(`status: ${name}`, () => {
-    const status = statusOf(view(given), { address: '10.0.0.1' })
+    const status = computePodStatus(view(given), { address: '10.0.0.1' })
     const [{ state, ready } = {}] = status.containerStatuses ?? []
     const shown = { phase: status.phase, ready, waiting: state?.waiting?.reason, ended: state?.terminated?.reason }
     for (const [field, value] of Object.entries(expected)) assert.is(shown[field as keyof typeof shown], value, field)
   })
 
 test('init containers wait with PodInitializing', () => {
-  const status = statusOf(view({ spec: { initContainers: init('a') } }), { address: '10.0.0.1' })
+  const status = computePodStatus(view({ spec: { initContainers: init('a') } }), { address: '10.0.0.1' })
   assert.is(status.initContainerStatuses?.[0]?.state?.waiting?.reason, 'PodInitializing')
 })
 
 test('restartCount rises when the new container starts, not when it is created', () => {
   const countOf = (state: EngineContainer['state']) =>
-    statusOf(view({ seen: [SANDBOX, ended('web', 1), { name: 'web', attempt: 1, state }] }), { address: '10.0.0.1' })
-      .containerStatuses?.[0]?.restartCount
+    computePodStatus(view({ seen: [SANDBOX, ended('web', 1), { name: 'web', attempt: 1, state }] }), {
+      address: '10.0.0.1',
+    }).containerStatuses?.[0]?.restartCount
   assert.equal([countOf('created'), countOf('running')], [0, 1])
 })
 
@@ -332,9 +333,9 @@ test('the grace period starts at the deletion, with a minimum for the last conta
 
 test('a backoff is reported once', () => {
   const falls = { seen: [SANDBOX, ended('web', 1)], pauses: { web: 10_000 } }
-  const status = statusOf(view(falls), { address: '10.0.0.1' })
-  assert.match(newPauses(undefined, status).join(), /^back-off 10s restarting failed container=web/)
-  assert.equal(newPauses(status, status), [])
+  const status = computePodStatus(view(falls), { address: '10.0.0.1' })
+  assert.match(newBackoffMessages(undefined, status).join(), /^back-off 10s restarting failed container=web/)
+  assert.equal(newBackoffMessages(status, status), [])
 })
 
 test('the pod is requeued when its backoff expires', () => {

@@ -3,7 +3,11 @@ import { lstatSync, mkdirSync, readdirSync, readFileSync, readlinkSync, statSync
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { copySubPath, createMountPoint, keepFolder } from '../../../../node-agent/pods/volumes/projected-folder.ts'
+import {
+  copySubPath,
+  createMountPoint,
+  syncProjectedDirectory,
+} from '../../../../node-agent/pods/volumes/projected-folder.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 
 const test = suite('pods: the files of a volume')
@@ -14,11 +18,11 @@ const shown = (folder: string) => readdirSync(folder).filter((name) => !name.sta
 
 test('links follow their files, and the contents are swapped atomically', async () => {
   const folder = join(tempDir(), 'v')
-  await keepFolder(folder, files({ a: '1', 'deep/b': '2' }))
+  await syncProjectedDirectory(folder, files({ a: '1', 'deep/b': '2' }))
   const first = readlinkSync(join(folder, '..data'))
-  await keepFolder(folder, files({ a: '1', 'deep/b': '2' }))
+  await syncProjectedDirectory(folder, files({ a: '1', 'deep/b': '2' }))
   assert.is(readlinkSync(join(folder, '..data')), first, 'the same files are not written again')
-  await keepFolder(folder, files({ a: 'new', c: '3' }, 0o600))
+  await syncProjectedDirectory(folder, files({ a: 'new', c: '3' }, 0o600))
   assert.equal(shown(folder), ['a', 'c'])
   assert.is(readFileSync(join(folder, 'a'), 'utf8'), 'new')
   assert.is(statSync(join(folder, 'c')).mode & 0o777, 0o600)
@@ -27,8 +31,8 @@ test('links follow their files, and the contents are swapped atomically', async 
 
 test('a more restrictive mode is applied', async () => {
   const folder = join(tempDir(), 'v')
-  await keepFolder(folder, files({ a: '1' }))
-  await keepFolder(folder, files({ a: '1' }, 0o400))
+  await syncProjectedDirectory(folder, files({ a: '1' }))
+  await syncProjectedDirectory(folder, files({ a: '1' }, 0o400))
   assert.is(statSync(join(folder, 'a')).mode & 0o777, 0o400)
 })
 
@@ -36,14 +40,14 @@ test('the leftovers of a crash are repaired', async () => {
   const folder = join(tempDir(), 'v')
   mkdirSync(join(folder, '..half'), { recursive: true })
   symlinkSync('..half', join(folder, '..data_tmp'))
-  await keepFolder(folder, files({ a: '1' }))
+  await syncProjectedDirectory(folder, files({ a: '1' }))
   assert.equal(shown(folder), ['a'])
   assert.is(readdirSync(folder).length, 3)
 })
 
 for (const path of ['../x', '/x', 'a/../../x', '..data', ''])
   test(`the path ${JSON.stringify(path)} is rejected`, async () => {
-    const refusal = await keepFolder(join(tempDir(), 'v'), files({ [path]: '' })).catch((error) => error)
+    const refusal = await syncProjectedDirectory(join(tempDir(), 'v'), files({ [path]: '' })).catch((error) => error)
     assert.match(refusal.message, /^invalid file path/)
   })
 
@@ -58,7 +62,7 @@ test('a subPath is a copy, and an empty directory if the volume lacks it', async
 test('mount points keep their inodes over updates, and the files around them are updated', async () => {
   const folder = join(tempDir(), 'v')
   const options = { mountPoints: ['tls', 'deep/certs', 'hidden'] }
-  const update = (texts: Record<string, string>) => keepFolder(folder, files(texts), options)
+  const update = (texts: Record<string, string>) => syncProjectedDirectory(folder, files(texts), options)
   await update({ 'deep/a': '1', 'deep/gone': '1', hidden: '1' })
   for (const point of options.mountPoints) await createMountPoint(folder, point, point !== 'hidden')
   const inodes = () => options.mountPoints.map((point) => lstatSync(join(folder, point)).ino)

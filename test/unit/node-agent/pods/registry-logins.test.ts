@@ -2,7 +2,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Secret } from '../../../../crds/core/index.ts'
-import { loginFor } from '../../../../node-agent/pods/registry-logins.ts'
+import { findRegistryLogin } from '../../../../node-agent/pods/registry-logins.ts'
 
 const test = suite('pods: registry credentials')
 
@@ -33,11 +33,11 @@ const ROWS: readonly [image: string, username: string | undefined][] = [
 
 for (const [image, username] of ROWS)
   test(`${image}: ${username ?? 'nobody'}`, () => {
-    assert.is(loginFor(image, ALL)?.username, username)
+    assert.is(findRegistryLogin(image, ALL)?.username, username)
   })
 
 test('a password may contain colons, and an entry with invalid JSON is skipped', () => {
-  assert.equal(loginFor('busybox', [secret({ '.dockercfg': 'bm8=' }), ...ALL]), {
+  assert.equal(findRegistryLogin('busybox', [secret({ '.dockercfg': 'bm8=' }), ...ALL]), {
     serveraddress: 'https://index.docker.io/v1/',
     username: 'hub',
     password: 'a:b',

@@ -2,7 +2,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Pod } from '../../../../crds/core/index.ts'
-import { MAX_PODS, withoutRoom } from '../../../../node-agent/pods/room.ts'
+import { MAX_PODS, podsOverLimit } from '../../../../node-agent/pods/room.ts'
 
 const test = suite('pods: the pod limit of a machine')
 
@@ -11,7 +11,7 @@ const pods = (count: number, more: (at: number) => object = () => ({})): Pod[] =
     const name = `p${String(at).padStart(4, '0')}`
     return { metadata: { name, uid: name, creationTimestamp: `t${at % 7}` }, spec: {}, ...more(at) } as unknown as Pod
   })
-const refused = (all: readonly Pod[]) => withoutRoom(all).map(({ metadata }) => metadata.name)
+const refused = (all: readonly Pod[]) => podsOverLimit(all).map(({ metadata }) => metadata.name)
 
 test('pods up to the limit are admitted', () => assert.equal(refused(pods(MAX_PODS)), []))
 

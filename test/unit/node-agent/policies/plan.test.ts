@@ -3,9 +3,9 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { NetworkPolicy } from '../../../../crds/core/index.ts'
 import { parseAddress } from '../../../../crds/ipv4-range.ts'
-import type { Party } from '../../../../node-agent/policies/parties.ts'
+import type { Workload } from '../../../../node-agent/policies/parties.ts'
 import { plan, type Rules } from '../../../../node-agent/policies/plan.ts'
-import { merged, without } from '../../../../node-agent/policies/spans.ts'
+import { mergeSpans, subtractSpans } from '../../../../node-agent/policies/spans.ts'
 
 const test = suite('NetworkPolicies on a machine')
 
@@ -13,7 +13,7 @@ type Spec = Partial<NonNullable<NetworkPolicy['spec']>>
 
 const http = { name: 'http', protocol: 'tcp', port: 8080 }
 
-function party(name: string, address: string, ports: Party['ports'] = [http]): Party {
+function party(name: string, address: string, ports: Workload['ports'] = [http]): Workload {
   const [namespace = '', app = ''] = name.split('/')
   return { uid: name, namespace, labels: { app }, addresses: [address], ports }
 }
@@ -22,7 +22,7 @@ const WEB = party('shop/web', '10.244.1.2')
 const API = party('shop/api', '10.244.1.3', [{ ...http, port: 9090 }])
 const FAR = party('shop/far', '10.244.2.2')
 const SPY = party('other/web', '10.244.2.3')
-const UNIT: Party = { ...party('default/db', '10.244.2.1'), addresses: ['10.244.2.0', '10.244.2.1'] }
+const UNIT: Workload = { ...party('default/db', '10.244.2.1'), addresses: ['10.244.2.0', '10.244.2.1'] }
 const NAMESPACES = { shop: { team: 'a' }, other: { team: 'b' }, default: {} }
 
 function rulesOf(...specs: readonly Spec[]): Rules | undefined {
@@ -249,7 +249,7 @@ for (const [what, specs, passing, refused] of CASES)
 test('adding or removing a pod changes only elements, not chains or sets', () => {
   const spec = { podSelector: {}, ingress: [{ from: [{ podSelector: web }] }] }
   const policies = [{ metadata: { name: 'p', namespace: 'shop' }, spec }] as unknown as NetworkPolicy[]
-  const rules = (...parties: readonly Party[]) => plan({ policies, parties, own: [WEB], namespaces: NAMESPACES })
+  const rules = (...parties: readonly Workload[]) => plan({ policies, parties, own: [WEB], namespaces: NAMESPACES })
   const [before, after] = [rules(WEB), rules(WEB, { ...FAR, labels: WEB.labels })]
   assert.equal([before?.chains, before?.sets], [after?.chains, after?.sets])
   assert.not.equal(before?.elements, after?.elements)
@@ -257,7 +257,7 @@ test('adding or removing a pod changes only elements, not chains or sets', () =>
 
 test('adjacent spans are merged, and exceptions are cut out', () => {
   assert.equal(
-    merged([
+    mergeSpans([
       [5, 9],
       [1, 2],
       [3, 3],
@@ -269,7 +269,7 @@ test('adjacent spans are merged, and exceptions are cut out', () => {
     ],
   )
   assert.equal(
-    without(
+    subtractSpans(
       [[0, 10]],
       [
         [3, 4],

@@ -4,7 +4,7 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type ActionAnswer, answerAction } from '../../../../node-agent/serve/action.ts'
+import { type ActionResponse, handleAction } from '../../../../node-agent/serve/action.ts'
 import type { ObservedUnit } from '../../../../node-agent/units/observed-unit.ts'
 
 const test = suite('a manual restart')
@@ -32,15 +32,15 @@ function unitIn(moments: readonly Moment[]) {
   }
 }
 
-async function restarted(moments: readonly Moment[]): Promise<ActionAnswer> {
+async function restarted(moments: readonly Moment[]): Promise<ActionResponse> {
   const server = createServer((_, response) => {
     const end = new AbortController()
-    void answerAction(unitIn(moments), SUBJECT, { do: 'restart' }, () => {}, response, end.signal)
+    void handleAction(unitIn(moments), SUBJECT, { do: 'restart' }, () => {}, response, end.signal)
   }).listen(0, '127.0.0.1')
   await once(server, 'listening')
   try {
     const { port } = server.address() as AddressInfo
-    return (await (await fetch(`http://127.0.0.1:${port}/`)).json()) as ActionAnswer
+    return (await (await fetch(`http://127.0.0.1:${port}/`)).json()) as ActionResponse
   } finally {
     server.close()
   }

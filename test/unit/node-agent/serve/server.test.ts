@@ -11,7 +11,7 @@ import { WebSocket } from 'ws'
 import { openPki } from '../../../../api-server/auth/pki.ts'
 import type { KeyPair } from '../../../../lib/certificates.ts'
 import { machineLoad } from '../../../../node-agent/load/index.ts'
-import type { ActionNews } from '../../../../node-agent/serve/action.ts'
+import type { ActionEvent } from '../../../../node-agent/serve/action.ts'
 import { CHANNEL, EXEC_PROTOCOL, frame, unframe } from '../../../../node-agent/serve/channels.ts'
 import { type AgentEndpoint, serveAgent } from '../../../../node-agent/serve/server.ts'
 import { type FakeUnitDriver, openFakeDriver } from '../../../support/fake-driver.ts'
@@ -28,7 +28,7 @@ let apiServer: KeyPair
 let stranger: KeyPair
 let driver: FakeUnitDriver
 let endpoint: AgentEndpoint
-const told: ActionNews[] = []
+const told: ActionEvent[] = []
 
 test.before(async () => {
   const pki = await openPki(dir)
@@ -313,7 +313,7 @@ test('a manual restart responds with the new process and records the user', asyn
   assert.is(body.before.mainPID, before)
   assert.is(body.after.activeState, 'active')
   assert.is.not(body.after.mainPID, before)
-  const { subject, reason, message } = told.at(-1) as ActionNews
+  const { subject, reason, message } = told.at(-1) as ActionEvent
   assert.equal(subject, { unitName: 'a.service', name: 'a.service', uid: 'u-1', actor: 'Zoë' })
   assert.is(`${reason}: ${message}`, `RestartedByHand: restarted manually by "Zoë"; its PID was ${before}`)
 })

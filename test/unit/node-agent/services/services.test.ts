@@ -3,12 +3,12 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { EndpointSlice, Service } from '../../../../crds/core/index.ts'
 import { parseRange } from '../../../../crds/ipv4-range.ts'
-import { changesOf, type Elements, linesOf, readListing } from '../../../../node-agent/network/listing.ts'
+import { diffElements, type Elements, formatChanges, readListing } from '../../../../node-agent/network/listing.ts'
 import { TABLE } from '../../../../node-agent/network/rules.ts'
-import { changed, strays, trackedIn } from '../../../../node-agent/services/connections.ts'
-import { elementsOf } from '../../../../node-agent/services/elements.ts'
+import { changedEndpoints, parseConntrack, staleFlows } from '../../../../node-agent/services/connections.ts'
+import { buildElements } from '../../../../node-agent/services/elements.ts'
 import { type ListensAt, unitsOf } from '../../../../node-agent/services/endpoints.ts'
-import { type Front, frontsOf } from '../../../../node-agent/services/fronts.ts'
+import { buildFrontends, type Frontend } from '../../../../node-agent/services/fronts.ts'
 
 const test = suite('Services on a machine')
 
@@ -51,13 +51,13 @@ function slice(name: string, endpoints: readonly (string | Endpoint)[], port: ob
 
 /** `ADDRESS:PORT → ENDPOINT…`, with ` | ` before those for callers from inside; `~` marks masquerading. */
 function shown(services: readonly Service[], slices: readonly EndpointSlice[]): string[] {
-  const text = ({ address, port, protocol, endpoints, inside, isMasqueraded }: Front) => {
+  const text = ({ address, port, protocol, endpoints, inside, isMasqueraded }: Frontend) => {
     const at = `${address}:${port}${protocol === 'udp' ? '/udp' : ''}`
     const others = inside ? ` | ${inside.join(' ')}` : ''
     return `${at} ${isMasqueraded ? '~>' : '->'} ${endpoints.join(' ')}${others}`.replaceAll(' . ', ':')
   }
   const place = { ...MACHINE, units: unitsOf(slices, DECLARED, MACHINE, listensAt) }
-  const fronts = frontsOf(services, slices, place, listensAt)
+  const fronts = buildFrontends(services, slices, place, listensAt)
   return fronts.map(text)
 }
 
@@ -231,24 +231,24 @@ test('the older of two conflicting Services gets the address and port', () => {
   assert.equal(shown(both, [slice('old', [NEAR]), slice('new', [FAR])]), [`198.51.100.1:80 ~> ${NEAR}:8080`])
 })
 
-const front = (endpoints: readonly string[], more: Partial<Front> = {}): Front => ({
+const front = (endpoints: readonly string[], more: Partial<Frontend> = {}): Frontend => ({
   ...{ address: CLUSTER, protocol: 'tcp' as const, port: 80, isMasqueraded: false, containers: [] },
   ...{ endpoints: endpoints.map((address) => `${address} . 80`), ...more },
 })
 const NONE: Elements = new Map()
-const elements = (endpoints: readonly string[], before = NONE, more: Partial<Front> = {}) =>
-  elementsOf([front(endpoints, more)], before)
+const elements = (endpoints: readonly string[], before = NONE, more: Partial<Frontend> = {}) =>
+  buildElements([front(endpoints, more)], before)
 const flat = (all: Elements) => [...all.values()].flatMap((group) => [...group])
 
 test('removing an endpoint moves only the last one', () => {
   const before = elements(['10.0.0.1', '10.0.0.2', '10.0.0.3'])
-  assert.equal(linesOf(changesOf(before, elements(['10.0.0.3', '10.0.0.1'], before)), TABLE), [
+  assert.equal(formatChanges(diffElements(before, elements(['10.0.0.3', '10.0.0.1'], before)), TABLE), [
     `delete element ip flotilla vip { ${CLUSTER} . tcp . 80 }`,
     `delete element ip flotilla eps { ${CLUSTER} . tcp . 80 . 1, ${CLUSTER} . tcp . 80 . 2 }`,
     `add element ip flotilla vip { ${CLUSTER} . tcp . 80 : goto n2 }`,
     `add element ip flotilla eps { ${CLUSTER} . tcp . 80 . 1 : 10.0.0.3 . 80 }`,
   ])
-  assert.equal(linesOf(changesOf(before, elements(['10.0.0.2', '10.0.0.3', '10.0.0.1'], before)), TABLE), [])
+  assert.equal(formatChanges(diffElements(before, elements(['10.0.0.2', '10.0.0.3', '10.0.0.1'], before)), TABLE), [])
 })
 
 test('elements encode how connections are balanced', () => {
@@ -297,9 +297,9 @@ test('UDP flows without a current endpoint are stale', () => {
     `udp      17 29 src=10.244.1.9 dst=${to} sport=5000 dport=${port} [UNREPLIED] src=${from} dst=10.244.1.9 sport=53 dport=5000 mark=0 use=1`
   const udp = (...addresses: readonly string[]) =>
     elements(addresses, NONE, { protocol: 'udp', port: 53, endpoints: addresses.map((address) => `${address} . 53`) })
-  const tracked = trackedIn([line(CLUSTER, 53, NEAR), line(CLUSTER, 53, FAR), line(NEAR, 53, NEAR), ''].join('\n'))
+  const tracked = parseConntrack([line(CLUSTER, 53, NEAR), line(CLUSTER, 53, FAR), line(NEAR, 53, NEAR), ''].join('\n'))
   const left = (before: readonly string[], after: readonly string[]) =>
-    strays(tracked, changed(udp(...before), udp(...after), 'udp')).map(({ endpoint }) => endpoint)
+    staleFlows(tracked, changedEndpoints(udp(...before), udp(...after), 'udp')).map(({ endpoint }) => endpoint)
   assert.equal(left([NEAR, FAR], [FAR]), [`${NEAR} . 53`])
   assert.equal(left([NEAR], []), [`${NEAR} . 53`])
   assert.equal(left([NEAR, FAR], [NEAR, FAR]), [])

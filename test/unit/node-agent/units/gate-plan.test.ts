@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Gate } from '../../../../node-agent/units/exclusive.ts'
 import type { ObservedUnit } from '../../../../node-agent/units/observed-unit.ts'
-import { beforeGate, isClaimable } from '../../../../node-agent/units/plan.ts'
+import { isClaimable, planGate } from '../../../../node-agent/units/plan.ts'
 
 const test = suite('before an exclusive unit is started')
 
@@ -17,7 +17,7 @@ interface Row {
   readonly title: string
   readonly gate?: Gate
   readonly state?: string
-  readonly unit?: Partial<Parameters<typeof beforeGate>[0]>
+  readonly unit?: Partial<Parameters<typeof planGate>[0]>
   readonly hasLease?: boolean
   readonly expect: 'stop' | 'claim' | 'wait' | 'nothing'
 }
@@ -70,7 +70,7 @@ for (const { title, gate, state = 'inactive', unit = {}, hasLease = true, expect
       gates: new Map<string, Gate>(gate === undefined ? [] : [['u', gate]]),
       observed: new Map([['a.service', seen(state)]]),
     }
-    const step = beforeGate({ ...UNIT, exclusive: FREE, ...unit }, world) ?? 'nothing'
+    const step = planGate({ ...UNIT, exclusive: FREE, ...unit }, world) ?? 'nothing'
     assert.is(typeof step === 'string' ? step : step.do, expect)
   })
 

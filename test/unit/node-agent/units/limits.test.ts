@@ -7,7 +7,7 @@ import type { Limits } from '../../../../crds/unit-resources.ts'
 import { restartHash } from '../../../../lib/unit-hash.ts'
 import { unsupportedOption } from '../../../../node-agent/units/process/services.ts'
 import { LIMITS_DROP_IN, limitsDropIn, unsupportedFields } from '../../../../node-agent/units/render.ts'
-import { availableControllers, unenforceable } from '../../../../node-agent/units/systemd/driver.ts'
+import { availableControllers, unenforceableLimit } from '../../../../node-agent/units/systemd/driver.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 
 const test = suite('limits on the machine')
@@ -86,9 +86,9 @@ for (const { title, kind, files = {}, folders = [], has } of TREES)
 test('only a limit without its controller is reported', () => {
   const dropIns = limitsDropIn('a.service', { memory: '1Gi', cpu: 1 })
   const file = { name: 'a.service', content: '', dropIns }
-  assert.match(unenforceable(file, new Set(['memory'])) ?? '', /CPUQuota= cannot be enforced.*cpu controller/)
-  assert.is(unenforceable(file, new Set(['memory', 'cpu'])), undefined)
-  assert.is(unenforceable({ name: 'a.service', content: '' }, new Set()), undefined)
+  assert.match(unenforceableLimit(file, new Set(['memory'])) ?? '', /CPUQuota= cannot be enforced.*cpu controller/)
+  assert.is(unenforceableLimit(file, new Set(['memory', 'cpu'])), undefined)
+  assert.is(unenforceableLimit({ name: 'a.service', content: '' }, new Set()), undefined)
 })
 
 test.run()

@@ -2,9 +2,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { ListeningSocket } from '../../../../node-agent/units/driver.ts'
-import { createListens, sorted, steady } from '../../../../node-agent/units/listens.ts'
+import { createListenerTracker, filterTransientSockets, groupSockets } from '../../../../node-agent/units/listens.ts'
 import type { DesiredUnit } from '../../../../node-agent/units/plan.ts'
-import { socketsIn } from '../../../../node-agent/units/systemd/listening.ts'
+import { parseSockets } from '../../../../node-agent/units/systemd/listening.ts'
 import { until } from '../../../support/until.ts'
 
 const test = suite('listening sockets')
@@ -20,7 +20,7 @@ udp UNCONN 0      0            0.0.0.0:51820 0.0.0.0:* cgroup:/
 
 test('each socket belongs to the unit of its cgroup', () => {
   assert.equal(
-    socketsIn(SAID, '/').map(({ protocol, address, port, unit, container }) => [
+    parseSockets(SAID, '/').map(({ protocol, address, port, unit, container }) => [
       `${protocol} ${address} ${port}`,
       unit,
       container,
@@ -38,7 +38,7 @@ test('each socket belongs to the unit of its cgroup', () => {
 
 test('a user manager reports only its own units', () => {
   const own = '/user.slice/user-1.slice/user@1.service'
-  const said = (path: string) => socketsIn(`tcp LISTEN 0 5 0.0.0.0:1 0.0.0.0:* cgroup:${path}\n`, own)[0]?.unit
+  const said = (path: string) => parseSockets(`tcp LISTEN 0 5 0.0.0.0:1 0.0.0.0:* cgroup:${path}\n`, own)[0]?.unit
   assert.equal([said(`${own}/app.slice/web.service`), said('/system.slice/web.service')], ['web.service', undefined])
 })
 
@@ -49,7 +49,7 @@ const socket = (port: number, unit?: string, more: Partial<ListeningSocket> = {}
 
 test('ports are assigned to a unit, pod or the machine, deduplicated, sorted and bounded', () => {
   const many = Array.from({ length: 99 }, (_, at) => socket(at + 1_000, 'many.service'))
-  const { units, others } = sorted(
+  const { units, others } = groupSockets(
     [socket(90, 'web.service'), socket(80, 'web.service'), socket(80, 'web.service'), socket(22, 'ssh.service')].concat(
       [socket(70, 'docker-a.scope', { container: 'a' }), socket(60, undefined, { container: 'b' }), ...many],
     ),
@@ -69,7 +69,7 @@ test('ports are assigned to a unit, pod or the machine, deduplicated, sorted and
 
 test('a transient UDP client socket is not reported', () => {
   const udp = (port: number) => socket(port, 'a.service', { protocol: 'UDP' })
-  assert.equal(steady([udp(53), udp(40_000), udp(50_000), socket(40_000)], [udp(50_000)]), [
+  assert.equal(filterTransientSockets([udp(53), udp(40_000), udp(50_000), socket(40_000)], [udp(50_000)]), [
     udp(53),
     udp(50_000),
     socket(40_000),
@@ -80,7 +80,7 @@ test('an unavailable scan reports nothing and is not retried constantly', async 
   const stop = new AbortController()
   const said: unknown[] = []
   let looks = 0
-  const listens = createListens({
+  const listens = createListenerTracker({
     driver: { listening: async () => void looks++ },
     ...{ machineName: 'm1', state: { observed: new Map() }, isOfPod: () => false, signal: stop.signal },
     ...{ onOthers: (others) => said.push(others), onChange: (uid) => said.push(uid) },
@@ -97,7 +97,7 @@ test('a new listener is reported, and no scan runs while nothing changes', async
   const stop = new AbortController()
   const changed: string[] = []
   let looks = 0
-  const listens = createListens({
+  const listens = createListenerTracker({
     driver: { listening: async () => [socket(80, 'web.service'), socket(++looks, 'ssh.service')] },
     machineName: 'm1',
     state: { observed: new Map() },

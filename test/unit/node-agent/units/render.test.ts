@@ -10,7 +10,7 @@ import {
   renderUnit,
   type Sources,
   unsupportedFields,
-  wrongValue,
+  validateEnvironmentValue,
 } from '../../../../node-agent/units/render.ts'
 import { noSources } from '../../../support/no-sources.ts'
 import { seeded } from '../../../support/random.ts'
@@ -91,7 +91,8 @@ test('every valid environment value survives a round trip', () => {
 })
 
 test('values that systemd would drop are reported', () => {
-  for (const value of ['', 'a\tb\nc', 'é', '\u0080', 'x'.repeat(100_000)]) assert.is(wrongValue('A', value), undefined)
+  for (const value of ['', 'a\tb\nc', 'é', '\u0080', 'x'.repeat(100_000)])
+    assert.is(validateEnvironmentValue('A', value), undefined)
   for (const [value, why] of [
     ['\0', /0x00/],
     ['a\rb', /0x0d/],
@@ -99,7 +100,7 @@ test('values that systemd would drop are reported', () => {
     ['\ud800', /Unicode/],
     ['x'.repeat(131_072), /131075 bytes/],
   ] as const)
-    assert.match(wrongValue('A', value) ?? '', why)
+    assert.match(validateEnvironmentValue('A', value) ?? '', why)
   const environment = [{ name: 'A', value: 'a\rb' }]
   assert.match(missingSources(unit({ environment }), NONE)?.message ?? '', /^the value of environment A contains/)
 })

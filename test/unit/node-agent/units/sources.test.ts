@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Unit } from '../../../../crds/unit.ts'
-import { needsOf } from '../../../../node-agent/units/sources.ts'
+import { collectSourceReferences } from '../../../../node-agent/units/sources.ts'
 
 const test = suite('agent: ConfigMap and Secret references')
 
@@ -12,7 +12,7 @@ function unit(spec: Partial<Unit['spec']>): Unit {
 
 test('references from several units are deduplicated', () => {
   const login = { name: 'login', secretKeyRef: { name: 's', key: 'k' } }
-  const needs = needsOf([
+  const needs = collectSourceReferences([
     unit({
       environment: [
         { name: 'A', value: 'literal' },

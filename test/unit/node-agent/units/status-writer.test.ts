@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert'
 import type { Unit } from '../../../../crds/unit.ts'
 import type { ApiClient } from '../../../../lib/client.ts'
 import { createAgentState } from '../../../../node-agent/units/agent-state.ts'
-import { boundUnits } from '../../../../node-agent/units/bound-units.ts'
+import { createBoundUnits } from '../../../../node-agent/units/bound-units.ts'
 import type { PatchOperation } from '../../../../node-agent/units/claims.ts'
 import type { DesiredUnit } from '../../../../node-agent/units/plan.ts'
 import { createStatusWriter } from '../../../../node-agent/units/status-writer.ts'
@@ -58,7 +58,7 @@ test('the changes of one pass cause one write', async () => {
   const writer = createStatusWriter({
     client: { patch: patch as unknown as ApiClient['patch'] },
     driver: { kind: 'fake', explain: async () => '' },
-    ...{ machineName: 'm1', units: boundUnits('m1', { list: () => [unit] }, { list: () => [] }), state, signal },
+    ...{ machineName: 'm1', units: createBoundUnits('m1', { list: () => [unit] }, { list: () => [] }), state, signal },
     ...{ onEvent: () => undefined, isOfPod: () => false, onOthers: () => undefined },
     log: pino({ level: 'silent' }),
   })
@@ -76,7 +76,7 @@ test('a unit that another machine holds is not reported on', async () => {
   const stop = new AbortController()
   const state = createAgentState(new Map(), new Map(), { wake: () => undefined, signal: stop.signal })
   const asked: string[] = []
-  const units = boundUnits('m1', { list: () => [unit] }, { list: () => [] })
+  const units = createBoundUnits('m1', { list: () => [unit] }, { list: () => [] })
   const writer = createStatusWriter({
     client: { patch: () => Promise.reject(new Error('nothing is to be written')) },
     driver: { kind: 'fake', explain: async () => '' },

@@ -3,13 +3,13 @@ import * as assert from 'uvu/assert'
 import type { Unit } from '../../../../crds/unit.ts'
 import { claimPatch, releasePatch } from '../../../../node-agent/units/claims.ts'
 import type { ObservedUnit, Rest } from '../../../../node-agent/units/observed-unit.ts'
-import { eventOf, report, type UnitFacts } from '../../../../node-agent/units/status.ts'
+import { eventForTransition, report, type UnitReportInput } from '../../../../node-agent/units/status.ts'
 import { statusPatch } from '../../../../node-agent/units/status-writer.ts'
 
 const test = suite('agent: unit status')
 
 const NOW = new Date('2026-01-02T03:04:05Z')
-const desired: UnitFacts['unit'] = {
+const desired: UnitReportInput['unit'] = {
   uid: 'u1',
   name: 'web.service',
   unitName: 'web.service',
@@ -38,7 +38,7 @@ const observed: ObservedUnit = {
   activeEnterTimestampUs: 1,
   exitStatus: 0,
 }
-const base: UnitFacts = {
+const base: UnitReportInput = {
   unit: desired,
   observed,
   record: { uid: 'u1', name: 'web.service', unitName: 'web.service', hash: 'h1', epoch: 'e', started: true },
@@ -46,13 +46,16 @@ const base: UnitFacts = {
   refusal: undefined,
   takenBy: undefined,
 }
-const at = (change: Partial<ObservedUnit>): UnitFacts => ({ ...base, observed: { ...observed, mainPID: 0, ...change } })
+const at = (change: Partial<ObservedUnit>): UnitReportInput => ({
+  ...base,
+  observed: { ...observed, mainPID: 0, ...change },
+})
 
-const atRest = (rest: Rest): UnitFacts => at({ activeState: 'inactive', subState: 'dead', rest })
+const atRest = (rest: Rest): UnitReportInput => at({ activeState: 'inactive', subState: 'dead', rest })
 
 const GONE = { message: 'environment A comes from ConfigMap default/a, which does not exist', isPending: false }
 
-const TABLE: readonly (readonly [title: string, facts: UnitFacts, expected: string, currentState: string])[] = [
+const TABLE: readonly (readonly [title: string, facts: UnitReportInput, expected: string, currentState: string])[] = [
   ['running', base, 'True Running', 'launched'],
   ['a oneshot that stays active is done and active', at({ subState: 'exited' }), 'True Completed', 'launched'],
   ['a successful oneshot', atRest({ how: 'done' }), 'False Completed', 'launched'],
@@ -246,7 +249,7 @@ test('the reason for an inactive unit is kept after the agent and systemd lose i
       },
     ],
   }
-  const saidOf = (facts: UnitFacts) => {
+  const saidOf = (facts: UnitReportInput) => {
     const patch = statusPatch({ ...unit, status }, report(facts), 'm1', NOW) ?? []
     const conditions = patch.find(({ path }) => path === '/status/conditions')?.value as typeof status.conditions
     return (conditions ?? status.conditions)?.[0]?.reason
@@ -260,12 +263,12 @@ test('a unit that another machine holds is not reported on', () => {
 })
 
 test('events report transitions, not states', () => {
-  assert.is(eventOf('Running', 'Running'), undefined)
-  assert.equal(eventOf('Starting', 'Running'), { type: 'Normal', reason: 'Started' })
-  assert.equal(eventOf('Running', 'Stopped'), { type: 'Normal', reason: 'Stopped' })
-  assert.is(eventOf(undefined, 'Stopped'), undefined)
-  assert.equal(eventOf('Running', 'Failed'), { type: 'Warning', reason: 'UnitFailed' })
-  assert.equal(eventOf(undefined, 'NotSupported'), { type: 'Warning', reason: 'NotSupported' })
+  assert.is(eventForTransition('Running', 'Running'), undefined)
+  assert.equal(eventForTransition('Starting', 'Running'), { type: 'Normal', reason: 'Started' })
+  assert.equal(eventForTransition('Running', 'Stopped'), { type: 'Normal', reason: 'Stopped' })
+  assert.is(eventForTransition(undefined, 'Stopped'), undefined)
+  assert.equal(eventForTransition('Running', 'Failed'), { type: 'Warning', reason: 'UnitFailed' })
+  assert.equal(eventForTransition(undefined, 'NotSupported'), { type: 'Warning', reason: 'NotSupported' })
 })
 
 test('a rejected update reports that the previous version is still running', () => {

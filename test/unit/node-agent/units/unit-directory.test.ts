@@ -2,7 +2,7 @@ import { existsSync, readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { badDropIn, openUnitDirectory } from '../../../../node-agent/units/unit-directory.ts'
+import { openUnitDirectory, validateDropIns } from '../../../../node-agent/units/unit-directory.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 
 const test = suite('directory of installed unit files')
@@ -42,10 +42,10 @@ test('orphaned drop-ins are not listed as a unit, and the next write clears them
 })
 
 test('path traversal and duplicate drop-in names are rejected', () => {
-  assert.is(badDropIn(withDropIns('1.conf', 'a:b_c-d.e.conf')), undefined)
+  assert.is(validateDropIns(withDropIns('1.conf', 'a:b_c-d.e.conf')), undefined)
   for (const name of ['../x.conf', '.x.conf', 'x', 'a b.conf', 'x.conf\n', ''])
-    assert.match(badDropIn(withDropIns(name)) ?? '', 'is not a valid drop-in name', JSON.stringify(name))
-  assert.is(badDropIn(withDropIns('1.conf', '1.conf')), 'duplicate drop-in 1.conf')
+    assert.match(validateDropIns(withDropIns(name)) ?? '', 'is not a valid drop-in name', JSON.stringify(name))
+  assert.is(validateDropIns(withDropIns('1.conf', '1.conf')), 'duplicate drop-in 1.conf')
 })
 
 test.run()

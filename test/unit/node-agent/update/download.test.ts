@@ -6,7 +6,7 @@ import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { DownloadError, openDownloads, redirected } from '../../../../node-agent/update/download.ts'
+import { DownloadError, openDownloads, resolveRedirect } from '../../../../node-agent/update/download.ts'
 import { createThrottle } from '../../../../node-agent/update/throttle.ts'
 import { createFakeClock } from '../../../support/fake-clock.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
@@ -147,8 +147,8 @@ test('a redirect is followed', async () => {
 
 test('a redirect from https to http is rejected', () => {
   const from = new URL('https://images/2.0')
-  assert.is(redirected(from, '//mirror/2.0').href, 'https://mirror/2.0')
-  assert.throws(() => redirected(from, 'http://images/2.0'), /is not followed/)
+  assert.is(resolveRedirect(from, '//mirror/2.0').href, 'https://mirror/2.0')
+  assert.throws(() => resolveRedirect(from, 'http://images/2.0'), /is not followed/)
 })
 
 test('a download does not start without enough disk space', async () => {

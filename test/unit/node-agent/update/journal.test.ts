@@ -2,14 +2,14 @@ import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Journal, NOTHING_DONE, openJournal, type Trip } from '../../../../node-agent/update/journal.ts'
+import { EMPTY_JOURNAL, type Journal, openJournal, type UpdateAttempt } from '../../../../node-agent/update/journal.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 
 const test = suite('the journal of an update')
 
 const RELEASE = { version: '2.0', sha256: 'b'.repeat(64) }
 const TERMS = { gates: [{ noFailedUnits: true }], bootTries: 3, soakMs: 1, before: { failedUnits: [], running: [] } }
-const TRIP: Trip = { release: RELEASE, fromVersion: '1.0', fromSlot: 'A', terms: TERMS }
+const TRIP: UpdateAttempt = { release: RELEASE, fromVersion: '1.0', fromSlot: 'A', terms: TERMS }
 const REJECTED = [{ version: '1.9', reason: 'TooOld' }]
 
 function open(text?: string) {
@@ -29,7 +29,7 @@ function open(text?: string) {
 
 test('the next agent reads the saved journal', async () => {
   const { file, place, errors } = open()
-  assert.equal(await file.load(), NOTHING_DONE)
+  assert.equal(await file.load(), EMPTY_JOURNAL)
   const progress = { at: 'leaving' as const, trip: TRIP, bootID: 'first', isActivated: true }
   const journal: Journal = { progress, rejected: REJECTED, keptBootID: 'first' }
   await file.save(journal)
@@ -50,9 +50,9 @@ test('an older release reads the journal of a newer one', async () => {
 
 test('a corrupt journal is logged and treated as empty', async () => {
   const { file, place, errors } = open('{"progress":')
-  assert.equal(await file.load(), NOTHING_DONE)
+  assert.equal(await file.load(), EMPTY_JOURNAL)
   assert.equal(errors, ['cannot read the update journal; assuming no update is in progress'])
-  await file.save({ ...NOTHING_DONE, keptBootID: 'x' })
+  await file.save({ ...EMPTY_JOURNAL, keptBootID: 'x' })
   assert.match(readFileSync(place, 'utf8'), '"keptBootID":"x"')
 })
 

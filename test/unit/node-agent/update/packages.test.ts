@@ -4,7 +4,7 @@ import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { UpdateRefusedError } from '../../../../node-agent/update/engine.ts'
-import { followPackages, packagesEngine } from '../../../../node-agent/update/packages.ts'
+import { packagesEngine, watchRebootRequired } from '../../../../node-agent/update/packages.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 import { until } from '../../../support/until.ts'
 
@@ -39,7 +39,7 @@ test('the appearance and removal of reboot-required are detected', async () => {
   const onChange = (): void => {
     changes++
   }
-  const following = followPackages(onChange, { folder, log: pino({ level: 'silent' }), signal: stopping.signal })
+  const following = watchRebootRequired(onChange, { folder, log: pino({ level: 'silent' }), signal: stopping.signal })
   await writeFile(join(folder, 'utmp'), '')
   await ask(folder, 'libc6')
   const seen = await until(() => changes, { what: 'the request is seen' })

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Progress, Trip } from '../../../../node-agent/update/journal.ts'
-import { type Desired, plan, type View } from '../../../../node-agent/update/plan.ts'
+import type { Progress, UpdateAttempt } from '../../../../node-agent/update/journal.ts'
+import { type Desired, plan, type UpdateObservation } from '../../../../node-agent/update/plan.ts'
 
 const test = suite('the next step of an update')
 
@@ -19,7 +19,7 @@ const AFTER = {
 const PACKAGES = { slots: [], version: '6.1', compatible: undefined, waiting: 'linux-image-6.2' }
 const RELEASE = { version: '2.0', url: 'https://images/2.0', sha256: 'b'.repeat(64) }
 const TERMS = { gates: [], bootTries: 3, soakMs: 60_000, before: { failedUnits: [], running: [] } }
-const TRIP: Trip = { release: RELEASE, fromVersion: '1.0', fromSlot: 'A', terms: TERMS }
+const TRIP: UpdateAttempt = { release: RELEASE, fromVersion: '1.0', fromSlot: 'A', terms: TERMS }
 const TURN: Desired = { ...RELEASE, allowReboot: true, bootID: 'now' }
 const ILL = { why: 'web is gone', withinMs: 300_000, lastsMs: 60_000 }
 
@@ -28,10 +28,10 @@ const staged: Progress = { at: 'staged', release: RELEASE }
 const leaving: Progress = { at: 'leaving', trip: TRIP, bootID: 'now', isActivated: false }
 const trial: Progress = { at: 'trial', trip: TRIP, bootID: 'now', boots: 1, arrivedMs: 0 }
 
-interface Case extends Partial<Omit<View, 'journal'>> {
+interface Case extends Partial<Omit<UpdateObservation, 'journal'>> {
   readonly title: string
   readonly progress?: Progress
-  readonly journal?: Partial<View['journal']>
+  readonly journal?: Partial<UpdateObservation['journal']>
   /** Step, phase and a part of the message. */
   readonly next: readonly [string, string, string?]
 }

@@ -1,9 +1,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Journal, NOTHING_DONE } from '../../../../node-agent/update/journal.ts'
+import { EMPTY_JOURNAL, type Journal } from '../../../../node-agent/update/journal.ts'
 import type { Desired } from '../../../../node-agent/update/plan.ts'
-import { rulesOf } from '../../../../node-agent/update/rules.ts'
-import { createUpdater, type News, type Updater } from '../../../../node-agent/update/updater.ts'
+import { evaluatePolicy } from '../../../../node-agent/update/rules.ts'
+import { createUpdater, type UpdateReport, type Updater } from '../../../../node-agent/update/updater.ts'
 import { FakeTwoSlots } from '../../../support/fake-update-engine.ts'
 import { type Random, seeded } from '../../../support/random.ts'
 
@@ -24,8 +24,8 @@ class Life {
   /** What comes of the new release. */
   readonly #character: string
   #pointsLeft: number[]
-  saved: Journal = NOTHING_DONE
-  news: News | undefined
+  saved: Journal = EMPTY_JOURNAL
+  news: UpdateReport | undefined
   cuts = 0
   #boots = 1
   #bootMs = 0
@@ -54,7 +54,7 @@ class Life {
 
   async #round(updater: Updater): Promise<boolean> {
     const wish = { desired: this.#desired, isRebootAsked: false, generation: 1 }
-    const rules = async () => rulesOf(undefined, new Date(0))
+    const rules = async () => evaluatePolicy(undefined, new Date(0))
     const againMs = await updater.round(wish, rules, new AbortController().signal)
     this.#bootMs += againMs ?? 0
     const phase = this.news?.phase ?? 'Idle'

@@ -2,8 +2,8 @@ import { Variant } from 'dbus-next'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { BusRefusedError } from '../../../../node-agent/units/systemd/dbus-connection.ts'
-import { logindPower } from '../../../../node-agent/update/reboot.ts'
-import type { AskBus } from '../../../../node-agent/update/system-bus.ts'
+import { createLogindRebooter } from '../../../../node-agent/update/reboot.ts'
+import type { SystemBusCall } from '../../../../node-agent/update/system-bus.ts'
 import { createFakeClock } from '../../../support/fake-clock.ts'
 
 const test = suite('a reboot through logind')
@@ -18,7 +18,7 @@ interface Login {
 }
 
 /** Answers as logind does. */
-function logind({ inhibitors = [], sessions = [] }: Login, calls: string[] = []): AskBus {
+function logind({ inhibitors = [], sessions = [] }: Login, calls: string[] = []): SystemBusCall {
   return async ({ member, path, body = [] }) => {
     calls.push(`${member}(${member === 'Reboot' ? body : ''})`)
     if (member === 'ListInhibitors') return [inhibitors.map((each) => [...each, 0, 1])]
@@ -46,7 +46,7 @@ const CASES: readonly (Login & { readonly title: string; readonly why: string | 
 
 for (const { title, why, ...login } of CASES)
   test(title, async () => {
-    const power = logindPower({ ask: logind(login), log, tellAll: async () => {} })
+    const power = createLogindRebooter({ ask: logind(login), log, tellAll: async () => {} })
     assert.is(await power.obstacle(signal), why)
   })
 
@@ -54,7 +54,7 @@ test('logged-in users are warned once and get ten minutes', async () => {
   const clock = createFakeClock()
   const told: string[] = []
   const tellAll = async (text: string): Promise<void> => void told.push(text)
-  const power = logindPower({ ask: logind({ sessions: [['ann', 'user', 'active']] }), log, clock, tellAll })
+  const power = createLogindRebooter({ ask: logind({ sessions: [['ann', 'user', 'active']] }), log, clock, tellAll })
   await power.obstacle(signal)
   await clock.advance(9 * MINUTE_MS)
   assert.ok(await power.obstacle(signal))
@@ -66,7 +66,7 @@ test('logged-in users are warned once and get ten minutes', async () => {
 test('without logind nothing blocks the reboot, and systemd is called', async () => {
   const calls: string[] = []
   const stopping = new AbortController()
-  const ask: AskBus = async ({ member, body = [] }) => {
+  const ask: SystemBusCall = async ({ member, body = [] }) => {
     // As systemd puts it where the unit is masked.
     if (member === 'ListInhibitors') throw new BusRefusedError('System.Error.EEXIST', 'Unit failed to load properly')
     if (member === 'NameHasOwner') return [false]
@@ -74,25 +74,25 @@ test('without logind nothing blocks the reboot, and systemd is called', async ()
     stopping.abort()
     return []
   }
-  const power = logindPower({ ask, log })
+  const power = createLogindRebooter({ ask, log })
   assert.is(await power.obstacle(signal), undefined)
   await power.reboot(stopping.signal)
   assert.equal(calls, ['StartUnit(reboot.target,replace-irreversibly)'])
 })
 
 test('an error from logind prevents the reboot', async () => {
-  const ask: AskBus = async ({ member }) => {
+  const ask: SystemBusCall = async ({ member }) => {
     if (member === 'NameHasOwner') return [true]
     throw new BusRefusedError('org.freedesktop.DBus.Error.AccessDenied', 'not for you')
   }
-  const refused = await logindPower({ ask, log }).obstacle(signal).catch(String)
+  const refused = await createLogindRebooter({ ask, log }).obstacle(signal).catch(String)
   assert.match(refused ?? '', 'not for you')
 })
 
 test('the reboot goes through logind, and fails if the machine stays up', async () => {
   const clock = createFakeClock()
   const calls: string[] = []
-  const rebooting = logindPower({ ask: logind({}, calls), log, clock })
+  const rebooting = createLogindRebooter({ ask: logind({}, calls), log, clock })
     .reboot(signal)
     .catch(String)
   await clock.advance(0)

@@ -3,16 +3,16 @@ import * as assert from 'uvu/assert'
 import type { Machine } from '../../../../crds/machine.ts'
 import { statusChange } from '../../../../node-agent/machine/status.ts'
 import type { Journal } from '../../../../node-agent/update/journal.ts'
-import { troubledState, type UpdateState, unableState, updateState } from '../../../../node-agent/update/status.ts'
-import type { News } from '../../../../node-agent/update/updater.ts'
+import { stalledState, type UpdateState, unableState, updateState } from '../../../../node-agent/update/status.ts'
+import type { UpdateReport } from '../../../../node-agent/update/updater.ts'
 
 const test = suite('the update status of a Machine')
 
 const ABOUT = { engine: 'packages' as const, bootID: 'first', lacks: undefined }
 const FACTS = { slots: [], version: '6.1', compatible: undefined, waiting: undefined }
 const JOURNAL: Journal = { progress: { at: 'steady' }, rejected: [] }
-const IDLE: News = { phase: 'Idle', message: '6.1 runs', facts: FACTS, journal: JOURNAL, generation: 1 }
-const WAITING: News = { ...IDLE, phase: 'Staged', facts: { ...FACTS, waiting: 'linux-image-6.2' } }
+const IDLE: UpdateReport = { phase: 'Idle', message: '6.1 runs', facts: FACTS, journal: JOURNAL, generation: 1 }
+const WAITING: UpdateReport = { ...IDLE, phase: 'Staged', facts: { ...FACTS, waiting: 'linux-image-6.2' } }
 
 type Status = NonNullable<Machine['status']>
 
@@ -56,7 +56,7 @@ test('a machine that cannot update itself reports the reason', () => {
 })
 
 test('an unresponsive engine leaves the phase unchanged', () => {
-  const state = troubledState(updateState(WAITING, ABOUT), ABOUT, 'RAUC is away')
+  const state = stalledState(updateState(WAITING, ABOUT), ABOUT, 'RAUC is away')
   const status = written(state) as Status
   assert.equal([status.update?.phase, status.update?.message], ['Staged', 'RAUC is away'])
   assert.equal(conditionsOf(status), ['EngineReady=False', 'RebootRequired=True'])

@@ -1,10 +1,10 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { DownloadError } from '../../../../node-agent/update/download.ts'
-import { type Journal, NOTHING_DONE } from '../../../../node-agent/update/journal.ts'
+import { EMPTY_JOURNAL, type Journal } from '../../../../node-agent/update/journal.ts'
 import type { Desired } from '../../../../node-agent/update/plan.ts'
-import { rulesOf, unknownRules } from '../../../../node-agent/update/rules.ts'
-import { createUpdater, type News } from '../../../../node-agent/update/updater.ts'
+import { blockingRules, evaluatePolicy } from '../../../../node-agent/update/rules.ts'
+import { createUpdater, type UpdateReport } from '../../../../node-agent/update/updater.ts'
 import { FakeTwoSlots } from '../../../support/fake-update-engine.ts'
 
 const test = suite('the update loop')
@@ -16,8 +16,8 @@ const MOST_ROUNDS = 100
 async function machine(fails: { fetch?: DownloadError | undefined; refuses?: boolean; obstacle?: string } = {}) {
   const slots = new FakeTwoSlots({ refuses: () => (fails.refuses ? 'UnknownSigner' : undefined) })
   const clocks = { wallMs: 0, bootMs: 0 }
-  const told: News[] = []
-  let saved: Journal = NOTHING_DONE
+  const told: UpdateReport[] = []
+  let saved: Journal = EMPTY_JOURNAL
   const save = async (journal: Journal): Promise<void> => {
     saved = journal
   }
@@ -52,10 +52,10 @@ async function machine(fails: { fetch?: DownloadError | undefined; refuses?: boo
     looks: () => looks,
     saved: () => saved,
     /** Rounds until there is nothing to do now; resolves with what is told then, and when to look again. */
-    rest: async (desired: Desired, rules = rulesOf(undefined, new Date(0))) => {
+    rest: async (desired: Desired, rules = evaluatePolicy(undefined, new Date(0))) => {
       for (let rounds = 0; rounds < MOST_ROUNDS; rounds++) {
         const againMs = await updater.round({ desired, isRebootAsked: false, generation: 1 }, async () => rules, signal)
-        if (againMs !== 0) return { ...(told.at(-1) as News), againMs }
+        if (againMs !== 0) return { ...(told.at(-1) as UpdateReport), againMs }
       }
       throw new Error('it never rests')
     },
@@ -107,7 +107,7 @@ test('a release that the engine refuses is not fetched again', async () => {
 
 test('nothing starts while the policy cannot be read', async () => {
   const { rest, fetches } = await machine()
-  const { phase, message } = await rest(NEW, unknownRules('the policy cannot be read'))
+  const { phase, message } = await rest(NEW, blockingRules('the policy cannot be read'))
   assert.equal([phase, message, fetches()], ['Held', 'the policy cannot be read', 0])
 })
 
@@ -115,7 +115,7 @@ test('users are checked and warned only when a reboot is imminent', async () => 
   const { rest, looks } = await machine({ obstacle: 'ann is logged in' })
   await rest(NEW)
   const turn = { ...NEW, allowReboot: true, bootID: 'now' }
-  await rest(turn, { ...rulesOf(undefined, new Date(0)), closed: 'the window is closed' })
+  await rest(turn, { ...evaluatePolicy(undefined, new Date(0)), closed: 'the window is closed' })
   assert.is(looks(), 0)
   const { phase, message } = await rest(turn)
   assert.is(phase, 'Granted')
@@ -126,7 +126,7 @@ test('setting the clock back does not extend a reboot slot', async () => {
   const { rest, clocks } = await machine()
   await rest(NEW)
   const turn = { ...NEW, allowReboot: true, bootID: 'now', until: new Date(600_000).toISOString() }
-  const closed = { ...rulesOf(undefined, new Date(0)), closed: 'the window is closed' }
+  const closed = { ...evaluatePolicy(undefined, new Date(0)), closed: 'the window is closed' }
   assert.match((await rest(turn, closed)).message, 'the window is closed')
   clocks.bootMs = 600_000
   clocks.wallMs = -3_600_000

@@ -2,7 +2,7 @@
 import type { Environment } from '@marcbachmann/cel-js'
 import type { Meter } from '../../meter.ts'
 import { deepEqual } from '../types.ts'
-import { ownName } from './text.ts'
+import { internalFunctionName } from './text.ts'
 
 const SYNC = { async: false }
 type Ordered = bigint | number | string | boolean | Date
@@ -21,10 +21,10 @@ export function registerLists(environment: Environment, meter: Meter): void {
   add('list<double>.sum(): double', (list: readonly number[]) => list.reduce((sum, one) => sum + one, 0))
   add('list<A>.min(): A', (list: readonly Ordered[]) => extreme(list, 'min', (a, b) => a < b))
   add('list<A>.max(): A', (list: readonly Ordered[]) => extreme(list, 'max', (a, b) => a > b))
-  add(`list<A>.${ownName('indexOf')}(A): int`, (list: List, wanted: unknown) =>
+  add(`list<A>.${internalFunctionName('indexOf')}(A): int`, (list: List, wanted: unknown) =>
     BigInt(list.findIndex((one) => deepEqual(one, wanted))),
   )
-  add(`list<A>.${ownName('lastIndexOf')}(A): int`, (list: List, wanted: unknown) =>
+  add(`list<A>.${internalFunctionName('lastIndexOf')}(A): int`, (list: List, wanted: unknown) =>
     BigInt(list.findLastIndex((one) => deepEqual(one, wanted))),
   )
   class Sets {}

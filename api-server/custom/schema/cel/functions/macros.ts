@@ -64,7 +64,7 @@ export interface Macro {
 
 export type AddMacro = (signature: string, expand: (call: Call) => Macro) => void
 
-export function macrosOf(environment: Environment): AddMacro {
+export function createMacroRegistrar(environment: Environment): AddMacro {
   return (signature, expand) => environment.registerFunction(signature, expand as never)
 }
 
@@ -88,7 +88,7 @@ export const HAS: Pick<Macro, 'typeCheck' | 'evaluate'> = {
 const operandOf = (macro: unknown): AstNode => (macro as { readonly args: readonly [AstNode] }).args[0]
 
 export function registerMacros(environment: Environment): void {
-  const add = macrosOf(environment)
+  const add = createMacroRegistrar(environment)
   environment.registerFunction(
     'OptionalNamespace.ofNonZeroValue(A): optional<A>',
     (_: unknown, value: unknown) => (isZero(value) ? Optional.none() : Optional.of(value)),
@@ -97,24 +97,24 @@ export function registerMacros(environment: Environment): void {
   add('optional.optMap(ast, ast): dyn', (call) => mapOptional(call, 'optMap'))
   add('optional.optFlatMap(ast, ast): dyn', (call) => mapOptional(call, 'optFlatMap'))
   for (const [name, quantify] of Object.entries(QUANTIFIERS))
-    add(`list.${name}(ast, ast, ast): bool`, (call) => overPairs(call, () => 'bool', quantify))
+    add(`list.${name}(ast, ast, ast): bool`, (call) => createTwoVariableMacro(call, () => 'bool', quantify))
   for (const filter of ['', 'ast, ']) {
     add(`list.transformList(ast, ast, ${filter}ast): dyn`, (call) =>
-      overPairs(
+      createTwoVariableMacro(
         call,
         (_, result) => `list<${result}>`,
         (pairs) => [...pairs].map(([, value]) => value),
       ),
     )
     add(`list.transformMap(ast, ast, ${filter}ast): dyn`, (call) =>
-      overPairs(
+      createTwoVariableMacro(
         call,
         (key, result) => `map<${key}, ${result}>`,
         (pairs) => new Map(pairs),
       ),
     )
     add(`list.transformMapEntry(ast, ast, ${filter}ast): dyn`, (call) =>
-      overPairs(call, (_, result) => String(result), mergeEntries),
+      createTwoVariableMacro(call, (_, result) => String(result), mergeEntries),
     )
   }
 }
@@ -154,7 +154,7 @@ function mapOptional({ receiver, args }: Call, name: 'optMap' | 'optFlatMap'): M
 type Pair = readonly [key: unknown, result: unknown]
 
 /** `range.macro(key, value, filter?, expression)`; the key of a list is the position. */
-function overPairs(
+function createTwoVariableMacro(
   { receiver, args }: Call,
   resultType: (key: Type, result: Type) => string,
   gather: (pairs: Iterable<Pair>) => unknown,
@@ -191,13 +191,13 @@ function overPairs(
 
 /** Errors are ignored if another element decides the result: one false for `all`, one true for `exists`. */
 const QUANTIFIERS = {
-  all: (pairs: Iterable<Pair>) => !decidedBy(false, pairs),
-  exists: (pairs: Iterable<Pair>) => decidedBy(true, pairs),
+  all: (pairs: Iterable<Pair>) => !someResultIs(false, pairs),
+  exists: (pairs: Iterable<Pair>) => someResultIs(true, pairs),
   existsOne: isTrueOnce,
   exists_one: isTrueOnce,
 }
 
-function decidedBy(wanted: boolean, pairs: Iterable<Pair>): boolean {
+function someResultIs(wanted: boolean, pairs: Iterable<Pair>): boolean {
   let error: unknown
   for (const [, result] of pairs) {
     if (result === wanted) return true

@@ -7,52 +7,52 @@ import { goDuration } from '../../formats.ts'
 import type { Meter } from '../../meter.ts'
 import { compileRuleRegex, type Regex } from '../../regex/index.ts'
 import { durationOf } from '../types.ts'
-import { type AstNode, type Call, type Macro, macrosOf } from './macros.ts'
+import { type AstNode, type Call, createMacroRegistrar, type Macro } from './macros.ts'
 import { isRequestUri } from './url.ts'
 
 const SYNC = { async: false }
 /** A rule usually matches many strings against the same pattern. */
-const MAX_KEPT_REGEXES = 50
+const MAX_CACHED_REGEXES = 50
 const MAX_RESULT_LENGTH = 4_000_000
 
 export function registerText(environment: Environment, meter: Meter): void {
   const add = (signature: string, handler: (...args: never[]) => unknown) =>
     environment.registerFunction(signature, handler as (...args: unknown[]) => unknown, SYNC)
-  add(`string.${ownName('lowerAscii')}(): string`, (text: string) =>
+  add(`string.${internalFunctionName('lowerAscii')}(): string`, (text: string) =>
     text.replace(/[A-Z]+/g, (some) => some.toLowerCase()),
   )
-  add(`string.${ownName('upperAscii')}(): string`, (text: string) =>
+  add(`string.${internalFunctionName('upperAscii')}(): string`, (text: string) =>
     text.replace(/[a-z]+/g, (some) => some.toUpperCase()),
   )
   add('string.charAt(int): string', charAt)
-  add(`string.${ownName('substring')}(int): string`, substring)
-  add(`string.${ownName('substring')}(int, int): string`, substring)
+  add(`string.${internalFunctionName('substring')}(int): string`, substring)
+  add(`string.${internalFunctionName('substring')}(int, int): string`, substring)
   for (const parameters of ['string', 'string, int']) {
-    add(`string.${ownName('indexOf')}(${parameters}): int`, indexOf)
-    add(`string.${ownName('lastIndexOf')}(${parameters}): int`, lastIndexOf)
+    add(`string.${internalFunctionName('indexOf')}(${parameters}): int`, indexOf)
+    add(`string.${internalFunctionName('lastIndexOf')}(${parameters}): int`, lastIndexOf)
   }
   add('string.reverse(): string', (text: string) => [...text].reverse().join(''))
   add('string.replace(string, string): string', (text: string, from: string, to: string) =>
     replace(text, from, to, -1n),
   )
   add('string.replace(string, string, int): string', replace)
-  add(`list<string>.${ownName('join')}(): string`, (list: readonly string[]) => join(list, ''))
-  add(`list<string>.${ownName('join')}(string): string`, join)
-  add(`${ownName('duration')}(string): google.protobuf.Duration`, (text: string) => {
+  add(`list<string>.${internalFunctionName('join')}(): string`, (list: readonly string[]) => join(list, ''))
+  add(`list<string>.${internalFunctionName('join')}(string): string`, join)
+  add(`${internalFunctionName('duration')}(string): google.protobuf.Duration`, (text: string) => {
     const nanos = goDuration(text)
     if (nanos !== undefined) return durationOf(nanos)
     throw new Error("type conversion error from 'string' to 'google.protobuf.Duration'")
   })
-  for (const type of ['Duration', 'Timestamp']) add(`string(google.protobuf.${type}): string`, written)
-  registerRegex(add, regexes(meter))
+  for (const type of ['Duration', 'Timestamp']) add(`string(google.protobuf.${type}): string`, stringify)
+  registerRegex(add, createRegexCache(meter))
 }
 
 type Add = (signature: string, handler: (...args: never[]) => unknown) => void
 
 function registerRegex(add: Add, regex: (pattern: string) => Regex): void {
   const test = (text: string, pattern: string) => regex(pattern).test(text)
-  add(`string.${ownName('matches')}(string): bool`, test)
-  add(`${ownName('matches')}(string, string): bool`, test)
+  add(`string.${internalFunctionName('matches')}(string): bool`, test)
+  add(`${internalFunctionName('matches')}(string, string): bool`, test)
   add('string.find(string): string', (text: string, pattern: string) => regex(pattern).findAll(text, 1)[0] ?? '')
   add('string.findAll(string): list<string>', (text: string, pattern: string) =>
     regex(pattern).findAll(text, Number.POSITIVE_INFINITY),
@@ -62,13 +62,13 @@ function registerRegex(add: Add, regex: (pattern: string) => Regex): void {
   )
 }
 
-function regexes(meter: Meter): (pattern: string) => Regex {
+function createRegexCache(meter: Meter): (pattern: string) => Regex {
   let kept = new Map<string, Regex>()
   return (pattern) => {
     const before = kept.get(pattern)
     if (before) return before
     const regex = compileRuleRegex(pattern, meter)
-    if (kept.size >= MAX_KEPT_REGEXES) kept = new Map()
+    if (kept.size >= MAX_CACHED_REGEXES) kept = new Map()
     kept.set(pattern, regex)
     return regex
   }
@@ -81,7 +81,7 @@ function charAt(text: string, at: bigint): string {
 }
 
 /** Converts a code point index to a UTF-16 offset. */
-function placeOf(text: string, index: bigint): number {
+function utf16Offset(text: string, index: bigint): number {
   const characters = [...text]
   if (index < 0n || index > characters.length) throw new Error(`index out of range: ${index}`)
   return characters.slice(0, Number(index)).join('').length
@@ -90,21 +90,21 @@ function placeOf(text: string, index: bigint): number {
 const lengthOf = (text: string): bigint => BigInt([...text].length)
 
 function substring(text: string, start: bigint, end = lengthOf(text)): string {
-  const [from, to] = [placeOf(text, start), placeOf(text, end)]
+  const [from, to] = [utf16Offset(text, start), utf16Offset(text, end)]
   if (from > to) throw new Error(`invalid substring range. start: ${start}, end: ${end}`)
   return text.slice(from, to)
 }
 
 function indexOf(text: string, part: string, start = 0n): bigint {
   if (part === '') return start
-  const at = start > text.length ? -1 : text.indexOf(part, placeOf(text, start))
+  const at = start > text.length ? -1 : text.indexOf(part, utf16Offset(text, start))
   return at < 0 ? -1n : lengthOf(text.slice(0, at))
 }
 
 function lastIndexOf(text: string, part: string, start?: bigint): bigint {
   const length = lengthOf(text)
   if (part === '') return start ?? length
-  const at = start !== undefined && start >= length ? -1 : text.lastIndexOf(part, placeOf(text, start ?? length))
+  const at = start !== undefined && start >= length ? -1 : text.lastIndexOf(part, utf16Offset(text, start ?? length))
   return at < 0 ? -1n : lengthOf(text.slice(0, at))
 }
 
@@ -137,7 +137,7 @@ type CheckFormat = (name: string, text: string) => boolean
 
 /** Registers `"%s".format([…])` and the named formats. `checkFormat` validates the OpenAPI formats. */
 export function registerFormat(environment: Environment, checkFormat: CheckFormat): void {
-  macrosOf(environment)('string.format(ast): string', formatCall)
+  createMacroRegistrar(environment)('string.format(ast): string', formatCall)
   registerNamedFormats(environment, checkFormat)
 }
 
@@ -179,8 +179,8 @@ function formatted(template: string, values: readonly unknown[]): string {
 }
 
 const VERBS: Readonly<Record<string, (value: unknown, precision: number) => string>> = {
-  s: written,
-  d: (value) => (typeof value === 'bigint' ? String(value) : unfit('decimal', 'integers', value)),
+  s: stringify,
+  d: (value) => (typeof value === 'bigint' ? String(value) : throwClauseError('decimal', 'integers', value)),
   f: (value, precision) => doubleOf(value, 'fixed-point').toFixed(precision),
   // Go writes an exponent of two digits or more.
   e: (value, precision) =>
@@ -194,25 +194,25 @@ const VERBS: Readonly<Record<string, (value: unknown, precision: number) => stri
   X: (value) => hex(value).toUpperCase(),
 }
 
-function unfit(what: string, types: string, value: unknown): never {
+function throwClauseError(what: string, types: string, value: unknown): never {
   throw new Error(`${what} clause can only be used on ${types}, was given ${typeof value}`)
 }
 
 function integerOf(value: unknown, what: string, types: string): bigint {
-  return typeof value === 'bigint' ? value : unfit(what, types, value)
+  return typeof value === 'bigint' ? value : throwClauseError(what, types, value)
 }
 
 function doubleOf(value: unknown, what: string): number {
-  return typeof value === 'number' ? value : unfit(what, 'doubles', value)
+  return typeof value === 'number' ? value : throwClauseError(what, 'doubles', value)
 }
 
 function hex(value: unknown): string {
   if (typeof value === 'bigint') return value.toString(16)
   if (typeof value === 'string' || value instanceof Uint8Array) return Buffer.from(value).toString('hex')
-  return unfit('hex', 'integers, byte buffers, and strings', value)
+  return throwClauseError('hex', 'integers, byte buffers, and strings', value)
 }
 
-function written(value: unknown): string {
+function stringify(value: unknown): string {
   if (value instanceof Uint8Array) return Buffer.from(value).toString()
   if (value instanceof Date) return value.toISOString().replace(/\.?0{0,3}Z$/, 'Z')
   if (value instanceof Duration) return `${Number(value.seconds) + value.nanos / 1e9}s`
@@ -226,10 +226,10 @@ function written(value: unknown): string {
 /** Formats a value as a CEL literal. */
 function literal(value: unknown): string {
   if (typeof value === 'string') return JSON.stringify(value)
-  if (value instanceof Uint8Array) return `b${JSON.stringify(written(value))}`
-  if (value instanceof Date) return `timestamp("${written(value)}")`
-  if (value instanceof Duration) return `duration("${written(value)}")`
-  return typeof value === 'number' ? value.toFixed(6) : written(value)
+  if (value instanceof Uint8Array) return `b${JSON.stringify(stringify(value))}`
+  if (value instanceof Date) return `timestamp("${stringify(value)}")`
+  if (value instanceof Duration) return `duration("${stringify(value)}")`
+  return typeof value === 'number' ? value.toFixed(6) : stringify(value)
 }
 
 class NamedFormat {
@@ -242,7 +242,9 @@ class NamedFormat {
 class NamedFormats {}
 
 function registerNamedFormats(environment: Environment, checkFormat: CheckFormat): void {
-  const formats = new Map(Object.entries(complaintsBy(checkFormat)).map(([name, one]) => [name, new NamedFormat(one)]))
+  const formats = new Map(
+    Object.entries(createFormatValidators(checkFormat)).map(([name, one]) => [name, new NamedFormat(one)]),
+  )
   const add = (signature: string, handler: (...args: never[]) => unknown) =>
     environment.registerFunction(signature, handler as (...args: unknown[]) => unknown, { async: false })
   environment
@@ -257,7 +259,7 @@ function registerNamedFormats(environment: Environment, checkFormat: CheckFormat
   })
 }
 
-function complaintsBy(checkFormat: CheckFormat): Record<string, (text: string) => readonly string[]> {
+function createFormatValidators(checkFormat: CheckFormat): Record<string, (text: string) => readonly string[]> {
   const by = (check: (text: string) => string | undefined) => (text: string) => [check(text) ?? []].flat()
   /** A name prefix may end with a dash. */
   const prefix = (check: (text: string) => string | undefined) =>
@@ -286,7 +288,7 @@ const RENAMED: ReadonlySet<string> = new Set([
   ...['matches', 'join', 'lowerAscii', 'upperAscii', 'duration', 'substring', 'indexOf', 'lastIndexOf'],
 ])
 
-export const ownName = (name: string): string => (RENAMED.has(name) ? PREFIX + name : name)
+export const internalFunctionName = (name: string): string => (RENAMED.has(name) ? PREFIX + name : name)
 
 /** Removes the internal prefix from a cel-js message. */
-export const shownName = (text: string): string => text.replaceAll(PREFIX, '')
+export const stripInternalPrefix = (text: string): string => text.replaceAll(PREFIX, '')

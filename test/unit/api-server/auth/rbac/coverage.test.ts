@@ -5,8 +5,8 @@ import {
   covers,
   missingRules,
   type PolicyRule,
-  piecesOf,
   ruleText,
+  splitRule,
 } from '../../../../../api-server/auth/rbac/policy.ts'
 
 const test = suite('rule coverage')
@@ -86,7 +86,7 @@ test('adding the missing rules completes the coverage', () => {
     fc.property(fc.array(any, { maxLength: 3 }), fc.array(any, { maxLength: 3 }), (held, wanted) => {
       const missing = missingRules(held, wanted)
       assert.equal(missingRules([...held, ...missing], wanted), [])
-      for (const piece of missing.flatMap(piecesOf)) assert.not.ok(held.some((one) => covers(one, piece)))
+      for (const piece of missing.flatMap(splitRule)) assert.not.ok(held.some((one) => covers(one, piece)))
     }),
     { numRuns: 300 },
   )

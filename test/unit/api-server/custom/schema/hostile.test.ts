@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { checkSchema, compileSchema } from '../../../../../api-server/custom/schema/index.ts'
 import type { JsonSchema } from '../../../../../crds/json-schema.ts'
-import { ENDLESS_MS } from '../../../../support/patience.ts'
+import { WORK_LIMIT_MS } from '../../../../support/patience.ts'
 import { kindOf, objectOf } from './fixture.ts'
 
 const test = suite('hostile schemas and objects')
@@ -11,7 +11,7 @@ function inTime<T>(work: () => T): T {
   const start = performance.now()
   const result = work()
   const took = performance.now() - start
-  assert.ok(took < ENDLESS_MS, `took ${Math.round(took)} ms`)
+  assert.ok(took < WORK_LIMIT_MS, `took ${Math.round(took)} ms`)
   return result
 }
 

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { BudgetSpent, createMeter } from '../../../../../api-server/custom/schema/meter.ts'
+import { BudgetExceededError, createMeter } from '../../../../../api-server/custom/schema/meter.ts'
 import { compileRegex, compileRuleRegex, PATTERN_BUDGET } from '../../../../../api-server/custom/schema/regex/index.ts'
 
 const test = suite('regular expressions')
@@ -125,7 +125,7 @@ test('findAll is charged for every search', () => {
   assert.equal(regex.findAll('a'.repeat(10_000), 1), ['a'])
   assert.throws(
     () => regex.findAll('a'.repeat(10_000), 10_000),
-    (error: unknown) => error instanceof BudgetSpent,
+    (error: unknown) => error instanceof BudgetExceededError,
   )
 })
 

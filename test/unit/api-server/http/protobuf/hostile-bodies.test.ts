@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert'
 import { decodeProtobuf } from '../../../../../api-server/http/protobuf/index.ts'
 import { StatusError } from '../../../../../api-server/registry/errors.ts'
 import recorded from '../../../../fixtures/protobuf/kubectl-1.32.json' with { type: 'json' }
-import { ENDLESS_MS } from '../../../../support/patience.ts'
+import { WORK_LIMIT_MS } from '../../../../support/patience.ts'
 
 const RUNS = 5_000
 
@@ -96,7 +96,7 @@ hostile('more fields than any object has are refused', () => {
   const start = performance.now()
   const nothing = field(2, Buffer.alloc(0))
   assert.match(refusal(configMap(Buffer.concat(Array.from({ length: 400_000 }, () => nothing)))), 'more than')
-  assert.ok(performance.now() - start < ENDLESS_MS)
+  assert.ok(performance.now() - start < WORK_LIMIT_MS)
 })
 
 hostile('a key named __proto__ is a key', () => {

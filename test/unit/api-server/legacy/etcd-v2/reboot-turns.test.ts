@@ -1,13 +1,13 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import {
-  isOwnTurn,
+  adoptHolders,
+  changesOnlyOwnLock,
+  matchesPolicyLocks,
   policyAfter,
   policyAt,
-  saysTurnsOf,
   semaphoresOf,
   semaphoreText,
-  takenOver,
 } from '../../../../../api-server/legacy/etcd-v2/reboot-turns.ts'
 import type { UpdatePolicy } from '../../../../../crds/update-policy.ts'
 
@@ -43,10 +43,10 @@ const ROWS: readonly (readonly [
 ]
 
 for (const [what, before, after, isOwn] of ROWS)
-  test(`${what}: ${isOwn ? 'yes' : 'no'}`, () => assert.is(isOwnTurn('me', before, after), isOwn))
+  test(`${what}: ${isOwn ? 'yes' : 'no'}`, () => assert.is(changesOnlyOwnLock('me', before, after), isOwn))
 
 test('a machine without an ID cannot acquire a lock', () => {
-  assert.not(isOwnTurn(undefined, free(1, 1), free(0, 1, 'me')))
+  assert.not(changesOnlyOwnLock(undefined, free(1, 1), free(0, 1, 'me')))
 })
 
 const NOW = new Date('2026-05-01T10:00:00Z')
@@ -60,9 +60,9 @@ function policy(maxUnavailable: number | string, holders: string[]): UpdatePolic
 test("a policy's turns are locksmith's JSON, to the letter", () => {
   assert.is(semaphoreText(policy(1, [])), '{"semaphore":1,"max":1,"holders":[]}')
   assert.is(semaphoreText(policy('25%', ['b', 'a'])), '{"semaphore":0,"max":2,"holders":["a","b"]}')
-  assert.ok(saysTurnsOf(policy(3, ['a', 'b']), '{"holders":["b","a"],"max":3,"semaphore":1}'))
-  assert.ok(saysTurnsOf(policy(1, []), NEW))
-  assert.not(saysTurnsOf(policy(3, ['a']), free(3, 3)))
+  assert.ok(matchesPolicyLocks(policy(3, ['a', 'b']), '{"holders":["b","a"],"max":3,"semaphore":1}'))
+  assert.ok(matchesPolicyLocks(policy(1, []), NEW))
+  assert.not(matchesPolicyLocks(policy(3, ['a']), free(3, 3)))
 })
 
 test('writing a semaphore changes only the holders and the limit', () => {
@@ -79,8 +79,8 @@ test('writing a semaphore changes only the holders and the limit', () => {
   })
   assert.is(policyAfter(before, free(2, 4, 'a', 'b'), NOW)?.spec.maxUnavailable, 4)
   assert.is(policyAfter(before, free(9, 4, 'a', 'b'), NOW), undefined)
-  assert.equal(takenOver(before, free(-1, 1, 'b', 'z'), NOW).status?.holders, ['a', 'b', 'z'])
-  assert.is(takenOver(before, 'x', NOW), before)
+  assert.equal(adoptHolders(before, free(-1, 1, 'b', 'z'), NOW).status?.holders, ['a', 'b', 'z'])
+  assert.is(adoptHolders(before, 'x', NOW), before)
 })
 
 test('each group maps to its policy, and the unnamed group to default', () => {

@@ -2,13 +2,13 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import {
   type MachineOf,
-  seenMachine,
-  seenUnit,
-  shownState,
-  shownUnit,
+  toFleetUnit,
+  toFleetUnitState,
+  toMachineView,
+  toUnitView,
 } from '../../../../../api-server/legacy/fleet-v1/fleet-objects.ts'
 import { hashOf } from '../../../../../api-server/legacy/fleet-v1/unit-options.ts'
-import { entryMaker } from '../../../../../api-server/registry/entry.ts'
+import { createEntryFactory } from '../../../../../api-server/registry/entry.ts'
 import { Machine, Unit } from '../../../../../crds/index.ts'
 import type { Kind } from '../../../../../crds/kind.ts'
 import { machine, unit } from '../../../../support/objects.ts'
@@ -17,10 +17,10 @@ const test = suite('conversion to fleet objects')
 
 const ID = '1'.repeat(32)
 const entryOf = (kind: unknown, object: { metadata: { name: string } }) =>
-  entryMaker(kind as Kind)(`-/${object.metadata.name}`, Buffer.from(JSON.stringify(object)), 1n)
-const seen = (object: Unit) => seenUnit(entryOf(Unit, object))
+  createEntryFactory(kind as Kind)(`-/${object.metadata.name}`, Buffer.from(JSON.stringify(object)), 1n)
+const seen = (object: Unit) => toUnitView(entryOf(Unit, object))
 const machines = (...all: Machine[]): MachineOf => {
-  const known = new Map(all.map((each) => [each.metadata.name, seenMachine(entryOf(Machine, each))]))
+  const known = new Map(all.map((each) => [each.metadata.name, toMachineView(entryOf(Machine, each))]))
   return (name) => known.get(name ?? '')
 }
 const m1 = machine('m1', { machineID: ID })
@@ -31,16 +31,16 @@ const owner = { apiVersion: 'flotilla.dev/v1', kind: 'Unit', name: 'web.service'
 const GLOBAL = '[Service]\nExecStart=/bin/true\n\n[X-Fleet]\nGlobal=true\n'
 
 test('an unscheduled unit has no machine and is inactive', () => {
-  const { options, ...shown } = shownUnit(seen(unit('a.service')), machines(m1))
+  const { options, ...shown } = toFleetUnit(seen(unit('a.service')), machines(m1))
   assert.equal(shown, { currentState: 'inactive', desiredState: 'launched', name: 'a.service' })
   assert.equal(options, [{ name: 'ExecStart', section: 'Service', value: '/bin/true' }])
 })
 
 test('a running unit has its machine and systemd state', () => {
   const web = seen(unit('a.service', { spec: { machineName: 'm1' }, status: running }))
-  assert.is(shownUnit(web, machines(m1)).machineID, ID)
-  assert.is(shownUnit(web, machines(m1)).currentState, 'launched')
-  assert.equal(shownState(web, machines(m1)), {
+  assert.is(toFleetUnit(web, machines(m1)).machineID, ID)
+  assert.is(toFleetUnit(web, machines(m1)).currentState, 'launched')
+  assert.equal(toFleetUnitState(web, machines(m1)), {
     hash: hashOf('[Service]\nExecStart=/bin/true\n'),
     machineID: ID,
     name: 'a.service',
@@ -52,18 +52,18 @@ test('a running unit has its machine and systemd state', () => {
 
 test('a lost machine and its unit states are omitted', () => {
   const web = seen(unit('a.service', { spec: { machineName: 'm1' }, status: running }))
-  assert.is(shownUnit(web, machines(lost)).currentState, 'inactive')
-  assert.is(shownState(web, machines(lost)), undefined)
-  assert.is(shownState(web, machines()), undefined)
+  assert.is(toFleetUnit(web, machines(lost)).currentState, 'inactive')
+  assert.is(toFleetUnitState(web, machines(lost)), undefined)
+  assert.is(toFleetUnitState(web, machines()), undefined)
 })
 
 test('a stopping unit still has its machine', () => {
   const web = seen(unit('a.service', { spec: { desiredState: 'inactive' }, status: running }))
-  assert.is(shownUnit(web, machines(m1)).machineID, ID)
+  assert.is(toFleetUnit(web, machines(m1)).machineID, ID)
 })
 
 test('a global unit has neither a state nor a machine', () => {
-  const shown = shownUnit(seen(unit('web.service', { spec: { content: GLOBAL } })), machines(m1))
+  const shown = toFleetUnit(seen(unit('web.service', { spec: { content: GLOBAL } })), machines(m1))
   assert.equal(Object.keys(shown), ['desiredState', 'name', 'options'])
   assert.ok(seen(unit('web.service', { spec: { placement: { global: true } } })).isGlobal)
 })
@@ -72,7 +72,7 @@ test('instances of a global unit appear only as its states', () => {
   const spec = { content: GLOBAL, unitName: 'web.service', machineName: 'm1' }
   const copy = seen(unit('web.m1.service', { spec, status: running, metadata: { ownerReferences: [owner] } }))
   assert.ok(copy.isCopy)
-  assert.is(shownState(copy, machines(m1))?.name, 'web.service')
+  assert.is(toFleetUnitState(copy, machines(m1))?.name, 'web.service')
 })
 
 test('an instance of a template is a unit of its own', () => {
@@ -82,7 +82,7 @@ test('an instance of a template is a unit of its own', () => {
 test('the hash covers the canonical content, or the older content that the machine still has', () => {
   const content = '# mine\n[Service]\nExecStart = /bin/true'
   const state = (hash: string) =>
-    shownState(seen(unit('a.service', { spec: { content }, status: { ...running, hash } })), machines(m1))
+    toFleetUnitState(seen(unit('a.service', { spec: { content }, status: { ...running, hash } })), machines(m1))
   assert.is(state(hashOf(content))?.hash, hashOf('[Service]\nExecStart=/bin/true\n'))
   assert.is(state('f'.repeat(40))?.hash, 'f'.repeat(40))
 })
@@ -94,10 +94,10 @@ test('machine metadata is the sorted labels without a domain', () => {
     { type: 'InternalIP', address: '192.0.2.1' },
   ] as const
   const full = { ...m1, metadata: { ...m1.metadata, labels }, status: { ...m1.status, addresses: [...addresses] } }
-  const { shown } = seenMachine(entryOf(Machine, full))
+  const { shown } = toMachineView(entryOf(Machine, full))
   assert.is(JSON.stringify(shown), `{"id":"${ID}","metadata":{"disk":"ssd","zone":"b"},"primaryIP":"192.0.2.1"}`)
-  assert.equal(seenMachine(entryOf(Machine, m1)).shown, { id: ID })
-  assert.is(seenMachine(entryOf(Machine, machine('m2'))).shown, undefined)
+  assert.equal(toMachineView(entryOf(Machine, m1)).shown, { id: ID })
+  assert.is(toMachineView(entryOf(Machine, machine('m2'))).shown, undefined)
 })
 
 test.run()

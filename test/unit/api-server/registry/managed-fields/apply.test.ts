@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { StatusError } from '../../../../../api-server/registry/errors.ts'
 import { type Applied, applyConfiguration } from '../../../../../api-server/registry/managed-fields/apply.ts'
 import { compare } from '../../../../../api-server/registry/managed-fields/compare.ts'
-import { pathsOf, showPath } from '../../../../../api-server/registry/managed-fields/field-set.ts'
+import { formatFieldPath, pathsOf } from '../../../../../api-server/registry/managed-fields/field-set.ts'
 import {
   type Entry,
   entriesAfterUpdate,
@@ -57,7 +57,7 @@ function update(state: State, manager: string, after: Json, second = 1): State {
 /** `Apply m1: .image .replicas`, one line an entry. */
 const owners = ({ entries }: State) =>
   entries.map(({ manager, operation, fieldsV1 }) =>
-    [`${operation} ${manager}:`, ...[...pathsOf(fieldsV1)].map(showPath)].join(' '),
+    [`${operation} ${manager}:`, ...[...pathsOf(fieldsV1)].map(formatFieldPath)].join(' '),
   )
 
 function refusal(run: () => unknown): StatusError['status'] {

@@ -2,7 +2,11 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { checkManager, managerOfUserAgent } from '../../../../../api-server/http/parameters.ts'
 import { StatusError } from '../../../../../api-server/registry/errors.ts'
-import { type Entry, givenEntries, sortEntries } from '../../../../../api-server/registry/managed-fields/ownership.ts'
+import {
+  type Entry,
+  resolveSubmittedEntries,
+  sortEntries,
+} from '../../../../../api-server/registry/managed-fields/ownership.ts'
 
 const test = suite('entries of managedFields')
 
@@ -28,18 +32,20 @@ function codeOf(run: () => unknown): number | undefined {
 }
 
 test('omitted or unchanged managedFields keep the stored entries', () => {
-  assert.is(givenEntries(undefined, STORED), STORED)
-  assert.is(givenEntries(null, STORED), STORED)
-  assert.is(givenEntries(JSON.parse(JSON.stringify(STORED)), STORED), STORED)
+  assert.is(resolveSubmittedEntries(undefined, STORED), STORED)
+  assert.is(resolveSubmittedEntries(null, STORED), STORED)
+  assert.is(resolveSubmittedEntries(JSON.parse(JSON.stringify(STORED)), STORED), STORED)
 })
 
 test('a client may write the list', () => {
-  assert.equal(givenEntries([entry('mine', { operation: 'Apply' })], STORED), [entry('mine', { operation: 'Apply' })])
+  assert.equal(resolveSubmittedEntries([entry('mine', { operation: 'Apply' })], STORED), [
+    entry('mine', { operation: 'Apply' }),
+  ])
 })
 
 test('an empty list, or one empty entry, resets it', () => {
-  assert.equal(givenEntries([], STORED), [])
-  assert.equal(givenEntries([{}], STORED), [])
+  assert.equal(resolveSubmittedEntries([], STORED), [])
+  assert.equal(resolveSubmittedEntries([{}], STORED), [])
 })
 
 const IGNORED: readonly [why: string, given: unknown][] = [
@@ -53,7 +59,7 @@ const IGNORED: readonly [why: string, given: unknown][] = [
 
 for (const [why, given] of IGNORED)
   test(`${why}: the list is ignored, as Kubernetes does`, () => {
-    assert.is(givenEntries(given, STORED), STORED)
+    assert.is(resolveSubmittedEntries(given, STORED), STORED)
   })
 
 let deep: object = {}
@@ -75,18 +81,18 @@ const REFUSED: readonly [why: string, code: number, given: unknown][] = [
 for (const [why, code, given] of REFUSED)
   test(`${why}: ${code}`, () => {
     assert.is(
-      codeOf(() => givenEntries(given, STORED)),
+      codeOf(() => resolveSubmittedEntries(given, STORED)),
       code,
     )
   })
 
 test('the last entry of an owner wins, and empty entries are dropped', () => {
   const later = entry('m', { fieldsV1: { 'f:b': {} } })
-  assert.equal(givenEntries([entry('m'), later, entry('empty', { fieldsV1: {} })], STORED), [later])
+  assert.equal(resolveSubmittedEntries([entry('m'), later, entry('empty', { fieldsV1: {} })], STORED), [later])
 })
 
 test('timestamps are normalized to UTC', () => {
-  const [given] = givenEntries([entry('m', { time: '2026-01-01T02:00:00.5+02:00' })], STORED)
+  const [given] = resolveSubmittedEntries([entry('m', { time: '2026-01-01T02:00:00.5+02:00' })], STORED)
   assert.is(given?.time, '2026-01-01T00:00:00Z')
 })
 

@@ -7,8 +7,8 @@ import {
   type FieldPath,
   type FieldSet,
   type FieldSetBuilder,
+  formatFieldPath,
   has,
-  inOrder,
   insert,
   intersection,
   isEmpty,
@@ -17,7 +17,7 @@ import {
   OversizedFieldsError,
   parseFieldSet,
   pathsOf,
-  showPath,
+  sortFieldSet,
   union,
 } from '../../../../../api-server/registry/managed-fields/field-set.ts'
 
@@ -74,23 +74,23 @@ test('an operation that changes nothing returns the very same set', async () => 
 test('a serialized set parses back in sorted order', async () => {
   await fc.assert(
     fc.property(anyPaths, (paths) => {
-      const set = inOrder(setOf(paths))
-      assert.is(JSON.stringify(inOrder(parse(JSON.parse(JSON.stringify(set))))), JSON.stringify(set))
+      const set = sortFieldSet(setOf(paths))
+      assert.is(JSON.stringify(sortFieldSet(parse(JSON.parse(JSON.stringify(set))))), JSON.stringify(set))
     }),
   )
 })
 
 test('a path and the paths below it are told apart', () => {
   const set = setOf([['f:a'], ['f:a', 'f:b'], ['f:c', 'f:d']])
-  assert.equal(JSON.parse(JSON.stringify(inOrder(set))), { 'f:a': { '.': {}, 'f:b': {} }, 'f:c': { 'f:d': {} } })
+  assert.equal(JSON.parse(JSON.stringify(sortFieldSet(set))), { 'f:a': { '.': {}, 'f:b': {} }, 'f:c': { 'f:d': {} } })
   assert.equal([has(set, 'f:a'), has(set, 'f:c'), has(set, 'f:x')], [true, false, false])
   assert.ok(isEmpty(below(setOf([['f:a']]), 'f:a')))
 })
 
 test('paths are shown as Kubernetes shows them', () => {
   const path = ['f:spec', 'f:ports', 'k:{"containerPort":80,"protocol":"TCP"}', 'f:names', 'v:"x"']
-  assert.is(showPath(path), '.spec.ports[containerPort=80,protocol="TCP"].names[="x"]')
-  assert.is(showPath(['f:a', 'i:3']), '.a[3]')
+  assert.is(formatFieldPath(path), '.spec.ports[containerPort=80,protocol="TCP"].names[="x"]')
+  assert.is(formatFieldPath(['f:a', 'i:3']), '.a[3]')
 })
 
 test('list keys are sorted and redundant "." markers are dropped', () => {

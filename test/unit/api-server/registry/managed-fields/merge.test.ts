@@ -2,12 +2,12 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { merge, mergedOrder, removeFields } from '../../../../../api-server/registry/managed-fields/apply.ts'
 import { compare, fieldsOf } from '../../../../../api-server/registry/managed-fields/compare.ts'
-import { type FieldSet, pathsOf, showPath } from '../../../../../api-server/registry/managed-fields/field-set.ts'
+import { type FieldSet, formatFieldPath, pathsOf } from '../../../../../api-server/registry/managed-fields/field-set.ts'
 import { TOY } from './toy-type.ts'
 
 const test = suite('comparing and merging by field')
 
-const show = (set: FieldSet) => [...pathsOf(set)].map(showPath)
+const show = (set: FieldSet) => [...pathsOf(set)].map(formatFieldPath)
 
 interface Case {
   readonly title: string

@@ -9,9 +9,9 @@ import {
   difference,
   EMPTY,
   type FieldSet,
+  formatFieldPath,
   intersection,
   pathsOf,
-  showPath,
   union,
 } from '../../../../../api-server/registry/managed-fields/field-set.ts'
 import {
@@ -101,7 +101,7 @@ function run(writes: readonly Write[], look: (before: State, after: State, one: 
   )
 }
 
-const show = (set: FieldSet) => [...pathsOf(set)].map(showPath)
+const show = (set: FieldSet) => [...pathsOf(set)].map(formatFieldPath)
 const owned = (entries: readonly Entry[]) => entries.reduce((all, { fieldsV1 }) => union(all, fieldsV1), EMPTY)
 /** Without the paths of maps and lists themselves, which applies do not own. */
 const leaves = (object: unknown) => show(fieldsOf(TOY, object).set)

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { allFields, fieldsOf } from '../../../../../api-server/registry/managed-fields/compare.ts'
-import { pathsOf, showPath } from '../../../../../api-server/registry/managed-fields/field-set.ts'
+import { formatFieldPath, pathsOf } from '../../../../../api-server/registry/managed-fields/field-set.ts'
 import { objectType } from '../../../../../api-server/registry/managed-fields/schema.ts'
 import { KINDS } from '../../../../../crds/index.ts'
 import type { Kind } from '../../../../../crds/kind.ts'
@@ -15,8 +15,9 @@ function kindOf(name: string): Kind {
 }
 
 const applied = (kind: string, object: object) =>
-  [...pathsOf(fieldsOf(objectType(kindOf(kind)), object).set)].map(showPath)
-const made = (kind: string, object: object) => [...pathsOf(allFields(objectType(kindOf(kind)), object))].map(showPath)
+  [...pathsOf(fieldsOf(objectType(kindOf(kind)), object).set)].map(formatFieldPath)
+const made = (kind: string, object: object) =>
+  [...pathsOf(allFields(objectType(kindOf(kind)), object))].map(formatFieldPath)
 
 const METADATA = {
   name: 'x',

@@ -4,14 +4,14 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { patchOf } from '../../../../../api-server/http/patch.ts'
 import {
-  encodingOf,
+  createEncoding,
   managedFieldsIn,
   managedFieldsOf,
   textWithoutManagedFields,
 } from '../../../../../api-server/registry/entry.ts'
 import { StatusError } from '../../../../../api-server/registry/errors.ts'
 import { applyTo, configurationOf, LAST_APPLIED } from '../../../../../api-server/registry/managed-fields/apply.ts'
-import { pathsOf, showPath } from '../../../../../api-server/registry/managed-fields/field-set.ts'
+import { formatFieldPath, pathsOf } from '../../../../../api-server/registry/managed-fields/field-set.ts'
 import { AS_APPLIED, type Entry, updatedBy } from '../../../../../api-server/registry/managed-fields/ownership.ts'
 import type { Registry } from '../../../../../api-server/registry/registry.ts'
 import type { ApiObject } from '../../../../../crds/kind.ts'
@@ -40,7 +40,9 @@ function patch(registry: Registry, body: unknown, manager = 'you', subresource?:
 
 const managed = (registry: Registry) => (managedFieldsOf(registry.get(at(U))) ?? []) as Entry[]
 const owners = (registry: Registry) =>
-  managed(registry).map(({ manager, fieldsV1 }) => `${manager}: ${[...pathsOf(fieldsV1)].map(showPath).join(' ')}`)
+  managed(registry).map(
+    ({ manager, fieldsV1 }) => `${manager}: ${[...pathsOf(fieldsV1)].map(formatFieldPath).join(' ')}`,
+  )
 
 const anyText = fc.oneof(
   fc.string(),
@@ -59,7 +61,7 @@ test('managedFields are located and stripped in the bytes for any names and valu
     name: anyText,
     labels: fc.dictionary(anyText, anyText),
   })
-  const encoding = encodingOf(UNIT)
+  const encoding = createEncoding(UNIT)
   await fc.assert(
     fc.property(metadata, fc.jsonValue(), (meta, spec) => {
       const object = { apiVersion: UNIT.apiVersion, kind: UNIT.kind, metadata: meta, spec } as unknown as ApiObject

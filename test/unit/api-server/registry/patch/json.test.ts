@@ -4,7 +4,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { StatusError } from '../../../../../api-server/registry/errors.ts'
 import { jsonPatch } from '../../../../../api-server/registry/patch/json.ts'
-import { ENDLESS_MS } from '../../../../support/patience.ts'
+import { WORK_LIMIT_MS } from '../../../../support/patience.ts'
 
 const test = suite('JSON patch')
 
@@ -174,7 +174,7 @@ test('ten thousand operations on a long list do not copy it each time', () => {
   const start = performance.now()
   const { a } = jsonPatch({ a: Array.from({ length: 300_000 }, () => 0) }, patch) as { a: number[] }
   assert.is(a.length, 310_000)
-  assert.ok(performance.now() - start < ENDLESS_MS)
+  assert.ok(performance.now() - start < WORK_LIMIT_MS)
 })
 
 test('the jsonpatch package still has the defects that jsonPatch works around', () => {

@@ -3,11 +3,11 @@ import { Metadata, type ServiceError, status } from '@grpc/grpc-js'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Endpoints } from '../../../../../api-server/store/etcd/endpoints.ts'
-import { fateOf, refusalOf } from '../../../../../api-server/store/etcd/errors.ts'
-import { decodeHead, encodeHead, layoutBelow, revisionMapping } from '../../../../../api-server/store/etcd/layout.ts'
+import { classifyError, toStoreError } from '../../../../../api-server/store/etcd/errors.ts'
+import { createLayout, decodeHead, encodeHead, revisionMapping } from '../../../../../api-server/store/etcd/layout.ts'
 import { methodOf } from '../../../../../api-server/store/etcd/protocol.ts'
-import { checkNotBack, sharedRead } from '../../../../../api-server/store/etcd/reads.ts'
-import { guardsItself, writesForSure } from '../../../../../api-server/store/etcd/txn.ts'
+import { checkRevisionNotRegressed, coalesceReads } from '../../../../../api-server/store/etcd/reads.ts'
+import { alwaysWrites, isSelfGuarding } from '../../../../../api-server/store/etcd/txn.ts'
 import { InvalidTransactionError, type Transaction, UnavailableError } from '../../../../../api-server/store/store.ts'
 import { failure, put, remove } from '../../../../suites/store-backend.ts'
 
@@ -30,12 +30,12 @@ const TRANSACTIONS: Readonly<Record<string, readonly [Transaction, twice: boolea
 
 test('a transaction is retried only if committing it invalidates its own compares', () => {
   for (const [what, [transaction, twice]] of Object.entries(TRANSACTIONS))
-    assert.is(guardsItself(transaction), twice, what)
+    assert.is(isSelfGuarding(transaction), twice, what)
 })
 
 test('only a transaction that always writes puts the head key', () => {
   for (const [what, [transaction, , writes]] of Object.entries(TRANSACTIONS))
-    assert.is(writesForSure(transaction), writes, what)
+    assert.is(alwaysWrites(transaction), writes, what)
 })
 
 function etcdError(code: status, details: string): ServiceError {
@@ -64,11 +64,11 @@ const FATES: readonly (readonly [status, string, string])[] = [
 ]
 
 test('definite failures are distinguished from unknown outcomes', () => {
-  for (const [code, details, fate] of FATES) assert.is(fateOf(etcdError(code, details)), fate, details)
+  for (const [code, details, fate] of FATES) assert.is(classifyError(etcdError(code, details)), fate, details)
 })
 
 test('a rejection names the next step', () => {
-  const said = (details: string) => refusalOf(etcdError(status.RESOURCE_EXHAUSTED, details))
+  const said = (details: string) => toStoreError(etcdError(status.RESOURCE_EXHAUSTED, details))
   assert.instance(said('etcdserver: request is too large'), InvalidTransactionError)
   assert.instance(said('grpc: received message larger than max (3 vs. 2)'), InvalidTransactionError)
   assert.match(said('etcdserver: mvcc: database space exceeded').message, /out of space: .*defrag/)
@@ -77,7 +77,7 @@ test('a rejection names the next step', () => {
 })
 
 test('data keys round-trip under the prefix, and metadata keys are hidden', () => {
-  const layout = layoutBelow('/flotilla')
+  const layout = createLayout('/flotilla')
   for (const key of ['/r/core/configmaps/default/a', '/é', '/\u{1f600}', 'x'])
     assert.is(layout.logical(layout.physical(key)), key)
   for (const own of [layout.head, layout.format, layout.offset, layout.restoring]) {
@@ -86,7 +86,7 @@ test('data keys round-trip under the prefix, and metadata keys are hidden', () =
     assert.ok(Buffer.compare(own, layout.data.key) < 0 || Buffer.compare(own, layout.data.range_end) >= 0)
   }
   for (const bad of ['', 'flotilla', '/flotilla/', '/a//b', '/a b'])
-    assert.throws(() => layoutBelow(bad), 'not a valid prefix')
+    assert.throws(() => createLayout(bad), 'not a valid prefix')
 })
 
 test('revisions are shifted by the offset, and earlier ones have no etcd revision', () => {
@@ -98,7 +98,7 @@ test('revisions are shifted by the offset, and earlier ones have no etcd revisio
 
 test('callers that arrive during a revision read share the next read', async () => {
   const answers: ((revision: bigint) => void)[] = []
-  const ask = sharedRead(() => new Promise<bigint>((resolve) => answers.push(resolve)))
+  const ask = coalesceReads(() => new Promise<bigint>((resolve) => answers.push(resolve)))
   const first = ask()
   await null
   const [second, third] = [ask(), ask()]
@@ -112,7 +112,7 @@ test('callers that arrive during a revision read share the next read', async () 
 
 test('a failed revision read is not cached', async () => {
   let asked = 0
-  const ask = sharedRead(async () => {
+  const ask = coalesceReads(async () => {
     asked += 1
     if (asked === 1) throw new Error('lost')
     return asked
@@ -120,7 +120,7 @@ test('a failed revision read is not cached', async () => {
   const both = [ask(), ask()]
   for (const each of both) assert.match(String(await failure(each)), 'lost')
   assert.is(await ask(), 2)
-  assert.throws(() => checkNotBack(4n, 5n), 'restored from a backup or wiped')
+  assert.throws(() => checkRevisionNotRegressed(4n, 5n), 'restored from a backup or wiped')
 })
 
 test('responses from another etcd cluster are rejected', () => {

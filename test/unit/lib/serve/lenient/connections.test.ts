@@ -3,7 +3,7 @@ import { createServer } from 'node:http'
 import { type AddressInfo, connect, type Socket } from 'node:net'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { keepConnections, LENIENT } from '../../../../../lib/serve/lenient/connections.ts'
+import { LENIENT, manageConnections } from '../../../../../lib/serve/lenient/connections.ts'
 import { until } from '../../../../support/until.ts'
 
 const test = suite('connections of legacy clients')
@@ -14,7 +14,7 @@ async function serve(max: number, idleMs: number) {
     if (url === '/wait') response.flushHeaders()
     else response.end('x')
   })
-  const connections = keepConnections(server, { max, idleMs })
+  const connections = manageConnections(server, { max, idleMs })
   server.listen(0, '127.0.0.1')
   await once(server, 'listening')
   const open = async (): Promise<Socket> => {

@@ -2,7 +2,7 @@ import * as fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { parseLog } from '../../../../../node-agent/serve/pods/log.ts'
-import { outputFrames } from '../../../../../node-agent/serve/pods/output-frames.ts'
+import { createDemultiplexer } from '../../../../../node-agent/serve/pods/output-frames.ts'
 
 const test = suite("a container's log")
 
@@ -53,7 +53,7 @@ test("Docker's frames are demultiplexed, wherever the chunks are split", () => {
         return [head, Buffer.from(text)]
       }),
     )
-    const take = outputFrames()
+    const take = createDemultiplexer()
     const got = { out: '', err: '' }
     for (let at = 0; at < whole.length; at += size)
       for (const { isError, bytes } of take(whole.subarray(at, at + size)))

@@ -6,9 +6,9 @@ import {
   specifierExpander,
 } from '../../../../../node-agent/units/process/command-line.ts'
 import { BadSettingError, parseService, parseTimeSpanMs } from '../../../../../node-agent/units/process/service-spec.ts'
-import { judge, parseExitSet } from '../../../../../node-agent/units/process/service-state.ts'
+import { classifyExit, parseExitSet } from '../../../../../node-agent/units/process/service-state.ts'
 import { unsupportedOption } from '../../../../../node-agent/units/process/services.ts'
-import { parseEnvironmentFile, shallRestart, startLimit } from '../../../../../node-agent/units/process/supervisor.ts'
+import { parseEnvironmentFile, shouldRestart, startLimit } from '../../../../../node-agent/units/process/supervisor.ts'
 
 const test = suite('services without systemd')
 const host = {
@@ -142,21 +142,21 @@ test('environment files are assignments with quotes, not shell', () => {
 test('exits are classified as in systemd', () => {
   const set = parseExitSet(['143', 'TEMPFAIL', 'SIGKILL'])
   const results = [
-    judge({ code: 0, signal: null }, set, true),
-    judge({ code: 75, signal: null }, set, true),
-    judge({ code: 1, signal: null }, set, true),
-    judge({ code: null, signal: 'SIGTERM' }, set, true),
-    judge({ code: null, signal: 'SIGTERM' }, set, false),
-    judge({ code: null, signal: 'SIGKILL' }, set, true),
-    judge({ code: null, signal: 'SIGSEGV' }, set, true),
+    classifyExit({ code: 0, signal: null }, set, true),
+    classifyExit({ code: 75, signal: null }, set, true),
+    classifyExit({ code: 1, signal: null }, set, true),
+    classifyExit({ code: null, signal: 'SIGTERM' }, set, true),
+    classifyExit({ code: null, signal: 'SIGTERM' }, set, false),
+    classifyExit({ code: null, signal: 'SIGKILL' }, set, true),
+    classifyExit({ code: null, signal: 'SIGSEGV' }, set, true),
   ]
   assert.equal(results, ['success', 'success', 'exit-code', 'success', 'signal', 'success', 'signal'])
 })
 
 test('Restart= restarts after the same results as in systemd', () => {
-  const after = (policy: Parameters<typeof shallRestart>[0]) =>
+  const after = (policy: Parameters<typeof shouldRestart>[0]) =>
     (['success', 'exit-code', 'signal', 'timeout'] as const).map((result) =>
-      shallRestart(policy, { result, exitStatus: 0, detail: '' }),
+      shouldRestart(policy, { result, exitStatus: 0, detail: '' }),
     )
   assert.equal(after('no'), [false, false, false, false])
   assert.equal(after('always'), [true, true, true, true])

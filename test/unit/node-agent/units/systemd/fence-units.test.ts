@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { parseUnit } from '../../../../../crds/unit-syntax.ts'
 import { fenceTimes } from '../../../../../node-agent/units/driver.ts'
-import { cannotBeFenced, fenceDropIn, fenceFiles } from '../../../../../node-agent/units/systemd/fence-units.ts'
+import { fenceDropIn, fenceFiles, fenceUnsupportedReason } from '../../../../../node-agent/units/systemd/fence-units.ts'
 
 const test = suite('fence units and drop-ins')
 const TIMES = fenceTimes(8_000)
@@ -50,7 +50,7 @@ test('KillMode=mixed is preserved', () => {
 
 const REFUSED: readonly (readonly [
   title: string,
-  file: Parameters<typeof cannotBeFenced>[0],
+  file: Parameters<typeof fenceUnsupportedReason>[0],
   why: RegExp | undefined,
 ])[] = [
   ['a plain service', { name: 'a.service', content: PLAIN }, undefined],
@@ -78,7 +78,7 @@ const REFUSED: readonly (readonly [
 
 for (const [title, file, why] of REFUSED)
   test(`${why === undefined ? 'can' : 'cannot'} be exclusive: ${title}`, () => {
-    const refusal = cannotBeFenced(file)
+    const refusal = fenceUnsupportedReason(file)
     if (why === undefined) assert.is(refusal, undefined)
     else assert.match(refusal ?? '', why)
   })

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { behind } from '../../../../../node-agent/units/systemd/journal.ts'
+import { skipCursorEntry } from '../../../../../node-agent/units/systemd/journal.ts'
 
 const test = suite('resuming the journal after a cursor')
 
@@ -15,7 +15,7 @@ async function messagesBehind(at: string, output: string, pieceLength: number): 
       yield Buffer.from(output.slice(from, from + pieceLength))
   })()
   let text = ''
-  for await (const chunk of behind(at, pieces)) text += chunk
+  for await (const chunk of skipCursorEntry(at, pieces)) text += chunk
   return text
     .split('\n')
     .filter(Boolean)

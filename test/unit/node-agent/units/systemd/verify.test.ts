@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { ignoredLines, refusals } from '../../../../../node-agent/units/systemd/verify.ts'
+import { ignoredLines, parseLoadErrors } from '../../../../../node-agent/units/systemd/verify.ts'
 
 const test = suite('output of systemd-analyze verify')
 
@@ -48,7 +48,7 @@ const SAID: readonly (readonly [title: string, said: string, refused: Readonly<R
 
 for (const [title, said, refused] of SAID)
   test(title, () => {
-    assert.equal(Object.fromEntries(refusals(said, ['a.service', 'a.socket', 'b.scope'])), refused)
+    assert.equal(Object.fromEntries(parseLoadErrors(said, ['a.service', 'a.socket', 'b.scope'])), refused)
   })
 
 test("ignored settings are reported with their line and systemd's message", () => {

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import {
-  AuthRefusal,
+  AuthError,
   changedRole,
   changedUser,
   roleAllows,
@@ -35,7 +35,7 @@ access('the role root may do everything', () => {
 access.run()
 
 const changes = suite('changes of users and roles')
-const isRefused = (message: RegExp) => (error: unknown) => error instanceof AuthRefusal && message.test(error.message)
+const isRefused = (message: RegExp) => (error: unknown) => error instanceof AuthError && message.test(error.message)
 const user = { user: 'u', password: 'hash', roles: ['b', 'a'] }
 
 changes('an update sorts granted roles, removes revoked ones and keeps the password', () => {

@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { FLANNEL } from '../../../../../../api-server/legacy/etcd-v2/projection/flannel.ts'
 import { Claims } from '../../../../../../api-server/legacy/etcd-v2/projection/shown.ts'
-import { type Entry, entryMaker } from '../../../../../../api-server/registry/entry.ts'
+import { createEntryFactory, type Entry } from '../../../../../../api-server/registry/entry.ts'
 import { Subnet } from '../../../../../../crds/index.ts'
 import type { Kind } from '../../../../../../crds/kind.ts'
 
@@ -21,7 +21,7 @@ function entry(name: string, { cidr = '10.1.5.0/24', year = 2020, deletionTimest
   const creationTimestamp = `${year}-01-01T00:00:00Z`
   const metadata = { resourceVersion: '1', name, creationTimestamp, ...(deletionTimestamp && { deletionTimestamp }) }
   const object = { apiVersion: Subnet.apiVersion, kind: Subnet.kind, metadata, spec: { cidr, parent: 'r' } }
-  return entryMaker(Subnet as Kind)(`-/${name}`, Buffer.from(JSON.stringify(object)), 1n)
+  return createEntryFactory(Subnet as Kind)(`-/${name}`, Buffer.from(JSON.stringify(object)), 1n)
 }
 
 function claims() {
